@@ -52,13 +52,17 @@ pub enum Effect {
         /// Never empty.
         records: Vec<Record>,
     },
-    /// Tell operators that the group has removed members which missed a deadline.
-    Report {
-        group_id: Arc<str>,
-        missed: Missed,
-        /// Never empty.
-        member_ids: Vec<Arc<str>>,
-    },
+    /// Tell operators.
+    Report(Removal),
+}
+
+/// A group has removed members that missed a deadline.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Removal {
+    pub group_id: Arc<str>,
+    pub missed: Missed,
+    /// Never empty.
+    pub member_ids: Vec<Arc<str>>,
 }
 
 /// The deadline that a member missed.
@@ -113,7 +117,7 @@ impl Effects {
 
     pub(crate) fn report(&mut self, group_id: &Arc<str>, missed: Missed, member_ids: Vec<Arc<str>>) {
         if !member_ids.is_empty() {
-            self.0.push_back(Effect::Report { group_id: group_id.clone(), missed, member_ids });
+            self.0.push_back(Effect::Report(Removal { group_id: group_id.clone(), missed, member_ids }));
         }
     }
 

@@ -33,7 +33,7 @@ mod settings;
 mod subscription;
 
 pub use coordinator::{GroupStatus, Groups, Rebalances};
-pub use effects::{Effect, Effects, Missed, Now, Record, Ticket, WriteId};
+pub use effects::{Effect, Effects, Missed, Now, Record, Removal, Ticket, WriteId};
 pub use error::{Error, WriteError};
 pub use hash::partition_for;
 pub use request::{

@@ -14,13 +14,12 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::future::pending;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_lite::future::or;
 use futures_util::FutureExt;
-use groups::{Effect, Effects, Groups, Missed, Now, Rebalances, Record, Response, Ticket, WriteError, WriteId};
+use groups::{Effect, Effects, Groups, Now, Rebalances, Record, Removal, Response, Ticket, WriteError, WriteId};
 use slab::Slab;
 use storage::batch::{self, BatchBuilder, NewRecord};
 
@@ -250,16 +249,16 @@ impl Coordinator {
             let CoordinatorState { groups, effects, .. } = &mut *self.state.borrow_mut();
             act(groups, shard.groups_now(), effects);
         }
-        let mut removals = Removals::default();
+        let mut removals = Vec::new();
         loop {
             let Some(effect) = self.state.borrow_mut().effects.pop() else { break };
             match effect {
                 Effect::Answer { ticket, response, after } => self.answer(shard, ticket, response, after),
                 Effect::Write { id, records } => self.write(shard, id, &records),
-                Effect::Report { group_id, missed, member_ids } => removals.log(&group_id, missed, &member_ids),
+                Effect::Report(removal) => removals.push(removal),
             }
         }
-        removals.end();
+        report(&removals);
         // The records that were written may have ended a rebalance.
         let rebalances = self.state.borrow().groups.rebalances();
         shard.metrics.rebalances(rebalances.since(self.rebalances.replace(rebalances)));
@@ -328,35 +327,21 @@ impl Coordinator {
     }
 }
 
-/// Logs the members that one call has removed from groups. The number of lines is limited, because all clients of a
-/// partition's groups may be lost at once.
-#[derive(Default)]
-struct Removals {
-    groups: usize,
-}
-
-impl Removals {
+/// Logs why groups rebalance. The number of lines is limited, because all clients of a partition's groups may be lost
+/// at once. Names come from clients, so they are quoted, and shortened if they are long.
+fn report(removals: &[Removal]) {
     const GROUPS_MAX: usize = 10;
     const MEMBERS_MAX: usize = 5;
-
-    /// Logs why a group rebalances. Names come from clients, so they are quoted, and shortened if they are long.
-    fn log(&mut self, group_id: &str, missed: Missed, member_ids: &[Arc<str>]) {
-        self.groups += 1;
-        if self.groups > Self::GROUPS_MAX {
-            return;
-        }
-        let named: Vec<_> = member_ids.iter().take(Self::MEMBERS_MAX).map(|id| beginning(id)).collect();
+    for Removal { group_id, missed, member_ids } in removals.iter().take(GROUPS_MAX) {
+        let named: Vec<_> = member_ids.iter().take(MEMBERS_MAX).map(|id| beginning(id)).collect();
         let others = match member_ids.len() - named.len() {
             0 => String::new(),
             others => format!(" and {others} more"),
         };
         tracing::info!("group {:?}: members removed, {missed}: {named:?}{others}", beginning(group_id));
     }
-
-    fn end(self) {
-        if self.groups > Self::GROUPS_MAX {
-            tracing::info!("{} more groups removed members", self.groups - Self::GROUPS_MAX);
-        }
+    if removals.len() > GROUPS_MAX {
+        tracing::info!("{} more groups removed members", removals.len() - GROUPS_MAX);
     }
 }
 

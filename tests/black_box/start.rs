@@ -12,7 +12,7 @@ use crate::support::wire::Wire;
 use crate::support::{shared, skipped};
 
 const MIB: u64 = 1 << 20;
-/// The id of `nobody` on every distribution.
+/// User id of the account `nobody`: the same on every distribution.
 const USER: u32 = 65_534;
 /// How much memory a service may lock by default, in KiB.
 const LOCKED_KIB: u64 = 8192;

@@ -9,27 +9,26 @@ impl Group {
     pub(crate) fn on_deadline(&mut self, cx: &mut Context<'_>) {
         let now = cx.now.monotonic_ms;
         self.pending.retain(|_, deadline| *deadline > now);
+        let members = self.members.len();
         let late_sync = self.sync_deadline() <= now;
         let is_late = |member: &Member| member.deadline() <= now;
-        let waiting = self.remove_late(cx, Missed::FirstJoin, |member| is_late(member) && member.has_joined());
-        let silent = self.remove_late(cx, Missed::Heartbeat, is_late);
-        let unsynced = self.remove_late(cx, Missed::Sync, |member| late_sync && member.must_sync);
+        self.remove_late(cx, Missed::FirstJoin, |member| is_late(member) && member.has_joined());
+        self.remove_late(cx, Missed::Heartbeat, is_late);
+        self.remove_late(cx, Missed::Sync, |member| late_sync && member.must_sync);
         match self.phase {
             Phase::Preparing { deadline, .. } if deadline <= now => self.on_join_deadline(cx),
-            _ => self.on_removed(cx, waiting || silent || unsynced),
+            _ => self.on_removed(cx, self.members.len() < members),
         }
     }
 
-    /// Removes and reports members that missed a deadline. Returns whether there were any.
-    fn remove_late(&mut self, cx: &mut Context<'_>, missed: Missed, is_late: impl Fn(&Member) -> bool) -> bool {
+    /// Removes and reports the members that missed a deadline.
+    fn remove_late(&mut self, cx: &mut Context<'_>, missed: Missed, is_late: impl Fn(&Member) -> bool) {
         let late: Vec<_> =
             self.members.iter().filter(|member| is_late(member)).map(|member| member.id.clone()).collect();
-        let is_any = !late.is_empty();
         for member_id in &late {
             self.remove(cx, member_id);
         }
         cx.effects.report(&self.id, missed, late);
-        is_any
     }
 
     /// When [`Group::on_deadline`] has something to do; `u64::MAX`: never.

@@ -1,11 +1,10 @@
 //! The caller of the coordinator: one partition's log, its high watermark, and the responses that are sent.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::Arc;
 
 use groups::record::Key;
 use groups::{
-    Effect, Effects, GroupState, Groups, Missed, Now, Record, Response, Settings, Ticket, WriteError, WriteId,
+    Effect, Effects, GroupState, Groups, Now, Record, Removal, Response, Settings, Ticket, WriteError, WriteId,
 };
 
 /// Wall time at monotonic time 0.
@@ -38,7 +37,7 @@ pub enum Done {
     Answered(Ticket, Response),
     Wrote(WriteId, Vec<Record>),
     Refused(WriteId, WriteError),
-    Reported(Missed, Vec<Arc<str>>),
+    Reported(Removal),
     /// The leadership ended before the high watermark allowed the response: the client is told to find the coordinator.
     NeverSent(Ticket),
 }
@@ -87,7 +86,7 @@ impl Broker {
                 }
                 Effect::Answer { ticket, response, after } => self.waiting.push((ticket, response, after)),
                 Effect::Write { id, records } => self.write(id, records),
-                Effect::Report { missed, member_ids, .. } => self.done.push(Done::Reported(missed, member_ids)),
+                Effect::Report(removal) => self.done.push(Done::Reported(removal)),
             }
         }
     }

@@ -308,7 +308,7 @@ fn a_broker_whose_port_refuses_is_fenced_and_replaced_at_once() {
 
 #[test]
 fn a_snapshot_for_a_lagging_member_causes_no_election() {
-    for seed in 0..3 {
+    for seed in 0..5 {
         let (mut group, leader, behind) = with_one_far_behind(seed);
         let term = group.node(leader).stats().term;
         group.start(behind);
@@ -322,7 +322,7 @@ fn a_snapshot_for_a_lagging_member_causes_no_election() {
 
 #[test]
 fn a_snapshot_whose_stream_breaks_is_sent_again() {
-    for seed in 0..3 {
+    for seed in 0..5 {
         let (mut group, leader, behind) = with_one_far_behind(seed);
         group.start(behind);
         for _ in 0..6 {

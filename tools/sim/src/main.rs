@@ -127,7 +127,7 @@ fn find_planted(scenario: &Scenario, seeds_max: u64) -> ExitCode {
                 println!("{name} is found by seed {seed}: {reason}");
                 if seed != *first {
                     println!(
-                        "  seed {first} finds it no more: name {seed} in tools/sim/src/injected.rs, to save the search"
+                        "  seed {first} no longer finds it; to save the search, set {seed} in tools/sim/src/injected.rs"
                     );
                 }
             }

@@ -20,10 +20,10 @@ struct Lines {
 }
 
 impl Trace {
-    /// Adds a line. `now_ns` is virtual time, `who` the machine or client that it is about.
-    pub fn log(&self, now_ns: u64, who: &str, what: fmt::Arguments<'_>) {
+    /// Adds a line. `now_ns` is virtual time, `source` the machine or client that the line is about.
+    pub fn log(&self, now_ns: u64, source: &str, what: fmt::Arguments<'_>) {
         let mut line = String::new();
-        write!(line, "{:>6}.{:09} {who:<10} {what}", now_ns / 1_000_000_000, now_ns % 1_000_000_000)
+        write!(line, "{:>6}.{:09} {source:<10} {what}", now_ns / 1_000_000_000, now_ns % 1_000_000_000)
             .expect("writing to a string never fails");
         let lines = &mut *self.0.borrow_mut();
         for byte in line.bytes().chain([b'\n']) {

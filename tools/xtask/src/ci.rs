@@ -59,17 +59,6 @@ const ALL: [Step; 10] = [
     Step::Fuzz,
 ];
 
-/// Unit tests build these libraries separately. Optimising them takes longer than it saves.
-const UNOPTIMISED_LIBRARIES: [&str; 6] = [
-    "--config",
-    "profile.gate.package.chronik.opt-level=0",
-    "--config",
-    "profile.gate.package.net.opt-level=0",
-    "--config",
-    "profile.gate.package.storage.opt-level=0",
-];
-const UNOPTIMISED_SIMULATOR: [&str; 2] = ["--config", "profile.gate.package.sim.opt-level=0"];
-
 /// Number of black-box tests that run in parallel. It may exceed the number of cores, because the tests mostly wait.
 const TESTS_AT_ONCE: usize = 3;
 
@@ -112,8 +101,10 @@ fn execute(step: Step, black_box: &mut Option<Tally>) -> Result<()> {
         Step::Tools => tools::install_all(),
         Step::Clippy => run_command(gate_cargo("clippy").args(["--quiet", "--all-targets", "--", "-D", "warnings"])),
         Step::Test => {
-            run_command(gate_cargo("test").args(["--quiet", "--lib"]).args(UNOPTIMISED_LIBRARIES))?;
-            run_command(gate_cargo("test").args(["--quiet", "--bins", "--examples"]).args(UNOPTIMISED_SIMULATOR))?;
+            run_command(
+                gate_cargo("test").args(["--quiet", "--lib"]).args(unoptimised(&["chronik", "net", "storage"])),
+            )?;
+            run_command(gate_cargo("test").args(["--quiet", "--bins", "--examples"]).args(unoptimised(&["sim"])))?;
             run_command(gate_cargo("test").args(["--quiet", "--doc"]))
         }
         Step::Doc => {
@@ -135,6 +126,13 @@ fn execute(step: Step, black_box: &mut Option<Tally>) -> Result<()> {
         Step::Sim => search::sim_in_the_gate(),
         Step::Fuzz => search::fuzz_for(Duration::from_secs(60), || gate_cargo("test")),
     }
+}
+
+/// Arguments for cargo: unit tests and the libraries that they use are built for one step only, so optimising them takes
+/// longer than it saves.
+fn unoptimised(packages: &[&str]) -> impl Iterator<Item = String> {
+    let setting = |package| format!("--config=profile.gate.package.{package}.opt-level=0");
+    packages.iter().map(setting)
 }
 
 /// Runs every test in a tests/ folder. A missing client is a failure here; a plain `cargo test` skips its tests.
