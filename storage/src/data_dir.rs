@@ -23,14 +23,12 @@ pub mod partitions;
 
 use crate::disk::{DirLock, Disk, DiskError, DiskErrorReason};
 use crate::ids::PartitionId;
+use crate::staged_file::TEMPORARY_SUFFIX;
 use identity::{Identity, Mismatch};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
-
-/// Suffix of a file that is being written to replace another. If a start finds such a file, it is a leftover.
-pub const TEMPORARY_SUFFIX: &str = ".tmp";
 
 const META: &str = "meta.properties";
 

@@ -18,11 +18,11 @@ mod tests;
 
 pub use record::EpochChange;
 
+use crate::append_file::AppendFile;
 use crate::data_dir::generations::{self, FileNumber};
 use crate::disk::{Disk, DiskError, DiskErrorReason, OpenMode};
 use crate::epochs::EpochCache;
 use crate::ids::PartitionId;
-use file::Tail;
 use futures_util::lock::Mutex;
 use record::{RECORD_BYTES, encode};
 use std::cell::RefCell;
@@ -107,7 +107,7 @@ pub struct EpochJournal {
     bytes: u64,
     state: RefCell<State>,
     /// Locked during a write. `None`: the file does not exist yet.
-    tail: Mutex<Option<Tail>>,
+    tail: Mutex<Option<AppendFile>>,
 }
 
 #[derive(Default)]
@@ -233,12 +233,12 @@ impl EpochJournal {
     pub async fn shrink(&self) -> Result<(), DiskError> {
         let mut tail = self.tail.lock().await;
         let needed_count: usize = self.state.borrow().needed.values().map(Vec::len).sum();
-        let is_due = |tail: &Tail| tail.record_count() > 2 * needed_count + OUTDATED_RECORDS_MAX;
+        let is_due = |tail: &AppendFile| file::record_count(tail) > 2 * needed_count + OUTDATED_RECORDS_MAX;
         if tail.as_ref().is_some_and(is_due) { self.write(&mut tail, Way::Anew).await } else { Ok(()) }
     }
 
     /// Makes queued changes durable: appends them if there is room, or else writes a new file.
-    async fn write(&self, tail: &mut Option<Tail>, way: Way) -> Result<(), DiskError> {
+    async fn write(&self, tail: &mut Option<AppendFile>, way: Way) -> Result<(), DiskError> {
         let (records, writing) = {
             let mut state = self.state.borrow_mut();
             if let Some(error) = &state.failed {
@@ -253,7 +253,7 @@ impl EpochJournal {
             self.path.display()
         );
         let outcome = match tail {
-            Some(tail) if way == Way::Append && tail.has_room(records.len()) => {
+            Some(tail) if way == Way::Append && tail.has_room((records.len() * record::RECORD_BYTES) as u64) => {
                 tail.append(&encode(&records)).await.map(|()| records.len())
             }
             Some(_) | None => self.rewrite(tail).await,
@@ -276,7 +276,7 @@ impl EpochJournal {
     }
     /// Creates or replaces the file, with only the changes that are needed, queued ones included. Returns how many were
     /// queued.
-    async fn rewrite(&self, tail: &mut Option<Tail>) -> Result<usize, DiskError> {
+    async fn rewrite(&self, tail: &mut Option<AppendFile>) -> Result<usize, DiskError> {
         let (records, queued_count) = {
             let state = self.state.borrow();
             (state.needed_records(), state.queued.len())

@@ -28,12 +28,11 @@ pub use replay::{ReplayError, replay};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
+use crate::append_file::write_zeros;
 use crate::disk::{BLOCK_BYTES, Disk, DiskError, File, IoBuffer, OpenMode};
 
 /// Largest size of an entry. If less than this is left in a file, the next entry goes to the other file.
 pub const ENTRY_BYTES_MAX: usize = 1 << 20;
-/// Size of the writes that fill a new file, in bytes.
-const PIECE_BYTES: usize = 256 << 10;
 
 /// A log holds this as long as a file of the journal has data that the log's own files lack.
 #[derive(Clone, Debug)]
@@ -83,7 +82,7 @@ impl Journal {
         secret: u64,
     ) -> Result<Journal, DiskError> {
         assert!(
-            bytes >= ENTRY_BYTES_MAX as u64 && bytes.is_multiple_of(PIECE_BYTES as u64),
+            bytes >= ENTRY_BYTES_MAX as u64 && bytes.is_multiple_of(BLOCK_BYTES as u64),
             "a journal of {bytes} bytes"
         );
         let dir = dir_of(data_dir);
@@ -194,10 +193,7 @@ impl EntryPlan {
 /// Creates a file of zeros and flushes it, so that later writes to it need no commit of the file system's journal.
 async fn zeroed_file(disk: &Disk, path: &Path, bytes: u64) -> Result<File, DiskError> {
     let file = disk.open(path, OpenMode::CreateNew).await?;
-    let zeros = Rc::new(IoBuffer::zeroed(PIECE_BYTES));
-    for position in (0..bytes).step_by(PIECE_BYTES) {
-        file.write_at(Rc::clone(&zeros), position).await?;
-    }
+    write_zeros(&file, 0..bytes).await?;
     file.flush().await?;
     Ok(file)
 }

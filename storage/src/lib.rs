@@ -5,6 +5,7 @@
 //! zeros.
 //! *Not here*: sockets, API keys, replicas, shards, raft. This crate does not use `net`.
 
+pub mod append_file;
 pub mod batch;
 pub mod checkpoints;
 pub mod compression;
@@ -19,3 +20,4 @@ pub mod journal;
 pub mod log;
 pub mod producers;
 pub mod records;
+pub mod staged_file;

@@ -139,7 +139,7 @@ async fn recover(disk: &Disk, dir: &Path, identity: &Identity, newest: u64) -> R
     tail.set_snapshot(held);
     let path = log_path(dir);
     let file = disk.open(&path, OpenMode::Write).await?;
-    let mut wal = Wal::resume(disk, dir, file, log.end).await?;
+    let mut wal = Wal::resume(file, log.end).await?;
     if stale {
         // The node has installed a leader's snapshot, but ended before the new log was in place: begin that log now.
         // The old log's entries above the snapshot do not follow the snapshot's last entry, and were never committed.

@@ -36,6 +36,14 @@ impl IoBuffer {
         let (buffer, is_used) = IoBuffer::taken(bytes);
         if is_used { buffer.filled_with(0) } else { buffer }
     }
+    /// A copy of `bytes` (not empty), filled up with zeros to whole blocks.
+    pub fn padded(bytes: &[u8]) -> IoBuffer {
+        let mut buffer = IoBuffer::uncleared(bytes.len().next_multiple_of(BLOCK_BYTES));
+        let (used, padding) = buffer.split_at_mut(bytes.len());
+        used.copy_from_slice(bytes);
+        padding.fill(0);
+        buffer
+    }
     /// A buffer of `bytes` with arbitrary contents, such as data of earlier writes. The caller must fill or clear every
     /// byte that it passes on.
     pub fn uncleared(bytes: usize) -> IoBuffer {
@@ -97,11 +105,8 @@ impl IoBuffer {
 /// Copies `bytes` (not empty) to new memory, which is padded with zeros to whole blocks and trimmed to the length of
 /// `bytes`.
 fn copied(bytes: &[u8]) -> IoBuffer {
-    let mut copy = IoBuffer::zeroed(bytes.len().next_multiple_of(BLOCK_BYTES));
-    let Memory::Owned(rc, _) = &mut copy.memory else { unreachable!("zeroed memory is owned") };
-    let memory = exclusive(rc);
-    memory.trim_to_size(bytes.len());
-    memory.as_bytes_mut().copy_from_slice(bytes);
+    let mut copy = IoBuffer::padded(bytes);
+    copy.cut(bytes.len());
     copy
 }
 

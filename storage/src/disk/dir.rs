@@ -8,6 +8,7 @@
 use super::fsync::{self, FsyncCovers};
 use super::ring::{blocking, detached};
 use super::{DirEntry, DiskError, DiskErrorReason, SMALL_FILE_BYTES_MAX, defragment, trust};
+use crate::staged_file::temporary_path;
 use std::fs;
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::fd::AsRawFd;
@@ -110,9 +111,11 @@ pub(super) async fn read_small(path: PathBuf) -> Result<Vec<u8>, DiskError> {
     .await
 }
 
+/// The steps of a [`crate::staged_file::StagedFile`] in one trip to the pool: a start may do this for thousands of
+/// partitions.
 pub(super) async fn replace_small(path: PathBuf, contents: Vec<u8>) -> Result<(), DiskError> {
     on_pool("replace", path, move |path| {
-        let temporary = temporary(path);
+        let temporary = temporary_path(path);
         let mut file = fs::File::create(&temporary)?;
         let written = file.write_all(&contents).and_then(|()| {
             let flushed = FsyncCovers::of(&file)?.flush(&file);
@@ -211,11 +214,4 @@ fn sync_new_dir(directory: &Path) -> io::Result<()> {
 
 fn parent(path: &Path) -> &Path {
     path.parent().unwrap_or(path)
-}
-
-/// Path of the file that a replacement is written to before it is renamed.
-pub(super) fn temporary(path: &Path) -> PathBuf {
-    let mut name = path.as_os_str().to_owned();
-    name.push(".tmp");
-    PathBuf::from(name)
 }

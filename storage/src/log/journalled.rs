@@ -90,8 +90,7 @@ impl Log {
     pub(super) fn only_journalled(&self, start: u64, memory: &[u8]) -> Option<(IoBuffer, JournalShare)> {
         let Journalled { end_offset, end_position, .. } = self.journalled;
         let used = end_position.checked_sub(start).filter(|_| end_offset > self.flushed_end_offset)? as usize;
-        let mut blocks = IoBuffer::zeroed(used.next_multiple_of(BLOCK_BYTES));
-        blocks[..used].copy_from_slice(memory.get(..used)?);
+        let blocks = IoBuffer::padded(memory.get(..used)?);
         Some((blocks, JournalShare { end_offset, end_position }))
     }
 

@@ -21,11 +21,11 @@ use super::retain::Retention;
 use super::save::EPOCHS_NAME;
 use super::tail::Tail;
 use super::{Log, LogConfig, ReadCache};
-use crate::data_dir::TEMPORARY_SUFFIX;
 use crate::data_dir::home::Home;
 use crate::disk::{DirEntry, Disk, DiskError};
 use crate::epoch_journal::{self, EpochChange};
 use crate::ids::LeaderEpoch;
+use crate::staged_file::TEMPORARY_SUFFIX;
 
 /// What the last checkpoint and the epoch journal say about a log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

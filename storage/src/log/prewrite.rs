@@ -20,6 +20,7 @@ use super::Log;
 use super::clock::Moment;
 use super::file::{Place, SegmentFile};
 use super::maintenance::StepError;
+use crate::append_file::{ZEROS_BYTES, write_zeros};
 use crate::disk::{BLOCK_BYTES, IoBuffer};
 
 /// The first step of a partition, and the smallest.
@@ -29,8 +30,6 @@ const STEP_BYTES_MAX: u64 = 4 << 20;
 /// Steps smaller than this are cheap: their cost is the commit, not the bytes. They grow sooner than larger steps,
 /// because thousands of logs may need them.
 const STEP_BYTES_CHEAP: u64 = 512 << 10;
-/// Size of one write of zeros. A flush to the same space waits for one such write at most.
-const ZEROS_BYTES: usize = 256 << 10;
 /// After a step that lasted less than `STEP_SHORT_MS` (`STEP_SHORT_CHEAP_MS` for a cheap one), the next one is larger.
 /// After a step that lasted more than `STEP_LONG_MS`, the next one is smaller.
 const STEP_SHORT_MS: i64 = 500;
@@ -116,7 +115,6 @@ impl Prewrite {
     /// Writes and flushes the zeros. Returns the prewritten range, which ends where the step ends.
     pub(super) async fn execute(&self) -> Result<(u64, u64), StepError> {
         let file = self.file.open().await?;
-        let whole = Rc::new(IoBuffer::zeroed(ZEROS_BYTES));
         let (mut from, mut at) = (self.from, self.from);
         while at < self.to {
             let free = self.file.unclaimed(at);
@@ -125,10 +123,9 @@ impl Prewrite {
                 (from, at) = (free, free);
                 continue;
             }
-            let bytes = (self.to - at).min(ZEROS_BYTES as u64);
-            let zeros = if bytes == ZEROS_BYTES as u64 { Rc::clone(&whole) } else { zeros(bytes) };
+            let bytes = (self.to - at).min(ZEROS_BYTES);
             self.file.begin_zeroing((at, at + bytes));
-            let written = file.write_at(zeros, at).await;
+            let written = write_zeros(&file, at..at + bytes).await;
             self.file.end_zeroing();
             written?;
             at += bytes;
@@ -141,15 +138,11 @@ impl Prewrite {
     }
 }
 
-thread_local!(static FIRST_ZEROS: Rc<IoBuffer> = zeros(STEP_BYTES_MIN));
+thread_local!(static FIRST_ZEROS: Rc<IoBuffer> = Rc::new(IoBuffer::zeroed(STEP_BYTES_MIN as usize)));
 
 /// The zeros that a new file's first flush writes after the tail. All files share one buffer.
 pub(super) fn first_zeros() -> Rc<IoBuffer> {
     FIRST_ZEROS.with(Rc::clone)
-}
-
-fn zeros(bytes: u64) -> Rc<IoBuffer> {
-    Rc::new(IoBuffer::zeroed(bytes as usize))
 }
 
 impl Log {

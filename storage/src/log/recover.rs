@@ -5,23 +5,24 @@
 //! batches are never removed: the log is corrupt if a bad batch lies below the recovery point or the high watermark, or
 //! if a valid batch lies further than one write after the first bad one. Recovery ends with a flush, because batches
 //! that can be read may not be durable.
-//! *Not here*: searching and zeroing the bytes after the log's end (cut).
+//! *Not here*: searching the bytes after the log's end (remains).
 
 use std::collections::VecDeque;
 use std::rc::Rc;
 
-use super::cut::{self, Rest};
 use super::file::{PREPARED_NAME, Place, SegmentFile, segment_name};
 use super::first_seen::{self, FirstSeen};
 use super::index_files::skip_to;
 use super::maintenance::StepError;
 use super::open::{Found, KnownPoints, OpenError, RecoveryReport};
+use super::remains::Remains;
 use super::save::{EPOCHS_NAME, Saved};
 use super::scan::{Scanned, Scanner, Stop};
 use super::segment::{Begun, Segment};
 use super::sparse::SparseIndex;
 use super::tail::{Chunk, FLUSH_BYTES_MAX};
 use super::{LogConfig, next_key, small};
+use crate::append_file::erase;
 use crate::batch::{BatchHeader, HEADER_BYTES};
 use crate::data_dir::home::Home;
 use crate::disk::{BLOCK_BYTES, Disk, DiskError, IoBuffer};
@@ -244,7 +245,7 @@ impl<'a> Recovery<'a> {
         let Scanned::Stop(_) = scanner.next().await? else { return Ok(true) };
         // `prepared.log` gets its first batch only when all older segments are durable. So a valid batch that is not
         // the next one shows that records before it are lost.
-        let rest = Rest::examine(&mut scanner, FLUSH_BYTES_MAX as u64, Some(0)).await?;
+        let rest = Remains::examine(&mut scanner, FLUSH_BYTES_MAX as u64, Some(0)).await?;
         match rest.stray {
             Some(position) => {
                 let reason = format!("a batch that is not the one at offset {}, which comes next", self.end_offset);
@@ -297,7 +298,7 @@ impl<'a> Recovery<'a> {
         // A torn write begins before the first bad byte, so its remains end within the length of one write after that
         // byte.
         let write_bytes = FLUSH_BYTES_MAX.max(self.config.max_batch_bytes) + BLOCK_BYTES;
-        let rest = Rest::examine(&mut scanner, write_bytes as u64, None).await?;
+        let rest = Remains::examine(&mut scanner, write_bytes as u64, None).await?;
         if let Some(position) = rest.stray {
             let reason = format!("the log would end at byte {end_position}, but here is a good batch that came later");
             return Err(OpenError::Corrupt { path: file.path(), position, reason });
@@ -311,12 +312,12 @@ impl<'a> Recovery<'a> {
         let used = end_position % BLOCK_BYTES as u64;
         let block = match used {
             0 => None,
-            _ => Some(last_block(scanner.bytes_at(end_position - used, used as usize).await?)),
+            _ => Some(IoBuffer::padded(scanner.bytes_at(end_position - used, used as usize).await?)),
         };
         let handle = file.open().await?;
         self.report.cut_bytes = rest.nonzero_end.saturating_sub(end_position);
         if self.report.cut_bytes > 0 && !self.config.injected.keep_torn_tail {
-            cut::zero(&handle, block.as_deref(), end_position, rest.nonzero_end).await?;
+            erase(&handle, block.as_deref().unwrap_or_default(), end_position..rest.nonzero_end).await?;
         }
         // If the scan found no batch above the recovery point, all batches are durable already.
         let flushes = self.report.batches > 0 || self.report.cut_bytes > 0;
@@ -400,12 +401,5 @@ pub(super) async fn read_block(file: &Rc<SegmentFile>, end_position: u64) -> Res
         return Ok(None);
     }
     let read = file.open().await?.read_at(end_position - used as u64, BLOCK_BYTES).await?;
-    Ok(Some(last_block(&read[..used])))
-}
-
-/// A block that begins with `used`, filled up with zeros.
-fn last_block(used: &[u8]) -> IoBuffer {
-    let mut block = IoBuffer::zeroed(BLOCK_BYTES);
-    block[..used.len()].copy_from_slice(used);
-    block
+    Ok(Some(IoBuffer::padded(&read[..used])))
 }

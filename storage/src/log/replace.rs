@@ -23,8 +23,8 @@ use super::deleted::{DeleteReason, Deleted};
 use super::file::{SegmentFile, parse_segment_name, segment_name};
 use super::maintenance::StepError;
 use super::segment::Segment;
-use crate::data_dir::TEMPORARY_SUFFIX;
 use crate::disk::{DirEntry, Disk, DiskError, DiskErrorReason};
+use crate::staged_file::TEMPORARY_SUFFIX;
 
 const REPLACEMENT_EXTENSION: &str = "replacement";
 

@@ -252,8 +252,7 @@ impl Tail {
             return;
         }
         if last.capacity() > BLOCK_BYTES {
-            let mut block = IoBuffer::zeroed(BLOCK_BYTES);
-            block[..last.used - shift].copy_from_slice(&last.memory.bytes()[shift..last.used]);
+            let block = IoBuffer::padded(&last.memory.bytes()[shift..last.used]);
             last = Chunk::partial(&last.file, block, end_position, last.end_offset);
         }
         self.bytes = last.capacity();

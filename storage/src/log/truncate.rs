@@ -20,7 +20,8 @@ use super::scan::{Scanned, Scanner};
 use super::segment::Segment;
 use super::sparse::SparseIndex;
 use super::tail::{Chunk, FLUSH_BYTES_MAX, Tail};
-use super::{Log, LogConfig, cut, next_key, small};
+use super::{Log, LogConfig, next_key, small};
+use crate::append_file::erase;
 use crate::data_dir::home::Home;
 use crate::disk::{BLOCK_BYTES, Disk, DiskError};
 use crate::epochs::EpochCache;
@@ -164,7 +165,7 @@ impl TruncatePlan {
                 file_bytes = end.next_multiple_of(BLOCK_BYTES as u64);
                 handle.set_size(file_bytes).await?;
             }
-            cut::zero(&handle, block.as_deref(), end, file_bytes).await?;
+            erase(&handle, block.as_deref().unwrap_or_default(), end..file_bytes).await?;
             handle.flush().await.map_err(StepError::Flush)?;
             file_bytes = handle.size().await?;
         }

@@ -8,15 +8,15 @@
 //! here, so that a crash can fall between them.
 
 use super::super::{
-    BLOCK_BYTES, DirEntry, DiskError, DiskErrorReason, FsFacts, IoBuffer, OpenMode, SMALL_FILE_BYTES_MAX,
+    BLOCK_BYTES, DirEntry, Disk, DiskError, DiskErrorReason, FsFacts, IoBuffer, OpenMode, SMALL_FILE_BYTES_MAX,
 };
 use super::SimDisk;
 use super::faults::FaultOn;
 use super::tree::NodeId;
 use super::world::{Ending, World};
 use crate::disk::Space;
-use crate::disk::dir::temporary;
 use crate::disk::trust;
+use crate::staged_file::StagedFile;
 use std::cell::RefCell;
 use std::future::poll_fn;
 use std::path::{Path, PathBuf};
@@ -206,24 +206,12 @@ impl SimDisk {
         Ok(file.read_at(0, (bytes as usize).next_multiple_of(BLOCK_BYTES)).await?.to_vec())
     }
     pub(in crate::disk) async fn replace_small(&self, path: PathBuf, contents: &[u8]) -> Result<(), DiskError> {
-        let temporary = temporary(&path);
-        match self.remove(temporary.clone()).await {
-            Ok(()) | Err(DiskError { reason: DiskErrorReason::NotFound, .. }) => {}
-            Err(error) => return Err(error),
+        let mut staged = StagedFile::new(&Disk::Sim(self.clone()), &path);
+        match staged.create_with(contents).await {
+            Ok(file) => file.flush().await?,
+            Err(error) => return staged.discard().await.and(Err(error)),
         }
-        let file = self.open(temporary.clone(), OpenMode::CreateNew).await?;
-        if !contents.is_empty() {
-            let mut buffer = IoBuffer::zeroed(contents.len().next_multiple_of(BLOCK_BYTES));
-            buffer[..contents.len()].copy_from_slice(contents);
-            if let Err(error) = file.write_at(Rc::new(buffer), 0).await {
-                self.remove(temporary).await?;
-                return Err(error);
-            }
-            file.set_size(contents.len() as u64).await?;
-        }
-        file.flush().await?;
-        self.rename(temporary, path.clone()).await?;
-        self.sync_dir(parent(&path)).await
+        staged.commit().await
     }
     pub(in crate::disk) async fn space(&self, path: PathBuf) -> Result<Space, DiskError> {
         let look = |world: &mut World| {

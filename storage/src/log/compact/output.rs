@@ -59,8 +59,7 @@ impl Output {
     }
 
     async fn write(&mut self, bytes: usize) -> Result<(), DiskError> {
-        let mut buffer = IoBuffer::zeroed(bytes.next_multiple_of(BLOCK_BYTES));
-        buffer[..bytes].copy_from_slice(&self.unwritten[..bytes]);
+        let buffer = IoBuffer::padded(&self.unwritten[..bytes]);
         self.file.write_at(Rc::new(buffer), self.position).await?;
         self.unwritten.drain(..bytes);
         self.position += bytes as u64;

@@ -1,18 +1,12 @@
-//! The bytes after a log's end: a search for batches that must not be lost, and zeroing.
+//! The bytes after a log's end: are they the remains of torn writes, or batches that must not be lost?
 //!
 //! *Which core*: the log's.
-//! *Invariants*: only bytes at or after the end are zeroed; the bytes before it in the same block are rewritten
-//! unchanged.
-//! *Not here*: finding the end (recover, truncate).
-
-use std::rc::Rc;
+//! *Not here*: finding the end, and erasing what follows it (recover, truncate).
 
 use super::scan::Scanner;
 use crate::batch::{BatchHeader, CRC_START, HEADER_BYTES};
-use crate::disk::{BLOCK_BYTES, DiskError, File, IoBuffer};
+use crate::disk::DiskError;
 
-/// Size of one write of zeros.
-const ZEROS_BYTES: usize = 256 << 10;
 /// Index of the magic byte in a batch.
 const MAGIC_INDEX: u64 = 16;
 /// A batch whose offset is further than this beyond the log's end does not belong to this log.
@@ -20,7 +14,7 @@ const OFFSETS_AHEAD_MAX: i64 = 1 << 32;
 
 /// The bytes after the end of a log, in its last segment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Rest {
+pub(super) struct Remains {
     /// Position after the last byte that is not zero; 0 if all bytes are zero.
     pub(super) nonzero_end: u64,
     /// Position of a valid batch of this log that cannot come from a torn write: it shows that durable records before
@@ -28,11 +22,15 @@ pub(super) struct Rest {
     pub(super) stray: Option<u64>,
 }
 
-impl Rest {
+impl Remains {
     /// Searches from the scanner's position, which is the log's end, to the end of the file. A valid batch more than
     /// `write_bytes` after the log's end, or at `also`, is a stray.
-    pub(super) async fn examine(scanner: &mut Scanner, write_bytes: u64, also: Option<u64>) -> Result<Rest, DiskError> {
-        let mut rest = Rest::default();
+    pub(super) async fn examine(
+        scanner: &mut Scanner,
+        write_bytes: u64,
+        also: Option<u64>,
+    ) -> Result<Remains, DiskError> {
+        let mut rest = Remains::default();
         let (stray_from, mut at) = (scanner.position + write_bytes, scanner.position);
         let mut candidates = Vec::new();
         while at < scanner.file_bytes() {
@@ -83,26 +81,6 @@ async fn is_good_batch(scanner: &mut Scanner, start: u64) -> Result<bool, DiskEr
     }
     let crc = scanner.crc(start + CRC_START as u64, header.batch_bytes - CRC_START).await?;
     Ok(crc == header.crc)
-}
-
-/// Zeros a file from `from` to `to`, without a flush. If `from` is not the first byte of its block, `block` must hold
-/// that block's bytes before `from`, followed by zeros.
-pub(super) async fn zero(file: &File, block: Option<&[u8]>, from: u64, to: u64) -> Result<(), DiskError> {
-    let mut at = from - from % BLOCK_BYTES as u64;
-    if let Some(block) = block {
-        let mut kept = IoBuffer::zeroed(BLOCK_BYTES);
-        kept.copy_from_slice(block);
-        file.write_at(Rc::new(kept), at).await?;
-        at += BLOCK_BYTES as u64;
-    }
-    let zeros = Rc::new(IoBuffer::zeroed(ZEROS_BYTES));
-    while at < to {
-        let bytes = (to - at).next_multiple_of(BLOCK_BYTES as u64).min(ZEROS_BYTES as u64) as usize;
-        let piece = if bytes == ZEROS_BYTES { Rc::clone(&zeros) } else { Rc::new(IoBuffer::zeroed(bytes)) };
-        file.write_at(piece, at).await?;
-        at += bytes as u64;
-    }
-    Ok(())
 }
 
 #[cfg(test)]
