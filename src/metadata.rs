@@ -14,7 +14,6 @@ pub mod archive;
 pub mod change;
 pub mod controller;
 pub mod image;
-pub mod level;
 pub mod node;
 pub mod publish;
 pub mod quorum;

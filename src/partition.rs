@@ -19,19 +19,11 @@ pub mod log_end_marks;
 pub mod offsets;
 pub mod produce_waiters;
 pub mod replica;
-pub mod replication;
 
 #[cfg(test)]
-mod cluster;
-#[cfg(test)]
-mod model;
-#[cfg(test)]
-mod transcripts;
+mod tests;
 
-use serde::{Deserialize, Serialize};
-
-use crate::metadata::image::PartitionEpoch;
-use crate::model::{BrokerId, LeaderEpoch, PartitionId};
+use crate::model::{IsrProposal, LostReplica};
 
 pub use fetch_waiters::FetchTicket;
 pub use follower::Follower;
@@ -53,29 +45,6 @@ pub enum Effect {
     ProposeIsr(Box<IsrProposal>),
     /// Tell the controller that this replica must not lead, and repeat it until the controller has confirmed it.
     ReportLost(LostReplica),
-}
-
-/// A replica that lacks records which it had acknowledged: its disk has lost them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct LostReplica {
-    pub partition: PartitionId,
-    /// The epoch of the leader that noticed the loss.
-    pub leader_epoch: LeaderEpoch,
-    /// The broker with that replica.
-    pub replica: BrokerId,
-}
-
-/// An ISR change that a leader asks the controller for. The controller commits it only if both epochs are current and
-/// each member's broker is alive with the broker epoch that is named. The commit increments the partition epoch even if
-/// the members stay the same, which invalidates the leader's earlier proposals.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct IsrProposal {
-    pub partition: PartitionId,
-    pub leader_epoch: LeaderEpoch,
-    /// The partition epoch that the leader knows.
-    pub partition_epoch: PartitionEpoch,
-    /// Includes the leader.
-    pub isr: isr::ProposedIsr,
 }
 
 /// Effects, in the order in which they must happen.

@@ -6,9 +6,9 @@ use std::time::Instant;
 
 use super::*;
 use crate::metadata::change::{
-    Action, Change, CreateTopics, EndpointRecord, Id, PartitionRecord, RegisterBroker, TopicRecord,
+    Action, Change, CreateTopics, EndpointRecord, PartitionRecord, RegisterBroker, TopicRecord,
 };
-use crate::model::BrokerId;
+use crate::model::{BrokerId, Id};
 
 fn config() -> Config {
     let mut config = Config::default();

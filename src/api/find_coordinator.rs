@@ -19,8 +19,8 @@ use crate::api::{Head, groups, metadata};
 use crate::broker::Broker;
 use crate::metadata::controller::{CONSUMER_OFFSETS, OffsetsTopic, keeps_offsets, offsets_topic};
 use crate::metadata::image::Broker as RegisteredBroker;
-use crate::metadata::level;
 use crate::metadata::request::{Reply, Request};
+use crate::model::level;
 
 /// How long a request waits for the creation of the topic. Then the client must retry, so that its later requests are
 /// not delayed any longer.

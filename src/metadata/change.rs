@@ -10,9 +10,8 @@
 //! *Why* hand-written prost messages: building needs no protoc, and this file shows the format.
 
 use prost::Message;
-use uuid::Uuid;
 
-use crate::model::{BrokerId, TopicId};
+use crate::model::{BrokerId, Id};
 
 mod check;
 
@@ -75,17 +74,6 @@ pub enum Action {
     /// Renames a topic. The directories of its partitions keep their names.
     #[prost(message, tag = "12")]
     RenameTopic(RenameTopic),
-}
-
-/// A UUID as two integers, which need neither a length check nor an allocation.
-#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-pub struct Id {
-    /// The more significant half.
-    #[prost(fixed64, tag = "1")]
-    pub high: u64,
-    /// The less significant half.
-    #[prost(fixed64, tag = "2")]
-    pub low: u64,
 }
 
 /// A config's name and value; without a value, the config is removed and its default applies again.
@@ -396,27 +384,6 @@ impl Change {
     }
 }
 
-impl From<Uuid> for Id {
-    fn from(uuid: Uuid) -> Id {
-        let (high, low) = uuid.as_u64_pair();
-        Id { high, low }
-    }
-}
-impl From<Id> for Uuid {
-    fn from(id: Id) -> Uuid {
-        Uuid::from_u64_pair(id.high, id.low)
-    }
-}
-impl From<TopicId> for Id {
-    fn from(id: TopicId) -> Id {
-        id.0.into()
-    }
-}
-impl From<Id> for TopicId {
-    fn from(id: Id) -> TopicId {
-        TopicId(id.into())
-    }
-}
 impl From<BrokerId> for ConfigOwner {
     fn from(broker: BrokerId) -> ConfigOwner {
         ConfigOwner::Broker(broker.0)

@@ -124,6 +124,4 @@ fn duplicates<'a, T: Ord + 'a>(items: impl Iterator<Item = &'a T>) -> Vec<&'a T>
 #[cfg(test)]
 mod tests;
 #[cfg(test)]
-mod transcripts;
-#[cfg(test)]
-pub(crate) use transcripts::rules;
+pub(crate) use tests::transcripts::rules;

@@ -16,8 +16,7 @@ use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 use uuid::Uuid;
 
-use crate::metadata::level;
-use crate::model::{BrokerId, LeaderEpoch, PartitionId, ProducerId, TopicId};
+use crate::model::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch, PartitionId, ProducerId, TopicId, level};
 
 mod apply;
 mod delta;
@@ -28,15 +27,6 @@ pub use apply::ApplyError;
 pub use delta::Delta;
 pub use ordered_map::OrderedMap;
 pub use snapshot::ImageError;
-
-/// Kafka's partition epoch: every change of a partition's metadata record increments it.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct PartitionEpoch(pub i32);
-
-/// Kafka's broker epoch: the index of the raft entry that registered the broker, so a later registration has a larger
-/// one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct BrokerEpoch(pub i64);
 
 /// A short list of brokers.
 pub type BrokerList = SmallVec<[BrokerId; 4]>;

@@ -132,7 +132,8 @@ mod tests {
     use futures_lite::future::{block_on, poll_once};
 
     use super::*;
-    use crate::metadata::change::{Action, Change, CreateTopics, DeleteTopics, Id, PartitionRecord, TopicRecord};
+    use crate::metadata::change::{Action, Change, CreateTopics, DeleteTopics, PartitionRecord, TopicRecord};
+    use crate::model::Id;
 
     fn create(image: &Image, low: u64) -> Publication {
         let partition = PartitionRecord {

@@ -15,10 +15,7 @@ use crate::metadata::controller::{
     Election, FailedLog, Heartbeat, IncarnationError, NewTopic, OffsetsTopic, PartitionIncrease, PartitionName,
     ProducerIdBlock, RegisterBrokerError, TopicRef,
 };
-use crate::metadata::image::BrokerEpoch;
-use crate::model::BrokerId;
-use crate::partition::isr::IsrAnswer;
-use crate::partition::{IsrProposal, LostReplica};
+use crate::model::{BrokerEpoch, BrokerId, IsrAnswer, IsrProposal, LostReplica};
 
 /// A request to the metadata core.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -10,7 +10,7 @@
 use storage::epochs::EpochCache;
 
 use crate::model::LeaderEpoch;
-use crate::partition::replication::{SessionAnswer, SessionRequest};
+use crate::model::replication::{SessionAnswer, SessionRequest};
 
 /// The first offset that a follower needs if it has no record of the leader's log `log_start..log_end`. `None`: it has
 /// some, and the leader can continue at the follower's log end. The leader sends the whole batch that contains this

@@ -13,9 +13,9 @@ use storage::epochs::EpochCache;
 
 use crate::injected::InjectedFaults;
 use crate::model::LeaderEpoch;
+use crate::model::replication::{Data, ReplicaAck, ReplicaLogStart, SessionAnswer, SessionRequest};
 use crate::partition::divergence;
 use crate::partition::offsets::{FlushedEndOffset, HighWatermark, LogEndOffset, LogStartOffset, ReplicaOffsets};
-use crate::partition::replication::{Data, ReplicaAck, ReplicaLogStart, SessionAnswer, SessionRequest};
 
 /// What the shard must do next, until the logs agree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -9,13 +9,11 @@
 
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
 use crate::injected::InjectedFaults;
 use crate::limits;
-use crate::metadata::image::{BrokerEpoch, PartitionEpoch};
-use crate::model::BrokerId;
+use crate::model::{BrokerEpoch, BrokerId, IsrAnswer, IsrMember, PartitionEpoch, ProposedIsr};
 use crate::partition::append_marks::AppendMarks;
 use crate::partition::log_end_marks::LogEndMarks;
 use crate::partition::offsets::{FlushedEndOffset, HighWatermark, ReplicaOffsets};
@@ -39,32 +37,6 @@ pub struct AssignedReplica {
     pub is_eligible_leader: bool,
     /// The broker's epoch; `None` if it is fenced or not registered, or if its log is offline.
     pub live_as: Option<BrokerEpoch>,
-}
-
-/// A member of a proposed ISR. The controller checks the broker epoch, so that a replica that has crashed since cannot
-/// join.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct IsrMember {
-    pub broker: BrokerId,
-    /// The broker's epoch in the leader's metadata.
-    pub broker_epoch: Option<BrokerEpoch>,
-}
-
-/// Includes the leader.
-pub type ProposedIsr = SmallVec<[IsrMember; 3]>;
-
-/// The controller's answer to an ISR proposal.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum IsrAnswer {
-    /// Committed, with this new partition epoch. Only leaders of earlier builds read the value.
-    Committed(PartitionEpoch),
-    /// Not committed: a member is fenced, shutting down or has another broker epoch, or the controller did not try.
-    Refused,
-    /// Not committed: an epoch in the proposal is old, or the topic is deleted. The newer metadata is on its way to the
-    /// leader.
-    Superseded,
-    /// It may have been committed, or may still be: there was no answer, or an inconclusive one.
-    Unknown,
 }
 
 #[derive(Clone, Debug)]

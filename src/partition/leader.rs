@@ -11,16 +11,17 @@ use std::time::Duration;
 use storage::epochs::EpochCache;
 
 use crate::injected::InjectedFaults;
-use crate::metadata::image::{BrokerEpoch, PartitionEpoch};
-use crate::model::{BrokerId, LeaderEpoch, PartitionId};
+use crate::model::replication::{ReplicaAck, SessionAnswer, SessionRequest};
+use crate::model::{
+    BrokerEpoch, BrokerId, IsrAnswer, IsrProposal, LeaderEpoch, LostReplica, PartitionEpoch, PartitionId,
+};
 use crate::partition::divergence;
 use crate::partition::fetch_waiters::{FetchTicket, FetchWaiters};
-use crate::partition::isr::{Assignment, Isr, IsrAnswer, ReplicaStatus};
+use crate::partition::isr::{Assignment, Isr, ReplicaStatus};
 use crate::partition::offsets::{FlushedEndOffset, HighWatermark, LogEndOffset, LogStartOffset, ReplicaOffsets};
 use crate::partition::produce_waiters::{Acks, ProduceWaiters, Waiter};
 use crate::partition::replica::{LagLimits, ReplicationSession};
-use crate::partition::replication::{ReplicaAck, SessionAnswer, SessionRequest};
-use crate::partition::{AckError, Acknowledged, Effect, Effects, IsrProposal, LostReplica};
+use crate::partition::{AckError, Acknowledged, Effect, Effects};
 use crate::rt::Monotonic;
 
 /// Fewer replicas are in sync than `min.insync.replicas`: nothing was written.

@@ -9,8 +9,7 @@ use std::fmt;
 use std::time::Duration;
 
 use crate::limits;
-use crate::metadata::image::BrokerEpoch;
-use crate::model::BrokerId;
+use crate::model::{BrokerEpoch, BrokerId};
 use crate::partition::log_end_marks::LogEndMarks;
 use crate::partition::offsets::HighWatermark;
 use crate::rt::Monotonic;

@@ -8,9 +8,7 @@
 use prost::Message;
 use uuid::Uuid;
 
-use crate::metadata::change::Id;
-use crate::metadata::image::BrokerEpoch;
-use crate::model::BrokerId;
+use crate::model::{BrokerEpoch, BrokerId, Id};
 use crate::peer::supported::Supported;
 
 /// The format of a hello. It stays 1, because the first release refuses all others. The messages after the hello have

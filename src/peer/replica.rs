@@ -30,8 +30,8 @@ pub use encode::{DataHead, EntryWriter};
 
 use bytes::Bytes;
 
+use crate::model::replication::{ReplicaAck, ReplicaLogStart, SessionAnswer, SessionRequest};
 use crate::model::{LeaderEpoch, PartitionId};
-use crate::partition::replication::{ReplicaAck, ReplicaLogStart, SessionAnswer, SessionRequest};
 
 /// Size of a data entry without its batches, in bytes.
 pub const DATA_HEAD_BYTES: usize = 1 + 20 + 4 + 4 + 8 + 8 + 4;

@@ -10,7 +10,7 @@
 //! | 2 | followers report what they have deleted; brokers can ask for other leaders while their disk does not work |
 //! | 3 | leaders report followers that have lost records; brokers can request the topic of committed offsets |
 
-use crate::metadata::level;
+use crate::model::level;
 
 /// The first version in which followers report up to where they have deleted records.
 pub const TELLS_LOG_START: u32 = 2;

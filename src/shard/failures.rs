@@ -17,8 +17,7 @@ use std::time::Duration;
 use crate::limits;
 use crate::metadata::controller::FailedLog;
 use crate::metadata::request as metadata_request;
-use crate::model::PartitionId;
-use crate::partition::LostReplica;
+use crate::model::{LostReplica, PartitionId};
 use crate::shard::{Shard, State};
 
 /// Reports failed logs, and followers that have lost records, for as long as the shard lives.

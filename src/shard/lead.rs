@@ -25,8 +25,7 @@ use net::peer_frame::PeerFrameReader;
 use net::stream::Accepted;
 
 use crate::limits;
-use crate::metadata::image::BrokerEpoch;
-use crate::model::BrokerId;
+use crate::model::{BrokerEpoch, BrokerId};
 use crate::peer::hello::{Hello, Purpose};
 use crate::peer::supported::{Supported, TELLS_LOG_START};
 use crate::shard::Shard;

@@ -15,10 +15,10 @@ use crate::injected::InjectedFaults;
 use crate::limits;
 use crate::local::Gate;
 use crate::metrics::PartitionMetrics;
-use crate::model::{BrokerId, LeaderEpoch, PartitionId};
+use crate::model::replication::SessionRequest;
+use crate::model::{BrokerId, IsrProposal, LeaderEpoch, PartitionId};
 use crate::partition::offsets::{FlushedEndOffset, HighWatermark, LogStartOffset, ReplicaOffsets};
-use crate::partition::replication::SessionRequest;
-use crate::partition::{AckError, Effects, Follower, IsrProposal, Leader};
+use crate::partition::{AckError, Effects, Follower, Leader};
 use crate::shard::follow::LeaderStream;
 use crate::shard::lead::FollowerStream;
 

@@ -2,11 +2,10 @@
 
 use bytes::Bytes;
 use chronik::metadata::controller::NewTopic;
-use chronik::metadata::image::BrokerEpoch;
 use chronik::metadata::quorum::message;
 use chronik::metadata::request::{Reply, Request, SubmitError};
-use chronik::model::{BrokerId, LeaderEpoch, PartitionId, TopicId};
-use chronik::partition::replication::{ReplicaAck, SessionAnswer, SessionRequest};
+use chronik::model::replication::{ReplicaAck, SessionAnswer, SessionRequest};
+use chronik::model::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionId, TopicId};
 use chronik::peer::hello::{Answer, Hello, PEER_FORMAT, Purpose, Welcome};
 use chronik::peer::replica::{DataHead, Entries, EntryWriter};
 use chronik::peer::supported::Supported;

@@ -26,14 +26,14 @@ use crate::local::Budget;
 use crate::mesh::{self, Mesh};
 use crate::message::{Core, MetadataRequest, Request};
 use crate::metadata::change::{
-    Action, Change, ChangePartitions, EndpointRecord, Id, PartitionChange, PartitionRecord, RegisterBroker,
+    Action, Change, ChangePartitions, EndpointRecord, PartitionChange, PartitionRecord, RegisterBroker,
 };
 use crate::metadata::controller::{allocate_producer_ids, alter_configs, create_topics, rules};
 use crate::metadata::image::Image;
 use crate::metadata::publish::Publication;
 use crate::metadata::request::{self as metadata_request, SubmitError};
 use crate::metrics::Metrics;
-use crate::model::{BrokerId, ShardId, TopicId};
+use crate::model::{BrokerId, Id, ShardId, TopicId};
 use crate::rt::Rt;
 use crate::rt::sim::SimRuntime;
 use crate::shard::{Parts, Shard};

@@ -5,9 +5,10 @@
 //! replica, and each in-sync replica is a replica.
 
 use super::{
-    Action, AllocateProducerIds, CHANGE_FORMAT, Change, ChangeError, ConfigChange, ConfigOwner, Id, NO_LEADER,
+    Action, AllocateProducerIds, CHANGE_FORMAT, Change, ChangeError, ConfigChange, ConfigOwner, NO_LEADER,
     PartitionChange, PartitionRecord, RegisterBroker, TopicRecord,
 };
+use crate::model::Id;
 
 pub(super) fn change(change: &Change) -> Result<(), ChangeError> {
     let Some(action) = change.action.as_ref().filter(|_| change.format == CHANGE_FORMAT) else {

@@ -10,8 +10,8 @@ use super::{Decision, Rules, succession};
 use crate::metadata::change::{
     self, Action, BeginLeaving, Change, FenceBrokers, PRODUCER_ID_BLOCK, PartitionChange, Reason, RegisterBroker,
 };
-use crate::metadata::image::{Broker, BrokerEpoch, Endpoint, Image, PeerAddress};
-use crate::model::{BrokerId, ProducerId};
+use crate::metadata::image::{Broker, Endpoint, Image, PeerAddress};
+use crate::model::{BrokerEpoch, BrokerId, ProducerId};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BrokerRegistration {

@@ -8,8 +8,8 @@
 use super::brokers::incarnation;
 use super::{Decision, IncarnationError, Rules, succession};
 use crate::metadata::change::{PartitionChange, Reason};
-use crate::metadata::image::{BrokerEpoch, Image};
-use crate::model::{BrokerId, PartitionId};
+use crate::metadata::image::Image;
+use crate::model::{BrokerEpoch, BrokerId, PartitionId};
 
 /// Moves leadership away from a broker that can currently neither write nor read.
 pub fn hand_over(

@@ -12,10 +12,8 @@ use super::brokers::incarnation;
 use super::succession::{self, Terms};
 use super::{Decision, IncarnationError, Rules};
 use crate::metadata::change::Reason;
-use crate::metadata::image::{BrokerEpoch, BrokerList, Image, Partition};
-use crate::model::{BrokerId, PartitionId};
-use crate::partition::IsrProposal;
-use crate::partition::isr::IsrAnswer;
+use crate::metadata::image::{BrokerList, Image, Partition};
+use crate::model::{BrokerEpoch, BrokerId, IsrAnswer, IsrProposal, PartitionId};
 
 /// Decides about the proposals of one broker; all accepted ones become one change. `may_join` tells whether a broker
 /// may join now, for reasons that its registration does not show, such as a failing disk.
@@ -72,7 +70,7 @@ fn refusal(image: &Image, broker: BrokerId, before: &Partition, proposal: &IsrPr
     if !members.contains(&broker) || !is_one_of_each || !members.iter().all(|id| before.replicas.contains(id)) {
         return Some(IsrAnswer::Refused);
     }
-    let is_eligible = |member: &crate::partition::isr::IsrMember| {
+    let is_eligible = |member: &crate::model::IsrMember| {
         let registered = image.brokers().get(&member.broker).filter(|_| !before.offline.contains(&member.broker));
         registered.is_some_and(|registered| registered.is_live() && member.broker_epoch == Some(registered.epoch))
     };

@@ -12,9 +12,8 @@ use super::brokers::incarnation;
 use super::succession::{self, Terms};
 use super::{Decision, IncarnationError, Rules};
 use crate::metadata::change::{PartitionChange, Reason};
-use crate::metadata::image::{BrokerEpoch, Image};
-use crate::model::{BrokerId, PartitionId};
-use crate::partition::LostReplica;
+use crate::metadata::image::Image;
+use crate::model::{BrokerEpoch, BrokerId, LostReplica, PartitionId};
 
 /// Removes lost replicas, in partitions that `broker` leads, from the in-sync and the eligible replicas.
 pub fn report_lost_replicas(

@@ -16,8 +16,8 @@ use super::brokers::incarnation;
 use super::succession::{self, Terms};
 use super::{Decision, IncarnationError, Rules};
 use crate::metadata::change::{PartitionChange, Reason};
-use crate::metadata::image::{BrokerEpoch, Image};
-use crate::model::{BrokerId, LeaderEpoch, PartitionId};
+use crate::metadata::image::Image;
+use crate::model::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionId};
 
 /// A replica whose log can no longer be written or read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

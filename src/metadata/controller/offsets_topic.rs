@@ -19,8 +19,7 @@ use crate::metadata::change::{
     Action, Change, ConfigChange, ConfigOwner, ConfigRecord, CreateTopics, RenameTopic, SetConfigs, TopicRecord,
 };
 use crate::metadata::image::{Image, Topic};
-use crate::metadata::level;
-use crate::model::TopicId;
+use crate::model::{TopicId, level};
 
 pub(super) const CLEANUP_POLICY: &str = "cleanup.policy";
 /// The new name of the ordinary topic; a number is appended if that name is taken.

@@ -12,8 +12,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::metadata::image::{Broker, BrokerEpoch};
-use crate::model::BrokerId;
+use crate::metadata::image::Broker;
+use crate::model::{BrokerEpoch, BrokerId};
 use crate::rt::Monotonic;
 
 /// Messages that a process sent before it ended may arrive until this long after the first refusal. A broker that is

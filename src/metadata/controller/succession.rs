@@ -22,8 +22,8 @@ use crate::injected::InjectedFaults;
 use crate::metadata::change::{
     Action, CHANGE_BYTES_MAX, Change, ChangePartitions, PartitionChange, PartitionRecord, Reason,
 };
-use crate::metadata::image::{BrokerList, Configs, Image, Partition, PartitionEpoch, Topic};
-use crate::model::{BrokerId, LeaderEpoch, TopicId};
+use crate::metadata::image::{BrokerList, Configs, Image, Partition, Topic};
+use crate::model::{BrokerId, LeaderEpoch, PartitionEpoch, TopicId};
 
 /// Maximum size of the partitions in one command, in bytes; the rest is room for the command's other fields.
 const PARTITION_BYTES_MAX: usize = CHANGE_BYTES_MAX - (64 << 10);

@@ -3,18 +3,18 @@
 
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
+pub(super) mod transcripts;
+
 use std::collections::BTreeSet;
 
 use proptest::prelude::*;
 use uuid::Uuid;
 
-use super::transcripts::rules;
+use self::transcripts::rules;
 use super::*;
 use crate::metadata::change::{Action, Change};
-use crate::metadata::image::{BrokerEpoch, Delta, Endpoint, Image, Partition, PeerAddress, Voter};
-use crate::model::{BrokerId, LeaderEpoch, PartitionId, TopicId};
-use crate::partition::IsrProposal;
-use crate::partition::isr::{IsrAnswer, IsrMember};
+use crate::metadata::image::{Delta, Endpoint, Image, Partition, PeerAddress, Voter};
+use crate::model::{BrokerEpoch, BrokerId, IsrAnswer, IsrMember, IsrProposal, LeaderEpoch, PartitionId, TopicId};
 
 /// The image of a group with `voters` voters and no brokers.
 pub(crate) fn image_of(voters: i32) -> Image {
@@ -225,7 +225,7 @@ impl Cluster {
         let proposal = IsrProposal {
             partition: id,
             leader_epoch: LeaderEpoch(before.leader_epoch.0),
-            partition_epoch: crate::metadata::image::PartitionEpoch(before.partition_epoch.0 - i32::from(stale)),
+            partition_epoch: crate::model::PartitionEpoch(before.partition_epoch.0 - i32::from(stale)),
             isr: members.map(member).collect(),
         };
         let decision = alter_isr(

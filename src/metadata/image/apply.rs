@@ -8,16 +8,13 @@
 
 use std::sync::Arc;
 
-use super::{
-    Broker, BrokerEpoch, Configs, Delta, Endpoint, Image, OrderedMap, Partition, PartitionEpoch, PeerAddress, Topic,
-    TopicName,
-};
+use super::{Broker, Configs, Delta, Endpoint, Image, OrderedMap, Partition, PeerAddress, Topic, TopicName};
 use crate::metadata::change::{
     Action, AllocateProducerIds, BeginLeaving, BindVoter, Change, ConfigChange, ConfigOwner, ConfigRecord,
     EndpointRecord, FenceBrokers, NO_LEADER, NewPartitions, PartitionChange, PartitionRecord, RegisterBroker,
     RenameTopic, SetFeature, TopicRecord,
 };
-use crate::model::{BrokerId, LeaderEpoch, PartitionId, TopicId};
+use crate::model::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch, PartitionId, TopicId};
 
 /// Why a command does not fit the image.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -11,9 +11,9 @@ use std::sync::Arc;
 
 use prost::Message;
 
-use super::{Broker, BrokerEpoch, Configs, Image, Topic, Voter, apply};
-use crate::metadata::change::{self, ConfigChange, ConfigOwner, ConfigRecord, Id, RegisterBroker, TopicRecord};
-use crate::model::BrokerId;
+use super::{Broker, Configs, Image, Topic, Voter, apply};
+use crate::metadata::change::{self, ConfigChange, ConfigOwner, ConfigRecord, RegisterBroker, TopicRecord};
+use crate::model::{BrokerEpoch, BrokerId, Id};
 
 /// The version of the format that this build writes, and the newest that it reads.
 const IMAGE_FORMAT: u32 = 1;

@@ -4,6 +4,7 @@
 
 use super::*;
 use crate::metadata::change::*;
+use crate::model::Id;
 use proptest::prelude::*;
 
 fn step(image: &Image, action: Action) -> (Image, Delta) {

@@ -7,9 +7,9 @@ use crate::metadata::controller::{
     create_partitions, create_topics, delete_topics, elect_leaders, hand_over, heartbeat, register_broker,
     report_failed_logs, report_lost_replicas,
 };
-use crate::metadata::image::{BrokerEpoch, Image};
+use crate::metadata::image::Image;
 use crate::metadata::request::{Quorum, Reply, Request};
-use crate::model::TopicId;
+use crate::model::{BrokerEpoch, TopicId};
 use crate::rt::Monotonic;
 
 /// What a decision depends on besides the request.

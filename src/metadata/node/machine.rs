@@ -23,13 +23,12 @@ use crate::local::{OneshotReceiver, OneshotSender, oneshot};
 use crate::metadata::change::Change;
 use crate::metadata::controller::{Decision, Refusals, Rules};
 use crate::metadata::image::{Delta, Image, Voter};
-use crate::metadata::level;
 use crate::metadata::publish::Publication;
 use crate::metadata::raft_log::RECORD_BYTES_MAX;
 use crate::metadata::raft_log::record::LogRecord;
 use crate::metadata::raft_log::tail::{SnapshotImage, TAIL_BYTES_MAX, Tail};
 use crate::metadata::request::{Reply, Request, SubmitError};
-use crate::model::{BrokerId, TopicId};
+use crate::model::{BrokerId, TopicId, level};
 use crate::rt::Monotonic;
 
 mod controller_state;

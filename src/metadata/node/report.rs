@@ -3,9 +3,9 @@
 //!
 //! *Which core*: metadata. *Invariants*: the number of lines per command is bounded.
 
-use crate::metadata::change::{Action, Change, Id, PartitionChange, Reason};
+use crate::metadata::change::{Action, Change, PartitionChange, Reason};
 use crate::metadata::image::{Image, Partition};
-use crate::model::{BrokerId, PartitionId};
+use crate::model::{BrokerId, Id, PartitionId};
 
 /// Maximum number of partitions or topics of one command that are logged with a line each; the rest is only counted.
 const LINES_MAX: usize = 200;

@@ -8,8 +8,7 @@ use prost::Message as _;
 use raft::eraftpb::{ConfState, Entry, EntryType, HardState};
 
 use super::{Identity, RECORD_BYTES_MAX};
-use crate::metadata::change::Id;
-use crate::model::BrokerId;
+use crate::model::{BrokerId, Id};
 
 /// Size of a record's header in bytes; records are aligned to it.
 pub const RECORD_ALIGN: usize = 32;

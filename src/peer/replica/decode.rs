@@ -4,8 +4,8 @@ use bytes::{Buf, Bytes};
 use uuid::Uuid;
 
 use super::{ACK, ANSWER, CLOSED, DATA, DELETED, DataEntry, Entry, LEAVE, OPEN, Word};
+use crate::model::replication::{ReplicaAck, ReplicaLogStart, SessionAnswer, SessionRequest};
 use crate::model::{LeaderEpoch, PartitionId, TopicId};
-use crate::partition::replication::{ReplicaAck, ReplicaLogStart, SessionAnswer, SessionRequest};
 
 /// A frame that does not consist of valid entries. The caller must close the stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -4,7 +4,7 @@ use storage::ids::PartitionId;
 
 use super::{ACK, ANSWER, CLOSED, DATA, DELETED, LEAVE, OPEN};
 use crate::model::LeaderEpoch;
-use crate::partition::replication::{ReplicaAck, ReplicaLogStart, SessionAnswer, SessionRequest};
+use crate::model::replication::{ReplicaAck, ReplicaLogStart, SessionAnswer, SessionRequest};
 
 /// Collects the entries of a frame. The next frame reuses its memory.
 #[derive(Debug, Default)]

@@ -17,11 +17,10 @@ use crate::config;
 use crate::metadata::archive::Archive;
 use crate::metadata::controller::Rules;
 use crate::metadata::image::Configs;
-use crate::metadata::level;
 use crate::metadata::node::{Node, NodeOptions, initial_voter};
 use crate::metadata::quorum::{Bootstrap, Control, InitialConfig, Peers, Transport};
 use crate::metadata::raft_log::{self, open};
-use crate::model::BrokerId;
+use crate::model::{BrokerId, level};
 use crate::peer::Local;
 use crate::server::{Setup, World};
 

@@ -15,13 +15,13 @@ use futures_lite::future::or;
 
 use crate::limits;
 use crate::metadata::controller::{BrokerRegistration, Heartbeat};
-use crate::metadata::image::{BrokerEpoch, Image};
+use crate::metadata::image::Image;
 use crate::metadata::node::Node;
 use crate::metadata::quorum::Control;
 use crate::metadata::request::{Reply, Request, SubmitError};
 use crate::metadata::wait::Signal;
 use crate::metrics::Metrics;
-use crate::model::BrokerId;
+use crate::model::{BrokerEpoch, BrokerId};
 use crate::rt::{Monotonic, Rt};
 
 pub(super) struct Session {

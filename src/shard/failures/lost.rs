@@ -5,7 +5,7 @@
 
 use crate::limits;
 use crate::metadata::request::Request;
-use crate::partition::LostReplica;
+use crate::model::LostReplica;
 use crate::shard::{Shard, State};
 
 impl Shard {

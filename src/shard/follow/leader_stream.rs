@@ -12,8 +12,7 @@ use std::time::Duration;
 
 use crate::limits;
 use crate::local::Notify;
-use crate::metadata::image::BrokerEpoch;
-use crate::model::{BrokerId, PartitionId};
+use crate::model::{BrokerEpoch, BrokerId, PartitionId};
 use crate::peer::supported::TELLS_LOG_START;
 use crate::rt::Monotonic;
 

@@ -13,9 +13,9 @@ use storage::epoch_journal::EpochChange;
 use storage::log::{AppendError, FollowError};
 
 use crate::model::PartitionId;
+use crate::model::replication::{BatchSpan, Data, SessionAnswer};
 use crate::partition::follower::{Effect, LeaderFault};
 use crate::partition::offsets::LogEndOffset;
-use crate::partition::replication::{BatchSpan, Data, SessionAnswer};
 use crate::peer::replica::{BadEntry, DataEntry, Entries, Entry, Word};
 use crate::shard::follow::send::follower_on;
 use crate::shard::follow::{LeaderStream, Wanted, name_of};

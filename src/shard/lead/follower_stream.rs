@@ -13,9 +13,8 @@ use storage::log::ReadDone;
 
 use crate::limits;
 use crate::local::Notify;
-use crate::metadata::image::BrokerEpoch;
-use crate::model::{BrokerId, LeaderEpoch, PartitionId};
-use crate::partition::replication::SessionAnswer;
+use crate::model::replication::SessionAnswer;
+use crate::model::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionId};
 use crate::shard::Map;
 
 pub(crate) struct FollowerStream {

@@ -14,8 +14,7 @@ use std::time::Duration;
 use crate::limits;
 use crate::local::Notify;
 use crate::metadata::request as metadata_request;
-use crate::partition::IsrProposal;
-use crate::partition::isr::IsrAnswer;
+use crate::model::{IsrAnswer, IsrProposal};
 use crate::shard::replica::Role;
 use crate::shard::{Shard, State};
 

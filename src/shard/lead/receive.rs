@@ -12,9 +12,9 @@ use storage::log::{Log, ReadError};
 
 use crate::limits;
 use crate::model::PartitionId;
+use crate::model::replication::{ReplicaAck, ReplicaLogStart, SessionAnswer, SessionRequest};
 use crate::partition::Effects;
 use crate::partition::leader::AckBeyondLogEnd;
-use crate::partition::replication::{ReplicaAck, ReplicaLogStart, SessionAnswer, SessionRequest};
 use crate::peer::replica::{BadEntry, Entries, Entry, Word};
 use crate::shard::lead::FollowerStream;
 use crate::shard::lead::follower_stream::Place;

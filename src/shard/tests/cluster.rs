@@ -32,11 +32,11 @@ use crate::mesh::{self, Caller, Mesh, ReplyFuture};
 use crate::message::{
     Core, DeleteRecordsError, DeleteRecordsPart, ProduceOrder, ProduceOutcome, ProducePart, ReplicaStream, Request,
 };
-use crate::metadata::change::{Action, EndpointRecord, Id, RegisterBroker};
+use crate::metadata::change::{Action, EndpointRecord, RegisterBroker};
 use crate::metadata::image::{Delta, Image};
 use crate::metadata::publish::Publication;
 use crate::metrics::Metrics;
-use crate::model::{BrokerId, LeaderEpoch, ShardId};
+use crate::model::{BrokerId, Id, LeaderEpoch, ShardId};
 use crate::partition::Acks;
 use crate::peer::{self, Local};
 use crate::rt::Rt;

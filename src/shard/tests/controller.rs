@@ -11,15 +11,13 @@ use crate::local::Queue;
 use crate::mesh::{Caller, Mesh};
 use crate::message::{Core, MetadataRequest, Request};
 use crate::metadata::change::{
-    Action, Change, ChangePartitions, CreateTopics, FenceBrokers, Id, PartitionChange, PartitionRecord, TopicRecord,
+    Action, Change, ChangePartitions, CreateTopics, FenceBrokers, PartitionChange, PartitionRecord, TopicRecord,
 };
 use crate::metadata::controller::{FailedLog, report_failed_logs, rules};
-use crate::metadata::image::{BrokerEpoch, Configs, Image, Partition};
+use crate::metadata::image::{Configs, Image, Partition};
 use crate::metadata::publish::Publication;
 use crate::metadata::request::{self as metadata_request, SubmitError};
-use crate::model::{BrokerId, ShardId};
-use crate::partition::IsrProposal;
-use crate::partition::isr::IsrAnswer;
+use crate::model::{BrokerEpoch, BrokerId, Id, IsrAnswer, IsrProposal, ShardId};
 use crate::rt::Rt;
 
 const TOPIC: Id = Id { high: 1, low: 1 };

@@ -4,8 +4,6 @@
 //! `search` runs many seeds. A scenario (`broker`, `cluster`, `compacted`, `groups`, and `toy` in tests) says what runs
 //! in the world and what must hold.
 
-#[cfg(test)]
-mod bootstrap;
 mod broker;
 mod check;
 mod client;
@@ -22,7 +20,7 @@ mod replicas;
 mod scenario;
 mod search;
 #[cfg(test)]
-mod toy;
+mod tests;
 mod trace;
 mod wire;
 mod world;

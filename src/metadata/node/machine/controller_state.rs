@@ -14,8 +14,8 @@ use super::Machine;
 use crate::metadata::change::{Action, Change, SetFeature};
 use crate::metadata::controller::{Liveness, balance, fence_brokers, recompute_leaders};
 use crate::metadata::image::{Broker, Image, Voter};
-use crate::metadata::level;
 use crate::metadata::request::{Quorum, QuorumVoter, Request};
+use crate::model::level;
 use crate::rt::Monotonic;
 
 /// The leader keeps the entries that a slow voter still needs, until the voter has been silent for this long. After

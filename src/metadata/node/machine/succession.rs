@@ -10,8 +10,7 @@
 use raft::{INVALID_ID, StateRole};
 
 use super::Machine;
-use crate::metadata::image::BrokerEpoch;
-use crate::model::BrokerId;
+use crate::model::{BrokerEpoch, BrokerId};
 use crate::rt::Monotonic;
 
 /// A voter as this broker knew it when it began to dial.

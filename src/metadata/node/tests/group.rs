@@ -12,11 +12,11 @@ use uuid::Uuid;
 
 use super::world::{content, create, created, dir, heartbeat, registration, rules};
 use crate::metadata::controller::{Heartbeat, NewTopic, Rules};
-use crate::metadata::image::{BrokerEpoch, Image, Voter};
+use crate::metadata::image::{Image, Voter};
 use crate::metadata::node::{Node, NodeOptions, initial_voter};
 use crate::metadata::raft_log::Identity;
 use crate::metadata::request::{Reply, Request, SubmitError};
-use crate::model::BrokerId;
+use crate::model::{BrokerEpoch, BrokerId};
 use crate::rt::Rt;
 use crate::rt::sim::{SimExecutor, SimRuntime};
 

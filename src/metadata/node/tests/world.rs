@@ -11,11 +11,11 @@ use uuid::Uuid;
 
 use crate::injected::InjectedFaults;
 use crate::metadata::controller::{BrokerRegistration, NewTopic, ProducerIdBlock, Rules};
-use crate::metadata::image::{BrokerEpoch, Endpoint, Image};
+use crate::metadata::image::{Endpoint, Image};
 use crate::metadata::node::{Node, NodeOptions};
 use crate::metadata::raft_log::{Identity, OpenError};
 use crate::metadata::request::{Reply, Request, SubmitError};
-use crate::model::BrokerId;
+use crate::model::{BrokerEpoch, BrokerId};
 use crate::rt::Rt;
 use crate::rt::sim::{SimExecutor, SimRuntime};
 

@@ -7,8 +7,7 @@
 use prost::Message;
 use uuid::Uuid;
 
-use crate::metadata::change::Id;
-use crate::model::BrokerId;
+use crate::model::{BrokerId, Id};
 
 /// The configuration that a cluster begins with. It never changes.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -3,9 +3,8 @@
 //! *Invariants*: each request to the controller causes a bounded number of log lines.
 //! *Not here*: committed changes, which the controller logs once.
 
-use crate::model::BrokerId;
-use crate::partition::isr::IsrAnswer;
-use crate::partition::{IsrProposal, Leader};
+use crate::model::{BrokerId, IsrAnswer, IsrProposal};
+use crate::partition::Leader;
 use crate::rt::Monotonic;
 use crate::shard::State;
 

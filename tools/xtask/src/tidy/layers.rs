@@ -31,7 +31,6 @@ const LAYERS: &[(&str, u8)] = &[
     ("partition", 2),
     ("metadata::change", 2),
     ("metadata::image", 2),
-    ("metadata::level", 2),
     ("metadata::controller", 2),
     ("metadata::request", 2),
     ("metadata::wait", 1),

@@ -25,16 +25,15 @@ use storage::ids::{PartitionId, TopicId};
 
 use super::{Input, ReplicaInput, offsets};
 use crate::injected::InjectedFaults;
-use crate::metadata::image::{BrokerEpoch, PartitionEpoch};
-use crate::model::{BrokerId, LeaderEpoch};
+use crate::model::replication::{ReplicaAck, SessionRequest};
+use crate::model::{BrokerEpoch, BrokerId, IsrAnswer, IsrProposal, LeaderEpoch, PartitionEpoch};
 use crate::partition::fetch_waiters::FetchTicket;
-use crate::partition::isr::{AssignedReplica, Assignment, IsrAnswer};
+use crate::partition::isr::{AssignedReplica, Assignment};
 use crate::partition::leader::Leadership;
 use crate::partition::offsets::{FlushedEndOffset, LogEndOffset, LogStartOffset};
 use crate::partition::produce_waiters::Waiter;
 use crate::partition::replica::LagLimits;
-use crate::partition::replication::{ReplicaAck, SessionRequest};
-use crate::partition::{AckError, Acknowledged, Acks, Effect, Effects, IsrProposal, Leader, ProduceTicket};
+use crate::partition::{AckError, Acknowledged, Acks, Effect, Effects, Leader, ProduceTicket};
 use crate::rt::Monotonic;
 
 #[derive(Default)]

@@ -13,17 +13,16 @@ use proptest::prelude::*;
 use storage::epochs::EpochCache;
 use storage::ids::TopicId;
 
-use super::fetch_waiters::FetchTicket;
-use super::isr::{AssignedReplica, Assignment};
-use super::leader::Leadership;
-use super::offsets::{FlushedEndOffset, HighWatermark, LogEndOffset, LogStartOffset, ReplicaOffsets};
-use super::produce_waiters::Waiter;
-use super::replica::LagLimits;
-use super::replication::{ReplicaAck, SessionAnswer, SessionRequest};
-use super::*;
 use crate::injected::InjectedFaults;
-use crate::metadata::image::BrokerEpoch;
-use crate::model::{BrokerId, LeaderEpoch};
+use crate::model::replication::{ReplicaAck, SessionAnswer, SessionRequest};
+use crate::model::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch, PartitionId};
+use crate::partition::fetch_waiters::FetchTicket;
+use crate::partition::isr::{AssignedReplica, Assignment};
+use crate::partition::leader::Leadership;
+use crate::partition::offsets::{FlushedEndOffset, HighWatermark, LogEndOffset, LogStartOffset, ReplicaOffsets};
+use crate::partition::produce_waiters::Waiter;
+use crate::partition::replica::LagLimits;
+use crate::partition::*;
 use crate::rt::Monotonic;
 
 const BROKER_EPOCH: BrokerEpoch = BrokerEpoch(7);

@@ -17,9 +17,9 @@ use storage::epochs::EpochCache;
 use super::{Input, ReplicaInput, offsets};
 use crate::injected::InjectedFaults;
 use crate::model::LeaderEpoch;
+use crate::model::replication::{BatchSpan, Data, SessionAnswer, SessionRequest};
 use crate::partition::follower::{Effect, Follower, LeaderFault};
 use crate::partition::offsets::{FlushedEndOffset, LogEndOffset, LogStartOffset};
-use crate::partition::replication::{BatchSpan, Data, SessionAnswer, SessionRequest};
 
 #[derive(Default)]
 pub(super) struct Stage {

@@ -9,16 +9,14 @@ use storage::ids::{PartitionId, TopicId};
 use super::controller::Controller;
 use super::{BROKERS, LAG_MS};
 use crate::injected::InjectedFaults;
-use crate::metadata::image::BrokerEpoch;
-use crate::model::{BrokerId, LeaderEpoch};
+use crate::model::replication::{BatchSpan, Data, ReplicaAck, SessionAnswer, SessionRequest};
+use crate::model::{BrokerEpoch, BrokerId, IsrAnswer, IsrProposal, LeaderEpoch};
 use crate::partition::follower::{self, Follower};
-use crate::partition::isr::IsrAnswer;
 use crate::partition::leader::Leadership;
 use crate::partition::offsets::{FlushedEndOffset, HighWatermark, LogEndOffset, LogStartOffset, ReplicaOffsets};
 use crate::partition::produce_waiters::Waiter;
 use crate::partition::replica::LagLimits;
-use crate::partition::replication::{BatchSpan, Data, ReplicaAck, SessionAnswer, SessionRequest};
-use crate::partition::{AckError, Acks, Effects, IsrProposal, Leader, ProduceTicket};
+use crate::partition::{AckError, Acks, Effects, Leader, ProduceTicket};
 use crate::rt::Monotonic;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

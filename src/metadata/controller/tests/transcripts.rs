@@ -12,14 +12,14 @@ use std::time::Duration;
 
 use uuid::Uuid;
 
-use super::*;
 use crate::injected::InjectedFaults;
 use crate::metadata::change::{ConfigOwner, CreateTopics, PartitionChange, PartitionRecord, SetFeature, TopicRecord};
-use crate::metadata::image::{BrokerEpoch, Delta, Image, PartitionEpoch};
-use crate::metadata::level;
-use crate::model::{BrokerId, LeaderEpoch, PartitionId, TopicId};
-use crate::partition::isr::IsrMember;
-use crate::partition::{IsrProposal, LostReplica};
+use crate::metadata::controller::*;
+use crate::metadata::image::{Delta, Image};
+use crate::model::{
+    BrokerEpoch, BrokerId, IsrMember, IsrProposal, LeaderEpoch, LostReplica, PartitionEpoch, PartitionId, TopicId,
+    level,
+};
 
 #[test]
 fn controller_decisions_match_the_transcripts() {
@@ -43,7 +43,7 @@ impl Stage {
                 let (broker, directory) = rest.split_once(" disk ").unwrap_or((rest, rest));
                 let (broker, rack) = broker.split_once(" rack ").map_or((broker, None), |(id, rack)| (id, Some(rack)));
                 let directory = directory.split(' ').next().unwrap().parse().unwrap();
-                let registration = super::tests::registration(broker.parse().unwrap(), directory);
+                let registration = super::registration(broker.parse().unwrap(), directory);
                 let registration = BrokerRegistration { rack: rack.map(str::to_owned), ..registration };
                 let decision = register_broker(&self.image, &registration, &rules());
                 self.conclude(
@@ -52,7 +52,7 @@ impl Stage {
             }
             // Starts again with a new cluster of this many voters.
             "voters" => {
-                self.image = super::tests::image_of(rest.parse().unwrap());
+                self.image = super::image_of(rest.parse().unwrap());
                 String::new()
             }
             "beat" => self.beat(rest),

@@ -14,8 +14,8 @@ use std::path::Path;
 use ::transcripts::Input;
 use storage::epochs::EpochCache;
 
-use super::offsets::{FlushedEndOffset, HighWatermark, LogEndOffset, LogStartOffset, ReplicaOffsets};
 use crate::model::LeaderEpoch;
+use crate::partition::offsets::{FlushedEndOffset, HighWatermark, LogEndOffset, LogStartOffset, ReplicaOffsets};
 
 #[test]
 fn leaders_match_the_transcripts() {

@@ -16,9 +16,8 @@ use proptest::prelude::*;
 
 use self::broker::{Broker, Frame, Record};
 use self::controller::Controller;
-use super::isr::IsrAnswer;
-use super::{Effect, IsrProposal};
-use crate::metadata::image::BrokerEpoch;
+use crate::model::{BrokerEpoch, IsrAnswer, IsrProposal};
+use crate::partition::Effect;
 use crate::rt::Monotonic;
 
 /// Number of brokers. Their indices begin at 0.

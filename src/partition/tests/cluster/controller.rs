@@ -2,10 +2,8 @@
 //! does.
 
 use super::BROKERS;
-use crate::metadata::image::{BrokerEpoch, PartitionEpoch};
-use crate::model::BrokerId;
-use crate::partition::IsrProposal;
-use crate::partition::isr::{AssignedReplica, Assignment, IsrAnswer};
+use crate::model::{BrokerEpoch, BrokerId, IsrAnswer, IsrProposal, PartitionEpoch};
+use crate::partition::isr::{AssignedReplica, Assignment};
 
 #[derive(Clone)]
 pub(super) struct Controller {

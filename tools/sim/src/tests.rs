@@ -1,0 +1,4 @@
+//! Scenarios that only tests run.
+
+mod bootstrap;
+mod toy;
