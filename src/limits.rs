@@ -347,7 +347,7 @@ pub const REPLICA_REOPEN_MS: u64 = 500;
 pub const ISR_LOOK_MS: u64 = 500;
 
 /// Longest pause before the next attempt to truncate a busy log, ms.
-pub const CUT_RETRY_MS_MAX: u64 = 100;
+pub const TRUNCATE_RETRY_MS_MAX: u64 = 100;
 
 /// Pause before a necessary write is retried after there was no space, ms.
 pub const NO_SPACE_RETRY_MS: u64 = 500;

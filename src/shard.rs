@@ -106,7 +106,7 @@ pub struct Shard {
     /// Notified when offsets have moved that some follower does not know yet. They are sent after a short wait,
     /// together with data if there is any.
     pub(crate) offsets_moved: Rc<Notify>,
-    pub(crate) cuts: follow::CutsUnderWay,
+    pub(crate) truncations: follow::Truncations,
     /// Beats when the metadata has changed, or a replication stream from a leader is connected again.
     pub(crate) leaders_changed: Pulse,
     /// The time since which this shard has known no controller; `None`: it knows one.
@@ -219,7 +219,7 @@ impl Shard {
             proposals: Default::default(),
             failing: Notify::default(),
             offsets_moved: Rc::default(),
-            cuts: Default::default(),
+            truncations: Default::default(),
             leaders_changed: Pulse::default(),
             controller_lost: Cell::new(None),
             disk_health: Default::default(),

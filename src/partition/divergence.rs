@@ -43,7 +43,7 @@ pub fn answer(
 
 /// The offset to which a follower truncates its log, when `leader_epoch` ends at `end_offset` in the leader's log. The
 /// follower's log has `epochs` and ends at `log_end`.
-pub fn cut(epochs: &EpochCache, log_end: i64, leader_epoch: LeaderEpoch, end_offset: i64) -> i64 {
+pub fn common_end(epochs: &EpochCache, log_end: i64, leader_epoch: LeaderEpoch, end_offset: i64) -> i64 {
     match epochs.end_offset_for(leader_epoch, log_end) {
         Some((own_epoch, own_end)) if own_epoch == leader_epoch => own_end.min(end_offset),
         // This log does not have the leader's epoch: truncate to the end of the newest older epoch, and ask the leader

@@ -23,8 +23,8 @@ pub enum Effect {
     /// Send this to the leader.
     Ask(SessionRequest),
     /// Truncate the log to this end, and remove the leader epochs that began there or later, durably; then call
-    /// [`Follower::on_cut`]. If the log ends there already, only the epochs are removed.
-    Cut(LogEndOffset),
+    /// [`Follower::on_truncated`]. If the log ends there already, only the epochs are removed.
+    Truncate(LogEndOffset),
     /// Drop the log and begin a new one at this offset, durably; then call [`Follower::on_begun`].
     BeginAt(LogStartOffset),
     /// The logs agree: acknowledge the flushed end; the leader then sends data.
@@ -69,7 +69,7 @@ enum Stage {
     /// The leader has not answered the newest session request yet.
     Asked,
     /// The log is being truncated, or dropped and begun anew.
-    Cutting,
+    Truncating,
     Following,
 }
 
@@ -113,19 +113,19 @@ impl Follower {
     /// leader epochs of the local log. An epoch in which this replica led but wrote nothing is removed first: the
     /// leader's records may be older, and would be attributed to that epoch.
     pub fn open(&mut self, epochs: &EpochCache) -> Effect {
-        assert_ne!(self.stage, Stage::Cutting, "a log is opened while it is cut");
+        assert_ne!(self.stage, Stage::Truncating, "a session was opened during a truncation");
         let end_offset = self.offsets.log_end().0;
         let is_empty = end_offset == self.offsets.log_start().0;
         self.last_epoch = if is_empty { None } else { epochs.epoch_at(end_offset - 1) };
         assert!(is_empty || self.last_epoch.is_some(), "no epoch is known of the record before {end_offset}");
         if epochs.latest() > self.last_epoch {
-            self.stage = Stage::Cutting;
-            return Effect::Cut(LogEndOffset(end_offset));
+            self.stage = Stage::Truncating;
+            return Effect::Truncate(LogEndOffset(end_offset));
         }
         let high_watermark = self.offsets.high_watermark().0;
         if self.injected.cut_to_high_watermark && high_watermark < end_offset {
-            self.stage = Stage::Cutting;
-            return Effect::Cut(LogEndOffset(high_watermark));
+            self.stage = Stage::Truncating;
+            return Effect::Truncate(LogEndOffset(high_watermark));
         }
         self.session += 1;
         self.stage = Stage::Asked;
@@ -135,7 +135,7 @@ impl Follower {
 
     /// The stream has broken. A truncation that has begun continues.
     pub fn on_disconnected(&mut self) {
-        if self.stage != Stage::Cutting {
+        if self.stage != Stage::Truncating {
             self.stage = Stage::Idle;
         }
     }
@@ -153,14 +153,14 @@ impl Follower {
         let (stage, effect) = match answer {
             SessionAnswer::Agreed => (Stage::Following, Effect::Follow),
             SessionAnswer::NotYet | SessionAnswer::Fenced => (Stage::Idle, Effect::TryLater),
-            SessionAnswer::BeginAt(log_start) => (Stage::Cutting, Effect::BeginAt(LogStartOffset(log_start))),
+            SessionAnswer::BeginAt(log_start) => (Stage::Truncating, Effect::BeginAt(LogStartOffset(log_start))),
             SessionAnswer::Diverging { leader_epoch, end_offset } => {
                 let log_end = self.offsets.log_end().0;
-                let to = divergence::cut(epochs, log_end, leader_epoch, end_offset);
+                let to = divergence::common_end(epochs, log_end, leader_epoch, end_offset);
                 if to >= log_end {
                     return Err(LeaderFault::NoProgress);
                 }
-                (Stage::Cutting, Effect::Cut(LogEndOffset(to.max(self.offsets.log_start().0))))
+                (Stage::Truncating, Effect::Truncate(LogEndOffset(to.max(self.offsets.log_start().0))))
             }
         };
         self.stage = stage;
@@ -169,15 +169,15 @@ impl Follower {
 
     /// The log was durably truncated to `end`: the requested offset, or a lower one if a batch crossed it. The next
     /// [`Follower::open`] asks the leader whether the logs agree now.
-    pub fn on_cut(&mut self, end: LogEndOffset) {
-        assert_eq!(self.stage, Stage::Cutting, "a cut that nobody asked for");
-        self.offsets.cut_to(end);
+    pub fn on_truncated(&mut self, end: LogEndOffset) {
+        assert_eq!(self.stage, Stage::Truncating, "the follower did not ask for this truncation");
+        self.offsets.truncate_to(end);
         self.stage = Stage::Idle;
     }
 
     /// The log was durably dropped, and a new one begins at `at`.
     pub fn on_begun(&mut self, at: LogStartOffset) {
-        assert_eq!(self.stage, Stage::Cutting, "a new log that nobody asked for");
+        assert_eq!(self.stage, Stage::Truncating, "the follower did not ask for a new log");
         self.offsets = ReplicaOffsets::new(at, HighWatermark(at.0), FlushedEndOffset(at.0), LogEndOffset(at.0));
         self.stage = Stage::Idle;
     }

@@ -91,7 +91,7 @@ impl ReplicaOffsets {
 
     /// A follower has durably truncated its log to `end`. The high watermark falls only if the leader never had the
     /// removed records, which can happen after an unclean election.
-    pub fn cut_to(&mut self, end: LogEndOffset) {
+    pub fn truncate_to(&mut self, end: LogEndOffset) {
         assert!(end.0 <= self.log_end, "a cut to {} beyond the log's end {}", end.0, self.log_end);
         let ReplicaOffsets { log_start, high_watermark, .. } = *self;
         let end = end.0;
@@ -147,9 +147,9 @@ mod tests {
     #[test]
     fn a_truncation_lowers_all_offsets_above_it() {
         let mut l = offsets(1, 4, 6, 8);
-        l.cut_to(LogEndOffset(5));
+        l.truncate_to(LogEndOffset(5));
         assert_eq!(l, offsets(1, 4, 5, 5));
-        l.cut_to(LogEndOffset(3));
+        l.truncate_to(LogEndOffset(3));
         assert_eq!(l, offsets(1, 3, 3, 3));
     }
 

@@ -144,7 +144,7 @@ impl Shard {
             // it would not be requested again.
             return self.follow(id, partition);
         }
-        self.uncut(id).await;
+        self.cancel_truncation(id).await;
         let (is_open, has_failed) = {
             let state = self.state.borrow();
             (state.partitions.contains_key(&id), state.failures.has_failed(id))

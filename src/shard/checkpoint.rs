@@ -149,7 +149,7 @@ impl Shard {
     fn note_checkpoints(&self) {
         let state = self.state.borrow();
         // While a log is being truncated, the entry that the truncation has set stays.
-        for (id, replica) in state.partitions.iter().filter(|(id, _)| !self.cuts.is_cut(**id)) {
+        for (id, replica) in state.partitions.iter().filter(|(id, _)| !self.truncations.is_under_way(**id)) {
             let offsets = replica.role.offsets();
             let checkpoint = Checkpoint {
                 recovery_point: replica.log.recovery_point(),

@@ -24,7 +24,7 @@ impl Shard {
 
     /// Closes a partition, and sets its files aside.
     pub(super) async fn close(&self, topic: &Topic, id: PartitionId, why: SetAside) {
-        self.uncut(id).await;
+        self.cancel_truncation(id).await;
         let closed = {
             let state = &mut *self.state.borrow_mut();
             state.failures.forget(id);

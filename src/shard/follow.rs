@@ -9,12 +9,12 @@
 //! data -> Follower::on_data -> Log::append_as_follower -> dirty -> flush cycle -> one frame of acks for all partitions
 //! ```
 
-mod cut;
 pub(crate) mod deleted;
 mod doubt;
 mod leader_stream;
 mod receive;
 mod send;
+mod truncate;
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -32,9 +32,9 @@ use crate::rt::Rt;
 use crate::shard::replica::Role;
 use crate::shard::{Shard, placement};
 
-pub(crate) use cut::{CutsUnderWay, Wanted};
 pub(crate) use leader_stream::LeaderStream;
 use leader_stream::LeaderStreamKey;
+pub(crate) use truncate::{Truncations, Wanted};
 
 impl Shard {
     /// The stream on which `leader` replicates a partition; `None`: the address of its broker is not known.

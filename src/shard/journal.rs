@@ -185,7 +185,7 @@ impl Shard {
             self.flusher.wake();
             // The last log that needed the journal may be closed meanwhile, and then no flush cycle follows: check
             // again after a while.
-            or(self.cycles.next_end(), self.rt.sleep(Duration::from_millis(limits::CUT_RETRY_MS_MAX))).await;
+            or(self.cycles.next_end(), self.rt.sleep(Duration::from_millis(limits::TRUNCATE_RETRY_MS_MAX))).await;
             if self.stopping.get() {
                 // The broker is stopping. This never returns, so that the caller truncates nothing.
                 drop(one_at_a_time);

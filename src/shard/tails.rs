@@ -54,10 +54,10 @@ impl Tails {
     pub(crate) fn on_cycle(&mut self, replica: &mut LocalReplica) {
         self.count(replica);
         if self.bytes > self.budget() / 4 * 3 {
-            self.cut(replica);
+            self.shrink(replica);
         }
     }
-    fn cut(&mut self, replica: &mut LocalReplica) {
+    fn shrink(&mut self, replica: &mut LocalReplica) {
         let share = self.budget() / 2 / self.holding.max(1);
         if replica.tail_bytes > share {
             replica.log.shrink_tail(share);
@@ -70,7 +70,7 @@ impl Tails {
             return;
         }
         for replica in partitions.values_mut() {
-            self.cut(replica);
+            self.shrink(replica);
         }
     }
     /// The bytes that all tails take.

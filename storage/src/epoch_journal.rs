@@ -89,7 +89,7 @@ pub fn unrecorded(written: &EpochCache, changes: &[EpochChange], epochs: &EpochC
     // Then adds the log's epochs from there.
     let from =
         known.iter().chain([&epochs]).filter_map(|entries| entries.get(same)).map(|(_, start_offset)| *start_offset);
-    let cut = from.min().filter(|_| differs).map(|end_offset| EpochChange::Cut { end_offset });
+    let cut = from.min().filter(|_| differs).map(|end_offset| EpochChange::Truncate { end_offset });
     let begun = epochs[same..].iter().map(|&(epoch, start_offset)| EpochChange::Begin { epoch, start_offset });
     cut.into_iter().chain(begun).collect()
 }

@@ -29,7 +29,7 @@ const LAG_MS: u64 = 1000;
 enum Step {
     Produce(usize, bool),
     Flush(usize, usize),
-    Cut(usize),
+    Truncate(usize),
     Open(usize),
     Send(usize, usize, usize),
     Deliver(usize, usize),
@@ -63,7 +63,7 @@ fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
         20 => (b(), any::<bool>()).prop_map(|(b, all)| Step::Produce(b, all)),
         30 => (b(), 1..9usize).prop_map(|(b, some)| Step::Flush(b, some)),
-        8 => b().prop_map(Step::Cut),
+        8 => b().prop_map(Step::Truncate),
         6 => b().prop_map(Step::Open),
         12 => (b(), b(), 1..4usize).prop_map(|(from, to, some)| Step::Send(from, to, some)),
         20 => (b(), b()).prop_map(|(from, to)| Step::Deliver(from, to)),
@@ -143,7 +143,7 @@ impl World {
                     self.links.entry((b, leader)).or_default().push_back(ack);
                 }
             }
-            Step::Cut(b) => self.brokers[b].finish_cut(),
+            Step::Truncate(b) => self.brokers[b].finish_truncation(),
             Step::Open(b) => self.open(b),
             Step::Send(from, to, some) => {
                 if let Some(frame) = self.brokers[from].data_for(to, some) {
@@ -228,7 +228,7 @@ impl World {
                 }
             }
             if in_full {
-                self.perform(Step::Cut(follower));
+                self.perform(Step::Truncate(follower));
                 self.perform(Step::Flush(follower, usize::MAX));
             }
         }

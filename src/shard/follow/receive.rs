@@ -24,7 +24,7 @@ use crate::shard::{Shard, State};
 
 type Spans = SmallVec<[BatchSpan; 8]>;
 /// Truncations that a frame requires.
-type Cuts = Vec<(PartitionId, Wanted)>;
+type Required = Vec<(PartitionId, Wanted)>;
 
 /// Why a connection is closed.
 #[derive(Debug, thiserror::Error)]
@@ -68,12 +68,12 @@ pub(super) async fn run(
 
 impl Shard {
     fn on_leader_frame(self: &Rc<Self>, stream: &Rc<LeaderStream>, mut entries: Entries) -> Result<(), Fault> {
-        let mut cuts = Cuts::new();
+        let mut truncations = Required::new();
         let heard = {
             let state = &mut *self.state.borrow_mut();
-            entries.try_for_each(|entry| self.on_leader_entry(state, stream, entry?, &mut cuts))
+            entries.try_for_each(|entry| self.on_leader_entry(state, stream, entry?, &mut truncations))
         };
-        cuts.into_iter().for_each(|(id, wanted)| self.cut(id, wanted));
+        truncations.into_iter().for_each(|(id, wanted)| self.truncate(id, wanted));
         heard
     }
 
@@ -82,11 +82,11 @@ impl Shard {
         state: &mut State,
         stream: &Rc<LeaderStream>,
         entry: Entry,
-        cuts: &mut Cuts,
+        truncations: &mut Required,
     ) -> Result<(), Fault> {
         let Entry { partition: id, word } = entry;
         let heard = match word {
-            Word::Answer { session, answer } => self.on_answer(state, stream, id, (session, answer), cuts),
+            Word::Answer { session, answer } => self.on_answer(state, stream, id, (session, answer), truncations),
             Word::Data(data) => self.on_data(state, stream, id, &data),
             Word::Closed { session } => {
                 let replica = state.partitions.get_mut(&id);
@@ -135,7 +135,7 @@ impl Shard {
         stream: &Rc<LeaderStream>,
         id: PartitionId,
         (session, answer): (u32, SessionAnswer),
-        cuts: &mut Cuts,
+        truncations: &mut Required,
     ) -> Result<(), PartitionFault> {
         let Some(replica) = state.partitions.get_mut(&id) else { return Ok(()) };
         let Some(following) = follower_on(&mut replica.role, stream) else { return Ok(()) };
@@ -146,8 +146,8 @@ impl Shard {
                     self.tell_deleted_later(id);
                 }
             }
-            Some(Effect::Cut(to)) => cuts.push((id, Wanted::Cut(to))),
-            Some(Effect::BeginAt(at)) => cuts.push((id, Wanted::BeginAt(at))),
+            Some(Effect::Truncate(to)) => truncations.push((id, Wanted::Truncate(to))),
+            Some(Effect::BeginAt(at)) => truncations.push((id, Wanted::BeginAt(at))),
             Some(Effect::TryLater) => stream.open_later(id, self.rt.now()),
             Some(Effect::Ask(_)) | None => {}
         }

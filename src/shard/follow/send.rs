@@ -55,7 +55,7 @@ async fn wait(shard: &Shard, stream: &LeaderStream) {
 
 impl Shard {
     fn fill_words(self: &Rc<Self>, stream: &Rc<LeaderStream>, words: Words, frame: &mut EntryWriter) {
-        let mut to_cut = Vec::new();
+        let mut to_truncate = Vec::new();
         {
             let state = &mut *self.state.borrow_mut();
             words.to_leave.into_iter().for_each(|id| frame.leave(id));
@@ -64,12 +64,12 @@ impl Shard {
             let to_open: BTreeSet<PartitionId> = words.to_open.into_iter().collect();
             for id in to_open {
                 let Some(replica) = state.partitions.get_mut(&id) else { continue };
-                let is_ours = !self.cuts.is_cut(id) && replica.log.is_offline().is_none();
+                let is_ours = !self.truncations.is_under_way(id) && replica.log.is_offline().is_none();
                 if let Some(following) = follower_on(&mut replica.role, stream).filter(|_| is_ours) {
                     match following.follower.open(replica.log.epochs()) {
                         Effect::Ask(request) => frame.open(id, &request),
-                        Effect::Cut(to) => to_cut.push((id, Wanted::Cut(to))),
-                        effect => unreachable!("to open is to ask or to cut, not {effect:?}"),
+                        Effect::Truncate(to) => to_truncate.push((id, Wanted::Truncate(to))),
+                        effect => unreachable!("opening a session asks or truncates, but gave {effect:?}"),
                     }
                 }
             }
@@ -87,7 +87,7 @@ impl Shard {
                 }
             }
         }
-        to_cut.into_iter().for_each(|(id, wanted)| self.cut(id, wanted));
+        to_truncate.into_iter().for_each(|(id, wanted)| self.truncate(id, wanted));
     }
 }
 

@@ -299,7 +299,7 @@ fn a_waiting_truncation_is_not_lost_when_other_replicas_change() {
     (0..PARTITIONS).for_each(|partition| cluster.until_led(3, partition));
     // Broker 3 wrote nothing during its leadership, so it first removes that leader epoch from its logs.
     (0..PARTITIONS).for_each(|partition| cluster.elect(partition, 1));
-    let is_cutting = || (0..PARTITIONS).any(|partition| cluster.shard(3, 0).cuts.is_cut(id(partition)));
+    let is_cutting = || (0..PARTITIONS).any(|partition| cluster.shard(3, 0).truncations.is_under_way(id(partition)));
     cluster.until("broker 3 cuts", is_cutting);
     cluster.fence(2, PARTITIONS);
     for partition in 0..PARTITIONS {

@@ -21,7 +21,7 @@ pub enum EpochChange {
     /// Batches from this offset on belong to this leader epoch.
     Begin { epoch: LeaderEpoch, start_offset: i64 },
     /// The log was truncated to this end offset: epochs that began there or later are gone.
-    Cut {
+    Truncate {
         /// The log's end offset after the truncation.
         end_offset: i64,
     },
@@ -32,13 +32,13 @@ impl EpochChange {
     pub(super) fn offset(self) -> i64 {
         match self {
             EpochChange::Begin { start_offset, .. } => start_offset,
-            EpochChange::Cut { end_offset } => end_offset,
+            EpochChange::Truncate { end_offset } => end_offset,
         }
     }
     fn is_valid(self) -> bool {
         let epoch_is_valid = match self {
             EpochChange::Begin { epoch, .. } => epoch.0 >= 0,
-            EpochChange::Cut { .. } => true,
+            EpochChange::Truncate { .. } => true,
         };
         epoch_is_valid && self.offset() >= 0
     }
@@ -46,7 +46,7 @@ impl EpochChange {
     pub(crate) fn apply(self, epochs: &mut EpochCache) {
         match self {
             EpochChange::Begin { epoch, start_offset } => epochs.assign(epoch, start_offset),
-            EpochChange::Cut { end_offset } => epochs.truncate_from_end(end_offset),
+            EpochChange::Truncate { end_offset } => epochs.truncate_from_end(end_offset),
         }
     }
     /// Only valid changes may be recorded: [`decode`] refuses others.
@@ -58,8 +58,10 @@ impl EpochChange {
         match (self, earlier) {
             // An epoch that began at or after this offset has no batches left.
             (_, EpochChange::Begin { start_offset, .. }) => *start_offset >= self.offset(),
-            (EpochChange::Cut { end_offset }, EpochChange::Cut { end_offset: before }) => *before >= end_offset,
-            (EpochChange::Begin { .. }, EpochChange::Cut { .. }) => false,
+            (EpochChange::Truncate { end_offset }, EpochChange::Truncate { end_offset: before }) => {
+                *before >= end_offset
+            }
+            (EpochChange::Begin { .. }, EpochChange::Truncate { .. }) => false,
         }
     }
     /// Appends this change to a partition's changes, and removes those that it replaces.
@@ -75,7 +77,7 @@ pub(super) fn encode(records: &[(PartitionId, EpochChange)]) -> Vec<u8> {
     for (id, change) in records {
         let (kind, epoch) = match change {
             EpochChange::Begin { epoch, .. } => (1, epoch.0),
-            EpochChange::Cut { .. } => (2, -1),
+            EpochChange::Truncate { .. } => (2, -1),
         };
         let mut record = [0; RECORD_BYTES];
         record[4] = kind;
@@ -97,7 +99,7 @@ pub(super) fn decode(bytes: &[u8]) -> Option<(PartitionId, EpochChange)> {
     let offset = (i64::from(u32_at(32)) << 32) | i64::from(u32_at(36));
     let change = match record[4] {
         1 => EpochChange::Begin { epoch: LeaderEpoch(u32_at(28) as i32), start_offset: offset },
-        2 => EpochChange::Cut { end_offset: offset },
+        2 => EpochChange::Truncate { end_offset: offset },
         // Most of a journal is zeros, which need no CRC check.
         _ => return None,
     };

@@ -27,7 +27,7 @@ fn begin(epoch: i32, start_offset: i64) -> EpochChange {
 }
 
 fn cut(end_offset: i64) -> EpochChange {
-    EpochChange::Cut { end_offset }
+    EpochChange::Truncate { end_offset }
 }
 
 async fn replayed(disk: &Disk) -> Replayed {
@@ -376,7 +376,7 @@ proptest! {
         let apply = |cache: &mut EpochCache, changes: &[EpochChange]| for change in changes {
             match *change {
                 EpochChange::Begin { epoch, start_offset } => cache.assign(epoch, start_offset),
-                EpochChange::Cut { end_offset } => cache.truncate_from_end(end_offset),
+                EpochChange::Truncate { end_offset } => cache.truncate_from_end(end_offset),
             }
         };
         let mut whole = EpochCache::default();

@@ -96,7 +96,7 @@ impl TruncatePlan {
         let mut ended = self.find_end().await?;
         self.remove_segments().await?;
         self.zero_rest(&mut ended).await?;
-        self.cut_producers(ended.end_offset).await?;
+        self.truncate_producers(ended.end_offset).await?;
         self.left.epochs.truncate_from_end(ended.end_offset);
         self.write_small(&ended).await?;
         Ok((ended, std::mem::take(&mut self.left)))
@@ -174,7 +174,7 @@ impl TruncatePlan {
         Ok(())
     }
 
-    async fn cut_producers(&mut self, end_offset: i64) -> Result<(), StepError> {
+    async fn truncate_producers(&mut self, end_offset: i64) -> Result<(), StepError> {
         self.rebuilds_producers |= !self.left.producers.truncate_to(end_offset);
         if !self.rebuilds_producers {
             return Ok(());

@@ -138,7 +138,7 @@ impl Broker {
             Role::Leader(leader) => leader.on_resigned(AckError::NotLeader, &mut fx),
             Role::Follower(_) | Role::None => {}
         }
-        self.finish_cut();
+        self.finish_truncation();
         let offsets = self.offsets();
         self.senders = [None; BROKERS];
         self.role = if leads {
@@ -193,7 +193,7 @@ impl Broker {
     }
 
     /// Flushes the whole log before truncating it, as storage does.
-    pub(super) fn finish_cut(&mut self) {
+    pub(super) fn finish_truncation(&mut self) {
         if self.cut.is_some() {
             self.flush(usize::MAX);
         }
@@ -201,7 +201,7 @@ impl Broker {
             self.log.truncate(to);
             self.flushed = to;
             self.epochs.truncate_from_end(to as i64);
-            follower.on_cut(LogEndOffset(to as i64));
+            follower.on_truncated(LogEndOffset(to as i64));
         }
     }
 
@@ -209,11 +209,11 @@ impl Broker {
         match &mut self.role {
             Role::Follower(follower) if self.cut.is_none() => match follower.open(&self.epochs) {
                 follower::Effect::Ask(request) => Some(Frame::Ask(self.incarnation, request)),
-                follower::Effect::Cut(to) => {
+                follower::Effect::Truncate(to) => {
                     self.cut = Some(to.0 as usize);
                     None
                 }
-                effect => panic!("to open is to ask or to cut, not {effect:?}"),
+                effect => panic!("opening a session asks or truncates, but gave {effect:?}"),
             },
             _ => None,
         }
@@ -254,7 +254,7 @@ impl Broker {
             (Frame::Ask(_, request), Role::Follower(_)) => Some(Frame::Answer(request.session, SessionAnswer::NotYet)),
             (Frame::Answer(session, answer), Role::Follower(follower)) => {
                 match follower.on_answer(session, answer, &self.epochs).map_err(drop)? {
-                    Some(follower::Effect::Cut(to)) => self.cut = Some(to.0 as usize),
+                    Some(follower::Effect::Truncate(to)) => self.cut = Some(to.0 as usize),
                     Some(follower::Effect::BeginAt(at)) => panic!("a log of records is dropped, for {at:?}"),
                     _ => {}
                 }
@@ -338,7 +338,7 @@ impl Broker {
 
     /// Up to `kept` records that were not flushed survive the crash.
     pub(super) fn crash(&mut self, kept: usize) {
-        self.finish_cut();
+        self.finish_truncation();
         self.log.truncate(self.flushed + kept);
         self.epochs.truncate_from_end(self.log.len() as i64 + 1);
         self.flushed = self.flushed.min(self.log.len());

@@ -61,7 +61,7 @@ impl Stage {
             "data" => self.data(input)?,
             "cut" => {
                 self.epochs.truncate_from_end(input.number(0));
-                follower.on_cut(LogEndOffset(input.number(0)));
+                follower.on_truncated(LogEndOffset(input.number(0)));
             }
             "begun" => {
                 self.epochs = EpochCache::default();
@@ -101,7 +101,7 @@ impl Stage {
                 let epoch = last_epoch.map_or("empty".to_owned(), |epoch| format!("the last epoch is {}", epoch.0));
                 format!("session {session} in leader epoch {}: my log ends at {end_offset}, {epoch}", leader_epoch.0)
             }
-            Effect::Cut(to) => format!("cut to {}", to.0),
+            Effect::Truncate(to) => format!("cut to {}", to.0),
             Effect::BeginAt(at) => format!("begin anew at {}", at.0),
             Effect::Follow => "the logs agree".to_owned(),
             Effect::TryLater => "try later".to_owned(),

@@ -149,7 +149,7 @@ impl Rig {
                     "cut at a batch, and not too low"
                 );
                 self.acknowledged_end = end;
-                self.note_change(crate::epoch_journal::EpochChange::Cut { end_offset: end });
+                self.note_change(crate::epoch_journal::EpochChange::Truncate { end_offset: end });
                 self.check();
             }
             Some((seed, events)) => {

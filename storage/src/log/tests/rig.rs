@@ -318,10 +318,10 @@ impl Rig {
     }
     /// Remembers a change that the epoch journal would replay.
     pub(crate) fn note_change(&mut self, change: EpochChange) {
-        let (EpochChange::Begin { start_offset: offset, .. } | EpochChange::Cut { end_offset: offset }) = change;
+        let (EpochChange::Begin { start_offset: offset, .. } | EpochChange::Truncate { end_offset: offset }) = change;
         self.known.epoch_changes.retain(|earlier| match earlier {
             EpochChange::Begin { start_offset, .. } => *start_offset < offset,
-            EpochChange::Cut { .. } => true,
+            EpochChange::Truncate { .. } => true,
         });
         self.known.epoch_changes.push(change);
     }

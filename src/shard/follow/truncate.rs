@@ -30,14 +30,14 @@ use crate::shortage;
 /// What to do with a follower's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Wanted {
-    Cut(LogEndOffset),
+    Truncate(LogEndOffset),
     /// Replace the log by an empty one that starts at this offset.
     BeginAt(LogStartOffset),
 }
 
 /// The state of a truncation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Cutting {
+enum Progress {
     /// It waits for operations in flight, and can be cancelled. The number identifies this truncation.
     Waits(u64),
     /// It is executed, and cannot be cancelled.
@@ -48,18 +48,18 @@ enum Cutting {
 }
 
 /// The truncations of a shard's logs.
-pub(crate) struct CutsUnderWay {
-    cutting: RefCell<BTreeMap<PartitionId, Cutting>>,
+pub(crate) struct Truncations {
+    progress: RefCell<BTreeMap<PartitionId, Progress>>,
     next_number: Cell<u64>,
     /// Limits how many truncations are executed at the same time.
     slots: Budget,
     over: Pulse,
 }
 
-impl Default for CutsUnderWay {
-    fn default() -> CutsUnderWay {
-        CutsUnderWay {
-            cutting: RefCell::default(),
+impl Default for Truncations {
+    fn default() -> Truncations {
+        Truncations {
+            progress: RefCell::default(),
             next_number: Cell::new(0),
             slots: Budget::new(limits::PARTITIONS_OPENING_MAX),
             over: Pulse::default(),
@@ -67,32 +67,32 @@ impl Default for CutsUnderWay {
     }
 }
 
-impl CutsUnderWay {
+impl Truncations {
     /// Is the partition's log being truncated, or about to be?
-    pub(crate) fn is_cut(&self, id: PartitionId) -> bool {
+    pub(crate) fn is_under_way(&self, id: PartitionId) -> bool {
         self.get(id).is_some()
     }
-    fn get(&self, id: PartitionId) -> Option<Cutting> {
-        self.cutting.borrow().get(&id).copied()
+    fn get(&self, id: PartitionId) -> Option<Progress> {
+        self.progress.borrow().get(&id).copied()
     }
-    fn set(&self, id: PartitionId, cutting: Cutting) -> Option<Cutting> {
-        self.cutting.borrow_mut().insert(id, cutting)
+    fn set(&self, id: PartitionId, progress: Progress) -> Option<Progress> {
+        self.progress.borrow_mut().insert(id, progress)
     }
     fn remove(&self, id: PartitionId) {
-        self.cutting.borrow_mut().remove(&id);
+        self.progress.borrow_mut().remove(&id);
     }
 }
 
 impl Shard {
     /// Starts a truncation. When it ends, the follower requests the next replication session.
-    pub(super) fn cut(self: &Rc<Self>, id: PartitionId, wanted: Wanted) {
-        let number = self.cuts.next_number.replace(self.cuts.next_number.get() + 1);
-        let before = self.cuts.set(id, Cutting::Waits(number));
-        assert_eq!(before, None, "{id:?} is being cut already");
+    pub(super) fn truncate(self: &Rc<Self>, id: PartitionId, wanted: Wanted) {
+        let number = self.truncations.next_number.replace(self.truncations.next_number.get() + 1);
+        let before = self.truncations.set(id, Progress::Waits(number));
+        assert_eq!(before, None, "{id:?} is being truncated already");
         let shard = self.clone();
         self.rt.spawn(async move {
             let outcome = match wanted {
-                Wanted::Cut(to) => shard.cut_to(id, number, to).await,
+                Wanted::Truncate(to) => shard.truncate_to(id, number, to).await,
                 Wanted::BeginAt(at) => shard.begin_at(id, at).await.map(Some),
             };
             match outcome {
@@ -100,42 +100,42 @@ impl Shard {
                 Ok(Some(())) => {}
                 Err(error) => shard.on_not_opened(id, &error),
             }
-            shard.on_cut_over(id);
+            shard.end_truncation(id);
         });
     }
 
-    fn on_cut_over(&self, id: PartitionId) {
+    fn end_truncation(&self, id: PartitionId) {
         let state = &mut *self.state.borrow_mut();
-        self.cuts.remove(id);
+        self.truncations.remove(id);
         if let Some(Role::Follower(following)) = state.partitions.get_mut(&id).map(|replica| &mut replica.role)
             && let Some(stream) = &following.stream
         {
             stream.open(id);
         }
-        self.cuts.over.beat();
+        self.truncations.over.beat();
     }
 
     /// Cancels the partition's truncation, or waits for its end if it cannot be cancelled any more.
-    pub(crate) async fn uncut(&self, id: PartitionId) {
+    pub(crate) async fn cancel_truncation(&self, id: PartitionId) {
         loop {
-            match self.cuts.get(id) {
+            match self.truncations.get(id) {
                 None => return,
-                Some(Cutting::Waits(_)) => return self.cuts.remove(id),
-                Some(Cutting::HasBegun | Cutting::IsAwaited) => _ = self.cuts.set(id, Cutting::IsAwaited),
+                Some(Progress::Waits(_)) => return self.truncations.remove(id),
+                Some(Progress::HasBegun | Progress::IsAwaited) => _ = self.truncations.set(id, Progress::IsAwaited),
             }
-            self.cuts.over.next().await;
+            self.truncations.over.next().await;
         }
     }
 
     /// Returns `None` if the truncation was cancelled.
-    async fn cut_to(&self, id: PartitionId, number: u64, to: LogEndOffset) -> Result<Option<()>, NotOpened> {
-        let _slot = self.cuts.slots.acquire(1).await;
-        let Some((plan, pass)) = self.planned_cut(id, number, to).await? else { return Ok(None) };
+    async fn truncate_to(&self, id: PartitionId, number: u64, to: LogEndOffset) -> Result<Option<()>, NotOpened> {
+        let _slot = self.truncations.slots.acquire(1).await;
+        let Some((plan, pass)) = self.plan_truncation(id, number, to).await? else { return Ok(None) };
         if plan.is_some() {
             self.save_checkpoint().await;
             self.forget_journalled(self.last_journalled(id)).await?;
         }
-        let mark = self.recovery.note_epoch(id, EpochChange::Cut { end_offset: to.0 });
+        let mark = self.recovery.note_epoch(id, EpochChange::Truncate { end_offset: to.0 });
         self.make_epochs_durable(mark).await;
         let done = match plan {
             Some(plan) => match self.execute_cut(id, plan).await {
@@ -149,14 +149,14 @@ impl Shard {
             None => None,
         };
         drop(pass);
-        self.on_cut_done(id, to, done).map(Some)
+        self.apply_truncation(id, to, done).map(Some)
     }
 
     /// Executes a truncation, and repeats it after disk errors such as a full disk. Returns `None` if it gave up
     /// because another task waits for the truncation to end: that task may delete the topic, which frees space.
     async fn execute_cut(&self, id: PartitionId, mut plan: TruncatePlan) -> Option<TruncateDone> {
         let name = self.state.borrow().name_of(id);
-        let goes_on = |_: &DiskError| self.cuts.get(id) != Some(Cutting::IsAwaited);
+        let goes_on = |_: &DiskError| self.truncations.get(id) != Some(Progress::IsAwaited);
         let notice = format_args!("the truncation of {name} waits");
         shortage::wait_out(&self.rt, notice, goes_on, async || plan.execute().await).await.ok()
     }
@@ -172,7 +172,7 @@ impl Shard {
     }
 
     /// Waits until the log is idle, and plans its truncation. `None`: the truncation was cancelled.
-    async fn planned_cut(
+    async fn plan_truncation(
         &self,
         id: PartitionId,
         number: u64,
@@ -182,13 +182,13 @@ impl Shard {
         loop {
             {
                 let state = &mut *self.state.borrow_mut();
-                if self.cuts.get(id) != Some(Cutting::Waits(number)) {
+                if self.truncations.get(id) != Some(Progress::Waits(number)) {
                     return Ok(None);
                 }
                 let replica = state.partitions.get_mut(&id).ok_or_else(|| NotOpened::Failed("it is gone".into()))?;
                 match replica.log.truncate_plan(to.0, self.rt.wall_ms()) {
                     Ok(plan) => {
-                        self.cuts.set(id, Cutting::HasBegun);
+                        self.truncations.set(id, Progress::HasBegun);
                         self.lower_checkpoint(id, replica, to.0);
                         return Ok(Some((plan, replica.at_work.enter())));
                     }
@@ -197,7 +197,7 @@ impl Shard {
                 }
             }
             self.rt.sleep(Duration::from_millis(pause_ms)).await;
-            pause_ms = (2 * pause_ms).min(limits::CUT_RETRY_MS_MAX);
+            pause_ms = (2 * pause_ms).min(limits::TRUNCATE_RETRY_MS_MAX);
         }
     }
 
@@ -211,7 +211,7 @@ impl Shard {
         self.recovery.note(id, checkpoint);
     }
 
-    fn on_cut_done(&self, id: PartitionId, to: LogEndOffset, done: Option<TruncateDone>) -> Result<(), NotOpened> {
+    fn apply_truncation(&self, id: PartitionId, to: LogEndOffset, done: Option<TruncateDone>) -> Result<(), NotOpened> {
         let state = &mut *self.state.borrow_mut();
         let Some(replica) = state.partitions.get_mut(&id) else { return Ok(()) };
         let before = replica.log.offsets().log_end_offset;
@@ -221,7 +221,7 @@ impl Shard {
             Some(done) => match replica.log.apply_truncate(done) {
                 Ok(end) => end,
                 Err(error @ MaintenanceError::Flush(_)) => self.rt.die(&error.to_string()),
-                Err(error) => return Err(NotOpened::Failed(format!("it could not be cut: {error}"))),
+                Err(error) => return Err(NotOpened::Failed(format!("it could not be truncated: {error}"))),
             },
         };
         if end < before {
@@ -232,7 +232,7 @@ impl Shard {
             );
         }
         if let Role::Follower(following) = &mut replica.role {
-            following.follower.on_cut(LogEndOffset(end));
+            following.follower.on_truncated(LogEndOffset(end));
         }
         replica.show();
         state.tails.count(replica);
@@ -243,7 +243,7 @@ impl Shard {
     async fn begin_at(&self, id: PartitionId, at: LogStartOffset) -> Result<(), NotOpened> {
         let replica = {
             let state = &mut *self.state.borrow_mut();
-            self.cuts.set(id, Cutting::HasBegun);
+            self.truncations.set(id, Progress::HasBegun);
             let Some(replica) = state.partitions.remove(&id) else { return Ok(()) };
             state.tails.forget(&replica);
             replica
@@ -254,7 +254,7 @@ impl Shard {
         drop(log);
         self.recovery.note(id, Checkpoint { recovery_point: 0, high_watermark: 0, log_start_offset: at.0 });
         self.save_checkpoint().await;
-        let mark = self.recovery.note_epoch(id, EpochChange::Cut { end_offset: 0 });
+        let mark = self.recovery.note_epoch(id, EpochChange::Truncate { end_offset: 0 });
         self.make_epochs_durable(mark).await;
         let (now, random) = (self.rt.wall_ms(), self.rt.random_u64());
         let opening = async {
