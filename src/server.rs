@@ -173,7 +173,7 @@ fn world(rt: Rt) -> World {
 /// Ends the process as soon as any flush fails, even if no task waits for that flush.
 async fn end_with_a_failed_flush(world: World) {
     let what = world.disk.flush_failed().await;
-    world.rt.die(&format!("a flush failed, nothing after it can be believed: {what}"));
+    world.rt.die(&format!("a flush failed, so later flushes cannot be trusted: {what}"));
 }
 
 fn metadata_main(setup: Setup, ends: MeshEnds) -> rt::Main {

@@ -47,12 +47,12 @@ const DELETED: u8 = 7;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
     pub partition: PartitionId,
-    pub word: Word,
+    pub message: Message,
 }
 
 /// A message about one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Word {
+pub enum Message {
     /// From the follower: asks for a session.
     Open(SessionRequest),
     /// From the follower: it has flushed up to this offset.

@@ -180,7 +180,7 @@ struct Begun {
 impl Begun {
     /// Waits until the executor's rings are set up. Returns an error if that fails.
     fn ready(self) -> io::Result<Begun> {
-        if self.thread.first_word(&self.is_ready).is_some() {
+        if self.thread.first_message(&self.is_ready).is_some() {
             return Ok(self);
         }
         self.thread.join()?;
@@ -248,7 +248,7 @@ fn warm_up() -> Result<(), StartError> {
             let _ = ran.send(());
         };
         let thread = ExecutorThread::start("warm-up", builder, main).map_err(StartError::Thread)?;
-        let _ = thread.first_word(&has_run);
+        let _ = thread.first_message(&has_run);
         thread.join().map_err(StartError::IoUring)?;
         *done = true;
     }

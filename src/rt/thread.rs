@@ -38,7 +38,7 @@ impl ExecutorThread {
     }
 
     /// Waits for the first message that `main` sends. `None` if the executor ended without one.
-    pub(super) fn first_word<T>(&self, words: &Receiver<T>) -> Option<T> {
+    pub(super) fn first_message<T>(&self, words: &Receiver<T>) -> Option<T> {
         loop {
             match words.recv_timeout(PATIENCE) {
                 Ok(word) => return Some(word),

@@ -122,7 +122,7 @@ pub(crate) async fn run(shard: Rc<Shard>) {
         shard.metrics.cycle(shard.rt.now().since(begun), cycle.logs(), outcome.bytes, outcome.own_flushes == 0);
         if let Some(error) = &outcome.flush_error {
             // The device may have dropped completed writes of any log, and the next flush would still succeed.
-            shard.rt.die(&format!("a flush failed, nothing after it can be believed: {error}"));
+            shard.rt.die(&format!("a flush failed, so later flushes cannot be trusted: {error}"));
         }
         shard.recovery.on_moved();
         let waiting = shard.state.borrow().produces.waiting();

@@ -113,7 +113,7 @@ impl Shard {
         while let Some(Step { plan, at_work }) = next.take() {
             let done = plan.execute().await;
             if let Some(error) = done.flush_error() {
-                self.rt.die(&format!("a flush failed, nothing after it can be believed: {error}"));
+                self.rt.die(&format!("a flush failed, so later flushes cannot be trusted: {error}"));
             }
             drop(at_work);
             next = self.end_step(id, done);

@@ -7,8 +7,8 @@
 //! again. The number of calls in flight is bounded on both sides.
 //! *Not here*: repeating a request after an election (the caller knows its client's time-out, and decides that).
 
+mod client;
 mod frame;
-mod line;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -27,13 +27,13 @@ use crate::metadata::request::{Reply, Request, SubmitError};
 use crate::model::BrokerId;
 use crate::peer::hello::Purpose;
 
+use client::{Answers, ControlClient};
 use frame::{AnswerFrame, CallFrame};
-use line::{Answers, Line};
 
 pub struct Control {
     node: Rc<Node>,
     peers: Rc<Peers>,
-    lines: RefCell<BTreeMap<BrokerId, Rc<Line>>>,
+    clients: RefCell<BTreeMap<BrokerId, Rc<ControlClient>>>,
     /// Allows one task to dial at a time; the others then use its connection.
     dialing: Budget,
 }
@@ -41,7 +41,7 @@ pub struct Control {
 impl Control {
     /// Control connections between this node and its peers.
     pub fn new(node: Rc<Node>, peers: Rc<Peers>) -> Rc<Control> {
-        Rc::new(Control { node, peers, lines: RefCell::default(), dialing: Budget::new(1) })
+        Rc::new(Control { node, peers, clients: RefCell::default(), dialing: Budget::new(1) })
     }
 
     /// Sends a request to the controller, on this or another broker. Resolves when the change has taken effect on this
@@ -57,8 +57,8 @@ impl Control {
         let controller = self.node.image().controller().filter(|controller| *controller != self.peers.local.node);
         let Some(controller) = controller else { return Err(SubmitError::NotController { controller: None }) };
         let bytes = frame::request_to_bytes(&request)?;
-        let line = self.line_to(controller).await?;
-        if line.version() < request.since_version() {
+        let client = self.client_of(controller).await?;
+        if client.version() < request.since_version() {
             // An older controller would not know the request, and close the connection.
             return Err(SubmitError::Busy);
         }
@@ -66,7 +66,7 @@ impl Control {
             self.peers.rt.sleep(Duration::from_millis(limits::CONTROL_WAIT_MS_MAX)).await;
             Err(SubmitError::Unknown)
         };
-        let AnswerFrame { outcome, version, .. } = or(line.call(bytes), late).await?;
+        let AnswerFrame { outcome, version, .. } = or(client.call(bytes), late).await?;
         if outcome.is_ok() {
             // The change has taken effect, even if this node does not learn of it in time. While the disk here stalls,
             // the node cannot learn of it, so do not wait then.
@@ -76,17 +76,17 @@ impl Control {
         outcome
     }
 
-    async fn line_to(&self, controller: BrokerId) -> Result<Rc<Line>, SubmitError> {
+    async fn client_of(&self, controller: BrokerId) -> Result<Rc<ControlClient>, SubmitError> {
         let _turn = self.dialing.acquire(1).await;
-        let open = self.lines.borrow().get(&controller).filter(|line| line.is_open()).cloned();
-        if let Some(line) = open {
-            return Ok(line);
+        let open = self.clients.borrow().get(&controller).filter(|client| client.is_open()).cloned();
+        if let Some(client) = open {
+            return Ok(client);
         }
         match self.peers.dial(controller, Purpose::Control, limits::CONTROL_FRAME_BYTES_MAX).await {
             Ok(connection) => {
-                let line = Line::start(&self.peers.rt, connection);
-                self.lines.borrow_mut().insert(controller, line.clone());
-                Ok(line)
+                let client = ControlClient::start(&self.peers.rt, connection);
+                self.clients.borrow_mut().insert(controller, client.clone());
+                Ok(client)
             }
             Err(error) => {
                 tracing::debug!("the controller, broker {}, is not reached: {error}", controller.0);

@@ -3,7 +3,7 @@
 use bytes::{Buf, Bytes};
 use uuid::Uuid;
 
-use super::{ACK, ANSWER, CLOSED, DATA, DELETED, DataEntry, Entry, LEAVE, OPEN, Word};
+use super::{ACK, ANSWER, CLOSED, DATA, DELETED, DataEntry, Entry, LEAVE, Message, OPEN};
 use crate::model::replication::{ReplicaAck, ReplicaLogStart, SessionAnswer, SessionRequest};
 use crate::model::{LeaderEpoch, PartitionId, TopicId};
 
@@ -40,36 +40,36 @@ impl Entries {
         let kind = body.try_get_u8()?;
         let topic_id = TopicId(Uuid::from_u128(body.try_get_u128()?));
         let partition = PartitionId { topic_id, partition: i32_of(body, "partition")? };
-        let word = match kind {
-            OPEN => Word::Open(SessionRequest {
+        let message = match kind {
+            OPEN => Message::Open(SessionRequest {
                 leader_epoch: LeaderEpoch(i32_of(body, "leader epoch")?),
                 session: body.try_get_u32()?,
                 end_offset: i64_of(body, "log end offset")?,
                 last_epoch: Some(body.try_get_i32()?).filter(|epoch| *epoch >= 0).map(LeaderEpoch),
             }),
-            ACK => Word::Ack(ReplicaAck {
+            ACK => Message::Ack(ReplicaAck {
                 leader_epoch: LeaderEpoch(i32_of(body, "leader epoch")?),
                 session: body.try_get_u32()?,
                 flushed_end_offset: i64_of(body, "flushed end offset")?,
             }),
-            DELETED => Word::Deleted(ReplicaLogStart {
+            DELETED => Message::Deleted(ReplicaLogStart {
                 leader_epoch: LeaderEpoch(i32_of(body, "leader epoch")?),
                 session: body.try_get_u32()?,
                 log_start_offset: i64_of(body, "log start offset")?,
             }),
-            LEAVE => Word::Leave,
-            ANSWER => Word::Answer { session: body.try_get_u32()?, answer: answer(body)? },
-            DATA => Word::Data(DataEntry {
+            LEAVE => Message::Leave,
+            ANSWER => Message::Answer { session: body.try_get_u32()?, answer: answer(body)? },
+            DATA => Message::Data(DataEntry {
                 leader_epoch: LeaderEpoch(i32_of(body, "leader epoch")?),
                 session: body.try_get_u32()?,
                 high_watermark: i64_of(body, "high watermark")?,
                 log_start_offset: i64_of(body, "log start offset")?,
                 records: records(body)?,
             }),
-            CLOSED => Word::Closed { session: body.try_get_u32()? },
+            CLOSED => Message::Closed { session: body.try_get_u32()? },
             other => return Err(BadEntry::Kind(other)),
         };
-        Ok(Entry { partition, word })
+        Ok(Entry { partition, message })
     }
 }
 

@@ -31,52 +31,52 @@ fn answer() -> impl Strategy<Value = SessionAnswer> {
     ]
 }
 
-fn word() -> impl Strategy<Value = Word> {
+fn message() -> impl Strategy<Value = Message> {
     let open = (epoch(), any::<u32>(), offset(), proptest::option::of(epoch())).prop_map(
         |(leader_epoch, session, end_offset, last_epoch)| {
-            Word::Open(SessionRequest { leader_epoch, session, end_offset, last_epoch })
+            Message::Open(SessionRequest { leader_epoch, session, end_offset, last_epoch })
         },
     );
     let ack = (epoch(), any::<u32>(), offset()).prop_map(|(leader_epoch, session, flushed_end_offset)| {
-        Word::Ack(ReplicaAck { leader_epoch, session, flushed_end_offset })
+        Message::Ack(ReplicaAck { leader_epoch, session, flushed_end_offset })
     });
     let records = proptest::collection::vec(any::<u8>(), 0..300);
     let data = (epoch(), any::<u32>(), offset(), offset(), records).prop_map(
         |(leader_epoch, session, high_watermark, log_start_offset, records)| {
             let records = Bytes::from(records);
-            Word::Data(DataEntry { leader_epoch, session, high_watermark, log_start_offset, records })
+            Message::Data(DataEntry { leader_epoch, session, high_watermark, log_start_offset, records })
         },
     );
     prop_oneof![
         open,
         ack,
         (epoch(), any::<u32>(), offset()).prop_map(|(leader_epoch, session, log_start_offset)| {
-            Word::Deleted(ReplicaLogStart { leader_epoch, session, log_start_offset })
+            Message::Deleted(ReplicaLogStart { leader_epoch, session, log_start_offset })
         }),
-        Just(Word::Leave),
-        (any::<u32>(), answer()).prop_map(|(session, answer)| Word::Answer { session, answer }),
+        Just(Message::Leave),
+        (any::<u32>(), answer()).prop_map(|(session, answer)| Message::Answer { session, answer }),
         data,
-        any::<u32>().prop_map(|session| Word::Closed { session }),
+        any::<u32>().prop_map(|session| Message::Closed { session }),
     ]
 }
 
 fn write(entries: &[Entry]) -> EntryWriter {
     let mut writer = EntryWriter::default();
-    for Entry { partition, word } in entries {
-        match word {
-            Word::Open(request) => writer.open(*partition, request),
-            Word::Ack(ack) => writer.ack(*partition, ack),
-            Word::Deleted(start) => writer.deleted(*partition, start),
-            Word::Leave => writer.leave(*partition),
-            Word::Answer { session, answer } => writer.answer(*partition, *session, *answer),
-            Word::Data(data) => {
+    for Entry { partition, message } in entries {
+        match message {
+            Message::Open(request) => writer.open(*partition, request),
+            Message::Ack(ack) => writer.ack(*partition, ack),
+            Message::Deleted(start) => writer.deleted(*partition, start),
+            Message::Leave => writer.leave(*partition),
+            Message::Answer { session, answer } => writer.answer(*partition, *session, *answer),
+            Message::Data(data) => {
                 let DataEntry { leader_epoch, session, high_watermark, log_start_offset, .. } = *data;
                 let head = DataHead { leader_epoch, session, high_watermark, log_start_offset };
                 let before = writer.body().len();
                 writer.data(*partition, &head, |out| out.extend_from_slice(&data.records));
                 assert_eq!(writer.body().len() - before, DATA_HEAD_BYTES + data.records.len());
             }
-            Word::Closed { session } => writer.closed(*partition, *session),
+            Message::Closed { session } => writer.closed(*partition, *session),
         }
     }
     writer
@@ -86,7 +86,7 @@ proptest! {
     #[test]
     fn encoded_messages_decode_to_the_same(
         entries in proptest::collection::vec(
-            (partition(), word()).prop_map(|(partition, word)| Entry { partition, word }),
+            (partition(), message()).prop_map(|(partition, message)| Entry { partition, message }),
             0..20,
         ),
         cut in any::<usize>(),

@@ -51,7 +51,7 @@ pub(crate) struct LeaderStream {
 #[derive(Default)]
 struct State {
     partitions: BTreeSet<PartitionId>,
-    words: Words,
+    outbox: Outbox,
     /// Partitions whose next session request is delayed.
     later: Vec<PartitionId>,
     /// When the delayed requests are due. Messages for other partitions do not delay them further.
@@ -63,7 +63,7 @@ struct State {
 
 /// The partitions for which a message must be sent, by kind of message. They are sent in this order.
 #[derive(Default)]
-pub(super) struct Words {
+pub(super) struct Outbox {
     pub(super) to_leave: Vec<PartitionId>,
     pub(super) to_open: Vec<PartitionId>,
     pub(super) flushed: Vec<PartitionId>,
@@ -112,14 +112,14 @@ impl LeaderStream {
     pub(crate) fn remove(&self, id: PartitionId) {
         let state = &mut *self.state.borrow_mut();
         if state.partitions.remove(&id) {
-            state.words.to_leave.push(id);
+            state.outbox.to_leave.push(id);
             self.news.notify();
             self.retry.notify();
         }
     }
 
     pub(super) fn open(&self, id: PartitionId) {
-        self.state.borrow_mut().words.to_open.push(id);
+        self.state.borrow_mut().outbox.to_open.push(id);
         self.news.notify();
     }
 
@@ -145,13 +145,13 @@ impl LeaderStream {
         let state = &mut *self.state.borrow_mut();
         if state.later_due.is_some_and(|due| due <= now) {
             state.later_due = None;
-            state.words.to_open.append(&mut state.later);
+            state.outbox.to_open.append(&mut state.later);
         }
     }
 
     /// Queues a message that tells the partition's leader the follower's flushed end offset.
     pub(crate) fn tell_flushed(&self, id: PartitionId) {
-        self.state.borrow_mut().words.flushed.push(id);
+        self.state.borrow_mut().outbox.flushed.push(id);
         self.news.notify();
     }
 
@@ -159,14 +159,14 @@ impl LeaderStream {
     /// has such messages.
     pub(crate) fn tell_log_start(&self, id: PartitionId) {
         if self.version.get() >= TELLS_LOG_START {
-            self.state.borrow_mut().words.deleted.push(id);
+            self.state.borrow_mut().outbox.deleted.push(id);
             self.news.notify();
         }
     }
 
     /// Takes the messages that must be sent.
-    pub(super) fn take_words(&self) -> Words {
-        std::mem::take(&mut self.state.borrow_mut().words)
+    pub(super) fn take_outbox(&self) -> Outbox {
+        std::mem::take(&mut self.state.borrow_mut().outbox)
     }
 
     /// An attempt to connect begins.
@@ -181,9 +181,9 @@ impl LeaderStream {
         self.version.set(version);
         self.in_doubt_until.set(None);
         let state = &mut *self.state.borrow_mut();
-        state.words.to_leave.clear();
-        state.words.deleted.clear();
-        state.words.to_open = state.partitions.iter().copied().collect();
+        state.outbox.to_leave.clear();
+        state.outbox.deleted.clear();
+        state.outbox.to_open = state.partitions.iter().copied().collect();
         state.later.clear();
         state.later_due = None;
         self.news.notify();

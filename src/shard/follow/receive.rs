@@ -16,7 +16,7 @@ use crate::model::PartitionId;
 use crate::model::replication::{BatchSpan, Data, SessionAnswer};
 use crate::partition::follower::{Effect, LeaderFault};
 use crate::partition::offsets::LogEndOffset;
-use crate::peer::replica::{BadEntry, DataEntry, Entries, Entry, Word};
+use crate::peer::replica::{BadEntry, DataEntry, Entries, Entry, Message};
 use crate::shard::follow::send::follower_on;
 use crate::shard::follow::{LeaderStream, Wanted, name_of};
 use crate::shard::replica::Refused;
@@ -33,7 +33,7 @@ pub(super) enum Fault {
     Frame(#[from] PeerFrameError),
     #[error(transparent)]
     Entry(#[from] BadEntry),
-    #[error("a leader says what only a follower can")]
+    #[error("the leader sent a follower's message")]
     NoLeader,
 }
 
@@ -84,11 +84,11 @@ impl Shard {
         entry: Entry,
         truncations: &mut Required,
     ) -> Result<(), Fault> {
-        let Entry { partition: id, word } = entry;
-        let heard = match word {
-            Word::Answer { session, answer } => self.on_answer(state, stream, id, (session, answer), truncations),
-            Word::Data(data) => self.on_data(state, stream, id, &data),
-            Word::Closed { session } => {
+        let Entry { partition: id, message } = entry;
+        let heard = match message {
+            Message::Answer { session, answer } => self.on_answer(state, stream, id, (session, answer), truncations),
+            Message::Data(data) => self.on_data(state, stream, id, &data),
+            Message::Closed { session } => {
                 let replica = state.partitions.get_mut(&id);
                 if let Some(following) = replica.and_then(|replica| follower_on(&mut replica.role, stream))
                     && following.follower.ack().is_some_and(|ack| ack.session == session)
@@ -98,7 +98,7 @@ impl Shard {
                 }
                 Ok(())
             }
-            Word::Open(_) | Word::Ack(_) | Word::Deleted(_) | Word::Leave => return Err(Fault::NoLeader),
+            Message::Open(_) | Message::Ack(_) | Message::Deleted(_) | Message::Leave => return Err(Fault::NoLeader),
         };
         if let Err(fault) = heard {
             self.refuse(state, stream, id, &fault);

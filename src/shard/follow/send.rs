@@ -13,7 +13,7 @@ use crate::model::PartitionId;
 use crate::partition::follower::Effect;
 use crate::peer::replica::EntryWriter;
 use crate::shard::Shard;
-use crate::shard::follow::leader_stream::Words;
+use crate::shard::follow::leader_stream::Outbox;
 use crate::shard::follow::{LeaderStream, Wanted};
 use crate::shard::replica::{Following, Role};
 
@@ -30,7 +30,7 @@ pub(super) fn spawn(shard: Rc<Shard>, stream: Rc<LeaderStream>, writer: WriteHal
 async fn run(shard: &Rc<Shard>, stream: &Rc<LeaderStream>, mut writer: WriteHalf) {
     let mut frame = EntryWriter::default();
     while stream.is_connected() {
-        shard.fill_words(stream, stream.take_words(), &mut frame);
+        shard.fill_from_outbox(stream, stream.take_outbox(), &mut frame);
         if !frame.is_empty() {
             if let Err(error) = peer_frame::write(&mut writer, &[frame.body()]).await {
                 tracing::info!("{}: {error}", stream.key);
@@ -54,14 +54,14 @@ async fn wait(shard: &Shard, stream: &LeaderStream) {
 }
 
 impl Shard {
-    fn fill_words(self: &Rc<Self>, stream: &Rc<LeaderStream>, words: Words, frame: &mut EntryWriter) {
+    fn fill_from_outbox(self: &Rc<Self>, stream: &Rc<LeaderStream>, outbox: Outbox, frame: &mut EntryWriter) {
         let mut to_truncate = Vec::new();
         {
             let state = &mut *self.state.borrow_mut();
-            words.to_leave.into_iter().for_each(|id| frame.leave(id));
+            outbox.to_leave.into_iter().for_each(|id| frame.leave(id));
             // A partition may be listed twice, but is opened only once: if its log must be truncated first, a second
             // request would not wait for that.
-            let to_open: BTreeSet<PartitionId> = words.to_open.into_iter().collect();
+            let to_open: BTreeSet<PartitionId> = outbox.to_open.into_iter().collect();
             for id in to_open {
                 let Some(replica) = state.partitions.get_mut(&id) else { continue };
                 let is_ours = !self.truncations.is_under_way(id) && replica.log.is_offline().is_none();
@@ -73,14 +73,14 @@ impl Shard {
                     }
                 }
             }
-            for id in words.flushed {
+            for id in outbox.flushed {
                 let Some(replica) = state.partitions.get_mut(&id) else { continue };
                 if let Some(following) = follower_on(&mut replica.role, stream) {
                     following.ack_is_due = false;
                     following.follower.ack().into_iter().for_each(|ack| frame.ack(id, &ack));
                 }
             }
-            for id in words.deleted {
+            for id in outbox.deleted {
                 let Some(replica) = state.partitions.get_mut(&id) else { continue };
                 if let Some(following) = follower_on(&mut replica.role, stream) {
                     following.follower.log_start().into_iter().for_each(|start| frame.deleted(id, &start));

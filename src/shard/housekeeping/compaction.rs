@@ -126,7 +126,7 @@ impl Shard {
                 Ok(Some(replacement)) => replacement,
                 Ok(None) => return Ok(()),
                 Err(CompactError::Flush(error)) => {
-                    self.rt.die(&format!("a flush failed, nothing after it can be believed: {error}"));
+                    self.rt.die(&format!("a flush failed, so later flushes cannot be trusted: {error}"));
                 }
                 Err(error) => return Err(error),
             };

@@ -15,7 +15,7 @@ use crate::model::PartitionId;
 use crate::model::replication::{ReplicaAck, ReplicaLogStart, SessionAnswer, SessionRequest};
 use crate::partition::Effects;
 use crate::partition::leader::AckBeyondLogEnd;
-use crate::peer::replica::{BadEntry, Entries, Entry, Word};
+use crate::peer::replica::{BadEntry, Entries, Entry, Message};
 use crate::shard::lead::FollowerStream;
 use crate::shard::lead::follower_stream::Place;
 use crate::shard::replica::{Leading, Role};
@@ -28,7 +28,7 @@ pub(super) enum Fault {
     Frame(#[from] PeerFrameError),
     #[error(transparent)]
     Entry(#[from] BadEntry),
-    #[error("a follower says what only a leader can")]
+    #[error("the follower sent a leader's message")]
     NoFollower,
 }
 
@@ -64,22 +64,22 @@ impl Shard {
         entry: Entry,
         effects: &mut Effects,
     ) -> Result<(), Fault> {
-        let Entry { partition: id, word } = entry;
-        match word {
-            Word::Open(request) => self.on_open(state, stream, id, &request),
-            Word::Deleted(start) => self.on_deleted(state, stream, id, &start),
-            Word::Ack(ack) => {
+        let Entry { partition: id, message } = entry;
+        match message {
+            Message::Open(request) => self.on_open(state, stream, id, &request),
+            Message::Deleted(start) => self.on_deleted(state, stream, id, &start),
+            Message::Ack(ack) => {
                 if let Err(fault) = self.on_ack(state, stream, id, &ack, effects) {
                     tracing::warn!("{}: an acknowledgement is refused: {fault}", state.name_of(id));
                     stream.close(id);
                     self.leave(state, stream, id, effects);
                 }
             }
-            Word::Leave => {
+            Message::Leave => {
                 stream.forget(id);
                 self.leave(state, stream, id, effects);
             }
-            Word::Answer { .. } | Word::Data(_) | Word::Closed { .. } => return Err(Fault::NoFollower),
+            Message::Answer { .. } | Message::Data(_) | Message::Closed { .. } => return Err(Fault::NoFollower),
         }
         Ok(())
     }

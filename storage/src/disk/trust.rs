@@ -11,7 +11,7 @@ use std::path::Path;
 use std::sync::OnceLock;
 
 /// The error of a flush that succeeded after another one had failed.
-pub(super) const LOST: &str = "an earlier flush has failed: no later one can be believed";
+pub(super) const LOST: &str = "an earlier flush has failed: later ones cannot be trusted";
 
 static FAILURE: OnceLock<String> = OnceLock::new();
 

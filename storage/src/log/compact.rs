@@ -57,7 +57,7 @@ pub struct CompactionConfig {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CompactError {
     /// A flush failed: **the process must end**, as after [`crate::flush_cycle::CycleOutcome::flush_error`].
-    #[error("a flush failed, nothing after it can be believed: {0}")]
+    #[error("a flush failed, so later flushes cannot be trusted: {0}")]
     Flush(DiskError),
     /// The disk failed, or has no space.
     #[error(transparent)]

@@ -94,7 +94,7 @@ impl StepError {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MaintenanceError {
     /// A flush failed: **the process must end**, as after [`crate::flush_cycle::CycleOutcome::flush_error`].
-    #[error("a flush failed, nothing after it can be believed: {0}")]
+    #[error("a flush failed, so later flushes cannot be trusted: {0}")]
     Flush(DiskError),
     /// The log is offline now.
     #[error("the log is offline: {0}")]

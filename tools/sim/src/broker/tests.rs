@@ -30,7 +30,10 @@ fn an_idle_broker_exits_when_the_flush_of_a_checkpoint_fails() {
     world.run_until(world.now_ns() + 5 * SECOND, || false);
     assert!(!world.is_up(broker));
     assert!(
-        world.trace.to_string().contains("dies: a flush failed, nothing after it can be believed: /data/checkpoints/")
+        world
+            .trace
+            .to_string()
+            .contains("dies: a flush failed, so later flushes cannot be trusted: /data/checkpoints/")
     );
 }
 
@@ -43,7 +46,7 @@ fn an_idle_broker_exits_when_the_flush_of_a_recovery_fails() {
     world.run_until(world.now_ns() + 5 * SECOND, || false);
     assert!(!world.is_up(broker));
     assert!(
-        world.trace.to_string().contains("dies: a flush failed, nothing after it can be believed: /data/partitions/")
+        world.trace.to_string().contains("dies: a flush failed, so later flushes cannot be trusted: /data/partitions/")
     );
 }
 

@@ -45,17 +45,19 @@ const LAYERS: &[(&str, u8)] = &[
 ];
 
 /// Crates, each with a crate that it must not use.
-const STRANGERS: [(&str, &str); 4] =
+const FORBIDDEN_CRATES: [(&str, &str); 4] =
     [("storage", "net"), ("storage", "kafka_protocol"), ("net", "storage"), ("net", "kafka_protocol")];
 
 /// Checks the modules that a file of `src/` names, and the crates that files of `storage` and `net` name.
 pub fn in_source(source: &Source) -> Vec<Finding> {
     let file = source.file.as_path();
     let mut findings = Vec::new();
-    for (room, stranger) in STRANGERS.iter().filter(|(room, _)| file.starts_with(Path::new(room).join("src"))) {
-        let path = format!("{stranger}::");
+    for (owner, forbidden) in
+        FORBIDDEN_CRATES.iter().filter(|(owner, _)| file.starts_with(Path::new(owner).join("src")))
+    {
+        let path = format!("{forbidden}::");
         for (at, _) in source.shipped.match_indices(&path).filter(|(at, _)| starts_a_path(&source.shipped, *at)) {
-            findings.push(Finding::new(file, source.line(at), format!("{room} knows nothing of {stranger}")));
+            findings.push(Finding::new(file, source.line(at), format!("{owner} must not use {forbidden}")));
         }
     }
     let Some(own) = module_of(file) else { return findings };
@@ -79,12 +81,12 @@ pub fn in_source(source: &Source) -> Vec<Finding> {
 /// Checks the dependencies of `storage` and `net`.
 pub fn in_manifest(file: &Path, text: &str) -> Vec<Finding> {
     let mut findings = Vec::new();
-    for (room, stranger) in STRANGERS.iter().filter(|(room, _)| file == Path::new(room).join("Cargo.toml")) {
-        let package = stranger.replace('_', "-");
+    for (owner, forbidden) in FORBIDDEN_CRATES.iter().filter(|(owner, _)| file == Path::new(owner).join("Cargo.toml")) {
+        let package = forbidden.replace('_', "-");
         for (number, line) in text.lines().enumerate() {
             let name = line.split(['.', '=', ' ']).next().unwrap_or_default();
             if name == package {
-                findings.push(Finding::new(file, number + 1, format!("{room} knows nothing of {package}")));
+                findings.push(Finding::new(file, number + 1, format!("{owner} must not use {package}")));
             }
         }
     }

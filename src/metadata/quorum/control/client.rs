@@ -53,7 +53,7 @@ impl Outbox {
     }
 }
 
-pub(super) struct Line {
+pub(super) struct ControlClient {
     outbox: Outbox,
     calls: RefCell<BTreeMap<u64, OneshotSender<AnswerFrame>>>,
     last_number: Cell<u64>,
@@ -61,12 +61,12 @@ pub(super) struct Line {
     version: u32,
 }
 
-impl Line {
-    pub(super) fn start(rt: &Rt, connection: Connection) -> Rc<Line> {
+impl ControlClient {
+    pub(super) fn start(rt: &Rt, connection: Connection) -> Rc<ControlClient> {
         let Connection { mut reader, writer, version, .. } = connection;
         let (outbox, calls, last_number) = (Outbox::default(), RefCell::default(), Cell::new(0));
-        let line = Rc::new(Line { outbox, calls, last_number, version });
-        let (sending, hearing) = (line.clone(), line.clone());
+        let client = Rc::new(ControlClient { outbox, calls, last_number, version });
+        let (sending, hearing) = (client.clone(), client.clone());
         rt.spawn(async move { sending.outbox.send_all(writer).await });
         rt.spawn(async move {
             while let Ok(Some(body)) = reader.next().await {
@@ -79,7 +79,7 @@ impl Line {
             hearing.outbox.close();
             hearing.calls.take();
         });
-        line
+        client
     }
 
     pub(super) fn version(&self) -> u32 {
@@ -102,7 +102,7 @@ impl Line {
         self.last_number.set(number);
         let (sender, receiver) = oneshot();
         self.calls.borrow_mut().insert(number, sender);
-        let _forget = Forget { line: self, number };
+        let _forget = Forget { client: self, number };
         self.outbox.push(frame::call_to_bytes(number, request));
         receiver.await.ok_or(SubmitError::Unknown)
     }
@@ -110,13 +110,13 @@ impl Line {
 
 /// Removes a call when it ends or its caller stops waiting.
 struct Forget<'a> {
-    line: &'a Line,
+    client: &'a ControlClient,
     number: u64,
 }
 
 impl Drop for Forget<'_> {
     fn drop(&mut self) {
-        self.line.calls.borrow_mut().remove(&self.number);
+        self.client.calls.borrow_mut().remove(&self.number);
     }
 }
 
