@@ -13,6 +13,8 @@
 //! `partition` and the pure half of `metadata`; `model`, `injected`, `limits`, `config`, `metrics`, `shortage`, `rt`,
 //! `local`. Each uses only those below it.
 
+#![cfg_attr(not(test), warn(clippy::disallowed_methods))]
+
 pub mod admin;
 pub mod api;
 pub mod broker;

@@ -7,6 +7,8 @@
 //! *Not here*: disks (`storage::disk`), sockets (`net::stream`), what the tasks of one executor share (`local`).
 //! *Why*: the same code runs in production and in the simulator, where one seed replays a whole cluster on one thread.
 
+#![allow(clippy::disallowed_methods, reason = "this is the interface to the real system")]
+
 mod channel;
 mod memory;
 mod process;

@@ -55,6 +55,7 @@ pub struct Setup {
 const STOP_TIME_MAX: Duration = Duration::from_millis(9_500);
 
 /// Runs a broker until it is told to stop.
+#[expect(clippy::disallowed_methods, reason = "the simulator has no main thread")]
 pub fn run(mut config: Config) -> ExitCode {
     config.process.data_dir = match std::path::absolute(&config.process.data_dir) {
         Ok(path) => path,
@@ -129,6 +130,7 @@ fn fit_memory(config: &mut Config) {
 
 /// Retries for about two seconds while the address is in use: the kernel closes a killed broker's sockets only after
 /// its rings are gone.
+#[expect(clippy::disallowed_methods, reason = "the simulator has no main thread")]
 fn wait_until_free(address: SocketAddr) -> std::io::Result<()> {
     const TRIES: u32 = 40;
     const PAUSE: Duration = Duration::from_millis(50);

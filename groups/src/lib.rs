@@ -18,6 +18,8 @@
 //! 5. Leadership ends: `unload`. Outcomes of earlier writes are ignored; they must not reach the `Groups` of the next
 //!    leadership, which numbers its writes anew.
 
+#![cfg_attr(not(test), warn(clippy::disallowed_methods))]
+
 mod context;
 mod coordinator;
 mod effects;

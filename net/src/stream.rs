@@ -8,6 +8,8 @@
 //! *Why own system calls*: one `recv` reads into spare capacity, and one `sendmsg` writes all slices; the ring is used
 //! only to wait. Glommio's own streams copy or zero buffers, or write one slice at a time.
 
+#![allow(clippy::disallowed_methods, reason = "this is the interface to the real system")]
+
 pub mod sim;
 mod socket;
 

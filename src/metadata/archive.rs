@@ -213,8 +213,6 @@ async fn list(store: &dyn ObjectStore, dir: &Path) -> Result<Vec<(u64, Path)>, A
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test may")]
-
     use std::io::{Read, Write};
 
     use raft::eraftpb::ConfState;

@@ -127,8 +127,6 @@ impl Drop for Subscription {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test may")]
-
     use futures_lite::future::{block_on, poll_once};
 
     use super::*;

@@ -253,8 +253,6 @@ impl Answer {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test may")]
-
     use proptest::prelude::*;
 
     use super::*;

@@ -7,6 +7,8 @@
 //! *Not here*: what the bytes mean, when to flush, which file holds what (log, data_dir).
 //! *Why* a closed enum: the code above runs unchanged in the simulator, without type parameters and dynamic dispatch.
 
+#![allow(clippy::disallowed_methods, reason = "this is the interface to the real system")]
+
 mod buffer;
 mod defragment;
 mod dir;

@@ -5,6 +5,8 @@
 //! zeros.
 //! *Not here*: sockets, API keys, replicas, shards, raft. This crate does not use `net`.
 
+#![cfg_attr(not(test), warn(clippy::disallowed_methods))]
+
 pub mod append_file;
 pub mod batch;
 pub mod checkpoints;

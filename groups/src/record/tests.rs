@@ -1,7 +1,5 @@
 //! Tests with golden bytes, and with malformed input.
 
-#![allow(clippy::unwrap_used, reason = "a test may")]
-
 use proptest::prelude::*;
 
 use super::*;

@@ -1,7 +1,5 @@
 //! Tests of the commands and their bytes.
 
-#![allow(clippy::unwrap_used, reason = "a test may")]
-
 use super::*;
 use proptest::prelude::*;
 

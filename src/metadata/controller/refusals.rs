@@ -56,8 +56,6 @@ impl Refusals {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test may")]
-
     use super::super::tests::{image_of, register_and_unfence};
     use super::*;
 

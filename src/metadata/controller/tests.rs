@@ -1,8 +1,6 @@
 //! Tests with brokers that start, stop and send wrong reports: whatever happens, every leader has all acknowledged
 //! records.
 
-#![allow(clippy::unwrap_used, reason = "a test may")]
-
 pub(super) mod transcripts;
 
 use std::collections::BTreeSet;

@@ -44,8 +44,6 @@ pub fn bind_voter(image: &Image, node: BrokerId, directory_id: Uuid) -> Decision
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test may")]
-
     use super::*;
     use crate::metadata::image::Voter;
 

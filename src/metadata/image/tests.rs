@@ -1,7 +1,5 @@
 //! Tests of images, deltas and snapshots.
 
-#![allow(clippy::unwrap_used, reason = "a test may")]
-
 use super::*;
 use crate::metadata::change::*;
 use crate::model::Id;

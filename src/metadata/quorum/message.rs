@@ -177,8 +177,6 @@ fn read(record: MessageRecord) -> Result<Message, String> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test may")]
-
     use proptest::prelude::*;
     use raft::eraftpb::{ConfState, EntryType};
 

@@ -1,8 +1,6 @@
 //! Tests of the transport over a simulated network: elections, snapshots in pieces, lost connections, voters that are
 //! bound late.
 
-#![allow(clippy::unwrap_used, reason = "a test may")]
-
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};

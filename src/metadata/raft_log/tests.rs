@@ -1,7 +1,5 @@
 //! Tests of the raft log: crashes at every step, torn writes, corruption, inconsistent state.
 
-#![allow(clippy::unwrap_used, reason = "a test may")]
-
 use std::cell::Cell;
 use std::future::Future;
 use std::pin::pin;

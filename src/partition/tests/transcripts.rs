@@ -4,8 +4,6 @@
 //! `UPDATE_TRANSCRIPTS=1 cargo test transcripts` writes the current behaviour to the files; review the diff before you
 //! commit it.
 
-#![allow(clippy::unwrap_used, reason = "a test may")]
-
 mod follower;
 mod leader;
 

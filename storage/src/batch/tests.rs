@@ -1,7 +1,5 @@
 //! What a valid batch is, and what a producer may send.
 
-#![allow(clippy::unwrap_used, reason = "a test may")]
-
 use super::*;
 use crate::compression::Codec;
 use crate::records::Records;

@@ -1,7 +1,5 @@
 //! Checkpoints on the simulated disk, and their bytes.
 
-#![allow(clippy::unwrap_used, reason = "a test may")]
-
 use super::*;
 use crate::disk::{Fault, FaultOn, SimDisk, SimDiskOptions, sim_block_on};
 use crate::ids::TopicId;

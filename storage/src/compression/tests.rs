@@ -1,7 +1,5 @@
 //! The codecs.
 
-#![allow(clippy::unwrap_used, reason = "a test may")]
-
 use super::*;
 
 const CODECS: [Compression; 5] =

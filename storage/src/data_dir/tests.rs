@@ -1,7 +1,5 @@
 //! Data directories on the simulated disk.
 
-#![allow(clippy::unwrap_used, reason = "a test may")]
-
 use super::partitions::SetAside;
 use super::*;
 use crate::disk::{Fault, FaultOn, OpenMode, SimDisk, SimDiskOptions, sim_block_on};

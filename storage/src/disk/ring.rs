@@ -14,6 +14,7 @@ use std::future::{Future, poll_fn};
 use std::os::fd::{AsRawFd, RawFd};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
+use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Poll, Waker};
 
@@ -234,6 +235,11 @@ thread_local! {
 
 /// Runs `operation` to its end, even if the returned future is dropped.
 pub(super) async fn detached<T: 'static>(operation: impl Future<Output = T> + 'static) -> T {
+    // Boxed, so that the executor's code for a task is not compiled again for each operation.
+    detached_box(Box::pin(operation)).await
+}
+
+async fn detached_box<T: 'static>(operation: Pin<Box<dyn Future<Output = T>>>) -> T {
     IN_FLIGHT.set(IN_FLIGHT.get() + 1);
     let task = spawn_local(async move {
         let outcome = operation.await;

@@ -1,7 +1,5 @@
 //! Tests of the machine's disk and of the simulated one. Most run on both; some are possible on one only.
 
-#![allow(clippy::unwrap_used, reason = "a test may")]
-
 use super::*;
 use std::cell::Cell;
 

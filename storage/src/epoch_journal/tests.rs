@@ -1,7 +1,5 @@
 //! The journal on the simulated disk, and its bytes.
 
-#![allow(clippy::unwrap_used, reason = "a test may")]
-
 use super::record::decode;
 use super::*;
 use crate::disk::{BLOCK_BYTES, Fault, FaultOn, SimDisk, SimDiskOptions, sim_block_on};

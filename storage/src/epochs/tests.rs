@@ -1,7 +1,5 @@
 //! Leader epochs, compared with a log that remembers the epoch of every record.
 
-#![allow(clippy::unwrap_used, reason = "a test may")]
-
 use proptest::prelude::*;
 
 use super::*;

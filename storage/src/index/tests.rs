@@ -1,7 +1,5 @@
 //! Indexes: building, look-ups and reading back.
 
-#![allow(clippy::unwrap_used, reason = "a test may")]
-
 use proptest::prelude::*;
 
 use super::*;

@@ -1,7 +1,5 @@
 //! How retries and gaps of a producer are treated.
 
-#![allow(clippy::unwrap_used, reason = "a test may")]
-
 use proptest::prelude::*;
 
 use super::*;

@@ -1,7 +1,5 @@
 //! Writing records into batches, and reading them.
 
-#![allow(clippy::unwrap_used, reason = "a test may")]
-
 use super::*;
 use crate::batch::{BatchBuilder, Compression, assign};
 use crate::ids::LeaderEpoch;

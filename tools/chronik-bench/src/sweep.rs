@@ -94,8 +94,6 @@ fn table(flag: &str, points: &[Point]) -> String {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test may")]
-
     use super::*;
 
     fn arguments(text: &str) -> Vec<String> {

@@ -1,7 +1,5 @@
 //! Runs whole commands over generated files: intact, truncated at each byte, and with each byte changed.
 
-#![allow(clippy::unwrap_used, reason = "a test may")]
-
 use std::fs;
 use std::path::{Path, PathBuf};
 

@@ -4,8 +4,6 @@
 //! `UPDATE_TRANSCRIPTS=1 cargo test transcripts` rewrites the files with the current answers; review the diff before
 //! you commit it.
 
-#![allow(clippy::unwrap_used, reason = "a test may")]
-
 use std::fmt::Write as _;
 use std::path::Path;
 use std::time::Duration;

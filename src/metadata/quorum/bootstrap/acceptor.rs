@@ -117,8 +117,6 @@ impl Acceptor {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test may")]
-
     use proptest::prelude::*;
 
     use super::*;

@@ -248,8 +248,6 @@ fn read_voters(records: &[VoterRecord]) -> Result<Vec<(BrokerId, Option<Uuid>)>,
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test may")]
-
     use proptest::prelude::*;
 
     use super::*;

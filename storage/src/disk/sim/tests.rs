@@ -1,7 +1,5 @@
 //! What only the simulated disk can show: crashes, torn writes, faults.
 
-#![allow(clippy::unwrap_used, reason = "a test may")]
-
 use super::*;
 use crate::disk::{BLOCK_BYTES, Disk, DiskErrorReason, File, IoBuffer, OpenMode};
 use rand::Rng;

@@ -51,8 +51,6 @@ impl Latency {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test may")]
-
     use super::*;
 
     #[test]

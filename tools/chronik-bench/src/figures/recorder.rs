@@ -191,8 +191,6 @@ pub fn merged(recorders: &[SharedRecorder], window: Window) -> Recorder {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test may")]
-
     use super::*;
     use crate::figures::Figures;
 

@@ -1,7 +1,5 @@
 //! What the command line accepts and refuses.
 
-#![allow(clippy::unwrap_used, reason = "a test may")]
-
 use super::*;
 
 fn parse(arguments: &str) -> Result<Options> {

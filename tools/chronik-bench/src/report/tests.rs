@@ -1,7 +1,5 @@
 //! Tests of the JSON that scripts read, and of what the report must mention.
 
-#![allow(clippy::unwrap_used, reason = "a test may")]
-
 use clap::Parser;
 
 use super::*;

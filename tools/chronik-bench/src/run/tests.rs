@@ -1,7 +1,5 @@
 //! Whole runs against librdkafka's mock cluster, which serves real sockets inside this process.
 
-#![allow(clippy::unwrap_used, reason = "a test may")]
-
 use std::time::{Duration, Instant};
 
 use clap::Parser;

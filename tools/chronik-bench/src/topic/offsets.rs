@@ -98,8 +98,6 @@ fn collect(response: &ListOffsetsResponse, offsets: &mut BTreeMap<i32, i64>) -> 
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test may")]
-
     use kafka_protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
 
     use super::*;

@@ -1,6 +1,7 @@
 //! Checks for names that are not allowed in some files, or anywhere.
 //!
 //! Invariants: this file must pass its own checks, so it assembles some of the words from pieces.
+//! Not here: rules that clippy can express (clippy.toml).
 
 use std::path::Path;
 
@@ -16,17 +17,6 @@ const PURE: [&str; 5] =
 
 /// Names that a pure state machine must not use.
 const IMPURE: [&str; 9] = ["async", "await", "Instant", "SystemTime", "tracing", "rand", "glommio", "tokio", "thread"];
-
-/// Code that the simulator runs unchanged. It gets clock, threads and randomness only through `rt`.
-const SIMULATED: [&str; 3] = ["src", "storage/src", "net/src"];
-
-/// Exceptions to [`SIMULATED`]: the interfaces to the real system, and code that never runs in the simulator.
-const REAL: [&str; 7] =
-    ["src/rt", "storage/src/disk", "net/src/stream", "src/main", "src/admin", "src/server", "src/lib"];
-
-/// Calls that are allowed only in [`REAL`].
-const WORLD: [&str; 7] =
-    ["Instant::now", "SystemTime::now", "thread::spawn", "thread::sleep", "thread_rng", "rand::rng", "RandomState"];
 
 /// Checks the words in any text file of the tree.
 pub fn in_any_text(file: &Path, text: &str) -> Vec<Finding> {
@@ -66,20 +56,6 @@ pub fn in_source(source: &Source) -> Vec<Finding> {
     if starts_with_one_of(file, &PURE) {
         for word in IMPURE {
             find(&source.shipped, word, "this file is a pure state machine");
-        }
-    }
-    if SIMULATED.iter().any(|room| file.starts_with(room)) && !starts_with_one_of(file, &REAL) {
-        for word in WORLD {
-            find(&source.shipped, word, "the simulator runs this file: take it from rt");
-        }
-    }
-    for call in [".unwrap()", ".unwrap_err()"] {
-        for (at, _) in source.shipped.match_indices(call) {
-            findings.push(Finding::new(
-                file,
-                source.line(at),
-                format!("{call} outside tests: say why it cannot fail, or handle it"),
-            ));
         }
     }
     for (at, _) in source.code.match_indices("#[ignore") {
@@ -138,21 +114,6 @@ mod tests {
         assert_eq!(findings("src/metadata/image.rs", text).len(), 3);
         assert!(findings("src/partitions.rs", text).is_empty());
         assert!(findings("src/metadata/node.rs", text).is_empty());
-    }
-
-    #[test]
-    fn simulated_code_takes_the_clock_from_rt() {
-        let text = "//! A.\nfn a() { Instant::now(); }\n";
-        assert_eq!(findings("src/shard.rs", text).len(), 1);
-        assert!(findings("src/rt/ring.rs", text).is_empty());
-        assert!(findings("tools/x/src/main.rs", text).is_empty());
-    }
-
-    #[test]
-    fn unwrap_is_for_tests() {
-        let text = "//! A.\nfn a() { b.unwrap() }\n";
-        assert_eq!(findings("storage/src/a.rs", text).len(), 1);
-        assert!(findings("storage/tests/a.rs", text).is_empty());
     }
 
     #[test]

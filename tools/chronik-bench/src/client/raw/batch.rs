@@ -125,8 +125,6 @@ fn seal(bytes: &mut [u8]) {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test may")]
-
     use kafka_protocol::records::{Compression, RecordBatchDecoder, TimestampType};
 
     use super::*;

@@ -110,8 +110,6 @@ fn set_length(pieces: &mut [Bytes]) {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test may")]
-
     use kafka_protocol::messages::{ProduceRequest, RequestHeader};
     use kafka_protocol::protocol::{Decodable, HeaderVersion};
 
