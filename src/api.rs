@@ -5,44 +5,44 @@
 //! structs are not used below this module. A request's lengths are checked against its size before it is decoded.
 //! *Not here*: sockets, order of responses (`connection`), partitions (`shard`).
 
-pub mod alter_configs;
-pub mod api_versions;
+pub(crate) mod alter_configs;
+pub(crate) mod api_versions;
 mod authorized_operations;
-pub mod create_partitions;
-pub mod create_topics;
-pub mod delete_groups;
-pub mod delete_records;
-pub mod delete_topics;
-pub mod describe_cluster;
-pub mod describe_configs;
-pub mod describe_groups;
-pub mod describe_log_dirs;
-pub mod describe_quorum;
-pub mod describe_topic_partitions;
-pub mod elect_leaders;
-pub mod error;
-pub mod fetch;
-pub mod find_coordinator;
+pub(crate) mod create_partitions;
+pub(crate) mod create_topics;
+pub(crate) mod delete_groups;
+pub(crate) mod delete_records;
+pub(crate) mod delete_topics;
+pub(crate) mod describe_cluster;
+pub(crate) mod describe_configs;
+pub(crate) mod describe_groups;
+pub(crate) mod describe_log_dirs;
+pub(crate) mod describe_quorum;
+pub(crate) mod describe_topic_partitions;
+pub(crate) mod elect_leaders;
+pub(crate) mod error;
+pub(crate) mod fetch;
+pub(crate) mod find_coordinator;
 mod frame;
 mod groups;
-pub mod heartbeat;
-pub mod incremental_alter_configs;
-pub mod init_producer_id;
-pub mod join_group;
+pub(crate) mod heartbeat;
+pub(crate) mod incremental_alter_configs;
+pub(crate) mod init_producer_id;
+pub(crate) mod join_group;
 mod leader_hint;
-pub mod leave_group;
-pub mod list_config_resources;
-pub mod list_groups;
-pub mod list_offsets;
-pub mod list_partition_reassignments;
-pub mod metadata;
-pub mod offset_commit;
-pub mod offset_delete;
-pub mod offset_fetch;
-pub mod offset_for_leader_epoch;
-pub mod produce;
+pub(crate) mod leave_group;
+pub(crate) mod list_config_resources;
+pub(crate) mod list_groups;
+pub(crate) mod list_offsets;
+pub(crate) mod list_partition_reassignments;
+pub(crate) mod metadata;
+pub(crate) mod offset_commit;
+pub(crate) mod offset_delete;
+pub(crate) mod offset_fetch;
+pub(crate) mod offset_for_leader_epoch;
+pub(crate) mod produce;
 pub mod shape;
-pub mod sync_group;
+pub(crate) mod sync_group;
 
 use std::future::Future;
 use std::net::IpAddr;
@@ -134,7 +134,7 @@ pub enum Ends {
 
 impl Ends {
     /// Must a connection that was opened at `opened` be closed after the response?
-    pub fn applies(self, opened: Monotonic) -> bool {
+    pub(crate) fn applies(self, opened: Monotonic) -> bool {
         match self {
             Ends::No => false,
             Ends::Yes => true,
@@ -201,7 +201,7 @@ pub struct Head {
 /// Starts to handle a request. `frame` comes without its length, `address` is the client's. The batches of a produce
 /// request are handed to their shards before this returns, so their order is kept. Waits only for topics that are not
 /// known here yet, and for batches that the broker compresses again.
-pub async fn dispatch(broker: &Rc<Broker>, address: IpAddr, frame: Bytes) -> Result<Pending, Close> {
+pub(crate) async fn dispatch(broker: &Rc<Broker>, address: IpAddr, frame: Bytes) -> Result<Pending, Close> {
     let (head, client_id, body) = match read_head(broker, frame)? {
         Ok(read) => read,
         Err(unknown_version) => return Ok(Pending::Ready(unknown_version)),

@@ -26,14 +26,14 @@ use crate::model::{PartitionId, ShardId};
 use crate::rt::{Monotonic, Rt};
 use crate::shard::{Shard, placement};
 
-pub use crate::mesh::Stopping;
-pub use producer_ids::ProducerIds;
+pub(crate) use crate::mesh::Stopping;
+pub(crate) use producer_ids::ProducerIds;
 
 /// How long a change of metadata waits for a controller if the client gives no timeout.
-pub const UNTIMED_WAIT: Duration = Duration::from_millis(limits::METADATA_WAIT_MS);
+pub(crate) const UNTIMED_WAIT: Duration = Duration::from_millis(limits::METADATA_WAIT_MS);
 
 /// Converts a request's timeout; a negative one becomes zero.
-pub fn timeout(ms: i32) -> Duration {
+pub(crate) fn timeout(ms: i32) -> Duration {
     Duration::from_millis(u64::try_from(ms).unwrap_or(0))
 }
 
@@ -71,7 +71,7 @@ impl Broker {
     }
 
     /// The shard that owns a partition.
-    pub fn shard_of(&self, partition: PartitionId) -> ShardId {
+    pub(crate) fn shard_of(&self, partition: PartitionId) -> ShardId {
         placement::shard_of(partition, self.shards)
     }
 
@@ -98,7 +98,7 @@ impl Broker {
     /// clients once it has known no controller for so long that the other brokers, if they have a controller, have
     /// taken over its leaderships. Clients that still connect after that time have found no better broker. `None`: a
     /// controller is known, or was until recently.
-    pub fn sends_away_until(&self) -> Option<Monotonic> {
+    pub(crate) fn sends_away_until(&self) -> Option<Monotonic> {
         // The controller fences this broker after one session timeout. Half a timeout more covers the case that the
         // controller was cut off, too, and had to be replaced first.
         let time = Duration::from_millis(self.config.broker.broker_session_timeout_ms) * 3 / 2;
@@ -107,7 +107,7 @@ impl Broker {
 
     /// Sends each shard one call with the parts whose partitions it owns. Returns the outcomes in the order of `parts`.
     /// `call` builds a call from one shard's parts.
-    pub async fn ask_each<P, O, C: Call<To = ShardRequest, Reply = Vec<O>>>(
+    pub(crate) async fn ask_each<P, O, C: Call<To = ShardRequest, Reply = Vec<O>>>(
         &self,
         parts: Vec<(PartitionId, P)>,
         call: impl Fn(Vec<P>) -> C,
@@ -137,7 +137,7 @@ impl Broker {
 
     /// Changes the metadata; resolves once the change is committed and every shard of this broker acts on it. While
     /// there is no controller, the request is repeated for up to `wait`.
-    pub async fn change_metadata(
+    pub(crate) async fn change_metadata(
         &self,
         request: metadata_request::Request,
         wait: Duration,
@@ -157,7 +157,7 @@ impl Broker {
 
     /// As [`Broker::change_metadata`], but returns `None` after `time`, even if the controller's disk stalls. The
     /// change may still be committed later, so this is only for requests that are repeated anyway.
-    pub async fn change_metadata_within(
+    pub(crate) async fn change_metadata_within(
         &self,
         request: metadata_request::Request,
         time: Duration,

@@ -8,18 +8,18 @@
 //! *Why one table per kind*: flags, variables, keys, checks, `--print-config` and the reference are all generated from
 //! its rows.
 
-pub mod address;
-pub mod broker;
-pub mod cluster;
+pub(crate) mod address;
+pub(crate) mod broker;
+pub(crate) mod cluster;
 mod file;
 mod print;
 pub mod process;
-pub mod reference;
-pub mod running;
+pub(crate) mod reference;
+pub(crate) mod running;
 mod setting;
 mod suggest;
-pub mod topic;
-pub mod value;
+pub(crate) mod topic;
+pub(crate) mod value;
 mod variables;
 
 use std::collections::BTreeMap;
@@ -34,7 +34,7 @@ use cluster::{ClusterConfig, Mode};
 use process::{Derived, Machine, ProcessConfig, ProcessSettings};
 
 pub use setting::Setting;
-pub use value::ConfigType;
+pub(crate) use value::ConfigType;
 
 /// All settings of a broker.
 #[derive(Clone, Debug, PartialEq)]
@@ -98,8 +98,8 @@ pub struct Sources {
 }
 
 /// The variable that names the configuration file. It is not a setting.
-pub const CONFIG_VARIABLE: &str = "CHRONIK_CONFIG";
-pub const VARIABLE_PREFIX: &str = "CHRONIK_";
+pub(crate) const CONFIG_VARIABLE: &str = "CHRONIK_CONFIG";
+pub(crate) const VARIABLE_PREFIX: &str = "CHRONIK_";
 
 /// Why settings are not accepted.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -163,13 +163,13 @@ impl Config {
         layers.finish(sources.mode, machine)
     }
 
-    pub fn executor_options(&self) -> Options {
+    pub(crate) fn executor_options(&self) -> Options {
         Options { spin_before_park: self.process.spin_before_park, ..Options::default() }
     }
 
     /// The value of a setting, if the operator gave it or it was derived from other settings; `None` if it has its
     /// default.
-    pub fn configured(&self, name: &str) -> Option<&str> {
+    pub(crate) fn configured(&self, name: &str) -> Option<&str> {
         let line = self.lines.iter().find(|line| line.name == name)?;
         line.value.as_deref().filter(|_| line.origin != Origin::Default)
     }

@@ -31,7 +31,7 @@ use client::Client;
 use responses::Responses;
 
 /// The open connections of one shard, and the memory budgets that they share.
-pub struct Connections {
+pub(crate) struct Connections {
     open: RefCell<Slab<Rc<Connection>>>,
     request_memory: RequestMemory,
     closing: Cell<bool>,
@@ -68,33 +68,33 @@ enum Closed {
 }
 
 impl Connections {
-    pub fn new(memory: &ShardMemory) -> Connections {
+    pub(crate) fn new(memory: &ShardMemory) -> Connections {
         let request_memory = RequestMemory::new(memory);
         Connections { open: RefCell::default(), request_memory, closing: Cell::new(false) }
     }
 
     /// Bytes that requests hold now, and the most that they may hold.
-    pub fn request_bytes(&self) -> (usize, usize) {
+    pub(crate) fn request_bytes(&self) -> (usize, usize) {
         self.request_memory.used_and_total()
     }
 
     /// The budget for small requests other than produce requests.
-    pub fn small_request_bytes(&self) -> Budget {
+    pub(crate) fn small_request_bytes(&self) -> Budget {
         self.request_memory.small.clone()
     }
 
-    pub fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         self.open.borrow().len()
     }
 
     /// Reads no more requests; those in flight are still answered.
-    pub fn stop_reading(&self) {
+    pub(crate) fn stop_reading(&self) {
         self.closing.set(true);
         self.open.borrow().iter().for_each(|(_, connection)| connection.responses.stop_reading());
     }
 
     /// Ends connections that have made no progress since `before`.
-    pub fn end_idle(&self, before: Monotonic) -> usize {
+    pub(crate) fn end_idle(&self, before: Monotonic) -> usize {
         let open = self.open.borrow();
         let idle = open.iter().filter(|(_, connection)| connection.last_progress.get() < before);
         let end = |connection: &Connection| {
@@ -108,7 +108,7 @@ impl Connections {
     }
 
     /// Ends all connections, whatever they are doing.
-    pub fn end_all(&self) {
+    pub(crate) fn end_all(&self) {
         self.open.borrow().iter().for_each(|(_, connection)| connection.end());
     }
 }
@@ -152,7 +152,7 @@ impl Connection {
 }
 
 /// Serves a connection until its client leaves, breaks the protocol or is idle for too long.
-pub async fn serve(broker: Rc<Broker>, connections: Rc<Connections>, accepted: Accepted) {
+pub(crate) async fn serve(broker: Rc<Broker>, connections: Rc<Connections>, accepted: Accepted) {
     let client = Client::new(accepted.peer_address());
     let (read, mut write) = match accepted.bind() {
         Ok(halves) => halves,

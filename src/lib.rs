@@ -17,21 +17,21 @@
 
 pub mod admin;
 pub mod api;
-pub mod broker;
+mod broker;
 pub mod cli;
 pub mod config;
-pub mod connection;
+mod connection;
 pub mod injected;
 pub mod limits;
-pub mod local;
+mod local;
 pub mod mesh;
-pub mod message;
+mod message;
 pub mod metadata;
 pub mod metrics;
 pub mod model;
-pub mod partition;
+mod partition;
 pub mod peer;
 pub mod rt;
 pub mod server;
-pub mod shard;
-pub mod shortage;
+mod shard;
+mod shortage;

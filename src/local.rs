@@ -1,5 +1,5 @@
 //! How tasks of one executor communicate: a channel for one value, notifications, a flag, a count of tasks at work, a
-//! budget of bytes, a bounded queue.
+//! budget of bytes.
 //!
 //! *Which core*: any; nothing here is `Send`.
 //! *Invariants*: the order of wake-ups is deterministic, so that simulated runs can be repeated.
@@ -12,12 +12,10 @@ mod gate;
 mod notify;
 mod oneshot;
 mod pulse;
-mod queue;
 
-pub use budget::{Budget, Permit};
-pub use flag::Flag;
-pub use gate::{Gate, Pass};
-pub use notify::Notify;
-pub use oneshot::{OneshotReceiver, OneshotSender, oneshot};
-pub use pulse::Pulse;
-pub use queue::Queue;
+pub(crate) use budget::{Budget, Permit};
+pub(crate) use flag::Flag;
+pub(crate) use gate::{Gate, Pass};
+pub(crate) use notify::Notify;
+pub(crate) use oneshot::{OneshotReceiver, OneshotSender, oneshot};
+pub(crate) use pulse::Pulse;

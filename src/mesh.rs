@@ -26,7 +26,6 @@ use crate::rt::{self, Rt};
 
 /// The ends of the rings that belong to one executor, before it has started.
 pub struct MeshEnds {
-    me: Core,
     links: Vec<(Core, rt::Sender<Envelope>, rt::Receiver<Envelope>)>,
 }
 
@@ -34,7 +33,7 @@ pub struct MeshEnds {
 /// ends.
 pub fn full_mesh(shards: usize) -> Vec<MeshEnds> {
     let core = |index: usize| if index == 0 { Core::Metadata } else { Core::Shard(ShardId(index - 1)) };
-    let mut ends: Vec<MeshEnds> = (0..=shards).map(|i| MeshEnds { me: core(i), links: Vec::new() }).collect();
+    let mut ends: Vec<MeshEnds> = (0..=shards).map(|_| MeshEnds { links: Vec::new() }).collect();
     for a in 0..=shards {
         for b in a + 1..=shards {
             let (to_b, from_a) = rt::channel(limits::RING_MESSAGES_MAX);
@@ -51,7 +50,6 @@ pub fn full_mesh(shards: usize) -> Vec<MeshEnds> {
 pub struct Mesh(Rc<Inner>);
 
 struct Inner {
-    me: Core,
     outboxes: Vec<(Core, Rc<Outbox>)>,
     calls: RefCell<Slab<local::OneshotSender<Reply>>>,
 }
@@ -141,7 +139,7 @@ impl Mesh {
             receivers.push((outbox.clone(), receiver));
             outboxes.push((core, outbox));
         }
-        let mesh = Mesh(Rc::new(Inner { me: ends.me, outboxes, calls: RefCell::new(Slab::new()) }));
+        let mesh = Mesh(Rc::new(Inner { outboxes, calls: RefCell::new(Slab::new()) }));
         for (outbox, mut receiver) in receivers {
             let (mesh, rt_of_task, serve) = (mesh.clone(), rt.clone(), serve.clone());
             rt.spawn(async move {
@@ -159,12 +157,8 @@ impl Mesh {
         mesh
     }
 
-    pub fn me(&self) -> Core {
-        self.0.me
-    }
-
     /// Calls another executor. The message is queued when this returns, so calls keep their order.
-    pub fn call<C: Call>(&self, to: Core, call: C) -> ReplyFuture<C> {
+    pub(crate) fn call<C: Call>(&self, to: Core, call: C) -> ReplyFuture<C> {
         let (sender, receiver) = local::oneshot();
         let number = self.0.calls.borrow_mut().insert(sender) as u64;
         let outbox = self.0.outboxes.iter().find(|(core, _)| *core == to).map(|(_, outbox)| outbox);

@@ -168,7 +168,7 @@ pub struct CoordinateGroup {
 }
 
 /// A request to a coordinator: it calls a method of [`groups::Groups`], and owns the data that the method borrows.
-pub type GroupRequest =
+pub(crate) type GroupRequest =
     Box<dyn FnOnce(&mut groups::Groups, groups::Now, groups::Ticket, &mut groups::Effects) + Send + Sync>;
 
 /// See [`ShardRequest::ReplicaStream`].
@@ -216,7 +216,7 @@ pub struct ProducePart {
 }
 
 /// The result of a produce request for one partition.
-pub type ProduceOutcome = Result<Acknowledged, ProduceError>;
+pub(crate) type ProduceOutcome = Result<Acknowledged, ProduceError>;
 
 /// Why a batch was not acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -273,7 +273,7 @@ pub struct FetchPart {
 }
 
 /// The result of a fetch for one partition.
-pub type FetchOutcome = Result<Fetched, FetchError>;
+pub(crate) type FetchOutcome = Result<Fetched, FetchError>;
 
 /// Whole batches, and the partition's offsets.
 #[derive(Clone, Debug)]
@@ -354,7 +354,7 @@ pub struct ListOffsetsPart {
 }
 
 /// The result of a query for an offset. `None`: no record has that timestamp or a later one.
-pub type ListOffsetsOutcome = Result<Option<FoundOffset>, ListOffsetsError>;
+pub(crate) type ListOffsetsOutcome = Result<Option<FoundOffset>, ListOffsetsError>;
 
 /// The offset that a query has found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -388,7 +388,7 @@ pub struct EpochEndPart {
 }
 
 /// The largest leader epoch up to the requested one, and its end offset; `None`: there is none.
-pub type EpochEndOutcome = Result<Option<(LeaderEpoch, i64)>, FetchError>;
+pub(crate) type EpochEndOutcome = Result<Option<(LeaderEpoch, i64)>, FetchError>;
 
 /// Records to delete from one partition.
 #[derive(Clone, Copy, Debug)]
@@ -411,13 +411,13 @@ pub enum DeleteRecordsError {
 
 /// An executor of this process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Core {
+pub(crate) enum Core {
     Metadata,
     Shard(ShardId),
 }
 
 /// A message on the ring between two executors.
-pub enum Envelope {
+pub(crate) enum Envelope {
     /// A call, and the number that its caller gave it.
     Call(u64, Request),
     /// The reply to the receiver's call with that number.
@@ -425,4 +425,4 @@ pub enum Envelope {
 }
 
 /// The cluster's metadata, shared by all cores.
-pub type SharedImage = Arc<crate::metadata::image::Image>;
+pub(crate) type SharedImage = Arc<crate::metadata::image::Image>;

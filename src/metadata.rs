@@ -10,13 +10,13 @@
 //!         -> image.apply = image + delta -> publish -> acknowledged by every subscriber -> reply
 //! ```
 
-pub mod archive;
+pub(crate) mod archive;
 pub mod change;
 pub mod controller;
 pub mod image;
-pub mod node;
-pub mod publish;
+pub(crate) mod node;
+pub(crate) mod publish;
 pub mod quorum;
 pub mod raft_log;
 pub mod request;
-pub mod wait;
+pub(crate) mod wait;

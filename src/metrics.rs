@@ -8,8 +8,8 @@
 
 mod followers;
 mod groups;
-pub mod instrument;
-pub mod latest;
+pub(crate) mod instrument;
+pub(crate) mod latest;
 mod metadata;
 mod names;
 mod partition;
@@ -21,11 +21,12 @@ pub mod table;
 
 use std::sync::Arc;
 
-pub use metadata::MetadataMetrics;
-pub use partition::{LeaderMetrics, PartitionCounters, PartitionMetrics};
-pub use process::{Health, ProcessMetrics, State};
-pub use render::Renderer;
-pub use shard::ShardMetrics;
+pub(crate) use metadata::MetadataMetrics;
+pub(crate) use partition::{LeaderMetrics, PartitionCounters, PartitionMetrics};
+pub(crate) use process::ProcessMetrics;
+pub use process::State;
+pub(crate) use render::Renderer;
+pub(crate) use shard::ShardMetrics;
 
 use groups::OF_GROUPS;
 use instrument::Type;

@@ -3,13 +3,13 @@
 //! *Which core*: any. *Not here*: behaviour.
 
 mod isr;
-pub mod level;
+pub(crate) mod level;
 pub mod replication;
 
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-pub use isr::{IsrAnswer, IsrMember, IsrProposal, LostReplica, ProposedIsr};
+pub(crate) use isr::{IsrAnswer, IsrMember, IsrProposal, LostReplica, ProposedIsr};
 pub use storage::ids::{LeaderEpoch, PartitionId, ProducerId, TopicId};
 
 /// A broker: a data directory and the process that uses it. The id stays the same across restarts.

@@ -9,30 +9,30 @@
 //! *Why* no I/O: a test can simulate a whole cluster on one thread, repeat it from its seed, and compare effects with a
 //! transcript.
 
-pub mod append_marks;
-pub mod divergence;
-pub mod fetch_waiters;
-pub mod follower;
-pub mod isr;
-pub mod leader;
-pub mod log_end_marks;
-pub mod offsets;
-pub mod produce_waiters;
-pub mod replica;
+pub(crate) mod append_marks;
+pub(crate) mod divergence;
+pub(crate) mod fetch_waiters;
+pub(crate) mod follower;
+pub(crate) mod isr;
+pub(crate) mod leader;
+pub(crate) mod log_end_marks;
+pub(crate) mod offsets;
+pub(crate) mod produce_waiters;
+pub(crate) mod replica;
 
 #[cfg(test)]
 mod tests;
 
 use crate::model::{IsrProposal, LostReplica};
 
-pub use fetch_waiters::FetchTicket;
-pub use follower::Follower;
-pub use leader::Leader;
-pub use produce_waiters::{Acks, ProduceTicket};
+pub(crate) use fetch_waiters::FetchTicket;
+pub(crate) use follower::Follower;
+pub(crate) use leader::Leader;
+pub(crate) use produce_waiters::{Acks, ProduceTicket};
 
 /// What the shard must do after an input to a leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Effect {
+pub(crate) enum Effect {
     Answer {
         ticket: ProduceTicket,
         /// The acknowledgement, or the reason why there is none.
@@ -48,7 +48,7 @@ pub enum Effect {
 }
 
 /// Effects, in the order in which they must happen.
-pub type Effects = Vec<Effect>;
+pub(crate) type Effects = Vec<Effect>;
 
 /// An acknowledgement: the batch is as durable as its producer asked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

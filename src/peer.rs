@@ -12,5 +12,6 @@ mod listener;
 pub mod replica;
 pub mod supported;
 
-pub use dial::{Connection, DialError, dial};
-pub use listener::{Incoming, IncomingError, Local, receive};
+pub(crate) use dial::{Connection, DialError, dial};
+pub use listener::receive;
+pub(crate) use listener::{Incoming, IncomingError, Local};

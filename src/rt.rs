@@ -25,12 +25,15 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use glommio as ring;
 use uuid::Uuid;
 
-pub use channel::{Receiver, Sender, channel};
-pub use process::{
-    Limits, StopSignal, allowed_cpus, block_stop_signals, raise_limits, usable_processors, wait_for_stop_signal,
-};
-pub use start::{ExecutorSpec, Executors, Main, Options, StartError, run_alone, start};
-pub use stop::{Stop, StopFlag, stop_pair};
+pub(crate) use channel::Receiver;
+pub use channel::{Sender, channel};
+pub use process::block_stop_signals;
+pub(crate) use process::{allowed_cpus, usable_processors, wait_for_stop_signal};
+#[cfg(test)]
+pub(crate) use start::run_alone;
+pub(crate) use start::{ExecutorSpec, Main, Options, start};
+pub(crate) use stop::StopFlag;
+pub use stop::stop_pair;
 
 /// A point in time, in ns since a fixed point; never goes back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -107,7 +110,7 @@ impl Rt {
     }
 
     /// Sleeps until `deadline`; returns at once if it has passed.
-    pub async fn sleep_until(&self, deadline: Monotonic) {
+    pub(crate) async fn sleep_until(&self, deadline: Monotonic) {
         let left = deadline.since(self.now());
         if !left.is_zero() {
             self.sleep(left).await;
@@ -115,7 +118,7 @@ impl Rt {
     }
 
     /// Lets every other runnable task of this executor run once.
-    pub async fn yield_now(&self) {
+    pub(crate) async fn yield_now(&self) {
         match self {
             Rt::Ring => ring::executor().yield_now().await,
             Rt::Sim(sim) => sim.yield_now().await,
@@ -123,7 +126,7 @@ impl Rt {
     }
 
     /// Lets other tasks run if this task has used up its time slice. Does nothing until the preempt timer has fired.
-    pub async fn yield_if_needed(&self) {
+    pub(crate) async fn yield_if_needed(&self) {
         match self {
             Rt::Ring => ring::executor().yield_if_needed().await,
             Rt::Sim(sim) => sim.yield_if_needed().await,
@@ -152,17 +155,17 @@ impl Rt {
         }
     }
 
-    pub fn random_u128(&self) -> u128 {
+    pub(crate) fn random_u128(&self) -> u128 {
         u128::from(self.random_u64()) << 64 | u128::from(self.random_u64())
     }
 
-    pub fn random_uuid(&self) -> Uuid {
+    pub(crate) fn random_uuid(&self) -> Uuid {
         uuid::Builder::from_random_bytes(self.random_u128().to_be_bytes()).into_uuid()
     }
 
     /// Memory that this process may use, in bytes: the machine's, or the container's if that is less. Unlimited in
     /// simulations.
-    pub fn memory_bytes(&self) -> u64 {
+    pub(crate) fn memory_bytes(&self) -> u64 {
         match self {
             Rt::Ring => memory::total_bytes(),
             Rt::Sim(_) => u64::MAX,
@@ -170,7 +173,7 @@ impl Rt {
     }
 
     /// Free part of the memory that this process may use, in bytes.
-    pub async fn memory_left_bytes(&self) -> u64 {
+    pub(crate) async fn memory_left_bytes(&self) -> u64 {
         match self {
             Rt::Ring => self.unblock(memory::left_bytes).await,
             Rt::Sim(_) => u64::MAX,
@@ -178,7 +181,7 @@ impl Rt {
     }
 
     /// Files and sockets that this process may have open at once. Unlimited in simulations.
-    pub fn open_files_max(&self) -> u64 {
+    pub(crate) fn open_files_max(&self) -> u64 {
         match self {
             Rt::Ring => process::open_files_max(),
             Rt::Sim(_) => u64::MAX,
@@ -187,7 +190,7 @@ impl Rt {
 
     /// Runs blocking or long work outside the executor. In simulations it runs inline, after a delay derived from the
     /// seed. A panic in it ends the process, like a panic in a task.
-    pub async fn unblock<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
+    pub(crate) async fn unblock<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
         match self {
             Rt::Ring => {
                 let name = process::executor_name();

@@ -10,7 +10,7 @@
 //! core 1..n     a shard each: connections, partitions, logs
 //! ```
 
-pub mod accept;
+pub(crate) mod accept;
 pub mod metadata_core;
 pub mod shard_core;
 

@@ -11,30 +11,30 @@
 //! ```
 
 mod ask;
-pub mod assign;
-pub mod checkpoint;
+pub(crate) mod assign;
+pub(crate) mod checkpoint;
 mod close;
 mod coordinator;
 mod disk_trouble;
-pub mod effects;
+pub(crate) mod effects;
 mod failures;
-pub mod fetch;
-pub mod flush;
+pub(crate) mod fetch;
+pub(crate) mod flush;
 mod flush_cycles;
 mod follow;
-pub mod housekeeping;
+pub(crate) mod housekeeping;
 mod journal;
 mod lead;
-pub mod offsets;
-pub mod placement;
-pub mod produce;
+pub(crate) mod offsets;
+pub(crate) mod placement;
+pub(crate) mod produce;
 mod replica;
-pub mod serve;
+pub(crate) mod serve;
 mod show;
 mod tails;
 #[cfg(test)]
 mod tests;
-pub mod watch;
+pub(crate) mod watch;
 
 use std::cell::{Cell, RefCell};
 use std::future::Future;
@@ -255,22 +255,22 @@ impl Shard {
         self.state.borrow().image.clone()
     }
 
-    pub fn me(&self) -> BrokerId {
+    pub(crate) fn me(&self) -> BrokerId {
         self.me
     }
 
     /// Waits for the end of the flush cycle that is in flight, if one is.
-    pub async fn cycle_ended(&self) {
+    pub(crate) async fn cycle_ended(&self) {
         self.cycles.ended().await;
     }
 
     /// From now on, clients that wait for records are answered at once.
-    pub fn stop_waiting(&self) {
+    pub(crate) fn stop_waiting(&self) {
         self.waiting_is_over.raise();
     }
 
     /// Waits for `wait` on behalf of a client. Returns `None` if the broker begins to stop first.
-    pub async fn wait_until_stop<T>(&self, wait: impl Future<Output = T>) -> Option<T> {
+    pub(crate) async fn wait_until_stop<T>(&self, wait: impl Future<Output = T>) -> Option<T> {
         or(async { Some(wait.await) }, async {
             self.waiting_is_over.raised().await;
             None
@@ -280,7 +280,7 @@ impl Shard {
 
     /// Shrinks the caches while `left_bytes`, the memory that the process can still take, is a small part of
     /// `total_bytes`. Afterwards they may grow again.
-    pub fn on_memory_left(&self, left_bytes: u64, total_bytes: u64) {
+    pub(crate) fn on_memory_left(&self, left_bytes: u64, total_bytes: u64) {
         let is_short = left_bytes < total_bytes / limits::SHORT_OF_MEMORY_PART;
         self.read_cache.resize(if is_short { self.memory.read_cache / 4 } else { self.memory.read_cache });
         let state = &mut *self.state.borrow_mut();
@@ -289,7 +289,7 @@ impl Shard {
 
     /// Returns the limits for a batch that a producer sends at `wall_ms`, and the codec with which the broker stores
     /// it. Without a codec, the broker keeps the producer's. Returns `None` if the topic was deleted.
-    pub fn batch_limits(&self, topic: TopicId, wall_ms: i64) -> Option<(ProducedLimits, Option<Codec>)> {
+    pub(crate) fn batch_limits(&self, topic: TopicId, wall_ms: i64) -> Option<(ProducedLimits, Option<Codec>)> {
         let state = self.state.borrow();
         let config = state.topic_configs.get(&topic)?;
         let limits = ProducedLimits {

@@ -11,7 +11,7 @@ use crate::rt::Rt;
 
 /// Repeats `attempt` until it succeeds, or fails with an error for which `is_waited_out` is false. Logs `notice` with
 /// the first shortage.
-pub async fn wait_out<T, E: Display>(
+pub(crate) async fn wait_out<T, E: Display>(
     rt: &Rt,
     notice: impl Display,
     is_waited_out: impl Fn(&E) -> bool,

@@ -14,7 +14,7 @@ pub mod sim;
 mod socket;
 
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 
 use bytes::BytesMut;
 use glommio as ring;
@@ -112,10 +112,6 @@ impl Accepted {
         }
     }
 
-    pub fn peer_ip(&self) -> IpAddr {
-        self.peer_address().ip()
-    }
-
     /// Makes the connection end within seconds when the peer's machine stops answering. Connections that
     /// [`Net::connect`] makes always do so. For connections between brokers only: a client may be silent for longer.
     pub fn end_when_silent(&self) -> io::Result<()> {
@@ -160,7 +156,7 @@ impl ReadHalf {
     }
 
     /// Whether the last read took all available bytes. If so, the next one most likely waits for the peer.
-    pub fn is_drained(&self) -> bool {
+    pub(crate) fn is_drained(&self) -> bool {
         match &self.0 {
             ReadSide::Ring(half) => half.is_drained(),
             ReadSide::Sim(half) => half.is_drained(),

@@ -22,7 +22,7 @@ pub(super) fn status(config: &Config, metrics: &Metrics) -> String {
         ("Cluster", health.cluster_id().unwrap_or("not known yet").to_owned()),
         ("Node", process.node_id.0.to_string()),
         ("Kafka listener", process.kafka_bind.to_string()),
-        ("Clients are told", process.advertised.from_listener(process.kafka_bind.port()).to_string()),
+        ("Clients are told", process.advertised.with_default_port(process.kafka_bind.port()).to_string()),
         ("Data directory", process.data_dir.display().to_string()),
         ("Shards", process.shards.to_string()),
         ("Connections", connections.to_string()),

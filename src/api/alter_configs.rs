@@ -14,7 +14,7 @@ use crate::broker::Broker;
 use crate::metadata::controller::{ConfigAlteration, ConfigOperation, ConfigTarget, ConfigVerb};
 use crate::metadata::image::{Configs, Image};
 
-pub async fn run(broker: &Rc<Broker>, request: AlterConfigsRequest) -> AlterConfigsResponse {
+pub(crate) async fn run(broker: &Rc<Broker>, request: AlterConfigsRequest) -> AlterConfigsResponse {
     let image = broker.image();
     let changes = request.resources.iter().map(|resource| replacement(&image, resource)).collect();
     let outcomes = alter(broker, changes, request.validate_only).await;

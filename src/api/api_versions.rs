@@ -19,7 +19,7 @@ const METADATA_VERSION: StrBytes = StrBytes::from_static_str("metadata.version")
 /// `metadata.version` of Kafka 4.2.
 const KAFKA_4_2: i16 = 29;
 
-pub fn run(_request: &ApiVersionsRequest) -> ApiVersionsResponse {
+pub(crate) fn run(_request: &ApiVersionsRequest) -> ApiVersionsResponse {
     let api_keys = TABLE
         .iter()
         .map(|api| {
@@ -45,6 +45,6 @@ pub fn run(_request: &ApiVersionsRequest) -> ApiVersionsResponse {
 }
 
 /// The response to a request of a version that is not served.
-pub fn unsupported_version() -> ApiVersionsResponse {
+pub(crate) fn unsupported_version() -> ApiVersionsResponse {
     run(&ApiVersionsRequest::default()).with_error_code(ResponseError::UnsupportedVersion.code())
 }

@@ -16,7 +16,7 @@ use crate::metadata::controller::PartitionIncrease;
 use crate::metadata::request::{Reply, Request, SubmitError};
 use crate::model::BrokerId;
 
-pub async fn run(broker: &Rc<Broker>, request: CreatePartitionsRequest) -> CreatePartitionsResponse {
+pub(crate) async fn run(broker: &Rc<Broker>, request: CreatePartitionsRequest) -> CreatePartitionsResponse {
     let names: Vec<String> = request.topics.iter().map(|topic| topic.name.to_string()).collect();
     let topics = request.topics.into_iter().map(change).collect();
     let change = Request::CreatePartitions { topics, validate_only: request.validate_only };

@@ -30,7 +30,7 @@ const AUTO_CREATION_WAIT: Duration = Duration::from_millis(100);
 /// The name of a topic, and whether it was created.
 type Outcome = (String, Result<CreatedTopic, CreateTopicError>);
 
-pub async fn run(broker: &Rc<Broker>, head: Head, request: CreateTopicsRequest) -> CreateTopicsResponse {
+pub(crate) async fn run(broker: &Rc<Broker>, head: Head, request: CreateTopicsRequest) -> CreateTopicsResponse {
     let names: Vec<TopicName> = request.topics.iter().map(|topic| topic.name.clone()).collect();
     let topics = request.topics.into_iter().map(change).collect();
     let results = match create(broker, topics, request.validate_only, timeout(request.timeout_ms)).await {
@@ -46,7 +46,7 @@ pub async fn run(broker: &Rc<Broker>, head: Head, request: CreateTopicsRequest) 
 ///
 /// Other failures are not returned: the Metadata response then says that the topic does not exist, and the client asks
 /// again.
-pub async fn automatically(broker: &Rc<Broker>, names: Vec<String>) -> Vec<String> {
+pub(crate) async fn automatically(broker: &Rc<Broker>, names: Vec<String>) -> Vec<String> {
     let bytes: usize = names.iter().map(|name| size_of::<NewTopic>() + name.len()).sum();
     // The creation reserves its own memory, because it may take longer than the Metadata request, which releases its
     // memory when it is answered.

@@ -11,7 +11,7 @@ use kafka_protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse, GroupI
 use crate::api::groups::{ask, code, outcome};
 use crate::broker::Broker;
 
-pub async fn run(broker: &Rc<Broker>, request: DeleteGroupsRequest) -> DeleteGroupsResponse {
+pub(crate) async fn run(broker: &Rc<Broker>, request: DeleteGroupsRequest) -> DeleteGroupsResponse {
     let deleted = request.groups_names.into_iter().map(|group_id| delete(broker, group_id));
     DeleteGroupsResponse::default().with_results(join_all(deleted).await)
 }

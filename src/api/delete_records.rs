@@ -16,7 +16,7 @@ use crate::broker::Broker;
 use crate::message::{DeleteRecords, DeleteRecordsPart};
 use crate::model::PartitionId;
 
-pub async fn run(broker: &Rc<Broker>, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
+pub(crate) async fn run(broker: &Rc<Broker>, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
     let image = broker.image();
     let mut refusals: Vec<Option<Code>> = Vec::new();
     let mut parts = Vec::new();

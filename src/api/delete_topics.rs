@@ -19,7 +19,7 @@ use crate::metadata::controller::{DeleteTopicError, DeletedTopic, TopicRef};
 use crate::metadata::request::{Reply, Request, SubmitError};
 use crate::model::TopicId;
 
-pub async fn run(broker: &Rc<Broker>, head: Head, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
+pub(crate) async fn run(broker: &Rc<Broker>, head: Head, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
     // Requests up to version 5 have `topic_names`, later ones have `topics`.
     let mut topics: Vec<TopicRef> = request.topic_names.iter().map(|name| TopicRef::Name(name.to_string())).collect();
     let mut results = Vec::new();

@@ -14,7 +14,7 @@ use crate::api::authorized_operations::{NOT_ASKED, ON_CLUSTER};
 use crate::api::metadata::{host, port};
 use crate::broker::Broker;
 
-pub fn run(broker: &Broker, head: Head, request: &DescribeClusterRequest) -> DescribeClusterResponse {
+pub(crate) fn run(broker: &Broker, head: Head, request: &DescribeClusterRequest) -> DescribeClusterResponse {
     const BROKERS: i8 = 1;
     const CONTROLLERS: i8 = 2;
     let refused = match request.endpoint_type {

@@ -23,7 +23,7 @@ pub(super) const TOPIC: i8 = 2;
 /// Resource type of a broker.
 pub(super) const BROKER: i8 = 4;
 
-pub fn run(broker: &Broker, request: DescribeConfigsRequest) -> DescribeConfigsResponse {
+pub(crate) fn run(broker: &Broker, request: DescribeConfigsRequest) -> DescribeConfigsResponse {
     let (synonyms, documentation) = (request.include_synonyms, request.include_documentation);
     let results = request.resources.into_iter().map(|resource| {
         let result = DescribeConfigsResult::default()

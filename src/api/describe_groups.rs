@@ -16,7 +16,7 @@ use crate::api::authorized_operations::{NOT_ASKED, ON_GROUP};
 use crate::api::groups::{ask, maybe_text, outcome, text};
 use crate::broker::Broker;
 
-pub async fn run(broker: &Rc<Broker>, head: Head, request: DescribeGroupsRequest) -> DescribeGroupsResponse {
+pub(crate) async fn run(broker: &Rc<Broker>, head: Head, request: DescribeGroupsRequest) -> DescribeGroupsResponse {
     let operations = if request.include_authorized_operations { ON_GROUP } else { NOT_ASKED };
     let groups = join_all(request.groups.into_iter().map(|group_id| describe(broker, head, group_id))).await;
     let groups = groups.into_iter().map(|group| group.with_authorized_operations(operations));

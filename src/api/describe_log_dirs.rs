@@ -18,7 +18,7 @@ use crate::broker::Broker;
 use crate::message::{DescribeLogs, LogSize};
 use crate::model::ShardId;
 
-pub async fn run(broker: &Rc<Broker>, head: Head, request: DescribeLogDirsRequest) -> DescribeLogDirsResponse {
+pub(crate) async fn run(broker: &Rc<Broker>, head: Head, request: DescribeLogDirsRequest) -> DescribeLogDirsResponse {
     let sizes = join_all((0..broker.shards).map(|shard| broker.ask(ShardId(shard), DescribeLogs))).await;
     let image = broker.image();
     // `None` means all partitions.

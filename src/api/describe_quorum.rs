@@ -28,7 +28,7 @@ const DIRECTORIES_FROM: i16 = 2;
 const TIMES_FROM: i16 = 1;
 const UNKNOWN_TIME: i64 = -1;
 
-pub async fn run(broker: &Rc<Broker>, head: Head, request: DescribeQuorumRequest) -> DescribeQuorumResponse {
+pub(crate) async fn run(broker: &Rc<Broker>, head: Head, request: DescribeQuorumRequest) -> DescribeQuorumResponse {
     if !is_known(&request.topics) {
         return DescribeQuorumResponse::default().with_topics(request.topics.into_iter().map(unknown).collect());
     }

@@ -21,7 +21,7 @@ use crate::limits;
 use crate::metadata::controller::is_internal_topic;
 use crate::metadata::image::{Image, Partition, Topic};
 
-pub fn run(broker: &Broker, request: &DescribeTopicPartitionsRequest) -> DescribeTopicPartitionsResponse {
+pub(crate) fn run(broker: &Broker, request: &DescribeTopicPartitionsRequest) -> DescribeTopicPartitionsResponse {
     let image = broker.image();
     let named: BTreeSet<&str> = request.topics.iter().map(|topic| topic.name.as_str()).collect();
     let (from, first) =

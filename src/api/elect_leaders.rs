@@ -21,7 +21,7 @@ use crate::metadata::request::{Reply, Request, SubmitError};
 /// The result for one partition; `None`: its leader was elected.
 type Outcome = (PartitionName, Option<(Code, String)>);
 
-pub async fn run(broker: &Rc<Broker>, head: Head, request: ElectLeadersRequest) -> ElectLeadersResponse {
+pub(crate) async fn run(broker: &Rc<Broker>, head: Head, request: ElectLeadersRequest) -> ElectLeadersResponse {
     let partitions: Option<Vec<PartitionName>> = request.topic_partitions.map(|topics| {
         let named = topics.into_iter().flat_map(|of| {
             let topic = of.topic.to_string();

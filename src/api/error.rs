@@ -45,15 +45,15 @@ use crate::metadata::controller::{
 };
 use crate::metadata::request::SubmitError;
 
-pub use codes::Codes;
+pub(crate) use codes::Codes;
 
 /// A Kafka error code; 0 means no error.
-pub type Code = i16;
+pub(crate) type Code = i16;
 
-pub const NONE: Code = 0;
+pub(crate) const NONE: Code = 0;
 
 /// An error that has a Kafka code.
-pub trait KafkaCode {
+pub(crate) trait KafkaCode {
     /// Never 0.
     fn code(&self) -> Code;
 }

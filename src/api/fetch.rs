@@ -38,7 +38,7 @@ const LEADER_HINTS_SINCE: i16 = 16;
 /// A partition of the request, or the code with which it is refused before any shard is asked.
 type Target = Result<FetchPart, Code>;
 
-pub async fn run(broker: &Rc<Broker>, head: Head, request: FetchRequest) -> Result<Answer, Close> {
+pub(crate) async fn run(broker: &Rc<Broker>, head: Head, request: FetchRequest) -> Result<Answer, Close> {
     if request.session_epoch > 0 {
         return head
             .answer(broker, &FetchResponse::default().with_error_code(ResponseError::FetchSessionIdNotFound.code()));

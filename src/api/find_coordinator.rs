@@ -29,7 +29,7 @@ const CREATION_WAIT: Duration = Duration::from_secs(1);
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 
-pub async fn run(broker: &Rc<Broker>, head: Head, request: FindCoordinatorRequest) -> FindCoordinatorResponse {
+pub(crate) async fn run(broker: &Rc<Broker>, head: Head, request: FindCoordinatorRequest) -> FindCoordinatorResponse {
     let ready = match request.key_type {
         GROUP => offsets_topic_is_there(broker).await,
         TRANSACTION => Err(ResponseError::TransactionalIdAuthorizationFailed),

@@ -11,7 +11,7 @@ use kafka_protocol::protocol::buf::ByteBufMut;
 use smallvec::SmallVec;
 
 /// The pieces of a frame, in order.
-pub type Frame = SmallVec<[Bytes; 1]>;
+pub(crate) type Frame = SmallVec<[Bytes; 1]>;
 
 /// Smallest field that is kept by reference; smaller ones are cheaper to copy.
 pub(super) const LARGE_FIELD_BYTES_MIN: usize = 4096;

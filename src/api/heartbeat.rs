@@ -9,7 +9,7 @@ use kafka_protocol::messages::{HeartbeatRequest, HeartbeatResponse};
 use crate::api::groups::{ask, code, outcome};
 use crate::broker::Broker;
 
-pub async fn run(broker: &Rc<Broker>, request: HeartbeatRequest) -> HeartbeatResponse {
+pub(crate) async fn run(broker: &Rc<Broker>, request: HeartbeatRequest) -> HeartbeatResponse {
     let group_id = request.group_id.to_string();
     let heard = ask(broker, &group_id, move |groups, now, ticket, effects| {
         let heartbeat = groups::Heartbeat {

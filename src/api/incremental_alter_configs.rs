@@ -21,7 +21,10 @@ use crate::metadata::controller::{ConfigAlteration, ConfigOperation, ConfigTarge
 use crate::metadata::request::{Reply, Request, SubmitError};
 use crate::model::BrokerId;
 
-pub async fn run(broker: &Rc<Broker>, request: IncrementalAlterConfigsRequest) -> IncrementalAlterConfigsResponse {
+pub(crate) async fn run(
+    broker: &Rc<Broker>,
+    request: IncrementalAlterConfigsRequest,
+) -> IncrementalAlterConfigsResponse {
     let changes = request.resources.iter().map(alteration).collect();
     let outcomes = alter(broker, changes, request.validate_only).await;
     let responses = request.resources.into_iter().zip(outcomes).map(|(resource, (code, message))| {

@@ -16,7 +16,7 @@ use crate::api::error::Code;
 use crate::broker::Broker;
 use crate::model::ProducerId;
 
-pub async fn run(broker: &Rc<Broker>, request: InitProducerIdRequest) -> InitProducerIdResponse {
+pub(crate) async fn run(broker: &Rc<Broker>, request: InitProducerIdRequest) -> InitProducerIdResponse {
     match identity(broker, &request).await {
         Ok((ProducerId(id), epoch)) => {
             InitProducerIdResponse::default().with_producer_id(id.into()).with_producer_epoch(epoch)

@@ -17,14 +17,19 @@ use crate::api::groups::{ask, maybe_text, outcome, text};
 use crate::broker::Broker;
 
 /// Data about a joining client that its JoinGroup request does not contain.
-pub struct Joiner {
+pub(crate) struct Joiner {
     /// From the request's header.
     pub client_id: Option<StrBytes>,
     /// The other end of the connection.
     pub address: IpAddr,
 }
 
-pub async fn run(broker: &Rc<Broker>, head: Head, joiner: Joiner, request: JoinGroupRequest) -> JoinGroupResponse {
+pub(crate) async fn run(
+    broker: &Rc<Broker>,
+    head: Head,
+    joiner: Joiner,
+    request: JoinGroupRequest,
+) -> JoinGroupResponse {
     let version = head.version;
     let (client_id, client_host) = (joiner.client_id.unwrap_or_default(), format!("/{}", joiner.address));
     let fresh_uuid = broker.rt.random_uuid().to_string();

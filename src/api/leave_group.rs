@@ -12,7 +12,7 @@ use crate::api::Head;
 use crate::api::groups::{ask, code, maybe_text, outcome, text};
 use crate::broker::Broker;
 
-pub async fn run(broker: &Rc<Broker>, head: Head, request: LeaveGroupRequest) -> LeaveGroupResponse {
+pub(crate) async fn run(broker: &Rc<Broker>, head: Head, request: LeaveGroupRequest) -> LeaveGroupResponse {
     let version = head.version;
     let group_id = request.group_id.to_string();
     let left = ask(broker, &group_id, move |groups, now, ticket, effects| {

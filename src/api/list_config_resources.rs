@@ -12,7 +12,7 @@ use crate::api::Head;
 use crate::api::describe_configs::{BROKER, TOPIC};
 use crate::broker::Broker;
 
-pub fn run(broker: &Broker, head: Head, request: &ListConfigResourcesRequest) -> ListConfigResourcesResponse {
+pub(crate) fn run(broker: &Broker, head: Head, request: &ListConfigResourcesRequest) -> ListConfigResourcesResponse {
     if head.version == 0 {
         return ListConfigResourcesResponse::default();
     }

@@ -19,7 +19,7 @@ use crate::broker::Broker;
 use crate::metadata::controller::offsets_topic;
 use crate::model::PartitionId;
 
-pub async fn run(broker: &Rc<Broker>, head: Head, request: ListGroupsRequest) -> ListGroupsResponse {
+pub(crate) async fn run(broker: &Rc<Broker>, head: Head, request: ListGroupsRequest) -> ListGroupsResponse {
     let image = broker.image();
     let me = Some(broker.shard.me());
     let led = offsets_topic(&image).into_iter().flat_map(|topic| {

@@ -5,6 +5,6 @@
 
 use kafka_protocol::messages::{ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse};
 
-pub fn run(_request: &ListPartitionReassignmentsRequest) -> ListPartitionReassignmentsResponse {
+pub(crate) fn run(_request: &ListPartitionReassignmentsRequest) -> ListPartitionReassignmentsResponse {
     ListPartitionReassignmentsResponse::default().with_error_message(None)
 }

@@ -26,7 +26,7 @@ use crate::metadata::controller::{is_internal_topic, topic_name_fault};
 use crate::metadata::image::{Broker as RegisteredBroker, Image, Partition, Topic};
 use crate::model::{BrokerId, TopicId};
 
-pub async fn run(broker: &Rc<Broker>, head: Head, request: MetadataRequest) -> MetadataResponse {
+pub(crate) async fn run(broker: &Rc<Broker>, head: Head, request: MetadataRequest) -> MetadataResponse {
     // In version 0 an empty list means all topics, in later versions null does.
     let wanted = request.topics.filter(|topics| head.version > 0 || !topics.is_empty());
     // Versions before 4 always allow the creation of topics.

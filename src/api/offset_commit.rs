@@ -17,7 +17,7 @@ use crate::api::error::{self, Code};
 use crate::api::groups::{ask, code};
 use crate::broker::Broker;
 
-pub async fn run(broker: &Rc<Broker>, head: Head, mut request: OffsetCommitRequest) -> OffsetCommitResponse {
+pub(crate) async fn run(broker: &Rc<Broker>, head: Head, mut request: OffsetCommitRequest) -> OffsetCommitResponse {
     let image = broker.image();
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in &mut request.topics {

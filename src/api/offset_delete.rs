@@ -12,7 +12,7 @@ use kafka_protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse, TopicN
 use crate::api::groups::{ask, code, outcome, text};
 use crate::broker::Broker;
 
-pub async fn run(broker: &Rc<Broker>, request: OffsetDeleteRequest) -> OffsetDeleteResponse {
+pub(crate) async fn run(broker: &Rc<Broker>, request: OffsetDeleteRequest) -> OffsetDeleteResponse {
     let group_id = request.group_id.to_string();
     let deleted = ask(broker, &group_id, move |groups, _, ticket, effects| {
         let topics = request.topics.iter().map(|topic| TopicPartitions {

@@ -21,7 +21,7 @@ use crate::broker::Broker;
 /// Topics by name, with their partitions; `None`: all partitions that have offsets.
 type Wanted = Option<Vec<(TopicName, Vec<i32>)>>;
 
-pub async fn run(broker: &Rc<Broker>, head: Head, request: OffsetFetchRequest) -> OffsetFetchResponse {
+pub(crate) async fn run(broker: &Rc<Broker>, head: Head, request: OffsetFetchRequest) -> OffsetFetchResponse {
     if head.version >= 8 {
         let groups = request.groups.into_iter().map(|group| {
             let topics =

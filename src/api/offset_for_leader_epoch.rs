@@ -16,7 +16,7 @@ use crate::broker::Broker;
 use crate::message::{EpochEndOutcome, EpochEndPart, EpochEnds};
 use crate::model::{LeaderEpoch, PartitionId};
 
-pub async fn run(broker: &Rc<Broker>, request: OffsetForLeaderEpochRequest) -> OffsetForLeaderEpochResponse {
+pub(crate) async fn run(broker: &Rc<Broker>, request: OffsetForLeaderEpochRequest) -> OffsetForLeaderEpochResponse {
     let image = broker.image();
     let mut known = Vec::new();
     let mut parts = Vec::new();

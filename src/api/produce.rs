@@ -86,7 +86,7 @@ impl Refusal {
 }
 
 /// Checks the batches and hands them to their shards.
-pub async fn start(broker: &Rc<Broker>, head: Head, request: ProduceRequest) -> Result<super::Pending, Close> {
+pub(crate) async fn start(broker: &Rc<Broker>, head: Head, request: ProduceRequest) -> Result<super::Pending, Close> {
     let received = broker.rt.now();
     let parts: usize = request.topic_data.iter().map(|topic| topic.partition_data.len()).sum();
     if parts > limits::PRODUCE_PARTS_MAX {

@@ -13,7 +13,7 @@ use crate::api::Head;
 use crate::api::groups::{ask, outcome, text};
 use crate::broker::Broker;
 
-pub async fn run(broker: &Rc<Broker>, head: Head, request: SyncGroupRequest) -> SyncGroupResponse {
+pub(crate) async fn run(broker: &Rc<Broker>, head: Head, request: SyncGroupRequest) -> SyncGroupResponse {
     let version = head.version;
     let group_id = request.group_id.to_string();
     let synced = ask(broker, &group_id, move |groups, now, ticket, effects| {

@@ -38,19 +38,19 @@ impl FromStr for Advertised {
 
 impl Advertised {
     /// Can only clients on this machine reach the address?
-    pub fn is_loopback(&self) -> bool {
+    pub(crate) fn is_loopback(&self) -> bool {
         let name = self.host.trim_end_matches('.').to_ascii_lowercase();
         name == "localhost" || name.ends_with(".localhost") || self.ip().is_some_and(|ip| ip.is_loopback())
     }
 
     /// The host, and the port that clients are told if the broker listens on `port`.
-    pub fn from_listener(&self, port: u16) -> Advertised {
+    pub(crate) fn with_default_port(&self, port: u16) -> Advertised {
         Advertised { host: self.host.clone(), port: Some(self.port.unwrap_or(port)) }
     }
 
     /// The address that the listener binds to by default: loopback if the advertised host is a loopback name, else all
     /// interfaces.
-    pub fn default_bind(&self) -> IpAddr {
+    pub(crate) fn default_bind(&self) -> IpAddr {
         match self.ip() {
             Some(ip) if ip.is_loopback() => ip,
             Some(IpAddr::V6(_)) => Ipv6Addr::UNSPECIFIED.into(),
@@ -216,7 +216,7 @@ mod tests {
     #[test]
     fn the_advertised_port_defaults_to_the_listeners_port() {
         for (text, told) in [("host", "host:9092"), ("host:19092", "host:19092"), ("::1", "[::1]:9092")] {
-            assert_eq!(text.parse::<Advertised>().expect("valid").from_listener(9092).to_string(), told);
+            assert_eq!(text.parse::<Advertised>().expect("valid").with_default_port(9092).to_string(), told);
         }
     }
 

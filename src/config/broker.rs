@@ -183,7 +183,7 @@ impl BrokerConfig {
     }
 
     /// `log.retention.ms`, else minutes, else hours, in ms; -1: no limit.
-    pub fn retention_ms(&self) -> i64 {
+    pub(crate) fn retention_ms(&self) -> i64 {
         let in_ms = |count: i32, unit_ms: i64| if count < 0 { -1 } else { i64::from(count) * unit_ms };
         self.log_retention_ms
             .or(self.log_retention_minutes.map(|minutes| in_ms(minutes, 60_000)))
@@ -205,17 +205,17 @@ impl BrokerConfig {
     }
 
     /// `log.roll.ms`, else hours, in ms.
-    pub fn roll_ms(&self) -> i64 {
+    pub(crate) fn roll_ms(&self) -> i64 {
         self.log_roll_ms.unwrap_or(i64::from(self.log_roll_hours) * 3_600_000)
     }
 
     /// `replica.lag.max.messages`; `None`: no limit.
-    pub fn lag_records_max(&self) -> Option<i64> {
+    pub(crate) fn lag_records_max(&self) -> Option<i64> {
         (self.replica_lag_max_messages >= 0).then_some(self.replica_lag_max_messages)
     }
 
     /// `queued.max.request.bytes`; `None`: the broker's own bound.
-    pub fn queued_request_bytes_max(&self) -> Option<u64> {
+    pub(crate) fn queued_request_bytes_max(&self) -> Option<u64> {
         u64::try_from(self.queued_max_request_bytes).ok()
     }
 }
@@ -225,7 +225,7 @@ fn check_rack(text: &str) -> Result<(), String> {
 }
 
 /// The result of checking a setting that the operator gave.
-pub enum Known {
+pub(crate) enum Known {
     /// A setting that has an effect here, with its parsed value.
     Acts(Value),
     /// A setting that is fixed here, and was given with that value: there is nothing to do.
@@ -234,7 +234,7 @@ pub enum Known {
 
 /// A setting of Kafka's that has only one allowed value here.
 #[derive(Clone, Copy, Debug)]
-pub struct Fixed {
+pub(crate) struct Fixed {
     pub name: &'static str,
     /// The only allowed value.
     pub value: &'static str,
@@ -243,7 +243,7 @@ pub struct Fixed {
 }
 
 /// Settings with only one allowed value, because clients rely on the behaviour that this value promises.
-pub const FIXED: &[Fixed] = &[
+pub(crate) const FIXED: &[Fixed] = &[
     Fixed { name: "log.cleanup.policy", value: "delete", why: "only topics that say so themselves are compacted" },
     Fixed {
         name: "unclean.leader.election.enable",
@@ -253,28 +253,28 @@ pub const FIXED: &[Fixed] = &[
 ];
 
 /// Every setting of Kafka's that has no effect here, with the reason why it is refused.
-pub fn refused() -> impl Iterator<Item = (&'static str, &'static str)> {
+pub(crate) fn refused() -> impl Iterator<Item = (&'static str, &'static str)> {
     refused::GROUPS.iter().flat_map(|(why, names)| names.iter().map(|name| (*name, *why)))
 }
 
 /// The refused settings, grouped by reason.
-pub fn refused_groups() -> &'static [(&'static str, &'static [&'static str])] {
+pub(crate) fn refused_groups() -> &'static [(&'static str, &'static [&'static str])] {
     refused::GROUPS
 }
 
 /// The table's row for a setting that has an effect here.
-pub fn setting(name: &str) -> Option<&'static Setting> {
+pub(crate) fn setting(name: &str) -> Option<&'static Setting> {
     BrokerConfig::TABLE.iter().find(|setting| setting.name == name)
 }
 
 /// Every name in Kafka's configuration, for suggestions and environment variables.
-pub fn names() -> impl Iterator<Item = &'static str> {
+pub(crate) fn names() -> impl Iterator<Item = &'static str> {
     let acting = BrokerConfig::TABLE.iter().map(|setting| setting.name);
     acting.chain(FIXED.iter().map(|fixed| fixed.name)).chain(refused().map(|(name, _)| name))
 }
 
 /// Checks a name and a value from the operator. The error is a sentence for the operator.
-pub fn check(name: &str, text: &str) -> Result<Known, String> {
+pub(crate) fn check(name: &str, text: &str) -> Result<Known, String> {
     if let Some(setting) = setting(name) {
         return setting.kind.parse(name, text).map(Known::Acts);
     }

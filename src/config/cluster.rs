@@ -43,7 +43,7 @@ pub struct Peer {
 
 impl ClusterConfig {
     /// Number of voters in the cluster's initial configuration.
-    pub fn voter_count(&self) -> usize {
+    pub(crate) fn voter_count(&self) -> usize {
         self.peers.len() + 1
     }
 }

@@ -13,7 +13,7 @@ use toml::de::{DeTable, DeValue};
 use super::{ConfigError, Given, Origin};
 
 /// Parses the text of a file. `path` is only for messages.
-pub fn read(path: &Path, text: &str) -> Result<Vec<Given>, ConfigError> {
+pub(crate) fn read(path: &Path, text: &str) -> Result<Vec<Given>, ConfigError> {
     let table = DeTable::parse(text).map_err(|error| ConfigError::Syntax {
         path: path.into(),
         line: line_of(text, error.span().map_or(0, |span| span.start)),

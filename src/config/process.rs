@@ -132,7 +132,7 @@ pub struct Conflict {
 }
 
 /// Computes the settings that were not given, and checks that all fit together.
-pub fn resolve(
+pub(crate) fn resolve(
     given: &ProcessSettings,
     mode: Mode,
     machine: &Machine,

@@ -23,7 +23,7 @@ variable `CHRONIK_CONFIG`). Flags win over the environment, the environment over
 Variables that Kubernetes makes for a Service (`CHRONIK_SERVICE_HOST`, `CHRONIK_KAFKA_PORT=tcp://10.0.0.1:9092`) are ignored.
 ";
 
-pub fn markdown() -> String {
+pub(crate) fn markdown() -> String {
     let mut text = HEAD.to_owned();
     own_settings(&mut text);
     kafkas_settings(&mut text);

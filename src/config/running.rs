@@ -44,12 +44,12 @@ pub struct Running<'a> {
 }
 
 /// May clients change the setting while brokers run?
-pub fn is_changeable(name: &str) -> bool {
+pub(crate) fn is_changeable(name: &str) -> bool {
     CHANGEABLE.contains(&name)
 }
 
 /// Checks a change by a client. The error is a sentence that says why it is refused, and what to do instead.
-pub fn check(name: &str, value: &str) -> Result<(), String> {
+pub(crate) fn check(name: &str, value: &str) -> Result<(), String> {
     match broker::check(name, value)? {
         Known::Acts(_) if is_changeable(name) => Ok(()),
         Known::Acts(_) => Err(format!(
@@ -81,7 +81,7 @@ impl Running<'_> {
 
     /// The values that clients have set, the one in force first.
     fn changes(&self, name: &str) -> impl Iterator<Item = (Source, String)> {
-        let layers = [(Source::DynamicBrokerConfig, self.of_broker), (Source::DynamicDefaultBrokerConfig, self.of_all)];
+        let layers = [(Source::DynamicBroker, self.of_broker), (Source::DynamicDefaultBroker, self.of_all)];
         layers.into_iter().filter_map(move |(source, layer)| {
             let value = layer?.get(name)?;
             check(name, value).ok().map(|()| (source, value.trim().to_owned()))
@@ -91,8 +91,8 @@ impl Running<'_> {
     /// All values of a setting, the one in force first: changed by clients, configured, default.
     pub(super) fn values(&self, name: &'static str) -> Vec<Synonym> {
         let Some(setting) = broker::setting(name) else { return Vec::new() };
-        let configured = self.started_with.configured(name).map(|value| (Source::StaticBrokerConfig, value.to_owned()));
-        let default = setting.default.map(|value| (Source::DefaultConfig, value.to_owned()));
+        let configured = self.started_with.configured(name).map(|value| (Source::StaticBroker, value.to_owned()));
+        let default = setting.default.map(|value| (Source::Default, value.to_owned()));
         let all = self.changes(name).chain(configured).chain(default);
         all.map(|(source, value)| Synonym { name, value, source }).collect()
     }
@@ -114,7 +114,7 @@ mod tests {
         let running = Running { started_with: &config, of_broker: Some(&own), of_all: Some(&all) };
         assert_eq!((running.broker().retention_ms(), running.broker().roll_ms()), (5, 7));
         let values: Vec<_> = running.values("log.retention.ms").into_iter().map(|it| (it.value, it.source)).collect();
-        let expected = [("5", Source::DynamicBrokerConfig), ("6", Source::DynamicDefaultBrokerConfig)];
+        let expected = [("5", Source::DynamicBroker), ("6", Source::DynamicDefaultBroker)];
         assert_eq!(values, expected.map(|(value, source)| (value.to_owned(), source)));
         assert_eq!(Running::from(&config).broker(), config.broker);
     }

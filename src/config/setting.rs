@@ -27,12 +27,12 @@ impl Setting {
 }
 
 /// See [`Setting::variable`].
-pub fn variable_of(name: &str) -> String {
+pub(crate) fn variable_of(name: &str) -> String {
     format!("CHRONIK_{}", name.replace(['.', '-'], "_").to_uppercase())
 }
 
 /// The type of a field in a struct of settings. Kinds are bounded so that every value fits its field.
-pub trait Field: Sized {
+pub(crate) trait Field: Sized {
     /// Converts a setting's value; `None`: not set.
     fn of(value: Option<Value>) -> Self;
 }

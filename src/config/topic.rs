@@ -6,7 +6,7 @@
 //! *Not here*: where overrides are kept (the metadata image); the answer to DescribeConfigs (`describe`).
 //! *Why store configs without effect*: tools copy a topic's configs from cluster to cluster, and read them back.
 
-pub mod describe;
+pub(crate) mod describe;
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ use super::suggest;
 use super::value::{ANY, ConfigType, Kind, Value, at_least, between};
 
 #[derive(Clone, Copy, Debug)]
-pub struct TopicSetting {
+pub(crate) struct TopicSetting {
     pub name: &'static str,
     /// The allowed values, as in Kafka.
     pub kind: Kind,
@@ -33,7 +33,7 @@ pub struct TopicSetting {
 
 /// The effect of a topic config.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Status {
+pub(crate) enum Status {
     /// It has an effect.
     Acts,
     /// It is stored and described, but has no effect.
@@ -63,7 +63,7 @@ const fn row(
 
 /// Every topic config, ordered by name.
 #[rustfmt::skip]
-pub const TABLE: &[TopicSetting] = &[
+pub(crate) const TABLE: &[TopicSetting] = &[
     row("cleanup.policy", Kind::ListOf(&["compact", "delete"]), Some("delete"), &["log.cleanup.policy"],
         Status::Acts, "delete: old segments are deleted by retention; compact: only the newest record of each key is kept; empty: neither."),
     row("compression.gzip.level", Kind::IntOrMinusOne(between(1, 9)), Some("-1"), &["compression.gzip.level"],
@@ -139,19 +139,19 @@ pub const TABLE: &[TopicSetting] = &[
 ];
 
 /// The configs that were set on a topic, by name.
-pub type Overrides = BTreeMap<String, String>;
+pub(crate) type Overrides = BTreeMap<String, String>;
 
-pub fn setting(name: &str) -> Option<&'static TopicSetting> {
+pub(crate) fn setting(name: &str) -> Option<&'static TopicSetting> {
     TABLE.iter().find(|setting| setting.name == name)
 }
 
 /// The default of a config that is a list, for clients that add to it or remove from it; `None` for other configs.
-pub fn list_default(name: &str) -> Option<&'static str> {
+pub(crate) fn list_default(name: &str) -> Option<&'static str> {
     setting(name).filter(|setting| setting.kind.config_type() == ConfigType::List)?.default
 }
 
 /// Checks a config that a client sets. The error is a sentence for the client.
-pub fn validate(name: &str, value: &str) -> Result<(), String> {
+pub(crate) fn validate(name: &str, value: &str) -> Result<(), String> {
     let Some(setting) = setting(name) else {
         let offered = TABLE.iter().filter(|setting| setting.status != Status::Internal);
         let hint = suggest::hint(name, offered.map(|setting| setting.name));
@@ -167,7 +167,7 @@ pub fn validate(name: &str, value: &str) -> Result<(), String> {
 }
 
 /// Checks each of a topic's configs, and whether they fit together. The error is a sentence for the client.
-pub fn validate_all(overrides: &Overrides) -> Result<(), String> {
+pub(crate) fn validate_all(overrides: &Overrides) -> Result<(), String> {
     for (name, value) in overrides {
         validate(name, value)?;
     }
@@ -182,7 +182,7 @@ pub fn validate_all(overrides: &Overrides) -> Result<(), String> {
 
 /// A topic's effective configs. Fields have the names of their configs, with `_` for `.`.
 #[derive(Clone, Debug, PartialEq)]
-pub struct TopicConfig {
+pub(crate) struct TopicConfig {
     /// When a log is compacted; `None`: never.
     pub compaction: Option<CompactionConfig>,
     /// The codec of stored batches, with its level; `None`: the producer's.
@@ -213,7 +213,7 @@ pub struct TopicConfig {
 
 /// A topic's configs, with the broker's defaults for the others. An invalid override, for instance from another
 /// version, is ignored.
-pub fn effective(overrides: &Overrides, broker: &BrokerConfig) -> TopicConfig {
+pub(crate) fn effective(overrides: &Overrides, broker: &BrokerConfig) -> TopicConfig {
     let given = |name| match given(name, overrides) {
         Some(Value::Int(number)) => Some(number),
         _ => None,
@@ -281,7 +281,7 @@ impl Default for TopicConfig {
     }
 }
 
-pub fn is_compacted(overrides: &Overrides) -> bool {
+pub(crate) fn is_compacted(overrides: &Overrides) -> bool {
     has_policy("compact", overrides) == Some(true)
 }
 

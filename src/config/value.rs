@@ -38,15 +38,15 @@ pub struct Range<T> {
     pub max: Option<T>,
 }
 
-pub const fn at_least<T: Copy>(min: T) -> Range<T> {
+pub(crate) const fn at_least<T: Copy>(min: T) -> Range<T> {
     Range { min, max: None }
 }
 
-pub const fn between<T: Copy>(min: T, max: T) -> Range<T> {
+pub(crate) const fn between<T: Copy>(min: T, max: T) -> Range<T> {
     Range { min, max: Some(max) }
 }
 
-pub const ANY: Range<i64> = at_least(i64::MIN);
+pub(crate) const ANY: Range<i64> = at_least(i64::MIN);
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Value {
@@ -63,7 +63,7 @@ pub enum Value {
 
 /// The type of a config in DescribeConfigs (KIP-569).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ConfigType {
+pub(crate) enum ConfigType {
     Boolean = 1,
     String = 2,
     Int = 3,
@@ -113,7 +113,7 @@ impl Kind {
     }
 
     /// The type that DescribeConfigs returns.
-    pub fn config_type(&self) -> ConfigType {
+    pub(crate) fn config_type(&self) -> ConfigType {
         match self {
             Kind::Bool => ConfigType::Boolean,
             Kind::Int(_) | Kind::IntOrMinusOne(_) => ConfigType::Int,

@@ -26,7 +26,7 @@ const JOURNAL_FILE_BYTES_MIN: usize = 2 * MIB;
 
 /// The memory budgets of one shard, in bytes. `connections` and `reads_ahead` are counts, not bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ShardMemory {
+pub(crate) struct ShardMemory {
     /// Produce requests that are not answered yet.
     pub produces: usize,
     /// Large produce requests that are arriving.
@@ -95,7 +95,7 @@ const LARGE: ShardMemory = ShardMemory {
 
 impl ShardMemory {
     /// The budgets of each of `shards` shards in a process with `memory_bytes`.
-    pub fn new(memory_bytes: u64, shards: usize) -> ShardMemory {
+    pub(crate) fn new(memory_bytes: u64, shards: usize) -> ShardMemory {
         let share = usize::try_from(memory_bytes).unwrap_or(usize::MAX) / shards.max(1);
         let held = share / 2;
         let memory = if held >= LARGE.held() {
@@ -124,7 +124,7 @@ impl ShardMemory {
     /// requests other than produce requests do not count, as in Kafka: most of them are fetches that wait for records.
     /// A request that is larger than the budget of its kind is still read, but only while no other request uses that
     /// budget.
-    pub fn with_queued_requests(self, bytes: u64, shards: usize) -> ShardMemory {
+    pub(crate) fn with_queued_requests(self, bytes: u64, shards: usize) -> ShardMemory {
         let share = usize::try_from(bytes).unwrap_or(usize::MAX) / shards.max(1);
         let queued = self.produces + self.arriving + self.arriving_slowly + self.control;
         if share >= queued {
@@ -141,7 +141,7 @@ impl ShardMemory {
     }
 
     /// Bytes that a leader may have in flight to this shard, if the shard has `streams` replication streams.
-    pub fn replication_window(&self, streams: usize) -> u32 {
+    pub(crate) fn replication_window(&self, streams: usize) -> u32 {
         let window = (self.replicas / streams.max(1)).clamp(REPLICA_WINDOW_BYTES_MIN, REPLICA_WINDOW_BYTES_MAX);
         u32::try_from(window).expect("some MiB")
     }

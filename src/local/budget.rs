@@ -33,7 +33,7 @@ impl Budget {
     }
 
     /// The bytes that tasks may hold at once.
-    pub fn total(&self) -> usize {
+    pub(crate) fn total(&self) -> usize {
         self.0.total
     }
 
@@ -43,7 +43,7 @@ impl Budget {
     }
 
     /// Takes `bytes` if they are free and no task waits. A request for more than the whole budget takes all of it.
-    pub fn try_acquire(&self, bytes: usize) -> Option<Permit> {
+    pub(crate) fn try_acquire(&self, bytes: usize) -> Option<Permit> {
         let bytes = bytes.min(self.0.total);
         if !self.0.waiting.borrow().is_empty() || self.0.left.get() < bytes {
             return None;
@@ -53,7 +53,7 @@ impl Budget {
     }
 
     /// Takes `bytes`, after all tasks that already wait. A request for more than the whole budget takes all of it.
-    pub async fn acquire(&self, bytes: usize) -> Permit {
+    pub(crate) async fn acquire(&self, bytes: usize) -> Permit {
         if let Some(permit) = self.try_acquire(bytes) {
             return permit;
         }
@@ -93,7 +93,7 @@ impl Drop for Turn<'_> {
 
 impl Permit {
     /// Keeps at most `bytes`, and returns the rest.
-    pub fn shrink_to(&mut self, bytes: usize) {
+    pub(crate) fn shrink_to(&mut self, bytes: usize) {
         let rest = self.bytes.saturating_sub(bytes);
         self.bytes -= rest;
         self.budget.left.set(self.budget.left.get() + rest);

@@ -8,20 +8,20 @@ use slab::Slab;
 
 /// Any number of tasks may wait. A task that stops waiting leaves no entry behind.
 #[derive(Debug, Default)]
-pub struct Flag {
+pub(crate) struct Flag {
     is_raised: Cell<bool>,
     waiting: RefCell<Slab<Waker>>,
 }
 
 impl Flag {
     /// Raises the flag, and wakes all waiting tasks.
-    pub fn raise(&self) {
+    pub(crate) fn raise(&self) {
         self.is_raised.set(true);
         self.waiting.borrow().iter().for_each(|(_, waker)| waker.wake_by_ref());
     }
 
     /// Waits until it is raised.
-    pub async fn raised(&self) {
+    pub(crate) async fn raised(&self) {
         let mut place = Place { flag: self, key: None };
         poll_fn(|context| {
             if self.is_raised.get() {

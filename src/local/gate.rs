@@ -7,7 +7,7 @@ use crate::local::Notify;
 
 /// Counts the passes that tasks hold.
 #[derive(Clone, Debug, Default)]
-pub struct Gate(Rc<Inner>);
+pub(crate) struct Gate(Rc<Inner>);
 
 #[derive(Debug, Default)]
 struct Inner {
@@ -17,22 +17,22 @@ struct Inner {
 
 /// A task holds this while it does work that a stop must wait for.
 #[derive(Debug)]
-pub struct Pass(Rc<Inner>);
+pub(crate) struct Pass(Rc<Inner>);
 
 impl Gate {
     /// Counts the caller as at work until the pass is dropped.
-    pub fn enter(&self) -> Pass {
+    pub(crate) fn enter(&self) -> Pass {
         self.0.inside.set(self.0.inside.get() + 1);
         Pass(self.0.clone())
     }
 
     /// The number of passes that are held.
-    pub fn inside(&self) -> usize {
+    pub(crate) fn inside(&self) -> usize {
         self.0.inside.get()
     }
 
     /// Waits until no pass is held. Only one task may wait.
-    pub async fn emptied(&self) {
+    pub(crate) async fn emptied(&self) {
         while self.inside() > 0 {
             self.0.empty.notified().await;
         }

@@ -6,14 +6,14 @@ use std::task::{Poll, Waker};
 
 /// Remembers a notification until the waiting task takes it. Only one task may wait.
 #[derive(Debug, Default)]
-pub struct Notify {
+pub(crate) struct Notify {
     nudged: Cell<bool>,
     waker: RefCell<Option<Waker>>,
 }
 
 impl Notify {
     /// Notifies the waiting task. If the task has not taken the last notification yet, the two count as one.
-    pub fn notify(&self) {
+    pub(crate) fn notify(&self) {
         if !self.nudged.replace(true) {
             let waker = self.waker.borrow_mut().take();
             waker.into_iter().for_each(Waker::wake);
@@ -21,7 +21,7 @@ impl Notify {
     }
 
     /// Waits for a notification, and takes it. Dropping the future loses no notification.
-    pub async fn notified(&self) {
+    pub(crate) async fn notified(&self) {
         poll_fn(|context| {
             if self.nudged.replace(false) {
                 return Poll::Ready(());

@@ -12,24 +12,24 @@ struct Slot<T> {
     sender_gone: bool,
 }
 
-pub struct OneshotSender<T>(Rc<RefCell<Slot<T>>>);
+pub(crate) struct OneshotSender<T>(Rc<RefCell<Slot<T>>>);
 
 /// Resolves to the value, or to `None` if the sender was dropped without one.
-pub struct OneshotReceiver<T>(Rc<RefCell<Slot<T>>>);
+pub(crate) struct OneshotReceiver<T>(Rc<RefCell<Slot<T>>>);
 
-pub fn oneshot<T>() -> (OneshotSender<T>, OneshotReceiver<T>) {
+pub(crate) fn oneshot<T>() -> (OneshotSender<T>, OneshotReceiver<T>) {
     let slot = Rc::new(RefCell::new(Slot { value: None, waker: None, sender_gone: false }));
     (OneshotSender(slot.clone()), OneshotReceiver(slot))
 }
 
 impl<T> OneshotSender<T> {
     /// Sends the value. If the receiver is gone, the value is dropped.
-    pub fn send(self, value: T) {
+    pub(crate) fn send(self, value: T) {
         self.0.borrow_mut().value = Some(value);
     }
 
     /// Is the receiver still there?
-    pub fn is_wanted(&self) -> bool {
+    pub(crate) fn is_wanted(&self) -> bool {
         Rc::strong_count(&self.0) > 1
     }
 }

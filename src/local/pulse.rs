@@ -7,21 +7,21 @@ use std::task::{Poll, Waker};
 /// Wakes only tasks that already wait. A task that begins to wait after a beat waits for the next one, whereas `Notify`
 /// remembers a notification. Any number of tasks may wait.
 #[derive(Debug, Default)]
-pub struct Pulse {
+pub(crate) struct Pulse {
     beats: Cell<u64>,
     waiting: RefCell<Vec<Waker>>,
 }
 
 impl Pulse {
     /// Wakes all waiting tasks, in the order in which they began to wait.
-    pub fn beat(&self) {
+    pub(crate) fn beat(&self) {
         self.beats.set(self.beats.get() + 1);
         let waiting = std::mem::take(&mut *self.waiting.borrow_mut());
         waiting.into_iter().for_each(Waker::wake);
     }
 
     /// Waits for the next beat.
-    pub async fn next(&self) {
+    pub(crate) async fn next(&self) {
         let begun = self.beats.get();
         poll_fn(|context| {
             if self.beats.get() != begun {

@@ -38,7 +38,7 @@ const KEPT: usize = 2;
 
 /// The snapshots of one cluster.
 #[derive(Clone)]
-pub struct Archive {
+pub(crate) struct Archive {
     url: Url,
     cluster_id: String,
     /// The `AWS_` variables of the environment: credentials, region, endpoint.
@@ -47,7 +47,7 @@ pub struct Archive {
 
 /// Why a snapshot was not stored or fetched.
 #[derive(Debug, thiserror::Error)]
-pub enum ArchiveError {
+pub(crate) enum ArchiveError {
     /// The storage refuses the request or cannot be reached.
     #[error(transparent)]
     Storage(#[from] object_store::Error),
@@ -69,7 +69,7 @@ pub enum ArchiveError {
 impl ArchiveError {
     /// The error with all its causes. The library's own text often ends with "error sending request", without the
     /// reason.
-    pub fn with_causes(&self) -> String {
+    pub(crate) fn with_causes(&self) -> String {
         let mut text = self.to_string();
         let mut next = self.source();
         while let Some(cause) = next {
@@ -85,7 +85,7 @@ impl ArchiveError {
 
 impl Archive {
     /// The archive of a cluster. This does not connect to it yet.
-    pub fn new(url: Url, cluster_id: &str) -> Archive {
+    pub(crate) fn new(url: Url, cluster_id: &str) -> Archive {
         // Pass on only variables with this prefix: the library also reads `TOKEN` and `REGION`, which may be meant for
         // another program.
         let ours = |name: &String| name.starts_with("AWS_");
@@ -99,7 +99,7 @@ impl Archive {
     ///
     /// # Errors
     /// See [`ArchiveError`]; the snapshot may have been stored nevertheless.
-    pub fn put(&self, held: &SnapshotImage) -> Result<(), ArchiveError> {
+    pub(crate) fn put(&self, held: &SnapshotImage) -> Result<(), ArchiveError> {
         self.run(PUT_LIMIT, async |store, dir| {
             let before = list(store, dir).await?;
             if before.last().is_some_and(|(newest, _)| *newest >= held.index) {
@@ -122,7 +122,7 @@ impl Archive {
     ///
     /// # Errors
     /// See [`ArchiveError`].
-    pub fn newest_above(&self, above: u64) -> Result<Option<SnapshotImage>, ArchiveError> {
+    pub(crate) fn newest_above(&self, above: u64) -> Result<Option<SnapshotImage>, ArchiveError> {
         self.run(GET_LIMIT, async |store, dir| {
             let newer = list(store, dir).await?.into_iter().rev().take_while(|(index, _)| *index > above);
             let mut unreadable = None;

@@ -18,13 +18,13 @@ mod check;
 pub(super) use check::{broker as check_broker, topic as check_topic};
 
 /// The version of the format that this build writes, and the newest that it reads.
-pub const CHANGE_FORMAT: u32 = 1;
+pub(crate) const CHANGE_FORMAT: u32 = 1;
 /// Maximum size of an encoded command, in bytes.
-pub const CHANGE_BYTES_MAX: usize = 4 << 20;
+pub(crate) const CHANGE_BYTES_MAX: usize = 4 << 20;
 /// Producer ids handed out at a time (KIP-730).
-pub const PRODUCER_ID_BLOCK: i64 = 1000;
+pub(crate) const PRODUCER_ID_BLOCK: i64 = 1000;
 /// The value of a `leader` field for a partition without a leader.
-pub const NO_LEADER: i32 = -1;
+pub(crate) const NO_LEADER: i32 = -1;
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Change {

@@ -33,29 +33,31 @@ mod succession;
 mod topics;
 mod voters;
 
-pub use brokers::{
-    AllocateProducerIdsError, Beat, BrokerRegistration, Heartbeat, IncarnationError, ProducerIdBlock,
-    RegisterBrokerError, allocate_producer_ids, fence_brokers, heartbeat, recompute_leaders, register_broker,
+pub(crate) use brokers::{
+    AllocateProducerIdsError, Beat, BrokerRegistration, IncarnationError, ProducerIdBlock, RegisterBrokerError,
+    allocate_producer_ids, fence_brokers, recompute_leaders, register_broker,
 };
-pub use configs::{AlterConfigsError, ConfigAlteration, ConfigOperation, ConfigTarget, ConfigVerb, alter_configs};
-pub use elections::{ElectLeaderError, ElectLeadersOutcome, Election, PartitionName, balance, elect_leaders};
-pub use hand_over::hand_over;
-pub use isr::alter_isr;
-pub use liveness::Liveness;
-pub use lost::report_lost_replicas;
-pub use names::{CLUSTER_METADATA, CONSUMER_OFFSETS, TOPIC_NAME_BYTES_MAX, is_internal_topic, topic_name_fault};
-pub use offline::{FailedLog, report_failed_logs};
-pub use offsets_topic::{OffsetsTopic, create_offsets_topic, keeps_offsets, offsets_topic};
-pub use partitions::{CreatePartitionsError, PartitionIncrease, create_partitions};
-pub use refusals::Refusals;
-pub use topics::{
-    CreateTopicError, CreatedTopic, DeleteTopicError, DeletedTopic, ManualAssignment, NewTopic, TopicRef,
-    create_topics, delete_topics,
-};
-pub use voters::{BindVoterError, bind_voter};
+pub use brokers::{Heartbeat, heartbeat};
+pub use configs::alter_configs;
+pub(crate) use configs::{AlterConfigsError, ConfigAlteration, ConfigOperation, ConfigTarget, ConfigVerb};
+pub use elections::elect_leaders;
+pub(crate) use elections::{ElectLeaderError, ElectLeadersOutcome, Election, PartitionName, balance};
+pub(crate) use hand_over::hand_over;
+pub(crate) use isr::alter_isr;
+pub(crate) use liveness::Liveness;
+pub(crate) use lost::report_lost_replicas;
+pub(crate) use names::{CLUSTER_METADATA, CONSUMER_OFFSETS, is_internal_topic, topic_name_fault};
+pub(crate) use offline::{FailedLog, report_failed_logs};
+pub(crate) use offsets_topic::{OffsetsTopic, create_offsets_topic, keeps_offsets, offsets_topic};
+pub use partitions::create_partitions;
+pub(crate) use partitions::{CreatePartitionsError, PartitionIncrease};
+pub(crate) use refusals::Refusals;
+pub(crate) use topics::{CreateTopicError, CreatedTopic, DeleteTopicError, DeletedTopic, ManualAssignment, TopicRef};
+pub use topics::{NewTopic, create_topics, delete_topics};
+pub(crate) use voters::{BindVoterError, bind_voter};
 
 /// Maximum number of partitions that one request may create (Kafka's `MAX_PARTITIONS_PER_BATCH`).
-pub const PARTITIONS_PER_REQUEST_MAX: usize = 10_000;
+pub(crate) const PARTITIONS_PER_REQUEST_MAX: usize = 10_000;
 
 /// The settings that decisions depend on, and the checks of configs.
 #[derive(Clone, Copy)]

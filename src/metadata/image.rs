@@ -23,10 +23,9 @@ mod delta;
 mod ordered_map;
 mod snapshot;
 
-pub use apply::ApplyError;
-pub use delta::Delta;
-pub use ordered_map::OrderedMap;
-pub use snapshot::ImageError;
+pub(crate) use delta::Delta;
+pub(crate) use ordered_map::OrderedMap;
+pub(crate) use snapshot::ImageError;
 
 /// A short list of brokers.
 pub type BrokerList = SmallVec<[BrokerId; 4]>;
@@ -105,7 +104,7 @@ pub struct Broker {
 
 impl Broker {
     /// Whether the broker may lead and be in sync. Live brokers also get new replicas first.
-    pub fn is_live(&self) -> bool {
+    pub(crate) fn is_live(&self) -> bool {
         !self.fenced && self.leaving.is_none()
     }
 }
@@ -172,12 +171,12 @@ impl Image {
 
     /// The same image, with another controller.
     #[must_use]
-    pub fn with_controller(&self, controller: Option<BrokerId>) -> Image {
+    pub(crate) fn with_controller(&self, controller: Option<BrokerId>) -> Image {
         Image { controller, ..self.clone() }
     }
 
     /// The metadata group's members, by raft id.
-    pub fn voters(&self) -> &BTreeMap<u64, Voter> {
+    pub(crate) fn voters(&self) -> &BTreeMap<u64, Voter> {
         &self.voters
     }
 
@@ -192,7 +191,7 @@ impl Image {
     }
 
     /// Brokers that may lead, be in sync, and get replicas, by id.
-    pub fn live_brokers(&self) -> impl Iterator<Item = &Broker> {
+    pub(crate) fn live_brokers(&self) -> impl Iterator<Item = &Broker> {
         self.brokers.values().map(|broker| &**broker).filter(|broker| broker.is_live())
     }
 
@@ -205,17 +204,17 @@ impl Image {
         self.names.values().filter_map(|id| self.topics.get(id))
     }
 
-    pub fn topic_count(&self) -> usize {
+    pub(crate) fn topic_count(&self) -> usize {
         self.topics.len()
     }
 
     /// Number of partitions of all topics.
-    pub fn partition_count(&self) -> usize {
+    pub(crate) fn partition_count(&self) -> usize {
         self.partition_count
     }
 
     /// Number of partitions that each broker leads; brokers that lead none are missing.
-    pub fn leader_counts(&self) -> &BTreeMap<BrokerId, usize> {
+    pub(crate) fn leader_counts(&self) -> &BTreeMap<BrokerId, usize> {
         &self.leader_counts
     }
 
@@ -228,7 +227,7 @@ impl Image {
     }
 
     /// The topic whose name equals `name` if '.' and '_' count as the same, as in metric names. There is at most one.
-    pub fn topic_like(&self, name: &str) -> Option<&Arc<Topic>> {
+    pub(crate) fn topic_like(&self, name: &str) -> Option<&Arc<Topic>> {
         let (_, id) = self.names.find(|probe| compare_names(&probe.0, name))?;
         self.topics.get(id)
     }
@@ -238,12 +237,12 @@ impl Image {
     }
 
     /// Dynamic configs of one broker; `None`: the defaults for all brokers.
-    pub fn broker_configs(&self, broker: Option<BrokerId>) -> Option<&Arc<Configs>> {
+    pub(crate) fn broker_configs(&self, broker: Option<BrokerId>) -> Option<&Arc<Configs>> {
         self.broker_configs.get(&broker)
     }
 
     /// The lowest producer id that was never allocated.
-    pub fn next_producer_id(&self) -> ProducerId {
+    pub(crate) fn next_producer_id(&self) -> ProducerId {
         ProducerId(self.next_producer_id)
     }
 
@@ -259,7 +258,7 @@ impl Topic {
         self.partitions.get(&partition).map(|partition| &**partition)
     }
 
-    pub fn partition_count(&self) -> i32 {
+    pub(crate) fn partition_count(&self) -> i32 {
         i32::try_from(self.partitions.len()).expect("partition indexes are i32")
     }
 }

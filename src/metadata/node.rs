@@ -49,14 +49,13 @@ mod report;
 mod stats;
 mod write;
 
-pub use machine::{DialedVoter, WAITING_REQUESTS_MAX};
-pub use stats::NodeStats;
+pub(crate) use machine::DialedVoter;
 
 use machine::{Machine, Output};
 use stats::Stats;
 
 /// Time between two ticks of raft's clock. A group of one voter has no ticks.
-pub const TICK: Duration = Duration::from_millis(100);
+pub(crate) const TICK: Duration = Duration::from_millis(100);
 /// Maximum number of messages that wait for their peers' streams; above it, raft is told that the peer is unreachable.
 const OUTBOX_MESSAGES_MAX: usize = 4096;
 
@@ -90,7 +89,7 @@ impl NodeOptions {
 }
 
 /// A broker as a voter of a group's initial configuration. `directory_id` is `None` if it is not known yet.
-pub fn initial_voter(node_id: BrokerId, directory_id: Option<uuid::Uuid>) -> Voter {
+pub(crate) fn initial_voter(node_id: BrokerId, directory_id: Option<uuid::Uuid>) -> Voter {
     let raft_id = u64::from(node_id.0.unsigned_abs()) + 1;
     Voter { raft_id, node_id, directory_id }
 }
@@ -180,11 +179,11 @@ impl Node {
     }
 
     /// This node's id in raft.
-    pub fn raft_id(&self) -> u64 {
+    pub(crate) fn raft_id(&self) -> u64 {
         self.machine.borrow().voter().raft_id
     }
 
-    pub fn am_controller(&self) -> bool {
+    pub(crate) fn am_controller(&self) -> bool {
         self.machine.borrow().am_controller()
     }
 
@@ -194,7 +193,7 @@ impl Node {
     /// # Errors
     /// See [`SubmitError`]: nothing was changed, except that after `Unknown` and `Stopping` the change may still take
     /// effect.
-    pub async fn submit(&self, request: Request) -> Result<Reply, SubmitError> {
+    pub(crate) async fn submit(&self, request: Request) -> Result<Reply, SubmitError> {
         if self.stopping.get() {
             return Err(SubmitError::Stopping);
         }
@@ -205,12 +204,12 @@ impl Node {
     }
 
     /// Whether the raft log has waited for the disk for at least `ms`.
-    pub fn disk_stalls_for(&self, ms: u64) -> bool {
+    pub(crate) fn disk_stalls_for(&self, ms: u64) -> bool {
         self.writing_since.get().is_some_and(|since| self.rt.now().since(since) >= Duration::from_millis(ms))
     }
 
     /// Resolves once the raft log has waited for the disk so long that other brokers should lead.
-    pub async fn disk_has_stalled(&self) {
+    pub(crate) async fn disk_has_stalled(&self) {
         while !self.disk_stalls_for(limits::DISK_PATIENCE_MS) {
             self.rt.sleep(Duration::from_millis(limits::DISK_LOOK_MS)).await;
         }
@@ -218,7 +217,7 @@ impl Node {
 
     /// Transfers leadership to another voter, if this node is the leader and another voter is available. Call this when
     /// this node's disk does not work.
-    pub fn step_aside(&self) {
+    pub(crate) fn step_aside(&self) {
         self.machine.borrow_mut().step_aside(self.rt.now());
         self.work.raise();
     }
@@ -229,7 +228,7 @@ impl Node {
     }
 
     /// The newest version that this node has applied and every subscriber acts on.
-    pub fn acted_on(&self) -> u64 {
+    pub(crate) fn acted_on(&self) -> u64 {
         self.image().version().min(self.publisher.acknowledged())
     }
 
@@ -241,7 +240,7 @@ impl Node {
 
     /// Waits until this node has applied everything that was committed before the controller's term began. False: the
     /// node stopped first.
-    pub async fn caught_up(&self) -> bool {
+    pub(crate) async fn caught_up(&self) -> bool {
         let reached = || match self.stopping.get() {
             true => Some(false),
             false => self.machine.borrow().is_caught_up().then_some(true),
@@ -251,7 +250,7 @@ impl Node {
 
     /// Waits until this node is the controller and has a snapshot that ends above entry `above`; returns the newest
     /// one. `None`: the node stops.
-    pub async fn snapshot_to_keep(&self, above: u64) -> Option<SnapshotImage> {
+    pub(crate) async fn snapshot_to_keep(&self, above: u64) -> Option<SnapshotImage> {
         let found = || match self.stopping.get() {
             true => Some(None),
             false if !self.am_controller() => None,
@@ -265,7 +264,8 @@ impl Node {
         self.state_changed.until(|| self.failure.borrow().clone()).await
     }
 
-    pub fn stats(&self) -> NodeStats {
+    #[cfg(test)]
+    pub(crate) fn stats(&self) -> stats::NodeStats {
         self.stats.read(&self.machine.borrow())
     }
 
@@ -294,7 +294,7 @@ impl Node {
     }
 
     /// The current state of a voter. Take it before you dial the voter, for [`Node::refused`].
-    pub fn voter_to_dial(&self, raft_id: u64) -> DialedVoter {
+    pub(crate) fn voter_to_dial(&self, raft_id: u64) -> DialedVoter {
         self.machine.borrow().voter_to_dial(raft_id, self.rt.now())
     }
 
@@ -309,7 +309,7 @@ impl Node {
     ///
     /// # Errors
     /// A text for the broker: its build does not support the current level.
-    pub fn check_level(&self, broker: BrokerId, level: u32) -> Result<(), String> {
+    pub(crate) fn check_level(&self, broker: BrokerId, level: u32) -> Result<(), String> {
         let mut machine = self.machine.borrow_mut();
         machine.on_level(broker, level);
         match machine.image().level() {
@@ -322,18 +322,18 @@ impl Node {
     }
 
     /// A connection to a peer has succeeded.
-    pub fn reached_peer(&self, raft_id: u64) {
+    pub(crate) fn reached_peer(&self, raft_id: u64) {
         self.machine.borrow_mut().on_reached(raft_id);
     }
 
     /// A snapshot was sent to a peer, or could not be sent.
-    pub fn snapshot_sent(&self, raft_id: u64, status: SnapshotStatus) {
+    pub(crate) fn snapshot_sent(&self, raft_id: u64, status: SnapshotStatus) {
         self.machine.borrow_mut().on_snapshot_sent(raft_id, status);
         self.work.raise();
     }
 
     /// The next message to a peer; `None` when the node has stopped.
-    pub async fn next_message(&self) -> Option<Message> {
+    pub(crate) async fn next_message(&self) -> Option<Message> {
         let taken = || match self.outbox.borrow_mut().pop_front() {
             None if self.stopping.get() => Some(None),
             None => None,

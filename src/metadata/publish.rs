@@ -24,7 +24,7 @@ pub struct Publication {
     pub delta: Arc<Delta>,
 }
 
-pub struct Publisher {
+pub(crate) struct Publisher {
     slots: RefCell<Vec<Rc<Slot>>>,
     progress: Rc<Signal>,
 }
@@ -44,12 +44,12 @@ struct Slot {
 
 impl Publisher {
     /// A publisher without subscribers. It raises `progress` whenever [`Publisher::acknowledged`] may have risen.
-    pub fn new(progress: Rc<Signal>) -> Publisher {
+    pub(crate) fn new(progress: Rc<Signal>) -> Publisher {
         Publisher { slots: RefCell::default(), progress }
     }
 
     /// Adds a subscriber. In its first publication everything in `image` is new.
-    pub fn subscribe(&self, image: Arc<Image>) -> Subscription {
+    pub(crate) fn subscribe(&self, image: Arc<Image>) -> Subscription {
         let delta = Delta { controller: true, ..Delta::between(&Image::empty("", []), &image) };
         let first = Publication { image, delta: Arc::new(delta) };
         let slot = Rc::new(Slot {
@@ -63,7 +63,7 @@ impl Publisher {
     }
 
     /// Sends a publication to every subscriber.
-    pub fn publish(&self, publication: &Publication) {
+    pub(crate) fn publish(&self, publication: &Publication) {
         for slot in self.open() {
             let earlier = slot.pending.take();
             slot.pending.replace(Some(join(earlier, publication.clone())));
@@ -72,12 +72,12 @@ impl Publisher {
     }
 
     /// The newest version that every subscriber acts on; `u64::MAX` without subscribers.
-    pub fn acknowledged(&self) -> u64 {
+    pub(crate) fn acknowledged(&self) -> u64 {
         self.open().iter().map(|slot| slot.acknowledged.get()).min().unwrap_or(u64::MAX)
     }
 
     /// Ends all subscriptions. Subscribers still get the publications that wait for them.
-    pub fn close(&self) {
+    pub(crate) fn close(&self) {
         for slot in self.open() {
             slot.closed.set(true);
             slot.arrived.raise();

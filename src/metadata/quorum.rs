@@ -13,10 +13,11 @@ mod peers;
 mod transport;
 mod voter_stream;
 
-pub use bootstrap::{Bootstrap, BootstrapError, InitialConfig};
+pub use bootstrap::Bootstrap;
+pub(crate) use bootstrap::InitialConfig;
 pub use control::Control;
-pub use peers::Peers;
-pub use transport::{StreamError, Transport};
+pub(crate) use peers::Peers;
+pub(crate) use transport::Transport;
 
 #[cfg(test)]
 mod tests;

@@ -35,15 +35,15 @@ use crate::model::BrokerId;
 pub mod open;
 pub mod record;
 mod scan;
-pub mod snapshot;
-pub mod tail;
-pub mod wal;
+pub(crate) mod snapshot;
+pub(crate) mod tail;
+pub(crate) mod wal;
 
 #[cfg(test)]
 mod tests;
 
 /// Maximum size of a record's payload, in bytes: three times the entries that raft may have uncommitted.
-pub const RECORD_BYTES_MAX: usize = 48 << 20;
+pub(crate) const RECORD_BYTES_MAX: usize = 48 << 20;
 
 /// The identity of a node. None of it may change: a broker with another data directory is another voter (KIP-853).
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -92,7 +92,7 @@ pub enum Request {
 
 impl Request {
     /// The first protocol version that has this request.
-    pub fn since_version(&self) -> u32 {
+    pub(crate) fn since_version(&self) -> u32 {
         match self {
             Request::HandOver { .. } => 2,
             Request::ReportLostReplicas { .. } | Request::CreateOffsetsTopic(_) => 3,

@@ -10,18 +10,18 @@ use std::task::{Poll, Waker};
 
 /// Wakes all waiting tasks, so that they check their conditions.
 #[derive(Default)]
-pub struct Signal {
+pub(crate) struct Signal {
     waiting: RefCell<Vec<Waker>>,
 }
 
 impl Signal {
     /// Something has changed: all waiting tasks check their conditions again.
-    pub fn raise(&self) {
+    pub(crate) fn raise(&self) {
         self.waiting.take().into_iter().for_each(Waker::wake);
     }
 
     /// Waits until `condition` returns a value. It is checked at once, and then whenever the signal is raised.
-    pub async fn until<T>(&self, mut condition: impl FnMut() -> Option<T>) -> T {
+    pub(crate) async fn until<T>(&self, mut condition: impl FnMut() -> Option<T>) -> T {
         poll_fn(|context| match condition() {
             Some(value) => Poll::Ready(value),
             None => {

@@ -54,7 +54,7 @@ impl ByFollower {
     }
 
     /// Clears the slots from `slot` on. Called when the partition has fewer followers than before.
-    pub fn clear_from(&self, slot: usize) {
+    pub(crate) fn clear_from(&self, slot: usize) {
         self.0.clear_from(slot);
     }
 }
@@ -77,7 +77,7 @@ impl MsSinceByFollower {
     }
 
     /// Clears the slots from `slot` on. Called when the partition has fewer followers than before.
-    pub fn clear_from(&self, slot: usize) {
+    pub(crate) fn clear_from(&self, slot: usize) {
         self.0.clear_from(slot);
     }
 }

@@ -28,7 +28,7 @@ pub enum Reading {
 }
 
 /// A counter, gauge or histogram.
-pub trait Instrument: Default {
+pub(crate) trait Instrument: Default {
     const TYPE: Type;
     /// Reads the present value.
     fn read(&self) -> Reading;
@@ -65,7 +65,7 @@ impl Gauge {
         self.0.store(value, Relaxed);
     }
 
-    pub fn set_size(&self, size: usize) {
+    pub(crate) fn set_size(&self, size: usize) {
         self.set(i64::try_from(size).unwrap_or(i64::MAX));
     }
 
@@ -155,7 +155,7 @@ pub struct LatencyMs(Buckets<3>);
 
 impl LatencyMs {
     /// Counts a time. Only the writing thread may call it.
-    pub fn observe(&self, time: Duration) {
+    pub(crate) fn observe(&self, time: Duration) {
         let ns = u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
         self.0.observe(ns.div_ceil(1_000), ns);
     }
@@ -174,7 +174,7 @@ pub struct SizeBytes(Buckets<9>);
 
 impl SizeBytes {
     /// Counts a size. Only the writing thread may call it.
-    pub fn observe(&self, bytes: u64) {
+    pub(crate) fn observe(&self, bytes: u64) {
         self.0.observe(bytes, bytes);
     }
 }
@@ -192,7 +192,7 @@ pub struct Amount(Buckets<0>);
 
 impl Amount {
     /// Counts a quantity. Only the writing thread may call it.
-    pub fn observe(&self, amount: u64) {
+    pub(crate) fn observe(&self, amount: u64) {
         self.0.observe(amount, amount);
     }
 }

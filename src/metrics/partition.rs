@@ -53,7 +53,7 @@ metric_set! {
 
 impl LeaderMetrics {
     /// Updates the metrics of the in-sync replicas. Called only while this broker leads the partition.
-    pub fn set_isr(&self, isr_size: usize, replicas: usize, is_under_min: bool) {
+    pub(crate) fn set_isr(&self, isr_size: usize, replicas: usize, is_under_min: bool) {
         self.isr_size.set_size(isr_size);
         self.is_under_min.set(is_under_min.into());
         self.replicas.set_size(replicas);
@@ -63,13 +63,19 @@ impl LeaderMetrics {
 
     /// Sets the lag of the follower in `slot`. `lacking_since` is the append time of the oldest record that it has not
     /// flushed.
-    pub fn set_follower(&self, slot: usize, follower: BrokerId, lag_entries: i64, lacking_since: Option<Monotonic>) {
+    pub(crate) fn set_follower(
+        &self,
+        slot: usize,
+        follower: BrokerId,
+        lag_entries: i64,
+        lacking_since: Option<Monotonic>,
+    ) {
         self.lag_entries.set(slot, follower.0, lag_entries);
         self.lag_ms.set(slot, follower.0, lacking_since);
     }
 
     /// Hides the leader's metrics. Called when this broker no longer leads the partition.
-    pub fn end_leadership(&self) {
+    pub(crate) fn end_leadership(&self) {
         self.replicas.set(0);
     }
 

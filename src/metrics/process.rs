@@ -27,19 +27,19 @@ metric_set! {
 }
 
 impl ProcessMetrics {
-    pub fn connection_accepted(&self) {
+    pub(crate) fn connection_accepted(&self) {
         self.connections_accepted.add(1);
     }
 
-    pub fn connection_refused(&self) {
+    pub(crate) fn connection_refused(&self) {
         self.connections_refused.add(1);
     }
 
-    pub fn accept_failed(&self) {
+    pub(crate) fn accept_failed(&self) {
         self.accept_errors.add(1);
     }
 
-    pub fn set_state(&self, state: State) {
+    pub(crate) fn set_state(&self, state: State) {
         self.health.set(state);
     }
 }
@@ -83,7 +83,7 @@ impl Health {
     }
 
     /// Sets the cluster's id. Later calls have no effect.
-    pub fn set_cluster_id(&self, id: impl Into<String>) {
+    pub(crate) fn set_cluster_id(&self, id: impl Into<String>) {
         // The id is set only once, so this cannot fail.
         let _ = self.cluster_id.set(id.into());
     }

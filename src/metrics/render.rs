@@ -20,7 +20,7 @@ use super::table::{Metric, MetricSet};
 use super::{Metrics, OF_PROCESS, metadata::MetadataMetrics, process::ProcessMetrics, shard::ShardMetrics, system};
 
 /// Collects and renders the metrics. Keeps the lists of partitions and groups between scrapes.
-pub struct Renderer {
+pub(crate) struct Renderer {
     metrics: Arc<Metrics>,
     with_partitions: bool,
     partitions: Vec<Vec<Arc<PartitionMetrics>>>,
@@ -29,14 +29,14 @@ pub struct Renderer {
 
 impl Renderer {
     /// `with_partitions`: also shows the metrics of single partitions.
-    pub fn new(metrics: Arc<Metrics>, with_partitions: bool) -> Renderer {
+    pub(crate) fn new(metrics: Arc<Metrics>, with_partitions: bool) -> Renderer {
         let partitions = metrics.shards.iter().map(|_| Vec::new()).collect();
         let groups = metrics.shards.iter().map(|_| Vec::new()).collect();
         Renderer { metrics, with_partitions, partitions, groups }
     }
 
     /// Renders the present values of all metrics.
-    pub fn render(&mut self) -> String {
+    pub(crate) fn render(&mut self) -> String {
         let mut page = Page::default();
         let metrics = &self.metrics;
         render_set(&mut page, ProcessMetrics::TABLE, &[metrics.process.read()], false);

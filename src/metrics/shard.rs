@@ -130,15 +130,15 @@ impl ShardMetrics {
     }
 
     /// Counts a connection that is closed because of an invalid request.
-    pub fn connection_refused_request(&self) {
+    pub(crate) fn connection_refused_request(&self) {
         self.requests_malformed.add(1);
     }
 
-    pub fn bytes_in(&self, bytes: usize) {
+    pub(crate) fn bytes_in(&self, bytes: usize) {
         self.bytes_in.add(bytes as u64);
     }
 
-    pub fn bytes_out(&self, bytes: usize) {
+    pub(crate) fn bytes_out(&self, bytes: usize) {
         self.bytes_out.add(bytes as u64);
     }
 
@@ -155,22 +155,22 @@ impl ShardMetrics {
     }
 
     /// `time`: from the arrival of a produce request until the partitions' shard handled it.
-    pub fn stage_queue(&self, time: Duration) {
+    pub(crate) fn stage_queue(&self, time: Duration) {
         self.stage_queue.observe(time);
     }
 
     /// `time`: duration of an append.
-    pub fn stage_append(&self, time: Duration) {
+    pub(crate) fn stage_append(&self, time: Duration) {
         self.stage_append.observe(time);
     }
 
     /// `time`: from an append until its acknowledgements were complete.
-    pub fn stage_acks(&self, time: Duration) {
+    pub(crate) fn stage_acks(&self, time: Duration) {
         self.stage_acks.observe(time);
     }
 
     /// `time`: from the arrival of a produce request at the partitions' shard until its answer.
-    pub fn stage_total(&self, time: Duration) {
+    pub(crate) fn stage_total(&self, time: Duration) {
         self.produce.observe(time);
     }
 
@@ -184,7 +184,7 @@ impl ShardMetrics {
     }
 
     /// Counts logs that a flush cycle wrote to the journal.
-    pub fn journalled(&self, logs: usize) {
+    pub(crate) fn journalled(&self, logs: usize) {
         self.flush_journalled.add(logs as u64);
     }
 
@@ -195,22 +195,22 @@ impl ShardMetrics {
     }
 
     /// Counts batches that were received from a leader on another broker.
-    pub fn replicated_in(&self, bytes: usize) {
+    pub(crate) fn replicated_in(&self, bytes: usize) {
         self.replicated_in.add(bytes as u64);
     }
 
     /// Sets whether the disk is unusable at the moment.
-    pub fn set_disk_trouble(&self, is_there: bool) {
+    pub(crate) fn set_disk_trouble(&self, is_there: bool) {
         self.disk_trouble.set(is_there.into());
     }
 
     /// Counts data from another broker's leader that this follower refused.
-    pub fn replication_error(&self) {
+    pub(crate) fn replication_error(&self) {
         self.replication_errors.add(1);
     }
 
     /// Counts a frame that was sent to followers on another broker.
-    pub fn replicated_out(&self, bytes: usize) {
+    pub(crate) fn replicated_out(&self, bytes: usize) {
         self.replicated_out.add(bytes as u64);
     }
 
@@ -220,53 +220,53 @@ impl ShardMetrics {
     }
 
     /// Sets whether one flush makes all logs durable on this file system.
-    pub fn set_barrier(&self, holds: bool) {
+    pub(crate) fn set_barrier(&self, holds: bool) {
         self.flush_barrier.set(holds.into());
     }
 
-    pub fn connection_opened(&self) {
+    pub(crate) fn connection_opened(&self) {
         self.connections_open.add(1);
     }
 
-    pub fn connection_closed(&self) {
+    pub(crate) fn connection_closed(&self) {
         self.connections_open.add(-1);
     }
 
     /// Counts connections that were closed because they were idle for too long.
-    pub fn connections_idle_ended(&self, count: usize) {
+    pub(crate) fn connections_idle_ended(&self, count: usize) {
         self.connections_idle_closed.add(count as u64);
     }
 
     /// Counts a log that failed.
-    pub fn log_offline(&self) {
+    pub(crate) fn log_offline(&self) {
         self.logs_offline.add(1);
     }
 
     /// Counts a log that was recovered. `cut`: its end was incomplete and was truncated.
-    pub fn recovered(&self, scanned_bytes: u64, cut: bool) {
+    pub(crate) fn recovered(&self, scanned_bytes: u64, cut: bool) {
         self.logs_recovered.add(1);
         self.recovery_scanned_bytes.add(scanned_bytes);
         self.recovery_torn_tails.add(cut.into());
     }
 
-    pub fn set_partitions_open(&self, count: usize) {
+    pub(crate) fn set_partitions_open(&self, count: usize) {
         self.partitions_open.set_size(count);
     }
 
     /// Sets the memory that requests hold, and its limit.
-    pub fn set_request_memory(&self, bytes: usize, bytes_max: usize) {
+    pub(crate) fn set_request_memory(&self, bytes: usize, bytes_max: usize) {
         self.request_memory.set_size(bytes);
         self.request_memory_max.set_size(bytes_max);
     }
 
     /// Sets the memory that the read cache holds, and its limit.
-    pub fn set_cache_memory(&self, bytes: usize, bytes_max: usize) {
+    pub(crate) fn set_cache_memory(&self, bytes: usize, bytes_max: usize) {
         self.cache_memory.set_size(bytes);
         self.cache_memory_max.set_size(bytes_max);
     }
 
     /// Sets the memory that the keys of a compaction hold, and its limit.
-    pub fn set_compaction_memory(&self, bytes: usize, bytes_max: usize) {
+    pub(crate) fn set_compaction_memory(&self, bytes: usize, bytes_max: usize) {
         self.compaction_memory.set_size(bytes);
         self.compaction_memory_max.set_size(bytes_max);
     }
@@ -278,7 +278,7 @@ impl ShardMetrics {
 
     /// Sets the memory that the state of idempotent producers holds, its limit, and how many producers were forgotten
     /// since the start because of that limit.
-    pub fn set_producers(&self, bytes: usize, bytes_max: usize, forgotten: u64) {
+    pub(crate) fn set_producers(&self, bytes: usize, bytes_max: usize, forgotten: u64) {
         self.producer_memory.set_size(bytes);
         self.producer_memory_max.set_size(bytes_max);
         self.producers_forgotten.add(forgotten.saturating_sub(self.producers_forgotten.get()));

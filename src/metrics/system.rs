@@ -7,7 +7,7 @@ use std::fs;
 use super::instrument::Type;
 use super::table::Metric;
 
-pub const TABLE: &[Metric] = &[
+pub(crate) const TABLE: &[Metric] = &[
     Metric {
         name: "chronik_process_cpu_seconds_total",
         kind: Type::Counter,
@@ -26,7 +26,7 @@ pub const TABLE: &[Metric] = &[
 ];
 
 /// The values for [`TABLE`], in its order.
-pub fn read() -> Vec<Option<f64>> {
+pub(crate) fn read() -> Vec<Option<f64>> {
     let stat = fs::read_to_string("/proc/self/stat").ok().and_then(|text| Stat::parse(&text));
     // SAFETY: `sysconf` only reads.
     let (ticks, page_bytes) = unsafe { (libc::sysconf(libc::_SC_CLK_TCK), libc::sysconf(libc::_SC_PAGESIZE)) };

@@ -38,7 +38,7 @@ pub struct IsrMember {
 }
 
 /// Includes the leader.
-pub type ProposedIsr = SmallVec<[IsrMember; 3]>;
+pub(crate) type ProposedIsr = SmallVec<[IsrMember; 3]>;
 
 /// The controller's answer to an ISR proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -14,15 +14,15 @@
 //! | 4 | no commands; every broker compacts logs, and topics can enable it |
 //! | 5 | topics can be renamed, and their directories can have other names than the topics |
 
-pub const FEATURE: &str = "chronik.version";
+pub(crate) const FEATURE: &str = "chronik.version";
 /// The level of a cluster whose image has no level.
-pub const FIRST: u32 = 1;
+pub(crate) const FIRST: u32 = 1;
 /// From this level on, every broker coordinates consumer groups.
-pub const GROUPS: u32 = 3;
+pub(crate) const GROUPS: u32 = 3;
 /// From this level on, every broker compacts logs. A broker without compaction would delete records of compacted topics
 /// by age.
-pub const COMPACTION: u32 = 4;
+pub(crate) const COMPACTION: u32 = 4;
 /// From this level on, a topic can be renamed, and another topic can get its old name.
-pub const RENAMING: u32 = 5;
+pub(crate) const RENAMING: u32 = 5;
 /// The newest level that this build supports.
-pub const NEWEST: u32 = RENAMING;
+pub(crate) const NEWEST: u32 = RENAMING;

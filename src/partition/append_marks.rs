@@ -18,11 +18,11 @@ const SPACING: Duration = Duration::from_millis(1);
 
 /// The marks, oldest first. Allocates nothing before the first append.
 #[derive(Clone, Debug, Default)]
-pub struct AppendMarks(VecDeque<(Monotonic, i64)>);
+pub(crate) struct AppendMarks(VecDeque<(Monotonic, i64)>);
 
 impl AppendMarks {
     /// The log has grown to `end_offset`; all followers have flushed up to `flushed_by_all`.
-    pub fn note(&mut self, now: Monotonic, end_offset: i64, flushed_by_all: Option<i64>) {
+    pub(crate) fn note(&mut self, now: Monotonic, end_offset: i64, flushed_by_all: Option<i64>) {
         if self.0.back().is_some_and(|(newest, _)| now.since(*newest) < SPACING) {
             return;
         }
@@ -48,14 +48,14 @@ impl AppendMarks {
     }
 
     /// The times of appends whose records end in `(flushed_end, up_to]`.
-    pub fn between(&self, flushed_end: i64, up_to: i64) -> impl Iterator<Item = Monotonic> {
+    pub(crate) fn between(&self, flushed_end: i64, up_to: i64) -> impl Iterator<Item = Monotonic> {
         let ended = move |(_, end): &&(Monotonic, i64)| *end > flushed_end && *end <= up_to;
         self.0.iter().filter(ended).map(|(time, _)| *time)
     }
 
     /// Time of the oldest append that a follower lacks. The follower has flushed up to `flushed_end`, not the whole
     /// log. The time is accurate to about 1 ms, or to a third of the lag if the follower is far behind.
-    pub fn lacking_since(&self, flushed_end: i64) -> Option<Monotonic> {
+    pub(crate) fn lacking_since(&self, flushed_end: i64) -> Option<Monotonic> {
         // An append that has no mark came soon after the newest mark.
         self.0.iter().find(|(_, end)| *end > flushed_end).or(self.0.back()).map(|(time, _)| *time)
     }

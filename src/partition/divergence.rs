@@ -15,14 +15,14 @@ use crate::model::replication::{SessionAnswer, SessionRequest};
 /// The first offset that a follower needs if it has no record of the leader's log `log_start..log_end`. `None`: it has
 /// some, and the leader can continue at the follower's log end. The leader sends the whole batch that contains this
 /// offset, so the follower's log may begin before it.
-pub fn first_needed(log_start: i64, log_end: i64, request: &SessionRequest) -> Option<i64> {
+pub(crate) fn first_needed(log_start: i64, log_end: i64, request: &SessionRequest) -> Option<i64> {
     let has_none = request.last_epoch.is_none() || request.end_offset < log_start;
     has_none.then(|| if request.end_offset > log_end { log_start } else { request.end_offset.max(log_start) })
 }
 
 /// The leader's answer to a session request. Its log is `log_start..log_end`, with the leader epochs in `epochs`,
 /// including the current one. `begin_offset` is the base offset of the batch that contains [`first_needed`].
-pub fn answer(
+pub(crate) fn answer(
     epochs: &EpochCache,
     (log_start, log_end): (i64, i64),
     begin_offset: i64,
@@ -43,7 +43,7 @@ pub fn answer(
 
 /// The offset to which a follower truncates its log, when `leader_epoch` ends at `end_offset` in the leader's log. The
 /// follower's log has `epochs` and ends at `log_end`.
-pub fn common_end(epochs: &EpochCache, log_end: i64, leader_epoch: LeaderEpoch, end_offset: i64) -> i64 {
+pub(crate) fn common_end(epochs: &EpochCache, log_end: i64, leader_epoch: LeaderEpoch, end_offset: i64) -> i64 {
     match epochs.end_offset_for(leader_epoch, log_end) {
         Some((own_epoch, own_end)) if own_epoch == leader_epoch => own_end.min(end_offset),
         // This log does not have the leader's epoch: truncate to the end of the newest older epoch, and ask the leader

@@ -5,33 +5,33 @@
 
 /// Identifies a waiting fetch within its shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct FetchTicket(pub u64);
+pub(crate) struct FetchTicket(pub u64);
 
 /// The fetches parked at one partition.
 #[derive(Debug, Default)]
-pub struct FetchWaiters {
+pub(crate) struct FetchWaiters {
     parked: Vec<(FetchTicket, i64)>,
 }
 
 impl FetchWaiters {
     /// Wakes `ticket` when the high watermark passes `offset`.
-    pub fn park(&mut self, ticket: FetchTicket, offset: i64) {
+    pub(crate) fn park(&mut self, ticket: FetchTicket, offset: i64) {
         self.parked.push((ticket, offset));
     }
 
     /// Forgets `ticket`: it was answered, or its client is gone.
-    pub fn unpark(&mut self, ticket: FetchTicket) {
+    pub(crate) fn unpark(&mut self, ticket: FetchTicket) {
         self.parked.retain(|(parked, _)| *parked != ticket);
     }
 
     /// Calls `wake` for each fetch whose offset the high watermark has passed. The fetches stay parked until
     /// [`FetchWaiters::unpark`].
-    pub fn on_high_watermark(&self, reached: i64, mut wake: impl FnMut(FetchTicket)) {
+    pub(crate) fn on_high_watermark(&self, reached: i64, mut wake: impl FnMut(FetchTicket)) {
         self.parked.iter().filter(|(_, offset)| *offset < reached).for_each(|(ticket, _)| wake(*ticket));
     }
 
     /// Wakes every fetch, for example because the leadership was lost or the log is offline.
-    pub fn wake_all(&self, mut wake: impl FnMut(FetchTicket)) {
+    pub(crate) fn wake_all(&self, mut wake: impl FnMut(FetchTicket)) {
         self.parked.iter().for_each(|(ticket, _)| wake(*ticket));
     }
 }

@@ -19,7 +19,7 @@ use crate::partition::offsets::{FlushedEndOffset, HighWatermark, LogEndOffset, L
 
 /// What the shard must do next, until the logs agree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Effect {
+pub(crate) enum Effect {
     /// Send this to the leader.
     Ask(SessionRequest),
     /// Truncate the log to this end, and remove the leader epochs that began there or later, durably; then call
@@ -35,7 +35,7 @@ pub enum Effect {
 
 /// Why a message from the leader is invalid. The caller must close the stream and open a new one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum LeaderFault {
+pub(crate) enum LeaderFault {
     /// This broker's metadata does not have the leader's epoch yet.
     #[error("leader epoch {0:?} is not known yet")]
     UnknownLeaderEpoch(LeaderEpoch),
@@ -74,7 +74,7 @@ enum Stage {
 }
 
 #[derive(Debug)]
-pub struct Follower {
+pub(crate) struct Follower {
     leader_epoch: LeaderEpoch,
     offsets: ReplicaOffsets,
     leader_high_watermark: i64,
@@ -88,7 +88,7 @@ pub struct Follower {
 
 impl Follower {
     /// Begins to follow the leader of `leader_epoch`; `offsets` are those of the local log.
-    pub fn new(leader_epoch: LeaderEpoch, offsets: ReplicaOffsets, injected: InjectedFaults) -> Follower {
+    pub(crate) fn new(leader_epoch: LeaderEpoch, offsets: ReplicaOffsets, injected: InjectedFaults) -> Follower {
         Follower {
             leader_epoch,
             offsets,
@@ -101,18 +101,18 @@ impl Follower {
         }
     }
 
-    pub fn leader_epoch(&self) -> LeaderEpoch {
+    pub(crate) fn leader_epoch(&self) -> LeaderEpoch {
         self.leader_epoch
     }
 
-    pub fn offsets(&self) -> &ReplicaOffsets {
+    pub(crate) fn offsets(&self) -> &ReplicaOffsets {
         &self.offsets
     }
 
     /// Opens a session: when the stream to the leader is connected, after a truncation, and to retry. `epochs` are the
     /// leader epochs of the local log. An epoch in which this replica led but wrote nothing is removed first: the
     /// leader's records may be older, and would be attributed to that epoch.
-    pub fn open(&mut self, epochs: &EpochCache) -> Effect {
+    pub(crate) fn open(&mut self, epochs: &EpochCache) -> Effect {
         assert_ne!(self.stage, Stage::Truncating, "a session was opened during a truncation");
         let end_offset = self.offsets.log_end().0;
         let is_empty = end_offset == self.offsets.log_start().0;
@@ -134,14 +134,14 @@ impl Follower {
     }
 
     /// The stream has broken. A truncation that has begun continues.
-    pub fn on_disconnected(&mut self) {
+    pub(crate) fn on_disconnected(&mut self) {
         if self.stage != Stage::Truncating {
             self.stage = Stage::Idle;
         }
     }
 
     /// The leader has answered the request for this session. `None`: the follower no longer waits for that answer.
-    pub fn on_answer(
+    pub(crate) fn on_answer(
         &mut self,
         session: u32,
         answer: SessionAnswer,
@@ -169,14 +169,14 @@ impl Follower {
 
     /// The log was durably truncated to `end`: the requested offset, or a lower one if a batch crossed it. The next
     /// [`Follower::open`] asks the leader whether the logs agree now.
-    pub fn on_truncated(&mut self, end: LogEndOffset) {
+    pub(crate) fn on_truncated(&mut self, end: LogEndOffset) {
         assert_eq!(self.stage, Stage::Truncating, "the follower did not ask for this truncation");
         self.offsets.truncate_to(end);
         self.stage = Stage::Idle;
     }
 
     /// The log was durably dropped, and a new one begins at `at`.
-    pub fn on_begun(&mut self, at: LogStartOffset) {
+    pub(crate) fn on_begun(&mut self, at: LogStartOffset) {
         assert_eq!(self.stage, Stage::Truncating, "the follower did not ask for a new log");
         self.offsets = ReplicaOffsets::new(at, HighWatermark(at.0), FlushedEndOffset(at.0), LogEndOffset(at.0));
         self.stage = Stage::Idle;
@@ -184,7 +184,7 @@ impl Follower {
 
     /// The leader has sent data; the offsets in it are applied. Returns whether the caller must append the batches and
     /// then call [`Follower::on_appended`]: false if there are none, or if they belong to an earlier session.
-    pub fn on_data(&mut self, data: &Data<'_>) -> Result<bool, LeaderFault> {
+    pub(crate) fn on_data(&mut self, data: &Data<'_>) -> Result<bool, LeaderFault> {
         if self.stage != Stage::Following || data.session != self.session {
             return Ok(false);
         }
@@ -219,23 +219,23 @@ impl Follower {
     }
 
     /// The log has grown to `end`.
-    pub fn on_appended(&mut self, end: LogEndOffset) {
+    pub(crate) fn on_appended(&mut self, end: LogEndOffset) {
         self.offsets.append_to(end);
     }
 
     /// The log is durable up to `end`.
-    pub fn on_flushed(&mut self, end: FlushedEndOffset) {
+    pub(crate) fn on_flushed(&mut self, end: FlushedEndOffset) {
         self.offsets.flush_to(end);
         self.advance_high_watermark();
     }
 
     /// Records below `to` were deleted.
-    pub fn on_trimmed(&mut self, to: LogStartOffset) {
+    pub(crate) fn on_trimmed(&mut self, to: LogStartOffset) {
         self.offsets.trim_to(to);
     }
 
     /// The ack to send to the leader; `None` while the logs do not agree.
-    pub fn ack(&self) -> Option<ReplicaAck> {
+    pub(crate) fn ack(&self) -> Option<ReplicaAck> {
         let Follower { leader_epoch, session, .. } = *self;
         let flushed_end_offset =
             if self.injected.acknowledge_unflushed { self.offsets.log_end().0 } else { self.offsets.flushed_end().0 };
@@ -243,7 +243,7 @@ impl Follower {
     }
 
     /// The local log start offset, to send to the leader; `None` while the logs do not agree.
-    pub fn log_start(&self) -> Option<ReplicaLogStart> {
+    pub(crate) fn log_start(&self) -> Option<ReplicaLogStart> {
         let Follower { leader_epoch, session, .. } = *self;
         let log_start_offset = self.offsets.log_start().0;
         (self.stage == Stage::Following).then_some(ReplicaLogStart { leader_epoch, session, log_start_offset })
@@ -251,7 +251,7 @@ impl Follower {
 
     /// The new log start offset if the leader has deleted records that are still here. It never exceeds the local high
     /// watermark.
-    pub fn trim(&self) -> Option<LogStartOffset> {
+    pub(crate) fn trim(&self) -> Option<LogStartOffset> {
         let to = self.leader_log_start.min(self.offsets.high_watermark().0);
         (to > self.offsets.log_start().0).then_some(LogStartOffset(to))
     }

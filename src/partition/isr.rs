@@ -22,14 +22,14 @@ use crate::rt::Monotonic;
 
 /// The part of a partition's metadata that its leader needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Assignment {
+pub(crate) struct Assignment {
     pub partition_epoch: PartitionEpoch,
     /// Includes the leader's replica.
     pub replicas: SmallVec<[AssignedReplica; 3]>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct AssignedReplica {
+pub(crate) struct AssignedReplica {
     pub broker: BrokerId,
     /// Is it in the committed ISR?
     pub in_sync: bool,
@@ -40,7 +40,7 @@ pub struct AssignedReplica {
 }
 
 #[derive(Clone, Debug)]
-pub struct Isr {
+pub(crate) struct Isr {
     me: IsrMember,
     others: SmallVec<[Replica; 2]>,
     partition_epoch: PartitionEpoch,
@@ -58,11 +58,11 @@ pub struct Isr {
 
 /// The status of a partition's replicas, as its leader knows it.
 #[derive(Clone, Copy)]
-pub struct ReplicaStatus<'a>(&'a Isr);
+pub(crate) struct ReplicaStatus<'a>(&'a Isr);
 
 /// How far another broker's replica has flushed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Progress {
+pub(crate) struct Progress {
     pub broker: BrokerId,
     /// `None`: it has not acknowledged since it last opened a session.
     pub flushed_end: Option<i64>,
@@ -73,22 +73,22 @@ pub struct Progress {
 
 impl ReplicaStatus<'_> {
     /// Includes the leader's replica.
-    pub fn replica_count(&self) -> usize {
+    pub(crate) fn replica_count(&self) -> usize {
         1 + self.0.others.len()
     }
 
     /// Size of the committed ISR, which includes the leader.
-    pub fn isr_size(&self) -> usize {
+    pub(crate) fn isr_size(&self) -> usize {
         self.0.count(|replica| replica.is_member)
     }
 
     /// Whether the committed ISR is too small for acks=-1.
-    pub fn is_under_min(&self) -> bool {
+    pub(crate) fn is_under_min(&self) -> bool {
         self.isr_size() < self.0.effective_min()
     }
 
     /// Progress of the other replicas; `log_end` is the leader's log end offset.
-    pub fn others(&self, log_end: i64) -> impl Iterator<Item = Progress> {
+    pub(crate) fn others(&self, log_end: i64) -> impl Iterator<Item = Progress> {
         self.0.others.iter().map(move |replica| Progress {
             broker: replica.broker,
             flushed_end: replica.flushed_end,
@@ -96,37 +96,37 @@ impl ReplicaStatus<'_> {
         })
     }
 
-    pub fn isr(&self) -> impl Iterator<Item = BrokerId> {
+    pub(crate) fn isr(&self) -> impl Iterator<Item = BrokerId> {
         let others = self.0.others.iter().filter(|replica| replica.is_member).map(|replica| replica.broker);
         std::iter::once(self.0.me.broker).chain(others)
     }
 
     /// The committed ISR, and the replicas whose proposed addition may have been committed by now.
-    pub fn possible_isr(&self) -> impl Iterator<Item = BrokerId> {
+    pub(crate) fn possible_isr(&self) -> impl Iterator<Item = BrokerId> {
         let others = self.0.others.iter().filter(|replica| replica.is_member || replica.may_be_member);
         std::iter::once(self.0.me.broker).chain(others.map(|replica| replica.broker))
     }
 
     /// Why a replica is not caught up; `None`: it is.
-    pub fn lag(&self, broker: BrokerId, offsets: &ReplicaOffsets, now: Monotonic) -> Option<Lag> {
+    pub(crate) fn lag(&self, broker: BrokerId, offsets: &ReplicaOffsets, now: Monotonic) -> Option<Lag> {
         let replica = self.0.others.iter().find(|replica| replica.broker == broker)?;
         replica.why_not_caught_up(&view(&self.0.marks, self.0.lag_limits, offsets, now))
     }
 
     /// Flushed end offset of another broker's replica.
-    pub fn flushed_end(&self, broker: BrokerId) -> Option<i64> {
+    pub(crate) fn flushed_end(&self, broker: BrokerId) -> Option<i64> {
         self.0.others.iter().find(|replica| replica.broker == broker)?.flushed_end
     }
 
     /// A sample of the append times of records that end in `(flushed_end, up_to]`, without duplicates.
-    pub fn appended_between(&self, flushed_end: i64, up_to: i64) -> impl Iterator<Item = Monotonic> {
+    pub(crate) fn appended_between(&self, flushed_end: i64, up_to: i64) -> impl Iterator<Item = Monotonic> {
         self.0.appended.between(flushed_end, up_to)
     }
 }
 
 impl Isr {
     /// Starts with the committed ISR in `assignment`; `me` is the leader.
-    pub fn new(
+    pub(crate) fn new(
         me: BrokerId,
         assignment: &Assignment,
         min: usize,
@@ -153,12 +153,12 @@ impl Isr {
     }
 
     /// The newest committed partition epoch that the leader knows.
-    pub fn partition_epoch(&self) -> PartitionEpoch {
+    pub(crate) fn partition_epoch(&self) -> PartitionEpoch {
         self.partition_epoch
     }
 
     /// The metadata has changed: the ISR, or which brokers are alive.
-    pub fn on_assignment(&mut self, assignment: &Assignment, high_watermark: HighWatermark, now: Monotonic) {
+    pub(crate) fn on_assignment(&mut self, assignment: &Assignment, high_watermark: HighWatermark, now: Monotonic) {
         assert!(assignment.partition_epoch >= self.partition_epoch, "metadata comes in order");
         if assignment.partition_epoch > self.partition_epoch {
             self.partition_epoch = assignment.partition_epoch;
@@ -195,12 +195,12 @@ impl Isr {
     }
 
     /// `min.insync.replicas` has changed.
-    pub fn set_min_insync_replicas(&mut self, count: usize) {
+    pub(crate) fn set_min_insync_replicas(&mut self, count: usize) {
         self.min_insync_replicas = count;
     }
 
     /// The log, which ended at `end_offset` until now, is about to grow to `grown_to`.
-    pub fn on_append(&mut self, end_offset: i64, grown_to: i64, now: Monotonic) {
+    pub(crate) fn on_append(&mut self, end_offset: i64, grown_to: i64, now: Monotonic) {
         if !self.others.is_empty() {
             self.marks.note(now, end_offset);
             // A replica that has not acknowledged yet has `None`, which is less than any offset.
@@ -210,44 +210,49 @@ impl Isr {
     }
 
     /// A follower opens a session. Returns whether it is newer than the last one; `None`: the broker has no replica.
-    pub fn on_session(&mut self, broker: BrokerId, session: ReplicationSession, logs_agree: bool) -> Option<bool> {
+    pub(crate) fn on_session(
+        &mut self,
+        broker: BrokerId,
+        session: ReplicationSession,
+        logs_agree: bool,
+    ) -> Option<bool> {
         let replica = self.others.iter_mut().find(|replica| replica.broker == broker);
         replica.map(|replica| replica.open(session, logs_agree))
     }
 
     /// A follower's stream has broken.
-    pub fn on_closed(&mut self, broker: BrokerId, now: Monotonic) {
+    pub(crate) fn on_closed(&mut self, broker: BrokerId, now: Monotonic) {
         self.others.iter_mut().filter(|replica| replica.broker == broker).for_each(|replica| replica.close(now));
     }
 
     /// A replica has flushed up to `end`. A lower end than before changes nothing, nor does an ack of an earlier
     /// session. Returns whether the ack belongs to the newest session.
-    pub fn on_flushed(&mut self, broker: BrokerId, session: ReplicationSession, end: FlushedEndOffset) -> bool {
+    pub(crate) fn on_flushed(&mut self, broker: BrokerId, session: ReplicationSession, end: FlushedEndOffset) -> bool {
         let replica = self.others.iter_mut().find(|replica| replica.broker == broker && replica.is_at(session));
         replica.map(|replica| replica.flushed_end = replica.flushed_end.max(Some(end.0))).is_some()
     }
 
     /// The status of the replicas, for operators.
-    pub fn status(&self) -> ReplicaStatus<'_> {
+    pub(crate) fn status(&self) -> ReplicaStatus<'_> {
         ReplicaStatus(self)
     }
 
     /// Updates which replicas are caught up.
-    pub fn look(&mut self, offsets: &ReplicaOffsets, now: Monotonic) {
+    pub(crate) fn look(&mut self, offsets: &ReplicaOffsets, now: Monotonic) {
         let view = view(&self.marks, self.lag_limits, offsets, now);
         self.others.iter_mut().for_each(|replica| replica.look(&view));
     }
 
     /// The replicas that lack records that they had flushed, and could still be elected. Each is returned once per
     /// session.
-    pub fn take_lost(&mut self, high_watermark: HighWatermark) -> SmallVec<[BrokerId; 2]> {
+    pub(crate) fn take_lost(&mut self, high_watermark: HighWatermark) -> SmallVec<[BrokerId; 2]> {
         let lost =
             self.others.iter_mut().filter_map(|replica| replica.has_lost(high_watermark.0).then_some(replica.broker));
         lost.collect()
     }
 
     /// Whether a committed member has lacked records for longer than `time`.
-    pub fn lacks_for(&self, time: Duration, log_end: i64, now: Monotonic) -> bool {
+    pub(crate) fn lacks_for(&self, time: Duration, log_end: i64, now: Monotonic) -> bool {
         let mut members = self.others.iter().filter(|replica| replica.is_member);
         members.any(|replica| self.lacking_since(replica, log_end).is_some_and(|since| now.since(since) > time))
     }
@@ -261,14 +266,14 @@ impl Isr {
 
     /// Whether enough replicas are in sync for acks=-1, as far as the leader knows. The minimum is capped at the
     /// replica count.
-    pub fn is_enough(&self) -> bool {
+    pub(crate) fn is_enough(&self) -> bool {
         self.count(|replica| replica.is_member && replica.is_caught_up) >= self.effective_min()
     }
 
     /// The highest offset that the high watermark may have: the lowest flushed end of all replicas that count. `None`,
     /// so that the high watermark stays where it is, while the committed ISR is too small or one of these replicas has
     /// not acknowledged yet.
-    pub fn high_watermark(&self, mine: FlushedEndOffset) -> Option<HighWatermark> {
+    pub(crate) fn high_watermark(&self, mine: FlushedEndOffset) -> Option<HighWatermark> {
         if self.count(|replica| replica.is_member) < self.effective_min() {
             return None;
         }
@@ -294,7 +299,7 @@ impl Isr {
     /// The ISR to propose now; `None` if it would not change anything or a proposal must wait. It leaves out members
     /// that lag, and adds replicas that have flushed up to the high watermark and to the start of this leadership. The
     /// returned ISR is in flight.
-    pub fn propose(
+    pub(crate) fn propose(
         &mut self,
         offsets: &ReplicaOffsets,
         epoch_start_offset: i64,
@@ -325,7 +330,7 @@ impl Isr {
 
     /// The controller has answered the proposal made at partition epoch `proposed_at`. Returns whether the leader must
     /// reevaluate.
-    pub fn on_answer(&mut self, proposed_at: PartitionEpoch, answer: IsrAnswer, now: Monotonic) -> bool {
+    pub(crate) fn on_answer(&mut self, proposed_at: PartitionEpoch, answer: IsrAnswer, now: Monotonic) -> bool {
         if proposed_at != self.partition_epoch || self.in_flight.is_none() {
             return false;
         }
@@ -341,7 +346,7 @@ impl Isr {
     }
 
     /// Whether time alone can change the ISR: a member may fall behind, or a replica may join.
-    pub fn needs_tick(&self, log_end: i64) -> bool {
+    pub(crate) fn needs_tick(&self, log_end: i64) -> bool {
         self.others.iter().any(|replica| match replica.is_member {
             true => replica.flushed_end != Some(log_end),
             false => replica.may_be_member || replica.is_caught_up,

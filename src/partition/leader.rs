@@ -27,12 +27,12 @@ use crate::rt::Monotonic;
 /// Fewer replicas are in sync than `min.insync.replicas`: nothing was written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("too few replicas are in sync")]
-pub struct NotEnoughReplicas;
+pub(crate) struct NotEnoughReplicas;
 
 /// A replica acknowledged records beyond the leader's log end. The caller must close its stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{broker:?} has flushed up to {flushed_end_offset}, the log ends at {log_end_offset}")]
-pub struct AckBeyondLogEnd {
+pub(crate) struct AckBeyondLogEnd {
     pub broker: BrokerId,
     pub flushed_end_offset: i64,
     pub log_end_offset: i64,
@@ -40,7 +40,7 @@ pub struct AckBeyondLogEnd {
 
 /// Properties that stay the same for a whole leadership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Leadership {
+pub(crate) struct Leadership {
     pub partition: PartitionId,
     pub broker: BrokerId,
     pub leader_epoch: LeaderEpoch,
@@ -51,7 +51,7 @@ pub struct Leadership {
 }
 
 #[derive(Debug)]
-pub struct Leader {
+pub(crate) struct Leader {
     leadership: Leadership,
     /// Log end offset when this leadership began: earlier leaders wrote all records below it.
     epoch_start_offset: i64,
@@ -68,7 +68,7 @@ pub struct Leader {
 
 impl Leader {
     /// Begins to lead. The leader epoch must be durable already; `offsets` are those of the local log.
-    pub fn new(
+    pub(crate) fn new(
         leadership: Leadership,
         mut offsets: ReplicaOffsets,
         assignment: &Assignment,
@@ -94,43 +94,43 @@ impl Leader {
         leader
     }
 
-    pub fn leader_epoch(&self) -> LeaderEpoch {
+    pub(crate) fn leader_epoch(&self) -> LeaderEpoch {
         self.leadership.leader_epoch
     }
 
-    pub fn broker(&self) -> BrokerId {
+    pub(crate) fn broker(&self) -> BrokerId {
         self.leadership.broker
     }
 
-    pub fn offsets(&self) -> &ReplicaOffsets {
+    pub(crate) fn offsets(&self) -> &ReplicaOffsets {
         &self.offsets
     }
 
-    pub fn replica_status(&self) -> ReplicaStatus<'_> {
+    pub(crate) fn replica_status(&self) -> ReplicaStatus<'_> {
         self.isr.status()
     }
 
     /// Whether consumers may be told the latest offset. A new leader's high watermark may at first be below its
     /// predecessor's (KIP-207).
-    pub fn knows_high_watermark(&self) -> bool {
+    pub(crate) fn knows_high_watermark(&self) -> bool {
         self.offsets.high_watermark().0 >= self.epoch_start_offset
     }
 
     /// Whether a produce with these acks may be appended.
-    pub fn admit(&self, acks: Acks) -> Result<(), NotEnoughReplicas> {
+    pub(crate) fn admit(&self, acks: Acks) -> Result<(), NotEnoughReplicas> {
         let is_refused = acks == Acks::All && (self.is_deserted || !self.isr.is_enough());
         if is_refused { Err(NotEnoughReplicas) } else { Ok(()) }
     }
 
     /// The log has grown to `end`.
-    pub fn on_appended(&mut self, end: LogEndOffset, now: Monotonic) {
+    pub(crate) fn on_appended(&mut self, end: LogEndOffset, now: Monotonic) {
         self.isr.on_append(self.offsets.log_end().0, end.0, now);
         self.offsets.append_to(end);
     }
 
     /// A produce waits for the acks of its batch, which was appended just now or, for a duplicate, earlier. It is
     /// answered at once if they have arrived already.
-    pub fn on_waiter(&mut self, acks: Acks, waiter: Waiter, fx: &mut Effects) {
+    pub(crate) fn on_waiter(&mut self, acks: Acks, waiter: Waiter, fx: &mut Effects) {
         let (queue, reached) = match acks {
             Acks::None => return fx.push(acknowledge(&waiter, self.offsets.log_start())),
             Acks::Leader => (&mut self.flushed_waiters, self.offsets.flushed_end().0),
@@ -144,7 +144,7 @@ impl Leader {
     }
 
     /// The leader's own log is durable up to `end`.
-    pub fn on_flushed(&mut self, end: FlushedEndOffset, fx: &mut Effects) {
+    pub(crate) fn on_flushed(&mut self, end: FlushedEndOffset, fx: &mut Effects) {
         self.offsets.flush_to(end);
         let log_start = self.offsets.log_start();
         self.flushed_waiters.release(end.0, |waiter| fx.push(acknowledge(&waiter, log_start)));
@@ -152,13 +152,13 @@ impl Leader {
     }
 
     /// The first offset that a follower needs if it has no record of this log; see [`divergence::first_needed`].
-    pub fn first_needed(&self, request: &SessionRequest) -> Option<i64> {
+    pub(crate) fn first_needed(&self, request: &SessionRequest) -> Option<i64> {
         divergence::first_needed(self.offsets.log_start().0, self.offsets.log_end().0, request)
     }
 
     /// A follower asks for a session. `epochs` are the leader epochs of the local log. `begin_offset` is the base
     /// offset of the batch that contains [`Leader::first_needed`]; it is ignored if that is `None`.
-    pub fn on_session_request(
+    pub(crate) fn on_session_request(
         &mut self,
         broker: BrokerId,
         broker_epoch: BrokerEpoch,
@@ -186,13 +186,13 @@ impl Leader {
     }
 
     /// A follower's stream has broken.
-    pub fn on_disconnected(&mut self, broker: BrokerId, now: Monotonic, fx: &mut Effects) {
+    pub(crate) fn on_disconnected(&mut self, broker: BrokerId, now: Monotonic, fx: &mut Effects) {
         self.isr.on_closed(broker, now);
         self.reevaluate(now, fx);
     }
 
     /// A follower says how far its log is durable. An ack of another leader epoch or session changes nothing.
-    pub fn on_replica_ack(
+    pub(crate) fn on_replica_ack(
         &mut self,
         broker: BrokerId,
         broker_epoch: BrokerEpoch,
@@ -217,33 +217,39 @@ impl Leader {
     }
 
     /// The metadata has changed within the same leader epoch: which replicas are in sync, which brokers are alive.
-    pub fn on_assignment(&mut self, assignment: &Assignment, now: Monotonic, fx: &mut Effects) {
+    pub(crate) fn on_assignment(&mut self, assignment: &Assignment, now: Monotonic, fx: &mut Effects) {
         self.isr.on_assignment(assignment, self.offsets.high_watermark(), now);
         self.look_for_replicas(now);
         self.reevaluate(now, fx);
     }
 
     /// The controller has answered the proposal that was made at `proposed_at`.
-    pub fn on_isr_answer(&mut self, proposed_at: PartitionEpoch, answer: IsrAnswer, now: Monotonic, fx: &mut Effects) {
+    pub(crate) fn on_isr_answer(
+        &mut self,
+        proposed_at: PartitionEpoch,
+        answer: IsrAnswer,
+        now: Monotonic,
+        fx: &mut Effects,
+    ) {
         if self.isr.on_answer(proposed_at, answer, now) {
             self.reevaluate(now, fx);
         }
     }
 
     /// `min.insync.replicas` has changed.
-    pub fn on_min_insync_replicas(&mut self, count: usize, fx: &mut Effects) {
+    pub(crate) fn on_min_insync_replicas(&mut self, count: usize, fx: &mut Effects) {
         self.isr.set_min_insync_replicas(count);
         self.refuse_if_too_few(fx);
         self.advance_high_watermark(fx);
     }
 
     /// Records below `to` were deleted. All waiting fetches are woken, since their offsets may be among them.
-    pub fn on_trimmed(&mut self, to: LogStartOffset, fx: &mut Effects) {
+    pub(crate) fn on_trimmed(&mut self, to: LogStartOffset, fx: &mut Effects) {
         self.offsets.trim_to(to);
         self.fetches.wake_all(|ticket| fx.push(Effect::Wake(ticket)));
     }
 
-    pub fn on_tick(&mut self, now: Monotonic, fx: &mut Effects) {
+    pub(crate) fn on_tick(&mut self, now: Monotonic, fx: &mut Effects) {
         (self.patience, self.is_deserted) = (None, false);
         self.expire(now, fx);
     }
@@ -258,7 +264,7 @@ impl Leader {
     /// Replaces [`Leader::on_tick`] while no controller is known. Another broker may lead by then, and replicas that
     /// follow it never acknowledge here. So a produce waits for other replicas for at most `patience` from the first
     /// such call on, and once a replica has taken longer than that, acks=-1 produces are refused.
-    pub fn on_tick_without_controller(&mut self, now: Monotonic, patience: Duration, fx: &mut Effects) {
+    pub(crate) fn on_tick_without_controller(&mut self, now: Monotonic, patience: Duration, fx: &mut Effects) {
         let flushed_end = self.offsets.flushed_end().0;
         let too_few = AckError::NotEnoughReplicasAfterAppend;
         self.replicated_waiters.expire(now, flushed_end, |w| fx.push(refuse(&w, too_few)));
@@ -275,25 +281,25 @@ impl Leader {
 
     /// The leadership ended, or the disk is full: refuses all waiting produces with `reason`, and wakes all waiting
     /// fetches.
-    pub fn on_resigned(&mut self, reason: AckError, fx: &mut Effects) {
+    pub(crate) fn on_resigned(&mut self, reason: AckError, fx: &mut Effects) {
         self.flushed_waiters.drain(|w| fx.push(refuse(&w, reason)));
         self.replicated_waiters.drain(|w| fx.push(refuse(&w, reason)));
         self.fetches.wake_all(|ticket| fx.push(Effect::Wake(ticket)));
     }
 
     /// A fetch waits for the high watermark to pass `offset`.
-    pub fn on_fetch_parked(&mut self, ticket: FetchTicket, offset: i64) {
+    pub(crate) fn on_fetch_parked(&mut self, ticket: FetchTicket, offset: i64) {
         self.fetches.park(ticket, offset);
     }
 
     /// A fetch waits no longer.
-    pub fn on_fetch_left(&mut self, ticket: FetchTicket) {
+    pub(crate) fn on_fetch_left(&mut self, ticket: FetchTicket) {
         self.fetches.unpark(ticket);
     }
 
     /// Whether ticks are needed: a produce waits, a replica lags, or the leader has not noticed yet that a controller
     /// is known again.
-    pub fn needs_tick(&self) -> bool {
+    pub(crate) fn needs_tick(&self) -> bool {
         self.patience.is_some()
             || !self.flushed_waiters.is_empty()
             || !self.replicated_waiters.is_empty()

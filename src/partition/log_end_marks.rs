@@ -17,7 +17,7 @@ const MARKS: usize = 9;
 
 /// The ring of marks. An append costs one comparison, an idle partition nothing.
 #[derive(Clone, Debug)]
-pub struct LogEndMarks {
+pub(crate) struct LogEndMarks {
     marks: [(Monotonic, i64); MARKS],
     count: usize,
     spacing: Duration,
@@ -25,12 +25,12 @@ pub struct LogEndMarks {
 
 impl LogEndMarks {
     /// An empty ring that will cover `time`.
-    pub fn covering(time: Duration) -> LogEndMarks {
+    pub(crate) fn covering(time: Duration) -> LogEndMarks {
         LogEndMarks { marks: [(Monotonic(0), 0); MARKS], count: 0, spacing: time / (MARKS as u32 - 2) }
     }
 
     /// The log, which ended at `end_offset` until `now`, is about to grow.
-    pub fn note(&mut self, now: Monotonic, end_offset: i64) {
+    pub(crate) fn note(&mut self, now: Monotonic, end_offset: i64) {
         if let Some((newest, _)) = self.newest_first().next()
             && now.since(*newest) < self.spacing
         {
@@ -46,7 +46,7 @@ impl LogEndMarks {
 
     /// Returns when a replica that has flushed up to `flushed_end` last had all records; `None`: before the oldest
     /// mark.
-    pub fn caught_up_at(&self, flushed_end: i64) -> Option<Monotonic> {
+    pub(crate) fn caught_up_at(&self, flushed_end: i64) -> Option<Monotonic> {
         self.newest_first().find(|(_, end)| *end <= flushed_end).map(|(time, _)| *time)
     }
 

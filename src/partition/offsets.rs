@@ -5,20 +5,20 @@
 
 /// First offset of the log: reads below it are out of range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct LogStartOffset(pub i64);
+pub(crate) struct LogStartOffset(pub i64);
 /// First offset that consumers may not see.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct HighWatermark(pub i64);
+pub(crate) struct HighWatermark(pub i64);
 /// First offset that is not known to be durable here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct FlushedEndOffset(pub i64);
+pub(crate) struct FlushedEndOffset(pub i64);
 /// Offset that the next record gets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct LogEndOffset(pub i64);
+pub(crate) struct LogEndOffset(pub i64);
 
 /// The offsets of a replica. They only grow, except when a follower truncates its log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ReplicaOffsets {
+pub(crate) struct ReplicaOffsets {
     log_start: i64,
     high_watermark: i64,
     flushed_end: i64,
@@ -27,7 +27,7 @@ pub struct ReplicaOffsets {
 
 impl ReplicaOffsets {
     /// The offsets as recovery found them. A checkpointed high watermark beyond the flushed end is lowered to it.
-    pub fn new(
+    pub(crate) fn new(
         start: LogStartOffset,
         high: HighWatermark,
         flushed: FlushedEndOffset,
@@ -43,37 +43,37 @@ impl ReplicaOffsets {
         offsets
     }
 
-    pub fn log_start(&self) -> LogStartOffset {
+    pub(crate) fn log_start(&self) -> LogStartOffset {
         LogStartOffset(self.log_start)
     }
 
-    pub fn high_watermark(&self) -> HighWatermark {
+    pub(crate) fn high_watermark(&self) -> HighWatermark {
         HighWatermark(self.high_watermark)
     }
 
-    pub fn flushed_end(&self) -> FlushedEndOffset {
+    pub(crate) fn flushed_end(&self) -> FlushedEndOffset {
         FlushedEndOffset(self.flushed_end)
     }
 
-    pub fn log_end(&self) -> LogEndOffset {
+    pub(crate) fn log_end(&self) -> LogEndOffset {
         LogEndOffset(self.log_end)
     }
 
-    pub fn append_to(&mut self, end: LogEndOffset) {
+    pub(crate) fn append_to(&mut self, end: LogEndOffset) {
         assert!(end.0 >= self.log_end, "log end offset fell from {} to {}", self.log_end, end.0);
         self.log_end = end.0;
         self.check();
     }
 
     /// More of the log is durable here.
-    pub fn flush_to(&mut self, end: FlushedEndOffset) {
+    pub(crate) fn flush_to(&mut self, end: FlushedEndOffset) {
         assert!(end.0 >= self.flushed_end, "flushed end offset fell from {} to {}", self.flushed_end, end.0);
         self.flushed_end = end.0;
         self.check();
     }
 
     /// Raises the high watermark; a lower value changes nothing. Returns whether it moved.
-    pub fn raise_high_watermark(&mut self, to: HighWatermark) -> bool {
+    pub(crate) fn raise_high_watermark(&mut self, to: HighWatermark) -> bool {
         let moved = to.0 > self.high_watermark;
         if moved {
             self.high_watermark = to.0;
@@ -83,7 +83,7 @@ impl ReplicaOffsets {
     }
 
     /// Raises the log start offset, at most to the high watermark.
-    pub fn trim_to(&mut self, to: LogStartOffset) {
+    pub(crate) fn trim_to(&mut self, to: LogStartOffset) {
         assert!(to.0 >= self.log_start, "log start offset fell from {} to {}", self.log_start, to.0);
         self.log_start = to.0;
         self.check();
@@ -91,7 +91,7 @@ impl ReplicaOffsets {
 
     /// A follower has durably truncated its log to `end`. The high watermark falls only if the leader never had the
     /// removed records, which can happen after an unclean election.
-    pub fn truncate_to(&mut self, end: LogEndOffset) {
+    pub(crate) fn truncate_to(&mut self, end: LogEndOffset) {
         assert!(end.0 <= self.log_end, "a cut to {} beyond the log's end {}", end.0, self.log_end);
         let ReplicaOffsets { log_start, high_watermark, .. } = *self;
         let end = end.0;

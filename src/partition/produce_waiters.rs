@@ -11,7 +11,7 @@ use crate::rt::Monotonic;
 
 /// Identifies a waiting produce within its shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct ProduceTicket(pub u64);
+pub(crate) struct ProduceTicket(pub u64);
 
 /// How durable a batch must be before it is acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub enum Acks {
 
 /// A produce that waits until its acks level reaches `end_offset`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Waiter {
+pub(crate) struct Waiter {
     pub ticket: ProduceTicket,
     /// The batch's first offset, for the response.
     pub base_offset: i64,
@@ -49,7 +49,7 @@ impl Waiter {
 
 /// The waiters of one acks level.
 #[derive(Debug, Default)]
-pub struct ProduceWaiters {
+pub(crate) struct ProduceWaiters {
     queue: VecDeque<Waiter>,
     /// A lower bound of all deadlines. It may be too early, because of waiters that were released since the last check,
     /// or whose batch is not flushed yet.
@@ -58,14 +58,14 @@ pub struct ProduceWaiters {
 
 impl ProduceWaiters {
     /// Parks a waiter in offset order. A duplicate waits at the original batch's offset, before newer batches.
-    pub fn park(&mut self, waiter: Waiter) {
+    pub(crate) fn park(&mut self, waiter: Waiter) {
         let at = self.queue.iter().rposition(|w| w.end_offset <= waiter.end_offset).map_or(0, |at| at + 1);
         self.queue.insert(at, waiter);
         self.earliest_deadline = Some(self.earliest_deadline.map_or(waiter.deadline, |d| d.min(waiter.deadline)));
     }
 
     /// Takes out every waiter whose records end at or before `reached`, in offset order.
-    pub fn release(&mut self, reached: i64, mut each: impl FnMut(Waiter)) {
+    pub(crate) fn release(&mut self, reached: i64, mut each: impl FnMut(Waiter)) {
         while self.queue.front().is_some_and(|w| w.end_offset <= reached) {
             self.queue.pop_front().into_iter().for_each(&mut each);
         }
@@ -75,7 +75,7 @@ impl ProduceWaiters {
     }
 
     /// Takes out every waiter whose deadline has come while this broker's log is flushed up to `flushed_end`.
-    pub fn expire(&mut self, now: Monotonic, flushed_end: i64, mut each: impl FnMut(Waiter)) {
+    pub(crate) fn expire(&mut self, now: Monotonic, flushed_end: i64, mut each: impl FnMut(Waiter)) {
         if self.earliest_deadline.is_none_or(|deadline| now < deadline) {
             return;
         }
@@ -90,7 +90,7 @@ impl ProduceWaiters {
     }
 
     /// Lowers all later deadlines to `deadline`.
-    pub fn hurry(&mut self, deadline: Monotonic) {
+    pub(crate) fn hurry(&mut self, deadline: Monotonic) {
         for waiter in &mut self.queue {
             waiter.deadline = waiter.deadline.min(deadline);
             waiter.flush_deadline = waiter.flush_deadline.min(deadline);
@@ -98,12 +98,12 @@ impl ProduceWaiters {
         self.earliest_deadline = self.queue.iter().map(|w| w.deadline).min();
     }
 
-    pub fn drain(&mut self, each: impl FnMut(Waiter)) {
+    pub(crate) fn drain(&mut self, each: impl FnMut(Waiter)) {
         self.earliest_deadline = None;
         self.queue.drain(..).for_each(each);
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.queue.is_empty()
     }
 }

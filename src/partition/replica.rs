@@ -17,7 +17,7 @@ use crate::rt::Monotonic;
 /// Identifies a session, which a follower opens with a partition's leader on a replication stream. Each ack, and all
 /// data, belongs to one session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct ReplicationSession {
+pub(crate) struct ReplicationSession {
     /// The epoch of the follower's broker.
     pub broker_epoch: BrokerEpoch,
     /// The follower counts its sessions: a newer one has a higher number.
@@ -26,7 +26,7 @@ pub struct ReplicationSession {
 
 /// How far behind a replica may be and still be in sync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LagLimits {
+pub(crate) struct LagLimits {
     /// `replica.lag.time.max.ms`: how long ago the replica may last have had all records.
     pub time: Duration,
     /// `replica.lag.max.messages`, if it is set.
@@ -35,7 +35,7 @@ pub struct LagLimits {
 
 /// Why a replica is not caught up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Lag {
+pub(crate) enum Lag {
     /// Time since the replica last had all records, longer than the limit; `None`: it never had them in this
     /// leadership.
     Time(Option<Duration>),

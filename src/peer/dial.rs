@@ -20,7 +20,7 @@ use crate::model::BrokerId;
 use crate::rt::Rt;
 
 /// A connection to a peer, after its welcome.
-pub struct Connection {
+pub(crate) struct Connection {
     /// Frames from the peer.
     pub reader: PeerFrameReader,
     /// Frames to the peer, written with [`peer_frame::write`].
@@ -32,7 +32,7 @@ pub struct Connection {
 
 /// Why the peer was not reached.
 #[derive(Debug, thiserror::Error)]
-pub enum DialError {
+pub(crate) enum DialError {
     #[error(transparent)]
     Io(#[from] io::Error),
     /// The peer's address is known, but no process listens there.
@@ -73,7 +73,7 @@ impl From<NoHello> for DialError {
 ///
 /// # Errors
 /// See [`DialError`]; the connection is closed.
-pub async fn dial(
+pub(crate) async fn dial(
     rt: &Rt,
     net: &Net,
     (host, port): (&str, u16),

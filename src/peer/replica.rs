@@ -25,7 +25,8 @@
 mod decode;
 mod encode;
 
-pub use decode::{BadEntry, Entries};
+pub(crate) use decode::BadEntry;
+pub use decode::Entries;
 pub use encode::{DataHead, EntryWriter};
 
 use bytes::Bytes;
@@ -34,7 +35,8 @@ use crate::model::replication::{ReplicaAck, ReplicaLogStart, SessionAnswer, Sess
 use crate::model::{LeaderEpoch, PartitionId};
 
 /// Size of a data entry without its batches, in bytes.
-pub const DATA_HEAD_BYTES: usize = 1 + 20 + 4 + 4 + 8 + 8 + 4;
+#[cfg(test)]
+pub(crate) const DATA_HEAD_BYTES: usize = 1 + 20 + 4 + 4 + 8 + 8 + 4;
 
 const OPEN: u8 = 1;
 const ACK: u8 = 2;

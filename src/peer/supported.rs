@@ -13,7 +13,7 @@
 use crate::model::level;
 
 /// The first version in which followers report up to where they have deleted records.
-pub const TELLS_LOG_START: u32 = 2;
+pub(crate) const TELLS_LOG_START: u32 = 2;
 
 /// The newest version that this build supports.
 const NEWEST_VERSION: u32 = 3;
@@ -31,16 +31,17 @@ impl Supported {
     pub const OURS: Supported =
         Supported { oldest_version: 1, newest_version: NEWEST_VERSION, metadata_level: level::NEWEST };
     /// What the first release supports.
-    pub const FIRST: Supported = Supported { oldest_version: 1, newest_version: 1, metadata_level: level::FIRST };
+    pub(crate) const FIRST: Supported =
+        Supported { oldest_version: 1, newest_version: 1, metadata_level: level::FIRST };
 
     /// The version for a connection with this peer; `None`: there is none that both support.
-    pub fn version_with(&self, peer: &Supported) -> Option<u32> {
+    pub(crate) fn version_with(&self, peer: &Supported) -> Option<u32> {
         let newest = self.newest_version.min(peer.newest_version);
         (newest >= self.oldest_version.max(peer.oldest_version)).then_some(newest)
     }
 
     /// The text for a peer that shares no version with this build.
-    pub fn mismatch(&self, peer: &Supported) -> String {
+    pub(crate) fn mismatch(&self, peer: &Supported) -> String {
         let Supported { oldest_version: oldest, newest_version: newest, .. } = self;
         let (peer_oldest, peer_newest) = (peer.oldest_version, peer.newest_version);
         format!("protocol versions {oldest} to {newest} here, {peer_oldest} to {peer_newest} there: none in common")

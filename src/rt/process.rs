@@ -56,7 +56,7 @@ pub(super) fn end_process_on_panic() {
 }
 
 /// The processors that this process may run on, ascending. Based on its affinity, so cpusets and taskset are respected.
-pub fn allowed_cpus() -> Vec<usize> {
+pub(crate) fn allowed_cpus() -> Vec<usize> {
     // SAFETY: a cpu_set_t is plain bits, all zeros is the empty set.
     let mut set: libc::cpu_set_t = unsafe { std::mem::zeroed() };
     // SAFETY: the pointer and the size describe `set`.
@@ -73,7 +73,7 @@ pub fn allowed_cpus() -> Vec<usize> {
 }
 
 /// Number of processors whose time this process may use, given its affinity and its cgroup's CPU quota.
-pub fn usable_processors() -> usize {
+pub(crate) fn usable_processors() -> usize {
     std::thread::available_parallelism().map_or(1, std::num::NonZero::get)
 }
 
@@ -93,7 +93,7 @@ pub(super) fn pin_thread(cpu: usize) -> io::Result<()> {
 
 /// The limits after [`raise_limits`]; `u64::MAX` means unlimited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Limits {
+pub(crate) struct Limits {
     /// RLIMIT_MEMLOCK, in bytes. The rings count against it.
     pub memlock_bytes: u64,
     /// RLIMIT_NOFILE.
@@ -101,7 +101,7 @@ pub struct Limits {
 }
 
 /// Raises the soft limits of locked memory and open files to the hard ones.
-pub fn raise_limits() -> Limits {
+pub(crate) fn raise_limits() -> Limits {
     Limits { memlock_bytes: raise(libc::RLIMIT_MEMLOCK), open_files: raise(libc::RLIMIT_NOFILE) }
 }
 
@@ -136,7 +136,7 @@ fn raise(resource: libc::__rlimit_resource_t) -> u64 {
 
 /// A signal that asks the process to end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum StopSignal {
+pub(crate) enum StopSignal {
     /// SIGTERM.
     Terminate,
     /// SIGINT: Ctrl-C.
@@ -167,7 +167,7 @@ pub fn block_stop_signals() {
 }
 
 /// Waits for SIGTERM or SIGINT. Must run on a plain thread, after [`block_stop_signals`].
-pub fn wait_for_stop_signal() -> StopSignal {
+pub(crate) fn wait_for_stop_signal() -> StopSignal {
     let set = stop_signal_set();
     loop {
         let mut signal = 0;

@@ -2,7 +2,7 @@
 //!
 //! *Which core*: the simulation's one thread; the driver ([`SimRuntime`]) is owned by `tools/sim`.
 //! *Invariants*: the same seed and the same calls give the same order of events. Time advances only in
-//! [`SimRuntime::run_due`]. Tasks run only in [`SimRuntime::run_ready`]. When an executor is killed, its tasks are
+//! [`SimRuntime::run_due`]. Tasks run only in [`SimRuntime::run_until_death`]. When an executor is killed, its tasks are
 //! dropped, and nothing runs on it again.
 //! *Why random order*: the order on a real executor depends on the kernel, so the code must be correct in every order.
 
@@ -134,22 +134,20 @@ impl SimRuntime {
     }
 
     /// Number of tasks of an executor.
-    pub fn task_count(&self, executor: SimExecutor) -> usize {
+    #[cfg(test)]
+    pub(crate) fn task_count(&self, executor: SimExecutor) -> usize {
         self.world.state.borrow().tasks.count_of(executor.0)
     }
 
-    pub fn executor_name(&self, executor: SimExecutor) -> String {
-        self.world.state.borrow().executors[executor.0].name.clone()
-    }
-
     /// Runs tasks, in an order derived from the seed, until none is runnable. Panics if a process dies.
-    pub fn run_ready(&self) {
+    #[cfg(test)]
+    pub(crate) fn run_ready(&self) {
         if let Some(death) = self.run_until_death() {
             panic!("FATAL: {}", death.message);
         }
     }
 
-    /// Like [`SimRuntime::run_ready`], but returns when a process dies. Kill that process's executors before you call
+    /// Runs tasks until none is ready, or a process dies. Kill that process's executors before you call
     /// it again.
     #[must_use]
     pub fn run_until_death(&self) -> Option<Death> {

@@ -28,10 +28,10 @@ const IO_MEMORY_BYTES: usize = 64 << 10;
 const BLOCKING_THREADS: usize = 2;
 
 /// The function that an executor runs. When its future ends, so does the executor.
-pub type Main = Box<dyn FnOnce(Rt) -> Pin<Box<dyn Future<Output = ()>>> + Send>;
+pub(crate) type Main = Box<dyn FnOnce(Rt) -> Pin<Box<dyn Future<Output = ()>>> + Send>;
 
 /// An executor to start.
-pub struct ExecutorSpec {
+pub(crate) struct ExecutorSpec {
     /// The name, for threads and messages.
     pub name: String,
     /// The processor to pin the executor to. It runs unpinned if this is `None` or not one of [`allowed_cpus`].
@@ -40,7 +40,7 @@ pub struct ExecutorSpec {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub struct Options {
+pub(crate) struct Options {
     /// How long a task may run before the executor checks sockets and disks.
     pub preempt_timer: Duration,
     /// How long a pinned executor polls for work before it sleeps; zero: not at all.
@@ -55,7 +55,7 @@ impl Default for Options {
 
 /// Why executors did not start.
 #[derive(Debug, thiserror::Error)]
-pub enum StartError {
+pub(crate) enum StartError {
     /// The kernel refuses io_uring.
     #[error(
         "io_uring is not available ({0}). It needs Linux 6.1 or later, `sysctl kernel.io_uring_disabled` = 0, and a \
@@ -109,14 +109,14 @@ impl StartError {
     }
 }
 
-pub struct Executors {
+pub(crate) struct Executors {
     running: Vec<(String, ExecutorThread)>,
     watchdog: Watchdog,
 }
 
 impl Executors {
     /// Waits until the `main` of every executor has returned.
-    pub fn join(self) {
+    pub(crate) fn join(self) {
         for (name, thread) in self.running {
             if let Err(error) = thread.join() {
                 // Unreachable in practice: the panic hook has ended the process.
@@ -129,7 +129,7 @@ impl Executors {
 }
 
 /// Starts executors. Returns once all of them run. From then on, a panic on any of them ends the process.
-pub fn start(specs: Vec<ExecutorSpec>, options: &Options) -> Result<Executors, StartError> {
+pub(crate) fn start(specs: Vec<ExecutorSpec>, options: &Options) -> Result<Executors, StartError> {
     ring::early_init();
     process_start();
     process::refuse_huge_pages();
@@ -256,7 +256,8 @@ fn warm_up() -> Result<(), StartError> {
 }
 
 /// Runs `main` on an executor of its own and returns its result. For tools and tests.
-pub fn run_alone<T, F>(main: impl FnOnce(Rt) -> F + Send + 'static) -> Result<T, StartError>
+#[cfg(test)]
+pub(crate) fn run_alone<T, F>(main: impl FnOnce(Rt) -> F + Send + 'static) -> Result<T, StartError>
 where
     T: Send + 'static,
     F: Future<Output = T> + 'static,

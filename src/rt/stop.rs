@@ -30,7 +30,7 @@ pub fn stop_pair() -> (Stop, StopFlag) {
 
 impl Stop {
     /// Raises the flag permanently, and wakes every waiting task.
-    pub fn raise(&self) {
+    pub(crate) fn raise(&self) {
         let waiters = {
             let mut shared = self.0.lock().unwrap_or_else(PoisonError::into_inner);
             shared.raised = true;
@@ -43,7 +43,7 @@ impl Stop {
 }
 
 impl StopFlag {
-    pub fn is_raised(&self) -> bool {
+    pub(crate) fn is_raised(&self) -> bool {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).raised
     }
 

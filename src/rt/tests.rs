@@ -237,7 +237,7 @@ fn a_stop_signal_reaches_the_main_thread_only() {
 
 #[test]
 fn limits_are_raised_to_the_hard_ones() {
-    let limits = raise_limits();
+    let limits = process::raise_limits();
     assert!(limits.open_files > 0);
-    assert_eq!(limits, raise_limits());
+    assert_eq!(limits, process::raise_limits());
 }

@@ -70,7 +70,7 @@ impl Seldom {
 }
 
 /// Accepts for as long as the broker runs.
-pub async fn run(world: World, setup: Setup, mesh: Mesh, listener: Listener) {
+pub(crate) async fn run(world: World, setup: Setup, mesh: Mesh, listener: Listener) {
     let open = Rc::new(RefCell::new(vec![0usize; setup.shards]));
     let bounds = Bounds::new(&world, &setup);
     let (connections_max, why) = bounds.smallest();

@@ -78,7 +78,7 @@ impl Shard {
 
     /// Returns what `find` finds in the metadata. If it finds nothing, waits for newer metadata, at most until `until`:
     /// the client may have learned of a new topic from a broker whose metadata is newer.
-    pub async fn await_metadata<T>(&self, until: Monotonic, find: impl Fn(&Image) -> Option<T>) -> Option<T> {
+    pub(crate) async fn await_metadata<T>(&self, until: Monotonic, find: impl Fn(&Image) -> Option<T>) -> Option<T> {
         loop {
             let found = find(&self.image());
             if found.is_some() || self.rt.now() >= until {
@@ -89,7 +89,7 @@ impl Shard {
     }
 
     /// If this shard has known no controller for at least `time`, returns the moment at which `time` had passed.
-    pub fn controller_lost_for(&self, time: Duration) -> Option<Monotonic> {
+    pub(crate) fn controller_lost_for(&self, time: Duration) -> Option<Monotonic> {
         self.controller_lost.get().map(|lost| lost.after(time)).filter(|since| *since <= self.rt.now())
     }
 

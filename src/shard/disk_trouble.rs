@@ -122,14 +122,14 @@ impl Shard {
     }
 
     /// Has the flush cycle in flight taken at least `ms`?
-    pub fn disk_stalls_for(&self, ms: u64) -> bool {
+    pub(crate) fn disk_stalls_for(&self, ms: u64) -> bool {
         self.cycles.in_flight_since().is_some_and(|since| self.rt.now().since(since) >= Duration::from_millis(ms))
     }
 
     /// Whether clients must be sent to other brokers: the disk has stalled for so long that those may lead partitions
     /// that this broker still believes it leads. If this broker is stopping, a shorter stall is enough, because the
     /// controller elects other leaders at once.
-    pub fn sends_clients_away(&self, is_stopping: bool) -> bool {
+    pub(crate) fn sends_clients_away(&self, is_stopping: bool) -> bool {
         let patience_ms = if is_stopping { limits::DISK_STOPPING_MS } else { limits::DISK_CLIENTS_MS };
         if !self.disk_stalls_for(patience_ms) && !self.disk_health.metadata_stalls.get() {
             return false;

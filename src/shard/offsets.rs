@@ -55,7 +55,7 @@ impl Shard {
         }))
     }
 
-    pub fn epoch_ends(&self, parts: &[EpochEndPart]) -> Vec<EpochEndOutcome> {
+    pub(crate) fn epoch_ends(&self, parts: &[EpochEndPart]) -> Vec<EpochEndOutcome> {
         let state = &mut *self.state.borrow_mut();
         let end = |part: &EpochEndPart| {
             let replica = state.led(part.partition, part.current_leader_epoch)?;

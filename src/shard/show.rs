@@ -48,7 +48,7 @@ impl Shard {
     }
 
     /// The space of the data directory's file system; `None`: it cannot be looked up now.
-    pub async fn disk_space(&self) -> Option<Space> {
+    pub(crate) async fn disk_space(&self) -> Option<Space> {
         self.disk.space(self.data_dir.path()).await.ok()
     }
 

@@ -20,7 +20,7 @@ struct Parked<'a> {
 impl Shard {
     /// Resolves once the order's bytes can be read, a partition cannot be read any more from the requested offset, or
     /// the deadline has come.
-    pub async fn watch(&self, order: WatchOrder) {
+    pub(crate) async fn watch(&self, order: WatchOrder) {
         let parked = self.park(&order);
         loop {
             if parked.is_ready() {

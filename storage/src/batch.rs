@@ -202,7 +202,7 @@ impl BatchHeader {
 
     /// Time until which compaction keeps the batch's tombstones, ms since the Unix epoch. Compaction sets it when it
     /// first meets them (KIP-534).
-    pub fn delete_horizon_ms(&self) -> Option<i64> {
+    pub(crate) fn delete_horizon_ms(&self) -> Option<i64> {
         (self.attributes & DELETE_HORIZON != 0).then_some(self.base_timestamp)
     }
 

@@ -74,7 +74,7 @@ pub struct DataDir {
     disk: Disk,
     path: PathBuf,
     identity: Identity,
-    lock: Option<Rc<DirLock>>,
+    _lock: Option<Rc<DirLock>>,
     /// Partitions whose directories were found at the start, and which were not opened since.
     found: Rc<RefCell<BTreeSet<PartitionId>>>,
 }
@@ -107,7 +107,7 @@ impl DataDir {
             Err(error) => return Err(error.into()),
         };
         let lock = Some(Rc::new(lock));
-        let dir = DataDir { disk: disk.clone(), path: path.to_owned(), identity, lock, found: Rc::default() };
+        let dir = DataDir { disk: disk.clone(), path: path.to_owned(), identity, _lock: lock, found: Rc::default() };
         dir.remove_leftovers().await?;
         dir.write_identity().await?;
         disk.create_dir_all(&dir.partitions_path()).await?;
@@ -117,7 +117,7 @@ impl DataDir {
     /// partitions whose directories are known to exist: [`DataDir::partition`] does not look for them on the disk.
     pub fn attach(disk: &Disk, path: &Path, identity: &Identity, found: BTreeSet<PartitionId>) -> DataDir {
         let found = Rc::new(RefCell::new(found));
-        DataDir { disk: disk.clone(), path: path.to_owned(), identity: identity.clone(), lock: None, found }
+        DataDir { disk: disk.clone(), path: path.to_owned(), identity: identity.clone(), _lock: None, found }
     }
     /// Records durably which cluster this broker has joined. Fails if the directory belongs to another cluster.
     pub async fn join_cluster(&mut self, cluster_id: &str) -> Result<(), DataDirError> {
@@ -143,12 +143,8 @@ impl DataDir {
     pub fn disk(&self) -> &Disk {
         &self.disk
     }
-    /// Does this view hold the lock that keeps other processes out? Views from [`DataDir::attach`] do not.
-    pub fn holds_lock(&self) -> bool {
-        self.lock.is_some()
-    }
     /// Where the partitions' directories are.
-    pub fn partitions_path(&self) -> PathBuf {
+    pub(crate) fn partitions_path(&self) -> PathBuf {
         self.path.join("partitions")
     }
 

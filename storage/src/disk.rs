@@ -122,7 +122,7 @@ impl Disk {
         }
     }
     /// Like [`Disk::remove`], but succeeds if the file does not exist.
-    pub async fn remove_if_there(&self, path: &Path) -> Result<(), DiskError> {
+    pub(crate) async fn remove_if_there(&self, path: &Path) -> Result<(), DiskError> {
         match self.remove(path).await {
             Err(error) if error.reason != DiskErrorReason::NotFound => Err(error),
             Ok(()) | Err(_) => Ok(()),
@@ -190,7 +190,7 @@ impl Disk {
     }
     /// Makes everything durable that any process has written to the file system of the directory `path`. Waits as long
     /// as the device needs for that.
-    pub async fn sync_file_system(&self, path: &Path) -> Result<(), DiskError> {
+    pub(crate) async fn sync_file_system(&self, path: &Path) -> Result<(), DiskError> {
         match self {
             Disk::Ring => dir::sync_file_system(absolute(path)).await,
             Disk::Sim(sim) => sim.sync_file_system(absolute(path)).await,
@@ -198,7 +198,7 @@ impl Disk {
     }
     /// Asks the file system not to move the blocks of any file below `path`, now or later. Does nothing where that is
     /// not possible or not needed.
-    pub async fn forbid_defragmentation(&self, path: &Path) {
+    pub(crate) async fn forbid_defragmentation(&self, path: &Path) {
         match self {
             Disk::Ring => dir::forbid_defragmentation(absolute(path)).await,
             Disk::Sim(_) => {}
@@ -271,7 +271,7 @@ impl File {
     }
     /// Makes completed writes durable, in all files of this file system, if they went to blocks that had been written
     /// and flushed before. Valid only where [`FsFacts::barrier_holds`]. An error is final, as for [`File::flush`].
-    pub async fn flush_overwrites(&self) -> Result<(), DiskError> {
+    pub(crate) async fn flush_overwrites(&self) -> Result<(), DiskError> {
         match self {
             File::Ring(file) => ring::flush_overwrites(file).await,
             File::Sim(file) => file.flush().await,

@@ -22,10 +22,8 @@ pub use times::{TimeEntry, TimeIndex};
 
 use crate::batch::BatchHeader;
 
-/// Kafka's default of `index.interval.bytes`.
-pub const INTERVAL_BYTES: u64 = 4096;
 /// Most entries of an index: Kafka's default of `segment.index.bytes`, 10 MiB, in offset entries.
-pub const ENTRIES_MAX: usize = (10 << 20) / 8;
+pub(crate) const ENTRIES_MAX: usize = (10 << 20) / 8;
 
 /// Why bytes are not a valid index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

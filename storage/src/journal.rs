@@ -32,7 +32,7 @@ use crate::append_file::write_zeros;
 use crate::disk::{BLOCK_BYTES, Disk, DiskError, File, IoBuffer, OpenMode};
 
 /// Largest size of an entry. If less than this is left in a file, the next entry goes to the other file.
-pub const ENTRY_BYTES_MAX: usize = 1 << 20;
+pub(crate) const ENTRY_BYTES_MAX: usize = 1 << 20;
 
 /// A log holds this as long as a file of the journal has data that the log's own files lack.
 #[derive(Clone, Debug)]

@@ -30,7 +30,7 @@ use budget::Budget;
 use clock::Clock;
 
 /// Batches that are remembered of each producer: as many as a client may have in flight.
-pub const BATCHES_REMEMBERED: usize = 5;
+pub(crate) const BATCHES_REMEMBERED: usize = 5;
 /// A map frees memory when it has room for more than this many times its entries.
 const ROOM_MAX: usize = 4;
 

@@ -11,7 +11,7 @@ use std::rc::Rc;
 use crate::disk::{Disk, DiskError, File, IoBuffer, OpenMode};
 
 /// Ends the name of a file that is not complete yet. A start removes such files.
-pub const TEMPORARY_SUFFIX: &str = ".tmp";
+pub(crate) const TEMPORARY_SUFFIX: &str = ".tmp";
 
 pub struct StagedFile {
     disk: Disk,
@@ -38,7 +38,7 @@ impl StagedFile {
     }
 
     /// Creates the temporary file with `contents`. The caller flushes it.
-    pub async fn create_with(&self, contents: &[u8]) -> Result<File, DiskError> {
+    pub(crate) async fn create_with(&self, contents: &[u8]) -> Result<File, DiskError> {
         let file = self.create().await?;
         if !contents.is_empty() {
             file.write_at(Rc::new(IoBuffer::padded(contents)), 0).await?;
@@ -48,7 +48,7 @@ impl StagedFile {
     }
 
     /// Removes the temporary file: on a full disk, other files need its space.
-    pub async fn discard(&self) -> Result<(), DiskError> {
+    pub(crate) async fn discard(&self) -> Result<(), DiskError> {
         match &self.temporary {
             Some(temporary) => self.disk.remove_if_there(temporary).await,
             None => Ok(()),

@@ -2,21 +2,21 @@
 //!
 //! Not here: any test.
 
-pub mod bad_disk;
-pub mod broker;
-pub mod clients;
-pub mod cluster;
-pub mod guard;
-pub mod image;
-pub mod load;
-pub mod members;
-pub mod network;
-pub mod pump;
-pub mod reader;
-pub mod replicas;
-pub mod shared;
-pub mod trimmer;
-pub mod wire;
+pub(crate) mod bad_disk;
+pub(crate) mod broker;
+pub(crate) mod clients;
+pub(crate) mod cluster;
+pub(crate) mod guard;
+pub(crate) mod image;
+pub(crate) mod load;
+pub(crate) mod members;
+pub(crate) mod network;
+pub(crate) mod pump;
+pub(crate) mod reader;
+pub(crate) mod replicas;
+pub(crate) mod shared;
+pub(crate) mod trimmer;
+pub(crate) mod wire;
 
 use std::io::Write;
 use std::time::{Duration, Instant, SystemTime};
@@ -24,7 +24,7 @@ use std::time::{Duration, Instant, SystemTime};
 use rand::{SeedableRng, rngs::SmallRng};
 
 /// Waits until `condition` returns a value, and panics with `what` after `limit`.
-pub fn eventually<T>(limit: Duration, what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
+pub(crate) fn eventually<T>(limit: Duration, what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
     let deadline = Instant::now() + limit;
     loop {
         if let Some(value) = condition() {
@@ -36,27 +36,27 @@ pub fn eventually<T>(limit: Duration, what: &str, mut condition: impl FnMut() ->
 }
 
 /// Prints why a test is skipped. This bypasses libtest's capture: a skipped test must be seen.
-pub fn skipped(why: &str) {
+pub(crate) fn skipped(why: &str) {
     let test = std::thread::current().name().unwrap_or("a test").to_owned();
     // The test must not fail if standard error is closed.
     let _unseen = std::io::stderr().write_all(format!("skipped {test}: {why}\n").as_bytes());
 }
 
 /// A topic name that no other test uses.
-pub fn fresh_name(prefix: &str) -> String {
+pub(crate) fn fresh_name(prefix: &str) -> String {
     use std::sync::atomic::{AtomicU32, Ordering};
     static NEXT: AtomicU32 = AtomicU32::new(0);
     format!("{prefix}-{}-{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed))
 }
 
 /// The number in an environment variable.
-pub fn number_from_environment(name: &str) -> Option<u32> {
+pub(crate) fn number_from_environment(name: &str) -> Option<u32> {
     let value = std::env::var(name).ok()?;
     Some(value.parse().unwrap_or_else(|_| panic!("{name}={value} is no number")))
 }
 
 /// Random numbers, with the seed from the environment variable `name` or a new seed, which is printed.
-pub fn random_from_environment(name: &str) -> SmallRng {
+pub(crate) fn random_from_environment(name: &str) -> SmallRng {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).expect("after 1970");
     let seed = number_from_environment(name).unwrap_or(now.subsec_nanos());
     println!("{name}={seed}");

@@ -20,7 +20,7 @@ thread_local! {
 }
 
 /// Notes the seed of this thread's current input, which is printed if the process must abort.
-pub fn working_on(seed: u64) {
+pub(crate) fn working_on(seed: u64) {
     SEED.set(seed);
 }
 
@@ -69,7 +69,7 @@ unsafe impl GlobalAlloc for Counting {
 }
 
 /// Runs `work`. Returns its result and its peak memory in bytes, without the memory that the thread held before.
-pub fn peak_of<T>(work: impl FnOnce() -> T) -> (T, usize) {
+pub(crate) fn peak_of<T>(work: impl FnOnce() -> T) -> (T, usize) {
     let before = HELD.get();
     PEAK.set(before);
     let output = work();

@@ -19,7 +19,7 @@ const LIES: [&[u8]; 12] = [
 ];
 
 /// A copy of `sample` that is damaged in a few places.
-pub fn spoiled(sample: &[u8], others: &[Vec<u8>], random: &mut SmallRng) -> Vec<u8> {
+pub(crate) fn spoiled(sample: &[u8], others: &[Vec<u8>], random: &mut SmallRng) -> Vec<u8> {
     let mut input = sample.to_vec();
     for _ in 0..random.random_range(1..=4) {
         spoil(&mut input, others, random);

@@ -8,9 +8,9 @@ use groups::{
 };
 
 /// Wall time at monotonic time 0.
-pub const EPOCH_MS: i64 = 1_700_000_000_000;
+pub(crate) const EPOCH_MS: i64 = 1_700_000_000_000;
 
-pub struct Broker {
+pub(crate) struct Broker {
     pub groups: Groups,
     pub settings: Settings,
     pub now_ms: u64,
@@ -33,7 +33,7 @@ pub struct Broker {
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub enum Done {
+pub(crate) enum Done {
     Answered(Ticket, Response),
     Wrote(WriteId, Vec<Record>),
     Refused(WriteId, WriteError),
@@ -43,7 +43,7 @@ pub enum Done {
 }
 
 impl Broker {
-    pub fn new(settings: Settings) -> Broker {
+    pub(crate) fn new(settings: Settings) -> Broker {
         let mut broker = Broker {
             groups: Groups::new(settings.clone()),
             settings,
@@ -63,12 +63,12 @@ impl Broker {
         broker
     }
 
-    pub fn now(&self) -> Now {
+    pub(crate) fn now(&self) -> Now {
         Now { monotonic_ms: self.now_ms, wall_ms: EPOCH_MS + self.now_ms as i64 }
     }
 
     /// Sends a request with a new ticket.
-    pub fn request(&mut self, ask: impl FnOnce(&mut Groups, Now, Ticket, &mut Effects)) -> Ticket {
+    pub(crate) fn request(&mut self, ask: impl FnOnce(&mut Groups, Now, Ticket, &mut Effects)) -> Ticket {
         let ticket = Ticket(self.issued.len() as u64 + 1);
         self.issued.insert(ticket);
         self.call(|groups, now, effects| ask(groups, now, ticket, effects));
@@ -76,7 +76,7 @@ impl Broker {
     }
 
     /// Makes any call, and handles all effects that follow from it.
-    pub fn call(&mut self, call: impl FnOnce(&mut Groups, Now, &mut Effects)) {
+    pub(crate) fn call(&mut self, call: impl FnOnce(&mut Groups, Now, &mut Effects)) {
         let now = self.now();
         call(&mut self.groups, now, &mut self.effects);
         while let Some(effect) = self.effects.pop() {
@@ -111,7 +111,7 @@ impl Broker {
     }
 
     /// Replicates the oldest batch in flight.
-    pub fn replicate(&mut self) {
+    pub(crate) fn replicate(&mut self) {
         self.on_replicated();
         self.call(|_, _, _| {});
     }
@@ -130,13 +130,13 @@ impl Broker {
     }
 
     /// Reports that the replicas did not acknowledge the oldest batch in time.
-    pub fn time_out(&mut self) {
+    pub(crate) fn time_out(&mut self) {
         let (id, _) = self.in_flight.pop_front().unwrap();
         self.call(|groups, now, effects| groups.on_not_replicated(id, WriteError::TimedOut, now, effects));
     }
 
     /// Moves the clock, and calls the timer whenever it is due.
-    pub fn advance_to(&mut self, to_ms: u64) {
+    pub(crate) fn advance_to(&mut self, to_ms: u64) {
         for calls in 0.. {
             assert!(calls < 100_000, "the timer is due again and again");
             let Some(deadline) = self.groups.next_deadline().filter(|deadline| *deadline <= to_ms) else { break };
@@ -147,13 +147,13 @@ impl Broker {
     }
 
     /// Another broker becomes the leader, with nothing but the log.
-    pub fn fail_over(&mut self) {
+    pub(crate) fn fail_over(&mut self) {
         self.unload();
         self.load();
     }
 
     /// Another broker becomes the leader, and lacks the records that were not replicated.
-    pub fn fail_over_without_unreplicated(&mut self) {
+    pub(crate) fn fail_over_without_unreplicated(&mut self) {
         self.unload();
         self.log.truncate(self.high_watermark as usize);
         self.load();
@@ -182,13 +182,13 @@ impl Broker {
         self.done.push(Done::Answered(ticket, response));
     }
 
-    pub fn unanswered(&self) -> Vec<Ticket> {
+    pub(crate) fn unanswered(&self) -> Vec<Ticket> {
         self.issued.difference(&self.answered).copied().collect()
     }
 
     /// Checks that a replay of the log restores the durable state. Rebalancing groups are left out, because their state
     /// is newer.
-    pub fn check_replay(&self) {
+    pub(crate) fn check_replay(&self) {
         let collect = |groups: &Groups| groups.records().map(|record| (record.key, record.value)).collect();
         let (live, replayed): (BTreeMap<_, _>, BTreeMap<_, _>) =
             (collect(&self.groups), collect(&replayed(&self.settings, &self.log)));
@@ -203,7 +203,7 @@ impl Broker {
     }
 
     /// The group's state. The request leaves no entry in `done`.
-    pub fn state(&self, group_id: &str) -> Option<GroupState> {
+    pub(crate) fn state(&self, group_id: &str) -> Option<GroupState> {
         let mut effects = Effects::new();
         self.groups.describe_group(Ticket(0), group_id, &mut effects);
         match effects.pop() {
@@ -213,7 +213,7 @@ impl Broker {
     }
 
     /// Sends a request that is answered at once, and takes its response.
-    pub fn ask(&mut self, ask: impl FnOnce(&mut Groups, Now, Ticket, &mut Effects)) -> Response {
+    pub(crate) fn ask(&mut self, ask: impl FnOnce(&mut Groups, Now, Ticket, &mut Effects)) -> Response {
         let ticket = self.request(ask);
         let at = self.done.iter().position(|done| matches!(done, Done::Answered(answered, _) if *answered == ticket));
         let Done::Answered(_, response) = self.done.remove(at.unwrap()) else { unreachable!() };
@@ -222,7 +222,7 @@ impl Broker {
 }
 
 /// The groups of a log that has not been loaded completely yet.
-pub fn replayed(settings: &Settings, log: &[Record]) -> Groups {
+pub(crate) fn replayed(settings: &Settings, log: &[Record]) -> Groups {
     let mut groups = Groups::new(settings.clone());
     for (offset, record) in log.iter().enumerate() {
         groups.replay(offset as i64, &record.key, record.value.as_deref()).unwrap();

@@ -77,7 +77,7 @@ impl<'a> GroupInput<'a> for Input<'a> {
     }
 }
 
-pub struct Stage {
+pub(crate) struct Stage {
     pub broker: Broker,
     joins: u32,
 }
@@ -90,7 +90,7 @@ impl Default for Stage {
 
 impl Stage {
     /// Performs several lines. Returns the outcome of the last one.
-    pub fn play(&mut self, lines: &str) -> String {
+    pub(crate) fn play(&mut self, lines: &str) -> String {
         let outcomes = lines.lines().map(|line| self.perform(&Input::new(line.trim())));
         outcomes.last().unwrap_or_default()
     }

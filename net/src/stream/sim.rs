@@ -124,7 +124,8 @@ impl SimNet {
     }
 
     /// Number of connections whose ends are both alive.
-    pub fn connection_count(&self) -> usize {
+    #[cfg(test)]
+    pub(crate) fn connection_count(&self) -> usize {
         lock(&self.0).connection_count()
     }
 

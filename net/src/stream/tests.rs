@@ -1,7 +1,7 @@
 //! Tests on real sockets.
 
 use std::cell::Cell;
-use std::net::{Ipv4Addr, Ipv6Addr, Shutdown, TcpStream};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, Shutdown, TcpStream};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
@@ -166,7 +166,7 @@ fn an_accepted_connection_moves_to_another_executor_or_closes() {
         });
         let kept = listener.accept().await.expect("it connects");
         assert_send(&kept);
-        assert_eq!(kept.peer_ip(), IpAddr::V4(Ipv4Addr::LOCALHOST));
+        assert_eq!(kept.peer_address().ip(), IpAddr::V4(Ipv4Addr::LOCALHOST));
         drop(listener.accept().await.expect("it connects"));
         let other = std::thread::spawn(move || {
             run_on_ring(async move {
@@ -192,7 +192,7 @@ fn a_wildcard_ipv6_listener_reports_ipv4_peers_as_ipv4() {
         let address = (Ipv4Addr::LOCALHOST, listener.local_address().port()).into();
         let (connected, accepted) = join(Net::Ring.connect(address), listener.accept()).await;
         connected.expect("it listens");
-        assert_eq!(accepted.expect("it connects").peer_ip(), IpAddr::V4(Ipv4Addr::LOCALHOST));
+        assert_eq!(accepted.expect("it connects").peer_address().ip(), IpAddr::V4(Ipv4Addr::LOCALHOST));
     });
 }
 

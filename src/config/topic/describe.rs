@@ -12,22 +12,22 @@ use crate::config::{ConfigType, Setting};
 
 /// Where a value comes from, with the protocol's numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Source {
+pub(crate) enum Source {
     /// Set on the topic.
-    DynamicTopicConfig = 1,
+    DynamicTopic = 1,
     /// Set for this broker while it ran.
-    DynamicBrokerConfig = 2,
+    DynamicBroker = 2,
     /// Set for all brokers while they ran.
-    DynamicDefaultBrokerConfig = 3,
+    DynamicDefaultBroker = 3,
     /// Set by the operator through file, environment or flag when the broker started, or derived from such settings:
     /// for instance the minimum of in-sync replicas from the number of brokers.
-    StaticBrokerConfig = 4,
-    DefaultConfig = 5,
+    StaticBroker = 4,
+    Default = 5,
 }
 
 /// One of the values that apply to a config, under the name by which it was set.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Synonym {
+pub(crate) struct Synonym {
     /// The name of the topic config or broker setting.
     pub name: &'static str,
     /// The value as it was set, in the unit of that setting.
@@ -37,7 +37,7 @@ pub struct Synonym {
 
 /// A config of a topic or of the broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Described {
+pub(crate) struct Described {
     pub name: &'static str,
     /// The value in force; `None`: not set.
     pub value: Option<String>,
@@ -51,14 +51,14 @@ pub struct Described {
 }
 
 /// Every config of a topic, ordered by name.
-pub fn topic(overrides: &Overrides, running: &Running<'_>) -> Vec<Described> {
+pub(crate) fn topic(overrides: &Overrides, running: &Running<'_>) -> Vec<Described> {
     let shown = TABLE.iter().filter(|setting| setting.status != Status::Internal);
     shown.map(|setting| describe(setting, overrides, running)).collect()
 }
 
 /// Ordered by name: every broker setting that has an effect or a fixed value here, and those of Kafka's that are flags
 /// here.
-pub fn broker(running: &Running<'_>) -> Vec<Described> {
+pub(crate) fn broker(running: &Running<'_>) -> Vec<Described> {
     let mut all: Vec<Described> = BrokerConfig::TABLE.iter().map(|setting| of_broker(setting, running)).collect();
     all.extend(FIXED.iter().map(fixed));
     all.extend(by_flags(&running.started_with.process));
@@ -67,12 +67,12 @@ pub fn broker(running: &Running<'_>) -> Vec<Described> {
 }
 
 /// The settings that clients have changed for all brokers, ordered by name.
-pub fn all_brokers(running: &Running<'_>) -> Vec<Described> {
+pub(crate) fn all_brokers(running: &Running<'_>) -> Vec<Described> {
     let only_of_all = Running { of_broker: None, ..*running };
     let mut all = broker(&only_of_all);
-    all.retain(|described| described.source == Source::DynamicDefaultBrokerConfig);
+    all.retain(|described| described.source == Source::DynamicDefaultBroker);
     for described in &mut all {
-        described.synonyms.retain(|synonym| synonym.source == Source::DynamicDefaultBrokerConfig);
+        described.synonyms.retain(|synonym| synonym.source == Source::DynamicDefaultBroker);
     }
     all
 }
@@ -83,7 +83,7 @@ fn of_broker(setting: &'static Setting, running: &Running<'_>) -> Described {
     Described {
         name: setting.name,
         value: first.map(|synonym| synonym.value.clone()),
-        source: first.map_or(Source::DefaultConfig, |synonym| synonym.source),
+        source: first.map_or(Source::Default, |synonym| synonym.source),
         read_only: !running::is_changeable(setting.name),
         synonyms,
         config_type: setting.kind.config_type(),
@@ -93,14 +93,14 @@ fn of_broker(setting: &'static Setting, running: &Running<'_>) -> Described {
 
 /// Kafka's settings that are flags of this broker. Tools read a broker's addresses and directories from them.
 fn by_flags(process: &ProcessConfig) -> [Described; 5] {
-    let advertised = process.advertised.from_listener(process.kafka_bind.port());
+    let advertised = process.advertised.with_default_port(process.kafka_bind.port());
     let id = process.node_id.0.to_string();
     let describe = |name, value: String, config_type, documentation| Described {
         name,
         value: Some(value.clone()),
-        source: Source::StaticBrokerConfig,
+        source: Source::StaticBroker,
         read_only: true,
-        synonyms: vec![Synonym { name, value, source: Source::StaticBrokerConfig }],
+        synonyms: vec![Synonym { name, value, source: Source::StaticBroker }],
         config_type,
         documentation,
     };
@@ -134,9 +134,9 @@ fn fixed(setting: &'static Fixed) -> Described {
     Described {
         name,
         value: Some(value.into()),
-        source: Source::DefaultConfig,
+        source: Source::Default,
         read_only: true,
-        synonyms: vec![Synonym { name, value: value.into(), source: Source::DefaultConfig }],
+        synonyms: vec![Synonym { name, value: value.into(), source: Source::Default }],
         config_type: of_topic.map_or(ConfigType::String, |topic| topic.kind.config_type()),
         documentation: why,
     }
@@ -146,22 +146,22 @@ fn describe(setting: &'static TopicSetting, overrides: &Overrides, running: &Run
     let mut synonyms = Vec::new();
     if let Some(value) = given(setting.name, overrides) {
         let value = value.to_string();
-        synonyms.push(Synonym { name: setting.name, value, source: Source::DynamicTopicConfig });
+        synonyms.push(Synonym { name: setting.name, value, source: Source::DynamicTopic });
     }
     for name in setting.synonyms {
         synonyms.extend(running.values(name));
     }
-    if synonyms.iter().all(|synonym| synonym.source != Source::DefaultConfig)
+    if synonyms.iter().all(|synonym| synonym.source != Source::Default)
         && let Some(default) = setting.default
     {
         let name = setting.synonyms.first().copied().unwrap_or(setting.name);
-        synonyms.push(Synonym { name, value: default.into(), source: Source::DefaultConfig });
+        synonyms.push(Synonym { name, value: default.into(), source: Source::Default });
     }
     let first = synonyms.first();
     Described {
         name: setting.name,
         value: first.map(|synonym| in_topics_unit(synonym, &running.started_with.broker)),
-        source: first.map_or(Source::DefaultConfig, |synonym| synonym.source),
+        source: first.map_or(Source::Default, |synonym| synonym.source),
         read_only: false,
         synonyms,
         config_type: setting.kind.config_type(),

@@ -169,13 +169,13 @@ fn described(name: &str, set: &[(&str, &str)], variables: &[(&str, &str)]) -> (S
 fn a_described_value_says_where_it_comes_from() {
     let nothing = described("retention.ms", &[], &[]);
     let by_default = vec!["log.retention.hours=168 DefaultConfig".to_owned()];
-    assert_eq!(nothing, ("604800000".into(), Source::DefaultConfig, by_default));
+    assert_eq!(nothing, ("604800000".into(), Source::Default, by_default));
 
     let by_the_operator = described("retention.ms", &[], &[("CHRONIK_LOG_RETENTION_HOURS", "1")]);
-    assert_eq!((by_the_operator.0.as_str(), by_the_operator.1), ("3600000", Source::StaticBrokerConfig));
+    assert_eq!((by_the_operator.0.as_str(), by_the_operator.1), ("3600000", Source::StaticBroker));
 
     let on_the_topic = described("retention.ms", &[("retention.ms", "5")], &[("CHRONIK_LOG_RETENTION_HOURS", "1")]);
-    assert_eq!((on_the_topic.0.as_str(), on_the_topic.1), ("5", Source::DynamicTopicConfig));
+    assert_eq!((on_the_topic.0.as_str(), on_the_topic.1), ("5", Source::DynamicTopic));
     assert_eq!(
         on_the_topic.2,
         [
@@ -209,7 +209,7 @@ fn a_brokers_addresses_and_directory_are_described_by_kafkas_names() {
         ("node.id", "1"),
     ] {
         let found = broker.iter().find(|described| described.name == name).expect("it is described");
-        assert_eq!((found.value.as_deref(), found.source), (Some(value), Source::StaticBrokerConfig));
+        assert_eq!((found.value.as_deref(), found.source), (Some(value), Source::StaticBroker));
         assert!(found.read_only);
     }
 }
@@ -221,12 +221,12 @@ const CLUSTER: [(&str, &str); 2] = [("CHRONIK_RAFT_ADDR", "0.0.0.0:9192"), ("CHR
 fn a_value_derived_from_the_broker_count_is_described_with_its_default() {
     let both = ["min.insync.replicas=2 StaticBrokerConfig", "min.insync.replicas=1 DefaultConfig"];
     let (value, source, synonyms) = described("min.insync.replicas", &[], &CLUSTER);
-    assert_eq!((value.as_str(), source), ("2", Source::StaticBrokerConfig));
+    assert_eq!((value.as_str(), source), ("2", Source::StaticBroker));
     assert_eq!(synonyms, both);
     let broker = describe::broker(&(&config(&CLUSTER)).into());
     for (name, value) in [("min.insync.replicas", "2"), ("default.replication.factor", "3")] {
         let found = broker.iter().find(|described| described.name == name).expect("it acts");
-        assert_eq!((found.value.as_deref(), found.source), (Some(value), Source::StaticBrokerConfig));
+        assert_eq!((found.value.as_deref(), found.source), (Some(value), Source::StaticBroker));
     }
 }
 
@@ -276,17 +276,12 @@ fn dynamic_broker_configs_are_described_and_take_effect() {
     assert_eq!((acts.retention_ms, acts.segment_ms), (Some(5), 7));
     let find = |all: Vec<Described>, name| all.into_iter().find(|described| described.name == name).expect("described");
     let of_topic = find(describe::topic(&Overrides::new(), &running), "retention.ms");
-    assert_eq!((of_topic.value.as_deref(), of_topic.source), (Some("5"), Source::DynamicBrokerConfig));
+    assert_eq!((of_topic.value.as_deref(), of_topic.source), (Some("5"), Source::DynamicBroker));
     let sources: Vec<Source> = of_topic.synonyms.iter().map(|synonym| synonym.source).collect();
-    let expected = [
-        Source::DynamicBrokerConfig,
-        Source::DynamicDefaultBrokerConfig,
-        Source::StaticBrokerConfig,
-        Source::DefaultConfig,
-    ];
+    let expected = [Source::DynamicBroker, Source::DynamicDefaultBroker, Source::StaticBroker, Source::Default];
     assert_eq!(sources, expected);
     let of_broker = find(describe::broker(&running), "log.roll.ms");
-    assert_eq!((of_broker.source, of_broker.read_only), (Source::DynamicDefaultBrokerConfig, false));
+    assert_eq!((of_broker.source, of_broker.read_only), (Source::DynamicDefaultBroker, false));
     assert!(find(describe::broker(&running), "num.partitions").read_only);
     let of_all: Vec<_> = describe::all_brokers(&running).into_iter().map(|it| (it.name, it.value)).collect();
     assert_eq!(of_all, [("log.retention.ms", Some("6".into())), ("log.roll.ms", Some("7".into()))]);

@@ -53,7 +53,7 @@ fn id(id: &Id) -> Result<(), ChangeError> {
 }
 
 /// Checks the record of a topic, in a command or in a snapshot.
-pub fn topic(topic: &TopicRecord) -> Result<(), ChangeError> {
+pub(crate) fn topic(topic: &TopicRecord) -> Result<(), ChangeError> {
     id(&topic.id)?;
     ensure(!topic.name.is_empty() && topic.directory.as_deref() != Some(""), || "a topic without a name".to_owned())?;
     ensure(!topic.partitions.is_empty(), || format!("topic {} without partitions", topic.name))?;
@@ -113,7 +113,7 @@ fn configs(change: &ConfigChange) -> Result<(), ChangeError> {
 }
 
 /// Checks the record of a broker, in a command or in a snapshot.
-pub fn broker(register: &RegisterBroker) -> Result<(), ChangeError> {
+pub(crate) fn broker(register: &RegisterBroker) -> Result<(), ChangeError> {
     ensure(register.broker >= 0, || format!("broker {}", register.broker))?;
     id(&register.directory_id)?;
     partition_changes(&register.partitions)?;

@@ -44,7 +44,7 @@ pub enum RegisterBrokerError {
 ///
 /// With another data directory the broker has lost its records, and is neither in sync nor eligible. The only broker of
 /// a cluster is not fenced, and a restart does not change its partitions.
-pub fn register_broker(
+pub(crate) fn register_broker(
     image: &Image,
     registration: &BrokerRegistration,
     rules: &Rules,
@@ -73,7 +73,7 @@ pub fn register_broker(
 }
 
 /// Fences brokers that have ended or were silent for too long.
-pub fn fence_brokers(image: &Image, gone: &[BrokerId], rules: &Rules) -> Vec<Change> {
+pub(crate) fn fence_brokers(image: &Image, gone: &[BrokerId], rules: &Rules) -> Vec<Change> {
     let lives = |broker| image.lives(broker) && !gone.contains(&broker);
     fence(gone, true, succession::recompute_all(image, rules, lives, None))
 }
@@ -85,7 +85,7 @@ fn fence(brokers: &[BrokerId], fenced: bool, partitions: Vec<PartitionChange>) -
 
 /// Updates leaders and in-sync replicas where an earlier controller did not react to a broker that was fenced or
 /// unfenced.
-pub fn recompute_leaders(image: &Image, rules: &Rules) -> Vec<Change> {
+pub(crate) fn recompute_leaders(image: &Image, rules: &Rules) -> Vec<Change> {
     let partitions = succession::recompute_all(image, rules, |broker| image.lives(broker), None);
     succession::changes(partitions, Reason::Reconfigured)
 }
@@ -187,7 +187,7 @@ pub enum AllocateProducerIdsError {
 }
 
 /// Allocates a block of producer ids.
-pub fn allocate_producer_ids(
+pub(crate) fn allocate_producer_ids(
     image: &Image,
     broker: BrokerId,
     epoch: BrokerEpoch,

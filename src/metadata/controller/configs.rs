@@ -70,7 +70,7 @@ pub enum AlterConfigsError {
 }
 
 /// The result for each resource, in the order of the request; duplicates are listed once.
-pub type AlterConfigsOutcome = Vec<(ConfigTarget, Result<(), AlterConfigsError>)>;
+pub(crate) type AlterConfigsOutcome = Vec<(ConfigTarget, Result<(), AlterConfigsError>)>;
 
 pub fn alter_configs(image: &Image, requests: &[ConfigAlteration], rules: &Rules) -> Decision<AlterConfigsOutcome> {
     let twice = duplicates(requests.iter().map(|request| &request.target));

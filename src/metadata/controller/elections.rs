@@ -46,10 +46,10 @@ pub enum ElectLeaderError {
 }
 
 /// Topic name and partition index.
-pub type PartitionName = (String, i32);
+pub(crate) type PartitionName = (String, i32);
 
 /// The result for each partition. If all partitions were requested, those that need no election are left out.
-pub type ElectLeadersOutcome = Vec<(PartitionName, Result<(), ElectLeaderError>)>;
+pub(crate) type ElectLeadersOutcome = Vec<(PartitionName, Result<(), ElectLeaderError>)>;
 
 /// Elects leaders for these partitions; `None`: for all.
 pub fn elect_leaders(
@@ -117,7 +117,7 @@ fn prefer(image: &Image, before: &Partition, terms: Terms) -> Option<Partition> 
 
 /// Moves leadership back to preferred leaders where other brokers lead too many of a broker's partitions. One call
 /// moves at most `BALANCED_AT_ONCE_MAX`; the caller calls again later.
-pub fn balance(image: &Image, rules: &Rules) -> Vec<Change> {
+pub(crate) fn balance(image: &Image, rules: &Rules) -> Vec<Change> {
     let busy = busy_brokers(image);
     let mut by_preferred: BTreeMap<BrokerId, (usize, Vec<PartitionChange>)> = Default::default();
     for topic in image.topics() {

@@ -12,7 +12,7 @@ use crate::metadata::image::Image;
 use crate::model::{BrokerEpoch, BrokerId, PartitionId};
 
 /// Moves leadership away from a broker that can currently neither write nor read.
-pub fn hand_over(
+pub(crate) fn hand_over(
     image: &Image,
     broker: BrokerId,
     epoch: BrokerEpoch,

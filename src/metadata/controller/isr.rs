@@ -17,7 +17,7 @@ use crate::model::{BrokerEpoch, BrokerId, IsrAnswer, IsrProposal, PartitionId};
 
 /// Decides about the proposals of one broker; all accepted ones become one change. `may_join` tells whether a broker
 /// may join now, for reasons that its registration does not show, such as a failing disk.
-pub fn alter_isr(
+pub(crate) fn alter_isr(
     image: &Image,
     broker: BrokerId,
     epoch: BrokerEpoch,

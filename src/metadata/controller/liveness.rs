@@ -19,7 +19,7 @@ use crate::rt::Monotonic;
 const HAND_OVER_COUNTS: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Debug)]
-pub struct Liveness {
+pub(crate) struct Liveness {
     session: Duration,
     listening_since: Monotonic,
     heard: BTreeMap<BrokerId, Heard>,
@@ -38,7 +38,7 @@ struct Heard {
 
 impl Liveness {
     /// The state of a new controller, which starts to listen now.
-    pub fn new(session: Duration, now: Monotonic) -> Liveness {
+    pub(crate) fn new(session: Duration, now: Monotonic) -> Liveness {
         Liveness {
             session,
             listening_since: now,
@@ -49,29 +49,29 @@ impl Liveness {
     }
 
     /// Counts the previous controller's silence from when it was last heard, not from the start of this term.
-    pub fn after(self, predecessor: Option<(BrokerId, Monotonic)>) -> Liveness {
+    pub(crate) fn after(self, predecessor: Option<(BrokerId, Monotonic)>) -> Liveness {
         Liveness { predecessor, ..self }
     }
 
     /// The broker's current incarnation was heard, and acts on version `applied`; `applied` is 0 if it has only just
     /// registered.
-    pub fn on_heard(&mut self, broker: BrokerId, applied: u64, now: Monotonic) {
+    pub(crate) fn on_heard(&mut self, broker: BrokerId, applied: u64, now: Monotonic) {
         self.heard.insert(broker, Heard { at: now, applied });
     }
 
     /// The broker's disk does not work. The broker reports that with each heartbeat until the disk works again.
-    pub fn on_hand_over(&mut self, broker: BrokerId, now: Monotonic) {
+    pub(crate) fn on_hand_over(&mut self, broker: BrokerId, now: Monotonic) {
         self.handed_over.insert(broker, now);
     }
 
     /// False if the broker has recently reported a failing disk. Its replicas may look caught up nevertheless, as long
     /// as there is nothing to write.
-    pub fn has_disk(&self, broker: BrokerId, now: Monotonic) -> bool {
+    pub(crate) fn has_disk(&self, broker: BrokerId, now: Monotonic) -> bool {
         self.handed_over.get(&broker).is_none_or(|at| now.since(*at) >= HAND_OVER_COUNTS)
     }
 
     /// Unfenced brokers that were silent for a session, or whose process has ended.
-    pub fn expired(&self, image: &Image, refusals: &Refusals, now: Monotonic) -> Vec<BrokerId> {
+    pub(crate) fn expired(&self, image: &Image, refusals: &Refusals, now: Monotonic) -> Vec<BrokerId> {
         let is_over = |broker: &&Arc<Broker>| {
             let heard = self.heard.get(&broker.id).map(|heard| heard.at);
             let predecessor = self.predecessor.filter(|(id, _)| *id == broker.id).map(|(_, at)| at);
@@ -84,7 +84,7 @@ impl Liveness {
     }
 
     /// The newest image version that every live broker is known to act on.
-    pub fn known_everywhere(&self, image: &Image) -> u64 {
+    pub(crate) fn known_everywhere(&self, image: &Image) -> u64 {
         let applied = |id| self.heard.get(&id).map_or(0, |heard| heard.applied);
         image.live_brokers().map(|broker| applied(broker.id)).min().unwrap_or(u64::MAX)
     }

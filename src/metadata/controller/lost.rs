@@ -16,7 +16,7 @@ use crate::metadata::image::Image;
 use crate::model::{BrokerEpoch, BrokerId, LostReplica, PartitionId};
 
 /// Removes lost replicas, in partitions that `broker` leads, from the in-sync and the eligible replicas.
-pub fn report_lost_replicas(
+pub(crate) fn report_lost_replicas(
     image: &Image,
     broker: BrokerId,
     epoch: BrokerEpoch,

@@ -3,18 +3,18 @@
 //! *Which core*: metadata. Pure.
 
 /// Maximum length of a name, in bytes. It leaves room for `-<partition>` and a suffix in a file name.
-pub const TOPIC_NAME_BYTES_MAX: usize = 249;
+pub(crate) const TOPIC_NAME_BYTES_MAX: usize = 249;
 /// Kafka's name for the metadata log; no topic may have it.
-pub const CLUSTER_METADATA: &str = "__cluster_metadata";
+pub(crate) const CLUSTER_METADATA: &str = "__cluster_metadata";
 
 /// The topic in which the coordinators of consumer groups keep their state.
-pub const CONSUMER_OFFSETS: &str = "__consumer_offsets";
+pub(crate) const CONSUMER_OFFSETS: &str = "__consumer_offsets";
 /// The topics in which coordinators keep their state. Clients cannot create them, because in an ordinary topic
 /// retention would delete the state.
 const INTERNAL: [&str; 3] = [CONSUMER_OFFSETS, "__transaction_state", "__share_group_state"];
 
 /// The reason why a topic cannot have this name, if there is one.
-pub fn topic_name_fault(name: &str) -> Option<String> {
+pub(crate) fn topic_name_fault(name: &str) -> Option<String> {
     let reason = match name {
         "" => "the empty string is not allowed".to_owned(),
         "." => "'.' is not allowed".to_owned(),
@@ -31,7 +31,7 @@ pub fn topic_name_fault(name: &str) -> Option<String> {
 }
 
 /// Whether this is the name of one of Kafka's internal topics (Kafka's `Topic.isInternal`).
-pub fn is_internal_topic(name: &str) -> bool {
+pub(crate) fn is_internal_topic(name: &str) -> bool {
     INTERNAL.contains(&name)
 }
 

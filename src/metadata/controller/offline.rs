@@ -29,7 +29,7 @@ pub struct FailedLog {
 
 /// Takes the failed logs of a broker offline. Reports with another leader epoch, and of partitions that the broker does
 /// not hold, are ignored: the broker sees in the metadata that nothing changed, and reports again.
-pub fn report_failed_logs(
+pub(crate) fn report_failed_logs(
     image: &Image,
     broker: BrokerId,
     epoch: BrokerEpoch,

@@ -40,12 +40,12 @@ pub struct OffsetsTopic {
 }
 
 /// The topic of committed offsets, if it exists.
-pub fn offsets_topic(image: &Image) -> Option<&Arc<Topic>> {
+pub(crate) fn offsets_topic(image: &Image) -> Option<&Arc<Topic>> {
     image.topic_by_name(CONSUMER_OFFSETS).filter(|topic| !is_ordinary(topic))
 }
 
 /// Whether retention is off for this topic. Earlier releases let clients turn it on.
-pub fn keeps_offsets(topic: &Topic) -> bool {
+pub(crate) fn keeps_offsets(topic: &Topic) -> bool {
     topic.configs.get(CLEANUP_POLICY).is_some_and(String::is_empty)
 }
 
@@ -55,7 +55,7 @@ fn is_ordinary(topic: &Topic) -> bool {
 }
 
 /// Creates the topic unless it exists, and renames an ordinary topic that has its name.
-pub fn create_offsets_topic(
+pub(crate) fn create_offsets_topic(
     image: &Image,
     request: &OffsetsTopic,
     id: TopicId,

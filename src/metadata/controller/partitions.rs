@@ -46,7 +46,7 @@ pub enum CreatePartitionsError {
 }
 
 /// The result for each topic, in the order of the request; duplicates are listed once.
-pub type CreatePartitionsOutcome = Vec<(String, Result<(), CreatePartitionsError>)>;
+pub(crate) type CreatePartitionsOutcome = Vec<(String, Result<(), CreatePartitionsError>)>;
 
 pub fn create_partitions(image: &Image, requests: &[PartitionIncrease]) -> Decision<CreatePartitionsOutcome> {
     let twice = duplicates(requests.iter().map(|request| &request.name));

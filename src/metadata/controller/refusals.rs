@@ -22,7 +22,7 @@ const LAST_WORDS: Duration = Duration::from_millis(200);
 
 /// The refused connections of each broker; see the module.
 #[derive(Clone, Debug, Default)]
-pub struct Refusals(BTreeMap<BrokerId, Refusal>);
+pub(crate) struct Refusals(BTreeMap<BrokerId, Refusal>);
 
 #[derive(Clone, Copy, Debug)]
 struct Refusal {
@@ -34,7 +34,7 @@ struct Refusal {
 
 impl Refusals {
     /// A connection attempt was refused. It began at `begun`, when the broker's epoch was `epoch`.
-    pub fn on_refused(&mut self, broker: BrokerId, epoch: BrokerEpoch, begun: Monotonic) {
+    pub(crate) fn on_refused(&mut self, broker: BrokerId, epoch: BrokerEpoch, begun: Monotonic) {
         let refusal = self.0.entry(broker).or_insert(Refusal { epoch, first: begun, latest: begun });
         if refusal.epoch != epoch {
             *refusal = Refusal { epoch, first: begun, latest: begun };
@@ -42,12 +42,12 @@ impl Refusals {
         refusal.latest = begun;
     }
 
-    pub fn on_reached(&mut self, broker: BrokerId) {
+    pub(crate) fn on_reached(&mut self, broker: BrokerId) {
         self.0.remove(&broker);
     }
 
     /// Whether refused connections show that this incarnation has ended. `heard` is when it was last heard.
-    pub fn has_ended(&self, broker: &Broker, heard: Option<Monotonic>) -> bool {
+    pub(crate) fn has_ended(&self, broker: &Broker, heard: Option<Monotonic>) -> bool {
         let is_silent =
             |refusal: &Refusal| heard.is_none_or(|at| at < refusal.latest && at.since(refusal.first) < LAST_WORDS);
         self.0.get(&broker.id).is_some_and(|refusal| refusal.epoch == broker.epoch && is_silent(refusal))

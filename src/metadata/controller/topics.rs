@@ -71,7 +71,7 @@ pub enum CreateTopicError {
 }
 
 /// The result for each topic, in the order of the request; duplicates are listed once.
-pub type CreateTopicsOutcome = Vec<(String, Result<CreatedTopic, CreateTopicError>)>;
+pub(crate) type CreateTopicsOutcome = Vec<(String, Result<CreatedTopic, CreateTopicError>)>;
 
 /// Creates topics. `ids` are new random ids, at least as many as `requests`.
 pub fn create_topics(
@@ -272,7 +272,7 @@ pub enum DeleteTopicError {
 }
 
 /// The result for each topic, in the order of the request; duplicates are listed once.
-pub type DeleteTopicsOutcome = Vec<(TopicRef, Result<DeletedTopic, DeleteTopicError>)>;
+pub(crate) type DeleteTopicsOutcome = Vec<(TopicRef, Result<DeletedTopic, DeleteTopicError>)>;
 
 pub fn delete_topics(image: &Image, requests: &[TopicRef]) -> Decision<DeleteTopicsOutcome> {
     let twice = duplicates(requests.iter());

@@ -28,7 +28,7 @@ pub enum BindVoterError {
 }
 
 /// Binds a voter to the directory that it connects with, unless it is bound already.
-pub fn bind_voter(image: &Image, node: BrokerId, directory_id: Uuid) -> Decision<Result<(), BindVoterError>> {
+pub(crate) fn bind_voter(image: &Image, node: BrokerId, directory_id: Uuid) -> Decision<Result<(), BindVoterError>> {
     match image.voter(node) {
         None => Decision::nothing(Err(BindVoterError::NoVoter(node))),
         Some(voter) => match voter.directory_id {

@@ -272,7 +272,7 @@ impl Image {
 
 impl ConfigChange {
     /// Applies this change to `configs`.
-    pub fn apply_to(&self, configs: &mut Configs) {
+    pub(crate) fn apply_to(&self, configs: &mut Configs) {
         for ConfigRecord { name, value } in &self.configs {
             match value {
                 Some(value) => _ = configs.insert(name.clone(), value.clone()),

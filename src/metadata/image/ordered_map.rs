@@ -56,7 +56,7 @@ impl<K, V> OrderedMap<K, V> {
     }
 
     /// Whether both are the same version of the same map. Different versions may still have equal content.
-    pub fn same_version(&self, other: &Self) -> bool {
+    pub(crate) fn same_version(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.chunks, &other.chunks)
     }
 

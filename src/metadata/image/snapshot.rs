@@ -18,7 +18,7 @@ use crate::model::{BrokerEpoch, BrokerId, Id};
 /// The version of the format that this build writes, and the newest that it reads.
 const IMAGE_FORMAT: u32 = 1;
 /// Maximum size of a decompressed image, in bytes: enough for some ten million partitions.
-pub const IMAGE_BYTES_MAX: usize = 1 << 30;
+pub(crate) const IMAGE_BYTES_MAX: usize = 1 << 30;
 const ZSTD_LEVEL: i32 = 3;
 
 #[derive(Clone, PartialEq, prost::Message)]

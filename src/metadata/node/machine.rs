@@ -35,10 +35,10 @@ mod controller_state;
 mod succession;
 mod turn;
 
-pub use succession::DialedVoter;
+pub(crate) use succession::DialedVoter;
 
 /// Maximum number of requests that wait for their commit or for acknowledgements; further requests are refused.
-pub const WAITING_REQUESTS_MAX: usize = 4096;
+pub(crate) const WAITING_REQUESTS_MAX: usize = 4096;
 /// Maximum size of the proposed entries that are not committed yet, in bytes; further requests are refused.
 const UNCOMMITTED_BYTES_MAX: u64 = 16 << 20;
 const MESSAGE_BYTES_MAX: u64 = 1 << 20;
@@ -206,6 +206,7 @@ impl Machine {
         self.controller_term.is_some()
     }
 
+    #[cfg(test)]
     pub(super) fn raft_state(&self) -> RaftState {
         let raft = &self.raw.raft;
         RaftState {
@@ -409,6 +410,7 @@ impl Machine {
 }
 
 #[derive(Clone, Copy, Debug)]
+#[cfg(test)]
 pub(super) struct RaftState {
     pub(super) term: u64,
     pub(super) committed_index: u64,

@@ -7,13 +7,13 @@ use std::cell::Cell;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::machine::Machine;
 use crate::metadata::image::Image;
 use crate::metrics::MetadataMetrics;
 
 /// Counters since the start, and the node's current state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct NodeStats {
+#[cfg(test)]
+pub(crate) struct NodeStats {
     /// Number of committed changes that this node proposed.
     pub commit_count: u64,
     /// Number of writes to the raft log, each with one flush.
@@ -85,7 +85,8 @@ impl Stats {
         self.metrics.raft_leader_count.set(image.brokers().keys().map(|id| (id.0, leads(id))));
     }
 
-    pub(super) fn read(&self, machine: &Machine) -> NodeStats {
+    #[cfg(test)]
+    pub(super) fn read(&self, machine: &super::machine::Machine) -> NodeStats {
         let state = machine.raft_state();
         NodeStats {
             commit_count: self.commit_count.get(),

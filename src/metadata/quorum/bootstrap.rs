@@ -32,7 +32,7 @@ use crate::peer::hello::{Hello, Purpose};
 use crate::rt::Monotonic;
 
 use acceptor::Acceptor;
-pub use initial_config::InitialConfig;
+pub(crate) use initial_config::InitialConfig;
 use initial_config::{Answer, Ballot, Question};
 
 /// The acceptor's file in the metadata directory, by the name that the first release gave it.
@@ -127,12 +127,12 @@ impl Bootstrap {
     }
 
     /// The initial configuration of this broker's cluster, if the broker is in one.
-    pub fn initial_config(&self) -> Option<InitialConfig> {
+    pub(crate) fn initial_config(&self) -> Option<InitialConfig> {
         self.acceptor.borrow().chosen().cloned()
     }
 
     /// Sets the node, which provides the current voters from now on.
-    pub fn set_node(&self, node: Rc<Node>) {
+    pub(crate) fn set_node(&self, node: Rc<Node>) {
         assert!(self.node.set(node).is_ok(), "a broker has one node");
     }
 

@@ -25,7 +25,12 @@ impl Peers {
     ///
     /// # Errors
     /// See [`DialError`].
-    pub async fn dial(&self, to: BrokerId, purpose: Purpose, frame_bytes_max: usize) -> Result<Connection, DialError> {
+    pub(crate) async fn dial(
+        &self,
+        to: BrokerId,
+        purpose: Purpose,
+        frame_bytes_max: usize,
+    ) -> Result<Connection, DialError> {
         let (host, port) = self.addresses.get(&to).ok_or(DialError::Unknown(to))?;
         let hello = Hello {
             format: PEER_FORMAT,

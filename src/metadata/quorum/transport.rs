@@ -25,7 +25,7 @@ use crate::metadata::request::Request;
 use crate::model::BrokerId;
 use crate::peer::hello::Hello;
 
-pub struct Transport {
+pub(crate) struct Transport {
     node: Rc<Node>,
     peers: Rc<Peers>,
     outgoing: BTreeMap<u64, Rc<VoterStream>>,
@@ -35,7 +35,7 @@ pub struct Transport {
 
 /// Why a peer's stream ended.
 #[derive(Debug, thiserror::Error)]
-pub enum StreamError {
+pub(crate) enum StreamError {
     /// The socket failed, or a frame is damaged.
     #[error(transparent)]
     Frame(#[from] PeerFrameError),
@@ -62,7 +62,7 @@ struct Assembly {
 
 impl Transport {
     /// Keeps a stream to every other voter while the node runs.
-    pub fn start(node: Rc<Node>, peers: Rc<Peers>) -> Rc<Transport> {
+    pub(crate) fn start(node: Rc<Node>, peers: Rc<Peers>) -> Rc<Transport> {
         let image = node.image();
         let others = image.voters().values().filter(|voter| voter.node_id != peers.local.node);
         let outgoing = others
@@ -90,7 +90,7 @@ impl Transport {
     ///
     /// # Errors
     /// A text for the peer: why it is not admitted.
-    pub fn admit(&self, hello: &Hello) -> Result<u64, String> {
+    pub(crate) fn admit(&self, hello: &Hello) -> Result<u64, String> {
         let (image, BrokerId(node_id)) = (self.node.image(), hello.node);
         let voter = image.voter(hello.node);
         let voter = voter.ok_or_else(|| format!("broker {node_id} has no vote in cluster {}", image.cluster_id()))?;
@@ -127,7 +127,7 @@ impl Transport {
     ///
     /// # Errors
     /// See [`StreamError`]; the caller must close the stream.
-    pub async fn receive(&self, raft_id: u64, stream: ReadHalf) -> Result<(), StreamError> {
+    pub(crate) async fn receive(&self, raft_id: u64, stream: ReadHalf) -> Result<(), StreamError> {
         let number = {
             let mut streams = self.incoming.borrow_mut();
             let latest = streams.entry(raft_id).or_default();

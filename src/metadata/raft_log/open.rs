@@ -19,7 +19,7 @@ use super::{Identity, OpenError, snapshot};
 use crate::metadata::image::{Image, Voter};
 
 /// Index and term of the initial snapshot. Each node of a group writes it locally, not as a copy from the leader.
-pub const BOOTSTRAP: (u64, u64) = (1, 1);
+pub(crate) const BOOTSTRAP: (u64, u64) = (1, 1);
 
 /// The opened state of a node.
 pub struct Opened {
@@ -59,7 +59,7 @@ pub async fn open(
 }
 
 /// Whether `dir` has the state of a voter. If not, [`open`] bootstraps.
-pub async fn has_state(disk: &Disk, dir: &Path) -> Result<bool, OpenError> {
+pub(crate) async fn has_state(disk: &Disk, dir: &Path) -> Result<bool, OpenError> {
     Ok(disk.exists(&log_path(dir)).await?)
 }
 
@@ -67,7 +67,7 @@ pub async fn has_state(disk: &Disk, dir: &Path) -> Result<bool, OpenError> {
 ///
 /// # Errors
 /// As [`open`].
-pub async fn last_index(disk: &Disk, dir: &Path) -> Result<u64, OpenError> {
+pub(crate) async fn last_index(disk: &Disk, dir: &Path) -> Result<u64, OpenError> {
     let log = read_log(disk, dir).await?;
     Ok(log.tail.last_index().max(snapshot::newest(&disk.list(dir).await?).unwrap_or(0)))
 }
@@ -77,7 +77,12 @@ pub async fn last_index(disk: &Disk, dir: &Path) -> Result<u64, OpenError> {
 ///
 /// # Errors
 /// As [`open`].
-pub async fn install(disk: &Disk, dir: &Path, identity: &Identity, held: &SnapshotImage) -> Result<(), OpenError> {
+pub(crate) async fn install(
+    disk: &Disk,
+    dir: &Path,
+    identity: &Identity,
+    held: &SnapshotImage,
+) -> Result<(), OpenError> {
     let log = read_log(disk, dir).await?;
     begin(disk, dir, identity, log.start.raft_id, &hard_state(&log, held), held).await.map(drop)
 }

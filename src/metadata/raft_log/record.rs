@@ -13,7 +13,7 @@ use crate::model::{BrokerId, Id};
 /// Size of a record's header in bytes; records are aligned to it.
 pub const RECORD_ALIGN: usize = 32;
 /// The unit that a device writes completely or not at all. No header crosses the boundary of a sector.
-pub const SECTOR_BYTES: u64 = 512;
+pub(crate) const SECTOR_BYTES: u64 = 512;
 const MAGIC: u32 = u32::from_le_bytes(*b"CkRL");
 const LAST_OF_WRITE: u64 = 1 << 63;
 /// The version of the format that this build writes, and the newest that it reads.
@@ -190,7 +190,7 @@ impl LogRecord {
         }
     }
 
-    pub fn to_payload(&self) -> Vec<u8> {
+    pub(crate) fn to_payload(&self) -> Vec<u8> {
         self.encode_to_vec()
     }
 
@@ -214,7 +214,7 @@ impl LogRecord {
     }
 
     /// The entries, converted to raft's type.
-    pub fn raft_entries(self) -> impl Iterator<Item = Entry> {
+    pub(crate) fn raft_entries(self) -> impl Iterator<Item = Entry> {
         (self.first_index..).zip(self.entries).map(|(index, record)| {
             let mut entry = Entry::default();
             entry.set_entry_type(match record.kind {
@@ -246,7 +246,7 @@ impl LogStart {
     }
 
     /// Whether this build can read the log.
-    pub fn is_readable(&self) -> bool {
+    pub(crate) fn is_readable(&self) -> bool {
         self.format == LOG_FORMAT
     }
 

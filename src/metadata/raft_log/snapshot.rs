@@ -32,33 +32,33 @@ struct SnapshotRecord {
 }
 
 /// The name of the snapshot that ends with entry `index`.
-pub fn file_name(index: u64) -> String {
+pub(crate) fn file_name(index: u64) -> String {
     format!("{NAME_PREFIX}{index:020}")
 }
 
-pub fn snapshot_path(dir: &Path, index: u64) -> PathBuf {
+pub(crate) fn snapshot_path(dir: &Path, index: u64) -> PathBuf {
     dir.join(file_name(index))
 }
 
 /// The index in a snapshot's file name.
-pub fn index_in_name(name: &str) -> Option<u64> {
+pub(crate) fn index_in_name(name: &str) -> Option<u64> {
     name.strip_prefix(NAME_PREFIX).filter(|digits| digits.len() == 20)?.parse().ok()
 }
 
 /// The index of the newest snapshot among a directory's entries.
-pub fn newest(entries: &[DirEntry]) -> Option<u64> {
+pub(crate) fn newest(entries: &[DirEntry]) -> Option<u64> {
     entries.iter().filter_map(|entry| index_in_name(&entry.name)).max()
 }
 
 /// Maximum size of an image in a snapshot, in bytes: a larger file could not be read back. The rest of the file is
 /// small.
-pub const IMAGE_BYTES_MAX: usize = SMALL_FILE_BYTES_MAX as usize - (1 << 20);
+pub(crate) const IMAGE_BYTES_MAX: usize = SMALL_FILE_BYTES_MAX as usize - (1 << 20);
 
 /// Writes a snapshot, durably.
 ///
 /// # Errors
 /// Errors of the disk; after a shortage, call it again. A snapshot above [`SMALL_FILE_BYTES_MAX`] is not written.
-pub async fn write(disk: &Disk, dir: &Path, snapshot: &SnapshotImage) -> Result<(), DiskError> {
+pub(crate) async fn write(disk: &Disk, dir: &Path, snapshot: &SnapshotImage) -> Result<(), DiskError> {
     let path = snapshot_path(dir, snapshot.index);
     let contents = to_bytes(snapshot);
     if contents.len() as u64 > SMALL_FILE_BYTES_MAX {
@@ -72,7 +72,7 @@ pub async fn write(disk: &Disk, dir: &Path, snapshot: &SnapshotImage) -> Result<
 ///
 /// # Errors
 /// Errors of the disk, or [`OpenError::Corrupt`].
-pub async fn read(disk: &Disk, dir: &Path, index: u64) -> Result<SnapshotImage, OpenError> {
+pub(crate) async fn read(disk: &Disk, dir: &Path, index: u64) -> Result<SnapshotImage, OpenError> {
     let path = snapshot_path(dir, index);
     let bytes = disk.read_small(&path).await?;
     let snapshot = from_bytes(&bytes).map_err(|reason| OpenError::corrupt(&path, 0, reason))?;
@@ -86,7 +86,7 @@ pub async fn read(disk: &Disk, dir: &Path, index: u64) -> Result<SnapshotImage, 
 ///
 /// # Errors
 /// Errors of the disk; the remaining snapshots are removed next time.
-pub async fn remove_older(disk: &Disk, dir: &Path, index: u64) -> Result<(), DiskError> {
+pub(crate) async fn remove_older(disk: &Disk, dir: &Path, index: u64) -> Result<(), DiskError> {
     for entry in disk.list(dir).await? {
         if index_in_name(&entry.name).is_some_and(|other| other < index) {
             disk.remove(&dir.join(&entry.name)).await?;
@@ -99,7 +99,7 @@ pub async fn remove_older(disk: &Disk, dir: &Path, index: u64) -> Result<(), Dis
 ///
 /// # Errors
 /// Errors of the disk.
-pub async fn remove_unfinished(disk: &Disk, dir: &Path) -> Result<(), DiskError> {
+pub(crate) async fn remove_unfinished(disk: &Disk, dir: &Path) -> Result<(), DiskError> {
     for entry in disk.list(dir).await? {
         if entry.name.starts_with(NAME_PREFIX) && index_in_name(&entry.name).is_none() {
             disk.remove(&dir.join(&entry.name)).await?;
@@ -109,7 +109,7 @@ pub async fn remove_unfinished(disk: &Disk, dir: &Path) -> Result<(), DiskError>
 }
 
 /// Encodes a snapshot file: `MAGIC, payload bytes u32, CRC-32C u32, payload`; integers are little-endian.
-pub fn to_bytes(snapshot: &SnapshotImage) -> Vec<u8> {
+pub(crate) fn to_bytes(snapshot: &SnapshotImage) -> Vec<u8> {
     let record = SnapshotRecord {
         index: snapshot.index,
         term: snapshot.term,
@@ -129,7 +129,7 @@ pub fn to_bytes(snapshot: &SnapshotImage) -> Vec<u8> {
 ///
 /// # Errors
 /// What is wrong with the file. The image in it is not checked.
-pub fn from_bytes(bytes: &[u8]) -> Result<SnapshotImage, String> {
+pub(crate) fn from_bytes(bytes: &[u8]) -> Result<SnapshotImage, String> {
     let (header, payload) = bytes.split_at_checked(HEADER_BYTES).ok_or("shorter than its header")?;
     if &header[..8] != MAGIC {
         return Err("no snapshot of a format that this build knows".to_owned());

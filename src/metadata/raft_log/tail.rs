@@ -14,14 +14,14 @@ use raft::eraftpb::{ConfState, Entry, HardState, Snapshot};
 use raft::{GetEntriesContext, RaftState, Storage, StorageError};
 
 /// Maximum size of the applied entries that stay in memory, in bytes.
-pub const TAIL_BYTES_MAX: usize = 4 << 20;
+pub(crate) const TAIL_BYTES_MAX: usize = 4 << 20;
 /// The same limit while a connected follower still needs the entries. It is higher, because a snapshot for the follower
 /// would be more expensive.
-pub const TAIL_BYTES_FOR_SLOW_MAX: usize = 32 << 20;
+pub(crate) const TAIL_BYTES_FOR_SLOW_MAX: usize = 32 << 20;
 
 /// A snapshot in the form in which followers get it.
 #[derive(Clone, Debug, PartialEq)]
-pub struct SnapshotImage {
+pub(crate) struct SnapshotImage {
     /// Index of the last entry that it includes.
     pub index: u64,
     pub term: u64,
@@ -53,21 +53,21 @@ impl Tail {
         &self.hard_state
     }
 
-    pub fn set_hard_state(&mut self, hard_state: HardState) {
+    pub(crate) fn set_hard_state(&mut self, hard_state: HardState) {
         self.hard_state = hard_state;
     }
 
-    pub fn conf_state(&self) -> &ConfState {
+    pub(crate) fn conf_state(&self) -> &ConfState {
         &self.conf_state
     }
 
     /// Index of the last entry, or of the one before the tail if the tail is empty.
-    pub fn last_index(&self) -> u64 {
+    pub(crate) fn last_index(&self) -> u64 {
         self.truncated.0 + self.entries.len() as u64
     }
 
     /// Term of the last entry.
-    pub fn last_term(&self) -> u64 {
+    pub(crate) fn last_term(&self) -> u64 {
         self.entries.back().map_or(self.truncated.1, |entry| entry.term)
     }
 
@@ -99,7 +99,7 @@ impl Tail {
     }
 
     /// The term of an entry, if it is in the tail or just before it.
-    pub fn term_of(&self, index: u64) -> Option<u64> {
+    pub(crate) fn term_of(&self, index: u64) -> Option<u64> {
         if index == self.truncated.0 {
             return Some(self.truncated.1);
         }
@@ -117,7 +117,7 @@ impl Tail {
     }
 
     /// Drops all entries: a snapshot from the leader replaces them.
-    pub fn restart_at(&mut self, snapshot: SnapshotImage) {
+    pub(crate) fn restart_at(&mut self, snapshot: SnapshotImage) {
         self.entries.clear();
         self.bytes = 0;
         self.truncated = (snapshot.index, snapshot.term);
@@ -128,21 +128,21 @@ impl Tail {
     }
 
     /// The last snapshot, for followers.
-    pub fn snapshot_image(&self) -> Option<&SnapshotImage> {
+    pub(crate) fn snapshot_image(&self) -> Option<&SnapshotImage> {
         self.snapshot.as_ref()
     }
 
-    pub fn set_snapshot(&mut self, snapshot: SnapshotImage) {
+    pub(crate) fn set_snapshot(&mut self, snapshot: SnapshotImage) {
         self.snapshot = Some(snapshot);
     }
 
     /// Whether a follower needed a snapshot that did not exist.
-    pub fn snapshot_is_wanted(&self) -> bool {
+    pub(crate) fn snapshot_is_wanted(&self) -> bool {
         self.snapshot_wanted.get()
     }
 
     /// Like [`Tail::snapshot_is_wanted`], but clears the flag.
-    pub fn take_snapshot_wanted(&self) -> bool {
+    pub(crate) fn take_snapshot_wanted(&self) -> bool {
         self.snapshot_wanted.take()
     }
 }

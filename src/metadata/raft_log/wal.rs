@@ -23,12 +23,12 @@ pub struct Wal {
     next_write: u64,
 }
 
-pub fn log_path(dir: &Path) -> PathBuf {
+pub(crate) fn log_path(dir: &Path) -> PathBuf {
     dir.join("raft.log")
 }
 
 /// The path of the next log, before it is renamed.
-pub fn new_log_path(dir: &Path) -> PathBuf {
+pub(crate) fn new_log_path(dir: &Path) -> PathBuf {
     dir.join("raft.log.new")
 }
 
@@ -46,7 +46,7 @@ impl Wal {
 
     /// Replaces the old log with this one. After an error, a restart may find either log. After a shortage
     /// ([`DiskError::is_shortage`]), call it again.
-    pub async fn take_place(&mut self) -> Result<(), DiskError> {
+    pub(crate) async fn take_place(&mut self) -> Result<(), DiskError> {
         if let Some(staged) = &mut self.staged {
             staged.commit().await?;
             self.file.reopened(staged.open().await?);
@@ -79,12 +79,12 @@ impl Wal {
     }
 
     /// Makes room for `bytes` more. After a lack of space nothing has changed, and the caller may try again.
-    pub async fn reserve(&mut self, bytes: u64) -> Result<(), DiskError> {
+    pub(crate) async fn reserve(&mut self, bytes: u64) -> Result<(), DiskError> {
         self.file.reserve(bytes).await
     }
 
     /// Makes some room in advance. Call it when no record waits to be written.
-    pub async fn prewrite(&mut self) -> Result<(), DiskError> {
+    pub(crate) async fn prewrite(&mut self) -> Result<(), DiskError> {
         self.reserve(ZEROS_BYTES / 2).await
     }
 

@@ -70,6 +70,7 @@ impl Tasks {
         self.tasks.remove(&(id.executor, id.number));
     }
 
+    #[cfg(test)]
     pub(super) fn count_of(&self, executor: usize) -> usize {
         self.tasks.range((executor, 0)..=(executor, u64::MAX)).count()
     }

@@ -27,7 +27,7 @@ impl LeaderStream {
 
 impl Shard {
     /// Waits until `concerned` is false for every suspected leader, or no leader is suspected any more.
-    pub async fn await_successors(&self, concerned: impl Fn(&Image, BrokerId) -> bool) {
+    pub(crate) async fn await_successors(&self, concerned: impl Fn(&Image, BrokerId) -> bool) {
         loop {
             let (now, image) = (self.rt.now(), self.image());
             let until = {

@@ -13,7 +13,7 @@ use crate::shard::Shard;
 
 impl Shard {
     /// A producer's batch for `topic` was refused.
-    pub fn on_timestamps_refused(&self, topic: &Arc<str>, batch: &[u8]) {
+    pub(crate) fn on_timestamps_refused(&self, topic: &Arc<str>, batch: &[u8]) {
         let records = BatchHeader::parse(batch).map_or(0, |header| u64::try_from(header.record_count).unwrap_or(0));
         self.housekeeping
             .timestamps_refused

@@ -27,7 +27,7 @@ use uuid::Uuid;
 use super::controller::{Controller, publish, serve_metadata};
 use super::rig::{config, id};
 use crate::limits;
-use crate::local::{self, Queue};
+use crate::local;
 use crate::mesh::{self, Caller, Mesh, ReplyFuture};
 use crate::message::{
     Core, DeleteRecordsError, DeleteRecordsPart, ProduceOrder, ProduceOutcome, ProducePart, ReplicaStream, Request,
@@ -153,14 +153,14 @@ impl Cluster {
             assert!(served.set(shard.clone()).is_ok());
             process.shards.push(shard);
         }
-        let publications = Queue::new(1024);
+        let (subscriber, publications) = tokio::sync::mpsc::unbounded_channel();
         {
             let controller = &mut *self.controller.borrow_mut();
             let delta = Delta::between(&Image::empty("", []), &controller.image);
             let first = Publication { image: controller.image.clone(), delta: Arc::new(delta) };
-            assert!(publications.try_push(first).is_ok());
+            assert!(subscriber.send(first).is_ok());
             controller.subscribers.retain(|(id, _)| *id != broker);
-            controller.subscribers.push((broker, publications.clone()));
+            controller.subscribers.push((broker, subscriber));
         }
         rt.spawn(publish(mesh.clone(), shards, publications));
         let address = SocketAddr::new(ip, PEER_PORT);

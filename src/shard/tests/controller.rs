@@ -5,9 +5,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender};
+
 use super::cluster::Cluster;
 use super::rig::id;
-use crate::local::Queue;
 use crate::mesh::{Caller, Mesh};
 use crate::message::{Core, MetadataRequest, Request};
 use crate::metadata::change::{
@@ -27,7 +28,7 @@ type Answer = Result<metadata_request::Reply, SubmitError>;
 /// The metadata, and the brokers that get its changes.
 pub(super) struct Controller {
     pub(super) image: Arc<Image>,
-    pub(super) subscribers: Vec<(i32, Queue<Publication>)>,
+    pub(super) subscribers: Vec<(i32, UnboundedSender<Publication>)>,
     /// Does the controller answer proposals?
     pub(super) answers: bool,
     /// The number of reports of failed logs that still get lost.
@@ -134,7 +135,7 @@ impl Controller {
         self.image = Arc::new(image);
         let publication = Publication { image: self.image.clone(), delta: Arc::new(delta) };
         for (_, publications) in &self.subscribers {
-            assert!(publications.try_push(publication.clone()).is_ok(), "there is room");
+            assert!(publications.send(publication.clone()).is_ok(), "the broker runs");
         }
     }
 
@@ -211,8 +212,8 @@ pub(super) fn serve_metadata(
 }
 
 /// Passes publications on to a broker's shards. Each is sent only after all shards have applied the previous one.
-pub(super) async fn publish(mesh: Mesh, shards: usize, publications: Queue<Publication>) {
-    while let Some(publication) = publications.pop().await {
+pub(super) async fn publish(mesh: Mesh, shards: usize, mut publications: UnboundedReceiver<Publication>) {
+    while let Some(publication) = publications.recv().await {
         let calls = (0..shards).map(|shard| mesh.call(Core::Shard(ShardId(shard)), publication.clone()));
         futures_util::future::join_all(calls).await;
     }

@@ -100,7 +100,8 @@ impl BatchBuilder {
     }
 
     /// Bytes of the records so far, uncompressed.
-    pub fn records_bytes(&self) -> usize {
+    #[cfg(test)]
+    pub(crate) fn records_bytes(&self) -> usize {
         self.records.len()
     }
 

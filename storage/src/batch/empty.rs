@@ -15,7 +15,7 @@ use crate::ids::{LeaderEpoch, ProducerId};
 
 impl BatchHeader {
     /// Does the batch only stand for offsets whose records compaction has removed?
-    pub fn is_gap(&self) -> bool {
+    pub(crate) fn is_gap(&self) -> bool {
         self.record_count == 0 && self.producer_id.0 < 0 && !self.is_control()
     }
 

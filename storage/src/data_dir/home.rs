@@ -42,7 +42,7 @@ impl Home {
     pub(crate) fn missing(path: &Path, topic_id: TopicId) -> Home {
         Home { path: path.to_owned(), awaits: Cell::new(Some(topic_id)) }
     }
-    pub fn is_made(&self) -> bool {
+    pub(crate) fn is_made(&self) -> bool {
         self.awaits.get().is_none()
     }
     /// Creates the directory durably, unless it exists.

@@ -11,7 +11,7 @@ use super::kafka_id;
 use uuid::Uuid;
 
 /// Version of the layout of everything in a data directory. A broker reads its own version and older ones.
-pub const FORMAT_VERSION: u32 = 1;
+pub(crate) const FORMAT_VERSION: u32 = 1;
 
 /// The broker that a data directory belongs to.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,7 +39,7 @@ pub enum Mismatch {
 }
 
 impl Identity {
-    pub fn to_properties(&self) -> String {
+    pub(crate) fn to_properties(&self) -> String {
         let cluster = self.cluster_id.as_ref().map(|id| format!("cluster.id={id}\n")).unwrap_or_default();
         format!(
             "version=1\n{cluster}node.id={}\ndirectory.id={}\nchronik.format.version={FORMAT_VERSION}\n",

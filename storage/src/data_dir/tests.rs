@@ -59,10 +59,10 @@ fn a_directory_is_used_by_one_process() {
     let (sim, disk) = new_disk(1);
     sim_block_on(&sim, async {
         let first = open(&disk).await.unwrap();
-        assert!(first.holds_lock());
+        assert!(first._lock.is_some());
         assert!(refusal(open(&disk).await).contains("held by another process"));
         let shard = DataDir::attach(&disk, first.path(), first.identity(), Default::default());
-        assert!(!shard.holds_lock() && shard.partitions_path() == first.partitions_path());
+        assert!(shard._lock.is_none() && shard.partitions_path() == first.partitions_path());
         drop(first);
         open(&disk).await.unwrap();
     });

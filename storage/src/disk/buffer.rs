@@ -37,7 +37,7 @@ impl IoBuffer {
         if is_used { buffer.filled_with(0) } else { buffer }
     }
     /// A copy of `bytes` (not empty), filled up with zeros to whole blocks.
-    pub fn padded(bytes: &[u8]) -> IoBuffer {
+    pub(crate) fn padded(bytes: &[u8]) -> IoBuffer {
         let mut buffer = IoBuffer::uncleared(bytes.len().next_multiple_of(BLOCK_BYTES));
         let (used, padding) = buffer.split_at_mut(bytes.len());
         used.copy_from_slice(bytes);
@@ -46,7 +46,7 @@ impl IoBuffer {
     }
     /// A buffer of `bytes` with arbitrary contents, such as data of earlier writes. The caller must fill or clear every
     /// byte that it passes on.
-    pub fn uncleared(bytes: usize) -> IoBuffer {
+    pub(crate) fn uncleared(bytes: usize) -> IoBuffer {
         let (buffer, _) = IoBuffer::taken(bytes);
         // Makes unfilled bytes visible in tests, where most memory is new and would be zeros.
         if cfg!(debug_assertions) { buffer.filled_with(0xa5) } else { buffer }

@@ -48,7 +48,7 @@ impl DiskError {
     }
     /// Can the operation be tried again, because it has changed nothing? True for a shortage, which passes, and for a
     /// failed read.
-    pub fn can_be_retried(&self) -> bool {
+    pub(crate) fn can_be_retried(&self) -> bool {
         let only_looks = matches!(self.operation, "read" | "size");
         self.is_shortage() || only_looks && matches!(self.reason, DiskErrorReason::Io(_))
     }

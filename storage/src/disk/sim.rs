@@ -17,7 +17,7 @@ mod tests;
 mod tree;
 mod world;
 
-pub use face::{SimFile, SimLock};
+pub(crate) use face::{SimFile, SimLock};
 pub use faults::{Fault, FaultOn};
 
 use image::SimInode;

@@ -17,20 +17,20 @@ const START_AT: usize = 16;
 const NAME_AT: usize = 48;
 
 /// Writes marks to the device that keeps the log.
-pub struct Marker {
+pub(crate) struct Marker {
     control: File,
     device: &'static str,
 }
 
 impl Marker {
     /// `device`: the name of the device that keeps the log.
-    pub fn open(device: &'static str) -> Self {
+    pub(crate) fn open(device: &'static str) -> Self {
         let control = File::options().read(true).write(true).open("/dev/mapper/control").expect("the device mapper");
         Self { control, device }
     }
 
     /// Writes a text without spaces into the log, after everything that was flushed before.
-    pub fn mark(&self, text: &str) {
+    pub(crate) fn mark(&self, text: &str) {
         let message = format!("mark {text}\0");
         let mut request = vec![0; HEAD_BYTES + size_of::<u64>()];
         request.extend(message.as_bytes());

@@ -18,7 +18,7 @@ const PROGRAM: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/black_box/supp
 
 /// What the disk does. The values are the letters that the serving program (`bad_disk.c`) understands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Behaviour {
+pub(crate) enum Behaviour {
     /// All operations succeed.
     Works = b'w' as isize,
     /// No operation completes.
@@ -27,7 +27,7 @@ pub enum Behaviour {
     IsUnreadable = b'r' as isize,
 }
 
-pub struct BadDisk {
+pub(crate) struct BadDisk {
     image: Option<Image>,
     server: Child,
     folder: tempfile::TempDir,
@@ -35,7 +35,7 @@ pub struct BadDisk {
 
 impl BadDisk {
     /// Makes and mounts a disk of this size.
-    pub fn mounted(bytes: u64) -> Self {
+    pub(crate) fn mounted(bytes: u64) -> Self {
         let folder =
             tempfile::Builder::new().prefix("bad-disk-").tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a folder");
         let at = |name: &str| folder.path().join(name);
@@ -56,12 +56,12 @@ impl BadDisk {
     }
 
     /// Where the disk is mounted.
-    pub fn path(&self) -> PathBuf {
+    pub(crate) fn path(&self) -> PathBuf {
         self.image.as_ref().expect("it is mounted").path()
     }
 
     /// Changes what the disk does from now on.
-    pub fn set(&self, behaviour: Behaviour) {
+    pub(crate) fn set(&self, behaviour: Behaviour) {
         use std::os::unix::fs::FileExt;
         // Written in place, because the program has the file open.
         let control = File::options().write(true).open(self.folder.path().join("control")).expect("it was made");

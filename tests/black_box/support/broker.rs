@@ -21,7 +21,7 @@ const START_LIMIT: Duration = Duration::from_secs(30);
 
 /// How a broker differs from the defaults.
 #[derive(Clone, Debug, Default)]
-pub struct Options {
+pub(crate) struct Options {
     /// Passed as `--set name=value`.
     pub settings: Vec<String>,
     /// The data directory, if it is not in the broker's own folder.
@@ -38,7 +38,7 @@ pub struct Options {
 }
 
 /// A broker with its data. Its process may be running or not.
-pub struct Broker {
+pub(crate) struct Broker {
     options: Options,
     port: u16,
     home: tempfile::TempDir,
@@ -47,32 +47,32 @@ pub struct Broker {
 
 impl Broker {
     /// Starts a broker with the defaults.
-    pub fn start() -> Self {
+    pub(crate) fn start() -> Self {
         Self::start_with(Options::default())
     }
 
     /// Starts a broker and waits until it is ready.
-    pub fn start_with(options: Options) -> Self {
+    pub(crate) fn start_with(options: Options) -> Self {
         let mut broker = Self::new(options);
         broker.launch();
         broker
     }
 
     /// A broker that is not started yet.
-    pub fn new(options: Options) -> Self {
+    pub(crate) fn new(options: Options) -> Self {
         let home =
             tempfile::Builder::new().prefix("broker-").tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a folder");
         Self { options, port: free_port(), home, child: None }
     }
 
     /// Starts the process and waits until it is ready. Also starts it again after [`Self::kill`] or [`Self::stop`].
-    pub fn launch(&mut self) {
+    pub(crate) fn launch(&mut self) {
         self.launch_only();
         self.await_ready();
     }
 
     /// Waits until the launched process is ready.
-    pub fn await_ready(&mut self) {
+    pub(crate) fn await_ready(&mut self) {
         eventually(START_LIMIT, "the broker is ready", || {
             let child = self.child.as_mut().expect("it was just started");
             let ended = child.try_wait().expect("our own child");
@@ -82,7 +82,7 @@ impl Broker {
     }
 
     /// Starts the process without waiting until it is ready.
-    pub fn launch_only(&mut self) {
+    pub(crate) fn launch_only(&mut self) {
         assert!(self.child.is_none(), "it runs already");
         let log = File::options().create(true).append(true).open(self.log_path()).expect("the log can be written");
         let mut command = server_command(&self.options);
@@ -101,29 +101,29 @@ impl Broker {
     }
 
     /// Runs a server that must refuse to start, until it ends. Returns its exit status and its output.
-    pub fn run_to_end(arguments: &[&str], limit: Duration) -> (ExitStatus, String) {
+    pub(crate) fn run_to_end(arguments: &[&str], limit: Duration) -> (ExitStatus, String) {
         let mut command = server_command(&Options::default());
         command.args(arguments).stdin(Stdio::null());
         let output = super::clients::run(command, &[], limit);
         (output.status, format!("{}{}", output.stdout, output.stderr))
     }
 
-    pub fn is_running(&mut self) -> bool {
+    pub(crate) fn is_running(&mut self) -> bool {
         self.child.as_mut().is_some_and(|child| child.try_wait().expect("our own child").is_none())
     }
 
     /// Whether `/stoppable` answers with status 200.
-    pub fn is_stoppable(&self) -> bool {
+    pub(crate) fn is_stoppable(&self) -> bool {
         self.admin_get("/stoppable").is_some_and(|answer| answer.starts_with("HTTP/1.1 200"))
     }
 
     /// Whether `/ready` answers with status 200.
-    pub fn is_ready(&self) -> bool {
+    pub(crate) fn is_ready(&self) -> bool {
         self.admin_get("/ready").is_some_and(|answer| answer.starts_with("HTTP/1.1 200"))
     }
 
     /// The response of the admin listener, including its headers; `None`: there was none.
-    pub fn admin_get(&self, path: &str) -> Option<String> {
+    pub(crate) fn admin_get(&self, path: &str) -> Option<String> {
         let address = SocketAddr::from((self.address(), self.port + ADMIN_OFFSET));
         let mut stream = TcpStream::connect_timeout(&address, Duration::from_secs(1)).ok()?;
         stream.set_read_timeout(Some(Duration::from_secs(5))).ok()?;
@@ -134,19 +134,19 @@ impl Broker {
     }
 
     /// Sends SIGTERM and returns how the process ended. Panics if the process still runs after `limit`.
-    pub fn stop(&mut self, limit: Duration) -> ExitStatus {
+    pub(crate) fn stop(&mut self, limit: Duration) -> ExitStatus {
         self.signal(libc::SIGTERM);
         self.wait(limit)
     }
 
     /// Sends SIGKILL and waits until the process has ended.
-    pub fn kill(&mut self) {
+    pub(crate) fn kill(&mut self) {
         self.signal(libc::SIGKILL);
         self.wait(Duration::from_secs(20));
     }
 
     /// Sends SIGKILL, unless the process has already ended.
-    pub fn kill_if_running(&mut self) {
+    pub(crate) fn kill_if_running(&mut self) {
         if self.is_running() {
             self.kill();
         }
@@ -154,7 +154,7 @@ impl Broker {
     }
 
     /// Waits until the process has ended. Panics if it still runs after `limit`.
-    pub fn wait(&mut self, limit: Duration) -> ExitStatus {
+    pub(crate) fn wait(&mut self, limit: Duration) -> ExitStatus {
         let status = eventually(limit, "the broker has ended", || {
             self.child.as_mut().expect("it was started").try_wait().expect("our own child")
         });
@@ -162,18 +162,18 @@ impl Broker {
         status
     }
 
-    pub fn signal(&self, signal: i32) {
+    pub(crate) fn signal(&self, signal: i32) {
         let pid = i32::try_from(self.pid()).expect("a pid fits");
         // SAFETY: plain system call; the pid is of a child that has not been waited for.
         assert_eq!(unsafe { libc::kill(pid, signal) }, 0, "our own child can be signalled");
     }
 
-    pub fn pid(&self) -> u32 {
+    pub(crate) fn pid(&self) -> u32 {
         self.child.as_ref().expect("it runs").id()
     }
 
     /// `host:port` for clients.
-    pub fn bootstrap(&self) -> String {
+    pub(crate) fn bootstrap(&self) -> String {
         format!("{}:{}", self.address(), self.port)
     }
 
@@ -181,25 +181,25 @@ impl Broker {
         self.options.machine.as_ref().map_or(Ipv4Addr::LOCALHOST, |machine| machine.address)
     }
 
-    pub fn port(&self) -> u16 {
+    pub(crate) fn port(&self) -> u16 {
         self.port
     }
 
-    pub fn data_dir(&self) -> PathBuf {
+    pub(crate) fn data_dir(&self) -> PathBuf {
         self.options.data_dir.clone().unwrap_or_else(|| self.home.path().join("data"))
     }
 
-    pub fn partition_dir(&self, topic: &str, partition: i32) -> PathBuf {
+    pub(crate) fn partition_dir(&self, topic: &str, partition: i32) -> PathBuf {
         self.data_dir().join("partitions").join(format!("{topic}-{partition}"))
     }
 
     /// Everything that the broker has logged, in all its runs.
-    pub fn log(&self) -> String {
+    pub(crate) fn log(&self) -> String {
         fs::read_to_string(self.log_path()).unwrap_or_default()
     }
 
     /// The last lines of [`Self::log`]; after a panic, also all lines since its message.
-    pub fn log_tail(&self) -> String {
+    pub(crate) fn log_tail(&self) -> String {
         let log = self.log();
         let lines: Vec<&str> = log.lines().collect();
         let last = lines.len().saturating_sub(40);
@@ -212,7 +212,7 @@ impl Broker {
     }
 
     /// CPU time that the process has used, user and system, in seconds.
-    pub fn cpu_seconds(&self) -> f64 {
+    pub(crate) fn cpu_seconds(&self) -> f64 {
         let stat = fs::read_to_string(format!("/proc/{}/stat", self.pid())).expect("it runs");
         let fields: Vec<&str> = stat.rsplit(") ").next().expect("a name in brackets").split(' ').collect();
         let ticks: f64 = [11, 12].iter().map(|index: &usize| fields[*index].parse::<f64>().expect("a number")).sum();
@@ -221,7 +221,7 @@ impl Broker {
     }
 
     /// Every series of `/metrics` and its value.
-    pub fn scrape(&self) -> BTreeMap<String, f64> {
+    pub(crate) fn scrape(&self) -> BTreeMap<String, f64> {
         let answer = self.admin_get("/metrics").expect("an answer");
         let (head, body) = answer.split_once("\r\n\r\n").expect("a head and a body");
         assert!(head.starts_with("HTTP/1.1 200"), "{head}");
@@ -231,20 +231,20 @@ impl Broker {
     }
 
     /// Memory that requests hold, in bytes, from `/metrics`; the value may be a few seconds old.
-    pub fn request_bytes(&self) -> f64 {
+    pub(crate) fn request_bytes(&self) -> f64 {
         let is_held = |series: &str| series.starts_with("chronik_memory_used_bytes") && series.contains("requests");
         self.scrape().into_iter().filter(|(series, _)| is_held(series)).map(|(_, bytes)| bytes).sum()
     }
 
     /// How many sockets the process has open, to clients, other brokers and itself.
-    pub fn open_sockets(&self) -> usize {
+    pub(crate) fn open_sockets(&self) -> usize {
         let open = fs::read_dir(format!("/proc/{}/fd", self.pid())).expect("it runs");
         // A descriptor that was closed meanwhile is skipped.
         let names = open.filter_map(|entry| fs::read_link(entry.ok()?.path()).ok());
         names.filter(|name| name.to_string_lossy().starts_with("socket:")).count()
     }
 
-    pub fn resident_bytes(&self) -> u64 {
+    pub(crate) fn resident_bytes(&self) -> u64 {
         let status = fs::read_to_string(format!("/proc/{}/status", self.pid())).expect("it runs");
         let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).expect("the kernel says");
         line.trim().trim_end_matches(" kB").parse::<u64>().expect("a number") * 1024
@@ -287,14 +287,14 @@ fn server_command(Options { machine, launcher, .. }: &Options) -> Command {
 }
 
 /// The server under test.
-pub fn server() -> PathBuf {
+pub(crate) fn server() -> PathBuf {
     std::env::var_os("CHRONIK_TEST_SERVER")
         .map_or_else(|| Path::new(env!("CARGO_BIN_EXE_chronik-server")).to_path_buf(), PathBuf::from)
 }
 
 /// A port that is free now, as is the one for its admin listener. Ports are below the ephemeral range, and no port is
 /// returned twice in this process.
-pub fn free_port() -> u16 {
+pub(crate) fn free_port() -> u16 {
     static NEXT: AtomicU16 = AtomicU16::new(0);
     let start = u16::try_from(std::process::id() % 200).expect("below 200") * 20;
     for _ in 0..4000 {

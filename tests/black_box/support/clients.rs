@@ -14,18 +14,18 @@ use super::{guard, skipped};
 /// A foreign client that runs longer than this is stuck.
 const LIMIT: Duration = Duration::from_secs(90);
 
-pub struct Output {
+pub(crate) struct Output {
     pub status: ExitStatus,
     pub stdout: String,
     pub stderr: String,
 }
 
-pub struct KafkaTools {
+pub(crate) struct KafkaTools {
     jars: PathBuf,
 }
 
 /// Kafka's tools, if they are installed.
-pub fn kafka_tools() -> Option<KafkaTools> {
+pub(crate) fn kafka_tools() -> Option<KafkaTools> {
     let jars = target().join("kafka-tools");
     found(jars.join(".installed").exists(), "Kafka's tools").then_some(KafkaTools { jars })
 }
@@ -33,17 +33,17 @@ pub fn kafka_tools() -> Option<KafkaTools> {
 impl KafkaTools {
     /// Runs `org.apache.kafka.tools.<class>` (or a class of `kafka.`, with its full name) and returns its standard
     /// output. Panics if the tool fails.
-    pub fn run<S: AsRef<OsStr>>(&self, class: &str, arguments: &[S]) -> String {
+    pub(crate) fn run<S: AsRef<OsStr>>(&self, class: &str, arguments: &[S]) -> String {
         self.run_with_input(class, arguments, b"")
     }
 
     /// As [`Self::run`], with `input` on standard input.
-    pub fn run_with_input<S: AsRef<OsStr>>(&self, class: &str, arguments: &[S], input: &[u8]) -> String {
+    pub(crate) fn run_with_input<S: AsRef<OsStr>>(&self, class: &str, arguments: &[S], input: &[u8]) -> String {
         expect_success(class, self.try_run(class, arguments, input))
     }
 
     /// As [`Self::run_with_input`], for tools that may fail.
-    pub fn try_run<S: AsRef<OsStr>>(&self, class: &str, arguments: &[S], input: &[u8]) -> Output {
+    pub(crate) fn try_run<S: AsRef<OsStr>>(&self, class: &str, arguments: &[S], input: &[u8]) -> Output {
         let mut java = Command::new("java");
         // A tool runs for about a second: the simple compiler and garbage collector start fastest.
         java.args(["-Xmx256m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]);
@@ -66,7 +66,7 @@ impl KafkaTools {
 }
 
 /// Runs a script of tests/black_box/python with these arguments; `None` where the clients are not installed.
-pub fn python(script: &str, arguments: &[&str]) -> Option<String> {
+pub(crate) fn python(script: &str, arguments: &[&str]) -> Option<String> {
     let python = target().join("clients/bin/python");
     if !found(target().join("clients/.installed").exists(), "the Python clients") {
         return None;
@@ -77,7 +77,7 @@ pub fn python(script: &str, arguments: &[&str]) -> Option<String> {
 }
 
 /// Runs kcat; `None` where it is not installed.
-pub fn kcat(arguments: &[&str], input: &[u8]) -> Option<String> {
+pub(crate) fn kcat(arguments: &[&str], input: &[u8]) -> Option<String> {
     let installed = Command::new("kcat").arg("-V").output().is_ok();
     if !found(installed, "kcat") {
         return None;
@@ -88,7 +88,7 @@ pub fn kcat(arguments: &[&str], input: &[u8]) -> Option<String> {
 }
 
 /// Runs a program with this input. Panics if it takes longer than `limit`.
-pub fn run(mut command: Command, input: &[u8], limit: Duration) -> Output {
+pub(crate) fn run(mut command: Command, input: &[u8], limit: Duration) -> Output {
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let line = format!("{command:?}");
     let mut child = guard::spawn(command).unwrap_or_else(|error| panic!("{line}: {error}"));

@@ -19,21 +19,21 @@ use super::wire::Wire;
 use super::{eventually, replicas};
 
 /// How long a cluster may take to reach the state that a test waits for.
-pub const LIMIT: Duration = Duration::from_secs(30);
+pub(crate) const LIMIT: Duration = Duration::from_secs(30);
 
-pub struct Cluster {
+pub(crate) struct Cluster {
     brokers: BTreeMap<i32, Broker>,
     raft_ports: BTreeMap<i32, u16>,
 }
 
 impl Cluster {
     /// Starts a cluster of three brokers, and waits until they are ready.
-    pub fn start() -> Self {
+    pub(crate) fn start() -> Self {
         Self::with(&[])
     }
 
     /// Starts a cluster of three brokers with these settings, and waits until they are ready.
-    pub fn with(settings: &[&str]) -> Self {
+    pub(crate) fn with(settings: &[&str]) -> Self {
         let settings = settings.iter().map(|setting| (*setting).to_owned()).collect();
         let mut cluster = Self::new(3, &Options { settings, ..Options::default() });
         cluster.launch(&[1, 2, 3]);
@@ -42,22 +42,22 @@ impl Cluster {
     }
 
     /// Brokers 1 to `count`, not started yet. Their settings make them bootstrap one cluster.
-    pub fn new(count: usize, options: &Options) -> Self {
+    pub(crate) fn new(count: usize, options: &Options) -> Self {
         Self::of_shards(&vec![1; count], options)
     }
 
     /// As [`Self::new`], with a number of shards for each broker.
-    pub fn of_shards(shards: &[u32], options: &Options) -> Self {
+    pub(crate) fn of_shards(shards: &[u32], options: &Options) -> Self {
         Self::build(shards, |_| options.clone())
     }
 
     /// Three brokers, each on its own machine of `network`.
-    pub fn on(network: &Network, options: &Options) -> Self {
+    pub(crate) fn on(network: &Network, options: &Options) -> Self {
         Self::build(&[1; 3], |node| Options { machine: Some(network.machine(node).clone()), ..options.clone() })
     }
 
     /// One broker for each of these folders, which contains its data.
-    pub fn in_folders(folders: &[PathBuf], options: &Options) -> Self {
+    pub(crate) fn in_folders(folders: &[PathBuf], options: &Options) -> Self {
         let folder = |node: i32| folders[usize::try_from(node).expect("not negative") - 1].join("data");
         Self::build(&vec![1; folders.len()], |node| Options { data_dir: Some(folder(node)), ..options.clone() })
     }
@@ -82,39 +82,39 @@ impl Cluster {
     }
 
     /// All brokers' `host:port` for clients.
-    pub fn bootstrap(&self) -> String {
+    pub(crate) fn bootstrap(&self) -> String {
         let addresses: Vec<String> = self.brokers.values().map(Broker::bootstrap).collect();
         addresses.join(",")
     }
 
     /// The port of a broker's peer listener.
-    pub fn raft_port(&self, node: i32) -> u16 {
+    pub(crate) fn raft_port(&self, node: i32) -> u16 {
         self.raft_ports[&node]
     }
 
     /// Starts these processes in this order, without waiting until they are ready.
-    pub fn launch(&mut self, nodes: &[i32]) {
+    pub(crate) fn launch(&mut self, nodes: &[i32]) {
         nodes.iter().for_each(|node| self[*node].launch_only());
     }
 
-    pub fn await_ready(&mut self, nodes: &[i32]) {
+    pub(crate) fn await_ready(&mut self, nodes: &[i32]) {
         nodes.iter().for_each(|node| self[*node].await_ready());
     }
 
-    pub fn kill(&mut self, nodes: &[i32]) {
+    pub(crate) fn kill(&mut self, nodes: &[i32]) {
         nodes.iter().for_each(|node| self[*node].kill());
     }
 
     /// Waits until all replicas are in sync, stops all brokers, and asserts that they have the same bytes of these
     /// topics' partitions up to these end offsets. Returns how many records those are. The brokers must not be killed
     /// instead: then some records may be only in a journal.
-    pub fn finish_alike<'a>(&mut self, ends: &[(&'a str, Vec<i64>)]) -> i64 {
+    pub(crate) fn finish_alike<'a>(&mut self, ends: &[(&'a str, Vec<i64>)]) -> i64 {
         let whole = |(topic, ends): &(&'a str, Vec<i64>)| (*topic, ends.iter().map(|end| 0..*end).collect());
         self.finish_alike_in(&ends.iter().map(whole).collect::<Vec<_>>())
     }
 
     /// As [`Self::finish_alike`], for partitions whose first records may be deleted: `left` has the remaining offsets.
-    pub fn finish_alike_in(&mut self, left: &[(&str, Vec<Range<i64>>)]) -> i64 {
+    pub(crate) fn finish_alike_in(&mut self, left: &[(&str, Vec<Range<i64>>)]) -> i64 {
         let nodes: Vec<i32> = self.brokers.keys().copied().collect();
         self.await_in_sync(&nodes);
         nodes.iter().for_each(|node| self[*node].signal(libc::SIGTERM));
@@ -129,12 +129,12 @@ impl Cluster {
         left.iter().flat_map(|(_, left)| left).map(|records| records.end - records.start).sum()
     }
 
-    pub fn running(&mut self) -> Vec<i32> {
+    pub(crate) fn running(&mut self) -> Vec<i32> {
         self.brokers.iter_mut().filter_map(|(node, broker)| broker.is_running().then_some(*node)).collect()
     }
 
     /// The cluster's metadata, as one broker returns it.
-    pub fn metadata(&self, node: i32) -> MetadataResponse {
+    pub(crate) fn metadata(&self, node: i32) -> MetadataResponse {
         let request = MetadataRequest::default().with_topics(None).with_allow_auto_topic_creation(false);
         // A broker that has had no controller for some seconds closes the connection instead of answering.
         eventually(LIMIT, "the broker says what it knows", || {
@@ -143,7 +143,7 @@ impl Cluster {
     }
 
     /// The names of all topics that one broker knows, sorted.
-    pub fn topics(&self, node: i32) -> Vec<String> {
+    pub(crate) fn topics(&self, node: i32) -> Vec<String> {
         let named = self.metadata(node).topics.into_iter().filter_map(|topic| topic.name);
         let mut names: Vec<String> = named.map(|name| name.to_string()).collect();
         names.sort();
@@ -152,7 +152,7 @@ impl Cluster {
 
     /// Waits until these brokers return the same `topics` topics, every partition has a leader, and all its replicas
     /// are in sync.
-    pub fn await_alike(&self, nodes: &[i32], topics: usize) -> Vec<MetadataResponseTopic> {
+    pub(crate) fn await_alike(&self, nodes: &[i32], topics: usize) -> Vec<MetadataResponseTopic> {
         eventually(LIMIT, "all know the same", || {
             let mut known = nodes.iter().map(|node| self.metadata(*node).topics);
             let first = known.next().expect("some brokers");
@@ -169,7 +169,7 @@ impl Cluster {
 
     /// Restarts the brokers one after the other, as operators do: stops each once `/stoppable` allows it, and continues
     /// when it is ready again.
-    pub fn restart_each(&mut self) {
+    pub(crate) fn restart_each(&mut self) {
         for node in self.brokers.keys().copied().collect::<Vec<_>>() {
             eventually(LIMIT, "it may be stopped", || self[node].is_stoppable().then_some(()));
             assert!(self[node].stop(LIMIT).success(), "{}", self[node].log_tail());
@@ -178,7 +178,7 @@ impl Cluster {
     }
 
     /// Waits until all of these brokers name the same controller and that broker runs. Returns its node id.
-    pub fn controller(&mut self, nodes: &[i32]) -> i32 {
+    pub(crate) fn controller(&mut self, nodes: &[i32]) -> i32 {
         let running = self.running();
         eventually(LIMIT, "all know the same controller", || {
             let mut named: Vec<i32> = nodes.iter().map(|node| self.metadata(*node).controller_id.0).collect();
@@ -188,7 +188,7 @@ impl Cluster {
     }
 
     /// The leader of a partition, according to one broker.
-    pub fn leader(&self, node: i32, topic: &str, partition: i32) -> Option<i32> {
+    pub(crate) fn leader(&self, node: i32, topic: &str, partition: i32) -> Option<i32> {
         let metadata = self.metadata(node);
         let is_it = |name: &Option<TopicName>| name.as_ref().is_some_and(|name| name.as_str() == topic);
         let found = metadata.topics.iter().find(|found| is_it(&found.name))?;
@@ -197,7 +197,7 @@ impl Cluster {
     }
 
     /// Waits until each of these brokers reports every replica of every partition as in sync.
-    pub fn await_in_sync(&self, nodes: &[i32]) {
+    pub(crate) fn await_in_sync(&self, nodes: &[i32]) {
         for node in nodes {
             eventually(LIMIT, "all replicas are in sync", || {
                 let topics = self.metadata(*node).topics;
@@ -209,17 +209,17 @@ impl Cluster {
 
     /// Creates a topic of three partitions through one broker, with its default number of replicas. Returns the error
     /// code.
-    pub fn create_topic(&self, node: i32, name: &str) -> i16 {
+    pub(crate) fn create_topic(&self, node: i32, name: &str) -> i16 {
         self.create_topic_of(node, name, -1)
     }
 
     /// As [`Self::create_topic`], with this many replicas.
-    pub fn create_topic_of(&self, node: i32, name: &str, replicas: i16) -> i16 {
+    pub(crate) fn create_topic_of(&self, node: i32, name: &str, replicas: i16) -> i16 {
         self.create_topic_with(node, name, 3, replicas)
     }
 
     /// As [`Self::create_topic_of`], with this many partitions.
-    pub fn create_topic_with(&self, node: i32, name: &str, partitions: i32, replicas: i16) -> i16 {
+    pub(crate) fn create_topic_with(&self, node: i32, name: &str, partitions: i32, replicas: i16) -> i16 {
         let topic = CreatableTopic::default()
             .with_name(TopicName(StrBytes::from_string(name.to_owned())))
             .with_num_partitions(partitions)

@@ -14,7 +14,7 @@ use std::sync::{Mutex, OnceLock};
 type Request = (Command, Sender<io::Result<Child>>);
 
 /// Starts a child that the kernel kills when this process ends, however it ends.
-pub fn spawn(mut command: Command) -> io::Result<Child> {
+pub(crate) fn spawn(mut command: Command) -> io::Result<Child> {
     // SAFETY: prctl is async-signal-safe and touches only the new process.
     unsafe {
         command.pre_exec(|| match libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL) {

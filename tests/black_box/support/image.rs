@@ -24,7 +24,7 @@ const SHUTDOWN: libc::c_ulong = 0x8004_587d;
 const NO_LOG_FLUSH: u32 = 2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FileSystem {
+pub(crate) enum FileSystem {
     /// ext4 as mkfs makes it.
     Ext4,
     /// ext4 without a journal: only what is flushed survives, and only after fsck.
@@ -45,7 +45,7 @@ impl FileSystem {
     }
 }
 
-pub struct Image {
+pub(crate) struct Image {
     folder: tempfile::TempDir,
     file: PathBuf,
     kind: FileSystem,
@@ -53,12 +53,12 @@ pub struct Image {
 
 impl Image {
     /// Makes and mounts an ext4 image. `None`: that is impossible here; the reason is printed.
-    pub fn mounted(bytes: u64) -> Option<Self> {
+    pub(crate) fn mounted(bytes: u64) -> Option<Self> {
         Self::mounted_with(FileSystem::Ext4, bytes)
     }
 
     /// As [`Self::mounted`], with any file system.
-    pub fn mounted_with(kind: FileSystem, bytes: u64) -> Option<Self> {
+    pub(crate) fn mounted_with(kind: FileSystem, bytes: u64) -> Option<Self> {
         if kind == FileSystem::Xfs && !Path::new("/sbin/mkfs.xfs").exists() {
             skipped("mkfs.xfs is not installed");
             return None;
@@ -70,7 +70,7 @@ impl Image {
     }
 
     /// Formats an existing file with ext4, and mounts it.
-    pub fn on(file: &Path) -> Option<Self> {
+    pub(crate) fn on(file: &Path) -> Option<Self> {
         Self { folder: folder(), file: file.to_owned(), kind: FileSystem::Ext4 }.made()
     }
 
@@ -87,17 +87,17 @@ impl Image {
     }
 
     /// Where the image is mounted.
-    pub fn path(&self) -> PathBuf {
+    pub(crate) fn path(&self) -> PathBuf {
         self.folder.path().join("mounted")
     }
 
     /// Makes every read and write on the file system fail from now on, as if the device had gone.
-    pub fn shut_down(&self) {
+    pub(crate) fn shut_down(&self) {
         self.tell(SHUTDOWN, NO_LOG_FLUSH);
     }
 
     /// Blocks all writes and flushes on the file system for `time`.
-    pub fn stall(&self, time: Duration) {
+    pub(crate) fn stall(&self, time: Duration) {
         self.tell(FREEZE, 0);
         std::thread::sleep(time);
         self.tell(THAW, 0);
@@ -112,14 +112,14 @@ impl Image {
 
     /// Unmounts and mounts again, which replays the file system's journal. No process may use the file system
     /// meanwhile.
-    pub fn remount(&self) {
+    pub(crate) fn remount(&self) {
         self.unmount().expect("nobody uses it");
         self.mount().expect("it was mounted before");
     }
 
     /// Discards the data that the kernel has not written to the device yet, as a power cut does, and mounts the rest.
     /// The processes that used the file system must have been killed before.
-    pub fn cut_power(&self) {
+    pub(crate) fn cut_power(&self) {
         let left = self.folder.path().join("left");
         run("cp", &["--sparse=always".as_ref(), &self.file, &left]).expect("there is space for a copy");
         self.unmount_patiently().expect("nobody uses it");
@@ -174,7 +174,7 @@ fn folder() -> tempfile::TempDir {
 }
 
 /// Fills the disk to the last block with a file.
-pub fn fill_up(path: &Path) {
+pub(crate) fn fill_up(path: &Path) {
     let mut file = File::create(path).expect("a name takes no block here");
     for bytes in [1 << 20, 4096] {
         while std::io::Write::write_all(&mut file, &vec![1; bytes]).is_ok() {}

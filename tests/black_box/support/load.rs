@@ -16,11 +16,11 @@ use rdkafka::types::RDKafkaErrorCode;
 use rdkafka::{Offset, TopicPartitionList};
 
 /// The time limit for one request, long enough for a busy machine.
-pub const LIMIT: Duration = Duration::from_secs(30);
+pub(crate) const LIMIT: Duration = Duration::from_secs(30);
 
 /// One record, as sent or as read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Record {
+pub(crate) struct Record {
     /// `None` is Kafka's null.
     pub key: Option<Vec<u8>>,
     /// `None` is Kafka's null.
@@ -32,7 +32,7 @@ pub struct Record {
 
 impl Record {
     /// A record with just a value.
-    pub fn of(value: impl Into<Vec<u8>>) -> Self {
+    pub(crate) fn of(value: impl Into<Vec<u8>>) -> Self {
         Self { value: Some(value.into()), ..Self::default() }
     }
 
@@ -50,23 +50,23 @@ impl Record {
 }
 
 /// The client settings that all tests start from.
-pub fn config(bootstrap: &str) -> ClientConfig {
+pub(crate) fn config(bootstrap: &str) -> ClientConfig {
     let mut config = ClientConfig::new();
     config.set("bootstrap.servers", bootstrap).set("log_level", "2");
     config
 }
 
-pub fn admin(bootstrap: &str) -> AdminClient<DefaultClientContext> {
+pub(crate) fn admin(bootstrap: &str) -> AdminClient<DefaultClientContext> {
     config(bootstrap).create().expect("the settings are valid")
 }
 
 /// Time limits of an admin request.
-pub fn admin_options() -> AdminOptions {
+pub(crate) fn admin_options() -> AdminOptions {
     AdminOptions::new().request_timeout(Some(LIMIT)).operation_timeout(Some(LIMIT))
 }
 
 /// Creates a topic, with the brokers' default number of replicas, and waits until every partition has a leader.
-pub fn create_topic(bootstrap: &str, name: &str, partitions: i32, configs: &[(&str, &str)]) {
+pub(crate) fn create_topic(bootstrap: &str, name: &str, partitions: i32, configs: &[(&str, &str)]) {
     let topic = NewTopic::new(name, partitions, TopicReplication::Fixed(-1));
     let topic = configs.iter().fold(topic, |topic, (key, value)| topic.set(key, value));
     let created = block_on(admin(bootstrap).create_topics([&topic], &admin_options())).expect("an answer");
@@ -80,17 +80,17 @@ pub fn create_topic(bootstrap: &str, name: &str, partitions: i32, configs: &[(&s
     });
 }
 
-pub fn delete_topic(bootstrap: &str, name: &str) {
+pub(crate) fn delete_topic(bootstrap: &str, name: &str) {
     let deleted = block_on(admin(bootstrap).delete_topics(&[name], &admin_options())).expect("an answer");
     deleted[0].as_ref().unwrap_or_else(|error| panic!("{name} is not deleted: {error:?}"));
 }
 
 /// The index that was passed along with a record, and the record's partition and offset, or its error.
-pub type Delivery = (usize, Result<(i32, i64), KafkaError>);
+pub(crate) type Delivery = (usize, Result<(i32, i64), KafkaError>);
 
 /// A producer's context that collects the outcomes of all records.
 #[derive(Default)]
-pub struct Deliveries {
+pub(crate) struct Deliveries {
     /// In the order in which librdkafka reported them.
     pub outcomes: std::sync::Mutex<Vec<Delivery>>,
 }
@@ -111,7 +111,7 @@ impl ProducerContext for Deliveries {
 
 /// Sends the records in order to one partition with acks=-1, and returns their offsets. Panics if one is not
 /// acknowledged.
-pub fn produce(
+pub(crate) fn produce(
     bootstrap: &str,
     topic: &str,
     partition: i32,
@@ -123,7 +123,7 @@ pub fn produce(
 }
 
 /// As [`produce`], for records that may fail.
-pub fn try_produce(
+pub(crate) fn try_produce(
     bootstrap: &str,
     topic: &str,
     partition: i32,
@@ -176,18 +176,18 @@ fn headers(record: &Record) -> Option<OwnedHeaders> {
 }
 
 /// The first offset and the end offset of a partition.
-pub fn offsets(bootstrap: &str, topic: &str, partition: i32) -> (i64, i64) {
+pub(crate) fn offsets(bootstrap: &str, topic: &str, partition: i32) -> (i64, i64) {
     try_offsets(bootstrap, topic, partition).expect("the partition has offsets")
 }
 
 /// As [`offsets`], but returns errors, which are possible while leaders change.
-pub fn try_offsets(bootstrap: &str, topic: &str, partition: i32) -> Result<(i64, i64), KafkaError> {
+pub(crate) fn try_offsets(bootstrap: &str, topic: &str, partition: i32) -> Result<(i64, i64), KafkaError> {
     let client: BaseConsumer = config(bootstrap).create().expect("the settings are valid");
     client.fetch_watermarks(topic, partition, LIMIT)
 }
 
 /// A consumer that reads from `offset` of one partition, without a group.
-pub fn reader(bootstrap: &str, topic: &str, partition: i32, offset: i64) -> BaseConsumer {
+pub(crate) fn reader(bootstrap: &str, topic: &str, partition: i32, offset: i64) -> BaseConsumer {
     let mut config = config(bootstrap);
     // librdkafka needs a group id even if the group is never joined.
     config.set("group.id", "unused").set("enable.auto.commit", "false");
@@ -200,7 +200,7 @@ pub fn reader(bootstrap: &str, topic: &str, partition: i32, offset: i64) -> Base
 }
 
 /// Reads `[from, end_offset)`, and asserts that every offset is there once and in order.
-pub fn read(bootstrap: &str, topic: &str, partition: i32, from: i64, end_offset: i64) -> Vec<Record> {
+pub(crate) fn read(bootstrap: &str, topic: &str, partition: i32, from: i64, end_offset: i64) -> Vec<Record> {
     let consumer = reader(bootstrap, topic, partition, from);
     let mut records = Vec::new();
     let mut next = from;
@@ -215,7 +215,7 @@ pub fn read(bootstrap: &str, topic: &str, partition: i32, from: i64, end_offset:
 }
 
 /// Reads a whole partition, from its first offset to its current end.
-pub fn read_all(bootstrap: &str, topic: &str, partition: i32) -> Vec<Record> {
+pub(crate) fn read_all(bootstrap: &str, topic: &str, partition: i32) -> Vec<Record> {
     let (from, end_offset) = offsets(bootstrap, topic, partition);
     read(bootstrap, topic, partition, from, end_offset)
 }

@@ -24,7 +24,7 @@ const COMMIT_EVERY: usize = 500;
 const OFFSETS_PARTITIONS: i32 = 50;
 
 /// A consumer group that reads one topic.
-pub struct Group {
+pub(crate) struct Group {
     bootstrap: String,
     topic: String,
     name: String,
@@ -35,7 +35,7 @@ pub struct Group {
 }
 
 /// A member of the group; it leaves when this is dropped.
-pub struct Member {
+pub(crate) struct Member {
     leaves: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
 }
@@ -139,7 +139,7 @@ impl Ledger {
 impl Group {
     /// A group without members. `strategy`: with "cooperative-sticky", members continue during a rebalance; with
     /// "range" and others, all of them stop.
-    pub fn new(bootstrap: &str, topic: &str, partitions: usize, strategy: &str) -> Self {
+    pub(crate) fn new(bootstrap: &str, topic: &str, partitions: usize, strategy: &str) -> Self {
         let ledger = Ledger {
             owners: Mutex::new(vec![None; partitions]),
             processed: (0..partitions).map(|_| AtomicI64::new(0)).collect(),
@@ -159,11 +159,11 @@ impl Group {
     }
 
     /// The group's id.
-    pub fn name(&self) -> &str {
+    pub(crate) fn name(&self) -> &str {
         &self.name
     }
 
-    pub fn join(&self) -> Member {
+    pub(crate) fn join(&self) -> Member {
         let member = self.next_member.fetch_add(1, Ordering::SeqCst);
         let mut config = config(&self.bootstrap);
         config.set("group.id", &self.name).set("partition.assignment.strategy", &self.strategy);
@@ -182,13 +182,13 @@ impl Group {
     }
 
     /// Waits until the members have processed this many more records of each partition.
-    pub fn advance_each(&self, records: i64) {
+    pub(crate) fn advance_each(&self, records: i64) {
         let processed = || self.ledger.processed.iter().map(|count| count.load(Ordering::SeqCst));
         self.await_all(&processed().map(|count| count + records).collect::<Vec<i64>>());
     }
 
     /// Waits until all records below these offsets, one for each partition, were processed.
-    pub fn await_all(&self, ends: &[i64]) {
+    pub(crate) fn await_all(&self, ends: &[i64]) {
         let deadline = Instant::now() + LIMIT * 3;
         loop {
             self.assert_sound();
@@ -207,7 +207,7 @@ impl Group {
     }
 
     /// Waits until a member has sent a commit and has no response yet.
-    pub fn await_commit(&self) {
+    pub(crate) fn await_commit(&self) {
         let deadline = Instant::now() + LIMIT;
         // This loop does not sleep, because a commit takes only a few ms.
         while self.ledger.commits_in_flight.load(Ordering::SeqCst) == 0 {
@@ -217,7 +217,7 @@ impl Group {
     }
 
     /// Asserts that no committed offset was lost, has moved back, or is higher than what was processed.
-    pub fn check_committed(&mut self) {
+    pub(crate) fn check_committed(&mut self) {
         self.assert_sound();
         let load = |offsets: &[AtomicI64]| -> Vec<i64> { offsets.iter().map(|it| it.load(Ordering::SeqCst)).collect() };
         let acknowledged = load(&self.ledger.acknowledged);
@@ -241,7 +241,7 @@ impl Group {
 
     /// Asserts that in the coordinator's log no committed offset is lower than the one before it. Returns the number of
     /// commits.
-    pub fn check_history(&self) -> usize {
+    pub(crate) fn check_history(&self) -> usize {
         let partition = ::groups::partition_for(&self.name, OFFSETS_PARTITIONS);
         let (mut last, mut commits) = (vec![-1; self.committed.len()], 0);
         for record in read_all(&self.bootstrap, "__consumer_offsets", partition) {

@@ -22,7 +22,7 @@ const RAFT_HELLO: &str = "@ih,64,32 0x08011001";
 
 /// A network namespace for one broker.
 #[derive(Clone, Debug)]
-pub struct Machine {
+pub(crate) struct Machine {
     pub namespace: String,
     /// The only address besides loopback.
     pub address: Ipv4Addr,
@@ -31,21 +31,21 @@ pub struct Machine {
 impl Machine {
     /// The command that runs a program in the namespace. `ip` replaces itself with the program, which keeps the process
     /// id.
-    pub fn command(&self, program: &Path) -> Command {
+    pub(crate) fn command(&self, program: &Path) -> Command {
         let mut command = Command::new("ip");
         command.args(["netns", "exec", &self.namespace]).arg(program).env("PATH", path());
         command
     }
 }
 
-pub struct Network {
+pub(crate) struct Network {
     bridge: String,
     machines: Vec<Machine>,
 }
 
 impl Network {
     /// Machines for brokers 1 to `count`. `None`: no network can be made here; the reason is printed.
-    pub fn new(count: u8) -> Option<Self> {
+    pub(crate) fn new(count: u8) -> Option<Self> {
         static NEXT: AtomicU8 = AtomicU8::new(0);
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
         let process = std::process::id();
@@ -84,12 +84,12 @@ impl Network {
         Ok(())
     }
 
-    pub fn machine(&self, node: i32) -> &Machine {
+    pub(crate) fn machine(&self, node: i32) -> &Machine {
         &self.machines[usize::try_from(node).expect("not negative") - 1]
     }
 
     /// Drops everything that one broker sends to the other from now on.
-    pub fn cut(&self, from: i32, to: i32) {
+    pub(crate) fn cut(&self, from: i32, to: i32) {
         // Packets are dropped on arrival, so that the sender gets no error.
         let rule = format!("add rule ip cuts input ip saddr {} drop", self.machine(from).address);
         nft(&self.machine(to).namespace, &rule).expect("a rule");
@@ -97,13 +97,13 @@ impl Network {
 
     /// Drops all raft messages that one broker sends to the other from now on. Replication, heartbeats and requests to
     /// the controller still arrive.
-    pub fn cut_raft(&self, from: i32, to: i32) {
+    pub(crate) fn cut_raft(&self, from: i32, to: i32) {
         let rule = format!("add rule ip cuts input ip saddr {} ct mark 1 drop", self.machine(from).address);
         nft(&self.machine(to).namespace, &rule).expect("a rule");
     }
 
     /// Drops this percentage of all packets between brokers from now on.
-    pub fn lose(&self, percent: u8) {
+    pub(crate) fn lose(&self, percent: u8) {
         for to in &self.machines {
             for from in self.machines.iter().filter(|from| from.address != to.address) {
                 let lost = format!("numgen random mod 100 < {percent} drop");
@@ -114,7 +114,7 @@ impl Network {
     }
 
     /// Ends all cuts and losses.
-    pub fn heal(&self) {
+    pub(crate) fn heal(&self) {
         for machine in &self.machines {
             nft(&machine.namespace, "flush chain ip cuts input").expect("it is there");
         }

@@ -103,7 +103,7 @@ impl Ledger {
     }
 }
 
-pub struct Pump {
+pub(crate) struct Pump {
     bootstrap: String,
     topic: String,
     ledger: Arc<Ledger>,
@@ -114,17 +114,17 @@ pub struct Pump {
 
 impl Pump {
     /// Starts producing to an existing, empty topic.
-    pub fn start(bootstrap: &str, topic: &str, partitions: usize, seed: u64) -> Self {
+    pub(crate) fn start(bootstrap: &str, topic: &str, partitions: usize, seed: u64) -> Self {
         Self::start_with(bootstrap, topic, &vec![0; partitions], seed, &[])
     }
 
     /// Starts producing where another pump ended: at these offsets, one for each partition.
-    pub fn go_on(bootstrap: &str, topic: &str, ends: &[i64], seed: u64) -> Self {
+    pub(crate) fn go_on(bootstrap: &str, topic: &str, ends: &[i64], seed: u64) -> Self {
         Self::start_with(bootstrap, topic, ends, seed, &[])
     }
 
     /// As [`Self::go_on`], with additional client settings.
-    pub fn start_with(bootstrap: &str, topic: &str, ends: &[i64], seed: u64, settings: &[(&str, &str)]) -> Self {
+    pub(crate) fn start_with(bootstrap: &str, topic: &str, ends: &[i64], seed: u64, settings: &[(&str, &str)]) -> Self {
         let counters = || ends.iter().copied().map(AtomicI64::new).collect();
         let ledger = Arc::new(Ledger {
             sent: counters(),
@@ -144,13 +144,13 @@ impl Pump {
     }
 
     /// Changes the pause between two records of a partition.
-    pub fn set_pause(&self, pause: Duration) {
+    pub(crate) fn set_pause(&self, pause: Duration) {
         self.ledger.pause_ms.store(u64::try_from(pause.as_millis()).expect("short"), Ordering::SeqCst);
     }
 
     /// The longest time that a partition's records waited for an acknowledgement since the last call, and that
     /// partition. Waits that have not ended do not count yet.
-    pub fn take_longest_wait(&self) -> (Duration, usize) {
+    pub(crate) fn take_longest_wait(&self) -> (Duration, usize) {
         let waits = self.ledger.waits.iter().enumerate();
         let each = waits.map(|(partition, waits)| (waits.longest_ms.swap(0, Ordering::SeqCst), partition));
         let (longest_ms, partition) = each.max().expect("a partition");
@@ -158,17 +158,17 @@ impl Pump {
     }
 
     /// How many records were acknowledged, over all partitions.
-    pub fn acknowledged(&self) -> i64 {
+    pub(crate) fn acknowledged(&self) -> i64 {
         self.acknowledged_each().iter().sum()
     }
 
     /// How many records of each partition were acknowledged.
-    pub fn acknowledged_each(&self) -> Vec<i64> {
+    pub(crate) fn acknowledged_each(&self) -> Vec<i64> {
         self.ledger.acknowledged.iter().map(|counter| counter.load(Ordering::SeqCst)).collect()
     }
 
     /// Waits until this many more records are acknowledged.
-    pub fn advance(&self, records: i64) {
+    pub(crate) fn advance(&self, records: i64) {
         let goal = self.acknowledged() + records;
         eventually(LIMIT * 2, "the producer goes on", || {
             self.assert_sound();
@@ -177,7 +177,7 @@ impl Pump {
     }
 
     /// Waits until this many more records of each partition are acknowledged.
-    pub fn advance_each(&self, records: i64) {
+    pub(crate) fn advance_each(&self, records: i64) {
         let goals: Vec<i64> = self.acknowledged_each().iter().map(|count| count + records).collect();
         eventually(LIMIT * 2, "the producer goes on in every partition", || {
             self.assert_sound();
@@ -186,19 +186,19 @@ impl Pump {
     }
 
     /// Waits for the next acknowledgement, at most for `limit`.
-    pub fn wait_for_news(&self, limit: Duration) {
+    pub(crate) fn wait_for_news(&self, limit: Duration) {
         let fault = self.ledger.fault.lock().expect("no holder panics");
         drop(self.ledger.news.wait_timeout(fault, limit).expect("no holder panics"));
     }
 
     /// Asserts that no record failed, or was acknowledged out of order or at a wrong offset.
-    pub fn assert_sound(&self) {
+    pub(crate) fn assert_sound(&self) {
         let fault = self.ledger.fault.lock().expect("no holder panics").clone();
         assert_eq!(fault, None);
     }
 
     /// Reads the records that were acknowledged since the last audit, and asserts that record n has offset n.
-    pub fn audit(&mut self) {
+    pub(crate) fn audit(&mut self) {
         self.assert_sound();
         for partition in 0..self.audited.len() {
             let end_offset = self.ledger.acknowledged[partition].load(Ordering::SeqCst);
@@ -208,13 +208,13 @@ impl Pump {
 
     /// Stops producing, waits until all records are acknowledged, and reads them back from the first one on. Returns
     /// how many each partition has.
-    pub fn finish(self) -> Vec<i64> {
+    pub(crate) fn finish(self) -> Vec<i64> {
         let begins = vec![0; self.audited.len()];
         self.finish_from(&begins)
     }
 
     /// As [`Self::finish`], for partitions whose records below these offsets, one for each partition, were deleted.
-    pub fn finish_from(mut self, begins: &[i64]) -> Vec<i64> {
+    pub(crate) fn finish_from(mut self, begins: &[i64]) -> Vec<i64> {
         self.ledger.stop.store(true, Ordering::SeqCst);
         self.thread.take().expect("it runs").join().expect("the producer flushed");
         self.assert_sound();
@@ -241,7 +241,7 @@ impl Pump {
 }
 
 /// Reads `[from, end_offset)` of a partition that a pump filled, and asserts that record n has offset n.
-pub fn audit(bootstrap: &str, topic: &str, partition: i32, from: i64, end_offset: i64) {
+pub(crate) fn audit(bootstrap: &str, topic: &str, partition: i32, from: i64, end_offset: i64) {
     for (number, record) in (from..).zip(read(bootstrap, topic, partition, from, end_offset)) {
         let value = record.value.expect("every record has a value");
         assert_eq!(value[..8], number.to_be_bytes(), "partition {partition}, offset {number}");

@@ -16,7 +16,7 @@ use rdkafka::{Message, Offset, TopicPartitionList};
 use super::eventually;
 use super::load::{LIMIT, config};
 
-pub struct Reader {
+pub(crate) struct Reader {
     seen: Arc<Seen>,
     thread: Option<JoinHandle<()>>,
 }
@@ -31,7 +31,7 @@ struct Seen {
 
 impl Reader {
     /// Starts reading a topic from its first records.
-    pub fn start(bootstrap: &str, topic: &str, partitions: usize) -> Self {
+    pub(crate) fn start(bootstrap: &str, topic: &str, partitions: usize) -> Self {
         let next = (0..partitions).map(|_| AtomicI64::new(0)).collect();
         let seen = Arc::new(Seen { next, fault: Mutex::default(), stop: AtomicBool::new(false) });
         let consumer = consumer(bootstrap, topic, partitions);
@@ -50,13 +50,13 @@ impl Reader {
     }
 
     /// Returns a function that tells how far each partition has been read at the time of the call.
-    pub fn progress(&self) -> impl Fn() -> Vec<i64> + Send + use<> {
+    pub(crate) fn progress(&self) -> impl Fn() -> Vec<i64> + Send + use<> {
         let seen = Arc::clone(&self.seen);
         move || seen.next.iter().map(|next| next.load(Ordering::SeqCst)).collect()
     }
 
     /// Waits until all records below these offsets, one for each partition, were read.
-    pub fn await_all(&self, ends: &[i64]) {
+    pub(crate) fn await_all(&self, ends: &[i64]) {
         eventually(LIMIT * 2, "the consumer reads everything", || {
             assert_eq!(*self.seen.fault.lock().expect("no holder panics"), None);
             let is_read = |(next, end): (&AtomicI64, &i64)| next.load(Ordering::SeqCst) >= *end;

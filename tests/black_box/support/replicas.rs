@@ -54,7 +54,7 @@ impl Batches {
 /// Asserts that all these folders of one partition contain the same bytes, from the batch with the first of these
 /// records up to the last record, where all must end. Deleted records before that are not compared, because some
 /// folders may still contain more of them than others.
-pub fn assert_same(folders: &[PathBuf], records: Range<i64>) {
+pub(crate) fn assert_same(folders: &[PathBuf], records: Range<i64>) {
     let mut replicas: Vec<_> = folders
         .iter()
         .map(|folder| {

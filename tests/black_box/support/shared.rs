@@ -11,7 +11,7 @@ use super::broker::{Broker, Options};
 static OURS: OnceLock<Mutex<Option<Broker>>> = OnceLock::new();
 
 /// `host:port` of the shared broker.
-pub fn bootstrap() -> String {
+pub(crate) fn bootstrap() -> String {
     match foreign() {
         Some(address) => address,
         None => with_ours(|broker| broker.bootstrap()),
@@ -19,13 +19,13 @@ pub fn bootstrap() -> String {
 }
 
 /// The address of the broker that is already running, if the environment names one.
-pub fn foreign() -> Option<String> {
+pub(crate) fn foreign() -> Option<String> {
     std::env::var("CHRONIK_TEST_BOOTSTRAP").ok()
 }
 
 /// The folder of a partition of the shared broker. If the tests did not start that broker, `CHRONIK_TEST_DATA_DIR` must
 /// name the folder with its partitions.
-pub fn partition_dir(topic: &str, partition: i32) -> Option<PathBuf> {
+pub(crate) fn partition_dir(topic: &str, partition: i32) -> Option<PathBuf> {
     if foreign().is_none() {
         return Some(with_ours(|broker| broker.partition_dir(topic, partition)));
     }
@@ -37,7 +37,7 @@ pub fn partition_dir(topic: &str, partition: i32) -> Option<PathBuf> {
 }
 
 /// Gives access to the shared broker's process and files.
-pub fn with_ours<T>(look: impl FnOnce(&Broker) -> T) -> T {
+pub(crate) fn with_ours<T>(look: impl FnOnce(&Broker) -> T) -> T {
     let ours = OURS.get_or_init(|| {
         // SAFETY: the handler touches only what lives as long as the process.
         unsafe { libc::atexit(stop) };
@@ -50,7 +50,7 @@ pub fn with_ours<T>(look: impl FnOnce(&Broker) -> T) -> T {
 }
 
 /// Whether the tests start their own brokers. If not, this prints that the test is skipped.
-pub fn is_ours() -> bool {
+pub(crate) fn is_ours() -> bool {
     let ours = foreign().is_none();
     if !ours {
         super::skipped("needs a broker process of its own");

@@ -19,7 +19,7 @@ use super::load::{LIMIT, admin, admin_options, try_offsets};
 const PAUSE: Duration = Duration::from_millis(200);
 
 /// The thread that deletes records.
-pub struct Trimmer {
+pub(crate) struct Trimmer {
     stop: Arc<AtomicBool>,
     thread: JoinHandle<Vec<i64>>,
 }
@@ -35,7 +35,7 @@ struct Deletions {
 
 impl Trimmer {
     /// Starts deleting the records below the offsets that `read` returns, one for each partition.
-    pub fn start(bootstrap: &str, topic: &str, read: impl Fn() -> Vec<i64> + Send + 'static) -> Self {
+    pub(crate) fn start(bootstrap: &str, topic: &str, read: impl Fn() -> Vec<i64> + Send + 'static) -> Self {
         let (bootstrap, topic) = (bootstrap.to_owned(), topic.to_owned());
         let mut deletions = Deletions { topic, bootstrap, begins: vec![0; read().len()] };
         let stop = Arc::new(AtomicBool::new(false));
@@ -59,7 +59,7 @@ impl Trimmer {
     }
 
     /// Deletes a last time and stops. Returns the offset at which each partition begins now.
-    pub fn finish(self) -> Vec<i64> {
+    pub(crate) fn finish(self) -> Vec<i64> {
         self.stop.store(true, Ordering::SeqCst);
         self.thread.join().expect("what was deleted stays so")
     }

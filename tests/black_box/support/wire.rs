@@ -19,15 +19,15 @@ use kafka_protocol::records::{Compression, Record, RecordBatchEncoder, RecordEnc
 const LIMIT: Duration = Duration::from_secs(10);
 
 /// The first version with the flexible encoding. It identifies topics by name.
-pub const PRODUCE_VERSION: i16 = 9;
+pub(crate) const PRODUCE_VERSION: i16 = 9;
 
-pub struct Wire {
+pub(crate) struct Wire {
     stream: TcpStream,
     next_correlation_id: i32,
 }
 
 impl Wire {
-    pub fn connect(bootstrap: &str) -> Self {
+    pub(crate) fn connect(bootstrap: &str) -> Self {
         let address: SocketAddr = bootstrap.parse().expect("an address and a port");
         let stream = TcpStream::connect_timeout(&address, LIMIT).expect("the broker listens");
         stream.set_nodelay(true).expect("a socket option");
@@ -37,17 +37,17 @@ impl Wire {
     }
 
     /// Changes how long a read may wait.
-    pub fn set_limit(&self, limit: Duration) {
+    pub(crate) fn set_limit(&self, limit: Duration) {
         self.stream.set_read_timeout(Some(limit)).expect("a socket option");
     }
 
     /// Sends bytes unchanged. The broker may close the connection at any time, which the next read shows.
-    pub fn send_raw(&mut self, bytes: &[u8]) -> io::Result<()> {
+    pub(crate) fn send_raw(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.stream.write_all(bytes)
     }
 
     /// Sends a request; returns its correlation id.
-    pub fn send<R: Request>(&mut self, request: &R, version: i16) -> i32 {
+    pub(crate) fn send<R: Request>(&mut self, request: &R, version: i16) -> i32 {
         self.try_send(request, version).expect("the connection is open")
     }
 
@@ -59,7 +59,7 @@ impl Wire {
     }
 
     /// The next response, without its size. Err: the connection was closed, or no response came in time.
-    pub fn receive_raw(&mut self) -> io::Result<Bytes> {
+    pub(crate) fn receive_raw(&mut self) -> io::Result<Bytes> {
         let mut size = [0; 4];
         self.stream.read_exact(&mut size)?;
         let mut body = vec![0; usize::try_from(i32::from_be_bytes(size)).expect("a size that is not negative")];
@@ -68,26 +68,26 @@ impl Wire {
     }
 
     /// The next response, which must be the answer to an `R` with this correlation id.
-    pub fn receive<R: Request>(&mut self, version: i16, correlation_id: i32) -> R::Response {
+    pub(crate) fn receive<R: Request>(&mut self, version: i16, correlation_id: i32) -> R::Response {
         read_answer::<R>(self.receive_raw().expect("a response"), version, correlation_id)
     }
 
     /// Sends a request and returns its response.
-    pub fn ask<R: Request>(&mut self, request: &R, version: i16) -> R::Response {
+    pub(crate) fn ask<R: Request>(&mut self, request: &R, version: i16) -> R::Response {
         let id = self.send(request, version);
         self.receive::<R>(version, id)
     }
 
     /// Sends a request and returns its response. `None`: the broker closed the connection, as it does while its disk
     /// stalls or it knows no controller.
-    pub fn try_ask<R: Request>(&mut self, request: &R, version: i16) -> Option<R::Response> {
+    pub(crate) fn try_ask<R: Request>(&mut self, request: &R, version: i16) -> Option<R::Response> {
         let id = self.try_send(request, version).ok()?;
         Some(read_answer::<R>(self.receive_raw().ok()?, version, id))
     }
 
     /// Whether the broker has closed this connection, or closes it within the limit. Skips responses that come before
     /// that.
-    pub fn is_closed(&mut self) -> bool {
+    pub(crate) fn is_closed(&mut self) -> bool {
         loop {
             match self.receive_raw() {
                 Ok(_) => {}
@@ -98,7 +98,7 @@ impl Wire {
 }
 
 /// Decodes a response, which is given without its size.
-pub fn read_answer<R: Request>(mut body: Bytes, version: i16, correlation_id: i32) -> R::Response {
+pub(crate) fn read_answer<R: Request>(mut body: Bytes, version: i16, correlation_id: i32) -> R::Response {
     let header = ResponseHeader::decode(&mut body, R::Response::header_version(version)).expect("a header");
     assert_eq!(header.correlation_id, correlation_id, "responses leave in request order");
     let response = R::Response::decode(&mut body, codec_version::<R>(version)).expect("a body");
@@ -107,7 +107,7 @@ pub fn read_answer<R: Request>(mut body: Bytes, version: i16, correlation_id: i3
 }
 
 /// A request with its header, without its size.
-pub fn encode<R: Request>(request: &R, version: i16, correlation_id: i32) -> Bytes {
+pub(crate) fn encode<R: Request>(request: &R, version: i16, correlation_id: i32) -> Bytes {
     let api = ApiKey::try_from(R::KEY).expect("a key of Kafka's");
     let header = RequestHeader::default()
         .with_request_api_key(R::KEY)
@@ -127,7 +127,7 @@ fn codec_version<R: Request>(version: i16) -> i16 {
 }
 
 /// Puts the size in front of a request.
-pub fn frame(body: &[u8]) -> Bytes {
+pub(crate) fn frame(body: &[u8]) -> Bytes {
     let mut bytes = BytesMut::new();
     bytes.put_i32(i32::try_from(body.len()).expect("a small request"));
     bytes.put_slice(body);
@@ -135,7 +135,7 @@ pub fn frame(body: &[u8]) -> Bytes {
 }
 
 /// A batch with these values and without a producer id.
-pub fn batch(values: &[&[u8]], compression: Compression) -> Bytes {
+pub(crate) fn batch(values: &[&[u8]], compression: Compression) -> Bytes {
     let records: Vec<Record> = (0..).zip(values).map(|(offset, value)| record(offset, value)).collect();
     let mut bytes = BytesMut::new();
     let options = RecordEncodeOptions { version: 2, compression };
@@ -164,14 +164,14 @@ fn record(offset: i64, value: &[u8]) -> Record {
 }
 
 /// Corrects the checksum of a batch that was changed.
-pub fn with_right_crc(mut batch: Vec<u8>) -> Vec<u8> {
+pub(crate) fn with_right_crc(mut batch: Vec<u8>) -> Vec<u8> {
     let crc = crc32c::crc32c(&batch[21..]);
     batch[17..21].copy_from_slice(&crc.to_be_bytes());
     batch
 }
 
 /// The first MiB of a partition's batches, as they are stored.
-pub fn stored(bootstrap: &str, topic: &str, partition: i32) -> Bytes {
+pub(crate) fn stored(bootstrap: &str, topic: &str, partition: i32) -> Bytes {
     let partition = FetchPartition::default().with_partition(partition).with_partition_max_bytes(1 << 20);
     let name = TopicName(StrBytes::from_string(topic.to_owned()));
     let wanted = FetchTopic::default().with_topic(name).with_partitions(vec![partition]);
@@ -181,7 +181,7 @@ pub fn stored(bootstrap: &str, topic: &str, partition: i32) -> Bytes {
 }
 
 /// The codecs of a partition's batches, as they are stored: 0 none, 1 gzip, 2 snappy, 3 lz4, 4 zstd.
-pub fn stored_codecs(bootstrap: &str, topic: &str, partition: i32) -> Vec<i32> {
+pub(crate) fn stored_codecs(bootstrap: &str, topic: &str, partition: i32) -> Vec<i32> {
     let stored = stored(bootstrap, topic, partition);
     let (mut rest, mut codecs) = (&stored[..], Vec::new());
     while let Some(length) = rest.get(8..12) {
@@ -193,12 +193,12 @@ pub fn stored_codecs(bootstrap: &str, topic: &str, partition: i32) -> Vec<i32> {
 }
 
 /// A produce request with one batch for one partition.
-pub fn produce_request(topic: &str, partition: i32, acks: i16, batch: Bytes) -> ProduceRequest {
+pub(crate) fn produce_request(topic: &str, partition: i32, acks: i16, batch: Bytes) -> ProduceRequest {
     produce(topic, partition..partition + 1, acks, &batch)
 }
 
 /// A produce request with acks=-1 that has the same batch for each of the first `partitions` partitions.
-pub fn produce_to_all(topic: &str, partitions: i32, batch: &Bytes) -> ProduceRequest {
+pub(crate) fn produce_to_all(topic: &str, partitions: i32, batch: &Bytes) -> ProduceRequest {
     produce(topic, 0..partitions, -1, batch)
 }
 

@@ -7,16 +7,16 @@
 
 mod compare;
 mod ledger;
-pub mod read_back;
+pub(crate) mod read_back;
 
 use serde::Serialize;
 
-pub use compare::{Auditor, Observed};
-pub use ledger::Ledger;
+pub(crate) use compare::{Auditor, Observed};
+pub(crate) use ledger::Ledger;
 
 /// Result of an audit. The fields count records unless their description says otherwise.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct Audit {
+pub(crate) struct Audit {
     /// Records that were acknowledged with an offset.
     pub acknowledged: u64,
     /// Records read back, from this run and others.
@@ -47,12 +47,12 @@ pub struct Audit {
 }
 
 impl Audit {
-    pub fn is_clean(&self) -> bool {
+    pub(crate) fn is_clean(&self) -> bool {
         self.faults().is_empty()
     }
 
     /// The faults by name, with their counts; empty if the audit is clean.
-    pub fn faults(&self) -> Vec<(&'static str, u64)> {
+    pub(crate) fn faults(&self) -> Vec<(&'static str, u64)> {
         let all = [
             ("missing", self.missing),
             ("replaced", self.replaced),

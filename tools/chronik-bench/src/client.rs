@@ -3,8 +3,8 @@
 //! Invariants: all clients connect before the window is fixed, so that connecting is not measured.
 //! Not here: when to send (`load`), what counts (`figures`).
 
-pub mod librdkafka;
-pub mod raw;
+pub(crate) mod librdkafka;
+pub(crate) mod raw;
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use crate::payload::{BODIES_DEFAULT, Payloads};
 use crate::topic::Topic;
 
 /// The data that all threads of a run share.
-pub struct Plan {
+pub(crate) struct Plan {
     pub options: Options,
     pub topic: Topic,
     pub payloads: Payloads,
@@ -27,7 +27,7 @@ pub struct Plan {
 }
 
 impl Plan {
-    pub fn new(options: &Options, topic: Topic) -> Self {
+    pub(crate) fn new(options: &Options, topic: Topic) -> Self {
         let bodies = match options.client {
             ClientKind::Raw => raw::bodies(options),
             ClientKind::Librdkafka => BODIES_DEFAULT,
@@ -38,13 +38,13 @@ impl Plan {
 }
 
 /// The connected client of one thread.
-pub enum Sender {
+pub(crate) enum Sender {
     Librdkafka(librdkafka::Producer),
     Raw(Box<raw::Client>),
 }
 
 /// The result of one thread.
-pub struct Finished {
+pub(crate) struct Finished {
     /// Acknowledged records; empty unless the run is audited.
     pub ledger: Ledger,
     /// When the thread stopped sending.
@@ -53,7 +53,7 @@ pub struct Finished {
 
 impl Sender {
     /// Connects the client of `thread`.
-    pub fn connect(plan: &Arc<Plan>, thread: u32) -> Result<Self> {
+    pub(crate) fn connect(plan: &Arc<Plan>, thread: u32) -> Result<Self> {
         Ok(match plan.options.client {
             ClientKind::Librdkafka => Self::Librdkafka(librdkafka::Producer::connect(plan, thread)?),
             ClientKind::Raw => Self::Raw(Box::new(raw::Client::connect(plan, thread)?)),
@@ -61,7 +61,7 @@ impl Sender {
     }
 
     /// Sends until the load is done, then waits a bounded time for the outstanding answers.
-    pub fn run(self, load: Load, window: Window, recorder: &SharedRecorder) -> Result<Finished> {
+    pub(crate) fn run(self, load: Load, window: Window, recorder: &SharedRecorder) -> Result<Finished> {
         match self {
             Self::Librdkafka(producer) => Ok(producer.run(load, window, recorder)),
             Self::Raw(client) => client.run(load, recorder),

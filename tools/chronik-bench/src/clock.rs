@@ -8,15 +8,15 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 static ORIGIN: OnceLock<Instant> = OnceLock::new();
 
 /// Now, in nanoseconds since the origin.
-pub fn now_ns() -> u64 {
+pub(crate) fn now_ns() -> u64 {
     nanoseconds(ORIGIN.get_or_init(Instant::now).elapsed())
 }
 
-pub fn nanoseconds(duration: Duration) -> u64 {
+pub(crate) fn nanoseconds(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }
 
 /// Wall clock for record timestamps: milliseconds since 1970.
-pub fn unix_ms() -> i64 {
+pub(crate) fn unix_ms() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64)
 }

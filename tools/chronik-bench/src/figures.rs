@@ -15,12 +15,12 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use crate::audit::Audit;
-pub use latency::Latency;
-pub use recorder::{Counts, Recorder, SharedRecorder, merged};
+pub(crate) use latency::Latency;
+pub(crate) use recorder::{Counts, Recorder, SharedRecorder, merged};
 
 /// A period in which a thread received no successful answer.
 #[derive(Clone, Copy, Debug, Serialize)]
-pub struct Pause {
+pub(crate) struct Pause {
     /// Time of the last answer before the pause.
     pub from_unix_ms: i64,
     /// Time until the next answer.
@@ -29,7 +29,7 @@ pub struct Pause {
 
 /// The figures of one run. Scripts read the first ten fields: do not rename them.
 #[derive(Clone, Debug, Default, Serialize)]
-pub struct Figures {
+pub(crate) struct Figures {
     /// Records answered in the window, per second.
     pub msgs_per_s: f64,
     /// Bytes of these records' values, in MB (1,000,000 bytes) per second.
@@ -83,7 +83,7 @@ pub struct Figures {
 
 impl Figures {
     /// Computes the figures from the records counted over `elapsed_s` seconds.
-    pub fn new(recorder: &Recorder, elapsed_s: f64) -> Self {
+    pub(crate) fn new(recorder: &Recorder, elapsed_s: f64) -> Self {
         let per_s = |count: f64| if elapsed_s > 0.0 { count / elapsed_s } else { 0.0 };
         let latency = &recorder.latency;
         let probe_p50_ms = recorder.probe.quantile_ms(0.5);
@@ -116,7 +116,7 @@ impl Figures {
     }
 
     /// Whether the run is valid: something was measured, nothing failed, and the audit found no fault.
-    pub fn is_clean(&self) -> bool {
+    pub(crate) fn is_clean(&self) -> bool {
         self.failed == 0 && self.messages > 0 && self.audit.as_ref().is_none_or(Audit::is_clean)
     }
 }

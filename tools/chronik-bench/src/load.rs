@@ -7,15 +7,15 @@
 mod closed;
 mod open;
 
-pub use closed::Closed;
-pub use open::Open;
+pub(crate) use closed::Closed;
+pub(crate) use open::Open;
 
 use crate::clock::nanoseconds;
 use crate::options::Options;
 
 /// The measured part of a run, as times of [`crate::clock`]. Half-open.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Window {
+pub(crate) struct Window {
     /// When sending starts, warm-up included.
     pub start_ns: u64,
     /// First measured instant.
@@ -26,21 +26,21 @@ pub struct Window {
 
 impl Window {
     /// The window of a run that starts now.
-    pub fn new(options: &Options, start_ns: u64) -> Self {
+    pub(crate) fn new(options: &Options, start_ns: u64) -> Self {
         let from_ns = start_ns + nanoseconds(options.warm_up());
         let until_ns = if options.records.is_some() { u64::MAX } else { from_ns + nanoseconds(options.duration) };
         Self { start_ns, from_ns, until_ns }
     }
 
     /// Whether the window contains this instant.
-    pub fn contains(&self, at_ns: u64) -> bool {
+    pub(crate) fn contains(&self, at_ns: u64) -> bool {
         (self.from_ns..self.until_ns).contains(&at_ns)
     }
 }
 
 /// What a client has to do next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Step {
+pub(crate) enum Step {
     /// Send; the latency of these records counts from `due_ns`.
     Send {
         /// When the records were due; not later than now.
@@ -56,7 +56,7 @@ pub enum Step {
 
 /// The load of one thread.
 #[derive(Clone, Debug)]
-pub enum Load {
+pub(crate) enum Load {
     /// Each answer triggers the next send.
     Closed(Closed),
     /// A schedule triggers the sends.
@@ -65,7 +65,7 @@ pub enum Load {
 
 impl Load {
     /// The share of `thread` in the load that the options describe.
-    pub fn new(options: &Options, window: Window, thread: u32) -> Self {
+    pub(crate) fn new(options: &Options, window: Window, thread: u32) -> Self {
         let records = options.records.map_or(u64::MAX, |records| share(records, thread, options.threads));
         match options.rate {
             Some(rate) => Self::Open(Open::new(rate, thread, options.threads, window, records)),
@@ -78,7 +78,7 @@ impl Load {
 
     /// Returns the next step. `outstanding` is the number of unanswered records, `records` the number that the next
     /// request would carry.
-    pub fn step(&mut self, now_ns: u64, outstanding: u64, records: u64) -> Step {
+    pub(crate) fn step(&mut self, now_ns: u64, outstanding: u64, records: u64) -> Step {
         match self {
             Self::Closed(closed) => closed.step(now_ns, outstanding, records),
             Self::Open(open) => open.step(now_ns, records),
@@ -86,7 +86,7 @@ impl Load {
     }
 
     /// Whether nothing more will be sent.
-    pub fn is_over(&self, now_ns: u64) -> bool {
+    pub(crate) fn is_over(&self, now_ns: u64) -> bool {
         match self {
             Self::Closed(closed) => closed.is_over(now_ns),
             Self::Open(open) => open.is_over(now_ns),

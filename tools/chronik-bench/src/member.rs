@@ -43,7 +43,7 @@ const PROTOCOL: StrBytes = StrBytes::from_static_str("range");
 /// Pause between two attempts to find an available coordinator.
 const RETRY: Duration = Duration::from_millis(5);
 
-pub struct Member {
+pub(crate) struct Member {
     group_id: GroupId,
     /// Empty until the member has joined.
     member_id: StrBytes,
@@ -52,13 +52,13 @@ pub struct Member {
 
 impl Member {
     /// A member that has not joined yet.
-    pub fn new(group_id: &str) -> Self {
+    pub(crate) fn new(group_id: &str) -> Self {
         let group_id = GroupId(StrBytes::from_string(group_id.to_owned()));
         Self { group_id, member_id: StrBytes::default(), generation: -1 }
     }
 
     /// Asks to join. The response comes only when the other members have joined, too.
-    pub fn send_join(&self, wire: &mut Wire, topic: &Topic) -> Result<()> {
+    pub(crate) fn send_join(&self, wire: &mut Wire, topic: &Topic) -> Result<()> {
         let subscription = ConsumerProtocolSubscription::default().with_topics(vec![text(&topic.name)]);
         let protocol = JoinGroupRequestProtocol::default().with_name(PROTOCOL).with_metadata(encoded(&subscription)?);
         let request = JoinGroupRequest::default()
@@ -73,7 +73,7 @@ impl Member {
 
     /// Receives the JoinGroup response. If this member leads the group, returns the ids of all members, which wait for
     /// its assignments.
-    pub fn receive_join(&mut self, wire: &mut Wire) -> Result<Vec<StrBytes>> {
+    pub(crate) fn receive_join(&mut self, wire: &mut Wire) -> Result<Vec<StrBytes>> {
         let joined = wire.receive::<JoinGroupRequest>()?;
         ensure!(joined.error_code == 0, "JoinGroup: {}", error_name(joined.error_code));
         (self.member_id, self.generation) = (joined.member_id, joined.generation_id);
@@ -82,7 +82,7 @@ impl Member {
 
     /// Asks for its assignment. If this member leads the group, the request also assigns each of `members` its share of
     /// the topic.
-    pub fn send_sync(&self, wire: &mut Wire, topic: &Topic, members: Vec<StrBytes>) -> Result<()> {
+    pub(crate) fn send_sync(&self, wire: &mut Wire, topic: &Topic, members: Vec<StrBytes>) -> Result<()> {
         let (partitions, count) = (topic.partitions() as i32, members.len());
         let assignment = |(number, member_id): (i32, StrBytes)| {
             let share = TopicPartition::default().with_topic(name(topic));
@@ -99,14 +99,14 @@ impl Member {
     }
 
     /// Receives the SyncGroup response.
-    pub fn receive_sync(&self, wire: &mut Wire) -> Result<()> {
+    pub(crate) fn receive_sync(&self, wire: &mut Wire) -> Result<()> {
         let synced = wire.receive::<SyncGroupRequest>()?;
         ensure!(synced.error_code == 0, "SyncGroup: {}", error_name(synced.error_code));
         Ok(())
     }
 
     /// Whether the group is rebalancing, so that the member must join again.
-    pub fn must_rejoin(&self, wire: &mut Wire) -> Result<bool> {
+    pub(crate) fn must_rejoin(&self, wire: &mut Wire) -> Result<bool> {
         let request = HeartbeatRequest::default()
             .with_group_id(self.group_id.clone())
             .with_member_id(self.member_id.clone())
@@ -120,7 +120,7 @@ impl Member {
     }
 
     /// Commits this offset for each partition of the topic.
-    pub fn send_commit(&self, wire: &mut Wire, topic: &Topic, offset: i64) -> Result<()> {
+    pub(crate) fn send_commit(&self, wire: &mut Wire, topic: &Topic, offset: i64) -> Result<()> {
         let partition = |index| {
             OffsetCommitRequestPartition::default()
                 .with_partition_index(index)
@@ -137,14 +137,14 @@ impl Member {
     }
 
     /// The outcome of a commit: the first partition's error, if there is one.
-    pub fn receive_commit(wire: &mut Wire) -> Result<Option<ResponseError>> {
+    pub(crate) fn receive_commit(wire: &mut Wire) -> Result<Option<ResponseError>> {
         let response = wire.receive::<OffsetCommitRequest>()?;
         let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
         Ok(partitions.find_map(|partition| ResponseError::try_from_code(partition.error_code)))
     }
 
     /// Returns the address of the group's coordinator. Waits for up to `--timeout` until a broker serves the group.
-    pub fn find_coordinator(&self, options: &Options, connections: &mut Connections) -> Result<String> {
+    pub(crate) fn find_coordinator(&self, options: &Options, connections: &mut Connections) -> Result<String> {
         let until = Instant::now() + options.timeout;
         loop {
             match self.ask_for_coordinator(&options.bootstrap_servers, connections) {

@@ -13,12 +13,12 @@ use std::time::Duration;
 use anyhow::{Result, bail, ensure};
 use clap::{ArgAction, Parser, ValueEnum};
 use serde::Serialize;
-pub use values::{Acks, Pair, SizeRange, Sweep};
+pub(crate) use values::{Acks, Pair, SizeRange, Sweep};
 
 /// Partitions of a topic that is created without `--partitions`.
-pub const PARTITIONS_DEFAULT: i32 = 4;
+pub(crate) const PARTITIONS_DEFAULT: i32 = 4;
 /// Records outstanding in a closed loop without `--concurrency`.
-pub const CONCURRENCY_DEFAULT: u64 = 128;
+pub(crate) const CONCURRENCY_DEFAULT: u64 = 128;
 /// Default of `--warm-up`, except in consume mode, which has no warm-up.
 const WARM_UP_DEFAULT: Duration = Duration::from_secs(2);
 /// Largest record batch that the raw client builds.
@@ -80,7 +80,7 @@ Exit status: 0 all well; 1 records failed, or the audit found a fault, or nothin
 /// What a run does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Mode {
+pub(crate) enum Mode {
     /// Send records and await their acknowledgements.
     Produce,
     /// Read the topic from its start to its current end.
@@ -96,7 +96,7 @@ pub enum Mode {
 /// The client that talks to the broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum ClientKind {
+pub(crate) enum ClientKind {
     /// The library behind most languages' clients; uses as much CPU as real clients do.
     Librdkafka,
     /// Batches encoded once and sent over plain sockets; uses almost no CPU.
@@ -106,7 +106,7 @@ pub enum ClientKind {
 /// Compression of record batches; librdkafka only.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Compression {
+pub(crate) enum Compression {
     /// No compression.
     None,
     /// gzip.
@@ -121,7 +121,7 @@ pub enum Compression {
 
 impl Compression {
     /// The name on the command line and in librdkafka.
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::None => "none",
             Self::Gzip => "gzip",
@@ -136,7 +136,7 @@ impl Compression {
 #[derive(Clone, Debug, Parser, Serialize)]
 #[command(name = "chronik-bench", version, about = ABOUT, long_about = LONG_ABOUT, after_long_help = EXAMPLES)]
 #[command(args_override_self = true, max_term_width = 120)]
-pub struct Options {
+pub(crate) struct Options {
     /// Brokers to start from, host:port, comma-separated
     #[arg(long, value_name = "HOST:PORT,..")]
     pub bootstrap_servers: String,
@@ -256,7 +256,7 @@ pub struct Options {
 
 impl Options {
     /// Returns an error that says why these options cannot be run together.
-    pub fn check(&self) -> Result<()> {
+    pub(crate) fn check(&self) -> Result<()> {
         ensure!(self.concurrency != Some(0), "--concurrency must be at least 1");
         ensure!(self.records != Some(0), "--records must be at least 1");
         ensure!(self.linger_ms >= 0.0 && self.linger_ms <= 900_000.0, "--linger-ms must be between 0 and 900000");
@@ -349,13 +349,13 @@ impl Options {
     }
 
     /// Whether each record must carry its identity.
-    pub fn carries_identity(&self) -> bool {
+    pub(crate) fn carries_identity(&self) -> bool {
         self.audit || self.mode == Mode::EndToEnd
     }
 
     /// Records outstanding in a closed loop. A raw client with `--in-flight` but without `--concurrency` has as many as
     /// its connections to one broker can have in flight.
-    pub fn concurrency(&self) -> u64 {
+    pub(crate) fn concurrency(&self) -> u64 {
         match (self.concurrency, self.client, self.in_flight) {
             (Some(records), _, _) => records,
             (None, ClientKind::Raw, Some(requests)) => {
@@ -367,16 +367,16 @@ impl Options {
     }
 
     /// Number of groups that commit offsets.
-    pub fn groups(&self) -> u64 {
+    pub(crate) fn groups(&self) -> u64 {
         self.groups.unwrap_or_else(|| self.concurrency())
     }
 
     /// Records that one raw request carries.
-    pub fn records_per_request(&self) -> u64 {
+    pub(crate) fn records_per_request(&self) -> u64 {
         u64::from(self.batch_records) * u64::from(self.partitions_per_request)
     }
 
-    pub fn warm_up(&self) -> Duration {
+    pub(crate) fn warm_up(&self) -> Duration {
         let default = if self.mode == Mode::Consume { Duration::ZERO } else { WARM_UP_DEFAULT };
         self.warm_up.unwrap_or(default)
     }

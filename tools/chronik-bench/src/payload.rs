@@ -12,11 +12,11 @@ use rand::{Rng, SeedableRng};
 use crate::options::SizeRange;
 
 /// Bytes of an identity at the start of a value.
-pub const IDENTITY_BYTES: usize = 28;
+pub(crate) const IDENTITY_BYTES: usize = 28;
 /// Bodies are slices of a generated text. They start within its first `TEXT_BYTES` bytes.
 const TEXT_BYTES: usize = 256 << 10;
 /// Number of distinct bodies, unless the client needs another number.
-pub const BODIES_DEFAULT: usize = 1024;
+pub(crate) const BODIES_DEFAULT: usize = 1024;
 
 const WORDS: [&str; 32] = [
     "GET ",
@@ -55,7 +55,7 @@ const WORDS: [&str; 32] = [
 
 /// Identifies a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Identity {
+pub(crate) struct Identity {
     /// Random id of the run that sent the record. Records of earlier runs have other ids.
     pub run: u32,
     /// The partition that the record was sent to.
@@ -73,7 +73,7 @@ impl Identity {
     ///
     /// # Panics
     /// If the value is shorter than [`IDENTITY_BYTES`]; the options refuse such sizes.
-    pub fn write(&self, value: &mut [u8]) {
+    pub(crate) fn write(&self, value: &mut [u8]) {
         value[0..4].copy_from_slice(&self.run.to_be_bytes());
         value[4..8].copy_from_slice(&self.partition.to_be_bytes());
         value[8..12].copy_from_slice(&self.lane.to_be_bytes());
@@ -82,7 +82,7 @@ impl Identity {
     }
 
     /// Reads the identity from a value; `None` if the value is too short.
-    pub fn read(mut value: &[u8]) -> Option<Self> {
+    pub(crate) fn read(mut value: &[u8]) -> Option<Self> {
         (value.len() >= IDENTITY_BYTES).then(|| Self {
             run: value.get_u32(),
             partition: value.get_u32(),
@@ -95,7 +95,7 @@ impl Identity {
 
 /// All values of a run.
 #[derive(Clone)]
-pub struct Payloads {
+pub(crate) struct Payloads {
     text: Vec<u8>,
     bodies: Vec<(u32, u32)>,
     marked: bool,
@@ -103,7 +103,7 @@ pub struct Payloads {
 
 impl Payloads {
     /// Generates `bodies` distinct bodies. If `marked`, each value begins with its record's identity.
-    pub fn new(seed: u64, sizes: SizeRange, bodies: usize, marked: bool) -> Self {
+    pub(crate) fn new(seed: u64, sizes: SizeRange, bodies: usize, marked: bool) -> Self {
         let mut random = SmallRng::seed_from_u64(seed);
         let mut text = Vec::with_capacity(TEXT_BYTES + sizes.max as usize + 32);
         while text.len() < TEXT_BYTES + sizes.max as usize {
@@ -118,13 +118,13 @@ impl Payloads {
     }
 
     /// The value of the record with this sequence, before an identity is written into it.
-    pub fn body(&self, sequence: u64) -> &[u8] {
+    pub(crate) fn body(&self, sequence: u64) -> &[u8] {
         let (start, length) = self.bodies[(sequence % self.bodies.len() as u64) as usize];
         &self.text[start as usize..start as usize + length as usize]
     }
 
     /// Replaces the content of `value` with the record's whole value.
-    pub fn fill(&self, identity: &Identity, value: &mut Vec<u8>) {
+    pub(crate) fn fill(&self, identity: &Identity, value: &mut Vec<u8>) {
         value.clear();
         value.extend_from_slice(self.body(identity.sequence));
         if self.marked {
@@ -133,7 +133,7 @@ impl Payloads {
     }
 
     /// Whether a value is as it was sent: it has the right length, and the right bytes after its identity.
-    pub fn is_intact(&self, identity: &Identity, value: &[u8]) -> bool {
+    pub(crate) fn is_intact(&self, identity: &Identity, value: &[u8]) -> bool {
         let body = self.body(identity.sequence);
         value.len() == body.len() && value[IDENTITY_BYTES..] == body[IDENTITY_BYTES..]
     }

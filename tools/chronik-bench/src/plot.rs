@@ -20,7 +20,7 @@ const THROUGHPUT: (f64, f64) = (88.0, 290.0);
 const LATENCY: (f64, f64) = (352.0, 554.0);
 
 /// One run of a sweep.
-pub struct Point {
+pub(crate) struct Point {
     /// Value of the swept flag.
     pub value: String,
     pub figures: Figures,
@@ -34,7 +34,7 @@ struct Series {
 }
 
 /// Draws the points of a sweep over `flag`.
-pub fn draw(title: &str, flag: &str, points: &[Point]) -> String {
+pub(crate) fn draw(title: &str, flag: &str, points: &[Point]) -> String {
     let series = |name, colour, value: fn(&Figures) -> Option<f64>| Series {
         name,
         colour,

@@ -17,7 +17,7 @@ const RAW_NOTE: &str = "raw (pre-encoded batches over plain sockets; not what a 
 
 /// Where the output goes. JSON goes to a file or to standard output; the report goes to standard output, or to standard
 /// error if JSON is on standard output.
-pub struct Output {
+pub(crate) struct Output {
     json: Option<Destination>,
 }
 
@@ -28,7 +28,7 @@ enum Destination {
 
 impl Output {
     /// Opens the JSON file, if there is one. This happens before the run, so that a wrong path is noticed early.
-    pub fn open(options: &Options) -> Result<Self> {
+    pub(crate) fn open(options: &Options) -> Result<Self> {
         let json = match options.json.as_deref() {
             None => None,
             Some("-") => Some(Destination::Standard),
@@ -38,7 +38,7 @@ impl Output {
     }
 
     /// Prints the report of one run, and its JSON if requested.
-    pub fn show(&mut self, options: &Options, figures: &Figures) -> Result<()> {
+    pub(crate) fn show(&mut self, options: &Options, figures: &Figures) -> Result<()> {
         self.say(&text(options, figures));
         match &mut self.json {
             None => {}
@@ -51,7 +51,7 @@ impl Output {
     }
 
     /// Prints text for people.
-    pub fn say(&self, text: &str) {
+    pub(crate) fn say(&self, text: &str) {
         match self.json {
             Some(Destination::Standard) => eprintln!("{text}"),
             Some(Destination::File(_)) | None => println!("{text}"),
@@ -71,7 +71,7 @@ struct Line<'a> {
 }
 
 /// One line of JSON: the figures at the top level, the configuration in `config`.
-pub fn json(options: &Options, figures: &Figures) -> Result<String> {
+pub(crate) fn json(options: &Options, figures: &Figures) -> Result<String> {
     let version = env!("CARGO_PKG_VERSION");
     let (client, mode) = (options.client, options.mode);
     let line = Line { tool: "chronik-bench", version, client, mode, figures, config: options };
@@ -79,7 +79,7 @@ pub fn json(options: &Options, figures: &Figures) -> Result<String> {
 }
 
 /// The report: a few lines for people.
-pub fn text(options: &Options, figures: &Figures) -> String {
+pub(crate) fn text(options: &Options, figures: &Figures) -> String {
     let mut text = heading(options);
     let mut line = |name: &str, what: String| {
         let _ = writeln!(text, "  {name:<11}{what}");
@@ -176,7 +176,7 @@ fn latencies(figures: &Figures) -> String {
 }
 
 /// Formats 1234567 as 1,234,567.
-pub fn thousands(number: u64) -> String {
+pub(crate) fn thousands(number: u64) -> String {
     let digits = number.to_string();
     let mut text = String::with_capacity(digits.len() * 4 / 3);
     for (index, digit) in digits.chars().enumerate() {

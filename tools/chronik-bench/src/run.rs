@@ -27,7 +27,7 @@ use crate::options::{ClientKind, Mode, Options};
 use crate::topic::{self, At};
 
 /// Runs the mode that the options ask for, and deletes the topic afterwards if they say so.
-pub fn run(options: &Options) -> Result<(Options, Figures)> {
+pub(crate) fn run(options: &Options) -> Result<(Options, Figures)> {
     if options.client == ClientKind::Librdkafka {
         crate::client::librdkafka::check_properties(options)?;
     }

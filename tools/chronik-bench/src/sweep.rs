@@ -18,7 +18,7 @@ use crate::report::{Output, thousands};
 use crate::run;
 
 /// Runs the sweep. Returns whether all runs were clean.
-pub fn run(sweep: &Sweep, options: &Options, arguments: &[String]) -> Result<bool> {
+pub(crate) fn run(sweep: &Sweep, options: &Options, arguments: &[String]) -> Result<bool> {
     let points = points(sweep, arguments)?;
     let mut output = Output::open(options)?;
     let mut measured: Vec<Point> = Vec::new();

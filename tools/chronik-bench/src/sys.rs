@@ -7,25 +7,25 @@ use std::io;
 use std::os::fd::RawFd;
 
 /// A socket with the events to wait for, and those that occurred.
-pub type Interest = libc::pollfd;
+pub(crate) type Interest = libc::pollfd;
 
 /// Waits for input, and with `write` also for room to write.
-pub fn interest(socket: RawFd, write: bool) -> Interest {
+pub(crate) fn interest(socket: RawFd, write: bool) -> Interest {
     Interest { fd: socket, events: libc::POLLIN | if write { libc::POLLOUT } else { 0 }, revents: 0 }
 }
 
 /// Whether a read would not block: there is input, the end, or an error that the read will return.
-pub fn is_readable(interest: &Interest) -> bool {
+pub(crate) fn is_readable(interest: &Interest) -> bool {
     interest.revents & (libc::POLLIN | libc::POLLHUP | libc::POLLERR | libc::POLLNVAL) != 0
 }
 
 /// Whether a write would not block.
-pub fn is_writable(interest: &Interest) -> bool {
+pub(crate) fn is_writable(interest: &Interest) -> bool {
     interest.revents & (libc::POLLOUT | libc::POLLHUP | libc::POLLERR | libc::POLLNVAL) != 0
 }
 
 /// Waits until a socket is ready or the time is over; returns whether any is ready. A signal ends the wait early.
-pub fn wait(interests: &mut [Interest], timeout_ns: u64) -> io::Result<bool> {
+pub(crate) fn wait(interests: &mut [Interest], timeout_ns: u64) -> io::Result<bool> {
     let timeout = libc::timespec {
         tv_sec: (timeout_ns / 1_000_000_000) as libc::time_t,
         tv_nsec: (timeout_ns % 1_000_000_000) as libc::c_long,
@@ -43,7 +43,7 @@ pub fn wait(interests: &mut [Interest], timeout_ns: u64) -> io::Result<bool> {
 }
 
 /// Makes this thread's sleeps end on time. By default Linux may end them up to 50 us late.
-pub fn wake_on_time() {
+pub(crate) fn wake_on_time() {
     // SAFETY: PR_SET_TIMERSLACK takes one integer and touches no memory. Failing leaves the default, which is harmless.
     unsafe {
         libc::prctl(libc::PR_SET_TIMERSLACK, 1_u64);
@@ -51,7 +51,7 @@ pub fn wake_on_time() {
 }
 
 /// CPU time used by this process so far, all threads, user and system, in seconds.
-pub fn cpu_seconds() -> f64 {
+pub(crate) fn cpu_seconds() -> f64 {
     let mut usage = std::mem::MaybeUninit::<libc::rusage>::zeroed();
     // SAFETY: the pointer is valid for one rusage. If the call fails, all zeros is a valid value.
     let usage = unsafe {

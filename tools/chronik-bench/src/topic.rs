@@ -18,7 +18,7 @@ use kafka_protocol::messages::{
     ApiKey, CreateTopicsRequest, DeleteTopicsRequest, MetadataRequest, MetadataResponse, TopicName,
 };
 use kafka_protocol::protocol::StrBytes;
-pub use offsets::{At, offsets};
+pub(crate) use offsets::{At, offsets};
 
 use crate::options::{Mode, Options, PARTITIONS_DEFAULT};
 use crate::wire::{Wire, error_name};
@@ -34,7 +34,7 @@ const RETRY: Duration = Duration::from_millis(50);
 
 /// A topic and the leaders of its partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Topic {
+pub(crate) struct Topic {
     pub name: String,
     /// Broker id of each partition's leader; the index is the partition.
     pub leaders: Vec<i32>,
@@ -44,18 +44,18 @@ pub struct Topic {
 
 impl Topic {
     /// Number of partitions.
-    pub fn partitions(&self) -> u32 {
+    pub(crate) fn partitions(&self) -> u32 {
         self.leaders.len() as u32
     }
 }
 
 /// The addresses in `--bootstrap-servers`.
-pub fn bootstrap(options: &Options) -> Vec<String> {
+pub(crate) fn bootstrap(options: &Options) -> Vec<String> {
     options.bootstrap_servers.split(',').map(|server| server.trim().to_owned()).filter(|s| !s.is_empty()).collect()
 }
 
 /// Looks up the topic, creates it if it is missing, and waits until every partition has a leader that answers for it.
-pub fn prepare(options: &Options) -> Result<Topic> {
+pub(crate) fn prepare(options: &Options) -> Result<Topic> {
     let mut wire = Wire::connect(&bootstrap(options))?;
     let mut auto_create = false;
     if lookup(&mut wire, &options.topic, false)?.is_none() {
@@ -82,7 +82,7 @@ pub fn prepare(options: &Options) -> Result<Topic> {
 }
 
 /// Looks up the topic. Returns `None` if it is missing or a partition has no leader.
-pub fn lookup(wire: &mut Wire, name: &str, auto_create: bool) -> Result<Option<Topic>> {
+pub(crate) fn lookup(wire: &mut Wire, name: &str, auto_create: bool) -> Result<Option<Topic>> {
     let topic = MetadataRequestTopic::default().with_name(Some(topic_name(name)));
     let request = MetadataRequest::default().with_topics(Some(vec![topic])).with_allow_auto_topic_creation(auto_create);
     from_metadata(&wire.call(&request, METADATA_VERSION_MAX)?, name)
@@ -140,7 +140,7 @@ fn create(wire: &mut Wire, options: &Options) -> Result<bool> {
 }
 
 /// Deletes the topic, and waits until it is gone.
-pub fn delete(options: &Options) -> Result<()> {
+pub(crate) fn delete(options: &Options) -> Result<()> {
     let mut wire = Wire::connect(&bootstrap(options))?;
     let names = vec![topic_name(&options.topic)];
     let request = DeleteTopicsRequest::default().with_topic_names(names).with_timeout_ms(20_000);

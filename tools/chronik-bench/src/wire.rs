@@ -16,17 +16,17 @@ use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, RequestHeader, Respon
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
 
 /// Largest response that is accepted.
-pub const FRAME_BYTES_MAX: usize = 128 << 20;
+pub(crate) const FRAME_BYTES_MAX: usize = 128 << 20;
 /// The client id that this program sends to brokers.
-pub const CLIENT_ID: &str = "chronik-bench";
+pub(crate) const CLIENT_ID: &str = "chronik-bench";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The versions that a broker offers, by API key: (lowest, highest).
-pub type Versions = BTreeMap<i16, (i16, i16)>;
+pub(crate) type Versions = BTreeMap<i16, (i16, i16)>;
 
 /// A connection with one outstanding request at a time.
-pub struct Wire {
+pub(crate) struct Wire {
     stream: TcpStream,
     versions: Versions,
     correlation_id: i32,
@@ -36,7 +36,7 @@ pub struct Wire {
 
 impl Wire {
     /// Connects to the first of these addresses (`host:port`) that answers, and asks for its API versions.
-    pub fn connect(addresses: &[String]) -> Result<Self> {
+    pub(crate) fn connect(addresses: &[String]) -> Result<Self> {
         let mut last = anyhow!("no bootstrap servers");
         for address in addresses {
             match connect(address).and_then(Self::greet) {
@@ -59,29 +59,29 @@ impl Wire {
     }
 
     /// API versions that the broker offers.
-    pub fn versions(&self) -> &Versions {
+    pub(crate) fn versions(&self) -> &Versions {
         &self.versions
     }
 
     /// Whether the broker offers an API at all.
-    pub fn offers(&self, api: ApiKey) -> bool {
+    pub(crate) fn offers(&self, api: ApiKey) -> bool {
         self.versions.contains_key(&(api as i16))
     }
 
     /// Sends a request and waits for the response. Uses the highest version up to `version_max` that both sides know.
-    pub fn call<R: Request>(&mut self, request: &R, version_max: i16) -> Result<R::Response> {
+    pub(crate) fn call<R: Request>(&mut self, request: &R, version_max: i16) -> Result<R::Response> {
         self.send(request, version_max)?;
         self.receive::<R>()
     }
 
     /// Sends a request as [`Wire::call`] does, but does not wait for the response.
-    pub fn send<R: Request>(&mut self, request: &R, version_max: i16) -> Result<()> {
+    pub(crate) fn send<R: Request>(&mut self, request: &R, version_max: i16) -> Result<()> {
         let version = agreed_version(&self.versions, R::KEY, R::VERSIONS.min, R::VERSIONS.max.min(version_max))?;
         self.send_version(request, version)
     }
 
     /// Waits for the response to the last request, which must have been an `R`.
-    pub fn receive<R: Request>(&mut self) -> Result<R::Response> {
+    pub(crate) fn receive<R: Request>(&mut self) -> Result<R::Response> {
         let mut length = [0; 4];
         self.stream.read_exact(&mut length).context("no answer")?;
         let mut frame = vec![0; frame_length(length)?];
@@ -107,11 +107,11 @@ impl AsRawFd for Wire {
 
 /// Open connections. Each key is an address, or several addresses separated by commas.
 #[derive(Default)]
-pub struct Connections(BTreeMap<String, Wire>);
+pub(crate) struct Connections(BTreeMap<String, Wire>);
 
 impl Connections {
     /// Returns the connection to this address; connects if there is none.
-    pub fn to(&mut self, address: &str) -> Result<&mut Wire> {
+    pub(crate) fn to(&mut self, address: &str) -> Result<&mut Wire> {
         if !self.0.contains_key(address) {
             let addresses: Vec<String> = address.split(',').map(str::to_owned).collect();
             self.0.insert(address.to_owned(), Wire::connect(&addresses)?);
@@ -120,13 +120,13 @@ impl Connections {
     }
 
     /// Closes the connection to this address, because it is broken.
-    pub fn close(&mut self, address: &str) {
+    pub(crate) fn close(&mut self, address: &str) {
         self.0.remove(address);
     }
 }
 
 /// Connects to an address. Small writes are sent at once (TCP_NODELAY).
-pub fn connect(address: &str) -> Result<TcpStream> {
+pub(crate) fn connect(address: &str) -> Result<TcpStream> {
     let mut last = None;
     for resolved in address.to_socket_addrs().with_context(|| format!("cannot resolve {address}"))? {
         match TcpStream::connect_timeout(&resolved, CONNECT_TIMEOUT) {
@@ -141,7 +141,7 @@ pub fn connect(address: &str) -> Result<TcpStream> {
 }
 
 /// The highest version of an API within `min..=max` that the broker offers.
-pub fn agreed_version(versions: &Versions, api_key: i16, min: i16, max: i16) -> Result<i16> {
+pub(crate) fn agreed_version(versions: &Versions, api_key: i16, min: i16, max: i16) -> Result<i16> {
     let name = ApiKey::try_from(api_key).map_or_else(|_| format!("API {api_key}"), |api| format!("{api:?}"));
     let Some((broker_min, broker_max)) = versions.get(&api_key) else { bail!("the broker does not offer {name}") };
     let version = max.min(*broker_max);
@@ -153,7 +153,7 @@ pub fn agreed_version(versions: &Versions, api_key: i16, min: i16, max: i16) -> 
 }
 
 /// Encodes a request frame, including its length.
-pub fn encode<R: Request>(request: &R, version: i16, correlation_id: i32) -> Result<BytesMut> {
+pub(crate) fn encode<R: Request>(request: &R, version: i16, correlation_id: i32) -> Result<BytesMut> {
     let mut frame = BytesMut::new();
     frame.put_i32(0);
     let header = RequestHeader::default()
@@ -169,13 +169,13 @@ pub fn encode<R: Request>(request: &R, version: i16, correlation_id: i32) -> Res
 }
 
 /// Decodes the four bytes in front of a frame: the length of the frame. Refuses impossible lengths.
-pub fn frame_length(prefix: [u8; 4]) -> Result<usize> {
+pub(crate) fn frame_length(prefix: [u8; 4]) -> Result<usize> {
     let length = i32::from_be_bytes(prefix);
     let length = usize::try_from(length).ok().filter(|length| (4..=FRAME_BYTES_MAX).contains(length));
     length.with_context(|| format!("not a Kafka response: a frame of {} bytes", i32::from_be_bytes(prefix)))
 }
 
-pub fn error_name(code: i16) -> String {
+pub(crate) fn error_name(code: i16) -> String {
     match kafka_protocol::ResponseError::try_from_code(code) {
         None => "None".to_owned(),
         Some(error) => error.to_string(),

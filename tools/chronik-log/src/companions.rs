@@ -8,7 +8,7 @@ use storage::epochs::EpochCache;
 use storage::index::{OffsetEntry, OffsetIndex, TimeEntry, TimeIndex};
 
 /// Maps each leader epoch to the first offset that was written in it.
-pub const EPOCHS_NAME: &str = "leader-epoch-checkpoint";
+pub(crate) const EPOCHS_NAME: &str = "leader-epoch-checkpoint";
 
 /// The properties of a batch that index entries contain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,7 +20,7 @@ struct Place {
 
 /// The batches of one segment, to compare its indexes with.
 #[derive(Clone, Debug)]
-pub struct Places {
+pub(crate) struct Places {
     base_offset: i64,
     places: Vec<Place>,
     end_offset: i64,
@@ -29,12 +29,12 @@ pub struct Places {
 
 impl Places {
     /// A segment without batches yet, which begins at `base_offset`.
-    pub fn new(base_offset: i64) -> Places {
+    pub(crate) fn new(base_offset: i64) -> Places {
         Places { base_offset, places: Vec::new(), end_offset: base_offset, bytes: 0 }
     }
 
     /// Adds the segment's next batch.
-    pub fn add(&mut self, position: usize, header: &BatchHeader) {
+    pub(crate) fn add(&mut self, position: usize, header: &BatchHeader) {
         let (position, last_offset, max_timestamp) = (position as u64, header.last_offset(), header.max_timestamp);
         self.places.push(Place { position, last_offset, max_timestamp });
         self.end_offset = header.end_offset();
@@ -42,7 +42,7 @@ impl Places {
     }
 
     /// Checks the bytes of the segment's `.index`; the error is the first fault.
-    pub fn check_offsets(&self, bytes: &[u8]) -> Result<(), String> {
+    pub(crate) fn check_offsets(&self, bytes: &[u8]) -> Result<(), String> {
         let index = OffsetIndex::from_bytes(self.base_offset, self.bytes, bytes).map_err(|error| error.to_string())?;
         let is_right = |entry: &OffsetEntry| {
             let found = self.places.binary_search_by_key(&entry.position, |place| place.position);
@@ -57,7 +57,7 @@ impl Places {
     }
 
     /// Checks the bytes of the segment's `.timeindex`; the error is the first fault.
-    pub fn check_times(&self, bytes: &[u8]) -> Result<(), String> {
+    pub(crate) fn check_times(&self, bytes: &[u8]) -> Result<(), String> {
         let index =
             TimeIndex::from_bytes(self.base_offset, self.end_offset, bytes).map_err(|error| error.to_string())?;
         let is_right = |entry: &TimeEntry| {
@@ -75,7 +75,7 @@ impl Places {
 
 /// Checks a batch's leader epoch against the leader-epoch checkpoint. The checkpoint is written after the log and may
 /// lack the newest epochs, so a batch may have a higher epoch than the checkpoint says, but never a lower one.
-pub fn check_epoch(epochs: &EpochCache, header: &BatchHeader) -> Result<(), String> {
+pub(crate) fn check_epoch(epochs: &EpochCache, header: &BatchHeader) -> Result<(), String> {
     match epochs.epoch_at(header.base_offset) {
         Some(said) if said > header.leader_epoch => {
             let (offset, found) = (header.base_offset, header.leader_epoch.0);

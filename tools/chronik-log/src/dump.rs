@@ -12,7 +12,7 @@ use crate::print;
 use crate::walk::{Step, Walk};
 
 /// Dumps every path. Returns false if something is bad.
-pub fn run(options: &Dump, json: bool, out: &mut impl Write) -> Result<bool> {
+pub(crate) fn run(options: &Dump, json: bool, out: &mut impl Write) -> Result<bool> {
     let mut is_good = true;
     for path in &options.paths {
         is_good &= partition(&Partition::open(path)?, options, json, out)?;

@@ -10,10 +10,10 @@ use anyhow::{Context, Result};
 use memmap2::{Advice, Mmap};
 
 /// A file that is mapped for reading; `None` if it is empty.
-pub struct Mapped(Option<Mmap>);
+pub(crate) struct Mapped(Option<Mmap>);
 
 impl Mapped {
-    pub fn open(path: &Path) -> Result<Mapped> {
+    pub(crate) fn open(path: &Path) -> Result<Mapped> {
         let what = || format!("cannot read {}", path.display());
         let file = File::open(path).with_context(what)?;
         // An empty file cannot be mapped.
@@ -28,7 +28,7 @@ impl Mapped {
         Ok(Mapped(Some(mapped)))
     }
 
-    pub fn bytes(&self) -> &[u8] {
+    pub(crate) fn bytes(&self) -> &[u8] {
         self.0.as_deref().unwrap_or_default()
     }
 }

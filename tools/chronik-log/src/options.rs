@@ -14,7 +14,7 @@ use clap::{Args, Parser, Subcommand};
 /// Use it on a stopped broker or on a copy: a batch that a running broker is still writing looks damaged.
 #[derive(Debug, Parser)]
 #[command(name = "chronik-log", version, after_help = EXAMPLES)]
-pub struct Options {
+pub(crate) struct Options {
     #[command(subcommand)]
     pub command: Command,
     /// Print JSON, one object per line, instead of text.
@@ -34,7 +34,7 @@ Exit status: 0 all in order, 1 something is bad (said with file, byte and reason
 
 /// What to do.
 #[derive(Debug, Subcommand)]
-pub enum Command {
+pub(crate) enum Command {
     /// Print the batches, one line each; with --records also their records.
     Dump(Dump),
     /// Check sizes, checksums, contiguous offsets, leader epochs that never decrease, indexes and the other small
@@ -46,7 +46,7 @@ pub enum Command {
 
 /// Arguments of `dump`.
 #[derive(Debug, Args)]
-pub struct Dump {
+pub(crate) struct Dump {
     /// Partition directories, or segment files.
     #[arg(required = true)]
     pub paths: Vec<PathBuf>,
@@ -69,7 +69,7 @@ pub struct Dump {
 
 /// Arguments of `verify`.
 #[derive(Debug, Args)]
-pub struct Verify {
+pub(crate) struct Verify {
     /// Partition directories, or segment files.
     #[arg(required = true)]
     pub paths: Vec<PathBuf>,
@@ -83,7 +83,7 @@ pub struct Verify {
 
 /// Arguments of `stats`.
 #[derive(Debug, Args)]
-pub struct Stats {
+pub(crate) struct Stats {
     /// Partition directories, or segment files.
     #[arg(required = true)]
     pub paths: Vec<PathBuf>,

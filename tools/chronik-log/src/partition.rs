@@ -11,12 +11,12 @@ use anyhow::{Context, Result, bail, ensure};
 /// Holds the partition's topic id. The broker writes this file before the first segment.
 const METADATA_NAME: &str = "partition.metadata";
 /// The next segment, which the broker prepares before it knows the segment's first offset.
-pub const PREPARED_NAME: &str = "prepared.log";
+pub(crate) const PREPARED_NAME: &str = "prepared.log";
 /// Digits of the offset in the name of a segment, index or snapshot.
 const NAME_DIGITS: usize = 20;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SegmentFile {
+pub(crate) struct SegmentFile {
     pub path: PathBuf,
     /// The segment's first offset, taken from its name; `None` for `prepared.log`.
     pub base_offset: Option<i64>,
@@ -24,7 +24,7 @@ pub struct SegmentFile {
 
 /// The files of a partition, or a single segment.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Partition {
+pub(crate) struct Partition {
     /// The segments by ascending offset, then `prepared.log`.
     pub segments: Vec<SegmentFile>,
     /// All other files in the directory, sorted by name.
@@ -33,7 +33,7 @@ pub struct Partition {
 
 impl Partition {
     /// Lists the files at `path`, which is a partition's directory or a segment.
-    pub fn open(path: &Path) -> Result<Partition> {
+    pub(crate) fn open(path: &Path) -> Result<Partition> {
         let metadata = fs::metadata(path).with_context(|| format!("cannot read {}", path.display()))?;
         let mut partition = Partition { segments: Vec::new(), companions: Vec::new() };
         if !metadata.is_dir() {
@@ -67,7 +67,7 @@ fn segment(path: &Path) -> Option<SegmentFile> {
 }
 
 /// The offset that a file is named after; `None` if the name is not an offset with this extension.
-pub fn offset_in_name(path: &Path, extension: &str) -> Option<i64> {
+pub(crate) fn offset_in_name(path: &Path, extension: &str) -> Option<i64> {
     if path.extension().is_none_or(|found| found != extension) {
         return None;
     }

@@ -10,7 +10,7 @@ use storage::records::Record;
 
 use crate::walk::Bad;
 
-pub fn codec(header: &BatchHeader) -> &'static str {
+pub(crate) fn codec(header: &BatchHeader) -> &'static str {
     match header.compression() {
         Ok(Compression::None) => "none",
         Ok(Compression::Gzip) => "gzip",
@@ -22,12 +22,12 @@ pub fn codec(header: &BatchHeader) -> &'static str {
 }
 
 /// Formats a number with its noun: `one` for 1, else `many`.
-pub fn count(count: u64, one: &str, many: &str) -> String {
+pub(crate) fn count(count: u64, one: &str, many: &str) -> String {
     format!("{count} {}", if count == 1 { one } else { many })
 }
 
 /// Prints where something is bad, and why.
-pub fn bad(out: &mut impl Write, json: bool, file: &Path, position: usize, reason: &str) -> io::Result<()> {
+pub(crate) fn bad(out: &mut impl Write, json: bool, file: &Path, position: usize, reason: &str) -> io::Result<()> {
     if json {
         let object = json!({"kind": "bad", "file": file.to_string_lossy(), "position": position, "reason": reason});
         return writeln!(out, "{object}");
@@ -36,7 +36,7 @@ pub fn bad(out: &mut impl Write, json: bool, file: &Path, position: usize, reaso
 }
 
 /// Describes why a batch is bad.
-pub fn reason(bad: &Bad) -> String {
+pub(crate) fn reason(bad: &Bad) -> String {
     let mut reason = format!("{} (the batch at byte {})", bad.fault, bad.batch_position);
     if let Some((position, offset)) = bad.next_good {
         write!(reason, "; the next good batch is at byte {position}, offset {offset}")
@@ -46,7 +46,13 @@ pub fn reason(bad: &Bad) -> String {
 }
 
 /// Prints a batch's header.
-pub fn batch(out: &mut impl Write, json: bool, file: &Path, position: usize, header: &BatchHeader) -> io::Result<()> {
+pub(crate) fn batch(
+    out: &mut impl Write,
+    json: bool,
+    file: &Path,
+    position: usize,
+    header: &BatchHeader,
+) -> io::Result<()> {
     let (base, last, epoch) = (header.base_offset, header.last_offset(), header.leader_epoch.0);
     let (count, bytes, codec) = (header.record_count, header.batch_bytes, codec(header));
     let (from, to) = (header.base_timestamp, header.max_timestamp);
@@ -74,7 +80,7 @@ pub fn batch(out: &mut impl Write, json: bool, file: &Path, position: usize, hea
 }
 
 /// Prints a record, with at most `bytes_max` bytes of each key and value.
-pub fn record(out: &mut impl Write, json: bool, record: &Record<'_>, bytes_max: usize) -> io::Result<()> {
+pub(crate) fn record(out: &mut impl Write, json: bool, record: &Record<'_>, bytes_max: usize) -> io::Result<()> {
     let cut = |bytes: &[u8]| text(bytes, bytes_max);
     let shown = |bytes: Option<&[u8]>| bytes.map_or("null".to_owned(), |bytes| format!("\"{}\"", cut(bytes)));
     if json {
@@ -107,7 +113,7 @@ pub fn record(out: &mut impl Write, json: bool, record: &Record<'_>, bytes_max: 
 
 /// Formats bytes as text. Quotes, backslashes, control characters and invalid UTF-8 are escaped, so that a value cannot
 /// be mistaken for other output. At most `bytes_max` bytes are shown; 0 means all.
-pub fn text(bytes: &[u8], bytes_max: usize) -> String {
+pub(crate) fn text(bytes: &[u8], bytes_max: usize) -> String {
     let kept = if bytes_max == 0 { bytes } else { &bytes[..bytes.len().min(bytes_max)] };
     let mut text = String::with_capacity(kept.len());
     for chunk in kept.utf8_chunks() {

@@ -112,7 +112,7 @@ impl Figures {
 }
 
 /// Prints the counts of every path; a segment is counted up to its first bad batch. Returns false if something is bad.
-pub fn run(options: &Stats, json: bool, out: &mut impl Write) -> Result<bool> {
+pub(crate) fn run(options: &Stats, json: bool, out: &mut impl Write) -> Result<bool> {
     let mut is_good = true;
     for path in &options.paths {
         let partition = Partition::open(path)?;

@@ -21,7 +21,7 @@ use crate::print;
 use crate::walk::{Step, Walk};
 
 /// Checks every path. Returns false if something is bad.
-pub fn run(options: &Verify, json: bool, out: &mut impl Write) -> Result<bool> {
+pub(crate) fn run(options: &Verify, json: bool, out: &mut impl Write) -> Result<bool> {
     let mut is_good = true;
     for path in &options.paths {
         let mut check = Check { options, json, out: &mut *out, bad: 0, batches: 0, records: 0, epochs: None };

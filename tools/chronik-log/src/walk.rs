@@ -7,7 +7,7 @@ use storage::batch::{BatchError, BatchHeader, CRC_START, LENGTH_PREFIX_BYTES, ba
 use storage::ids::LeaderEpoch;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Fault {
+pub(crate) enum Fault {
     /// The bytes are not a valid batch.
     #[error(transparent)]
     Batch(#[from] BatchError),
@@ -37,7 +37,7 @@ pub enum Fault {
 
 /// The first fault in a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Bad {
+pub(crate) struct Bad {
     /// Where the bad batch begins, or where a batch should begin.
     pub batch_position: usize,
     /// The first bad byte, as far as that can be known. For a wrong checksum it is the first byte that the checksum
@@ -50,7 +50,7 @@ pub struct Bad {
 
 /// One item of a [`Walk`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Step<'a> {
+pub(crate) enum Step<'a> {
     /// A good batch.
     Batch {
         /// Where the batch begins.
@@ -71,7 +71,7 @@ pub enum Step<'a> {
 }
 
 /// Iterator over the batches of one segment.
-pub struct Walk<'a> {
+pub(crate) struct Walk<'a> {
     bytes: &'a [u8],
     position: usize,
     /// The next batch's offset; `None` if any offset is allowed.
@@ -84,7 +84,7 @@ pub struct Walk<'a> {
 impl<'a> Walk<'a> {
     /// Starts at the beginning of `bytes`. `expected` is the first batch's offset, `epoch` the leader epoch of the
     /// batch before it.
-    pub fn new(bytes: &'a [u8], expected: Option<i64>, epoch: Option<LeaderEpoch>) -> Walk<'a> {
+    pub(crate) fn new(bytes: &'a [u8], expected: Option<i64>, epoch: Option<LeaderEpoch>) -> Walk<'a> {
         Walk { bytes, position: 0, expected, epoch, is_over: false }
     }
 

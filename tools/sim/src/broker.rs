@@ -33,7 +33,7 @@ const CREW: Crew = Crew {
 const MS: u64 = 1_000_000;
 
 /// Runs one seed. Err: a promise was broken; the message says which.
-pub fn run(seed: u64, steps_max: Option<u64>, injected: InjectedFaults) -> (Report, Result<()>) {
+pub(crate) fn run(seed: u64, steps_max: Option<u64>, injected: InjectedFaults) -> (Report, Result<()>) {
     // A separate random generator draws the options of this world.
     let dice = &mut SmallRng::seed_from_u64(!seed);
     let sizes = if dice.random() { Sizes::Mixed } else { Sizes::Blocks };

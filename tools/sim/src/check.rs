@@ -13,11 +13,11 @@ mod one_value;
 mod replicas;
 mod sequence;
 
-pub use by_time::Asked;
-pub use ends::Ends;
-pub use offsets::FetchedOffsets;
-pub use one_history::OneHistory;
-pub use replicas::{check_copies, check_equal, check_in_sync};
+pub(crate) use by_time::Asked;
+pub(crate) use ends::Ends;
+pub(crate) use offsets::FetchedOffsets;
+pub(crate) use one_history::OneHistory;
+pub(crate) use replicas::{check_copies, check_equal, check_in_sync};
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -32,7 +32,7 @@ use one_value::OneValue;
 
 /// Everything that brokers told the clients. Clones are cheap and share the same data.
 #[derive(Clone, Default)]
-pub struct History(Rc<Inner>);
+pub(crate) struct History(Rc<Inner>);
 
 #[derive(Default)]
 struct Inner {
@@ -48,7 +48,7 @@ struct Inner {
 
 impl History {
     /// A batch was acknowledged: its values have the offsets from `base_offset` on.
-    pub fn on_acknowledged(&self, partition: i32, base_offset: i64, values: &[Vec<u8>]) {
+    pub(crate) fn on_acknowledged(&self, partition: i32, base_offset: i64, values: &[Vec<u8>]) {
         let told = self.0.acknowledged.borrow_mut().on_acknowledged(partition, base_offset, values);
         self.note(told);
         let times = &mut self.0.times.borrow_mut();
@@ -56,37 +56,37 @@ impl History {
     }
 
     /// A consumer read this value at this offset.
-    pub fn on_seen(&self, partition: i32, offset: i64, value: &[u8]) {
+    pub(crate) fn on_seen(&self, partition: i32, offset: i64, value: &[u8]) {
         let seen = self.0.values.borrow_mut().on_seen(partition, offset, value);
         self.note(seen);
         self.0.times.borrow_mut().on_told(partition, offset, value);
     }
 
     /// A client is about to ask for the deletion of all records below `end`.
-    pub fn on_deletion_asked(&self, partition: i32, end: i64) {
+    pub(crate) fn on_deletion_asked(&self, partition: i32, end: i64) {
         self.0.deleted.borrow_mut().on_asked(partition, end);
     }
 
     /// The leader of `leader_epoch` told a client that the records below `end` are deleted.
-    pub fn on_deleted(&self, partition: i32, leader_epoch: i32, end: i64) {
+    pub(crate) fn on_deleted(&self, partition: i32, leader_epoch: i32, end: i64) {
         self.0.deleted.borrow_mut().on_told(partition, leader_epoch, end);
     }
 
     /// A broker returned a partition's log start. `deleted_end`: [`History::deleted_end`] when the client sent its
     /// request.
-    pub fn on_log_start(&self, partition: i32, log_start: i64, deleted_end: i64) {
+    pub(crate) fn on_log_start(&self, partition: i32, log_start: i64, deleted_end: i64) {
         let told = self.0.deleted.borrow_mut().on_log_start(partition, log_start, deleted_end);
         self.note(told);
     }
 
     /// Records of a partition below this offset are deleted, and the leader of this epoch must know that.
-    pub fn deleted_end(&self, partition: i32, leader_epoch: i32) -> i64 {
+    pub(crate) fn deleted_end(&self, partition: i32, leader_epoch: i32) -> i64 {
         self.0.deleted.borrow().end(partition, leader_epoch)
     }
 
     /// Draws a search by time: for the timestamp of a random record, which may be deleted, or for 1 ms later. None:
     /// there is no record yet.
-    pub fn draw_search(&self, partition: i32, random: u64) -> Option<Asked> {
+    pub(crate) fn draw_search(&self, partition: i32, random: u64) -> Option<Asked> {
         let told_end = self.told_end(partition);
         let deleted_end = self.deleted_end(partition, i32::MAX);
         let from = (random % told_end.max(1).unsigned_abs()) as i64;
@@ -96,7 +96,7 @@ impl History {
     }
 
     /// A search by time returned (offset, timestamp), or nothing. The client has asked for the log start since then.
-    pub fn on_found(&self, partition: i32, asked: Asked, answer: Option<(i64, i64)>) {
+    pub(crate) fn on_found(&self, partition: i32, asked: Asked, answer: Option<(i64, i64)>) {
         let log_start = self.0.deleted.borrow().possible_end(partition);
         let found = self.0.times.borrow().check(partition, asked, answer, log_start);
         self.note(found);
@@ -104,74 +104,74 @@ impl History {
 
     /// Checks that retention deleted no record early. `latest_wall_ms` is the latest time that the wall clock has
     /// shown.
-    pub fn check_retention(&self, latest_wall_ms: i64) {
+    pub(crate) fn check_retention(&self, latest_wall_ms: i64) {
         let checked = self.0.deleted.borrow().check(&self.0.times.borrow(), latest_wall_ms);
         self.note(checked);
     }
 
-    pub fn note(&self, outcome: Result<()>) {
+    pub(crate) fn note(&self, outcome: Result<()>) {
         if let Err(error) = outcome {
             self.0.breach.borrow_mut().get_or_insert_with(|| format!("{error:#}"));
         }
     }
 
-    pub fn is_broken(&self) -> bool {
+    pub(crate) fn is_broken(&self) -> bool {
         self.0.breach.borrow().is_some()
     }
 
     /// Faults have stopped.
-    pub fn on_calm(&self) {
+    pub(crate) fn on_calm(&self) {
         self.0.is_calm.set(true);
     }
 
-    pub fn is_calm(&self) -> bool {
+    pub(crate) fn is_calm(&self) -> bool {
         self.0.is_calm.get()
     }
 
     /// The end of a partition's acknowledged records: the highest acknowledged offset + 1.
-    pub fn acknowledged_end(&self, partition: i32) -> i64 {
+    pub(crate) fn acknowledged_end(&self, partition: i32) -> i64 {
         self.0.acknowledged.borrow().end(partition)
     }
 
     /// The end of a partition's records that were acknowledged or seen: the highest such offset + 1.
-    pub fn told_end(&self, partition: i32) -> i64 {
+    pub(crate) fn told_end(&self, partition: i32) -> i64 {
         self.0.acknowledged.borrow().end(partition).max(self.0.values.borrow().end(partition))
     }
 
     /// All records of a partition that were acknowledged or seen, by offset.
-    pub fn told(&self, partition: i32) -> BTreeMap<i64, Vec<u8>> {
+    pub(crate) fn told(&self, partition: i32) -> BTreeMap<i64, Vec<u8>> {
         let (acknowledged, values) = (self.0.acknowledged.borrow(), self.0.values.borrow());
         acknowledged.of(partition).chain(values.of(partition)).map(|(at, value)| (at, value.clone())).collect()
     }
 
     /// Records below this offset may be deleted; records from this offset on are not.
-    pub fn maybe_deleted_end(&self, partition: i32) -> i64 {
+    pub(crate) fn maybe_deleted_end(&self, partition: i32) -> i64 {
         self.0.deleted.borrow().possible_end(partition)
     }
 
     /// As [`History::told`], without records that may be deleted.
-    pub fn kept(&self, partition: i32) -> BTreeMap<i64, Vec<u8>> {
+    pub(crate) fn kept(&self, partition: i32) -> BTreeMap<i64, Vec<u8>> {
         self.told(partition).split_off(&self.maybe_deleted_end(partition))
     }
 
     /// All records of a producer are acknowledged.
-    pub fn on_producer_done(&self) {
+    pub(crate) fn on_producer_done(&self) {
         self.0.producers_done.set(self.0.producers_done.get() + 1);
     }
 
     /// A consumer has read all records that were there after the last producer was done.
-    pub fn on_consumer_done(&self) {
+    pub(crate) fn on_consumer_done(&self) {
         self.0.consumers_done.set(self.0.consumers_done.get() + 1);
     }
 
     /// How many producers and how many consumers are done.
-    pub fn done(&self) -> (usize, usize) {
+    pub(crate) fn done(&self) -> (usize, usize) {
         (self.0.producers_done.get(), self.0.consumers_done.get())
     }
 
     /// Returns a broken promise as an error. `is_complete`: the consumers have read everything, so a record that none
     /// of them saw is lost.
-    pub fn verdict(&self, is_complete: bool) -> Result<()> {
+    pub(crate) fn verdict(&self, is_complete: bool) -> Result<()> {
         if let Some(breach) = &*self.0.breach.borrow() {
             return Err(anyhow!("{breach}"));
         }

@@ -24,10 +24,10 @@ use crate::wire::Wire;
 use crate::world::{Boot, Process};
 use crate::{consume, produce};
 
-pub use leaders::Leaders;
+pub(crate) use leaders::Leaders;
 
 /// The topic of all clients.
-pub const TOPIC: &str = "records";
+pub(crate) const TOPIC: &str = "records";
 const CREATE_TOPICS_VERSION: i16 = 4;
 const METADATA_VERSION: i16 = 8;
 const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
@@ -35,7 +35,7 @@ const TOPIC_ALREADY_EXISTS: i16 = 36;
 
 /// Options that all clients of a run share.
 #[derive(Clone, Copy, Debug)]
-pub struct Crew {
+pub(crate) struct Crew {
     /// How many producers there are. The last one is not idempotent and asks for acks=1.
     pub producers: usize,
     /// Each consumer reads all partitions.
@@ -53,27 +53,27 @@ pub struct Crew {
 }
 
 impl Crew {
-    pub fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         self.producers + self.consumers
     }
 }
 
 /// How many batches a producer makes.
 #[derive(Clone, Copy, Debug)]
-pub enum Batches {
+pub(crate) enum Batches {
     Exactly(u64),
     /// Batches until the faults stop, and then this many more.
     UntilCalmAnd(u64),
 }
 
 /// How a client finds the leader of a partition.
-pub enum Route {
+pub(crate) enum Route {
     /// There is only one broker.
     Only(SocketAddr),
     Leaders(RefCell<Leaders>),
 }
 
-pub struct Client {
+pub(crate) struct Client {
     pub rt: Rt,
     /// The client's index: producers come first.
     pub number: usize,
@@ -86,7 +86,13 @@ pub struct Client {
 }
 
 /// Starts the clients' process: one client on each executor, the producers first.
-pub fn boot(crew: Crew, history: History, sizes: Sizes, trace: Trace, route: impl Fn() -> Route + 'static) -> Boot {
+pub(crate) fn boot(
+    crew: Crew,
+    history: History,
+    sizes: Sizes,
+    trace: Trace,
+    route: impl Fn() -> Route + 'static,
+) -> Boot {
     Rc::new(move |process: Process| {
         for (number, rt) in process.executors.into_iter().enumerate() {
             let (net, history, trace) = (process.net.clone(), history.clone(), trace.clone());
@@ -103,7 +109,7 @@ pub fn boot(crew: Crew, history: History, sizes: Sizes, trace: Trace, route: imp
 impl Client {
     /// Connects to the leader of a partition. With several brokers, this creates the topic if it is missing, and then
     /// fails: the caller must try again.
-    pub async fn connect(&self, partition: i32) -> Result<Wire> {
+    pub(crate) async fn connect(&self, partition: i32) -> Result<Wire> {
         let address = match &self.route {
             Route::Only(address) => *address,
             Route::Leaders(leaders) => self.find_leader(leaders, partition).await?,
@@ -112,14 +118,14 @@ impl Client {
     }
 
     /// A request to the partition's leader failed: the next connection looks for the leader again.
-    pub fn on_lost(&self, partition: i32) {
+    pub(crate) fn on_lost(&self, partition: i32) {
         if let Route::Leaders(leaders) = &self.route {
             leaders.borrow_mut().on_lost(partition);
         }
     }
 
     /// The newest leader epoch that this client knows; -1: none.
-    pub fn leader_epoch(&self, partition: i32) -> i32 {
+    pub(crate) fn leader_epoch(&self, partition: i32) -> i32 {
         match &self.route {
             Route::Only(_) => -1,
             Route::Leaders(leaders) => leaders.borrow().leader_epoch(partition).unwrap_or(-1),
@@ -148,7 +154,7 @@ impl Client {
     }
 
     /// Creates the topic if it does not exist.
-    pub async fn create_topic(&self, wire: &mut Wire) -> Result<()> {
+    pub(crate) async fn create_topic(&self, wire: &mut Wire) -> Result<()> {
         let Crew { partitions, replication_factor, min_insync_replicas, .. } = self.crew;
         let min_insync_replicas = min_insync_replicas.to_string();
         let configs = [("min.insync.replicas", min_insync_replicas.as_str())];
@@ -157,26 +163,26 @@ impl Client {
     }
 
     /// Is there only one broker? Then [`Client::connect`] does not create the topic, and producers must do it.
-    pub fn is_alone_with_a_broker(&self) -> bool {
+    pub(crate) fn is_alone_with_a_broker(&self) -> bool {
         matches!(self.route, Route::Only(_))
     }
 
-    pub fn log(&self, what: fmt::Arguments<'_>) {
+    pub(crate) fn log(&self, what: fmt::Arguments<'_>) {
         self.trace.log(self.rt.now().0, &self.name(), what);
     }
 
-    pub fn name(&self) -> String {
+    pub(crate) fn name(&self) -> String {
         format!("client {}", self.number)
     }
 
     /// Waits less than `ms_max`.
-    pub async fn pause(&self, ms_max: u64) {
+    pub(crate) async fn pause(&self, ms_max: u64) {
         self.rt.sleep(random_ms(self.rt.random_u64(), ms_max)).await;
     }
 }
 
 /// Creates the topic if it does not exist.
-pub async fn create_topic(
+pub(crate) async fn create_topic(
     wire: &mut Wire,
     partitions: i32,
     replication_factor: i16,
@@ -198,6 +204,6 @@ pub async fn create_topic(
     Ok(())
 }
 
-pub fn topic_name() -> TopicName {
+pub(crate) fn topic_name() -> TopicName {
     TopicName(StrBytes::from_static_str(TOPIC))
 }

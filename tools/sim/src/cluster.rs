@@ -115,7 +115,7 @@ impl Setting {
 }
 
 /// Runs one seed. Err: a promise was broken; the message says which.
-pub fn run(seed: u64, steps_max: Option<u64>, injected: InjectedFaults) -> (Report, Result<()>) {
+pub(crate) fn run(seed: u64, steps_max: Option<u64>, injected: InjectedFaults) -> (Report, Result<()>) {
     let Setting { brokers, crew, sizes, disk, strikes, pause_ns, strikes_once } = Setting::draw(seed, injected);
     let mut world = World::new(seed, WorldOptions { steps_max, disk, net: injected.of_net(SimNetOptions::default()) });
     world.log("world", format_args!("{brokers} brokers, {crew:?}, {sizes:?}, {strikes:?} every {} ms", pause_ns / MS));

@@ -62,7 +62,7 @@ struct Client {
 }
 
 /// Runs one seed. Err: a promise was broken; the message says which.
-pub fn run(seed: u64, steps_max: Option<u64>, injected: InjectedFaults) -> (Report, Result<()>) {
+pub(crate) fn run(seed: u64, steps_max: Option<u64>, injected: InjectedFaults) -> (Report, Result<()>) {
     let disk = injected.of_disk(Default::default());
     let mut world = World::new(seed, WorldOptions { steps_max, disk, ..WorldOptions::default() });
     let settings = &[("log.cleaner.backoff.ms", "200")];

@@ -14,7 +14,7 @@ const FETCH_VERSION: i16 = 11;
 const OFFSET_OUT_OF_RANGE: i16 = 1;
 
 /// Reads all partitions repeatedly. The last pass begins after the last producer is done.
-pub async fn run(client: Client) {
+pub(crate) async fn run(client: Client) {
     loop {
         let is_last = client.history.done().0 == client.crew.producers;
         for partition in 0..client.crew.partitions {

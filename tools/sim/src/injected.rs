@@ -6,7 +6,7 @@ use storage::disk::SimDiskOptions;
 
 /// The injected faults of a broker, its disk and its network.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct InjectedFaults {
+pub(crate) struct InjectedFaults {
     pub broker: chronik::injected::InjectedFaults,
     name: Option<&'static str>,
     skip_flush: bool,
@@ -52,10 +52,10 @@ const ALL: &[(&str, Plant)] = &[
 
 /// A fault's name, and a seed that found it. That seed is tried first; if it no longer finds the fault, others are
 /// tried.
-pub type Sought = (&'static str, u64);
+pub(crate) type Sought = (&'static str, u64);
 
 /// Faults that the scenario with one broker must find.
-pub const IN_ONE: &[Sought] = &[
+pub(crate) const IN_ONE: &[Sought] = &[
     ("skip-flush", 1),
     ("forget-barrier", 1),
     ("take-over-early", 95),
@@ -67,7 +67,7 @@ pub const IN_ONE: &[Sought] = &[
 ];
 
 /// Faults that the scenario with a cluster must find.
-pub const IN_CLUSTER: &[Sought] = &[
+pub(crate) const IN_CLUSTER: &[Sought] = &[
     ("skip-flush", 1),
     ("forget-barrier", 1),
     ("acknowledge-early", 1),
@@ -91,13 +91,13 @@ pub const IN_CLUSTER: &[Sought] = &[
 ];
 
 /// Faults that the scenario with a compacted topic must find.
-pub const IN_COMPACTED: &[Sought] = &[("compact-latest", 1)];
+pub(crate) const IN_COMPACTED: &[Sought] = &[("compact-latest", 1)];
 
 /// Faults that the scenario with a consumer group must find.
-pub const IN_GROUPS: &[Sought] = &[("answer-commits-early", 1), ("take-any-commit", 1)];
+pub(crate) const IN_GROUPS: &[Sought] = &[("answer-commits-early", 1), ("take-any-commit", 1)];
 
 impl InjectedFaults {
-    pub fn planted(name: &str) -> Option<InjectedFaults> {
+    pub(crate) fn planted(name: &str) -> Option<InjectedFaults> {
         let (name, plant) = ALL.iter().find(|(known, _)| *known == name)?;
         let mut injected = InjectedFaults { name: Some(name), ..InjectedFaults::default() };
         plant(&mut injected);
@@ -105,17 +105,17 @@ impl InjectedFaults {
     }
 
     /// The command-line flag that injects this fault.
-    pub fn flag(&self) -> String {
+    pub(crate) fn flag(&self) -> String {
         self.name.map_or(String::new(), |name| format!("--bug {name} "))
     }
 
     /// Adds the network's faults to its options.
-    pub fn of_net(&self, options: SimNetOptions) -> SimNetOptions {
+    pub(crate) fn of_net(&self, options: SimNetOptions) -> SimNetOptions {
         SimNetOptions { bug_never_probe: self.never_probe, ..options }
     }
 
     /// Adds the disk's faults to its options.
-    pub fn of_disk(&self, options: SimDiskOptions) -> SimDiskOptions {
+    pub(crate) fn of_disk(&self, options: SimDiskOptions) -> SimDiskOptions {
         SimDiskOptions {
             bug_skip_flush: self.skip_flush,
             bug_forget_barrier: self.forget_barrier,

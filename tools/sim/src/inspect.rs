@@ -15,7 +15,7 @@ const DELETE_RECORDS_VERSION: i16 = 1;
 const EARLIEST: i64 = -2;
 
 /// Searches for records by time if there is only one broker. Sometimes deletes records, if the clients may do that.
-pub async fn run(client: &Client, partition: i32) -> Result<()> {
+pub(crate) async fn run(client: &Client, partition: i32) -> Result<()> {
     let searches = client.is_alone_with_a_broker();
     if !searches && !client.crew.deletes {
         return Ok(());
@@ -34,7 +34,7 @@ pub async fn run(client: &Client, partition: i32) -> Result<()> {
 }
 
 /// Asks the leader for the start of the partition's log.
-pub async fn log_start(client: &Client, wire: &mut Wire, partition: i32) -> Result<i64> {
+pub(crate) async fn log_start(client: &Client, wire: &mut Wire, partition: i32) -> Result<i64> {
     let deleted_end = client.history.deleted_end(partition, client.leader_epoch(partition));
     let (offset, _) = list_offset(client, wire, partition, EARLIEST).await?.context("a log has a start")?;
     client.history.on_log_start(partition, offset, deleted_end);

@@ -19,7 +19,7 @@ const TORMENT_NS: u64 = 20 * SECOND;
 const GRACE_NS: u64 = 120 * SECOND;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Strike {
+pub(crate) enum Strike {
     Kill,
     Power,
     /// All machines that may crash lose power at the same time.
@@ -58,7 +58,7 @@ pub enum Strike {
 }
 
 /// The faults for worlds with one broker. A fault that is listed more often is drawn more often.
-pub const WITH_ONE: [Strike; 13] = [
+pub(crate) const WITH_ONE: [Strike; 13] = [
     Strike::Kill,
     Strike::Kill,
     Strike::Power,
@@ -75,7 +75,7 @@ pub const WITH_ONE: [Strike; 13] = [
 ];
 
 /// Additional faults for worlds in which retention may delete records.
-pub const WITH_CLOCKS_OFF_BY_DAYS: [Strike; 3] = [Strike::ClockByDays; 3];
+pub(crate) const WITH_CLOCKS_OFF_BY_DAYS: [Strike; 3] = [Strike::ClockByDays; 3];
 /// The clock is set back by at most 12 hours. The producers' timestamps are a day old, so they are never in the future,
 /// even if [`Strike::Clock`] sets the clock back by some more hours.
 const DAYS_OFF_MS: std::ops::RangeInclusive<i64> = -12 * 3_600_000..=9 * 24 * 3_600_000;
@@ -91,7 +91,7 @@ enum Mend {
     Heal(MachineId, MachineId),
 }
 
-pub struct Nemesis {
+pub(crate) struct Nemesis {
     /// Machines that may crash, each with the numbers of executors that it may be restarted with.
     victims: Vec<(MachineId, Vec<usize>)>,
     /// Machines whose connections may break: victims and others.
@@ -111,7 +111,7 @@ pub struct Nemesis {
 impl Nemesis {
     /// Injects a fault from `repertoire` about every `pause_ns`. Only `victims` crash, each with the numbers of
     /// executors that it may be restarted with; connections fail between all machines.
-    pub fn new(
+    pub(crate) fn new(
         victims: Vec<(MachineId, Vec<usize>)>,
         others: &[MachineId],
         pause_ns: u64,
@@ -131,12 +131,12 @@ impl Nemesis {
     }
 
     /// Limits the faults to a single one.
-    pub fn once(self) -> Nemesis {
+    pub(crate) fn once(self) -> Nemesis {
         Nemesis { strikes_once: true, ..self }
     }
 
     /// Injects faults for [`TORMENT_NS`], repairs them, and waits until the world has finished its work.
-    pub fn torment(mut self, world: &mut World, is_done: impl Fn() -> bool) -> Stopped {
+    pub(crate) fn torment(mut self, world: &mut World, is_done: impl Fn() -> bool) -> Stopped {
         let mut stopped = Stopped::Time;
         while stopped == Stopped::Time && world.now_ns() < TORMENT_NS {
             stopped = world.run_until(self.next_ns(), &is_done);
@@ -153,12 +153,12 @@ impl Nemesis {
     }
 
     /// The time of the next fault or repair.
-    pub fn next_ns(&self) -> u64 {
+    pub(crate) fn next_ns(&self) -> u64 {
         self.mends.iter().map(|(at_ns, _)| *at_ns).chain([self.next_strike_ns]).min().expect("it always has plans")
     }
 
     /// Does the repairs and injects the fault that are due.
-    pub fn act(&mut self, world: &mut World) {
+    pub(crate) fn act(&mut self, world: &mut World) {
         let now_ns = world.now_ns();
         self.attend_to_the_dead(world);
         while let Some(due) = self.mends.iter().position(|(at_ns, _)| *at_ns <= now_ns) {
@@ -184,7 +184,7 @@ impl Nemesis {
     }
 
     /// Repairs everything except the wall clock, and injects no further faults.
-    pub fn relent(mut self, world: &mut World) {
+    pub(crate) fn relent(mut self, world: &mut World) {
         world.log("nemesis", format_args!("relents"));
         self.interrupts_recoveries = false;
         self.attend_to_the_dead(world);

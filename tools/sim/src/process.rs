@@ -17,14 +17,14 @@ use crate::injected::InjectedFaults;
 use crate::replicas::journal;
 use crate::world::{Boot, Process};
 
-pub const KAFKA_PORT: u16 = 9092;
+pub(crate) const KAFKA_PORT: u16 = 9092;
 const PEER_PORT: u16 = 9192;
 
 /// The counters of the process that a machine runs, or ran last.
-pub type Running = Rc<RefCell<Option<Arc<Metrics>>>>;
+pub(crate) type Running = Rc<RefCell<Option<Arc<Metrics>>>>;
 
 #[derive(Clone, Default)]
-pub struct Broker {
+pub(crate) struct Broker {
     /// The node id, from 1. Brokers must be the first machines of their world, in this order: their IP addresses depend
     /// on it.
     pub number: usize,
@@ -37,12 +37,12 @@ pub struct Broker {
 }
 
 impl Broker {
-    pub fn alone(injected: InjectedFaults) -> Broker {
+    pub(crate) fn alone(injected: InjectedFaults) -> Broker {
         Broker { number: 1, count: 1, settings: &[], injected, running: Running::default() }
     }
 
     /// Runs the metadata core on the first executor, and a shard on each other.
-    pub fn boot(self) -> Boot {
+    pub(crate) fn boot(self) -> Boot {
         Rc::new(move |process: Process| {
             let Process { executors, net, disk } = process;
             let shards = executors.len() - 1;

@@ -30,7 +30,7 @@ struct Batch {
 
 /// How large batches are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Sizes {
+pub(crate) enum Sizes {
     /// Small and large batches.
     Mixed,
     /// Each batch fills exactly one block: then an outdated batch that is still on the disk begins exactly where the
@@ -39,7 +39,7 @@ pub enum Sizes {
 }
 
 /// A producer and its batches that are not acknowledged yet.
-pub struct Producer {
+pub(crate) struct Producer {
     client: Client,
     is_idempotent: bool,
     partition: i32,
@@ -57,7 +57,7 @@ pub struct Producer {
 }
 
 /// Runs a producer until its work is done, and reconnects after every error.
-pub async fn run(client: Client, is_idempotent: bool) {
+pub(crate) async fn run(client: Client, is_idempotent: bool) {
     let partition = (client.number % client.crew.partitions as usize) as i32;
     // A day ago, so that no record's timestamp is in the future when the clock is set back.
     let epoch_ms = client.rt.wall_ms() - 86_400_000;
@@ -208,7 +208,7 @@ impl Producer {
 }
 
 /// A duration of less than `ms_max`.
-pub fn random_ms(random: u64, ms_max: u64) -> Duration {
+pub(crate) fn random_ms(random: u64, ms_max: u64) -> Duration {
     Duration::from_millis(random % ms_max)
 }
 

@@ -4,7 +4,7 @@
 //! *Why* partitions are not read with the broker's own recovery: it could overlook or repair the errors that this looks
 //! for.
 
-pub mod journal;
+pub(crate) mod journal;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -25,7 +25,7 @@ const RAFT_HEADER_BYTES: usize = 32;
 const METADATA_DIR: &str = "/data/metadata";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ReplicaLog {
+pub(crate) struct ReplicaLog {
     /// Its batches, back to back.
     pub bytes: Vec<u8>,
     /// The values in them, by offset.
@@ -34,7 +34,7 @@ pub struct ReplicaLog {
 
 impl ReplicaLog {
     /// The bytes from the first batch that ends above `offset`.
-    pub fn bytes_after(&self, offset: i64) -> &[u8] {
+    pub(crate) fn bytes_after(&self, offset: i64) -> &[u8] {
         let mut rest = &self.bytes[..];
         while let Some((_, length)) = whole_batch(rest).filter(|(header, _)| header.end_offset() <= offset) {
             rest = &rest[length..];
@@ -44,7 +44,7 @@ impl ReplicaLog {
 }
 
 /// A partition's log, from its first segment up to the first batch that is missing or damaged.
-pub fn durable_log(disk: &SimDisk, partition: i32) -> Result<ReplicaLog> {
+pub(crate) fn durable_log(disk: &SimDisk, partition: i32) -> Result<ReplicaLog> {
     let dir = format!("/data/partitions/{TOPIC}-{partition}");
     let mut files = disk.durable_files(Path::new(&dir));
     for piece in journal::durable_pieces(disk, partition) {
@@ -92,7 +92,7 @@ fn whole_batch(bytes: &[u8]) -> Option<(storage::batch::BatchHeader, usize)> {
 
 /// An entry of the metadata log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Entry {
+pub(crate) struct Entry {
     /// The term it was proposed in.
     pub term: u64,
     /// Is it a change of metadata? Otherwise it changes the members of the raft group, or is empty.
@@ -101,7 +101,7 @@ pub struct Entry {
 }
 
 /// A machine's metadata, as far as its broker knows it.
-pub struct Committed {
+pub(crate) struct Committed {
     /// The metadata as of the newest snapshot.
     pub image: Image,
     /// The entries after the snapshot that the broker knows to be committed, by index.
@@ -111,7 +111,7 @@ pub struct Committed {
 }
 
 /// Reads a machine's metadata. None: its broker has not created the metadata log yet.
-pub fn committed(disk: &SimDisk) -> Result<Option<Committed>> {
+pub(crate) fn committed(disk: &SimDisk) -> Result<Option<Committed>> {
     let files = disk.durable_files(Path::new(METADATA_DIR));
     let Some(log) = files.get(&Path::new(METADATA_DIR).join("raft.log")) else { return Ok(None) };
     let HeaderBytes::Header(header) = RecordHeader::read(log) else { return Ok(None) };

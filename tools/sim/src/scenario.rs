@@ -8,9 +8,9 @@ use crate::world::{Stopped, World};
 use crate::{broker, cluster, compacted, groups};
 
 /// Runs a seed, for at most this many steps of virtual time. Err: a promise was broken; the message says which.
-pub type Run = fn(u64, Option<u64>, InjectedFaults) -> (Report, Result<()>);
+pub(crate) type Run = fn(u64, Option<u64>, InjectedFaults) -> (Report, Result<()>);
 
-pub struct Scenario {
+pub(crate) struct Scenario {
     pub run: Run,
     /// Faults that the scenario must be able to find.
     pub planted: &'static [Sought],
@@ -18,15 +18,16 @@ pub struct Scenario {
     pub flag: &'static str,
 }
 
-pub const BROKER: Scenario = Scenario { run: broker::run, planted: injected::IN_ONE, flag: "" };
-pub const CLUSTER: Scenario = Scenario { run: cluster::run, planted: injected::IN_CLUSTER, flag: "--cluster " };
+pub(crate) const BROKER: Scenario = Scenario { run: broker::run, planted: injected::IN_ONE, flag: "" };
+pub(crate) const CLUSTER: Scenario = Scenario { run: cluster::run, planted: injected::IN_CLUSTER, flag: "--cluster " };
 /// One broker, with a compacted topic.
-pub const COMPACTED: Scenario = Scenario { run: compacted::run, planted: injected::IN_COMPACTED, flag: "--compacted " };
+pub(crate) const COMPACTED: Scenario =
+    Scenario { run: compacted::run, planted: injected::IN_COMPACTED, flag: "--compacted " };
 /// A cluster with a consumer group.
-pub const GROUPS: Scenario = Scenario { run: groups::run, planted: injected::IN_GROUPS, flag: "--groups " };
+pub(crate) const GROUPS: Scenario = Scenario { run: groups::run, planted: injected::IN_GROUPS, flag: "--groups " };
 
 #[derive(Debug, PartialEq, Eq)]
-pub struct Report {
+pub(crate) struct Report {
     /// What happened, as text.
     pub trace: String,
     /// Hash of everything that happened.
@@ -36,13 +37,13 @@ pub struct Report {
 }
 
 impl Report {
-    pub fn of(world: &World) -> Report {
+    pub(crate) fn of(world: &World) -> Report {
         Report { trace: world.trace.to_string(), digest: world.digest(), steps: world.steps() }
     }
 }
 
 /// The verdict on a run that ends when its clients are done or have noticed a broken promise.
-pub fn finished(breach: Option<&str>, stopped: Stopped) -> Result<()> {
+pub(crate) fn finished(breach: Option<&str>, stopped: Stopped) -> Result<()> {
     match (breach, stopped) {
         (Some(breach), _) => Err(anyhow!("{breach}")),
         (None, Stopped::Condition | Stopped::Steps) => Ok(()),
@@ -51,7 +52,7 @@ pub fn finished(breach: Option<&str>, stopped: Stopped) -> Result<()> {
 }
 
 /// The verdict on a run, from what its clients were told and why it stopped.
-pub fn verdict(history: &History, stopped: Stopped) -> Result<()> {
+pub(crate) fn verdict(history: &History, stopped: Stopped) -> Result<()> {
     history.verdict(stopped == Stopped::Condition)?;
     match stopped {
         Stopped::Condition | Stopped::Steps => Ok(()),

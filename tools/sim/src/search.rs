@@ -12,7 +12,7 @@ const STRIDE: usize = 8;
 
 /// Runs `one` for every seed of a range. Returns the seeds that failed, in order, each with its reason; a panic is a
 /// failure. `tell` gets each failure at once, because a long search may be stopped early.
-pub fn search(
+pub(crate) fn search(
     seeds: Range<u64>,
     one: impl Fn(u64) -> Result<()> + Sync,
     tell: impl Fn(u64, &str) + Sync,
@@ -48,7 +48,7 @@ pub fn search(
 }
 
 /// The first seed that fails, and why. Some seeds beyond it are run too.
-pub fn first_failure(seeds: Range<u64>, one: impl Fn(u64) -> Result<()> + Sync) -> Option<(u64, String)> {
+pub(crate) fn first_failure(seeds: Range<u64>, one: impl Fn(u64) -> Result<()> + Sync) -> Option<(u64, String)> {
     seeds.clone().step_by(STRIDE).find_map(|start| {
         let end = seeds.end.min(start + STRIDE as u64);
         search(start..end, &one, |_, _| {}).into_iter().next()

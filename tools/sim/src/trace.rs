@@ -11,7 +11,7 @@ const LINES_MAX: usize = 200_000;
 
 /// A run's log. Clones are cheap and share the same log.
 #[derive(Clone, Default)]
-pub struct Trace(Rc<RefCell<Lines>>);
+pub(crate) struct Trace(Rc<RefCell<Lines>>);
 
 #[derive(Default)]
 struct Lines {
@@ -21,7 +21,7 @@ struct Lines {
 
 impl Trace {
     /// Adds a line. `now_ns` is virtual time, `source` the machine or client that the line is about.
-    pub fn log(&self, now_ns: u64, source: &str, what: fmt::Arguments<'_>) {
+    pub(crate) fn log(&self, now_ns: u64, source: &str, what: fmt::Arguments<'_>) {
         let mut line = String::new();
         write!(line, "{:>6}.{:09} {source:<10} {what}", now_ns / 1_000_000_000, now_ns % 1_000_000_000)
             .expect("writing to a string never fails");
@@ -36,7 +36,7 @@ impl Trace {
         lines.kept.push_back(line);
     }
 
-    pub fn digest(&self) -> u64 {
+    pub(crate) fn digest(&self) -> u64 {
         self.0.borrow().digest
     }
 }

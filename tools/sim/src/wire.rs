@@ -21,7 +21,7 @@ use net::stream::{Net, WriteHalf};
 const ANSWER_TIME: Duration = Duration::from_millis(2_500);
 const FRAME_BYTES_MAX: usize = 16 << 20;
 
-pub struct Wire {
+pub(crate) struct Wire {
     rt: Rt,
     frames: FrameReader,
     write: WriteHalf,
@@ -30,13 +30,13 @@ pub struct Wire {
 }
 
 impl Wire {
-    pub async fn connect(rt: &Rt, net: &Net, address: SocketAddr) -> Result<Wire> {
+    pub(crate) async fn connect(rt: &Rt, net: &Net, address: SocketAddr) -> Result<Wire> {
         let (read, write) = in_time(rt, async { Ok(net.connect(address).await?) }).await?;
         let frames = FrameReader::new(read, FRAME_BYTES_MAX);
         Ok(Wire { rt: rt.clone(), frames, write, next_correlation_id: 0, waiting: VecDeque::new() })
     }
 
-    pub async fn send<R: Request>(&mut self, request: &R, version: i16) -> Result<()> {
+    pub(crate) async fn send<R: Request>(&mut self, request: &R, version: i16) -> Result<()> {
         let correlation_id = self.next_correlation_id;
         self.next_correlation_id += 1;
         let api = ApiKey::try_from(R::KEY).ok().context("a key of Kafka's")?;
@@ -55,7 +55,7 @@ impl Wire {
     }
 
     /// Receives the response to the oldest request, which must have been an `R`.
-    pub async fn receive<R: Request>(&mut self, version: i16) -> Result<R::Response> {
+    pub(crate) async fn receive<R: Request>(&mut self, version: i16) -> Result<R::Response> {
         let frames = &mut self.frames;
         let mut body = in_time(&self.rt, async {
             let Some(length) = frames.next_length().await? else { bail!("closed") };
@@ -68,7 +68,7 @@ impl Wire {
     }
 
     /// Sends a request and waits for its response.
-    pub async fn ask<R: Request>(&mut self, request: &R, version: i16) -> Result<R::Response> {
+    pub(crate) async fn ask<R: Request>(&mut self, request: &R, version: i16) -> Result<R::Response> {
         self.send(request, version).await?;
         self.receive::<R>(version).await
     }

@@ -44,10 +44,10 @@ macro_rules! event_source {
 event_source!(SimRuntime, SimNet, SimDisk);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct MachineId(usize);
+pub(crate) struct MachineId(usize);
 
 /// What a process gets when it starts. It has no other access to the world.
-pub struct Process {
+pub(crate) struct Process {
     pub executors: Vec<Rt>,
     /// The network, as seen from the process's machine.
     pub net: Net,
@@ -55,7 +55,7 @@ pub struct Process {
 }
 
 /// Starts the tasks of a process.
-pub type Boot = Rc<dyn Fn(Process)>;
+pub(crate) type Boot = Rc<dyn Fn(Process)>;
 
 struct Machine {
     name: String,
@@ -71,7 +71,7 @@ struct Machine {
 
 /// How a process is ended from outside.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Crash {
+pub(crate) enum Crash {
     /// `kill -9`: data that the process wrote stays, and its peers notice the closed connections.
     Kill,
     /// The machine loses power: data that was not flushed may be lost, and its peers are not notified.
@@ -80,7 +80,7 @@ pub enum Crash {
 
 /// Why a run stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Stopped {
+pub(crate) enum Stopped {
     Condition,
     /// The run reached its time limit.
     Time,
@@ -93,14 +93,14 @@ pub enum Stopped {
 }
 
 #[derive(Clone, Debug, Default)]
-pub struct WorldOptions {
+pub(crate) struct WorldOptions {
     pub net: SimNetOptions,
     pub disk: SimDiskOptions,
     /// How often time may advance before a run stops; none: no limit.
     pub steps_max: Option<u64>,
 }
 
-pub struct World {
+pub(crate) struct World {
     pub runtime: SimRuntime,
     pub net: SimNet,
     pub trace: Trace,
@@ -118,7 +118,7 @@ pub struct World {
 
 impl World {
     /// A world without machines, at time 0.
-    pub fn new(seed: u64, options: WorldOptions) -> World {
+    pub(crate) fn new(seed: u64, options: WorldOptions) -> World {
         let mut dice = SmallRng::seed_from_u64(seed);
         World {
             runtime: SimRuntime::new(dice.next_u64()),
@@ -135,7 +135,7 @@ impl World {
     }
 
     /// Adds a machine that is down, with an empty disk.
-    pub fn add_machine(&mut self, name: &str, boot: Boot) -> MachineId {
+    pub(crate) fn add_machine(&mut self, name: &str, boot: Boot) -> MachineId {
         let number = u8::try_from(self.machines.len() + 1).expect("a world has few machines");
         self.machines.push(Machine {
             name: name.into(),
@@ -150,7 +150,7 @@ impl World {
     }
 
     /// Starts a machine's process on `executors` executors; the machine must be down.
-    pub fn start(&mut self, id: MachineId, executors: usize) {
+    pub(crate) fn start(&mut self, id: MachineId, executors: usize) {
         let machine = &mut self.machines[id.0];
         assert!(machine.executors.is_empty(), "{} runs already", machine.name);
         machine.processes_started += 1;
@@ -168,7 +168,7 @@ impl World {
     }
 
     /// Ends a machine's process at once, without notifying the process.
-    pub fn crash(&mut self, id: MachineId, crash: Crash) {
+    pub(crate) fn crash(&mut self, id: MachineId, crash: Crash) {
         let seed = self.dice.next_u64();
         let machine = &mut self.machines[id.0];
         self.trace.log(self.now_ns, &machine.name, format_args!("crashes: {crash:?}"));
@@ -190,60 +190,60 @@ impl World {
     }
 
     /// Does the machine's process run?
-    pub fn is_up(&self, id: MachineId) -> bool {
+    pub(crate) fn is_up(&self, id: MachineId) -> bool {
         !self.machines[id.0].executors.is_empty()
     }
 
-    pub fn name(&self, id: MachineId) -> &str {
+    pub(crate) fn name(&self, id: MachineId) -> &str {
         &self.machines[id.0].name
     }
 
-    pub fn ip(&self, id: MachineId) -> IpAddr {
+    pub(crate) fn ip(&self, id: MachineId) -> IpAddr {
         self.machines[id.0].ip
     }
 
     /// A machine's disk, which outlives its processes.
-    pub fn disk(&self, id: MachineId) -> &SimDisk {
+    pub(crate) fn disk(&self, id: MachineId) -> &SimDisk {
         &self.machines[id.0].disk
     }
 
-    pub fn executors(&self, id: MachineId) -> &[SimExecutor] {
+    pub(crate) fn executors(&self, id: MachineId) -> &[SimExecutor] {
         &self.machines[id.0].executors
     }
 
     /// The current virtual time.
-    pub fn now_ns(&self) -> u64 {
+    pub(crate) fn now_ns(&self) -> u64 {
         self.now_ns
     }
 
     /// Sets how far the wall clock is ahead. This replaces the offset of earlier calls.
-    pub fn set_wall_clock(&mut self, offset_ms: i64) {
+    pub(crate) fn set_wall_clock(&mut self, offset_ms: i64) {
         self.runtime.jump_wall_clock(offset_ms - self.wall_offset_ms);
         self.wall_offset_ms = offset_ms;
         self.wall_offset_max_ms = self.wall_offset_max_ms.max(offset_ms);
     }
 
     /// How far the wall clock is set ahead.
-    pub fn wall_offset_ms(&self) -> i64 {
+    pub(crate) fn wall_offset_ms(&self) -> i64 {
         self.wall_offset_ms
     }
 
     /// The latest time that the wall clock can have shown, ms since the Unix epoch.
-    pub fn latest_wall_ms(&self) -> i64 {
+    pub(crate) fn latest_wall_ms(&self) -> i64 {
         WALL_START_MS + self.wall_offset_max_ms + (self.now_ns / 1_000_000) as i64
     }
 
     /// How often time has advanced.
-    pub fn steps(&self) -> u64 {
+    pub(crate) fn steps(&self) -> u64 {
         self.steps
     }
 
     /// Returns true with a probability of 1 / `one_in`.
-    pub fn chance(&mut self, one_in: u32) -> bool {
+    pub(crate) fn chance(&mut self, one_in: u32) -> bool {
         self.dice.random_range(0..one_in) == 0
     }
 
-    pub fn log(&self, who: &str, what: std::fmt::Arguments<'_>) {
+    pub(crate) fn log(&self, who: &str, what: std::fmt::Arguments<'_>) {
         self.trace.log(self.now_ns, who, what);
     }
 
@@ -261,7 +261,7 @@ impl World {
     }
 
     /// Runs until `is_done`, or until `until_ns`, whichever is first.
-    pub fn run_until(&mut self, until_ns: u64, is_done: impl Fn() -> bool) -> Stopped {
+    pub(crate) fn run_until(&mut self, until_ns: u64, is_done: impl Fn() -> bool) -> Stopped {
         loop {
             while let Some(death) = self.runtime.run_until_death() {
                 if !self.bury(&death) {
@@ -299,7 +299,7 @@ impl World {
     }
 
     /// Hash of everything that was logged and of every disk's operations: equal for equal runs.
-    pub fn digest(&self) -> u64 {
+    pub(crate) fn digest(&self) -> u64 {
         let digest = self.trace.digest() ^ self.now_ns.rotate_left(32) ^ self.steps;
         self.machines.iter().fold(digest, |digest, machine| digest.rotate_left(7) ^ machine.disk.trace())
     }

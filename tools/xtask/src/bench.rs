@@ -25,7 +25,7 @@ const PORT: u16 = 27_592;
 
 /// Arguments of `cargo xtask bench`.
 #[derive(Args)]
-pub struct Options {
+pub(crate) struct Options {
     /// The benchmark to run.
     #[arg(value_enum)]
     name: Name,
@@ -66,7 +66,7 @@ enum Name {
 }
 
 /// Runs one benchmark, prints its medians, and stores the result.
-pub fn run(options: &Options) -> Result<()> {
+pub(crate) fn run(options: &Options) -> Result<()> {
     ensure!(options.rounds > 0, "at least one round");
     if !options.no_store {
         results::require_clean_tree()?;

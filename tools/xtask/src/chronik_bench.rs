@@ -8,22 +8,22 @@ use serde_json::Value;
 use crate::command::{command, output};
 use crate::workspace;
 
-pub struct Figures(Value);
+pub(crate) struct Figures(Value);
 
 impl Figures {
     /// A figure that every run must have.
-    pub fn number(&self, name: &str) -> Result<f64> {
+    pub(crate) fn number(&self, name: &str) -> Result<f64> {
         self.maybe(name).with_context(|| format!("no {name} in {}", self.0))
     }
 
     /// A list that every run must have.
-    pub fn list(&self, name: &str) -> Result<&[Value]> {
+    pub(crate) fn list(&self, name: &str) -> Result<&[Value]> {
         let found = self.0.get(name).and_then(Value::as_array);
         found.map(Vec::as_slice).with_context(|| format!("no list {name} in {}", self.0))
     }
 
     /// A figure that some runs do not have.
-    pub fn maybe(&self, name: &str) -> Option<f64> {
+    pub(crate) fn maybe(&self, name: &str) -> Option<f64> {
         // Figures are either at the top level of the JSON, or in an object beside the configuration.
         let inner = || self.0.as_object()?.values().find_map(|inner| inner.get(name));
         self.0.get(name).or_else(inner)?.as_f64()
@@ -31,7 +31,7 @@ impl Figures {
 }
 
 /// Runs chronik-bench once.
-pub fn run(bootstrap: &str, arguments: &[&str]) -> Result<Figures> {
+pub(crate) fn run(bootstrap: &str, arguments: &[&str]) -> Result<Figures> {
     let mut bench = command(&workspace::release_binary("chronik-bench").display().to_string(), arguments);
     bench.args(["--bootstrap-servers", bootstrap, "--quiet", "--json", "-"]);
     let figures = parse(&output(&mut bench)?)?;

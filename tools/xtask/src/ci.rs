@@ -15,7 +15,7 @@ use crate::{search, tidy, tools, workspace};
 
 /// Arguments of `cargo xtask ci`.
 #[derive(Args)]
-pub struct Options {
+pub(crate) struct Options {
     /// Run only this step (may be repeated).
     #[arg(long, value_name = "STEP")]
     only: Vec<Step>,
@@ -70,7 +70,7 @@ struct Tally {
 }
 
 /// Runs the gate, or only the requested steps.
-pub fn run(options: &Options) -> Result<()> {
+pub(crate) fn run(options: &Options) -> Result<()> {
     let mut took = Vec::new();
     let mut black_box = None;
     for step in ALL.into_iter().filter(|step| options.only.is_empty() || options.only.contains(step)) {

@@ -46,7 +46,7 @@ const PATIENT: &str = "broker.session.timeout.ms=9000";
 
 /// Arguments of `cargo xtask clients`.
 #[derive(Args)]
-pub struct Options {
+pub(crate) struct Options {
     /// Run only this client's suite (may be repeated).
     #[arg(long, value_name = "NAME", value_parser = PossibleValuesParser::new(SUITES.map(|suite| suite.client)))]
     only: Vec<String>,
@@ -111,7 +111,7 @@ impl fmt::Display for Test {
 }
 
 /// Runs the suites, and writes those that passed into the docs.
-pub fn run(options: &Options) -> Result<()> {
+pub(crate) fn run(options: &Options) -> Result<()> {
     if std::env::var_os("CHRONIK_TEST_SERVER").is_none() {
         run_command(&mut cargo(["build", "--quiet", "--release", "--bin", "chronik-server"]))?;
     }

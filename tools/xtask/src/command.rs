@@ -10,13 +10,13 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, Result, bail, ensure};
 
 /// Whether a program with this name is in PATH.
-pub fn exists(program: &str) -> bool {
+pub(crate) fn exists(program: &str) -> bool {
     let path = std::env::var_os("PATH").unwrap_or_default();
     std::env::split_paths(&path).any(|folder| folder.join(program).is_file())
 }
 
 /// A command that runs in the repository root, without standard input.
-pub fn command<I, S>(program: &str, arguments: I) -> Command
+pub(crate) fn command<I, S>(program: &str, arguments: I) -> Command
 where
     I: IntoIterator<Item = S>,
     S: AsRef<std::ffi::OsStr>,
@@ -28,7 +28,7 @@ where
 
 /// The cargo that runs this task. The variables that cargo has set for this package are removed: otherwise build
 /// scripts that watch them would run again in every other call, and their crates would be rebuilt.
-pub fn cargo<I, S>(arguments: I) -> Command
+pub(crate) fn cargo<I, S>(arguments: I) -> Command
 where
     I: IntoIterator<Item = S>,
     S: AsRef<std::ffi::OsStr>,
@@ -42,7 +42,7 @@ where
 }
 
 /// A cargo command over the whole workspace, in the profile that all steps of the gate share.
-pub fn gate_cargo(subcommand: &str) -> Command {
+pub(crate) fn gate_cargo(subcommand: &str) -> Command {
     let mut cargo = cargo([subcommand, "--profile", "gate", "--workspace"]);
     // Without this, librdkafka is optimised in every profile, which takes longer than it saves here.
     cargo.env("CFLAGS", "-O0 -g0");
@@ -50,21 +50,21 @@ pub fn gate_cargo(subcommand: &str) -> Command {
 }
 
 /// Runs the command, and prints its output.
-pub fn run(command: &mut Command) -> Result<()> {
+pub(crate) fn run(command: &mut Command) -> Result<()> {
     let status = command.status().with_context(|| line(command))?;
     ensure!(status.success(), "{} ended with {status}", line(command));
     Ok(())
 }
 
 /// Runs the command and returns its standard output; its standard error is printed.
-pub fn output(command: &mut Command) -> Result<String> {
+pub(crate) fn output(command: &mut Command) -> Result<String> {
     let output = command.stderr(Stdio::inherit()).output().with_context(|| line(command))?;
     ensure!(output.status.success(), "{} ended with {}", line(command), output.status);
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 /// Runs the command without printing its output. If it fails, the error contains the end of the output.
-pub fn quietly(command: &mut Command) -> Result<()> {
+pub(crate) fn quietly(command: &mut Command) -> Result<()> {
     let output = command.output().with_context(|| line(command))?;
     if !output.status.success() {
         let said = [output.stdout, output.stderr].concat();
@@ -77,7 +77,7 @@ pub fn quietly(command: &mut Command) -> Result<()> {
 }
 
 /// Runs the command, and prints its standard output line by line. Returns whether it succeeded, and all these lines.
-pub fn watched(command: &mut Command) -> Result<(bool, Vec<String>)> {
+pub(crate) fn watched(command: &mut Command) -> Result<(bool, Vec<String>)> {
     let mut child = command.stdout(Stdio::piped()).spawn().with_context(|| line(command))?;
     let stdout = child.stdout.take().expect("standard output was asked for");
     let mut lines = Vec::new();

@@ -29,7 +29,7 @@ const LOAD: &str = "7s";
 
 /// Arguments of `cargo xtask failover`.
 #[derive(Args)]
-pub struct Options {
+pub(crate) struct Options {
     /// Number of rounds.
     #[arg(long, default_value_t = 20)]
     rounds: u32,
@@ -65,7 +65,7 @@ struct Round {
 }
 
 /// Runs all rounds, prints a summary, and stores the result.
-pub fn run(options: &Options) -> Result<()> {
+pub(crate) fn run(options: &Options) -> Result<()> {
     ensure!(options.rounds > 0, "at least one round");
     if !options.no_store {
         results::require_clean_tree()?;
@@ -138,12 +138,12 @@ fn leader(nodes: &[Node]) -> Result<(usize, bool)> {
 }
 
 /// The current time in milliseconds since 1970, like the times in chronik-bench's figures.
-pub fn unix_ms() -> Result<f64> {
+pub(crate) fn unix_ms() -> Result<f64> {
     Ok(SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs_f64() * 1e3)
 }
 
 /// The longest pause in acknowledgements that ended after the broker was gone; 0 if chronik-bench recorded none.
-pub fn gap_ms(figures: &Figures, gone_unix_ms: f64) -> Result<f64> {
+pub(crate) fn gap_ms(figures: &Figures, gone_unix_ms: f64) -> Result<f64> {
     let number = |pause: &serde_json::Value, name: &str| pause[name].as_f64().context("a pause without figures");
     let mut longest = 0.0_f64;
     for pause in figures.list("pauses")? {

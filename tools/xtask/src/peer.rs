@@ -4,7 +4,7 @@
 //! Not here: the load.
 
 mod chronik;
-pub mod cores;
+pub(crate) mod cores;
 mod home;
 mod kafka;
 mod node;
@@ -15,16 +15,16 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 
 use crate::command::{cargo, run};
-pub use chronik::{binary, metric, metrics_page};
-pub use home::{Disk, Home};
-pub use kafka::{java_tool, tool};
-pub use node::{Node, Start};
+pub(crate) use chronik::{binary, metric, metrics_page};
+pub(crate) use home::{Disk, Home};
+pub(crate) use kafka::{java_tool, tool};
+pub(crate) use node::{Node, Start};
 
 const START_LIMIT: Duration = Duration::from_secs(90);
 const STOP_LIMIT: Duration = Duration::from_secs(20);
 
 /// Builds chronik-bench, and our server unless CHRONIK_TEST_SERVER names one.
-pub fn build() -> Result<()> {
+pub(crate) fn build() -> Result<()> {
     let mut build = cargo(["build", "--quiet", "--release", "--bin", "chronik-bench"]);
     if std::env::var_os("CHRONIK_TEST_SERVER").is_none() {
         build.args(["--bin", "chronik-server"]);
@@ -34,31 +34,31 @@ pub fn build() -> Result<()> {
 
 /// A running broker or cluster. Node `n` (from 1) has the port `port + 2 * (n - 1)` for clients, and the next one for
 /// other brokers.
-pub struct Peer {
+pub(crate) struct Peer {
     nodes: Vec<Node>,
     home: Home,
 }
 
 impl Peer {
     /// Starts Apache Kafka with its defaults. With `flush` it syncs every append, as our broker does.
-    pub fn kafka(home: Home, port: u16, nodes: u16, flush: bool) -> Result<Self> {
+    pub(crate) fn kafka(home: Home, port: u16, nodes: u16, flush: bool) -> Result<Self> {
         let commands = kafka::commands(home.path(), port, nodes, flush)?;
         Self::start(home, port, commands, kafka::is_ready)
     }
 
     /// Starts our broker, release build, with these `name=value` settings.
-    pub fn chronik(port: u16, nodes: u16, settings: &[String]) -> Result<Self> {
+    pub(crate) fn chronik(port: u16, nodes: u16, settings: &[String]) -> Result<Self> {
         Self::chronik_of(&chronik::binary(), Home::fresh("chronik", None)?, port, nodes, settings)
     }
 
     /// Starts any build of our broker, with its data in any folder.
-    pub fn chronik_of(binary: &Path, home: Home, port: u16, nodes: u16, settings: &[String]) -> Result<Self> {
+    pub(crate) fn chronik_of(binary: &Path, home: Home, port: u16, nodes: u16, settings: &[String]) -> Result<Self> {
         let commands = chronik::commands(binary, home.path(), port, nodes, settings);
         Self::start(home, port, commands, chronik::is_ready)
     }
 
     /// Starts a cluster of our brokers. Clients reach each of them through a proxy at one of these ports.
-    pub fn chronik_behind(port: u16, settings: &[String], proxies: std::ops::Range<u16>) -> Result<Self> {
+    pub(crate) fn chronik_behind(port: u16, settings: &[String], proxies: std::ops::Range<u16>) -> Result<Self> {
         let home = Home::fresh("chronik", None)?;
         let nodes = u16::try_from(proxies.len())?;
         let mut commands = chronik::commands(&chronik::binary(), home.path(), port, nodes, settings);
@@ -79,17 +79,17 @@ impl Peer {
     }
 
     /// The peer's name in tables.
-    pub fn name(&self) -> &'static str {
+    pub(crate) fn name(&self) -> &'static str {
         self.home.name
     }
 
     /// Waits until every node is ready.
-    pub fn await_ready(&mut self) -> Result<()> {
+    pub(crate) fn await_ready(&mut self) -> Result<()> {
         self.nodes.iter_mut().try_for_each(Node::await_ready)
     }
 
     /// Stops the peer and starts it again on the same data. Returns the time from the start until it was ready.
-    pub fn restart(&mut self) -> Result<Duration> {
+    pub(crate) fn restart(&mut self) -> Result<Duration> {
         self.stop();
         let started = Instant::now();
         self.nodes.iter_mut().try_for_each(Node::start_again)?;
@@ -98,7 +98,7 @@ impl Peer {
     }
 
     /// The processes, from node 1.
-    pub fn nodes(&mut self) -> &mut [Node] {
+    pub(crate) fn nodes(&mut self) -> &mut [Node] {
         &mut self.nodes
     }
 
@@ -109,32 +109,32 @@ impl Peer {
     }
 
     /// Addresses for clients: `host:port,...`.
-    pub fn bootstrap(&self) -> String {
+    pub(crate) fn bootstrap(&self) -> String {
         self.nodes.iter().map(Node::bootstrap).collect::<Vec<_>>().join(",")
     }
 
     /// Seconds of CPU that all its nodes have used, user and system.
-    pub fn cpu_seconds(&self) -> Result<f64> {
+    pub(crate) fn cpu_seconds(&self) -> Result<f64> {
         self.nodes.iter().map(Node::cpu_seconds).sum()
     }
 
     /// Bytes that all its nodes have written to disk.
-    pub fn written_bytes(&self) -> Result<f64> {
+    pub(crate) fn written_bytes(&self) -> Result<f64> {
         self.nodes.iter().map(Node::written_bytes).sum()
     }
 
     /// Resident memory of all its nodes, in units of 2^20 bytes.
-    pub fn resident_mib(&self) -> Result<f64> {
+    pub(crate) fn resident_mib(&self) -> Result<f64> {
         self.nodes.iter().map(Node::resident_mib).sum()
     }
 
     /// Number of files and sockets that all its nodes have open.
-    pub fn open_files(&self) -> Result<f64> {
+    pub(crate) fn open_files(&self) -> Result<f64> {
         self.nodes.iter().map(Node::open_files).sum()
     }
 
     /// Disk space that its folder takes, in units of 2^20 bytes.
-    pub fn disk_mib(&self) -> Result<f64> {
+    pub(crate) fn disk_mib(&self) -> Result<f64> {
         Ok(self.home.space_bytes()? as f64 / f64::from(1 << 20))
     }
 }

@@ -27,7 +27,7 @@ use rand::rngs::SmallRng;
 use crate::command::{cargo, command, output, quietly, run as run_command};
 use crate::tools::{Need, ensure_packages};
 use crate::workspace;
-pub use guest::{GuestOptions, run as run_guest};
+pub(crate) use guest::{GuestOptions, run as run_guest};
 use machine::{Boot, Life};
 use write_log::WriteLog;
 
@@ -37,7 +37,7 @@ const LOG_BYTES: u64 = 8 << 30;
 
 /// Arguments of `cargo xtask powercut`.
 #[derive(Args)]
-pub struct Options {
+pub(crate) struct Options {
     /// Number of power cuts.
     #[arg(long, default_value_t = 50)]
     cuts: u32,
@@ -91,7 +91,7 @@ impl FileSystem {
 }
 
 /// Runs the chain of boots and power cuts.
-pub fn run(options: &Options) -> Result<()> {
+pub(crate) fn run(options: &Options) -> Result<()> {
     let mut boot = prepare(options)?;
     let mut random = SmallRng::seed_from_u64(options.seed);
     for cut in 1..=options.cuts {

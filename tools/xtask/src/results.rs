@@ -19,13 +19,13 @@ fn tree_is_clean() -> Result<bool> {
 }
 
 /// Returns an error if the tree has uncommitted changes.
-pub fn require_clean_tree() -> Result<()> {
+pub(crate) fn require_clean_tree() -> Result<()> {
     ensure!(tree_is_clean()?, "the tree has changes: a result must name the commit that it measured");
     Ok(())
 }
 
 /// Stores a result as [`append`] does. If the tree has uncommitted changes, prints that the result is not stored.
-pub fn append_if_clean(file: &str, what: Value) -> Result<()> {
+pub(crate) fn append_if_clean(file: &str, what: Value) -> Result<()> {
     if tree_is_clean()? {
         return append(file, what);
     }
@@ -34,7 +34,7 @@ pub fn append_if_clean(file: &str, what: Value) -> Result<()> {
 }
 
 /// Appends a result to `bench-results/<file>.jsonl`.
-pub fn append(file: &str, what: Value) -> Result<()> {
+pub(crate) fn append(file: &str, what: Value) -> Result<()> {
     require_clean_tree()?;
     let mut line = json!({
         "commit": output(&mut command("git", ["rev-parse", "HEAD"]))?.trim(),

@@ -28,7 +28,7 @@ const GATE_SEEDS_TO_FIND: &str = "4000";
 
 /// Arguments of `cargo xtask sim`.
 #[derive(Args)]
-pub struct SimOptions {
+pub(crate) struct SimOptions {
     /// Arguments for tools/sim, e.g. `--seed 7` to replay or `--seeds 1..10000` to search.
     #[arg(trailing_var_arg = true, allow_hyphen_values = true, required = true)]
     arguments: Vec<String>,
@@ -36,7 +36,7 @@ pub struct SimOptions {
 
 /// Arguments of `cargo xtask fuzz`.
 #[derive(Args)]
-pub struct FuzzOptions {
+pub(crate) struct FuzzOptions {
     /// Seconds for all targets together.
     #[arg(long, default_value_t = 60)]
     seconds: u64,
@@ -44,7 +44,7 @@ pub struct FuzzOptions {
 
 /// Arguments of `cargo xtask crash`.
 #[derive(Args)]
-pub struct CrashOptions {
+pub(crate) struct CrashOptions {
     /// Number of times that the broker is killed.
     #[arg(long, default_value_t = 100)]
     rounds: u32,
@@ -52,7 +52,7 @@ pub struct CrashOptions {
 
 /// Arguments of `cargo xtask campaign`.
 #[derive(Args)]
-pub struct CampaignOptions {
+pub(crate) struct CampaignOptions {
     /// Number of rounds, with fourteen faults each.
     #[arg(long, default_value_t = 10)]
     hands: u32,
@@ -60,7 +60,7 @@ pub struct CampaignOptions {
 
 /// Arguments of `cargo xtask cuts`.
 #[derive(Args)]
-pub struct CutsOptions {
+pub(crate) struct CutsOptions {
     /// Number of rounds, with 4 outages of 20 s each.
     #[arg(long, default_value_t = 20)]
     rounds: u32,
@@ -68,7 +68,7 @@ pub struct CutsOptions {
 
 /// Arguments of `cargo xtask groups`.
 #[derive(Args)]
-pub struct GroupsOptions {
+pub(crate) struct GroupsOptions {
     /// Minutes during which members come and go.
     #[arg(long, default_value_t = 10)]
     minutes: u32,
@@ -79,14 +79,14 @@ pub struct GroupsOptions {
 
 /// Arguments of `cargo xtask compaction`.
 #[derive(Args)]
-pub struct CompactionOptions {
+pub(crate) struct CompactionOptions {
     /// Gigabytes of updates to 1,000 keys. Needs 1.5 times as much disk space.
     #[arg(long, default_value_t = 10)]
     gigabytes: u32,
 }
 
 /// Runs the simulator with these arguments.
-pub fn sim(options: &SimOptions) -> Result<()> {
+pub(crate) fn sim(options: &SimOptions) -> Result<()> {
     // Builds the simulator together with an example, as the gate's other steps do. Otherwise its dependencies would get
     // other features, and cargo would build them again.
     run(gate_cargo("build").args(["--quiet", "--bin", "sim", "--example", "broken-server"]))?;
@@ -94,7 +94,7 @@ pub fn sim(options: &SimOptions) -> Result<()> {
 }
 
 /// Runs the seeds that every change must pass, and checks that the simulator finds planted faults.
-pub fn sim_in_the_gate() -> Result<()> {
+pub(crate) fn sim_in_the_gate() -> Result<()> {
     let searches: [&[&str]; 6] = [
         &["--seeds", GATE_SEEDS],
         &["--find-planted", GATE_SEEDS_TO_FIND],
@@ -110,14 +110,14 @@ pub fn sim_in_the_gate() -> Result<()> {
 }
 
 /// Runs every fuzz target for its share of the time.
-pub fn fuzz(options: &FuzzOptions) -> Result<()> {
+pub(crate) fn fuzz(options: &FuzzOptions) -> Result<()> {
     fuzz_for(Duration::from_secs(options.seconds), || cargo(["test", "--release", "--workspace"]))
 }
 
 /// Runs every test named `fuzz_*` in a test file named `fuzz*`, one after the other, each for an equal share of `time`.
 /// `cargo` returns the command that tests the workspace; in the gate it uses the gate's profile, for which the tests
 /// are already built.
-pub fn fuzz_for(time: Duration, cargo: impl Fn() -> Command) -> Result<()> {
+pub(crate) fn fuzz_for(time: Duration, cargo: impl Fn() -> Command) -> Result<()> {
     let tests = |arguments: &[&str]| {
         let mut tests = cargo();
         tests.args(["--quiet", "--test", "fuzz*", "--", "fuzz_"]).args(arguments);
@@ -132,18 +132,18 @@ pub fn fuzz_for(time: Duration, cargo: impl Fn() -> Command) -> Result<()> {
 }
 
 /// Kills a loaded broker again and again.
-pub fn crash(options: &CrashOptions) -> Result<()> {
+pub(crate) fn crash(options: &CrashOptions) -> Result<()> {
     rounds("crash::", "CHRONIK_CRASH_ROUNDS", options.rounds)
 }
 
 /// Kills and freezes the brokers of a loaded cluster, and disturbs the network between them.
-pub fn campaign(options: &CampaignOptions) -> Result<()> {
+pub(crate) fn campaign(options: &CampaignOptions) -> Result<()> {
     rounds("campaign::", "CHRONIK_CAMPAIGN_HANDS", options.hands)?;
     rounds("cuts::", "CHRONIK_CAMPAIGN_HANDS", options.hands)
 }
 
 /// Causes longer outages of a loaded cluster: cut networks, lost packets, failing disks.
-pub fn cuts(options: &CutsOptions) -> Result<()> {
+pub(crate) fn cuts(options: &CutsOptions) -> Result<()> {
     ensure_packages(Need::Clients)?;
     ensure_packages(Need::BadDisks)?;
     let mut outages = black_box("outages::")?;
@@ -153,7 +153,7 @@ pub fn cuts(options: &CutsOptions) -> Result<()> {
 }
 
 /// Tests consumer groups whose members come and go, and whose coordinators are killed.
-pub fn groups(options: &GroupsOptions) -> Result<()> {
+pub(crate) fn groups(options: &GroupsOptions) -> Result<()> {
     let mut groups = black_box("groups::")?;
     groups.env("CHRONIK_GROUP_MINUTES", options.minutes.to_string());
     run(groups.env("CHRONIK_GROUP_ROUNDS", options.kills.to_string()))
@@ -161,7 +161,7 @@ pub fn groups(options: &GroupsOptions) -> Result<()> {
 
 /// Compacts a large topic. Measures how far it shrinks and how much it disturbs producers and consumers, and stores the
 /// figures.
-pub fn compaction(options: &CompactionOptions) -> Result<()> {
+pub(crate) fn compaction(options: &CompactionOptions) -> Result<()> {
     let mut test = black_box("compaction::large")?;
     let (succeeded, lines) = watched(test.env("CHRONIK_COMPACTION_GIGABYTES", options.gigabytes.to_string()))?;
     if let Some(figures) = lines.iter().rfind(|line| line.starts_with('{')) {

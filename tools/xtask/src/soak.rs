@@ -32,7 +32,7 @@ const GROWTH_MAX: f64 = 1.15;
 
 /// Arguments of `cargo xtask soak`.
 #[derive(Args)]
-pub struct Options {
+pub(crate) struct Options {
     /// Duration of the run.
     #[arg(long, default_value_t = 60)]
     minutes: u64,
@@ -54,7 +54,7 @@ const MEASURES: [Measure; 3] = [
 ];
 
 /// Runs all rounds, and fails if a resource has grown.
-pub fn run(options: &Options) -> Result<()> {
+pub(crate) fn run(options: &Options) -> Result<()> {
     peer::build()?;
     let peer = Peer::chronik(PORT, 1, &SETTINGS.map(str::to_owned))?;
     let deadline = Instant::now() + Duration::from_secs(options.minutes * 60);

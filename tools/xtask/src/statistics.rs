@@ -1,7 +1,7 @@
 //! The median.
 
 /// The middle value, or the mean of the two middle ones; `None` if there are no values.
-pub fn median(mut values: Vec<f64>) -> Option<f64> {
+pub(crate) fn median(mut values: Vec<f64>) -> Option<f64> {
     values.sort_by(f64::total_cmp);
     let middle = values.len() / 2;
     let upper = *values.get(middle)?;

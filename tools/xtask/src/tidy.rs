@@ -41,7 +41,7 @@ impl std::fmt::Display for Finding {
 }
 
 /// Checks the whole working tree.
-pub fn run() -> Result<()> {
+pub(crate) fn run() -> Result<()> {
     let files = workspace::files()?;
     let mut findings = Vec::new();
     let mut sources = Vec::new();

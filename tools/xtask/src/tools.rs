@@ -13,14 +13,14 @@ mod python;
 
 use anyhow::Result;
 
-pub use debian::{Need, ensure_packages};
-pub use kafka::{
+pub(crate) use debian::{Need, ensure_packages};
+pub(crate) use kafka::{
     fetch_jars, install as install_kafka, jars as kafka_jars, scripts as kafka_scripts, version as kafka_version,
 };
-pub use python::{environment as python_environment, pip};
+pub(crate) use python::{environment as python_environment, pip};
 
 /// Installs everything that the gate needs.
-pub fn install_all() -> Result<()> {
+pub(crate) fn install_all() -> Result<()> {
     ensure_packages(Need::Build)?;
     ensure_packages(Need::Clients)?;
     kafka::install()?;

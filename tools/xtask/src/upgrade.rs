@@ -27,7 +27,7 @@ const LEVEL_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// Arguments of `cargo xtask upgrade`.
 #[derive(Args)]
-pub struct Options {
+pub(crate) struct Options {
     /// Commit that the cluster runs at first; it is built in target/released.
     #[arg(long, value_name = "COMMIT", required_unless_present = "from_server")]
     from: Option<String>,
@@ -40,7 +40,7 @@ pub struct Options {
 }
 
 /// Runs the whole upgrade.
-pub fn run(options: &Options) -> Result<()> {
+pub(crate) fn run(options: &Options) -> Result<()> {
     let old = match (&options.from_server, &options.from) {
         (Some(server), _) => server.canonicalize().with_context(|| server.display().to_string())?,
         (None, Some(commit)) => build(commit)?,

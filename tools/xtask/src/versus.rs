@@ -28,7 +28,7 @@ const CHRONIK_PORT: u16 = 27_392;
 
 /// Arguments of `cargo xtask versus`.
 #[derive(Args, Clone, Serialize)]
-pub struct Options {
+pub(crate) struct Options {
     /// Load for both brokers.
     #[arg(long, value_enum, default_value = "closed")]
     load: Load,
@@ -90,7 +90,7 @@ pub struct Options {
 }
 
 /// Runs all rounds, prints the ratios, and stores the result.
-pub fn run(options: &Options) -> Result<()> {
+pub(crate) fn run(options: &Options) -> Result<()> {
     ensure!(options.rounds > 0, "at least one round");
     let paced = matches!(options.load, Load::Rdkafka | Load::Java);
     ensure!(

@@ -14,10 +14,10 @@ const METADATA: (i16, i16) = (3, 1);
 const LIMIT: Duration = Duration::from_secs(30);
 
 /// A connection to a broker on this machine.
-pub struct Wire(TcpStream);
+pub(crate) struct Wire(TcpStream);
 
 impl Wire {
-    pub fn connect(port: u16) -> Result<Self> {
+    pub(crate) fn connect(port: u16) -> Result<Self> {
         let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).context("the broker does not listen")?;
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(LIMIT))?;
@@ -25,7 +25,7 @@ impl Wire {
     }
 
     /// Creates a topic, and waits for the answer. With several replicas, all but one must be in sync for writes.
-    pub fn create_topic(&mut self, name: &str, partitions: i32, replicas: u16) -> Result<()> {
+    pub(crate) fn create_topic(&mut self, name: &str, partitions: i32, replicas: u16) -> Result<()> {
         let mut body = 1_i32.to_be_bytes().to_vec();
         text(&mut body, name)?;
         body.extend(partitions.to_be_bytes());
@@ -48,7 +48,7 @@ impl Wire {
     }
 
     /// Number of the topic's partitions that have a leader, as this broker knows it.
-    pub fn led_partitions(&mut self, topic: &str) -> Result<i32> {
+    pub(crate) fn led_partitions(&mut self, topic: &str) -> Result<i32> {
         let mut body = 1_i32.to_be_bytes().to_vec();
         text(&mut body, topic)?;
         let answer = self.ask(METADATA, &body)?;

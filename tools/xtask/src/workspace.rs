@@ -9,28 +9,28 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 
 /// The repository root.
-pub fn root() -> PathBuf {
+pub(crate) fn root() -> PathBuf {
     let package = Path::new(env!("CARGO_MANIFEST_DIR"));
     package.ancestors().nth(2).expect("this package lies two folders below the root").to_path_buf()
 }
 
 /// Cargo's build folder. Tasks also put their downloads and builds there.
-pub fn target() -> PathBuf {
+pub(crate) fn target() -> PathBuf {
     std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root().join("target"), |dir| root().join(dir))
 }
 
 /// A binary of the workspace, as `cargo build --release` leaves it.
-pub fn release_binary(name: &str) -> PathBuf {
+pub(crate) fn release_binary(name: &str) -> PathBuf {
     target().join("release").join(name)
 }
 
 /// A binary of the workspace, as `cargo build --profile gate` leaves it.
-pub fn gate_binary(name: &str) -> PathBuf {
+pub(crate) fn gate_binary(name: &str) -> PathBuf {
     target().join("gate").join(name)
 }
 
 /// Every file of the working tree that git tracks or would track, relative to the root, in order.
-pub fn files() -> Result<Vec<PathBuf>> {
+pub(crate) fn files() -> Result<Vec<PathBuf>> {
     let listed = Command::new("git")
         .args(["ls-files", "--cached", "--others", "--exclude-standard", "-z"])
         .current_dir(root())

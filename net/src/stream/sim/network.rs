@@ -227,6 +227,7 @@ impl Network {
         }
     }
 
+    #[cfg(test)]
     pub(super) fn connection_count(&self) -> usize {
         self.connections.values().filter(|connection| connection.ends.iter().all(|end| !end.is_closed)).count()
     }

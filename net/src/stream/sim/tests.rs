@@ -361,7 +361,7 @@ fn a_connection_still_works_after_unbind_and_bind() {
     let (net, (_read, mut client_write), (read, write)) = connected(1, quiet());
     let bytes = run(&net, async move {
         let accepted = super::super::Accepted::unbind(read, write).expect("nobody waits on it");
-        assert_eq!(accepted.peer_ip(), CLIENT);
+        assert_eq!(accepted.peer_address().ip(), CLIENT);
         client_write.write_all_vectored(&[b"late"]).await.expect("it is open");
         client_write.shutdown();
         let (read, _write) = accepted.bind().expect("it is ours again");

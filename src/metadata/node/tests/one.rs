@@ -462,7 +462,7 @@ fn more_requests_than_may_wait_are_refused() {
     let node = world.open(options());
     world.register(&node);
     let silent = node.subscribe();
-    let calls: Vec<_> = (0..crate::metadata::node::WAITING_REQUESTS_MAX + 10)
+    let calls: Vec<_> = (0..crate::metadata::node::machine::WAITING_REQUESTS_MAX + 10)
         .map(|n| {
             let node = node.clone();
             world.spawn(async move { node.submit(create([format!("t{n}")])).await })

@@ -16,7 +16,7 @@ use crate::model::BrokerId;
 const FORMAT: u32 = 1;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Acceptor {
+pub(crate) struct Acceptor {
     promised: Option<Ballot>,
     accepted: Option<(Ballot, InitialConfig)>,
     /// The configuration that a majority has accepted, once this broker knows it.
@@ -40,7 +40,7 @@ impl Acceptor {
     ///
     /// # Errors
     /// This broker has promised a later ballot, which is returned.
-    pub fn on_prepare(&mut self, ballot: Ballot) -> Result<Option<(Ballot, InitialConfig)>, Ballot> {
+    pub(crate) fn on_prepare(&mut self, ballot: Ballot) -> Result<Option<(Ballot, InitialConfig)>, Ballot> {
         self.reach(ballot)?;
         Ok(self.accepted.clone())
     }
@@ -49,7 +49,7 @@ impl Acceptor {
     ///
     /// # Errors
     /// This broker has promised a later ballot, which is returned.
-    pub fn on_accept(&mut self, ballot: Ballot, initial: InitialConfig) -> Result<(), Ballot> {
+    pub(crate) fn on_accept(&mut self, ballot: Ballot, initial: InitialConfig) -> Result<(), Ballot> {
         self.reach(ballot)?;
         self.accepted = Some((ballot, initial));
         Ok(())
@@ -66,24 +66,24 @@ impl Acceptor {
     }
 
     /// A majority has accepted this configuration.
-    pub fn on_chosen(&mut self, initial: InitialConfig) {
+    pub(crate) fn on_chosen(&mut self, initial: InitialConfig) {
         assert!(self.chosen.as_ref().is_none_or(|known| *known == initial), "a cluster has one initial configuration");
         self.chosen = Some(initial);
     }
 
     /// The configuration that was chosen, if this broker knows it.
-    pub fn chosen(&self) -> Option<&InitialConfig> {
+    pub(crate) fn chosen(&self) -> Option<&InitialConfig> {
         self.chosen.as_ref()
     }
 
     /// A ballot of `node` that is larger than all known ballots, including `seen`.
-    pub fn next_ballot(&self, node: BrokerId, seen: Option<Ballot>) -> Ballot {
+    pub(crate) fn next_ballot(&self, node: BrokerId, seen: Option<Ballot>) -> Ballot {
         let round = self.promised.max(seen).map_or(1, |ballot| ballot.round + 1);
         Ballot { round, node }
     }
 
     /// The file's bytes.
-    pub fn to_bytes(&self) -> Vec<u8> {
+    pub(crate) fn to_bytes(&self) -> Vec<u8> {
         let record = AcceptorRecord {
             format: FORMAT,
             promised: self.promised.map(BallotRecord::from),
@@ -98,7 +98,7 @@ impl Acceptor {
     ///
     /// # Errors
     /// The bytes are damaged, or a newer build wrote them.
-    pub fn from_bytes(bytes: &[u8]) -> Result<Acceptor, String> {
+    pub(crate) fn from_bytes(bytes: &[u8]) -> Result<Acceptor, String> {
         let (crc, body) = bytes.split_first_chunk().ok_or("it is cut short")?;
         if crc32c::crc32c(body) != u32::from_be_bytes(*crc) {
             return Err("its checksum does not fit".into());

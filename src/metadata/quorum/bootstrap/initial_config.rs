@@ -19,7 +19,7 @@ pub struct InitialConfig {
 
 /// The number of a proposal; larger ones take precedence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Ballot {
+pub(crate) struct Ballot {
     /// One more than the largest round that the proposer has seen.
     pub round: u64,
     /// The proposer, so that no two brokers use the same ballot.
@@ -28,7 +28,7 @@ pub struct Ballot {
 
 /// A question from a broker without a cluster to its peers.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Question {
+pub(crate) enum Question {
     /// Asks whether the peer is in a cluster. Contains the voters that the asking broker names.
     Status(Vec<BrokerId>),
     /// Asks the peer to ignore smaller ballots, and to return the configuration that it has accepted, if any.
@@ -37,7 +37,7 @@ pub enum Question {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub(crate) enum Answer {
     /// The peer is in a cluster: its initial configuration and its current voters.
     Member(InitialConfig, Vec<(BrokerId, Option<Uuid>)>),
     /// The peer is in no cluster, and names the same voters.

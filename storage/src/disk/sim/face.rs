@@ -356,7 +356,7 @@ impl Drop for SimFile {
 }
 
 /// A simulated lock, held until it is dropped or its process ends.
-pub struct SimLock {
+pub(crate) struct SimLock {
     disk: SimDisk,
     node: NodeId,
     life: u64,

@@ -10,7 +10,7 @@ use crate::payload::Identity;
 
 /// A record that was read back.
 #[derive(Clone, Copy, Debug)]
-pub struct Observed {
+pub(crate) struct Observed {
     pub partition: u32,
     pub offset: i64,
     /// The identity in its value; `None` if the record is not of this run.
@@ -20,7 +20,7 @@ pub struct Observed {
 }
 
 /// Compares the ledger with the records that it is shown.
-pub struct Auditor {
+pub(crate) struct Auditor {
     audit: Audit,
     partitions: Vec<Partition>,
     lanes: BTreeMap<(u32, u32), Lane>,
@@ -58,7 +58,7 @@ const SEQUENCE_MAX: u64 = 1 << 33;
 
 impl Auditor {
     /// Starts an audit of these acknowledgements. Each partition is read from its offset in `start_offsets`.
-    pub fn new(ledger: Ledger, start_offsets: &[i64]) -> Self {
+    pub(crate) fn new(ledger: Ledger, start_offsets: &[i64]) -> Self {
         let acknowledged = ledger.count();
         let (runs, offsets_given_twice) = ledger.into_sorted(start_offsets.len());
         let partitions = runs
@@ -76,7 +76,7 @@ impl Auditor {
     }
 
     /// Checks the next record of a partition.
-    pub fn observe(&mut self, record: &Observed) {
+    pub(crate) fn observe(&mut self, record: &Observed) {
         self.audit.read += 1;
         let Some(partition) = self.partitions.get_mut(record.partition as usize) else {
             self.audit.misplaced += 1;
@@ -124,7 +124,7 @@ impl Auditor {
 
     /// Returns the result. `end_offsets` are the partitions' end offsets after the run. Offsets below them that have no
     /// record count as gaps.
-    pub fn finish(mut self, end_offsets: &[i64]) -> Audit {
+    pub(crate) fn finish(mut self, end_offsets: &[i64]) -> Audit {
         for (partition, end_offset) in self.partitions.iter_mut().zip(end_offsets) {
             self.audit.missing += partition.skip_to(i64::MAX);
             let left = end_offset - partition.expected_offset;
@@ -136,7 +136,7 @@ impl Auditor {
     }
 
     /// Counts a partition that could not be read to its end.
-    pub fn on_unread(&mut self) {
+    pub(crate) fn on_unread(&mut self) {
         self.audit.unread_partitions += 1;
     }
 }

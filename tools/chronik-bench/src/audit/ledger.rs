@@ -5,7 +5,7 @@
 
 /// Consecutive records of one lane that were acknowledged at consecutive offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Run {
+pub(crate) struct Run {
     /// Offset of the first record.
     pub base_offset: i64,
     pub lane: u32,
@@ -16,21 +16,28 @@ pub struct Run {
 }
 
 impl Run {
-    pub fn end_offset(&self) -> i64 {
+    pub(crate) fn end_offset(&self) -> i64 {
         self.base_offset + self.count as i64
     }
 }
 
 /// All acknowledgements of one thread, or of all threads of a run.
 #[derive(Clone, Debug, Default)]
-pub struct Ledger {
+pub(crate) struct Ledger {
     partitions: Vec<Vec<Run>>,
 }
 
 impl Ledger {
     /// Adds `count` acknowledged records of a lane; their sequences start at `base_sequence`, their offsets at
     /// `base_offset`.
-    pub fn on_acknowledged(&mut self, partition: u32, base_offset: i64, lane: u32, base_sequence: u64, count: u64) {
+    pub(crate) fn on_acknowledged(
+        &mut self,
+        partition: u32,
+        base_offset: i64,
+        lane: u32,
+        base_sequence: u64,
+        count: u64,
+    ) {
         let partition = partition as usize;
         if self.partitions.len() <= partition {
             self.partitions.resize_with(partition + 1, Vec::new);
@@ -47,7 +54,7 @@ impl Ledger {
     }
 
     /// Adds another thread's acknowledgements.
-    pub fn add(&mut self, other: Self) {
+    pub(crate) fn add(&mut self, other: Self) {
         if self.partitions.len() < other.partitions.len() {
             self.partitions.resize_with(other.partitions.len(), Vec::new);
         }
@@ -57,13 +64,13 @@ impl Ledger {
     }
 
     /// Number of acknowledged records.
-    pub fn count(&self) -> u64 {
+    pub(crate) fn count(&self) -> u64 {
         self.partitions.iter().flatten().map(|run| run.count).sum()
     }
 
     /// Returns the runs of each partition, sorted by offset and without overlaps, and the number of records whose
     /// offset was already given to another record.
-    pub fn into_sorted(mut self, partitions: usize) -> (Vec<Vec<Run>>, u64) {
+    pub(crate) fn into_sorted(mut self, partitions: usize) -> (Vec<Vec<Run>>, u64) {
         let mut given_twice = 0;
         self.partitions.resize_with(partitions.max(self.partitions.len()), Vec::new);
         for runs in &mut self.partitions {

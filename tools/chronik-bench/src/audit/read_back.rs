@@ -18,7 +18,7 @@ use crate::topic::{self, At};
 const STALL_MAX: Duration = Duration::from_secs(30);
 
 /// Reads the records back and compares them with the acknowledgements in `ledger`.
-pub fn audit(plan: &Plan, ledger: Ledger, start_offsets: &[i64]) -> Result<Audit> {
+pub(crate) fn audit(plan: &Plan, ledger: Ledger, start_offsets: &[i64]) -> Result<Audit> {
     let end_offsets = topic::offsets(&plan.options, &plan.topic, At::End)?;
     let mut auditor = Auditor::new(ledger, start_offsets);
     let mut reader = Reader::connect(&plan.options, &plan.topic)?;

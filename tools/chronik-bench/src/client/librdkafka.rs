@@ -9,8 +9,8 @@ mod produce;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use anyhow::{Context, Result};
-pub use consume::{Reader, Reading};
-pub use produce::Producer;
+pub(crate) use consume::{Reader, Reading};
+pub(crate) use produce::Producer;
 use rdkafka::ClientConfig;
 use rdkafka::config::RDKafkaLogLevel;
 use rdkafka::error::KafkaError;
@@ -79,7 +79,7 @@ fn with_properties(mut config: ClientConfig, options: &Options) -> ClientConfig 
 }
 
 /// The name under which the figures count this error.
-pub fn error_name(error: &KafkaError) -> String {
+pub(crate) fn error_name(error: &KafkaError) -> String {
     error.rdkafka_error_code().map_or_else(|| error.to_string(), |code| format!("{code:?}"))
 }
 
@@ -94,7 +94,7 @@ fn complain(what: &str) {
 }
 
 /// Refuses settings that librdkafka does not know, before anything is measured.
-pub fn check_properties(options: &Options) -> Result<()> {
+pub(crate) fn check_properties(options: &Options) -> Result<()> {
     let config = match options.mode {
         crate::options::Mode::Consume => with_properties(consumer_config(options), options),
         _ => producer_config(options),

@@ -53,7 +53,7 @@ const DRAIN_GRACE: Duration = Duration::from_secs(5);
 const LANES_PER_THREAD: u32 = 1 << 20;
 
 /// Number of distinct values in a run of the raw client: one for each record of each distinct batch.
-pub fn bodies(options: &Options) -> usize {
+pub(crate) fn bodies(options: &Options) -> usize {
     (distinct_batches(options) * u64::from(options.batch_records)) as usize
 }
 
@@ -63,7 +63,7 @@ fn distinct_batches(options: &Options) -> u64 {
 }
 
 /// The raw connections of one thread.
-pub struct Client {
+pub(crate) struct Client {
     plan: Arc<Plan>,
     produce: Produce,
     probe: BytesMut,
@@ -85,7 +85,7 @@ pub struct Client {
 
 impl Client {
     /// Encodes the batches and connects to every broker that leads a partition.
-    pub fn connect(plan: &Arc<Plan>, thread: u32) -> Result<Self> {
+    pub(crate) fn connect(plan: &Arc<Plan>, thread: u32) -> Result<Self> {
         let options = &plan.options;
         let wire = Wire::connect(&topic::bootstrap(options))?;
         let (min, max) = (request::VERSION_MIN, request::VERSION_MAX);
@@ -129,7 +129,7 @@ impl Client {
     }
 
     /// See [`super::Sender::run`].
-    pub fn run(mut self, mut load: Load, recorder: &SharedRecorder) -> Result<Finished> {
+    pub(crate) fn run(mut self, mut load: Load, recorder: &SharedRecorder) -> Result<Finished> {
         sys::wake_on_time();
         let stopped_ns = loop {
             let timeout_ns = match self.send_due(&mut load, recorder) {

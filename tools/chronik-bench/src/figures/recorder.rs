@@ -17,7 +17,7 @@ const PAUSES_MAX: usize = 4096;
 
 /// Number of records, and the bytes of their values.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Counts {
+pub(crate) struct Counts {
     pub messages: u64,
     pub bytes: u64,
 }
@@ -31,7 +31,7 @@ impl Counts {
 
 /// All counts of one thread.
 #[derive(Clone, Debug)]
-pub struct Recorder {
+pub(crate) struct Recorder {
     window: Window,
     /// Records answered within the window.
     pub window_counts: Counts,
@@ -58,7 +58,7 @@ pub struct Recorder {
 }
 
 impl Recorder {
-    pub fn new(window: Window) -> Self {
+    pub(crate) fn new(window: Window) -> Self {
         Self {
             window,
             window_counts: Counts::default(),
@@ -76,7 +76,7 @@ impl Recorder {
     }
 
     /// Counts records that were due together and were answered together, without an error.
-    pub fn on_answer(&mut self, due_ns: u64, now_ns: u64, counts: Counts) {
+    pub(crate) fn on_answer(&mut self, due_ns: u64, now_ns: u64, counts: Counts) {
         let latency_ns = now_ns.saturating_sub(due_ns);
         self.on_counted(now_ns, counts);
         self.recent_latency.record(latency_ns, counts.messages);
@@ -86,7 +86,7 @@ impl Recorder {
     }
 
     /// Counts answered records without a latency.
-    pub fn on_counted(&mut self, now_ns: u64, counts: Counts) {
+    pub(crate) fn on_counted(&mut self, now_ns: u64, counts: Counts) {
         self.all_counts.add(counts);
         self.recent.add(counts);
         self.note_pause(now_ns);
@@ -105,7 +105,7 @@ impl Recorder {
     }
 
     /// Counts failed records.
-    pub fn on_failure(&mut self, code: &str, records: u64) {
+    pub(crate) fn on_failure(&mut self, code: &str, records: u64) {
         match self.errors.get_mut(code) {
             Some(count) => *count += records,
             None => {
@@ -115,33 +115,33 @@ impl Recorder {
     }
 
     /// Open loop: notes how late records were sent.
-    pub fn on_sent(&mut self, due_ns: u64, now_ns: u64, records: u64) {
+    pub(crate) fn on_sent(&mut self, due_ns: u64, now_ns: u64, records: u64) {
         if self.window.contains(due_ns) {
             self.send_late.record(now_ns.saturating_sub(due_ns), records);
         }
     }
 
     /// Counts a record that was due in the window and never sent. It waited at least until `now_ns`.
-    pub fn on_unsent(&mut self, due_ns: u64, now_ns: u64) {
+    pub(crate) fn on_unsent(&mut self, due_ns: u64, now_ns: u64) {
         self.unsent += 1;
         self.latency.record(now_ns.saturating_sub(due_ns), 1);
         self.send_late.record(now_ns.saturating_sub(due_ns), 1);
     }
 
     /// Notes the answer to an empty request.
-    pub fn on_probe(&mut self, sent_ns: u64, now_ns: u64) {
+    pub(crate) fn on_probe(&mut self, sent_ns: u64, now_ns: u64) {
         if self.window.contains(sent_ns) {
             self.probe.record(now_ns.saturating_sub(sent_ns), 1);
         }
     }
 
     /// Number of failed records.
-    pub fn failed(&self) -> u64 {
+    pub(crate) fn failed(&self) -> u64 {
         self.errors.values().sum()
     }
 
     /// Adds another thread's counts.
-    pub fn add(&mut self, other: &Self) {
+    pub(crate) fn add(&mut self, other: &Self) {
         self.window_counts.add(other.window_counts);
         self.all_counts.add(other.all_counts);
         self.recent.add(other.recent);
@@ -158,7 +158,7 @@ impl Recorder {
     }
 
     /// Returns the counts since the last call, and adds their latencies to `into`.
-    pub fn take_recent(&mut self, into: &mut Latency) -> Counts {
+    pub(crate) fn take_recent(&mut self, into: &mut Latency) -> Counts {
         into.add(&self.recent_latency);
         self.recent_latency.clear();
         std::mem::take(&mut self.recent)
@@ -167,21 +167,21 @@ impl Recorder {
 
 /// A recorder that one thread writes and the progress line reads.
 #[derive(Clone)]
-pub struct SharedRecorder(Arc<Mutex<Recorder>>);
+pub(crate) struct SharedRecorder(Arc<Mutex<Recorder>>);
 
 impl SharedRecorder {
-    pub fn new(window: Window) -> Self {
+    pub(crate) fn new(window: Window) -> Self {
         Self(Arc::new(Mutex::new(Recorder::new(window))))
     }
 
     /// Locks the recorder. The caller must not block while it holds the lock.
-    pub fn lock(&self) -> MutexGuard<'_, Recorder> {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, Recorder> {
         self.0.lock().expect("no thread panics while it holds a recorder")
     }
 }
 
 /// Adds up the counts of all threads.
-pub fn merged(recorders: &[SharedRecorder], window: Window) -> Recorder {
+pub(crate) fn merged(recorders: &[SharedRecorder], window: Window) -> Recorder {
     let mut sum = Recorder::new(window);
     for recorder in recorders {
         sum.add(&recorder.lock());

@@ -7,7 +7,7 @@
 use super::{Step, Window};
 
 #[derive(Clone, Debug)]
-pub struct Closed {
+pub(crate) struct Closed {
     concurrency: u64,
     window: Window,
     records_left: u64,
@@ -15,18 +15,18 @@ pub struct Closed {
 
 impl Closed {
     /// Keeps up to `concurrency` records outstanding, until the window ends or `records` measured records are sent.
-    pub fn new(concurrency: u64, window: Window, records: u64) -> Self {
+    pub(crate) fn new(concurrency: u64, window: Window, records: u64) -> Self {
         Self { concurrency, window, records_left: records }
     }
 
     /// Whether nothing more will be sent.
-    pub fn is_over(&self, now_ns: u64) -> bool {
+    pub(crate) fn is_over(&self, now_ns: u64) -> bool {
         now_ns >= self.window.until_ns || self.records_left == 0
     }
 
     /// See [`super::Load::step`]. A request with more records than the concurrency is sent when nothing else is
     /// outstanding.
-    pub fn step(&mut self, now_ns: u64, outstanding: u64, records: u64) -> Step {
+    pub(crate) fn step(&mut self, now_ns: u64, outstanding: u64, records: u64) -> Step {
         if self.is_over(now_ns) {
             return Step::Done;
         }

@@ -12,7 +12,7 @@ use super::{Step, Window};
 const LATE_NS_MAX: u64 = 1_000_000_000;
 
 #[derive(Clone, Debug)]
-pub struct Open {
+pub(crate) struct Open {
     records_per_s: f64,
     start_ns: u64,
     window: Window,
@@ -23,7 +23,7 @@ pub struct Open {
 impl Open {
     /// The schedule of `thread`, which sends its share of the rate. Threads start one after the other, so that their
     /// records interleave. The schedule ends with the window, or after `records` measured records.
-    pub fn new(records_per_s: f64, thread: u32, threads: u32, window: Window, records: u64) -> Self {
+    pub(crate) fn new(records_per_s: f64, thread: u32, threads: u32, window: Window, records: u64) -> Self {
         let start_ns = window.start_ns + (f64::from(thread) * 1e9 / records_per_s) as u64;
         Self { records_per_s: records_per_s / f64::from(threads), start_ns, window, sent: 0, records_left: records }
     }
@@ -34,14 +34,14 @@ impl Open {
     }
 
     /// Whether nothing more will be sent.
-    pub fn is_over(&self, now_ns: u64) -> bool {
+    pub(crate) fn is_over(&self, now_ns: u64) -> bool {
         let until_ns = self.window.until_ns;
         let all_sent = self.due_ns() >= until_ns && now_ns >= until_ns;
         self.records_left == 0 || all_sent || now_ns >= until_ns.saturating_add(LATE_NS_MAX)
     }
 
     /// See [`super::Load::step`]. All records of one request are due when its first record is.
-    pub fn step(&mut self, now_ns: u64, records: u64) -> Step {
+    pub(crate) fn step(&mut self, now_ns: u64, records: u64) -> Step {
         let due_ns = self.due_ns();
         if self.is_over(now_ns) {
             return Step::Done;
@@ -57,7 +57,7 @@ impl Open {
     }
 
     /// The due times of the measured records that were never sent. To be called when the window is over.
-    pub fn unsent(mut self) -> impl Iterator<Item = u64> {
+    pub(crate) fn unsent(mut self) -> impl Iterator<Item = u64> {
         let window = self.window;
         std::iter::from_fn(move || {
             let due_ns = self.due_ns();

@@ -12,7 +12,7 @@ use serde::{Serialize, Serializer};
 const MESSAGE_BYTES_MAX: u64 = 32 << 20;
 
 /// Parses `30s`, `500ms`, `2m` or `1h`; a number without a unit is seconds.
-pub fn duration(text: &str) -> Result<Duration, String> {
+pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     let digits = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
     let (number, unit) = text.split_at(digits);
     let number: f64 = number.parse().map_err(|_| "expected a time such as 30s, 500ms or 2m".to_owned())?;
@@ -31,17 +31,17 @@ pub fn duration(text: &str) -> Result<Duration, String> {
 }
 
 /// Serializes a time as seconds.
-pub fn seconds<S: Serializer>(time: &Duration, serializer: S) -> Result<S::Ok, S::Error> {
+pub(crate) fn seconds<S: Serializer>(time: &Duration, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_f64(time.as_secs_f64())
 }
 
 /// Serializes a time as seconds, or as null.
-pub fn optional_seconds<S: Serializer>(time: &Option<Duration>, serializer: S) -> Result<S::Ok, S::Error> {
+pub(crate) fn optional_seconds<S: Serializer>(time: &Option<Duration>, serializer: S) -> Result<S::Ok, S::Error> {
     time.map(|time| time.as_secs_f64()).serialize(serializer)
 }
 
 /// Parses `256`, `16k` or `1MiB`; k and M are 1024 and 1024 * 1024.
-pub fn bytes(text: &str) -> Result<u64, String> {
+pub(crate) fn bytes(text: &str) -> Result<u64, String> {
     let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
     let (number, unit) = text.split_at(digits);
     let number: u64 = number.parse().map_err(|_| "expected bytes such as 256, 16KiB or 1MiB".to_owned())?;
@@ -56,14 +56,14 @@ pub fn bytes(text: &str) -> Result<u64, String> {
 }
 
 /// Parses a number of records per second, above zero.
-pub fn rate(text: &str) -> Result<f64, String> {
+pub(crate) fn rate(text: &str) -> Result<f64, String> {
     let rate: f64 = text.parse().map_err(|_| "expected a number of records per second".to_owned())?;
     if rate > 0.0 && rate <= 1e9 { Ok(rate) } else { Err("must be above 0 and at most 1e9".to_owned()) }
 }
 
 /// Sizes of values, drawn uniformly from `min..=max` bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SizeRange {
+pub(crate) struct SizeRange {
     pub min: u32,
     pub max: u32,
 }
@@ -95,7 +95,7 @@ impl Serialize for SizeRange {
 
 /// Which acknowledgement a record waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Acks {
+pub(crate) enum Acks {
     /// No acknowledgement.
     None,
     /// The leader's acknowledgement.
@@ -106,7 +106,7 @@ pub enum Acks {
 
 impl Acks {
     /// The number in the Kafka protocol.
-    pub fn code(self) -> i16 {
+    pub(crate) fn code(self) -> i16 {
         match self {
             Self::None => 0,
             Self::Leader => 1,
@@ -146,7 +146,7 @@ impl Serialize for Acks {
 
 /// A name and a value, written as `name=value`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Pair {
+pub(crate) struct Pair {
     /// The text before the first `=`.
     pub name: String,
     /// The text after the first `=`.
@@ -176,7 +176,7 @@ impl Serialize for Pair {
 
 /// A flag, and the values that a sweep gives it one after another.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Sweep {
+pub(crate) struct Sweep {
     /// The flag, without dashes.
     pub flag: String,
     /// Its values, as typed.

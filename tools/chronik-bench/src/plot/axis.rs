@@ -3,7 +3,7 @@
 //! Invariants: `place` returns a number from 0 to 1 for every finite value.
 
 /// An axis from `low` to `high`.
-pub struct Axis {
+pub(crate) struct Axis {
     low: f64,
     high: f64,
     logarithmic: bool,
@@ -11,14 +11,14 @@ pub struct Axis {
 
 impl Axis {
     /// An axis from zero to a round number that is not below any value.
-    pub fn linear(values: impl Iterator<Item = f64>) -> Self {
+    pub(crate) fn linear(values: impl Iterator<Item = f64>) -> Self {
         let largest = values.fold(0.0, f64::max);
         let step = step(largest);
         Self { low: 0.0, high: (largest / step).ceil().max(1.0) * step, logarithmic: false }
     }
 
     /// An axis of whole decades that contain all positive values.
-    pub fn logarithmic(values: impl Iterator<Item = f64> + Clone) -> Self {
+    pub(crate) fn logarithmic(values: impl Iterator<Item = f64> + Clone) -> Self {
         let positive = values.filter(|value| *value > 0.0);
         let smallest = positive.clone().fold(f64::INFINITY, f64::min);
         let largest = positive.fold(0.0, f64::max);
@@ -30,7 +30,7 @@ impl Axis {
     }
 
     /// Position of a value on the axis, from 0 (`low`) to 1 (`high`).
-    pub fn place(&self, value: f64) -> f64 {
+    pub(crate) fn place(&self, value: f64) -> f64 {
         let place = if self.logarithmic {
             (value.max(self.low).log10() - self.low.log10()) / (self.high.log10() - self.low.log10())
         } else {
@@ -40,7 +40,7 @@ impl Axis {
     }
 
     /// The labelled values, with their labels.
-    pub fn ticks(&self) -> Vec<(f64, String)> {
+    pub(crate) fn ticks(&self) -> Vec<(f64, String)> {
         let mut ticks = Vec::new();
         if self.logarithmic {
             let decades = (self.high / self.low).log10().round() as i32;

@@ -63,7 +63,7 @@ struct Committers<'a> {
 }
 
 /// Commits until the measured time or the number of commits is reached.
-pub fn run(plan: &Plan) -> Result<Figures> {
+pub(crate) fn run(plan: &Plan) -> Result<Figures> {
     let mut committers = Committers::join(plan)?;
     let window = Window::new(&plan.options, now_ns());
     let recorder = SharedRecorder::new(window);

@@ -23,7 +23,7 @@ const STALL_NS_MAX: u64 = 30_000_000_000;
 type Ranges = Vec<(u32, i64, i64)>;
 
 /// Reads until the end of the backlog, the end of the window or the number of records, whichever comes first.
-pub fn run(plan: &Arc<Plan>) -> Result<Figures> {
+pub(crate) fn run(plan: &Arc<Plan>) -> Result<Figures> {
     let options = &plan.options;
     let starts = topic::offsets(options, &plan.topic, At::Start)?;
     let ends = topic::offsets(options, &plan.topic, At::End)?;

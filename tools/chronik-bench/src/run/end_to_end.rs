@@ -22,14 +22,14 @@ const STALL_MAX: Duration = Duration::from_secs(10);
 const ASSIGNMENT_TIME: Duration = Duration::from_millis(500);
 
 /// A consumer that starts at the end of every partition.
-pub struct Receiver {
+pub(crate) struct Receiver {
     reader: Reader,
     run: u32,
 }
 
 impl Receiver {
     /// Starts to read at these offsets.
-    pub fn connect(plan: &Arc<Plan>, start_offsets: &[i64]) -> Result<Self> {
+    pub(crate) fn connect(plan: &Arc<Plan>, start_offsets: &[i64]) -> Result<Self> {
         let mut reader = Reader::connect(&plan.options, &plan.topic)?;
         let partitions: Vec<(u32, i64, i64)> =
             (0..).zip(start_offsets).map(|(p, start)| (p, *start, i64::MAX)).collect();
@@ -44,7 +44,7 @@ impl Receiver {
 
     /// Receives until all `acknowledged` records have come (`u64::MAX`: their number is not known yet). Returns how
     /// many never came.
-    pub fn run(mut self, recorder: &SharedRecorder, acknowledged: &AtomicU64) -> u64 {
+    pub(crate) fn run(mut self, recorder: &SharedRecorder, acknowledged: &AtomicU64) -> u64 {
         let (mut received, mut last) = (0, Instant::now());
         loop {
             let expected = acknowledged.load(Ordering::Acquire);

@@ -18,7 +18,7 @@ use crate::sys;
 const LINE_NS: u64 = 1_000_000_000;
 
 /// Prints the progress line.
-pub struct Progress {
+pub(crate) struct Progress {
     label: &'static str,
     quiet: bool,
     window: Window,
@@ -26,14 +26,14 @@ pub struct Progress {
 }
 
 /// A running progress line.
-pub struct Shown<'scope> {
+pub(crate) struct Shown<'scope> {
     stop: Arc<AtomicBool>,
     thread: ScopedJoinHandle<'scope, f64>,
 }
 
 impl Progress {
     /// A line with the sums of these recorders.
-    pub fn new(plan: &Plan, window: Window, recorders: Vec<SharedRecorder>) -> Self {
+    pub(crate) fn new(plan: &Plan, window: Window, recorders: Vec<SharedRecorder>) -> Self {
         let label = match plan.options.client {
             ClientKind::Raw => "[raw] ",
             ClientKind::Librdkafka => "",
@@ -42,7 +42,7 @@ impl Progress {
     }
 
     /// Prints the line each second until it is stopped.
-    pub fn start<'scope>(self, scope: &'scope Scope<'scope, '_>) -> Shown<'scope> {
+    pub(crate) fn start<'scope>(self, scope: &'scope Scope<'scope, '_>) -> Shown<'scope> {
         let stop = Arc::new(AtomicBool::new(false));
         let stopped = stop.clone();
         Shown { stop, thread: scope.spawn(move || self.show(&stopped)) }
@@ -104,7 +104,7 @@ impl Progress {
 
 impl Shown<'_> {
     /// Stops the line. Returns the CPU seconds that this process used since the measured time began.
-    pub fn stop(self) -> f64 {
+    pub(crate) fn stop(self) -> f64 {
         self.stop.store(true, Ordering::Release);
         self.thread.thread().unpark();
         self.thread.join().unwrap_or(0.0)

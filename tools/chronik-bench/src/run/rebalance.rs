@@ -19,7 +19,7 @@ use crate::topic::Topic;
 use crate::wire::{Connections, Wire};
 
 /// Rebalances until the measured time or the number of rebalances is reached.
-pub fn run(plan: &Plan) -> Result<Figures> {
+pub(crate) fn run(plan: &Plan) -> Result<Figures> {
     let options = &plan.options;
     let group_id = format!("{}-{:x}", plan.topic.name, plan.run);
     let coordinator = [Member::new(&group_id).find_coordinator(options, &mut Connections::default())?];

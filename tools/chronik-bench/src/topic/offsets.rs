@@ -20,7 +20,7 @@ use crate::wire::Wire;
 const VERSION_MAX: i16 = 6;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum At {
+pub(crate) enum At {
     /// The first offset.
     Start,
     /// The end offset: the first one that consumers cannot read yet.
@@ -38,7 +38,7 @@ impl At {
 }
 
 /// Returns the start or end offset of each partition. Waits until all leaders answer.
-pub fn offsets(options: &Options, topic: &Topic, at: At) -> Result<Vec<i64>> {
+pub(crate) fn offsets(options: &Options, topic: &Topic, at: At) -> Result<Vec<i64>> {
     let until = Instant::now() + LEADERS_TIMEOUT;
     let mut topic = topic.clone();
     loop {

@@ -11,11 +11,11 @@ use super::one_value::{OneValue, shown};
 
 /// Values by partition and offset.
 #[derive(Default)]
-pub struct Acknowledged(BTreeMap<(i32, i64), Vec<u8>>);
+pub(crate) struct Acknowledged(BTreeMap<(i32, i64), Vec<u8>>);
 
 impl Acknowledged {
     /// These values are acknowledged, with offsets from `base_offset` on.
-    pub fn on_acknowledged(&mut self, partition: i32, base_offset: i64, values: &[Vec<u8>]) -> Result<()> {
+    pub(crate) fn on_acknowledged(&mut self, partition: i32, base_offset: i64, values: &[Vec<u8>]) -> Result<()> {
         ensure!(base_offset >= 0, "partition {partition}: acknowledged without an offset");
         for (offset, value) in (base_offset..).zip(values) {
             let known = self.0.entry((partition, offset)).or_insert_with(|| value.clone());
@@ -26,18 +26,18 @@ impl Acknowledged {
     }
 
     /// A partition's acknowledged values, by offset.
-    pub fn of(&self, partition: i32) -> impl Iterator<Item = (i64, &Vec<u8>)> {
+    pub(crate) fn of(&self, partition: i32) -> impl Iterator<Item = (i64, &Vec<u8>)> {
         self.0.range((partition, i64::MIN)..=(partition, i64::MAX)).map(|((_, offset), value)| (*offset, value))
     }
 
     /// A partition's highest acknowledged offset + 1.
-    pub fn end(&self, partition: i32) -> i64 {
+    pub(crate) fn end(&self, partition: i32) -> i64 {
         self.0.range((partition, i64::MIN)..=(partition, i64::MAX)).next_back().map_or(0, |((_, last), _)| last + 1)
     }
 
     /// Checks that all acknowledged values were read, except those that may have been deleted before a consumer read
     /// them.
-    pub fn check(&self, read: &OneValue, deleted: &Deleted) -> Result<()> {
+    pub(crate) fn check(&self, read: &OneValue, deleted: &Deleted) -> Result<()> {
         for (&(partition, offset), value) in &self.0 {
             let found = read.get(partition, offset);
             let may_be_gone = found.is_none() && offset < deleted.possible_end(partition);

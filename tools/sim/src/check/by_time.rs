@@ -6,11 +6,11 @@ use anyhow::{Result, ensure};
 
 /// Timestamps of all records that were acknowledged or consumed, by partition and offset.
 #[derive(Default)]
-pub struct Times(BTreeMap<(i32, i64), i64>);
+pub(crate) struct Times(BTreeMap<(i32, i64), i64>);
 
 /// What was known when a search was sent.
 #[derive(Clone, Copy, Debug)]
-pub struct Asked {
+pub(crate) struct Asked {
     /// The timestamp that is searched for: ms since the Unix epoch.
     pub timestamp: i64,
     /// Records below this offset had been deleted.
@@ -21,7 +21,7 @@ pub struct Asked {
 
 impl Times {
     /// A record was acknowledged or consumed. The record's value contains the timestamp that its producer gave it.
-    pub fn on_told(&mut self, partition: i32, offset: i64, value: &[u8]) {
+    pub(crate) fn on_told(&mut self, partition: i32, offset: i64, value: &[u8]) {
         let timestamp = value.split(|byte| *byte == b' ').nth(1).and_then(|text| std::str::from_utf8(text).ok());
         if let Some(timestamp) = timestamp.and_then(|text| text.parse().ok()) {
             self.0.insert((partition, offset), timestamp);
@@ -29,14 +29,14 @@ impl Times {
     }
 
     /// The records of a partition from `start` to `end`: (offset, timestamp).
-    pub fn between(&self, partition: i32, start: i64, end: i64) -> impl DoubleEndedIterator<Item = (i64, i64)> {
+    pub(crate) fn between(&self, partition: i32, start: i64, end: i64) -> impl DoubleEndedIterator<Item = (i64, i64)> {
         let range = (partition, start)..(partition, end.max(start));
         self.0.range(range).map(|((_, offset), timestamp)| (*offset, *timestamp))
     }
 
     /// Checks the answer to a search: (offset, timestamp), or nothing. Records from `log_start` on have not been
     /// deleted since.
-    pub fn check(&self, partition: i32, asked: Asked, answer: Option<(i64, i64)>, log_start: i64) -> Result<()> {
+    pub(crate) fn check(&self, partition: i32, asked: Asked, answer: Option<(i64, i64)>, log_start: i64) -> Result<()> {
         let Asked { timestamp, deleted_end, told_end } = asked;
         let about = format!("partition {partition}: the first record since {timestamp} is said to be {answer:?}");
         if let Some((offset, found)) = answer {

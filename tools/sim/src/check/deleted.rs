@@ -12,7 +12,7 @@ const RETENTION_MS: i64 = 7 * 24 * 3_600_000;
 
 /// What is known about the deleted records of each partition.
 #[derive(Default)]
-pub struct Deleted(BTreeMap<i32, Partition>);
+pub(crate) struct Deleted(BTreeMap<i32, Partition>);
 
 #[derive(Default)]
 struct Partition {
@@ -27,13 +27,13 @@ struct Partition {
 
 impl Deleted {
     /// A client is about to ask for the deletion of all records below `end`.
-    pub fn on_asked(&mut self, partition: i32, end: i64) {
+    pub(crate) fn on_asked(&mut self, partition: i32, end: i64) {
         let known = self.0.entry(partition).or_default();
         known.asked_end = known.asked_end.max(end);
     }
 
     /// The leader of `leader_epoch` told a client that all records below `end` are deleted.
-    pub fn on_told(&mut self, partition: i32, leader_epoch: i32, end: i64) {
+    pub(crate) fn on_told(&mut self, partition: i32, leader_epoch: i32, end: i64) {
         let known = self.0.entry(partition).or_default();
         let told_end = known.told_ends.entry(leader_epoch).or_default();
         (*told_end, known.log_start) = (end.max(*told_end), end.max(known.log_start));
@@ -41,7 +41,7 @@ impl Deleted {
 
     /// A broker returned a partition's log start. All records below `deleted_end` were already deleted when the client
     /// sent its request.
-    pub fn on_log_start(&mut self, partition: i32, log_start: i64, deleted_end: i64) -> Result<()> {
+    pub(crate) fn on_log_start(&mut self, partition: i32, log_start: i64, deleted_end: i64) -> Result<()> {
         let known = self.0.entry(partition).or_default();
         known.log_start = known.log_start.max(log_start);
         ensure!(
@@ -52,19 +52,19 @@ impl Deleted {
     }
 
     /// The leader of this epoch must know that all records below this offset are deleted.
-    pub fn end(&self, partition: i32, leader_epoch: i32) -> i64 {
+    pub(crate) fn end(&self, partition: i32, leader_epoch: i32) -> i64 {
         let known = self.0.get(&partition);
         known.and_then(|known| known.told_ends.range(..=leader_epoch).map(|(_, end)| *end).max()).unwrap_or(0)
     }
 
     /// Records below this offset may be deleted.
-    pub fn possible_end(&self, partition: i32) -> i64 {
+    pub(crate) fn possible_end(&self, partition: i32) -> i64 {
         self.0.get(&partition).map_or(0, |known| known.asked_end.max(known.log_start))
     }
 
     /// Checks that retention deleted only records that were older than the retention time. `latest_wall_ms` is the
     /// latest time that the wall clock has shown.
-    pub fn check(&self, times: &Times, latest_wall_ms: i64) -> Result<()> {
+    pub(crate) fn check(&self, times: &Times, latest_wall_ms: i64) -> Result<()> {
         for (partition, known) in &self.0 {
             for (offset, timestamp) in times.between(*partition, known.asked_end, known.log_start) {
                 let age_ms = latest_wall_ms - timestamp;

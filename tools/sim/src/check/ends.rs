@@ -9,11 +9,11 @@ use super::History;
 
 /// For each partition, the end of its acknowledged records and the time (ns) at which it last changed.
 #[derive(Default)]
-pub struct Ends(Vec<(i64, u64)>);
+pub(crate) struct Ends(Vec<(i64, u64)>);
 
 impl Ends {
     /// Err: a partition has taken no records for longer than `pause_ns_max`.
-    pub fn check(&mut self, history: &History, partitions: i32, now_ns: u64, pause_ns_max: u64) -> Result<()> {
+    pub(crate) fn check(&mut self, history: &History, partitions: i32, now_ns: u64, pause_ns_max: u64) -> Result<()> {
         for partition in 0..partitions {
             let end = history.acknowledged_end(partition);
             let index = partition.unsigned_abs() as usize;

@@ -5,13 +5,13 @@ use anyhow::{Result, ensure};
 
 /// The offsets of one partition, as one connection sees them.
 #[derive(Default)]
-pub struct FetchedOffsets {
+pub(crate) struct FetchedOffsets {
     high_watermark: i64,
 }
 
 impl FetchedOffsets {
     /// A fetch was answered with these offsets.
-    pub fn on_fetched(&mut self, partition: i32, log_start: i64, high_watermark: i64) -> Result<()> {
+    pub(crate) fn on_fetched(&mut self, partition: i32, log_start: i64, high_watermark: i64) -> Result<()> {
         let before = self.high_watermark;
         ensure!(
             high_watermark >= before,
@@ -26,7 +26,7 @@ impl FetchedOffsets {
     }
 
     /// A record was served; `due` is the offset that must come next.
-    pub fn on_record(&self, partition: i32, offset: i64, due: i64) -> Result<()> {
+    pub(crate) fn on_record(&self, partition: i32, offset: i64, due: i64) -> Result<()> {
         let high_watermark = self.high_watermark;
         ensure!(
             offset < high_watermark,

@@ -11,7 +11,7 @@ use crate::replicas::{Committed, Entry};
 
 /// The entries that any broker knew to be committed.
 #[derive(Default)]
-pub struct OneHistory {
+pub(crate) struct OneHistory {
     /// The oldest image that any broker had.
     oldest: Option<Image>,
     entries: BTreeMap<u64, Entry>,
@@ -21,7 +21,7 @@ pub struct OneHistory {
 
 impl OneHistory {
     /// A broker knows these entries to be committed.
-    pub fn on_committed(&mut self, broker: &str, Committed { image, entries, tail }: Committed) -> Result<()> {
+    pub(crate) fn on_committed(&mut self, broker: &str, Committed { image, entries, tail }: Committed) -> Result<()> {
         if self.oldest.as_ref().is_none_or(|oldest| image.version() < oldest.version()) {
             self.oldest = Some(image);
         }
@@ -41,7 +41,7 @@ impl OneHistory {
     /// The possible current metadata: first the image after all entries known to be committed, then for each broker the
     /// image after its later entries too. Empty: no broker has started. Err: a new leader was neither in sync nor
     /// eligible before.
-    pub fn replay(&self) -> Result<Vec<Image>> {
+    pub(crate) fn replay(&self) -> Result<Vec<Image>> {
         let Some(mut image) = self.oldest.clone() else { return Ok(Vec::new()) };
         for (index, entry) in self.entries.range(image.version() + 1..) {
             ensure!(*index == image.version() + 1, "entry {} is known to nobody", image.version() + 1);

@@ -9,7 +9,7 @@ use super::one_value::shown;
 use crate::replicas::ReplicaLog;
 
 /// Every acknowledged or consumed record is in at least `copies_min` of the logs.
-pub fn check_copies(
+pub(crate) fn check_copies(
     partition: i32,
     told: &BTreeMap<i64, Vec<u8>>,
     logs: &[ReplicaLog],
@@ -28,7 +28,7 @@ pub fn check_copies(
 }
 
 /// Every acknowledged or consumed record is in the log of this in-sync replica, which may become the leader.
-pub fn check_in_sync(partition: i32, told: &BTreeMap<i64, Vec<u8>>, name: &str, log: &ReplicaLog) -> Result<()> {
+pub(crate) fn check_in_sync(partition: i32, told: &BTreeMap<i64, Vec<u8>>, name: &str, log: &ReplicaLog) -> Result<()> {
     let lacking = told.iter().find(|(offset, value)| log.values.get(offset) != Some(value));
     ensure!(
         lacking.is_none(),
@@ -39,7 +39,7 @@ pub fn check_in_sync(partition: i32, told: &BTreeMap<i64, Vec<u8>>, name: &str, 
 }
 
 /// All replicas are equal, except for batches below `deleted_end`, which some replicas may have removed already.
-pub fn check_equal(partition: i32, deleted_end: i64, logs: &[ReplicaLog]) -> Result<()> {
+pub(crate) fn check_equal(partition: i32, deleted_end: i64, logs: &[ReplicaLog]) -> Result<()> {
     let ends: Vec<i64> = logs.iter().map(|log| log.values.last_key_value().map_or(0, |(last, _)| last + 1)).collect();
     let kept: Vec<&[u8]> = logs.iter().map(|log| log.bytes_after(deleted_end)).collect();
     let shortest = kept.iter().map(|bytes| bytes.len()).min().unwrap_or(0);

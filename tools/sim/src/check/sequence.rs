@@ -9,7 +9,7 @@ use super::deleted::Deleted;
 use super::one_value::{OneValue, shown};
 
 /// Values of idempotent producers are named `i<producer>-<number>`.
-pub fn check(read: &OneValue, deleted: &Deleted) -> Result<()> {
+pub(crate) fn check(read: &OneValue, deleted: &Deleted) -> Result<()> {
     // By partition and producer: the number that must come next, and whether numbers may be missing before it.
     let mut next: BTreeMap<(i32, String), (u64, bool)> = BTreeMap::new();
     for (&(partition, offset), value) in read.iter() {

@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 
 use kafka_protocol::messages::MetadataResponse;
 
-pub struct Leaders {
+pub(crate) struct Leaders {
     bootstrap: Vec<SocketAddr>,
     brokers: BTreeMap<i32, SocketAddr>,
     partitions: BTreeMap<i32, Leader>,
@@ -23,34 +23,34 @@ struct Leader {
 
 impl Leaders {
     /// `bootstrap`: the brokers that can be asked for metadata.
-    pub fn new(bootstrap: Vec<SocketAddr>) -> Leaders {
+    pub(crate) fn new(bootstrap: Vec<SocketAddr>) -> Leaders {
         Leaders { bootstrap, brokers: BTreeMap::new(), partitions: BTreeMap::new() }
     }
 
     /// A random broker to ask for metadata.
-    pub fn bootstrap(&self, random: u64) -> SocketAddr {
+    pub(crate) fn bootstrap(&self, random: u64) -> SocketAddr {
         self.bootstrap[random as usize % self.bootstrap.len()]
     }
 
     /// The address of a partition's leader, if it is known.
-    pub fn address(&self, partition: i32) -> Option<SocketAddr> {
+    pub(crate) fn address(&self, partition: i32) -> Option<SocketAddr> {
         self.brokers.get(&self.partitions.get(&partition)?.broker?).copied()
     }
 
     /// The newest leader epoch known of a partition.
-    pub fn leader_epoch(&self, partition: i32) -> Option<i32> {
+    pub(crate) fn leader_epoch(&self, partition: i32) -> Option<i32> {
         self.partitions.get(&partition).map(|leader| leader.leader_epoch)
     }
 
     /// A request to the partition's leader failed.
-    pub fn on_lost(&mut self, partition: i32) {
+    pub(crate) fn on_lost(&mut self, partition: i32) {
         if let Some(leader) = self.partitions.get_mut(&partition) {
             leader.broker = None;
         }
     }
 
     /// A broker answered with its metadata.
-    pub fn on_metadata(&mut self, answer: &MetadataResponse) {
+    pub(crate) fn on_metadata(&mut self, answer: &MetadataResponse) {
         for broker in &answer.brokers {
             if let (Ok(ip), Ok(port)) = (broker.host.parse(), u16::try_from(broker.port)) {
                 self.brokers.insert(broker.node_id.0, SocketAddr::new(ip, port));

@@ -14,7 +14,7 @@ struct Committed {
 
 /// What all members together know.
 #[derive(Debug, Default)]
-pub struct Ledger {
+pub(crate) struct Ledger {
     /// The assignments that the group's leaders have made: (generation, member, partitions).
     named: BTreeSet<(i32, String, Vec<i32>)>,
     /// By generation and partition: the member that received the partition.
@@ -26,12 +26,12 @@ pub struct Ledger {
 impl Ledger {
     /// The group's leader is about to send a member's assignment. If the coordinator does not answer, the assignment
     /// may never take effect.
-    pub fn on_named(&mut self, generation: i32, member: &str, partitions: &[i32]) {
+    pub(crate) fn on_named(&mut self, generation: i32, member: &str, partitions: &[i32]) {
         self.named.insert((generation, member.to_owned(), partitions.to_vec()));
     }
 
     /// A member received its assignment.
-    pub fn on_given(&mut self, generation: i32, member: &str, partitions: &[i32]) {
+    pub(crate) fn on_given(&mut self, generation: i32, member: &str, partitions: &[i32]) {
         let given = (generation, member.to_owned(), partitions.to_vec());
         if !self.named.contains(&given) {
             self.fail(format!("no leader has named what {given:?} says"));
@@ -45,12 +45,12 @@ impl Ledger {
     }
 
     /// The highest offset whose commit was acknowledged; -1: no commit was.
-    pub fn committed(&self, partition: i32) -> i64 {
+    pub(crate) fn committed(&self, partition: i32) -> i64 {
         self.committed.get(&partition).map_or(-1, |committed| committed.offset)
     }
 
     /// A member's commit was acknowledged. `before`: [`Ledger::committed`] when the member sent it.
-    pub fn on_committed(&mut self, partition: i32, offset: i64, before: i64) {
+    pub(crate) fn on_committed(&mut self, partition: i32, offset: i64, before: i64) {
         if offset < before {
             self.fail(format!("partition {partition}: {offset} is committed after {before}"));
         }
@@ -60,17 +60,17 @@ impl Ledger {
     }
 
     /// The number of acknowledged commits of the partition that has the fewest.
-    pub fn commits_min(&self) -> u64 {
+    pub(crate) fn commits_min(&self) -> u64 {
         (0..PARTITIONS).map(|partition| self.committed.get(&partition).map_or(0, |it| it.count)).min().unwrap_or(0)
     }
 
     /// Notes a broken promise; only the first is kept.
-    pub fn fail(&mut self, what: String) {
+    pub(crate) fn fail(&mut self, what: String) {
         self.breach.get_or_insert(what);
     }
 
     /// The first promise that was broken.
-    pub fn breach(&self) -> Option<&str> {
+    pub(crate) fn breach(&self) -> Option<&str> {
         self.breach.as_deref()
     }
 }

@@ -35,7 +35,7 @@ const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
 const UNKNOWN_MEMBER_ID: i16 = 25;
 const MEMBER_ID_REQUIRED: i16 = 79;
 
-pub struct Member {
+pub(crate) struct Member {
     pub rt: Rt,
     pub net: Net,
     pub brokers: Vec<SocketAddr>,
@@ -59,7 +59,7 @@ struct Position {
 
 impl Member {
     /// Joins the group repeatedly; never returns.
-    pub async fn run(self) {
+    pub(crate) async fn run(self) {
         let mut id = StrBytes::default();
         loop {
             match self.take_part(&mut id).await {

@@ -17,10 +17,10 @@ const SHARE_HEADER_BYTES: usize = 40;
 const BLOCK_BYTES: usize = 4096;
 
 /// A few dozen entries fill a file, so that the broker reuses files often.
-pub const BOUNDS: JournalBounds = JournalBounds { logs_min: 2, file_bytes: (1 << 20) + (256 << 10) };
+pub(crate) const BOUNDS: JournalBounds = JournalBounds { logs_min: 2, file_bytes: (1 << 20) + (256 << 10) };
 
 /// Bytes of a partition, and their place in a segment.
-pub struct Piece {
+pub(crate) struct Piece {
     /// The segment's base offset.
     pub segment: i64,
     /// The position in the segment's file.
@@ -29,7 +29,7 @@ pub struct Piece {
 }
 
 /// All durable bytes of a partition in the journals, oldest first.
-pub fn durable_pieces(disk: &SimDisk, partition: i32) -> Vec<Piece> {
+pub(crate) fn durable_pieces(disk: &SimDisk, partition: i32) -> Vec<Piece> {
     let mut by_number = BTreeMap::new();
     for file in disk.durable_files(Path::new(DIR)).into_values() {
         let (mut at, mut last) = (0, None);

@@ -33,13 +33,13 @@ const ANSWER_TIME: Duration = Duration::from_millis(800);
 
 /// Deliberate faults of the server.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct InjectedFaults {
+pub(crate) struct InjectedFaults {
     /// The server answers before the number is durable.
     pub answers_early: bool,
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub struct Report {
+pub(crate) struct Report {
     /// What happened, as text.
     pub trace: String,
     /// Hash of everything that happened.
@@ -49,7 +49,7 @@ pub struct Report {
 }
 
 /// Runs one seed. Err: a promise was broken; the message says which.
-pub fn run(seed: u64, steps_max: Option<u64>, injected: InjectedFaults) -> (Report, Result<()>) {
+pub(crate) fn run(seed: u64, steps_max: Option<u64>, injected: InjectedFaults) -> (Report, Result<()>) {
     let mut world = World::new(seed, WorldOptions { steps_max, ..WorldOptions::default() });
     let acknowledged = Acknowledged::default();
     let server = world.add_machine("server", Rc::new(move |process| serve(process, injected)));

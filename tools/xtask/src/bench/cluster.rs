@@ -25,7 +25,7 @@ const MANY: i32 = 3_000;
 const LIMIT: Duration = Duration::from_secs(60);
 
 /// Measures metadata changes one after the other, and how soon every broker knows a large topic.
-pub fn metadata_commit() -> Result<Value> {
+pub(crate) fn metadata_commit() -> Result<Value> {
     const TOPICS: usize = 300;
     const LARGE: usize = 5;
     let mut peer = cluster()?;
@@ -71,7 +71,7 @@ fn connect_all(peer: &mut Peer) -> Result<Vec<Wire>> {
 }
 
 /// Measures the followers' lag at half of the rate that librdkafka reaches.
-pub fn replication_lag() -> Result<Value> {
+pub(crate) fn replication_lag() -> Result<Value> {
     const SECONDS: u64 = 10;
     let mut peer = cluster()?;
     let reached = rdkafka(&mut peer, "reached", &["--records", "500000", "--concurrency", "100000"])?;
@@ -92,7 +92,7 @@ pub fn replication_lag() -> Result<Value> {
 }
 
 /// Measures the CPU time that 3,000 unused partitions cost, with a replica on each broker.
-pub fn idle_cluster() -> Result<Value> {
+pub(crate) fn idle_cluster() -> Result<Value> {
     const IDLE: Duration = Duration::from_secs(20);
     let mut peer = with_many_partitions()?;
     // First lets the brokers finish their background work after the partitions were created.
@@ -113,7 +113,7 @@ pub fn idle_cluster() -> Result<Value> {
 
 /// Kills a broker that leads a third of 3,000 partitions. Measures the time until the others lead all of them and their
 /// leaderships have begun.
-pub fn dead_leader() -> Result<Value> {
+pub(crate) fn dead_leader() -> Result<Value> {
     let mut peer = with_many_partitions()?;
     let led =
         |nodes: &[Node]| nodes.iter().map(|node| metric(node.port(), "chronik_led_partitions")).sum::<Option<f64>>();
@@ -142,7 +142,7 @@ fn with_many_partitions() -> Result<Peer> {
 
 /// Measures the bytes written to disk for each second of the brokers' CPU, under librdkafka's load: three brokers
 /// divided by one.
-pub fn cluster_disk() -> Result<Value> {
+pub(crate) fn cluster_disk() -> Result<Value> {
     let one = disk_mb_per_cpu_s(Peer::chronik(PORT, 1, &[])?)?;
     let three = disk_mb_per_cpu_s(cluster()?)?;
     Ok(json!({ "one_mb_per_cpu_s": one, "three_mb_per_cpu_s": three, "ratio": three / one }))

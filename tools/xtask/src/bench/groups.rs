@@ -26,7 +26,7 @@ const TOGETHER: &str = "offsets.topic.num.partitions=1";
 /// Longest wait until all groups exist.
 const LIMIT: Duration = Duration::from_secs(60);
 
-pub fn many_groups() -> Result<Value> {
+pub(crate) fn many_groups() -> Result<Value> {
     Ok(json!({ "kib_each": kib_each()?, "failover_ms": failover_ms()? }))
 }
 

@@ -2,11 +2,11 @@
 
 /// For each bucket: its inclusive upper bound, and the number of values up to that bound.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Histogram(Vec<(f64, f64)>);
+pub(crate) struct Histogram(Vec<(f64, f64)>);
 
 impl Histogram {
     /// Parses the buckets of a metric without labels; `None` if there are none.
-    pub fn parse(page: &str, family: &str) -> Option<Histogram> {
+    pub(crate) fn parse(page: &str, family: &str) -> Option<Histogram> {
         let bucket = |line: &str| {
             let (bound, count) = line.strip_prefix(family)?.strip_prefix("_bucket{le=\"")?.split_once("\"} ")?;
             let bound = if bound == "+Inf" { f64::INFINITY } else { bound.parse().ok()? };
@@ -17,7 +17,7 @@ impl Histogram {
     }
 
     /// Adds the counts of `other`. Both must have the same buckets, or this histogram must be empty.
-    pub fn add(&mut self, other: &Histogram) {
+    pub(crate) fn add(&mut self, other: &Histogram) {
         self.0.resize(other.0.len(), (0.0, 0.0));
         for ((bound, count), (other_bound, more)) in self.0.iter_mut().zip(&other.0) {
             (*bound, *count) = (*other_bound, *count + more);
@@ -25,17 +25,17 @@ impl Histogram {
     }
 
     /// The values that were added since `earlier`.
-    pub fn since(&self, earlier: &Histogram) -> Histogram {
+    pub(crate) fn since(&self, earlier: &Histogram) -> Histogram {
         Histogram(self.0.iter().zip(&earlier.0).map(|((bound, now), (_, then))| (*bound, now - then)).collect())
     }
 
     /// Number of values.
-    pub fn count(&self) -> f64 {
+    pub(crate) fn count(&self) -> f64 {
         self.0.last().map_or(0.0, |(_, count)| *count)
     }
 
     /// Upper bound of the bucket that holds this quantile; `None` if the histogram is empty.
-    pub fn quantile(&self, quantile: f64) -> Option<f64> {
+    pub(crate) fn quantile(&self, quantile: f64) -> Option<f64> {
         let rank = self.count() * quantile;
         self.0.iter().find(|(_, count)| *count > 0.0 && *count >= rank).map(|(bound, _)| *bound)
     }

@@ -9,10 +9,10 @@ use anyhow::{Result, ensure};
 use super::{Outcome, Skip, Test, brokers, logs};
 
 /// A test with its name.
-pub type Check = (&'static str, fn(&str) -> Result<()>);
+pub(crate) type Check = (&'static str, fn(&str) -> Result<()>);
 
 /// Runs the tests one after the other, against a cluster of each of these sizes.
-pub fn run_checks(client: &str, sizes: &[u16], checks: &[Check], skips: &[Skip]) -> Result<Vec<Test>> {
+pub(crate) fn run_checks(client: &str, sizes: &[u16], checks: &[Check], skips: &[Skip]) -> Result<Vec<Test>> {
     ensure!(skips.is_empty(), "our own tests are not left out");
     let mut tests = Vec::new();
     for size in sizes {
@@ -35,7 +35,7 @@ pub fn run_checks(client: &str, sizes: &[u16], checks: &[Check], skips: &[Skip])
 }
 
 /// Runs a program to its end and returns its output; an error if it fails.
-pub fn finish(program: &mut Command) -> Result<String> {
+pub(crate) fn finish(program: &mut Command) -> Result<String> {
     let output = program.stderr(Stdio::piped()).output()?;
     let said = String::from_utf8_lossy(&output.stdout).into_owned();
     ensure!(

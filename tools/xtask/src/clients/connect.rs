@@ -21,12 +21,12 @@ const CHECKS: [Check; 1] =
 /// Port of the worker's REST interface.
 const PORT: u16 = 8083;
 
-pub fn install() -> Result<String> {
+pub(crate) fn install() -> Result<String> {
     java::install(NAME)?;
     kafka_version()
 }
 
-pub fn run(skips: &[Skip]) -> Result<Vec<Test>> {
+pub(crate) fn run(skips: &[Skip]) -> Result<Vec<Test>> {
     run_checks(NAME, &[1, 3], &CHECKS, skips)
 }
 

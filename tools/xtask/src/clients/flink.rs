@@ -14,14 +14,14 @@ use super::{Skip, Test};
 const NAME: &str = "flink";
 const CHECKS: [Check; 1] = [("a job that fails and starts again from its checkpoint copies every record", copy)];
 
-pub fn install() -> Result<String> {
+pub(crate) fn install() -> Result<String> {
     java::install(NAME)?;
     let pom = fs::read_to_string(java::home(NAME).join("pom.xml"))?;
     let version = pom.split_once("<flink.version>").and_then(|(_, rest)| rest.split_once('<'));
     version.map(|(version, _)| version.to_owned()).context("the pom names no version of Flink")
 }
 
-pub fn run(skips: &[Skip]) -> Result<Vec<Test>> {
+pub(crate) fn run(skips: &[Skip]) -> Result<Vec<Test>> {
     run_checks(NAME, &[1, 3], &CHECKS, skips)
 }
 

@@ -58,12 +58,12 @@ const PROXY_API: u16 = 8474;
 const PROXY_PORTS: std::ops::Range<u16> = 29_091..29_096;
 
 /// Compiles franz-go's tests.
-pub fn install_franz() -> Result<String> {
+pub(crate) fn install_franz() -> Result<String> {
     FRANZ.install()
 }
 
 /// Runs franz-go's tests.
-pub fn run_franz(skips: &[Skip]) -> Result<Vec<Test>> {
+pub(crate) fn run_franz(skips: &[Skip]) -> Result<Vec<Test>> {
     let peer = brokers(3, &["group.initial.rebalance.delay.ms=0"])?;
     FRANZ.run(skips, |test| {
         // The default, half a million records, is meant for faster machines.
@@ -72,14 +72,14 @@ pub fn run_franz(skips: &[Skip]) -> Result<Vec<Test>> {
 }
 
 /// Compiles sarama's tests, and the proxy that they cut connections with.
-pub fn install_sarama() -> Result<String> {
+pub(crate) fn install_sarama() -> Result<String> {
     let version = SARAMA.install()?;
     quietly(command("go", ["install", PROXY]).env("GOBIN", home()))?;
     Ok(version)
 }
 
 /// Runs sarama's tests.
-pub fn run_sarama(skips: &[Skip]) -> Result<Vec<Test>> {
+pub(crate) fn run_sarama(skips: &[Skip]) -> Result<Vec<Test>> {
     let settings =
         ["group.initial.rebalance.delay.ms=0", "auto.create.topics.enable=false", PATIENT].map(str::to_owned);
     let mut peer = Peer::chronik_behind(PORT, &settings, PROXY_PORTS)?;

@@ -21,7 +21,7 @@ const STORED: &str = "stored";
 const TEMPORARY: &str = "temporary";
 
 /// Fetches the jars if necessary, and compiles the programs.
-pub fn install(client: &str) -> Result<()> {
+pub(crate) fn install(client: &str) -> Result<()> {
     ensure_packages(Need::Clients)?;
     ensure_packages(Need::Suites)?;
     install_kafka()?;
@@ -48,12 +48,12 @@ pub fn install(client: &str) -> Result<()> {
 }
 
 /// The folder with a client's jars and compiled programs.
-pub fn home(client: &str) -> PathBuf {
+pub(crate) fn home(client: &str) -> PathBuf {
     workspace::target().join("java-clients").join(client)
 }
 
 /// Returns an empty folder for the data of a client's programs.
-pub fn empty_folder(client: &str) -> Result<PathBuf> {
+pub(crate) fn empty_folder(client: &str) -> Result<PathBuf> {
     empty(home(client).join(STORED))
 }
 
@@ -65,13 +65,13 @@ fn empty(folder: PathBuf) -> Result<PathBuf> {
     Ok(folder)
 }
 
-pub struct Program {
+pub(crate) struct Program {
     pub process: Node,
     log: PathBuf,
 }
 
 impl Program {
-    pub fn start(client: &'static str, class: &str, arguments: &[&str]) -> Result<Self> {
+    pub(crate) fn start(client: &'static str, class: &str, arguments: &[&str]) -> Result<Self> {
         static STARTED: AtomicUsize = AtomicUsize::new(0);
         let mut java = command("java", ["-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]);
         java.arg(format!("-Dlog4j2.configurationFile={}", kafka_jars().join("log4j2.properties").display()));
@@ -84,7 +84,7 @@ impl Program {
     }
 
     /// All output of the program, including that from before a restart.
-    pub fn said(&self) -> Result<String> {
+    pub(crate) fn said(&self) -> Result<String> {
         fs::read_to_string(&self.log).with_context(|| self.log.display().to_string())
     }
 }

@@ -21,13 +21,13 @@ const CHECKS: [Check; 3] = [
     ("the performance tools write and read every record", performance),
 ];
 
-pub fn install() -> Result<String> {
+pub(crate) fn install() -> Result<String> {
     ensure_packages(Need::Clients)?;
     install_kafka()?;
     kafka_version()
 }
 
-pub fn run(skips: &[Skip]) -> Result<Vec<Test>> {
+pub(crate) fn run(skips: &[Skip]) -> Result<Vec<Test>> {
     run_checks(NAME, &[3], &CHECKS, skips)
 }
 
@@ -78,7 +78,7 @@ fn performance(bootstrap: &str) -> Result<()> {
 }
 
 /// Fails unless a group has committed the end offset of every partition that it has read.
-pub fn ensure_all_committed(bootstrap: &str, group: &str) -> Result<()> {
+pub(crate) fn ensure_all_committed(bootstrap: &str, group: &str) -> Result<()> {
     let mut command = java_tool("consumer.group.ConsumerGroupCommand")?;
     let described = finish(command.args(["--bootstrap-server", bootstrap, "--group", group, "--describe"]))?;
     let rows = described.lines().filter(|line| line.starts_with(group));

@@ -9,16 +9,16 @@ use super::checks::finish;
 use crate::command::command;
 
 /// A producer that sends each line as a record.
-pub struct Producer(Child);
+pub(crate) struct Producer(Child);
 
 impl Producer {
-    pub fn start(bootstrap: &str, topic: &str) -> Result<Self> {
+    pub(crate) fn start(bootstrap: &str, topic: &str) -> Result<Self> {
         let mut kcat = kcat(bootstrap, &["-P", "-t", topic, "-X", "enable.idempotence=true"]);
         Ok(Self(kcat.stdin(Stdio::piped()).spawn().context("kcat")?))
     }
 
     /// Ends the producer after all records are acknowledged.
-    pub fn finish(mut self) -> Result<()> {
+    pub(crate) fn finish(mut self) -> Result<()> {
         drop(self.0.stdin.take());
         let status = self.0.wait()?;
         ensure!(status.success(), "the producer ended with {status}");
@@ -41,7 +41,7 @@ impl Write for Producer {
 }
 
 /// All records that a topic has now, one on each line. In `format`, `%k` is the key and `%s` the value.
-pub fn read(bootstrap: &str, topic: &str, format: &str) -> Result<String> {
+pub(crate) fn read(bootstrap: &str, topic: &str, format: &str) -> Result<String> {
     let format = format!("{format}\n");
     finish(&mut kcat(bootstrap, &["-C", "-t", topic, "-o", "beginning", "-e", "-q", "-f", &format]))
 }

@@ -3,7 +3,7 @@
 //! Invariants: each test runs in a separate process, because the test program ends at the first failure. Tests against
 //! librdkafka's mock broker are left out: they do not test our broker.
 
-pub mod quick;
+pub(crate) mod quick;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -53,7 +53,7 @@ struct Job {
 }
 
 /// Builds the library and its tests; returns the version.
-pub fn install() -> Result<String> {
+pub(crate) fn install() -> Result<String> {
     ensure_packages(Need::Build)?;
     ensure_packages(Need::Clients)?;
     ensure_packages(Need::Suites)?;
@@ -78,7 +78,7 @@ pub fn install() -> Result<String> {
 }
 
 /// Runs every test that needs a broker and is not skipped.
-pub fn run(skips: &[Skip]) -> Result<Vec<Test>> {
+pub(crate) fn run(skips: &[Skip]) -> Result<Vec<Test>> {
     let tests = home().join("tests");
     let listed = fs::read_to_string(tests.join("test.c")).context("the list of tests")?;
     let mut results = Vec::new();

@@ -16,7 +16,7 @@ const PAUSE: Duration = Duration::from_millis(300);
 const BURST: usize = 100;
 
 /// Repeats the attempt until it succeeds. After a time limit, returns its last error.
-pub fn eventually<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
+pub(crate) fn eventually<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
     let deadline = Instant::now() + PATIENCE;
     loop {
         match attempt() {
@@ -27,18 +27,18 @@ pub fn eventually<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
 }
 
 /// Writes numbered lines into an application.
-pub struct Lines<W> {
+pub(crate) struct Lines<W> {
     into: W,
     written: usize,
 }
 
 impl<W: Write> Lines<W> {
-    pub fn new(into: W) -> Self {
+    pub(crate) fn new(into: W) -> Self {
         Self { into, written: 0 }
     }
 
     /// Writes lines until the attempt succeeds.
-    pub fn write_until<T>(&mut self, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
+    pub(crate) fn write_until<T>(&mut self, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
         eventually(|| {
             for _ in 0..BURST {
                 writeln!(self.into, "{}", line(self.written))?;
@@ -50,12 +50,12 @@ impl<W: Write> Lines<W> {
     }
 
     /// The line that will be written next.
-    pub fn next(&self) -> String {
+    pub(crate) fn next(&self) -> String {
         line(self.written)
     }
 
     /// All lines that were written, and the writer.
-    pub fn end(self) -> (Vec<String>, W) {
+    pub(crate) fn end(self) -> (Vec<String>, W) {
         ((0..self.written).map(line).collect(), self.into)
     }
 }
@@ -66,7 +66,7 @@ fn line(number: usize) -> String {
 }
 
 /// Fails unless `arrived` contains all of these lines.
-pub fn ensure_arrived(wanted: &[String], arrived: &str) -> Result<()> {
+pub(crate) fn ensure_arrived(wanted: &[String], arrived: &str) -> Result<()> {
     let arrived: HashSet<&str> = arrived.lines().collect();
     let missing: Vec<&String> = wanted.iter().filter(|line| !arrived.contains(line.as_str())).collect();
     ensure!(

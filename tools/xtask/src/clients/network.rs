@@ -12,7 +12,7 @@ use crate::command::{command, run};
 
 /// Moves this process, and all that it starts from now on, into a new network namespace. Downloads must be complete by
 /// then.
-pub fn leave() -> Result<()> {
+pub(crate) fn leave() -> Result<()> {
     // SAFETY: plain system calls.
     let (user, group) = unsafe { (libc::geteuid(), libc::getegid()) };
     let flags = if user == 0 { libc::CLONE_NEWNET } else { libc::CLONE_NEWUSER | libc::CLONE_NEWNET };

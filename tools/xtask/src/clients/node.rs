@@ -11,19 +11,19 @@ use crate::command::{command, quietly};
 use crate::tools::{Need, ensure_packages};
 use crate::workspace;
 
-pub fn install_kafkajs() -> Result<String> {
+pub(crate) fn install_kafkajs() -> Result<String> {
     install("kafkajs")
 }
 
-pub fn run_kafkajs(skips: &[Skip]) -> Result<Vec<Test>> {
+pub(crate) fn run_kafkajs(skips: &[Skip]) -> Result<Vec<Test>> {
     run("kafkajs", "kafkajs.test.mjs", skips)
 }
 
-pub fn install_platformatic() -> Result<String> {
+pub(crate) fn install_platformatic() -> Result<String> {
     install("@platformatic/kafka")
 }
 
-pub fn run_platformatic(skips: &[Skip]) -> Result<Vec<Test>> {
+pub(crate) fn run_platformatic(skips: &[Skip]) -> Result<Vec<Test>> {
     run("platformatic", "platformatic.test.mjs", skips)
 }
 

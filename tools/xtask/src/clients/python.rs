@@ -16,7 +16,7 @@ const REQUIREMENTS: &str = "tests/clients/requirements.txt";
 const ENVIRONMENT: &str = "python-clients";
 
 /// Installs kafka-python, and unpacks the sources of its tests.
-pub fn install_kafka_python() -> Result<String> {
+pub(crate) fn install_kafka_python() -> Result<String> {
     let version = install("kafka-python")?;
     let sources = sources(&version);
     if sources.join("test/service.py").exists() {
@@ -36,7 +36,7 @@ pub fn install_kafka_python() -> Result<String> {
 }
 
 /// Runs kafka-python's own tests.
-pub fn run_kafka_python(skips: &[Skip]) -> Result<Vec<Test>> {
+pub(crate) fn run_kafka_python(skips: &[Skip]) -> Result<Vec<Test>> {
     // Some members in these tests have a session timeout of 3 s, which is less than the default minimum.
     let settings = ["num.partitions=4", "group.initial.rebalance.delay.ms=0", "group.min.session.timeout.ms=1000"];
     let peer = brokers(1, &settings)?;
@@ -49,19 +49,19 @@ pub fn run_kafka_python(skips: &[Skip]) -> Result<Vec<Test>> {
     run(pytest.arg("test/integration"), "kafka-python", skips)
 }
 
-pub fn install_confluent() -> Result<String> {
+pub(crate) fn install_confluent() -> Result<String> {
     install("confluent-kafka")
 }
 
-pub fn run_confluent(skips: &[Skip]) -> Result<Vec<Test>> {
+pub(crate) fn run_confluent(skips: &[Skip]) -> Result<Vec<Test>> {
     run_ours("confluent-kafka", "test_confluent_kafka.py", skips)
 }
 
-pub fn install_aiokafka() -> Result<String> {
+pub(crate) fn install_aiokafka() -> Result<String> {
     install("aiokafka")
 }
 
-pub fn run_aiokafka(skips: &[Skip]) -> Result<Vec<Test>> {
+pub(crate) fn run_aiokafka(skips: &[Skip]) -> Result<Vec<Test>> {
     run_ours("aiokafka", "test_aiokafka.py", skips)
 }
 

@@ -12,7 +12,7 @@ const FILE: &str = "tests/clients/skips.txt";
 
 /// A test that is left out.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Skip {
+pub(crate) struct Skip {
     pub client: String,
     /// The test's name in its suite.
     pub test: String,
@@ -21,7 +21,7 @@ pub struct Skip {
 }
 
 /// The skipped tests of one client.
-pub fn of(client: &str) -> Result<Vec<Skip>> {
+pub(crate) fn of(client: &str) -> Result<Vec<Skip>> {
     let text = fs::read_to_string(workspace::root().join(FILE)).context(FILE)?;
     let mut skips = parse(&text).context(FILE)?;
     skips.retain(|skip| skip.client == client);

@@ -19,12 +19,12 @@ const CHECKS: [Check; 3] = [
     ("the changelog is compacted, and what was counted is deleted from the repartition topic", internal_topics),
 ];
 
-pub fn install() -> Result<String> {
+pub(crate) fn install() -> Result<String> {
     java::install(NAME)?;
     kafka_version()
 }
 
-pub fn run(skips: &[Skip]) -> Result<Vec<Test>> {
+pub(crate) fn run(skips: &[Skip]) -> Result<Vec<Test>> {
     run_checks(NAME, &[1, 3], &CHECKS, skips)
 }
 

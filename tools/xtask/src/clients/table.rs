@@ -16,7 +16,7 @@ const END: &str = "<!-- end -->\n";
 const HEAD: &str = "| Client | Version | Tests | Passed | Left out |\n|---|---|---|---|---|\n";
 
 /// The result of a suite.
-pub struct Row<'a> {
+pub(crate) struct Row<'a> {
     pub client: &'a str,
     pub about: &'a str,
     pub version: &'a str,
@@ -25,7 +25,7 @@ pub struct Row<'a> {
 }
 
 /// Writes a client's row into the page, and replaces its previous one.
-pub fn write(row: &Row) -> Result<()> {
+pub(crate) fn write(row: &Row) -> Result<()> {
     let path = workspace::root().join(PAGE);
     let page = fs::read_to_string(&path).context(PAGE)?;
     let changed = with_row(&page, row).with_context(|| format!("{PAGE} has no place for the table"))?;

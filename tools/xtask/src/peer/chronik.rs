@@ -11,12 +11,12 @@ use crate::workspace;
 const ADMIN_OFFSET: u16 = 4000;
 
 /// The server to run: the release build, unless CHRONIK_TEST_SERVER names another one.
-pub fn binary() -> PathBuf {
+pub(crate) fn binary() -> PathBuf {
     std::env::var_os("CHRONIK_TEST_SERVER").map_or_else(|| workspace::release_binary("chronik-server"), Into::into)
 }
 
 /// The commands that start this number of brokers. A single broker runs standalone.
-pub fn commands(binary: &Path, home: &Path, first: u16, nodes: u16, settings: &[String]) -> Vec<Command> {
+pub(crate) fn commands(binary: &Path, home: &Path, first: u16, nodes: u16, settings: &[String]) -> Vec<Command> {
     let command = |(id, port): (u16, u16)| {
         let mut server = Command::new(binary);
         // A broker refuses environment variables that it does not know.
@@ -44,19 +44,19 @@ pub fn commands(binary: &Path, home: &Path, first: u16, nodes: u16, settings: &[
 }
 
 /// Whether the broker's `/ready` page reports that it is ready.
-pub fn is_ready(port: u16) -> bool {
+pub(crate) fn is_ready(port: u16) -> bool {
     ask(port, "/ready").is_ok_and(|answer| answer.starts_with("HTTP/1.1 200"))
 }
 
 /// The value of a series in `/metrics`, named with its labels. `None` if the broker does not answer, or has no such
 /// series.
-pub fn metric(port: u16, series: &str) -> Option<f64> {
+pub(crate) fn metric(port: u16, series: &str) -> Option<f64> {
     let answer = ask(port, "/metrics").ok()?;
     answer.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' ')?.parse().ok())
 }
 
 /// The whole `/metrics` page; `None` if the broker does not answer.
-pub fn metrics_page(port: u16) -> Option<String> {
+pub(crate) fn metrics_page(port: u16) -> Option<String> {
     ask(port, "/metrics").ok()
 }
 

@@ -5,7 +5,7 @@ use std::io::Error;
 use anyhow::{Result, ensure};
 
 /// The processors that this process may use now, in ascending order.
-pub fn allowed() -> Result<Vec<usize>> {
+pub(crate) fn allowed() -> Result<Vec<usize>> {
     // SAFETY: all zeros is an empty set, and the call writes no more than its size.
     let set = unsafe {
         let mut set: libc::cpu_set_t = std::mem::zeroed();
@@ -17,7 +17,7 @@ pub fn allowed() -> Result<Vec<usize>> {
 }
 
 /// Restricts this process to these processors, which must be allowed.
-pub fn allow(cores: &[usize]) -> Result<()> {
+pub(crate) fn allow(cores: &[usize]) -> Result<()> {
     // SAFETY: all zeros is an empty set, each index is one that the kernel has named, and the call only reads.
     unsafe {
         let mut set: libc::cpu_set_t = std::mem::zeroed();

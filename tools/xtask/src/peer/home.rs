@@ -24,7 +24,7 @@ const IMAGE_BYTES: u64 = 10 << 30;
 /// A new file system in an image file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Disk {
+pub(crate) enum Disk {
     /// ext4, with the image on the disk.
     Journaled,
     /// ext4, with the image in memory: behaves like a disk that does not lose its cache.
@@ -34,7 +34,7 @@ pub enum Disk {
 }
 
 /// A folder for one peer.
-pub struct Home {
+pub(crate) struct Home {
     /// The peer's name.
     pub name: &'static str,
     path: PathBuf,
@@ -42,7 +42,7 @@ pub struct Home {
 
 impl Home {
     /// Creates an empty folder, on a new file system if `disk` is given, otherwise on that of the build folder.
-    pub fn fresh(name: &'static str, disk: Option<Disk>) -> Result<Self> {
+    pub(crate) fn fresh(name: &'static str, disk: Option<Disk>) -> Result<Self> {
         let path = workspace::target().join("peers").join(name);
         // A run that was killed may have left the folder mounted.
         unmount(&path);
@@ -56,12 +56,12 @@ impl Home {
         Ok(Self { name, path })
     }
 
-    pub fn path(&self) -> &Path {
+    pub(crate) fn path(&self) -> &Path {
         &self.path
     }
 
     /// Disk space that the folder takes.
-    pub fn space_bytes(&self) -> Result<u64> {
+    pub(crate) fn space_bytes(&self) -> Result<u64> {
         space_bytes(&self.path)
     }
 }

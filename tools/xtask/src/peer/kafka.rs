@@ -29,7 +29,7 @@ const SERVER_FLAGS: [&str; 9] = [
 ];
 
 /// The commands that start this number of brokers. Their storage is formatted already.
-pub fn commands(home: &Path, first: u16, nodes: u16, flush: bool) -> Result<Vec<Command>> {
+pub(crate) fn commands(home: &Path, first: u16, nodes: u16, flush: bool) -> Result<Vec<Command>> {
     tools::install_kafka()?;
     let id = output(java(&["-Xmx256m"])?.args(["kafka.tools.StorageTool", "random-uuid"]))?;
     let command = |(node, port): (u16, u16)| {
@@ -47,18 +47,18 @@ pub fn commands(home: &Path, first: u16, nodes: u16, flush: bool) -> Result<Vec<
 }
 
 /// Whether the broker listens.
-pub fn is_ready(port: u16) -> bool {
+pub(crate) fn is_ready(port: u16) -> bool {
     TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_ok()
 }
 
 /// Runs one of Kafka's tools, with the JVM flags of `kafka-run-class.sh`. `class` is its name below
 /// `org.apache.kafka.tools`.
-pub fn tool(class: &str, arguments: &[&str]) -> Result<String> {
+pub(crate) fn tool(class: &str, arguments: &[&str]) -> Result<String> {
     output(java_tool(class)?.args(arguments))
 }
 
 /// The command for one of Kafka's tools, for callers that need its standard input.
-pub fn java_tool(class: &str) -> Result<Command> {
+pub(crate) fn java_tool(class: &str) -> Result<Command> {
     let mut java = java(&["-Xmx512m", "-server", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:MaxInlineLevel=15"])?;
     java.arg(format!("org.apache.kafka.tools.{class}"));
     Ok(java)

@@ -14,7 +14,7 @@ use anyhow::{Context, Result, bail, ensure};
 use super::{START_LIMIT, STOP_LIMIT};
 
 /// A process to start.
-pub struct Start {
+pub(crate) struct Start {
     /// The process's name in messages.
     pub name: &'static str,
     /// Port for clients.
@@ -27,14 +27,14 @@ pub struct Start {
 }
 
 /// A running process.
-pub struct Node {
+pub(crate) struct Node {
     start: Start,
     child: Child,
 }
 
 impl Node {
     /// Starts the process without waiting for it; see [`Node::await_ready`].
-    pub fn start(mut start: Start) -> Result<Self> {
+    pub(crate) fn start(mut start: Start) -> Result<Self> {
         let port = start.port;
         ensure!(TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_err(), "something listens on port {port} already");
         let log = File::create(&start.log).with_context(|| start.log.display().to_string())?;
@@ -44,13 +44,13 @@ impl Node {
     }
 
     /// Starts the process again, on the same data.
-    pub fn start_again(&mut self) -> Result<()> {
+    pub(crate) fn start_again(&mut self) -> Result<()> {
         self.child = self.start.command.spawn().with_context(|| format!("starting {} again", self.start.name))?;
         Ok(())
     }
 
     /// Starts another build of the program, on the same data.
-    pub fn start_as(&mut self, program: &Path) -> Result<()> {
+    pub(crate) fn start_as(&mut self, program: &Path) -> Result<()> {
         let before = &self.start.command;
         let mut command = Command::new(program);
         command.args(before.get_args());
@@ -64,7 +64,7 @@ impl Node {
     }
 
     /// Waits until the process is ready.
-    pub fn await_ready(&mut self) -> Result<()> {
+    pub(crate) fn await_ready(&mut self) -> Result<()> {
         let deadline = Instant::now() + START_LIMIT;
         while !(self.start.is_ready)(self.start.port) {
             if self.child.try_wait()?.is_some() || Instant::now() > deadline {
@@ -77,7 +77,7 @@ impl Node {
     }
 
     /// Sends SIGTERM.
-    pub fn ask_to_stop(&self) {
+    pub(crate) fn ask_to_stop(&self) {
         if let Ok(pid) = i32::try_from(self.child.id()) {
             // SAFETY: plain system call on our own child, which has not been waited for.
             unsafe { libc::kill(pid, libc::SIGTERM) };
@@ -85,7 +85,7 @@ impl Node {
     }
 
     /// Waits for the process to end, and kills it after a time limit.
-    pub fn await_end(&mut self) {
+    pub(crate) fn await_end(&mut self) {
         let deadline = Instant::now() + STOP_LIMIT;
         while Instant::now() < deadline && matches!(self.child.try_wait(), Ok(None)) {
             std::thread::sleep(std::time::Duration::from_millis(50));
@@ -96,24 +96,24 @@ impl Node {
     }
 
     /// Sends SIGKILL, and waits for the end.
-    pub fn kill(&mut self) -> Result<()> {
+    pub(crate) fn kill(&mut self) -> Result<()> {
         self.child.kill().context(self.start.name)?;
         self.child.wait().context(self.start.name)?;
         Ok(())
     }
 
     /// Port for clients.
-    pub fn port(&self) -> u16 {
+    pub(crate) fn port(&self) -> u16 {
         self.start.port
     }
 
     /// Address for clients: `host:port`.
-    pub fn bootstrap(&self) -> String {
+    pub(crate) fn bootstrap(&self) -> String {
         format!("127.0.0.1:{}", self.start.port)
     }
 
     /// Seconds of CPU that the process has used, user and system.
-    pub fn cpu_seconds(&self) -> Result<f64> {
+    pub(crate) fn cpu_seconds(&self) -> Result<f64> {
         let stat = fs::read_to_string(format!("/proc/{}/stat", self.child.id())).context(self.start.name)?;
         let fields = stat.rsplit(") ").next().context("no fields")?.split(' ');
         let ticks: f64 = fields.skip(11).take(2).filter_map(|field| field.parse::<f64>().ok()).sum();
@@ -122,21 +122,21 @@ impl Node {
     }
 
     /// Bytes that the process has written to disk.
-    pub fn written_bytes(&self) -> Result<f64> {
+    pub(crate) fn written_bytes(&self) -> Result<f64> {
         let io = fs::read_to_string(format!("/proc/{}/io", self.child.id())).context(self.start.name)?;
         let line = io.lines().find_map(|line| line.strip_prefix("write_bytes:")).context("no write_bytes")?;
         Ok(line.trim().parse()?)
     }
 
     /// Resident memory, in units of 2^20 bytes.
-    pub fn resident_mib(&self) -> Result<f64> {
+    pub(crate) fn resident_mib(&self) -> Result<f64> {
         let status = fs::read_to_string(format!("/proc/{}/status", self.child.id())).context(self.start.name)?;
         let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).context("no VmRSS")?;
         Ok(line.trim().trim_end_matches(" kB").parse::<f64>()? / 1024.0)
     }
 
     /// Number of files and sockets that the process has open.
-    pub fn open_files(&self) -> Result<f64> {
+    pub(crate) fn open_files(&self) -> Result<f64> {
         let open = fs::read_dir(format!("/proc/{}/fd", self.child.id())).context(self.start.name)?;
         Ok(open.count() as f64)
     }

@@ -22,7 +22,7 @@ const FILE_SYSTEM_BLOCK_BYTES: usize = 4096;
 
 /// The place of a power cut in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Crash {
+pub(crate) struct Crash {
     /// Entries before this index are durable.
     durable_end: usize,
     /// Entries from `durable_end` up to this index may be on the disk in part.
@@ -40,7 +40,7 @@ impl fmt::Display for Crash {
 
 /// Chooses a random cut. Half of the cuts are anywhere in the log. The others are under load, which begins with the
 /// first mark, because most of a log may come from mounting.
-pub fn choose(log: &WriteLog, random: &mut SmallRng) -> Crash {
+pub(crate) fn choose(log: &WriteLog, random: &mut SmallRng) -> Crash {
     let load = log.entries.iter().position(|entry| entry.mark.is_some()).unwrap_or(0);
     let from = if random.random_bool(0.5) { load } else { 0 };
     at(log, random.random_range(from..=log.entries.len()))
@@ -58,12 +58,12 @@ fn at(log: &WriteLog, cut: usize) -> Crash {
 
 impl Crash {
     /// The last mark before the cut. It names the records that were acknowledged.
-    pub fn ledger<'a>(&self, log: &'a WriteLog) -> Option<&'a str> {
+    pub(crate) fn ledger<'a>(&self, log: &'a WriteLog) -> Option<&'a str> {
         log.entries[..self.maybe_end].iter().rev().find_map(|entry| entry.mark.as_deref())
     }
 
     /// Writes the disk after the cut to `after`: the disk `before`, with the writes that survive.
-    pub fn apply(&self, log: &WriteLog, before: &Path, after: &Path, random: &mut SmallRng) -> Result<()> {
+    pub(crate) fn apply(&self, log: &WriteLog, before: &Path, after: &Path, random: &mut SmallRng) -> Result<()> {
         quietly(command("cp", ["--sparse=always"]).arg(before).arg(after))?;
         let disk = File::options().write(true).open(after).with_context(|| after.display().to_string())?;
         for (index, entry) in log.entries[..self.maybe_end].iter().enumerate() {

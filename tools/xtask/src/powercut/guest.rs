@@ -24,7 +24,7 @@ const TEST: &str = "powercut::acknowledged_records_survive_the_power_cut";
 
 /// Arguments of the hidden command `powercut-guest`.
 #[derive(Args)]
-pub struct GuestOptions {
+pub(crate) struct GuestOptions {
     /// Path of `boot.json`.
     boot: PathBuf,
     /// Arguments that the kernel adds.
@@ -33,7 +33,7 @@ pub struct GuestOptions {
 }
 
 /// Runs as process 1, and powers the machine off at the end.
-pub fn run(options: &GuestOptions) -> Result<()> {
+pub(crate) fn run(options: &GuestOptions) -> Result<()> {
     ensure!(std::process::id() == 1, "this is what runs inside the machine of `cargo xtask powercut`");
     let outcome = live(&options.boot);
     let said = outcome.map_or_else(|error| format!("{error:#}"), |()| "ok".to_owned());

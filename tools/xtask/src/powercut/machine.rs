@@ -22,7 +22,7 @@ const MEMORY: &str = "mem=1200M";
 
 /// Settings and files of a boot. They are written to `boot.json`, which the guest reads from the host's file system.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Boot {
+pub(crate) struct Boot {
     /// The type for `mount -t`.
     pub file_system: String,
     pub disk_bytes: u64,
@@ -44,7 +44,7 @@ pub struct Boot {
 }
 
 /// The result of one boot.
-pub enum Life {
+pub(crate) enum Life {
     /// Every acknowledged record was found, and the load ran to its end.
     Sound,
     /// Acknowledged records were missing. Contains the end of the machine's output.
@@ -53,27 +53,27 @@ pub enum Life {
 
 impl Boot {
     /// The disk image to boot with. The image after the next cut replaces it.
-    pub fn disk(&self) -> PathBuf {
+    pub(crate) fn disk(&self) -> PathBuf {
         self.home.join("disk")
     }
 
     /// The image as it was before the last boot.
-    pub fn disk_before(&self) -> PathBuf {
+    pub(crate) fn disk_before(&self) -> PathBuf {
         self.home.join("disk-before")
     }
 
     /// The log of all writes of the last boot.
-    pub fn log(&self) -> PathBuf {
+    pub(crate) fn log(&self) -> PathBuf {
         self.home.join("log")
     }
 
     /// The folder where the guest writes its outcome.
-    pub fn results(&self) -> PathBuf {
+    pub(crate) fn results(&self) -> PathBuf {
         self.home.join("results")
     }
 
     /// Boots the machine, and waits until it is off. Returns an error if the test could not do its work.
-    pub fn run(&self, log_bytes: u64) -> Result<Life> {
+    pub(crate) fn run(&self, log_bytes: u64) -> Result<Life> {
         quietly(command("cp", ["--sparse=always"]).arg(self.disk()).arg(self.disk_before()))?;
         File::create(self.log())?.set_len(log_bytes)?;
         if self.results().exists() {

@@ -22,7 +22,7 @@ const METADATA: u64 = 16;
 
 /// One entry of the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Entry {
+pub(crate) struct Entry {
     /// Whether all earlier entries were durable when this one completed.
     pub is_flush: bool,
     /// Whether the entry's own data was durable when it completed.
@@ -37,7 +37,7 @@ pub struct Entry {
     pub mark: Option<String>,
 }
 
-pub struct WriteLog {
+pub(crate) struct WriteLog {
     /// All entries in order.
     pub entries: Vec<Entry>,
     /// Size of a sector. Sectors are written whole or not at all.
@@ -47,7 +47,7 @@ pub struct WriteLog {
 
 impl WriteLog {
     /// Reads the entries; the written data stays in the file.
-    pub fn read(path: &Path) -> Result<Self> {
+    pub(crate) fn read(path: &Path) -> Result<Self> {
         let file = File::open(path).with_context(|| path.display().to_string())?;
         let mut head = [0; 28];
         file.read_exact_at(&mut head, 0).context("the superblock")?;
@@ -94,7 +94,7 @@ impl WriteLog {
     }
 
     /// Reads the data that an entry has written.
-    pub fn data(&self, entry: &Entry) -> Result<Vec<u8>> {
+    pub(crate) fn data(&self, entry: &Entry) -> Result<Vec<u8>> {
         let mut data = vec![0; usize::try_from(entry.data.end - entry.data.start)?];
         self.file.read_exact_at(&mut data, entry.data.start).context("the log is cut short")?;
         Ok(data)
@@ -106,11 +106,11 @@ fn number(bytes: &[u8], at: usize) -> u64 {
 }
 
 #[cfg(test)]
-pub mod tests {
+pub(crate) mod tests {
     use super::*;
 
     /// Builds a log like the kernel's from entries of (position, data, flags, text).
-    pub fn log_of(entries: &[(u64, &[u8], u64, &str)]) -> WriteLog {
+    pub(crate) fn log_of(entries: &[(u64, &[u8], u64, &str)]) -> WriteLog {
         let mut bytes = vec![0; 512];
         bytes[..8].copy_from_slice(&MAGIC.to_le_bytes());
         bytes[8..16].copy_from_slice(&VERSION.to_le_bytes());

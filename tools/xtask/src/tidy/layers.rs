@@ -49,7 +49,7 @@ const FORBIDDEN_CRATES: [(&str, &str); 4] =
     [("storage", "net"), ("storage", "kafka_protocol"), ("net", "storage"), ("net", "kafka_protocol")];
 
 /// Checks the modules that a file of `src/` names, and the crates that files of `storage` and `net` name.
-pub fn in_source(source: &Source) -> Vec<Finding> {
+pub(crate) fn in_source(source: &Source) -> Vec<Finding> {
     let file = source.file.as_path();
     let mut findings = Vec::new();
     for (owner, forbidden) in
@@ -79,7 +79,7 @@ pub fn in_source(source: &Source) -> Vec<Finding> {
 }
 
 /// Checks the dependencies of `storage` and `net`.
-pub fn in_manifest(file: &Path, text: &str) -> Vec<Finding> {
+pub(crate) fn in_manifest(file: &Path, text: &str) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (owner, forbidden) in FORBIDDEN_CRATES.iter().filter(|(owner, _)| file == Path::new(owner).join("Cargo.toml")) {
         let package = forbidden.replace('_', "-");

@@ -8,7 +8,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 /// A file and its views.
-pub struct Source {
+pub(crate) struct Source {
     /// Path relative to the repository root.
     pub file: PathBuf,
     /// The text as written.
@@ -21,14 +21,14 @@ pub struct Source {
 
 impl Source {
     /// Creates the views of a file's text.
-    pub fn new(file: &Path, text: &str) -> Self {
+    pub(crate) fn new(file: &Path, text: &str) -> Self {
         let code = blank_comments_and_literals(text);
         let shipped = if is_test_path(file) { blank_all(&code) } else { blank_test_items(&code) };
         Self { file: file.to_path_buf(), text: text.to_owned(), code, shipped }
     }
 
     /// The byte positions where `word` occurs as a whole word in `view`, which is one of the three views.
-    pub fn words<'a>(view: &'a str, word: &'a str) -> impl Iterator<Item = usize> + 'a {
+    pub(crate) fn words<'a>(view: &'a str, word: &'a str) -> impl Iterator<Item = usize> + 'a {
         view.match_indices(word).map(|(position, _)| position).filter(move |position| {
             let before = view[..*position].chars().next_back();
             let after = view[position + word.len()..].chars().next();
@@ -37,13 +37,13 @@ impl Source {
     }
 
     /// Number of the line at a byte position, from 1.
-    pub fn line(&self, position: usize) -> usize {
+    pub(crate) fn line(&self, position: usize) -> usize {
         self.text[..position].matches('\n').count() + 1
     }
 }
 
 /// Blanks `shipped` in files that another file declares as `#[cfg(test)] mod name;`.
-pub fn mark_test_files(sources: &mut [Source]) {
+pub(crate) fn mark_test_files(sources: &mut [Source]) {
     let declared: Vec<PathBuf> = sources.iter().flat_map(test_modules_declared).collect();
     for source in sources {
         if declared.iter().any(|module| source.file.with_extension("").starts_with(module)) {

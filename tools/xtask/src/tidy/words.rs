@@ -19,7 +19,7 @@ const PURE: [&str; 5] =
 const IMPURE: [&str; 9] = ["async", "await", "Instant", "SystemTime", "tracing", "rand", "glommio", "tokio", "thread"];
 
 /// Checks the words in any text file of the tree.
-pub fn in_any_text(file: &Path, text: &str) -> Vec<Finding> {
+pub(crate) fn in_any_text(file: &Path, text: &str) -> Vec<Finding> {
     let foreign = [concat!("../", "shared"), concat!("/wo", "rk/"), concat!("/ro", "ot/"), concat!("/ho", "me/")];
     let unfinished = [concat!("TO", "DO"), concat!("FIX", "ME"), concat!("XX", "X:")];
     let is_prose_or_code = file.extension().is_some_and(|extension| extension == "rs" || extension == "md");
@@ -37,7 +37,7 @@ pub fn in_any_text(file: &Path, text: &str) -> Vec<Finding> {
 }
 
 /// Checks the names in a Rust file.
-pub fn in_source(source: &Source) -> Vec<Finding> {
+pub(crate) fn in_source(source: &Source) -> Vec<Finding> {
     let mut findings = Vec::new();
     let file = source.file.as_path();
     if !source.text.starts_with("//!") {

@@ -11,7 +11,7 @@ use crate::command::{command, exists, quietly};
 
 /// What a package is needed for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Need {
+pub(crate) enum Need {
     /// To compile the workspace (librdkafka's C sources come inside a crate).
     Build,
     /// To run the foreign clients and the fault tests.
@@ -58,7 +58,7 @@ const PACKAGES: [(Need, &str, Probe); 20] = [
 ];
 
 /// Installs the missing packages, or returns an error with the command that does.
-pub fn ensure_packages(need: Need) -> Result<()> {
+pub(crate) fn ensure_packages(need: Need) -> Result<()> {
     let missing: Vec<&str> = PACKAGES
         .iter()
         .filter(|(for_what, _, probe)| *for_what == need && !is_there(*probe))

@@ -24,12 +24,12 @@ appender.s.layout.pattern=%d %p %c{1} %m%n
 ";
 
 /// The folder with the jars and `log4j2.properties`.
-pub fn jars() -> PathBuf {
+pub(crate) fn jars() -> PathBuf {
     workspace::target().join("kafka-tools")
 }
 
 /// Downloads the jars, unless they are up to date.
-pub fn install() -> Result<()> {
+pub(crate) fn install() -> Result<()> {
     let pom_path = workspace::root().join("tests/kafka-tools/pom.xml");
     let pom = fs::read_to_string(&pom_path).with_context(|| pom_path.display().to_string())?;
     let stamp = jars().join(".installed");
@@ -46,21 +46,21 @@ pub fn install() -> Result<()> {
 }
 
 /// Downloads the jars that a pom lists, and their dependencies, into a folder.
-pub fn fetch_jars(pom: &Path, folder: &Path) -> Result<()> {
+pub(crate) fn fetch_jars(pom: &Path, folder: &Path) -> Result<()> {
     let mut maven = command("mvn", ["-q", "-B", "-f"]);
     maven.arg(pom).arg(COPY).arg(format!("-DoutputDirectory={}", folder.display()));
     quietly(maven.arg("-DincludeScope=runtime"))
 }
 
 /// The Kafka release of the jars.
-pub fn version() -> Result<String> {
+pub(crate) fn version() -> Result<String> {
     let pom = fs::read_to_string(workspace::root().join("tests/kafka-tools/pom.xml")).context("pom.xml")?;
     let version = pom.split_once("<kafka.version>").and_then(|(_, rest)| rest.split_once('<'));
     version.map(|(version, _)| version.to_owned()).context("pom.xml names no version of Kafka")
 }
 
 /// Creates a folder with `bin/kafka-topics.sh`, as in Kafka's own distribution: other projects' tests call that script.
-pub fn scripts() -> Result<PathBuf> {
+pub(crate) fn scripts() -> Result<PathBuf> {
     let home = jars().join("scripts");
     let script = home.join("bin/kafka-topics.sh");
     fs::create_dir_all(script.parent().expect("it lies in bin"))?;

@@ -11,12 +11,12 @@ use crate::command::{command, quietly};
 use crate::workspace;
 
 /// Creates the environment of the black-box tests, unless it is up to date.
-pub fn install() -> Result<()> {
+pub(crate) fn install() -> Result<()> {
     environment("clients", "tests/requirements.txt").map(drop)
 }
 
 /// Creates an environment with the packages in a requirements file, unless it is up to date. Returns its Python.
-pub fn environment(name: &str, requirements: &str) -> Result<PathBuf> {
+pub(crate) fn environment(name: &str, requirements: &str) -> Result<PathBuf> {
     let folder = workspace::target().join(name);
     let python = folder.join("bin/python");
     let wanted_path = workspace::root().join(requirements);
@@ -33,6 +33,6 @@ pub fn environment(name: &str, requirements: &str) -> Result<PathBuf> {
 }
 
 /// The command for one of pip's subcommands.
-pub fn pip(python: &Path, subcommand: &str) -> std::process::Command {
+pub(crate) fn pip(python: &Path, subcommand: &str) -> std::process::Command {
     command(&python.display().to_string(), ["-m", "pip", subcommand, "-q", "--disable-pip-version-check"])
 }

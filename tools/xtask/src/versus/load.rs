@@ -16,7 +16,7 @@ const RAMP_SECONDS: u64 = 2;
 /// The load of a turn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Load {
+pub(crate) enum Load {
     /// A fixed number of records outstanding, each acknowledgement triggers the next; librdkafka, linger 0.
     Closed,
     /// librdkafka with batches, as fast as possible or at `--rate`.
@@ -34,13 +34,13 @@ pub enum Load {
 
 impl Load {
     /// Whether the load measures consumer groups instead of records.
-    pub fn is_of_groups(self) -> bool {
+    pub(crate) fn is_of_groups(self) -> bool {
         matches!(self, Load::Commit | Load::Rebalance)
     }
 }
 
 /// Figures that the load reports.
-pub struct Outcome {
+pub(crate) struct Outcome {
     /// Records per second.
     pub msgs_per_s: f64,
     /// Median latency, if the load reports it.
@@ -52,7 +52,7 @@ pub struct Outcome {
 }
 
 /// Writes the backlog that a consume load will read; other loads need nothing.
-pub fn prepare(options: &Options, bootstrap: &str, topic: &str) -> Result<()> {
+pub(crate) fn prepare(options: &Options, bootstrap: &str, topic: &str) -> Result<()> {
     if options.load == Load::Consume {
         let records = options.records.to_string();
         bench(
@@ -66,7 +66,7 @@ pub fn prepare(options: &Options, bootstrap: &str, topic: &str) -> Result<()> {
 }
 
 /// Runs the load of one turn.
-pub fn run(options: &Options, bootstrap: &str, topic: &str) -> Result<Outcome> {
+pub(crate) fn run(options: &Options, bootstrap: &str, topic: &str) -> Result<Outcome> {
     match options.load {
         Load::Closed => closed(options, bootstrap, topic, &[]),
         Load::Commit => closed(options, bootstrap, topic, &["--client", "raw", "--mode", "commit"]),

@@ -6,7 +6,7 @@ use crate::statistics::median;
 
 /// Figures of one turn. A figure is `None` if the load does not report it.
 #[derive(Clone, Debug, Default, Serialize)]
-pub struct Row {
+pub(crate) struct Row {
     /// Records per second.
     pub msgs_per_s: Option<f64>,
     /// Millions of bytes of values per second.
@@ -37,7 +37,7 @@ impl Row {
     }
 
     /// The figures in one line.
-    pub fn line(&self) -> String {
+    pub(crate) fn line(&self) -> String {
         let told = self.figures().into_iter().filter_map(|(name, value)| Some(format!("{name} {:.1}", value?)));
         told.collect::<Vec<_>>().join("  ")
     }
@@ -45,7 +45,7 @@ impl Row {
 
 /// A figure of two brokers, compared.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct Ratio {
+pub(crate) struct Ratio {
     /// The figure's name, unit last.
     pub what: &'static str,
     /// Median of the first broker.
@@ -61,7 +61,7 @@ pub struct Ratio {
 }
 
 /// The ratios between two brokers' rows, which were measured in the same rounds.
-pub fn of(first: &[Row], second: &[Row]) -> Vec<Ratio> {
+pub(crate) fn of(first: &[Row], second: &[Row]) -> Vec<Ratio> {
     let names = Row::default().figures();
     let column = |rows: &[Row], index: usize| rows.iter().map(|row| row.figures()[index].1).collect::<Vec<_>>();
     let ratio = |(index, (what, _)): (usize, (&'static str, Option<f64>))| {

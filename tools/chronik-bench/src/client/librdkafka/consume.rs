@@ -18,14 +18,14 @@ use crate::options::{Mode, Options};
 use crate::topic::Topic;
 
 /// A consumer of one topic.
-pub struct Reader {
+pub(crate) struct Reader {
     consumer: BaseConsumer<Logged>,
     topic: String,
     ends: Vec<Option<i64>>,
 }
 
 /// The result of a read.
-pub enum Reading<'a> {
+pub(crate) enum Reading<'a> {
     Record(BorrowedMessage<'a>),
     /// No record came within the time-out.
     Nothing,
@@ -57,7 +57,7 @@ impl ConsumerContext for Logged {}
 
 impl Reader {
     /// Creates a consumer without partitions.
-    pub fn connect(options: &Options, topic: &Topic) -> Result<Self> {
+    pub(crate) fn connect(options: &Options, topic: &Topic) -> Result<Self> {
         let mut config = consumer_config(options);
         if options.mode == Mode::Consume {
             config = with_properties(config, options);
@@ -68,7 +68,7 @@ impl Reader {
 
     /// Starts to read these partitions: (partition, first offset, end offset). With an end of `i64::MAX`, the partition
     /// is read until the reader is dropped.
-    pub fn assign(&mut self, partitions: &[(u32, i64, i64)]) -> Result<()> {
+    pub(crate) fn assign(&mut self, partitions: &[(u32, i64, i64)]) -> Result<()> {
         let mut list = TopicPartitionList::new();
         for (partition, start_offset, end_offset) in partitions {
             if start_offset < end_offset {
@@ -80,7 +80,7 @@ impl Reader {
     }
 
     /// Returns the next record; waits for up to `timeout`.
-    pub fn read(&mut self, timeout: Duration) -> Reading<'_> {
+    pub(crate) fn read(&mut self, timeout: Duration) -> Reading<'_> {
         if self.unfinished() == 0 {
             return Reading::Finished;
         }
@@ -106,7 +106,7 @@ impl Reader {
     }
 
     /// Number of partitions that have not been read to their end.
-    pub fn unfinished(&self) -> u64 {
+    pub(crate) fn unfinished(&self) -> u64 {
         self.ends.iter().flatten().count() as u64
     }
 }

@@ -33,7 +33,7 @@ const DRAIN_GRACE: Duration = Duration::from_secs(5);
 const QUEUE_FULL_PAUSE: Duration = Duration::from_micros(200);
 
 /// A record that was sent and is not answered yet.
-pub struct Sent {
+pub(crate) struct Sent {
     due_ns: u64,
     sequence: u64,
     partition: u32,
@@ -41,14 +41,14 @@ pub struct Sent {
 }
 
 /// A connected producer.
-pub struct Producer {
+pub(crate) struct Producer {
     producer: Arc<BaseProducer<Answers>>,
     plan: Arc<Plan>,
     lane: u32,
 }
 
 /// librdkafka's callbacks, which receive the answers.
-pub struct Answers {
+pub(crate) struct Answers {
     job: OnceLock<Job>,
 }
 
@@ -74,7 +74,7 @@ struct Sending {
 
 impl Producer {
     /// Creates a producer and fetches the topic's metadata.
-    pub fn connect(plan: &Arc<Plan>, thread: u32) -> Result<Self> {
+    pub(crate) fn connect(plan: &Arc<Plan>, thread: u32) -> Result<Self> {
         let producer: BaseProducer<Answers> = producer_config(&plan.options)
             .create_with_context(Answers { job: OnceLock::new() })
             .context("cannot make a librdkafka producer")?;
@@ -86,7 +86,7 @@ impl Producer {
     }
 
     /// See [`crate::client::Sender::run`].
-    pub fn run(self, load: Load, window: Window, recorder: &SharedRecorder) -> Finished {
+    pub(crate) fn run(self, load: Load, window: Window, recorder: &SharedRecorder) -> Finished {
         let closed = matches!(load, Load::Closed(_));
         let sending = Sending {
             load,

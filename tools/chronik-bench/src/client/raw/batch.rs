@@ -18,7 +18,7 @@ const NONE: i8 = -1;
 
 /// An encoded batch.
 #[derive(Clone, Debug)]
-pub struct Batch {
+pub(crate) struct Batch {
     bytes: Bytes,
     values: Vec<(u32, u32)>,
     value_bytes: u64,
@@ -26,7 +26,7 @@ pub struct Batch {
 
 impl Batch {
     /// Encodes uncompressed records with these values, without keys and without a producer id.
-    pub fn encode<'a>(values: impl ExactSizeIterator<Item = &'a [u8]>, timestamp_ms: i64) -> Self {
+    pub(crate) fn encode<'a>(values: impl ExactSizeIterator<Item = &'a [u8]>, timestamp_ms: i64) -> Self {
         let count = values.len();
         let mut bytes = BytesMut::new();
         put_header(&mut bytes, count as i32, timestamp_ms);
@@ -45,12 +45,12 @@ impl Batch {
     }
 
     /// Returns the encoded batch without copying it.
-    pub fn plain(&self) -> Bytes {
+    pub(crate) fn plain(&self) -> Bytes {
         self.bytes.clone()
     }
 
     /// A copy in which each value begins with its identity: `first`, then the same with the next sequences.
-    pub fn marked(&self, first: &Identity) -> Bytes {
+    pub(crate) fn marked(&self, first: &Identity) -> Bytes {
         let mut bytes = BytesMut::from(&self.bytes[..]);
         for (index, (start, length)) in self.values.iter().enumerate() {
             let identity = Identity { sequence: first.sequence + index as u64, ..*first };
@@ -60,12 +60,12 @@ impl Batch {
         bytes.freeze()
     }
 
-    pub fn records(&self) -> u64 {
+    pub(crate) fn records(&self) -> u64 {
         self.values.len() as u64
     }
 
     /// Bytes of all values together.
-    pub fn value_bytes(&self) -> u64 {
+    pub(crate) fn value_bytes(&self) -> u64 {
         self.value_bytes
     }
 }
@@ -110,7 +110,7 @@ fn put_varint(bytes: &mut BytesMut, value: i64) {
 }
 
 /// An unsigned varint.
-pub fn put_unsigned_varint(bytes: &mut BytesMut, mut value: u64) {
+pub(crate) fn put_unsigned_varint(bytes: &mut BytesMut, mut value: u64) {
     while value >= 0x80 {
         bytes.put_u8((value as u8) | 0x80);
         value >>= 7;

@@ -18,7 +18,7 @@ const SLICES_MAX: usize = 64;
 
 /// A request without an answer.
 #[derive(Debug)]
-pub struct InFlight {
+pub(crate) struct InFlight {
     pub correlation_id: i32,
     /// When the request was due: its latency counts from here.
     pub due_ns: u64,
@@ -29,7 +29,7 @@ pub struct InFlight {
 
 /// What a request asked for.
 #[derive(Debug)]
-pub enum Kind {
+pub(crate) enum Kind {
     /// A request to append these batches.
     Produce(Vec<Part>),
     /// An ApiVersions request, to measure the latency of a request that writes nothing.
@@ -37,7 +37,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    pub fn records(&self) -> u64 {
+    pub(crate) fn records(&self) -> u64 {
         match self {
             Self::Produce(parts) => parts.iter().map(|part| part.records).sum(),
             Self::Probe => 0,
@@ -45,14 +45,14 @@ impl Kind {
     }
 
     /// Number of records in the request, but at least 1, so that an empty request also counts as outstanding.
-    pub fn outstanding(&self) -> u64 {
+    pub(crate) fn outstanding(&self) -> u64 {
         self.records().max(1)
     }
 }
 
 /// One batch of a request.
 #[derive(Clone, Copy, Debug)]
-pub struct Part {
+pub(crate) struct Part {
     pub partition: u32,
     /// Sequence of its first record.
     pub base_sequence: u64,
@@ -62,7 +62,7 @@ pub struct Part {
 }
 
 /// A connection to one broker.
-pub struct Connection {
+pub(crate) struct Connection {
     stream: TcpStream,
     pub broker: i32,
     /// Id of the ordered stream of records that this connection sends.
@@ -82,7 +82,7 @@ pub struct Connection {
 
 impl Connection {
     /// Connects, waiting at most a bounded time.
-    pub fn connect(address: &str, broker: i32, lane: u32, partitions: u32) -> Result<Self> {
+    pub(crate) fn connect(address: &str, broker: i32, lane: u32, partitions: u32) -> Result<Self> {
         let stream = wire::connect(address)?;
         stream.set_nonblocking(true)?;
         Ok(Self {
@@ -100,20 +100,20 @@ impl Connection {
         })
     }
 
-    pub fn next_correlation_id(&mut self) -> i32 {
+    pub(crate) fn next_correlation_id(&mut self) -> i32 {
         self.correlation_id = self.correlation_id.wrapping_add(1);
         self.correlation_id
     }
 
     /// Queues a request for writing.
-    pub fn queue(&mut self, pieces: Vec<Bytes>, correlation_id: i32, due_ns: u64, kind: Kind) {
+    pub(crate) fn queue(&mut self, pieces: Vec<Bytes>, correlation_id: i32, due_ns: u64, kind: Kind) {
         self.queued_position += pieces.iter().map(|piece| piece.len() as u64).sum::<u64>();
         self.output.extend(pieces);
         self.in_flight.push_back(InFlight { correlation_id, due_ns, kind, end_position: self.queued_position });
     }
 
     /// Writes as much as the socket accepts.
-    pub fn write(&mut self) -> Result<()> {
+    pub(crate) fn write(&mut self) -> Result<()> {
         while !self.output.is_empty() && !self.full {
             let slices: Vec<IoSlice<'_>> =
                 self.output.iter().take(SLICES_MAX).map(|piece| IoSlice::new(piece)).collect();
@@ -129,7 +129,7 @@ impl Connection {
     }
 
     /// Must be called when the socket is writable again.
-    pub fn on_writable(&mut self) {
+    pub(crate) fn on_writable(&mut self) {
         self.full = false;
     }
 
@@ -146,7 +146,7 @@ impl Connection {
     }
 
     /// Reads the bytes that have arrived.
-    pub fn read(&mut self, scratch: &mut [u8]) -> Result<()> {
+    pub(crate) fn read(&mut self, scratch: &mut [u8]) -> Result<()> {
         loop {
             match self.stream.read(scratch) {
                 Ok(0) => bail!("the broker closed the connection"),
@@ -164,7 +164,7 @@ impl Connection {
     }
 
     /// Returns the next complete response, with the request that it answers.
-    pub fn next_answer(&mut self) -> Result<Option<(InFlight, Bytes)>> {
+    pub(crate) fn next_answer(&mut self) -> Result<Option<(InFlight, Bytes)>> {
         let Some(prefix) = self.input.first_chunk::<4>() else { return Ok(None) };
         let length = wire::frame_length(*prefix)?;
         if self.input.len() < 4 + length {
@@ -183,13 +183,13 @@ impl Connection {
     }
 
     /// For acks=0: returns the oldest request, if it is completely written.
-    pub fn next_written(&mut self) -> Option<InFlight> {
+    pub(crate) fn next_written(&mut self) -> Option<InFlight> {
         let is_written = self.in_flight.front().is_some_and(|request| request.end_position <= self.written_position);
         if is_written { self.in_flight.pop_front() } else { None }
     }
 
     /// The socket events to wait for.
-    pub fn interest(&self) -> sys::Interest {
+    pub(crate) fn interest(&self) -> sys::Interest {
         sys::interest(self.stream.as_raw_fd(), !self.output.is_empty())
     }
 }

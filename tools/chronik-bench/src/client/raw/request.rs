@@ -10,9 +10,9 @@ use super::batch::put_unsigned_varint;
 use crate::wire::CLIENT_ID;
 
 /// Lowest version that takes batches with magic 2.
-pub const VERSION_MIN: i16 = 3;
+pub(crate) const VERSION_MIN: i16 = 3;
 /// Highest version that has only the fields encoded here and identifies the topic by name.
-pub const VERSION_MAX: i16 = 11;
+pub(crate) const VERSION_MAX: i16 = 11;
 /// From this version on, lengths are varints and structures end with tagged fields.
 const FLEXIBLE: i16 = 9;
 /// Batches up to this size are copied into the request, because writing one more piece costs more than the copy.
@@ -20,7 +20,7 @@ const COPIED_BYTES_MAX: usize = 4096;
 
 /// Fields that are the same in all requests of a run.
 #[derive(Clone, Debug)]
-pub struct Produce {
+pub(crate) struct Produce {
     /// Version of the Produce API.
     pub version: i16,
     /// Required acknowledgements, as Kafka encodes them: -1 (all in-sync replicas), 1 or 0.
@@ -32,7 +32,7 @@ pub struct Produce {
 
 impl Produce {
     /// Encodes a request with one batch for each partition. The pieces together are its frame.
-    pub fn encode(&self, correlation_id: i32, batches: &[(u32, Bytes)]) -> Vec<Bytes> {
+    pub(crate) fn encode(&self, correlation_id: i32, batches: &[(u32, Bytes)]) -> Vec<Bytes> {
         let mut pieces = Vec::with_capacity(2);
         let mut bytes = BytesMut::with_capacity(128);
         bytes.put_i32(0);

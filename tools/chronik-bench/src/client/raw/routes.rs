@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 /// Partitions with the same leader, which one request can carry.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Group {
+pub(crate) struct Group {
     /// Broker id of the leader.
     pub broker: i32,
     pub partitions: Vec<u32>,
@@ -15,14 +15,14 @@ pub struct Group {
 
 /// All groups, and the index of the next one.
 #[derive(Clone, Debug)]
-pub struct Routes {
+pub(crate) struct Routes {
     groups: Vec<Group>,
     next: usize,
 }
 
 impl Routes {
     /// Forms groups of up to `per_request` partitions with the same leader.
-    pub fn new(leaders: &[i32], per_request: u32) -> Self {
+    pub(crate) fn new(leaders: &[i32], per_request: u32) -> Self {
         let mut led: BTreeMap<i32, Vec<u32>> = BTreeMap::new();
         for (partition, leader) in (0..).zip(leaders) {
             led.entry(*leader).or_default().push(partition);
@@ -39,22 +39,22 @@ impl Routes {
     }
 
     /// Starts at another group, so that threads do not all begin with the same one.
-    pub fn start_at(&mut self, turn: usize) {
+    pub(crate) fn start_at(&mut self, turn: usize) {
         self.next = turn % self.groups.len().max(1);
     }
 
     /// Returns the index of the next group for whose broker `has_room` is true.
-    pub fn peek(&self, mut has_room: impl FnMut(i32) -> bool) -> Option<usize> {
+    pub(crate) fn peek(&self, mut has_room: impl FnMut(i32) -> bool) -> Option<usize> {
         let count = self.groups.len();
         (0..count).map(|step| (self.next + step) % count).find(|index| has_room(self.groups[*index].broker))
     }
 
-    pub fn group(&self, index: usize) -> &Group {
+    pub(crate) fn group(&self, index: usize) -> &Group {
         &self.groups[index]
     }
 
     /// Moves to the group after `index`, for which a request was sent.
-    pub fn on_sent(&mut self, index: usize) {
+    pub(crate) fn on_sent(&mut self, index: usize) {
         self.next = (index + 1) % self.groups.len();
     }
 }

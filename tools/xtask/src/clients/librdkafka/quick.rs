@@ -35,7 +35,7 @@ const PROGRAM: [&str; 8] = [
 const DECLARATION: &str = "extern int main_##NAME";
 const WEAK_DECLARATION: &str = "extern __attribute__((weak)) int main_##NAME";
 
-pub fn install() -> Result<()> {
+pub(crate) fn install() -> Result<()> {
     ensure_packages(Need::Build)?;
     ensure_packages(Need::Clients)?;
     install_kafka()?;
@@ -67,7 +67,7 @@ pub fn install() -> Result<()> {
 }
 
 /// Runs the tests against a cluster.
-pub fn run() -> Result<Vec<Test>> {
+pub(crate) fn run() -> Result<Vec<Test>> {
     let peer = brokers(3, &SETTINGS)?;
     let jobs = NUMBERS.map(|number| Job { number: number.to_owned(), part: None });
     run_all(jobs.to_vec(), &home(), "default", &peer.bootstrap())
