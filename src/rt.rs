@@ -16,6 +16,7 @@ pub mod sim;
 mod start;
 mod stop;
 mod thread;
+mod timers;
 mod watchdog;
 
 use std::future::Future;
@@ -104,7 +105,7 @@ impl Rt {
     /// Sleeps at least for `time`, and at most one tick of the reactor longer.
     pub async fn sleep(&self, time: Duration) {
         match self {
-            Rt::Ring => ring::timer::sleep(time).await,
+            Rt::Ring => timers::Sleep::until(self.now().after(time)).await,
             Rt::Sim(sim) => sim.sleep(time).await,
         }
     }

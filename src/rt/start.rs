@@ -19,7 +19,7 @@ use super::process::{self, Limits, allowed_cpus};
 use super::ring::{self, LocalExecutorBuilder, Placement, PoolPlacement};
 use super::thread::ExecutorThread;
 use super::watchdog::{self, Place, Watchdog};
-use super::{Rt, process_start};
+use super::{Rt, process_start, timers};
 
 /// Registered memory of an executor, in bytes. Small, because the kernel locks three times as much memory, and the
 /// broker gains nothing from it.
@@ -209,7 +209,9 @@ fn begin(spec: ExecutorSpec, place: Place, options: &Options) -> Result<Begun, S
         // starts its work.
         if gone.recv().is_ok() {
             ring::spawn_local(place.take().await).detach();
+            ring::spawn_local(timers::drive()).detach();
             watchdog::observed(main(Rt::Ring)).await;
+            timers::clear();
         }
     };
     let thread = ExecutorThread::start(&name, builder(pinned, options), main).map_err(StartError::Thread)?;
