@@ -81,6 +81,6 @@ async fn read_one(
     connection.on_progress(&broker.rt);
     broker.metrics.bytes_in(bytes + 4);
     let pending = api::dispatch(broker, connection.client.ip(), frame).await?;
-    connection.responses.push(InFlight { pending, _held: (of_connection, of_shard) });
+    connection.responses.push(InFlight { pending, held: (of_connection, of_shard) });
     Ok(true)
 }

@@ -10,7 +10,7 @@ use crate::local::{Notify, Permit};
 /// A response that may not be ready yet, and the memory of its request, which is held until the response is written.
 pub(super) struct InFlight {
     pub(super) pending: Pending,
-    pub(super) _held: (Permit, Permit),
+    pub(super) held: (Permit, Permit),
 }
 
 /// A bounded queue between the connection's reader and its writer.

@@ -13,26 +13,27 @@ use crate::connection::responses::InFlight;
 use crate::connection::{Closed, Connection};
 use crate::limits;
 use crate::local::Permit;
-use crate::rt::Monotonic;
 
 const RESPONSES_PER_WRITE_MAX: usize = 32;
 
 /// Writes until the reader has ended and every request is answered, or until the connection fails.
 pub(super) async fn run(broker: &Broker, connection: &Connection, write: &mut WriteHalf) {
+    // Reused for each write. A client with one request in flight never makes it grow.
+    let mut out = Batch::default();
     let mut waiting: Option<InFlight> = None;
     loop {
-        let next = match waiting.take() {
-            Some(in_flight) => in_flight,
-            None => match connection.responses.next().await {
-                Some(in_flight) => in_flight,
-                None => return,
-            },
-        };
-        match write_from(broker, connection, write, next).await {
-            Ok(Next::Go(rest)) => waiting = rest,
-            Ok(Next::Close(close)) => return connection.on_closed(broker, &close.into()),
-            Ok(Next::Leave) => return,
-            Err(error) => return connection.on_closed(broker, &Closed::Frame(error.into())),
+        if waiting.is_none() {
+            waiting = connection.responses.next().await;
+        }
+        let Some(first) = waiting.take() else { return };
+        let next = out.collect(connection, first).await;
+        if let Err(error) = out.write(broker, connection, write).await {
+            return connection.on_closed(broker, &Closed::Frame(error.into()));
+        }
+        match next {
+            Next::Go(rest) => waiting = rest,
+            Next::Close(close) => return connection.on_closed(broker, &close.into()),
+            Next::Leave => return,
         }
     }
 }
@@ -47,58 +48,57 @@ enum Next {
     Leave,
 }
 
-/// Waits for the first response and writes it together with all that are ready behind it.
-async fn write_from(
-    broker: &Broker,
-    connection: &Connection,
-    write: &mut WriteHalf,
-    mut first: InFlight,
-) -> io::Result<Next> {
-    let mut out = Responses::default();
-    let mut next = match (&mut first.pending).await {
-        Ok(answer) => out.add(first, answer, connection.opened),
-        Err(close) => return Ok(Next::Close(close)),
-    };
-    while matches!(next, Next::Go(None)) && out.has_room() {
-        let Some(mut behind) = connection.responses.take() else { break };
-        match poll_once(&mut behind.pending).await {
-            Some(Ok(answer)) => next = out.add(behind, answer, connection.opened),
-            // The responses before it are still written.
-            Some(Err(close)) => next = Next::Close(close),
-            None => next = Next::Go(Some(behind)),
-        }
-    }
-    let slices: SmallVec<[&[u8]; RESPONSES_PER_WRITE_MAX]> = out.frames.iter().map(|bytes| &bytes[..]).collect();
-    if !slices.is_empty() {
-        write.write_all_vectored(&slices).await?;
-        broker.metrics.bytes_out(out.bytes());
-    }
-    connection.responses.on_written(out.held.len());
-    connection.on_progress(&broker.rt);
-    Ok(next)
-}
-
 /// Responses that leave in one write.
 #[derive(Default)]
-struct Responses {
-    frames: SmallVec<[Bytes; RESPONSES_PER_WRITE_MAX]>,
-    /// The memory that the requests and responses hold until they are written.
-    held: SmallVec<[(InFlight, Option<Permit>); RESPONSES_PER_WRITE_MAX]>,
+struct Batch {
+    frames: Vec<Bytes>,
+    bytes: usize,
+    /// The memory that each request and its response hold until the response is written.
+    held: Vec<((Permit, Permit), Option<Permit>)>,
 }
 
-impl Responses {
-    /// Adds a response. Returns what the writer does next if the connection was opened at `opened`.
-    fn add(&mut self, in_flight: InFlight, answer: Answer, opened: Monotonic) -> Next {
-        self.frames.extend(answer.frame);
-        self.held.push((in_flight, answer.held));
-        if answer.ends.applies(opened) { Next::Leave } else { Next::Go(None) }
+impl Batch {
+    /// Waits for the first response, and takes it together with all that are ready behind it.
+    async fn collect(&mut self, connection: &Connection, mut in_flight: InFlight) -> Next {
+        let mut outcome = (&mut in_flight.pending).await;
+        loop {
+            let Answer { frame, held, ends } = match outcome {
+                Ok(answer) => answer,
+                // The responses before it are still written.
+                Err(close) => return Next::Close(close),
+            };
+            self.bytes += frame.iter().map(Bytes::len).sum::<usize>();
+            self.frames.extend(frame);
+            self.held.push((in_flight.held, held));
+            if ends.applies(connection.opened) {
+                return Next::Leave;
+            }
+            if self.held.len() >= RESPONSES_PER_WRITE_MAX || self.bytes >= limits::RESPONSE_BYTES_PER_WRITE {
+                return Next::Go(None);
+            }
+            let Some(behind) = connection.responses.take() else { return Next::Go(None) };
+            in_flight = behind;
+            match poll_once(&mut in_flight.pending).await {
+                Some(ready) => outcome = ready,
+                None => return Next::Go(Some(in_flight)),
+            }
+        }
     }
 
-    fn has_room(&self) -> bool {
-        self.held.len() < RESPONSES_PER_WRITE_MAX && self.bytes() < limits::RESPONSE_BYTES_PER_WRITE
-    }
-
-    fn bytes(&self) -> usize {
-        self.frames.iter().map(Bytes::len).sum()
+    /// Writes the responses, and releases their memory.
+    async fn write(&mut self, broker: &Broker, connection: &Connection, write: &mut WriteHalf) -> io::Result<()> {
+        let slices: SmallVec<[&[u8]; 8]> = self.frames.iter().map(|bytes| &bytes[..]).collect();
+        if self.bytes > 0 {
+            write.write_all_vectored(&slices).await?;
+        }
+        drop(slices);
+        broker.metrics.bytes_out(std::mem::take(&mut self.bytes));
+        connection.responses.on_written(self.held.len());
+        connection.on_progress(&broker.rt);
+        self.held.clear();
+        self.frames.clear();
+        // A fetch of many partitions has two frames for each.
+        self.frames.shrink_to(RESPONSES_PER_WRITE_MAX);
+        Ok(())
     }
 }
