@@ -2,7 +2,7 @@
 //!
 //! *Which core*: that of the shard that owns the partition; nothing here is shared with other cores.
 //! *Invariants*: `log_start_offset <= flushed_end_offset <= log_end_offset`, asserted after every change; offsets are
-//! dense; at most one flush is in flight; on disk, only zeros follow the last batch; after a failed write nothing is
+//! dense; at most one write is at the device; on disk, only zeros follow the last batch; after a failed write nothing is
 //! appended or read any more.
 //! *Not here*: the high watermark, acknowledgements, leadership (`src/partition`); when to flush (the shard's flush
 //! cycle).
@@ -63,7 +63,7 @@ pub use config::{InjectedFaults, LogConfig};
 pub use deleted::{DeleteReason, Deleted};
 pub(crate) use file::{parse_segment_name, segment_name};
 pub(crate) use flush::FlushWritten;
-pub use flush::{FlushPlan, LogOutcome};
+pub use flush::{FLUSHES_IN_FLIGHT_MAX, FlushPlan, LogOutcome};
 pub use journalled::JournalShare;
 pub use maintenance::{MaintenanceDone, MaintenanceError, MaintenancePlan};
 pub use open::{KnownPoints, OpenError, Opened, RecoveryReport};
@@ -136,7 +136,7 @@ pub struct Log {
     recovery_point: i64,
     /// Must maintenance check whether a segment is due for renaming, sealing, replacement or removal?
     has_chores: bool,
-    flush_in_flight: bool,
+    in_flight: flush::InFlight,
     maintenance_in_flight: bool,
     /// Did the last step of maintenance write zeros?
     prewrote_last: bool,

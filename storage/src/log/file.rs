@@ -42,6 +42,8 @@ pub(super) struct SegmentFile {
     /// Was the file created or renamed since its directory was last flushed?
     pub(super) dir_dirty: Cell<bool>,
     pub(super) ready_end: Cell<u64>,
+    /// Has the newest write completed, within the ready space? Then the next one need not wait for its flush.
+    pub(super) takes_next_write: Cell<bool>,
     /// Is the segment rolled and flushed, so that no batch is written to it any more? Then the read cache may close it.
     pub(super) is_sealed: Cell<bool>,
     /// Has another file taken this file's name, or will it soon? Then the handle stays open until the last user drops
@@ -66,6 +68,7 @@ impl SegmentFile {
             place: Cell::new(place),
             dir_dirty: Cell::new(false),
             ready_end: Cell::new(0),
+            takes_next_write: Cell::new(false),
             is_sealed: Cell::new(false),
             is_replaced: Cell::new(false),
             handle: RefCell::new(None),

@@ -1,8 +1,11 @@
 //! A log's share of a flush cycle: one write of its oldest chunk that is not flushed.
 //!
 //! *Which core*: the log's; the plan owns what it writes, so that the log can be used while it runs.
-//! *Invariants*: at most one flush in flight per log; `flushed_end_offset` moves only when the flush cycle's flush has
-//! returned.
+//! *Invariants*: `flushed_end_offset` moves only when the flush cycle's flush has returned; outcomes are applied in the
+//! order of their plans. A log's next write begins only when its last one has completed, because both have the partial
+//! last block. But it need not wait for the flush: up to [`FLUSHES_IN_FLIGHT_MAX`] writes may be not durable yet, and
+//! a crash may keep any subset of them. Together they are in one segment, and no longer than the largest single write,
+//! so recovery treats them as one torn write.
 //! *Not here*: the barrier, and the other logs (`flush_cycle`).
 
 use std::rc::Rc;
@@ -11,7 +14,25 @@ use super::Log;
 use super::clock::Moment;
 use super::file::{Place, SegmentFile};
 use super::prewrite::first_zeros;
+use super::tail::FLUSH_BYTES_MAX;
 use crate::disk::{DiskError, File, IoBuffer};
+
+/// Writes of one log that may wait for their flushes at once.
+pub const FLUSHES_IN_FLIGHT_MAX: usize = 16;
+
+/// The plans of a log whose outcomes are not applied yet.
+#[derive(Default)]
+pub(super) struct InFlight {
+    count: usize,
+    /// Where the newest of them ends.
+    end_offset: i64,
+}
+
+impl InFlight {
+    pub(super) fn is_empty(&self) -> bool {
+        self.count == 0
+    }
+}
 
 /// What a log has to write in this flush cycle.
 pub struct FlushPlan {
@@ -55,6 +76,7 @@ impl FlushPlan {
             Ok(file) => self.write_to(&file).await.map(|()| file),
             Err(error) => Err(error),
         };
+        self.file.takes_next_write.set(written.is_ok() && !self.needs_own_flush);
         FlushWritten { plan: self, written }
     }
     async fn write_to(&self, file: &File) -> Result<(), DiskError> {
@@ -116,21 +138,39 @@ impl Log {
         self.shortage.as_ref()
     }
     fn can_flush(&self) -> bool {
-        self.flushed_end_offset < self.log_end_offset
+        self.planned_end_offset() < self.log_end_offset
             && self.offline.is_none()
-            && !self.flush_in_flight
+            && (self.in_flight.is_empty() || self.can_overlap())
             && self.truncating_to.is_none()
+    }
+    /// May the next write begin although earlier ones are not flushed? Only if all are overwrites of prewritten blocks.
+    fn can_overlap(&self) -> bool {
+        let active = self.active();
+        self.in_flight.count < FLUSHES_IN_FLIGHT_MAX
+            && self.shortage.is_none()
+            && self.flushed_end_offset >= active.base_offset
+            && active.file.takes_next_write.get()
+            && active.bytes <= active.file.ready_end.get()
+            && active.bytes - active.flushed_bytes <= FLUSH_BYTES_MAX as u64
+    }
+    /// The first offset that is neither in the log's own files nor in a plan.
+    fn planned_end_offset(&self) -> i64 {
+        if self.in_flight.is_empty() { self.flushed_end_offset } else { self.in_flight.end_offset }
+    }
+    /// Do the log's own files have all records durably?
+    pub(super) fn is_flushed(&self) -> bool {
+        self.flushed_end_offset == self.log_end_offset && self.in_flight.is_empty()
     }
 
     /// Plans this flush cycle's write, which the caller passes to [`crate::flush_cycle::flush`]. `None`: the log's own
-    /// files have everything, or a flush is in flight. After a shortage, the plan is a new attempt. `monotonic_ms` is
+    /// files have everything, or the write must wait for one in flight. After a shortage, the plan is a new attempt. `monotonic_ms` is
     /// the time on a monotonic clock.
     pub fn flush_plan(&mut self, monotonic_ms: i64) -> Option<FlushPlan> {
         if !self.can_flush() {
             return None;
         }
         let now = Moment::at(monotonic_ms);
-        let next = self.tail.next_to_flush(self.flushed_end_offset);
+        let next = self.tail.next_to_flush(self.planned_end_offset());
         let (chunk, mut buffer) = next.expect("what is not flushed is in memory");
         let (file, position) = (Rc::clone(&chunk.file), chunk.start);
         let (mut end_offset, mut used_end) = (chunk.end_offset, chunk.end_position());
@@ -143,7 +183,8 @@ impl Log {
         let needs_own_flush = position + buffer.len() as u64 > file.ready_end.get() || file.dir_dirty.get();
         let zeros = (file.place.get() == Place::Missing).then(first_zeros);
         self.ahead.on_flush(buffer.len() as u64, needs_own_flush, now);
-        self.flush_in_flight = true;
+        self.in_flight = InFlight { count: self.in_flight.count + 1, end_offset };
+        file.takes_next_write.set(false);
         self.last_used = Some(now);
         let acknowledge_early = self.config.injected.acknowledge_early;
         let plan =
@@ -157,8 +198,9 @@ impl Log {
     /// Applies the outcome of a flush cycle. Returns the new flushed end offset, which has not moved if there is a
     /// [`Log::shortage`]. After an error the log stays offline.
     pub fn apply_flush(&mut self, outcome: LogOutcome) -> Result<i64, DiskError> {
-        assert!(self.flush_in_flight, "a flush ended that had not begun");
-        self.flush_in_flight = false;
+        assert!(!self.in_flight.is_empty(), "a flush ended that had not begun");
+        assert!(outcome.end_offset > self.flushed_end_offset, "flushes ended out of order");
+        self.in_flight.count -= 1;
         if let Err(error) = outcome.result {
             self.on_write_error(&error);
             let stays = error.is_shortage();

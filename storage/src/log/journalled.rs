@@ -55,7 +55,7 @@ impl Log {
         let file = &active.file;
         let has_place = file.place.get() == Place::Named && !file.dir_dirty.get();
         let has_blocks = active.bytes.next_multiple_of(BLOCK_BYTES as u64) <= file.ready_end.get();
-        let is_alone = self.flushed_end_offset >= active.base_offset;
+        let is_alone = self.flushed_end_offset >= active.base_offset && self.in_flight.is_empty();
         let lacks_little = active.bytes - active.flushed_bytes <= LACKING_BYTES_MAX;
         if !self.needs_flush() || !has_place || !has_blocks || !is_alone || !lacks_little {
             return None;

@@ -200,7 +200,7 @@ impl Log {
             last_used: None,
             recovery_point: known.recovery_point.max(first_offset),
             has_chores: true,
-            flush_in_flight: false,
+            in_flight: Default::default(),
             maintenance_in_flight: false,
             prewrote_last: false,
             truncating_to: None,

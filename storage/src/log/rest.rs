@@ -22,8 +22,7 @@ impl Log {
         now.ms_since(*self.last_used.get_or_insert(now)) >= IDLE_MS
     }
     pub(super) fn rest_if_idle(&mut self, now: Moment) {
-        let is_flushed = self.flushed_end_offset == self.log_end_offset && !self.flush_in_flight;
-        if !is_flushed || !self.is_idle(now) || self.maintenance_in_flight || self.truncating_to.is_some() {
+        if !self.is_flushed() || !self.is_idle(now) || self.maintenance_in_flight || self.truncating_to.is_some() {
             return;
         }
         self.tail.shrink();

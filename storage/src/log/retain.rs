@@ -98,7 +98,7 @@ impl Log {
         let age_ms = active.begun.filter(|_| active.in_use).map_or(0, |begun| begun.age_ms(now_ms));
         let is_old = age_ms > self.config.segment_ms;
         let is_over = active.newest_ms().is_some_and(|newest| self.is_expired(newest));
-        let is_quiet = self.flushed_end_offset == self.log_end_offset && !self.flush_in_flight;
+        let is_quiet = self.is_flushed();
         let may_go = is_over && self.retention.limit_offset >= self.log_end_offset;
         let may_roll = active.bytes > 0 && is_quiet && self.truncating_to.is_none();
         if may_roll && ((is_old && !self.is_sealing_late()) || may_go) {

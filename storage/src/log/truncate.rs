@@ -248,8 +248,7 @@ impl Log {
         if self.offline.is_some() {
             return Err(TruncateError::Offline);
         }
-        let is_flushed = self.flushed_end_offset == self.log_end_offset && !self.flush_in_flight;
-        if !is_flushed || self.maintenance_in_flight || self.truncating_to.is_some() {
+        if !self.is_flushed() || self.maintenance_in_flight || self.truncating_to.is_some() {
             return Err(TruncateError::Busy);
         }
         if to_offset >= self.log_end_offset {

@@ -3,7 +3,8 @@
 
 use super::rig::{CycleDone, Rig, producer_batch};
 use crate::disk::{SimDisk, SimDiskOptions, sim_block_on};
-use crate::log::{InjectedFaults, LogConfig};
+use crate::flush_cycle::{self, Written};
+use crate::log::{FLUSHES_IN_FLIGHT_MAX, InjectedFaults, LogConfig};
 use futures_util::future::join;
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
@@ -36,6 +37,12 @@ enum Op {
         seed: u64,
         events: u8,
         journalled: bool,
+    },
+    /// Several writes wait for their flushes. Then the power fails after the first `flushed` of them, or all are flushed.
+    Overlap {
+        sizes: Vec<u16>,
+        flushed: usize,
+        crash: Option<u64>,
     },
     Kill {
         seed: u64,
@@ -73,6 +80,8 @@ fn op() -> impl Strategy<Value = Op> {
         2 => (any::<u64>(), 0..12_u8, any::<bool>())
             .prop_map(|(seed, events, journalled)| Op::CrashAmid { seed, events, journalled }),
         1 => any::<u64>().prop_map(|seed| Op::Kill { seed }),
+        2 => (prop::collection::vec(70..1200_u16, 2..20), 0..3_usize, any::<Option<u64>>())
+            .prop_map(|(sizes, flushed, crash)| Op::Overlap { sizes, flushed, crash }),
         1 => Just(Op::Reopen),
         1 => (0..=100_u8).prop_map(|percent| Op::Trim { percent }),
         1 => (0..=100_u8).prop_map(|percent| Op::Truncate { percent }),
@@ -124,6 +133,16 @@ impl Rig {
             }
         };
         join(flushing, maintaining)
+    }
+    /// Appends batches, and writes each one without a flush if the log allows that.
+    fn write_each(&mut self, sizes: &[u16], fill: u8) -> Vec<Written> {
+        let now_ms = self.now_ms;
+        let write = |bytes: &u16| {
+            self.append_some(1, *bytes, 2, fill);
+            let plan = self.log().flush_plan(now_ms)?;
+            Some(sim_block_on(&self.sim, flush_cycle::write(vec![plan], None)))
+        };
+        sizes.iter().filter_map(write).collect()
     }
     fn truncate_amid(&mut self, percent: u8, crash: Option<(u64, u8)>) {
         self.flush_all();
@@ -185,6 +204,13 @@ impl Rig {
                 let sim = self.sim.clone();
                 run_events(&sim, work, events);
                 self.crash(seed);
+            }
+            Op::Overlap { sizes, flushed, crash } => {
+                let barrier = self.barrier.clone().expect("the log is open");
+                for written in self.write_each(&sizes, fill).into_iter().take(crash.map_or(usize::MAX, |_| flushed)) {
+                    self.apply_cycle((sim_block_on(&self.sim, written.flush(&barrier)), None));
+                }
+                crash.into_iter().for_each(|seed| self.crash(seed));
             }
             Op::Kill { seed } => self.kill(seed),
             Op::Reopen => {
@@ -255,6 +281,37 @@ proptest! {
     ) {
         run(seed, SimDiskOptions { sector_bytes, barrier_holds, ..SimDiskOptions::default() }, config(retention_bytes), ops);
     }
+}
+
+#[test]
+fn recovery_ends_the_log_at_the_first_gap_among_unflushed_writes() {
+    let mut gaps = 0;
+    for seed in 0..100 {
+        let mut rig = Rig::new(seed, LogConfig::default());
+        rig.append_some(1, 100, 0, 1);
+        rig.flush_all();
+        assert_eq!(rig.write_each(&[3000; 20], 2).len(), FLUSHES_IN_FLIGHT_MAX);
+        rig.crash(seed);
+        gaps += u32::from(rig.report.cut_bytes > 2 * 3000);
+        // This batch ends where an old one began: if that one were left, it would continue the log.
+        rig.append_some(1, 3000, 2, 3);
+        rig.flush_all();
+        rig.crash(seed);
+    }
+    assert!(gaps > 10, "only {gaps} crashes kept a later write without an earlier one");
+}
+
+#[test]
+fn a_write_waits_until_the_last_one_has_completed() {
+    let mut rig = Rig::new(1, LogConfig::default());
+    rig.append_some(1, 100, 0, 1);
+    rig.flush_all();
+    rig.append_some(1, 100, 0, 2);
+    let first = rig.log().flush_plan(1).expect("a batch is new");
+    rig.append_some(1, 100, 0, 3);
+    assert!(rig.log().flush_plan(1).is_none(), "both writes have the same block");
+    sim_block_on(&rig.sim, flush_cycle::write(vec![first], None));
+    assert!(rig.log().flush_plan(1).is_some());
 }
 
 /// Recovery scans twice if a producer snapshot lies beyond the log's end. The second scan once missed the last segment.
