@@ -9,12 +9,13 @@
 use super::fsync::{self, FsyncCovers};
 use super::reactor::{DmaFile, GlommioError, OpenOptions, executor, spawn_local};
 use super::{BLOCK_BYTES, DiskError, DiskErrorReason, IoBuffer, OpenMode, trust};
+use futures_util::future::LocalBoxFuture;
+use std::any::Any;
 use std::cell::{Cell, RefCell};
 use std::future::{Future, poll_fn};
 use std::os::fd::{AsRawFd, RawFd};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Poll, Waker};
 
@@ -235,11 +236,12 @@ thread_local! {
 
 /// Runs `operation` to its end, even if the returned future is dropped.
 pub(super) async fn detached<T: 'static>(operation: impl Future<Output = T> + 'static) -> T {
-    // Boxed, so that the executor's code for a task is not compiled again for each operation.
-    detached_box(Box::pin(operation)).await
+    // The types are erased, so that the executor's code for a task is compiled once, and not for each operation.
+    let outcome = detach(Box::pin(async move { Box::new(operation.await) as Box<dyn Any> })).await;
+    *outcome.expect("a detached task is never cancelled").downcast().expect("the operation returns this type")
 }
 
-async fn detached_box<T: 'static>(operation: Pin<Box<dyn Future<Output = T>>>) -> T {
+fn detach(operation: LocalBoxFuture<'static, Box<dyn Any>>) -> impl Future<Output = Option<Box<dyn Any>>> {
     IN_FLIGHT.set(IN_FLIGHT.get() + 1);
     let task = spawn_local(async move {
         let outcome = operation.await;
@@ -252,7 +254,7 @@ async fn detached_box<T: 'static>(operation: Pin<Box<dyn Future<Output = T>>>) -
         }
         outcome
     });
-    task.detach().await.expect("a detached task is never cancelled")
+    task.detach()
 }
 
 /// Waits until every detached operation of this thread has ended.
@@ -281,5 +283,7 @@ pub(super) async fn flush_failed() -> String {
 
 /// Runs a system call that the ring does not offer, on the executor's pool.
 pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    executor().spawn_blocking(work).await
+    // The types are erased for the same reason as in `detached`.
+    let work: Box<dyn FnOnce() -> Box<dyn Any + Send> + Send> = Box::new(move || Box::new(work()));
+    *executor().spawn_blocking(work).await.downcast().expect("the work returns this type")
 }
