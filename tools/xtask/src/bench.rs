@@ -90,7 +90,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     if options.no_store {
         return Ok(());
     }
-    results::append("bench", json!({ "bench": name, "result": result }))
+    results::store("bench", json!({ "bench": name, "result": result }))
 }
 
 /// Runs all rounds. Returns them with the median of every numeric figure.

@@ -94,7 +94,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         return Ok(());
     }
     let (how, retry_backoff_ms) = (options.how, options.retry_backoff_ms);
-    results::append(
+    results::store(
         "failover",
         json!({ "bench": "failover", "how": how, "retry_backoff_ms": retry_backoff_ms, "gaps": summary, "rounds": rounds }),
     )

@@ -1,10 +1,9 @@
-//! Stores results of benchmarks: one line of JSON for each run, in bench-results/.
+//! Stores results of benchmarks: one line of JSON for each command, in bench-results/.
 //!
 //! Invariants: each line names the commit that was measured. Nothing is stored from a tree with uncommitted changes.
 //! Not here: measuring.
 
-use std::fs::{self, File};
-use std::io::Write;
+use std::fs;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
@@ -24,17 +23,17 @@ pub(crate) fn require_clean_tree() -> Result<()> {
     Ok(())
 }
 
-/// Stores a result as [`append`] does. If the tree has uncommitted changes, prints that the result is not stored.
-pub(crate) fn append_if_clean(file: &str, what: Value) -> Result<()> {
+/// Stores a result as [`store`] does. If the tree has uncommitted changes, prints that the result is not stored.
+pub(crate) fn store_if_clean(file: &str, what: Value) -> Result<()> {
     if tree_is_clean()? {
-        return append(file, what);
+        return store(file, what);
     }
     println!("not kept: the tree has changes");
     Ok(())
 }
 
-/// Appends a result to `bench-results/<file>.jsonl`.
-pub(crate) fn append(file: &str, what: Value) -> Result<()> {
+/// Stores a result in `bench-results/<file>.jsonl`, in place of the last one of the same command.
+pub(crate) fn store(file: &str, what: Value) -> Result<()> {
     require_clean_tree()?;
     let mut line = json!({
         "commit": output(&mut command("git", ["rev-parse", "HEAD"]))?.trim(),
@@ -46,11 +45,30 @@ pub(crate) fn append(file: &str, what: Value) -> Result<()> {
     let folder = workspace::root().join("bench-results");
     fs::create_dir_all(&folder)?;
     let path = folder.join(format!("{file}.jsonl"));
-    let mut results =
-        File::options().create(true).append(true).open(&path).with_context(|| path.display().to_string())?;
-    writeln!(results, "{line}").with_context(|| path.display().to_string())?;
+    let stored = if path.exists() { fs::read_to_string(&path)? } else { String::new() };
+    fs::write(&path, replace(&stored, &line)?).with_context(|| path.display().to_string())?;
     println!("kept in bench-results/{file}.jsonl");
     Ok(())
+}
+
+/// The `stored` lines without those of the same command as `new`, and then `new`.
+fn replace(stored: &str, new: &Value) -> Result<String> {
+    let mut lines = String::new();
+    for line in stored.lines() {
+        if command_of(serde_json::from_str(line)?) != command_of(new.clone()) {
+            lines += &format!("{line}\n");
+        }
+    }
+    Ok(format!("{lines}{new}\n"))
+}
+
+/// What a result says about its command: without figures, without the number and length of rounds, and without options
+/// that were not set.
+fn command_of(result: Value) -> Value {
+    const IGNORED: [&str; 9] = ["commit", "date", "machine", "result", "ratios", "gaps", "rounds", "warm", "seconds"];
+    let Value::Object(fields) = result else { return result };
+    let counts = |(name, value): &(String, Value)| !IGNORED.contains(&&**name) && !value.is_null() && *value != false;
+    fields.into_iter().filter(counts).map(|(name, value)| (name, command_of(value))).collect()
 }
 
 /// Describes the machine, so that results can be compared: processor, cores, memory, kernel, file system.
@@ -68,4 +86,17 @@ fn machine() -> Result<Value> {
         "kernel": output(&mut command("uname", ["-r"]))?.trim(),
         "file_system": file_system.trim(),
     }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_result_replaces_only_that_of_the_same_command() {
+        let old = json!({ "commit": "a", "options": { "load": "closed", "rounds": 3 }, "ratios": [1] });
+        let other = json!({ "commit": "a", "options": { "load": "java", "rounds": 3 }, "ratios": [2] });
+        let new = json!({ "commit": "b", "options": { "load": "closed", "rounds": 4, "disk": null }, "ratios": [3] });
+        assert_eq!(replace(&format!("{old}\n{other}\n"), &new).unwrap(), format!("{other}\n{new}\n"));
+    }
 }

@@ -165,7 +165,7 @@ pub(crate) fn compaction(options: &CompactionOptions) -> Result<()> {
     let mut test = black_box("compaction::large")?;
     let (succeeded, lines) = watched(test.env("CHRONIK_COMPACTION_GIGABYTES", options.gigabytes.to_string()))?;
     if let Some(figures) = lines.iter().rfind(|line| line.starts_with('{')) {
-        results::append_if_clean("bench", serde_json::from_str(figures)?)?;
+        results::store_if_clean("bench", serde_json::from_str(figures)?)?;
     }
     ensure!(succeeded, "the test failed");
     Ok(())

@@ -117,7 +117,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     let ratios = ratio::of(&rows[0], &rows[1]);
     print_ratios(baseline, chronik, options.rounds, &ratios);
     let result = json!({ "bench": "versus", "peer": baseline, "options": options, "ratios": ratios, "rounds": rows });
-    if options.no_store { Ok(()) } else { results::append_if_clean("versus", result) }
+    if options.no_store { Ok(()) } else { results::store_if_clean("versus", result) }
 }
 
 /// Starts the brokers of both sides.
