@@ -12,8 +12,8 @@ use crate::log::maintenance::StepError;
 use crate::log::replace::temporary_path;
 use crate::log::segment::Segment;
 
-/// Size of one write.
-const WRITE_BYTES: usize = 1 << 20;
+/// Size of one write. A producer's write may have to wait for one.
+const WRITE_BYTES: usize = 128 << 10;
 
 pub(super) struct Output {
     file: File,

@@ -8,13 +8,15 @@ use super::{CompactError, Source};
 use crate::batch::{BatchHeader, HEADER_BYTES};
 use crate::disk::{BLOCK_BYTES, File};
 
-/// Size of one read, unless a single batch is larger.
-const PIECE_BYTES: usize = 1 << 20;
+/// Size of one read. A producer's write may have to wait for one.
+const PIECE_BYTES: usize = 128 << 10;
 
 /// Reads the pieces of one segment in order.
 pub(super) struct Pieces {
     file: File,
     position: u64,
+    /// The bytes from `position` on that were read already.
+    unused: Vec<u8>,
     expected: i64,
     /// The batches end here or earlier: an earlier release may have left zeros after them.
     end: u64,
@@ -25,34 +27,33 @@ impl Pieces {
     pub(super) async fn of(source: &Source) -> Result<Pieces, CompactError> {
         let Source { file, bytes, end_offset, .. } = source;
         let (expected, file) = (file.base_offset.get(), file.open().await?);
-        Ok(Pieces { file, position: 0, expected, end: *bytes, end_offset: *end_offset })
+        Ok(Pieces { file, position: 0, unused: Vec::new(), expected, end: *bytes, end_offset: *end_offset })
     }
 
     /// The next whole batches; `None`: there are no more.
     pub(super) async fn next(&mut self) -> Result<Option<Vec<u8>>, CompactError> {
-        let mut wanted = PIECE_BYTES as u64;
         while self.expected < self.end_offset {
-            let start = self.position - self.position % BLOCK_BYTES as u64;
-            let end = self.end.min(start + wanted);
-            let read = self.file.read_at(start, ((end - start) as usize).next_multiple_of(BLOCK_BYTES)).await?;
-            let piece = read.get((self.position - start) as usize..(end - start) as usize);
-            let piece = piece.ok_or_else(|| self.corrupt("the file is shorter than it was"))?;
-            let (bytes, next_bytes) = self.whole_batches(piece)?;
-            if bytes > 0 {
-                self.position += bytes as u64;
-                return Ok(Some(piece[..bytes].to_vec()));
-            }
-            if end == self.end {
+            let start = self.position + self.unused.len() as u64;
+            if start == self.end {
                 return Err(self.corrupt(format!("it ends at offset {}, before {}", self.expected, self.end_offset)));
             }
-            wanted = (next_bytes + BLOCK_BYTES) as u64;
+            let wanted = PIECE_BYTES.min((self.end - start) as usize);
+            let read = self.file.read_at(start, wanted.next_multiple_of(BLOCK_BYTES)).await?;
+            let read = read.get(..wanted).ok_or_else(|| self.corrupt("the file is shorter than it was"))?;
+            self.unused.extend_from_slice(read);
+            let bytes = self.whole_batches()?;
+            if bytes > 0 {
+                self.position += bytes as u64;
+                let rest = self.unused.split_off(bytes);
+                return Ok(Some(std::mem::replace(&mut self.unused, rest)));
+            }
         }
         Ok(None)
     }
 
-    /// The size of all whole batches at the beginning of `piece`, and the size of the incomplete one that follows.
-    fn whole_batches(&mut self, piece: &[u8]) -> Result<(usize, usize), CompactError> {
-        let mut bytes = 0;
+    /// The size of all whole batches at the beginning of `unused`.
+    fn whole_batches(&mut self) -> Result<usize, CompactError> {
+        let (piece, mut bytes) = (&self.unused, 0);
         while self.expected < self.end_offset && piece.len() - bytes >= HEADER_BYTES {
             let header = BatchHeader::parse(&piece[bytes..]).map_err(|error| self.corrupt(error))?;
             if header.base_offset != self.expected || header.last_offset_delta < 0 {
@@ -60,12 +61,12 @@ impl Pieces {
                 return Err(self.corrupt(format!("a batch at offset {found}, {expected} comes next")));
             }
             if header.batch_bytes > piece.len() - bytes {
-                return Ok((bytes, header.batch_bytes));
+                break;
             }
             bytes += header.batch_bytes;
             self.expected = header.end_offset();
         }
-        Ok((bytes, PIECE_BYTES))
+        Ok(bytes)
     }
 
     pub(super) fn corrupt(&self, reason: impl ToString) -> CompactError {
