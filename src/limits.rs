@@ -156,6 +156,21 @@ pub(crate) const READ_CACHE_BYTES_PER_SHARD: usize = 64 << 20;
 /// Reads ahead of consumers that a shard may have in flight, of up to 4 MiB each: together half of the cache.
 pub(crate) const READS_AHEAD_MAX: usize = 8;
 
+/// A shard counts as having producers for this long after a flush cycle has begun, ms. Its readers then give way.
+pub(crate) const PRODUCERS_RECENT_MS: u64 = 250;
+
+/// Shortest time for which readers work before they give way to producers, us.
+pub(crate) const READER_SLICE_US: u64 = 100;
+
+/// Longest time for which readers wait for a flush cycle, us.
+pub(crate) const READER_PAUSE_US_MAX: u64 = 1_000;
+
+/// Bytes of a large response that are sent at once while the shard has producers.
+pub(crate) const RESPONSE_PIECE_BYTES: usize = 128 << 10;
+
+/// Longest time for which a leader waits for the acknowledgement of old records before it reads more of them, ms.
+pub(crate) const CATCH_UP_ACK_MS_MAX: u64 = 20;
+
 /// Caches shrink to a quarter while less than this fraction (1/16) of the memory is free.
 pub(crate) const SHORT_OF_MEMORY_PART: u64 = 16;
 

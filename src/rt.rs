@@ -126,6 +126,16 @@ impl Rt {
         }
     }
 
+    /// Lets the executor submit I/O and collect its completions, and lets the tasks that waited for them run.
+    pub(crate) async fn poll_io(&self) {
+        // The executor polls only when no task is runnable, so a yield is not enough.
+        const SHORTEST: Duration = Duration::from_micros(1);
+        match self {
+            Rt::Ring => ring::timer::sleep(SHORTEST).await,
+            Rt::Sim(sim) => sim.sleep(SHORTEST).await,
+        }
+    }
+
     /// Lets other tasks run if this task has used up its time slice. Does nothing until the preempt timer has fired.
     pub(crate) async fn yield_if_needed(&self) {
         match self {

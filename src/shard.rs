@@ -27,6 +27,7 @@ mod journal;
 mod lead;
 pub(crate) mod offsets;
 pub(crate) mod placement;
+mod priority;
 pub(crate) mod produce;
 mod replica;
 pub(crate) mod serve;
@@ -116,8 +117,7 @@ pub struct Shard {
     /// Beats when a follower on another broker has deleted records.
     pub(crate) log_starts_moved: Pulse,
     housekeeping: housekeeping::Housekeeping,
-    /// The number of read-aheads for consumers that are in progress.
-    pub(crate) reading_ahead: Cell<usize>,
+    readers: priority::Readers,
     /// The list of partitions in the metrics is outdated.
     pub(crate) partitions_changed: Cell<bool>,
     pub(crate) coordinators: coordinator::Coordinators,
@@ -226,7 +226,7 @@ impl Shard {
             deletions: Default::default(),
             log_starts_moved: Pulse::default(),
             housekeeping: Default::default(),
-            reading_ahead: Cell::new(0),
+            readers: priority::Readers::new(),
             partitions_changed: Cell::new(false),
             coordinators: Default::default(),
             waiting_is_over: Flag::default(),
@@ -282,7 +282,10 @@ impl Shard {
     /// `total_bytes`. Afterwards they may grow again.
     pub(crate) fn on_memory_left(&self, left_bytes: u64, total_bytes: u64) {
         let is_short = left_bytes < total_bytes / limits::SHORT_OF_MEMORY_PART;
-        self.read_cache.resize(if is_short { self.memory.read_cache / 4 } else { self.memory.read_cache });
+        // Requests and responses may take half of the memory at any moment, so only what is free beyond that is spare.
+        let spare_bytes = left_bytes.checked_signed_diff(total_bytes / 2).unwrap_or(i64::MAX) / self.shards as i64;
+        let bytes_max = if is_short { self.memory.read_cache / 4 } else { self.memory.read_cache };
+        self.read_cache.resize(bytes_max, spare_bytes as isize);
         let state = &mut *self.state.borrow_mut();
         state.tails.shrink_if(is_short, &mut state.partitions);
     }

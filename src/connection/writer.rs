@@ -85,13 +85,25 @@ impl Batch {
         }
     }
 
-    /// Writes the responses, and releases their memory.
+    /// Writes the responses, and releases their memory. Sending megabytes takes milliseconds, so producers get their
+    /// turn in between.
     async fn write(&mut self, broker: &Broker, connection: &Connection, write: &mut WriteHalf) -> io::Result<()> {
-        let slices: SmallVec<[&[u8]; 8]> = self.frames.iter().map(|bytes| &bytes[..]).collect();
-        if self.bytes > 0 {
-            write.write_all_vectored(&slices).await?;
+        let is_gentle = self.bytes > limits::RESPONSE_BYTES_PER_WRITE && broker.shard.has_producers();
+        let piece_bytes = if is_gentle { limits::RESPONSE_PIECE_BYTES } else { usize::MAX };
+        let (mut piece, mut bytes) = (SmallVec::<[&[u8]; 8]>::new(), 0);
+        for slice in self.frames.iter().flat_map(|frame| frame.chunks(piece_bytes)) {
+            if bytes >= piece_bytes {
+                write.write_all_vectored(&std::mem::take(&mut piece)).await?;
+                bytes = 0;
+                broker.shard.give_way().await;
+            }
+            piece.push(slice);
+            bytes += slice.len();
         }
-        drop(slices);
+        if bytes > 0 {
+            write.write_all_vectored(&piece).await?;
+        }
+        drop(piece);
         broker.metrics.bytes_out(std::mem::take(&mut self.bytes));
         connection.responses.on_written(self.held.len());
         connection.on_progress(&broker.rt);

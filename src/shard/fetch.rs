@@ -8,9 +8,10 @@
 use std::rc::Rc;
 
 use storage::batch::has_no_record;
-use storage::log::{ReadAhead, ReadError, ReadPlan};
+use storage::log::{ReadError, ReadPlan};
 
 use crate::injected::InjectedFaults;
+use crate::limits;
 use crate::local::Pass;
 use crate::message::{FetchError, FetchOrder, FetchOutcome, FetchPart, Fetched};
 use crate::model::LeaderEpoch;
@@ -29,6 +30,9 @@ impl Shard {
         let mut bytes_left = order.bytes_max;
         let mut first = order.first_batch_always;
         for part in order.parts {
+            if order.bytes_max - bytes_left > limits::RESPONSE_BYTES_PER_WRITE && self.has_producers() {
+                self.give_way().await;
+            }
             let outcome = self.fetch_records(part, bytes_left, first).await;
             if let Ok(fetched) = &outcome {
                 bytes_left = bytes_left.saturating_sub(fetched.records.len());
@@ -72,7 +76,7 @@ impl Shard {
                 diverging: Some((epoch, end_offset)),
             }),
             Planned::Read { plan, at_work, high_watermark, log_start_offset } => {
-                let done = plan.execute().await;
+                let done = self.read(plan).await;
                 drop(at_work);
                 let done = done.map_err(|error| {
                     if let ReadError::Disk(_) = error {
@@ -93,20 +97,6 @@ impl Shard {
                 Ok(Fetched { high_watermark, log_start_offset, records, next_offset, diverging: None })
             }
         }
-    }
-
-    /// Reads the data that the consumer will request next, while it processes what it got. Does nothing if too many
-    /// such reads are under way.
-    pub(super) fn read_ahead(self: &Rc<Self>, ahead: ReadAhead) {
-        if self.reading_ahead.get() >= self.memory.reads_ahead {
-            return;
-        }
-        self.reading_ahead.set(self.reading_ahead.get() + 1);
-        let shard = self.clone();
-        self.rt.spawn(async move {
-            ahead.execute().await;
-            shard.reading_ahead.set(shard.reading_ahead.get() - 1);
-        });
     }
 }
 

@@ -71,6 +71,10 @@ pub(crate) struct Dirty {
 }
 
 impl Dirty {
+    pub(super) fn is_empty(&self) -> bool {
+        self.logs.is_empty()
+    }
+
     /// Adds a log that has something to flush. `is_dirty` says whether the list has the log already.
     pub(super) fn add(&mut self, id: PartitionId, is_dirty: &mut bool) {
         if !std::mem::replace(is_dirty, true) {
@@ -101,7 +105,7 @@ pub(crate) async fn run(shard: Rc<Shard>) {
     loop {
         let (cycle, plans, entry) = shard.plan_cycle();
         if cycle.logs() == 0 {
-            if shard.stopping.get() && shard.state.borrow().dirty.logs.is_empty() {
+            if shard.stopping.get() && shard.state.borrow().dirty.is_empty() {
                 shard.flusher.over.notify();
                 return;
             }

@@ -23,6 +23,7 @@ use crate::rt::{Monotonic, Rt};
 pub(crate) struct FlushCycles {
     /// When the flush cycle in flight began.
     in_flight: Cell<Option<Monotonic>>,
+    last_begun: Cell<Option<Monotonic>>,
     ended: Pulse,
     /// Produces that have arrived since the last flush cycle ended.
     come: Cell<usize>,
@@ -32,6 +33,11 @@ pub(crate) struct FlushCycles {
 impl FlushCycles {
     pub(crate) fn begin(&self, now: Monotonic) {
         self.in_flight.set(Some(now));
+        self.last_begun.set(Some(now));
+    }
+
+    pub(crate) fn last_begun(&self) -> Option<Monotonic> {
+        self.last_begun.get()
     }
 
     /// When the flush cycle in flight began; `None`: there is none.

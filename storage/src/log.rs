@@ -67,7 +67,7 @@ pub use flush::{FLUSHES_IN_FLIGHT_MAX, FlushPlan, LogOutcome};
 pub use journalled::JournalShare;
 pub use maintenance::{MaintenanceDone, MaintenanceError, MaintenancePlan};
 pub use open::{KnownPoints, OpenError, Opened, RecoveryReport};
-pub use read::{ReadDone, ReadError, ReadPlan};
+pub use read::{Pause, ReadDone, ReadError, ReadPlan};
 pub use read_disk::ReadAhead;
 pub use replace::Replacement;
 pub use times::{FoundOffset, TimePlan};

@@ -32,6 +32,8 @@ pub(crate) struct FollowerStream {
     pub(super) behind: Notify,
     /// Wakes the reader of session requests: the waiting answers were sent, or the stream has ended.
     pub(super) answered: Notify,
+    /// Wakes the task that reads from the disk, while it waits in [`FollowerStream::acknowledged`].
+    acked: Notify,
     pub(super) is_over: Cell<bool>,
     /// The shard's notification that offsets have moved. They are sent with the next data, or alone a little later.
     offsets_moved: Rc<Notify>,
@@ -93,6 +95,8 @@ pub(super) struct Position {
     is_ready: bool,
     is_quiet: bool,
     pub(super) is_reading: bool,
+    /// The leader's log end offset at the last read from the disk.
+    pub(super) log_end_at_read: Option<i64>,
 }
 
 impl FollowerStream {
@@ -112,6 +116,7 @@ impl FollowerStream {
             news: Notify::default(),
             behind: Notify::default(),
             answered: Notify::default(),
+            acked: Notify::default(),
             is_over: Cell::new(false),
             offsets_moved,
         }
@@ -166,7 +171,10 @@ impl FollowerStream {
         if let Some(place) = begin {
             // The follower must get the high watermark, even if there is nothing else to send.
             let (is_ready, is_quiet, is_reading) = (true, true, false);
-            state.open.insert(id, Position { place, sent: VecDeque::new(), is_ready, is_quiet, is_reading });
+            state.open.insert(
+                id,
+                Position { place, sent: VecDeque::new(), is_ready, is_quiet, is_reading, log_end_at_read: None },
+            );
             state.ready.push_back(id);
             state.quiet.push(id);
         }
@@ -181,8 +189,20 @@ impl FollowerStream {
         let bytes = position.on_ack(flushed_end_offset);
         let was_full = state.under_way >= self.window.stream_bytes;
         state.under_way -= bytes;
+        self.acked.notify();
         if is_behind && state.make_ready(id) || was_full {
             self.news.notify();
+        }
+    }
+
+    /// Waits until the follower has acknowledged the records below `end_offset`. If the session ends meanwhile, this
+    /// may not return.
+    pub(super) async fn acknowledged(&self, id: PartitionId, session: u32, end_offset: i64) {
+        let is_under_way = |position: &mut Position| {
+            position.place.next_offset < end_offset || position.sent.front().is_some_and(|(end, _)| *end <= end_offset)
+        };
+        while self.state.borrow_mut().at(id, session).is_some_and(is_under_way) {
+            self.acked.notified().await;
         }
     }
 

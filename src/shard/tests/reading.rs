@@ -25,5 +25,5 @@ fn a_consumer_of_a_backlog_waits_for_the_disk_only_at_the_start() {
     let before_ns = rig.now_ns();
     rig.fetch(0, BATCHES - 20, 1 << 20);
     assert_eq!(rig.now_ns(), before_ns, "the tail is in memory");
-    assert_eq!(rig.shard.reading_ahead.get(), 0);
+    assert_eq!(rig.shard.readers.ahead(), 0);
 }

@@ -10,17 +10,20 @@
 //! then never again. A page that was read ahead and not used yet survives one eviction: otherwise, consumers that read
 //! in turn would evict each other's next pages.
 
+mod growth;
+
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::rc::Rc;
 use std::task::{Poll, Waker};
 
-use hashbrown::HashMap;
+use hashbrown::{HashMap, HashSet};
 
 use super::file::SegmentFile;
 use super::sparse::SparseIndex;
 use crate::disk::{BLOCK_BYTES, DiskError, IoBuffer};
+use growth::Growth;
 
 /// Size of a page. A page is read as a whole.
 pub(super) const PAGE_BYTES: u64 = 256 << 10;
@@ -38,17 +41,22 @@ pub struct ReadCache {
 
 /// (key of the file, index of the page).
 type PageId = (u64, u64);
+type PageSet = HashSet<PageId, foldhash::fast::FixedState>;
 
+#[derive(Default)]
 struct State {
     indexes: VecDeque<(u64, Rc<SparseIndex>)>,
     /// Handles of sealed segments, oldest first.
     open: VecDeque<Rc<SegmentFile>>,
+    /// The size without `growth`.
     bytes_max: usize,
+    growth: Growth,
     bytes: usize,
     /// Bytes that were read ahead, or are being read ahead, and are not used yet.
     ahead_bytes: usize,
     pages: HashMap<PageId, Entry, foldhash::fast::FixedState>,
     order: VecDeque<PageId>,
+    in_order: PageSet,
 }
 
 enum Entry {
@@ -99,16 +107,20 @@ impl Page {
 impl ReadCache {
     /// A cache of at most `bytes_max` bytes.
     pub fn new(bytes_max: usize) -> ReadCache {
-        let (pages, order) = (HashMap::default(), VecDeque::new());
-        let (indexes, open) = (VecDeque::new(), VecDeque::new());
-        let state = State { indexes, open, bytes_max, bytes: 0, ahead_bytes: 0, pages, order };
-        ReadCache { state: Rc::new(RefCell::new(state)) }
+        ReadCache { state: Rc::new(RefCell::new(State { bytes_max, ..State::default() })) }
     }
-    /// Keeps at most `bytes_max` bytes from now on.
-    pub fn resize(&self, bytes_max: usize) {
+    /// Sets the size to `bytes_max`, plus what the cache has grown by for pages that are read again and again. It may
+    /// grow by `spare_bytes` more; if negative, it gives that much back. Call this regularly: without readers, the
+    /// cache shrinks a little each time.
+    pub fn resize(&self, bytes_max: usize, spare_bytes: isize) {
         let state = &mut *self.state.borrow_mut();
         state.bytes_max = bytes_max;
+        state.growth.limit(spare_bytes);
         state.shrink();
+    }
+    /// Bytes by which the cache has grown beyond its size.
+    pub fn grown_bytes(&self) -> usize {
+        self.state.borrow().growth.bytes()
     }
     /// Bytes that the cache holds now.
     pub fn bytes(&self) -> usize {
@@ -197,6 +209,7 @@ impl State {
     /// Returns the page if the cache has it with at least `wanted` stable bytes. If another task is reading the page,
     /// `waker` is woken at the end of that read.
     fn find(&mut self, id: PageId, wanted: usize, used: Use, waker: &Waker) -> Poll<Option<Page>> {
+        self.growth.on_use();
         match self.pages.get_mut(&id) {
             Some(Entry::Loading(waiting)) => {
                 waiting.push(waker.clone());
@@ -226,7 +239,7 @@ impl State {
         }
     }
     fn shrink(&mut self) {
-        while self.bytes > self.bytes_max
+        while self.bytes > self.bytes_max + self.growth.bytes()
             && let Some(id) = self.order.pop_front()
         {
             match self.pages.get_mut(&id) {
@@ -234,7 +247,11 @@ impl State {
                     *used = Use::Spared;
                     self.order.push_back(id);
                 }
-                Some(_) | None => self.remove(id),
+                Some(_) | None => {
+                    self.in_order.remove(&id);
+                    self.growth.on_evicted(id);
+                    self.remove(id);
+                }
             }
         }
     }
@@ -251,6 +268,7 @@ impl Loading<'_> {
     fn begin(cache: &ReadCache, id: PageId, used: Use) -> Loading<'_> {
         let mut state = cache.state.borrow_mut();
         state.remove(id);
+        state.growth.on_miss(id);
         state.pages.insert(id, Entry::Loading(Vec::new()));
         if used != Use::Used {
             state.ahead_bytes += PAGE_BYTES as usize;
@@ -264,7 +282,7 @@ impl Loading<'_> {
             state.ahead_bytes += page.buffer.len();
         }
         let before = state.pages.insert(self.id, Entry::Ready(page, self.used));
-        if !state.order.contains(&self.id) {
+        if state.in_order.insert(self.id) {
             state.order.push_back(self.id);
         }
         state.shrink();
@@ -335,6 +353,27 @@ mod tests {
         }
         assert!((1..4).all(|index| !is_there(&cache, &slow, index)), "its reader never came");
         assert!(cache.state.borrow().ahead_bytes == 0);
+    }
+
+    #[test]
+    fn the_cache_grows_for_pages_that_are_read_again_and_gives_memory_back() {
+        const PAGE: usize = PAGE_BYTES as usize;
+        let (sim, cache, [file, _]) = rig();
+        let misses = || {
+            let is_miss = |index: &u64| {
+                let was_there = cache.holds(&file, *index);
+                sim_block_on(&sim, cache.page(&file, *index)).expect("read");
+                !was_there
+            };
+            (0..PAGES).filter(is_miss).count()
+        };
+        cache.resize(8 * PAGE, 1 << 30);
+        assert_eq!((misses(), cache.bytes()), (32, 8 * PAGE), "one pass takes no more memory");
+        assert_eq!((misses(), misses(), cache.bytes()), (24, 0, 32 * PAGE));
+        cache.resize(8 * PAGE, -10 * PAGE as isize);
+        assert_eq!(cache.bytes(), 22 * PAGE, "other programs need memory");
+        (0..14).for_each(|_| cache.resize(8 * PAGE, 1 << 30));
+        assert_eq!(cache.bytes(), 8 * PAGE, "the readers are gone");
     }
 
     #[test]

@@ -9,6 +9,7 @@ use std::cell::Cell;
 use std::path::PathBuf;
 
 use bytes::Bytes;
+use futures_util::future::LocalBoxFuture;
 use smallvec::SmallVec;
 
 use super::Log;
@@ -37,6 +38,9 @@ pub enum ReadError {
     #[error(transparent)]
     Disk(#[from] DiskError),
 }
+
+/// Lets more urgent work run.
+pub type Pause<'a> = &'a dyn Fn() -> LocalBoxFuture<'a, ()>;
 
 /// A read; it owns what it needs.
 pub struct ReadPlan {
@@ -74,9 +78,13 @@ pub(super) struct Cursor {
 impl ReadPlan {
     /// Executes the read. Batches in memory were copied when the plan was made, so such a read returns at once.
     pub async fn execute(self) -> Result<ReadDone, ReadError> {
+        self.execute_gently(None).await
+    }
+    /// With a `pause`, the read calls it often, and asks the disk only for the pages of its next batch.
+    pub async fn execute_gently(self, pause: Option<Pause<'_>>) -> Result<ReadDone, ReadError> {
         match self.kind {
             Kind::Done(done) => Ok(done),
-            Kind::Disk(read) => read.execute().await,
+            Kind::Disk(read) => read.execute(pause).await,
         }
     }
     /// Did the read find everything in memory, so that it returns at once?

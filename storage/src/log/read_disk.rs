@@ -12,7 +12,7 @@ use futures_util::future::{join_all, try_join_all};
 use smallvec::SmallVec;
 
 use super::cache::{PAGE_BYTES, Page, ReadCache, Source};
-use super::read::{Cursor, ReadDone, ReadError};
+use super::read::{Cursor, Pause, ReadDone, ReadError};
 use super::sparse::Place;
 use crate::batch::{self, BatchHeader, CRC_START, HEADER_BYTES};
 use crate::disk::DiskErrorReason;
@@ -20,6 +20,8 @@ use crate::ids::LeaderEpoch;
 
 /// The largest read, except for a single batch that is larger.
 const READ_BYTES_MAX: usize = 8 << 20;
+/// Bytes that a gentle read copies and checks between two pauses: some 20 us of work.
+const PAUSE_EVERY_BYTES: usize = 64 << 10;
 /// The largest read-ahead.
 const READ_AHEAD_BYTES_MAX: u64 = 4 << 20;
 
@@ -74,7 +76,11 @@ impl ReadAhead {
         let is_worth_it = !pages.is_empty() && cache.has_room_ahead();
         is_worth_it.then_some(ReadAhead { cache, source, pages })
     }
-    /// Reads into the cache.
+    /// The same read-ahead, as one for each page.
+    pub fn by_page(self) -> impl Iterator<Item = ReadAhead> {
+        self.pages.clone().map(move |index| ReadAhead { pages: index..index + 1, ..self.clone() })
+    }
+    /// Reads into the cache, all pages at the same time.
     pub async fn execute(self) {
         let pages = self.pages.clone().map(|index| self.cache.read_ahead(&self.source, index));
         join_all(pages).await;
@@ -94,11 +100,11 @@ struct Pages {
 }
 
 impl DiskRead {
-    pub(super) async fn execute(self) -> Result<ReadDone, ReadError> {
+    pub(super) async fn execute(self, pause: Option<Pause<'_>>) -> Result<ReadDone, ReadError> {
         let bytes_max = self.bytes_max.min(READ_BYTES_MAX);
         let mut pages = Pages { first: 0, pages: Vec::new() };
         let (mut position, mut expected) = self.find_start(&mut pages).await?;
-        let mut records = Vec::new();
+        let (mut records, mut paused_at) = (Vec::new(), 0);
         while expected < self.limit_end {
             let header = self.header(&mut pages, position, expected).await?;
             if header.last_offset() >= self.from_offset {
@@ -116,10 +122,16 @@ impl DiskRead {
                 }
                 if records.is_empty() {
                     let wanted = bytes_max.max(header.batch_bytes) as u64;
-                    self.load(&mut pages, position, wanted.min(self.source.end - position)).await?;
+                    if pause.is_none() {
+                        self.load(&mut pages, position, wanted.min(self.source.end - position)).await?;
+                    }
                     records.reserve_exact(wanted.min(self.source.end - position) as usize);
                 }
                 self.take(&mut pages, position, &header, &mut records).await?;
+                if let Some(pause) = pause.filter(|_| records.len() - paused_at >= PAUSE_EVERY_BYTES) {
+                    paused_at = records.len();
+                    pause().await;
+                }
             }
             (position, expected) = (position + header.batch_bytes as u64, header.end_offset());
         }

@@ -1,0 +1,95 @@
+//! Producers come before readers of old records: on the core, and at the disk.
+//!
+//! *Invariants*: on a shard without producers, readers never pause. With producers, readers may work for as long as
+//! they have paused, so they still get about half of the time.
+//! *Why* not glommio's task queues: the executor looks at sockets and the disk only when no task is runnable, or once a
+//! millisecond. A produce needs three such looks, whatever the priority of its tasks.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures_lite::future::or;
+use futures_util::FutureExt;
+use storage::log::{Pause, ReadAhead, ReadDone, ReadError, ReadPlan};
+
+use crate::limits;
+use crate::local::Budget;
+use crate::rt::Monotonic;
+use crate::shard::Shard;
+
+const SLICE: Duration = Duration::from_micros(limits::READER_SLICE_US);
+const PAUSE_MAX: Duration = Duration::from_micros(limits::READER_PAUSE_US_MAX);
+
+/// What all readers of a shard share.
+pub(super) struct Readers {
+    /// Readers work without a pause until then.
+    slice_end: Cell<Monotonic>,
+    /// Number of read-aheads in progress.
+    ahead: Cell<usize>,
+    /// Held while a page is read ahead on a shard with producers: their writes wait behind it at the device.
+    disk: Budget,
+}
+
+impl Readers {
+    pub(super) fn new() -> Readers {
+        Readers { slice_end: Cell::new(Monotonic(0)), ahead: Cell::new(0), disk: Budget::new(1) }
+    }
+
+    #[cfg(test)]
+    pub(super) fn ahead(&self) -> usize {
+        self.ahead.get()
+    }
+}
+
+impl Shard {
+    /// Has this shard flushed records recently, as a leader or as a follower?
+    pub(crate) fn has_producers(&self) -> bool {
+        let recent = Duration::from_millis(limits::PRODUCERS_RECENT_MS);
+        self.cycles.last_begun().is_some_and(|begun| self.rt.now().since(begun) < recent)
+    }
+
+    /// Readers call this between pieces of their work. Once their time slice is over, the shard takes the records that
+    /// have arrived meanwhile, and flushes them.
+    pub(crate) async fn give_way(&self) {
+        let begun = self.rt.now();
+        if begun < self.readers.slice_end.get() {
+            return;
+        }
+        self.rt.poll_io().await;
+        if self.cycles.in_flight_since().is_some() || !self.state.borrow().dirty.is_empty() {
+            or(self.cycles.next_end(), self.rt.sleep(PAUSE_MAX)).await;
+        }
+        let now = self.rt.now();
+        self.readers.slice_end.set(now.after(now.since(begun).clamp(SLICE, PAUSE_MAX)));
+    }
+
+    /// Executes a read for a consumer, or for a follower that is not in sync.
+    pub(super) async fn read(&self, plan: ReadPlan) -> Result<ReadDone, ReadError> {
+        let pause: Pause<'_> = &|| self.give_way().boxed_local();
+        let is_gentle = !plan.is_ready() && self.has_producers();
+        plan.execute_gently(is_gentle.then_some(pause)).await
+    }
+
+    /// Reads the data that a reader will request next, while it processes what it got. Does nothing if too many such
+    /// reads are under way.
+    pub(super) fn read_ahead(self: &Rc<Self>, ahead: ReadAhead) {
+        if self.readers.ahead.get() >= self.memory.reads_ahead {
+            return;
+        }
+        self.readers.ahead.update(|count| count + 1);
+        let shard = self.clone();
+        self.rt.spawn(async move {
+            if shard.has_producers() {
+                for page in ahead.by_page() {
+                    let _only_one = shard.readers.disk.acquire(1).await;
+                    shard.give_way().await;
+                    page.execute().await;
+                }
+            } else {
+                ahead.execute().await;
+            }
+            shard.readers.ahead.update(|count| count - 1);
+        });
+    }
+}

@@ -1,0 +1,61 @@
+//! Lets the read cache grow into spare memory, but only for pages that are read more than once.
+//!
+//! *Why* not always: a single pass over a backlog gains nothing from a larger cache, and touching new memory costs more
+//! CPU than the reads do. So the cache remembers which pages it has evicted, and grows by a page whenever it must read
+//! one of them again (as the ghost lists of ARC do). It ends up as large as the distance between its readers.
+
+use std::collections::VecDeque;
+
+use super::{PAGE_BYTES, PageId, PageSet};
+
+const PAGE: usize = PAGE_BYTES as usize;
+/// Most evicted pages that are remembered: those of 16 GiB, in about 3 MiB.
+const EVICTED_MAX: usize = 1 << 16;
+/// An unused cache gives back this part (1/16) of its growth at each [`Growth::limit`].
+const DECAY_PART: usize = 16;
+
+#[derive(Default)]
+pub(super) struct Growth {
+    bytes: usize,
+    bytes_max: usize,
+    was_used: bool,
+    evicted: PageSet,
+    /// The same pages, oldest first.
+    order: VecDeque<PageId>,
+}
+
+impl Growth {
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// The cache may grow by `spare_bytes` more; if negative, it gives that much back.
+    pub(super) fn limit(&mut self, spare_bytes: isize) {
+        self.bytes_max = self.bytes.saturating_add_signed(spare_bytes).min(EVICTED_MAX * PAGE);
+        self.bytes = self.bytes.min(self.bytes_max);
+        if !std::mem::take(&mut self.was_used) {
+            self.bytes = self.bytes.saturating_sub((self.bytes / DECAY_PART).max(PAGE));
+        }
+    }
+
+    pub(super) fn on_use(&mut self) {
+        self.was_used = true;
+    }
+
+    pub(super) fn on_miss(&mut self, id: PageId) {
+        if self.evicted.contains(&id) {
+            self.bytes = (self.bytes + PAGE).min(self.bytes_max);
+        }
+    }
+
+    pub(super) fn on_evicted(&mut self, id: PageId) {
+        if self.evicted.insert(id) {
+            self.order.push_back(id);
+        }
+        // Even the largest cache would have evicted older pages.
+        let too_old = self.order.len().saturating_sub(self.bytes_max / PAGE);
+        for id in self.order.drain(..too_old) {
+            self.evicted.remove(&id);
+        }
+    }
+}
