@@ -4,7 +4,7 @@
 //! *Invariants*: a frame consists of complete entries. A truncated entry, or one with an invalid number, is refused
 //! with everything after it. The frame's CRC covers everything in it, including the base offsets and leader epochs of
 //! batches, which the batches' own CRCs do not cover.
-//! *Not here*: length and CRC of a frame (`net::peer_frame`), what the entries mean (`partition::replication`).
+//! *Not here*: length and CRC of a frame (`net::peer_frame`), what the entries mean (`model::replication`).
 //! *Why* many entries per frame: one system call and one wake-up cost more than a hundred small entries.
 //! *Why* no messages for flow control: the leader counts the bytes that it has sent and that no ack covers yet, and
 //! pauses when there are too many.

@@ -1,6 +1,6 @@
 //! Checks that docs/compatibility.md lists exactly the APIs that the code serves.
 //!
-//! `UPDATE_TRANSCRIPTS=1 cargo test the_page_lists` updates the list.
+//! `UPDATE_TRANSCRIPTS=1 cargo test the_compatibility_page` updates the list.
 
 use std::fmt::Write;
 use std::path::Path;
