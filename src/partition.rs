@@ -40,10 +40,10 @@ pub(crate) enum Effect {
     },
     /// Retry this fetch: the high watermark, the log start offset or the leadership has changed.
     Wake(FetchTicket),
-    /// Propose this ISR to the controller. [`Leader::on_isr_answer`] must be called in any case, also if no answer
-    /// came.
+    /// Propose this ISR to the controller. [`Leader::on_isr_answer`] must be called afterwards, even if no answer came.
     ProposeIsr(Box<IsrProposal>),
-    /// Tell the controller that this replica must not lead, and repeat it until the controller has confirmed it.
+    /// Tell the controller that the given replica has lost records and must not be elected. Repeat the report until the
+    /// controller confirms it.
     ReportLost(LostReplica),
 }
 
@@ -66,7 +66,7 @@ pub struct Acknowledged {
 /// out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AckError {
-    /// Appended, but the in-sync replicas have become fewer than `min.insync.replicas`.
+    /// The batch was appended, but the ISR has since shrunk below `min.insync.replicas`.
     #[error("appended, but too few replicas are in sync")]
     NotEnoughReplicasAfterAppend,
     /// The other replicas have not flushed the batch within the request's timeout, or this broker's disk hangs.

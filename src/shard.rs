@@ -108,13 +108,13 @@ pub struct Shard {
     /// together with data if there is any.
     pub(crate) offsets_moved: Rc<Notify>,
     pub(crate) truncations: follow::Truncations,
-    /// Beats when the metadata has changed, or a replication stream from a leader is connected again.
+    /// Signalled when the metadata has changed, or a replication stream from a leader is connected again.
     pub(crate) leaders_changed: Pulse,
     /// The time since which this shard has known no controller; `None`: it knows one.
     controller_lost: Cell<Option<Monotonic>>,
     disk_health: disk_trouble::DiskHealth,
     deletions: follow::deleted::Deletions,
-    /// Beats when a follower on another broker has deleted records.
+    /// Signalled when a follower on another broker has deleted records.
     pub(crate) log_starts_moved: Pulse,
     housekeeping: housekeeping::Housekeeping,
     readers: priority::Readers,
@@ -143,7 +143,8 @@ pub(crate) struct State {
     pub(crate) leader_streams: Vec<Rc<LeaderStream>>,
     /// The memory for the tails of all logs.
     pub(crate) tails: tails::Tails,
-    /// Logs whose last operation failed for lack of space or because the disk could not be read. It will be retried.
+    /// Logs whose last operation failed for lack of space or because the disk could not be read. The operation will be
+    /// retried.
     pub(crate) postponed: Vec<PartitionId>,
     /// Reused for every change, so that a produce need not allocate a list of effects.
     pub(crate) effects: Effects,
@@ -172,7 +173,7 @@ pub struct Parts {
     pub checkpoints: Checkpoints,
     /// Makes leader epochs durable before they are used.
     pub epoch_journal: EpochJournal,
-    /// Changes of leader epochs from the journals of earlier starts.
+    /// Leader epoch changes read from the epoch journals of earlier runs.
     pub epochs: EpochChanges,
 }
 
@@ -278,11 +279,12 @@ impl Shard {
         .await
     }
 
-    /// Shrinks the caches while `left_bytes`, the memory that the process can still take, is a small part of
-    /// `total_bytes`. Afterwards they may grow again.
+    /// Shrinks the caches while the process is short of memory, and lets them grow again afterwards. `left_bytes` is
+    /// how much of `total_bytes` the process can still allocate.
     pub(crate) fn on_memory_left(&self, left_bytes: u64, total_bytes: u64) {
         let is_short = left_bytes < total_bytes / limits::SHORT_OF_MEMORY_PART;
-        // Requests and responses may take half of the memory at any moment, so only what is free beyond that is spare.
+        // Requests and responses may need half of the total memory at any moment, so that half is subtracted from the
+        // free memory before the cache may grow.
         let spare_bytes = left_bytes.checked_signed_diff(total_bytes / 2).unwrap_or(i64::MAX) / self.shards as i64;
         let bytes_max = if is_short { self.memory.read_cache / 4 } else { self.memory.read_cache };
         self.read_cache.resize(bytes_max, spare_bytes as isize);

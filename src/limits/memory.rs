@@ -17,7 +17,7 @@ use super::{
 
 const MIB: usize = 1 << 20;
 
-/// Memory of a connection without its requests: mostly bytes that were read ahead.
+/// Memory that a connection uses apart from its requests: mostly its read-ahead buffer.
 const CONNECTION_BYTES: usize = 16 << 10;
 
 /// The size of a journal file is a multiple of this, and at least [`JOURNAL_FILE_BYTES_MIN`].
@@ -27,34 +27,35 @@ const JOURNAL_FILE_BYTES_MIN: usize = 2 * MIB;
 /// The memory budgets of one shard, in bytes. `connections` and `reads_ahead` are counts, not bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ShardMemory {
-    /// Produce requests that are not answered yet.
+    /// Budget for produce requests that are not answered yet.
     pub produces: usize,
-    /// Large produce requests that are arriving.
+    /// Budget for large produce requests that are still being received.
     pub arriving: usize,
-    /// Large produce requests that arrive slowly.
+    /// Budget for large produce requests that arrive slowly.
     pub arriving_slowly: usize,
-    /// Large requests of other kinds.
+    /// Budget for large non-produce requests.
     pub control: usize,
-    /// Small requests of other kinds.
+    /// Budget for small non-produce requests.
     pub small: usize,
-    /// Fetched records that are not written to their sockets yet.
+    /// Budget for fetched records that are not written to their sockets yet.
     pub responses: usize,
-    /// Records that leaders have sent and that are not flushed yet.
+    /// Budget for records that leaders have sent and that are not flushed yet.
     pub replicas: usize,
-    /// Each of the two files of the shard's journal. Logs keep in memory what the journal holds for them.
+    /// Size of each of the shard's two journal files. It counts as memory because logs also keep their journalled data
+    /// in memory.
     pub journal_file: usize,
-    /// Pages of segments that were read from disk.
+    /// Budget for cached segment pages that were read from disk.
     pub read_cache: usize,
-    /// Number of reads ahead of consumers that may be in flight. Together they take half of the read cache.
+    /// Maximum number of in-flight read-aheads. Together they take half of the read cache.
     pub reads_ahead: usize,
-    /// The newest records of all logs.
+    /// Budget for the newest records of all logs.
     pub tails: usize,
-    /// Keys of the log that is being compacted.
+    /// Budget for the keys of the log that is being compacted.
     pub compaction: usize,
     pub produce_request_max: usize,
-    /// The largest request other than a produce request.
+    /// Maximum size of a non-produce request.
     pub control_request_max: usize,
-    /// Number of connections; each has some memory of its own.
+    /// Maximum number of connections; each has some memory of its own.
     pub connections: usize,
 }
 
@@ -86,8 +87,8 @@ const LARGE: ShardMemory = ShardMemory {
     reads_ahead: READS_AHEAD_MAX,
     tails: TAIL_BYTES_PER_SHARD_MAX,
     compaction: COMPACTION_BYTES_PER_SHARD_MAX,
-    // Only `socket.request.max.bytes` limits it. A request that is larger than the budget for produce requests takes
-    // the whole budget.
+    // Only `socket.request.max.bytes` limits the request size. A request that is larger than the budget for produce
+    // requests takes the whole budget.
     produce_request_max: usize::MAX,
     control_request_max: CONTROL_BYTES_PER_SHARD_MAX,
     connections: CONNECTIONS_PER_SHARD_MAX,
@@ -140,14 +141,15 @@ impl ShardMemory {
         }
     }
 
-    /// Bytes that a leader may have in flight to this shard, if the shard has `streams` replication streams.
+    /// Maximum number of bytes that a leader may have in flight to this shard, if the shard has `streams` replication
+    /// streams.
     pub(crate) fn replication_window(&self, streams: usize) -> u32 {
         let window = (self.replicas / streams.max(1)).clamp(REPLICA_WINDOW_BYTES_MIN, REPLICA_WINDOW_BYTES_MAX);
         u32::try_from(window).expect("some MiB")
     }
 
-    /// Most memory that the shard holds and cannot release at once. A produce request counts twice, because its records
-    /// are copied to their logs.
+    /// Maximum amount of memory that the shard holds and cannot release at once. A produce request counts twice,
+    /// because its records are copied to their logs.
     const fn held(&self) -> usize {
         let requests = 2 * self.produces + self.arriving + self.arriving_slowly + self.control + self.small;
         requests + self.responses + self.replicas + 2 * self.journal_file
@@ -213,7 +215,7 @@ mod tests {
             for mib in (256..40_000).step_by(97) {
                 let memory = ShardMemory::new(mib << 20, shards);
                 let (total, all) = ((mib << 20) as usize, |bytes: usize| bytes * shards);
-                // With less memory, the smallest journals exceed their part.
+                // With less memory, even journals of the minimum size exceed their share of it.
                 if total / shards >= 64 * MIB {
                     assert!(all(memory.held()) <= total / 2, "{mib} MiB, {shards} shards: {memory:?}");
                 }

@@ -1,4 +1,5 @@
-//! Times of the leader's appends that some follower still lacks. They show operators how late followers are.
+//! Tracks when the leader appended the records that some follower still lacks, to show operators the followers' time
+//! lag. Each mark is a pair of an append time and a log end offset.
 //!
 //! *Which core*: the leader's shard.
 //! *Invariants*: times and offsets both rise along the list; the oldest append that a follower lacks keeps its mark,

@@ -12,9 +12,9 @@ use storage::epochs::EpochCache;
 use crate::model::LeaderEpoch;
 use crate::model::replication::{SessionAnswer, SessionRequest};
 
-/// The first offset that a follower needs if it has no record of the leader's log `log_start..log_end`. `None`: it has
-/// some, and the leader can continue at the follower's log end. The leader sends the whole batch that contains this
-/// offset, so the follower's log may begin before it.
+/// Returns the first offset that a follower needs if it has no records in the leader's range `log_start..log_end`.
+/// Returns `None` if it has some, in which case the leader can continue from the follower's log end. The leader sends
+/// the whole batch that contains the returned offset, so the follower's log may begin earlier.
 pub(crate) fn first_needed(log_start: i64, log_end: i64, request: &SessionRequest) -> Option<i64> {
     let has_none = request.last_epoch.is_none() || request.end_offset < log_start;
     has_none.then(|| if request.end_offset > log_end { log_start } else { request.end_offset.max(log_start) })

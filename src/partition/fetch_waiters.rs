@@ -1,5 +1,5 @@
-//! Fetches that found too little data and wait for the high watermark. Each advance wakes them once; there is no
-//! polling.
+//! Tracks fetch requests that found too little data and are waiting for the high watermark to advance. Each advance
+//! wakes them once; there is no polling.
 //!
 //! *Which core*: the leader's shard. *Not here*: deadlines; a fetch spans partitions, so its own task keeps them.
 

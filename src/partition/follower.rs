@@ -17,13 +17,13 @@ use crate::model::replication::{Data, ReplicaAck, ReplicaLogStart, SessionAnswer
 use crate::partition::divergence;
 use crate::partition::offsets::{FlushedEndOffset, HighWatermark, LogEndOffset, LogStartOffset, ReplicaOffsets};
 
-/// What the shard must do next, until the logs agree.
+/// The next step that the shard must take to make this log agree with the leader's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Effect {
     /// Send this to the leader.
     Ask(SessionRequest),
-    /// Truncate the log to this end, and remove the leader epochs that began there or later, durably; then call
-    /// [`Follower::on_truncated`]. If the log ends there already, only the epochs are removed.
+    /// Durably truncate the log to this offset and remove the leader epochs that began at or after it; then call
+    /// [`Follower::on_truncated`]. If the log already ends there, only the epochs are removed.
     Truncate(LogEndOffset),
     /// Drop the log and begin a new one at this offset, durably; then call [`Follower::on_begun`].
     BeginAt(LogStartOffset),
@@ -46,7 +46,7 @@ pub(crate) enum LeaderFault {
     /// offset.
     #[error("a batch at {base_offset}..{end_offset} where {expected} comes next")]
     NotContiguous {
-        /// Where the batch had to begin.
+        /// The expected base offset.
         expected: i64,
         base_offset: i64,
         end_offset: i64,
@@ -182,8 +182,9 @@ impl Follower {
         self.stage = Stage::Idle;
     }
 
-    /// The leader has sent data; the offsets in it are applied. Returns whether the caller must append the batches and
-    /// then call [`Follower::on_appended`]: false if there are none, or if they belong to an earlier session.
+    /// Handles data from the leader, and applies the high watermark and log start offset that came with it. Returns
+    /// whether the caller must append the batches and then call [`Follower::on_appended`]: false if there are none, or
+    /// if they belong to an earlier session.
     pub(crate) fn on_data(&mut self, data: &Data<'_>) -> Result<bool, LeaderFault> {
         if self.stage != Stage::Following || data.session != self.session {
             return Ok(false);

@@ -48,7 +48,7 @@ pub(crate) struct Isr {
     lag_limits: LagLimits,
     marks: LogEndMarks,
     appended: AppendMarks,
-    /// The proposed ISR that the controller has not answered yet.
+    /// The proposed ISR whose outcome is still pending.
     in_flight: Option<ProposedIsr>,
     /// An earlier proposal may still be committed, as long as the partition epoch has not moved.
     is_in_doubt: bool,
@@ -66,8 +66,8 @@ pub(crate) struct Progress {
     pub broker: BrokerId,
     /// `None`: it has not acknowledged since it last opened a session.
     pub flushed_end: Option<i64>,
-    /// When the oldest record that it lacks was appended; `None`: it lacks none, or nothing was appended in this
-    /// leadership.
+    /// Append time of the oldest record that the replica lacks. `None` if it has all records, or if nothing was
+    /// appended in this leader epoch.
     pub lacking_since: Option<Monotonic>,
 }
 
@@ -225,8 +225,8 @@ impl Isr {
         self.others.iter_mut().filter(|replica| replica.broker == broker).for_each(|replica| replica.close(now));
     }
 
-    /// A replica has flushed up to `end`. A lower end than before changes nothing, nor does an ack of an earlier
-    /// session. Returns whether the ack belongs to the newest session.
+    /// A replica has flushed up to `end`. The ack is ignored if its offset is lower than before, or if it belongs to an
+    /// earlier session. Returns whether the ack belongs to the newest session.
     pub(crate) fn on_flushed(&mut self, broker: BrokerId, session: ReplicationSession, end: FlushedEndOffset) -> bool {
         let replica = self.others.iter_mut().find(|replica| replica.broker == broker && replica.is_at(session));
         replica.map(|replica| replica.flushed_end = replica.flushed_end.max(Some(end.0))).is_some()
@@ -243,7 +243,7 @@ impl Isr {
         self.others.iter_mut().for_each(|replica| replica.look(&view));
     }
 
-    /// The replicas that lack records that they had flushed, and could still be elected. Each is returned once per
+    /// Returns the replicas that have lost flushed records but could still be elected. Each is returned once per
     /// session.
     pub(crate) fn take_lost(&mut self, high_watermark: HighWatermark) -> SmallVec<[BrokerId; 2]> {
         let lost =
@@ -251,7 +251,7 @@ impl Isr {
         lost.collect()
     }
 
-    /// Whether a committed member has lacked records for longer than `time`.
+    /// Whether any member of the committed ISR has been missing a record for longer than `time`.
     pub(crate) fn lacks_for(&self, time: Duration, log_end: i64, now: Monotonic) -> bool {
         let mut members = self.others.iter().filter(|replica| replica.is_member);
         members.any(|replica| self.lacking_since(replica, log_end).is_some_and(|since| now.since(since) > time))
@@ -270,9 +270,9 @@ impl Isr {
         self.count(|replica| replica.is_member && replica.is_caught_up) >= self.effective_min()
     }
 
-    /// The highest offset that the high watermark may have: the lowest flushed end of all replicas that count. `None`,
-    /// so that the high watermark stays where it is, while the committed ISR is too small or one of these replicas has
-    /// not acknowledged yet.
+    /// Returns the offset to which the high watermark may advance: the lowest flushed end offset among the replicas
+    /// that it waits for. Returns `None`, which freezes the high watermark, while the committed ISR is too small or one
+    /// of these replicas has not acknowledged yet.
     pub(crate) fn high_watermark(&self, mine: FlushedEndOffset) -> Option<HighWatermark> {
         if self.count(|replica| replica.is_member) < self.effective_min() {
             return None;
@@ -298,7 +298,7 @@ impl Isr {
 
     /// The ISR to propose now; `None` if it would not change anything or a proposal must wait. It leaves out members
     /// that lag, and adds replicas that have flushed up to the high watermark and to the start of this leadership. The
-    /// returned ISR is in flight.
+    /// returned ISR is recorded as the in-flight proposal.
     pub(crate) fn propose(
         &mut self,
         offsets: &ReplicaOffsets,

@@ -128,8 +128,8 @@ impl Leader {
         self.offsets.append_to(end);
     }
 
-    /// A produce waits for the acks of its batch, which was appended just now or, for a duplicate, earlier. It is
-    /// answered at once if they have arrived already.
+    /// Registers a produce request that waits for its batch to reach the `acks` level. The batch was appended just now,
+    /// or earlier if it is a duplicate. If it has reached that level already, the request is answered immediately.
     pub(crate) fn on_waiter(&mut self, acks: Acks, waiter: Waiter, fx: &mut Effects) {
         let (queue, reached) = match acks {
             Acks::None => return fx.push(acknowledge(&waiter, self.offsets.log_start())),
@@ -261,9 +261,10 @@ impl Leader {
         self.reevaluate(now, fx);
     }
 
-    /// Replaces [`Leader::on_tick`] while no controller is known. Another broker may lead by then, and replicas that
-    /// follow it never acknowledge here. So a produce waits for other replicas for at most `patience` from the first
-    /// such call on, and once a replica has taken longer than that, acks=-1 produces are refused.
+    /// Called instead of [`Leader::on_tick`] while no controller is known. Another broker may have become the leader,
+    /// and its followers will never send acks to this one. Waiting acks=-1 produces therefore get a deadline of at most
+    /// `patience` from now. Once a follower has taken longer than `patience` to acknowledge, new acks=-1 produces are
+    /// refused.
     pub(crate) fn on_tick_without_controller(&mut self, now: Monotonic, patience: Duration, fx: &mut Effects) {
         let flushed_end = self.offsets.flushed_end().0;
         let too_few = AckError::NotEnoughReplicasAfterAppend;
@@ -292,7 +293,7 @@ impl Leader {
         self.fetches.park(ticket, offset);
     }
 
-    /// A fetch waits no longer.
+    /// Unregisters a fetch that has stopped waiting.
     pub(crate) fn on_fetch_left(&mut self, ticket: FetchTicket) {
         self.fetches.unpark(ticket);
     }

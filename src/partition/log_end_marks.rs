@@ -1,5 +1,5 @@
-//! Log end offsets of the leader at recent points in time. A replica that has flushed up to one of them had all records
-//! of that time.
+//! Remembers the leader's log end offset at recent points in time. A replica that has flushed up to such a mark has all
+//! records that existed at that time.
 //!
 //! *Which core*: the leader's shard.
 //! *Invariants*: times and offsets both rise along the ring; the ring covers its whole time span, or everything since
@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use crate::rt::Monotonic;
 
-/// The number of marks in the ring. Marks are a seventh of the covered time apart, so a replica may count as late too
-/// early, by at most that much.
+/// The number of marks in the ring. Marks are a seventh of the covered time apart, so a replica may be considered
+/// lagging up to that much too early.
 const MARKS: usize = 9;
 
 /// The ring of marks. An append costs one comparison, an idle partition nothing.

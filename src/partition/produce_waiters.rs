@@ -1,9 +1,9 @@
-//! Produces that are appended but not answered yet. Each acks level has its own queue, so that an acks=1 produce never
-//! waits behind a blocked acks=-1 one.
+//! Queues of produce requests that are appended but not answered yet. Each acks level has its own queue, so that an
+//! acks=1 produce never waits behind a blocked acks=-1 one.
 //!
 //! *Which core*: the leader's shard.
 //! *Invariants*: each queue is ordered by end offset; [`ProduceWaiters::release`] takes a prefix.
-//! *Why* no timer for each: the shard checks all deadlines together, and only while a produce waits.
+//! *Why* no timer per request: the shard checks all deadlines together, and only while a produce waits.
 
 use std::collections::VecDeque;
 
@@ -24,7 +24,7 @@ pub enum Acks {
     All,
 }
 
-/// A produce that waits until its acks level reaches `end_offset`.
+/// A produce request that waits until the records below `end_offset` are as durable as its acks level requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Waiter {
     pub ticket: ProduceTicket,
@@ -51,8 +51,8 @@ impl Waiter {
 #[derive(Debug, Default)]
 pub(crate) struct ProduceWaiters {
     queue: VecDeque<Waiter>,
-    /// A lower bound of all deadlines. It may be too early, because of waiters that were released since the last check,
-    /// or whose batch is not flushed yet.
+    /// A lower bound of all deadlines. It may be earlier than necessary: the waiter that set it may have been released
+    /// since, or may still be waiting for the local flush.
     earliest_deadline: Option<Monotonic>,
 }
 
@@ -74,7 +74,8 @@ impl ProduceWaiters {
         }
     }
 
-    /// Takes out every waiter whose deadline has come while this broker's log is flushed up to `flushed_end`.
+    /// Removes every waiter whose deadline has passed. `flushed_end`, the local log's flushed end offset, determines
+    /// which of a waiter's two deadlines applies.
     pub(crate) fn expire(&mut self, now: Monotonic, flushed_end: i64, mut each: impl FnMut(Waiter)) {
         if self.earliest_deadline.is_none_or(|deadline| now < deadline) {
             return;
@@ -89,7 +90,7 @@ impl ProduceWaiters {
         self.earliest_deadline = self.queue.iter().map(|w| w.deadline).min();
     }
 
-    /// Lowers all later deadlines to `deadline`.
+    /// Caps every waiter's deadlines at `deadline`.
     pub(crate) fn hurry(&mut self, deadline: Monotonic) {
         for waiter in &mut self.queue {
             waiter.deadline = waiter.deadline.min(deadline);

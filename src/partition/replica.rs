@@ -27,7 +27,7 @@ pub(crate) struct ReplicationSession {
 /// How far behind a replica may be and still be in sync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LagLimits {
-    /// `replica.lag.time.max.ms`: how long ago the replica may last have had all records.
+    /// `replica.lag.time.max.ms`: the maximum time since the replica was last fully caught up.
     pub time: Duration,
     /// `replica.lag.max.messages`, if it is set.
     pub records: Option<i64>,
@@ -36,14 +36,14 @@ pub(crate) struct LagLimits {
 /// Why a replica is not caught up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Lag {
-    /// Time since the replica last had all records, longer than the limit; `None`: it never had them in this
-    /// leadership.
+    /// The time limit is exceeded. Holds the time since the replica last had all records, or `None` if it never had
+    /// them in this leader epoch.
     Time(Option<Duration>),
-    /// Number of records that the replica lacks, more than the limit.
+    /// The record limit is exceeded. Holds the number of records that the replica lacks.
     Records(i64),
     /// It lacks records that it had acknowledged as flushed.
     Lost,
-    /// It has no stream or, if it is not in the ISR, makes no progress on its stream.
+    /// The replica has no replication stream, or it is outside the ISR and makes no progress.
     Closed,
 }
 
@@ -81,7 +81,7 @@ pub(super) struct Replica {
     pub(super) is_caught_up: bool,
     session: Option<ReplicationSession>,
     is_open: bool,
-    /// When its stream broke; `None`: it is open, or there was none yet.
+    /// When the replica's stream broke. `None` if the stream is open or the replica has not connected yet.
     closed_at: Option<Monotonic>,
     /// In the eligible leader replicas (ELR): it may be elected when no ISR member is left.
     is_eligible_leader: bool,
@@ -198,9 +198,9 @@ impl Replica {
         self.flushed_end != Some(view.log_end) && closed_at.is_some_and(|at| view.now.since(at) > opens_within)
     }
 
-    /// Whether the replica has acknowledged in this session, and has all records or flushed more a moment ago. Produces
-    /// wait for a replica as soon as it is proposed for the ISR, before the controller agrees. So a replica whose disk
-    /// is full or stalls must not be proposed.
+    /// Whether the replica has acknowledged in this session, and is either fully caught up or has made progress
+    /// recently. Produces wait for a replica as soon as it is proposed for the ISR, before the controller agrees. So a
+    /// replica whose disk is full or stalls must not be proposed.
     fn streams(&self, view: &View<'_>) -> bool {
         let patience = Duration::from_millis(limits::REPLICA_STANDS_STILL_MS);
         let moves = || self.moved.is_some_and(|(_, at)| view.now.since(at) <= patience);
@@ -215,8 +215,8 @@ impl Replica {
         has_lost && !std::mem::replace(&mut self.is_told_lost, true)
     }
 
-    /// Whether the replica may join the ISR: its session is open and has the broker epoch that the metadata has as
-    /// alive (KIP-903).
+    /// Whether the replica may join the ISR: its session is open and its broker epoch matches the broker's live
+    /// registration in the metadata (KIP-903).
     pub(super) fn is_eligible(&self) -> bool {
         self.is_open && self.live_as.is_some() && self.live_as == self.session.map(|session| session.broker_epoch)
     }

@@ -1,4 +1,4 @@
-//! Requests from a shard to the controller, whichever broker that is on.
+//! Requests from a shard to the controller, which may run on any broker.
 //!
 //! *Invariants*: a shard waits for an answer for at most [`limits::CONTROLLER_ANSWER_MS_MAX`].
 //! *Not here*: finding and reaching the controller (metadata core).

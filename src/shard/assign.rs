@@ -1,7 +1,8 @@
 //! Applies new metadata: opens and closes partitions of this shard, and makes them leaders or followers.
 //!
-//! *Invariants*: publications are applied one after the other. Deleted partitions are closed before new ones are
-//! opened, because a new topic may have the name of a deleted one. A publication is answered once the shard acts on it.
+//! *Invariants*: metadata updates (publications) are applied one at a time. Deleted partitions are closed before new
+//! ones are opened, because a new topic may have the name of a deleted one. A publication is acknowledged once it has
+//! taken effect on the shard.
 
 mod open;
 
@@ -88,7 +89,8 @@ impl Shard {
         }
     }
 
-    /// If this shard has known no controller for at least `time`, returns the moment at which `time` had passed.
+    /// Returns the moment `time` after this shard lost the controller. Returns `None` if a controller is known, or if
+    /// that moment is still in the future.
     pub(crate) fn controller_lost_for(&self, time: Duration) -> Option<Monotonic> {
         self.controller_lost.get().map(|lost| lost.after(time)).filter(|since| *since <= self.rt.now())
     }
@@ -140,8 +142,8 @@ impl Shard {
             return self.close(&topic, id, SetAside::Stray).await;
         }
         if self.follows_in(id, partition) {
-            // Only other replicas have changed. A truncation of this replica that waits must not be cancelled, because
-            // it would not be requested again.
+            // Only other replicas have changed. A pending truncation of this replica must not be cancelled, because it
+            // would not be requested again.
             return self.follow(id, partition);
         }
         self.cancel_truncation(id).await;
@@ -161,8 +163,8 @@ impl Shard {
         }
     }
 
-    /// Takes a replica offline that could not be opened, led or truncated. If the cause is a full disk, the replica is
-    /// opened again later.
+    /// Takes a replica offline after a failure to open it, make it the leader or truncate it. If the cause is a full
+    /// disk, the replica is opened again later.
     pub(crate) fn on_not_opened(&self, id: PartitionId, error: &NotOpened) {
         let state = &mut *self.state.borrow_mut();
         match error {
@@ -258,7 +260,7 @@ impl Shard {
         self.change(state, |state, effects| self.append_early(state, id, effects));
     }
 
-    /// Is this replica a follower already, in the leader epoch that the metadata has?
+    /// Whether this replica is already a follower in the partition's current leader epoch.
     fn follows_in(&self, id: PartitionId, partition: &Partition) -> bool {
         let state = self.state.borrow();
         let role = state.partitions.get(&id).map(|replica| &replica.role);
@@ -293,8 +295,8 @@ impl Shard {
         })
     }
 
-    /// Brokers have come, gone or restarted: tells leaders which of their replicas are alive, and followers where their
-    /// leaders are.
+    /// Brokers have joined, left or restarted: tells leaders which of their replicas are alive, and followers where
+    /// their leaders are.
     fn on_brokers_changed(self: &Rc<Self>, image: &Image, delta: &Delta) {
         for broker in delta.brokers.iter().filter_map(|id| image.brokers().get(id)) {
             self.end_follower_streams_before(broker.id, broker.epoch);
@@ -350,10 +352,10 @@ impl Shard {
     }
 }
 
-/// Why a replica could not be opened, led or truncated.
+/// Why a replica could not be opened, made the leader or truncated.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum NotOpened {
-    /// Space, or another resource, has run out. It will be tried again.
+    /// Space, or another resource, has run out. The operation will be retried.
     #[error("no space left")]
     NoSpace,
     /// The log is damaged, or the disk has failed.

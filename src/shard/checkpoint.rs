@@ -28,7 +28,7 @@ pub(crate) struct Recovery {
     checkpoints: Checkpoints,
     /// Makes leader epochs durable before they are used.
     epoch_journal: EpochJournal,
-    /// Changes of leader epochs from the journals of earlier starts, for partitions that are not open yet.
+    /// Leader epoch changes read from the epoch journals of earlier runs, for partitions that are not open yet.
     earlier_epochs: RefCell<EpochChanges>,
     /// Some offsets have moved since the last checkpoint.
     has_moved: Cell<bool>,
@@ -49,8 +49,8 @@ impl Recovery {
         KnownPoints { recovery_point, high_watermark, log_start_offset, newest_epoch, epoch_changes }
     }
 
-    /// Tells the epoch journal that a log is open. When this returns, the changes in `unrecorded`, which only the log
-    /// had, are durable in the journal.
+    /// Tells the epoch journal that a log is open. When this returns, the changes in `unrecorded`, which were found in
+    /// the log but not in the journal, are durable in the journal.
     pub(super) async fn record(
         &self,
         id: PartitionId,
@@ -102,8 +102,9 @@ impl Recovery {
 }
 
 impl Shard {
-    /// Makes this start's checkpoint and epoch journal, with the entries of earlier starts for partitions that are
-    /// still here. If the disk is full, waits for space; meanwhile the shard serves the partitions that are open.
+    /// Creates the checkpoint and epoch journal files for this run, carrying over earlier entries for partitions that
+    /// are still on this broker. If the disk is full, waits for space; meanwhile the shard serves the partitions that
+    /// are open.
     pub(crate) async fn take_over(&self) {
         self.forget_gone();
         let notice = "the files of the last start stay in use until new ones can be made";
@@ -148,7 +149,7 @@ impl Shard {
 
     fn note_checkpoints(&self) {
         let state = self.state.borrow();
-        // While a log is being truncated, the entry that the truncation has set stays.
+        // Skip logs that are being truncated, so that the entry set by the truncation is not overwritten.
         for (id, replica) in state.partitions.iter().filter(|(id, _)| !self.truncations.is_under_way(**id)) {
             let offsets = replica.role.offsets();
             let checkpoint = Checkpoint {
@@ -174,7 +175,7 @@ impl Shard {
         let until = self.rt.now().after(WRITE_DOWN_TIME_MAX);
         let closing = ids.into_iter().map(|id| self.write_down(id, until));
         stream::iter(closing).buffer_unordered(limits::PARTITIONS_OPENING_MAX).collect::<Vec<()>>().await;
-        // If this fails, the next start only reads more of the logs.
+        // If this fails, the next start just has to scan more of the logs.
         let _saved = self.write_checkpoint().await;
     }
 

@@ -45,14 +45,14 @@ pub(crate) struct Coordinators {
     timer_changed: Notify,
 }
 
-/// The groups of one partition, for one leadership.
+/// Coordinates the groups of one partition during one leader epoch.
 struct Coordinator {
     partition: PartitionId,
     leader_epoch: LeaderEpoch,
     state: RefCell<CoordinatorState>,
     /// The size of the partition's log.
     log_bytes: Cell<u64>,
-    /// The size of the records that the groups needed when the log was last rewritten.
+    /// The size of the groups' live records when the log was last rewritten.
     needed_bytes: Cell<u64>,
     is_rewriting: Cell<bool>,
     /// The rebalances that the metrics have counted already.

@@ -53,7 +53,7 @@ impl DiskHealth {
     }
 }
 
-/// The first and the last time of a series of failures.
+/// The times of the first and the last failure in a series.
 #[derive(Default)]
 struct Failing(Cell<Option<(Monotonic, Monotonic)>>);
 
@@ -126,8 +126,8 @@ impl Shard {
         self.cycles.in_flight_since().is_some_and(|since| self.rt.now().since(since) >= Duration::from_millis(ms))
     }
 
-    /// Whether clients must be sent to other brokers: the disk has stalled for so long that those may lead partitions
-    /// that this broker still believes it leads. If this broker is stopping, a shorter stall is enough, because the
+    /// Whether clients must be sent to other brokers: the disk has stalled for so long that this broker may have lost
+    /// its leaderships without knowing it. If this broker is stopping, a shorter stall is enough, because the
     /// controller elects other leaders at once.
     pub(crate) fn sends_clients_away(&self, is_stopping: bool) -> bool {
         let patience_ms = if is_stopping { limits::DISK_STOPPING_MS } else { limits::DISK_CLIENTS_MS };

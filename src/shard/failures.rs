@@ -1,7 +1,7 @@
-//! Failed logs: ends the roles of their replicas on this shard, and reports them to the controller.
+//! Handles failed logs: takes their replicas on this shard offline, and reports them to the controller.
 //!
-//! *Invariants*: a failed log is not opened, led or followed again in this process. It is reported until the metadata
-//! shows the failure, even if the controller changes or this broker registers again.
+//! *Invariants*: a failed log is not reopened, or used as leader or follower, until the broker restarts. It is reported
+//! until the metadata shows the failure, even if the controller changes or this broker registers again.
 //! *Not here*: the consequences of a failure (the controller decides), logs that only lack space (`housekeeping`
 //! retries them).
 //! *Why* the metadata serves as the acknowledgement: an answer may be lost, or come from a controller that was
@@ -39,12 +39,12 @@ pub(crate) async fn report(shard: Rc<Shard>) {
 /// Replicas that have failed, here or on other brokers.
 #[derive(Default)]
 pub(crate) struct Failures {
-    /// Replicas on this shard whose logs have failed or could not be opened: corrupt, or the disk failed. They are not
-    /// used until the next start.
+    /// Replicas on this shard whose logs have failed or could not be opened, because of corruption or a disk failure.
+    /// They are not used until the next start.
     failed: BTreeSet<PartitionId>,
     /// Replicas on this shard that could not be opened for lack of space.
     unopened: BTreeSet<PartitionId>,
-    /// Followers on other brokers that have lost records, until the metadata shows it.
+    /// Followers on other brokers that have lost records. They are listed here until the metadata reflects the loss.
     lost: BTreeSet<LostReplica>,
 }
 
@@ -104,8 +104,8 @@ impl Shard {
         self.on_leaders_changed();
     }
 
-    /// Returns a report of failed logs that are not offline in the metadata yet. If there are many, it has only some of
-    /// them.
+    /// Returns a report of failed logs that are not offline in the metadata yet. The report's size is limited, so it
+    /// may not include all of them.
     fn failures_to_report(&self) -> Option<metadata_request::Request> {
         let state = self.state.borrow();
         let epoch = state.image.brokers().get(&self.me)?.epoch;

@@ -24,7 +24,7 @@ enum Planned {
 }
 
 impl Shard {
-    /// Reads the order's parts, earlier ones first, up to its limit of bytes.
+    /// Reads the requested partitions in sequence, up to the byte limit of `order`.
     pub async fn fetch(self: &Rc<Self>, order: FetchOrder) -> Vec<FetchOutcome> {
         let mut outcomes = Vec::with_capacity(order.parts.len());
         let mut bytes_left = order.bytes_max;
@@ -43,9 +43,9 @@ impl Shard {
         outcomes
     }
 
-    /// Reads a partition. If compaction has removed all records of the result, reads on: some clients repeat a fetch
-    /// with a higher byte limit after each response without records, and give up in the end. Such a response is
-    /// returned only at the high watermark, so that the client continues from there.
+    /// Reads from one partition, and keeps reading while the result has only batches that compaction has emptied. Some
+    /// clients react to a response without records by retrying with a higher byte limit, and eventually give up. Empty
+    /// batches that reach the high watermark are returned, so that the client continues from there.
     async fn fetch_records(self: &Rc<Self>, part: FetchPart, bytes_left: usize, at_least_one: bool) -> FetchOutcome {
         let mut outcome = self.fetch_part(part, bytes_left, at_least_one).await;
         while let Ok(fetched) = &outcome

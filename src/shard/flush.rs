@@ -5,7 +5,7 @@
 //! *Why* two ways to write: flushing many files is slow. So many small writes go into one entry of the shard's journal
 //! (`journal`). Otherwise each log writes to its own file.
 //! *Why* no fixed interval: the next flush cycle begins when the disk is free and the clients that were just answered
-//! have sent again (`flush_cycles`). It covers everything that was appended meanwhile.
+//! have sent their next requests (`flush_cycles`). It covers everything that was appended meanwhile.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -29,10 +29,10 @@ pub(crate) struct Flusher {
     barrier: Barrier,
     /// Wakes the flush loop: there is something to flush.
     wake: Rc<Notify>,
-    /// Leader epochs that came with batches from leaders: the next flush cycle makes the epoch journal durable up to
-    /// this mark.
+    /// The mark up to which the next flush cycle must make the epoch journal durable. It is set when replicated batches
+    /// introduce a new leader epoch.
     epochs: Cell<Option<Mark>>,
-    /// Everything is flushed, and the flush loop has ended.
+    /// Notified when everything is flushed and the flush loop has ended.
     over: Notify,
 }
 
@@ -63,7 +63,7 @@ impl Flusher {
     }
 }
 
-/// Logs with something to flush.
+/// The list of logs that have unflushed data.
 pub(crate) struct Dirty {
     /// In the order in which they became dirty; each at most once.
     logs: Vec<PartitionId>,
@@ -87,9 +87,9 @@ impl Dirty {
 /// The logs that a flush cycle makes durable.
 #[derive(Default)]
 struct FlushCycle {
-    /// Logs that write their own files, in the order of their plans.
+    /// The logs that write to their own files, in the same order as their flush plans.
     written: Vec<(PartitionId, Pass)>,
-    /// Logs that have a share in the journal's entry.
+    /// The logs whose new data goes into this cycle's journal entry.
     journalled: Vec<(PartitionId, Pass, JournalShare)>,
     entry: Option<Lease>,
 }
@@ -110,7 +110,7 @@ pub(crate) async fn run(shard: Rc<Shard>) {
                 return;
             }
             shard.flusher.wake.notified().await;
-            // Requests that are already in the sockets' buffers get into this flush cycle.
+            // Yield, so that requests that are already in socket buffers are included in this flush cycle.
             shard.rt.yield_now().await;
             continue;
         }
@@ -118,7 +118,7 @@ pub(crate) async fn run(shard: Rc<Shard>) {
         shard.cycles.begin(begun);
         let outcome = match shard.flusher.epochs.take() {
             None => flush_cycle::flush(&shard.flusher.barrier, plans, entry).await,
-            // Leader epochs must be durable before the batches that they came with are acknowledged.
+            // A new leader epoch must be durable before its batches are acknowledged.
             Some(mark) => {
                 join(flush_cycle::flush(&shard.flusher.barrier, plans, entry), shard.make_epochs_durable(mark)).await.0
             }
@@ -213,7 +213,7 @@ impl Shard {
         }
     }
 
-    /// Does what a log needs after its flush: adds it to the next flush cycle if it has grown meanwhile, and starts
+    /// Follows up on a log's flush: adds the log to the next flush cycle if it has grown meanwhile, and starts
     /// maintenance that is due.
     fn after_cycle(self: &Rc<Self>, state: &mut State, id: PartitionId, effects: &mut Effects) {
         let replica = state.partitions.get_mut(&id).expect("it was there just now");

@@ -1,5 +1,5 @@
-//! The time between two flush cycles: wakes the tasks that waited for the end of the last one, and delays the next one
-//! for a moment, so that it includes more produces.
+//! Paces flush cycles: wakes the tasks that waited for a cycle to finish, and briefly delays the next cycle, so that it
+//! includes more produces.
 //!
 //! *Which core*: the shard's.
 //! *Invariants*: the next flush cycle waits for produces for at most [`limits::GATHER_US_MAX`], and at most for a third
@@ -25,7 +25,7 @@ pub(crate) struct FlushCycles {
     in_flight: Cell<Option<Monotonic>>,
     last_begun: Cell<Option<Monotonic>>,
     ended: Pulse,
-    /// Produces that have arrived since the last flush cycle ended.
+    /// Number of produce requests that have arrived since the last flush cycle ended.
     come: Cell<usize>,
     coming: Notify,
 }
@@ -61,7 +61,7 @@ impl FlushCycles {
         }
     }
 
-    /// Waits for the end of the next flush cycle, or of the one that is in flight.
+    /// Waits until the flush cycle in flight finishes or, if there is none, until the next one does.
     pub(crate) async fn next_end(&self) {
         self.ended.next().await;
     }

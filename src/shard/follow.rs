@@ -53,7 +53,8 @@ impl Shard {
         Some(stream)
     }
 
-    /// A follower has got a leader, or its leader has changed or moved: requests a session on the stream to the leader.
+    /// Requests a session on the stream to the partition's leader. Called when a follower gets a leader, or when its
+    /// leader changes or moves.
     pub(crate) fn follow_on_stream(self: &Rc<Self>, image: &Image, leader: Option<BrokerId>, id: PartitionId) {
         let stream = leader.and_then(|leader| self.stream_to(image, leader, id));
         let state = &mut *self.state.borrow_mut();
@@ -74,7 +75,7 @@ impl Shard {
         }
     }
 
-    /// Brokers have come, moved or restarted: reconnects the streams that are affected.
+    /// Brokers have joined, moved or restarted: reconnects the streams that are affected.
     pub(crate) fn on_brokers(self: &Rc<Self>, image: &Image, is_changed: impl Fn(BrokerId) -> bool) {
         let streams = self.state.borrow().leader_streams.clone();
         for stream in streams.iter().filter(|stream| is_changed(stream.key.leader) || is_changed(self.me)) {
@@ -94,7 +95,7 @@ impl Shard {
 }
 
 impl Shard {
-    /// How many bytes may be under way to this shard on one stream: an equal share of the shard's memory for
+    /// Maximum number of bytes in flight to this shard on one stream: an equal share of the shard's memory for
     /// replication. The shares allow for a stream from every other broker, since each may become a leader.
     fn window_bytes(&self, image: &Image) -> u32 {
         let streams = self.state.borrow().leader_streams.len().max(image.brokers().len() - 1);

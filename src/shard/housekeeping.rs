@@ -30,7 +30,7 @@ use notices::Notices;
 /// The state of the shard's background work.
 #[derive(Default)]
 pub(crate) struct Housekeeping {
-    /// The number of logs in maintenance after a flush.
+    /// The number of logs that are undergoing maintenance triggered by a flush.
     maintained: Cell<usize>,
     timestamps_refused: RefCell<Notices<Arc<str>>>,
 }
@@ -142,7 +142,7 @@ impl Shard {
             replica.in_maintenance = false;
             let applied = replica.log.apply_maintenance(done);
             self.recovery.on_moved();
-            // An append may have waited for this step's end.
+            // An append may have been waiting for this step to finish.
             if replica.log.needs_flush() {
                 state.dirty.add(id, &mut replica.is_dirty);
             }

@@ -1,12 +1,12 @@
-//! The shard's journal: decides which flush cycles write to it. Later it writes back: batches that are on disk only in
-//! the journal are written to their logs' own files.
+//! Decides which flush cycles write to the shard's journal, and schedules the later write-back, in which batches that
+//! are on disk only in the journal are written to their logs' own files.
 //!
 //! *Invariants*: an entry is begun only between flush cycles, and never while the journal is being emptied. Before a
 //! log is truncated, its batches are removed from the journal. If there is no journal, or no room in it, every log
 //! writes to its own file.
 //! *Not here*: its files (`storage::journal`), the flush cycle (`flush`).
-//! *Why* each flush cycle writes back a few logs: writing back all at once would be as slow as the flush cycles of many
-//! files that the journal is there to avoid.
+//! *Why* each flush cycle writes back a few logs: writing back all at once would be as slow as flushing many files in
+//! one cycle, which is what the journal is meant to avoid.
 
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -22,21 +22,21 @@ use crate::shard::assign::NotOpened;
 use crate::shard::replica::LocalReplica;
 use crate::shard::{Map, Shard};
 
-/// Logs that one flush cycle writes back while the journal is being emptied: enough to finish soon, few enough not to
-/// delay the produces that arrive meanwhile.
+/// Maximum number of logs that one flush cycle writes back while the journal is being emptied: enough to finish soon,
+/// few enough not to delay the produces that arrive meanwhile.
 const HURRIED_LOGS: usize = 64;
 
 /// The state of the shard's journal.
 #[derive(Default)]
 pub(crate) struct Journalling {
     stage: Stage,
-    /// Logs whose batches must be written back to their own files.
+    /// The logs whose batches must be written back to their own files.
     owed: VecDeque<PartitionId>,
     /// Nothing new goes into the journal: it is being emptied.
     is_closed: bool,
     /// Everything must be written back soon, even if there is no other traffic.
     in_haste: bool,
-    /// Entries below this one are never replayed.
+    /// Entries with a lower number than this are never replayed.
     first_number: u64,
     /// The next entry's number when housekeeping last checked.
     seen_number: u64,
@@ -49,7 +49,7 @@ enum Stage {
     Missing,
     Making,
     Made(Journal),
-    /// Nothing is written to the journal any more, because it has failed, or a log has failed that had batches in it.
+    /// Nothing is written to the journal any more, because either the journal or a log with batches in it has failed.
     /// The next start must find the journal as it is.
     Kept,
 }
@@ -62,8 +62,8 @@ impl Journalling {
             Stage::Missing | Stage::Making | Stage::Made(_) | Stage::Kept => None,
         }
     }
-    /// Ends an entry. Returns the plan to write it, and the lease that each log with a share in it holds. `None`: the
-    /// entry is empty.
+    /// Finishes an entry. Returns its write plan, and a lease to be held by every log with data in the entry. Returns
+    /// `None` if the entry is empty.
     pub(crate) fn end(&mut self, entry: Option<Entry>) -> Option<(EntryPlan, Lease)> {
         let entry = entry.filter(|entry| !entry.is_empty())?;
         let Stage::Made(journal) = &mut self.stage else { unreachable!("it was begun just now") };
@@ -82,14 +82,15 @@ impl Journalling {
             self.in_haste = !due.is_empty();
             return due;
         }
-        // The journal has two files. While entries fill the current one, the logs that still need the other one are
-        // written back, so that it can be used next. A cycle without an entry fills nothing.
+        // The journal has two files. While new entries fill the current file, logs that still have data in the other
+        // file are written back, so that it can be reused. A cycle without an entry uses no journal space, so it writes
+        // nothing back.
         let Stage::Made(journal) = &self.stage else { return Vec::new() };
         let Some(awaited) = journal.awaited().filter(|_| has_entry) else { return Vec::new() };
         if self.owed.is_empty() {
             self.owed.extend(owed_of(Some(awaited)));
         }
-        // At this rate, all are written back when half of the entries that still fit into the current file are written.
+        // At this rate, the write-back finishes by the time half of the current file's remaining space is used.
         let count = self.owed.len().div_ceil((journal.entries_left() / 2).max(1));
         self.owed.drain(..count.min(self.owed.len())).collect()
     }
@@ -155,7 +156,7 @@ impl Shard {
         }
     }
 
-    /// The number of the newest entry with a share of the log; 0: there is none.
+    /// Returns the number of the newest journal entry that contains data of this log, or 0 if there is none.
     pub(crate) fn last_journalled(&self, id: PartitionId) -> u64 {
         self.state.borrow().partitions.get(&id).map_or(0, |replica| replica.log.last_journalled())
     }

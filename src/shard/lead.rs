@@ -1,9 +1,9 @@
 //! Replication to followers: what this shard's leaders send on replication streams, and what they receive.
 //!
 //! *Invariants*: there is no queue of batches. They are read from the log at each follower's position, so a slow
-//! follower costs only an entry in a list. The bytes that are sent, but not acknowledged as flushed, are bounded, by
-//! stream and by partition. For followers that are far behind, a separate task reads from the disk, and delays no other
-//! follower.
+//! follower costs only an entry in a list. The number of bytes sent but not yet acknowledged as flushed is limited per
+//! stream and per partition. For followers that are far behind, a separate task reads from the disk, and delays no
+//! other follower.
 //! *Not here*: what a session request or an ack means (`partition::Leader`), the format of frames (`peer::replica`).
 //!
 //! ```text
@@ -97,7 +97,8 @@ impl Shard {
     }
 }
 
-/// Sends moved offsets after a short wait, unless they were sent together with data. Sleeps while no offsets move.
+/// Sends changed high watermarks and log start offsets to followers after a short delay, unless they have gone out with
+/// data by then. Sleeps while no offsets change.
 pub(crate) async fn tell_offsets(shard: Rc<Shard>) {
     loop {
         shard.offsets_moved.notified().await;

@@ -1,4 +1,4 @@
-//! Finds offsets by timestamp and the ends of leader epochs, and deletes records for clients.
+//! Looks up offsets by timestamp, looks up the end offsets of leader epochs, and deletes records for clients.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -136,7 +136,8 @@ impl Shard {
     }
 }
 
-/// Returns `offset` with the leader epoch of the record there; at the log end, with that of the next record.
+/// Returns `offset` with the leader epoch of the record at that offset. At the log end, this is the leader epoch that
+/// the next record will get.
 fn end_of(replica: &LocalReplica, offset: i64) -> FoundOffset {
     let leader_epoch: Option<LeaderEpoch> = replica.log.epochs().epoch_at(offset);
     FoundOffset { offset, timestamp: -1, leader_epoch }

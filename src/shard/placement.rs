@@ -5,11 +5,11 @@
 
 use crate::model::{PartitionId, ShardId};
 
-/// Returns the shard that owns a partition. Consecutive partitions of a topic belong to consecutive shards, and topics
-/// begin at different ones.
+/// Returns the shard that owns a partition. Consecutive partitions of a topic belong to consecutive shards, and the
+/// shard of the first partition varies by topic.
 pub(crate) fn shard_of(partition: PartitionId, shards: usize) -> ShardId {
     let (high, low) = partition.topic_id.0.as_u64_pair();
-    // Topic ids are random but for a few fixed bits: folding the halves spreads them well enough.
+    // Topic ids are random except for a few fixed bits: folding the halves spreads them well enough.
     let start = (high ^ low.rotate_left(32)) % shards as u64;
     ShardId(((start + partition.partition as u64) % shards as u64) as usize)
 }

@@ -1,9 +1,9 @@
-//! Producers come before readers of old records: on the core, and at the disk.
+//! Gives producers priority over readers of old records, for both CPU time and disk access.
 //!
 //! *Invariants*: on a shard without producers, readers never pause. With producers, readers may work for as long as
 //! they have paused, so they still get about half of the time.
-//! *Why* not glommio's task queues: the executor looks at sockets and the disk only when no task is runnable, or once a
-//! millisecond. A produce needs three such looks, whatever the priority of its tasks.
+//! *Why* not glommio's task queues: the executor polls sockets and the disk only when no task is runnable, or once a
+//! millisecond. A produce needs three such polls, whatever the priority of its tasks.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -21,13 +21,14 @@ use crate::shard::Shard;
 const SLICE: Duration = Duration::from_micros(limits::READER_SLICE_US);
 const PAUSE_MAX: Duration = Duration::from_micros(limits::READER_PAUSE_US_MAX);
 
-/// What all readers of a shard share.
+/// State shared by all readers of a shard.
 pub(super) struct Readers {
-    /// Readers work without a pause until then.
+    /// When the readers' current time slice ends.
     slice_end: Cell<Monotonic>,
     /// Number of read-aheads in progress.
     ahead: Cell<usize>,
-    /// Held while a page is read ahead on a shard with producers: their writes wait behind it at the device.
+    /// Allows only one page to be read ahead at a time while the shard has producers, because their writes queue behind
+    /// these reads on the disk.
     disk: Budget,
 }
 
@@ -49,8 +50,8 @@ impl Shard {
         self.cycles.last_begun().is_some_and(|begun| self.rt.now().since(begun) < recent)
     }
 
-    /// Readers call this between pieces of their work. Once their time slice is over, the shard takes the records that
-    /// have arrived meanwhile, and flushes them.
+    /// Yields to producers if the readers' time slice is over, so that the shard can append and flush the records that
+    /// have arrived meanwhile. Readers call this between units of work.
     pub(crate) async fn give_way(&self) {
         let begun = self.rt.now();
         if begun < self.readers.slice_end.get() {
@@ -71,8 +72,8 @@ impl Shard {
         plan.execute_gently(is_gentle.then_some(pause)).await
     }
 
-    /// Reads the data that a reader will request next, while it processes what it got. Does nothing if too many such
-    /// reads are under way.
+    /// Prefetches the data that a reader will request next, while the reader processes its last response. Does nothing
+    /// if too many read-aheads are in flight.
     pub(super) fn read_ahead(self: &Rc<Self>, ahead: ReadAhead) {
         if self.readers.ahead.get() >= self.memory.reads_ahead {
             return;

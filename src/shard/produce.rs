@@ -37,7 +37,7 @@ const PART_BITS: u32 = limits::PRODUCE_PARTS_MAX.trailing_zeros();
 /// this may never answer.
 const FLUSH_WAIT: Duration = Duration::from_secs(30);
 
-/// What is common to all parts of an order, and the time at which they are appended.
+/// The parameters shared by all parts of a produce order, and the time at which they are appended.
 #[derive(Clone, Copy)]
 struct Terms {
     acks: Acks,
@@ -46,7 +46,7 @@ struct Terms {
     now_ms: i64,
 }
 
-/// Produce orders that are not answered yet.
+/// The produce orders that are not answered yet.
 #[derive(Default)]
 pub(crate) struct Produces {
     pending: Slab<PendingProduce>,
@@ -56,11 +56,11 @@ pub(crate) struct Produces {
 }
 
 impl Produces {
-    /// Orders that wait for an answer.
+    /// Number of orders that wait for an answer.
     pub(super) fn waiting(&self) -> usize {
         self.pending.len()
     }
-    /// Batches that wait until this shard leads their partition.
+    /// Number of batches that wait until this shard leads their partition.
     #[cfg(test)]
     pub(super) fn early(&self) -> usize {
         self.early.len()

@@ -29,7 +29,7 @@ pub(crate) struct LocalReplica {
     pub(crate) metrics: Arc<PartitionMetrics>,
     /// Is it in [`crate::shard::State::dirty`]?
     pub(crate) is_dirty: bool,
-    /// Bytes of the log's tail when it was last counted.
+    /// Size in bytes of the log's tail when it was last counted.
     pub(crate) tail_bytes: usize,
     /// Held by tasks that work on the log's files. The files are set aside only after these tasks have ended: otherwise
     /// the tasks might reach the files of a new topic with the same name.
@@ -57,7 +57,8 @@ pub(crate) struct Leading {
     pub(crate) told_proposal: Option<IsrProposal>,
     /// The log start offsets that followers have reported.
     log_starts: SmallVec<[(BrokerId, i64); 2]>,
-    /// Offsets that followers need, each with the base offset of its batch, once that is found.
+    /// The first offsets that followers need, each paired with the base offset of the batch that contains it (`None`
+    /// while the search is running).
     begins: SmallVec<[(i64, Option<i64>); 1]>,
 }
 
@@ -82,7 +83,8 @@ pub(crate) struct Refused {
 }
 
 impl Refused {
-    /// Begins a pause before the next session request, longer each time. `None`: there is a pause already.
+    /// Begins a pause before the next session request, and returns its length, which grows each time. Returns `None` if
+    /// a pause is already running.
     pub(crate) fn begin_pause(&mut self) -> Option<Duration> {
         if std::mem::replace(&mut self.is_pausing, true) {
             return None;
@@ -124,7 +126,8 @@ impl Leading {
     }
 
     /// Returns the offset at which a follower's log must begin if it has nothing in common with this one. That is the
-    /// base offset of a batch. `Err`: the batch that holds this offset must first be found on the disk.
+    /// base offset of a batch. `Err(offset)` means that the batch that contains `offset` must first be looked up on
+    /// disk.
     pub(crate) fn begin_offset(&self, log: &Log, request: &SessionRequest) -> Result<i64, i64> {
         let is_current = request.leader_epoch == self.leader.leader_epoch();
         let Some(offset) = self.leader.first_needed(request).filter(|_| is_current) else { return Ok(0) };
@@ -170,7 +173,7 @@ impl Leading {
         !status.is_under_min() && others.all(has_deleted)
     }
 
-    /// The log has grown: followers are sent the new batches at once, while they are flushed here.
+    /// The log has grown: followers are sent the new batches at once, in parallel with the local flush.
     pub(crate) fn on_grown(&self, id: PartitionId) {
         self.streams.iter().for_each(|stream| stream.on_grown(id));
     }
@@ -258,7 +261,7 @@ impl Following {
         Following { follower, stream: None, ack_is_due: false, refused: Refused::default() }
     }
 
-    /// Its log is durable up to `end`.
+    /// The follower's log is durable up to `end`.
     pub(crate) fn on_flushed(&mut self, id: PartitionId, end: FlushedEndOffset) {
         self.follower.on_flushed(end);
         self.tell_flushed(id);

@@ -1,4 +1,4 @@
-//! Calls to this shard, from its own connections or from other cores.
+//! Dispatches calls to this shard, from its own connections or from other cores.
 //!
 //! *Invariants*: calls that must keep their order (appends, publications) are begun, or queued in order, before
 //! [`Shard::serve`] returns.

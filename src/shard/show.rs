@@ -1,7 +1,7 @@
 //! Updates the metrics of a shard's partitions and memory.
 //!
-//! *Invariants*: a value that changes with every record is updated by a single store; housekeeping updates what needs a
-//! pass over all partitions.
+//! *Invariants*: a value that changes with every record is updated by a single store; housekeeping updates the values
+//! that need a pass over all partitions.
 
 use storage::disk::Space;
 

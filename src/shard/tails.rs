@@ -2,9 +2,9 @@
 //!
 //! *Invariants*: after every flush cycle, the flushed records in memory take at most the budget, plus one block for
 //! each log.
-//! *Why* one budget, and not a fixed share for each log: a few busy logs can keep much, and thousands of logs together
-//! still do not take too much. When the budget is used up, all tails are shrunk to equal shares of half the budget, so
-//! that this is rare, however many logs there are.
+//! *Why* one budget, and not a fixed share for each log: a few busy logs can keep long tails, while the total stays
+//! bounded even with thousands of logs. When the budget is used up, all tails are shrunk to equal shares of half the
+//! budget, so that shrinking is rarely needed, however many logs there are.
 //! *Why* some tails are shrunk earlier: shrinking those of a thousand logs takes milliseconds, during which the shard
 //! does nothing else. So once three quarters of the budget are used, each log's tail is shrunk after its own flush
 //! cycle, and steady traffic never uses up the budget.
@@ -25,7 +25,7 @@ pub(crate) struct Tails {
 }
 
 impl Tails {
-    /// Begins without tails, and with a budget of `bytes_max`.
+    /// Creates an unused budget of `bytes_max`.
     pub(crate) fn new(bytes_max: usize) -> Tails {
         Tails { bytes_max, is_short: false, bytes: 0, holding: 0 }
     }
@@ -38,14 +38,14 @@ impl Tails {
             self.keep_within_budget(partitions);
         }
     }
-    /// A log's tail may have grown or shrunk.
+    /// Updates the totals after a log's tail may have grown or shrunk.
     pub(crate) fn count(&mut self, replica: &mut LocalReplica) {
         self.forget(replica);
         replica.tail_bytes = replica.log.tail_bytes();
         self.bytes += replica.tail_bytes;
         self.holding += usize::from(replica.tail_bytes > 0);
     }
-    /// The log is about to be closed.
+    /// Subtracts a log's tail from the totals, for example before the log is closed.
     pub(crate) fn forget(&mut self, replica: &LocalReplica) {
         self.bytes -= replica.tail_bytes;
         self.holding -= usize::from(replica.tail_bytes > 0);
@@ -73,7 +73,7 @@ impl Tails {
             self.shrink(replica);
         }
     }
-    /// The bytes that all tails take.
+    /// The total size of all tails.
     #[cfg(test)]
     pub(crate) fn bytes(&self) -> usize {
         self.bytes

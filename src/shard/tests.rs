@@ -1,4 +1,4 @@
-//! A shard on a simulated disk, and shards of brokers that replicate.
+//! Tests of a single shard on a simulated disk, and of replication between the shards of several brokers.
 
 mod cluster;
 mod controller;

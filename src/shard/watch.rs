@@ -18,8 +18,8 @@ struct Parked<'a> {
 }
 
 impl Shard {
-    /// Resolves once the order's bytes can be read, a partition cannot be read any more from the requested offset, or
-    /// the deadline has come.
+    /// Resolves once the requested minimum number of bytes can be read, a partition cannot be read any more from the
+    /// requested offset, or the deadline has come.
     pub(crate) async fn watch(&self, order: WatchOrder) {
         let parked = self.park(&order);
         loop {

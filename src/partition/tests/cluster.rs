@@ -1,5 +1,5 @@
-//! Simulates one partition on three brokers. Links delay and lose messages and break, the controller elects leaders
-//! from the committed ISR, brokers get metadata late, and crashes lose records that were not flushed.
+//! Simulates one partition on three brokers. Links can delay messages, lose them or break, the controller elects
+//! leaders from the committed ISR, brokers get metadata late, and crashes lose records that were not flushed.
 //!
 //! *Invariants* checked after every step: a record never changes once any broker's high watermark has passed it; every
 //! member of the committed ISR has flushed all such records; acks=-1 acknowledges only such records; no high watermark
@@ -100,7 +100,7 @@ struct World {
     links: BTreeMap<(usize, usize), VecDeque<Frame>>,
     proposals: Vec<Pending>,
     answers: Vec<(Pending, IsrAnswer)>,
-    /// Records below the highest high watermark that any broker has had: they must never change.
+    /// The records below the highest high watermark that any broker has had: they must never change.
     committed: Vec<Record>,
     answered: BTreeSet<u64>,
     next_number: u64,
@@ -247,7 +247,7 @@ impl World {
         self.run(b, fx);
     }
 
-    /// The controller decides on any one of the proposals in flight; its answer may be lost.
+    /// The controller decides on one of the proposals in flight, chosen by `pick`; its answer may be lost.
     fn decide(&mut self, pick: usize, answer_is_lost: bool) {
         if self.proposals.is_empty() {
             return;
@@ -271,7 +271,7 @@ impl World {
         }
     }
 
-    /// Any one of the answers in flight arrives.
+    /// Delivers one of the answers in flight, chosen by `pick`.
     fn hear(&mut self, pick: usize) {
         if self.answers.is_empty() {
             return;

@@ -102,7 +102,7 @@ impl Model {
         1 + self.in_sync.iter().filter(|is| **is).count() >= self.min.min(REPLICAS.len())
     }
 
-    /// Advances the high watermark, and adds the answers and wakes that follow from the state alone.
+    /// Advances the high watermark, and adds the answers and fetch wake-ups that the current state implies.
     fn reevaluate(&mut self, outcome: &mut Outcome) {
         if self.is_enough() {
             let members = self.acked.iter().zip(self.in_sync).filter(|(_, is)| *is).map(|(end, _)| *end);

@@ -20,7 +20,7 @@ const DIRECTORY_WAIT: Duration = Duration::from_secs(10);
 const DIRECTORY_LOOK: Duration = Duration::from_millis(10);
 
 impl Shard {
-    /// Opens a log, with what the last checkpoint and the epoch journal say about it.
+    /// Opens a log, using the state recorded for it in the last checkpoint and the epoch journal.
     pub(crate) async fn open_log(
         &self,
         id: PartitionId,

@@ -1,8 +1,8 @@
 //! Loads a coordinator: reads the records of its partition, from the log's start to its end.
 //!
 //! *Invariants*: requests are refused until all records are loaded, so nothing is appended to the partition meanwhile.
-//! The high watermark is known before the first request is served. Records that no coordinator wrote are skipped: in
-//! earlier releases, `__consumer_offsets` could be an ordinary topic.
+//! The high watermark is known before the first request is served. Any records that were not written by a coordinator
+//! are skipped: in earlier releases, `__consumer_offsets` could be an ordinary topic.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -13,12 +13,11 @@ use storage::records::Records;
 use super::Coordinator;
 use crate::shard::Shard;
 
-/// Bytes to read at a time; a batch may be larger.
+/// Number of bytes to read at a time; a batch may be larger.
 const READ_BYTES: usize = 1 << 20;
 /// The limit for one decompressed batch. Coordinators write their batches uncompressed.
 const BATCH_BYTES_MAX: usize = 64 << 20;
-/// Pause between two checks whether the high watermark is known: a new leader knows it once its followers have
-/// answered.
+/// Interval for polling whether the high watermark is known: a new leader knows it once its followers have answered.
 const HIGH_WATERMARK_LOOK: Duration = Duration::from_millis(5);
 
 pub(super) async fn run(shard: Rc<Shard>, coordinator: Rc<Coordinator>) {
@@ -44,7 +43,7 @@ pub(super) async fn run(shard: Rc<Shard>, coordinator: Rc<Coordinator>) {
 #[derive(Default)]
 struct Replayed {
     records: u64,
-    /// Records that no coordinator wrote.
+    /// Number of records that were not written by a coordinator.
     foreign: u64,
 }
 

@@ -1,9 +1,9 @@
 //! Keeps a partition of `__consumer_offsets` short: copies the records that its groups still need to the log's end,
 //! then deletes everything before the copies.
 //!
-//! *Invariants*: a record is appended again in its current state, so an older state never follows a newer one. Records
-//! are deleted only after all that the groups need are appended again and replicated. A rewrite that ends early only
-//! leaves duplicates in the log.
+//! *Invariants*: a record is appended again in its current state, so an older state never follows a newer one. Old
+//! records are deleted only after all live records have been appended again and replicated. A rewrite that ends early
+//! only leaves duplicates in the log.
 //! *Why* not compaction: a coordinator knows what is current without reading the log.
 
 use std::ops::ControlFlow;
@@ -16,16 +16,16 @@ use super::Coordinator;
 use crate::message::DeleteRecordsPart;
 use crate::shard::Shard;
 
-/// Bytes to append at a time: well below `max.message.bytes`. The records of one group stay together.
+/// Number of bytes to append at a time: well below `max.message.bytes`. The records of one group stay together.
 const BATCH_BYTES: usize = 128 << 10;
-/// The log may grow to this many times the size that its groups need.
+/// The log may grow to this many times the size of its live records.
 const GROWTH_MAX: u64 = 4;
 /// How long to wait until the other replicas have deleted the records, too. Slower ones delete them later.
 const DELETE_WAIT: Duration = Duration::from_secs(10);
 
 impl Coordinator {
-    /// The log has grown by `bytes`. It is rewritten once it is longer than a segment, and much longer than its groups
-    /// need.
+    /// The log has grown by `bytes`. It is rewritten once it is larger than a segment and much larger than its live
+    /// records.
     pub(super) fn on_log_grown(self: &Rc<Self>, shard: &Rc<Shard>, bytes: u64) {
         self.log_bytes.set(self.log_bytes.get() + bytes);
         let segment_bytes = shard.config.broker.offsets_topic_segment_bytes.unsigned_abs().into();
@@ -63,8 +63,8 @@ impl Coordinator {
         Ok(needed_bytes)
     }
 
-    /// The records of the groups that follow `group_id`, about one batch of them. Returns the last of these groups, the
-    /// records, and their size; `None`: no group follows.
+    /// Collects about one batch of records from the groups after `group_id`. Returns the id of the last group included,
+    /// the records and their size, or `None` if no groups are left.
     fn records_after(&self, group_id: Option<&str>) -> Option<(String, Vec<Record>, u64)> {
         let groups = &self.state.borrow().groups;
         let (mut last, mut records, mut bytes) = (None, Vec::new(), 0);

@@ -1,7 +1,7 @@
 //! Shows operators the status of the groups that this shard coordinates.
 //!
-//! *Invariants*: the status of groups that do not change is computed once. Computing it takes at most a hundredth of
-//! the shard's time, in slices of about 100 us.
+//! *Invariants*: the status of a partition's groups is recomputed only if they have changed or are rebalancing.
+//! Computing it takes at most a hundredth of the shard's time, in slices of about 100 us.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -28,7 +28,7 @@ impl Default for Shown {
     }
 }
 
-/// While a partition's mark stays the same, its groups have not changed.
+/// Detects changes: as long as a partition's mark stays the same, its groups have not changed.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Mark {
     leader_epoch: LeaderEpoch,
@@ -37,7 +37,7 @@ struct Mark {
 }
 
 impl Shard {
-    /// Shows the groups' status, if it has changed.
+    /// Publishes the groups' status to the metrics, if it has changed.
     pub(crate) async fn show_groups(&self, shown: &mut Shown) {
         let coordinators: Vec<Rc<Coordinator>> = self.coordinators.by_partition.borrow().values().cloned().collect();
         let begun = self.rt.now();

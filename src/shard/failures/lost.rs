@@ -9,8 +9,8 @@ use crate::model::LostReplica;
 use crate::shard::{Shard, State};
 
 impl Shard {
-    /// Returns a report of followers that could be elected although they lack records. If there are many, it has only
-    /// some of them.
+    /// Returns a report of followers that could be elected although they lack records. The report's size is limited, so
+    /// it may not include all of them.
     pub(super) fn lost_to_report(&self) -> Option<Request> {
         let state = &mut *self.state.borrow_mut();
         let mut lost = std::mem::take(&mut state.failures.lost);

@@ -1,5 +1,5 @@
-//! Tells leaders up to which offset this shard's followers have deleted records. Followers delete what their leaders
-//! have deleted before.
+//! Tells leaders up to which offset this shard's followers have deleted records. Followers delete records only after
+//! their leaders have.
 //!
 //! *Invariants*: a leader is told of a deletion only after a checkpoint with the new log start is durable, so that no
 //! restart brings the records back. One checkpoint serves all partitions that have deleted records meanwhile.

@@ -2,8 +2,8 @@
 //! and the messages that their leaders must get.
 //!
 //! *Which core*: the followers' shard.
-//! *Invariants*: duplicate entries in the lists are harmless; the lists are bounded by the partitions. The stream lives
-//! as long as a partition is followed on it, and outlives its connections.
+//! *Invariants*: duplicate entries in the lists are harmless; their length is bounded by the number of partitions. The
+//! stream lives as long as a partition is followed on it, and outlives its connections.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -16,7 +16,7 @@ use crate::model::{BrokerEpoch, BrokerId, PartitionId};
 use crate::peer::supported::TELLS_LOG_START;
 use crate::rt::Monotonic;
 
-/// The leader's end of a stream. There is one stream for each shard of each leader.
+/// Identifies a stream by the leader's broker and shard. There is one stream for each shard of each leader.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct LeaderStreamKey {
     pub(super) leader: BrokerId,
@@ -85,7 +85,7 @@ impl LeaderStream {
         }
     }
 
-    /// Is no partition followed on this stream any more?
+    /// Whether this stream has no partitions left.
     pub(super) fn is_over(&self) -> bool {
         self.state.borrow().partitions.is_empty()
     }
@@ -155,8 +155,8 @@ impl LeaderStream {
         self.news.notify();
     }
 
-    /// Queues a message that tells the partition's leader the follower's log start offset, if the connection's version
-    /// has such messages.
+    /// Queues a message that tells the partition's leader the follower's log start offset, if the connection's protocol
+    /// version supports this message.
     pub(crate) fn tell_log_start(&self, id: PartitionId) {
         if self.version.get() >= TELLS_LOG_START {
             self.state.borrow_mut().outbox.deleted.push(id);
@@ -195,7 +195,8 @@ impl LeaderStream {
         self.news.notify();
     }
 
-    /// The metadata of the two brokers may have changed. Ends the connection if it began with other broker epochs.
+    /// The metadata of the two brokers may have changed. Ends the connection if either broker epoch has changed since
+    /// it was opened.
     pub(super) fn on_brokers(&self, incarnations: Incarnations) {
         if self.begun_with.get() != incarnations {
             self.on_disconnected();

@@ -1,4 +1,5 @@
-//! Sends frames to a leader's shard: session requests, acks and ends of sessions, for many partitions in each frame.
+//! Sends frames to a leader's shard: session requests, acks and messages that close sessions. One frame covers many
+//! partitions.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -17,7 +18,8 @@ use crate::shard::follow::leader_stream::Outbox;
 use crate::shard::follow::{LeaderStream, Wanted};
 use crate::shard::replica::{Following, Role};
 
-/// Starts to send, for as long as the connection is needed. The returned future waits until sending has ended.
+/// Spawns the sender task, which runs for as long as the connection is needed. The returned future resolves when the
+/// task ends.
 pub(super) fn spawn(shard: Rc<Shard>, stream: Rc<LeaderStream>, writer: WriteHalf) -> impl Future<Output = ()> {
     let (ended, end) = local::oneshot();
     shard.rt.clone().spawn(async move {

@@ -3,7 +3,7 @@
 //! *Invariants*: a log is flushed before it is truncated. The lowered checkpoint becomes durable first, then the
 //! truncation's entry in the epoch journal, and only then is anything removed: after a crash at any point all leader
 //! epochs of the log are known, since recovery reads the log again from the checkpoint on. A partition has one
-//! truncation at a time, and its role does not change while that is executed.
+//! truncation at a time, and its role does not change while the truncation runs.
 //! *Not here*: where to truncate (`partition::divergence`), how (`storage`).
 
 use std::cell::{Cell, RefCell};
@@ -38,9 +38,9 @@ pub(crate) enum Wanted {
 /// The state of a truncation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Progress {
-    /// It waits for operations in flight, and can be cancelled. The number identifies this truncation.
+    /// The truncation waits for operations in flight, and can be cancelled. The number identifies this truncation.
     Waits(u64),
-    /// It is executed, and cannot be cancelled.
+    /// The truncation is running and can no longer be cancelled.
     HasBegun,
     /// As `HasBegun`, but another task waits for the truncation to end. So the truncation must not wait for disk space
     /// any longer.
@@ -115,7 +115,7 @@ impl Shard {
         self.truncations.over.beat();
     }
 
-    /// Cancels the partition's truncation, or waits for its end if it cannot be cancelled any more.
+    /// Cancels the partition's truncation, or waits for it to finish if it cannot be cancelled any more.
     pub(crate) async fn cancel_truncation(&self, id: PartitionId) {
         loop {
             match self.truncations.get(id) {

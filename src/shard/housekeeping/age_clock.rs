@@ -1,8 +1,8 @@
 //! The clock that decides how old records are: the wall clock, protected against wrong jumps forward.
 //!
 //! *Invariants*: this clock is never ahead of the wall clock. It follows a jump forward only after
-//! [`JUMP_BELIEVED_AFTER`]: if the wall clock is corrected before, no record was deleted too early. It follows a jump
-//! back at once, because that only makes records younger.
+//! [`JUMP_BELIEVED_AFTER`]: if the wall clock is corrected within that time, no record is deleted too early. It follows
+//! a jump back at once, because that only makes records younger.
 //! *Not here*: a clock that is wrong from the start, which cannot be detected.
 
 use std::time::Duration;

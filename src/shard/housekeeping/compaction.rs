@@ -19,8 +19,8 @@ use crate::model::PartitionId;
 use crate::rt::Monotonic;
 use crate::shard::Shard;
 
-/// The minimum interval between two searches for logs to compact, whatever the operator sets: each goes through all
-/// logs.
+/// The minimum interval between two searches for logs to compact, regardless of the configuration, because each search
+/// visits every log.
 const LOOK_INTERVAL_MIN: Duration = Duration::from_millis(100);
 /// How often a compaction that pauses checks whether it is still wanted.
 const REST_MAX: Duration = Duration::from_millis(100);
@@ -50,8 +50,8 @@ pub(in crate::shard) async fn run(shard: Rc<Shard>) {
 }
 
 impl Shard {
-    /// Sleeps for the `pause` that the settings demand, in pieces, because operators may change the settings meanwhile.
-    /// Returns false as soon as `goes_on` does.
+    /// Sleeps for the configured `pause`, in steps of at most `piece` because operators may change the setting
+    /// meanwhile. Returns false as soon as `goes_on` returns false.
     async fn rest(
         &self,
         piece: Duration,

@@ -1,7 +1,7 @@
-//! Summarizes frequent events for the log: one line for each subject, at most every ten minutes, with the sums since
-//! the last one.
+//! Summarizes frequent events for the log: one line for each subject, at most every ten minutes, with the totals since
+//! the previous line.
 //!
-//! *Invariants*: everything that is counted gets into a line; a subject without new events takes no memory.
+//! *Invariants*: everything that is counted is eventually logged; a subject without new events takes no memory.
 //! *Not here*: the text of the lines (the caller writes them).
 
 use std::collections::BTreeMap;
@@ -12,14 +12,15 @@ use crate::rt::Monotonic;
 /// The minimum time between two lines about the same subject.
 const INTERVAL: Duration = Duration::from_secs(600);
 
-/// Records and their bytes.
+/// A number of records and their total size.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Sum {
     pub(crate) records: u64,
     pub(crate) bytes: u64,
 }
 
-/// Sums by subject, for instance a topic and what happens to its records.
+/// Running totals per subject. A subject is, for example, a topic together with the reason why its records were
+/// deleted.
 pub(crate) struct Notices<Subject> {
     subjects: BTreeMap<Subject, Noticed>,
 }

@@ -1,7 +1,8 @@
 //! Logs how many records were refused because of their timestamps: to the users of the producer, they look like lost
 //! records.
 //!
-//! *Invariants*: one line for each topic, at most every ten minutes, with all that was refused since the last one.
+//! *Invariants*: one line for each topic, at most every ten minutes, covering all records refused since the previous
+//! line.
 //! *Not here*: the check (`api::produce`).
 
 use std::sync::Arc;

@@ -1,9 +1,9 @@
 //! The regular check of every log: applies retention, rolls old segments, forgets expired producers, and removes the
 //! directories of deleted topics.
 //!
-//! *Invariants*: a check does not count towards the limit of logs in maintenance after a flush, so that busy logs, or
-//! logs without space, do not keep others from deleting. It works on a few logs at a time, so that a start with
-//! thousands of logs causes no burst.
+//! *Invariants*: a check does not count towards the concurrency limit for flush-triggered maintenance, so that busy
+//! logs, or logs without space, do not keep others from deleting. It works on a few logs at a time, so that a start
+//! with thousands of logs causes no burst.
 //! *Why* the first check comes soon: a broker that is restarted every few minutes must delete records, too.
 
 use std::rc::Rc;
@@ -21,17 +21,17 @@ use crate::model::PartitionId;
 use crate::shard::Shard;
 use crate::shard::replica::Role;
 
-/// The time from the start to the first check, as in Kafka; also between two checks while a log lacks space or another
-/// resource.
+/// Delay between startup and the first check, as in Kafka. It is also the check interval while a log lacks space or
+/// another resource.
 const FIRST_LOOK: Duration = Duration::from_secs(30);
-/// The minimum interval between two checks, whatever the operator sets: each goes through all logs.
+/// The minimum interval between two checks, regardless of the configuration, because each check visits every log.
 const LOOK_INTERVAL_MIN: Duration = Duration::from_millis(500);
 /// The number of logs that are checked at the same time.
 const LOGS_AT_ONCE: usize = 4;
-/// The number of logs that are checked before other tasks get the core.
+/// The number of logs that are checked before yielding to other tasks.
 const LOGS_PER_TURN: usize = 64;
 
-/// A topic, and why records of it were deleted.
+/// A topic, and why its records were deleted.
 type DeletedOf = (Arc<str>, DeleteReason);
 
 /// Runs for as long as the shard lives.

@@ -3,7 +3,7 @@
 //! *Invariants*: each stream has one read at a time, and the next read begins only after the bytes of the last one are
 //! sent. So even a follower that is a day behind takes little memory. The bytes per second are limited, to leave the
 //! disk and the network to producers.
-//! *Why* few pieces are under way: new records of other partitions wait behind them, in the stream and in the
+//! *Why* only a few chunks are in flight: new records of other partitions wait behind them, in the stream and in the
 //! follower's flush cycle.
 //! *Not here*: sending (`send`).
 
@@ -21,10 +21,11 @@ use crate::shard::lead::FollowerStream;
 use crate::shard::lead::follower_stream::Place;
 use crate::shard::replica::Role;
 
-/// With this many pieces under way, only the stream's own window limits them.
+/// Maximum number of chunks in flight. This many fill the largest stream window, so a higher limit would have no
+/// effect.
 const WINDOW_MAX: usize = limits::REPLICA_WINDOW_BYTES_MAX / limits::REPLICA_READ_BYTES;
 
-/// Records that were read for a follower.
+/// A chunk of records that was read from disk for a follower.
 struct Piece {
     session: u32,
     done: ReadDone,

@@ -2,8 +2,8 @@
 //!
 //! *Which core*: the leaders' shard.
 //! *Invariants*: a partition is in each list at most once for each of its sessions. Bytes are under way if they were
-//! sent in a partition's current session and are not acknowledged yet. Every list is bounded by the open partitions,
-//! except for the answers: if many of them wait, no more session requests are read.
+//! sent in a partition's current session and are not acknowledged yet. Every list is bounded by the number of open
+//! partitions, except for the answer queue: while that queue is too long, no more session requests are read.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -21,14 +21,14 @@ pub(crate) struct FollowerStream {
     pub(crate) broker: BrokerId,
     /// The broker epoch of the follower's broker, from the stream's hello.
     pub(crate) broker_epoch: BrokerEpoch,
-    /// Does the follower's version report its log start offsets?
+    /// Whether the follower's protocol version supports reporting log start offsets.
     pub(crate) tells_log_start: bool,
     pub(super) window: Window,
     pub(super) state: RefCell<State>,
     /// Wakes the sender: there is something to send, or the stream has ended.
     pub(super) news: Notify,
-    /// Wakes the task that reads from the disk: a follower needs records, the last ones were sent, or the stream has
-    /// ended.
+    /// Wakes the task that reads from the disk: a follower needs records, the previous chunk was sent, or the stream
+    /// has ended.
     pub(super) behind: Notify,
     /// Wakes the reader of session requests: the waiting answers were sent, or the stream has ended.
     pub(super) answered: Notify,
@@ -39,7 +39,7 @@ pub(crate) struct FollowerStream {
     offsets_moved: Rc<Notify>,
 }
 
-/// How many bytes may be under way. A follower with little memory sends a lower limit in its hello.
+/// The limits on bytes sent but not yet acknowledged. A follower with little memory sends a lower limit in its hello.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Window {
     pub(super) stream_bytes: usize,
@@ -59,18 +59,18 @@ impl Window {
 pub(super) struct State {
     pub(super) open: Map<PartitionId, Position>,
     pub(super) answers: VecDeque<(PartitionId, Answer)>,
-    /// Partitions whose logs have more than was sent.
+    /// The partitions that have unsent records.
     pub(super) ready: VecDeque<PartitionId>,
-    /// Partitions whose offsets have moved since they were sent.
+    /// The partitions whose high watermark or log start offset has changed since it was last sent.
     pub(super) quiet: Vec<PartitionId>,
     /// Partitions whose followers need records that are only on the disk.
     pub(super) to_read: VecDeque<PartitionId>,
-    /// The records that were read from the disk for one of these partitions, and the session that they are for.
+    /// The records that were read from the disk for a partition from `to_read`, and the session that they are for.
     pub(super) caught: Option<(PartitionId, u32, ReadDone)>,
     pub(super) under_way: usize,
 }
 
-/// An answer to a session request, or the end of a session.
+/// An answer to a session request, or a notice that a session was closed.
 pub(super) enum Answer {
     To(u32, SessionAnswer),
     Closed(u32),
@@ -90,7 +90,7 @@ pub(super) struct Place {
 #[derive(Debug)]
 pub(super) struct Position {
     pub(super) place: Place,
-    /// End offset and bytes of each piece of data under way, oldest first.
+    /// End offset and size of each unacknowledged chunk, oldest first.
     sent: VecDeque<(i64, usize)>,
     is_ready: bool,
     is_quiet: bool,
@@ -140,7 +140,7 @@ impl FollowerStream {
         }
     }
 
-    /// Wakes the sender if moved offsets were not sent with data yet.
+    /// Wakes the sender if there are offset changes that have not been sent yet.
     pub(super) fn tell_offsets(&self) {
         if !self.state.borrow().quiet.is_empty() {
             self.news.notify();
@@ -241,7 +241,7 @@ impl State {
         true
     }
 
-    /// The partition, if this is its newest session.
+    /// Returns the partition's send state if `session` is its current session.
     pub(super) fn at(&mut self, id: PartitionId, session: u32) -> Option<&mut Position> {
         self.open.get_mut(&id).filter(|position| position.place.session == session)
     }
@@ -249,7 +249,7 @@ impl State {
     /// Removes the next partition that may have data to send from the `ready` list, and returns it.
     pub(super) fn next_ready(&mut self) -> Option<(PartitionId, Place)> {
         while let Some(id) = self.ready.pop_front() {
-            // Its session may have ended since; a new session has put it into the list again.
+            // The entry may be stale: its session may have ended, and a new session adds its own entry.
             if let Some(position) = self.open.get_mut(&id)
                 && std::mem::replace(&mut position.is_ready, false)
             {
@@ -280,7 +280,8 @@ impl State {
         }
     }
 
-    /// Data of a partition up to `next_offset` is being sent, and with it the partition's offsets.
+    /// Notes that the partition's records up to `next_offset` are being sent, along with its high watermark and log
+    /// start offset.
     pub(super) fn on_sent(&mut self, id: PartitionId, next_offset: i64, bytes: usize) {
         let Some(position) = self.open.get_mut(&id) else { return };
         position.place.next_offset = next_offset;
@@ -298,7 +299,7 @@ impl State {
 }
 
 impl Position {
-    /// Removes the data that this ack covers, and returns its bytes.
+    /// Removes the data that this ack covers, and returns its size in bytes.
     fn on_ack(&mut self, flushed_end_offset: i64) -> usize {
         let mut bytes = 0;
         while let Some((_, sent)) = self.sent.front().filter(|(end, _)| *end <= flushed_end_offset) {

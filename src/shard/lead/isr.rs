@@ -1,5 +1,5 @@
-//! Proposes changes of in-sync replicas: this shard's leaders check how far their replicas are, and send the changes
-//! that they want to the controller. One request carries all changes that gathered during the last one.
+//! Proposes ISR changes: this shard's leaders check their followers' progress, and send the changes that they want to
+//! the controller. Each request carries all changes that accumulated while the previous request was in flight.
 //!
 //! *Invariants*: at most one request is under way; every proposal gets an answer, which is `IsrAnswer::Unknown` if the
 //! controller sent none. Leaders learn of committed changes from the metadata.
@@ -36,8 +36,8 @@ impl Proposals {
 /// Runs the leaders' timers for as long as the shard lives: leaders check whether replicas lag, and whether waiting
 /// produces have timed out. Sleeps while no leader needs its timer.
 pub(crate) async fn keep_time(shard: Rc<Shard>) {
-    // The controller replaces a leader that it has not heard from for one session timeout. A leader notices after about
-    // half of that time that it knows no controller, so only the other half is left.
+    // The controller replaces a leader that it has not heard from for one session timeout. A leader needs about half of
+    // that time to notice that it has lost the controller, so only the other half is left.
     let patience = Duration::from_millis(shard.config.broker.broker_session_timeout_ms / 2);
     while !shard.stopping.get() {
         shard.waiting.notified().await;
@@ -71,7 +71,7 @@ pub(crate) async fn propose(shard: Rc<Shard>) {
 }
 
 impl State {
-    /// The proposals that differ from the last ones for their partitions.
+    /// Returns the proposals that differ from the previous proposal for the same partition, and remembers them.
     fn take_news(&mut self, proposals: &[IsrProposal]) -> Vec<IsrProposal> {
         let mut is_news = |proposal: &&IsrProposal| {
             let role = self.partitions.get_mut(&proposal.partition).map(|replica| &mut replica.role);

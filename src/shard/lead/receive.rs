@@ -1,4 +1,4 @@
-//! Receives what followers send on a stream: session requests, acks, ends of sessions.
+//! Receives what followers send on a stream: session requests, acks, and messages that close sessions.
 //!
 //! *Invariants*: all entries of a frame are applied first; their effects (acknowledgements, proposals) are executed
 //! after that.
@@ -202,8 +202,8 @@ fn answer_session_request(
 ) {
     let answer =
         leading.leader.on_session_request(stream.broker, stream.broker_epoch, request, log.epochs(), begin_offset);
-    // The follower's older streams are not used any more, even if their end was not noticed here. A late request on one
-    // of them is fenced or refused, and changes nothing.
+    // The follower's older streams are not used any more, even if this shard has not yet noticed that they were closed.
+    // A late request on one of them is fenced or refused, and changes nothing.
     if answer != SessionAnswer::Fenced && answer != SessionAnswer::NotYet {
         leading.streams.retain(|other| {
             let stays = other.broker != stream.broker;

@@ -22,7 +22,7 @@ pub(super) async fn run(shard: Rc<Shard>, stream: Rc<FollowerStream>, mut writer
     let mut frame = EntryWriter::default();
     while !stream.is_over.get() {
         stream.news.notified().await;
-        // Batches that other tasks append before this one runs again go into the same write.
+        // Yield, so that batches that other tasks are about to append go into the same write.
         shard.rt.yield_now().await;
         while !stream.is_over.get() {
             shard.fill_frame(&stream, &mut frame);
@@ -82,7 +82,7 @@ impl Shard {
 
 /// What a partition has added to a frame.
 enum Added {
-    /// The follower has everything, or has as many bytes under way as it may have.
+    /// All records have been sent, or the partition's window of unacknowledged bytes is full.
     Nothing,
     Batches {
         /// Where the next batch begins.

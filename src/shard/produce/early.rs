@@ -5,7 +5,7 @@
 //! *Invariants*: the batches of a partition are appended in the order in which they came. Each is appended or refused
 //! once, and nothing of a refused batch was written. Waiting batches count towards the memory budget of requests.
 //! *Why*: a client that creates a topic learns its leader from one broker, and may reach that leader a few ms before it
-//! leads.
+//! is ready to lead.
 
 use std::time::Duration;
 

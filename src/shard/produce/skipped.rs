@@ -1,14 +1,15 @@
-//! Refuses batches of idempotent producers if an earlier batch was refused for a reason that has passed since.
+//! Refuses an idempotent producer's batch if an earlier batch was refused with a transient error and has not been
+//! resent yet.
 //!
 //! A producer has up to five requests in flight. The first may be refused because the leadership has not begun, too few
-//! replicas are in sync or the disk is full. If that has passed when the second arrives, the second skips sequence
-//! numbers. The usual error for a gap would make librdkafka begin a new producer epoch for all its partitions, and send
-//! batches again with new sequence numbers that other brokers may have written already: duplicates. And if the log
-//! knows nothing of the producer yet, the second batch would be appended before the first. So the second gets the same
-//! error as the first, and the producer sends both again in order.
+//! replicas are in sync or the disk is full. If the condition has cleared when the second request arrives, the broker
+//! sees a gap in the sequence numbers. The usual error for a gap would make librdkafka begin a new producer epoch for
+//! all its partitions, and resend its batches with new sequence numbers. That would duplicate any batches that other
+//! brokers have already written. And if the log knows nothing of the producer yet, the second batch would be appended
+//! before the first. So the second gets the same error as the first, and the producer sends both again in order.
 //!
-//! *Invariants*: a batch with the next sequence number of its log is never refused here. Refusals are forgotten after
-//! some seconds, so that a producer that has really lost a batch gets the error for a gap.
+//! *Invariants*: a batch with the sequence number that the log expects next is never refused here. Refusals are
+//! forgotten after some seconds, so that a producer that has really lost a batch gets the error for a gap.
 
 use std::time::Duration;
 
@@ -20,9 +21,9 @@ use crate::message::ProduceError;
 use crate::model::PartitionId;
 use crate::rt::Monotonic;
 
-/// How long batches that were sent after a refused one may be in flight.
+/// How long a refusal is remembered: long enough for the batches sent after the refused one to arrive.
 const REMEMBERED: Duration = Duration::from_secs(10);
-/// How often outdated refusals are forgotten, while there are new ones.
+/// Minimum interval between purges of expired refusals. A purge runs only when a new refusal is recorded.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum number of refusals that are remembered: about 700 KiB.
 const REFUSED_MAX: usize = 8_192;
@@ -39,7 +40,7 @@ struct Refused {
 #[derive(Default)]
 pub(super) struct Skipped {
     refused: HashMap<(PartitionId, i64), Refused, foldhash::fast::FixedState>,
-    /// When outdated refusals are forgotten next.
+    /// The earliest time for the next purge of expired refusals.
     next_look: Option<Monotonic>,
 }
 

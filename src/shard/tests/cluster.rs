@@ -1,7 +1,7 @@
 //! Brokers whose shards replicate over a simulated network.
 //!
-//! Each broker has a disk, a metadata core that passes on publications, streams and proposals, and shards, as in the
-//! server.
+//! As in the real server, each broker has a disk, shards, and a metadata core that forwards publications, streams and
+//! proposals.
 
 use std::cell::{OnceCell, RefCell};
 use std::future::Future;
@@ -256,7 +256,7 @@ impl Cluster {
 
     // Simulated time.
 
-    /// Runs a future that belongs to none of the brokers, and the simulation until the future is done.
+    /// Runs the simulation until `future` completes. The future runs outside all brokers.
     pub(super) fn run<T: 'static>(&self, future: impl Future<Output = T> + 'static) -> T {
         self.run_on(&self.driver, future)
     }

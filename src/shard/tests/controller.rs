@@ -1,4 +1,5 @@
-//! A controller that a test directs, and the part of a broker's metadata core between the controller and the shards.
+//! A fake controller driven by tests, and the part of a broker's metadata core that connects the controller to the
+//! shards.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -31,7 +32,7 @@ pub(super) struct Controller {
     pub(super) subscribers: Vec<(i32, UnboundedSender<Publication>)>,
     /// Does the controller answer proposals?
     pub(super) answers: bool,
-    /// The number of reports of failed logs that still get lost.
+    /// The number of upcoming failed-log reports to drop.
     pub(super) lost_reports: usize,
     /// The in-sync replicas that leaders proposed and the controller committed, oldest first.
     pub(super) committed: Vec<Vec<i32>>,
@@ -101,7 +102,7 @@ impl Cluster {
         PartitionChange { topic_id: TOPIC, partition: record }
     }
 
-    /// The changes of partitions when a broker registers again: none of its logs has failed yet.
+    /// Returns the partition changes that clear a broker's offline replicas when it registers again.
     pub(super) fn without_failures_of(&self, broker: i32) -> Vec<PartitionChange> {
         let image = self.controller.borrow().image.clone();
         let partitions = image.topic(TOPIC.into()).map_or(0, |topic| topic.partition_count());

@@ -1,4 +1,4 @@
-//! Topics that are deleted while their logs are at work, and records that are deleted on all replicas.
+//! Tests of deleting topics while their logs are busy, and of deleting records on all replicas.
 
 use std::time::Duration;
 

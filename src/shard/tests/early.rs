@@ -1,4 +1,4 @@
-//! Produces to a topic that is so new that its logs are still being opened.
+//! Tests of producing to a new topic whose logs are still being opened.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Replicas on brokers that crash, over streams that break.
+//! Tests of replication with broker crashes and broken streams.
 
 use std::time::Duration;
 
@@ -115,7 +115,7 @@ fn an_old_leader_truncates_its_tail_and_all_logs_match() {
     }
 }
 
-/// The follower lacks more than any buffer holds.
+/// The follower is too far behind to catch up from any in-memory buffer.
 #[test]
 fn a_follower_that_was_down_for_long_catches_up_and_rejoins_the_isr() {
     for seed in 0..3 {
@@ -241,8 +241,8 @@ fn logs_are_identical_after_leader_changes_under_load() {
                     late.push((partition, value, acks, cluster.begin_produce(leader, partition, &value, acks)));
                     cluster.pass(Duration::from_micros(50 * (seed + u64::from(number) % 7)));
                 }
-                // In every other leadership, the simulation does not run on before the next election, so that records
-                // are still on their way.
+                // In every other leadership, the next election follows immediately, so that records are still in
+                // flight.
                 if (seed + leadership as u64).is_multiple_of(2) {
                     cluster.pass(Duration::from_millis(20));
                 }
@@ -289,7 +289,7 @@ fn a_follower_whose_log_ends_before_the_leaders_log_start_starts_over() {
     cluster.wait_for_replicas(0);
 }
 
-/// More followers must truncate their logs at once than are allowed to. While the others wait, the status of other
+/// More logs need truncating than may be truncated concurrently. While some truncations are queued, the status of other
 /// replicas changes.
 #[test]
 fn a_waiting_truncation_is_not_lost_when_other_replicas_change() {

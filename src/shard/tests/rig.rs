@@ -111,7 +111,7 @@ impl Rig {
         });
         receiver
     }
-    /// Runs a future as a task of the shard's executor, and the simulation until the future ends.
+    /// Spawns a future on the shard's executor, and runs the simulation until the future completes.
     pub(super) fn run<T: 'static>(&self, future: impl Future<Output = T> + 'static) -> T {
         run(&self.runtime, &self.rt, &self.disk, future)
     }

@@ -1,4 +1,4 @@
-//! A simulated broker: a log in memory, of which a part is flushed, and the leader or the follower of the partition.
+//! A simulated broker: a log in memory, part of which counts as flushed, and the partition's leader or follower logic.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -8,7 +8,7 @@ use crate::partition::Leader;
 use crate::rt::Monotonic;
 use crate::shard::State;
 
-/// The number of partitions of one request that get a line each.
+/// Maximum number of partitions per request that are logged individually.
 const LINES_MAX: usize = 200;
 
 /// Logs the proposals of a request that is about to be sent.
@@ -49,8 +49,8 @@ fn describe(leader: &Leader, proposal: &IsrProposal, now: Monotonic) -> String {
     )
 }
 
-/// Logs that the controller did not apply ISR changes, or did not answer. `proposals` is the number of proposals that
-/// do not repeat the last one of their partition: if it is 0, nothing is logged.
+/// Logs that the controller did not apply ISR changes, or did not answer. `proposals` is the number of new proposals,
+/// not counting repeats. If it is 0, nothing is logged.
 pub(super) fn answered(answers: Option<&[IsrAnswer]>, proposals: usize) {
     if proposals == 0 {
         return;
