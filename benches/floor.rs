@@ -25,8 +25,8 @@ const CHUNKS_AT_ONCE: u64 = 4;
 const TCP_TIME: Duration = Duration::from_secs(2);
 
 fn main() {
-    // The first executor of a process permanently gets a kernel worker pool of only one or two threads. So an unused
-    // executor comes first.
+    // The first executor of a process permanently gets a kernel worker pool of only one or two threads. So a throwaway
+    // executor runs before the measured one.
     std::thread::spawn(|| executor().run(async {})).join().expect("an empty task does not panic");
     let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("the build folder can be written");
     let file = folder.path().join("floor");
@@ -44,7 +44,7 @@ fn main() {
     );
 }
 
-/// Repeats one block write to preallocated space and one fdatasync. Returns the sorted times in microseconds.
+/// Repeatedly writes one block to preallocated space and calls fdatasync. Returns the sorted times in microseconds.
 async fn write_and_flush(path: &Path) -> Vec<f64> {
     let file = prewritten(path, BLOCKS * BLOCK_BYTES as u64).await;
     let mut times = Vec::new();

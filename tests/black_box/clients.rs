@@ -1,4 +1,4 @@
-//! Foreign clients against one shared broker. Each test does what users do with that client.
+//! Tests third-party clients against one shared broker. Each test covers typical use of its client.
 //!
 //! Invariants: every test has its own topics; no test changes the broker for the others.
 

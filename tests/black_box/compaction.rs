@@ -22,10 +22,10 @@ const SETTINGS: [&str; 1] = ["log.cleaner.backoff.ms=100"];
 const CONFIGS: [(&str, &str); 3] =
     [("cleanup.policy", "compact"), ("segment.bytes", "1048576"), ("min.cleanable.dirty.ratio", "0.3")];
 
-/// By key: the number of the round that wrote its newest value.
+/// Maps each key to the round that wrote its newest value.
 type Values = BTreeMap<String, usize>;
 
-/// Rounds of records, each with one record for every key.
+/// A workload that writes one record for every key in each round.
 struct Updates {
     keys: usize,
     value_bytes: usize,

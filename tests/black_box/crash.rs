@@ -1,7 +1,7 @@
 //! kill -9 under load, repeatedly: no acknowledged record is lost, duplicated or reordered.
 //!
-//! `CHRONIK_CRASH_ROUNDS` sets the number of kills (`cargo xtask crash --rounds 100`); `CHRONIK_CRASH_SEED` repeats a
-//! run's load and its pauses.
+//! `CHRONIK_CRASH_ROUNDS` sets the number of kills (`cargo xtask crash --rounds 100`); `CHRONIK_CRASH_SEED` reproduces
+//! a run's load and its pauses.
 
 use std::time::{Duration, Instant};
 
@@ -17,7 +17,7 @@ use crate::support::{number_from_environment, random_from_environment, shared};
 
 const PARTITIONS: usize = 4;
 const GATE_ROUNDS: u32 = 5;
-/// How long it may take until the shard uses its journal. On a busy machine, creating the 40 partitions takes some
+/// Time limit for the shard to start using its journal. On a busy machine, creating the 40 partitions takes several
 /// seconds.
 const JOURNAL_TIME_MAX: Duration = Duration::from_secs(60);
 

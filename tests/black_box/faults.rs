@@ -1,8 +1,8 @@
-//! Faults of a broker's machine or operation: no free descriptors, little memory, a full, failed or slow disk, damaged
+//! Machine faults and operational events: no free descriptors, little memory, a full, failed or slow disk, damaged
 //! files, wrong settings, a second broker on the same data, and a normal stop.
 //!
-//! Invariants: each fault leads to a clear error for the client or a clear last message of the process; no acknowledged
-//! record is lost.
+//! Invariants: each fault leads to a clear error for the client or a clear message before the process exits; no
+//! acknowledged record is lost.
 //! Not here: faults that only the simulator can inject (for example a single failed flush).
 
 mod corruption;

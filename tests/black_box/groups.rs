@@ -1,7 +1,7 @@
 //! Consumer groups: members that join and leave, coordinators that die, and Kafka's own tools.
 //!
 //! `CHRONIK_GROUP_ROUNDS` sets the number of rounds of each test (default: a few), and `CHRONIK_GROUP_MINUTES` the
-//! minimum time during which members join and leave. `cargo xtask groups` sets both. `CHRONIK_CAMPAIGN_SEED` repeats
+//! minimum time during which members join and leave. `cargo xtask groups` sets both. `CHRONIK_CAMPAIGN_SEED` reproduces
 //! the members' choices.
 
 use std::time::{Duration, Instant};
@@ -28,7 +28,8 @@ use crate::support::{eventually, fresh_name, number_from_environment, random_fro
 
 const PARTITIONS: usize = 5;
 const MEMBERS_MAX: usize = 6;
-/// The pause between two records of a partition. With it, a test of ten minutes can still read all its records back.
+/// The pause between two records of a partition. It limits the volume, so that a ten-minute test can still read all its
+/// records back.
 const PAUSE: Duration = Duration::from_millis(2);
 /// The first member of a group does not wait for others.
 const QUICK: &str = "group.initial.rebalance.delay.ms=0";
@@ -145,7 +146,7 @@ fn a_group_continues_after_its_coordinator_dies() {
         group.check_committed();
         cluster.launch(&[coordinator]);
         cluster.await_ready(&[coordinator]);
-        // If only one broker had the newest records, no other broker could become the coordinator after its death.
+        // If only the coordinator had the newest records, no other broker could take over when it is killed.
         cluster.await_in_sync(&[1, 2, 3]);
     }
     group.await_all(&pump.finish());
@@ -154,8 +155,7 @@ fn a_group_continues_after_its_coordinator_dies() {
     group.check_history();
 }
 
-/// Waits until the group is at this moment; if necessary, members join or leave to cause it. Returns the group's
-/// coordinator.
+/// Waits until the group reaches `moment`, making members join or leave if necessary. Returns the group's coordinator.
 fn await_moment(moment: Moment, cluster: &Cluster, group: &Group, mut come_or_go: impl FnMut()) -> i32 {
     let wanted = match moment {
         Moment::Join => "PreparingRebalance",

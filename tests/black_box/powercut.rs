@@ -2,7 +2,7 @@
 //! until the next cut.
 //!
 //! Runs inside the virtual machine of `cargo xtask powercut`, which logs every write to the disk. Marks in that log say
-//! which records had been acknowledged by then. So for a cut at any place of the log, the test knows which records must
+//! which records had been acknowledged by then. So for a cut at any point in the log, the test knows which records must
 //! be found. If the data directory is copied before each start, the marks also say which copy was in use. If the cut
 //! came before the first mark, the test uses the previous copy again, which no process has changed.
 //! Invariants: segments are small, so that cuts happen while segments are started and removed. The broker deletes no
@@ -33,7 +33,7 @@ const PARTITIONS: usize = 3;
 
 /// The name of the dm-log-writes device, which logs all writes to the disk.
 const DEVICE: &str = "writes";
-/// The longest pause between two checks for new acknowledgements, which are then marked.
+/// Maximum interval between checks for new acknowledgements to record in a mark.
 const MARK_INTERVAL_MAX: Duration = Duration::from_millis(5);
 
 /// How many records of each partition are kept.
@@ -125,8 +125,8 @@ fn copy_data(disk: &Path, copy: u32) -> u32 {
     copy + 1
 }
 
-/// Asserts that everything in the ledger is there, with each record at its offset. Then notes in the ledger what was
-/// found.
+/// Asserts that everything in the ledger is there, with each record at its offset. Then updates the ledger with what
+/// was found.
 fn find(broker: &Broker, ledger: &mut Ledger) {
     let bootstrap = broker.bootstrap();
     if ledger.partitions.is_empty() {
@@ -154,7 +154,7 @@ fn topic_exists(bootstrap: &str) -> bool {
     metadata.topics().iter().any(|topic| topic.name() == TOPIC)
 }
 
-/// Produces for this time and deletes old records, with a mark for each change of the ledger. In about half of the
+/// Produces for `time` and deletes old records, writing a mark for each change to the ledger. In about half of the
 /// runs, the broker is also killed and restarted once.
 fn produce(broker: &mut Broker, mut ledger: Ledger, time: Duration) {
     let marker = Marker::open(DEVICE);

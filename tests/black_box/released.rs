@@ -1,4 +1,4 @@
-//! The broker opens data directories of released brokers with all their data.
+//! The broker opens data directories written by earlier releases without losing any data.
 //!
 //! Owns: `released/`, with two archives for each release: one from a broker with two shards, and one from a cluster of
 //! three brokers. The brokers were killed, so the archives contain open segments and a journal.
@@ -168,7 +168,7 @@ fn archive_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/black_box/released")
 }
 
-/// The archives of this kind, of every release.
+/// Returns every release's archive of the given `kind`.
 fn archives(kind: &str) -> Vec<PathBuf> {
     if !shared::is_ours() {
         return Vec::new();

@@ -18,8 +18,8 @@ const USER: u32 = 65_534;
 const LOCKED_KIB: u64 = 8192;
 
 /// Imitates what systemd does for a unit with `User=nobody`, `ProtectSystem=strict`, `NoNewPrivileges=yes` and default
-/// limits: the root is read-only, except for the state directory. The shell replaces itself with the server, so that
-/// signals reach the server.
+/// limits: the root file system is read-only, except for the state directory. The shell replaces itself with the
+/// server, so that signals reach the server.
 const AS_A_SERVICE: &str = r#"
 set -e
 state=$1 locked_kib=$2 program=$3; shift 3

@@ -1,4 +1,4 @@
-//! Support for the tests: broker processes, foreign clients, waiting with a time limit.
+//! Support for the tests: broker processes, third-party clients, waiting with a time limit.
 //!
 //! Not here: any test.
 
@@ -49,13 +49,14 @@ pub(crate) fn fresh_name(prefix: &str) -> String {
     format!("{prefix}-{}-{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed))
 }
 
-/// The number in an environment variable.
+/// Parses an environment variable as a number. Returns `None` if it is not set.
 pub(crate) fn number_from_environment(name: &str) -> Option<u32> {
     let value = std::env::var(name).ok()?;
     Some(value.parse().unwrap_or_else(|_| panic!("{name}={value} is no number")))
 }
 
-/// Random numbers, with the seed from the environment variable `name` or a new seed, which is printed.
+/// Creates a random number generator and prints its seed. The seed comes from the environment variable `name`, or from
+/// the clock if that is not set.
 pub(crate) fn random_from_environment(name: &str) -> SmallRng {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).expect("after 1970");
     let seed = number_from_environment(name).unwrap_or(now.subsec_nanos());

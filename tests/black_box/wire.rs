@@ -1,8 +1,8 @@
-//! The protocol byte by byte. The tests send every version that is served, and input that no correct client sends:
+//! Byte-level protocol tests. The tests send every version that is served, and input that no correct client sends:
 //! damaged frames, requests and batches, and requests that are never finished.
 //!
 //! Invariants: for any input, the broker answers with an error or closes that connection, continues to serve all other
-//! clients, and takes no memory for data that was not sent.
+//! clients, and allocates no memory for data that was not sent.
 
 mod batches;
 mod connections;

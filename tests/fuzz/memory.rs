@@ -4,8 +4,8 @@ use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 use std::io::Write;
 
-/// The largest single allocation that a decoder may request. A larger one ends the process with a message that names
-/// the input's seed; a failed allocation would abort it without one.
+/// The largest single allocation that a decoder may request. A larger one aborts the process with a message that names
+/// the input's seed; a failed allocation would abort without naming the seed.
 const AT_ONCE_MAX: usize = 1 << 30;
 
 struct Counting;
@@ -25,7 +25,7 @@ pub(crate) fn working_on(seed: u64) {
 }
 
 fn count(bytes: isize) {
-    // A thread also frees memory while it ends, when its counters are gone.
+    // An exiting thread may still free memory after its thread-local counters have been destroyed.
     let _gone = HELD.try_with(|held| {
         held.set(held.get() + bytes);
         PEAK.with(|peak| peak.set(peak.get().max(held.get())));
@@ -50,7 +50,7 @@ unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         refuse(layout.size());
         count(signed(layout.size()));
-        // SAFETY: the caller keeps the contract of `GlobalAlloc`.
+        // SAFETY: the caller upholds the contract of `GlobalAlloc`.
         unsafe { System.alloc(layout) }
     }
 

@@ -1,8 +1,8 @@
-//! Damages a good input: bits, bytes, lengths, cuts, and pieces of other inputs.
+//! Mutates a valid input: changes bits, bytes and lengths, cuts it, or splices in pieces of other inputs.
 
 use rand::{Rng, rngs::SmallRng};
 
-/// Numbers, encoded as in messages, that break code which trusts them.
+/// Wire-encoded boundary values that tend to break code that does not validate them.
 const LIES: [&[u8]; 12] = [
     b"\x00",
     b"\x01",

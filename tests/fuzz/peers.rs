@@ -93,7 +93,7 @@ fn fuzz_a_replication_frame_is_read_or_refused() {
     leader.data(id, &head, |out| out.extend_from_slice(&[7; 100]));
     leader.closed(id, 1);
     crate::run(&[follower.body().to_vec(), leader.body().to_vec()], |input| {
-        // No entry comes after a refused one.
+        // The iterator must stop after the first invalid entry.
         let entries: Vec<_> = Entries::of(Bytes::copy_from_slice(input)).take(input.len() + 2).collect();
         let refused = entries.iter().position(|entry| entry.is_err());
         assert!(entries.len() <= input.len() && refused.is_none_or(|at| at + 1 == entries.len()), "{entries:?}");

@@ -1,4 +1,4 @@
-//! Every request that the broker serves, in every version: its shape is checked, and if that succeeds, it is decoded.
+//! Fuzzes every version of every supported request: checks the request's shape, and decodes it if that check passes.
 
 mod groups;
 
@@ -249,7 +249,7 @@ fn add_for_tools(samples: &mut Samples) {
 struct Samples(Vec<Vec<u8>>);
 
 impl Samples {
-    /// One sample for every version that is served.
+    /// Adds one sample for each supported version of the request.
     fn add<R: Request>(&mut self, request: impl Fn(i16) -> R) {
         let api = TABLE.iter().find(|api| api.key as i16 == R::KEY).expect("it is served");
         for version in api.min..=api.max {

@@ -145,7 +145,7 @@ fn a_waiting_reader_gets_a_record_at_once() {
     produce(&bootstrap, &topic, 0, &[], &[Record::of("0")]);
     let consumer = load::reader(&bootstrap, &topic, 0, 0);
     consumer.poll(LIMIT).expect("a record").expect("the first");
-    // The consumer now waits in a fetch, which would last 500 ms.
+    // The consumer now waits in a fetch, which lasts 500 ms unless a record arrives.
     std::thread::sleep(Duration::from_millis(100));
     produce(&bootstrap, &topic, 0, &[], &[Record::of("1")]);
     let message = consumer.poll(Duration::from_millis(300)).expect("woken by the record").expect("the second");

@@ -63,7 +63,7 @@ fn check_dump(dump: &str) -> i64 {
     next_batch
 }
 
-/// Whether the file ends with a complete batch. A segment that is still being written has zeros there.
+/// Whether the file ends with a complete batch. A segment that is still being written ends with zeros.
 fn ends_with_a_batch(file: &std::path::Path) -> bool {
     let bytes = std::fs::read(file).expect("a segment can be read");
     let mut rest = &bytes[..];
@@ -77,7 +77,7 @@ fn ends_with_a_batch(file: &std::path::Path) -> bool {
     rest.is_empty()
 }
 
-/// The `.log` files of a partition, by base offset.
+/// The `.log` files of a partition, sorted by base offset.
 fn log_files(folder: &std::path::Path) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(folder).unwrap_or_else(|error| panic!("{}: {error}", folder.display()));
     let mut files: Vec<PathBuf> = entries.map(|entry| entry.expect("readable").path()).collect();

@@ -1,9 +1,9 @@
-//! Faults of whole brokers under load, one after the other. No acknowledged record is lost, duplicated or reordered, no
-//! deleted record comes back, and all replicas are equal, byte for byte.
+//! Kills, freezes and restarts brokers under load, one fault at a time. No acknowledged record is lost, duplicated or
+//! reordered, no deleted record comes back, and all replicas are equal, byte for byte.
 //!
 //! By default, each kind of fault happens once. With `CHRONIK_CAMPAIGN_HANDS=10` (`cargo xtask campaign --hands 10`),
-//! there are ten rounds ("hands"), each with the fourteen faults in `HAND`. `CHRONIK_CAMPAIGN_SEED` repeats the order,
-//! the victims and the pauses.
+//! there are ten rounds ("hands"), each with the fourteen faults in `HAND`. `CHRONIK_CAMPAIGN_SEED` reproduces the
+//! order, the victims and the pauses.
 
 use std::time::{Duration, Instant};
 
@@ -38,13 +38,13 @@ enum Fault {
     OneDies,
     /// SIGKILL to all brokers at once.
     AllDie,
-    /// SIGSTOP to a leader. When it continues, it believes for a moment that it still leads.
+    /// SIGSTOP to a leader. When it resumes, it believes for a moment that it still leads.
     Freeze,
     /// SIGTERM to one broker after the other.
     Roll,
 }
 
-/// How often each fault happens in one hand.
+/// Number of times that each fault occurs in one round ("hand").
 const HAND: [(Fault, usize); 5] =
     [(Fault::LeaderDies, 5), (Fault::OneDies, 5), (Fault::AllDie, 1), (Fault::Freeze, 2), (Fault::Roll, 1)];
 
@@ -68,7 +68,7 @@ fn acknowledged_records_keep_their_offsets_on_every_replica_after_broker_faults(
     campaign.finish();
 }
 
-/// The faults of all hands, each hand in random order.
+/// Returns the faults for all rounds ("hands"), shuffled within each round.
 fn deal(hands: Option<u32>, random: &mut SmallRng) -> Vec<Fault> {
     let mut faults = Vec::new();
     for _ in 0..hands.unwrap_or(1) {
@@ -94,7 +94,7 @@ impl Campaign {
         cluster.launch(&NODES);
         cluster.await_ready(&NODES);
         let bootstrap = cluster.bootstrap();
-        // A short timeout: producers then send their requests to the new leader while the old one is still stopped.
+        // With a short timeout, producers switch to the new leader while the old leader is still frozen.
         let settings = [("request.timeout.ms", "3000")];
         let mut pumps = Vec::new();
         let mut readers = Vec::new();
@@ -107,7 +107,7 @@ impl Campaign {
         Self { cluster, pumps, readers, trimmer }
     }
 
-    /// Causes a fault, and restarts the brokers that it ended. Returns a description of the fault.
+    /// Injects a fault and restarts any brokers that it took down. Returns a description of the fault.
     fn suffer(&mut self, fault: Fault, is_long: bool, random: &mut SmallRng) -> String {
         match fault {
             Fault::LeaderDies => {

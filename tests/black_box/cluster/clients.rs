@@ -1,5 +1,5 @@
-//! Foreign clients of a cluster whose brokers die: producers continue, consumers read everything in order, and tools
-//! show the current state.
+//! Tests third-party clients while brokers die: producers continue, consumers read everything in order, and tools show
+//! the current state.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use crate::support::load::{create_topic, offsets};
 use crate::support::{eventually, shared};
 
 const RECORDS: i64 = 6000;
-/// The rate of a producer: slow enough to keep it busy for some seconds.
+/// The producer's rate in records per second, low enough to keep it running for several seconds.
 const PER_SECOND: i64 = 1000;
 
 /// Runs a client that produces to partition 0 of `t`, and kills the partition's leader meanwhile. Returns what the
@@ -35,7 +35,7 @@ fn a_java_producer_keeps_every_record_in_order_when_the_leader_dies() {
     let Some(tools) = kafka_tools() else { return };
     let mut cluster = Cluster::start();
     let (records, pace) = (RECORDS.to_string(), PER_SECOND.to_string());
-    // The tool turns retries and idempotence off, which are on by default in producers. This turns them on again.
+    // The tool disables retries and idempotence, which producers enable by default. This config re-enables them.
     let config = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(config.path(), "retries=2147483647\nenable.idempotence=true\n").expect("written");
     let path = config.path().display().to_string();

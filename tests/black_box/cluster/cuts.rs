@@ -1,5 +1,5 @@
-//! Networks that are cut, in one direction or both, and healed. A leader that is cut off must not show its unreplicated
-//! records to consumers.
+//! Cuts the network between brokers, in one direction or both, and then heals it. A leader that is cut off must not
+//! show its unreplicated records to consumers.
 //!
 //! By default, the cuts in `ALWAYS` and one of `OTHERS` happen. `CHRONIK_CAMPAIGN_HANDS` (`cargo xtask campaign`) makes
 //! all cuts happen that many times.
@@ -28,11 +28,11 @@ const PARTITIONS: usize = 4;
 /// Which connections are cut, between the leader of one partition and its two followers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Cut {
-    /// The leader and both followers, in both directions. The leader then accepts records that no other broker will
-    /// ever have.
+    /// Cuts the leader off from both followers, in both directions. The leader then accepts records that no other
+    /// broker will ever have.
     LeaderFromAll,
-    /// Raft messages between the leader and both followers. The leader learns of no metadata change, but replication
-    /// continues.
+    /// Drops only the Raft messages between the leader and both followers. The leader learns of no metadata change, but
+    /// replication continues.
     LeaderFromRaft,
     LeaderFromOne,
     LeaderIsNotHeard,

@@ -26,8 +26,8 @@ fn when_the_controller_dies_another_takes_over_and_requests_wait_for_it() {
     let first = cluster.controller(&[1, 2, 3]);
     cluster.kill(&[first]);
     let left = cluster.running();
-    // There is no controller now. A request that was already forwarded to the dead one has an unknown outcome and
-    // fails: then it is sent again, as clients do.
+    // There is no controller now. A request that was already forwarded to the dead controller fails with an unknown
+    // outcome. In that case the test retries, as a client would.
     let not_controller = ResponseError::NotController.code();
     let answer = cluster.create_topic(left[0], "meanwhile");
     let answer = if answer == not_controller { cluster.create_topic(left[0], "meanwhile") } else { answer };

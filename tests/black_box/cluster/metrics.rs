@@ -67,7 +67,7 @@ fn the_cluster_metrics_match_the_state_of_the_cluster() {
     await_value(&cluster[strict_leader], "chronik_under_min_isr_partitions", |count| count == 1.0);
     await_value(&cluster[leader], "chronik_brokers_live", |count| count == 2.0);
     pump.advance(100);
-    // The follower continues, and becomes an in-sync replica again.
+    // The follower resumes and rejoins the ISR.
     cluster[slow].signal(libc::SIGCONT);
     cluster.await_in_sync(&[1, 2, 3]);
     await_value(&cluster[leader], "chronik_raft_isr_size{topic=\"t\",partition=\"0\"}", |size| size == 3.0);
@@ -99,7 +99,7 @@ fn the_cluster_metrics_match_the_state_of_the_cluster() {
     }
 }
 
-/// Waits until another broker than `other` leads partition 0 of a topic, and returns its node id.
+/// Waits until a broker other than `other` leads partition 0 of a topic, and returns its node id.
 fn leader_of(cluster: &Cluster, node: i32, topic: &str, other: i32) -> i32 {
     eventually(LIMIT, "another leads", || cluster.leader(node, topic, 0).filter(|leader| *leader != other))
 }

@@ -1,8 +1,8 @@
 //! Long outages: how long clients wait meanwhile, and how soon all replicas are in sync afterwards.
 //!
 //! Owns: the load, the measurement and the limits that all outages share. The tests take minutes. They run only if
-//! `CHRONIK_CUT_ROUNDS` says how often each cut happens, which `cargo xtask cuts` sets; `cuts` and `faults::disk`
-//! always test short cuts and disk faults. `CHRONIK_CAMPAIGN_SEED` repeats the victims.
+//! `CHRONIK_CUT_ROUNDS` (the number of times to repeat each cut) is set, as in `cargo xtask cuts`; `cuts` and
+//! `faults::disk` always test short cuts and disk faults. `CHRONIK_CAMPAIGN_SEED` reproduces the choice of victims.
 //! Invariants: an exceeded limit fails the test only at its end, because the results of the other outages are still
 //! useful.
 
@@ -19,20 +19,22 @@ use crate::support::{number_from_environment, skipped};
 const NODES: [i32; 3] = [1, 2, 3];
 const TOPIC: &str = "t";
 const PARTITIONS: usize = 6;
-/// The pause between two records of a partition: about 1,000 records a second in all partitions, or hardly any.
+/// Pauses between two records of a partition, for two load levels: about 1,000 records per second in total, and nearly
+/// idle.
 const PAUSES: [Duration; 2] = [Duration::from_millis(5), Duration::from_secs(1)];
 
 /// How soon after an outage all replicas must be in sync.
 const SYNC_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// A cluster under load, and the limits that outages have exceeded.
+/// A cluster under load. `broken` collects a message for each measurement that exceeded its limit.
 struct Outages {
     cluster: Cluster,
     pump: Pump,
     broken: Vec<String>,
 }
 
-/// How often each cut happens. `None`: the environment does not ask for outages; this prints that the test is skipped.
+/// Returns the number of times to repeat each cut. If `CHRONIK_CUT_ROUNDS` is not set, reports the test as skipped and
+/// returns `None`.
 fn rounds() -> Option<u32> {
     let rounds = number_from_environment("CHRONIK_CUT_ROUNDS");
     if rounds.is_none() {
@@ -42,7 +44,7 @@ fn rounds() -> Option<u32> {
 }
 
 /// Sleeps for `time`. Returns the longest time that this thread waited for a core. The test prints it, because the
-/// brokers may have waited as long.
+/// brokers may have been delayed just as long.
 fn pass(time: Duration) -> Duration {
     let step = Duration::from_millis(10);
     let ends = Instant::now() + time;

@@ -93,7 +93,7 @@ fn an_invalid_peer_frame_closes_the_connection_and_causes_no_election() {
     let mut damaged = frame(b"a body");
     damaged[8] ^= 1;
     let too_large = [u32::try_from(HELLO_BYTES_MAX).expect("small") + 1, 0].map(u32::to_be_bytes).concat();
-    // The last one is only the beginning of a frame.
+    // The last input is an incomplete frame.
     for garbage in [b"GET / HTTP/1.1\r\n\r\n", &damaged[..], &too_large, &frame(b"no hello"), &[0xff; 5000], &[0, 0]] {
         let mut peer = Peer::connect(&cluster, controller);
         peer.send(garbage);

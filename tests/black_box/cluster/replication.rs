@@ -1,4 +1,4 @@
-//! Records on three brokers: they are acknowledged once all in-sync replicas have flushed them.
+//! Replication across three brokers: records are acknowledged once all in-sync replicas have flushed them.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -15,7 +15,7 @@ use crate::support::load::create_topic;
 use crate::support::pump::Pump;
 use crate::support::wire::{Wire, batch, produce_request};
 
-/// The timestamp that asks for the end of a log.
+/// The special timestamp with which ListOffsets requests the latest offset.
 const LATEST: i64 = -1;
 
 /// Produces one record to partition 0 through one broker.
@@ -39,8 +39,8 @@ fn leader(cluster: &Cluster, node: i32, topic: &str) -> i32 {
     })
 }
 
-/// The first produce request for a new topic goes to its leader. Another one goes to another broker, whose error
-/// response names the leader (KIP-951).
+/// The first produce request for a new topic goes to its leader. A later request goes to a different broker, whose
+/// error response names the leader (KIP-951).
 #[test]
 fn a_new_topic_accepts_acks_all_at_once_and_other_brokers_name_its_leader() {
     let cluster = Cluster::start();

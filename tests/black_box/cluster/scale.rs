@@ -32,8 +32,8 @@ fn all_brokers_know_the_same_topics_after_restarts_in_every_order() {
     println!("{topics} topics created in {created:?}, resident: {:?} MiB", resident(&cluster));
     for order in [[1, 2, 3], [1, 3, 2], [2, 1, 3], [2, 3, 1], [3, 1, 2], [3, 2, 1]] {
         let begun = Instant::now();
-        // After a majority has stopped, the last broker waits a while for another one to take over. So only the first
-        // round stops brokers cleanly.
+        // Once a majority has stopped, the last broker delays its shutdown waiting for a successor. To save time, only
+        // the first round stops the brokers cleanly.
         match order {
             [1, 2, 3] => order.iter().for_each(|node| assert!(cluster[*node].stop(LIMIT).success())),
             _ => cluster.kill(&order),

@@ -1,7 +1,6 @@
-//! Programs that ship log lines to Kafka while the brokers restart one after the other, as operators do it: every line
-//! arrives.
+//! Log shippers deliver every line during a rolling restart of the brokers.
 //!
-//! By default, each program ships some hundred lines; `CHRONIK_SHIPPED_LINES=300000` keeps all of them busy. The
+//! By default, each program ships a few hundred lines; `CHRONIK_SHIPPED_LINES=300000` keeps all of them busy. The
 //! programs are kcat, rsyslog (Debian's rsyslog-kafka) and Telegraf; those that are not installed are skipped.
 
 use std::fs::File;
@@ -26,7 +25,7 @@ struct Shipper {
     process: Child,
 }
 
-/// Starts a program, if it is installed. It ships to these brokers and keeps its files in this folder.
+/// Starts a shipper, if it is installed. The arguments are the bootstrap servers and a folder for the shipper's files.
 type Start = fn(&str, &Path) -> Option<Shipper>;
 
 #[test]
@@ -58,7 +57,7 @@ fn every_line_that_log_shippers_send_arrives_though_all_brokers_restart() {
             (missing == 0).then_some(records)
         });
         println!("{name}: all of {shipped} lines, {} of them twice", records - shipped as usize);
-        // kcat may have ended already. The others follow their files until they are killed.
+        // kcat may have exited already. The other shippers tail their files until they are killed.
         let _ended = process.kill();
         process.wait().expect("our own child");
     }
@@ -78,7 +77,7 @@ fn feed(shippers: &mut [Shipper], lines: u32, burst: u32, is_over: &AtomicBool) 
     next
 }
 
-/// How many records a topic has, and how many of the lines it lacks.
+/// Returns the number of records in the topic and the number of lines that are missing from it.
 fn arrived(bootstrap: &str, topic: &str, lines: u32) -> (usize, usize) {
     let mut is_missing = vec![true; lines as usize];
     let mut records = 0;
@@ -177,7 +176,7 @@ fn start(name: &str, mut command: Command) -> Option<Child> {
     }
 }
 
-/// Daemons are in folders that may be in root's `PATH` only.
+/// Returns `PATH` plus the `sbin` folders, which hold the daemons and may be in root's `PATH` only.
 fn path() -> String {
     format!("{}:/usr/sbin:/sbin", std::env::var("PATH").unwrap_or_default())
 }

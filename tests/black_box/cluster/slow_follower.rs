@@ -22,8 +22,7 @@ fn a_follower_that_lags_by_too_many_records_leaves_the_isr_and_rejoins() {
     lags(&["replica.lag.time.max.ms=600000", "replica.lag.max.messages=500"], "replica.lag.max.messages");
 }
 
-/// Stops a follower until it is out of sync, then lets it catch up. `reason`: the reason that the leader's log must
-/// name.
+/// Stops a follower until it is out of sync, then lets it catch up. The leader must log `reason` as the cause.
 fn lags(settings: &[&str], reason: &str) {
     let mut cluster = Cluster::with(&[settings, &[SESSION]].concat());
     create_topic(&cluster.bootstrap(), "t", 1, &[]);

@@ -8,10 +8,11 @@ use crate::support::broker::Options;
 use crate::support::cluster::{Cluster, LIMIT};
 use crate::support::{eventually, load};
 
-/// Longer than brokers keep entries of the metadata log in memory for a silent broker.
+/// How long the broker stays down. This exceeds the time for which the other brokers keep metadata log entries in
+/// memory for an unresponsive broker.
 const AWAY: Duration = Duration::from_secs(6);
 
-/// The image in the newest metadata snapshot: its length as compressed with zstd, and its uncompressed bytes.
+/// Reads the image in the newest metadata snapshot. Returns its zstd-compressed length and its uncompressed bytes.
 fn newest_snapshot(data_dir: &Path) -> (usize, Vec<u8>) {
     const ZSTD_MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
     let entries = std::fs::read_dir(data_dir.join("metadata")).expect("its metadata");
@@ -64,7 +65,7 @@ fn a_restarted_broker_catches_up_though_the_metadata_log_was_compacted() {
     for partition in 0..3 {
         assert!(!cluster[away].partition_dir("deleted", partition).exists());
     }
-    // The broker is a full member again: with it, the cluster works without one of the others.
+    // The broker is a full member again: the cluster now survives the loss of another broker.
     let other = (1..=3).find(|node| ![controller, away].contains(node)).expect("three");
     cluster.kill(&[other]);
     assert_eq!(cluster.create_topic_of(away, "after", 2), 0);

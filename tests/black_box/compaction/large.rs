@@ -1,7 +1,7 @@
 //! A large compacted topic: how far it shrinks, and how much compaction affects producers and consumers.
 //!
 //! The test takes minutes. It runs only if `CHRONIK_COMPACTION_GIGABYTES` is set, as `cargo xtask compaction` does.
-//! *Why* phases: within minutes, the speed of a shared machine changes more than compaction affects it. So compaction
+//! *Why* phases: over minutes, a shared machine's speed varies enough to hide the effect of compaction. So compaction
 //! is halted and resumed every few seconds, and each ratio compares two consecutive phases.
 
 use std::path::Path;
@@ -28,7 +28,7 @@ const ROUNDS_AT_ONCE: usize = 20;
 /// How many pairs of phases are measured: one phase without compaction, and one with it.
 const PAIRS: usize = 8;
 const PHASE: Duration = Duration::from_secs(5);
-/// The highest allowed ratio of producers' p99 latency with compaction to that without.
+/// Maximum ratio of p99 produce latency with compaction to p99 produce latency without it.
 const P99_RATIO_MAX: f64 = 1.2;
 /// Values of `log.cleaner.io.max.bytes.per.second`: one that halts compaction, and the default.
 const HALTED: &str = "1";
@@ -120,7 +120,7 @@ impl ProducerContext for Waits {
 impl Waits {
     /// Measures one phase, and returns the 99th percentile of its latencies in ms.
     fn p99_ms(&self) -> f64 {
-        // Latencies that the previous phase still affects do not count.
+        // Discard the first samples, which the previous phase may still affect.
         thread::sleep(Duration::from_millis(200));
         self.0.lock().expect("no holder panics").clear();
         thread::sleep(PHASE);
@@ -131,7 +131,7 @@ impl Waits {
     }
 }
 
-/// The p99 latency of a producer to another topic, without and with compaction, in ms.
+/// Measures the p99 latency (ms) of producing to another topic. Returns pairs: without compaction, then with it.
 fn p99_pairs(broker: &Broker) -> Vec<[f64; 2]> {
     create_topic(&broker.bootstrap(), "others", 1, &[]);
     let mut settings = config(&broker.bootstrap());

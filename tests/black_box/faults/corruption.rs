@@ -35,7 +35,7 @@ fn index(partition: usize) -> i32 {
     i32::try_from(partition).expect("few")
 }
 
-/// Produces the values to each of this many partitions. Returns the length of each batch on disk.
+/// Produces the values to each partition of a new topic. Returns the length of each batch on disk.
 fn fill(broker: &Broker, partitions: usize) -> Vec<usize> {
     create_topic(&broker.bootstrap(), TOPIC, index(partitions), &[]);
     let mut wire = Wire::connect(&broker.bootstrap());

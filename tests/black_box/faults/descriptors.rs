@@ -87,7 +87,7 @@ fn create_topic_on(wire: &mut Wire, name: &str, partitions: i32) {
 fn set_descriptors_max(broker: &Broker, soft: u64) -> u64 {
     let pid = i32::try_from(broker.pid()).expect("a pid fits");
     let mut old = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
-    // SAFETY: both structs live until the calls return; the pid is of our own child.
+    // SAFETY: both structs live until the calls return; the pid belongs to our own child.
     unsafe {
         assert_eq!(libc::prlimit(pid, libc::RLIMIT_NOFILE, std::ptr::null(), &raw mut old), 0);
         let new = libc::rlimit { rlim_cur: soft, rlim_max: old.rlim_max };

@@ -99,7 +99,8 @@ fn a_broker_killed_on_a_full_disk_serves_reads_and_appends_after_a_topic_deletio
     broker.stop(LIMIT);
 }
 
-/// Notes each acknowledged record at its offset. A failed record may be in the log too, if only its response was lost.
+/// Stores each acknowledged record in `kept` at its offset. A failed record may be in the log too, if only its response
+/// was lost.
 fn keep(kept: &mut Vec<Vec<u8>>, outcomes: &[Result<i64, rdkafka::error::KafkaError>], records: &[Record]) {
     for (outcome, record) in outcomes.iter().zip(records) {
         if let Ok(offset) = outcome {
@@ -197,7 +198,7 @@ fn a_broker_stopped_during_a_disk_stall_closes_its_connections_at_once() {
     std::thread::scope(|scope| {
         let stalled = scope.spawn(|| image.stall(Duration::from_secs(10)));
         wire.set_limit(Duration::from_millis(300));
-        // Sends requests until one is not answered: then the disk is stalled.
+        // Send requests until one gets no response, which shows that the disk has stalled.
         let is_answered = |wire: &mut Wire| {
             wire.send(&produce, PRODUCE_VERSION);
             wire.receive_raw().is_ok()
@@ -230,7 +231,8 @@ fn produce_requests_that_fill_the_memory_do_not_block_metadata_requests() {
             scope.spawn(|| {
                 let mut wire = Wire::connect(&bootstrap);
                 wire.set_limit(LIMIT);
-                // As many requests as one connection may have in flight; further ones would wait in the kernel.
+                // Send the maximum number of requests that one connection may have in flight; any more would queue in
+                // the kernel.
                 let sent: Vec<i32> = (0..16).map(|_| wire.send(&produce, PRODUCE_VERSION)).collect();
                 for id in sent {
                     let answer = wire.receive::<ProduceRequest>(PRODUCE_VERSION, id);
@@ -272,8 +274,8 @@ fn an_unreadable_log_is_logged_and_the_broker_continues() {
         broker.log().contains("topic __consumer_offsets is created").then_some(())
     });
     drop(first);
-    // The restart removes the records from memory, so that a consumer's fetch must read the disk. When the start is
-    // over, the broker has nothing left to write, so only reads fail.
+    // The restart removes the records from memory, so that a consumer's fetch must read the disk. Once startup is
+    // complete, the broker has nothing left to write, so only reads fail.
     assert!(broker.stop(LIMIT).success());
     let starts = |broker: &Broker| broker.log().matches("have taken the place of earlier ones").count();
     let before = starts(&broker);

@@ -9,10 +9,10 @@ use crate::support::broker::Broker;
 use crate::support::load::{LIMIT, Record, create_topic, delete_topic, produce, read_all};
 use crate::support::{eventually, shared};
 
-/// The length of the header of a journal of leader epochs, and that of each record.
+/// Sizes of the header and of each record in a leader epoch journal.
 const EPOCHS_HEAD_BYTES: usize = 4096;
 const EPOCH_BYTES: usize = 40;
-/// The length of a file of checkpoints without its entries, and that of each entry.
+/// Sizes of the fixed overhead and of each entry in a checkpoint file.
 const CHECKPOINTS_FRAME_BYTES: usize = 16;
 const CHECKPOINT_BYTES: usize = 44;
 

@@ -36,7 +36,7 @@ impl Drop for Cgroup {
     }
 }
 
-/// A broker that runs in a cgroup from its first instruction on.
+/// A broker that is confined to a cgroup from the moment it starts.
 struct Contained {
     child: Child,
     bootstrap: String,
@@ -83,7 +83,7 @@ fn eight_shards_with_512_mib_accept_more_records_than_fit_in_memory() {
     create_topic(&broker.bootstrap, "t", PARTITIONS, &[]);
     let (value, mut wire) = (vec![7; 50_000], Wire::connect(&broker.bootstrap));
     wire.set_limit(LIMIT);
-    // In total 4 MiB for each partition. That is what each log would keep in memory on a machine with plenty of it.
+    // Write 4 MiB to each partition, which is how much each log would cache on a machine with plenty of memory.
     let request = produce_to_all("t", PARTITIONS, &batch(&[&value], Compression::None));
     for _ in 0..84 {
         let answer = wire.ask(&request, PRODUCE_VERSION);

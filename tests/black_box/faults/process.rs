@@ -12,7 +12,7 @@ use crate::support::pump::Pump;
 use crate::support::wire::{PRODUCE_VERSION, Wire, batch, frame, produce_request, produce_to_all};
 use crate::support::{eventually, shared};
 
-/// The time limit for a process that must refuse to start.
+/// Time limit for a process to exit when it is expected to refuse to start.
 const REFUSAL: Duration = Duration::from_secs(10);
 const STOP: Duration = Duration::from_secs(10);
 
@@ -99,7 +99,7 @@ const STILL: [&str; 33] = [
     "chronik_flush_barrier",
     "chronik_raft_leader_count",
     "chronik_partition_log_start_offset",
-    // The tests of compaction and of groups check these.
+    // The compaction and group tests check these metrics.
     "chronik_compaction_removed_bytes_total",
     "chronik_groups",
     "chronik_group_members",
@@ -107,7 +107,7 @@ const STILL: [&str; 33] = [
     "chronik_group_committed_offset",
     "chronik_group_partition_lag",
     "chronik_group_rebalances_total",
-    // A standalone broker does not replicate: the tests of clusters check these.
+    // A standalone broker does not replicate: the cluster tests check these metrics.
     "chronik_replication_errors_total",
     "chronik_disk_trouble",
     "chronik_replication_in_bytes_total",
@@ -169,7 +169,8 @@ fn the_metrics_move_under_load() {
     eventually(LIMIT, "no request holds memory", || (broker.request_bytes() == 0.0).then_some(()));
 }
 
-/// Whether a series belongs to this metric family. A series may have labels, and that of a histogram ends in `_count`.
+/// Whether a series belongs to this metric family. A series may have labels, and a histogram's series name ends in
+/// `_count`.
 fn is_of(series: &str, family: &str) -> bool {
     let name = series.split('{').next().unwrap_or(series);
     name == family || name.strip_suffix("_count") == Some(family)

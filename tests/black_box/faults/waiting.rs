@@ -38,7 +38,7 @@ fn a_stop_answers_consumers_that_wait_for_records() {
             (wire, id)
         })
         .collect();
-    // The broker counts a request as soon as it has read it, so this metric shows when it has all fetches.
+    // The broker counts a request as soon as it has read it, so this metric shows when all fetches have arrived.
     crate::support::eventually(LIMIT, "all of them wait", || {
         let fetches = broker.scrape().into_iter().find(|(series, _)| is_fetches(series));
         fetches.filter(|(_, count)| *count >= 4.0)

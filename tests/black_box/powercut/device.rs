@@ -68,14 +68,14 @@ fn survives_with_its_copy(kind: FileSystem) {
 
     broker.launch();
     for pump in pumps {
-        // The pump continues where it was, and then reads everything back.
+        // The pump resumes where it left off, and then reads everything back.
         pump.finish();
     }
     broker.stop(LIMIT);
 }
 
-/// Whether a directory and everything in it have the flag that xfs_fsr respects: `FS_XFLAG_NODEFRAG`, as
-/// `FS_IOC_FSGETXATTR` of linux/fs.h returns it.
+/// Whether a directory and all its contents have `FS_XFLAG_NODEFRAG` set, which makes xfs_fsr skip them. The flag is
+/// read with `FS_IOC_FSGETXATTR` (linux/fs.h).
 fn is_kept_in_place(path: &Path) -> bool {
     let file = File::open(path).expect("it is there");
     let mut attributes = [0_u32; 7];

@@ -1,5 +1,5 @@
-//! Writes marks into the log of writes from inside the virtual machine: as `dmsetup message writes 0 mark TEXT` does,
-//! but without a process.
+//! Adds marks to the dm-log-writes log from inside the virtual machine. This is equivalent to
+//! `dmsetup message writes 0 mark TEXT`, but does not spawn a process.
 //!
 //! Why: an acknowledgement must be marked within a millisecond or two, before a flush for something else makes the
 //! record durable. Starting a process takes longer, and a broker that acknowledges before its flush would pass.
@@ -29,7 +29,7 @@ impl Marker {
         Self { control, device }
     }
 
-    /// Writes a text without spaces into the log, after everything that was flushed before.
+    /// Appends `text` to the log, after all writes flushed so far. `text` must not contain spaces.
     pub(crate) fn mark(&self, text: &str) {
         let message = format!("mark {text}\0");
         let mut request = vec![0; HEAD_BYTES + size_of::<u64>()];
@@ -41,7 +41,8 @@ impl Marker {
         request[SIZE_AT..][..4].copy_from_slice(&size.to_ne_bytes());
         request[START_AT..][..4].copy_from_slice(&(HEAD_BYTES as u32).to_ne_bytes());
         request[NAME_AT..][..self.device.len()].copy_from_slice(self.device.as_bytes());
-        // SAFETY: the kernel uses only the bytes whose number the request states; they live until the call returns.
+        // SAFETY: the kernel accesses only as many bytes as the request's size field states, and the buffer outlives
+        // the call.
         let done = unsafe { libc::ioctl(self.control.as_raw_fd(), TARGET_MESSAGE, request.as_mut_ptr()) };
         assert_eq!(done, 0, "marking: {}", std::io::Error::last_os_error());
     }

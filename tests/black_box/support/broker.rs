@@ -15,7 +15,7 @@ use std::time::Duration;
 use super::network::Machine;
 use super::{eventually, guard};
 
-/// The admin listener's port is the Kafka port plus this.
+/// Added to the Kafka port to get the admin listener's port.
 const ADMIN_OFFSET: u16 = 4000;
 const START_LIMIT: Duration = Duration::from_secs(30);
 
@@ -30,10 +30,10 @@ pub(crate) struct Options {
     pub command: Vec<String>,
     /// Further arguments, passed unchanged.
     pub arguments: Vec<String>,
-    /// The network namespace that the broker runs in; none: the one that the test runs in.
+    /// The network namespace that the broker runs in. `None` means the test's own namespace.
     pub machine: Option<Machine>,
-    /// A program that replaces itself with the server, and the program's first arguments. The server's path and
-    /// arguments are appended.
+    /// A wrapper program that execs the server, followed by the wrapper's arguments. The server's path and arguments
+    /// are appended.
     pub launcher: Vec<String>,
 }
 
@@ -100,7 +100,8 @@ impl Broker {
         self.child = Some(guard::spawn(command).expect("the server binary runs"));
     }
 
-    /// Runs a server that must refuse to start, until it ends. Returns its exit status and its output.
+    /// Runs a server that is expected to refuse to start, and waits for it to exit. Returns its exit status and its
+    /// output.
     pub(crate) fn run_to_end(arguments: &[&str], limit: Duration) -> (ExitStatus, String) {
         let mut command = server_command(&Options::default());
         command.args(arguments).stdin(Stdio::null());
@@ -164,7 +165,7 @@ impl Broker {
 
     pub(crate) fn signal(&self, signal: i32) {
         let pid = i32::try_from(self.pid()).expect("a pid fits");
-        // SAFETY: plain system call; the pid is of a child that has not been waited for.
+        // SAFETY: plain system call; the pid belongs to a child that has not been waited for.
         assert_eq!(unsafe { libc::kill(pid, signal) }, 0, "our own child can be signalled");
     }
 
@@ -198,7 +199,7 @@ impl Broker {
         fs::read_to_string(self.log_path()).unwrap_or_default()
     }
 
-    /// The last lines of [`Self::log`]; after a panic, also all lines since its message.
+    /// The last lines of [`Self::log`]; if the broker panicked, everything from the panic message on is included.
     pub(crate) fn log_tail(&self) -> String {
         let log = self.log();
         let lines: Vec<&str> = log.lines().collect();
@@ -292,7 +293,7 @@ pub(crate) fn server() -> PathBuf {
         .map_or_else(|| Path::new(env!("CARGO_BIN_EXE_chronik-server")).to_path_buf(), PathBuf::from)
 }
 
-/// A port that is free now, as is the one for its admin listener. Ports are below the ephemeral range, and no port is
+/// Returns a free port whose corresponding admin port is also free. Ports are below the ephemeral range, and no port is
 /// returned twice in this process.
 pub(crate) fn free_port() -> u16 {
     static NEXT: AtomicU16 = AtomicU16::new(0);

@@ -1,4 +1,4 @@
-//! Foreign programs: Kafka's tools on a JVM, Python scripts, kcat.
+//! Runs third-party programs: Kafka's tools on a JVM, Python scripts, kcat.
 //!
 //! Invariants: each run has a time limit; a program that exceeds it is killed, and the test fails with its output.
 //! Not here: installing them (`cargo xtask tools`).
@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use super::{guard, skipped};
 
-/// A foreign client that runs longer than this is stuck.
+/// A third-party client that runs longer than this is considered stuck.
 const LIMIT: Duration = Duration::from_secs(90);
 
 pub(crate) struct Output {
@@ -96,7 +96,7 @@ pub(crate) fn run(mut command: Command, input: &[u8], limit: Duration) -> Output
     let stdout = read_aside(child.stdout.take().expect("asked for"));
     let stderr = read_aside(child.stderr.take().expect("asked for"));
     let input = input.to_vec();
-    // A program may close its input without reading all of it. That is no error.
+    // A program may close its input without reading all of it. That is not an error.
     std::thread::spawn(move || stdin.write_all(&input));
     let deadline = Instant::now() + limit;
     let status = loop {

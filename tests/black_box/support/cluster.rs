@@ -56,7 +56,7 @@ impl Cluster {
         Self::build(&[1; 3], |node| Options { machine: Some(network.machine(node).clone()), ..options.clone() })
     }
 
-    /// One broker for each of these folders, which contains its data.
+    /// Creates one broker per folder. Each broker keeps its data in its folder.
     pub(crate) fn in_folders(folders: &[PathBuf], options: &Options) -> Self {
         let folder = |node: i32| folders[usize::try_from(node).expect("not negative") - 1].join("data");
         Self::build(&vec![1; folders.len()], |node| Options { data_dir: Some(folder(node)), ..options.clone() })
@@ -105,15 +105,16 @@ impl Cluster {
         nodes.iter().for_each(|node| self[*node].kill());
     }
 
-    /// Waits until all replicas are in sync, stops all brokers, and asserts that they have the same bytes of these
-    /// topics' partitions up to these end offsets. Returns how many records those are. The brokers must not be killed
-    /// instead: then some records may be only in a journal.
+    /// Waits until all replicas are in sync, stops all brokers, and asserts that the replicas of the given topics are
+    /// byte-identical up to the given end offsets. Returns the number of records compared. The brokers must stop
+    /// cleanly: after a kill, some records may exist only in a journal.
     pub(crate) fn finish_alike<'a>(&mut self, ends: &[(&'a str, Vec<i64>)]) -> i64 {
         let whole = |(topic, ends): &(&'a str, Vec<i64>)| (*topic, ends.iter().map(|end| 0..*end).collect());
         self.finish_alike_in(&ends.iter().map(whole).collect::<Vec<_>>())
     }
 
-    /// As [`Self::finish_alike`], for partitions whose first records may be deleted: `left` has the remaining offsets.
+    /// As [`Self::finish_alike`], for partitions whose first records may have been deleted. `left` holds each
+    /// partition's remaining offset range.
     pub(crate) fn finish_alike_in(&mut self, left: &[(&str, Vec<Range<i64>>)]) -> i64 {
         let nodes: Vec<i32> = self.brokers.keys().copied().collect();
         self.await_in_sync(&nodes);
@@ -150,8 +151,8 @@ impl Cluster {
         names
     }
 
-    /// Waits until these brokers return the same `topics` topics, every partition has a leader, and all its replicas
-    /// are in sync.
+    /// Waits until these brokers return identical metadata, the number of topics equals `topics`, every partition has a
+    /// leader, and all its replicas are in sync.
     pub(crate) fn await_alike(&self, nodes: &[i32], topics: usize) -> Vec<MetadataResponseTopic> {
         eventually(LIMIT, "all know the same", || {
             let mut known = nodes.iter().map(|node| self.metadata(*node).topics);
@@ -177,7 +178,7 @@ impl Cluster {
         }
     }
 
-    /// Waits until all of these brokers name the same controller and that broker runs. Returns its node id.
+    /// Waits until all of these brokers name the same controller and that controller is running. Returns its node id.
     pub(crate) fn controller(&mut self, nodes: &[i32]) -> i32 {
         let running = self.running();
         eventually(LIMIT, "all know the same controller", || {

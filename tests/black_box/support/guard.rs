@@ -2,8 +2,8 @@
 //!
 //! Invariants: one thread, which lives as long as this process, starts every child; a child dies with this process,
 //! even if this process is killed by SIGKILL.
-//! Why one thread: the kernel's parent-death signal follows the *thread* that started the child, and libtest ends a
-//! test's thread.
+//! Why one thread: the kernel's parent-death signal fires when the *thread* that started the child exits, and libtest's
+//! threads exit after each test.
 
 use std::io;
 use std::os::unix::process::CommandExt;

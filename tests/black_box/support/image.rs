@@ -25,7 +25,7 @@ const NO_LOG_FLUSH: u32 = 2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FileSystem {
-    /// ext4 as mkfs makes it.
+    /// ext4 with the mkfs defaults.
     Ext4,
     /// ext4 without a journal: only what is flushed survives, and only after fsck.
     Ext4WithoutJournal,
@@ -117,8 +117,8 @@ impl Image {
         self.mount().expect("it was mounted before");
     }
 
-    /// Discards the data that the kernel has not written to the device yet, as a power cut does, and mounts the rest.
-    /// The processes that used the file system must have been killed before.
+    /// Discards the data that the kernel has not written to the device yet, as a power cut does, and remounts the
+    /// image. The processes that used the file system must have been killed before.
     pub(crate) fn cut_power(&self) {
         let left = self.folder.path().join("left");
         run("cp", &["--sparse=always".as_ref(), &self.file, &left]).expect("there is space for a copy");

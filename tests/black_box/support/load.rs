@@ -49,7 +49,7 @@ impl Record {
     }
 }
 
-/// The client settings that all tests start from.
+/// The base client settings for all tests.
 pub(crate) fn config(bootstrap: &str) -> ClientConfig {
     let mut config = ClientConfig::new();
     config.set("bootstrap.servers", bootstrap).set("log_level", "2");
@@ -60,7 +60,7 @@ pub(crate) fn admin(bootstrap: &str) -> AdminClient<DefaultClientContext> {
     config(bootstrap).create().expect("the settings are valid")
 }
 
-/// Time limits of an admin request.
+/// Admin request options with both timeouts set to `LIMIT`.
 pub(crate) fn admin_options() -> AdminOptions {
     AdminOptions::new().request_timeout(Some(LIMIT)).operation_timeout(Some(LIMIT))
 }
@@ -85,7 +85,7 @@ pub(crate) fn delete_topic(bootstrap: &str, name: &str) {
     deleted[0].as_ref().unwrap_or_else(|error| panic!("{name} is not deleted: {error:?}"));
 }
 
-/// The index that was passed along with a record, and the record's partition and offset, or its error.
+/// A delivery report: the index that was sent with the record, and either its partition and offset or an error.
 pub(crate) type Delivery = (usize, Result<(i32, i64), KafkaError>);
 
 /// A producer's context that collects the outcomes of all records.

@@ -1,4 +1,4 @@
-//! Consumers in one group. They join and leave while records are produced, and a ledger notes which member owns each
+//! Consumers in one group. They join and leave while records are produced, and a ledger tracks which member owns each
 //! partition and which records were processed.
 //!
 //! Invariants: a partition has one owner at a time, and only the owner processes its records; no record is skipped; a
@@ -41,11 +41,11 @@ pub(crate) struct Member {
 }
 
 struct Ledger {
-    /// By partition: the member that owns it.
+    /// The member that owns each partition.
     owners: Mutex<Vec<Option<usize>>>,
-    /// By partition: all records below this offset were processed.
+    /// For each partition, the offset below which all records were processed.
     processed: Vec<AtomicI64>,
-    /// By partition: the highest offset whose commit was acknowledged; -1: none.
+    /// For each partition, the highest offset whose commit was acknowledged, or -1 if there is none.
     acknowledged: Vec<AtomicI64>,
     /// How many commits have no response yet.
     commits_in_flight: AtomicUsize,
@@ -63,8 +63,8 @@ impl ClientContext for Context {}
 impl ConsumerContext for Context {
     fn pre_rebalance(&self, consumer: &BaseConsumer<Self>, rebalance: &Rebalance<'_>) {
         if let Rebalance::Revoke(partitions) = rebalance {
-            // With this commit, the next owner does not process records again. If the partitions were lost, they may
-            // already have their next owner: then the member gives them up without a commit, which would take time.
+            // Commit so that the next owner does not reprocess records. Lost partitions may already have a new owner,
+            // so the member releases them at once instead of spending time on a commit.
             if !consumer.assignment_lost() {
                 self.ledger.commit(consumer);
             }
@@ -271,8 +271,8 @@ fn consume(consumer: &BaseConsumer<Context>, ledger: &Ledger, leaves: &AtomicBoo
         uncommitted += 1;
         if uncommitted >= COMMIT_EVERY {
             uncommitted = 0;
-            // Each commit waits for its response: the client retries a commit without one, and the retry could arrive
-            // after a later commit.
+            // Commit synchronously: the client retries an unanswered commit, and the retry could otherwise arrive after
+            // a later commit.
             ledger.commit(consumer);
         }
     }

@@ -16,8 +16,7 @@ use super::{clients, skipped};
 const LIMIT: Duration = Duration::from_secs(10);
 /// The test's own address on the bridge.
 const TEST: u8 = 254;
-/// Matches the first packet of a connection for raft messages: after the 8 bytes of a frame's header come format and
-/// purpose.
+/// Matches the first packet of a Raft connection by the format and purpose fields that follow the 8-byte frame header.
 const RAFT_HELLO: &str = "@ih,64,32 0x08011001";
 
 /// A network namespace for one broker.
@@ -113,7 +112,7 @@ impl Network {
         }
     }
 
-    /// Ends all cuts and losses.
+    /// Restores all links and stops the packet loss.
     pub(crate) fn heal(&self) {
         for machine in &self.machines {
             nft(&machine.namespace, "flush chain ip cuts input").expect("it is there");
@@ -123,8 +122,8 @@ impl Network {
 
 impl Drop for Network {
     fn drop(&mut self) {
-        // Errors are ignored: some parts may never have been made. Deleting a namespace also removes both ends of its
-        // virtual cable.
+        // Errors are ignored: some parts may never have been created. Deleting a namespace also removes both ends of
+        // its veth pair.
         for machine in &self.machines {
             let _removed = ip(&format!("netns del {}", machine.namespace));
         }
@@ -140,7 +139,7 @@ fn nft(namespace: &str, arguments: &str) -> Result<(), String> {
     run("ip", &format!("netns exec {namespace} nft {arguments}"))
 }
 
-/// These programs are in folders that may be in root's `PATH` only.
+/// Returns `PATH` plus the `sbin` folders, which hold `ip` and `nft` and may be in root's `PATH` only.
 fn path() -> String {
     format!("{}:/usr/sbin:/sbin", std::env::var("PATH").unwrap_or_default())
 }

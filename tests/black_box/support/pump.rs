@@ -21,7 +21,7 @@ use rdkafka::types::RDKafkaErrorCode;
 use super::eventually;
 use super::load::{LIMIT, config, read, try_offsets};
 
-/// How many records of each partition may be unacknowledged.
+/// Maximum number of unacknowledged records per partition.
 const AHEAD_MAX: i64 = 5000;
 
 /// librdkafka reports this offset for a batch whose response was an error or was lost, if a later batch was
@@ -40,7 +40,7 @@ struct Ledger {
     pause_ms: AtomicU64,
     /// The first error that was found.
     fault: Mutex<Option<String>>,
-    /// Notified when a record is acknowledged. Its mutex is that of `fault`.
+    /// Notified when a record is acknowledged. Used with the `fault` mutex.
     news: Condvar,
     stop: AtomicBool,
 }
@@ -54,7 +54,8 @@ struct Waits {
 }
 
 impl Waits {
-    /// Ends a wait. It began with the last acknowledgement or when this record was sent, whichever was later.
+    /// Records a wait that has just ended. The wait is measured from the previous acknowledgement or from `sent_ms`,
+    /// whichever is later.
     fn end(&self, sent_ms: i64) {
         let now_ms = unix_ms();
         let since_ms = self.last_acknowledged_ms.swap(now_ms, Ordering::SeqCst).max(sent_ms);
@@ -108,7 +109,7 @@ pub(crate) struct Pump {
     topic: String,
     ledger: Arc<Ledger>,
     thread: Option<JoinHandle<()>>,
-    /// By partition: all records below this offset have been read back.
+    /// For each partition, the offset below which all records have been read back.
     audited: Vec<i64>,
 }
 
@@ -118,7 +119,7 @@ impl Pump {
         Self::start_with(bootstrap, topic, &vec![0; partitions], seed, &[])
     }
 
-    /// Starts producing where another pump ended: at these offsets, one for each partition.
+    /// Resumes producing where another pump stopped. `ends` holds the next offset of each partition.
     pub(crate) fn go_on(bootstrap: &str, topic: &str, ends: &[i64], seed: u64) -> Self {
         Self::start_with(bootstrap, topic, ends, seed, &[])
     }
@@ -213,7 +214,7 @@ impl Pump {
         self.finish_from(&begins)
     }
 
-    /// As [`Self::finish`], for partitions whose records below these offsets, one for each partition, were deleted.
+    /// As [`Self::finish`], for partitions whose first records were deleted. `begins` holds their log start offsets.
     pub(crate) fn finish_from(mut self, begins: &[i64]) -> Vec<i64> {
         self.ledger.stop.store(true, Ordering::SeqCst);
         self.thread.take().expect("it runs").join().expect("the producer flushed");
@@ -298,8 +299,7 @@ fn produce(config: &ClientConfig, topic: &str, ledger: &Arc<Ledger>, seed: u64) 
             std::thread::sleep(Duration::from_millis(random.random_range(0..8)));
         }
     }
-    // This does not call `flush`, which would report deliveries at the same time as the producer's thread, and so out
-    // of order.
+    // Avoid `flush`: it would report deliveries concurrently with the producer's thread, and therefore out of order.
     eventually(LIMIT * 2, "all that was sent is acknowledged", || {
         let mut counters = ledger.sent.iter().zip(&ledger.acknowledged);
         let is_over = counters.all(|(sent, done)| sent.load(Ordering::SeqCst) == done.load(Ordering::SeqCst));

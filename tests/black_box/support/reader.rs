@@ -1,7 +1,7 @@
 //! A consumer that runs until it is stopped. It reads what a pump produces while faults happen.
 //!
 //! Invariants: each partition is read from its first record without a gap, and record n has offset n.
-//! Not here: the faults. An unreachable broker is no error for a consumer, which continues with the next leader.
+//! Not here: the faults. An unreachable broker is not an error for a consumer, which continues with the next leader.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Mutex};

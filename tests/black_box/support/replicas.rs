@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 /// The length of a batch's first two fields: base offset and batch length.
 const HEAD_BYTES: usize = 12;
-/// The bytes of a batch that contain the difference between its last offset and its base offset.
+/// Position of the last offset delta (last offset minus base offset) in a batch header.
 const LAST_OFFSET_DELTA: Range<usize> = 23..27;
 
 /// The batches of a partition, in all of its files.
@@ -51,9 +51,9 @@ impl Batches {
     }
 }
 
-/// Asserts that all these folders of one partition contain the same bytes, from the batch with the first of these
-/// records up to the last record, where all must end. Deleted records before that are not compared, because some
-/// folders may still contain more of them than others.
+/// Asserts that the replicas of a partition in `folders` are byte-identical from the batch that contains
+/// `records.start` on, and that they all end at `records.end`. Earlier records are deleted and are not compared,
+/// because replicas may differ in how many they still have on disk.
 pub(crate) fn assert_same(folders: &[PathBuf], records: Range<i64>) {
     let mut replicas: Vec<_> = folders
         .iter()

@@ -1,7 +1,7 @@
 //! Deletes records as soon as they are read (DeleteRecords), repeatedly and through any fault, and checks that they
 //! stay deleted.
 //!
-//! Invariants: no partition ever begins below an offset that a broker has confirmed as its beginning.
+//! Invariants: a partition's log start offset never falls below a value that a broker has confirmed.
 //! Not here: whether the other records are there (`pump`).
 
 use std::sync::Arc;
@@ -29,7 +29,7 @@ pub(crate) struct Trimmer {
 struct Deletions {
     topic: String,
     bootstrap: String,
-    /// The offset at which each partition begins, as a broker has confirmed it.
+    /// Each partition's log start offset, as confirmed by a broker.
     begins: Vec<i64>,
 }
 
@@ -48,8 +48,8 @@ impl Trimmer {
                 }
                 std::thread::sleep(PAUSE);
             }
-            // An earlier deletion may have succeeded although its response was lost. The last one is repeated until it
-            // is confirmed.
+            // An earlier deletion may have succeeded although its response was lost. So the final deletion is retried
+            // until it is confirmed.
             for (partition, end) in read().into_iter().enumerate() {
                 eventually(LIMIT, "records are deleted", || deletions.try_delete(partition, end).then_some(()));
             }
@@ -58,7 +58,7 @@ impl Trimmer {
         Self { stop, thread }
     }
 
-    /// Deletes a last time and stops. Returns the offset at which each partition begins now.
+    /// Runs a final deletion and stops. Returns each partition's log start offset.
     pub(crate) fn finish(self) -> Vec<i64> {
         self.stop.store(true, Ordering::SeqCst);
         self.thread.join().expect("what was deleted stays so")

@@ -1,4 +1,4 @@
-//! The protocol by hand: a socket, frames, and requests as bytes that tests can damage.
+//! A minimal Kafka protocol client. It exposes frames and requests as bytes, so that tests can corrupt them.
 //!
 //! Invariants: a read waits no longer than its limit.
 //! Not here: the behaviour of a real client. Nothing is retried, and no error is hidden.
@@ -58,7 +58,8 @@ impl Wire {
         Ok(id)
     }
 
-    /// The next response, without its size. Err: the connection was closed, or no response came in time.
+    /// Reads the next response and strips its size prefix. Fails if the connection was closed, or no response came in
+    /// time.
     pub(crate) fn receive_raw(&mut self) -> io::Result<Bytes> {
         let mut size = [0; 4];
         self.stream.read_exact(&mut size)?;
@@ -85,8 +86,8 @@ impl Wire {
         Some(read_answer::<R>(self.receive_raw().ok()?, version, id))
     }
 
-    /// Whether the broker has closed this connection, or closes it within the limit. Skips responses that come before
-    /// that.
+    /// Whether the broker has closed this connection, or closes it within the read timeout. Discards any responses that
+    /// arrive first.
     pub(crate) fn is_closed(&mut self) -> bool {
         loop {
             match self.receive_raw() {
@@ -97,7 +98,7 @@ impl Wire {
     }
 }
 
-/// Decodes a response, which is given without its size.
+/// Decodes a response whose size prefix has been removed.
 pub(crate) fn read_answer<R: Request>(mut body: Bytes, version: i16, correlation_id: i32) -> R::Response {
     let header = ResponseHeader::decode(&mut body, R::Response::header_version(version)).expect("a header");
     assert_eq!(header.correlation_id, correlation_id, "responses leave in request order");
@@ -106,7 +107,7 @@ pub(crate) fn read_answer<R: Request>(mut body: Bytes, version: i16, correlation
     response
 }
 
-/// A request with its header, without its size.
+/// Encodes a request with its header but without the size prefix.
 pub(crate) fn encode<R: Request>(request: &R, version: i16, correlation_id: i32) -> Bytes {
     let api = ApiKey::try_from(R::KEY).expect("a key of Kafka's");
     let header = RequestHeader::default()
@@ -126,7 +127,7 @@ fn codec_version<R: Request>(version: i16) -> i16 {
     version.min(R::VERSIONS.max)
 }
 
-/// Puts the size in front of a request.
+/// Adds the size prefix to a request.
 pub(crate) fn frame(body: &[u8]) -> Bytes {
     let mut bytes = BytesMut::new();
     bytes.put_i32(i32::try_from(body.len()).expect("a small request"));
@@ -157,8 +158,8 @@ fn record(offset: i64, value: &[u8]) -> Record {
         timestamp: 1_690_000_000_000 + offset,
         key: None,
         value: Some(Bytes::copy_from_slice(value)),
-        // Without a header, a record would end with a zero byte. Tests that overwrite the end of a batch with zeros
-        // would then change nothing if they overwrite only that byte.
+        // The header makes the record end with a non-zero byte. Otherwise, a test that zeroes only the last byte of a
+        // batch would change nothing.
         headers: [(StrBytes::from_static_str("h"), Some(Bytes::from_static(b"h")))].into_iter().collect(),
     }
 }

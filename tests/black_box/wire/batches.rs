@@ -90,7 +90,7 @@ fn a_batch_whose_fields_disagree_is_refused_though_its_checksum_is_right() {
     assert_eq!(outcome(&bootstrap, &topic, good), Some(0));
 }
 
-/// The batch without its last bytes, and with the matching length.
+/// Removes the last `by` bytes of a batch and adjusts its length field to match.
 fn shortened(batch: &[u8], by: usize) -> Vec<u8> {
     let mut batch = batch[..batch.len() - by].to_vec();
     let length = i32::try_from(batch.len() - 12).expect("a small batch");
@@ -118,8 +118,8 @@ fn assert_only_whole_batches(bootstrap: &str, topic: &str) {
     }
 }
 
-/// Older sarama clients send batches without a largest timestamp. Retention and searches by time use the largest
-/// timestamp in the header.
+/// Older sarama clients leave the max timestamp in the batch header unset. Retention and lookups by timestamp depend on
+/// that field.
 #[test]
 fn the_broker_adds_a_missing_max_timestamp_to_a_batch() {
     let (bootstrap, topic) = (shared::bootstrap(), fresh_name("untimed"));
@@ -129,7 +129,7 @@ fn the_broker_adds_a_missing_max_timestamp_to_a_batch() {
     untimed[35..43].copy_from_slice(&(-1_i64).to_be_bytes());
     assert_eq!(outcome(&bootstrap, &topic, with_right_crc(untimed)), Some(0));
     let stored = stored(&bootstrap, &topic, 0);
-    // The stored batch is the one that a correct client sends, apart from the base offset and the leader epoch, which
+    // The stored batch equals what a correct client would send, apart from the base offset and the leader epoch, which
     // the broker sets.
     assert_eq!((&stored[8..12], &stored[16..]), (&good[8..12], &good[16..]));
 }
@@ -137,7 +137,7 @@ fn the_broker_adds_a_missing_max_timestamp_to_a_batch() {
 #[test]
 fn records_of_a_log_append_time_topic_get_their_append_time() {
     let (bootstrap, topic) = (shared::bootstrap(), fresh_name("append-time"));
-    // Such a topic ignores the producer's timestamps, which are from 2023, and the limits for them.
+    // A `LogAppendTime` topic ignores both the producer's timestamps (here from 2023) and the timestamp limits.
     let configs = [("message.timestamp.type", "LogAppendTime"), ("message.timestamp.before.max.ms", "1000")];
     create_topic(&bootstrap, &topic, 1, &configs);
     // The batch has a producer id and a sequence number, so that the broker recognizes the second request as a

@@ -66,7 +66,7 @@ fn a_fetch_below_min_bytes_waits_without_using_cpu() {
     assert!(bytes_of(&found) > 0);
     assert!(used < 0.5, "{used} s of CPU in two seconds of waiting");
 
-    // Each shard gets only some of the new records. Only together do they reach the minimum.
+    // The new records are spread over both shards, so neither shard reaches the fetch's minimum bytes on its own.
     let waiting = wire.send(&fetch("t", 2 * there, 1 << 20, 60_000), FETCH_VERSION);
     produce_to_all(&bootstrap, "t");
     let found = wire.receive::<FetchRequest>(FETCH_VERSION, waiting);

@@ -85,7 +85,7 @@ fn requests_before_a_malformed_one_are_still_answered() {
     let (bootstrap, topic) = (shared::bootstrap(), fresh_name("before"));
     create_topic(&bootstrap, &topic, 1, &[]);
     // The lengths in this request are right, but the name is not valid UTF-8. So the broker notices only when it
-    // decodes the request, after those before it.
+    // decodes the request, which happens after it has decoded the preceding requests.
     let mut bad = encode(&long_poll("name", 0), FETCH_VERSION, 99).to_vec();
     let at = bad.windows(4).position(|window| window == b"name").expect("it is there");
     bad[at..at + 4].fill(0xff);

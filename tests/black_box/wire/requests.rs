@@ -154,7 +154,7 @@ fn spoil(bootstrap: &str, body: &[u8]) {
     }
 }
 
-/// One good request of each kind that contains lengths.
+/// Returns one valid request of each kind that has length fields.
 fn requests(topic: &str) -> Vec<Bytes> {
     let name = || TopicName(StrBytes::from_string(topic.to_owned()));
     let fetch_topic = FetchTopic::default().with_topic(name()).with_partitions(vec![FetchPartition::default()]);

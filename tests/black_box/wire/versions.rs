@@ -43,7 +43,8 @@ const ELECTION_NOT_NEEDED: i16 = 84;
 const UNKNOWN_TOPIC_ID: i16 = 100;
 const MISMATCHED_ENDPOINT_TYPE: i16 = 114;
 
-/// All operations on a topic and on the cluster: bit n stands for the operation with code n in Kafka's `AclOperation`.
+/// Bit masks of all operations on a topic and on the cluster: bit n stands for the operation with code n in Kafka's
+/// `AclOperation`.
 const ALL_ON_TOPIC: i32 = 0b1101_1111_1000;
 const ALL_ON_CLUSTER: i32 = 0b1_1111_1010_0000;
 /// The value in a response if the client did not ask for the operations.
@@ -90,7 +91,7 @@ fn produce_versions_0_to_2_close_the_connection() {
     }
 }
 
-/// One connection, and a topic for it.
+/// A connection and the topic that its requests use.
 struct Client {
     wire: Wire,
     bootstrap: String,
@@ -208,7 +209,7 @@ impl Client {
         let refused = self.ask(&request.clone().with_topics(topic(wrong)));
         let errors: Vec<i16> = refused.responses[0].partitions.iter().map(|partition| partition.error_code).collect();
         assert_eq!(errors, [UNKNOWN_TOPIC_OR_PARTITION, OFFSET_OUT_OF_RANGE]);
-        // A partition without new records has empty records, never null.
+        // A partition without new records returns an empty `records` field, never null.
         let at_end = request.clone().with_max_wait_ms(0).with_topics(topic(vec![from(0, self.end_offset)]));
         let found = self.ask(&at_end);
         let partition = &found.responses[0].partitions[0];

@@ -32,13 +32,13 @@ const CREW: Crew = Crew {
 };
 const MS: u64 = 1_000_000;
 
-/// Runs one seed. Err: a promise was broken; the message says which.
+/// Runs one seed. If a guarantee was violated, the error says which one.
 pub(crate) fn run(seed: u64, steps_max: Option<u64>, injected: InjectedFaults) -> (Report, Result<()>) {
     // A separate random generator draws the options of this world.
     let dice = &mut SmallRng::seed_from_u64(!seed);
     let sizes = if dice.random() { Sizes::Mixed } else { Sizes::Blocks };
     let disk = injected.of_disk(SimDiskOptions {
-        // With slow flushes more data gathers for each write, so a crash can lose more.
+        // With slow flushes more data accumulates for each write, so a crash can lose more.
         flush_ns: if dice.random() { SimDiskOptions::default().flush_ns } else { 2 * MS..=30 * MS },
         sector_bytes: if dice.random() { 512 } else { 4096 },
         ..SimDiskOptions::default()

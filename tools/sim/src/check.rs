@@ -1,4 +1,4 @@
-//! What a broker promises, checked from what its clients see: one file for each promise.
+//! Checks the broker's guarantees ("promises") against what its clients observe. Each promise has its own file.
 //!
 //! *Invariants*: the first broken promise of a run is its verdict; later ones do not replace it.
 //! *Not here*: what clients do (`produce`, `consume`).
@@ -72,20 +72,20 @@ impl History {
         self.0.deleted.borrow_mut().on_told(partition, leader_epoch, end);
     }
 
-    /// A broker returned a partition's log start. `deleted_end`: [`History::deleted_end`] when the client sent its
-    /// request.
+    /// A broker returned a partition's log start. `deleted_end` is the value of [`History::deleted_end`] when the
+    /// client sent its request.
     pub(crate) fn on_log_start(&self, partition: i32, log_start: i64, deleted_end: i64) {
         let told = self.0.deleted.borrow_mut().on_log_start(partition, log_start, deleted_end);
         self.note(told);
     }
 
-    /// Records of a partition below this offset are deleted, and the leader of this epoch must know that.
+    /// Returns the offset below which the leader of `leader_epoch` must know that the partition's records are deleted.
     pub(crate) fn deleted_end(&self, partition: i32, leader_epoch: i32) -> i64 {
         self.0.deleted.borrow().end(partition, leader_epoch)
     }
 
-    /// Draws a search by time: for the timestamp of a random record, which may be deleted, or for 1 ms later. None:
-    /// there is no record yet.
+    /// Picks a random lookup by timestamp. The target is the timestamp of a random (possibly deleted) record, or 1 ms
+    /// later. Returns `None` if there is no record yet.
     pub(crate) fn draw_search(&self, partition: i32, random: u64) -> Option<Asked> {
         let told_end = self.told_end(partition);
         let deleted_end = self.deleted_end(partition, i32::MAX);
@@ -95,7 +95,8 @@ impl History {
         Some(Asked { timestamp, deleted_end, told_end })
     }
 
-    /// A search by time returned (offset, timestamp), or nothing. The client has asked for the log start since then.
+    /// Checks the result of a lookup by timestamp: (offset, timestamp), or `None`. The client must have requested the
+    /// log start offset after the lookup.
     pub(crate) fn on_found(&self, partition: i32, asked: Asked, answer: Option<(i64, i64)>) {
         let log_start = self.0.deleted.borrow().possible_end(partition);
         let found = self.0.times.borrow().check(partition, asked, answer, log_start);
@@ -128,12 +129,12 @@ impl History {
         self.0.is_calm.get()
     }
 
-    /// The end of a partition's acknowledged records: the highest acknowledged offset + 1.
+    /// The partition's highest acknowledged offset + 1.
     pub(crate) fn acknowledged_end(&self, partition: i32) -> i64 {
         self.0.acknowledged.borrow().end(partition)
     }
 
-    /// The end of a partition's records that were acknowledged or seen: the highest such offset + 1.
+    /// The partition's highest acknowledged or consumed offset + 1.
     pub(crate) fn told_end(&self, partition: i32) -> i64 {
         self.0.acknowledged.borrow().end(partition).max(self.0.values.borrow().end(partition))
     }
@@ -144,12 +145,12 @@ impl History {
         acknowledged.of(partition).chain(values.of(partition)).map(|(at, value)| (at, value.clone())).collect()
     }
 
-    /// Records below this offset may be deleted; records from this offset on are not.
+    /// Records below this offset may have been deleted; records from this offset on still exist.
     pub(crate) fn maybe_deleted_end(&self, partition: i32) -> i64 {
         self.0.deleted.borrow().possible_end(partition)
     }
 
-    /// As [`History::told`], without records that may be deleted.
+    /// As [`History::told`], without records that may have been deleted.
     pub(crate) fn kept(&self, partition: i32) -> BTreeMap<i64, Vec<u8>> {
         self.told(partition).split_off(&self.maybe_deleted_end(partition))
     }
@@ -169,8 +170,8 @@ impl History {
         (self.0.producers_done.get(), self.0.consumers_done.get())
     }
 
-    /// Returns a broken promise as an error. `is_complete`: the consumers have read everything, so a record that none
-    /// of them saw is lost.
+    /// Returns an error if a promise was broken. `is_complete` means that the consumers have read everything, so a
+    /// record that none of them saw is lost.
     pub(crate) fn verdict(&self, is_complete: bool) -> Result<()> {
         if let Some(breach) = &*self.0.breach.borrow() {
             return Err(anyhow!("{breach}"));

@@ -26,7 +26,7 @@ use crate::{consume, produce};
 
 pub(crate) use leaders::Leaders;
 
-/// The topic of all clients.
+/// The topic that all clients use.
 pub(crate) const TOPIC: &str = "records";
 const CREATE_TOPICS_VERSION: i16 = 4;
 const METADATA_VERSION: i16 = 8;
@@ -38,17 +38,17 @@ const TOPIC_ALREADY_EXISTS: i16 = 36;
 pub(crate) struct Crew {
     /// How many producers there are. The last one is not idempotent and asks for acks=1.
     pub producers: usize,
-    /// Each consumer reads all partitions.
+    /// Number of consumers. Each one reads all partitions.
     pub consumers: usize,
     pub partitions: i32,
     pub replication_factor: i16,
     pub min_insync_replicas: usize,
     /// The longest pause of a producer between two rounds, in ms.
     pub pause_ms_max: u64,
-    /// Must records that were acknowledged with acks=1 survive? Only a single broker promises that.
+    /// Whether records acknowledged with acks=1 must survive. This is guaranteed only in runs with a single broker.
     pub keeps_acks_of_one: bool,
     pub batches: Batches,
-    /// Do consumers ask for the deletion of records?
+    /// Whether consumers also send DeleteRecords requests.
     pub deletes: bool,
 }
 
@@ -62,7 +62,7 @@ impl Crew {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Batches {
     Exactly(u64),
-    /// Batches until the faults stop, and then this many more.
+    /// The producer keeps sending until the faults stop, and then sends this many more batches.
     UntilCalmAnd(u64),
 }
 
@@ -162,7 +162,8 @@ impl Client {
         create_topic(wire, partitions, replication_factor, configs).await
     }
 
-    /// Is there only one broker? Then [`Client::connect`] does not create the topic, and producers must do it.
+    /// Whether there is only one broker. If so, [`Client::connect`] does not create the topic, and producers must do
+    /// it.
     pub(crate) fn is_alone_with_a_broker(&self) -> bool {
         matches!(self.route, Route::Only(_))
     }
@@ -175,7 +176,7 @@ impl Client {
         format!("client {}", self.number)
     }
 
-    /// Waits less than `ms_max`.
+    /// Sleeps for a random time shorter than `ms_max`.
     pub(crate) async fn pause(&self, ms_max: u64) {
         self.rt.sleep(random_ms(self.rt.random_u64(), ms_max)).await;
     }

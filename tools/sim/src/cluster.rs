@@ -1,10 +1,10 @@
 //! A cluster of brokers with producers and consumers, under random faults.
 //!
-//! *Invariants* (the promises that are checked): those in `check`; and once the faults stop, every partition takes and
-//! serves records again, and its replicas become equal, within [`PROGRESS_NS`]. In some worlds there is only one fault:
-//! then no partition stops taking records for longer than [`PAUSE_NS_MAX`].
-//! *Why* each seed draws a few kinds of faults: some errors need many faults of the same two kinds, and would not be
-//! found if all kinds took turns.
+//! *Invariants* (the promises that are checked): those in `check`; and once the faults stop, every partition accepts
+//! and serves records again, and its replicas become equal, within [`PROGRESS_NS`]. In some worlds there is only one
+//! fault: then no partition stops accepting records for longer than [`PAUSE_NS_MAX`].
+//! *Why* each seed draws a few kinds of faults: some bugs need many faults of the same two kinds, and would not be
+//! found if all kinds were mixed in every run.
 
 use std::cell::RefCell;
 use std::net::SocketAddr;
@@ -32,12 +32,13 @@ const MS: u64 = 1_000_000;
 const SECOND: u64 = 1000 * MS;
 /// How long faults are injected.
 const TORMENT_NS: u64 = 20 * SECOND;
-/// How long it may take after the last fault until everything works again.
+/// Time limit for the cluster to recover fully after the last fault.
 const PROGRESS_NS: u64 = 60 * SECOND;
 /// The time between two checks of the disks.
 const LOOK_NS: u64 = 2 * SECOND;
-/// The longest time for which a partition takes no records when the only fault begins or ends: connections must time
-/// out, the broker must be fenced, another one must become leader, and the clients must find it.
+/// In a single-fault run, the longest time that a partition may accept no records when the fault begins or ends. In
+/// that time, connections must time out, the broker must be fenced, another one must become leader, and the clients
+/// must find it.
 const PAUSE_NS_MAX: u64 = 8 * SECOND;
 const PARTITIONS: i32 = 3;
 
@@ -114,7 +115,7 @@ impl Setting {
     }
 }
 
-/// Runs one seed. Err: a promise was broken; the message says which.
+/// Runs one seed. If a guarantee was violated, the error says which one.
 pub(crate) fn run(seed: u64, steps_max: Option<u64>, injected: InjectedFaults) -> (Report, Result<()>) {
     let Setting { brokers, crew, sizes, disk, strikes, pause_ns, strikes_once } = Setting::draw(seed, injected);
     let mut world = World::new(seed, WorldOptions { steps_max, disk, net: injected.of_net(SimNetOptions::default()) });
@@ -180,7 +181,7 @@ struct Audit {
 
 impl Audit {
     /// Checks that all brokers have the same metadata history, and that all acknowledged or consumed records are on
-    /// enough disks, among them those of all in-sync replicas.
+    /// enough disks, including the disks of all in-sync replicas.
     fn look(&mut self, world: &World) -> Result<()> {
         for id in &self.brokers {
             let name = world.name(*id);
@@ -202,13 +203,13 @@ impl Audit {
         Ok(())
     }
 
-    /// The logs of a partition on the disks of all brokers, replicas or not.
+    /// Reads a partition's log from every broker's disk, whether or not the broker has a replica.
     fn logs(&self, world: &World, partition: i32) -> Result<Vec<ReplicaLog>> {
         self.brokers.iter().map(|id| replicas::durable_log(world.disk(*id), partition)).collect()
     }
 
-    /// The logs of a partition's replicas. If there are more brokers than replicas, a broker with an empty log counts
-    /// as one without a replica.
+    /// The logs of a partition's replicas. If there are more brokers than replicas, a broker with an empty log is
+    /// assumed to have no replica.
     fn replicas(&self, world: &World, partition: i32) -> Result<Vec<ReplicaLog>> {
         let mut logs = self.logs(world, partition)?;
         if self.brokers.len() > usize::from(self.crew.replication_factor.unsigned_abs()) {

@@ -61,7 +61,7 @@ struct Client {
     known: Rc<Known>,
 }
 
-/// Runs one seed. Err: a promise was broken; the message says which.
+/// Runs one seed. If a guarantee was violated, the error says which one.
 pub(crate) fn run(seed: u64, steps_max: Option<u64>, injected: InjectedFaults) -> (Report, Result<()>) {
     let disk = injected.of_disk(Default::default());
     let mut world = World::new(seed, WorldOptions { steps_max, disk, ..WorldOptions::default() });
@@ -146,8 +146,8 @@ impl Client {
         }
     }
 
-    /// Did the last read find less than a quarter of the records that were written? Compaction achieves that, because
-    /// there are few keys.
+    /// Whether the last read found less than a quarter of the records that were written. Compaction achieves that,
+    /// because there are few keys.
     fn has_shrunk(&self) -> bool {
         let (records, end) = self.known.last_read.get();
         4 * records < end.unsigned_abs()

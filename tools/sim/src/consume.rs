@@ -40,13 +40,13 @@ async fn read_to_end(client: &Client, partition: i32, due: &mut i64, is_last: bo
     let mut wire = client.connect(partition).await?;
     let mut offsets = FetchedOffsets::default();
     while read_once(client, &mut wire, &mut offsets, partition, due).await? {}
-    // This fails if a new leader's high watermark is still lower than its predecessor's was. The caller then reads on.
+    // This fails if a new leader's high watermark is still lower than its predecessor's was. The caller then retries.
     let told_end = client.history.told_end(partition);
     ensure!(!is_last || *due >= told_end, "it ends at {due}, where all below {told_end} was told of");
     Ok(())
 }
 
-/// Sends one fetch from `due` on. Returns whether there are more records.
+/// Sends one fetch starting at offset `due`. Returns whether there are more records.
 async fn read_once(
     client: &Client,
     wire: &mut Wire,
@@ -74,7 +74,7 @@ async fn read_once(
             *due = log_start;
             return Ok(true);
         }
-        // The log starts at or below `due`, and this client has read all records up to there: `due` cannot be out of
+        // The log starts at or below `due`, and this client has read all records below `due`, so `due` cannot be out of
         // range.
         client
             .history

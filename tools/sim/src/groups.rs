@@ -50,7 +50,7 @@ const STRIKES: [Strike; 10] = [
     Strike::Freeze,
 ];
 
-/// Runs one seed. Err: a promise was broken; the message says which.
+/// Runs one seed. If a guarantee was violated, the error says which one.
 pub(crate) fn run(seed: u64, steps_max: Option<u64>, injected: InjectedFaults) -> (Report, Result<()>) {
     let disk = injected.of_disk(Default::default());
     let mut world = World::new(seed, WorldOptions { steps_max, disk, ..WorldOptions::default() });

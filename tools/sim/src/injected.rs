@@ -1,5 +1,4 @@
-//! Faults that can be injected into a broker, its disk or its network, by name. The simulator must be able to find
-//! them.
+//! Named faults that can be injected into a broker, its disk or its network. The simulator must detect each of them.
 
 use net::stream::sim::SimNetOptions;
 use storage::disk::SimDiskOptions;

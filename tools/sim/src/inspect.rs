@@ -50,8 +50,8 @@ async fn search(client: &Client, wire: &mut Wire, partition: i32) -> Result<()> 
     Ok(())
 }
 
-/// The first record since `timestamp`, as (offset, timestamp); None: there is no such record. Err: a request failed,
-/// for example because the broker does not lead in the leader epoch that the client knows.
+/// Returns (offset, timestamp) of the first record at or after `timestamp`, or `None` if there is none. Fails if the
+/// request fails, for example because the broker is not the leader in the leader epoch that the client knows.
 async fn list_offset(client: &Client, wire: &mut Wire, partition: i32, timestamp: i64) -> Result<Option<(i64, i64)>> {
     let wanted = ListOffsetsPartition::default()
         .with_partition_index(partition)
@@ -84,8 +84,8 @@ async fn delete(client: &Client, wire: &mut Wire, partition: i32) -> Result<()> 
     let part = answer.topics.first().and_then(|topic| topic.partitions.first()).context("no partition")?;
     ensure!(part.error_code == 0, "DeleteRecords: error {}", part.error_code);
     client.log(format_args!("{partition}: deleted below {to}, it starts at {}", part.low_watermark));
-    // A DeleteRecords request contains no leader epoch. This request does, and fails if the broker does not lead in
-    // that epoch.
+    // DeleteRecords carries no leader epoch, so confirm it with ListOffsets, which fails if the broker is not the
+    // leader in that epoch.
     list_offset(client, wire, partition, EARLIEST).await?;
     client.history.on_deleted(partition, leader_epoch, part.low_watermark);
     Ok(())

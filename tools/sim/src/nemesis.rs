@@ -29,12 +29,13 @@ pub(crate) enum Strike {
     Cut,
     /// One machine is disconnected from all others, or only from the other brokers.
     Isolate,
-    /// A broker cannot reach another one, in one direction or both, until they give up their connections.
+    /// A broker cannot reach another one, in one direction or both, for long enough that their connections time out.
     LongCut,
-    /// A broker receives nothing from the others, or they receive nothing from it, or both, until they give up their
-    /// connections.
+    /// A broker's traffic from the other brokers, to them, or both is dropped for long enough that the connections time
+    /// out.
     LongIsolate,
-    /// The brokers form a line in which each reaches only its neighbours, until all other connections are given up.
+    /// The brokers form a line in which each reaches only its neighbours, for long enough that all other connections
+    /// time out.
     Chain,
     /// Packets from one machine to another are lost, and sent again.
     Lose,
@@ -46,7 +47,7 @@ pub(crate) enum Strike {
     /// A whole process is suspended while the world continues. Afterwards, it still acts on its old state for a moment.
     Freeze,
     SlowDisk,
-    /// A disk completes no operation for some time, and then all of them.
+    /// A disk completes no operations for a while, and then completes the whole backlog.
     StallDisk,
     BreakDisk,
     /// A disk has little or no space left.
@@ -92,7 +93,7 @@ enum Mend {
 }
 
 pub(crate) struct Nemesis {
-    /// Machines that may crash, each with the numbers of executors that it may be restarted with.
+    /// Machines that may crash. Each has a list of executor counts to choose from when it restarts.
     victims: Vec<(MachineId, Vec<usize>)>,
     /// Machines whose connections may break: victims and others.
     all: Vec<MachineId>,
@@ -103,14 +104,14 @@ pub(crate) struct Nemesis {
     next_strike_ns: u64,
     strikes_once: bool,
     mends: Vec<(u64, Mend)>,
-    /// Makes flushes of logs fail soon after some restarts. This finds recoveries that leave a log in a wrong state
-    /// when they are interrupted.
+    /// Whether log flushes fail soon after some restarts. This exposes bugs where an interrupted recovery leaves a log
+    /// in a wrong state.
     interrupts_recoveries: bool,
 }
 
 impl Nemesis {
-    /// Injects a fault from `repertoire` about every `pause_ns`. Only `victims` crash, each with the numbers of
-    /// executors that it may be restarted with; connections fail between all machines.
+    /// Injects a fault from `repertoire` about every `pause_ns`. Only `victims` crash; each has a list of executor
+    /// counts to choose from when it restarts. Connections may fail between any machines.
     pub(crate) fn new(
         victims: Vec<(MachineId, Vec<usize>)>,
         others: &[MachineId],
@@ -157,7 +158,7 @@ impl Nemesis {
         self.mends.iter().map(|(at_ns, _)| *at_ns).chain([self.next_strike_ns]).min().expect("it always has plans")
     }
 
-    /// Does the repairs and injects the fault that are due.
+    /// Performs any repairs that are due, and injects the next fault if it is due.
     pub(crate) fn act(&mut self, world: &mut World) {
         let now_ns = world.now_ns();
         self.attend_to_the_dead(world);

@@ -20,7 +20,7 @@ use crate::world::{Boot, Process};
 pub(crate) const KAFKA_PORT: u16 = 9092;
 const PEER_PORT: u16 = 9192;
 
-/// The counters of the process that a machine runs, or ran last.
+/// The metrics of a machine's current or most recent process.
 pub(crate) type Running = Rc<RefCell<Option<Arc<Metrics>>>>;
 
 #[derive(Clone, Default)]
@@ -41,7 +41,7 @@ impl Broker {
         Broker { number: 1, count: 1, settings: &[], injected, running: Running::default() }
     }
 
-    /// Runs the metadata core on the first executor, and a shard on each other.
+    /// Runs the metadata core on the first executor, and a shard on each of the others.
     pub(crate) fn boot(self) -> Boot {
         Rc::new(move |process: Process| {
             let Process { executors, net, disk } = process;

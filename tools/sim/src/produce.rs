@@ -14,7 +14,7 @@ use storage::ids::ProducerId;
 
 use crate::client::{Batches, Client, topic_name};
 
-/// Kafka's own bound for idempotent producers.
+/// Maximum number of requests in flight. This is Kafka's limit for idempotent producers.
 const IN_FLIGHT_MAX: usize = 5;
 const PRODUCE_VERSION: i16 = 8;
 const OUT_OF_ORDER_SEQUENCE: i16 = 45;
@@ -38,7 +38,7 @@ pub(crate) enum Sizes {
     Blocks,
 }
 
-/// A producer and its batches that are not acknowledged yet.
+/// A producer and its unacknowledged batches.
 pub(crate) struct Producer {
     client: Client,
     is_idempotent: bool,
@@ -207,7 +207,7 @@ impl Producer {
     }
 }
 
-/// A duration of less than `ms_max`.
+/// Maps a random number to a duration shorter than `ms_max`.
 pub(crate) fn random_ms(random: u64, ms_max: u64) -> Duration {
     Duration::from_millis(random % ms_max)
 }

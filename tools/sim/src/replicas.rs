@@ -1,8 +1,8 @@
-//! The durable data of a partition and of the metadata log on a machine's disk, read without the broker that wrote it.
+//! Reads the durable data of a partition and of the metadata log directly from a machine's disk, bypassing the broker.
 //!
 //! *Invariants*: only data that survives a power cut is read.
-//! *Why* partitions are not read with the broker's own recovery: it could overlook or repair the errors that this looks
-//! for.
+//! *Why* partitions are not read with the broker's own recovery: it could overlook or repair the errors that the checks
+//! look for.
 
 pub(crate) mod journal;
 
@@ -26,14 +26,14 @@ const METADATA_DIR: &str = "/data/metadata";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ReplicaLog {
-    /// Its batches, back to back.
+    /// The log's batches, concatenated.
     pub bytes: Vec<u8>,
-    /// The values in them, by offset.
+    /// The record values in those batches, by offset.
     pub values: BTreeMap<i64, Vec<u8>>,
 }
 
 impl ReplicaLog {
-    /// The bytes from the first batch that ends above `offset`.
+    /// Returns the log's bytes, starting at the first batch whose end offset is above `offset`.
     pub(crate) fn bytes_after(&self, offset: i64) -> &[u8] {
         let mut rest = &self.bytes[..];
         while let Some((_, length)) = whole_batch(rest).filter(|(header, _)| header.end_offset() <= offset) {
@@ -95,7 +95,7 @@ fn whole_batch(bytes: &[u8]) -> Option<(storage::batch::BatchHeader, usize)> {
 pub(crate) struct Entry {
     /// The term it was proposed in.
     pub term: u64,
-    /// Is it a change of metadata? Otherwise it changes the members of the raft group, or is empty.
+    /// Whether the entry is a metadata change. If not, it is a Raft membership change or an empty entry.
     pub is_change: bool,
     pub data: Vec<u8>,
 }
@@ -106,7 +106,7 @@ pub(crate) struct Committed {
     pub image: Image,
     /// The entries after the snapshot that the broker knows to be committed, by index.
     pub entries: BTreeMap<u64, Entry>,
-    /// The entries after those: they may be committed too, or may be replaced later.
+    /// The entries that follow `entries`. They may be committed too, or may be replaced later.
     pub tail: BTreeMap<u64, Entry>,
 }
 

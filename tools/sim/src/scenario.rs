@@ -7,7 +7,7 @@ use crate::injected::{self, InjectedFaults, Sought};
 use crate::world::{Stopped, World};
 use crate::{broker, cluster, compacted, groups};
 
-/// Runs a seed, for at most this many steps of virtual time. Err: a promise was broken; the message says which.
+/// Runs a seed, for at most this many steps of virtual time. If a guarantee was violated, the error says which one.
 pub(crate) type Run = fn(u64, Option<u64>, InjectedFaults) -> (Report, Result<()>);
 
 pub(crate) struct Scenario {

@@ -11,7 +11,7 @@ use anyhow::{Result, anyhow};
 const STRIDE: usize = 8;
 
 /// Runs `one` for every seed of a range. Returns the seeds that failed, in order, each with its reason; a panic is a
-/// failure. `tell` gets each failure at once, because a long search may be stopped early.
+/// failure. `tell` is called as soon as a seed fails, because a long search may be stopped early.
 pub(crate) fn search(
     seeds: Range<u64>,
     one: impl Fn(u64) -> Result<()> + Sync,

@@ -17,7 +17,7 @@ use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request};
 use net::frame::FrameReader;
 use net::stream::{Net, WriteHalf};
 
-/// A client gives up a connection after waiting this long.
+/// A client abandons a connection after waiting this long.
 const ANSWER_TIME: Duration = Duration::from_millis(2_500);
 const FRAME_BYTES_MAX: usize = 16 << 20;
 

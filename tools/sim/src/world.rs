@@ -25,7 +25,7 @@ const WALL_START_MS: i64 = 1_700_000_000_000;
 trait EventSource {
     /// When the next event is due, in ns of virtual time.
     fn next_due(&self) -> Option<u64>;
-    /// Time is now `now_ns`: handles all events that are due.
+    /// Advances the time to `now_ns` and handles all events that are due.
     fn run_due(&self, now_ns: u64);
 }
 
@@ -88,7 +88,7 @@ pub(crate) enum Stopped {
     Quiet,
     /// The run took [`WorldOptions::steps_max`] steps.
     Steps,
-    /// A process ended itself, although no operation of its disk had failed.
+    /// A process exited on its own, although no operation of its disk had failed.
     Died,
 }
 
@@ -96,7 +96,7 @@ pub(crate) enum Stopped {
 pub(crate) struct WorldOptions {
     pub net: SimNetOptions,
     pub disk: SimDiskOptions,
-    /// How often time may advance before a run stops; none: no limit.
+    /// Maximum number of virtual time steps in a run. `None` means no limit.
     pub steps_max: Option<u64>,
 }
 
@@ -111,7 +111,7 @@ pub(crate) struct World {
     options: WorldOptions,
     now_ns: u64,
     steps: u64,
-    /// How far the wall clock is set ahead, and the furthest that it has been.
+    /// The wall clock's current offset (positive is ahead), and its largest offset so far.
     wall_offset_ms: i64,
     wall_offset_max_ms: i64,
 }
@@ -189,7 +189,7 @@ impl World {
         }
     }
 
-    /// Does the machine's process run?
+    /// Whether the machine's process is running.
     pub(crate) fn is_up(&self, id: MachineId) -> bool {
         !self.machines[id.0].executors.is_empty()
     }
@@ -228,12 +228,12 @@ impl World {
         self.wall_offset_ms
     }
 
-    /// The latest time that the wall clock can have shown, ms since the Unix epoch.
+    /// An upper bound on every time that the wall clock has shown, in ms since the Unix epoch.
     pub(crate) fn latest_wall_ms(&self) -> i64 {
         WALL_START_MS + self.wall_offset_max_ms + (self.now_ns / 1_000_000) as i64
     }
 
-    /// How often time has advanced.
+    /// Number of virtual time steps so far.
     pub(crate) fn steps(&self) -> u64 {
         self.steps
     }
@@ -247,8 +247,8 @@ impl World {
         self.trace.log(self.now_ns, who, what);
     }
 
-    /// Cleans up after a process that has ended itself. Returns whether an operation of its disk had failed; without
-    /// such an error, a process has no reason to end.
+    /// Cleans up after a process that exited on its own. Returns whether an operation of its disk had failed; without
+    /// such an error, a process has no reason to exit.
     fn bury(&mut self, death: &Death) -> bool {
         let dead = self.machines.iter().position(|machine| machine.executors.contains(&death.executor));
         let id = MachineId(dead.expect("every executor is a machine's"));

@@ -1,4 +1,4 @@
-//! Disks that stall, are full or cannot be read, on the broker of a leader and on that of the controller.
+//! Tests stalled, full and unreadable disks, both on a partition leader and on the controller.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};

@@ -24,14 +24,14 @@ const WAIT_WITH_LOSS_MAX: Duration = Duration::from_secs(10);
 
 /// The longest time that a partition may go without acknowledgements.
 const WAIT_MAX: Duration = Duration::from_secs(4);
-/// The same, if another controller must be elected first.
+/// Replaces `WAIT_MAX` when a new controller must be elected first.
 const WAIT_WITHOUT_CONTROLLER_MAX: Duration = Duration::from_secs(6);
-/// By how many the brokers' open sockets may increase.
+/// Maximum increase in the brokers' number of open sockets during the test.
 const SOCKETS_SPARE: usize = 8;
 
 #[derive(Clone, Copy, Debug)]
 enum Cut {
-    /// Disconnects a leader from both other brokers, if possible one that is not the controller.
+    /// Disconnects a leader (preferably not the controller) from both other brokers.
     Leader,
     /// Disconnects the controller from both other brokers.
     Controller,

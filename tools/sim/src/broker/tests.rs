@@ -1,4 +1,4 @@
-//! Failed flushes end a broker that has no clients, and a seed always gives the same run.
+//! Tests that a failed flush terminates even an idle broker, and that a seed always gives the same run.
 
 use storage::disk::{Fault, FaultOn};
 

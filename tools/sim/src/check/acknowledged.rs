@@ -1,6 +1,6 @@
 //! No acknowledged record is lost: once the faults stop, consumers read at each offset the value that was acknowledged
-//! there, and two values are never acknowledged at one offset. A single broker flushes before it acknowledges, so this
-//! holds there for acks=1 too.
+//! there, and two values are never acknowledged at one offset. A single broker flushes before it acknowledges, so with
+//! one broker this also holds for acks=1.
 
 use std::collections::BTreeMap;
 

@@ -34,8 +34,8 @@ impl Times {
         self.0.range(range).map(|((_, offset), timestamp)| (*offset, *timestamp))
     }
 
-    /// Checks the answer to a search: (offset, timestamp), or nothing. Records from `log_start` on have not been
-    /// deleted since.
+    /// Checks the answer to a search: (offset, timestamp), or nothing. Records from `log_start` on are known to still
+    /// exist.
     pub(crate) fn check(&self, partition: i32, asked: Asked, answer: Option<(i64, i64)>, log_start: i64) -> Result<()> {
         let Asked { timestamp, deleted_end, told_end } = asked;
         let about = format!("partition {partition}: the first record since {timestamp} is said to be {answer:?}");

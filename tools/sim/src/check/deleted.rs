@@ -1,5 +1,4 @@
-//! Deleted records stay deleted, and a record disappears only if a client had it deleted or its retention time was
-//! over.
+//! Deleted records stay deleted, and a record disappears only if a client had it deleted or its retention time expired.
 
 use std::collections::BTreeMap;
 
@@ -51,13 +50,13 @@ impl Deleted {
         Ok(())
     }
 
-    /// The leader of this epoch must know that all records below this offset are deleted.
+    /// Returns the offset below which the leader of `leader_epoch` must know that all records are deleted.
     pub(crate) fn end(&self, partition: i32, leader_epoch: i32) -> i64 {
         let known = self.0.get(&partition);
         known.and_then(|known| known.told_ends.range(..=leader_epoch).map(|(_, end)| *end).max()).unwrap_or(0)
     }
 
-    /// Records below this offset may be deleted.
+    /// Records below this offset may have been deleted.
     pub(crate) fn possible_end(&self, partition: i32) -> i64 {
         self.0.get(&partition).map_or(0, |known| known.asked_end.max(known.log_start))
     }

@@ -1,18 +1,18 @@
-//! While only one fault is active, all partitions continue to take records.
+//! While only one fault is active, all partitions continue to accept records.
 //!
-//! *Not here*: partitions that have not taken a record yet. Their first record may take longer, because the topic is
+//! *Not here*: partitions that have not accepted a record yet. Their first record may take longer, because the topic is
 //! created only when all its replicas are registered.
 
 use anyhow::{Result, ensure};
 
 use super::History;
 
-/// For each partition, the end of its acknowledged records and the time (ns) at which it last changed.
+/// For each partition, the end offset of its acknowledged records and the time (ns) at which it last changed.
 #[derive(Default)]
 pub(crate) struct Ends(Vec<(i64, u64)>);
 
 impl Ends {
-    /// Err: a partition has taken no records for longer than `pause_ns_max`.
+    /// Fails if a partition has accepted no records for longer than `pause_ns_max`.
     pub(crate) fn check(&mut self, history: &History, partitions: i32, now_ns: u64, pause_ns_max: u64) -> Result<()> {
         for partition in 0..partitions {
             let end = history.acknowledged_end(partition);

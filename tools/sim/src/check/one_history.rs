@@ -15,7 +15,7 @@ pub(crate) struct OneHistory {
     /// The oldest image that any broker had.
     oldest: Option<Image>,
     entries: BTreeMap<u64, Entry>,
-    /// By broker: later entries of its log, which may be committed although the broker does not know that yet.
+    /// For each broker, the entries after its commit index. They may be committed without the broker knowing it yet.
     tails: BTreeMap<String, BTreeMap<u64, Entry>>,
 }
 
@@ -38,9 +38,9 @@ impl OneHistory {
         Ok(())
     }
 
-    /// The possible current metadata: first the image after all entries known to be committed, then for each broker the
-    /// image after its later entries too. Empty: no broker has started. Err: a new leader was neither in sync nor
-    /// eligible before.
+    /// Returns the candidates for the current metadata. The first image includes all entries known to be committed;
+    /// each further image adds one broker's later entries. The result is empty if no broker has started. Fails if a new
+    /// leader was neither in sync nor eligible before its election.
     pub(crate) fn replay(&self) -> Result<Vec<Image>> {
         let Some(mut image) = self.oldest.clone() else { return Ok(Vec::new()) };
         for (index, entry) in self.entries.range(image.version() + 1..) {
@@ -48,7 +48,7 @@ impl OneHistory {
             image = apply(&image, *index, entry).with_context(|| format!("entry {index}"))?;
         }
         let tails = self.tails.values().map(|tail| {
-            // A broker's later entries may have been replaced on other brokers, and then may not apply.
+            // A broker's later entries may have been replaced on other brokers, and then may fail to apply.
             let newer = tail.range(image.version() + 1..);
             newer.fold(image.clone(), |image, (index, entry)| apply(&image, *index, entry).unwrap_or(image))
         });
@@ -56,7 +56,7 @@ impl OneHistory {
     }
 }
 
-/// The metadata after an entry.
+/// Applies an entry to `image` and returns the new image.
 fn apply(image: &Image, index: u64, entry: &Entry) -> Result<Image> {
     if !entry.is_change {
         return Ok(image.skip(index));

@@ -1,5 +1,5 @@
-//! All acknowledged or consumed records are on enough disks: at any time on `min.insync.replicas` of them, and on that
-//! of every in-sync replica. In the end all replicas are equal, byte for byte.
+//! Every acknowledged or consumed record is always on at least `min.insync.replicas` disks, and on the disk of every
+//! in-sync replica. At the end of a run, all replicas are equal, byte for byte.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use anyhow::{Result, ensure};
 use super::one_value::shown;
 use crate::replicas::ReplicaLog;
 
-/// Every acknowledged or consumed record is in at least `copies_min` of the logs.
+/// Checks that every acknowledged or consumed record is in at least `copies_min` of the logs.
 pub(crate) fn check_copies(
     partition: i32,
     told: &BTreeMap<i64, Vec<u8>>,
@@ -27,7 +27,8 @@ pub(crate) fn check_copies(
     Ok(())
 }
 
-/// Every acknowledged or consumed record is in the log of this in-sync replica, which may become the leader.
+/// Checks that every acknowledged or consumed record is in the log of this in-sync replica, which may become the
+/// leader.
 pub(crate) fn check_in_sync(partition: i32, told: &BTreeMap<i64, Vec<u8>>, name: &str, log: &ReplicaLog) -> Result<()> {
     let lacking = told.iter().find(|(offset, value)| log.values.get(offset) != Some(value));
     ensure!(
@@ -38,7 +39,8 @@ pub(crate) fn check_in_sync(partition: i32, told: &BTreeMap<i64, Vec<u8>>, name:
     Ok(())
 }
 
-/// All replicas are equal, except for batches below `deleted_end`, which some replicas may have removed already.
+/// Checks that all replicas are equal, except for batches below `deleted_end`, which some replicas may have removed
+/// already.
 pub(crate) fn check_equal(partition: i32, deleted_end: i64, logs: &[ReplicaLog]) -> Result<()> {
     let ends: Vec<i64> = logs.iter().map(|log| log.values.last_key_value().map_or(0, |(last, _)| last + 1)).collect();
     let kept: Vec<&[u8]> = logs.iter().map(|log| log.bytes_after(deleted_end)).collect();

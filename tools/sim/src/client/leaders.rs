@@ -1,7 +1,7 @@
 //! The partitions' leaders, as far as one client knows them.
 //!
-//! *Invariants*: a client never returns to the leader of an older epoch than the newest it knows, even if a broker with
-//! outdated metadata names that leader.
+//! *Invariants*: a client never goes back to a leader from an older leader epoch, even if a broker with outdated
+//! metadata names that leader.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -37,7 +37,7 @@ impl Leaders {
         self.brokers.get(&self.partitions.get(&partition)?.broker?).copied()
     }
 
-    /// The newest leader epoch known of a partition.
+    /// The newest known leader epoch of a partition.
     pub(crate) fn leader_epoch(&self, partition: i32) -> Option<i32> {
         self.partitions.get(&partition).map(|leader| leader.leader_epoch)
     }

@@ -1,4 +1,4 @@
-//! What the coordinators told the members of a group, and the promises that must hold for it.
+//! Tracks what the coordinators told the members of a group, and checks it against the group's guarantees.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +12,7 @@ struct Committed {
     count: u64,
 }
 
-/// What all members together know.
+/// The combined observations of all members.
 #[derive(Debug, Default)]
 pub(crate) struct Ledger {
     /// The assignments that the group's leaders have made: (generation, member, partitions).
@@ -44,12 +44,13 @@ impl Ledger {
         }
     }
 
-    /// The highest offset whose commit was acknowledged; -1: no commit was.
+    /// The highest offset whose commit was acknowledged, or -1 if there is none.
     pub(crate) fn committed(&self, partition: i32) -> i64 {
         self.committed.get(&partition).map_or(-1, |committed| committed.offset)
     }
 
-    /// A member's commit was acknowledged. `before`: [`Ledger::committed`] when the member sent it.
+    /// A member's commit was acknowledged. `before` is the value of [`Ledger::committed`] when the member sent the
+    /// commit.
     pub(crate) fn on_committed(&mut self, partition: i32, offset: i64, before: i64) {
         if offset < before {
             self.fail(format!("partition {partition}: {offset} is committed after {before}"));
@@ -59,7 +60,7 @@ impl Ledger {
         committed.count += 1;
     }
 
-    /// The number of acknowledged commits of the partition that has the fewest.
+    /// The lowest number of acknowledged commits in any partition.
     pub(crate) fn commits_min(&self) -> u64 {
         (0..PARTITIONS).map(|partition| self.committed.get(&partition).map_or(0, |it| it.count)).min().unwrap_or(0)
     }

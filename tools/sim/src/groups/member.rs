@@ -70,8 +70,8 @@ impl Member {
         }
     }
 
-    /// Joins the group and commits until a request fails. Ok: the member left or vanished, and joins as a new one next
-    /// time.
+    /// Joins the group and commits until a request fails. Returns `Ok` if the member left or vanished; it then rejoins
+    /// as a new member.
     async fn take_part(&self, id: &mut StrBytes) -> Result<()> {
         let mut wire = self.find_coordinator().await?;
         let joined = self.join(&mut wire, id).await?;
@@ -210,7 +210,7 @@ impl Member {
         self.trace.log(self.rt.now().0, &format!("member {}", self.number), what);
     }
 
-    /// Waits less than `ms_max`.
+    /// Sleeps for a random time shorter than `ms_max`.
     async fn pause(&self, ms_max: i64) {
         self.rt.sleep(Duration::from_millis(self.random(ms_max).unsigned_abs())).await;
     }

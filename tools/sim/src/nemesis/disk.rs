@@ -7,7 +7,7 @@ use storage::disk::{Fault, FaultOn};
 use super::{MS, Mend, Nemesis};
 use crate::world::{MachineId, World};
 
-/// Operations that can fail. Flushes are drawn more often: after a failed flush, a broker must end instead of trusting
+/// Operations that can fail. Flushes are drawn more often: after a failed flush, a broker must exit instead of trusting
 /// its disk.
 const REFUSALS: [FaultOn; 8] = [
     FaultOn::Flush,
@@ -19,11 +19,11 @@ const REFUSALS: [FaultOn; 8] = [
     FaultOn::Name,
     FaultOn::SyncDir,
 ];
-/// How long a disk stalls, ms: from half to eight times the time after which a broker gives up its leaderships.
+/// How long a disk stalls, in ms: 0.5 to 8 times the disk timeout after which a broker gives up its leaderships.
 const STALL_MS: std::ops::RangeInclusive<u64> = limits::DISK_PATIENCE_MS / 2..=8 * limits::DISK_PATIENCE_MS;
 
 impl Nemesis {
-    /// One of the next operations of the disk fails, or all operations of one kind do.
+    /// Makes one upcoming disk operation fail, or all operations of one kind.
     pub(super) fn break_something_of_disk(&mut self, world: &mut World, victim: MachineId) {
         let on = REFUSALS[world.dice.random_range(0..REFUSALS.len())];
         let fault = if world.chance(4) { Fault::every(on, "") } else { Fault::next(on, "") };

@@ -6,12 +6,12 @@ use rand::seq::SliceRandom;
 use super::{MS, Mend, Nemesis, SECOND};
 use crate::world::{MachineId, World};
 
-/// How long the long cuts last. They end connections between brokers, because a broker closes a connection after 3 s of
-/// silence.
+/// Duration of a long cut. It is enough to break connections between brokers, because a broker closes a connection
+/// after 3 s of silence.
 const LONG_CUT_NS: std::ops::RangeInclusive<u64> = 3 * SECOND..=20 * SECOND;
 
 impl Nemesis {
-    /// Two random machines. None: the same one was drawn twice.
+    /// Picks two random machines. Returns `None` if the same machine was picked twice.
     fn pair(&self, world: &mut World) -> Option<(MachineId, MachineId)> {
         let one = world.dice.random_range(0..self.all.len());
         let other = world.dice.random_range(0..self.all.len());

@@ -1,6 +1,6 @@
-//! The durable bytes of a partition in the shards' journals, and their places in the partition's segments.
+//! Reads a partition's durable bytes from the shards' journals, along with their positions in the partition's segments.
 //!
-//! *Invariants*: in each journal file, only the consecutive entries from its beginning count.
+//! *Invariants*: in each journal file, only the initial run of consecutively numbered entries is valid.
 //! *Why* this does not use the broker's own reader: see `replicas`. The format is drawn in
 //! `storage/src/journal/entry.rs`.
 
@@ -19,7 +19,7 @@ const BLOCK_BYTES: usize = 4096;
 /// A few dozen entries fill a file, so that the broker reuses files often.
 pub(crate) const BOUNDS: JournalBounds = JournalBounds { logs_min: 2, file_bytes: (1 << 20) + (256 << 10) };
 
-/// Bytes of a partition, and their place in a segment.
+/// A chunk of a partition's data, and where it belongs in a segment.
 pub(crate) struct Piece {
     /// The segment's base offset.
     pub segment: i64,

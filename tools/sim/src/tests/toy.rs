@@ -1,4 +1,4 @@
-//! The smallest scenario: clients store numbers on a server of a few lines, under random faults.
+//! The smallest scenario: clients store numbers on a minimal server, under random faults.
 //!
 //! It shows that the simulator itself works, without a broker.
 //! *Invariants* (the promises that are checked): a number that was acknowledged is on the server's disk, even after
@@ -48,7 +48,7 @@ pub(crate) struct Report {
     pub steps: u64,
 }
 
-/// Runs one seed. Err: a promise was broken; the message says which.
+/// Runs one seed. If a guarantee was violated, the error says which one.
 pub(crate) fn run(seed: u64, steps_max: Option<u64>, injected: InjectedFaults) -> (Report, Result<()>) {
     let mut world = World::new(seed, WorldOptions { steps_max, ..WorldOptions::default() });
     let acknowledged = Acknowledged::default();
