@@ -47,7 +47,7 @@ fn run(connections: usize, depth: usize) -> io::Result<()> {
     Ok(())
 }
 
-/// Echoes on that many connections until they end; returns the processor time that it took.
+/// Accepts `connections` connections and echoes on them until they close. Returns the CPU time used.
 async fn serve(address: mpsc::Sender<SocketAddr>, connections: usize) -> Duration {
     let listener = Net::Ring.listen((Ipv4Addr::LOCALHOST, 0).into(), 256).expect("a free port");
     address.send(listener.local_address()).expect("it waits");
@@ -145,7 +145,7 @@ impl Poller {
     }
 }
 
-/// Binds this thread to the `index`th processor it may run on, where there are two.
+/// Pins this thread to CPU `index`, if that CPU is available.
 fn pin(index: usize) {
     // SAFETY: a cpu_set_t is plain bits; the pointers and sizes are those of `set`.
     unsafe {

@@ -62,13 +62,13 @@ impl FrameReader {
         Ok(Some(bytes))
     }
 
-    /// The first `bytes` of the next body, which stay in the buffer. The body must have at least as many.
+    /// Returns the first `bytes` bytes of the next body without consuming them. The body must be at least that long.
     pub async fn peek(&mut self, bytes: usize) -> Result<&[u8], FrameError> {
         self.fill_to(bytes).await?;
         Ok(&self.buffer[..bytes])
     }
 
-    /// Bytes that have arrived and were not taken yet; a part of them may follow the body.
+    /// Number of bytes received but not yet consumed. Some of them may belong to later frames.
     pub fn buffered(&self) -> usize {
         self.buffer.len()
     }

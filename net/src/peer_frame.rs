@@ -13,9 +13,9 @@ use bytes::{Buf, Bytes, BytesMut};
 
 use crate::stream::{ReadHalf, WriteHalf};
 
-/// Bytes before a body.
+/// Size of the header that precedes each body.
 pub const HEADER_BYTES: usize = 8;
-/// Initial and maximum size of a read. A read is larger only if the next body is known to be.
+/// Initial and maximum size of a read. A read exceeds the maximum only for a body that is known to be larger.
 const READ_BYTES: usize = 16 << 10;
 const READ_BYTES_MAX: usize = 128 << 10;
 

@@ -58,8 +58,8 @@ enum WriteSide {
 }
 
 impl Net {
-    /// Listens, on the executor that this runs on. A second listener on the same address fails with `AddrInUse`
-    /// (SO_REUSEADDR, never SO_REUSEPORT). `[::]` takes IPv4 too.
+    /// Listens on the current executor. A second listener on the same address fails with `AddrInUse` (SO_REUSEADDR,
+    /// never SO_REUSEPORT). `[::]` accepts IPv4 connections too.
     pub fn listen(&self, address: SocketAddr, backlog: i32) -> io::Result<Listener> {
         match self {
             Net::Ring => socket::listen(address, backlog).map(Listener::Ring),
@@ -67,7 +67,7 @@ impl Net {
         }
     }
 
-    /// Connects, with TCP_NODELAY. It may wait for minutes, as long as the system does; drop the future to stop
+    /// Connects, with TCP_NODELAY. The only timeout is the kernel's, which can be minutes; drop the future to give up
     /// earlier.
     pub async fn connect(&self, address: SocketAddr) -> io::Result<(ReadHalf, WriteHalf)> {
         match self {
@@ -104,7 +104,7 @@ impl Listener {
 }
 
 impl Accepted {
-    /// The peer's address; an IPv4 peer of an IPv6 socket has its IPv4 address.
+    /// The peer's address. An IPv4-mapped IPv6 address is returned as plain IPv4.
     pub fn peer_address(&self) -> SocketAddr {
         match self {
             Accepted::Ring(accepted) => accepted.peer_address(),
@@ -124,7 +124,7 @@ impl Accepted {
         }
     }
 
-    /// Binds the connection to the executor that this runs on; sets TCP_NODELAY.
+    /// Binds the connection to the current executor and sets TCP_NODELAY.
     pub fn bind(self) -> io::Result<(ReadHalf, WriteHalf)> {
         match self {
             Accepted::Ring(accepted) => accepted.bind().map(halves),
@@ -175,7 +175,7 @@ impl WriteHalf {
         }
     }
 
-    /// Ends both directions now (FIN), whatever the other half is doing: a pending read returns 0.
+    /// Shuts down both directions now (FIN), whatever the read half is doing: a pending read returns 0.
     pub fn shutdown(&self) {
         match &self.0 {
             WriteSide::Ring(half) => half.shutdown(),

@@ -1,13 +1,13 @@
 //! One partition's log on this broker: append, flush, read, truncate, recover.
 //!
 //! *Which core*: that of the shard that owns the partition; nothing here is shared with other cores.
-//! *Invariants*: `log_start_offset <= flushed_end_offset <= log_end_offset`, asserted after every change; offsets are
-//! dense; at most one write is at the device; on disk, only zeros follow the last batch; after a failed write nothing is
-//! appended or read any more.
+//! *Invariants*: `log_start_offset <= flushed_end_offset <= log_end_offset`, asserted after every change; offsets have
+//! no gaps; at most one write is in flight on the device; on disk, only zeros follow the last batch; after a failed
+//! write nothing is appended or read any more.
 //! *Not here*: the high watermark, acknowledgements, leadership (`src/partition`); when to flush (the shard's flush
 //! cycle).
-//! *Why* plan, execute, apply: a plan is made in a short borrow of the log and owns what it needs. No borrow lives
-//! across an await, and reads, flushes and maintenance of one log can run at the same time.
+//! *Why* plan, execute, apply: making a plan borrows the log briefly, and executing it needs no borrow. So no borrow
+//! lives across an await, and reads, flushes and maintenance of one log can run at the same time.
 //!
 //! ```text
 //! append -> tail chunk --flush_plan--> flush_cycle::flush (all logs, one barrier) --apply_flush--> flushed_end_offset
@@ -16,8 +16,8 @@
 //! ```
 //!
 //! **Driving a log.** After each [`Log::apply_flush`] and [`Log::apply_maintenance`], the caller checks
-//! [`Log::needs_flush`]: if it is true, the log must be part of the next flush cycle. A plan whose execution has begun
-//! must be executed to its end.
+//! [`Log::needs_flush`]: if it is true, the log must be part of the next flush cycle. Once a plan has started
+//! executing, it must run to completion.
 
 mod append;
 mod cache;
@@ -128,7 +128,7 @@ pub struct Log {
     /// The shortage (space, descriptors or memory) that stopped the last flush. Appends are refused until a flush
     /// succeeds.
     shortage: Option<DiskError>,
-    /// After a postponed step of maintenance: which steps pause, and until when.
+    /// Which maintenance steps are paused, and until when. Set when a step is postponed.
     paused: Option<(Pauses, Moment)>,
     /// When the log last had something to flush.
     last_used: Option<Moment>,
@@ -185,8 +185,8 @@ impl Log {
     pub fn epochs(&self) -> &EpochCache {
         &self.epochs
     }
-    /// The leader epoch `epoch` begins at `start_offset`. The caller must make that durable in the epoch journal before
-    /// it appends anything.
+    /// Records that leader epoch `epoch` begins at `start_offset`. The caller must make this durable in the epoch
+    /// journal before it appends anything.
     pub fn assign_epoch(&mut self, epoch: LeaderEpoch, start_offset: i64) {
         self.epochs.assign(epoch, start_offset);
     }

@@ -6,8 +6,8 @@
 //! [`SimNetOptions::window_bytes`] unread bytes; the same seed and the same calls give the same behaviour. A crashed
 //! host's sockets do nothing any more, even while their owners are being dropped.
 //! *Not here*: bytes that are damaged or arrive twice: TCP and the frames' own checksums handle those.
-//! *Why cut directions hold bytes back instead of dropping them*: TCP sends them again; they arrive after the cut has
-//! healed, unless the connection was given up meanwhile.
+//! *Why* a network cut holds bytes back instead of dropping them: TCP retransmits them, so they arrive after the cut
+//! has healed, unless the connection has timed out by then.
 
 mod connection;
 mod host;
@@ -26,9 +26,9 @@ pub use host::{SimAccepted, SimHost, SimListener};
 /// How a simulated network behaves; times in ns of virtual time.
 #[derive(Clone, Copy, Debug)]
 pub struct SimNetOptions {
-    /// Minimum time in one direction.
+    /// Minimum one-way latency.
     pub latency_min_ns: u64,
-    /// Maximum time in one direction, except for slow packets.
+    /// Maximum one-way latency, except for slow packets.
     pub latency_max_ns: u64,
     /// One packet in this many takes up to 100 times as long; 0: none does.
     pub slow_one_in: u32,
@@ -36,9 +36,9 @@ pub struct SimNetOptions {
     pub refused_one_in: u32,
     /// One read or write in this many is split into small pieces; 0: none is.
     pub pieces_one_in: u32,
-    /// Unread bytes that one direction of a connection holds.
+    /// Maximum number of unread bytes in each direction of a connection.
     pub window_bytes: usize,
-    /// Deliberate fault: an idle end of a connection between brokers does not probe the other end.
+    /// Injected fault: idle connections between brokers send no keepalive probes.
     pub bug_never_probe: bool,
 }
 
@@ -72,27 +72,27 @@ impl SimNet {
         SimNet(Arc::new(Mutex::new(Network::new(seed, options))))
     }
 
-    /// The network as seen from the host `ip`, which is switched on if it was not. After [`SimNet::crash_host`] the
-    /// next process of that host must call this again: what the old process has stays dead.
+    /// Returns the network as seen from the host `ip`, and powers that host on if it is off. After
+    /// [`SimNet::crash_host`], the host's next process must call this again: the old process's handles stay unusable.
     pub fn host(&self, ip: IpAddr) -> Net {
         let boot = lock(&self.0).switch_on(ip);
         Net::Sim(SimHost { shared: self.0.clone(), ip, boot })
     }
 
-    /// The host's process dies, but its kernel runs on: its listeners close, and its peers see the end or a reset of
-    /// every connection (bytes in flight may still arrive). Call it before the process's tasks are dropped.
+    /// Kills the host's process, but leaves its kernel running: its listeners close, and its peers see EOF or a reset
+    /// on every connection (bytes in flight may still arrive). Call this before the process's tasks are dropped.
     pub fn crash_host(&self, ip: IpAddr) {
         lock(&self.0).crash(ip, network::Crash::Process);
     }
 
-    /// The host loses its power, and sends nothing more. Its peers' connections hang until it is switched on again, and
-    /// are reset then; connections between brokers may be given up earlier.
+    /// Powers the host off, so that it sends nothing more. Its peers' connections hang until the host is powered on
+    /// again, and are then reset; connections between brokers may time out earlier.
     pub fn power_off_host(&self, ip: IpAddr) {
         lock(&self.0).crash(ip, network::Crash::Power);
     }
 
-    /// From now on no packet gets from `from` to `to`; the other direction still works. If that lasts, one or both ends
-    /// give up their connections between brokers.
+    /// Blocks all packets from `from` to `to`; the other direction still works. If the cut lasts long enough,
+    /// connections between brokers time out on one or both sides.
     pub fn cut(&self, from: IpAddr, to: IpAddr) {
         lock(&self.0).cut(from, to);
     }

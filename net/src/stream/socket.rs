@@ -1,6 +1,6 @@
 //! Real sockets: system calls that never block, and the ring to wait for readiness.
 //!
-//! *Which core*: any executor; a socket is waited for only by the one it was bound to.
+//! *Which core*: any executor; only the executor that a socket is bound to waits on it.
 //! *Invariants*: no call here blocks: `MSG_DONTWAIT` on every receive and send, `O_NONBLOCK` on sockets that listen or
 //! connect.
 //! *Why wait before a read that follows a short one*: the kernel had no more data then, so another `recv` would most
@@ -19,15 +19,14 @@ use socket2::{Domain, Protocol, Socket, TcpKeepalive, Type};
 
 use super::ring::io::PollableFd;
 
-/// Most slices that one system call takes.
+/// Maximum number of slices per system call.
 const SLICES_MAX: usize = libc::UIO_MAXIOV as usize;
 
-/// Each end of a connection between brokers gives the connection up when the other machine has been silent for this
-/// long. Otherwise the kernel would send again to a dead or unreachable machine for a quarter of an hour, and an end
-/// that only reads would never notice. When a leader and a follower lose each other, producers wait slightly longer
-/// than this.
+/// Either side drops a connection between brokers when the other machine has been silent for this long. Otherwise the
+/// kernel would keep retransmitting to a dead or unreachable machine for 15 minutes, and a side that only reads would
+/// never notice. When a leader and a follower lose contact, producers wait slightly longer than this.
 pub(super) const SILENCE_MAX: Duration = Duration::from_millis(2_500);
-/// An idle end probes the other end at this interval.
+/// Interval between TCP keepalive probes on an idle connection.
 pub(super) const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
 pub struct RingListener {
@@ -44,7 +43,7 @@ pub struct RingAccepted {
 /// A connection on its executor, shared by its halves.
 struct Connection {
     socket: PollableFd<Socket>,
-    /// The socket stays open under another descriptor.
+    /// Whether the socket stays in use under another descriptor, so that dropping this must not shut it down.
     is_handed_on: Cell<bool>,
 }
 
@@ -167,7 +166,8 @@ impl Connection {
 
 impl Drop for Connection {
     fn drop(&mut self) {
-        // A wait that is still in the kernel keeps the socket open until the reactor runs again: shut it down now.
+        // A poll that is pending in the kernel keeps the socket open until the reactor runs again, so shut the socket
+        // down now.
         if !self.is_handed_on.get() {
             self.shutdown();
         }

@@ -18,7 +18,7 @@ fn listener() -> Listener {
     Net::Ring.listen(local(), 16).expect("a free port")
 }
 
-/// Both ends of a connection: the one that connected first.
+/// Returns both sides of a new connection: (connecting side, accepting side).
 async fn pair() -> ((ReadHalf, WriteHalf), (ReadHalf, WriteHalf)) {
     let listener = listener();
     let (connected, accepted) = join(Net::Ring.connect(listener.local_address()), listener.accept()).await;

@@ -20,7 +20,7 @@ pub struct Appended {
 /// Why nothing was appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AppendError {
-    /// The last flush found no space, descriptor or memory. The append may be tried again later.
+    /// The last flush ran out of disk space, file descriptors or memory. The append can be retried later.
     #[error("the disk takes nothing for now")]
     NoSpace,
     /// A write failed before: the log accepts no more batches.
@@ -28,7 +28,7 @@ pub enum AppendError {
     Offline,
 }
 
-/// Why a follower did not append all of a leader's batches. The batches before the first unsuitable one are appended.
+/// Why a follower did not append all of a leader's batches. The batches before the rejected one stay appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FollowError {
     /// A reason that also applies to a leader's append.
@@ -68,7 +68,7 @@ impl Log {
     }
 
     /// Appends a leader's batches unchanged. The caller must have checked their CRCs. Returns the new log end offset.
-    /// After an error, the batches before the unsuitable one are appended.
+    /// After an error, the batches before the rejected one stay appended.
     pub fn append_as_follower(&mut self, batches: &[u8], now_ms: i64) -> Result<i64, FollowError> {
         let mut rest = batches;
         while !rest.is_empty() {

@@ -48,7 +48,7 @@ struct State {
     indexes: VecDeque<(u64, Rc<SparseIndex>)>,
     /// Handles of sealed segments, oldest first.
     open: VecDeque<Rc<SegmentFile>>,
-    /// The size without `growth`.
+    /// The size limit, not counting `growth`.
     bytes_max: usize,
     growth: Growth,
     bytes: usize,
@@ -75,8 +75,8 @@ enum Use {
     Spared,
 }
 
-/// A segment file as it was when a read was planned. Only a truncation can change its bytes below `end`, and it gives
-/// the file a new key, so that a read that was planned before cannot cache old bytes for later readers.
+/// A segment file as it was when a read was planned. Only a truncation can change its bytes below position `end`. A
+/// truncation gives the file a new key, so a read that was planned earlier cannot cache stale bytes for later readers.
 #[derive(Clone)]
 pub(super) struct Source {
     pub(super) file: Rc<SegmentFile>,
@@ -85,7 +85,7 @@ pub(super) struct Source {
 }
 
 impl Source {
-    /// The file with its present key.
+    /// Captures the file's current key.
     pub(super) fn new(file: &Rc<SegmentFile>, end: u64) -> Source {
         Source { file: Rc::clone(file), key: file.key.get(), end }
     }
@@ -109,16 +109,16 @@ impl ReadCache {
     pub fn new(bytes_max: usize) -> ReadCache {
         ReadCache { state: Rc::new(RefCell::new(State { bytes_max, ..State::default() })) }
     }
-    /// Sets the size to `bytes_max`, plus what the cache has grown by for pages that are read again and again. It may
-    /// grow by `spare_bytes` more; if negative, it gives that much back. Call this regularly: without readers, the
-    /// cache shrinks a little each time.
+    /// Sets the base size to `bytes_max`. The cache grows beyond its base size to hold pages that are read repeatedly:
+    /// `spare_bytes` is how much further it may grow or, if negative, how much of the growth it must release. Call this
+    /// regularly: a cache without readers shrinks a little on each call.
     pub fn resize(&self, bytes_max: usize, spare_bytes: isize) {
         let state = &mut *self.state.borrow_mut();
         state.bytes_max = bytes_max;
         state.growth.limit(spare_bytes);
         state.shrink();
     }
-    /// Bytes by which the cache has grown beyond its size.
+    /// Number of bytes by which the cache has grown beyond its base size.
     pub fn grown_bytes(&self) -> usize {
         self.state.borrow().growth.bytes()
     }
@@ -140,7 +140,7 @@ impl ReadCache {
     pub(super) fn holds(&self, source: &Source, index: u64) -> bool {
         self.state.borrow().pages.contains_key(&(source.key, index))
     }
-    /// May more be read ahead?
+    /// Whether the cache has room for more read-ahead pages.
     pub(super) fn has_room_ahead(&self) -> bool {
         let state = self.state.borrow();
         2 * state.ahead_bytes < state.bytes_max
@@ -380,7 +380,7 @@ mod tests {
     fn alternating_readers_find_their_read_ahead_pages_in_the_cache() {
         let (sim, cache, files) = rig();
         let mut waits = 0;
-        // Each reader reads two pages, then two more are read ahead for it: together as much as the cache holds.
+        // Each reader reads two pages and has two more read ahead, so the two readers together fill the cache exactly.
         for round in 0..PAGES / 2 - 1 {
             for file in &files {
                 for index in 2 * round..2 * round + 2 {

@@ -22,7 +22,7 @@ impl Moment {
     }
 }
 
-/// Now, on both clocks.
+/// The current time on both clocks.
 #[derive(Clone, Copy, Debug)]
 pub struct Now {
     /// ms since an arbitrary start, on a monotonic clock.

@@ -49,7 +49,7 @@ pub struct CompactionConfig {
     pub lag_max_ms: i64,
     /// How long tombstones stay after the first compaction that finds them (`delete.retention.ms`).
     pub delete_retention_ms: i64,
-    /// Share of the log that must be new before it is compacted again (`min.cleanable.dirty.ratio`).
+    /// Fraction of the log that must be uncompacted before compaction runs again (`min.cleanable.dirty.ratio`).
     pub dirty_ratio_min: f64,
 }
 
@@ -92,7 +92,7 @@ struct Source {
     seen_ms: i64,
 }
 
-/// A compaction in progress; it owns what it needs.
+/// A compaction in progress. It runs without borrowing the log.
 pub struct Compaction {
     disk: Disk,
     dir: Rc<Home>,

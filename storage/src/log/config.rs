@@ -14,7 +14,7 @@ pub struct LogConfig {
     pub segment_bytes: u64,
     /// A segment whose first record is older than this is rolled (`segment.ms`).
     pub segment_ms: i64,
-    /// Bytes between two index entries (`index.interval.bytes`).
+    /// Number of log bytes between two index entries (`index.interval.bytes`).
     pub index_interval_bytes: u64,
     /// How long records are kept; `None`: without limit (`retention.ms`).
     pub retention_ms: Option<i64>,

@@ -1,4 +1,4 @@
-//! Counts what a log has deleted, by reason, so that operators can be told.
+//! Counts what a log has deleted, by reason, for reporting to operators.
 //!
 //! *Which core*: the log's.
 //! *Invariants*: each record counts once, under the first reason that applied to it.
@@ -24,9 +24,9 @@ pub enum DeleteReason {
 /// How much was deleted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Deleted {
-    /// Offsets that are not served any more.
+    /// Number of offsets that are no longer served.
     pub records: u64,
-    /// Bytes by which the log's segments have shrunk.
+    /// Number of bytes by which the log's segments have shrunk.
     pub bytes: u64,
 }
 

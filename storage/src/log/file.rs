@@ -42,7 +42,8 @@ pub(super) struct SegmentFile {
     /// Was the file created or renamed since its directory was last flushed?
     pub(super) dir_dirty: Cell<bool>,
     pub(super) ready_end: Cell<u64>,
-    /// Has the newest write completed, within the ready space? Then the next one need not wait for its flush.
+    /// Whether the latest write has completed and stayed below `ready_end`. If so, the next write can start before that
+    /// write is flushed.
     pub(super) takes_next_write: Cell<bool>,
     /// Is the segment rolled and flushed, so that no batch is written to it any more? Then the read cache may close it.
     pub(super) is_sealed: Cell<bool>,
@@ -53,7 +54,7 @@ pub(super) struct SegmentFile {
     pub(super) opening: Mutex<()>,
     claimed_end: Cell<u64>,
     zeroing: Cell<Option<(u64, u64)>>,
-    /// A range of durable zeros beyond `ready_end`; the space between is not ready yet.
+    /// A range of durable zeros beyond `ready_end`. The gap between `ready_end` and this range is not durable yet.
     ready_beyond: Cell<Option<(u64, u64)>>,
     waiting: RefCell<Option<Waker>>,
 }
@@ -155,7 +156,7 @@ impl SegmentFile {
         self.handle.borrow().is_some()
     }
 
-    /// Everything below `end` is written and durable.
+    /// Records that everything below position `end` is written and durable.
     pub(super) fn on_ready(&self, end: u64) {
         self.ready_end.set(self.ready_end.get().max(end));
         if let Some((_, end)) = self.ready_beyond.get().filter(|(start, _)| *start <= self.ready_end.get()) {
@@ -163,8 +164,8 @@ impl SegmentFile {
             self.ready_end.set(self.ready_end.get().max(end));
         }
     }
-    /// The file was truncated to `end`, and everything up to `ready_end` is written and durable. With its new `key`,
-    /// caches treat it as another file.
+    /// Records that the file was truncated to `end`, and that everything up to `ready_end` is written and durable. The
+    /// new `key` makes caches treat it as a different file.
     pub(super) fn restart(&self, key: u64, end: u64, ready_end: u64) {
         self.key.set(key);
         self.claimed_end.set(end);
@@ -172,17 +173,17 @@ impl SegmentFile {
         self.ready_end.set(ready_end - ready_end % BLOCK_BYTES as u64);
         self.is_sealed.set(false);
     }
-    /// The end of the ready space, including durable zeros that lie beyond a gap.
+    /// Returns `ready_end`, or the end position of `ready_beyond` if that is higher.
     pub(super) fn ready_or_beyond_end(&self) -> u64 {
         self.ready_beyond.get().map_or(self.ready_end.get(), |(_, end)| end.max(self.ready_end.get()))
     }
-    /// Zeros from `start` to `end` are durable.
+    /// Records that the zeros from `start` to `end` are durable.
     pub(super) fn on_zeros(&self, start: u64, end: u64) {
         let adjoining = self.ready_beyond.get().filter(|(_, end_before)| *end_before == start);
         self.ready_beyond.set(Some((adjoining.map_or(start, |(start_before, _)| start_before), end)));
         self.on_ready(0);
     }
-    /// A flush will write up to `end`, so no zeros may be written below it any more.
+    /// Reserves the space below position `end` for a flush, so that no more zeros are written there.
     pub(super) fn claim(&self, end: u64) {
         self.claimed_end.set(self.claimed_end.get().max(end));
     }
@@ -215,7 +216,7 @@ impl SegmentFile {
     }
 }
 
-/// A file of the segment that begins at `base_offset`, as Kafka names it.
+/// The name of a file of the segment that begins at `base_offset`, following Kafka's naming scheme.
 pub(crate) fn segment_name(base_offset: i64, extension: &str) -> String {
     format!("{base_offset:020}.{extension}")
 }

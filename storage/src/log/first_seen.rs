@@ -1,4 +1,5 @@
-//! When segments whose records have no timestamps were first seen. Retention by time uses it as their age.
+//! Stores when each segment without record timestamps was first seen. Time-based retention derives the segment's age
+//! from that time.
 //!
 //! *Which core*: the log's, in the background.
 //! *Invariants*: a stored time is never replaced by a later one, so that a restart makes no segment younger; a
@@ -76,8 +77,8 @@ impl Segment {
 }
 
 impl Log {
-    /// Returns a step that stores all times, if the time of a segment that no longer grows is not stored yet. An active
-    /// segment that an earlier process wrote does not grow either: it is rolled before the next append.
+    /// Returns a step that stores all first-seen times, if one is missing for a segment that has stopped growing. This
+    /// includes an active segment written by an earlier process, because it is rolled before the next append.
     pub(super) fn note_first_seen_due(&self) -> Option<NoteFirstSeen> {
         let has_no_timestamp = |segment: &&Segment| segment.bytes > 0 && segment.max_timestamp == Some(-1);
         let active_base_offset = self.active().base_offset;

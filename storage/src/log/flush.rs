@@ -1,11 +1,11 @@
-//! A log's share of a flush cycle: one write of its oldest chunk that is not flushed.
+//! One log's part in a flush cycle: a single write of its oldest unflushed chunk.
 //!
 //! *Which core*: the log's; the plan owns what it writes, so that the log can be used while it runs.
 //! *Invariants*: `flushed_end_offset` moves only when the flush cycle's flush has returned; outcomes are applied in the
-//! order of their plans. A log's next write begins only when its last one has completed, because both have the partial
-//! last block. But it need not wait for the flush: up to [`FLUSHES_IN_FLIGHT_MAX`] writes may be not durable yet, and
-//! a crash may keep any subset of them. Together they are in one segment, and no longer than the largest single write,
-//! so recovery treats them as one torn write.
+//! order of their plans. A log's next write begins only when the previous write has completed, because both cover the
+//! same partial block. It need not wait for the flush, though: up to [`FLUSHES_IN_FLIGHT_MAX`] writes may be unflushed,
+//! and any subset of them may survive a crash. They all lie in one segment, and their total size is at most that of the
+//! largest single write, so recovery treats them as one torn write.
 //! *Not here*: the barrier, and the other logs (`flush_cycle`).
 
 use std::rc::Rc;
@@ -17,14 +17,14 @@ use super::prewrite::first_zeros;
 use super::tail::FLUSH_BYTES_MAX;
 use crate::disk::{DiskError, File, IoBuffer};
 
-/// Writes of one log that may wait for their flushes at once.
+/// Maximum number of writes per log that may be waiting for a flush at the same time.
 pub const FLUSHES_IN_FLIGHT_MAX: usize = 16;
 
 /// The plans of a log whose outcomes are not applied yet.
 #[derive(Default)]
 pub(super) struct InFlight {
     count: usize,
-    /// Where the newest of them ends.
+    /// End offset of the newest plan.
     end_offset: i64,
 }
 
@@ -56,7 +56,7 @@ pub(crate) struct FlushWritten {
     written: Result<File, DiskError>,
 }
 
-/// The result of a log's share of a flush cycle.
+/// The result of a flush cycle for one log.
 pub struct LogOutcome {
     file: Rc<SegmentFile>,
     end_offset: i64,
@@ -66,7 +66,7 @@ pub struct LogOutcome {
 }
 
 impl FlushPlan {
-    /// Bytes that the plan writes, without zeros ahead of the tail.
+    /// Number of bytes that the plan writes, not counting zeros prewritten after the tail.
     pub fn bytes(&self) -> usize {
         self.buffer.len()
     }
@@ -157,14 +157,14 @@ impl Log {
     fn planned_end_offset(&self) -> i64 {
         if self.in_flight.is_empty() { self.flushed_end_offset } else { self.in_flight.end_offset }
     }
-    /// Do the log's own files have all records durably?
+    /// Whether all records are durable in the log's own files.
     pub(super) fn is_flushed(&self) -> bool {
         self.flushed_end_offset == self.log_end_offset && self.in_flight.is_empty()
     }
 
-    /// Plans this flush cycle's write, which the caller passes to [`crate::flush_cycle::flush`]. `None`: the log's own
-    /// files have everything, or the write must wait for one in flight. After a shortage, the plan is a new attempt. `monotonic_ms` is
-    /// the time on a monotonic clock.
+    /// Plans this flush cycle's write, which the caller passes to [`crate::flush_cycle::flush`]. Returns `None` if the
+    /// log's own files are up to date, or if the write must wait for an earlier write. After a shortage, the plan
+    /// retries the failed write. `monotonic_ms` is the time on a monotonic clock.
     pub fn flush_plan(&mut self, monotonic_ms: i64) -> Option<FlushPlan> {
         if !self.can_flush() {
             return None;

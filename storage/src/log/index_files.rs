@@ -21,7 +21,7 @@ pub(super) struct IndexFiles {
 }
 
 impl IndexFiles {
-    /// Reads both; `None` if one is missing, or not valid for a segment of `segment_bytes`.
+    /// Reads both files; `None` if either is missing, or not valid for a segment of `segment_bytes`.
     pub(super) async fn read(file: &SegmentFile, segment_bytes: u64) -> Result<Option<IndexFiles>, DiskError> {
         let base_offset = file.base_offset.get();
         let path = |extension| file.dir.join(segment_name(base_offset, extension));
@@ -33,7 +33,8 @@ impl IndexFiles {
     }
 }
 
-/// Lets a scan of `segment` begin at `place`, if the batch that the index names is there. `index` must end at `place`.
+/// Advances a scan of `segment` to `place`, if the indexed batch is really there. `place` must be the last entry of
+/// `index`.
 pub(super) async fn skip_to(
     segment: &mut Segment,
     scanner: &mut Scanner,

@@ -15,8 +15,8 @@ use crate::journal::{Entry, Lease};
 
 /// Larger writes go to the log's own file at once: writing them twice would cost more than it saves.
 const SHARE_BYTES_MAX: usize = 16 << 10;
-/// When the log's own files lack more than this, the next flush writes them: otherwise a busy log could have so much to
-/// write at once that it delays a flush cycle.
+/// Maximum number of bytes by which the log's own files may lag behind. Beyond this, the next flush writes to those
+/// files: otherwise a busy log could build up a backlog large enough to delay a flush cycle.
 const LACKING_BYTES_MAX: u64 = 128 << 10;
 
 /// The part of a log that is durable only in the journal.
@@ -26,13 +26,13 @@ pub(super) struct Journalled {
     pub(super) end_offset: i64,
     /// Position of `end_offset` in its segment.
     end_position: u64,
-    /// Number of the newest journal entry with a share of this log; 0: none.
+    /// Number of the newest journal entry that contains data of this log; 0 if there is none.
     number: u64,
     /// Leases on the journal files with records that the log's own files lack. A journal has two files.
     leases: [Option<Lease>; 2],
 }
 
-/// One log's share of a journal entry that is being written.
+/// Where one log's data ends once the journal entry in flight is written.
 #[derive(Clone, Copy, Debug)]
 pub struct JournalShare {
     pub(super) end_offset: i64,
@@ -47,9 +47,9 @@ impl Journalled {
 }
 
 impl Log {
-    /// Adds the batches that are not durable yet to the journal entry. That is possible only if they are small, the
-    /// log's own files lack little, and the active segment is durable under its name and has written blocks for them.
-    /// `None`: the log needs a [`Log::flush_plan`] instead.
+    /// Adds the batches that are not durable yet to the journal entry. This requires that the batches are small, the
+    /// log's own files are not far behind, and the active segment is durable under its final name and has prewritten
+    /// blocks for the batches. `None`: the log needs a [`Log::flush_plan`] instead.
     pub fn journal(&mut self, id: PartitionId, entry: &mut Entry) -> Option<JournalShare> {
         let active = self.active();
         let file = &active.file;
@@ -71,8 +71,8 @@ impl Log {
         self.journalled.number = entry.number();
         Some(share)
     }
-    /// The journal entry with this share is durable; `lease` keeps its journal file. Returns the new flushed end
-    /// offset.
+    /// Records that the journal entry for `share` is durable. `lease` keeps the entry's journal file from being reused.
+    /// Returns the new flushed end offset.
     pub fn apply_journalled(&mut self, share: JournalShare, lease: &Lease) -> i64 {
         let JournalShare { end_offset, end_position } = share;
         let known = &mut self.journalled;
@@ -99,8 +99,8 @@ impl Log {
         let mut held = self.journalled.leases.iter().flatten();
         held.any(|held| lease.is_none_or(|lease| held.is(lease)))
     }
-    /// Number of the newest journal entry with a share of this log; 0: none. Once the log is truncated, the shares up
-    /// to this entry must not be replayed.
+    /// Number of the newest journal entry that contains data of this log; 0 if there is none. After a truncation, this
+    /// log's data in the entries up to that number must not be replayed.
     pub fn last_journalled(&self) -> u64 {
         self.journalled.number
     }

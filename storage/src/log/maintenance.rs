@@ -21,7 +21,7 @@ use crate::disk::DiskError;
 /// After a postponed step, the steps that may fail for the same reason wait this long.
 const POSTPONED_MS: i64 = 1_000;
 
-/// A step of maintenance; it owns what it needs.
+/// A maintenance step. It runs without borrowing the log.
 pub struct MaintenancePlan {
     step: Step,
     planned: Moment,
@@ -33,7 +33,7 @@ pub struct MaintenancePlan {
 pub(super) enum Pauses {
     /// The steps that need space.
     Writing,
-    /// All steps, because one that needs no space has failed too, for example for lack of a descriptor.
+    /// All steps. Used when even a step that needs no disk space has failed, for example for lack of a descriptor.
     All,
 }
 
@@ -90,7 +90,7 @@ impl StepError {
     }
 }
 
-/// What a failed step means.
+/// The consequence of a failed maintenance step.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MaintenanceError {
     /// A flush failed: **the process must end**, as after [`crate::flush_cycle::CycleOutcome::flush_error`].
@@ -157,9 +157,9 @@ impl Log {
         if let Some((pauses, _)) = self.paused.filter(|(_, until)| now < *until) {
             return if self.has_chores && pauses == Pauses::Writing { self.freeing_step_due() } else { None };
         }
-        // Zeros come first, because flushes are slower without them. But a busy log on a slow disk always needs more of
-        // them, so every second step is left to other work that is due: otherwise the recovery point would not move,
-        // and recovery would have more and more to read.
+        // Prewriting has priority, because flushes are slower without it. But a busy log on a slow disk always needs
+        // more zeros, so prewriting alternates with other work that is due. Otherwise the recovery point would never
+        // advance, and recovery would have more and more to read.
         if std::mem::take(&mut self.prewrote_last)
             && let Some(step) = self.other_step_due(now)
         {
@@ -178,7 +178,7 @@ impl Log {
         let chore = if self.has_chores { self.chore_due() } else { None };
         chore.or_else(|| self.save_due(now).map(Step::Save))
     }
-    /// A step that needs no space and helps to free some.
+    /// Returns a due step that helps to free disk space and needs none itself.
     fn freeing_step_due(&mut self) -> Option<Step> {
         if let Some(step) = self.name_due() {
             return Some(Step::Name(step));
@@ -242,7 +242,7 @@ impl Log {
         Ok(())
     }
 
-    /// A step has failed and left the log in an uncertain state: takes it offline.
+    /// Takes the log offline after a failed step has left it in an uncertain state.
     pub(super) fn on_step_failed(&mut self, error: StepError) -> MaintenanceError {
         let (StepError::Flush(cause) | StepError::Disk(cause)) = &error;
         self.offline.get_or_insert_with(|| cause.clone());

@@ -52,11 +52,11 @@ pub struct Opened {
 /// What recovery found and did.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RecoveryReport {
-    /// Batches that were found above the recovery point.
+    /// Number of batches found above the recovery point.
     pub batches: u64,
-    /// Bytes of batches that were read.
+    /// Total size of the scanned batches.
     pub scanned_bytes: u64,
-    /// Bytes after the last batch that were not zeros; recovery has zeroed them.
+    /// Number of leftover bytes after the last batch that recovery has zeroed.
     pub cut_bytes: u64,
     /// The log continues in `prepared.log`: the crash happened between a roll and the file's rename.
     pub took_prepared: bool,
@@ -74,7 +74,7 @@ pub enum OpenError {
     Corrupt { path: PathBuf, position: u64, reason: String },
 }
 
-/// The files in a log's directory, as far as they matter for opening it.
+/// The files in a log's directory that are relevant to opening the log.
 #[derive(Debug, Default)]
 pub(super) struct Found {
     /// (base offset, bytes), ascending.
@@ -83,9 +83,9 @@ pub(super) struct Found {
     pub(super) has_prepared: bool,
     /// Offsets of producer snapshots, ascending.
     pub(super) snapshots: Vec<i64>,
-    /// Base offsets with an offset index, ascending.
+    /// Base offsets of the segments that have an offset index, ascending.
     pub(super) indexes: Vec<i64>,
-    /// Base offsets whose time index is empty: no record of the segment has a timestamp.
+    /// Base offsets of the segments whose time index is empty, meaning that none of their records has a timestamp.
     pub(super) without_timestamps: Vec<i64>,
     /// Is there a `leader-epoch-checkpoint`?
     pub(super) has_epochs: bool,

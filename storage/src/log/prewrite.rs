@@ -23,22 +23,23 @@ use super::maintenance::StepError;
 use crate::append_file::{ZEROS_BYTES, write_zeros};
 use crate::disk::{BLOCK_BYTES, IoBuffer};
 
-/// The first step of a partition, and the smallest.
+/// Initial and minimum number of zero bytes to prewrite in one step.
 const STEP_BYTES_MIN: u64 = 64 << 10;
-/// The largest step: some milliseconds at the device's full speed. Other flushes wait for its flush.
+/// Maximum step size: a few milliseconds at the device's full speed. Other flushes have to wait while a step is
+/// flushed.
 const STEP_BYTES_MAX: u64 = 4 << 20;
 /// Steps smaller than this are cheap: their cost is the commit, not the bytes. They grow sooner than larger steps,
 /// because thousands of logs may need them.
 const STEP_BYTES_CHEAP: u64 = 512 << 10;
-/// After a step that lasted less than `STEP_SHORT_MS` (`STEP_SHORT_CHEAP_MS` for a cheap one), the next one is larger.
-/// After a step that lasted more than `STEP_LONG_MS`, the next one is smaller.
+/// The step size doubles if the log uses up a step's zeros in less than `STEP_SHORT_MS` (`STEP_SHORT_CHEAP_MS` for a
+/// cheap step), and halves if that takes more than `STEP_LONG_MS`.
 const STEP_SHORT_MS: i64 = 500;
 const STEP_SHORT_CHEAP_MS: i64 = 4_000;
 const STEP_LONG_MS: i64 = 60_000;
 
-/// A log that writes at least this fast, in flushes of at least this size, is not prewritten: its zeros would double
-/// the bytes on the device, and a commit costs less than that. Measured: the throughput is the same at 150 KiB a flush,
-/// and a third higher at 600 KiB.
+/// Prewriting stops for a log that reaches both this flush size and this write rate: the zeros would double the bytes
+/// written to the device, which costs more than a file system commit. Measured without prewriting, throughput is the
+/// same at 150 KiB per flush, and a third higher at 600 KiB.
 const GROWS_FLUSH_BYTES: u64 = 192 << 10;
 const GROWS_BYTES_PER_MS: u64 = 200_000;
 /// The write rate is measured over at least this time.
@@ -59,8 +60,9 @@ pub(super) struct Ahead {
 }
 
 impl Ahead {
-    /// For the log in `dir`. Its next step is due when a quarter to three quarters of a step are left. The exact share
-    /// depends on a hash of `dir`, so that a thousand logs that start together do not all need zeros at the same time.
+    /// Creates the state for the log in `dir`. The next step is due when a quarter to three quarters of a step are
+    /// left. The exact fraction depends on a hash of `dir`, so that a thousand logs that start together do not all need
+    /// zeros at the same time.
     pub(super) fn new(dir: &Path) -> Ahead {
         Ahead {
             step_bytes: STEP_BYTES_MIN,
@@ -72,7 +74,7 @@ impl Ahead {
             window_flushes: 0,
         }
     }
-    /// A flush has written `bytes`; `outran`: the flush went beyond the prewritten zeros.
+    /// Accounts for a flush of `bytes` bytes. `outran` is true if the flush goes beyond the prewritten zeros.
     pub(super) fn on_flush(&mut self, bytes: u64, outran: bool, now: Moment) {
         if outran && self.last_step.is_some() {
             self.step_bytes = (self.step_bytes * 2).min(STEP_BYTES_MAX);
@@ -146,7 +148,7 @@ pub(super) fn first_zeros() -> Rc<IoBuffer> {
 }
 
 impl Log {
-    /// Returns the next step of zeros, if the zeros that are left are less than about half a step.
+    /// Returns the next prewrite step, if less than about half a step's worth of zeros is left.
     pub(super) fn prewrite_due(&mut self, now: Moment) -> Option<Prewrite> {
         let active = self.active();
         // Nothing was appended since the log was opened, or the file does not exist yet.

@@ -1,4 +1,4 @@
-//! Reads: from memory at once, from disk by a plan.
+//! Reads records. Reads from memory complete immediately; reads from disk are planned first and executed later.
 //!
 //! *Which core*: the log's; the log can be used while a plan runs.
 //! *Invariants*: a read returns whole batches without a gap, none of which ends beyond the limit; only flushed batches
@@ -19,7 +19,7 @@ use crate::batch::BatchHeader;
 use crate::disk::DiskError;
 use crate::ids::LeaderEpoch;
 
-/// How many ends of recent reads are remembered, so that sequential readers need no search.
+/// Maximum number of recent reads whose end positions are remembered, so that sequential readers need no search.
 const CURSORS_MAX: usize = 8;
 
 /// Why nothing could be read.
@@ -39,10 +39,10 @@ pub enum ReadError {
     Disk(#[from] DiskError),
 }
 
-/// Lets more urgent work run.
+/// A callback that yields to more urgent work.
 pub type Pause<'a> = &'a dyn Fn() -> LocalBoxFuture<'a, ()>;
 
-/// A read; it owns what it needs.
+/// A planned read. It runs without borrowing the log.
 pub struct ReadPlan {
     kind: Kind,
 }
@@ -80,7 +80,8 @@ impl ReadPlan {
     pub async fn execute(self) -> Result<ReadDone, ReadError> {
         self.execute_gently(None).await
     }
-    /// With a `pause`, the read calls it often, and asks the disk only for the pages of its next batch.
+    /// Executes the read. If `pause` is given, the read calls it regularly, and loads only the pages of one batch at a
+    /// time from disk.
     pub async fn execute_gently(self, pause: Option<Pause<'_>>) -> Result<ReadDone, ReadError> {
         match self.kind {
             Kind::Done(done) => Ok(done),
@@ -94,10 +95,10 @@ impl ReadPlan {
 }
 
 impl Log {
-    /// Plans a read of the batches from the one that holds `from_offset` up to `limit_end_offset` (the high watermark
-    /// for a consumer, the log's end for a follower). It returns at most `bytes_max` bytes; with `at_least_one`, the
-    /// first batch is returned whatever its size. A read also ends at the end of a segment, and where the batches in
-    /// memory begin: the next read continues there.
+    /// Plans a read that starts at the batch containing `from_offset` and stops at `limit_end_offset` (the high
+    /// watermark for a consumer, the log end for a follower). It returns at most `bytes_max` bytes; with
+    /// `at_least_one`, the first batch is returned whatever its size. A read from disk also stops at the end of a
+    /// segment, and where the batches in memory begin: the next read continues there.
     pub fn read_plan(
         &mut self,
         from_offset: i64,
@@ -166,8 +167,8 @@ impl Log {
         self.cursors.push_back(cursor);
     }
 
-    /// Bytes of the batches from the one that holds `from_offset` up to `limit_end_offset`: exact if they are in
-    /// memory, else an estimate.
+    /// Number of bytes from the batch containing `from_offset` up to `limit_end_offset`. The result is exact if the
+    /// batches are in memory, and an estimate otherwise.
     pub fn readable_bytes(&self, from_offset: i64, limit_end_offset: i64) -> usize {
         let limit_end = limit_end_offset.min(self.log_end_offset);
         if from_offset >= limit_end {
@@ -221,7 +222,7 @@ impl Log {
         }
     }
 
-    /// The leader epochs that wrote the offsets of a range, each with its start offset, as far as they are known.
+    /// The known leader epochs that cover a range of offsets, each with its start offset.
     fn epochs_between(&self, start_offset: i64, end_offset: i64) -> SmallVec<[(LeaderEpoch, i64); 2]> {
         let epochs = self.epochs.entries();
         let first = epochs.partition_point(|(_, start)| *start <= start_offset).saturating_sub(1);

@@ -18,11 +18,11 @@ use crate::batch::{self, BatchHeader, CRC_START, HEADER_BYTES};
 use crate::disk::DiskErrorReason;
 use crate::ids::LeaderEpoch;
 
-/// The largest read, except for a single batch that is larger.
+/// Maximum size of a read, unless a single batch is larger.
 const READ_BYTES_MAX: usize = 8 << 20;
-/// Bytes that a gentle read copies and checks between two pauses: some 20 us of work.
+/// Number of bytes that a read copies and checks between two calls to `pause`: about 20 us of work.
 const PAUSE_EVERY_BYTES: usize = 64 << 10;
-/// The largest read-ahead.
+/// Maximum size of a read-ahead.
 const READ_AHEAD_BYTES_MAX: u64 = 4 << 20;
 
 /// Where a read begins its search for the first wanted batch: at that batch or an earlier one.
@@ -76,7 +76,7 @@ impl ReadAhead {
         let is_worth_it = !pages.is_empty() && cache.has_room_ahead();
         is_worth_it.then_some(ReadAhead { cache, source, pages })
     }
-    /// The same read-ahead, as one for each page.
+    /// Splits this into one read-ahead per page.
     pub fn by_page(self) -> impl Iterator<Item = ReadAhead> {
         self.pages.clone().map(move |index| ReadAhead { pages: index..index + 1, ..self.clone() })
     }
@@ -148,8 +148,8 @@ impl DiskRead {
         Ok(ReadDone { records: records.into(), next_offset, cursor, wants_index, ahead })
     }
 
-    /// Calls `visit` with each batch from the one that holds `from_offset` on, until it returns a result. Each whole
-    /// batch is checked first.
+    /// Calls `visit` for each batch, starting at the batch containing `from_offset`, until `visit` returns `Some`. Each
+    /// batch is fully validated first.
     pub(super) async fn search<T>(
         &self,
         mut visit: impl FnMut(&BatchHeader, &[u8]) -> Option<T>,
@@ -297,7 +297,7 @@ impl Pages {
         self.pages.drain(..count as usize);
         self.first = if self.pages.is_empty() { index.max(self.first) } else { self.first + count };
     }
-    /// Passes `bytes` bytes from `position` to `to`, piece by piece. Their pages must be loaded.
+    /// Calls `to` with the `bytes` bytes at `position`, one slice per page. The pages must be loaded.
     fn copy(&self, position: u64, bytes: usize, mut to: impl FnMut(&[u8])) {
         let (mut at, end) = (position, position + bytes as u64);
         while at < end {

@@ -1,4 +1,4 @@
-//! Recovery: which batches count, and where the log ends.
+//! Recovery: determines which batches are valid, and where the log ends.
 //!
 //! *Which core*: the log's.
 //! *Invariants*: a file is scanned only once all writes to it have landed, even those of a killed process. Durable
@@ -29,7 +29,7 @@ use crate::disk::{BLOCK_BYTES, Disk, DiskError, IoBuffer};
 use crate::epochs::EpochCache;
 use crate::producers::ProducerTable;
 
-/// A recovery in progress. In the end it holds the result.
+/// The state of a running recovery, and its result once it has finished.
 pub(super) struct Recovery<'a> {
     disk: &'a Disk,
     dir: &'a Rc<Home>,
@@ -243,8 +243,8 @@ impl<'a> Recovery<'a> {
         scanner.newest_epoch = self.known.newest_epoch;
         scanner.epoch = self.epochs.epoch_at(self.end_offset - 1).filter(|_| self.end_offset > 0);
         let Scanned::Stop(_) = scanner.next().await? else { return Ok(true) };
-        // `prepared.log` gets its first batch only when all older segments are durable. So a valid batch that is not
-        // the next one shows that records before it are lost.
+        // `prepared.log` gets its first batch only when all older segments are durable. So a valid batch with an
+        // unexpected offset means that earlier records were lost.
         let rest = Remains::examine(&mut scanner, FLUSH_BYTES_MAX as u64, Some(0)).await?;
         match rest.stray {
             Some(position) => {
@@ -281,7 +281,8 @@ impl<'a> Recovery<'a> {
         }
     }
 
-    /// Zeros the bytes after the log's end, flushes the scanned segments, and reads the partial last block.
+    /// Overwrites the bytes after the log's end with zeros, flushes the scanned segments, and reads the partial last
+    /// block.
     async fn finish(&mut self) -> Result<(), OpenError> {
         if self.found.has_prepared && !self.report.took_prepared {
             self.remove(PREPARED_NAME).await?;

@@ -23,8 +23,8 @@ pub(super) struct Remains {
 }
 
 impl Remains {
-    /// Searches from the scanner's position, which is the log's end, to the end of the file. A valid batch more than
-    /// `write_bytes` after the log's end, or at `also`, is a stray.
+    /// Searches from the scanner's position, which is the log's end, to the end of the file. Sets `stray` if a valid
+    /// batch starts more than `write_bytes` after the log's end, or exactly at position `also`.
     pub(super) async fn examine(
         scanner: &mut Scanner,
         write_bytes: u64,
@@ -64,7 +64,7 @@ fn without_zeros(bytes: &[u8]) -> &[u8] {
     &rest[..rest.iter().rposition(|&byte| byte != 0).map_or(0, |last| last + 1)]
 }
 
-/// Is there a valid batch at `start` that this log may have held after its present end?
+/// Whether a valid batch begins at `start` whose offset and leader epoch could follow the log's current end.
 async fn is_good_batch(scanner: &mut Scanner, start: u64) -> Result<bool, DiskError> {
     let left = scanner.file_bytes() - start;
     if left < HEADER_BYTES as u64 {

@@ -4,8 +4,8 @@
 //! *Invariants*: after a crash at any point, recovery finds either the old segments or the new one; readers of an old
 //! segment can finish; the new segment has no index files until maintenance seals it.
 //! *Not here*: the contents of the new segment (`compact`).
-//! *Why* a rename decides: several files cannot be replaced in one step, but one file can be renamed, and its new name
-//! says what remains to be done.
+//! *Why* a rename is the commit point: several files cannot be replaced atomically, but one file can be renamed
+//! atomically, and its new name tells recovery what remains to be done.
 //!
 //! ```text
 //! <base>.log.tmp            the new segment, whole and durable; a restart removes it
@@ -34,14 +34,14 @@ pub struct Replacement {
     /// Files of the old segments, oldest first, each with the key that it had when the replacement was written.
     pub(super) old: Vec<(Rc<SegmentFile>, u64)>,
     pub(super) end_offset: i64,
-    /// Records and bytes of the old segments that the new one lacks.
+    /// Number of records and bytes that the replacement removes.
     pub(super) deleted: Deleted,
-    /// How far the log is compacted after this replacement; `None`: as far as before.
+    /// How far the log is compacted after this replacement; `None` if that is unchanged.
     pub(super) compacted: Option<Compacted>,
 }
 
 impl Replacement {
-    /// Records and bytes of the old segments that the new one lacks.
+    /// Number of records and bytes that the replacement removes.
     pub fn deleted(&self) -> Deleted {
         self.deleted
     }

@@ -13,7 +13,7 @@ use crate::disk::BLOCK_BYTES;
 
 /// A log that has had nothing to flush for this long is idle.
 const IDLE_MS: i64 = 10_000;
-/// Index entries that an idle log keeps in memory.
+/// Maximum number of entries per segment index that an idle log keeps in memory.
 const INDEX_ENTRIES_IDLE_MAX: usize = 256;
 
 impl Log {
@@ -43,7 +43,7 @@ impl Log {
             self.tail.shrink();
         }
     }
-    /// Memory of the tail in bytes, except for the one block that it may always need.
+    /// Memory used by the tail in bytes, not counting one block, because the partial last block cannot be freed.
     pub fn tail_bytes(&self) -> usize {
         self.tail.bytes().saturating_sub(BLOCK_BYTES)
     }

@@ -84,7 +84,8 @@ impl Log {
         closed.take_while(|segment| !segment.has_files).take(UNSEALED_MAX).count() == UNSEALED_MAX
     }
 
-    /// Due if the active segment is half full and no next one is prepared. A log without new batches needs none.
+    /// Returns a step that prepares the next segment's file once the active segment is half full. A log without new
+    /// batches needs no such file.
     pub(super) fn prepare_due(&self) -> Option<Prepare> {
         let active = self.active();
         let is_near = active.in_use && active.bytes >= self.config.segment_bytes / 2;

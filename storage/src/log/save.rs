@@ -20,14 +20,15 @@ use crate::epochs::EpochCache;
 /// Producers and epochs are saved after a roll or after `SAVE_BYTES`, but at most once per `SAVE_INTERVAL_MS`.
 const SAVE_BYTES: u64 = 32 << 20;
 const SAVE_INTERVAL_MS: i64 = 5_000;
-/// The index of a smaller active segment is not saved: recovery scans such a segment as fast as it would read the
-/// index.
+/// The active segment's index is saved only if the segment is at least this large: recovery can scan a smaller segment
+/// as fast as it could read the index.
 const INDEX_WORTH_BYTES: u64 = 1 << 20;
 /// How many producer snapshots are kept.
 const SNAPSHOTS_KEPT: usize = 2;
 pub(super) const EPOCHS_NAME: &str = "leader-epoch-checkpoint";
 
-/// The state as of one offset, taken when that was the log's end. It is written once the log is flushed up to there.
+/// The log's state, captured when `offset` was the log end offset. It is written once the log is flushed up to
+/// `offset`.
 pub(super) struct Taken {
     offset: i64,
     position: u64,
@@ -121,8 +122,8 @@ impl Log {
     fn take_state(&self, now: Moment) -> Taken {
         let (offset, active) = (self.log_end_offset, self.active());
         let mut files = Vec::new();
-        // If there are older snapshots, an empty one is written too: otherwise recovery would use the producers of an
-        // older one.
+        // If older snapshots exist, write a new snapshot even if it is empty: otherwise recovery would load stale
+        // producers.
         let has_snapshot = !self.producers.is_empty() || !self.saved.snapshots.is_empty();
         if has_snapshot {
             files.push((segment_name(offset, "snapshot"), self.producers.to_bytes()));

@@ -1,17 +1,17 @@
 //! Scans a segment file batch by batch, checks each batch, and uses bounded memory.
 //!
 //! *Which core*: the log's.
-//! *Invariants*: a batch counts only if its length, CRC, offset and leader epoch are right; at most one window of the
-//! file is in memory, whatever its bytes are.
+//! *Invariants*: a batch is accepted only if its length, CRC, offset and leader epoch are right; at most one window of
+//! the file is in memory, whatever the file contains.
 //! *Not here*: what the end of the scan means (recover), reads for clients (read).
 
 use crate::batch::{BatchHeader, CRC_START, HEADER_BYTES};
 use crate::disk::{BLOCK_BYTES, DiskError, File, IoBuffer};
 use crate::ids::LeaderEpoch;
 
-/// Sizes of the smallest and the largest window. Each window is twice as large as the one before it, and is extended to
-/// the end of the file if that is near. Most scans need only the first window: a log that is hardly used has a few
-/// batches and one smallest step of zeros.
+/// Minimum and maximum size of the read window. Each window is twice as large as the previous one, and extends to the
+/// end of the file if little would be left. Most scans need only the first window: a rarely used log holds just a few
+/// batches and the minimum amount of prewritten zeros.
 const WINDOW_BYTES_MIN: usize = 64 << 10;
 const WINDOW_BYTES_MAX: usize = 1 << 20;
 
@@ -92,7 +92,7 @@ impl Scanner {
         Ok(Scanned::Batch(header))
     }
 
-    /// Why this header cannot be that of the next batch; `None`: it can.
+    /// Returns the reason why `header` is not valid for the next batch, or `None` if it is valid.
     fn misfit(&self, header: &BatchHeader, left: u64) -> Option<String> {
         if header.base_offset != self.expected {
             return Some(format!("a batch at offset {}, {} comes next", header.base_offset, self.expected));

@@ -75,7 +75,7 @@ impl Seal {
 }
 
 impl Log {
-    /// Due if the oldest segment that is not sealed can be sealed now.
+    /// Returns a step that seals the oldest unsealed segment, if it can be sealed now.
     pub(super) fn seal_due(&mut self) -> Option<Seal> {
         let closed = self.segments.len() - 1;
         let index = self.segments.iter().take(closed).position(|segment| !segment.has_files)?;

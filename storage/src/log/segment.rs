@@ -13,26 +13,26 @@ use crate::batch::BatchHeader;
 pub(super) struct Segment {
     pub(super) file: Rc<SegmentFile>,
     pub(super) base_offset: i64,
-    /// Bytes of batches. The rest of the file is zeros.
+    /// Total size of the segment's batches. The rest of the file is zeros.
     pub(super) bytes: u64,
     /// How many of `bytes` are flushed.
     pub(super) flushed_bytes: u64,
-    /// The whole index; `None` once only the index files have it.
+    /// The in-memory index; `None` if the index is only on disk.
     pub(super) index: Option<SparseIndex>,
     /// Is the segment sealed: do its index files exist, and does its file end with the last batch?
     pub(super) has_files: bool,
     /// Largest timestamp of its records; -1: they have none; `None`: not known.
     pub(super) max_timestamp: Option<i64>,
-    /// Wall-clock time of the last append, or of the first start that found the segment. Records without timestamps are
-    /// as old as this.
+    /// Wall-clock time of the last append, or of the broker start that first found the segment. The age of records
+    /// without timestamps is measured from this time.
     pub(super) seen_ms: i64,
-    /// The first batch. `None`: the segment has no batch, or it is not known when the first one was appended.
+    /// When the first batch was appended; `None` if the segment is empty or the time is unknown.
     pub(super) begun: Option<Begun>,
     /// Has this process appended to the segment?
     pub(super) in_use: bool,
 }
 
-/// The first batch of a segment.
+/// The append time and max timestamp of a segment's first batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Begun {
     /// When it was appended, on the wall clock.
@@ -41,12 +41,12 @@ pub(super) struct Begun {
 }
 
 impl Begun {
-    /// The batch is appended now.
+    /// Creates the value for a batch that is being appended now.
     pub(super) fn now(max_timestamp: i64, now_ms: i64) -> Begun {
         Begun { at_ms: now_ms, max_timestamp }
     }
-    /// An earlier process appended the batch: its max timestamp counts as the time of the append, as in Kafka. `None`:
-    /// it has no timestamp, or one in the future.
+    /// Creates the value for a batch that an earlier process appended. Its max timestamp serves as the append time, as
+    /// in Kafka. Returns `None` if the timestamp is missing or in the future.
     pub(super) fn found(max_timestamp: i64, now_ms: i64) -> Option<Begun> {
         (0..=now_ms).contains(&max_timestamp).then_some(Begun { at_ms: max_timestamp, max_timestamp })
     }

@@ -12,7 +12,7 @@ use crate::index::{OffsetEntry, OffsetIndex, TimeEntry, TimeIndex};
 /// When there are more entries than this, every other one is removed.
 const ENTRIES_MAX: usize = 8192;
 
-/// A batch that an index names.
+/// An entry of the offset index: the last offset and the position of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Place {
     pub(super) last_offset: i64,
@@ -58,8 +58,8 @@ impl SparseIndex {
             self.times.push(newest);
         }
     }
-    /// Removes every other entry, but never the newest time. A search that misses a removed entry only begins a little
-    /// earlier.
+    /// Removes every other entry, but keeps the entry with the largest timestamp. A search that would have used a
+    /// removed entry just starts a little earlier.
     fn thin(&mut self) {
         let mut number = 0;
         self.places.retain(|_| {
@@ -86,8 +86,7 @@ impl SparseIndex {
         self.places.capacity() * size_of::<Place>() + self.times.capacity() * size_of::<(i64, i64)>()
     }
 
-    /// The nearest known batch whose last offset is at or below `offset`: the batch that holds `offset` is that one or
-    /// comes later.
+    /// Returns the last indexed batch whose last offset is at most `offset`. A search for `offset` can start there.
     pub(super) fn lookup(&self, offset: i64) -> Option<Place> {
         let after = self.places.partition_point(|place| place.last_offset <= offset);
         after.checked_sub(1).map(|index| self.places[index])
@@ -101,13 +100,14 @@ impl SparseIndex {
         let after = self.times.partition_point(|(time, _)| *time <= timestamp);
         after.checked_sub(1).map(|index| self.times[index].1)
     }
-    /// Removes the places after `place`, because the caller scans the segment again from there. Keeps all times.
+    /// Removes the offset entries after `place`, because the caller rescans the segment from there. Keeps all time
+    /// entries.
     pub(super) fn restart_at(&mut self, place: Place) {
         self.places.retain(|known| known.position <= place.position);
         self.next_position = place.position + self.interval_bytes;
     }
-    /// The segment is truncated somewhere after `place`. Removes all entries after `place`; the caller must add the
-    /// batches that remain there again.
+    /// Removes all entries after `place`, for a truncation of the segment somewhere after it. The caller must re-add
+    /// the batches between `place` and the truncation point.
     pub(super) fn truncate(&mut self, place: Place) {
         self.restart_at(place);
         self.times.retain(|(_, offset)| *offset <= place.last_offset);

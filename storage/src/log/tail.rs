@@ -1,4 +1,4 @@
-//! The tail of a log in memory: the batches that are not on disk yet, and the newest of those that are.
+//! The tail of a log in memory: all unflushed batches, and the most recently flushed ones.
 //!
 //! *Which core*: the log's.
 //! *Invariants*: chunks hold whole batches in order and without a gap, up to the log's end; only the last chunk may
@@ -15,10 +15,10 @@ use super::file::SegmentFile;
 use crate::batch::{self, BatchHeader, HEADER_BYTES, LENGTH_PREFIX_BYTES};
 use crate::disk::{BLOCK_BYTES, IoBuffer};
 
-/// The most that one flush writes, unless a single batch is larger. A larger write would only make all clients of the
-/// flush cycle wait longer.
+/// Maximum number of bytes that one flush writes, unless a single batch is larger. A larger write would only make all
+/// clients of the flush cycle wait longer.
 pub(super) const FLUSH_BYTES_MAX: usize = (2 << 20) + (64 << 10);
-/// The least distance between two marks: see `Chunk::marks`.
+/// Minimum distance between two entries of `Chunk::marks`.
 const MARK_INTERVAL_BYTES: usize = 4096;
 
 enum Memory {
@@ -44,7 +44,8 @@ pub(super) struct Chunk {
     /// Position in the file of the first byte; a multiple of the block size.
     pub(super) start: u64,
     memory: Memory,
-    /// Index of the first whole batch. The bytes before it end an older batch, and are there to complete the block.
+    /// Index of the first whole batch. The bytes before it belong to older batches, and are there to complete the
+    /// block.
     first: usize,
     used: usize,
     pub(super) base_offset: i64,
@@ -54,8 +55,8 @@ pub(super) struct Chunk {
 }
 
 impl Chunk {
-    /// The end of a log that was read from disk, without any whole batch. `block` holds the partial last block, which
-    /// ends at `end_position`.
+    /// Creates a chunk that holds only the log's partial last block, and serves no batches. The data in `block` ends at
+    /// `end_position` of the file.
     pub(super) fn partial(file: &Rc<SegmentFile>, mut block: IoBuffer, end_position: u64, end_offset: i64) -> Chunk {
         let used = (end_position % BLOCK_BYTES as u64) as usize;
         block[used..].fill(0);
@@ -74,7 +75,7 @@ impl Chunk {
     pub(super) fn end_position(&self) -> u64 {
         self.start + self.used as u64
     }
-    /// The memory to be written, in whole blocks. It never changes from now on.
+    /// Makes the chunk immutable, and returns its buffer padded to whole blocks for writing.
     fn seal(&mut self) -> Rc<IoBuffer> {
         let sealed = match std::mem::replace(&mut self.memory, Memory::Moving) {
             Memory::Open(mut buffer) => {
@@ -111,7 +112,7 @@ impl Chunk {
     fn run(&self, index: usize, limit_end: i64, bytes_max: usize, at_least_one: bool) -> (usize, i64) {
         let bytes = self.memory.bytes();
         let (mut at, mut end_offset) = (index, base_offset(&bytes[index..]));
-        // With the marks, few batches must be visited one by one.
+        // Skip ahead using the marks, so that only a few batches are visited one by one.
         let within =
             |(offset, mark): &(i64, usize)| *mark <= index || (*offset <= limit_end && *mark - index <= bytes_max);
         if let Some((offset, mark)) = self.marks[..self.marks.partition_point(within)].last()
@@ -212,7 +213,7 @@ impl Tail {
         self.chunks.push_back(Chunk { file, start, memory, first, used: partial, base_offset, end_offset, marks });
     }
 
-    /// The oldest chunk that is not flushed completely, and its memory, which never changes from now on.
+    /// Seals the oldest chunk that is not completely flushed, and returns it with its now immutable buffer.
     pub(super) fn next_to_flush(&mut self, flushed_end_offset: i64) -> Option<(&Chunk, Rc<IoBuffer>)> {
         let index = self.chunks.partition_point(|chunk| chunk.end_offset <= flushed_end_offset);
         if index == self.chunks.len() {
@@ -269,9 +270,9 @@ impl Tail {
         self.chunks.iter().map(Chunk::capacity).sum()
     }
 
-    /// Appends whole batches to `out`, from the one that holds `offset`, which must be in memory, up to `limit_end`.
-    /// Takes at most `bytes_max` bytes, but with `at_least_one` the first batch whatever its size. Returns the offset
-    /// at which the next read begins.
+    /// Appends whole batches to `out`, from the batch containing `offset` (which must be in memory) up to `limit_end`.
+    /// Copies at most `bytes_max` bytes; with `at_least_one`, the first batch is copied whatever its size. Returns the
+    /// offset at which the next read begins.
     pub(super) fn read(
         &self,
         offset: i64,
@@ -302,7 +303,7 @@ impl Tail {
         let last = self.chunks.back().filter(|last| Rc::ptr_eq(&last.file, file) && last.start <= position)?;
         Some(&last.memory.bytes()[(position - last.start) as usize..last.used])
     }
-    /// Size in bytes of the batches from the one that holds `offset` up to `limit_end`.
+    /// Number of bytes from the batch containing `offset` up to `limit_end`.
     pub(super) fn bytes_between(&self, offset: i64, limit_end: i64) -> usize {
         let mut bytes = 0;
         let first = self.chunks.partition_point(|chunk| chunk.end_offset <= offset);
@@ -407,7 +408,7 @@ mod tests {
         assert!(rig.tail.bytes() > 2 << 20, "what may stay does: {}", rig.tail.bytes());
     }
 
-    /// Recovery could take stale bytes after the tail for the next batch.
+    /// Without the padding, recovery could mistake stale bytes after the tail for the next batch.
     #[test]
     fn a_write_is_padded_with_zeros_in_reused_memory() {
         let mut rig = Rig::new();

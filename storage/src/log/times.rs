@@ -1,4 +1,4 @@
-//! Searches by time: the first record at or after a timestamp, and the newest record.
+//! Timestamp lookups: the first record at or after a timestamp, and the record with the largest timestamp.
 //!
 //! *Which core*: the log's; the log can be used while a plan runs.
 //! *Invariants*: only records from the log start on and below the limit are found; batches are checked as for a read.
@@ -27,14 +27,14 @@ pub struct FoundOffset {
     pub leader_epoch: LeaderEpoch,
 }
 
-/// A search by time; it owns what it needs.
+/// A planned search by timestamp. It runs without borrowing the log.
 pub struct TimePlan {
     query: Query,
     /// The log start may lie within a batch: records below it are deleted.
     log_start_offset: i64,
     /// The segments to search, in order, each from its `from_offset` on.
     segments: Vec<DiskRead>,
-    /// The batches after those that the log's own files have.
+    /// A copy of the batches that are not in the log's own files yet.
     tail: Vec<u8>,
 }
 
@@ -75,8 +75,8 @@ impl TimePlan {
     }
 
     async fn newest(&self) -> Result<Option<FoundOffset>, ReadError> {
-        // Only the batch with the newest record is decompressed, and batches whose headers do not tell how new their
-        // remaining records are.
+        // Decompress only the batch with the newest record, and batches whose max timestamp is unreliable because the
+        // header understates it or some records are deleted.
         let mut newest: Option<(i64, BatchHeader, Vec<u8>)> = None;
         let mut compare = |header: &BatchHeader, batch: &[u8]| {
             let is_told = header.base_offset >= self.log_start_offset && !understates_max_timestamp(batch);
@@ -113,9 +113,9 @@ impl TimePlan {
 }
 
 impl Query {
-    /// The offset below `end_offset` at which the search begins in a segment with this index; batches before it are too
-    /// old. If all batches are too old, the search begins at the newest one, because headers of an older release may
-    /// have no max timestamp.
+    /// Uses a segment's index to find the offset below `end_offset` at which the search begins; earlier batches are too
+    /// old. If all batches seem too old, the search still begins at the newest batch, because headers written by an
+    /// older release may have no max timestamp.
     fn start_offset(self, index: &SparseIndex, end_offset: i64) -> Option<i64> {
         match self {
             Query::AtOrAfter(timestamp) => index.lookup_time(timestamp).map(|offset| offset.min(end_offset - 1)),
@@ -123,8 +123,8 @@ impl Query {
         }
     }
 
-    /// Is the segment's largest timestamp known, and too old? False for a segment without timestamps, because an older
-    /// release may have written it.
+    /// Whether the segment's largest timestamp is known to be below the requested one. False for a segment that seems
+    /// to have no timestamps, because an older release may have left them out of the batch headers.
     fn is_after(self, segment: &Segment) -> bool {
         match self {
             Query::AtOrAfter(timestamp) => segment.max_timestamp.is_some_and(|max| (0..timestamp).contains(&max)),
@@ -165,7 +165,7 @@ impl Log {
         for (index, segment) in self.segments.iter().enumerate() {
             let from_offset = segment.base_offset.max(self.log_start_offset);
             let end_offset = self.segment_end_offset(index).min(limit_end).min(in_files);
-            // Of adjacent segments that seem too old, the last one is searched anyway: see `Query::start_offset`.
+            // In a run of segments that seem too old, the last is searched anyway: see `Query::start_offset`.
             let next = self.segments.get(index + 1);
             let is_skipped = query.is_after(segment) && next.is_some_and(|next| query.is_after(next));
             if from_offset >= end_offset || is_skipped {

@@ -39,21 +39,22 @@ pub enum TruncateError {
     Offline,
 }
 
-/// A truncation; it owns what it needs. Execute it **only when a checkpoint with [`Log::recovery_point`] is durable**.
+/// A planned truncation. It runs without borrowing the log. Execute it **only when a checkpoint with
+/// [`Log::recovery_point`] is durable**.
 pub struct TruncatePlan {
     disk: Disk,
     dir: Rc<Home>,
     config: LogConfig,
     to_offset: i64,
     now_ms: i64,
-    /// The segments up to the one that is truncated, oldest first, and their bytes.
+    /// The segments that remain and their sizes, oldest first. The last of them is truncated.
     kept: Vec<(Rc<SegmentFile>, u64)>,
     /// The index of the truncated segment, if it is in memory.
     index: Option<SparseIndex>,
-    /// The segments after that one, oldest first; they are removed.
+    /// The segments that are removed entirely, oldest first.
     removed: Vec<Rc<SegmentFile>>,
     left: Left,
-    /// Does the table in `left` lack producers whose batches stay in the log?
+    /// Whether the producer table in `left` must be rebuilt, because it lacks producers whose batches stay in the log.
     rebuilds_producers: bool,
 }
 
@@ -150,7 +151,8 @@ impl TruncatePlan {
         Ok(())
     }
 
-    /// Zeros everything after the new end: recovery could otherwise take a stale batch there for the next one.
+    /// Overwrites everything after the new log end with zeros, so that recovery cannot mistake a stale batch for the
+    /// next one.
     async fn zero_rest(&self, ended: &mut Ended) -> Result<(), StepError> {
         let (file, end) = (&ended.segment.file, ended.segment.bytes);
         if file.place.get() == Place::Missing {

@@ -1,8 +1,8 @@
-//! A simulated connection: two ends, and a pipe towards each.
+//! A simulated connection: two endpoints ("ends"), each with a pipe of incoming packets.
 //!
 //! *Invariants*: the unacknowledged bytes in a direction never exceed the window; packets of a pipe arrive in the order
 //! in which they were pushed. An end that is gone (dropped, or its process dead) is never touched by its handles again.
-//! *Not here*: when an end is given up, and what is lost for good (`silence`).
+//! *Not here*: when an endpoint times out, and which packets are lost permanently (`silence`).
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -25,17 +25,17 @@ pub(super) enum Packet {
     Reset,
 }
 
-/// The packets in flight to an end, and the data that has arrived there.
+/// The packets in flight to an endpoint, and the data that it has received.
 #[derive(Default)]
 pub(super) struct Pipe {
-    /// By arrival time, in ns.
+    /// Packets in flight with their arrival times in ns, earliest first.
     on_its_way: VecDeque<(u64, Packet)>,
     arrived: BytesMut,
     has_ended: bool,
 }
 
 impl Pipe {
-    /// Returns when the packet arrives: never before the packets ahead of it.
+    /// Queues a packet and returns its arrival time, which is never earlier than that of the packets ahead of it.
     pub(super) fn push(&mut self, due_ns: u64, packet: Packet) -> u64 {
         let due_ns = self.on_its_way.back().map_or(due_ns, |(last_ns, _)| due_ns.max(*last_ns));
         self.on_its_way.push_back((due_ns, packet));
@@ -64,23 +64,23 @@ impl Pipe {
 pub(super) struct End {
     pub(super) address: SocketAddr,
     pub(super) incoming: Pipe,
-    /// The end was shut down by its owner: reads return 0 bytes, writes fail.
+    /// The owner has shut this endpoint down: reads return 0 bytes, writes fail.
     pub(super) is_closed: bool,
-    /// The end's handles are dropped, or its process is dead.
+    /// The endpoint's handles were dropped, or its process is dead.
     pub(super) is_gone: bool,
     /// Why reads and writes fail.
     failure: Option<io::ErrorKind>,
     /// When this end's kernel dropped the connection. The kernel answers later packets with a reset.
     pub(super) unknown_since_ns: Option<u64>,
-    /// Whether this end is given up when the other machine is silent.
+    /// Whether this endpoint times out when the peer's machine stops responding.
     pub(super) ends_when_silent: bool,
     /// When the peer's receive window became too small for what this end writes.
     pub(super) blocked_since_ns: Option<u64>,
-    /// A packet from here is held back by a cut.
+    /// Whether a network cut is holding back a packet that this endpoint sent.
     pub(super) is_held_back: bool,
-    /// Bytes written here that the peer has not acknowledged.
+    /// Number of bytes that this endpoint has written and the peer has not acknowledged.
     outstanding: usize,
-    /// Bytes read here that were not acknowledged yet.
+    /// Number of bytes that this endpoint has read but not yet acknowledged.
     unacknowledged: usize,
     reader: Option<Waker>,
     writer: Option<Waker>,
@@ -110,7 +110,7 @@ impl End {
         wake(&mut self.writer);
     }
 
-    /// The connection has ended for this end: reads and writes fail from now on.
+    /// Marks this endpoint as failed: reads and writes return an error from now on.
     pub(super) fn fail(&mut self, now_ns: u64, failure: io::ErrorKind) {
         self.failure.get_or_insert(failure);
         self.unknown_since_ns.get_or_insert(now_ns);
@@ -130,7 +130,7 @@ impl Connection {
 }
 
 impl Network {
-    /// Delivers the packets that are due at an end, unless its direction is cut.
+    /// Delivers the packets that are due at an endpoint, unless the network is cut in that direction.
     pub(super) fn arrive(&mut self, id: ConnectionId, side: Side) {
         let now_ns = self.now_ns;
         let Some(connection) = self.connections.get(&id) else { return };
@@ -230,7 +230,7 @@ impl Network {
         }
     }
 
-    /// Ends both directions from one side; the peer learns it by a FIN, or a reset if bytes were left unread.
+    /// Closes both directions from one side. The peer gets a FIN, or a reset if bytes were left unread.
     fn close(&mut self, id: ConnectionId, side: Side) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         let end = &mut connection.ends[side];
@@ -249,13 +249,13 @@ impl Network {
         }
     }
 
-    /// Called when the handles of an end were dropped.
+    /// Called when the handles of an endpoint were dropped.
     pub(super) fn release(&mut self, id: ConnectionId, side: Side) {
         self.close(id, side);
         self.forget_end(id, side);
     }
 
-    /// Called when the process of an end has died: the end does nothing and sends nothing any more.
+    /// Called when an endpoint's process has died: closes the endpoint without sending anything.
     pub(super) fn kill_end(&mut self, id: ConnectionId, side: Side) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         let end = &mut connection.ends[side];
@@ -278,7 +278,7 @@ fn broken_pipe() -> Poll<io::Result<usize>> {
     Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()))
 }
 
-/// The owner's handle of an end. Both halves share it; the end is released when both are dropped.
+/// The owner's handle to an endpoint. Both halves share it; the endpoint is released when both are dropped.
 pub(super) struct Handle {
     shared: Shared,
     id: ConnectionId,

@@ -15,7 +15,7 @@ use super::{Shared, lock};
 pub struct SimHost {
     pub(super) shared: Shared,
     pub(super) ip: IpAddr,
-    /// Number of the host's process: each new process has a higher one.
+    /// Identifies the host's process: the number increases with each restart.
     pub(super) boot: u64,
 }
 

@@ -14,7 +14,7 @@ use rand::{Rng, SeedableRng};
 use super::SimNetOptions;
 use super::connection::{Connection, Packet};
 
-/// Time after which a host repeats an attempt to connect that was not answered.
+/// Delay before a host retries an unanswered connection attempt.
 const SYN_RETRY_NS: u64 = 1_000_000_000;
 
 /// First of the ports that connecting sockets get.
@@ -23,7 +23,7 @@ const EPHEMERAL_PORT_MIN: u16 = 32768;
 pub(super) type ConnectionId = u64;
 pub(super) type AttemptId = u64;
 
-/// Which end of a connection: 0 connected, 1 accepted.
+/// Identifies an endpoint of a connection: 0 is the connecting side, 1 the accepting side.
 pub(super) type Side = usize;
 
 /// How a host fails.
@@ -36,7 +36,7 @@ pub(super) enum Crash {
 }
 
 pub(super) struct Host {
-    /// Counts processes of this host: sockets of an earlier one are dead.
+    /// Number of the host's current process. Sockets of earlier processes are unusable.
     boot: u64,
     /// When the host lost its power; `None`: it is on.
     off_since_ns: Option<u64>,
@@ -65,7 +65,7 @@ enum Event {
     Knock(AttemptId),
     /// The answer reaches the host that wants to connect.
     Answer(AttemptId, Answer),
-    /// This end of this connection may have heard nothing for too long.
+    /// Checks whether this endpoint has timed out.
     Silence(ConnectionId, Side),
 }
 
@@ -84,11 +84,11 @@ pub(super) struct Network {
     pub(super) listeners: BTreeMap<SocketAddr, Backlog>,
     pub(super) attempts: BTreeMap<AttemptId, Attempt>,
     pub(super) connections: BTreeMap<ConnectionId, Connection>,
-    /// Directions that are cut, and since when, in ns.
+    /// For each direction that is cut: when the cut began, in ns.
     pub(super) cuts: BTreeMap<(IpAddr, IpAddr), u64>,
-    /// Directions that take longer, by up to this many ns.
+    /// For each delayed direction: the maximum extra latency, in ns.
     pub(super) delays: BTreeMap<(IpAddr, IpAddr), u64>,
-    /// Directions in which one packet in this many is lost, and sent again.
+    /// For each lossy direction: one packet in this many is lost and retransmitted.
     pub(super) losses: BTreeMap<(IpAddr, IpAddr), u32>,
     events: BTreeSet<(u64, u64, Event)>,
 }
@@ -289,7 +289,7 @@ impl Network {
         }
     }
 
-    /// Sends a packet to an end. It arrives after all packets that were sent there before.
+    /// Sends a packet to an endpoint. Packets arrive in the order in which they were sent.
     pub(super) fn dispatch(&mut self, id: ConnectionId, to: Side, packet: Packet) {
         let Some(connection) = self.connections.get(&id) else { return };
         let [from_ip, to_ip] = [1 - to, to].map(|side| connection.ends[side].address.ip());

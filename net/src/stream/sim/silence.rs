@@ -1,11 +1,11 @@
-//! What cuts do to connections: packets are held back, an end that receives nothing for too long is given up (its
-//! kernel drops the connection), and packets that no kernel sends again are lost.
+//! How network cuts affect connections: packets are held back, an endpoint that receives nothing for too long times out
+//! (its kernel drops the connection), and packets that are no longer retransmitted are lost.
 //!
-//! *Invariants*: only ends between brokers are given up, by the rules of their real sockets (`socket`). This module
-//! creates no events while no direction is cut and all ends read.
-//! *Why* one end may be given up alone: the reset that tells the other end is sent once, and a cut loses it. The other
-//! end then notices by its own silence limit, or by the answer to what it sends after the cut.
-//! *Not here*: an attempt to connect that is given up (the caller of `connect` limits it).
+//! *Invariants*: only connections between brokers time out, by the same rules as real sockets (`socket`). This module
+//! creates no events as long as no direction is cut and all endpoints keep reading.
+//! *Why* one endpoint can time out without its peer noticing: the reset is sent only once, and is lost during a cut.
+//! The peer finds out through its own timeout, or from the reply to a packet that it sends after the cut.
+//! *Not here*: connect timeouts (the caller of `connect` sets them).
 
 use std::io;
 use std::net::IpAddr;
@@ -20,7 +20,8 @@ const SILENCE_NS_MAX: u64 = SILENCE_MAX.as_nanos() as u64;
 const PROBE_INTERVAL_NS: u64 = PROBE_INTERVAL.as_nanos() as u64;
 /// A lost packet is sent again after this time, then after twice as long, and so on.
 const REPEAT_NS_MIN: u64 = 200_000_000;
-/// The longest of these times. The simulation loses no more packets in a row, because the connection would be given up.
+/// Maximum retransmission delay. After it the packet always gets through, because the connection would otherwise time
+/// out.
 const REPEAT_NS_MAX: u64 = 1_600_000_000;
 
 impl Network {
@@ -52,7 +53,7 @@ impl Network {
         }
     }
 
-    /// All ends for which `is_meant(own address, peer's address)` is true.
+    /// All endpoints for which `is_meant(own address, peer's address)` is true.
     fn ends(&self, is_meant: impl Fn(IpAddr, IpAddr) -> bool) -> Vec<(ConnectionId, Side)> {
         let ends = self.connections.iter().flat_map(|(id, connection)| {
             let [one, other] = [0, 1].map(|side: Side| connection.ends[side].address.ip());
@@ -98,7 +99,7 @@ impl Network {
         late_ns
     }
 
-    /// From now on this end is given up when the other machine is silent.
+    /// Makes this endpoint time out when the peer's machine stops responding.
     pub(super) fn end_when_silent(&mut self, id: ConnectionId, side: Side) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         connection.ends[side].ends_when_silent = true;
@@ -109,12 +110,12 @@ impl Network {
         }
     }
 
-    /// Since when no packet gets from one host to the other; `None`: packets get through.
+    /// The time at which packets stopped getting from one host to the other; `None` if they get through.
     fn silent_since_ns(&self, from: IpAddr, to: IpAddr) -> Option<u64> {
         [self.cuts.get(&(from, to)).copied(), self.off_since_ns(from)].into_iter().flatten().min()
     }
 
-    /// This end may receive nothing from now on: schedules a check of its silence limit.
+    /// Schedules a timeout check for an endpoint that might not receive anything from now on.
     fn expect_silence(&mut self, id: ConnectionId, side: Side) {
         if self.connections.get(&id).is_some_and(|connection| connection.ends[side].ends_when_silent) {
             self.schedule_silence(self.now_ns + SILENCE_NS_MAX, id, side);
@@ -142,8 +143,8 @@ impl Network {
         }
     }
 
-    /// Gives an end up if it has heard nothing for too long, neither data nor an acknowledgement nor the answer to a
-    /// probe. Like the kernel, also gives the end up if the peer answers, but has had no room for data for as long.
+    /// Drops the connection at this endpoint if it has received no data, acknowledgement or probe reply for too long.
+    /// Like the kernel, also drops it if the peer responds but its receive window has been full for that long.
     pub(super) fn end_if_silent(&mut self, id: ConnectionId, side: Side) {
         let Some(connection) = self.connections.get(&id) else { return };
         let (own, peer) = (&connection.ends[side], &connection.ends[1 - side]);
@@ -176,7 +177,7 @@ impl Network {
         }
     }
 
-    /// The kernel of an end drops the connection, and sends one reset to the other end.
+    /// Makes an endpoint's kernel drop the connection and send a single reset to the peer.
     pub(super) fn abandon(&mut self, id: ConnectionId, side: Side) {
         let now_ns = self.now_ns;
         let Some(connection) = self.connections.get_mut(&id) else { return };
@@ -184,8 +185,8 @@ impl Network {
         self.dispatch(id, 1 - side, Packet::Reset);
     }
 
-    /// Called when the process of an end has died: its kernel ends the connection. Packets in flight to the other end
-    /// may be lost.
+    /// Called when an endpoint's process has died: its kernel closes the connection. Packets in flight to the peer may
+    /// be lost.
     pub(super) fn say_goodbye(&mut self, id: ConnectionId, side: Side) {
         let loses_bytes = self.dice.random();
         let Some(connection) = self.connections.get_mut(&id) else { return };
@@ -197,7 +198,7 @@ impl Network {
         }
     }
 
-    /// Called when the machine of an end has lost its power.
+    /// Called when an endpoint's machine has lost power.
     pub(super) fn fall_silent(&mut self, id: ConnectionId, side: Side) {
         let now_ns = self.now_ns;
         let Some(connection) = self.connections.get_mut(&id) else { return };

@@ -1,4 +1,4 @@
-//! Tests of the simulated network, on a loop of a few lines that polls every future whenever one was woken.
+//! Tests of the simulated network. They run on a minimal executor that polls all futures whenever one is woken.
 
 use std::cell::{Cell, RefCell};
 use std::io;
@@ -32,7 +32,7 @@ impl Wake for Woken {
 
 type Task = Pin<Box<dyn Future<Output = ()>>>;
 
-/// Runs tasks until none is left, nothing more happens, or `until_ns`.
+/// Runs tasks until all have finished, no event is pending, or the time reaches `until_ns`.
 fn drive(net: &SimNet, tasks: &mut Vec<Task>, until_ns: u64) {
     let woken = Arc::new(Woken(AtomicBool::new(true)));
     let waker = Waker::from(woken.clone());

@@ -9,9 +9,9 @@ use std::collections::VecDeque;
 use super::{PAGE_BYTES, PageId, PageSet};
 
 const PAGE: usize = PAGE_BYTES as usize;
-/// Most evicted pages that are remembered: those of 16 GiB, in about 3 MiB.
+/// Maximum number of evicted pages to remember. This tracks 16 GiB of pages in about 3 MiB of memory.
 const EVICTED_MAX: usize = 1 << 16;
-/// An unused cache gives back this part (1/16) of its growth at each [`Growth::limit`].
+/// An unused cache releases 1/16 of its growth on each call to [`Growth::limit`].
 const DECAY_PART: usize = 16;
 
 #[derive(Default)]
@@ -20,7 +20,7 @@ pub(super) struct Growth {
     bytes_max: usize,
     was_used: bool,
     evicted: PageSet,
-    /// The same pages, oldest first.
+    /// The pages in `evicted`, oldest first.
     order: VecDeque<PageId>,
 }
 
@@ -29,7 +29,7 @@ impl Growth {
         self.bytes
     }
 
-    /// The cache may grow by `spare_bytes` more; if negative, it gives that much back.
+    /// Allows the cache to grow by another `spare_bytes`. A negative value releases that much of the growth.
     pub(super) fn limit(&mut self, spare_bytes: isize) {
         self.bytes_max = self.bytes.saturating_add_signed(spare_bytes).min(EVICTED_MAX * PAGE);
         self.bytes = self.bytes.min(self.bytes_max);
@@ -52,7 +52,7 @@ impl Growth {
         if self.evicted.insert(id) {
             self.order.push_back(id);
         }
-        // Even the largest cache would have evicted older pages.
+        // Forget pages that were evicted so long ago that even a fully grown cache would not have kept them.
         let too_old = self.order.len().saturating_sub(self.bytes_max / PAGE);
         for id in self.order.drain(..too_old) {
             self.evicted.remove(&id);

@@ -34,7 +34,7 @@ pub(super) fn keys(piece: &[u8], from_offset: i64, hasher: &KeyHasher) -> Result
 pub(super) struct Filter {
     pub(super) hasher: KeyHasher,
     pub(super) latest: LatestOffsets,
-    /// `latest` covers the records below this offset; all others stay.
+    /// `latest` covers the records below this offset. Records at or above it are always kept.
     pub(super) known_end: i64,
     pub(super) now_ms: i64,
     pub(super) delete_retention_ms: i64,

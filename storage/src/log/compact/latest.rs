@@ -1,8 +1,8 @@
 //! The newest offset of each key that a compaction has seen.
 //!
 //! *Invariants*: the table allocates all its memory when it is created, and no more than its limit.
-//! *Why* hashes of 128 bits instead of keys: keys may have any length, and two keys with the same hash are practically
-//! impossible. Each hash begins with a secret, so that no producer can construct two such keys.
+//! *Why* 128-bit hashes instead of keys: keys may have any length, and a collision is practically impossible. The hash
+//! is seeded with a secret, so that a producer cannot construct a collision.
 
 use std::hash::{DefaultHasher, Hasher};
 

@@ -12,7 +12,7 @@ use crate::log::maintenance::StepError;
 use crate::log::replace::temporary_path;
 use crate::log::segment::Segment;
 
-/// Size of one write. A producer's write may have to wait for one.
+/// Size of one write. Kept small because a producer's write may have to wait behind it.
 const WRITE_BYTES: usize = 128 << 10;
 
 pub(super) struct Output {

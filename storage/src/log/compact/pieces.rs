@@ -8,7 +8,7 @@ use super::{CompactError, Source};
 use crate::batch::{BatchHeader, HEADER_BYTES};
 use crate::disk::{BLOCK_BYTES, File};
 
-/// Size of one read. A producer's write may have to wait for one.
+/// Size of one read. Kept small because a producer's write may have to wait behind it.
 const PIECE_BYTES: usize = 128 << 10;
 
 /// Reads the pieces of one segment in order.
@@ -18,7 +18,7 @@ pub(super) struct Pieces {
     /// The bytes from `position` on that were read already.
     unused: Vec<u8>,
     expected: i64,
-    /// The batches end here or earlier: an earlier release may have left zeros after them.
+    /// Position at or before which the batches end: an earlier release may have left zeros after them.
     end: u64,
     end_offset: i64,
 }

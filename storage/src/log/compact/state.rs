@@ -46,15 +46,15 @@ impl Compacted {
 }
 
 impl Log {
-    /// How urgent a compaction of the log is: the share of its bytes that is new, plus 1 if new records have waited for
-    /// longer than `lag_max_ms`. `None`: no compaction is due. `now_ms` is wall-clock time.
+    /// Returns how urgently the log needs compaction: its dirty ratio, plus 1 if uncompacted records have waited longer
+    /// than `lag_max_ms`. `None`: no compaction is due. `now_ms` is wall-clock time.
     pub fn compaction_due(&mut self, now_ms: i64, high_watermark: i64) -> Option<f64> {
         let config = self.config.compaction?;
         let count = self.compactable(&config, now_ms, high_watermark);
         let first_new = (0..count).find(|index| self.segment_end_offset(*index) > self.compacted.end_offset)?;
         let bytes = |from: usize| self.segments.range(from..count).map(|segment| segment.bytes).sum::<u64>() as f64;
         let share = bytes(first_new) / bytes(0).max(1.0);
-        // If it is not known when the segment was begun, the age of its newest record counts.
+        // If the time of the segment's first append is unknown, use the age of its newest record.
         let oldest = &self.segments[first_new];
         let age_ms =
             oldest.begun.map(|begun| begun.age_ms(now_ms)).or_else(|| Some(now_ms.saturating_sub(oldest.newest_ms()?)));
@@ -64,9 +64,9 @@ impl Log {
         (share > config.dirty_ratio_min).then_some(share)
     }
 
-    /// A compaction of all segments that may be compacted. Its table of keys takes at most `keys_bytes_max`; segments
-    /// whose keys do not fit must wait for the next compaction. `secret` must be random, so that producers cannot
-    /// construct two keys with the same hash.
+    /// Plans a compaction of all eligible segments. Its key table takes at most `keys_bytes_max`; segments whose keys
+    /// do not fit must wait for the next compaction. `secret` must be random, so that producers cannot construct two
+    /// keys with the same hash.
     pub fn compaction(
         &mut self,
         now_ms: i64,

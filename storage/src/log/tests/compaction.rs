@@ -210,7 +210,7 @@ proptest! {
     }
 }
 
-/// A segment keeps such zeros if it was the active one when the recovery point last moved, and was not sealed before
+/// A segment keeps its trailing zeros if it was active when the recovery point last moved, and was not sealed before
 /// the restart.
 #[test]
 fn zeros_that_follow_the_batches_of_an_old_segment_are_no_damage() {

@@ -87,7 +87,7 @@ fn a_good_batch_further_than_one_write_past_a_bad_one_is_corruption() {
     contents[4000 + 2000] ^= 1;
     let error = reopened_with(&rig, &contents).err().expect("acknowledged records would be lost");
     assert!(matches!(error, OpenError::Corrupt { position, .. } if position > 4000 + (2 << 20)), "{error}");
-    // Within the length of one write, the damage may as well be a torn write.
+    // Damage within one write's length of the log end cannot be distinguished from a torn write.
     let mut contents = rig.sim.file_bytes(Path::new(SEGMENT)).expect("it is there");
     contents[690 * 4000 + 2000] ^= 1;
     let mut again = reopened_with(&rig, &contents).expect("a torn tail");
@@ -314,7 +314,7 @@ fn one_barrier_covers_all_logs_of_a_flush_cycle() {
 #[test]
 fn a_truncation_excludes_flushes_and_maintenance_steps() {
     let mut rig = rig_of(&[300, 100, 200]);
-    // This passes the middle of the zeros that the first flush wrote, so that the next step of zeros is due.
+    // This append uses more than half of the zeros that the first flush wrote, so the next prewrite step is due.
     rig.append(&batch(2, 40_000, 5, 1)).expect("appended");
     let now_ms = rig.now_ms;
     assert!(matches!(rig.log().truncate_plan(2, now_ms), Err(TruncateError::Busy)), "something is not flushed");
@@ -459,7 +459,7 @@ fn a_truncation_that_was_stopped_is_finished_later() {
     }
 }
 
-/// Returns whether the truncation met the fault.
+/// Returns whether the truncation triggered the fault.
 fn truncate_with(fault: &Fault) -> bool {
     let mut rig = Rig::new(1, LogConfig { segment_bytes: 700, ..config() });
     for fill in 1..=6 {

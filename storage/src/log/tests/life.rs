@@ -1,4 +1,4 @@
-//! A log's life: rolls, seals, retention, searches by time, idle times.
+//! Tests of a log's life cycle: rolling, sealing, retention, timestamp lookups and idle periods.
 
 use super::model::run_events;
 use super::rig::{Rig, batch, producer_batch};
@@ -279,7 +279,7 @@ fn recovery_reads_only_what_came_after_the_recovery_point() {
     assert!(rig.report.scanned_bytes <= 5 * 50_000, "{} bytes were read", rig.report.scanned_bytes);
 }
 
-/// On a slow disk, each step of zeros takes so long that the next one is due when it ends.
+/// On a slow disk, each prewrite step takes so long that the next is already due when it finishes.
 #[test]
 fn the_recovery_point_of_a_busy_log_on_a_slow_disk_moves_on() {
     let mut rig = Rig::new(3, LogConfig { segment_bytes: 1 << 30, retention_ms: None, ..LogConfig::default() });

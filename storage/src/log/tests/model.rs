@@ -293,7 +293,8 @@ fn recovery_ends_the_log_at_the_first_gap_among_unflushed_writes() {
         assert_eq!(rig.write_each(&[3000; 20], 2).len(), FLUSHES_IN_FLIGHT_MAX);
         rig.crash(seed);
         gaps += u32::from(rig.report.cut_bytes > 2 * 3000);
-        // This batch ends where an old one began: if that one were left, it would continue the log.
+        // This batch ends where a stale batch began. Unless recovery erased the stale batch, it now looks like the next
+        // one.
         rig.append_some(1, 3000, 2, 3);
         rig.flush_all();
         rig.crash(seed);

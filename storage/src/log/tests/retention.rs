@@ -34,7 +34,7 @@ fn append_dated(rig: &mut Rig, timestamp: i64) {
     rig.maintain();
 }
 
-/// Looks the log over with its end as the high watermark, and does the maintenance that is due then.
+/// Calls `look_over` with the log end as the high watermark, then runs the maintenance that is due.
 fn look(rig: &mut Rig) -> i64 {
     let end = rig.log().offsets().log_end_offset;
     rig.look_over(end);

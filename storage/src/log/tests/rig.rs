@@ -1,4 +1,4 @@
-//! A log on a simulated disk, driven as a shard does it, and the batches that it must hold.
+//! Test fixture: drives a log on a simulated disk as a shard would, and tracks the batches that the log must hold.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -337,8 +337,8 @@ impl Rig {
             header.base_sequence + header.last_offset_delta + 1
         })
     }
-    /// Checks that a read returns whole batches as they were appended, from the one that holds `from` on, and not too
-    /// many.
+    /// Checks that a read returns whole, unchanged batches, starts at the batch containing `from`, and respects the
+    /// size limit.
     pub(crate) fn check_read(&mut self, from: i64, bytes_max: usize) {
         let end = self.log().offsets().log_end_offset;
         let (records, next) = self.read(from, end, bytes_max).expect("the log can be read");

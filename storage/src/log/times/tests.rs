@@ -19,7 +19,7 @@ fn batch(number: i64) -> Vec<u8> {
     builder.build()
 }
 
-/// The same without a max timestamp, as an older release stored it.
+/// Like `batch`, but without a max timestamp, as an older release stored it.
 fn batch_without_max_timestamp(number: i64) -> Vec<u8> {
     let mut batch = batch(number);
     batch[35..43].fill(0xff);

@@ -1,4 +1,4 @@
-//! Connections that are given up, by one end or by both.
+//! Tests of connections that time out on one or both sides.
 
 use io::ErrorKind::{ConnectionReset, TimedOut};
 
@@ -16,7 +16,7 @@ fn is_between_brokers(net: &SimNet) {
     network.end_when_silent(id, 1);
 }
 
-/// Reads to the end, and keeps the connection.
+/// Reads until EOF or an error, and keeps the connection open.
 fn reading(net: &SimNet, (read, write): Halves) -> (Task, Outcome) {
     let outcome = Outcome::default();
     let (seen, net) = (outcome.clone(), net.clone());
