@@ -38,7 +38,7 @@ enum Op {
         events: u8,
         journalled: bool,
     },
-    /// Several writes wait for their flushes. Then the power fails after the first `flushed` of them, or all are flushed.
+    /// Several writes wait for their flushes. Either all are flushed, or the power fails after `flushed` flushes.
     Overlap {
         sizes: Vec<u16>,
         flushed: usize,
