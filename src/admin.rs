@@ -56,10 +56,10 @@ struct Shared {
     image: Mutex<Option<Arc<Image>>>,
 }
 
-/// Where the metadata core puts its newest image.
+/// The slot in which the metadata core publishes its latest image.
 pub type Images = Arc<Latest<Arc<Image>>>;
 
-/// Most partitions that the answer to `/stoppable` names.
+/// Maximum number of partitions listed in the response to `/stoppable`.
 const OBSTACLES_NAMED_MAX: usize = 100;
 
 /// Starts a thread that serves requests. The address is bound when this returns.
@@ -90,7 +90,7 @@ impl Admin {
         self.local_addr
     }
 
-    /// Stops listening, finishes what is in flight for up to half a second, and ends the thread.
+    /// Stops listening, gives requests in flight up to half a second to finish, and joins the thread.
     pub fn stop(self) {
         // This fails only if the thread has already ended.
         let _ = self.stop.send(());

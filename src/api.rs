@@ -119,7 +119,7 @@ pub struct Answer {
     pub frame: Frame,
     /// The part of the shard's memory budget that the frame holds until it is written.
     pub held: Option<Permit>,
-    /// Is the connection closed after this response? The client then looks for another broker.
+    /// Whether to close the connection after this response, which makes the client look for another broker.
     pub ends: Ends,
 }
 
@@ -146,7 +146,8 @@ impl Ends {
 /// The result of dispatching a request.
 pub enum Pending {
     Ready(Answer),
-    /// A produce request: its batches are appended and have offsets, but acknowledgements are missing.
+    /// A produce request that is waiting for acknowledgements. Its batches have been handed to their shards, but may
+    /// still be queued and have no offsets yet.
     Produce(produce::Pending),
     /// Any other request that must wait. It starts once all earlier responses on its connection are written, so that
     /// these requests run one at a time, as in Kafka.
@@ -168,7 +169,7 @@ impl Future for Pending {
 /// Why the connection must be closed instead of answering a request.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Close {
-    /// The bytes are not a request of the API and version that they claim.
+    /// The bytes are not a valid request for the API and version given in the header.
     #[error("malformed {api:?} v{version} request: {reason}")]
     Malformed { api: ApiKey, version: i16, reason: String },
     /// The request is too short for a header.
@@ -198,9 +199,9 @@ pub struct Head {
     pub correlation_id: i32,
 }
 
-/// Starts to handle a request. `frame` comes without its length, `address` is the client's. The batches of a produce
-/// request are handed to their shards before this returns, so their order is kept. Waits only for topics that are not
-/// known here yet, and for batches that the broker compresses again.
+/// Starts handling a request. `frame` excludes the length prefix, and `address` is the client's address. The batches of
+/// a produce request are handed to their shards before this returns, which preserves their order. This function waits
+/// only for the metadata of unknown topics and for the recompression of batches.
 pub(crate) async fn dispatch(broker: &Rc<Broker>, address: IpAddr, frame: Bytes) -> Result<Pending, Close> {
     let (head, client_id, body) = match read_head(broker, frame)? {
         Ok(read) => read,

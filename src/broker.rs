@@ -1,4 +1,5 @@
-//! The broker as API handlers call it. A call is served by this shard directly, or sent to the core that owns the data.
+//! The broker interface used by API handlers. A call is either served by this shard or sent to the core that owns the
+//! data.
 //!
 //! *Which core*: one per shard executor.
 //! *Invariants*: one message per (request, shard).
@@ -49,13 +50,13 @@ pub struct Broker {
     /// How many shards there are.
     pub shards: usize,
     pub producer_ids: ProducerIds,
-    /// The permit to recompress a batch. There is only one, because recompression occupies a thread that the disk also
-    /// needs, and takes much memory.
+    /// The permit to recompress a batch. There is only one, because recompression uses a lot of memory and occupies a
+    /// thread that is also needed for disk operations.
     pub recompressing: Budget,
-    /// Bytes of small requests other than produces. They have their own budget, so that they need not wait behind large
-    /// requests, or behind produces that wait for a slow disk.
+    /// Memory budget for small requests other than Produce. It is separate so that they do not wait behind large
+    /// requests, or behind produce requests that are held up by a slow disk.
     pub small_bytes: Budget,
-    /// Bytes of responses that are not written yet.
+    /// Memory budget for responses that have not been written yet.
     pub response_bytes: Budget,
 }
 
@@ -94,13 +95,13 @@ impl Broker {
         self.mesh.call(Core::Shard(shard), call)
     }
 
-    /// The time until which this broker redirects clients to other brokers; it may have passed. The broker redirects
-    /// clients once it has known no controller for so long that the other brokers, if they have a controller, have
-    /// taken over its leaderships. Clients that still connect after that time have found no better broker. `None`: a
-    /// controller is known, or was until recently.
+    /// Returns the time until which this broker redirects clients to other brokers, which may be in the past.
+    /// Redirecting starts once the broker has been without a controller for long enough that the other brokers, if they
+    /// have a controller, have taken over its leaderships. It is limited in time because clients that keep coming back
+    /// have found no better broker. Returns `None` if a controller is known or was lost only recently.
     pub(crate) fn sends_away_until(&self) -> Option<Monotonic> {
-        // The controller fences this broker after one session timeout. Half a timeout more covers the case that the
-        // controller was cut off, too, and had to be replaced first.
+        // The controller fences this broker after one session timeout. The extra half timeout covers the case where the
+        // controller was also cut off and had to be replaced first.
         let time = Duration::from_millis(self.config.broker.broker_session_timeout_ms) * 3 / 2;
         self.shard.controller_lost_for(time).map(|since| since.after(Duration::from_millis(limits::SENDS_AWAY_MS)))
     }
@@ -135,8 +136,8 @@ impl Broker {
         slots.into_iter().collect::<Option<Vec<O>>>().ok_or(Stopping)
     }
 
-    /// Changes the metadata; resolves once the change is committed and every shard of this broker acts on it. While
-    /// there is no controller, the request is repeated for up to `wait`.
+    /// Changes the metadata. Resolves once the change is committed and every shard of this broker has applied it. While
+    /// there is no controller, the request is retried for up to `wait`.
     pub(crate) async fn change_metadata(
         &self,
         request: metadata_request::Request,

@@ -57,7 +57,7 @@ pub enum CliError {
 const STANDALONE: &str = "standalone";
 const RAFT_CLUSTER: &str = "raft-cluster";
 
-/// The command, for parsing and for its help.
+/// Builds the clap command, which is used for parsing and for the help text.
 pub fn command() -> Command {
     let root = Command::new("chronik-server")
         .version(env!("CARGO_PKG_VERSION"))
@@ -174,7 +174,7 @@ fn config_file(levels: &[&ArgMatches], variables: &[(String, String)]) -> Result
     Ok(by_flag.first().copied().or(by_variable).map(PathBuf::from))
 }
 
-/// The settings that flags give, before and after the subcommand.
+/// Collects the settings given as flags, both before and after the subcommand.
 fn flags(levels: &[&ArgMatches]) -> Result<Vec<Given>, CliError> {
     let mut given: Vec<Given> = Vec::new();
     for level in levels {

@@ -93,7 +93,7 @@ pub struct Sources {
     pub variables: Vec<(String, String)>,
     /// Flags, by the names of their settings.
     pub flags: Vec<Given>,
-    /// The mode, if the operator named one; otherwise it follows from the settings.
+    /// The mode, if the operator specified one; otherwise it is inferred from the settings.
     pub mode: Option<Mode>,
 }
 

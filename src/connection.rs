@@ -1,8 +1,8 @@
 //! One client's connection: requests in, responses out in the same order.
 //!
 //! *Which core*: the shard that got the connection from the acceptor; it never moves to another.
-//! *Invariants*: responses leave in request order; a body is read only once its bytes are within the budgets; requests
-//! in flight are bounded, so the broker stops reading from a client that does not read its responses.
+//! *Invariants*: responses are sent in request order; a body is read only once it fits the memory budgets; requests in
+//! flight are bounded, so the broker stops reading from a client that does not read its responses.
 //! *Not here*: what a request means (`api`).
 //! *Why* two tasks: the reader dispatches produce requests while earlier ones are still being flushed. Kafka handles
 //! one request at a time per connection.
@@ -37,10 +37,10 @@ pub(crate) struct Connections {
     closing: Cell<bool>,
 }
 
-/// What a connection's reader, its writer and the shard's sweeper share.
+/// State shared by a connection's reader, its writer and the shard's sweep for idle connections.
 struct Connection {
     client: Client,
-    /// Bytes of requests that are not answered yet.
+    /// Memory budget for this connection's unanswered requests.
     request_bytes: Budget,
     responses: Responses,
     /// Notified when the connection must end.
@@ -51,7 +51,7 @@ struct Connection {
     last_progress: Cell<Monotonic>,
 }
 
-/// Why a connection is closed before its client leaves.
+/// Why the broker closes a connection before the client disconnects.
 #[derive(Debug, thiserror::Error)]
 enum Closed {
     /// The socket failed, or the received bytes are not a valid frame.
@@ -73,7 +73,7 @@ impl Connections {
         Connections { open: RefCell::default(), request_memory, closing: Cell::new(false) }
     }
 
-    /// Bytes that requests hold now, and the most that they may hold.
+    /// Returns the memory currently used by requests and its limit, in bytes.
     pub(crate) fn request_bytes(&self) -> (usize, usize) {
         self.request_memory.used_and_total()
     }
@@ -134,7 +134,7 @@ impl Connection {
         self.last_progress.set(rt.now());
     }
 
-    /// Logs why the connection is closed, above debug level only if the operator or the client's owner can act on it.
+    /// Logs why the connection was closed. Uses debug level unless the operator or the client's owner can act on it.
     fn on_closed(&self, broker: &Broker, why: &Closed) {
         match why {
             Closed::Frame(FrameError::Io(_)) | Closed::Request(Close::Stopping | Close::Stale) => {
@@ -151,7 +151,7 @@ impl Connection {
     }
 }
 
-/// Serves a connection until its client leaves, breaks the protocol or is idle for too long.
+/// Serves a connection until the client disconnects, violates the protocol or is idle for too long.
 pub(crate) async fn serve(broker: Rc<Broker>, connections: Rc<Connections>, accepted: Accepted) {
     let client = Client::new(accepted.peer_address());
     let (read, mut write) = match accepted.bind() {

@@ -9,7 +9,7 @@ pub struct InjectedFaults {
     pub log: storage::log::InjectedFaults,
     /// Consumers get records that are not replicated yet.
     pub serve_unreplicated: bool,
-    /// A follower reports records as flushed that it has only appended.
+    /// A follower reports records as flushed when it has only appended them.
     pub acknowledge_unflushed: bool,
     /// A leader assumes that a follower's log is a prefix of its own, without comparing leader epochs.
     pub skip_truncation: bool,
@@ -37,10 +37,10 @@ pub struct InjectedFaults {
     pub send_before_flush: bool,
     /// A broker whose disk does not work keeps its leaderships.
     pub keep_leading_without_disk: bool,
-    /// Group coordinators treat records as replicated that they have only appended.
+    /// Group coordinators treat records as replicated as soon as they are appended.
     pub answer_commits_early: bool,
     /// Group coordinators accept commits from members that have left the group.
     pub take_any_commit: bool,
-    /// Searches by time find records below the log start.
+    /// Lookups by timestamp return records below the log start offset.
     pub find_deleted_records: bool,
 }

@@ -1,9 +1,9 @@
-//! How tasks of one executor communicate: a channel for one value, notifications, a flag, a count of tasks at work, a
-//! budget of bytes.
+//! Synchronisation between the tasks of one executor: a oneshot channel, notifications, a flag, a counter of active
+//! tasks and a memory budget.
 //!
 //! *Which core*: any; nothing here is `Send`.
 //! *Invariants*: the order of wake-ups is deterministic, so that simulated runs can be repeated.
-//! *Why* not the usual crates: theirs are built for threads, and would add atomics and locks to each step of the
+//! *Why* not the usual crates: their primitives are thread-safe, and would add atomics and locks to each step of the
 //! produce path.
 
 mod budget;

@@ -1,10 +1,10 @@
-//! Calls between executors. Every two executors have a ring in each direction; each call has a number, and gets one
+//! Calls between executors. Each pair of executors has one ring in each direction. Each call is numbered and gets one
 //! reply.
 //!
 //! *Which core*: each executor has its own [`Mesh`], with its ends of the rings.
-//! *Invariants*: messages between two executors keep their order. Rings are bounded. The callers bound the number of
-//! calls, and so the messages that wait for room in a ring: a connection has one request under way at a time, except
-//! for produces, which have a budget.
+//! *Invariants*: messages between two executors keep their order. Rings are bounded. Callers limit their outstanding
+//! calls, which also bounds the messages waiting for room in a ring: a connection has one request in progress at a
+//! time, except for produce requests, which are limited by a memory budget.
 //! *Not here*: the calls themselves (`message`).
 //! *Why* one task per ring end: the ring's receive must not be polled in a select, and only one task may send.
 
@@ -24,13 +24,13 @@ use crate::message::{Call, Core, Envelope, Reply, Request};
 use crate::model::ShardId;
 use crate::rt::{self, Rt};
 
-/// The ends of the rings that belong to one executor, before it has started.
+/// One executor's ring endpoints, before that executor has started.
 pub struct MeshEnds {
     links: Vec<(Core, rt::Sender<Envelope>, rt::Receiver<Envelope>)>,
 }
 
-/// Makes the rings between the metadata executor and `shards` shard executors. Element 0 has the metadata executor's
-/// ends.
+/// Creates the rings between the metadata executor and `shards` shard executors. Element 0 of the result holds the
+/// metadata executor's endpoints.
 pub fn full_mesh(shards: usize) -> Vec<MeshEnds> {
     let core = |index: usize| if index == 0 { Core::Metadata } else { Core::Shard(ShardId(index - 1)) };
     let mut ends: Vec<MeshEnds> = (0..=shards).map(|_| MeshEnds { links: Vec::new() }).collect();
@@ -67,12 +67,12 @@ pub struct Caller(ReplyTo);
 enum ReplyTo {
     /// A task of this executor.
     Here(local::OneshotSender<Reply>),
-    /// Another executor, and its number for the call.
+    /// Another executor, with the number that it assigned to the call.
     There(u64, Rc<Outbox>),
 }
 
 impl Caller {
-    /// A caller on this executor, and the future of its reply.
+    /// Creates a caller on this executor, and a future that resolves to the reply.
     pub fn here<C: Call>() -> (Caller, ReplyFuture<C>) {
         let (sender, receiver) = local::oneshot();
         (Caller(ReplyTo::Here(sender)), ReplyFuture(receiver, PhantomData))

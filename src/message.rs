@@ -24,7 +24,7 @@ use crate::rt::Monotonic;
 
 /// A call to an executor, from another or from itself. Its type determines the receiver and the type of the reply.
 pub trait Call: 'static {
-    /// All requests that the receiver serves.
+    /// The enum of all requests that the receiver serves.
     type To: Into<Request>;
     type Reply: 'static;
     /// Wraps the call as one of the receiver's requests.
@@ -38,7 +38,7 @@ pub trait Call: 'static {
 /// Declares the receivers, the calls that each of them serves, and the types of the replies.
 macro_rules! calls {
     ($($(#[$of:meta])* $receiver:ident: $requests:ident { $($(#[$doc:meta])* $name:ident($call:ty) -> $reply:ty,)* })*) => {
-        /// A request to an executor, by the receiver that serves it there.
+        /// A request to an executor. The variant selects the receiver on that executor.
         pub enum Request {
             $($receiver($requests),)*
         }
@@ -87,7 +87,7 @@ calls! {
     Shard: ShardRequest {
         /// Append batches, and reply when they are as durable as `acks` demands. One outcome for each part, in order.
         Produce(ProduceOrder) -> Vec<ProduceOutcome>,
-        /// Read the records that are there now. One outcome for each part, in order.
+        /// Read the records that are available now. One outcome for each part, in order.
         Fetch(FetchOrder) -> Vec<FetchOutcome>,
         /// Reply as soon as more can be read, or at the deadline.
         Watch(WatchOrder) -> (),
@@ -102,12 +102,12 @@ calls! {
         /// Raise log start offsets, and wait for the other replicas until the timeout. The reply has the new log start
         /// offsets.
         DeleteRecords(DeleteRecords) -> Vec<Result<i64, DeleteRecordsError>>,
-        /// The metadata has changed. The shard replies once it acts on the change.
+        /// The metadata has changed. The shard replies once it has applied the change.
         Publish(Publication) -> (),
-        /// The metadata core's disk stalls, or works again. While it stalls, the shard gets no new metadata.
+        /// The metadata core's disk has stalled or recovered. During a stall, the shard gets no new metadata.
         MetadataStalls(MetadataStalls) -> (),
-        /// Make this start's checkpoint and epoch journal, which take over the state from those of earlier starts.
-        /// Waits for disk space if there is none. The shard replies once the files are durable.
+        /// Create the checkpoint file and epoch journal for this run of the broker, carrying over the state from
+        /// earlier runs. Waits for space if the disk is full. The shard replies once the files are durable.
         TakeOver(TakeOver) -> (),
         /// The shard takes over a follower's replication stream, and replies when the stream ends.
         ReplicaStream(ReplicaStream) -> (),
@@ -167,13 +167,13 @@ pub struct CoordinateGroup {
     pub ask: GroupRequest,
 }
 
-/// A request to a coordinator: it calls a method of [`groups::Groups`], and owns the data that the method borrows.
+/// A request to a coordinator: a closure that owns the request's data and passes it to a method of [`groups::Groups`].
 pub(crate) type GroupRequest =
     Box<dyn FnOnce(&mut groups::Groups, groups::Now, groups::Ticket, &mut groups::Effects) + Send + Sync>;
 
 /// See [`ShardRequest::ReplicaStream`].
 pub struct ReplicaStream {
-    /// The connection, at the first byte after the hello; the welcome has been sent.
+    /// The connection, positioned just after the follower's hello message. The welcome reply has already been sent.
     pub connection: net::stream::Accepted,
     /// The follower's broker, and the two shards that the stream connects.
     pub hello: Hello,
@@ -183,13 +183,14 @@ pub struct ReplicaStream {
 pub struct Beginning {
     /// The ids of the cluster, the broker and the data directory.
     pub identity: Identity,
-    /// What this start has found out about the file system of the data directory.
+    /// Properties of the data directory's file system, detected at startup.
     pub facts: FsFacts,
     /// The shard's partitions that have a directory.
     pub found: BTreeSet<PartitionId>,
-    /// The number of this start's checkpoint file, and the last checkpoints of the shard's partitions.
+    /// The file number of this run's checkpoint file, and the last checkpoints of the shard's partitions.
     pub checkpoints: (u64, BTreeMap<PartitionId, Checkpoint>),
-    /// The number of this start's epoch journal, and the changes that earlier journals hold for the shard's partitions.
+    /// The file number of this run's epoch journal, and the changes that earlier journals recorded for the shard's
+    /// partitions.
     pub epochs: (u64, EpochChanges),
     /// The metadata at the start. The first publication says which partitions to open.
     pub image: SharedImage,
@@ -199,7 +200,7 @@ pub struct Beginning {
 pub struct ProduceOrder {
     /// How durable the batches must be before the shard replies.
     pub acks: Acks,
-    /// Until when to wait for other replicas: the request's timeout.
+    /// Deadline for waiting on other replicas, derived from the request's timeout.
     pub deadline: Monotonic,
     /// When the request's last byte was read, for the stage histograms.
     pub received: Monotonic,
@@ -240,7 +241,7 @@ pub enum ProduceError {
     /// A gap in an idempotent producer's sequence.
     #[error("out of order sequence number")]
     OutOfOrderSequence,
-    /// A producer with the same id and a newer producer epoch has written.
+    /// A producer with the same id and a newer producer epoch has already written to the partition.
     #[error("fenced by a newer producer epoch")]
     InvalidProducerEpoch,
     /// The disk is full, or the log is offline.
@@ -250,7 +251,7 @@ pub enum ProduceError {
 
 /// A read of partitions of one shard.
 pub struct FetchOrder {
-    /// The parts, in the client's order: earlier ones get the bytes first.
+    /// The parts, in the client's order. Earlier parts take priority when `bytes_max` is not enough for all.
     pub parts: Vec<FetchPart>,
     /// The limit for all parts together; the first non-empty part may exceed it by one batch.
     pub bytes_max: usize,
@@ -327,7 +328,7 @@ pub struct WatchOrder {
     pub parts: Vec<(PartitionId, i64)>,
     /// Reply as soon as this many more bytes can be read, over all parts.
     pub bytes_min: usize,
-    /// Reply at this time in any case.
+    /// Reply at this time at the latest.
     pub deadline: Monotonic,
 }
 
@@ -404,7 +405,7 @@ pub enum DeleteRecordsError {
     /// An error that a fetch could return, too.
     #[error(transparent)]
     Fetch(#[from] FetchError),
-    /// The records are deleted here, but not yet on every replica in sync.
+    /// The records are deleted on this broker, but not yet on every in-sync replica.
     #[error("not every replica has deleted the records in time")]
     TimedOut,
 }
@@ -420,7 +421,7 @@ pub(crate) enum Core {
 pub(crate) enum Envelope {
     /// A call, and the number that its caller gave it.
     Call(u64, Request),
-    /// The reply to the receiver's call with that number.
+    /// The reply to a call, with the number that the caller assigned to the call.
     Return(u64, Reply),
 }
 

@@ -3,8 +3,8 @@
 //! *Which core*: each struct is written by one core and read by the admin thread.
 //! *Invariants*: counting takes no lock and no locked instruction; a scrape never makes a shard wait; every documented
 //! metric is rendered, because both come from one list.
-//! *Not here*: the HTTP side (`admin`). *Why our own*: a registry that finds labels by hash costs more than the
-//! operations that it counts.
+//! *Not here*: the HTTP side (`admin`). *Why not a metrics crate*: a registry that looks up labels by hash costs more
+//! than the operations that it counts.
 
 mod followers;
 mod groups;
@@ -35,7 +35,7 @@ use table::{Metric, MetricSet};
 
 /// All metrics of a process.
 pub struct Metrics {
-    /// One for each shard, by its number.
+    /// Indexed by shard number.
     pub shards: Vec<Arc<ShardMetrics>>,
     pub metadata: Arc<MetadataMetrics>,
     pub process: Arc<ProcessMetrics>,

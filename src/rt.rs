@@ -1,5 +1,5 @@
-//! Executors, clock, sleep, randomness and channels between executors: glommio's, or simulated. The only file of this
-//! package that names glommio; its submodules use it as `ring`.
+//! Executors, clock, sleep, randomness and channels between executors, backed by either glommio or the simulator. This
+//! is the only file in the package that imports glommio by name; its submodules use the alias `ring`.
 //!
 //! *Which core*: any executor; an [`Rt`] belongs to the executor that created it.
 //! *Invariants*: every task of a broker is spawned here, so that a panic ends the process and the watchdog sees all
@@ -41,11 +41,11 @@ pub use stop::stop_pair;
 pub struct Monotonic(pub u64);
 
 impl Monotonic {
-    /// The point `time` later (saturating).
+    /// Adds `time`, saturating on overflow.
     pub fn after(self, time: Duration) -> Monotonic {
         Monotonic(self.0.saturating_add(u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)))
     }
-    /// The point `time` earlier (saturating).
+    /// Subtracts `time`, saturating at zero.
     pub fn before(self, time: Duration) -> Monotonic {
         Monotonic(self.0.saturating_sub(u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)))
     }
@@ -191,7 +191,7 @@ impl Rt {
         }
     }
 
-    /// Files and sockets that this process may have open at once. Unlimited in simulations.
+    /// Maximum number of files and sockets that this process may have open at once. Unlimited in simulations.
     pub(crate) fn open_files_max(&self) -> u64 {
         match self {
             Rt::Ring => process::open_files_max(),
@@ -212,7 +212,7 @@ impl Rt {
     }
 }
 
-/// The fixed point of [`Monotonic`], except in simulations.
+/// The instant from which [`Monotonic`] is measured outside simulations.
 fn process_start() -> Instant {
     static START: std::sync::OnceLock<Instant> = std::sync::OnceLock::new();
     *START.get_or_init(Instant::now)

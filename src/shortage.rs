@@ -1,7 +1,7 @@
 //! Waiting out a shortage of space, descriptors or memory.
 //!
-//! *Why* one place: all callers do the same. They try again, which is safe because nothing was written, and log only
-//! the first failure.
+//! *Why* a shared function: all callers handle a shortage the same way. They retry, which is safe because nothing was
+//! written, and log only the first failure.
 
 use std::fmt::Display;
 use std::time::Duration;
@@ -9,8 +9,8 @@ use std::time::Duration;
 use crate::limits;
 use crate::rt::Rt;
 
-/// Repeats `attempt` until it succeeds, or fails with an error for which `is_waited_out` is false. Logs `notice` with
-/// the first shortage.
+/// Repeats `attempt` until it succeeds, or fails with an error for which `is_waited_out` is false. Logs `notice` the
+/// first time that it has to wait.
 pub(crate) async fn wait_out<T, E: Display>(
     rt: &Rt,
     notice: impl Display,

@@ -17,7 +17,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Sleep;
 
-/// Most connections at once; more wait in the kernel's queue.
+/// Maximum number of concurrent connections. Further connections wait in the kernel's accept queue.
 const CONNECTIONS_MAX: usize = 64;
 /// Age after which nothing more is read from a connection.
 const AGE_MAX: Duration = Duration::from_secs(120);

@@ -1,4 +1,4 @@
-//! The status page: what this broker is, and its health.
+//! The status page, which shows this broker's identity and health.
 //!
 //! *Which core*: the admin thread. *Invariants*: no scripts and no external resources; every text is escaped.
 

@@ -21,7 +21,7 @@ fn started() -> (Admin, Arc<Metrics>) {
     (start(&config(), metrics.clone(), Images::default()).expect("a free port"), metrics)
 }
 
-/// Status line and body.
+/// Sends a GET request and returns the response's status line and body.
 fn ask(address: SocketAddr, path: &str) -> (String, String) {
     let mut stream = TcpStream::connect(address).expect("listening");
     stream.set_read_timeout(Some(Duration::from_secs(10))).expect("not zero");

@@ -28,7 +28,7 @@ pub(crate) async fn run(broker: &Rc<Broker>, request: AlterConfigsRequest) -> Al
     AlterConfigsResponse::default().with_responses(responses.collect())
 }
 
-/// The alteration that replaces the resource's configs by those of the request.
+/// Builds an alteration that replaces the resource's configs with those in the request.
 fn replacement(image: &Image, resource: &AlterConfigsResource) -> Result<ConfigAlteration, String> {
     let target = target(resource.resource_type, &resource.resource_name)?;
     let set = resource.configs.iter().map(|config| ConfigOperation {

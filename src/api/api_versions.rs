@@ -5,8 +5,8 @@
 //! `metadata.version`, because tools look for it. Its value is that of the Kafka release whose API versions this broker
 //! serves.
 //! *Versions*: 0 to 4.
-//! *Why* Produce from 0: librdkafka turns compression off for a broker that does not list it (KAFKA-18659). Kafka lists
-//! 0-2 and refuses them, and so do we.
+//! *Why* Produce is advertised from version 0: otherwise librdkafka disables compression (KAFKA-18659). Like Kafka, we
+//! advertise versions 0-2 but refuse them.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};

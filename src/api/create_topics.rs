@@ -1,7 +1,7 @@
 //! CreateTopics (API 19), and the automatic creation of topics for Metadata requests.
 //!
-//! *Behaviour*: one metadata command creates all topics of a request. The response leaves once every shard of this
-//! broker knows them.
+//! *Behaviour*: one metadata command creates all topics of a request. The response is sent once every shard of this
+//! broker knows about them.
 //! *Versions*: 2 to 7.
 
 use std::rc::Rc;

@@ -1,7 +1,7 @@
 //! DeleteTopics (API 20).
 //!
-//! *Behaviour*: a topic is given by name, or from version 6 on by id, but not by both. The response leaves once no
-//! shard of this broker serves the topic; its files are set aside and removed later.
+//! *Behaviour*: a topic is identified by name or, from version 6 on, by id, but not both. The response is sent once
+//! every shard of this broker has stopped serving the topic. Its files are set aside and removed later.
 //! *Versions*: 1 to 6.
 
 use std::rc::Rc;

@@ -1,6 +1,6 @@
 //! DescribeLogDirs (API 35).
 //!
-//! *Behaviour*: there is one data directory. The size of a partition is that of its records.
+//! *Behaviour*: there is one data directory. The reported size of a partition counts only its records.
 //! *Versions*: 1 to 4. From 4 on the response has the file system's total and free space.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -22,9 +22,9 @@ use crate::metadata::controller::CLUSTER_METADATA;
 use crate::metadata::image::Image;
 use crate::metadata::request::{Quorum, QuorumVoter, Reply, Request, SubmitError};
 
-/// First version with directories, nodes and error messages.
+/// First version whose response includes directory ids, node endpoints and error messages.
 const DIRECTORIES_FROM: i16 = 2;
-/// First version with times.
+/// First version whose response includes timestamps for each replica.
 const TIMES_FROM: i16 = 1;
 const UNKNOWN_TIME: i64 = -1;
 
@@ -89,7 +89,7 @@ fn state(head: Head, voter: &QuorumVoter, now_ms: i64) -> ReplicaState {
         .with_last_caught_up_timestamp(time(voter.caught_up_ms_ago))
 }
 
-/// The voter's address: that of its client listener, which also serves this API.
+/// Returns the address of the voter's client listener, which also serves this API.
 fn node(voter: &QuorumVoter, image: &Image) -> Option<Node> {
     let listeners = image.brokers().get(&voter.node)?.endpoints.iter().map(|endpoint| {
         Listener::default()

@@ -2,7 +2,7 @@
 //!
 //! *Behaviour*: a preferred election makes the preferred replica the leader if it is in sync. An unclean election gives
 //! a leader to each partition without one, whatever the topic's config says, because the operator has asked for it
-//! (KIP-460). The response leaves once this broker acts on the change.
+//! (KIP-460). The response is sent once this broker has applied the change.
 //! *Versions*: 0 to 2. Version 0 has only preferred elections.
 
 use std::rc::Rc;

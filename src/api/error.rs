@@ -1,4 +1,4 @@
-//! The only map from our errors to Kafka's codes. It is total: there is no default arm.
+//! The only mapping from our errors to Kafka's error codes. It is exhaustive: there is no catch-all arm.
 //!
 //! # What clients do with a code
 //! The same code is harmless in one API and fatal in another, so look here before you use one. *Retry*: the client

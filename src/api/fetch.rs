@@ -1,8 +1,8 @@
 //! Fetch (API 1).
 //!
-//! *Behaviour*: reads what is there. If that is less than the client's minimum, waits until a shard has more, then
-//! reads again. The high watermark wakes the waiting request; nothing is polled. The first batch of a response is
-//! returned whatever its size, so that a client with a small buffer can always continue (KIP-74).
+//! *Behaviour*: reads the available records. If they are below the client's minimum size, waits until a shard has more,
+//! then reads again. A waiting request is woken when the high watermark advances; nothing is polled. The first batch of
+//! a response is returned whatever its size, so that a client with a small buffer can always make progress (KIP-74).
 //! *Versions*: 4 to 18. Fetch sessions (KIP-227) are not supported: session id 0 tells the client to send all its
 //! partitions each time, and a session epoch above 0, which continues a session, is refused.
 //! *Not here*: what may be read (`partition`), reading it (`shard::fetch`).
@@ -74,12 +74,12 @@ pub(crate) async fn run(broker: &Rc<Broker>, head: Head, request: FetchRequest) 
     Ok(Answer { held, ends, ..head.answer_with(broker, &response, &large)? })
 }
 
-/// While consumers are sent away, a connection stays open for at least this time.
+/// Minimum time that a connection stays open before the broker closes it to redirect the consumer.
 const STAY_MIN: Duration = Duration::from_secs(1);
 
-/// Decides whether to close the connection after the response, so that the consumer looks for another leader. A broker
-/// that has probably been replaced as leader has no new records. It closes connections repeatedly for some time,
-/// because a client that knows no other broker yet connects here again at once.
+/// Decides whether to close the connection after the response, so that the consumer looks for another leader. This is
+/// done when the broker has probably been replaced as leader and so gets no new records. The broker keeps closing
+/// connections for a while, because a client that knows no other broker yet reconnects immediately.
 fn sends_away(broker: &Broker, targets: &[Target]) -> Ends {
     let Some(until) = broker.sends_away_until() else { return Ends::No };
     let image = broker.image();
@@ -89,7 +89,8 @@ fn sends_away(broker: &Broker, targets: &[Target]) -> Ends {
     if could_be_led_elsewhere { Ends::IfOpenedBefore(until.min(stayed)) } else { Ends::No }
 }
 
-/// Reads until there is enough or the deadline has passed. Returns the outcomes and the memory that their records hold.
+/// Reads until there is enough data or the deadline has passed. Returns the outcomes and the memory permit for their
+/// records.
 async fn wait_and_read(
     broker: &Rc<Broker>,
     targets: &[Target],
@@ -99,8 +100,8 @@ async fn wait_and_read(
 ) -> Result<(Vec<Option<FetchOutcome>>, Option<Permit>), Stopping> {
     let wanted = targets.iter().flatten().fold(0, |sum: usize, part| sum.saturating_add(part.bytes_max));
     loop {
-        // Clients that do not read their responses use up the budget. The less of it is left, the smaller the next
-        // response.
+        // Clients that do not read their responses use up the response budget, so responses shrink as the budget runs
+        // low.
         let share = (broker.response_bytes.left() / 8).max(limits::RESPONSE_BYTES_MIN);
         let bytes_max = bytes_max.min(share);
         let mut held = broker.response_bytes.try_acquire(bytes_max.min(wanted));
@@ -140,9 +141,8 @@ fn must_hear(outcome: &FetchOutcome) -> bool {
     outcome.as_ref().map_or(true, |fetched| fetched.diverging.is_some())
 }
 
-/// Reads all targets, together at most `bytes_max`. Asks one shard after the other, beginning with the shard of the
-/// partition that the request names first. Clients change their order from fetch to fetch, so that every partition gets
-/// its turn (KIP-74).
+/// Reads all targets, up to `bytes_max` in total. The shards are called one at a time, starting with the owner of the
+/// request's first partition. Clients rotate the partitions between fetches, so none is starved (KIP-74).
 async fn read(
     broker: &Rc<Broker>,
     targets: &[Target],
@@ -176,9 +176,9 @@ async fn read(
 /// Waits until about `missing` more bytes can be read, or until the deadline. `ends` has the offset up to which each
 /// partition was read.
 ///
-/// A shard sees only its own partitions, so it answers once it has its share of the missing bytes. When all missing
-/// bytes are there, at least one shard has its share, so this never wakes too late. It may wake too early. The caller
-/// then reads and waits again, but for fewer missing bytes, so this happens only a few times.
+/// A shard sees only its own partitions, so `missing` is divided among the shards, and each replies once its fraction
+/// is available. By the time the total is available, at least one shard has reached its fraction, so this never wakes
+/// too late. It may wake too early, but only a few times: the caller reads and then waits for fewer bytes.
 async fn watch(
     broker: &Rc<Broker>,
     ends: Vec<(PartitionId, i64)>,
@@ -226,8 +226,8 @@ pub(super) fn epoch(number: i32) -> Option<LeaderEpoch> {
     (number >= 0).then_some(LeaderEpoch(number))
 }
 
-/// For each part, the current leader if the client asked another broker or sent an outdated leader epoch (KIP-951).
-/// Then the addresses of those leaders.
+/// Leader hints (KIP-951). The first list has an entry for each part, which names the current leader if the client
+/// asked the wrong broker or sent an outdated leader epoch. The second list has the addresses of those leaders.
 type Leaders = (Vec<LeaderIdAndEpoch>, Vec<NodeEndpoint>);
 
 fn leaders(broker: &Broker, head: Head, targets: &[Target], outcomes: &[Option<FetchOutcome>]) -> Leaders {
@@ -279,7 +279,7 @@ fn respond(
 }
 
 fn partition_data(head: Head, index: i32, target: Target, outcome: Option<FetchOutcome>) -> PartitionData {
-    // An empty field, not null, stands for no records: librdkafka and other clients do not accept null.
+    // "No records" is sent as an empty field, because librdkafka and other clients do not accept null.
     let data = PartitionData::default()
         .with_partition_index(index)
         .with_high_watermark(-1)

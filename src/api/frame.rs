@@ -3,7 +3,7 @@
 //! *Which core*: the shard that owns the connection.
 //! *Invariants*: the pieces, joined in order, are the same bytes that an ordinary buffer would hold.
 //! *Not here*: what a response says; writing it (`connection`).
-//! *Why*: a fetch response is almost only records. Copying them once more took a seventh of the broker's time.
+//! *Why*: a fetch response is almost entirely records, and the extra copy took a seventh of the broker's time.
 
 use bytes::buf::UninitSlice;
 use bytes::{BufMut, Bytes, BytesMut};
@@ -21,7 +21,7 @@ pub(super) const LARGE_FIELD_BYTES_MIN: usize = 4096;
 pub(super) struct FrameWriter<'a> {
     encoded: BytesMut,
     awaited: &'a [Bytes],
-    /// The large fields written so far, each with the length of `encoded` before it.
+    /// The large fields written so far, each with the position in `encoded` at which it belongs.
     taken: SmallVec<[(usize, Bytes); 1]>,
 }
 

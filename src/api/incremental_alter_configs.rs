@@ -1,8 +1,8 @@
 //! IncrementalAlterConfigs (API 44).
 //!
-//! *Behaviour*: sets and deletes configs of topics and brokers, and adds to or removes from those that are lists. All
-//! values are validated first: either all changes of a resource are made, or none. A resource that is named more than
-//! once is refused each time.
+//! *Behaviour*: sets and deletes topic and broker configs, and adds or removes elements of list-valued configs. All
+//! values are validated first: either all changes to a resource are made, or none. If a request names a resource more
+//! than once, all entries for that resource are refused.
 //! *Versions*: 0 and 1.
 
 use std::collections::BTreeMap;

@@ -1,7 +1,7 @@
 //! JoinGroup (API 11).
 //!
-//! *Behaviour*: the response leaves when the rebalance is over; see `groups`. Later responses on the connection wait
-//! for it.
+//! *Behaviour*: the response is sent when the rebalance completes; see `groups`. Later responses on the connection wait
+//! behind it.
 //! *Versions*: 0 to 9.
 
 use std::net::IpAddr;
@@ -20,7 +20,7 @@ use crate::broker::Broker;
 pub(crate) struct Joiner {
     /// From the request's header.
     pub client_id: Option<StrBytes>,
-    /// The other end of the connection.
+    /// The client's IP address.
     pub address: IpAddr,
 }
 

@@ -1,5 +1,5 @@
-//! Names the current leader of a partition to a client that asked another broker or used an earlier leader epoch
-//! (KIP-951). The client then need not ask for all metadata first.
+//! Tells a client the current leader of a partition when the client asked the wrong broker or used an outdated leader
+//! epoch (KIP-951). This saves the client a metadata refresh.
 //!
 //! *Which core*: the connection's. *Invariants*: with NOT_LEADER_OR_FOLLOWER this broker never names itself: the client
 //! would retry here at once.
@@ -24,12 +24,12 @@ impl<'a> LeaderHints<'a> {
         LeaderHints { image, me, endpoints: BTreeMap::new() }
     }
 
-    /// The leader and its leader epoch, if it is another broker.
+    /// Returns the leader and its leader epoch, unless the leader is this broker.
     pub(super) fn elsewhere(&mut self, partition: &Partition) -> Option<(KafkaBrokerId, i32)> {
         if partition.leader == Some(self.me) { None } else { self.anywhere(partition) }
     }
 
-    /// The leader and its leader epoch.
+    /// Returns the leader and its leader epoch, even if the leader is this broker.
     pub(super) fn anywhere(&mut self, partition: &Partition) -> Option<(KafkaBrokerId, i32)> {
         let leader = partition.leader?;
         let endpoint = self.image.brokers().get(&leader)?.endpoints.first()?;

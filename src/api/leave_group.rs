@@ -1,6 +1,6 @@
 //! LeaveGroup (API 13).
 //!
-//! *Versions*: 0 to 5. Before 3 a request names one member, and the response has one error code.
+//! *Versions*: 0 to 5. Before version 3, a request names one member and the response has one error code.
 
 use std::rc::Rc;
 

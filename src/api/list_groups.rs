@@ -32,7 +32,7 @@ pub(crate) async fn run(broker: &Rc<Broker>, head: Head, request: ListGroupsRequ
     for listed in lists {
         match listed {
             Ok(listed) => groups.extend(listed),
-            // The partition has just got another leader, which lists its groups.
+            // Leadership of the partition has just moved. The new leader will list its groups.
             Err(Error::NotCoordinator) => {}
             Err(error) => return ListGroupsResponse::default().with_error_code(error.code()),
         }

@@ -1,8 +1,8 @@
 //! ListOffsets (API 2).
 //!
-//! *Behaviour*: returns the earliest offset (-2), the latest (-1: the high watermark), that of the record with the
-//! largest timestamp (-3, KIP-734), or that of the first record at or after a time. Queries for tiered storage (-4, -5,
-//! -6) are answered as without tiers: -4 is the earliest offset, the others find nothing.
+//! *Behaviour*: returns the earliest offset (-2), the latest offset (-1: the high watermark), the offset of the record
+//! with the largest timestamp (-3, KIP-734), or the offset of the first record at or after a given time. There is no
+//! tiered storage, so of the queries for it, -4 returns the earliest offset, and -5 and -6 find nothing.
 //! *Versions*: 1 to 11. Each special value needs a minimum version. A partition that is named twice gets
 //! INVALID_REQUEST.
 
@@ -31,7 +31,7 @@ pub(super) fn handle(broker: Rc<Broker>, head: Head, body: Bytes) -> Boxed {
 
 enum Slot {
     Refused(Code),
-    /// The query can find no record, so no shard is asked.
+    /// The query cannot match any record, so no shard is called.
     Nothing,
     Asked,
 }
@@ -73,7 +73,8 @@ async fn run(broker: &Rc<Broker>, head: Head, request: ListOffsetsRequest) -> Li
     respond(head, request, slots, outcomes)
 }
 
-/// The query that a timestamp stands for, if this version has it; `None` if it can find nothing without tiered storage.
+/// Converts a request's timestamp to a query. Fails if this version does not support the value. Returns `None` for
+/// queries that can only match records in tiered storage.
 fn query(timestamp: i64, version: i16) -> Result<Option<OffsetQuery>, ResponseError> {
     let (since, query) = match timestamp {
         0.. => (1, Some(OffsetQuery::AtOrAfter(timestamp))),

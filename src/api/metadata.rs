@@ -1,9 +1,9 @@
 //! Metadata (API 3).
 //!
 //! *Behaviour*: returns brokers, topics, and partitions with leader and ISR, from the image. A missing topic is created
-//! if the request and `auto.create.topics.enable` both allow it. Usually it exists when the response leaves. If the
-//! creation takes longer or fails, the topic has UNKNOWN_TOPIC_OR_PARTITION, on which every client asks again. If a
-//! leader has probably just died, the response waits a moment for the next one.
+//! if the request and `auto.create.topics.enable` both allow it, usually before the response is sent. If the creation
+//! takes longer or fails, the topic gets UNKNOWN_TOPIC_OR_PARTITION, which every client retries. If a leader has
+//! probably just died, the response is delayed briefly so that it can name the new leader.
 //! *Versions*: 0 to 13. From 10 on topics may be named by id; 13 may answer with a top-level error.
 
 use std::rc::Rc;
@@ -52,8 +52,8 @@ pub(crate) async fn run(broker: &Rc<Broker>, head: Head, request: MetadataReques
     respond(&image, topics).with_cluster_authorized_operations(on_cluster)
 }
 
-/// Have other brokers probably replaced this one as leader, without its knowledge? Its response would then keep clients
-/// here. If they get no response, they ask another broker.
+/// Whether this broker has probably lost its leaderships without learning of it. Its outdated Metadata response would
+/// then keep clients here, whereas clients that get no response ask another broker.
 pub(super) fn is_stale(broker: &Broker) -> bool {
     let has_others = broker.image().brokers().len() > 1;
     has_others && broker.sends_away_until().is_some_and(|until| broker.rt.now() < until)
@@ -82,7 +82,7 @@ fn respond(image: &Image, topics: Vec<MetadataResponseTopic>) -> MetadataRespons
         .with_topics(topics)
 }
 
-/// The topic that a request means, by name or by id.
+/// Looks up a requested topic by name or by id.
 fn named<'a>(image: &'a Image, wanted: &MetadataRequestTopic) -> Option<&'a Arc<Topic>> {
     match &wanted.name {
         Some(name) if wanted.topic_id.is_nil() => image.topic_by_name(name.as_str()),
@@ -111,8 +111,8 @@ fn find(image: &Image, head: Head, wanted: MetadataRequestTopic, refused: &[Stri
         .with_name(name.or_else(|| (head.version < 12).then(TopicName::default)))
 }
 
-/// Why no topic of this name is found. Clients give up on an invalid name, but ask again for a topic that may still be
-/// created.
+/// Chooses the error for a topic name that was not found. Clients give up on an invalid name, but retry for a topic
+/// that may still be created.
 pub(super) fn unknown_topic(name: &str) -> ResponseError {
     match topic_name_fault(name) {
         Some(_) => ResponseError::InvalidTopicException,

@@ -1,7 +1,7 @@
 //! OffsetCommit (API 8).
 //!
-//! *Behaviour*: the response leaves once the offsets are replicated. A partition that does not exist gets a separate
-//! error code, whatever the result for the group.
+//! *Behaviour*: the response is sent once the offsets are replicated. A partition that does not exist gets its own
+//! error code, regardless of the result for the group.
 //! *Versions*: 2 to 9. The codec does not have version 10, which names topics by id.
 
 use std::rc::Rc;
@@ -42,7 +42,7 @@ pub(crate) async fn run(broker: &Rc<Broker>, head: Head, mut request: OffsetComm
     OffsetCommitResponse::default().with_topics(topics)
 }
 
-/// The code of each partition, in order.
+/// Commits the offsets and returns the error code of each partition, in request order.
 async fn commit(broker: &Rc<Broker>, version: i16, request: OffsetCommitRequest) -> Vec<Code> {
     let count = request.topics.iter().map(|topic| topic.partitions.len()).sum();
     if count == 0 {

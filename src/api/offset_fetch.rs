@@ -1,6 +1,6 @@
 //! OffsetFetch (API 9).
 //!
-//! *Behaviour*: a partition without a committed offset has -1 and no error.
+//! *Behaviour*: a partition without a committed offset is reported with offset -1 and no error.
 //! *Versions*: 1 to 9. From 8 on a request has several groups. The codec does not have version 10, which names topics
 //! by id.
 
@@ -84,7 +84,7 @@ fn old_partition(head: Head, found: &FetchedOffset) -> OffsetFetchResponsePartit
         .with_metadata(Some(text(&found.metadata)))
 }
 
-/// In version 1 only partitions have error codes.
+/// Sets the error on every requested partition, because version 1 has no top-level error code.
 fn refused(topics: Wanted, error: groups::Error) -> Vec<OffsetFetchResponseTopic> {
     let refuse = |partition| {
         OffsetFetchResponsePartition::default()

@@ -37,7 +37,7 @@ use crate::partition::Acks;
 /// First version whose responses name the leader if it is another broker.
 const LEADER_HINTS_SINCE: i16 = 10;
 
-/// A produce request whose batches are with their shards and whose acknowledgements are awaited.
+/// A produce request that has handed its batches to their shards and is waiting for the acknowledgements.
 pub struct Pending {
     broker: Rc<Broker>,
     head: Head,
@@ -179,7 +179,7 @@ fn locate<'a>(
     Ok((topic, PartitionId { topic_id: topic.id, partition: index }))
 }
 
-/// Checks the batch of a partition. Compresses it again if its topic has another codec.
+/// Validates a partition's batch, and recompresses it if the topic is configured with a different codec.
 async fn check(
     broker: &Broker,
     topic: &Topic,
@@ -230,9 +230,9 @@ impl Pending {
 }
 
 impl Pending {
-    /// Must the connection be closed after the response? Yes if replicas are missing and no controller is known,
-    /// because another broker may have become the leader. After an error code alone, clients would retry here; after a
-    /// closed connection they ask another broker for the leader.
+    /// Whether to close the connection after the response. True if a batch failed for lack of replicas and no
+    /// controller is known, because another broker may then have become the leader. An error code alone would make
+    /// clients retry here; closing the connection makes them ask another broker for the leader.
     fn sends_away(&self) -> bool {
         let mut responses = self.response.responses.iter().flat_map(|topic| &topic.partition_responses);
         let lacks_replicas = responses.any(|response| {

@@ -1,4 +1,4 @@
-//! Checks the lengths in every served request before it is decoded: none may claim more than the request's bytes.
+//! Checks, before a request is decoded, that none of its length fields exceeds the size of the request.
 //!
 //! *Which core*: the connection's shard.
 //! *Invariants*: after [`check`], no array in the request has more elements than there are bytes left for them, and
@@ -29,7 +29,7 @@ enum Form {
     /// An array of strings.
     TextArray,
     Struct(&'static [Field]),
-    /// A struct that may be null; the byte before it says so.
+    /// A nullable struct, preceded by a byte that says whether it is present.
     MaybeStruct(&'static [Field]),
     /// A tagged field with this number. It is encoded after the struct's other fields (KIP-482).
     Tagged(u64, &'static Form),
@@ -99,8 +99,8 @@ impl Walk<'_> {
         Ok(value)
     }
 
-    /// Reads a length: a varint that is one too high in flexible versions, else an integer of `width` bytes. Null
-    /// counts as 0.
+    /// Reads a length. Flexible versions encode it as a varint of the length plus one, other versions as an integer of
+    /// `width` bytes. Null counts as 0.
     fn length(&mut self, width: usize) -> Result<u64, ShapeError> {
         if self.flexible {
             return Ok(self.varint()?.saturating_sub(1));
@@ -167,7 +167,7 @@ impl Walk<'_> {
             }
             Form::TextArray => (0..self.count()?).try_for_each(|_| self.sized(2)),
             Form::Struct(fields) => self.fields(fields),
-            // Any other value than 1 means null here. The decoder refuses values other than 1 and -1.
+            // Any value other than 1 is treated as null here. The decoder refuses values other than 1 and -1.
             Form::MaybeStruct(fields) if self.byte()? == 1 => self.fields(fields),
             Form::MaybeStruct(_) => Ok(()),
             Form::Tagged(..) => Ok(()),

@@ -33,7 +33,7 @@ const NOT_CONTROLLER: Code = 41;
 const INVALID_REQUEST: Code = 42;
 const FENCED_LEADER_EPOCH: Code = 74;
 
-/// Longest delay that a response may have, with some time for the simulated machine.
+/// Maximum acceptable response delay, including a margin for the simulated machine.
 const SHORT: Duration = Duration::from_millis(110);
 const LONG: Duration = Duration::from_secs(3600);
 
@@ -42,7 +42,7 @@ fn text(text: &str) -> StrBytes {
 }
 
 impl Rig {
-    /// The codes of the topics that a client asks for, and how long the response takes.
+    /// Sends a Metadata request. Returns each topic's error code and the response time.
     fn metadata(&self, names: &[&str], may_create: bool) -> (Vec<Code>, Duration) {
         let wanted = |name: &&str| MetadataRequestTopic::default().with_name(Some(TopicName(text(name))));
         let request = MetadataRequest::default()
@@ -53,7 +53,7 @@ impl Rig {
         (response.topics.iter().map(|topic| topic.error_code).collect(), took)
     }
 
-    /// The code or the id that a new producer gets, and how long the response takes.
+    /// Sends an InitProducerId request. Returns the producer id or the error code, and the response time.
     fn init_producer_id(&self) -> (Result<i64, Code>, Duration) {
         let (broker, request) = (self.broker.clone(), InitProducerIdRequest::default().with_transactional_id(None));
         let (response, took) = self.time(async move { init_producer_id::run(&broker, request).await });
@@ -68,7 +68,8 @@ fn a_metadata_request_creates_a_missing_topic_before_it_is_answered() {
     assert_eq!(rig.controller.asked.get(), 1);
 }
 
-/// librdkafka drops messages on any other code, and acknowledgements wait behind the response.
+/// Any other error code makes librdkafka drop messages, and a delay would hold up the produce responses queued behind
+/// this response.
 #[test]
 fn a_failed_auto_creation_returns_unknown_topic_without_delay() {
     let errors = [SubmitError::NotController { controller: None }, SubmitError::Busy, SubmitError::Unknown];
@@ -179,7 +180,7 @@ fn a_duplicate_config_resource_fails_without_affecting_other_resources() {
     assert_eq!(codes, [INVALID_REQUEST, INVALID_REQUEST, INVALID_CONFIG, NONE]);
 }
 
-/// The client continues at once. Without the epoch it would ask for metadata first.
+/// The hint lets the client continue immediately. Without the leader epoch it would have to refresh its metadata first.
 #[test]
 fn a_fetch_with_an_old_leader_epoch_gets_the_current_leader_and_epoch() {
     const VERSION: i16 = 16;

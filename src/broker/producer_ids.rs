@@ -15,12 +15,12 @@ use crate::local::Pulse;
 use crate::metadata::request::{Reply, Request};
 use crate::model::ProducerId;
 
-/// When fewer ids are left, the next block is fetched: a tenth of a block, as in Kafka.
+/// The next block is fetched when fewer than this many ids are left. This is a tenth of a block, as in Kafka.
 const LEFT_MIN: i64 = 100;
 
-/// How long a request for a block may take. After that, another controller may have been elected, and the next request
-/// goes to that one. A block that was allocated but did not arrive is lost, which does no harm. If no id is left,
-/// clients wait for the same time. That delays nothing else: a new producer has no other request on its connection.
+/// Timeout for requesting a block. By then a new controller may have been elected, which gets the next request. A block
+/// that was allocated but never arrived is lost, which is harmless. If no ids are left, clients wait up to this long
+/// too. This delays nothing else, because a new producer has no other request on its connection.
 const BLOCK_WAIT: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
@@ -28,7 +28,7 @@ pub struct ProducerIds {
     current: RefCell<Range<i64>>,
     reserve: RefCell<Range<i64>>,
     is_fetching: Cell<bool>,
-    /// Beats when a request for a block has ended, whether it brought a block or not.
+    /// Signalled when a request for a block finishes, successfully or not.
     fetched: Pulse,
 }
 

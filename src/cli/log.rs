@@ -17,10 +17,10 @@ use std::time::Duration;
 use tracing_subscriber::EnvFilter;
 
 const LINES_MAX: usize = 8192;
-/// How long a process waits at its end until the last lines are written.
+/// How long an exiting process waits for the last lines to be written.
 const END_TIME_MAX: Duration = Duration::from_secs(1);
-/// If the queue is full at the end, the end message is retried this many times, with the pause below: one second in
-/// all.
+/// Maximum number of attempts to queue `Message::End` at exit while the queue is full. With the pause below, they take
+/// one second in total.
 const END_TRIES_MAX: u32 = 100;
 const END_TRY_PAUSE: Duration = Duration::from_millis(10);
 

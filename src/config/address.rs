@@ -43,7 +43,7 @@ impl Advertised {
         name == "localhost" || name.ends_with(".localhost") || self.ip().is_some_and(|ip| ip.is_loopback())
     }
 
-    /// The host, and the port that clients are told if the broker listens on `port`.
+    /// Returns this address, using the listener's `port` if no port was configured.
     pub(crate) fn with_default_port(&self, port: u16) -> Advertised {
         Advertised { host: self.host.clone(), port: Some(self.port.unwrap_or(port)) }
     }
@@ -65,7 +65,7 @@ impl Advertised {
     }
 }
 
-/// As in settings: an IPv6 address before a port is in brackets.
+/// Uses the same format as the settings: an IPv6 address is put in brackets if a port follows.
 impl fmt::Display for Advertised {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.port {

@@ -182,7 +182,8 @@ impl BrokerConfig {
         derived
     }
 
-    /// `log.retention.ms`, else minutes, else hours, in ms; -1: no limit.
+    /// The retention time in ms, from the first of `log.retention.ms`, `.minutes` and `.hours` that is set; -1: no
+    /// limit.
     pub(crate) fn retention_ms(&self) -> i64 {
         let in_ms = |count: i32, unit_ms: i64| if count < 0 { -1 } else { i64::from(count) * unit_ms };
         self.log_retention_ms
@@ -204,7 +205,7 @@ impl BrokerConfig {
         }
     }
 
-    /// `log.roll.ms`, else hours, in ms.
+    /// The segment roll time in ms, from `log.roll.ms` if it is set, otherwise from `log.roll.hours`.
     pub(crate) fn roll_ms(&self) -> i64 {
         self.log_roll_ms.unwrap_or(i64::from(self.log_roll_hours) * 3_600_000)
     }
@@ -228,11 +229,11 @@ fn check_rack(text: &str) -> Result<(), String> {
 pub(crate) enum Known {
     /// A setting that has an effect here, with its parsed value.
     Acts(Value),
-    /// A setting that is fixed here, and was given with that value: there is nothing to do.
+    /// The setting has only one allowed value and the operator gave that value, so there is nothing to do.
     Fixed,
 }
 
-/// A setting of Kafka's that has only one allowed value here.
+/// A Kafka setting that has only one allowed value here.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Fixed {
     pub name: &'static str,
@@ -252,7 +253,7 @@ pub(crate) const FIXED: &[Fixed] = &[
     },
 ];
 
-/// Every setting of Kafka's that has no effect here, with the reason why it is refused.
+/// Every Kafka setting that has no effect here, with the reason why it is refused.
 pub(crate) fn refused() -> impl Iterator<Item = (&'static str, &'static str)> {
     refused::GROUPS.iter().flat_map(|(why, names)| names.iter().map(|name| (*name, *why)))
 }
@@ -290,13 +291,13 @@ pub(crate) fn check(name: &str, text: &str) -> Result<Known, String> {
     }
 }
 
-/// Why a setting of Kafka's is refused; `None` if it is not refused.
+/// Why a Kafka setting is refused; `None` if it is not refused.
 fn refusal(name: &str) -> Option<String> {
     let (_, why) = refused().find(|(refused, _)| *refused == name)?;
     Some(format!("{name} is a setting of Kafka's that does nothing here: {why}"))
 }
 
-/// The error for an unknown setting, with the most similar of the `candidates`.
+/// Builds the error message for an unknown setting, suggesting the closest match among `candidates`.
 pub(super) fn unknown(name: &str, candidates: impl Iterator<Item = &'static str>) -> String {
     let hint = suggest::nearest(name, candidates).map_or_else(String::new, |nearest| suggestion(nearest, nearest));
     format!("there is no setting {name}{hint}")

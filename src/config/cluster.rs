@@ -1,8 +1,7 @@
-//! The settings of a cluster: the other brokers, and the address of the listener for them.
+//! Cluster settings: the other brokers, and the address of the peer listener.
 //!
 //! *Which core*: the main thread makes them; any core reads them.
-//! *Invariants*: a broker is not its own peer; no peer is listed twice; a standalone broker has no settings of a
-//! cluster.
+//! *Invariants*: a broker is not its own peer; no peer is listed twice; a standalone broker has no cluster settings.
 
 use std::net::SocketAddr;
 
@@ -26,7 +25,7 @@ pub struct ClusterConfig {
     pub raft_bind: SocketAddr,
     /// The other voters of the metadata group, by id.
     pub peers: Vec<Peer>,
-    /// Create the cluster together with the peers, if there is none?
+    /// Whether to bootstrap a cluster with the peers if none exists yet.
     pub bootstrap: bool,
     /// Object storage for snapshots of the metadata.
     pub metadata_archive: Option<Url>,

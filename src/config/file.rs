@@ -3,7 +3,7 @@
 //!
 //! *Which core*: the main thread, once. *Invariants*: every value keeps its line number.
 //! *Not here*: which keys are allowed.
-//! *Why flattened*: Kafka's names have dots, which make tables in TOML. Users should not have to know that.
+//! *Why flattened*: Kafka's names contain dots, which TOML reads as nested tables. Users should not have to know that.
 
 use std::path::Path;
 
@@ -51,7 +51,7 @@ impl Reader<'_> {
     }
 }
 
-/// A value, written as it would be for a flag.
+/// Converts a TOML value to the text that would be given on the command line.
 fn text_of(value: &Spanned<DeValue<'_>>) -> Result<String, String> {
     match value.get_ref() {
         DeValue::String(text) => Ok(text.to_string()),

@@ -7,7 +7,7 @@
 use super::{Line, Origin, Setting, broker::BrokerConfig, process::ProcessSettings};
 use crate::config::value::Kind;
 
-/// Width of name and value, in characters. After longer ones, the comment starts further right.
+/// Width to which `name = value` is padded, in characters. A longer entry pushes its comment to the right.
 const COLUMN: usize = 60;
 
 pub(super) fn print(lines: &[Line]) -> String {

@@ -17,7 +17,8 @@ use crate::model::BrokerId;
 
 /// The default admin port is the Kafka port plus this.
 const ADMIN_PORT_DISTANCE: u16 = 4000;
-/// Fewest processors for which executors are pinned by default: with fewer, other threads would have no processor left.
+/// Minimum number of processors for executors to be pinned by default. With fewer, no processor would be left for other
+/// threads.
 const PIN_PROCESSORS_MIN: usize = 4;
 const PORT: Kind = Kind::Int(between(0, u16::MAX as i64));
 const SHARDS_MAX: i64 = 1024;
@@ -78,7 +79,8 @@ settings! {
 pub struct Machine {
     /// The processors that this process may run on, ascending.
     pub cpus: Vec<usize>,
-    /// Number of processors whose time the process may use. It is below the length of `cpus` if there is a CPU quota.
+    /// Number of processors that the process can keep busy. A CPU quota can make this smaller than the length of
+    /// `cpus`.
     pub processors: usize,
 }
 
@@ -114,7 +116,7 @@ pub struct ProcessConfig {
     pub partition_metrics: bool,
 }
 
-/// A setting that was derived, and from what.
+/// A setting whose value was derived from other settings or from the machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Derived {
     pub name: &'static str,
@@ -131,7 +133,7 @@ pub struct Conflict {
     pub why: String,
 }
 
-/// Computes the settings that were not given, and checks that all fit together.
+/// Computes the settings that were not given, and checks that all settings are consistent.
 pub(crate) fn resolve(
     given: &ProcessSettings,
     mode: Mode,

@@ -1,4 +1,4 @@
-//! Writes the reference of flags, variables, settings and topic configs as Markdown, from the tables that the code
+//! Generates the Markdown reference for flags, variables, settings and topic configs from the tables that the code
 //! uses.
 //!
 //! *Which core*: the main thread. *Invariants*: everything that a table contains is taken from it, not repeated here.

@@ -1,5 +1,4 @@
-//! The settings of a running broker: those from its start, overridden by those that clients have changed since
-//! (KIP-226).
+//! The settings of a running broker: its startup settings, overridden by dynamic changes from clients (KIP-226).
 //!
 //! *Which core*: any. *Invariants*: clients can change only settings that every shard applies without a restart. A
 //! stored value that is not valid, for instance from another version, is ignored.
@@ -10,7 +9,7 @@ use super::broker::{self, BrokerConfig, Known};
 use super::topic::Overrides;
 use super::topic::describe::{Source, Synonym};
 
-/// The settings that clients may change: only logs and the checks of batches use them.
+/// The settings that clients may change. They are used only by logs and by batch validation.
 const CHANGEABLE: [&str; 20] = [
     "compression.gzip.level",
     "compression.type",
@@ -79,7 +78,7 @@ impl Running<'_> {
         config
     }
 
-    /// The values that clients have set, the one in force first.
+    /// The values that clients have set, highest precedence first.
     fn changes(&self, name: &str) -> impl Iterator<Item = (Source, String)> {
         let layers = [(Source::DynamicBroker, self.of_broker), (Source::DynamicDefaultBroker, self.of_all)];
         layers.into_iter().filter_map(move |(source, layer)| {
@@ -88,7 +87,7 @@ impl Running<'_> {
         })
     }
 
-    /// All values of a setting, the one in force first: changed by clients, configured, default.
+    /// All values of a setting, highest precedence first: set by clients, configured at startup, default.
     pub(super) fn values(&self, name: &'static str) -> Vec<Synonym> {
         let Some(setting) = broker::setting(name) else { return Vec::new() };
         let configured = self.started_with.configured(name).map(|value| (Source::StaticBroker, value.to_owned()));

@@ -31,7 +31,7 @@ pub(crate) fn variable_of(name: &str) -> String {
     format!("CHRONIK_{}", name.replace(['.', '-'], "_").to_uppercase())
 }
 
-/// The type of a field in a struct of settings. Kinds are bounded so that every value fits its field.
+/// The type of a field in a settings struct. The range of each setting's `Kind` ensures that its values fit this type.
 pub(crate) trait Field: Sized {
     /// Converts a setting's value; `None`: not set.
     fn of(value: Option<Value>) -> Self;

@@ -15,19 +15,19 @@ pub(crate) fn nearest<'a>(word: &str, candidates: impl IntoIterator<Item = &'a s
         .map(|(_, candidate)| candidate)
 }
 
-/// `; did you mean X?`, or an empty text.
+/// Returns `; did you mean X?`, or an empty string if no candidate is similar enough.
 pub(crate) fn hint<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str>) -> String {
     nearest(word, candidates).map_or_else(String::new, |name| format!("; did you mean {name}?"))
 }
 
-/// Ignores case and the kind of separator.
+/// Normalises a name so that comparisons ignore case and the choice of separator.
 fn normal(word: &str) -> Vec<char> {
     word.chars().map(|c| if c == '_' || c == '-' { '.' } else { c.to_ascii_lowercase() }).collect()
 }
 
 /// Number of edits between two words: insertions, deletions, replacements, and swaps of neighbours.
 fn distance(from: &[char], to: &[char]) -> usize {
-    // The usual table of prefixes needs only three rows: swaps look two rows back.
+    // Only three rows of the usual edit-distance matrix are kept, because a swap looks back two rows.
     let mut before: Vec<usize> = vec![0; to.len() + 1];
     let mut above: Vec<usize> = (0..=to.len()).collect();
     for i in 1..=from.len() {

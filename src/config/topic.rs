@@ -40,7 +40,7 @@ pub(crate) enum Status {
     Stored,
     /// Only these values are accepted; the text says why.
     Only(&'static [&'static str], &'static str),
-    /// It has an effect, but is not described: for tests.
+    /// It has an effect, but is hidden from DescribeConfigs. Used for tests.
     Internal,
 }
 
@@ -145,7 +145,7 @@ pub(crate) fn setting(name: &str) -> Option<&'static TopicSetting> {
     TABLE.iter().find(|setting| setting.name == name)
 }
 
-/// The default of a config that is a list, for clients that add to it or remove from it; `None` for other configs.
+/// The default of a list-valued config, needed when a client adds or removes elements; `None` for other configs.
 pub(crate) fn list_default(name: &str) -> Option<&'static str> {
     setting(name).filter(|setting| setting.kind.config_type() == ConfigType::List)?.default
 }
@@ -166,7 +166,7 @@ pub(crate) fn validate(name: &str, value: &str) -> Result<(), String> {
     }
 }
 
-/// Checks each of a topic's configs, and whether they fit together. The error is a sentence for the client.
+/// Checks a topic's configs individually and for consistency. The error is a sentence for the client.
 pub(crate) fn validate_all(overrides: &Overrides) -> Result<(), String> {
     for (name, value) in overrides {
         validate(name, value)?;
@@ -183,23 +183,23 @@ pub(crate) fn validate_all(overrides: &Overrides) -> Result<(), String> {
 /// A topic's effective configs. Fields have the names of their configs, with `_` for `.`.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct TopicConfig {
-    /// When a log is compacted; `None`: never.
+    /// The compaction settings; `None` if the topic is not compacted.
     pub compaction: Option<CompactionConfig>,
     /// The codec of stored batches, with its level; `None`: the producer's.
     pub compression_type: Option<Codec>,
-    /// Bytes of a log between two entries of its index.
+    /// Number of log bytes between two index entries.
     pub index_interval_bytes: usize,
     /// Largest record batch, bytes.
     pub max_message_bytes: usize,
-    /// How far a timestamp may lie after the broker's clock, ms.
+    /// How far a timestamp may be ahead of the broker's clock, in ms.
     pub message_timestamp_after_max_ms: i64,
-    /// How far a timestamp may lie before the broker's clock, ms.
+    /// How far a timestamp may be behind the broker's clock, in ms.
     pub message_timestamp_before_max_ms: i64,
-    /// Do records get the time of their append? (`message.timestamp.type`)
+    /// Whether records are stamped with the append time (`message.timestamp.type`).
     pub is_log_append_time: bool,
     /// How long the state of an idle producer is kept, ms. This is a broker setting: Kafka has none for topics.
     pub producer_id_expiration_ms: i64,
-    /// In-sync replicas that acks=-1 needs. The number of replicas may limit it further.
+    /// Minimum number of in-sync replicas for a write with acks=-1. A topic with fewer replicas needs all of them.
     pub min_insync_replicas: usize,
     /// Size of a partition beyond which its oldest segments are deleted, bytes; `None`: no limit.
     pub retention_bytes: Option<u64>,
@@ -211,8 +211,8 @@ pub(crate) struct TopicConfig {
     pub segment_ms: i64,
 }
 
-/// A topic's configs, with the broker's defaults for the others. An invalid override, for instance from another
-/// version, is ignored.
+/// Computes a topic's effective configs by applying its overrides to the broker's defaults. An invalid override, for
+/// instance from another version, is ignored.
 pub(crate) fn effective(overrides: &Overrides, broker: &BrokerConfig) -> TopicConfig {
     let given = |name| match given(name, overrides) {
         Some(Value::Int(number)) => Some(number),
@@ -299,7 +299,7 @@ fn given(name: &str, overrides: &Overrides) -> Option<Value> {
     validate(name, text).and_then(|()| setting(name).map_or(Err(String::new()), |s| s.kind.parse(name, text))).ok()
 }
 
-/// The override of a number, or Kafka's default.
+/// Returns the value of a numeric config: the topic's override, or else Kafka's default.
 fn number(name: &str, overrides: &Overrides) -> i64 {
     let default = || setting(name).and_then(|setting| setting.default?.parse().ok());
     match given(name, overrides) {

@@ -1,6 +1,6 @@
 //! The values that a setting accepts: Kafka's types and validators, with Kafka's error messages.
 //!
-//! *Which core*: any. *Invariants*: a [`Value`] has passed its [`Kind`].
+//! *Which core*: any. *Invariants*: a [`Value`] has been validated against its [`Kind`].
 //! *Not here*: the settings, and where their values come from.
 //! *Why Kafka's messages*: tools show them, and people search for them.
 
@@ -9,7 +9,7 @@ use std::fmt;
 /// A setting's type and the values that it takes.
 #[derive(Clone, Copy, Debug)]
 pub enum Kind {
-    /// `true` or `false`, in any case.
+    /// `true` or `false`, case-insensitive.
     Bool,
     /// A 32-bit number.
     Int(Range<i64>),
@@ -19,7 +19,7 @@ pub enum Kind {
     IntOrMinusOne(Range<i64>),
     /// -1, or a 64-bit number within the range.
     LongOrMinusOne(Range<i64>),
-    /// A number with a fraction.
+    /// A floating-point number.
     Double(Range<f64>),
     OneOf(&'static [&'static str]),
     /// A list of these words, separated by commas; may be empty.
@@ -52,7 +52,7 @@ pub(crate) const ANY: Range<i64> = at_least(i64::MIN);
 pub enum Value {
     /// A value of [`Kind::Bool`].
     Bool(bool),
-    /// A value of any kind that stands for whole numbers.
+    /// A value of any of the integer kinds.
     Int(i64),
     /// A value of [`Kind::Double`].
     Double(f64),
@@ -177,13 +177,13 @@ impl<T: fmt::Display> fmt::Display for Range<T> {
     }
 }
 
-/// As in a configuration file; [`Kind::parse`] reads it back.
+/// Formats the value as in a configuration file; [`Kind::parse`] reads it back.
 impl fmt::Display for Value {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Value::Bool(value) => write!(f, "{value}"),
             Value::Int(value) => write!(f, "{value}"),
-            // Always with a fraction, as in Java.
+            // Always prints a decimal point, as Java does.
             Value::Double(value) => write!(f, "{value:?}"),
             Value::Text(value) => f.write_str(value),
             Value::List(words) => f.write_str(&words.join(",")),

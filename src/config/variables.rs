@@ -14,7 +14,7 @@ use super::{CONFIG_VARIABLE, ConfigError, Given, Origin, VARIABLE_PREFIX, broker
 
 const PROTOCOLS: [&str; 3] = ["tcp", "udp", "sctp"];
 
-/// Returns the settings that variables give, and an error for each unknown variable with our prefix.
+/// Returns the settings found in the variables, and an error for each unknown variable with our prefix.
 pub(super) fn read(variables: &[(String, String)]) -> (Vec<Given>, Vec<ConfigError>) {
     // Our own names come last and win: CHRONIK_NODE_ID means `node-id`, not Kafka's `node.id`.
     let own = ProcessSettings::TABLE.iter().map(|setting| setting.name);
@@ -71,7 +71,7 @@ fn is_of_a_service(variable: &str, text: &str) -> bool {
     PROTOCOLS.contains(&text) && names_a_port(variable, "_PROTO")
 }
 
-/// Does the name end like `_PORT_9092_TCP`, followed by `end`?
+/// Whether the name ends with a pattern like `_PORT_9092_TCP` followed by the suffix `end`.
 fn names_a_port(variable: &str, end: &str) -> bool {
     let mut words = variable.strip_suffix(end).unwrap_or_default().rsplit('_');
     let is_protocol = |word: &str| PROTOCOLS.iter().any(|protocol| protocol.to_uppercase() == word);

@@ -1,4 +1,4 @@
-//! Reading a request's body: memory is granted before it is used, and slow clients delay no others.
+//! Reads a request's body. Memory is granted before it is used, and slow clients do not delay other clients.
 //!
 //! *Invariants*: at most [`limits::REQUEST_BYTES_READ_AHEAD_MAX`] bytes of a request are read before its memory is
 //! granted; granted memory is held until the request is answered. Produce requests and other requests have separate
@@ -17,7 +17,7 @@ use crate::limits::{self, ShardMemory};
 use crate::local::{Budget, Permit};
 use crate::rt::Rt;
 
-/// The memory for requests of one shard's connections.
+/// The request memory budgets shared by all connections of a shard.
 pub(super) struct RequestMemory {
     produces: Budget,
     control: Budget,
@@ -41,7 +41,7 @@ impl RequestMemory {
         }
     }
 
-    /// Bytes that requests hold now, and the most that they may hold.
+    /// Returns the memory currently used by requests and its limit, in bytes.
     pub(super) fn used_and_total(&self) -> (usize, usize) {
         let budgets = [&self.produces, &self.control, &self.small, &self.arriving, &self.arriving_slowly];
         (budgets.iter().map(|budget| budget.used()).sum(), budgets.iter().map(|budget| budget.total()).sum())
@@ -53,7 +53,7 @@ impl RequestMemory {
         if is_produce { self.produce_request_max } else { self.control_request_max }
     }
 
-    /// Reads the body whose length is already known. Returns it with the memory that it holds.
+    /// Reads a body whose length is already known. Returns the body and its memory permit.
     pub(super) async fn read(
         &self,
         rt: &Rt,
@@ -90,8 +90,8 @@ impl RequestMemory {
         Ok((frames.body(bytes).await?, permit))
     }
 
-    /// Waits until a large produce request has arrived. Returns its part of the budget for arriving requests, which the
-    /// caller releases.
+    /// Waits until a large produce request has been fully received. Returns its permit from one of the budgets for
+    /// arriving requests; the caller releases the permit.
     async fn arrive(
         &self,
         rt: &Rt,

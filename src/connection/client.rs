@@ -22,9 +22,9 @@ impl Client {
         self.address.ip()
     }
 
-    /// Takes the client id from the first request. `request` comes without its length prefix. Every header that is
-    /// served starts with API key, version and correlation id (8 bytes). The client id follows: its length, -1 for
-    /// none, and its text.
+    /// Takes the client id from the first request. `request` excludes the length prefix. Every supported header starts
+    /// with the API key, version and correlation id (8 bytes), followed by the length of the client id (-1 for none)
+    /// and its text.
     pub(super) fn on_request(&self, request: &[u8]) {
         self.id.get_or_init(|| client_id(request).unwrap_or_default());
     }

@@ -1,4 +1,4 @@
-//! Reads requests: a frame's length, memory for its body, the body. Then dispatches them.
+//! Reads requests. For each one, it reads the frame length, reserves memory, reads the body and dispatches it.
 
 use std::rc::Rc;
 
@@ -53,8 +53,8 @@ async fn read_one(
     if !connection.responses.has_room().await {
         return Ok(false);
     }
-    // If no byte of the next request has been read yet, waits for earlier responses or the end of the flush cycle.
-    // Reading earlier would not answer the request earlier, because responses leave in order.
+    // If none of the next request is buffered yet, wait until earlier responses are written or the flush cycle ends.
+    // Reading sooner would not get the request answered sooner, because responses are sent in order.
     if frames.would_wait_for(1) {
         or(connection.responses.all_written(), broker.shard.cycle_ended()).await;
     }

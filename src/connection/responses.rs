@@ -76,7 +76,7 @@ impl Responses {
         }
     }
 
-    /// Waits until the responses to all dispatched requests are written. For the reader.
+    /// Waits until the responses to all dispatched requests are written. Called by the reader.
     pub(super) async fn all_written(&self) {
         while self.unwritten.get() > 0 {
             self.all_written.notified().await;

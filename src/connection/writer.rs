@@ -1,4 +1,4 @@
-//! Writes responses in request order. Responses that are ready behind the first one leave in the same write.
+//! Writes responses in request order. Consecutive responses that are ready are combined into one write.
 
 use std::io;
 
@@ -40,7 +40,7 @@ pub(super) async fn run(broker: &Broker, connection: &Connection, write: &mut Wr
 
 /// What the writer does after a write.
 enum Next {
-    /// Continues, with the response that was taken from the queue before it was ready, if there is one.
+    /// Continues. Holds the next response if it was already taken from the queue but was not ready yet.
     Go(Option<InFlight>),
     /// Closes the connection, because the next request cannot be answered.
     Close(Close),
@@ -48,7 +48,7 @@ enum Next {
     Leave,
 }
 
-/// Responses that leave in one write.
+/// Responses that are sent in one write.
 #[derive(Default)]
 struct Batch {
     frames: Vec<Bytes>,
@@ -58,13 +58,13 @@ struct Batch {
 }
 
 impl Batch {
-    /// Waits for the first response, and takes it together with all that are ready behind it.
+    /// Waits for the first response, then adds it and the ready responses that follow it to the batch.
     async fn collect(&mut self, connection: &Connection, mut in_flight: InFlight) -> Next {
         let mut outcome = (&mut in_flight.pending).await;
         loop {
             let Answer { frame, held, ends } = match outcome {
                 Ok(answer) => answer,
-                // The responses before it are still written.
+                // The responses collected so far are still written.
                 Err(close) => return Next::Close(close),
             };
             self.bytes += frame.iter().map(Bytes::len).sum::<usize>();
@@ -85,8 +85,8 @@ impl Batch {
         }
     }
 
-    /// Writes the responses, and releases their memory. Sending megabytes takes milliseconds, so producers get their
-    /// turn in between.
+    /// Writes the responses and releases their memory. Sending megabytes takes milliseconds, so if the shard has
+    /// producers, a large write is split into pieces and yields between them.
     async fn write(&mut self, broker: &Broker, connection: &Connection, write: &mut WriteHalf) -> io::Result<()> {
         let is_gentle = self.bytes > limits::RESPONSE_BYTES_PER_WRITE && broker.shard.has_producers();
         let piece_bytes = if is_gentle { limits::RESPONSE_PIECE_BYTES } else { usize::MAX };
@@ -109,7 +109,7 @@ impl Batch {
         connection.on_progress(&broker.rt);
         self.held.clear();
         self.frames.clear();
-        // A fetch of many partitions has two frames for each.
+        // A fetch response adds two entries per partition, so the vector may have grown large.
         self.frames.shrink_to(RESPONSES_PER_WRITE_MAX);
         Ok(())
     }

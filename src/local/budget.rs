@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use crate::local::{OneshotReceiver, OneshotSender, oneshot};
 
-/// The bytes that tasks may hold at once.
+/// Limits the total number of bytes that tasks may hold at once.
 #[derive(Clone)]
 pub struct Budget(Rc<Inner>);
 
@@ -27,17 +27,17 @@ impl Budget {
         Budget(Rc::new(Inner { total: bytes, left: Cell::new(bytes), waiting: RefCell::default() }))
     }
 
-    /// The bytes that are free.
+    /// Number of bytes available.
     pub fn left(&self) -> usize {
         self.0.left.get()
     }
 
-    /// The bytes that tasks may hold at once.
+    /// Maximum number of bytes that tasks may hold at once.
     pub(crate) fn total(&self) -> usize {
         self.0.total
     }
 
-    /// The bytes that tasks hold.
+    /// Number of bytes currently held by tasks.
     pub fn used(&self) -> usize {
         self.0.total - self.0.left.get()
     }
@@ -52,7 +52,8 @@ impl Budget {
         Some(Permit { bytes, budget: self.0.clone() })
     }
 
-    /// Takes `bytes`, after all tasks that already wait. A request for more than the whole budget takes all of it.
+    /// Takes `bytes`, queueing behind tasks that are already waiting. A request for more than the whole budget takes
+    /// all of it.
     pub(crate) async fn acquire(&self, bytes: usize) -> Permit {
         if let Some(permit) = self.try_acquire(bytes) {
             return permit;
@@ -92,7 +93,7 @@ impl Drop for Turn<'_> {
 }
 
 impl Permit {
-    /// Keeps at most `bytes`, and returns the rest.
+    /// Keeps at most `bytes`, and releases the rest to the budget.
     pub(crate) fn shrink_to(&mut self, bytes: usize) {
         let rest = self.bytes.saturating_sub(bytes);
         self.bytes -= rest;
@@ -199,7 +200,7 @@ mod tests {
     }
 
     proptest::proptest! {
-        /// In whatever order tasks take bytes, wait, stop waiting and return bytes: in the end all are free.
+        /// All bytes are free at the end, regardless of the order in which tasks acquire, wait, cancel and release.
         #[test]
         fn every_acquired_byte_returns_to_the_budget(steps in proptest::collection::vec((0usize..12, 0u8..4), 1..60)) {
             let budget = Budget::new(10);

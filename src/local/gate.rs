@@ -1,4 +1,4 @@
-//! Counts tasks at work, so that a stop can wait for them.
+//! Counts active tasks, so that shutdown can wait for them.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -15,12 +15,12 @@ struct Inner {
     empty: Notify,
 }
 
-/// A task holds this while it does work that a stop must wait for.
+/// A task holds this while it does work that shutdown must wait for.
 #[derive(Debug)]
 pub(crate) struct Pass(Rc<Inner>);
 
 impl Gate {
-    /// Counts the caller as at work until the pass is dropped.
+    /// Counts the caller as active until the pass is dropped.
     pub(crate) fn enter(&self) -> Pass {
         self.0.inside.set(self.0.inside.get() + 1);
         Pass(self.0.clone())

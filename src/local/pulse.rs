@@ -1,11 +1,11 @@
-//! A notification for all tasks that wait at that moment.
+//! A notification that wakes all tasks that are currently waiting.
 
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
 use std::task::{Poll, Waker};
 
-/// Wakes only tasks that already wait. A task that begins to wait after a beat waits for the next one, whereas `Notify`
-/// remembers a notification. Any number of tasks may wait.
+/// A task that starts waiting after a call to `beat` waits for the next call: unlike `Notify`, this does not remember
+/// notifications. Any number of tasks may wait.
 #[derive(Debug, Default)]
 pub(crate) struct Pulse {
     beats: Cell<u64>,

@@ -8,11 +8,11 @@ use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 use super::instrument::{Instrument, Reading, Type};
 use crate::rt::{Monotonic, Rt};
 
-/// Most followers of a partition that have metrics: enough for all in a cluster of up to five brokers.
+/// Maximum number of followers per partition that have metrics. This is enough for a cluster of up to five brokers.
 pub(super) const FOLLOWERS_MAX: usize = 4;
 
 const NOBODY: i64 = -1;
-/// The value for a follower that lacks no records, instead of a time.
+/// Stored instead of a timestamp for a follower that is fully caught up.
 const NEVER: i64 = i64::MAX;
 
 #[derive(Debug)]
@@ -66,7 +66,7 @@ impl Instrument for ByFollower {
     }
 }
 
-/// A point in time for each follower, shown as the ms since then; 0 if there is none.
+/// A timestamp for each follower, reported as the elapsed time in ms, or as 0 if it is not set.
 #[derive(Debug, Default)]
 pub struct MsSinceByFollower(Slots);
 

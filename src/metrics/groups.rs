@@ -1,8 +1,8 @@
 //! Metrics of the consumer groups that this broker coordinates.
 //!
 //! *Which core*: shards publish the groups that they coordinate, the admin thread computes the metrics. *Why the admin
-//! thread computes the lag*: a partition's end is known only to the shard with its replica, and no shard may wait for
-//! another.
+//! thread computes the lag*: only the shard that holds a partition's replica knows its end offset, and no shard may
+//! wait for another.
 
 use super::instrument::Type;
 use super::table::Metric;

@@ -86,10 +86,10 @@ impl Instrument for Gauge {
     }
 }
 
-/// Number of buckets in a histogram: two for each doubling of the bound; the last has no bound.
+/// Number of buckets in a histogram. There are two per power of two, and the last bucket has no upper bound.
 const BUCKETS: usize = 48;
 
-/// Counts values by size. The first bucket's bound is 2 to the power of `FINEST`.
+/// Histogram buckets. The upper bound of the first bucket is 2 to the power of `FINEST`.
 #[derive(Debug)]
 struct Buckets<const FINEST: u32> {
     counts: [AtomicU64; BUCKETS],
@@ -103,7 +103,7 @@ impl<const FINEST: u32> Default for Buckets<FINEST> {
 }
 
 impl<const FINEST: u32> Buckets<FINEST> {
-    /// Counts `value` in the first bucket whose bound is not below it. Adds `amount` to the sum.
+    /// Counts `value` in the first bucket whose upper bound is at least `value`. Adds `amount` to the sum.
     fn observe(&self, value: u64, amount: u64) {
         let count = &self.counts[Self::bucket(value)];
         count.store(count.load(Relaxed).wrapping_add(1), Relaxed);
@@ -121,7 +121,7 @@ impl<const FINEST: u32> Buckets<FINEST> {
         (2 * (doublings - FINEST) as usize + 1 + usize::from(is_upper_half)).min(BUCKETS - 1)
     }
 
-    /// A bucket's bound, inclusive.
+    /// A bucket's inclusive upper bound.
     fn bound(bucket: usize) -> f64 {
         let doubled = (1_u64 << FINEST) << (bucket / 2);
         let factor = if bucket.is_multiple_of(2) { 1.0 } else { 1.5 };
@@ -141,7 +141,7 @@ impl<const FINEST: u32> Buckets<FINEST> {
 /// The values that were read from a histogram.
 #[derive(Clone, Debug, PartialEq)]
 pub struct HistogramReading {
-    /// The buckets' bounds, inclusive; the last bucket has none.
+    /// The buckets' inclusive upper bounds; the last bucket has none.
     pub bounds: Vec<f64>,
     /// Number of values in each bucket.
     pub counts: Vec<u64>,
@@ -154,7 +154,7 @@ pub struct HistogramReading {
 pub struct LatencyMs(Buckets<3>);
 
 impl LatencyMs {
-    /// Counts a time. Only the writing thread may call it.
+    /// Records a duration. Only the writing thread may call it.
     pub(crate) fn observe(&self, time: Duration) {
         let ns = u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
         self.0.observe(ns.div_ceil(1_000), ns);
@@ -173,7 +173,7 @@ impl Instrument for LatencyMs {
 pub struct SizeBytes(Buckets<9>);
 
 impl SizeBytes {
-    /// Counts a size. Only the writing thread may call it.
+    /// Records a size. Only the writing thread may call it.
     pub(crate) fn observe(&self, bytes: u64) {
         self.0.observe(bytes, bytes);
     }
@@ -191,7 +191,7 @@ impl Instrument for SizeBytes {
 pub struct Amount(Buckets<0>);
 
 impl Amount {
-    /// Counts a quantity. Only the writing thread may call it.
+    /// Records a quantity. Only the writing thread may call it.
     pub(crate) fn observe(&self, amount: u64) {
         self.0.observe(amount, amount);
     }
@@ -257,7 +257,7 @@ impl ByError {
 impl Instrument for ByError {
     const TYPE: Type = Type::Counter;
     fn read(&self) -> Reading {
-        // Index 0 would be "no error", which is not counted. It holds -1 instead.
+        // Code 0 ("no error") is never counted, so index 0 is used for code -1.
         let labels = (0..self.0.len()).map(|place| match place {
             0 => "code=\"-1\",error=\"UNKNOWN_SERVER_ERROR\"".to_owned(),
             code => format!("code=\"{code}\",error=\"{}\"", names::ERRORS[code - 1]),
@@ -272,7 +272,7 @@ fn used((_, count): &(String, i64)) -> bool {
     *count != 0
 }
 
-/// Most nodes in a [`ByNode`].
+/// Maximum number of nodes in a [`ByNode`].
 const NODES_MAX: usize = 64;
 
 /// A gauge for each node of the cluster; label `node_id`. Nodes beyond 64 are not shown.

@@ -23,7 +23,7 @@ impl<T> Default for Latest<T> {
 }
 
 impl<T> Latest<T> {
-    /// Puts a value, and drops the one before if it was not taken.
+    /// Stores a value, dropping the previous value if it was not taken.
     pub(crate) fn put(&self, value: T) {
         self.swap(Box::into_raw(Box::new(value)));
     }

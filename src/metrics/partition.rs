@@ -1,7 +1,7 @@
-//! Metrics of one partition. Totals of topics are always shown. A single partition's metrics are shown by its leader,
-//! unless the operator turns them off.
+//! Metrics of one partition. Per-topic totals are always shown. Per-partition metrics are shown by the partition's
+//! leader, unless the operator turns them off.
 //!
-//! *Which core*: written by the partition's shard alone. *Invariants*: a partition's metrics end when it is closed.
+//! *Which core*: written only by the partition's shard. *Invariants*: closing a partition removes its metrics.
 //! *Why the scrape computes the totals*: a topic's partitions are on many shards, and no shard may wait for another.
 
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use super::table::{Metric, metric_set};
 use crate::model::BrokerId;
 use crate::rt::Monotonic;
 
-/// Prefix of the metrics that are shown as totals of a topic.
+/// Name prefix of the metrics that are summed per topic.
 pub(super) const TOPIC: &str = "chronik_topic_";
 
 metric_set! {

@@ -50,7 +50,7 @@ pub enum State {
     Starting,
     /// Serving clients, but not yet in sync in every partition that it follows.
     CatchingUp,
-    /// Serving clients, and has been in sync everywhere since the start: another broker may be restarted now.
+    /// Serving clients, and has caught up on all partitions since startup. Another broker may be restarted now.
     Ready,
     /// Finishing requests in flight.
     Stopping,
@@ -84,7 +84,7 @@ impl Health {
 
     /// Sets the cluster's id. Later calls have no effect.
     pub(crate) fn set_cluster_id(&self, id: impl Into<String>) {
-        // The id is set only once, so this cannot fail.
+        // This fails only if the id is already set, in which case the first value is kept.
         let _ = self.cluster_id.set(id.into());
     }
 }

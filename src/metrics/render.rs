@@ -28,7 +28,7 @@ pub(crate) struct Renderer {
 }
 
 impl Renderer {
-    /// `with_partitions`: also shows the metrics of single partitions.
+    /// If `with_partitions` is set, per-partition metrics are rendered too.
     pub(crate) fn new(metrics: Arc<Metrics>, with_partitions: bool) -> Renderer {
         let partitions = metrics.shards.iter().map(|_| Vec::new()).collect();
         let groups = metrics.shards.iter().map(|_| Vec::new()).collect();
@@ -73,8 +73,8 @@ impl Renderer {
     }
 }
 
-/// Renders one table. `writers` are the readings of each thread that writes such a set. With `by_shard`, each writer's
-/// gauges are shown separately, with its number as a label.
+/// Renders one table. `writers` holds one list of readings for each thread that writes these metrics. With `by_shard`,
+/// each writer's gauges are shown separately, labelled with its shard number.
 fn render_set(page: &mut Page, table: &[Metric], writers: &[Vec<Reading>], by_shard: bool) {
     for (row, metric) in table.iter().enumerate() {
         let readings = writers.iter().map(|readings| &readings[row]);
@@ -109,7 +109,7 @@ fn add(mut one: Reading, other: Reading) -> Reading {
     one
 }
 
-/// A page of metrics. Families are in the order of their first line.
+/// A page of metrics. Metric families appear in the order in which they were first added.
 #[derive(Default)]
 struct Page {
     families: Vec<(&'static str, String)>,

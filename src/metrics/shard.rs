@@ -154,27 +154,28 @@ impl ShardMetrics {
         self.fetch_bytes.add(bytes as u64);
     }
 
-    /// `time`: from the arrival of a produce request until the partitions' shard handled it.
+    /// Records the time from the arrival of a produce request until the partitions' shard handled it.
     pub(crate) fn stage_queue(&self, time: Duration) {
         self.stage_queue.observe(time);
     }
 
-    /// `time`: duration of an append.
+    /// Records the duration of an append.
     pub(crate) fn stage_append(&self, time: Duration) {
         self.stage_append.observe(time);
     }
 
-    /// `time`: from an append until its acknowledgements were complete.
+    /// Records the time from an append until all required replicas acknowledged it.
     pub(crate) fn stage_acks(&self, time: Duration) {
         self.stage_acks.observe(time);
     }
 
-    /// `time`: from the arrival of a produce request at the partitions' shard until its answer.
+    /// Records the time from reading a produce request's last byte until the partitions' shard replied.
     pub(crate) fn stage_total(&self, time: Duration) {
         self.produce.observe(time);
     }
 
-    /// Counts a flush cycle that made `bytes` bytes of `logs` logs durable. `by_barrier`: by one flush for all logs.
+    /// Records a flush cycle that made `bytes` bytes in `logs` logs durable. `by_barrier` is true if a single flush
+    /// covered all logs.
     pub fn cycle(&self, time: Duration, logs: usize, bytes: u64, by_barrier: bool) {
         self.flush_turn.observe(time);
         self.flush_turn_logs.observe(logs as u64);
@@ -204,7 +205,7 @@ impl ShardMetrics {
         self.disk_trouble.set(is_there.into());
     }
 
-    /// Counts data from another broker's leader that this follower refused.
+    /// Counts one occasion on which a follower on this shard refused data from its leader.
     pub(crate) fn replication_error(&self) {
         self.replication_errors.add(1);
     }
@@ -214,7 +215,7 @@ impl ShardMetrics {
         self.replicated_out.add(bytes as u64);
     }
 
-    /// `time`: from an append here until another replica has flushed it.
+    /// Records the time from a local append until another replica has flushed the records.
     pub fn replicated(&self, time: Duration) {
         self.replication_lag.observe(time);
     }
@@ -242,7 +243,7 @@ impl ShardMetrics {
         self.logs_offline.add(1);
     }
 
-    /// Counts a log that was recovered. `cut`: its end was incomplete and was truncated.
+    /// Counts a recovered log. `cut` is true if recovery truncated an incomplete tail.
     pub(crate) fn recovered(&self, scanned_bytes: u64, cut: bool) {
         self.logs_recovered.add(1);
         self.recovery_scanned_bytes.add(scanned_bytes);

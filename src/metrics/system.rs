@@ -36,7 +36,7 @@ pub(crate) fn read() -> Vec<Option<f64>> {
         stat.as_ref().map(|stat| stat.resident_pages * page_bytes),
         stat.as_ref().map(|stat| stat.virtual_bytes),
         stat.as_ref().map(|stat| stat.threads),
-        // The open directory itself has a descriptor, which is not counted.
+        // Subtract the descriptor that is used to read this directory.
         fs::read_dir("/proc/self/fd").ok().map(|files| files.count().saturating_sub(1) as f64),
         fs::read_to_string("/proc/self/limits").ok().and_then(|text| max_fds(&text)),
         stat.and_then(|stat| Some(boot_time_s()? + stat.start_ticks / ticks)),

@@ -5,7 +5,7 @@ use smallvec::SmallVec;
 
 use super::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch, PartitionId};
 
-/// A replica that lacks records which it had acknowledged: its disk has lost them.
+/// A replica whose disk has lost records that it had already acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct LostReplica {
     pub partition: PartitionId,
@@ -15,9 +15,9 @@ pub struct LostReplica {
     pub replica: BrokerId,
 }
 
-/// An ISR change that a leader asks the controller for. The controller commits it only if both epochs are current and
-/// each member's broker is alive with the broker epoch that is named. The commit increments the partition epoch even if
-/// the members stay the same, which invalidates the leader's earlier proposals.
+/// An ISR change that a leader proposes to the controller. The controller commits it only if the leader epoch and
+/// partition epoch are current, and each member's broker is alive with the given broker epoch. The commit increments
+/// the partition epoch even if the members stay the same, which invalidates the leader's earlier proposals.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IsrProposal {
     pub partition: PartitionId,
@@ -28,8 +28,8 @@ pub struct IsrProposal {
     pub isr: ProposedIsr,
 }
 
-/// A member of a proposed ISR. The controller checks the broker epoch, so that a replica that has crashed since cannot
-/// join.
+/// A member of a proposed ISR. The controller checks the broker epoch, so that a replica cannot join if it crashed
+/// after the proposal was made.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IsrMember {
     pub broker: BrokerId,
@@ -45,11 +45,12 @@ pub(crate) type ProposedIsr = SmallVec<[IsrMember; 3]>;
 pub enum IsrAnswer {
     /// Committed, with this new partition epoch. Only leaders of earlier builds read the value.
     Committed(PartitionEpoch),
-    /// Not committed: a member is fenced, shutting down or has another broker epoch, or the controller did not try.
+    /// Not committed: a member is fenced, is shutting down or has a different broker epoch, or the controller did not
+    /// attempt the change.
     Refused,
     /// Not committed: an epoch in the proposal is old, or the topic is deleted. The newer metadata is on its way to the
     /// leader.
     Superseded,
-    /// It may have been committed, or may still be: there was no answer, or an inconclusive one.
+    /// The answer was missing or inconclusive. The proposal may have been committed, or may be committed later.
     Unknown,
 }

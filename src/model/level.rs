@@ -1,4 +1,4 @@
-//! The metadata level: which commands the log, and which fields the snapshots, may contain.
+//! The metadata level determines which commands the metadata log may contain and which fields snapshots may contain.
 //!
 //! *Which core*: metadata.
 //! *Invariants*: the level is a finalised feature of the image. The controller raises it once every registered broker

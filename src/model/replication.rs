@@ -18,7 +18,7 @@ use crate::model::LeaderEpoch;
 pub struct SessionRequest {
     /// The newest leader epoch that the follower knows.
     pub leader_epoch: LeaderEpoch,
-    /// The follower's count of sessions; it only grows.
+    /// The session number, which the follower increases for each new session.
     pub session: u32,
     /// The follower's log end offset.
     pub end_offset: i64,
@@ -31,8 +31,8 @@ pub struct SessionRequest {
 pub enum SessionAnswer {
     /// The follower's log is a prefix of the leader's: data follows.
     Agreed,
-    /// The logs diverge. This is the newest epoch in the leader's log that is not above the follower's last one
-    /// (KIP-279).
+    /// The logs diverge. `leader_epoch` is the largest epoch in the leader's log that is less than or equal to the
+    /// follower's last epoch (KIP-279).
     Diverging {
         leader_epoch: LeaderEpoch,
         /// Where that epoch ends in the leader's log.
@@ -40,7 +40,7 @@ pub enum SessionAnswer {
     },
     /// The logs have nothing in common: the follower drops its log, and begins a new one at this offset.
     BeginAt(i64),
-    /// The leader does not know of this leader epoch, or this replica, yet.
+    /// The leader does not yet know about this leader epoch or this replica.
     NotYet,
     /// The follower's metadata is outdated, or this is a late request of an earlier session or broker epoch.
     Fenced,
@@ -67,10 +67,10 @@ pub struct Data<'a> {
     pub batches: &'a [BatchSpan],
 }
 
-/// A follower's log start offset: it has deleted the records below.
+/// Reports a follower's log start offset. The follower has deleted all records below it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReplicaLogStart {
-    /// The leader epoch that it follows.
+    /// The leader epoch that the follower knows.
     pub leader_epoch: LeaderEpoch,
     /// The follower's newest session.
     pub session: u32,

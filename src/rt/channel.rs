@@ -4,8 +4,9 @@
 //! *Invariants*: bounded; in order; nothing is lost while both executors live. Only the thread that connected an end
 //! may use it (checked).
 //! *Not here*: queues within one executor (`local`).
-//! *Why no waiting on the ring's own event for free space*: its list of wakers grows with every poll, and its `send`
-//! panics if two tasks race. A full ring means that the receiver is overloaded, so a short sleep does no harm.
+//! *Why a sender sleeps and retries when the ring is full*: glommio's own wait for free space adds a waker to a list on
+//! every poll, and its `send` panics if two tasks race. A full ring means that the receiver is overloaded, so a short
+//! sleep does no harm.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;

@@ -1,6 +1,7 @@
-//! Finds out how much memory this process may use, and how much is free: the machine's, or less if a cgroup limits it.
+//! Determines the total and free memory available to this process, taking cgroup limits into account.
 //!
-//! *Which core*: any thread that is not an executor, because it reads files in /proc and /sys.
+//! *Which core*: any thread. It does blocking reads in /proc and /sys, so executors get the free memory through
+//! `Rt::unblock`.
 //! *Invariants*: the smallest limit of the process's cgroup and all its parents applies, as in the kernel. A limit that
 //! cannot be read is ignored.
 //! *Not here*: what the memory is used for (`limits`).
@@ -172,7 +173,7 @@ mod tests {
     #[test]
     fn a_container_sees_its_own_cgroup_at_the_mount() {
         let limit = ("/sys/fs/cgroup/memory/memory.limit_in_bytes", "1073741824\n");
-        // Docker without a cgroup namespace shows the host's paths, with a namespace its own.
+        // Docker shows the host's paths without a cgroup namespace, and the container's own paths with one.
         for (root, path) in [("/docker/1f", "/docker/1f"), ("/", "/"), ("/docker/1f", "/elsewhere")] {
             let mounts = format!("9 8 0:33 {root} /sys/fs/cgroup/memory ro master:11 - cgroup cgroup rw,memory");
             let own = format!("4:memory:{path}\n");

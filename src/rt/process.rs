@@ -1,7 +1,7 @@
 //! What the executors of a process have in common: limits, processors, signals, and the exit when a task panics.
 //!
 //! *Which core*: the main thread, before executors start; the panic hook runs on the thread that panics.
-//! *Invariants*: an executor never ends alone: a panic on one ends the process, with a message that names the executor.
+//! *Invariants*: a panic on any executor ends the whole process, with a message that names the executor.
 //! *Why exit instead of unwinding*: a panic in any task ends the reactor's thread, and its partitions with it. The
 //! broker would then work only partly. After an exit, other replicas lead its partitions, and its next start recovers
 //! the logs.
@@ -21,12 +21,12 @@ pub(super) fn executor_name() -> Option<&'static str> {
     EXECUTOR_NAME.get()
 }
 
-/// Names this thread's executor, for messages.
+/// Sets the executor name that panic messages report for this thread.
 pub(super) fn set_executor_name(name: &'static str) {
     EXECUTOR_NAME.set(Some(name));
 }
 
-/// Runs `work` as if on the executor `name`, for messages.
+/// Runs `work` so that a panic in it is attributed to the executor `name`.
 pub(super) fn with_executor_name<T>(name: Option<&'static str>, work: impl FnOnce() -> T) -> T {
     let before = EXECUTOR_NAME.replace(name);
     let result = work();
@@ -72,7 +72,7 @@ pub(crate) fn allowed_cpus() -> Vec<usize> {
     (0..bits).filter(|&cpu| unsafe { libc::CPU_ISSET(cpu, &set) }).collect()
 }
 
-/// Number of processors whose time this process may use, given its affinity and its cgroup's CPU quota.
+/// Number of processors that this process can keep busy, given its affinity and its cgroup's CPU quota.
 pub(crate) fn usable_processors() -> usize {
     std::thread::available_parallelism().map_or(1, std::num::NonZero::get)
 }

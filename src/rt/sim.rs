@@ -26,7 +26,7 @@ use super::Rt;
 use task::{Ready, TaskId, Tasks, YieldNow};
 use time::{Sleep, Timers};
 
-/// Polls at the same virtual time after which a simulation counts as stuck in a loop.
+/// Maximum number of polls without virtual time advancing. Beyond this, the simulation is considered stuck in a loop.
 const POLLS_WITHOUT_TIME_MAX: u64 = 1_000_000;
 
 /// Wall clock at the start of a simulation: 2023-11-14, ms since the Unix epoch.
@@ -86,7 +86,7 @@ struct State {
 struct Executor {
     name: String,
     alive: bool,
-    /// Nothing runs on this executor before this time, as if the kernel had taken its processor.
+    /// Nothing runs on this executor before this time, as if the kernel had descheduled its thread.
     stalled_until_ns: u64,
 }
 
@@ -147,8 +147,8 @@ impl SimRuntime {
         }
     }
 
-    /// Runs tasks until none is ready, or a process dies. Kill that process's executors before you call
-    /// it again.
+    /// Runs tasks until none is runnable or a process dies. If a process dies, kill its executors before calling this
+    /// again.
     #[must_use]
     pub fn run_until_death(&self) -> Option<Death> {
         while let Some(task) = self.next_task() {
@@ -197,7 +197,7 @@ impl SimRuntime {
         }
     }
 
-    /// The next time at which a timer is due or a stalled executor with runnable tasks continues; ns of virtual time.
+    /// The next virtual time, in ns, at which a timer is due or a stalled executor with runnable tasks resumes.
     pub fn next_due(&self) -> Option<u64> {
         let state = self.world.state.borrow();
         let stalled = state

@@ -21,8 +21,8 @@ use super::thread::ExecutorThread;
 use super::watchdog::{self, Place, Watchdog};
 use super::{Rt, process_start, timers};
 
-/// Registered memory of an executor, in bytes. Small, because the kernel locks three times as much memory, and the
-/// broker gains nothing from it.
+/// Size of the memory that each executor registers with io_uring, in bytes. It is kept small because the kernel locks
+/// three times this amount and the broker gains nothing from registered memory.
 const IO_MEMORY_BYTES: usize = 64 << 10;
 /// Threads per executor, for [`Rt::unblock`] and for file operations that io_uring lacks.
 const BLOCKING_THREADS: usize = 2;
@@ -83,8 +83,8 @@ pub(crate) enum StartError {
     Thread(io::Error),
 }
 
-/// Locked memory that the rings of `executors` executors need: measured on Linux 6.18, with some reserve. Older kernels
-/// may need none.
+/// Estimates the locked memory needed for the rings of `executors` executors. The figures were measured on Linux 6.18
+/// and include a margin. Older kernels may need none.
 fn memlock_bytes_needed(executors: usize) -> u64 {
     const EACH: u64 = 256 << 10;
     const MIN: u64 = 512 << 10;
@@ -169,7 +169,7 @@ pub(crate) fn start(specs: Vec<ExecutorSpec>, options: &Options) -> Result<Execu
     Ok(Executors { running, watchdog })
 }
 
-/// An executor whose thread has started, but not its work.
+/// An executor whose thread has started but which is not running its `main` yet.
 struct Begun {
     name: String,
     thread: ExecutorThread,
@@ -238,8 +238,8 @@ fn topology_is_readable() -> bool {
         && std::panic::catch_unwind(ring::CpuSet::online).is_ok_and(|set| set.is_ok())
 }
 
-/// Runs an unused executor, so that the broker's own are not the first of the process. Also finds out whether io_uring
-/// works at all.
+/// Runs a throwaway executor, so that none of the broker's executors is the first in the process (see the module
+/// documentation). Also checks that io_uring works at all.
 fn warm_up() -> Result<(), StartError> {
     static DONE: std::sync::Mutex<bool> = std::sync::Mutex::new(false);
     let mut done = DONE.lock().unwrap_or_else(std::sync::PoisonError::into_inner);

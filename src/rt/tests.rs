@@ -110,7 +110,7 @@ fn pinning_to_a_processor_that_is_not_ours_runs_unpinned() {
     }
 }
 
-/// With this timer, each executor loses its processor before it has polled anything.
+/// With such a short preempt timer, each executor is preempted before it has polled any task.
 #[test]
 fn an_executor_that_parks_before_its_first_task_starts_all_the_same() {
     let options = Options { preempt_timer: Duration::from_micros(20), ..Options::default() };

@@ -1,5 +1,5 @@
-//! Starts an executor's thread, and wakes the executor until it has sent its first message. The watchdog does not know
-//! the executor before that.
+//! Starts an executor's thread, and wakes the executor repeatedly until it sends its first message. Until then, the
+//! watchdog does not cover the executor.
 //!
 //! *Which core*: the thread that starts the executor.
 //! *Invariants*: an executor gets a signal after every [`PATIENCE`] until it has sent its first message.
@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use super::ring::{GlommioError, LocalExecutorBuilder};
 
-/// How long an executor may take to send its first message. Setting up its rings takes some ms.
+/// How long to wait for an executor's first message before signalling it. Setting up its rings takes a few ms.
 const PATIENCE: Duration = Duration::from_millis(20);
 /// SIGURG: the broker does not use it otherwise, and without a handler it is ignored.
 const SIGNAL: libc::c_int = libc::SIGURG;

@@ -1,14 +1,14 @@
-//! The watchdog: a plain thread that wakes executors that have stopped working, first after a few ms, then less and
-//! less often.
+//! The watchdog: a plain thread that wakes executors that have stopped polling tasks, first after a few ms and then at
+//! increasing intervals.
 //!
 //! *Which core*: a thread of its own, unpinned. Executors only set a flag.
 //! *Invariants*: an executor that has polled no task for a [`PERIOD`] is woken. While it stays idle, the pauses between
 //! wake-ups triple, up to [`REST`], so that idle executors cost next to nothing. A lost wake-up is therefore noticed
 //! after [`REST`] at the latest. A working executor is not woken: each wake-up would cost it a round through its
 //! reactor.
-//! *Why*: glommio may sleep while tasks are runnable, if its thread loses the processor for longer than the preempt
-//! timer between reaping completions and running tasks. Nothing inside the executor can notice that, but a wake-up from
-//! outside ends it.
+//! *Why*: glommio may go to sleep with runnable tasks if its thread is descheduled for longer than the preempt timer
+//! between reaping completions and running tasks. The executor cannot detect this stall itself, but a wake-up from
+//! another thread ends it.
 
 use std::cell::Cell;
 use std::future::Future;
@@ -18,7 +18,7 @@ use std::task::{Context, Poll, Waker};
 use std::thread::{JoinHandle, Thread};
 use std::time::{Duration, Instant};
 
-/// Interval of checks on a working executor. A lost wake-up stalls it for at most two intervals.
+/// Interval between checks of a busy executor. A lost wake-up stalls the executor for at most two intervals.
 const PERIOD: Duration = Duration::from_millis(3);
 /// Longest pause between two wake-ups of an idle executor.
 const REST: Duration = Duration::from_millis(250);
@@ -38,14 +38,14 @@ struct Pulse {
 
 /// State that the watchdog shares with all executors.
 struct Crew {
-    /// The watchdog sleeps, and the first executor that works must unpark it.
+    /// Set while the watchdog is parked. The first executor that polls a task must unpark it.
     asleep: AtomicBool,
     ended: AtomicBool,
     watchdog: Mutex<Option<Thread>>,
 }
 
 impl Pulse {
-    /// Notes that this executor works. Costs one relaxed load, except for the first poll of each period.
+    /// Marks this executor as active. Costs one relaxed load, except for the first poll of each period.
     fn mark(&self) {
         if self.worked.load(Ordering::Relaxed) {
             return;
@@ -136,12 +136,12 @@ struct Watched {
     pulse: &'static Pulse,
     /// When the executor was last seen working, or was last woken.
     stirred_at: Instant,
-    /// Time from `stirred_at` to the next wake-up, unless the executor works before.
+    /// Time from `stirred_at` to the next wake-up, unless the executor polls a task first.
     pause: Duration,
 }
 
 impl Watched {
-    /// Wakes the executor if that is due. Returns the time until the next check.
+    /// Wakes the executor if a wake-up is due. Returns the time until the next check.
     fn look(&mut self, now: Instant) -> Duration {
         let rested = now.duration_since(self.stirred_at);
         if self.pulse.worked.swap(false, Ordering::Relaxed) {
@@ -171,7 +171,7 @@ fn watch(crew: &Crew, pulses: &[&'static Pulse]) {
     }
 }
 
-/// Sleeps for `time`, or until an executor works.
+/// Sleeps for `time`, or until an executor polls a task.
 fn fall_asleep(crew: &Crew, pulses: &[&'static Pulse], time: Duration) {
     crew.asleep.store(true, Ordering::Relaxed);
     // Pairs with the fence in `Pulse::mark`.

@@ -15,7 +15,8 @@ pub trait Codes {
     fn codes(&self) -> impl Iterator<Item = Code>;
 }
 
-/// Codes in nested lists. The path starts with the outermost list and ends with the field of the code.
+/// Implements `Codes` for responses whose error codes are in nested lists. Each path leads from the outermost list to
+/// the field that holds the code.
 macro_rules! codes {
     ($($response:ident: $($list:ident)/+;)+) => {
         $(impl Codes for $response {

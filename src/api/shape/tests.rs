@@ -1,4 +1,4 @@
-//! Requests whose lengths claim more than their bytes.
+//! Tests of requests whose length fields exceed their actual size.
 
 use bytes::BytesMut;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};

@@ -47,7 +47,7 @@ pub(super) struct Rig {
     pub(super) controller: Rc<Controller>,
 }
 
-/// Stands for the controller, and for the part of the metadata core between it and the shard.
+/// A stand-in for the controller and for the part of the metadata core that connects it to the shard.
 pub(super) struct Controller {
     rt: Rt,
     mesh: OnceCell<Mesh>,
@@ -173,7 +173,7 @@ impl Controller {
         self.apply(Action::ChangePartitions(ChangePartitions { partitions, ..ChangePartitions::default() })).await;
     }
 
-    /// Changes the metadata. Returns once the shard acts on the change.
+    /// Changes the metadata. Returns once the shard has applied the change.
     async fn apply(&self, action: Action) {
         let before = self.image.borrow().clone();
         let (image, delta) = before.apply(before.version() + 1, &Change::new(action)).expect("it fits");

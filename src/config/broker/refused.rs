@@ -1,6 +1,6 @@
 //! The settings of Kafka 4.3 that have no effect here, grouped by the reason why they are refused.
 //!
-//! *Which core*: any. *Invariants*: a setting that gets an effect moves to the table of `broker`, and leaves this list.
+//! *Which core*: any. *Invariants*: once a setting is implemented, it moves from this list to the table in `broker`.
 
 /// Reasons, each with the settings that are refused for it.
 pub(super) const GROUPS: &[(&str, &[&str])] = &[

@@ -10,17 +10,17 @@ use crate::config::process::ProcessConfig;
 use crate::config::running::{self, Running};
 use crate::config::{ConfigType, Setting};
 
-/// Where a value comes from, with the protocol's numbers.
+/// Where a value comes from. The discriminants are the codes used in Kafka's protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Source {
     /// Set on the topic.
     DynamicTopic = 1,
-    /// Set for this broker while it ran.
+    /// Set at runtime for this broker.
     DynamicBroker = 2,
-    /// Set for all brokers while they ran.
+    /// Set at runtime for all brokers.
     DynamicDefaultBroker = 3,
-    /// Set by the operator through file, environment or flag when the broker started, or derived from such settings:
-    /// for instance the minimum of in-sync replicas from the number of brokers.
+    /// Set at startup in the file, the environment or a flag, or derived from such settings. For instance,
+    /// `min.insync.replicas` is derived from the number of brokers.
     StaticBroker = 4,
     Default = 5,
 }
@@ -44,7 +44,7 @@ pub(crate) struct Described {
     pub source: Source,
     /// Clients cannot change it.
     pub read_only: bool,
-    /// All values that apply, the one in force first.
+    /// All values that apply, highest precedence first.
     pub synonyms: Vec<Synonym>,
     pub config_type: ConfigType,
     pub documentation: &'static str,
@@ -56,8 +56,8 @@ pub(crate) fn topic(overrides: &Overrides, running: &Running<'_>) -> Vec<Describ
     shown.map(|setting| describe(setting, overrides, running)).collect()
 }
 
-/// Ordered by name: every broker setting that has an effect or a fixed value here, and those of Kafka's that are flags
-/// here.
+/// Describes the broker settings, ordered by name. Includes every setting that has an effect or a fixed value, and the
+/// Kafka settings that this broker replaces with flags.
 pub(crate) fn broker(running: &Running<'_>) -> Vec<Described> {
     let mut all: Vec<Described> = BrokerConfig::TABLE.iter().map(|setting| of_broker(setting, running)).collect();
     all.extend(FIXED.iter().map(fixed));
@@ -91,7 +91,8 @@ fn of_broker(setting: &'static Setting, running: &Running<'_>) -> Described {
     }
 }
 
-/// Kafka's settings that are flags of this broker. Tools read a broker's addresses and directories from them.
+/// Describes the Kafka settings that this broker replaces with flags. Tools read a broker's addresses and directories
+/// from these settings.
 fn by_flags(process: &ProcessConfig) -> [Described; 5] {
     let advertised = process.advertised.with_default_port(process.kafka_bind.port());
     let id = process.node_id.0.to_string();

@@ -35,7 +35,7 @@ fn every_config_judges_values_as_kafka_does() {
             "ok" => assert!(ours.is_ok(), "{name}={value:?}: {ours:?}"),
             message => {
                 let why = ours.expect_err(&format!("{name}={value:?} was taken"));
-                // Kafka prints numbers with a fraction differently in its messages.
+                // Kafka formats floating-point numbers differently in its messages.
                 let is_the_same = why == message || name == "min.cleanable.dirty.ratio";
                 assert!(is_the_same, "{why}\n{message}");
             }

@@ -17,7 +17,7 @@ const CLIENT: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 0, 0, 2));
 const MIB: usize = 1 << 20;
 const SECOND: Duration = Duration::from_secs(1);
 
-/// A shard's memory for requests, and clients that send them.
+/// One shard's request memory, and simulated clients that send requests.
 struct Rig {
     runtime: SimRuntime,
     rt: Rt,
@@ -44,8 +44,8 @@ impl Rig {
         let (server, client) = (self.net.host(SERVER), self.net.host(CLIENT));
         let address = SocketAddr::from((CLIENT, port));
         self.rt.spawn(async move {
-            // In the simulated network, the connecting side closes a connection whose peer reads nothing for long, as
-            // brokers do. Clients do not close it, so here the client is the side that listens.
+            // In the simulated network, the connecting side behaves like a broker: it closes the connection if the peer
+            // stops reading for a long time. Real clients do not, so here the client is the listening side.
             let listener = client.listen(address, 1).expect("the port is free");
             let (connected, accepted) = join(server.connect(address), listener.accept()).await;
             let (read, _write) = connected.expect("it listens");

@@ -20,7 +20,7 @@ const STATES: [GroupState; 4] =
 /// End offsets of partitions, by topic and partition number.
 type Ends<'a> = HashMap<(&'a str, i32), i64>;
 
-/// `singly`: also shows the offset and lag of each partition.
+/// If `singly` is set, the offset and lag of each partition are rendered too.
 pub(super) fn render<'a>(
     page: &mut Page,
     groups: impl Iterator<Item = &'a GroupStatus>,
@@ -52,8 +52,8 @@ pub(super) fn render<'a>(
     }
 }
 
-/// The partition's name, and the end offset for consumers. On a follower that is the log end, because the follower may
-/// learn the high watermark late.
+/// Returns the partition's name and the offset that consumer lag is measured against: the high watermark on a leader,
+/// but the log end offset on a follower, which may learn the high watermark late.
 fn end(partition: &PartitionMetrics) -> ((&str, i32), i64) {
     let counters = &partition.counters;
     let end = if partition.leader.leads() { &counters.high_watermark } else { &counters.log_end_offset };
@@ -78,8 +78,8 @@ fn most_behind<'a>(mut groups: Vec<&'a GroupStatus>, ends: &Ends<'_>) -> Vec<&'a
     groups
 }
 
-/// The group's lag for each topic. Leaves out topics for which this broker lacks a partition that the group has
-/// committed.
+/// The group's lag for each topic. A topic is omitted if the group has committed an offset for a partition that has no
+/// replica on this broker.
 fn lag_by_topic<'a>(group: &'a GroupStatus, ends: &Ends<'_>) -> impl Iterator<Item = (&'a str, i64)> + use<'a> {
     let mut lags: BTreeMap<&str, Option<i64>> = BTreeMap::new();
     for (topic, partition, offset) in &group.offsets {

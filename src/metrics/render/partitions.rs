@@ -1,5 +1,5 @@
-//! Renders the metrics of partitions: totals of topics and of the broker, and the single partitions that this broker
-//! leads.
+//! Renders partition metrics: totals per topic and for the broker, and individual values for each partition that this
+//! broker leads.
 //!
 //! *Which core*: the admin thread. *Invariants*: a single partition is shown only by its leader. A page shows a bounded
 //! number of partitions: always the first ones by name.
@@ -11,7 +11,7 @@ use crate::limits;
 use crate::metrics::partition::{LeaderMetrics, OF_LED, PartitionCounters, PartitionMetrics, TOPIC};
 use crate::metrics::table::MetricSet;
 
-/// Sums over a topic's partitions on this broker.
+/// The totals for a topic's partitions on this broker.
 #[derive(Default)]
 struct Total {
     counters: Vec<i64>,
@@ -27,7 +27,7 @@ struct Single<'a> {
     leader: Vec<Reading>,
 }
 
-/// `singly`: also shows the metrics of single partitions.
+/// If `singly` is set, per-partition metrics are rendered too.
 pub(super) fn render<'a>(
     page: &mut Page,
     partitions: impl Iterator<Item = &'a std::sync::Arc<PartitionMetrics>>,

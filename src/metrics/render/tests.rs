@@ -13,7 +13,7 @@ use crate::rt::Rt;
 /// Maps a name and its labels, as written, to the value.
 type Samples = BTreeMap<String, BTreeMap<String, f64>>;
 
-/// Parses a page and checks its format: each family has its help and type once, before its samples, which are together;
+/// Parses a page and checks its format: each family has one help line and one type line, followed by all its samples;
 /// names and labels are valid; no series occurs twice.
 fn parse(text: &str) -> (BTreeMap<String, String>, Samples) {
     let mut types = BTreeMap::new();

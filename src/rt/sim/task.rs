@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, Wake, Waker};
 
-/// Most tasks that run in one round. Tasks that have yielded wait for the next round.
+/// Maximum number of tasks that run in one round. Tasks that have yielded wait for the next round.
 const ROUND_MAX: usize = 256;
 
 /// Identifies a task. Numbers are never reused.
@@ -147,8 +147,8 @@ impl Ready {
         if lists.yielding { &mut lists.next_round } else { &mut lists.round }.push(id);
     }
 
-    /// Removes a random runnable task from the lists and returns it. `runs` says which executors may run; `pick`
-    /// chooses an index below a count.
+    /// Removes a random runnable task from the lists and returns it. `runs` says which executors may run; `pick(n)`
+    /// chooses an index in `0..n`.
     pub(super) fn draw(&self, runs: impl Fn(usize) -> bool, mut pick: impl FnMut(usize) -> usize) -> Option<TaskId> {
         let mut all = self.lists();
         let candidates = all
@@ -167,7 +167,7 @@ impl Ready {
         Some(lists.round.swap_remove(index))
     }
 
-    /// Makes a task runnable after all tasks that are runnable now.
+    /// Queues a task behind all tasks that are currently runnable.
     fn push_behind(&self, executor: usize, waker: &Waker) {
         self.lists()[executor].yielding = true;
         waker.wake_by_ref();

@@ -38,7 +38,7 @@ impl Timers {
     }
 }
 
-/// Ready when its time has come.
+/// A future that resolves when virtual time reaches `due_ns`.
 pub(in crate::rt) struct Sleep {
     rt: SimRt,
     due_ns: u64,
