@@ -2,7 +2,7 @@
 //!
 //! Owns: the ledger of acknowledgements, and its comparison with the records that were read back. Pure.
 //! Invariants: each partition's records are observed in offset order, from its start offset; partitions may interleave.
-//! Not here: the reading (`read_back`).
+//! Why: without an audit, a broker that acknowledges records without writing them would win every benchmark.
 //! Why: otherwise a broker that acknowledges records without writing them would win every benchmark.
 
 mod compare;
@@ -17,32 +17,32 @@ pub(crate) use ledger::Ledger;
 /// Result of an audit. The fields count records unless their description says otherwise.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub(crate) struct Audit {
-    /// Records that were acknowledged with an offset.
+    /// Number of records that were acknowledged with an offset.
     pub acknowledged: u64,
-    /// Records read back, from this run and others.
+    /// Number of records read back, including those of other runs.
     pub read: u64,
     /// Lost records: there is no record at the acknowledged offset.
     pub missing: u64,
     /// Lost records: another record is at the acknowledged offset.
     pub replaced: u64,
-    /// Records of this run with changed bytes in their value.
+    /// Number of this run's records whose value differs from what was sent.
     pub corrupted: u64,
-    /// Further copies of records that were already read.
+    /// Number of extra copies of records that had already been read.
     pub duplicated: u64,
-    /// Offsets that were acknowledged for more than one record.
+    /// Number of offsets that were acknowledged for more than one record.
     pub offsets_given_twice: u64,
-    /// Records out of order: the same lane sent them before a record that precedes them in the partition.
+    /// Number of records that appear in the partition after a record that their lane sent later.
     pub reordered: u64,
-    /// Records that were read from another partition than the one they were sent to.
+    /// Number of records found in a partition that they were not sent to.
     pub misplaced: u64,
-    /// Offsets without a record.
+    /// Number of offsets that hold no record.
     pub gaps: u64,
-    /// Records of this run that were never acknowledged. That is no fault: their response was lost, or reported an
-    /// error.
+    /// Number of this run's records that were read back but never acknowledged. This is not a fault: the response may
+    /// have been lost, or may have reported an error.
     pub unacknowledged: u64,
-    /// Records that are not of this run.
+    /// Number of records that this run did not write.
     pub foreign: u64,
-    /// Partitions that could not be read to their end.
+    /// Number of partitions that could not be read up to their end offset.
     pub unread_partitions: u64,
 }
 

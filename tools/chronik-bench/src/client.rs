@@ -1,6 +1,6 @@
 //! The clients that send the load: librdkafka, or raw sockets. Both use the same load, recorder and ledger.
 //!
-//! Invariants: all clients connect before the window is fixed, so that connecting is not measured.
+//! Invariants: all clients connect before the measurement window is set, so connection setup is not measured.
 //! Not here: when to send (`load`), what counts (`figures`).
 
 pub(crate) mod librdkafka;
@@ -60,7 +60,7 @@ impl Sender {
         })
     }
 
-    /// Sends until the load is done, then waits a bounded time for the outstanding answers.
+    /// Sends until the load is done, then waits for the outstanding responses, with a timeout.
     pub(crate) fn run(self, load: Load, window: Window, recorder: &SharedRecorder) -> Result<Finished> {
         match self {
             Self::Librdkafka(producer) => Ok(producer.run(load, window, recorder)),

@@ -5,7 +5,7 @@
 //!   every record that was due within the window, however late its answer came; a record that was never sent counts
 //!   with the time that it waited. Failures are counted in the whole run, warm-up included.
 //! Not here: how figures are shown (`report`, `plot`).
-//! Why: without late answers, runs in which the broker stalled would look too good.
+//! Why: ignoring late responses would flatter runs in which the broker stalled.
 
 mod latency;
 mod recorder;
@@ -30,9 +30,9 @@ pub(crate) struct Pause {
 /// The figures of one run. Scripts read the first ten fields: do not rename them.
 #[derive(Clone, Debug, Default, Serialize)]
 pub(crate) struct Figures {
-    /// Records answered in the window, per second.
+    /// Number of records answered per second during the measurement window.
     pub msgs_per_s: f64,
-    /// Bytes of these records' values, in MB (1,000,000 bytes) per second.
+    /// Throughput of record values, in MB (1,000,000 bytes) per second.
     pub mb_per_s: f64,
     /// Median latency; `None` if no latency was measured.
     pub p50_ms: Option<f64>,
@@ -44,25 +44,26 @@ pub(crate) struct Figures {
     pub p9999_ms: Option<f64>,
     /// Largest latency.
     pub max_ms: Option<f64>,
-    /// Records answered in the window.
+    /// Number of records answered during the measurement window.
     pub messages: u64,
-    /// Records that failed, in the whole run.
+    /// Number of records that failed during the whole run, including the warm-up.
     pub failed: u64,
     /// 90th percentile of the latency.
     pub p90_ms: Option<f64>,
     /// Mean latency.
     pub mean_ms: Option<f64>,
-    /// The measured time.
+    /// Duration of the measurement.
     pub elapsed_s: f64,
     /// Number of records with a measured latency.
     pub latencies: u64,
-    /// Failures by code.
+    /// Number of failures for each error code.
     pub errors: BTreeMap<String, u64>,
-    /// Open loop: records that were due in the window and never sent.
+    /// Open loop: number of records that were due during the window but were never sent.
     pub unsent: u64,
     /// Open loop: 99th percentile of the delay between a record's due time and when the client sent it.
     pub send_late_p99_ms: Option<f64>,
-    /// End-to-end mode: median time until the acknowledgement (the latencies above last until the record is received).
+    /// End-to-end mode: median time until the acknowledgement. In this mode, the latencies above measure the time until
+    /// the consumer receives the record.
     pub ack_p50_ms: Option<f64>,
     /// End-to-end mode: 99th percentile of the time until the acknowledgement.
     pub ack_p99_ms: Option<f64>,
@@ -75,7 +76,7 @@ pub(crate) struct Figures {
     /// Periods of at least 10 ms in which a thread received no successful answer. They show what clients notice when a
     /// broker is killed.
     pub pauses: Vec<Pause>,
-    /// CPU time of all threads of this client in the window.
+    /// CPU time that this process used during the measurement window, summed over all threads.
     pub client_cpu_s: f64,
     /// Result of the audit, if there was one.
     pub audit: Option<Audit>,

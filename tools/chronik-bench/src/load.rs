@@ -13,7 +13,7 @@ pub(crate) use open::Open;
 use crate::clock::nanoseconds;
 use crate::options::Options;
 
-/// The measured part of a run, as times of [`crate::clock`]. Half-open.
+/// The measured part of a run: a half-open interval of [`crate::clock`] timestamps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Window {
     /// When sending starts, warm-up included.
@@ -32,7 +32,6 @@ impl Window {
         Self { start_ns, from_ns, until_ns }
     }
 
-    /// Whether the window contains this instant.
     pub(crate) fn contains(&self, at_ns: u64) -> bool {
         (self.from_ns..self.until_ns).contains(&at_ns)
     }
@@ -64,7 +63,7 @@ pub(crate) enum Load {
 }
 
 impl Load {
-    /// The share of `thread` in the load that the options describe.
+    /// Creates the part of the configured load that `thread` generates.
     pub(crate) fn new(options: &Options, window: Window, thread: u32) -> Self {
         let records = options.records.map_or(u64::MAX, |records| share(records, thread, options.threads));
         match options.rate {
@@ -94,7 +93,8 @@ impl Load {
     }
 }
 
-/// `thread`'s share of a count. The shares add up to the count and differ by at most one.
+/// Divides `count` among the threads and returns the share of `thread`. Shares differ by at most one, and sum to
+/// `count`.
 fn share(count: u64, thread: u32, threads: u32) -> u64 {
     let (thread, threads) = (u64::from(thread), u64::from(threads));
     count / threads + u64::from(thread < count % threads)

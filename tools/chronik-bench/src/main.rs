@@ -1,4 +1,4 @@
-//! chronik-bench: measures any Kafka broker, all in the same way.
+//! chronik-bench: a benchmark that measures every Kafka-compatible broker in the same way.
 //!
 //! Owns: starting a run or a sweep from the command line, and the exit status.
 //! Map: `options` -> `run` (or `sweep`, many runs) -> `topic` (over `wire`) -> `client` (librdkafka or raw), which asks

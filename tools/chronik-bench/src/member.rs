@@ -57,7 +57,7 @@ impl Member {
         Self { group_id, member_id: StrBytes::default(), generation: -1 }
     }
 
-    /// Asks to join. The response comes only when the other members have joined, too.
+    /// Sends JoinGroup. The response arrives only after the other members have also joined.
     pub(crate) fn send_join(&self, wire: &mut Wire, topic: &Topic) -> Result<()> {
         let subscription = ConsumerProtocolSubscription::default().with_topics(vec![text(&topic.name)]);
         let protocol = JoinGroupRequestProtocol::default().with_name(PROTOCOL).with_metadata(encoded(&subscription)?);
@@ -80,8 +80,8 @@ impl Member {
         Ok(joined.members.into_iter().map(|member| member.member_id).collect())
     }
 
-    /// Asks for its assignment. If this member leads the group, the request also assigns each of `members` its share of
-    /// the topic.
+    /// Sends SyncGroup to request this member's assignment. If this member leads the group, the request also
+    /// distributes the topic's partitions among `members`.
     pub(crate) fn send_sync(&self, wire: &mut Wire, topic: &Topic, members: Vec<StrBytes>) -> Result<()> {
         let (partitions, count) = (topic.partitions() as i32, members.len());
         let assignment = |(number, member_id): (i32, StrBytes)| {
@@ -136,7 +136,7 @@ impl Member {
         wire.send(&request, COMMIT_VERSION_MAX)
     }
 
-    /// The outcome of a commit: the first partition's error, if there is one.
+    /// Receives the OffsetCommit response, and returns the first partition error in it, if any.
     pub(crate) fn receive_commit(wire: &mut Wire) -> Result<Option<ResponseError>> {
         let response = wire.receive::<OffsetCommitRequest>()?;
         let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
@@ -150,8 +150,7 @@ impl Member {
             match self.ask_for_coordinator(&options.bootstrap_servers, connections) {
                 Ok(Some(coordinator)) => return Ok(coordinator),
                 Ok(None) => {}
-                // One of the brokers is gone, but the error does not say which. Drops all connections, so that they are
-                // made again.
+                // A broker is unreachable, but the error does not say which one, so drop all connections and reconnect.
                 Err(_) => *connections = Connections::default(),
             }
             ensure!(Instant::now() < until, "group {} has no coordinator", self.group_id.as_str());

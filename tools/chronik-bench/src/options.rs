@@ -15,9 +15,9 @@ use clap::{ArgAction, Parser, ValueEnum};
 use serde::Serialize;
 pub(crate) use values::{Acks, Pair, SizeRange, Sweep};
 
-/// Partitions of a topic that is created without `--partitions`.
+/// Number of partitions of a new topic if `--partitions` is not given.
 pub(crate) const PARTITIONS_DEFAULT: i32 = 4;
-/// Records outstanding in a closed loop without `--concurrency`.
+/// Number of outstanding records in a closed loop if `--concurrency` is not given.
 pub(crate) const CONCURRENCY_DEFAULT: u64 = 128;
 /// Default of `--warm-up`, except in consume mode, which has no warm-up.
 const WARM_UP_DEFAULT: Duration = Duration::from_secs(2);
@@ -255,7 +255,7 @@ pub(crate) struct Options {
 }
 
 impl Options {
-    /// Returns an error that says why these options cannot be run together.
+    /// Checks that the options are valid and compatible with each other. If not, the error explains why.
     pub(crate) fn check(&self) -> Result<()> {
         ensure!(self.concurrency != Some(0), "--concurrency must be at least 1");
         ensure!(self.records != Some(0), "--records must be at least 1");
@@ -353,8 +353,8 @@ impl Options {
         self.audit || self.mode == Mode::EndToEnd
     }
 
-    /// Records outstanding in a closed loop. A raw client with `--in-flight` but without `--concurrency` has as many as
-    /// its connections to one broker can have in flight.
+    /// Maximum number of outstanding records in a closed loop. For a raw client with `--in-flight` but no
+    /// `--concurrency`, this is the number of records needed to fill all connections to one broker.
     pub(crate) fn concurrency(&self) -> u64 {
         match (self.concurrency, self.client, self.in_flight) {
             (Some(records), _, _) => records,
@@ -371,7 +371,7 @@ impl Options {
         self.groups.unwrap_or_else(|| self.concurrency())
     }
 
-    /// Records that one raw request carries.
+    /// Number of records in one request of the raw client.
     pub(crate) fn records_per_request(&self) -> u64 {
         u64::from(self.batch_records) * u64::from(self.partitions_per_request)
     }

@@ -1,9 +1,9 @@
-//! The values of records: text-like bytes that, on request, begin with the record's identity.
+//! Generates record values: text-like bytes, optionally starting with the record's identity.
 //!
 //! Invariants: a value depends only on the seed, the sizes and the record's identity, so that a reader can compute the
 //!   expected value.
-//! Why text: it compresses about as well as logs do. Random bytes would make every codec look useless, zeros far too
-//!   good.
+//! Why text: it compresses about as well as application logs. Random bytes would make every codec look useless, and
+//!   zeros would make every codec look far too good.
 
 use bytes::Buf;
 use rand::rngs::SmallRng;
@@ -11,11 +11,11 @@ use rand::{Rng, SeedableRng};
 
 use crate::options::SizeRange;
 
-/// Bytes of an identity at the start of a value.
+/// Size of the encoded identity at the start of a value.
 pub(crate) const IDENTITY_BYTES: usize = 28;
 /// Bodies are slices of a generated text. They start within its first `TEXT_BYTES` bytes.
 const TEXT_BYTES: usize = 256 << 10;
-/// Number of distinct bodies, unless the client needs another number.
+/// Default number of distinct record bodies. The raw client computes its own number.
 pub(crate) const BODIES_DEFAULT: usize = 1024;
 
 const WORDS: [&str; 32] = [
@@ -64,7 +64,7 @@ pub(crate) struct Identity {
     pub lane: u32,
     /// The record's number within its lane and partition, from 0.
     pub sequence: u64,
-    /// When the record was due, as a time of [`crate::clock`].
+    /// When the record was due to be sent, as a [`crate::clock`] timestamp.
     pub due_ns: u64,
 }
 

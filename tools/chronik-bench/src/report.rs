@@ -50,7 +50,7 @@ impl Output {
         Ok(())
     }
 
-    /// Prints text for people.
+    /// Prints human-readable text; it goes to standard error if standard output is used for JSON.
     pub(crate) fn say(&self, text: &str) {
         match self.json {
             Some(Destination::Standard) => eprintln!("{text}"),
@@ -78,7 +78,7 @@ pub(crate) fn json(options: &Options, figures: &Figures) -> Result<String> {
     serde_json::to_string(&line).context("figures that are no JSON")
 }
 
-/// The report: a few lines for people.
+/// Formats the human-readable report.
 pub(crate) fn text(options: &Options, figures: &Figures) -> String {
     let mut text = heading(options);
     let mut line = |name: &str, what: String| {

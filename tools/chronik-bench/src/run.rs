@@ -1,4 +1,4 @@
-//! One run, from looking up the topic to the figures.
+//! Executes one benchmark run, from looking up the topic to computing the results.
 //!
 //! Invariants: all clients connect before the clock starts; the figures use the time that really passed, not the
 //!   requested one; outstanding answers are awaited, and count as failures if they never come.
@@ -26,7 +26,7 @@ use crate::load::{Load, Window};
 use crate::options::{ClientKind, Mode, Options};
 use crate::topic::{self, At};
 
-/// Runs the mode that the options ask for, and deletes the topic afterwards if they say so.
+/// Runs the selected mode, then deletes the topic if `--delete-topic` is set.
 pub(crate) fn run(options: &Options) -> Result<(Options, Figures)> {
     if options.client == ClientKind::Librdkafka {
         crate::client::librdkafka::check_properties(options)?;
@@ -45,7 +45,7 @@ pub(crate) fn run(options: &Options) -> Result<(Options, Figures)> {
     Ok((resolved(options, &plan), figures?))
 }
 
-/// The options, with the defaults that this run used filled in.
+/// Returns a copy of the options in which defaults are replaced by the values that the run used.
 fn resolved(options: &Options, plan: &Plan) -> Options {
     let closed = options.rate.is_none() && options.mode != Mode::Consume;
     Options {
@@ -140,7 +140,8 @@ fn figures(plan: &Plan, run: &Sent) -> Figures {
     }
 }
 
-/// The measured time: the whole window if sending lasted until its end, otherwise the time up to the last answer.
+/// Returns the duration of the measurement: the whole window or, if sending stopped early, the time up to the last
+/// response.
 fn elapsed_s(recorder: &Recorder, window: Window, stopped_ns: u64) -> f64 {
     let whole = stopped_ns >= window.until_ns;
     let end_ns = if whole { window.until_ns } else { recorder.last_answer_ns.min(window.until_ns) };

@@ -2,8 +2,8 @@
 //!
 //! Invariants: every value is checked before the first run; a run with failures does not stop the sweep, but the sweep
 //!   then fails.
-//! Why each point is the user's own command line with the flag added again: any flag can be swept, and any point can be
-//!   repeated alone.
+//! Why each run uses the original command line with the swept flag appended: any flag can be swept, and any run can be
+//!   reproduced on its own.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -36,7 +36,7 @@ pub(crate) fn run(sweep: &Sweep, options: &Options, arguments: &[String]) -> Res
     Ok(measured.iter().all(|point| point.figures.is_clean()))
 }
 
-/// Describes what all points have in common, without the swept flag.
+/// Builds the plot's title from the settings that all runs share, omitting the swept flag.
 fn title(flag: &str, options: &Options) -> String {
     let mode = match options.mode {
         Mode::Produce => "produce",
@@ -60,7 +60,7 @@ fn title(flag: &str, options: &Options) -> String {
     parts.join(", ")
 }
 
-/// The options of each point; an error if one of them cannot be run.
+/// Returns the options for each run of the sweep. Fails if any of them are invalid.
 fn points(sweep: &Sweep, arguments: &[String]) -> Result<Vec<(String, Options)>> {
     let point = |value: &String| {
         let said_again = format!("--{}={value}", sweep.flag);

@@ -9,12 +9,12 @@ use std::os::fd::RawFd;
 /// A socket with the events to wait for, and those that occurred.
 pub(crate) type Interest = libc::pollfd;
 
-/// Waits for input, and with `write` also for room to write.
+/// Builds a poll entry that waits for the socket to become readable or, if `write` is set, writable.
 pub(crate) fn interest(socket: RawFd, write: bool) -> Interest {
     Interest { fd: socket, events: libc::POLLIN | if write { libc::POLLOUT } else { 0 }, revents: 0 }
 }
 
-/// Whether a read would not block: there is input, the end, or an error that the read will return.
+/// Whether a read would return immediately, with data, end-of-file or an error.
 pub(crate) fn is_readable(interest: &Interest) -> bool {
     interest.revents & (libc::POLLIN | libc::POLLHUP | libc::POLLERR | libc::POLLNVAL) != 0
 }

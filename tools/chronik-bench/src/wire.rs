@@ -30,7 +30,7 @@ pub(crate) struct Wire {
     stream: TcpStream,
     versions: Versions,
     correlation_id: i32,
-    /// Version of the last request, and so of its response.
+    /// API version of the last request, which is needed to decode its response.
     version: i16,
 }
 
@@ -105,7 +105,7 @@ impl AsRawFd for Wire {
     }
 }
 
-/// Open connections. Each key is an address, or several addresses separated by commas.
+/// A cache of open connections, keyed by an address or a comma-separated list of addresses.
 #[derive(Default)]
 pub(crate) struct Connections(BTreeMap<String, Wire>);
 
@@ -168,7 +168,7 @@ pub(crate) fn encode<R: Request>(request: &R, version: i16, correlation_id: i32)
     Ok(frame)
 }
 
-/// Decodes the four bytes in front of a frame: the length of the frame. Refuses impossible lengths.
+/// Decodes a frame's four-byte length prefix. Fails if the length is out of range.
 pub(crate) fn frame_length(prefix: [u8; 4]) -> Result<usize> {
     let length = i32::from_be_bytes(prefix);
     let length = usize::try_from(length).ok().filter(|length| (4..=FRAME_BYTES_MAX).contains(length));

@@ -1,4 +1,4 @@
-//! Checks the small files beside the segments against the segments.
+//! Checks that the indexes and the leader-epoch checkpoint are consistent with the segments.
 //!
 //! Invariants: a file may lack entries for parts of the log; it is bad only if it contradicts the log. The broker can
 //! rebuild all of these files from the log.
@@ -7,10 +7,10 @@ use storage::batch::BatchHeader;
 use storage::epochs::EpochCache;
 use storage::index::{OffsetEntry, OffsetIndex, TimeEntry, TimeIndex};
 
-/// Maps each leader epoch to the first offset that was written in it.
+/// Name of the file that maps each leader epoch to its first offset.
 pub(crate) const EPOCHS_NAME: &str = "leader-epoch-checkpoint";
 
-/// The properties of a batch that index entries contain.
+/// The fields of a batch that index entries refer to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Place {
     position: u64,
@@ -18,7 +18,7 @@ struct Place {
     max_timestamp: i64,
 }
 
-/// The batches of one segment, to compare its indexes with.
+/// The batches found in one segment. The segment's indexes are checked against them.
 #[derive(Clone, Debug)]
 pub(crate) struct Places {
     base_offset: i64,
@@ -28,7 +28,7 @@ pub(crate) struct Places {
 }
 
 impl Places {
-    /// A segment without batches yet, which begins at `base_offset`.
+    /// Creates an empty list for the segment that begins at `base_offset`.
     pub(crate) fn new(base_offset: i64) -> Places {
         Places { base_offset, places: Vec::new(), end_offset: base_offset, bytes: 0 }
     }
@@ -41,7 +41,7 @@ impl Places {
         self.bytes = position + header.batch_bytes as u64;
     }
 
-    /// Checks the bytes of the segment's `.index`; the error is the first fault.
+    /// Checks the contents of the segment's `.index`, and returns the first fault as an error.
     pub(crate) fn check_offsets(&self, bytes: &[u8]) -> Result<(), String> {
         let index = OffsetIndex::from_bytes(self.base_offset, self.bytes, bytes).map_err(|error| error.to_string())?;
         let is_right = |entry: &OffsetEntry| {
@@ -56,7 +56,7 @@ impl Places {
         }
     }
 
-    /// Checks the bytes of the segment's `.timeindex`; the error is the first fault.
+    /// Checks the contents of the segment's `.timeindex`, and returns the first fault as an error.
     pub(crate) fn check_times(&self, bytes: &[u8]) -> Result<(), String> {
         let index =
             TimeIndex::from_bytes(self.base_offset, self.end_offset, bytes).map_err(|error| error.to_string())?;

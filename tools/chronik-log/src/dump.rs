@@ -11,7 +11,7 @@ use crate::partition::Partition;
 use crate::print;
 use crate::walk::{Step, Walk};
 
-/// Dumps every path. Returns false if something is bad.
+/// Dumps every path. Returns false if it finds corruption.
 pub(crate) fn run(options: &Dump, json: bool, out: &mut impl Write) -> Result<bool> {
     let mut is_good = true;
     for path in &options.paths {
@@ -62,7 +62,7 @@ fn partition(partition: &Partition, options: &Dump, json: bool, out: &mut impl W
     Ok(is_good)
 }
 
-/// Prints a batch's records up to the first bad one. The inner error says why that one is bad.
+/// Prints a batch's records, stopping at the first invalid record. The inner error says why it is invalid.
 fn records(batch: &[u8], options: &Dump, json: bool, out: &mut impl Write) -> Result<Result<(), String>> {
     let records = match Records::of(batch, options.decompressed_bytes_max) {
         Ok(records) => records,

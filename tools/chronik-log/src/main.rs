@@ -46,7 +46,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Returns whether everything that the command read is in order.
+/// Runs the command. Returns true if it found no corruption.
 fn run(options: &Options, out: &mut impl Write) -> Result<bool> {
     let json = options.json;
     match &options.command {

@@ -1,18 +1,18 @@
 //! Finds the files that a path on the command line stands for.
 //!
 //! Why a directory with neither segments nor a `partition.metadata` is an error: the user most likely named the wrong
-//! directory. A partition that was never written to has no segment, and is in order.
+//!   directory. A partition that was never written to has no segment, but is still valid.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
 
-/// Holds the partition's topic id. The broker writes this file before the first segment.
+/// Name of the file that holds the partition's topic id. The broker writes it before the first segment.
 const METADATA_NAME: &str = "partition.metadata";
-/// The next segment, which the broker prepares before it knows the segment's first offset.
+/// File name of the next segment, which the broker prepares before it knows the segment's base offset.
 pub(crate) const PREPARED_NAME: &str = "prepared.log";
-/// Digits of the offset in the name of a segment, index or snapshot.
+/// Number of digits of the offset in the file name of a segment, index or snapshot.
 const NAME_DIGITS: usize = 20;
 
 #[derive(Clone, Debug, PartialEq, Eq)]

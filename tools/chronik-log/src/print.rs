@@ -26,7 +26,7 @@ pub(crate) fn count(count: u64, one: &str, many: &str) -> String {
     format!("{count} {}", if count == 1 { one } else { many })
 }
 
-/// Prints where something is bad, and why.
+/// Prints the file, byte position and reason of a fault.
 pub(crate) fn bad(out: &mut impl Write, json: bool, file: &Path, position: usize, reason: &str) -> io::Result<()> {
     if json {
         let object = json!({"kind": "bad", "file": file.to_string_lossy(), "position": position, "reason": reason});

@@ -13,7 +13,7 @@ use crate::partition::Partition;
 use crate::print;
 use crate::walk::{Step, Walk};
 
-/// Batches of one kind.
+/// Totals for a set of batches.
 #[derive(Default)]
 struct Count {
     batches: u64,
@@ -111,7 +111,8 @@ impl Figures {
     }
 }
 
-/// Prints the counts of every path; a segment is counted up to its first bad batch. Returns false if something is bad.
+/// Prints statistics for every path, counting each segment up to its first bad batch. Returns false if it finds
+/// corruption.
 pub(crate) fn run(options: &Stats, json: bool, out: &mut impl Write) -> Result<bool> {
     let mut is_good = true;
     for path in &options.paths {

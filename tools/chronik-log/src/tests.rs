@@ -37,7 +37,7 @@ fn segment_path(dir: &Path, base_offset: i64) -> PathBuf {
     dir.join(format!("{base_offset:020}.log"))
 }
 
-/// Runs a command. Returns whether everything was in order, and the output.
+/// Runs a command. Returns whether the files were valid, and the output.
 fn run(arguments: &[&str], path: &Path) -> (bool, String) {
     let options = Options::parse_from([&["chronik-log"], arguments, &[path.to_str().unwrap()]].concat());
     let mut out = Vec::new();
@@ -45,7 +45,7 @@ fn run(arguments: &[&str], path: &Path) -> (bool, String) {
     (is_good, String::from_utf8(out).unwrap())
 }
 
-/// Runs a command with `--json`. Returns whether everything was in order, and the printed objects.
+/// Runs a command with `--json`. Returns whether the files were valid, and the printed objects.
 fn run_json(arguments: &[&str], path: &Path) -> (bool, Vec<Value>) {
     let (is_good, out) = run(&[&["--json"], arguments].concat(), path);
     (is_good, out.lines().map(|line| serde_json::from_str(line).unwrap()).collect())
@@ -140,8 +140,8 @@ fn a_byte_flipped_anywhere_is_found_in_its_batch() {
         fs::write(&path, &flipped).unwrap();
         let (is_good, found) = run_json(&["verify"], &path);
         if byte >= end {
-            // The reported position is exact, except in the first 12 bytes after the last batch: there it may look like
-            // the beginning of a header.
+            // The reported position is exact, except in the first 12 bytes after the last batch, where the flipped byte
+            // may look like the start of a batch header.
             let position = only_finding(&found).1;
             assert!(!is_good && (position == byte as u64 || byte < end + 12), "byte {byte}: {position}");
             continue;

@@ -1,7 +1,6 @@
-//! `verify`: checks whether a partition's files are in order.
+//! `verify`: checks a partition's files for corruption.
 //!
-//! Invariants: a segment is checked up to its first bad batch, another file up to its first fault. The bytes after it
-//! are not checked.
+//! Invariants: checking stops at the first bad batch of a segment, and at the first fault of any other file.
 
 use std::io::Write;
 use std::path::Path;
@@ -20,7 +19,7 @@ use crate::partition::{Partition, SegmentFile, offset_in_name};
 use crate::print;
 use crate::walk::{Step, Walk};
 
-/// Checks every path. Returns false if something is bad.
+/// Checks every path. Returns false if it finds corruption.
 pub(crate) fn run(options: &Verify, json: bool, out: &mut impl Write) -> Result<bool> {
     let mut is_good = true;
     for path in &options.paths {
@@ -72,7 +71,7 @@ impl<W: Write> Check<'_, W> {
         Ok(())
     }
 
-    /// Checks a file beside the segments, as far as that is possible without reading them.
+    /// Checks an index, snapshot or checkpoint file, as far as is possible without reading the segments.
     fn companion(&mut self, path: &Path, segments: &[SegmentFile]) -> Result<()> {
         let index_of = offset_in_name(path, "index").or_else(|| offset_in_name(path, "timeindex"));
         let reason =
@@ -94,8 +93,8 @@ impl<W: Write> Check<'_, W> {
         reason.map_or(Ok(()), |reason| self.finding(path, 0, &reason))
     }
 
-    /// Checks a segment that follows the batch `last`, and the segment's indexes. Returns the last batch so far, or
-    /// `None` if the segment is damaged.
+    /// Checks a segment and its indexes. `last` is the batch that precedes the segment. Returns the last batch seen so
+    /// far, or `None` if the segment is damaged.
     fn segment(&mut self, segment: &SegmentFile, last: Option<BatchHeader>) -> Result<Option<BatchHeader>> {
         let (path, expected) = (&segment.path, last.map(|last| last.end_offset()));
         if let (Some(expected), Some(found)) = (expected, segment.base_offset)

@@ -27,7 +27,7 @@ pub(crate) enum Fault {
         /// The leader epoch of the batch before it.
         before: i32,
     },
-    /// Other bytes follow the zeros that should end the log.
+    /// There is non-zero data after the zeros that should mark the end of the log.
     #[error("the log ends in zeros at byte {zeros_from}, but here is something else")]
     AfterZeros {
         /// Position of the first zero.
@@ -76,7 +76,7 @@ pub(crate) struct Walk<'a> {
     position: usize,
     /// The next batch's offset; `None` if any offset is allowed.
     pub expected: Option<i64>,
-    /// The leader epoch of the batch before.
+    /// The leader epoch of the previous batch.
     pub epoch: Option<LeaderEpoch>,
     is_over: bool,
 }
@@ -161,8 +161,7 @@ fn next_good(bytes: &[u8], position: usize, expected: Option<i64>) -> Option<(us
     let magics = bytes.get(after + 16..)?.iter().enumerate().filter(|(_, byte)| **byte == 2);
     magics.map(|(index, _)| after + index).find_map(|start| {
         let header = BatchHeader::parse(&bytes[start..]).ok()?;
-        // Checks the header before the checksum, which is expensive. Most bytes that look like a magic byte are not
-        // one.
+        // Most matches of the magic byte are coincidences, so check the header before computing the expensive checksum.
         let is_plausible = header.base_offset >= expected.unwrap_or(0) && header.batch_bytes <= bytes.len() - start;
         (is_plausible && validate(&bytes[start..]).is_ok()).then_some((start, header.base_offset))
     })

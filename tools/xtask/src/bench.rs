@@ -1,5 +1,5 @@
-//! Named benchmarks of this broker alone. Each result is compared with a bound: what the machine can do, or the same
-//! broker under an easier load.
+//! Named benchmarks that run only our broker. Each result is compared with a reference: the hardware's limit, or the
+//! same broker under a lighter load.
 //!
 //! Owns: what each benchmark measures, and its rounds.
 //! Invariants: runs only from a clean tree; every result is stored (see `results`).
@@ -93,7 +93,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     results::store("bench", json!({ "bench": name, "result": result }))
 }
 
-/// Runs all rounds. Returns them with the median of every numeric figure.
+/// Runs all rounds. Returns each round's results, and the median of every numeric figure.
 fn rounds(count: u32, measure: fn() -> Result<Value>) -> Result<Value> {
     let rounds: Vec<Value> = (0..count).map(|_| measure()).collect::<Result<_>>()?;
     let names = rounds[0].as_object().context("a round is an object")?.keys();
@@ -195,7 +195,7 @@ fn idle_partitions() -> Result<Value> {
     let create = ["--create", "--topic", "idle", "--partitions", PARTITIONS, "--replication-factor", "1"];
     tool("TopicCommand", &[&["--bootstrap-server", &bootstrap], &create[..]].concat())?;
     let create_s = started.elapsed().as_secs_f64();
-    // First lets the broker finish its background work after the partitions were created.
+    // Wait for the broker to finish the background work caused by creating the partitions.
     std::thread::sleep(IDLE);
     let before = broker.cpu_seconds()?;
     std::thread::sleep(IDLE);

@@ -11,18 +11,18 @@ use crate::workspace;
 pub(crate) struct Figures(Value);
 
 impl Figures {
-    /// A figure that every run must have.
+    /// Returns the named number, or an error if the output lacks it.
     pub(crate) fn number(&self, name: &str) -> Result<f64> {
         self.maybe(name).with_context(|| format!("no {name} in {}", self.0))
     }
 
-    /// A list that every run must have.
+    /// Returns the named list, or an error if the output lacks it.
     pub(crate) fn list(&self, name: &str) -> Result<&[Value]> {
         let found = self.0.get(name).and_then(Value::as_array);
         found.map(Vec::as_slice).with_context(|| format!("no list {name} in {}", self.0))
     }
 
-    /// A figure that some runs do not have.
+    /// Returns the named number, or `None` if the output lacks it.
     pub(crate) fn maybe(&self, name: &str) -> Option<f64> {
         // Figures are either at the top level of the JSON, or in an object beside the configuration.
         let inner = || self.0.as_object()?.values().find_map(|inner| inner.get(name));

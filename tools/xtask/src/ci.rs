@@ -3,7 +3,7 @@
 //! Invariants: a failing step ends the gate; every test of the workspace runs in exactly one step.
 //! Not here: what a step does beyond calling cargo (see `tidy`, `tools`, `search`).
 //! Why one list: the gate is the same on a developer's machine and in CI. Black-box tests are a separate step because
-//!   they need foreign clients; the gate prints their count last.
+//!   they need third-party clients; the gate prints their count last.
 
 use std::time::{Duration, Instant};
 
@@ -62,7 +62,7 @@ const ALL: [Step; 10] = [
 /// Number of black-box tests that run in parallel. It may exceed the number of cores, because the tests mostly wait.
 const TESTS_AT_ONCE: usize = 3;
 
-/// Tests passed and failed, as cargo's harness counts them.
+/// Numbers of passed and failed tests, as reported by cargo's test harness.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Tally {
     passed: u64,
@@ -128,8 +128,8 @@ fn execute(step: Step, black_box: &mut Option<Tally>) -> Result<()> {
     }
 }
 
-/// Arguments for cargo: unit tests and the libraries that they use are built for one step only, so optimising them takes
-/// longer than it saves.
+/// Returns cargo arguments that disable optimisation for `packages`. Unit tests and the libraries that they use are
+/// built for one step only, so optimising them costs more time than it saves.
 fn unoptimised(packages: &[&str]) -> impl Iterator<Item = String> {
     let setting = |package| format!("--config=profile.gate.package.{package}.opt-level=0");
     packages.iter().map(setting)

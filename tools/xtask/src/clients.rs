@@ -4,7 +4,7 @@
 //! Owns: the list of suites, and the verdict. Each suite has a module, which installs and runs it.
 //! Invariants: every test must pass, unless `tests/clients/skips.txt` says why it is left out; only a suite that passed
 //!   is written into the table.
-//! Why the gate runs only a few of them: all suites together take half an hour.
+//! Why the gate runs only a few of these tests: running all suites takes half an hour.
 
 mod checks;
 mod connect;
@@ -40,8 +40,8 @@ use skips::Skip;
 /// Port of the first broker. It is free, because the tests run in a separate network namespace.
 const PORT: u16 = 9092;
 
-/// Kafka's default, which is longer than ours. The tests keep a small machine busy, and a slow broker must not lose its
-/// leaderships.
+/// Raises the broker session timeout to Kafka's default. The tests keep a small machine busy, and a slow broker must
+/// not lose its leaderships.
 const PATIENT: &str = "broker.session.timeout.ms=9000";
 
 /// Arguments of `cargo xtask clients`.
@@ -60,7 +60,7 @@ struct Suite {
     client: &'static str,
     /// Description of the tests, for the table.
     about: &'static str,
-    /// Installs all that the tests need, and returns the client's version. There is no network afterwards.
+    /// Installs everything that the tests need, since they run without network access. Returns the client's version.
     install: fn() -> Result<String>,
     /// Starts brokers, and runs every test that is not in the list of skips.
     run: fn(&[Skip]) -> Result<Vec<Test>>,
@@ -110,7 +110,7 @@ impl fmt::Display for Test {
     }
 }
 
-/// Runs the suites, and writes those that passed into the docs.
+/// Runs the suites, and updates the table in the docs for each suite that passed.
 pub(crate) fn run(options: &Options) -> Result<()> {
     if std::env::var_os("CHRONIK_TEST_SERVER").is_none() {
         run_command(&mut cargo(["build", "--quiet", "--release", "--bin", "chronik-server"]))?;
@@ -173,7 +173,7 @@ fn run_quick() -> Result<()> {
     Ok(())
 }
 
-/// Runs the program of a whole suite, and reads the verdicts from its output.
+/// Runs a suite's test program, and parses the test results from its output.
 fn run_suite(
     client: &str,
     program: &mut Command,

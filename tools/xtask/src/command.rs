@@ -1,6 +1,6 @@
 //! Runs other programs, always by argument list and never through a shell. Errors name the whole command line.
 //!
-//! Invariants: any exit status but 0 is an error; standard input is empty, so that no program can wait for a person.
+//! Invariants: a non-zero exit status is an error. Standard input is empty, so no program can block on a prompt.
 //! Not here: the choice of programs.
 
 use std::io::{BufRead, BufReader};
@@ -26,8 +26,8 @@ where
     command
 }
 
-/// The cargo that runs this task. The variables that cargo has set for this package are removed: otherwise build
-/// scripts that watch them would run again in every other call, and their crates would be rebuilt.
+/// Builds a command for the cargo binary that started this task. Removes the environment variables that cargo set for
+/// this package; otherwise, build scripts that watch them would keep rerunning and triggering rebuilds.
 pub(crate) fn cargo<I, S>(arguments: I) -> Command
 where
     I: IntoIterator<Item = S>,
@@ -44,7 +44,7 @@ where
 /// A cargo command over the whole workspace, in the profile that all steps of the gate share.
 pub(crate) fn gate_cargo(subcommand: &str) -> Command {
     let mut cargo = cargo([subcommand, "--profile", "gate", "--workspace"]);
-    // Without this, librdkafka is optimised in every profile, which takes longer than it saves here.
+    // Without this, librdkafka is optimised in every profile, which costs more build time than it saves in the tests.
     cargo.env("CFLAGS", "-O0 -g0");
     cargo
 }

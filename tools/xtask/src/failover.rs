@@ -142,7 +142,7 @@ pub(crate) fn unix_ms() -> Result<f64> {
     Ok(SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs_f64() * 1e3)
 }
 
-/// The longest pause in acknowledgements that ended after the broker was gone; 0 if chronik-bench recorded none.
+/// Returns the longest pause in acknowledgements that ended after the broker went down; 0 if there was none.
 pub(crate) fn gap_ms(figures: &Figures, gone_unix_ms: f64) -> Result<f64> {
     let number = |pause: &serde_json::Value, name: &str| pause[name].as_f64().context("a pause without figures");
     let mut longest = 0.0_f64;

@@ -3,7 +3,7 @@
 //!
 //! Owns: the command line. Each command has a module.
 //! Not here: anything that the broker needs. The product depends on nothing in this package.
-//! Why it depends on no C library and builds in seconds: it installs the prerequisites of everything else.
+//! Why this package must build in seconds and without C libraries: it installs the prerequisites of everything else.
 
 mod bench;
 mod chronik_bench;

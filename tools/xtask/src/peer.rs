@@ -1,6 +1,6 @@
 //! Brokers that are tested or measured: Apache Kafka and ours, one node or a cluster, with a data folder of their own.
 //!
-//! Invariants: a peer ends with this process, even if this process is killed. Its data is deleted when it is dropped.
+//! Invariants: the brokers exit when this process does, even if it is killed. Dropping a peer deletes its data.
 //! Not here: the load.
 
 mod chronik;
@@ -32,8 +32,8 @@ pub(crate) fn build() -> Result<()> {
     run(&mut build)
 }
 
-/// A running broker or cluster. Node `n` (from 1) has the port `port + 2 * (n - 1)` for clients, and the next one for
-/// other brokers.
+/// A running broker or cluster. Node `n` (counting from 1) listens for clients on `port + 2 * (n - 1)`, and for other
+/// brokers on the following port.
 pub(crate) struct Peer {
     nodes: Vec<Node>,
     home: Home,
@@ -51,7 +51,7 @@ impl Peer {
         Self::chronik_of(&chronik::binary(), Home::fresh("chronik", None)?, port, nodes, settings)
     }
 
-    /// Starts any build of our broker, with its data in any folder.
+    /// Starts the given build of our broker, with its data in `home`.
     pub(crate) fn chronik_of(binary: &Path, home: Home, port: u16, nodes: u16, settings: &[String]) -> Result<Self> {
         let commands = chronik::commands(binary, home.path(), port, nodes, settings);
         Self::start(home, port, commands, chronik::is_ready)
@@ -97,7 +97,7 @@ impl Peer {
         Ok(started.elapsed())
     }
 
-    /// The processes, from node 1.
+    /// The broker processes, in order of node id.
     pub(crate) fn nodes(&mut self) -> &mut [Node] {
         &mut self.nodes
     }
@@ -113,27 +113,27 @@ impl Peer {
         self.nodes.iter().map(Node::bootstrap).collect::<Vec<_>>().join(",")
     }
 
-    /// Seconds of CPU that all its nodes have used, user and system.
+    /// Total CPU time (user and system) that the nodes have used, in seconds.
     pub(crate) fn cpu_seconds(&self) -> Result<f64> {
         self.nodes.iter().map(Node::cpu_seconds).sum()
     }
 
-    /// Bytes that all its nodes have written to disk.
+    /// Total number of bytes that the nodes have written to disk.
     pub(crate) fn written_bytes(&self) -> Result<f64> {
         self.nodes.iter().map(Node::written_bytes).sum()
     }
 
-    /// Resident memory of all its nodes, in units of 2^20 bytes.
+    /// Total resident memory of the nodes, in MiB.
     pub(crate) fn resident_mib(&self) -> Result<f64> {
         self.nodes.iter().map(Node::resident_mib).sum()
     }
 
-    /// Number of files and sockets that all its nodes have open.
+    /// Total number of files and sockets that the nodes have open.
     pub(crate) fn open_files(&self) -> Result<f64> {
         self.nodes.iter().map(Node::open_files).sum()
     }
 
-    /// Disk space that its folder takes, in units of 2^20 bytes.
+    /// Disk space used by the data folder, in MiB.
     pub(crate) fn disk_mib(&self) -> Result<f64> {
         Ok(self.home.space_bytes()? as f64 / f64::from(1 << 20))
     }
@@ -145,7 +145,7 @@ impl Drop for Peer {
     }
 }
 
-/// Client ports of node 1, 2, ...; the port after each is for the other brokers.
+/// Returns the client port of each node. The port after each client port is that node's peer listener.
 fn client_ports(first: u16) -> impl Iterator<Item = u16> {
     (first..).step_by(2)
 }

@@ -4,8 +4,8 @@
 //! Owns: the chain of boots. Each boot mounts the disk that the last cut has left, starts the broker, checks that every
 //!   acknowledged record is there, and produces more until the next cut; so cuts also hit recovery. With `--copied`,
 //!   each boot starts the broker on a fresh copy of the data directory.
-//! Invariants: after a cut, the disk has all writes from before the last flush, and any part of the later ones, down to
-//!   single sectors. Marks in the same log of writes say what was acknowledged before the cut.
+//! Invariants: after a cut, the disk holds all writes from before the last flush, plus an arbitrary subset of the
+//!   sectors written later. Marks in the write log record what was acknowledged before the cut.
 //! Not here: the audit and the load (tests/black_box/powercut.rs).
 //! Why not just a mount that drops all writes after some moment: an unflushed write with O_DIRECT would survive that,
 //!   and a broker that never flushes would pass. The log of writes (dm-log-writes) shows what each flush covered.
@@ -144,7 +144,7 @@ fn prepare(options: &Options) -> Result<Boot> {
         fs::remove_dir_all(&home).with_context(|| home.display().to_string())?;
     }
     fs::create_dir_all(&home).with_context(|| home.display().to_string())?;
-    // Runs copies, so that builds during the run do not change the programs.
+    // Run copies of the binaries, so that a rebuild during the run does not affect it.
     let copy = |from: &Path, name: &str| {
         let to = home.join(name);
         fs::copy(from, &to).with_context(|| from.display().to_string()).map(|_| to)

@@ -32,7 +32,7 @@ pub(crate) fn store_if_clean(file: &str, what: Value) -> Result<()> {
     Ok(())
 }
 
-/// Stores a result in `bench-results/<file>.jsonl`, in place of the last one of the same command.
+/// Stores a result in `bench-results/<file>.jsonl`, replacing the previous result of the same command.
 pub(crate) fn store(file: &str, what: Value) -> Result<()> {
     require_clean_tree()?;
     let mut line = json!({
@@ -51,7 +51,7 @@ pub(crate) fn store(file: &str, what: Value) -> Result<()> {
     Ok(())
 }
 
-/// The `stored` lines without those of the same command as `new`, and then `new`.
+/// Removes the lines of `stored` that came from the same command as `new`, and appends `new`.
 fn replace(stored: &str, new: &Value) -> Result<String> {
     let mut lines = String::new();
     for line in stored.lines() {
@@ -62,8 +62,8 @@ fn replace(stored: &str, new: &Value) -> Result<String> {
     Ok(format!("{lines}{new}\n"))
 }
 
-/// What a result says about its command: without figures, without the number and length of rounds, and without options
-/// that were not set.
+/// Reduces a result to the fields that identify its command. Drops the commit, date and machine, the measurements, the
+/// number and length of rounds, and unset options.
 fn command_of(result: Value) -> Value {
     const IGNORED: [&str; 9] = ["commit", "date", "machine", "result", "ratios", "gaps", "rounds", "warm", "seconds"];
     let Value::Object(fields) = result else { return result };

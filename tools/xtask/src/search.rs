@@ -1,4 +1,4 @@
-//! Searches for faults, for a minute or for a whole night: simulation seeds, fuzz targets, rounds of kill -9, and
+//! Bug-finding tasks that can run for a minute or overnight: simulation seeds, fuzz targets, rounds of kill -9, and
 //! cluster faults.
 //!
 //! Not here: the searches themselves. The simulator is tools/sim; a fuzz target is any test named `fuzz_*` in a test
@@ -23,7 +23,7 @@ const GATE_SEEDS: &str = "1..200";
 /// Simulation seeds that the gate runs with a cluster, and with consumer groups.
 const GATE_CLUSTER_SEEDS: &str = "1..101";
 
-/// Each planted fault must be found within this number of seeds.
+/// The simulator must detect each injected fault within this many seeds.
 const GATE_SEEDS_TO_FIND: &str = "4000";
 
 /// Arguments of `cargo xtask sim`.
@@ -93,7 +93,7 @@ pub(crate) fn sim(options: &SimOptions) -> Result<()> {
     run(&mut command(&workspace::gate_binary("sim").display().to_string(), &options.arguments))
 }
 
-/// Runs the seeds that every change must pass, and checks that the simulator finds planted faults.
+/// Runs the seeds that every change must pass, and checks that the simulator detects injected faults.
 pub(crate) fn sim_in_the_gate() -> Result<()> {
     let searches: [&[&str]; 6] = [
         &["--seeds", GATE_SEEDS],
@@ -147,7 +147,7 @@ pub(crate) fn cuts(options: &CutsOptions) -> Result<()> {
     ensure_packages(Need::Clients)?;
     ensure_packages(Need::BadDisks)?;
     let mut outages = black_box("outages::")?;
-    // One test after the other, because they measure times.
+    // Run the tests serially, because they measure timing.
     outages.arg("--test-threads=1");
     run(outages.env("CHRONIK_CUT_ROUNDS", options.rounds.to_string()))
 }

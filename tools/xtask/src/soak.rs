@@ -16,7 +16,7 @@ use crate::peer::{self, Peer};
 use crate::statistics::median;
 
 const PORT: u16 = 27_892;
-/// Short intervals and small segments, so that each round includes what usually takes a week.
+/// Uses short intervals and small segments, so that each round triggers housekeeping that would normally take a week.
 const SETTINGS: [&str; 5] = [
     "log.retention.check.interval.ms=1000",
     "log.segment.bytes=1048576",
@@ -24,10 +24,10 @@ const SETTINGS: [&str; 5] = [
     "log.roll.ms=5000",
     "producer.id.expiration.ms=60000",
 ];
-/// With fewer rounds, growth cannot be told from noise.
+/// Minimum number of rounds needed to distinguish growth from noise.
 const ROUNDS_MIN: usize = 12;
-/// The last quarter of the run may use this much more than the second quarter, because of allocators and of caches that
-/// fill.
+/// Maximum ratio of resource use in the last quarter of the run to that in the second quarter. The margin allows for
+/// allocator overhead and for caches that are still filling.
 const GROWTH_MAX: f64 = 1.15;
 
 /// Arguments of `cargo xtask soak`.
@@ -38,7 +38,7 @@ pub(crate) struct Options {
     minutes: u64,
 }
 
-/// Resources that the broker uses between two rounds.
+/// The broker's resource usage, sampled between two rounds.
 struct Held {
     resident_mib: f64,
     open_files: f64,
@@ -86,8 +86,8 @@ fn round(bootstrap: &str, number: usize) -> Result<()> {
     Ok(())
 }
 
-/// Describes the growth of a resource; `None` if the last quarter of the rounds does not use noticeably more than the
-/// second.
+/// Describes the growth of a resource between the second and the last quarter of the rounds. Returns `None` if the
+/// growth is within `GROWTH_MAX`.
 fn growth(rounds: &[Held], (name, of): &Measure) -> Option<String> {
     let quarter = rounds.len() / 4;
     let typical = |rounds: &[Held]| median(rounds.iter().map(of).collect());

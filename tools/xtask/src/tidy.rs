@@ -3,7 +3,7 @@
 //! Owns: walking the tree, and the report. The rules are in `layers` (which module may use which) and `words` (names
 //!   that are not allowed in some files).
 //! Invariants: a finding fails the run, a notice does not; both name the file.
-//! Why: a rule that is only written down is broken within a month.
+//! Why: a rule that is documented but not enforced is soon broken.
 
 mod layers;
 mod source;

@@ -1,9 +1,9 @@
-//! Installs the foreign programs that the tests use.
+//! Installs the third-party programs that the tests use.
 //!
 //! Owns: `target/kafka-tools` (Kafka's jars), `target/clients` (a Python environment), and Debian packages, if we may
 //!   install them.
-//! Invariants: a second installation does nothing. If something cannot be installed, the error contains the command to
-//!   type.
+//! Invariants: installation is idempotent. If something cannot be installed, the error gives the command to run by
+//!   hand.
 //! Not here: the use of these programs (tests/black_box, `versus`).
 //! Why: to pass the gate, a clone of the repository and a Rust toolchain with a C compiler must be enough.
 

@@ -6,7 +6,7 @@
 //!   beginning are not measured, because a JVM more than doubles its speed in its first minute. Each ratio is taken
 //!   within a round; the result is the median over the rounds.
 //! Not here: the loads (`load`), the brokers (`peer`).
-//! Why ratios: absolute figures of one machine mean little elsewhere, even less if the machine is shared.
+//! Why ratios: absolute figures do not carry over to other machines, especially when measured on a shared one.
 
 mod load;
 mod ratio;
@@ -127,8 +127,8 @@ fn start(options: &Options) -> Result<[Peer; 2]> {
         ensure!(cores.len() > 1, "--one-core needs another core for the load");
         cores::allow(&cores[..1])?;
     }
-    // The first member of a new group does not wait for others, as on the Kafka brokers. This is set only if needed,
-    // because builds without groups refuse it.
+    // Disable the initial rebalance delay, as on the Kafka brokers. Only group loads set this, because builds without
+    // consumer groups reject the setting.
     let no_delay = "group.initial.rebalance.delay.ms=0".to_owned();
     let common = Vec::from_iter(options.load.is_of_groups().then_some(no_delay));
     let home = |name| Home::fresh(name, options.disk);

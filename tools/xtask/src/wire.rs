@@ -1,4 +1,4 @@
-//! Encodes two requests of Kafka's protocol by hand: to create a topic, and to count its partitions with a leader.
+//! Hand-encodes two Kafka requests: CreateTopics, and Metadata to count the partitions that have a leader.
 //!
 //! Not here: a general client.
 //! Why by hand: Kafka's own tools take seconds to start their JVM, which would be measured too.
@@ -47,7 +47,7 @@ impl Wire {
         Ok(())
     }
 
-    /// Number of the topic's partitions that have a leader, as this broker knows it.
+    /// Number of the topic's partitions that have a leader, according to this broker.
     pub(crate) fn led_partitions(&mut self, topic: &str) -> Result<i32> {
         let mut body = 1_i32.to_be_bytes().to_vec();
         text(&mut body, topic)?;

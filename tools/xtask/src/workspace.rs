@@ -19,12 +19,12 @@ pub(crate) fn target() -> PathBuf {
     std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root().join("target"), |dir| root().join(dir))
 }
 
-/// A binary of the workspace, as `cargo build --release` leaves it.
+/// Path of a workspace binary built by `cargo build --release`.
 pub(crate) fn release_binary(name: &str) -> PathBuf {
     target().join("release").join(name)
 }
 
-/// A binary of the workspace, as `cargo build --profile gate` leaves it.
+/// Path of a workspace binary built by `cargo build --profile gate`.
 pub(crate) fn gate_binary(name: &str) -> PathBuf {
     target().join("gate").join(name)
 }

@@ -13,13 +13,13 @@ use crate::payload::Identity;
 pub(crate) struct Observed {
     pub partition: u32,
     pub offset: i64,
-    /// The identity in its value; `None` if the record is not of this run.
+    /// The identity stored in the record's value; `None` if this run did not write the record.
     pub identity: Option<Identity>,
     /// Whether the value has the bytes that were sent with this identity.
     pub intact: bool,
 }
 
-/// Compares the ledger with the records that it is shown.
+/// Checks each record that is read back against the ledger of acknowledgements.
 pub(crate) struct Auditor {
     audit: Audit,
     partitions: Vec<Partition>,
@@ -32,7 +32,7 @@ struct Partition {
     current: Option<Run>,
 }
 
-/// The records of one lane in one partition.
+/// Tracks which records of one lane (a producer or raw connection) have been seen in one partition.
 #[derive(Default)]
 struct Lane {
     seen: Vec<u64>,
@@ -142,7 +142,7 @@ impl Auditor {
 }
 
 impl Partition {
-    /// Skips the acknowledgements below an offset, and returns their number.
+    /// Skips the acknowledgements below `offset`, and returns how many were skipped.
     fn skip_to(&mut self, offset: i64) -> u64 {
         let mut passed = 0;
         while let Some(run) = &mut self.current {

@@ -1,7 +1,7 @@
 //! Reads back all records that a run has written, for the audit.
 //!
-//! Invariants: each partition is read from its end before the run to its end after it; the reader gives up when no
-//! record has come for a bounded time.
+//! Invariants: each partition is read over the range of offsets that was appended during the run. The reader gives up
+//!   if no record arrives within a timeout.
 
 use std::time::{Duration, Instant};
 
@@ -14,7 +14,7 @@ use crate::client::librdkafka::{Reader, Reading};
 use crate::payload::Identity;
 use crate::topic::{self, At};
 
-/// If no record comes for this long, the remaining ones cannot be read.
+/// If no record arrives for this long, the remaining records are considered unreadable.
 const STALL_MAX: Duration = Duration::from_secs(30);
 
 /// Reads the records back and compares them with the acknowledgements in `ledger`.

@@ -22,7 +22,7 @@ use crate::wire::CLIENT_ID;
 const COMPLAINTS_MAX: u32 = 20;
 static COMPLAINTS: AtomicU32 = AtomicU32::new(0);
 
-/// Settings of producers and consumers.
+/// Settings shared by producers and consumers.
 fn config(options: &Options) -> ClientConfig {
     let mut config = ClientConfig::new();
     config.set("bootstrap.servers", &options.bootstrap_servers);
@@ -78,12 +78,12 @@ fn with_properties(mut config: ClientConfig, options: &Options) -> ClientConfig 
     config
 }
 
-/// The name under which the figures count this error.
+/// Returns the name under which this error is counted in the results.
 pub(crate) fn error_name(error: &KafkaError) -> String {
     error.rdkafka_error_code().map_or_else(|| error.to_string(), |code| format!("{code:?}"))
 }
 
-/// Prints a log message of librdkafka, unless there were too many.
+/// Prints a librdkafka log message, unless `COMPLAINTS_MAX` messages have already been printed.
 fn complain(what: &str) {
     let said = COMPLAINTS.fetch_add(1, Ordering::Relaxed);
     if said < COMPLAINTS_MAX {

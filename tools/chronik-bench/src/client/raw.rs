@@ -45,11 +45,11 @@ const BATCHES_BYTES: u64 = 32 << 20;
 const SCRATCH_BYTES: usize = 256 << 10;
 /// Pause in sending after a failure.
 const PAUSE: Duration = Duration::from_millis(50);
-/// Longest wait for a socket. The loop then checks the load again.
+/// Maximum time to wait for socket events before checking again whether a request is due.
 const WAIT_NS_MAX: u64 = 20_000_000;
-/// After the broker's time-out, the client waits this much longer for answers.
+/// How long the client keeps waiting for responses after the request timeout has expired.
 const DRAIN_GRACE: Duration = Duration::from_secs(5);
-/// Number of lanes reserved for each thread. Every new connection takes the next one, also after a failure.
+/// Number of lane ids reserved for each thread. Every connection gets a new id, even when it replaces a failed one.
 const LANES_PER_THREAD: u32 = 1 << 20;
 
 /// Number of distinct values in a run of the raw client: one for each record of each distinct batch.
@@ -70,15 +70,16 @@ pub(crate) struct Client {
     batches: Vec<Batch>,
     routes: Routes,
     connections: Vec<Connection>,
-    /// For each broker, the index in `connections` where the search for the next one to use begins.
+    /// Round-robin cursor for each broker: the index in `connections` at which to start looking for a usable
+    /// connection.
     turns: BTreeMap<i32, usize>,
     lanes: Range<u32>,
     scratch: Vec<u8>,
     in_flight_max: usize,
-    /// Records that were sent and not answered; an empty request counts as one.
+    /// Number of records that are awaiting a response. A probe request counts as one record.
     outstanding: u64,
     paused_until_ns: u64,
-    /// Whether leaders must be looked up and missing connections made again.
+    /// Whether the client must look up the leaders again and reopen lost connections.
     stale: bool,
     ledger: Ledger,
 }
@@ -213,8 +214,8 @@ impl Client {
         self.stale = true;
     }
 
-    /// Looks up the leaders and makes missing connections. Blocks for a bounded time; after a failure it is called
-    /// again later.
+    /// Looks up the leaders and opens any missing connections. Blocks, with a timeout. If it fails, the main loop
+    /// retries after a pause.
     fn refresh(&mut self) {
         let found = Wire::connect(&topic::bootstrap(&self.plan.options))
             .and_then(|mut wire| topic::lookup(&mut wire, &self.plan.topic.name, false))

@@ -6,7 +6,7 @@ use hdrhistogram::Histogram;
 
 const NS_MAX: u64 = 3_600_000_000_000;
 
-/// Durations, counted by length.
+/// A histogram of durations in nanoseconds.
 #[derive(Clone, Debug)]
 pub(crate) struct Latency(Histogram<u64>);
 

@@ -1,7 +1,7 @@
-//! Counts of one thread. They are merged at the end of a run; the progress line reads them during it.
+//! Per-thread counters. The progress line reads them during a run, and they are merged when the run ends.
 //!
-//! Invariants: records and bytes count for the window if the answer came within it, latencies if the record was due
-//! within it.
+//! Invariants: a record counts toward throughput if its response arrived within the measurement window. It counts
+//!   toward latency if it was due within the window.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -15,7 +15,7 @@ const PAUSE_NS_MIN: u64 = 10_000_000;
 /// Maximum number of pauses kept for each thread.
 const PAUSES_MAX: usize = 4096;
 
-/// Number of records, and the bytes of their values.
+/// A number of records and the total size of their values.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Counts {
     pub messages: u64,
@@ -29,13 +29,13 @@ impl Counts {
     }
 }
 
-/// All counts of one thread.
+/// The counters and histograms of one thread.
 #[derive(Clone, Debug)]
 pub(crate) struct Recorder {
     window: Window,
-    /// Records answered within the window.
+    /// Totals for the records answered within the measurement window.
     pub window_counts: Counts,
-    /// Records answered in the whole run.
+    /// Totals for the records answered during the whole run.
     pub all_counts: Counts,
     /// Latencies of records that were due in the window.
     pub latency: Latency,
@@ -43,15 +43,15 @@ pub(crate) struct Recorder {
     pub send_late: Latency,
     /// Latencies of empty requests.
     pub probe: Latency,
-    /// Failures by code, in the whole run.
+    /// Number of failures for each error code, over the whole run.
     pub errors: BTreeMap<String, u64>,
-    /// Records that were due in the window and never sent.
+    /// Number of records that were due during the window but were never sent.
     pub unsent: u64,
     /// When the last successful answer came.
     pub last_answer_ns: u64,
-    /// Pauses between successful answers.
+    /// The periods in which no successful response arrived.
     pub pauses: Vec<Pause>,
-    /// Records answered since the last progress line.
+    /// Totals for the records answered since the last progress line.
     pub recent: Counts,
     /// Latencies since the last progress line.
     pub recent_latency: Latency,
@@ -75,7 +75,7 @@ impl Recorder {
         }
     }
 
-    /// Counts records that were due together and were answered together, without an error.
+    /// Counts successful records that share a due time and a response, and records their latency.
     pub(crate) fn on_answer(&mut self, due_ns: u64, now_ns: u64, counts: Counts) {
         let latency_ns = now_ns.saturating_sub(due_ns);
         self.on_counted(now_ns, counts);
@@ -85,7 +85,7 @@ impl Recorder {
         }
     }
 
-    /// Counts answered records without a latency.
+    /// Adds records to the throughput counters without recording a latency.
     pub(crate) fn on_counted(&mut self, now_ns: u64, counts: Counts) {
         self.all_counts.add(counts);
         self.recent.add(counts);
@@ -128,7 +128,7 @@ impl Recorder {
         self.send_late.record(now_ns.saturating_sub(due_ns), 1);
     }
 
-    /// Notes the answer to an empty request.
+    /// Records the latency of a probe request.
     pub(crate) fn on_probe(&mut self, sent_ns: u64, now_ns: u64) {
         if self.window.contains(sent_ns) {
             self.probe.record(now_ns.saturating_sub(sent_ns), 1);

@@ -1,8 +1,8 @@
 //! Closed loop: a fixed number of records is outstanding, and each answer triggers the next send. N tasks that each
 //! wait for their own acknowledgement behave the same way.
 //!
-//! Why: it shows what a broker achieves for clients that wait. It hides stalls: while the broker stalls, nothing is
-//! sent.
+//! Why: a closed loop shows how a broker performs for synchronous clients. However, it hides stalls, because nothing is
+//!   sent while the broker is stalled.
 
 use super::{Step, Window};
 

@@ -8,7 +8,7 @@
 
 use super::{Step, Window};
 
-/// Records that were due in the window may be sent up to this long after its end. After that they count as unsent.
+/// How long after the window closes an overdue record may still be sent. Any records left then count as unsent.
 const LATE_NS_MAX: u64 = 1_000_000_000;
 
 #[derive(Clone, Debug)]
@@ -21,8 +21,8 @@ pub(crate) struct Open {
 }
 
 impl Open {
-    /// The schedule of `thread`, which sends its share of the rate. Threads start one after the other, so that their
-    /// records interleave. The schedule ends with the window, or after `records` measured records.
+    /// Creates the schedule for `thread`, which sends its share of the rate. The threads' start times are staggered so
+    /// that their records interleave. The schedule ends with the window, or after `records` measured records.
     pub(crate) fn new(records_per_s: f64, thread: u32, threads: u32, window: Window, records: u64) -> Self {
         let start_ns = window.start_ns + (f64::from(thread) * 1e9 / records_per_s) as u64;
         Self { records_per_s: records_per_s / f64::from(threads), start_ns, window, sent: 0, records_left: records }

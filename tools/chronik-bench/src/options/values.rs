@@ -1,4 +1,4 @@
-//! How single values are written on the command line.
+//! Parses and formats the values of command-line flags.
 //!
 //! Invariants: a printed value can be parsed again.
 
@@ -61,7 +61,7 @@ pub(crate) fn rate(text: &str) -> Result<f64, String> {
     if rate > 0.0 && rate <= 1e9 { Ok(rate) } else { Err("must be above 0 and at most 1e9".to_owned()) }
 }
 
-/// Sizes of values, drawn uniformly from `min..=max` bytes.
+/// The range of record value sizes. Each size is drawn uniformly from `min..=max` bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SizeRange {
     pub min: u32,
@@ -105,7 +105,7 @@ pub(crate) enum Acks {
 }
 
 impl Acks {
-    /// The number in the Kafka protocol.
+    /// The value of the `acks` field in the Kafka protocol.
     pub(crate) fn code(self) -> i16 {
         match self {
             Self::None => 0,

@@ -10,14 +10,14 @@ pub(crate) struct Axis {
 }
 
 impl Axis {
-    /// An axis from zero to a round number that is not below any value.
+    /// Creates an axis from zero to the largest value, rounded up to a whole tick step.
     pub(crate) fn linear(values: impl Iterator<Item = f64>) -> Self {
         let largest = values.fold(0.0, f64::max);
         let step = step(largest);
         Self { low: 0.0, high: (largest / step).ceil().max(1.0) * step, logarithmic: false }
     }
 
-    /// An axis of whole decades that contain all positive values.
+    /// Creates a logarithmic axis that covers all positive values, and starts and ends at powers of ten.
     pub(crate) fn logarithmic(values: impl Iterator<Item = f64> + Clone) -> Self {
         let positive = values.filter(|value| *value > 0.0);
         let smallest = positive.clone().fold(f64::INFINITY, f64::min);
@@ -39,7 +39,7 @@ impl Axis {
         place.clamp(0.0, 1.0)
     }
 
-    /// The labelled values, with their labels.
+    /// Returns the value and label of each tick mark.
     pub(crate) fn ticks(&self) -> Vec<(f64, String)> {
         let mut ticks = Vec::new();
         if self.logarithmic {
@@ -68,7 +68,7 @@ impl Axis {
     }
 }
 
-/// Returns 1, 2 or 5 times a power of ten, so that `span` has about four to ten steps.
+/// Returns a tick step that divides `span` into about four to ten parts. The step is 1, 2 or 5 times a power of ten.
 fn step(span: f64) -> f64 {
     if span <= 0.0 {
         return 1.0;

@@ -1,8 +1,8 @@
 //! Commits offsets of groups with one member each. The groups take turns, and each outstanding commit has a connection
 //! of its own.
 //!
-//! Invariants: every member has its assignment before the clock starts. If a coordinator is gone, the commit is
-//!   repeated at the next one, and its latency still counts from its due time; nothing else is sent meanwhile.
+//! Invariants: every member has its assignment before the clock starts. If a coordinator fails, the commit is retried
+//!   on the new coordinator, and its latency still counts from its due time. Nothing else is sent during the retry.
 //! Why one request at a time on a connection: consumers do the same, and some brokers handle one request after the
 //!   other on each connection.
 
@@ -24,7 +24,7 @@ use crate::sys;
 use crate::topic::Topic;
 use crate::wire::{Connections, Wire};
 
-/// Longest wait for responses. The loop then checks the load again.
+/// Maximum time to wait for responses before checking again whether a commit is due.
 const WAIT_NS_MAX: u64 = 20_000_000;
 /// Pause before a commit is sent again.
 const RETRY: Duration = Duration::from_millis(5);
@@ -35,7 +35,7 @@ struct Group {
     coordinator: String,
 }
 
-/// The connections for one commit at a time.
+/// A set of connections that carries at most one outstanding commit.
 #[derive(Default)]
 struct Lane {
     connections: Connections,
@@ -62,7 +62,7 @@ struct Committers<'a> {
     connections: Connections,
 }
 
-/// Commits until the measured time or the number of commits is reached.
+/// Commits offsets until the configured duration or number of commits is reached.
 pub(crate) fn run(plan: &Plan) -> Result<Figures> {
     let mut committers = Committers::join(plan)?;
     let window = Window::new(&plan.options, now_ns());
@@ -90,7 +90,7 @@ impl Lane {
 }
 
 impl<'a> Committers<'a> {
-    /// Lets one member join each group, as many at a time as there are lanes.
+    /// Creates the groups, each with one member. The members join concurrently, one per lane.
     fn join(plan: &'a Plan) -> Result<Self> {
         let (options, mut connections) = (&plan.options, Connections::default());
         let group = |number| {
@@ -171,7 +171,7 @@ impl<'a> Committers<'a> {
         Ok(())
     }
 
-    /// Records the outcome of a commit. If its coordinator is gone, repeats the commit at the next one first.
+    /// Records the outcome of a commit. If the coordinator has failed or moved, first retries on the new coordinator.
     fn finish(
         &mut self,
         place: usize,

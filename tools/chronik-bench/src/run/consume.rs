@@ -17,12 +17,12 @@ use crate::figures::{Counts, Figures, SharedRecorder, merged};
 use crate::load::Window;
 use crate::topic::{self, At};
 
-/// If no record comes for this long, the remaining ones cannot be read.
+/// If no record arrives for this long, the remaining records are considered unreadable.
 const STALL_NS_MAX: u64 = 30_000_000_000;
 
 type Ranges = Vec<(u32, i64, i64)>;
 
-/// Reads until the end of the backlog, the end of the window or the number of records, whichever comes first.
+/// Reads until the backlog is consumed, the window closes or `--records` is reached, whichever comes first.
 pub(crate) fn run(plan: &Arc<Plan>) -> Result<Figures> {
     let options = &plan.options;
     let starts = topic::offsets(options, &plan.topic, At::Start)?;

@@ -1,7 +1,7 @@
 //! The receiving side of an end-to-end run: latency from a record's due time until a consumer has it.
 //!
-//! Invariants: only records of this run count; receiving ends when all acknowledged records have come, or when no more
-//! have come for a bounded time.
+//! Invariants: only this run's records count. The receiver stops when all acknowledged records have arrived, or when no
+//!   record arrives within a timeout.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,7 +16,7 @@ use crate::clock::now_ns;
 use crate::figures::{Counts, SharedRecorder};
 use crate::payload::Identity;
 
-/// After the last acknowledgement, the receiver waits this long for each record. Then the missing ones count as lost.
+/// Once sending has finished, the missing records count as lost if no record arrives for this long.
 const STALL_MAX: Duration = Duration::from_secs(10);
 /// Time that the consumer gets to find its partitions before anything is sent.
 const ASSIGNMENT_TIME: Duration = Duration::from_millis(500);
@@ -42,8 +42,8 @@ impl Receiver {
         Ok(Self { reader, run: plan.run })
     }
 
-    /// Receives until all `acknowledged` records have come (`u64::MAX`: their number is not known yet). Returns how
-    /// many never came.
+    /// Receives until `acknowledged` records have arrived; that counter is `u64::MAX` until sending has finished.
+    /// Returns the number of records that never arrived.
     pub(crate) fn run(mut self, recorder: &SharedRecorder, acknowledged: &AtomicU64) -> u64 {
         let (mut received, mut last) = (0, Instant::now());
         loop {

@@ -25,14 +25,14 @@ pub(crate) struct Progress {
     recorders: Vec<SharedRecorder>,
 }
 
-/// A running progress line.
+/// Handle to the thread that prints the progress line.
 pub(crate) struct Shown<'scope> {
     stop: Arc<AtomicBool>,
     thread: ScopedJoinHandle<'scope, f64>,
 }
 
 impl Progress {
-    /// A line with the sums of these recorders.
+    /// Creates a progress line that shows the totals of `recorders`.
     pub(crate) fn new(plan: &Plan, window: Window, recorders: Vec<SharedRecorder>) -> Self {
         let label = match plan.options.client {
             ClientKind::Raw => "[raw] ",
@@ -103,7 +103,7 @@ impl Progress {
 }
 
 impl Shown<'_> {
-    /// Stops the line. Returns the CPU seconds that this process used since the measured time began.
+    /// Stops the progress thread. Returns the CPU seconds that this process has used since the measurement began.
     pub(crate) fn stop(self) -> f64 {
         self.stop.store(true, Ordering::Release);
         self.thread.thread().unpark();

@@ -2,7 +2,7 @@
 //! assignment.
 //!
 //! Invariants: all members have joined and have their assignments before the clock starts; each has its own connection.
-//! Why one thread: otherwise the time that a hundred threads need to wake up would count as the broker's.
+//! Why one thread: with a thread per member, the time to wake a hundred threads would count as broker latency.
 
 use std::thread;
 
@@ -18,7 +18,7 @@ use crate::member::Member;
 use crate::topic::Topic;
 use crate::wire::{Connections, Wire};
 
-/// Rebalances until the measured time or the number of rebalances is reached.
+/// Triggers rebalances until the configured duration or number of rebalances is reached.
 pub(crate) fn run(plan: &Plan) -> Result<Figures> {
     let options = &plan.options;
     let group_id = format!("{}-{:x}", plan.topic.name, plan.run);
@@ -50,7 +50,7 @@ fn rebalance_all(
 ) -> Result<u64> {
     let mut load = Load::new(&plan.options, window, 0);
     while matches!(load.step(now_ns(), 0, 1), Step::Send { .. }) {
-        // The first member leads the group: when it joins again, all others have to.
+        // The first member is the group leader, so its rejoin forces all other members to rejoin.
         let last_join_ns = rebalance(members, 0, &plan.topic)?;
         recorder.lock().on_answer(last_join_ns, now_ns(), Counts { messages: 1, bytes: 0 });
     }

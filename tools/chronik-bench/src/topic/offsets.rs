@@ -1,9 +1,9 @@
 //! Start and end offsets of partitions, requested from their leaders.
 //!
-//! Invariants: one request to each leader, for all its partitions; if a leader does not answer for a partition yet, all
-//!   are asked again, for a bounded time.
-//! Why: a broker may be named as leader a moment before it acts as one. A run that starts in that moment would measure
-//!   errors.
+//! Invariants: each leader gets one request for all its partitions. If a leader is not serving a partition yet, all
+//!   requests are retried, up to a timeout.
+//! Why: metadata may name a broker as leader shortly before it starts serving the partition. A run that started then
+//!   would get errors.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;

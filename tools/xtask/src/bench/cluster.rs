@@ -1,8 +1,8 @@
 //! Benchmarks of three of our brokers: metadata commits, replication lag, the cost of idle partitions, a dead leader,
 //! and disk throughput compared with one broker.
 //!
-//! Invariants: the brokers' own figures are the increase of their metrics during the load; replicas are in sync before
-//!   any load.
+//! Invariants: figures that come from broker metrics are the difference between the values before and after the load.
+//!   All replicas are in sync before any load starts.
 //! Not here: the outage that producers see when a leader dies (`failover`).
 
 use std::thread;
@@ -24,7 +24,7 @@ const MANY: i32 = 3_000;
 /// Longest wait for a cluster to reach an expected state.
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// Measures metadata changes one after the other, and how soon every broker knows a large topic.
+/// Measures the latency of sequential metadata changes, and the time until a large new topic is visible on all brokers.
 pub(crate) fn metadata_commit() -> Result<Value> {
     const TOPICS: usize = 300;
     const LARGE: usize = 5;
@@ -70,7 +70,7 @@ fn connect_all(peer: &mut Peer) -> Result<Vec<Wire>> {
     peer.nodes().iter().map(|node| Wire::connect(node.port())).collect()
 }
 
-/// Measures the followers' lag at half of the rate that librdkafka reaches.
+/// Measures follower lag while producing at half of librdkafka's maximum throughput.
 pub(crate) fn replication_lag() -> Result<Value> {
     const SECONDS: u64 = 10;
     let mut peer = cluster()?;
@@ -95,7 +95,7 @@ pub(crate) fn replication_lag() -> Result<Value> {
 pub(crate) fn idle_cluster() -> Result<Value> {
     const IDLE: Duration = Duration::from_secs(20);
     let mut peer = with_many_partitions()?;
-    // First lets the brokers finish their background work after the partitions were created.
+    // Wait for the brokers to finish the background work caused by creating the partitions.
     thread::sleep(IDLE);
     let cpu_seconds =
         |peer: &mut Peer| -> Result<Vec<f64>> { peer.nodes().iter().map(|node| node.cpu_seconds()).collect() };
@@ -111,8 +111,8 @@ pub(crate) fn idle_cluster() -> Result<Value> {
     }))
 }
 
-/// Kills a broker that leads a third of 3,000 partitions. Measures the time until the others lead all of them and their
-/// leaderships have begun.
+/// Kills a broker that leads a third of 3,000 partitions. Measures the time until every partition has an active leader
+/// on one of the remaining brokers.
 pub(crate) fn dead_leader() -> Result<Value> {
     let mut peer = with_many_partitions()?;
     let led =
@@ -140,8 +140,8 @@ fn with_many_partitions() -> Result<Peer> {
     Ok(peer)
 }
 
-/// Measures the bytes written to disk for each second of the brokers' CPU, under librdkafka's load: three brokers
-/// divided by one.
+/// Measures the bytes written to disk per second of broker CPU time under librdkafka load, and reports the ratio of a
+/// three-broker cluster to a single broker.
 pub(crate) fn cluster_disk() -> Result<Value> {
     let one = disk_mb_per_cpu_s(Peer::chronik(PORT, 1, &[])?)?;
     let three = disk_mb_per_cpu_s(cluster()?)?;

@@ -1,8 +1,8 @@
-//! Many consumer groups: the memory that each takes, and how long they are unavailable when their coordinator dies.
+//! Benchmarks many consumer groups: memory per group, and how long they are unavailable when their coordinator dies.
 //!
-//! Invariants: each group has one member, and a committed offset for each of [`PARTITIONS`] partitions. One broker
-//! coordinates all groups when it is killed. The outage is measured as a whole: until the failure is noticed, another
-//! broker leads, and it has loaded all groups.
+//! Invariants: each group has one member, and a committed offset for each of [`PARTITIONS`] partitions. The broker that
+//!   is killed coordinates all groups. The measured outage includes detecting the failure, electing a new coordinator
+//!   and loading all groups.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -16,7 +16,7 @@ use crate::peer::{Node, Peer, metric};
 
 const PORT: u16 = 27_992;
 const GROUPS: u16 = 10_000;
-/// Enough groups that each partition of `__consumer_offsets` has some of them.
+/// A number of groups that is large enough to cover every partition of `__consumer_offsets`.
 const FEW: u16 = 500;
 const PARTITIONS: &str = "10";
 /// A new group starts at once, without waiting for more members.
@@ -30,8 +30,8 @@ pub(crate) fn many_groups() -> Result<Value> {
     Ok(json!({ "kib_each": kib_each()?, "failover_ms": failover_ms()? }))
 }
 
-/// Memory of each group in a restarted broker. It has loaded the groups, but holds no memory left over from the
-/// requests that created them.
+/// Measures the memory used per group. The broker is restarted first, so that memory left over from the requests that
+/// created the groups is not counted.
 fn kib_each() -> Result<f64> {
     let mut peer = Peer::chronik(PORT, 1, &[QUICK.to_owned()])?;
     let mut mib_with = |groups: u16| {
@@ -53,7 +53,7 @@ fn failover_ms() -> Result<f64> {
     let bootstrap = peer.bootstrap();
     let load = thread::spawn(move || commit(&bootstrap, &["--groups", &GROUPS.to_string(), "--duration", "20s"]));
     let coordinator = await_groups(&mut peer, GROUPS)?;
-    // After this time each group has committed.
+    // Give every group time to commit.
     thread::sleep(Duration::from_secs(2));
     let killed_unix_ms = unix_ms()?;
     peer.nodes()[coordinator].kill()?;
@@ -61,7 +61,7 @@ fn failover_ms() -> Result<f64> {
     gap_ms(&figures, killed_unix_ms)
 }
 
-/// Waits until one broker coordinates `count` groups whose members have their assignments. Returns its index.
+/// Waits until one broker coordinates `count` stable groups. Returns that broker's index.
 fn await_groups(peer: &mut Peer, count: u16) -> Result<usize> {
     let begun = Instant::now();
     let has_all = |node: &Node| metric(node.port(), "chronik_groups{state=\"Stable\"}") >= Some(f64::from(count));

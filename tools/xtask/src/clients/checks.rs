@@ -34,7 +34,7 @@ pub(crate) fn run_checks(client: &str, sizes: &[u16], checks: &[Check], skips: &
     Ok(tests)
 }
 
-/// Runs a program to its end and returns its output; an error if it fails.
+/// Runs a program to completion and returns its standard output. Returns an error if the program fails.
 pub(crate) fn finish(program: &mut Command) -> Result<String> {
     let output = program.stderr(Stdio::piped()).output()?;
     let said = String::from_utf8_lossy(&output.stdout).into_owned();

@@ -1,4 +1,4 @@
-//! Kafka Connect: a distributed worker copies a file through a topic into another file, and is killed while it does.
+//! Kafka Connect: a distributed worker copies a file through a topic into another file, and is killed partway through.
 
 use std::fs::{self, File};
 use std::io::{Read, Write};
@@ -63,7 +63,7 @@ fn copy(bootstrap: &str) -> Result<()> {
 }
 
 fn worker(bootstrap: &str) -> String {
-    // Some of these times are up to five minutes by default, which would only make the test slower.
+    // Shortens timeouts and intervals whose defaults (up to five minutes) would only slow the test down.
     format!(
         "bootstrap.servers={bootstrap}
 group.id=connect

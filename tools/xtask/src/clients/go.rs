@@ -51,7 +51,7 @@ const SARAMA: Module = Module {
     calls: &[],
 };
 
-/// sarama's tests cut connections through this proxy, which has an API for it.
+/// The proxy whose API sarama's tests use to break connections.
 const PROXY: &str = "github.com/Shopify/toxiproxy/v2/cmd/server@v2.11.0";
 const PROXY_API: u16 = 8474;
 /// Ports where sarama's tests expect brokers 1 to 5.
@@ -71,7 +71,7 @@ pub(crate) fn run_franz(skips: &[Skip]) -> Result<Vec<Test>> {
     })
 }
 
-/// Compiles sarama's tests, and the proxy that they cut connections with.
+/// Compiles sarama's tests and the proxy that they use to break connections.
 pub(crate) fn install_sarama() -> Result<String> {
     let version = SARAMA.install()?;
     quietly(command("go", ["install", PROXY]).env("GOBIN", home()))?;

@@ -1,4 +1,4 @@
-//! Applications in Java: fetches the jars that the pom in `tests/clients/NAME` lists, and runs the programs beside it.
+//! Java applications: fetches the jars listed in `tests/clients/NAME/pom.xml`, and runs the programs in that folder.
 //!
 //! Invariants: if the pom has changed since the jars were fetched, they are fetched again.
 
@@ -14,7 +14,7 @@ use crate::peer::{Node, Start};
 use crate::tools::{Need, ensure_packages, fetch_jars, install_kafka, kafka_jars, kafka_version};
 use crate::workspace;
 
-/// Placeholder for programs that are not checked on a port.
+/// Placeholder port for programs whose readiness is not checked through a port.
 const NO_PORT: u16 = 0;
 /// Folder for the programs' data. `TEMPORARY` is for their temporary files, which remain when a program is killed.
 const STORED: &str = "stored";

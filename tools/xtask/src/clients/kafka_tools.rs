@@ -87,7 +87,7 @@ pub(crate) fn ensure_all_committed(bootstrap: &str, group: &str) -> Result<()> {
     Ok(())
 }
 
-/// Counts the events of a kind in lines of JSON, or adds up one of their fields.
+/// Counts the JSON lines in `said` that contain `kind`. If `field` is given, sums that field of those lines instead.
 fn count(said: &str, kind: &str, field: Option<&str>) -> Result<usize> {
     let mut sum = 0;
     for line in said.lines().filter(|line| line.contains(kind)) {

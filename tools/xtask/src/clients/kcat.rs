@@ -17,7 +17,7 @@ impl Producer {
         Ok(Self(kcat.stdin(Stdio::piped()).spawn().context("kcat")?))
     }
 
-    /// Ends the producer after all records are acknowledged.
+    /// Closes the producer's input, and waits until all records are acknowledged and the producer exits.
     pub(crate) fn finish(mut self) -> Result<()> {
         drop(self.0.stdin.take());
         let status = self.0.wait()?;
@@ -40,7 +40,7 @@ impl Write for Producer {
     }
 }
 
-/// All records that a topic has now, one on each line. In `format`, `%k` is the key and `%s` the value.
+/// Reads all records currently in a topic, one per line. In `format`, `%k` is the key and `%s` the value.
 pub(crate) fn read(bootstrap: &str, topic: &str, format: &str) -> Result<String> {
     let format = format!("{format}\n");
     finish(&mut kcat(bootstrap, &["-C", "-t", topic, "-o", "beginning", "-e", "-q", "-f", &format]))

@@ -27,7 +27,7 @@ const SETTINGS: [&str; 2] = ["num.partitions=4", "group.initial.rebalance.delay.
 /// Tests that depend on timing. They also fail now and then against Apache Kafka, so they get a second attempt.
 const TRIED_TWICE: [&str; 8] = ["0026", "0030", "0041", "0084", "0086", "0091", "0093", "0102"];
 
-/// Parts of a test that share one function. They are selected by the text that the test prints for them.
+/// Subtests that share one function, and must therefore be selected by the description that the test prints.
 const NAMED_PARTS: [(&str, &[&str]); 2] = [
     (
         "0055",
@@ -45,7 +45,7 @@ const NAMED_PARTS: [(&str, &[&str]); 2] = [
     ("0061", &["lag without transactions", "lag with transactions"]),
 ];
 
-/// One process of the test program: it runs all tests of a number, or one part of a test.
+/// One invocation of the test program. It runs either all tests with a given number, or a single subtest.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Job {
     number: String,
@@ -127,7 +127,7 @@ fn numbers(listed: &str, scenario: &str) -> Vec<String> {
     numbers
 }
 
-/// Returns a job for each number. A test of which some parts are skipped gets a job for each remaining part.
+/// Returns one job per test number. If some subtests of a test are skipped, each remaining subtest gets its own job.
 fn jobs(numbers: &[String], skips: &[Skip], parts: impl Fn(&str) -> Result<Vec<String>>) -> Result<Vec<Job>> {
     let skipped = |test: &str| skips.iter().any(|skip| skip.test == test);
     let mut jobs = Vec::new();
@@ -142,7 +142,7 @@ fn jobs(numbers: &[String], skips: &[Skip], parts: impl Fn(&str) -> Result<Vec<S
     Ok(jobs)
 }
 
-/// The names of a test's parts: those in `NAMED_PARTS`, or the functions in its source.
+/// Returns the names of a test's subtests, from `NAMED_PARTS` or else from the functions in its source file.
 fn parts(tests: &Path, number: &str) -> Result<Vec<String>> {
     if let Some((_, parts)) = NAMED_PARTS.iter().find(|(named, _)| *named == number) {
         return Ok(parts.iter().copied().map(str::to_owned).collect());
@@ -221,9 +221,9 @@ fn run_all(jobs: Vec<Job>, build: &Path, scenario: &str, bootstrap: &str) -> Res
     Ok(done)
 }
 
-/// Reads the outcome of a job from the test program's summary, which has a row for each test. The summary also lists
-/// tests with the same number that were not meant to run, as skipped: tests against a mock with the reason "Filtered",
-/// tests of another scenario without a reason. These rows are ignored.
+/// Reads a job's outcome from the test program's summary, which has a row for each test. Two kinds of skipped tests are
+/// ignored, because they share the job's number but were not meant to run: mock tests (reason "Filtered") and tests of
+/// another scenario (no reason).
 fn outcome(succeeded: bool, said: &str) -> Outcome {
     if !succeeded {
         return Outcome::Failed;

@@ -12,7 +12,7 @@ use anyhow::{Result, ensure};
 /// How long a condition may take to become true. On a busy machine a Java application needs half a minute to start.
 const PATIENCE: Duration = Duration::from_secs(180);
 const PAUSE: Duration = Duration::from_millis(300);
-/// Lines written between two pauses.
+/// Number of lines written between two pauses.
 const BURST: usize = 100;
 
 /// Repeats the attempt until it succeeds. After a time limit, returns its last error.
@@ -60,7 +60,7 @@ impl<W: Write> Lines<W> {
     }
 }
 
-/// Each line has a unique word, and one that it shares with other lines.
+/// Builds a line of two words: the first is unique, and the second repeats every 100 lines.
 fn line(number: usize) -> String {
     format!("line-{number} word-{}", number % 100)
 }

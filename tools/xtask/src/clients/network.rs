@@ -10,8 +10,7 @@ use anyhow::{Context, Result, ensure};
 
 use crate::command::{command, run};
 
-/// Moves this process, and all that it starts from now on, into a new network namespace. Downloads must be complete by
-/// then.
+/// Moves this process and its future children into a new network namespace. All downloads must finish before this call.
 pub(crate) fn leave() -> Result<()> {
     // SAFETY: plain system calls.
     let (user, group) = unsafe { (libc::geteuid(), libc::getegid()) };

@@ -1,5 +1,4 @@
-//! Clients in Python: kafka-python's own tests, and our tests of typical applications with the others. pytest runs them
-//! all.
+//! Python clients: runs kafka-python's own tests, and our application tests for the other clients, all with pytest.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! Kafka Streams: a word count is stopped and started again while a producer writes (`tests/clients/kafka-streams`).
+//! Kafka Streams: restarts a word count application while a producer writes (`tests/clients/kafka-streams`).
 
 use std::collections::HashMap;
 

@@ -1,5 +1,5 @@
-//! Updates the table of clients in docs/compatibility.md. It lies between two marks; the text around it is written by
-//! hand.
+//! Updates the table of clients in docs/compatibility.md. The table is between two marker comments; the rest of the
+//! page is written by hand.
 //!
 //! Invariants: a run changes only the rows of clients that it has tested.
 
@@ -24,7 +24,7 @@ pub(crate) struct Row<'a> {
     pub skips: &'a [Skip],
 }
 
-/// Writes a client's row into the page, and replaces its previous one.
+/// Writes a client's row to the table, replacing any existing row for that client.
 pub(crate) fn write(row: &Row) -> Result<()> {
     let path = workspace::root().join(PAGE);
     let page = fs::read_to_string(&path).context(PAGE)?;

@@ -15,7 +15,7 @@ pub(crate) fn binary() -> PathBuf {
     std::env::var_os("CHRONIK_TEST_SERVER").map_or_else(|| workspace::release_binary("chronik-server"), Into::into)
 }
 
-/// The commands that start this number of brokers. A single broker runs standalone.
+/// Returns a start command for each of `nodes` brokers. A single broker runs standalone.
 pub(crate) fn commands(binary: &Path, home: &Path, first: u16, nodes: u16, settings: &[String]) -> Vec<Command> {
     let command = |(id, port): (u16, u16)| {
         let mut server = Command::new(binary);
@@ -48,8 +48,8 @@ pub(crate) fn is_ready(port: u16) -> bool {
     ask(port, "/ready").is_ok_and(|answer| answer.starts_with("HTTP/1.1 200"))
 }
 
-/// The value of a series in `/metrics`, named with its labels. `None` if the broker does not answer, or has no such
-/// series.
+/// Reads a value from `/metrics`; `series` is the metric name including its labels. Returns `None` if the broker does
+/// not respond or has no such series.
 pub(crate) fn metric(port: u16, series: &str) -> Option<f64> {
     let answer = ask(port, "/metrics").ok()?;
     answer.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' ')?.parse().ok())

@@ -1,4 +1,4 @@
-//! Reads and sets the processors that this process may use. Processes that it starts later inherit them.
+//! Reads and sets this process's CPU affinity, which child processes started later inherit.
 
 use std::io::Error;
 
@@ -16,9 +16,9 @@ pub(crate) fn allowed() -> Result<Vec<usize>> {
     Ok((0..libc::CPU_SETSIZE as usize).filter(|core| unsafe { libc::CPU_ISSET(*core, &set) }).collect())
 }
 
-/// Restricts this process to these processors, which must be allowed.
+/// Restricts this process to `cores`, which must come from an earlier call to `allowed`.
 pub(crate) fn allow(cores: &[usize]) -> Result<()> {
-    // SAFETY: all zeros is an empty set, each index is one that the kernel has named, and the call only reads.
+    // SAFETY: all zeros is an empty set, every index came from the kernel, and the system call only reads the set.
     unsafe {
         let mut set: libc::cpu_set_t = std::mem::zeroed();
         cores.iter().for_each(|core| libc::CPU_SET(*core, &mut set));

@@ -1,9 +1,8 @@
-//! The folder for a peer's data: beside cargo's build output, or on a file system made for it.
+//! A peer's data folder, either in cargo's build folder or on a dedicated file system.
 //!
 //! Invariants: the folder is empty at first, and deleted when dropped. It is never on a tmpfs itself, because the file
 //!   system is part of what is measured.
-//! Why a file system made for it: a development machine may have one that hardly any user has, such as ext4 without a
-//!   journal.
+//! Why a dedicated file system: a development machine may use an unusual one, such as ext4 without a journal.
 
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write};
@@ -18,7 +17,8 @@ use crate::command::{command, output, quietly};
 use crate::tools::{Need, ensure_packages};
 use crate::workspace;
 
-/// Size of an image. It has room for several turns, because Kafka keeps the files of a deleted topic for a minute.
+/// Size of a disk image. It must hold the data of several benchmark runs, because Kafka keeps the files of a deleted
+/// topic for a minute.
 const IMAGE_BYTES: u64 = 10 << 30;
 
 /// A new file system in an image file.
@@ -41,7 +41,7 @@ pub(crate) struct Home {
 }
 
 impl Home {
-    /// Creates an empty folder, on a new file system if `disk` is given, otherwise on that of the build folder.
+    /// Creates an empty folder inside the build folder. If `disk` is given, mounts a new file system on it.
     pub(crate) fn fresh(name: &'static str, disk: Option<Disk>) -> Result<Self> {
         let path = workspace::target().join("peers").join(name);
         // A run that was killed may have left the folder mounted.
@@ -81,8 +81,8 @@ impl Disk {
             Disk::Journaled | Disk::Xfs => written_image(at)?,
             Disk::Memory => image_in_memory(at)?,
         };
-        // Discards are off, because the image would lose its allocated blocks. The other options make mkfs do all
-        // initialization now, instead of the kernel during a measurement.
+        // Discards are disabled because they would deallocate the image's blocks. The other options make mkfs do all
+        // initialization now, so that the kernel does not do it during a measurement.
         let mut make = match self {
             Disk::Journaled | Disk::Memory => {
                 command("/sbin/mkfs.ext4", ["-q", "-F", "-E", "nodiscard,lazy_itable_init=0,lazy_journal_init=0"])
@@ -98,7 +98,7 @@ impl Disk {
         let device = output(attach.arg(&image))?;
         let device = device.trim();
         let mounted = quietly(command("mount", [device]).arg(at));
-        // The mounted file system keeps the device, and the image in memory, until it is unmounted.
+        // It is safe to release the loop device and the in-memory image now: the kernel keeps both until the unmount.
         quietly(&mut command("/sbin/losetup", ["--detach", device]))?;
         if self == Disk::Memory {
             fs::remove_file(&image).with_context(|| image.display().to_string())?;
@@ -107,8 +107,8 @@ impl Disk {
     }
 }
 
-/// Returns an image beside the folder in which every block has been written, as on a disk in use. It is kept for the
-/// next run.
+/// Returns an image file next to `folder`. Every block of the image has been written, as on a used disk. The file is
+/// kept for the next run.
 fn written_image(folder: &Path) -> Result<PathBuf> {
     let image = folder.with_extension("image");
     if fs::metadata(&image).is_ok_and(|file| file.len() == IMAGE_BYTES) {

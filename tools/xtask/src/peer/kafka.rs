@@ -1,4 +1,4 @@
-//! Runs Apache Kafka from its jars: nodes that are broker and controller in one, and its tools.
+//! Runs Apache Kafka from its jars: combined broker/controller nodes, and the command-line tools.
 //!
 //! Why these settings: the JVM flags are those of Kafka's own start scripts, and all other settings are its defaults.
 //! The exceptions are its addresses, and what a small cluster needs (replication of internal topics, no initial delay
@@ -28,7 +28,7 @@ const SERVER_FLAGS: [&str; 9] = [
     "-Djava.awt.headless=true",
 ];
 
-/// The commands that start this number of brokers. Their storage is formatted already.
+/// Formats the storage of `nodes` brokers, and returns a start command for each.
 pub(crate) fn commands(home: &Path, first: u16, nodes: u16, flush: bool) -> Result<Vec<Command>> {
     tools::install_kafka()?;
     let id = output(java(&["-Xmx256m"])?.args(["kafka.tools.StorageTool", "random-uuid"]))?;
@@ -51,7 +51,7 @@ pub(crate) fn is_ready(port: u16) -> bool {
     TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_ok()
 }
 
-/// Runs one of Kafka's tools, with the JVM flags of `kafka-run-class.sh`. `class` is its name below
+/// Runs one of Kafka's tools, with the JVM flags of `kafka-run-class.sh`. `class` is the class name relative to
 /// `org.apache.kafka.tools`.
 pub(crate) fn tool(class: &str, arguments: &[&str]) -> Result<String> {
     output(java_tool(class)?.args(arguments))

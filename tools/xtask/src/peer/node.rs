@@ -95,7 +95,7 @@ impl Node {
         let _status = self.child.wait();
     }
 
-    /// Sends SIGKILL, and waits for the end.
+    /// Sends SIGKILL, and waits for the process to exit.
     pub(crate) fn kill(&mut self) -> Result<()> {
         self.child.kill().context(self.start.name)?;
         self.child.wait().context(self.start.name)?;
@@ -121,14 +121,14 @@ impl Node {
         Ok(ticks / unsafe { libc::sysconf(libc::_SC_CLK_TCK) } as f64)
     }
 
-    /// Bytes that the process has written to disk.
+    /// Number of bytes that the process has written to disk.
     pub(crate) fn written_bytes(&self) -> Result<f64> {
         let io = fs::read_to_string(format!("/proc/{}/io", self.child.id())).context(self.start.name)?;
         let line = io.lines().find_map(|line| line.strip_prefix("write_bytes:")).context("no write_bytes")?;
         Ok(line.trim().parse()?)
     }
 
-    /// Resident memory, in units of 2^20 bytes.
+    /// Resident memory, in MiB.
     pub(crate) fn resident_mib(&self) -> Result<f64> {
         let status = fs::read_to_string(format!("/proc/{}/status", self.child.id())).context(self.start.name)?;
         let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).context("no VmRSS")?;

@@ -1,7 +1,7 @@
-//! A power cut at some point in the log of writes, and the disk that it leaves.
+//! Simulates a power cut at some point in the write log, and builds the resulting disk image.
 //!
-//! Invariants: writes before the last flush that precedes the cut are on the disk. Of the writes between that flush and
-//!   the next, any part may be.
+//! Invariants: everything written before the last flush survives the cut. Of the writes between that flush and the
+//!   next, any subset may survive.
 //! Why single sectors: for a write that was not flushed, a disk only promises that each logical block is either old or
 //!   new. The file system's own blocks are not torn: XFS does not claim to survive that (its recovery trusts a block's
 //!   first sector), and this test is not about file systems.
@@ -17,7 +17,7 @@ use rand::{Rng, rngs::SmallRng};
 use super::write_log::{Entry, WriteLog};
 use crate::command::{command, quietly};
 
-/// The block size that mkfs gets for all file systems.
+/// The block size passed to mkfs for every file system.
 const FILE_SYSTEM_BLOCK_BYTES: usize = 4096;
 
 /// The place of a power cut in the log.
@@ -38,15 +38,15 @@ impl fmt::Display for Crash {
     }
 }
 
-/// Chooses a random cut. Half of the cuts are anywhere in the log. The others are under load, which begins with the
-/// first mark, because most of a log may come from mounting.
+/// Chooses a random cut: half of the time from the whole log, and otherwise from the part written under load (after the
+/// first mark). This bias is needed because most of the log's writes may come from mounting.
 pub(crate) fn choose(log: &WriteLog, random: &mut SmallRng) -> Crash {
     let load = log.entries.iter().position(|entry| entry.mark.is_some()).unwrap_or(0);
     let from = if random.random_bool(0.5) { load } else { 0 };
     at(log, random.random_range(from..=log.entries.len()))
 }
 
-/// The crash if the power is cut before entry `cut` has completed.
+/// Returns the crash that results from cutting the power before entry `cut` completes.
 fn at(log: &WriteLog, cut: usize) -> Crash {
     let flushes = |entry: &Entry| entry.is_flush;
     let durable_end = log.entries[..cut].iter().rposition(flushes).unwrap_or(0);
@@ -62,7 +62,7 @@ impl Crash {
         log.entries[..self.maybe_end].iter().rev().find_map(|entry| entry.mark.as_deref())
     }
 
-    /// Writes the disk after the cut to `after`: the disk `before`, with the writes that survive.
+    /// Creates the disk image `after` by copying the image `before` and applying the writes that survive the cut.
     pub(crate) fn apply(&self, log: &WriteLog, before: &Path, after: &Path, random: &mut SmallRng) -> Result<()> {
         quietly(command("cp", ["--sparse=always"]).arg(before).arg(after))?;
         let disk = File::options().write(true).open(after).with_context(|| after.display().to_string())?;

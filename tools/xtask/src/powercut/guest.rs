@@ -64,7 +64,7 @@ fn live(settings: &Path) -> Result<()> {
     fs::create_dir(&disk)?;
     mount(&boot.file_system, "/dev/mapper/writes", &disk, "")?;
     let test = run_test(&boot, &disk);
-    // The kernel writes the log asynchronously. This pause is long enough for the rest of it.
+    // The kernel writes the log asynchronously, so give it time to write the remaining entries.
     std::thread::sleep(Duration::from_millis(500));
     test
 }
@@ -82,7 +82,7 @@ fn run_test(boot: &Boot, disk: &Path) -> Result<()> {
     Ok(())
 }
 
-/// A command for one of the host's programs, with a PATH.
+/// Builds a command that runs one of the host's programs inside the guest, with PATH set.
 fn guest(program: &str, arguments: &[&str]) -> std::process::Command {
     let mut command = command(program, arguments);
     command.env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin").current_dir("/");

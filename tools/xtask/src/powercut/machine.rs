@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::command::{command, quietly};
 
-/// Time limit of one boot, with mount, recovery, audit and load.
+/// Time limit for one boot, including mount, recovery, audit and load.
 const LIMIT: Duration = Duration::from_secs(240);
 /// The test prints this when it has found every acknowledged record, before the load begins.
 const FOUND: &str = "everything is there";
@@ -28,7 +28,7 @@ pub(crate) struct Boot {
     pub disk_bytes: u64,
     /// Process 1 of the machine: a copy of this program.
     pub guest: PathBuf,
-    /// The test program, which audits the broker and loads it.
+    /// The test program, which audits the broker's data and then generates load.
     pub test_binary: PathBuf,
     pub server: PathBuf,
     /// A folder that the test writes to. The guest mounts a tmpfs over it.
@@ -52,7 +52,7 @@ pub(crate) enum Life {
 }
 
 impl Boot {
-    /// The disk image to boot with. The image after the next cut replaces it.
+    /// Path of the disk image to boot from. Each cut overwrites it with the resulting image.
     pub(crate) fn disk(&self) -> PathBuf {
         self.home.join("disk")
     }

@@ -27,7 +27,7 @@ pub(crate) struct Entry {
     pub is_flush: bool,
     /// Whether the entry's own data was durable when it completed.
     pub is_fua: bool,
-    /// Whether the file system wrote its own data, such as its journal, directories or inodes.
+    /// Whether this is a write of file system metadata, such as the journal, directories or inodes.
     pub is_metadata: bool,
     /// Position of the write on the disk, in bytes. A flush without data, a mark and a discard write nothing.
     pub position: u64,

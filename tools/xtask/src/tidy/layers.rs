@@ -10,7 +10,7 @@ use std::path::Path;
 use super::Finding;
 use super::source::Source;
 
-/// The layer of each module path; the longest matching path counts.
+/// The layer of each module path. If several paths match, the longest one applies.
 const LAYERS: &[(&str, u8)] = &[
     ("main", 6),
     ("server", 6),
@@ -44,11 +44,11 @@ const LAYERS: &[(&str, u8)] = &[
     ("shortage", 1),
 ];
 
-/// Crates, each with a crate that it must not use.
+/// Forbidden dependencies: the first crate of each pair must not use the second.
 const FORBIDDEN_CRATES: [(&str, &str); 4] =
     [("storage", "net"), ("storage", "kafka_protocol"), ("net", "storage"), ("net", "kafka_protocol")];
 
-/// Checks the modules that a file of `src/` names, and the crates that files of `storage` and `net` name.
+/// Checks that a file in `src/` uses no higher layer, and that a file in `storage` or `net` uses no forbidden crate.
 pub(crate) fn in_source(source: &Source) -> Vec<Finding> {
     let file = source.file.as_path();
     let mut findings = Vec::new();
@@ -129,7 +129,7 @@ fn starts_a_path(code: &str, at: usize) -> bool {
     !code[..at].ends_with(|c: char| c.is_alphanumeric() || c == '_' || c == ':')
 }
 
-/// Reports every path of a use tree (`a::{b, c::d}`), each after `prefix`. Returns the code after the tree.
+/// Calls `report` for every path in a use tree (`a::{b, c::d}`), with `prefix` prepended. Returns the remaining code.
 fn expand<'a>(code: &'a str, prefix: &[String], report: &mut dyn FnMut(Vec<String>)) -> &'a str {
     let code = code.trim_start();
     if let Some(mut rest) = code.strip_prefix('{') {

@@ -15,7 +15,7 @@ pub(crate) struct Source {
     pub text: String,
     /// The text with comments, strings and characters blanked.
     pub code: String,
-    /// `code` with the items under `#[cfg(test)]` blanked; all of a test file is blank.
+    /// `code` with the items under `#[cfg(test)]` blanked. For a test file, it is entirely blank.
     pub shipped: String,
 }
 
@@ -36,7 +36,7 @@ impl Source {
         })
     }
 
-    /// Number of the line at a byte position, from 1.
+    /// Returns the 1-based line number of a byte position.
     pub(crate) fn line(&self, position: usize) -> usize {
         self.text[..position].matches('\n').count() + 1
     }

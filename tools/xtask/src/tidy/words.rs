@@ -11,14 +11,14 @@ use super::source::Source;
 /// The only files that may name glommio, apart from benchmarks.
 const GLOMMIO_FILES: [&str; 3] = ["storage/src/disk.rs", "net/src/stream.rs", "src/rt.rs"];
 
-/// Modules of synchronous state machines: paths without extension, including their folders.
+/// Modules that must be pure state machines. Each path covers both the `.rs` file and the folder of that name.
 const PURE: [&str; 5] =
     ["src/partition", "groups/src", "src/metadata/change", "src/metadata/image", "src/metadata/controller"];
 
 /// Names that a pure state machine must not use.
 const IMPURE: [&str; 9] = ["async", "await", "Instant", "SystemTime", "tracing", "rand", "glommio", "tokio", "thread"];
 
-/// Checks the words in any text file of the tree.
+/// Checks a text file for paths outside the project and for markers of unfinished work.
 pub(crate) fn in_any_text(file: &Path, text: &str) -> Vec<Finding> {
     let foreign = [concat!("../", "shared"), concat!("/wo", "rk/"), concat!("/ro", "ot/"), concat!("/ho", "me/")];
     let unfinished = [concat!("TO", "DO"), concat!("FIX", "ME"), concat!("XX", "X:")];
@@ -59,7 +59,7 @@ pub(crate) fn in_source(source: &Source) -> Vec<Finding> {
         }
     }
     for (at, _) in source.code.match_indices("#[ignore") {
-        // A test that ends its own process is ignored, because another test runs it as a child process.
+        // A test that aborts its own process may be marked as ignored, because another test runs it as a child process.
         if !source.text[at..].lines().next().is_some_and(|line| line.contains("run by the test below")) {
             findings.push(Finding::new(file, source.line(at), "an ignored test guards nothing"));
         }

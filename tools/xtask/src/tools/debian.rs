@@ -1,7 +1,7 @@
 //! Debian packages: what each is needed for, how to detect that it is missing, and its installation.
 //!
 //! Invariants: apt is not called if nothing is missing.
-//! Not here: other distributions. There, the error names the missing packages as Debian calls them.
+//! Not here: other distributions. On those, the error lists the missing packages by their Debian names.
 
 use std::path::Path;
 
@@ -14,7 +14,7 @@ use crate::command::{command, exists, quietly};
 pub(crate) enum Need {
     /// To compile the workspace (librdkafka's C sources come inside a crate).
     Build,
-    /// To run the foreign clients and the fault tests.
+    /// To run the third-party clients and the fault tests.
     Clients,
     /// To simulate disks that fail on demand.
     BadDisks,
@@ -57,7 +57,7 @@ const PACKAGES: [(Need, &str, Probe); 20] = [
     (Need::FileSystems, "xfsprogs", Probe::File("/sbin/mkfs.xfs")),
 ];
 
-/// Installs the missing packages, or returns an error with the command that does.
+/// Installs the missing packages. If that is not possible, the error gives the command to run by hand.
 pub(crate) fn ensure_packages(need: Need) -> Result<()> {
     let missing: Vec<&str> = PACKAGES
         .iter()
@@ -86,7 +86,7 @@ fn install(missing: &[&str]) -> Result<()> {
     apt(&arguments).or_else(|_| apt(&["update", "-q"]).and_then(|()| apt(&arguments))).with_context(|| by_hand.clone())
 }
 
-/// The words to put before `apt-get` so that it may install packages: `sudo`, or none for root. `None` if this user
+/// Returns the command prefix that `apt-get` needs: `sudo`, or an empty prefix for root. Returns `None` if this user
 /// cannot install packages.
 fn may_install() -> Option<&'static [&'static str]> {
     if quietly(&mut command("test", ["-w", "/var/lib/dpkg/lock"])).is_ok() {

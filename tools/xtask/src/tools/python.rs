@@ -15,7 +15,8 @@ pub(crate) fn install() -> Result<()> {
     environment("clients", "tests/requirements.txt").map(drop)
 }
 
-/// Creates an environment with the packages in a requirements file, unless it is up to date. Returns its Python.
+/// Creates a virtual environment from a requirements file, unless it is up to date. Returns the path of its
+/// interpreter.
 pub(crate) fn environment(name: &str, requirements: &str) -> Result<PathBuf> {
     let folder = workspace::target().join(name);
     let python = folder.join("bin/python");

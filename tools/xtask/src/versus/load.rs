@@ -10,7 +10,7 @@ use super::Options;
 use crate::chronik_bench;
 use crate::peer::tool;
 
-/// Unmeasured seconds at the start of a turn with a fixed duration.
+/// Warm-up time at the start of a fixed-duration run. It is not measured.
 const RAMP_SECONDS: u64 = 2;
 
 /// The load of a turn.
@@ -47,7 +47,7 @@ pub(crate) struct Outcome {
     pub p50_ms: Option<f64>,
     /// 99th percentile of the latency.
     pub p99_ms: Option<f64>,
-    /// Records that the broker handled, including unmeasured ones.
+    /// Number of records that the broker handled, including the warm-up.
     pub records: f64,
 }
 
@@ -86,7 +86,7 @@ fn closed(options: &Options, bootstrap: &str, topic: &str, mode: &[&str]) -> Res
         topic,
         &[&["--concurrency", &outstanding, "--duration", &duration, "--warm-up", &ramp], mode].concat(),
     )?;
-    // The broker's CPU time includes the ramp, so the records of the ramp must be counted too.
+    // The broker's CPU time includes the warm-up, so scale the record count to include it too.
     figures.records *= (options.seconds + RAMP_SECONDS) as f64 / options.seconds as f64;
     Ok(figures)
 }

@@ -1,23 +1,23 @@
-//! Figures of turns, and the ratios between two brokers.
+//! The results of each benchmark run, and the ratios between two brokers.
 
 use serde::Serialize;
 
 use crate::statistics::median;
 
-/// Figures of one turn. A figure is `None` if the load does not report it.
+/// The results of one run against one broker. A field is `None` if the load does not report it.
 #[derive(Clone, Debug, Default, Serialize)]
 pub(crate) struct Row {
     /// Records per second.
     pub msgs_per_s: Option<f64>,
-    /// Millions of bytes of values per second.
+    /// Throughput of record values, in MB (1,000,000 bytes) per second.
     pub mb_per_s: Option<f64>,
     /// Median latency.
     pub p50_ms: Option<f64>,
     /// 99th percentile of the latency.
     pub p99_ms: Option<f64>,
-    /// The broker's CPU time, user and system, for 10^9 bytes of values.
+    /// The broker's CPU time (user and system) per GB (10^9 bytes) of record values.
     pub cpu_s_per_gb: Option<f64>,
-    /// The broker's CPU time for one commit or rebalance. A broker with one core cannot handle them faster than this.
+    /// The broker's CPU time per commit or rebalance. It limits the rate that a broker can reach on one core.
     pub cpu_us_each: Option<f64>,
     /// The broker's resident memory after the turn.
     pub rss_mib: Option<f64>,
@@ -36,23 +36,23 @@ impl Row {
         ]
     }
 
-    /// The figures in one line.
+    /// Formats the figures as one line.
     pub(crate) fn line(&self) -> String {
         let told = self.figures().into_iter().filter_map(|(name, value)| Some(format!("{name} {:.1}", value?)));
         told.collect::<Vec<_>>().join("  ")
     }
 }
 
-/// A figure of two brokers, compared.
+/// A comparison of one measurement between two brokers.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub(crate) struct Ratio {
-    /// The figure's name, unit last.
+    /// Name of the measurement, with its unit as a suffix.
     pub what: &'static str,
     /// Median of the first broker.
     pub first: f64,
     /// Median of the second broker.
     pub second: f64,
-    /// Second divided by first: the median of the rounds' ratios.
+    /// Median over all rounds of the second broker's value divided by the first broker's.
     pub ratio: f64,
     /// Smallest ratio of a round.
     pub min: f64,

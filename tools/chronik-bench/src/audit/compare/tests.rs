@@ -4,7 +4,7 @@ use super::*;
 
 const RECORDS: i64 = 100;
 
-/// 100 records of one lane, acknowledged in one partition from offset 10 on.
+/// Returns a ledger with 100 records of one lane, acknowledged in one partition starting at offset 10.
 fn ledger() -> Ledger {
     let mut ledger = Ledger::default();
     ledger.on_acknowledged(0, 10, 3, 0, RECORDS as u64);

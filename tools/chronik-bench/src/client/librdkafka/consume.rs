@@ -1,6 +1,7 @@
-//! Receives with librdkafka: the caller names the partitions and their first offsets.
+//! Consumes records with librdkafka. The caller assigns the partitions and their start offsets.
 //!
-//! Invariants: no group and no commits; a reader has finished when each of its partitions has reached its end.
+//! Invariants: a reader joins no group and commits no offsets. It finishes when it has read each of its partitions up
+//!   to the end offset.
 //! Why: with a consumer group the figures would include its rebalances.
 
 use std::time::Duration;
@@ -45,7 +46,7 @@ impl ClientContext for Logged {
     }
 
     fn error(&self, error: KafkaError, reason: &str) {
-        // The end of a partition is no error: `read` handles it.
+        // Reaching the end of a partition is not an error; `read` handles it.
         if error.rdkafka_error_code() == Some(RDKafkaErrorCode::PartitionEOF) {
             return;
         }
@@ -93,7 +94,8 @@ impl Reader {
                 }
                 Reading::Record(message)
             }
-            // librdkafka has reached the partition's current end. Only partitions without a fixed end are read further.
+            // The consumer has caught up with this partition. The partition counts as finished, unless it was assigned
+            // without an end offset.
             Some(Err(KafkaError::PartitionEOF(partition))) => {
                 let end = &mut self.ends[partition as usize];
                 if end.is_some_and(|end_offset| end_offset != i64::MAX) {

@@ -1,6 +1,7 @@
-//! Sends with librdkafka.
+//! Produces records with librdkafka.
 //!
-//! Invariants: each producer is one lane. Its records go to the partitions in turn, and are numbered in each partition.
+//! Invariants: each producer is one lane. It sends to the partitions round-robin, and numbers its records separately
+//!   for each partition.
 //!   Closed loop: the thread that receives an acknowledgement sends the next record itself.
 //!   Open loop: one thread sends on schedule and another receives the answers, so that neither delays the other.
 //! Why: in a closed loop, the time to pass each answer to another thread would count as the broker's latency.
@@ -25,11 +26,11 @@ use crate::load::{Load, Step, Window};
 use crate::payload::Identity;
 use crate::sys;
 
-/// Longest time of one poll. The thread then checks whether the run is over.
+/// Timeout of one poll, after which the thread checks whether the run is over.
 const POLL: Duration = Duration::from_millis(20);
-/// After the records' time-out, the producer waits this much longer for answers.
+/// How long the producer keeps waiting for responses after the record timeout has expired.
 const DRAIN_GRACE: Duration = Duration::from_secs(5);
-/// Pause before a record is offered again to a full queue.
+/// Delay before retrying a record that was refused because librdkafka's queue was full.
 const QUEUE_FULL_PAUSE: Duration = Duration::from_micros(200);
 
 /// A record that was sent and is not answered yet.

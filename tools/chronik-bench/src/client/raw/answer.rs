@@ -1,4 +1,4 @@
-//! Handles answers.
+//! Handles the broker's responses to the raw client.
 //!
 //! Invariants: every batch of an answered request counts as acknowledged or failed; a batch that the answer does not
 //! mention has failed.

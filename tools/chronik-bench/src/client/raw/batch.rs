@@ -9,14 +9,13 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::payload::Identity;
 
-/// Position of the CRC, and of the first byte that it covers.
+/// Byte positions of the CRC field (`CRC`) and of the first byte that it covers (`CRC_FROM`).
 const CRC: usize = 17;
 const CRC_FROM: usize = 21;
 const HEADER_BYTES: usize = 61;
 const MAGIC: i8 = 2;
 const NONE: i8 = -1;
 
-/// An encoded batch.
 #[derive(Clone, Debug)]
 pub(crate) struct Batch {
     bytes: Bytes,
@@ -49,7 +48,8 @@ impl Batch {
         self.bytes.clone()
     }
 
-    /// A copy in which each value begins with its identity: `first`, then the same with the next sequences.
+    /// Returns a copy of the batch with an identity written at the start of each value. The first record gets `first`,
+    /// and the sequence increases by one for each following record.
     pub(crate) fn marked(&self, first: &Identity) -> Bytes {
         let mut bytes = BytesMut::from(&self.bytes[..]);
         for (index, (start, length)) in self.values.iter().enumerate() {
@@ -64,7 +64,7 @@ impl Batch {
         self.values.len() as u64
     }
 
-    /// Bytes of all values together.
+    /// Total size of the record values, in bytes.
     pub(crate) fn value_bytes(&self) -> u64 {
         self.value_bytes
     }
@@ -104,12 +104,11 @@ fn put_record(bytes: &mut BytesMut, offset_delta: i64, value: &[u8]) -> usize {
     start
 }
 
-/// A zigzag varint.
+/// Appends a zigzag-encoded varint.
 fn put_varint(bytes: &mut BytesMut, value: i64) {
     put_unsigned_varint(bytes, ((value << 1) ^ (value >> 63)) as u64);
 }
 
-/// An unsigned varint.
 pub(crate) fn put_unsigned_varint(bytes: &mut BytesMut, mut value: u64) {
     while value >= 0x80 {
         bytes.put_u8((value as u8) | 0x80);

@@ -1,7 +1,7 @@
 //! One plain socket: it sends requests in order, receives response frames, and knows which requests are not answered
 //! yet.
 //!
-//! Invariants: never blocks; answers come in the order of the requests, or the connection is given up.
+//! Invariants: reads and writes never block. If a response arrives out of request order, the connection is dropped.
 
 use std::collections::VecDeque;
 use std::io::{ErrorKind, IoSlice, Read, Write};
@@ -16,14 +16,15 @@ use crate::wire;
 
 const SLICES_MAX: usize = 64;
 
-/// A request without an answer.
+/// A request that is awaiting its response.
 #[derive(Debug)]
 pub(crate) struct InFlight {
     pub correlation_id: i32,
     /// When the request was due: its latency counts from here.
     pub due_ns: u64,
     pub kind: Kind,
-    /// Where the request ends, in bytes sent on the connection. With acks=0, the request is done when they are written.
+    /// Position in the connection's output stream just past this request. With acks=0, the request is complete once the
+    /// stream has been written up to this position.
     pub end_position: u64,
 }
 
@@ -57,7 +58,7 @@ pub(crate) struct Part {
     /// Sequence of its first record.
     pub base_sequence: u64,
     pub records: u64,
-    /// Bytes of the values.
+    /// Total size of the record values, in bytes.
     pub bytes: u64,
 }
 
@@ -69,7 +70,7 @@ pub(crate) struct Connection {
     pub lane: u32,
     /// The next sequence of each partition on this lane.
     pub sequences: Vec<u64>,
-    /// Requests without an answer, oldest first.
+    /// The requests that are awaiting a response, oldest first.
     pub in_flight: VecDeque<InFlight>,
     output: VecDeque<Bytes>,
     /// Whether the socket's send buffer is full; reset when the socket is writable again.
@@ -81,7 +82,7 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    /// Connects, waiting at most a bounded time.
+    /// Connects to the broker, with a timeout.
     pub(crate) fn connect(address: &str, broker: i32, lane: u32, partitions: u32) -> Result<Self> {
         let stream = wire::connect(address)?;
         stream.set_nonblocking(true)?;

@@ -1,4 +1,4 @@
-//! Encodes produce requests around encoded batches, without copying large batches.
+//! Wraps pre-encoded batches in Produce requests, without copying large batches.
 //!
 //! Invariants: supports versions 3 to 11, which identify the topic by name. A test decodes the requests with
 //! kafka-protocol.
@@ -15,7 +15,8 @@ pub(crate) const VERSION_MIN: i16 = 3;
 pub(crate) const VERSION_MAX: i16 = 11;
 /// From this version on, lengths are varints and structures end with tagged fields.
 const FLEXIBLE: i16 = 9;
-/// Batches up to this size are copied into the request, because writing one more piece costs more than the copy.
+/// Batches up to this size are copied into the request, because an extra buffer in the vectored write costs more than
+/// the copy.
 const COPIED_BYTES_MAX: usize = 4096;
 
 /// Fields that are the same in all requests of a run.
@@ -31,7 +32,7 @@ pub(crate) struct Produce {
 }
 
 impl Produce {
-    /// Encodes a request with one batch for each partition. The pieces together are its frame.
+    /// Encodes a request with one batch for each partition. Returns the frame as a list of buffers to write in order.
     pub(crate) fn encode(&self, correlation_id: i32, batches: &[(u32, Bytes)]) -> Vec<Bytes> {
         let mut pieces = Vec::with_capacity(2);
         let mut bytes = BytesMut::with_capacity(128);
@@ -78,7 +79,7 @@ impl Produce {
         self.put_length(bytes, partitions);
     }
 
-    /// Writes the length of an array or of bytes.
+    /// Writes the length prefix of an array or a byte string.
     fn put_length(&self, bytes: &mut BytesMut, length: usize) {
         match self.is_flexible() {
             true => put_unsigned_varint(bytes, length as u64 + 1),

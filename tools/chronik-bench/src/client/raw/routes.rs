@@ -1,7 +1,6 @@
-//! Chooses the partitions of the next request: all partitions in turn, in groups that share a leader.
+//! Chooses the partitions for the next request. Partitions are grouped by leader, and the groups are used round-robin.
 //!
-//! Invariants: pure; every partition is in exactly one group; the next group's turn comes only after a request was
-//! sent.
+//! Invariants: pure; every partition is in exactly one group; the rotation advances only when a request is sent.
 
 use std::collections::BTreeMap;
 
@@ -38,12 +37,12 @@ impl Routes {
         Self { groups, next: 0 }
     }
 
-    /// Starts at another group, so that threads do not all begin with the same one.
+    /// Sets the first group to use, so that different threads can start with different groups.
     pub(crate) fn start_at(&mut self, turn: usize) {
         self.next = turn % self.groups.len().max(1);
     }
 
-    /// Returns the index of the next group for whose broker `has_room` is true.
+    /// Returns the index of the next group whose leader can take a request, according to `has_room`.
     pub(crate) fn peek(&self, mut has_room: impl FnMut(i32) -> bool) -> Option<usize> {
         let count = self.groups.len();
         (0..count).map(|step| (self.next + step) % count).find(|index| has_room(self.groups[*index].broker))

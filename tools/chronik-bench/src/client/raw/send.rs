@@ -1,8 +1,8 @@
-//! Sends: asks the load whether to send, takes the next partitions, and picks a connection that can take another
-//! request.
+//! The raw client's send path: checks whether a request is due, chooses its partitions, and picks a connection that is
+//! below its in-flight limit.
 //!
-//! Invariants: when the load returns `Step::Send`, a request is really sent. Only then do the next partitions get their
-//! turn.
+//! Invariants: whenever the load returns `Step::Send`, a request is sent. Only then does the partition rotation
+//!   advance.
 
 use super::Client;
 use super::connection::{Connection, Kind, Part};
@@ -15,7 +15,7 @@ use crate::payload::Identity;
 const BURST: usize = 256;
 
 impl Client {
-    /// Sends all that may be sent now. Returns what to wait for; `Send` means that there is more to send.
+    /// Sends the requests that are due. Returns what to wait for next, or `Send` if there is more to send.
     pub(super) fn send_due(&mut self, load: &mut Load, recorder: &SharedRecorder) -> Step {
         let open = matches!(load, Load::Open(_));
         for _ in 0..BURST {

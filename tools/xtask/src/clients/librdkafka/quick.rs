@@ -31,7 +31,7 @@ const PROGRAM: [&str; 8] = [
     "sockem_ctrl.o",
 ];
 
-/// test.c declares every test. Weak declarations let the program link without those that are not compiled.
+/// test.c declares every test. Making the declarations weak lets the program link when only some tests are compiled.
 const DECLARATION: &str = "extern int main_##NAME";
 const WEAK_DECLARATION: &str = "extern __attribute__((weak)) int main_##NAME";
 
