@@ -1,4 +1,4 @@
-//! Metadata: one raft group agrees on changes, each change gives a new image, and every shard gets the image.
+//! Metadata: one raft group agrees on changes, each change produces a new image, and every shard receives the image.
 //!
 //! *Which core*: metadata; images are read on every core.
 //! *Invariants*: nothing else stores this metadata; a request is answered only after its change is committed, applied,

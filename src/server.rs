@@ -1,4 +1,4 @@
-//! The whole broker: executors, the mesh between them, the start and the stop.
+//! The whole broker: executors, the mesh between them, startup and shutdown.
 //!
 //! *Which core*: the main thread, which then only waits for a signal.
 //! *Invariants*: a broker is ready only once every partition it leads is open; it stops by finishing what is in flight.
@@ -50,8 +50,8 @@ pub struct Setup {
     pub images: Images,
 }
 
-/// Longest time for a stop; then the process ends in any case. It is below the 10 s after which supervisors kill a
-/// process.
+/// Time limit for a graceful shutdown, after which the process exits regardless. It is below the 10 s after which
+/// supervisors kill a process.
 const STOP_TIME_MAX: Duration = Duration::from_millis(9_500);
 
 /// Runs a broker until it is told to stop.
@@ -112,8 +112,8 @@ fn warn_of_replicas(config: &Config) {
     }
 }
 
-/// Limits the size of journal files to the available memory, and warns the operator if little memory limits the size of
-/// requests.
+/// Limits the size of journal files according to the available memory. Warns the operator if there is too little memory
+/// for the configured maximum request size.
 fn fit_memory(config: &mut Config) {
     let (memory_bytes, shards) = (Rt::Ring.memory_bytes(), config.process.shards);
     let memory = ShardMemory::new(memory_bytes, shards);
@@ -129,7 +129,7 @@ fn fit_memory(config: &mut Config) {
 }
 
 /// Retries for about two seconds while the address is in use: the kernel closes a killed broker's sockets only after
-/// its rings are gone.
+/// its io_uring instances have been torn down.
 #[expect(clippy::disallowed_methods, reason = "the simulator has no main thread")]
 fn wait_until_free(address: SocketAddr) -> std::io::Result<()> {
     const TRIES: u32 = 40;
@@ -172,7 +172,7 @@ fn world(rt: Rt) -> World {
     World { rt, disk: Disk::Ring, net: Net::Ring }
 }
 
-/// Ends the process as soon as any flush fails, even if no task waits for that flush.
+/// Exits the process as soon as any flush fails, even if no task waits for that flush.
 async fn end_with_a_failed_flush(world: World) {
     let what = world.disk.flush_failed().await;
     world.rt.die(&format!("a flush failed, so later flushes cannot be trusted: {what}"));

@@ -5,7 +5,7 @@
 //! cluster is never returned. The library's own retries end before a call's time limit, so that the caller gets the
 //! library's last error and not just a timeout.
 //! *Not here*: when snapshots are stored and fetched (`server::metadata_core::archive`).
-//! *Why* a tokio runtime for each call: the library needs tokio, and calls are rare (one in some thousand changes).
+//! *Why* a tokio runtime for each call: the library needs tokio, and calls are rare (one per few thousand changes).
 //!
 //! ```text
 //! <url>/<cluster id>/snapshot-<index, 20 digits>
@@ -54,10 +54,10 @@ pub(crate) enum ArchiveError {
     /// The call did not end within its time limit.
     #[error("it took longer than {0:?}")]
     Late(Duration),
-    /// The tokio runtime could not be created, for example for want of file descriptors.
+    /// The tokio runtime could not be created, for example because file descriptors ran out.
     #[error(transparent)]
     Runtime(std::io::Error),
-    /// An object is damaged, or is not the snapshot that its name says.
+    /// An object is damaged, or its content does not match its name.
     #[error("{object}: {reason}")]
     Corrupt {
         object: Path,
@@ -84,7 +84,7 @@ impl ArchiveError {
 }
 
 impl Archive {
-    /// The archive of a cluster. This does not connect to it yet.
+    /// Creates a handle to a cluster's archive, without connecting to the storage.
     pub(crate) fn new(url: Url, cluster_id: &str) -> Archive {
         // Pass on only variables with this prefix: the library also reads `TOKEN` and `REGION`, which may be meant for
         // another program.
@@ -118,7 +118,7 @@ impl Archive {
         })
     }
 
-    /// The newest snapshot that can be read, if it ends above entry `above`.
+    /// Fetches the newest readable snapshot whose index is greater than `above`.
     ///
     /// # Errors
     /// See [`ArchiveError`].
@@ -146,8 +146,8 @@ impl Archive {
         read.map_err(|reason| ArchiveError::Corrupt { object, reason })
     }
 
-    /// Checks everything in the snapshot: a broker does not start if the snapshot in its data directory is damaged or
-    /// belongs to another cluster.
+    /// Decodes and fully validates a snapshot. Installing one that is damaged or belongs to another cluster would
+    /// prevent the broker from starting.
     fn read(&self, bytes: &[u8], index: u64) -> Result<SnapshotImage, String> {
         let held = snapshot::from_bytes(bytes)?;
         let image = Image::from_bytes(&held.image).map_err(|error| error.to_string())?;
@@ -175,7 +175,7 @@ impl Archive {
         done.unwrap_or(Err(ArchiveError::Late(limit)))
     }
 
-    /// The storage, and the path of the archive in it.
+    /// Returns the storage client and the archive's path within the storage.
     fn open(&self, limit: Duration) -> object_store::Result<(Box<dyn ObjectStore>, Path)> {
         let (scheme, root) = ObjectStoreScheme::parse(&self.url)?;
         if scheme == ObjectStoreScheme::Local {

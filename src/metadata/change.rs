@@ -1,11 +1,10 @@
-//! Commands: the changes that the metadata group agrees on, one per raft entry, and their encoding on disk and between
-//! brokers.
+//! The changes that the metadata group agrees on, one per raft entry, and their encoding on disk and between brokers.
 //!
 //! *Which core*: metadata. Pure.
-//! *Invariants*: a command is complete: a topic comes with its id, configs, partitions, replicas, leaders and in-sync
+//! *Invariants*: a change is complete: a topic comes with its id, configs, partitions, replicas, leaders and in-sync
 //! replicas in one entry, so that no reader ever sees half of it; its size is bounded by [`CHANGE_BYTES_MAX`]; field
 //! numbers are never reused.
-//! *Not here*: whether a command fits the current image (checked when it is applied), and when to propose one
+//! *Not here*: whether a change is valid for the current image (checked when it is applied), and when to propose one
 //! (controller).
 //! *Why* hand-written prost messages: building needs no protoc, and this file shows the format.
 
@@ -19,16 +18,16 @@ pub(super) use check::{broker as check_broker, topic as check_topic};
 
 /// The version of the format that this build writes, and the newest that it reads.
 pub(crate) const CHANGE_FORMAT: u32 = 1;
-/// Maximum size of an encoded command, in bytes.
+/// Maximum size of an encoded `Change`, in bytes.
 pub(crate) const CHANGE_BYTES_MAX: usize = 4 << 20;
-/// Producer ids handed out at a time (KIP-730).
+/// Number of producer ids that a broker is allocated at a time (KIP-730).
 pub(crate) const PRODUCER_ID_BLOCK: i64 = 1000;
 /// The value of a `leader` field for a partition without a leader.
 pub(crate) const NO_LEADER: i32 = -1;
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Change {
-    /// [`CHANGE_FORMAT`] of the build that wrote this command.
+    /// [`CHANGE_FORMAT`] of the build that wrote this change.
     #[prost(uint32, tag = "1")]
     pub format: u32,
     /// Always present in what [`Change::from_bytes`] returns.
@@ -36,7 +35,7 @@ pub struct Change {
     pub action: Option<Action>,
 }
 
-/// What a command does.
+/// What a change does.
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub enum Action {
     #[prost(message, tag = "2")]
@@ -125,7 +124,7 @@ pub struct TopicRecord {
     /// Configs that differ from the defaults, by name.
     #[prost(btree_map = "string, string", tag = "4")]
     pub configs: std::collections::BTreeMap<String, String>,
-    /// The name that the partitions' directories begin with, if it is not the topic's name.
+    /// The prefix of the partition directory names, if it differs from the topic's name.
     #[prost(string, optional, tag = "5")]
     pub directory: Option<String>,
 }
@@ -190,12 +189,12 @@ pub struct ChangePartitions {
     pub reason: i32,
 }
 
-/// Why a [`ChangePartitions`] command was proposed.
+/// Why a [`ChangePartitions`] change was proposed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
 pub enum Reason {
     /// No reason was given, or a newer build gave one that this build does not know.
     Unknown = 0,
-    /// The leaders proposed other in-sync replicas.
+    /// Partition leaders proposed ISR changes.
     Proposed = 1,
     /// An operator asked for an election.
     Asked = 2,
@@ -203,11 +202,11 @@ pub enum Reason {
     Balanced = 3,
     /// The configs of the partitions' topics have changed.
     Reconfigured = 4,
-    /// The changes needed several commands, and this is not the last of them. The last one shows the reason.
+    /// The update was split across several raft entries, and this is not the last. The last entry carries the reason.
     Part = 5,
     /// Logs have failed on a broker that otherwise works.
     LogsFailed = 6,
-    /// A broker's disk currently does not work. Earlier builds read this as `Unknown`.
+    /// A broker's disk is currently failing. Earlier builds read this as `Unknown`.
     DiskFails = 7,
 }
 
@@ -253,12 +252,12 @@ pub struct EndpointRecord {
     pub port: u32,
 }
 
-/// See [`Action::RegisterBroker`]. The index of the command's raft entry becomes the broker's epoch, as in Kafka.
+/// See [`Action::RegisterBroker`]. The index of the change's raft entry becomes the broker's epoch, as in Kafka.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct RegisterBroker {
     #[prost(int32, tag = "1")]
     pub broker: i32,
-    /// The id of the broker's data directory. A broker that returns with another one has lost its records (KIP-858).
+    /// The id of the broker's data directory. A broker that returns with a different id has lost its records (KIP-858).
     #[prost(message, required, tag = "2")]
     pub directory_id: Id,
     /// The broker's addresses for clients.
@@ -276,7 +275,7 @@ pub struct RegisterBroker {
     /// Number of the broker's shards; 0 means 1.
     #[prost(uint32, tag = "7")]
     pub shards: u32,
-    /// Changes of the partitions that the broker led, or was in sync with, before it restarted.
+    /// Updates to the partitions for which the broker was the leader or in the ISR before it restarted.
     #[prost(message, repeated, tag = "8")]
     pub partitions: Vec<PartitionChange>,
 }
@@ -310,7 +309,7 @@ pub struct FenceBrokers {
     pub brokers: Vec<i32>,
     #[prost(bool, tag = "2")]
     pub fenced: bool,
-    /// Changes of the partitions that these brokers led, were in sync with, or can lead now.
+    /// Updates to the partitions for which these brokers were the leader or in the ISR, or which they can now lead.
     #[prost(message, repeated, tag = "3")]
     pub partitions: Vec<PartitionChange>,
 }
@@ -320,7 +319,7 @@ pub struct FenceBrokers {
 pub struct BeginLeaving {
     #[prost(int32, tag = "1")]
     pub broker: i32,
-    /// Changes of the partitions that the broker led or was in sync with.
+    /// Updates to the partitions for which the broker was the leader or in the ISR.
     #[prost(message, repeated, tag = "2")]
     pub partitions: Vec<PartitionChange>,
 }
@@ -335,19 +334,19 @@ pub struct BindVoter {
     pub directory_id: Id,
 }
 
-/// Why a command cannot be encoded or decoded.
+/// Why a change cannot be encoded or decoded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChangeError {
     /// The bytes are not a protobuf message of this type.
     #[error("malformed command: {0}")]
     Malformed(String),
-    /// A newer build wrote the command.
+    /// A newer build wrote the change.
     #[error("command of format {0}, newer than this build's {CHANGE_FORMAT}, or of a kind it does not know")]
     Unknown(u32),
-    /// The command is larger than [`CHANGE_BYTES_MAX`].
+    /// The change is larger than [`CHANGE_BYTES_MAX`].
     #[error("command of {0} bytes, at most {CHANGE_BYTES_MAX} are allowed")]
     TooLarge(usize),
-    /// The command can be decoded, but has values that no command may have.
+    /// The change is well-formed, but contains invalid values.
     #[error("invalid command: {0}")]
     Invalid(String),
 }
@@ -357,7 +356,7 @@ impl Change {
         Change { format: CHANGE_FORMAT, action: Some(action) }
     }
 
-    /// The command as the data of a raft entry.
+    /// Encodes the change as the payload of a raft entry.
     ///
     /// # Errors
     /// [`ChangeError::TooLarge`], or [`ChangeError::Invalid`] if [`Change::from_bytes`] would reject the result.

@@ -2,9 +2,9 @@
 //! answer for the client.
 //!
 //! *Which core*: metadata. Pure.
-//! *Invariants*: the changes of a decision can be applied, in order, to the image that it was made for; there are
-//! several changes only if one command cannot hold them; an item that fails changes nothing, and does not affect the
-//! other items of its request.
+//! *Invariants*: the changes of a decision can be applied, in order, to the image that the decision was based on; a
+//! decision has several changes only if a single `Change` cannot hold everything; an item that fails changes nothing,
+//! and does not affect the other items of its request.
 //! *Not here*: when a decision takes effect (the node answers once it is committed and every subscriber has
 //! acknowledged it), Kafka's error codes (api).
 //! *Why* the order of the checks and the texts of the errors are Kafka's: users' tools and tests match on them.
@@ -59,7 +59,7 @@ pub(crate) use voters::{BindVoterError, bind_voter};
 /// Maximum number of partitions that one request may create (Kafka's `MAX_PARTITIONS_PER_BATCH`).
 pub(crate) const PARTITIONS_PER_REQUEST_MAX: usize = 10_000;
 
-/// The settings that decisions depend on, and the checks of configs.
+/// The settings that decisions depend on, and the functions that validate configs.
 #[derive(Clone, Copy)]
 pub struct Rules {
     /// `num.partitions`.
@@ -111,7 +111,7 @@ impl<T> Decision<T> {
         Decision { outcome, changes: vec![Change::new(action)] }
     }
 
-    /// The same decision with a converted outcome.
+    /// Converts the outcome with `form`, and keeps the changes.
     pub fn map<U>(self, form: impl FnOnce(T) -> U) -> Decision<U> {
         Decision { outcome: form(self.outcome), changes: self.changes }
     }

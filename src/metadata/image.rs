@@ -4,9 +4,8 @@
 //! *Invariants*: `version` is the index of the last applied entry; every topic can be found both by id and by name; no
 //! two topic names differ only in '.' and '_'; a topic's partitions are 0, 1, 2, ... without a gap.
 //! *Not here*: decisions (controller), logs and sockets.
-//! *Why* images share their parts: one command changes one topic of perhaps ten thousand, and each shard keeps the
-//! version that it currently uses. So the maps share unchanged chunks (`ordered_map`), and their values are behind an
-//! `Arc`.
+//! *Why* images share their parts: a change may touch one topic out of ten thousand, and each shard keeps the version
+//! that it currently uses. So the maps share unchanged chunks (`ordered_map`), and their values are behind an `Arc`.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -57,8 +56,8 @@ pub struct Topic {
     /// The topic's id; it never changes.
     pub id: TopicId,
     pub name: Arc<str>,
-    /// The name that the partitions' directories begin with: the topic's first name, unless another topic's directories
-    /// use that.
+    /// The prefix of the partition directory names. It is the topic's original name, unless another topic's directories
+    /// already use that prefix.
     pub directory: Arc<str>,
     /// Configs that differ from the defaults.
     pub configs: Arc<Configs>,
@@ -97,8 +96,8 @@ pub struct Broker {
     /// A fenced broker leads no partition, is in sync only in partitions without a leader, and gets new replicas only
     /// if there are too few other brokers.
     pub fenced: bool,
-    /// Set while the broker is about to stop: the image version in which that began. The broker counts as fenced, but
-    /// still answers.
+    /// During a controlled shutdown, the image version at which the shutdown began. The broker is treated as fenced,
+    /// but still answers requests.
     pub leaving: Option<u64>,
 }
 
@@ -109,13 +108,14 @@ impl Broker {
     }
 }
 
-/// A member of the metadata group: a broker with a certain data directory (KIP-853).
+/// A member of the metadata group: a broker with a specific data directory (KIP-853).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Voter {
     /// The voter's id in raft; never 0, and never reused for another voter.
     pub raft_id: u64,
     pub node_id: BrokerId,
-    /// The id of its data directory; `None` until the voter first connects: its messages are ignored until then.
+    /// The id of the voter's data directory; `None` until the voter first connects. Its messages are ignored until
+    /// then.
     pub directory_id: Option<Uuid>,
 }
 
@@ -169,7 +169,7 @@ impl Image {
         self.controller
     }
 
-    /// The same image, with another controller.
+    /// Returns a copy of this image with the given controller.
     #[must_use]
     pub(crate) fn with_controller(&self, controller: Option<BrokerId>) -> Image {
         Image { controller, ..self.clone() }
@@ -208,12 +208,12 @@ impl Image {
         self.topics.len()
     }
 
-    /// Number of partitions of all topics.
+    /// Total number of partitions across all topics.
     pub(crate) fn partition_count(&self) -> usize {
         self.partition_count
     }
 
-    /// Number of partitions that each broker leads; brokers that lead none are missing.
+    /// Number of partitions that each broker leads; brokers that lead none are omitted.
     pub(crate) fn leader_counts(&self) -> &BTreeMap<BrokerId, usize> {
         &self.leader_counts
     }
@@ -246,7 +246,7 @@ impl Image {
         ProducerId(self.next_producer_id)
     }
 
-    /// The level of the metadata, which limits what commands and snapshots may contain: see [`level`].
+    /// The level of the metadata, which limits what changes and snapshots may contain: see [`level`].
     pub fn level(&self) -> u32 {
         let named = self.features.get(level::FEATURE).and_then(|level| u32::try_from(*level).ok());
         named.unwrap_or(level::FIRST)

@@ -56,13 +56,14 @@ use stats::Stats;
 
 /// Time between two ticks of raft's clock. A group of one voter has no ticks.
 pub(crate) const TICK: Duration = Duration::from_millis(100);
-/// Maximum number of messages that wait for their peers' streams; above it, raft is told that the peer is unreachable.
+/// Maximum number of messages queued for peers. When the queue is full, raft is told that the peer is unreachable.
 const OUTBOX_MESSAGES_MAX: usize = 4096;
 
 #[derive(Clone)]
 pub struct NodeOptions {
     pub identity: Identity,
-    /// The initial voters, including this node, for an empty directory; `None`: the directory must not be empty.
+    /// The voters, including this node, with which to bootstrap an empty directory. If `None`, the directory must
+    /// already contain raft state.
     pub initial_voters: Option<Vec<Voter>>,
     pub rules: Rules,
     /// A snapshot is due when the log has grown by this many bytes since the last one. This also limits the bytes of
@@ -88,13 +89,13 @@ impl NodeOptions {
     }
 }
 
-/// A broker as a voter of a group's initial configuration. `directory_id` is `None` if it is not known yet.
+/// Builds a broker's voter entry for the initial configuration. `directory_id` is `None` if it is not known yet.
 pub(crate) fn initial_voter(node_id: BrokerId, directory_id: Option<uuid::Uuid>) -> Voter {
     let raft_id = u64::from(node_id.0.unsigned_abs()) + 1;
     Voter { raft_id, node_id, directory_id }
 }
 
-/// Why a node has failed. The process must end.
+/// Why a node has failed. The process must exit.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum NodeFailure {
     /// The raft log could not be written or flushed: its content on disk is unknown.
@@ -112,7 +113,7 @@ pub struct Node {
     publisher: Publisher,
     /// Raised when the machine, the writer or a subscriber has new work for the node.
     work: Rc<Signal>,
-    /// Jobs that wait for the writer.
+    /// Jobs queued for the writer.
     jobs: RefCell<VecDeque<write::Job>>,
     /// Raised when a job is added or the node stops.
     jobs_changed: Signal,
@@ -135,7 +136,7 @@ impl Node {
     ///
     /// # Errors
     /// See [`OpenError`]: the state is missing, corrupt, inconsistent or another broker's. The node never repairs it.
-    /// While space, descriptors or memory are short, this waits instead.
+    /// A shortage of disk space, file descriptors or memory is not an error: this function waits until it is over.
     pub async fn open(rt: Rt, disk: Disk, dir: &Path, options: NodeOptions) -> Result<Rc<Node>, OpenError> {
         let Opened { wal, tail, image, voter } = open_patiently(&rt, &disk, dir, &options).await?;
         let seed = rt.random_u64();
@@ -208,7 +209,8 @@ impl Node {
         self.writing_since.get().is_some_and(|since| self.rt.now().since(since) >= Duration::from_millis(ms))
     }
 
-    /// Resolves once the raft log has waited for the disk so long that other brokers should lead.
+    /// Resolves once the raft log has been blocked on the disk for so long that other brokers should take over
+    /// leadership.
     pub(crate) async fn disk_has_stalled(&self) {
         while !self.disk_stalls_for(limits::DISK_PATIENCE_MS) {
             self.rt.sleep(Duration::from_millis(limits::DISK_LOOK_MS)).await;
@@ -222,12 +224,12 @@ impl Node {
         self.work.raise();
     }
 
-    /// Waits until this node has applied a version and every subscriber acts on it. Also returns when the node stops.
+    /// Waits until this node has applied `version` and every subscriber has acknowledged it, or until the node stops.
     pub async fn reached(&self, version: u64) {
         self.state_changed.until(|| (self.stopping.get() || self.acted_on() >= version).then_some(())).await;
     }
 
-    /// The newest version that this node has applied and every subscriber acts on.
+    /// The newest version that this node has applied and every subscriber has acknowledged.
     pub(crate) fn acted_on(&self) -> u64 {
         self.image().version().min(self.publisher.acknowledged())
     }
@@ -238,8 +240,8 @@ impl Node {
         self.publisher.subscribe(self.image())
     }
 
-    /// Waits until this node has applied everything that was committed before the controller's term began. False: the
-    /// node stopped first.
+    /// Waits until this node has applied everything that was committed before the controller's term began. Returns
+    /// false if the node stops first.
     pub(crate) async fn caught_up(&self) -> bool {
         let reached = || match self.stopping.get() {
             true => Some(false),
@@ -248,8 +250,8 @@ impl Node {
         self.state_changed.until(reached).await
     }
 
-    /// Waits until this node is the controller and has a snapshot that ends above entry `above`; returns the newest
-    /// one. `None`: the node stops.
+    /// Waits until this node is the controller and has a snapshot with an index greater than `above`. Returns the
+    /// newest snapshot, or `None` if the node is stopping.
     pub(crate) async fn snapshot_to_keep(&self, above: u64) -> Option<SnapshotImage> {
         let found = || match self.stopping.get() {
             true => Some(None),
@@ -259,7 +261,7 @@ impl Node {
         self.state_changed.until(found).await
     }
 
-    /// Waits until the node fails; returns the error. The process must end then.
+    /// Waits until the node fails, and returns the error. The process must then exit.
     pub async fn failed(&self) -> NodeFailure {
         self.state_changed.until(|| self.failure.borrow().clone()).await
     }
@@ -287,18 +289,19 @@ impl Node {
         self.work.raise();
     }
 
-    /// A peer cannot be reached; the latest messages to it are lost.
+    /// Reports that a peer is unreachable, and that the latest messages to it were lost.
     pub fn unreachable(&self, raft_id: u64) {
         self.machine.borrow_mut().on_unreachable(raft_id);
         self.work.raise();
     }
 
-    /// The current state of a voter. Take it before you dial the voter, for [`Node::refused`].
+    /// Captures a voter's current state. Call this before dialing, and pass the result to [`Node::refused`] if the
+    /// connection is refused.
     pub(crate) fn voter_to_dial(&self, raft_id: u64) -> DialedVoter {
         self.machine.borrow().voter_to_dial(raft_id, self.rt.now())
     }
 
-    /// A voter's port refuses connections: the incarnation that was dialed has ended.
+    /// Reports that a voter's port refused a connection, which means that the dialed incarnation has exited.
     pub fn refused(&self, dialed: &DialedVoter) {
         self.machine.borrow_mut().on_refused(dialed, self.rt.now());
         self.work.raise();
@@ -308,7 +311,7 @@ impl Node {
     /// part.
     ///
     /// # Errors
-    /// A text for the broker: its build does not support the current level.
+    /// The broker's build does not support the current level. The error is a message to send to that broker.
     pub(crate) fn check_level(&self, broker: BrokerId, level: u32) -> Result<(), String> {
         let mut machine = self.machine.borrow_mut();
         machine.on_level(broker, level);
@@ -326,7 +329,7 @@ impl Node {
         self.machine.borrow_mut().on_reached(raft_id);
     }
 
-    /// A snapshot was sent to a peer, or could not be sent.
+    /// Reports whether a snapshot was sent to a peer successfully.
     pub(crate) fn snapshot_sent(&self, raft_id: u64, status: SnapshotStatus) {
         self.machine.borrow_mut().on_snapshot_sent(raft_id, status);
         self.work.raise();
@@ -358,7 +361,7 @@ impl Node {
                 if self.is_quiet() {
                     break;
                 }
-                // The writer ends once the machine is idle: wake it so that it checks.
+                // The writer exits once the machine is idle. Wake the writer so that it checks for that.
                 self.jobs_changed.raise();
             }
             self.wait_for_work().await;
@@ -438,8 +441,8 @@ impl Node {
         self.state_changed.raise();
     }
 
-    /// A random id (UUID version 4) for each topic that the request may create. No id's text begins with a dash,
-    /// because command-line tools would take it for an option.
+    /// Generates a random id (UUID version 4) for each topic that the request may create. Skips ids whose text form
+    /// begins with a dash, which command-line tools would mistake for an option.
     fn fresh_ids(&self, request: &Request) -> Vec<TopicId> {
         let count = match request {
             Request::CreateTopics { topics, .. } => topics.len(),
@@ -452,7 +455,7 @@ impl Node {
     }
 }
 
-/// Opens the raft log. Retries while disk space or another resource is short.
+/// Opens the raft log. Retries during a shortage of disk space or another resource.
 async fn open_patiently(rt: &Rt, disk: &Disk, dir: &Path, options: &NodeOptions) -> Result<Opened, OpenError> {
     let is_shortage = |error: &OpenError| matches!(error, OpenError::Disk(error) if error.is_shortage());
     let open = async || open::open(disk, dir, &options.identity, options.initial_voters.as_deref()).await;

@@ -1,10 +1,10 @@
-//! Sends every new image, with what changed, to every subscriber. A subscriber acknowledges a version when it acts on
-//! it.
+//! Sends every new image, with its delta, to every subscriber. A subscriber acknowledges each version once it has
+//! applied it.
 //!
 //! *Which core*: metadata; a subscriber is a task on this core that forwards publications to a shard.
-//! *Invariants*: a subscriber sees ascending versions and misses no change; at most one publication waits for it: new
-//! ones are joined with the one that it has not taken yet, so that a slow subscriber needs no more memory and does not
-//! delay the others' publications.
+//! *Invariants*: a subscriber sees ascending versions and misses no change. Each subscriber has at most one pending
+//! publication, into which newer ones are merged, so a slow subscriber needs no extra memory and does not delay
+//! publications to the others.
 //! *Not here*: the ring to the other core (mesh).
 //! *Why* acknowledgements: a request to create a topic is answered only when every shard of this broker knows the
 //! topic, because the client's next request may reach any shard.
@@ -29,7 +29,7 @@ pub(crate) struct Publisher {
     progress: Rc<Signal>,
 }
 
-/// A subscriber's end of the subscription. Dropping it ends the subscription, and requests no longer wait for it.
+/// A subscriber's handle. Dropping it unsubscribes, so that requests no longer wait for this subscriber.
 pub struct Subscription {
     slot: Rc<Slot>,
     progress: Rc<Signal>,
@@ -71,12 +71,12 @@ impl Publisher {
         }
     }
 
-    /// The newest version that every subscriber acts on; `u64::MAX` without subscribers.
+    /// The newest version that every subscriber has acknowledged; `u64::MAX` if there are no subscribers.
     pub(crate) fn acknowledged(&self) -> u64 {
         self.open().iter().map(|slot| slot.acknowledged.get()).min().unwrap_or(u64::MAX)
     }
 
-    /// Ends all subscriptions. Subscribers still get the publications that wait for them.
+    /// Closes all subscriptions. Subscribers still receive their pending publications.
     pub(crate) fn close(&self) {
         for slot in self.open() {
             slot.closed.set(true);
@@ -109,7 +109,7 @@ impl Subscription {
         self.slot.arrived.until(taken).await
     }
 
-    /// The subscriber now acts on this version, and so on all earlier ones.
+    /// Reports that the subscriber has applied all versions up to and including `version`.
     pub fn acknowledge(&self, version: u64) {
         if version > self.slot.acknowledged.get() {
             self.slot.acknowledged.set(version);

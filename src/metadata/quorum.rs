@@ -2,8 +2,8 @@
 //! requests reach the controller.
 //!
 //! *Which core*: metadata.
-//! *Invariants*: raft's own codec never decodes bytes from outside; a voter's messages count only if they come from the
-//! data directory that the voter is bound to.
+//! *Invariants*: raft's own codec never decodes external input; a voter's messages are accepted only if it uses the
+//! data directory that it is bound to.
 //! *Not here*: decisions (controller), the group's log (raft_log), the state machine (node).
 
 mod bootstrap;

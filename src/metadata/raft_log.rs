@@ -6,7 +6,7 @@
 //! write is in flight; the next begins after its flush. Only zeros follow the last record. Inconsistent state is
 //! refused, with its path and position.
 //! *Not here*: when to write (`node`), what the entries mean (`change`, `image`).
-//! *Why* a separate log format: a metadata commit is one small write and one flush, into space that was written before.
+//! *Why* a separate log format: a metadata commit takes one small write into pre-zeroed space, and one flush.
 //! *Why* our own messages: a crafted message can crash the codec of raft's own types (RUSTSEC-2024-0437). So bytes from
 //! outside are decoded as the messages in `record`, and then converted.
 //!
@@ -42,10 +42,11 @@ pub(crate) mod wal;
 #[cfg(test)]
 mod tests;
 
-/// Maximum size of a record's payload, in bytes: three times the entries that raft may have uncommitted.
+/// Maximum size of a record's payload, in bytes: three times the size limit for uncommitted entries.
 pub(crate) const RECORD_BYTES_MAX: usize = 48 << 20;
 
-/// The identity of a node. None of it may change: a broker with another data directory is another voter (KIP-853).
+/// The identity of a node. It must never change: with a different data directory, a broker is a different voter
+/// (KIP-853).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
     pub cluster_id: String,
@@ -58,7 +59,7 @@ pub struct Identity {
 pub enum OpenError {
     #[error(transparent)]
     Disk(#[from] DiskError),
-    /// Flushed bytes have changed.
+    /// Data was damaged after it had been flushed.
     #[error("{path} is corrupt at byte {position}: {reason}", path = path.display())]
     Corrupt { path: PathBuf, position: u64, reason: String },
     /// The state contradicts itself, or a part of it is missing.

@@ -48,9 +48,9 @@ pub enum Request {
     Heartbeat {
         broker: BrokerId,
         epoch: BrokerEpoch,
-        /// Whether the broker wants to stop, and waits until it leads no partition.
+        /// Whether the broker wants to stop and is waiting for its leaderships to be moved away.
         wants_to_leave: bool,
-        /// The version of the image that all shards of the broker act on.
+        /// The version of the image that all shards of the broker have applied.
         applied: u64,
     },
     AlterIsr {
@@ -73,7 +73,7 @@ pub enum Request {
         epoch: BrokerEpoch,
         logs: Vec<FailedLog>,
     },
-    /// Asks for other leaders, because a broker's disk currently does not work.
+    /// Asks the controller to move leaderships away from a broker whose disk is currently failing.
     HandOver {
         /// The broker whose disk does not work.
         broker: BrokerId,
@@ -81,7 +81,7 @@ pub enum Request {
     },
     /// Reports followers that lack records which they had acknowledged.
     ReportLostReplicas {
-        /// The broker that leads them.
+        /// The leader of the affected partitions.
         broker: BrokerId,
         epoch: BrokerEpoch,
         replicas: Vec<LostReplica>,
@@ -110,7 +110,7 @@ pub enum Reply {
     AlterConfigs(Vec<(ConfigTarget, Result<(), AlterConfigsError>)>),
     RegisterBroker(Result<BrokerEpoch, RegisterBrokerError>),
     AllocateProducerIds(Result<ProducerIdBlock, AllocateProducerIdsError>),
-    /// On success, the voter's messages count from now on.
+    /// On success, the voter's raft messages are accepted from now on.
     BindVoter(Result<(), BindVoterError>),
     Heartbeat(Result<Heartbeat, IncarnationError>),
     /// The result of each proposal, in the request's order.
@@ -119,7 +119,7 @@ pub enum Reply {
     DescribeQuorum(Quorum),
     /// The report was accepted; the metadata shows what has changed.
     ReportFailedLogs(Result<(), IncarnationError>),
-    /// Other brokers now lead the partitions in which they have in-sync replicas.
+    /// On success, leadership has moved for each of the broker's partitions that has another in-sync replica.
     HandOver(Result<(), IncarnationError>),
     /// The report was accepted; the metadata shows what has changed.
     ReportLostReplicas(Result<(), IncarnationError>),
@@ -145,13 +145,14 @@ pub struct QuorumVoter {
     pub directory_id: Option<Uuid>,
     /// Index of the last entry that is durable on this voter, as far as the leader knows.
     pub durable_index: u64,
-    /// The time since the leader last heard from this voter, in ms; `None`: it was not heard in this term.
+    /// The time since the leader last heard from this voter, in ms; `None` if it has not done so in this term.
     pub heard_ms_ago: Option<u64>,
-    /// The time since this voter last had all entries of the leader, in ms; `None`: it has not had them in this term.
+    /// The time since this voter was last caught up with the leader, in ms; `None` if it has not caught up in this
+    /// term.
     pub caught_up_ms_ago: Option<u64>,
 }
 
-/// Why a request was not decided, or its outcome is not known.
+/// Why a request was not processed, or why its outcome is unknown.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum SubmitError {
     /// The request did not reach the controller, and nothing was changed. Try again, at `controller` if it is known.

@@ -15,7 +15,7 @@ pub(crate) struct Signal {
 }
 
 impl Signal {
-    /// Something has changed: all waiting tasks check their conditions again.
+    /// Wakes all waiting tasks, so that they check their conditions again.
     pub(crate) fn raise(&self) {
         self.waiting.take().into_iter().for_each(Waker::wake);
     }

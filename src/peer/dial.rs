@@ -19,7 +19,7 @@ use crate::limits;
 use crate::model::BrokerId;
 use crate::rt::Rt;
 
-/// A connection to a peer, after its welcome.
+/// A connection to a peer that has completed the handshake.
 pub(crate) struct Connection {
     /// Frames from the peer.
     pub reader: PeerFrameReader,
@@ -88,7 +88,7 @@ pub(crate) async fn dial(
         let mut failed = Vec::new();
         for address in addresses(rt, host, port).await? {
             match connect(net, address, hello, frame_bytes_max).await {
-                // A name may have addresses on which the peer does not listen, for example of IPv6.
+                // A host name may resolve to addresses that the peer does not listen on, such as IPv6 addresses.
                 Err(DialError::Io(error)) => failed.push(error),
                 outcome => return outcome,
             }
@@ -98,11 +98,11 @@ pub(crate) async fn dial(
     or(each_in_turn, late).await
 }
 
-/// The error for a peer if connecting to all of its addresses has failed.
+/// Chooses the error to return when connecting has failed for all of a peer's addresses.
 fn nobody_reached(mut failed: Vec<io::Error>) -> DialError {
     let is = |kind| move |error: &io::Error| error.kind() == kind;
     let is_refused = is(io::ErrorKind::ConnectionRefused);
-    // An address of a kind that this machine does not support says nothing about the peer.
+    // Ignore address families that this machine does not support: those failures say nothing about the peer.
     let counts = |error: &&io::Error| !is(io::ErrorKind::AddrNotAvailable)(error);
     if failed.iter().any(is_refused) && failed.iter().filter(counts).all(is_refused) {
         return DialError::NobodyListens;

@@ -48,7 +48,8 @@ pub enum Purpose {
     Replication {
         from_shard: u32,
         to_shard: u32,
-        /// How many bytes the follower can buffer that it has not flushed yet. `None` from older builds: no limit.
+        /// Maximum number of unflushed bytes that the follower can buffer. Older builds send `None`, which means no
+        /// limit.
         window_bytes: Option<u32>,
     },
 }
@@ -83,7 +84,7 @@ pub struct NoHello(String);
 struct HelloRecord {
     #[prost(uint32, tag = "1")]
     format: u32,
-    /// Encoded right after `format`, at a fixed position, so that tools that watch or cut a network can tell
+    /// Encoded right after `format`, at a fixed position, so that tools that monitor or partition the network can tell
     /// connections apart.
     #[prost(oneof = "PurposeRecord", tags = "2, 3, 4, 5")]
     purpose: Option<PurposeRecord>,

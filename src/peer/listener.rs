@@ -1,8 +1,8 @@
 //! The listening side: reads the hello of a new connection, and welcomes or refuses the peer.
 //!
-//! *Which core*: metadata. *Invariants*: a hello is limited in size and time. No byte after it is read here, so that
-//! another core can take over the connection. A peer of another cluster or format, or one that wants to reach another
-//! broker, gets the reason, and its connection is closed.
+//! *Which core*: metadata. *Invariants*: reading a hello has a size limit and a timeout. Nothing after the hello is
+//! read here, so that another core can take over the connection. If a peer has a different cluster or format, or wants
+//! to reach a different broker, it is told why it is refused and its connection is closed.
 //! *Not here*: accepting connections (server), what they are used for.
 
 use std::io;

@@ -6,8 +6,8 @@
 //! batches, which the batches' own CRCs do not cover.
 //! *Not here*: length and CRC of a frame (`net::peer_frame`), what the entries mean (`model::replication`).
 //! *Why* many entries per frame: one system call and one wake-up cost more than a hundred small entries.
-//! *Why* no messages for flow control: the leader counts the bytes that it has sent and that no ack covers yet, and
-//! pauses when there are too many.
+//! *Why* no messages for flow control: the leader counts the bytes that are sent but unacknowledged, and pauses when
+//! there are too many.
 //!
 //! ```text
 //! entry   kind u8 | topic id, 16 bytes | partition i32 |, and then by kind, integers big-endian:
@@ -61,7 +61,7 @@ pub enum Message {
     Ack(ReplicaAck),
     /// From the follower: it has deleted the records below this offset.
     Deleted(ReplicaLogStart),
-    /// From the follower: it wants no more data of this partition.
+    /// From the follower: stop sending data for this partition.
     Leave,
     /// From the leader: answers the request for this session.
     Answer { session: u32, answer: SessionAnswer },

@@ -1,4 +1,4 @@
-//! The protocol versions between brokers, and the metadata levels, that a build supports. Every hello has them.
+//! The inter-broker protocol versions and the metadata levels that a build supports. They are announced in the hello.
 //!
 //! *Which core*: any.
 //! *Invariants*: a connection uses the newest protocol version that both ends support, so that the brokers of a cluster
@@ -12,7 +12,7 @@
 
 use crate::model::level;
 
-/// The first version in which followers report up to where they have deleted records.
+/// The first protocol version in which followers report their log start offset.
 pub(crate) const TELLS_LOG_START: u32 = 2;
 
 /// The newest version that this build supports.
@@ -40,7 +40,7 @@ impl Supported {
         (newest >= self.oldest_version.max(peer.oldest_version)).then_some(newest)
     }
 
-    /// The text for a peer that shares no version with this build.
+    /// The error message for a peer that has no protocol version in common with this build.
     pub(crate) fn mismatch(&self, peer: &Supported) -> String {
         let Supported { oldest_version: oldest, newest_version: newest, .. } = self;
         let (peer_oldest, peer_newest) = (peer.oldest_version, peer.newest_version);

@@ -69,7 +69,7 @@ impl Seldom {
     }
 }
 
-/// Accepts for as long as the broker runs.
+/// Accepts client connections for as long as the broker runs.
 pub(crate) async fn run(world: World, setup: Setup, mesh: Mesh, listener: Listener) {
     let open = Rc::new(RefCell::new(vec![0usize; setup.shards]));
     let bounds = Bounds::new(&world, &setup);
@@ -110,7 +110,7 @@ pub(crate) async fn run(world: World, setup: Setup, mesh: Mesh, listener: Listen
         let ended = mesh.call(Core::Shard(ShardId(shard)), accepted);
         let open = open.clone();
         world.rt.spawn(async move {
-            // An error means that the shard has ended, and the connection with it.
+            // An error means that the shard has stopped, which also closes the connection.
             let _ended = ended.await;
             open.borrow_mut()[shard] -= 1;
         });

@@ -1,10 +1,10 @@
-//! The metadata executor's life: the data directory, the metadata group, publication to the shards, the acceptor, the
-//! stop.
+//! The lifecycle of the metadata executor: it opens the data directory, joins the metadata group, publishes images to
+//! the shards, accepts clients, and shuts down.
 //!
 //! *Invariants*: the peer listener opens before the metadata group is formed. Clients are accepted only after this
 //! broker has caught up with the group, is registered and unfenced, and has opened every partition of the first image.
-//! It is ready once it is also in sync. On a stop, the acceptor ends, other brokers take over the leaderships, then the
-//! shards stop, then the node. A stop during the start ends the broker at once.
+//! The broker reports ready once it is also in sync. On shutdown, the acceptor stops, other brokers take over the
+//! leaderships, then the shards stop, then the node. A stop request during startup terminates the broker at once.
 
 mod archive;
 mod group;
@@ -38,7 +38,7 @@ use crate::server::{Setup, World, accept, end_with_a_failed_flush};
 use group::Group;
 use session::Session;
 
-/// If opening the data directory takes longer, the broker logs why.
+/// If opening the data directory takes longer than this, the broker logs the reason for the delay.
 const SYNC_PATIENCE: Duration = Duration::from_secs(5);
 
 /// Runs the metadata core until the broker must stop.
@@ -136,7 +136,7 @@ async fn start(
     Ok(Running { node, session, _data_dir: data_dir })
 }
 
-/// Gives the admin listener every image that this broker acts on.
+/// Passes each newly published image to the admin listener.
 async fn show_images(node: Rc<Node>, images: Images) {
     let subscription = node.subscribe();
     while let Some(publication) = subscription.next().await {
@@ -146,7 +146,7 @@ async fn show_images(node: Rc<Node>, images: Images) {
     }
 }
 
-/// Tells the shards when the metadata log starts or stops waiting for the disk, so that they send clients to brokers
+/// Tells the shards when a disk stall of the metadata log begins or ends. During a stall, they send clients to brokers
 /// with newer metadata.
 async fn tell_stalls(rt: Rt, node: Rc<Node>, mesh: Mesh, shards: usize) {
     let mut told = false;
@@ -182,7 +182,7 @@ async fn open_data_dir(world: &World, setup: &Setup) -> Result<DataDir, String> 
     Ok(opened)
 }
 
-/// Passes a shard's request to the controller. Shards start after `control` is set, so it is there.
+/// Forwards a shard's request to the controller. `control` is always set before the shards start.
 fn serve(rt: &Rt, control: &std::cell::OnceCell<Rc<Control>>, request: Request, caller: Caller) {
     let Request::Metadata(MetadataRequest::Metadata(request)) = request else {
         unreachable!("only metadata is asked of the metadata core")
@@ -191,7 +191,7 @@ fn serve(rt: &Rt, control: &std::cell::OnceCell<Rc<Control>>, request: Request, 
     rt.spawn(async move { caller.reply::<metadata_request::Request>(control.ask(request).await) });
 }
 
-/// Ends the process if the metadata node fails.
+/// Exits the process if the metadata node fails.
 async fn end_with(node: Rc<Node>, rt: Rt) {
     let failure = node.failed().await;
     rt.die(&failure.to_string());

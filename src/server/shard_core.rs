@@ -1,4 +1,4 @@
-//! A shard executor's life: wait until the metadata core starts it, serve, stop.
+//! The lifecycle of a shard executor: it waits until the metadata core starts it, serves requests, and shuts down.
 
 use std::cell::OnceCell;
 use std::rc::Rc;
@@ -163,7 +163,8 @@ impl ShardCore {
     }
 }
 
-/// Closes all connections, also new ones, while the disk does not respond and other brokers lead.
+/// Keeps closing all connections, including new ones, while the disk is unresponsive and other brokers have taken over
+/// leadership.
 async fn send_away(broker: Rc<Broker>, connections: Rc<Connections>, stop: StopFlag) {
     loop {
         broker.rt.sleep(Duration::from_millis(limits::DISK_LOOK_MS)).await;
@@ -173,8 +174,8 @@ async fn send_away(broker: Rc<Broker>, connections: Rc<Connections>, stop: StopF
     }
 }
 
-/// Closes connections that have been idle for too long, also those with half a request or a client that does not read.
-/// Also reports the memory that requests hold, and shrinks caches when the machine is short of memory.
+/// Closes connections that have been idle for too long, including those whose client has sent a partial request or has
+/// stopped reading. Also reports the memory that requests hold, and shrinks caches when the machine is short of memory.
 async fn sweep(broker: Rc<Broker>, connections: Rc<Connections>) {
     let idle_max = u64::try_from(broker.config.broker.connections_max_idle_ms).map(Duration::from_millis);
     let shown_every = Duration::from_millis(limits::HOUSEKEEPING_MS);

@@ -1,7 +1,7 @@
-//! Checks of a command that do not need the image it will be applied to.
+//! Validates a change as far as is possible without the image that it will be applied to.
 //!
 //! *Which core*: metadata. Pure.
-//! *Invariants*: a command that passes has valid ids and consecutive partition indexes; each leader is an in-sync
+//! *Invariants*: a change that passes has valid ids and consecutive partition indexes; each leader is an in-sync
 //! replica, and each in-sync replica is a replica.
 
 use super::{
@@ -52,7 +52,7 @@ fn id(id: &Id) -> Result<(), ChangeError> {
     ensure(*id != Id::default(), || "an id of zeros".to_owned())
 }
 
-/// Checks the record of a topic, in a command or in a snapshot.
+/// Checks the record of a topic, in a change or in a snapshot.
 pub(crate) fn topic(topic: &TopicRecord) -> Result<(), ChangeError> {
     id(&topic.id)?;
     ensure(!topic.name.is_empty() && topic.directory.as_deref() != Some(""), || "a topic without a name".to_owned())?;
@@ -112,7 +112,7 @@ fn configs(change: &ConfigChange) -> Result<(), ChangeError> {
     ensure(change.configs.iter().all(|config| !config.name.is_empty()), || "a config without a name".to_owned())
 }
 
-/// Checks the record of a broker, in a command or in a snapshot.
+/// Checks the record of a broker, in a change or in a snapshot.
 pub(crate) fn broker(register: &RegisterBroker) -> Result<(), ChangeError> {
     ensure(register.broker >= 0, || format!("broker {}", register.broker))?;
     id(&register.directory_id)?;

@@ -1,4 +1,4 @@
-//! Tests of the commands and their bytes.
+//! Tests of changes and their encoding.
 
 use super::*;
 use proptest::prelude::*;
@@ -21,7 +21,7 @@ fn partition(partition: i32) -> PartitionRecord {
     }
 }
 
-/// One command of each kind. Fields that a later version added to a kind have a separate sample.
+/// One change of each kind. Fields that a later version added to a kind have a separate sample.
 fn samples() -> Vec<Action> {
     let configs = [("retention.ms".to_owned(), "1".to_owned())].into();
     let partitions = vec![partition(0), partition(1)];

@@ -34,7 +34,7 @@ pub enum RegisterBrokerError {
     Invalid(String),
 }
 
-/// Decides about a registration. The log index of the last change becomes the broker's epoch.
+/// Handles a broker registration. The log index of the last change becomes the broker's epoch.
 ///
 /// A broker that registers again has restarted. It gets a new broker epoch, loses its leaderships, and is fenced until
 /// it has seen its registration in the metadata. Its failed logs count as working again. In each of its partitions:
@@ -72,7 +72,7 @@ pub(crate) fn register_broker(
     Decision { outcome: Ok(()), changes: succession::commands(partitions, register) }
 }
 
-/// Fences brokers that have ended or were silent for too long.
+/// Fences brokers that have exited or have been silent for too long.
 pub(crate) fn fence_brokers(image: &Image, gone: &[BrokerId], rules: &Rules) -> Vec<Change> {
     let lives = |broker| image.lives(broker) && !gone.contains(&broker);
     fence(gone, true, succession::recompute_all(image, rules, lives, None))
@@ -104,7 +104,7 @@ pub struct Heartbeat {
 pub enum IncarnationError {
     #[error("broker {} is not registered", .0.0)]
     NotRegistered(BrokerId),
-    /// The broker has registered again since, with a newer epoch.
+    /// The broker has since re-registered and has a newer epoch.
     #[error("broker epoch {} is stale, the broker is at {}", .asked.0, .registered.0)]
     StaleBrokerEpoch {
         /// The epoch in the request.
@@ -128,14 +128,14 @@ pub(super) fn incarnation(image: &Image, broker: BrokerId, epoch: BrokerEpoch) -
 pub struct Beat {
     pub broker: BrokerId,
     pub epoch: BrokerEpoch,
-    /// Whether the broker wants to stop, and waits until it leads no partition.
+    /// Whether the broker wants to stop and is waiting for its leaderships to be moved away.
     pub wants_to_leave: bool,
-    /// The version of the image that all shards of the broker act on.
+    /// The version of the image that all shards of the broker have applied.
     pub applied: u64,
 }
 
-/// Decides about a heartbeat. Every live broker has reached the image version `known_everywhere`: a broker may stop
-/// only once all of them know the new leaders of its partitions.
+/// Handles a heartbeat. `known_everywhere` is the image version that every live broker has reached. A broker may stop
+/// only once all live brokers know the new leaders of its partitions.
 pub fn heartbeat(
     image: &Image,
     beat: Beat,
@@ -179,7 +179,7 @@ pub struct ProducerIdBlock {
 /// Why a broker gets no producer ids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum AllocateProducerIdsError {
-    /// The broker is not registered, or has registered again since.
+    /// The broker is not registered, or the request has a stale broker epoch.
     #[error(transparent)]
     Incarnation(#[from] IncarnationError),
     #[error("no producer ids left")]

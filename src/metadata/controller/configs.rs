@@ -94,7 +94,7 @@ pub fn alter_configs(image: &Image, requests: &[ConfigAlteration], rules: &Rules
     Decision { outcome, changes: commands }
 }
 
-/// Changes of the topic's partitions that follow from its new configs. For example, with a lower `min.insync.replicas`
+/// Returns the partition updates that the topic's new configs require. For example, with a lower `min.insync.replicas`
 /// the high watermark may advance again, so replicas that were eligible to lead may soon lack records.
 fn partitions_under(image: &Image, change: &ConfigChange, rules: &Rules) -> Vec<PartitionChange> {
     let Some(ConfigOwner::Topic(id)) = change.owner else { return Vec::new() };

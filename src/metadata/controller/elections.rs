@@ -15,8 +15,8 @@ use crate::metadata::change::{Change, PartitionChange, Reason};
 use crate::metadata::image::{Image, Partition, Topic};
 use crate::model::BrokerId;
 
-/// Leadership is moved back to a broker once other brokers lead more than this percentage of the partitions that prefer
-/// it. Partitions that the broker cannot lead now do not count as led by others.
+/// Leadership is moved back to a broker once other brokers lead more than this percentage of the partitions for which
+/// it is the preferred leader. Only partitions that the broker could lead right now count towards the imbalance.
 const IMBALANCE_PERCENT_MAX: usize = 10;
 /// Maximum number of elections in one round of balancing.
 const BALANCED_AT_ONCE_MAX: usize = 1000;
@@ -35,7 +35,7 @@ pub enum ElectLeaderError {
     /// No such topic or partition.
     #[error("{0}")]
     UnknownPartition(String),
-    /// The preferred leader leads already; in an unclean election: the partition has a leader.
+    /// The preferred leader is already the leader or, for an unclean election, the partition already has a leader.
     #[error("Leader election not needed for topic partition.")]
     NotNeeded,
     /// The preferred leader is not in sync, or not live.
@@ -51,7 +51,7 @@ pub(crate) type PartitionName = (String, i32);
 /// The result for each partition. If all partitions were requested, those that need no election are left out.
 pub(crate) type ElectLeadersOutcome = Vec<(PartitionName, Result<(), ElectLeaderError>)>;
 
-/// Elects leaders for these partitions; `None`: for all.
+/// Elects leaders for `partitions`, or for all partitions if it is `None`.
 pub fn elect_leaders(
     image: &Image,
     partitions: Option<&[PartitionName]>,
@@ -107,7 +107,7 @@ fn elect(
     }
 }
 
-/// The partition's next record with the preferred leader, if that broker may lead and does not lead yet.
+/// Returns the partition's next record, led by its preferred leader. `None` if that broker cannot lead or already does.
 fn prefer(image: &Image, before: &Partition, terms: Terms) -> Option<Partition> {
     let preferred = before.replicas[0];
     let lives = image.lives(preferred) && !before.offline.contains(&preferred);
@@ -115,8 +115,8 @@ fn prefer(image: &Image, before: &Partition, terms: Terms) -> Option<Partition> 
     may_lead.then(|| succession::successor(before, before.isr.clone(), Some(preferred), terms))
 }
 
-/// Moves leadership back to preferred leaders where other brokers lead too many of a broker's partitions. One call
-/// moves at most `BALANCED_AT_ONCE_MAX`; the caller calls again later.
+/// Moves leadership back to preferred leaders that lead too few of their partitions. One call moves at most
+/// `BALANCED_AT_ONCE_MAX` partitions, and leaves the rest to later calls.
 pub(crate) fn balance(image: &Image, rules: &Rules) -> Vec<Change> {
     let busy = busy_brokers(image);
     let mut by_preferred: BTreeMap<BrokerId, (usize, Vec<PartitionChange>)> = Default::default();
@@ -135,9 +135,9 @@ pub(crate) fn balance(image: &Image, rules: &Rules) -> Vec<Change> {
     succession::changes(moved, Reason::Balanced)
 }
 
-/// Brokers that get no leaderships back for now: the leader and the late replicas of each partition in which a live
-/// replica is not in sync. Either the replica is catching up, or the two brokers cannot reach each other. If such a
-/// broker led more partitions, their producers might have to wait, too.
+/// Returns the brokers that balancing skips for now: those with a live replica that is out of sync, and the leaders of
+/// those partitions. Either the replica is catching up, or the two brokers cannot reach each other. Giving such a
+/// broker more partitions to lead might delay the producers of those partitions, too.
 fn busy_brokers(image: &Image) -> BTreeSet<BrokerId> {
     let partitions = image.topics().flat_map(|topic| topic.partitions.values());
     let mut busy = BTreeSet::new();

@@ -3,7 +3,7 @@
 //! *Which core*: metadata. Pure.
 //! *Invariants*: only in-sync replicas take over, whatever `unclean.leader.election.enable` says. A partition without
 //! another in-sync replica does not change: the disk may work again in a moment.
-//! *Not here*: how the broker's replicas get in sync again (like all replicas that are behind).
+//! *Not here*: how the broker's replicas rejoin the ISR (the same way as any lagging replica).
 
 use super::brokers::incarnation;
 use super::{Decision, IncarnationError, Rules, succession};

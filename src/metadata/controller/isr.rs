@@ -1,8 +1,8 @@
-//! Changes of in-sync replicas that leaders propose (Kafka's AlterPartition).
+//! ISR changes proposed by partition leaders (Kafka's AlterPartition).
 //!
 //! *Which core*: metadata. Pure.
 //! *Invariants*: a replica cannot join if its broker is fenced or leaving, if its log is offline, or if its broker has
-//! registered again since the leader last heard of it (KIP-903). Every accepted proposal increments the partition
+//! registered again since the leader last heard from it (KIP-903). Every accepted proposal increments the partition
 //! epoch, even if the members stay the same: so the leader knows that its earlier proposals can no longer be accepted.
 //! *Why* the order of the checks is Kafka's: `ReplicationControlManager.validateAlterPartitionData`.
 
@@ -15,8 +15,8 @@ use crate::metadata::change::Reason;
 use crate::metadata::image::{BrokerList, Image, Partition};
 use crate::model::{BrokerEpoch, BrokerId, IsrAnswer, IsrProposal, PartitionId};
 
-/// Decides about the proposals of one broker; all accepted ones become one change. `may_join` tells whether a broker
-/// may join now, for reasons that its registration does not show, such as a failing disk.
+/// Handles one broker's ISR proposals, and combines the accepted ones into one change. `may_join` returns false for a
+/// broker that must stay out of the ISR for a reason that its registration does not show, such as a failing disk.
 pub(crate) fn alter_isr(
     image: &Image,
     broker: BrokerId,
@@ -53,7 +53,7 @@ pub(crate) fn alter_isr(
     Decision { outcome: Ok(answers), changes: succession::changes(changed, Reason::Proposed) }
 }
 
-/// Why a proposal is not accepted.
+/// Returns the reason to reject a proposal, if there is one.
 fn refusal(image: &Image, broker: BrokerId, before: &Partition, proposal: &IsrProposal) -> Option<IsrAnswer> {
     if proposal.leader_epoch > before.leader_epoch || proposal.partition_epoch > before.partition_epoch {
         // The leader has newer metadata than this controller: there may be a newer controller.

@@ -1,8 +1,8 @@
-//! When the controller last heard from each broker. It keeps this in memory for its term.
+//! Tracks when the controller last heard from each broker. This state is kept in memory, for the current term only.
 //!
 //! *Which core*: metadata. Pure: the time is passed in.
-//! *Invariants*: a new controller listens for a full session before it fences a broker for silence. Only the previous
-//! controller may be fenced earlier: its silence counts from when it was last heard, before the election.
+//! *Invariants*: a new controller waits for a full session timeout before it fences a silent broker. Only the previous
+//! controller may be fenced earlier: its timeout runs from its last message before the election.
 //! *Not here*: what follows when a broker is silent (`brokers`), brokers that refuse connections (`refusals`).
 
 use std::collections::BTreeMap;
@@ -14,8 +14,7 @@ use crate::metadata::image::{Broker, Image};
 use crate::model::BrokerId;
 use crate::rt::Monotonic;
 
-/// A broker may join in-sync replicas only if it has not reported a failing disk for this long, which is several
-/// heartbeats.
+/// How long a broker is barred from joining an ISR after it last reported a failing disk. Spans several heartbeats.
 const HAND_OVER_COUNTS: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Debug)]
@@ -25,19 +24,19 @@ pub(crate) struct Liveness {
     heard: BTreeMap<BrokerId, Heard>,
     /// When a broker last asked for a hand-over because its disk does not work.
     handed_over: BTreeMap<BrokerId, Monotonic>,
-    /// The previous controller, and when this node last heard it.
+    /// The previous controller, and when this node last heard from it.
     predecessor: Option<(BrokerId, Monotonic)>,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Heard {
     at: Monotonic,
-    /// The version of the image that all shards of the broker act on.
+    /// The version of the image that all shards of the broker have applied.
     applied: u64,
 }
 
 impl Liveness {
-    /// The state of a new controller, which starts to listen now.
+    /// Creates the state of a new controller. Session timeouts run from `now`.
     pub(crate) fn new(session: Duration, now: Monotonic) -> Liveness {
         Liveness {
             session,
@@ -48,18 +47,19 @@ impl Liveness {
         }
     }
 
-    /// Counts the previous controller's silence from when it was last heard, not from the start of this term.
+    /// Makes the previous controller's session timeout run from its last message, not from the start of this term.
     pub(crate) fn after(self, predecessor: Option<(BrokerId, Monotonic)>) -> Liveness {
         Liveness { predecessor, ..self }
     }
 
-    /// The broker's current incarnation was heard, and acts on version `applied`; `applied` is 0 if it has only just
-    /// registered.
+    /// Records a message from the broker's current incarnation. `applied` is the image version that the broker has
+    /// applied, or 0 if it has only just registered.
     pub(crate) fn on_heard(&mut self, broker: BrokerId, applied: u64, now: Monotonic) {
         self.heard.insert(broker, Heard { at: now, applied });
     }
 
-    /// The broker's disk does not work. The broker reports that with each heartbeat until the disk works again.
+    /// Records that the broker's disk is failing. The broker repeats the report with each heartbeat until the disk
+    /// recovers.
     pub(crate) fn on_hand_over(&mut self, broker: BrokerId, now: Monotonic) {
         self.handed_over.insert(broker, now);
     }
@@ -70,7 +70,7 @@ impl Liveness {
         self.handed_over.get(&broker).is_none_or(|at| now.since(*at) >= HAND_OVER_COUNTS)
     }
 
-    /// Unfenced brokers that were silent for a session, or whose process has ended.
+    /// Returns the unfenced brokers whose session has timed out or whose process has exited.
     pub(crate) fn expired(&self, image: &Image, refusals: &Refusals, now: Monotonic) -> Vec<BrokerId> {
         let is_over = |broker: &&Arc<Broker>| {
             let heard = self.heard.get(&broker.id).map(|heard| heard.at);
@@ -83,7 +83,7 @@ impl Liveness {
         unfenced.filter(is_over).map(|broker| broker.id).collect()
     }
 
-    /// The newest image version that every live broker is known to act on.
+    /// The newest image version that every live broker is known to have applied.
     pub(crate) fn known_everywhere(&self, image: &Image) -> u64 {
         let applied = |id| self.heard.get(&id).map_or(0, |heard| heard.applied);
         image.live_brokers().map(|broker| applied(broker.id)).min().unwrap_or(u64::MAX)

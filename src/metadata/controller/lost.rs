@@ -15,7 +15,8 @@ use crate::metadata::change::{PartitionChange, Reason};
 use crate::metadata::image::Image;
 use crate::model::{BrokerEpoch, BrokerId, LostReplica, PartitionId};
 
-/// Removes lost replicas, in partitions that `broker` leads, from the in-sync and the eligible replicas.
+/// Removes replicas that have lost records from the ISR and from the eligible leader replicas. Affects only partitions
+/// that `broker` leads.
 pub(crate) fn report_lost_replicas(
     image: &Image,
     broker: BrokerId,

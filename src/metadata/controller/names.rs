@@ -35,7 +35,7 @@ pub(crate) fn is_internal_topic(name: &str) -> bool {
     INTERNAL.contains(&name)
 }
 
-/// Whether clients may not create a topic of this name.
+/// Whether clients are forbidden to create a topic with this name.
 pub(super) fn is_reserved(name: &str) -> bool {
     name == CLUSTER_METADATA || is_internal_topic(name)
 }

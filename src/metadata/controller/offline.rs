@@ -27,8 +27,8 @@ pub struct FailedLog {
     pub leader_epoch: LeaderEpoch,
 }
 
-/// Takes the failed logs of a broker offline. Reports with another leader epoch, and of partitions that the broker does
-/// not hold, are ignored: the broker sees in the metadata that nothing changed, and reports again.
+/// Takes the failed logs of a broker offline. A report is ignored if its leader epoch is not the current one, or if the
+/// broker has no replica of the partition. The broker then sees that the metadata has not changed, and reports again.
 pub(crate) fn report_failed_logs(
     image: &Image,
     broker: BrokerId,

@@ -24,8 +24,8 @@ use crate::model::{TopicId, level};
 pub(super) const CLEANUP_POLICY: &str = "cleanup.policy";
 /// The new name of the ordinary topic; a number is appended if that name is taken.
 const RENAMED: &str = "__consumer_offsets-before-groups";
-/// The prefix of the new topic's partition directories, if those of an ordinary topic have the usual prefix. No topic
-/// can have this name, because of the '+'.
+/// The prefix of the new topic's partition directories when an ordinary topic already uses the default prefix. The '+'
+/// ensures that it cannot collide with a topic name.
 const OTHER_DIRECTORY: &str = "__consumer_offsets+groups";
 
 /// Settings for the topic of committed offsets.
@@ -100,7 +100,7 @@ fn free_name(image: &Image) -> String {
     names.find(|name| image.topic_like(name).is_none()).expect("there are more numbers than topics")
 }
 
-/// The directory name for the new topic; `None`: the usual one is free.
+/// Returns the directory prefix for the new topic, or `None` if the default prefix is available.
 fn other_directory(image: &Image) -> Option<String> {
     let is_taken = image.topics().any(|topic| *topic.directory == *CONSUMER_OFFSETS);
     is_taken.then(|| OTHER_DIRECTORY.to_owned())

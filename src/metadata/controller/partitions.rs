@@ -26,12 +26,11 @@ pub struct PartitionIncrease {
 /// Why a topic gets no new partitions. The text is sent to the client.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum CreatePartitionsError {
-    /// No topic of this name.
+    /// No topic has this name.
     #[error("This server does not host this topic-partition.")]
     UnknownTopic,
     #[error("{0}")]
     InvalidPartitions(String),
-    /// An invalid assignment of replicas.
     #[error("{0}")]
     InvalidReplicaAssignment(String),
     /// There are too few brokers for the topic's replication factor, or none is live.

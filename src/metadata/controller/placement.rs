@@ -40,7 +40,7 @@ impl Placer {
     /// Places `count` partitions, from index `first` on, with `replication_factor` replicas each.
     ///
     /// # Errors
-    /// There are too few brokers, or none is live. The text is Kafka's.
+    /// There are too few brokers, or none is live. The error message matches Kafka's.
     pub(super) fn place(
         &mut self,
         topic_id: TopicId,
@@ -77,8 +77,8 @@ impl Placer {
 
     /// Chooses the brokers of partition `index`, the leader first. Leaders rotate over the live brokers. Followers
     /// rotate too, and shift by one more with each full round of leaders, so that all other brokers share the load of a
-    /// leader that fails. Brokers in a rack that the partition already uses come last, and after them those that are
-    /// not live.
+    /// leader that fails. Live brokers are chosen before all others; within each of these two groups, brokers in a rack
+    /// that the partition does not use yet are preferred.
     fn replicas(&self, index: usize, count: usize) -> Vec<usize> {
         let (live, away) = (self.live, self.brokers.len() - self.live);
         let leader = index % live;
@@ -112,10 +112,10 @@ fn fresh(partition: i32, replicas: Vec<i32>, isr: Vec<i32>) -> PartitionRecord {
     }
 }
 
-/// A partition with the replicas that the client assigned. Those on live brokers are in sync.
+/// Builds a partition with the replicas that the client assigned. The replicas on live brokers form the ISR.
 ///
 /// # Errors
-/// What is wrong with the assignment. The text is Kafka's.
+/// The assignment is invalid. The error message matches Kafka's.
 pub(super) fn assigned(
     image: &Image,
     partition: i32,

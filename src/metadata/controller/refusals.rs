@@ -1,13 +1,13 @@
-//! Brokers whose port refuses connections, which shows that their process has probably ended.
+//! Brokers whose port refuses connections, which shows that their process has probably exited.
 //!
 //! *Which core*: metadata. Pure: the time is passed in.
 //! *Invariants*: a refused connection counts only against the incarnation that was registered when the attempt began.
-//! That incarnation was listening before it registered, so the refusal means that it has ended. A broker that is heard
-//! in spite of refusals counts as alive.
+//! That incarnation was listening before it registered, so the refusal means that it has exited. A broker whose
+//! messages keep arriving despite refusals counts as alive.
 //! *Not here*: what happens to the broker (`liveness`, `brokers`).
-//! *Why* this hint is enough: fencing is safe at any time, and a wrong hint (for example from a firewall that refuses
-//! in the broker's place) only moves leaders once. A machine that has lost power refuses nothing, and is noticed by its
-//! silence.
+//! *Why* this hint is enough: fencing is safe at any time, and a wrong hint (for example from a firewall that rejects
+//! the connection) only moves leaders once. A machine that has lost power does not refuse connections; the session
+//! timeout detects it instead.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,8 +16,8 @@ use crate::metadata::image::Broker;
 use crate::model::{BrokerEpoch, BrokerId};
 use crate::rt::Monotonic;
 
-/// Messages that a process sent before it ended may arrive until this long after the first refusal. A broker that is
-/// heard later than that is alive.
+/// How long after the first refusal messages from an exited process may still arrive. Any later message shows that the
+/// broker is alive.
 const LAST_WORDS: Duration = Duration::from_millis(200);
 
 /// The refused connections of each broker; see the module.
@@ -46,7 +46,7 @@ impl Refusals {
         self.0.remove(&broker);
     }
 
-    /// Whether refused connections show that this incarnation has ended. `heard` is when it was last heard.
+    /// Whether refused connections show that this incarnation has exited. `heard` is the time of its last message.
     pub(crate) fn has_ended(&self, broker: &Broker, heard: Option<Monotonic>) -> bool {
         let is_silent =
             |refusal: &Refusal| heard.is_none_or(|at| at < refusal.latest && at.since(refusal.first) < LAST_WORDS);

@@ -25,14 +25,14 @@ use crate::metadata::change::{
 use crate::metadata::image::{BrokerList, Configs, Image, Partition, Topic};
 use crate::model::{BrokerId, LeaderEpoch, PartitionEpoch, TopicId};
 
-/// Maximum size of the partitions in one command, in bytes; the rest is room for the command's other fields.
+/// Maximum size of the partition updates in one `Change`, in bytes. It leaves room for the other fields.
 const PARTITION_BYTES_MAX: usize = CHANGE_BYTES_MAX - (64 << 10);
 
 /// The configs of a topic that matter for elections.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Terms {
     min_insync_replicas: usize,
-    /// Whether a replica may lead that is neither in sync nor eligible.
+    /// Whether a replica that is neither in sync nor eligible may become the leader.
     unclean: bool,
     injected: InjectedFaults,
 }
@@ -160,7 +160,7 @@ pub(super) fn successor(before: &Partition, isr: BrokerList, leader: Option<Brok
     }
 }
 
-/// The changes, in all topics, of partitions whose leader or in-sync replicas no longer match the live brokers.
+/// Returns an update for each partition, in any topic, whose leader or ISR no longer matches the set of live brokers.
 pub(super) fn recompute_all(
     image: &Image,
     rules: &Rules,
@@ -170,7 +170,7 @@ pub(super) fn recompute_all(
     image.topics().flat_map(|topic| recompute_topic(topic, Terms::of(&topic.configs, rules), &lives, anew)).collect()
 }
 
-/// The same for the partitions of one topic.
+/// Like `recompute_all`, but for a single topic.
 pub(super) fn recompute_topic(
     topic: &Topic,
     terms: Terms,
@@ -188,8 +188,8 @@ pub(super) fn change(topic_id: TopicId, partition: i32, after: &Partition) -> Pa
     PartitionChange { topic_id: topic_id.into(), partition: PartitionRecord::of(partition, after) }
 }
 
-/// Packs partition changes into as few commands as possible. `last` creates the last command; the others are
-/// [`Action::ChangePartitions`].
+/// Packs partition updates into as few `Change`s as possible. `last` builds the action of the last change; the others
+/// use [`Action::ChangePartitions`].
 pub(super) fn commands(
     mut partitions: Vec<PartitionChange>,
     last: impl FnOnce(Vec<PartitionChange>) -> Action,
@@ -198,7 +198,7 @@ pub(super) fn commands(
     loop {
         let mut bytes = 0;
         let fits = partitions.iter().take_while(|change| {
-            // Each change is preceded by its tag and its length, which has at most three bytes.
+            // Each update is preceded by a one-byte tag and a length of at most three bytes.
             bytes += change.encoded_len() + 4;
             bytes <= PARTITION_BYTES_MAX
         });
@@ -214,7 +214,7 @@ pub(super) fn commands(
     }
 }
 
-/// Commands that change only these partitions; none if there are no partitions.
+/// Packs partition updates into `Change`s that do nothing else. The result is empty if `partitions` is empty.
 pub(super) fn changes(partitions: Vec<PartitionChange>, reason: Reason) -> Vec<Change> {
     if partitions.is_empty() {
         return Vec::new();

@@ -287,7 +287,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(256))]
 
     /// Covers restarts, wiped disks, silent brokers, departures, proposals that are late or from earlier incarnations,
-    /// elections, and changes of `min.insync.replicas`. No replica may lead that lacks acknowledged records.
+    /// elections, and changes of `min.insync.replicas`. A replica that lacks acknowledged records must never lead.
     #[test]
     fn every_leader_has_all_acknowledged_records(brokers in 3i32..6, steps in steps()) {
         let mut cluster = Cluster::new(brokers);
@@ -361,8 +361,8 @@ fn a_single_broker_registers_again_without_partition_changes() {
     assert_eq!(after(&image, decision.changes).leader_counts()[&BrokerId(1)], 10);
 }
 
-/// The disk may work again in a moment: only in-sync replicas take over, and a partition without another one does not
-/// change.
+/// The disk may recover at any moment, so only in-sync replicas take over. A partition with no other in-sync replica
+/// keeps its leader.
 #[test]
 fn a_broker_with_a_failed_disk_leads_only_where_no_other_replica_is_in_sync() {
     let mut image = register_and_unfence(image_of(3), 3);

@@ -1,7 +1,7 @@
 //! Creating and deleting topics.
 //!
 //! *Which core*: metadata. Pure.
-//! *Invariants*: a request gives one change, however many topics it creates or deletes.
+//! *Invariants*: a request produces one change, however many topics it creates or deletes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -57,7 +57,6 @@ pub enum CreateTopicError {
     /// The replication factor is below 1 or above the number of brokers, or no broker is live.
     #[error("{0}")]
     InvalidReplicationFactor(String),
-    /// An invalid assignment of replicas.
     #[error("{0}")]
     InvalidReplicaAssignment(String),
     #[error("{0}")]
@@ -250,7 +249,6 @@ pub enum TopicRef {
     Id(TopicId),
 }
 
-/// A topic that was deleted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeletedTopic {
     pub id: TopicId,
@@ -260,10 +258,10 @@ pub struct DeletedTopic {
 /// Why a topic is not deleted. The text is sent to the client.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum DeleteTopicError {
-    /// No topic of this name.
+    /// No topic has this name.
     #[error("This server does not host this topic-partition.")]
     UnknownName,
-    /// No topic of this id.
+    /// No topic has this id.
     #[error("This server does not host this topic ID.")]
     UnknownId,
     /// The request contradicts itself, for example by naming a topic twice.

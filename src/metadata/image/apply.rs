@@ -1,10 +1,10 @@
-//! Applies a command to an image; returns the next image and what changed.
+//! Applies a change to an image; returns the next image and what changed.
 //!
 //! *Which core*: metadata. Pure.
-//! *Invariants*: a command is applied completely or not at all; all nodes that apply the same entries have the same
+//! *Invariants*: a change is applied completely or not at all; all nodes that apply the same entries have the same
 //! image.
-//! *Why* applying can fail: entries come from the disk and from peers. The controller proposes only commands that fit,
-//! so a failure means a damaged log or a bug, and the node stops before its image can diverge.
+//! *Why* applying can fail: entries come from the disk and from peers. The controller proposes only valid changes, so a
+//! failure means a damaged log or a bug, and the node stops before its image can diverge.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use crate::metadata::change::{
 };
 use crate::model::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch, PartitionId, TopicId};
 
-/// Why a command does not fit the image.
+/// Why a change cannot be applied to the image.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("entry {index}: {reason}")]
 pub struct ApplyError {
@@ -28,7 +28,7 @@ impl Image {
     /// The image after entry `index`, which carries `change`.
     ///
     /// # Errors
-    /// The command does not fit this image. Nothing is applied.
+    /// The change is not valid for this image. Nothing is applied.
     pub fn apply(&self, index: u64, change: &Change) -> Result<(Image, Delta), ApplyError> {
         let fault = |reason| ApplyError { index, reason };
         if index <= self.version {
@@ -177,7 +177,7 @@ impl Image {
         Ok(())
     }
 
-    /// Updates the numbers of partitions and leaders: subtracts the partitions in `gone`, adds those in `come`.
+    /// Updates the partition and leader counts: subtracts the partitions in `gone`, and adds those in `come`.
     fn count_partitions<'a>(
         &mut self,
         gone: impl IntoIterator<Item = &'a Partition>,
@@ -324,7 +324,7 @@ pub(super) fn broker(register: &RegisterBroker, epoch: BrokerEpoch) -> Result<Br
 }
 
 impl RegisterBroker {
-    /// The record that registers this broker and changes no partition.
+    /// Builds a registration record for `broker`, without any partition updates.
     pub fn of(broker: &Broker) -> RegisterBroker {
         let endpoint = |end: &Endpoint| EndpointRecord {
             listener: end.listener.clone(),

@@ -19,9 +19,9 @@ pub struct Delta {
     pub topics_created: BTreeSet<TopicId>,
     /// Deleted topics, in their last state.
     pub topics_deleted: BTreeMap<TopicId, Arc<Topic>>,
-    /// In topics that existed before and still exist: new partitions, and those whose record changed.
+    /// Partitions that were added or changed, in topics that exist in both images.
     pub partitions: BTreeSet<PartitionId>,
-    /// Topics that existed before and still exist, and whose configs or names changed.
+    /// Topics that exist in both images and whose configs or names changed.
     pub topics_changed: BTreeSet<TopicId>,
     /// Brokers that are new or changed.
     pub brokers: BTreeSet<BrokerId>,
@@ -39,7 +39,7 @@ impl Delta {
         *self == Delta::default()
     }
 
-    /// Joins this delta with the one after it.
+    /// Merges the subsequent delta, `later`, into this one.
     pub fn join(&mut self, later: Delta) {
         for (id, topic) in later.topics_deleted {
             self.partitions.retain(|partition| partition.topic_id != id);

@@ -11,7 +11,7 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 
 const CHUNK_ENTRIES_MAX: usize = 64;
-/// A smaller chunk is merged with the next one if both fit into one.
+/// A chunk with fewer entries than this is merged with the next chunk, if their entries fit into a single chunk.
 const CHUNK_ENTRIES_MIN: usize = 16;
 
 type Chunk<K, V> = Arc<Vec<(K, V)>>;
@@ -118,8 +118,8 @@ impl<K: Ord + Clone, V: Clone> OrderedMap<K, V> {
     }
 }
 
-/// The slot at which an overfull chunk is split: in the middle, but before the last entry if that was just inserted. So
-/// keys that are inserted in order leave full chunks.
+/// Returns the slot at which to split an overfull chunk. This is normally the middle. If the new entry is the last,
+/// only that entry is split off, so that inserting keys in order produces full chunks.
 fn split_at(inserted: usize, len: usize) -> usize {
     if inserted + 1 == len { len - 1 } else { len / 2 }
 }

@@ -1,8 +1,8 @@
 //! Encoding of images: one prost message, compressed with zstd.
 //!
-//! *Which core*: any; encoding takes long, so it runs outside the executors.
+//! *Which core*: any; encoding is slow, so it runs outside the executors.
 //! *Invariants*: decoding an encoded image gives an equal image, except for the controller, which is not part of the
-//! agreed state; decoding makes the same checks as applying the commands one by one, and uses at most
+//! agreed state; decoding makes the same checks as applying the changes one by one, and uses at most
 //! [`IMAGE_BYTES_MAX`] of memory for the decompressed bytes.
 
 use std::collections::BTreeMap;
@@ -81,7 +81,7 @@ pub enum ImageError {
 }
 
 impl Image {
-    /// Encodes the image. This takes long for a large one: run it outside the executor.
+    /// Encodes the image. This is slow for a large image, so run it outside the executor.
     pub fn to_bytes(&self) -> Vec<u8> {
         let plain = self.record().encode_to_vec();
         zstd::bulk::compress(&plain, ZSTD_LEVEL).expect("compression into memory fails only for want of memory")

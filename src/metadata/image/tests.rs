@@ -35,7 +35,7 @@ fn voter() -> Voter {
     Voter { raft_id: 1, node_id: BrokerId(0), directory_id: Some(Uuid::from_u64_pair(3, 4)) }
 }
 
-/// Turns the random values of a property test into a command that fits the image.
+/// Turns the random values of a property test into a change that is valid for the image.
 fn fit(image: &Image, kind: u8, pick: usize, value: u8) -> Option<Action> {
     let topics: Vec<_> = image.topics().collect();
     let picked = (!topics.is_empty()).then(|| topics[pick % topics.len()]);
@@ -108,7 +108,7 @@ proptest! {
             }
         }
         prop_assert_eq!(&Image::from_bytes(&image.to_bytes()).unwrap(), &image);
-        // Joining the deltas from any version on gives at least the changes that a comparison of the two images gives.
+        // From any starting version, the joined deltas must include every difference between the two images.
         let start = start.index(history.len());
         let mut joined = Delta::default();
         for (_, delta) in &history[start + 1..] {
@@ -131,7 +131,7 @@ proptest! {
 }
 
 impl Delta {
-    /// Whether `other` has the same created and deleted topics, and at least these changes.
+    /// Whether `other` has the same created and deleted topics as this delta, and includes all its other changes.
     fn is_within(&self, other: &Delta) -> bool {
         let deleted = |delta: &Delta| delta.topics_deleted.keys().copied().collect::<Vec<_>>();
         self.topics_created == other.topics_created

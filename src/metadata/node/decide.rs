@@ -1,4 +1,4 @@
-//! Passes each request to the controller function that decides about it.
+//! Dispatches each request to the controller function that handles it.
 //!
 //! *Which core*: metadata. *Invariants*: a request that only validates changes nothing.
 

@@ -44,10 +44,10 @@ const UNCOMMITTED_BYTES_MAX: u64 = 16 << 20;
 const MESSAGE_BYTES_MAX: u64 = 1 << 20;
 const COMMITTED_BYTES_PER_READY_MAX: u64 = 4 << 20;
 const HEARTBEAT_TICKS: usize = 1;
-/// A voter that hears no leader for this many ticks, or up to twice as many, calls an election.
+/// Election timeout, in ticks. The actual timeout is randomized between this value and twice this value.
 ///
-/// Ten heartbeats, as raft recommends: a controller whose disk or processor stalls for some hundred ms keeps leading. A
-/// controller whose process has ended is replaced sooner (see `succession`).
+/// This is ten heartbeats, as raft recommends, so a controller stays the leader if its disk or CPU stalls for a few
+/// hundred ms. A controller whose process has exited is replaced sooner (see `succession`).
 const ELECTION_TICKS: usize = 10;
 
 type Outcome = Result<Reply, SubmitError>;
@@ -63,17 +63,17 @@ pub(super) struct Machine {
     controller_state: ControllerState,
     /// Kept across terms, because a broker process that has ended does not come back.
     refusals: Refusals,
-    /// The term and the raft id of the latest leader whose process has ended.
+    /// The term and the raft id of the latest leader whose process has exited.
     gone_leader: Option<(u64, u64)>,
-    /// The newest metadata level that each broker supports, by its latest report.
+    /// The newest metadata level that each broker supports, according to its latest report.
     levels: BTreeMap<BrokerId, u32>,
     writing: Writing,
-    /// The current or latest controller, and when this node last heard it.
+    /// The current or latest controller, and when this node last heard from it.
     leader_heard: Option<(BrokerId, Monotonic)>,
     waiting: VecDeque<Waiting>,
-    /// Bytes of applied entries that stay in memory even if no follower needs them.
+    /// Maximum size, in bytes, of the applied entries that are kept in memory when no follower needs them.
     tail_bytes_max: usize,
-    /// Entries above this index must stay in the tail: a snapshot that ends there is being written.
+    /// The index of the snapshot being written, if any. Entries above it must stay in the tail.
     keep_above: Option<u64>,
     elections: u64,
     seed: u64,
@@ -82,13 +82,13 @@ pub(super) struct Machine {
 /// Raft output that is on its way to the disk.
 #[derive(Default)]
 struct Writing {
-    /// Outputs that are not durable yet.
+    /// Number of outputs that are not durable yet.
     count: usize,
-    /// The number of the latest output. An idle leader's outputs mostly have nothing to write, but raft remembers each
-    /// until it is told that all outputs up to it are durable.
+    /// The sequence number of the latest output. Most outputs of an idle leader have nothing to write, but raft still
+    /// tracks each output until that output, or a later one, is reported as durable.
     last: u64,
-    /// A snapshot is being installed. Until that is done, raft may neither campaign nor count time: it would look for
-    /// entries that the snapshot has replaced, and panic.
+    /// Whether a snapshot is being installed. Meanwhile raft must neither campaign nor tick: it would look for entries
+    /// that the snapshot has replaced, and panic.
     installs: bool,
     /// Whether the node must campaign once the snapshot is installed.
     then_campaign: bool,
@@ -105,17 +105,17 @@ struct Waiting {
     in_flight: bool,
 }
 
-/// The output of one turn.
+/// The output of one call to `turn`.
 #[derive(Default)]
 pub(super) struct Output {
     pub(super) messages: Vec<Message>,
     pub(super) jobs: Vec<Job>,
     pub(super) publication: Option<Publication>,
-    /// For each committed change: the time since its request.
+    /// The latency of each committed change, measured from when its request was submitted.
     pub(super) committed: Vec<Duration>,
     /// The current term, if its leader is known.
     pub(super) led_term: Option<u64>,
-    /// A committed entry that cannot be applied.
+    /// The error message, if a committed entry could not be applied.
     pub(super) fault: Option<String>,
 }
 
@@ -219,7 +219,7 @@ impl Machine {
         }
     }
 
-    /// Decides about a request, and proposes its changes.
+    /// Runs the controller logic for a request, and proposes the resulting changes.
     pub(super) fn submit(
         &mut self,
         request: &Request,
@@ -307,8 +307,8 @@ impl Machine {
         self.raw.report_snapshot(peer, status);
     }
 
-    /// Output `number` and all before it are durable. The caller reports each output that it had to write, once and in
-    /// order.
+    /// Tells raft that all outputs up to and including `number` are durable. Must be called exactly once, in order, for
+    /// each output that was passed to the writer.
     pub(super) fn on_persisted(&mut self, number: u64) {
         self.writing.count -= 1;
         self.raw.on_persist_ready(if self.writing.count == 0 { self.writing.last } else { number });
@@ -332,7 +332,7 @@ impl Machine {
         Publication { image: self.image.clone(), delta: Arc::new(delta) }
     }
 
-    /// The node stops: refuses all waiting requests.
+    /// Fails all waiting requests, because the node is stopping.
     pub(super) fn refuse_all(&mut self) {
         for waiting in self.waiting.drain(..) {
             waiting.answer.send(Err(SubmitError::Stopping));
@@ -340,8 +340,8 @@ impl Machine {
         self.controller_term = None;
     }
 
-    /// The image and the raft state for a snapshot that ends with the last applied entry. Entries above that one stay
-    /// in the tail until [`Machine::end_snapshot`]. `None` if that entry has a snapshot already, or if one is being
+    /// Returns the image and the raft state for a snapshot at the last applied entry. Later entries stay in the tail
+    /// until [`Machine::end_snapshot`]. Returns `None` if a snapshot at that entry exists, or if any snapshot is being
     /// written.
     pub(super) fn begin_snapshot(&mut self) -> Option<(Arc<Image>, SnapshotImage)> {
         let index = self.image.version();
@@ -353,9 +353,9 @@ impl Machine {
         Some((self.image.clone(), SnapshotImage { index, term, conf_state, image: Default::default() }))
     }
 
-    /// Ends what [`Machine::begin_snapshot`] began; `snapshot` is `None` if it could not be written. Returns the first
-    /// record of the new log file, which begins after the snapshot. `None`: the old log stays, because there is no
-    /// newer snapshot, or the entries since then are too large for one record.
+    /// Completes the snapshot started by [`Machine::begin_snapshot`]; `snapshot` is `None` if it could not be written.
+    /// Returns the first record of the new log file, which begins after the snapshot. Returns `None` if the old log
+    /// must be kept: either there is no newer snapshot, or the entries after it are too large for one record.
     pub(super) fn end_snapshot(&mut self, snapshot: Option<SnapshotImage>) -> Option<LogRecord> {
         self.keep_above = None;
         let store = self.raw.mut_store();
@@ -366,7 +366,7 @@ impl Machine {
         (bytes <= RECORD_BYTES_MAX / 2).then(|| LogRecord::of(store.hard_state(), &entries))
     }
 
-    /// The newest snapshot, if it ends above entry `index`.
+    /// The newest snapshot, if its index is greater than `index`.
     pub(super) fn snapshot_above(&self, index: u64) -> Option<SnapshotImage> {
         self.raw.store().snapshot_image().filter(|held| held.index > index).cloned()
     }

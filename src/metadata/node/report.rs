@@ -1,13 +1,13 @@
-//! Log messages about changes of leaders, in-sync replicas, brokers and topics. Only the controller writes them, so
-//! that the cluster logs each change once. Every node logs which broker is the controller.
+//! Logs changes to leaders, in-sync replicas, brokers and topics. Only the controller writes these lines, so that the
+//! cluster logs each change once. Every node logs which broker is the controller.
 //!
-//! *Which core*: metadata. *Invariants*: the number of lines per command is bounded.
+//! *Which core*: metadata. *Invariants*: the number of lines per change is bounded.
 
 use crate::metadata::change::{Action, Change, PartitionChange, Reason};
 use crate::metadata::image::{Image, Partition};
 use crate::model::{BrokerId, Id, PartitionId};
 
-/// Maximum number of partitions or topics of one command that are logged with a line each; the rest is only counted.
+/// Maximum number of partitions or topics that are logged individually for one change; the rest are only counted.
 const LINES_MAX: usize = 200;
 
 /// Logs which broker is the controller, as far as this node knows.
@@ -23,7 +23,7 @@ pub(super) fn report_controller(controller: Option<BrokerId>, term: u64) {
     }
 }
 
-/// Logs what a committed command has changed.
+/// Logs the effects of a committed change.
 pub(super) fn report(before: &Image, after: &Image, change: &Change) {
     let Some(action) = &change.action else { return };
     let grown = |id: Id, what: &str| {

@@ -55,13 +55,13 @@ impl Stats {
         }
     }
 
-    /// Changes were committed; `latencies` has the time since each one's request.
+    /// Records committed changes. `latencies` holds the time from request to commit for each change.
     pub(super) fn on_committed(&self, latencies: &[Duration]) {
         latencies.iter().for_each(|latency| self.metrics.raft_commit_latency.observe(*latency));
         add(&self.commit_count, latencies.len() as u64);
     }
 
-    /// The leader of a term is known. A new term means that there was an election.
+    /// Records that `term` has a leader. Each new term counts as one election.
     pub(super) fn on_leader(&self, term: u64) {
         if self.term.replace(term) < term {
             self.metrics.raft_election_count.add(1);

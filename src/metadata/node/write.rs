@@ -6,9 +6,9 @@
 //! the next write, up to [`WRITE_BYTES_MAX`]. At most one snapshot is being written, and only if something was applied
 //! since the last one.
 //! *Not here*: the content of records (machine), their format (raft_log).
-//! *Why* the writer waits while disk space or descriptors are short: nothing was written then, so the log's state is
-//! known. Requests wait, too, and are refused above a bound. Any other error ends the node: a failed flush may have
-//! lost completed writes.
+//! *Why* the writer waits when disk space or file descriptors run out: the failed operation wrote nothing, so the log's
+//! state is known. Requests wait, too, and are refused once too many are waiting. Any other error stops the node: a
+//! failed flush may have lost completed writes.
 
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -32,7 +32,7 @@ const WRITE_BYTES_MAX: usize = 1 << 20;
 pub(super) enum Job {
     /// One `Ready` of raft: make it durable, report that to raft, then send `messages`.
     Record {
-        /// raft's number of the `Ready`.
+        /// The sequence number that raft assigned to the `Ready`.
         number: u64,
         /// The record; `None` if nothing must be made durable.
         payload: Option<Vec<u8>>,
@@ -41,7 +41,7 @@ pub(super) enum Job {
     },
     /// Replace the log with a snapshot from the leader.
     Install {
-        /// raft's number of the `Ready`.
+        /// The sequence number that raft assigned to the `Ready`.
         number: u64,
         snapshot: SnapshotImage,
         /// The first record of the new log.
@@ -176,7 +176,7 @@ impl Writer {
         }
     }
 
-    /// Begins a new log after a snapshot. In a shortage the node keeps the old log.
+    /// Begins a new log after a snapshot. Keeps the old log if disk space or another resource has run out.
     async fn restart(&mut self, truncated: (u64, u64), record: LogRecord) -> Result<(), NodeFailure> {
         let first = self.first(truncated, record);
         if let Some(wal) = unless_short(Wal::create(&self.node.disk, &self.dir, &first).await)? {
@@ -186,7 +186,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Replaces the old log with a new one that begins after the snapshot at `index`. False: the node stopped first.
+    /// Replaces the old log with a new one that begins after the snapshot at `index`. Returns false if the node stops
+    /// first.
     async fn go_on_in(&mut self, mut wal: Wal, index: u64) -> Result<bool, NodeFailure> {
         if patiently(&self.node, async || wal.take_place().await).await?.is_none() {
             return Ok(false);
@@ -198,8 +199,8 @@ impl Writer {
         Ok(true)
     }
 
-    /// Replaces this node's state with the leader's snapshot. False: the node stopped while it waited for disk space or
-    /// descriptors.
+    /// Replaces this node's state with the leader's snapshot. Returns false if the node stops while waiting for disk
+    /// space or file descriptors.
     async fn install(
         &mut self,
         number: u64,
@@ -242,7 +243,7 @@ impl Writer {
     }
 }
 
-/// Takes one job, or the records from the front that fit into one write.
+/// Dequeues as many record jobs as fit into one write, or a single job of another kind.
 fn take_jobs(queue: &mut std::collections::VecDeque<Job>) -> Vec<Job> {
     let (mut taken, mut bytes) = (Vec::new(), 0);
     while let Some(job) = queue.pop_front() {
@@ -288,8 +289,8 @@ async fn take_snapshot(node: Rc<Node>, dir: PathBuf, image: std::sync::Arc<Image
     node.end_task();
 }
 
-/// Runs `work`, and repeats it while there is a shortage. `None`: the node stopped first, and nothing more must be
-/// written.
+/// Runs `work`, and retries it during a resource shortage. Returns `None` if the node stops first, after which nothing
+/// more may be written.
 async fn patiently<T>(node: &Node, work: impl AsyncFnMut() -> Result<T, DiskError>) -> Result<Option<T>, DiskError> {
     let goes_on = |error: &DiskError| error.is_shortage() && !node.stopping.get();
     let done = shortage::wait_out(&node.rt, "metadata changes wait until this succeeds", goes_on, work).await;
@@ -301,7 +302,7 @@ async fn patiently<T>(node: &Node, work: impl AsyncFnMut() -> Result<T, DiskErro
     Ok(done)
 }
 
-/// Turns a shortage into `None`.
+/// Maps an error caused by a resource shortage to `Ok(None)`.
 fn unless_short<T>(result: Result<T, DiskError>) -> Result<Option<T>, DiskError> {
     match result {
         Ok(value) => Ok(Some(value)),

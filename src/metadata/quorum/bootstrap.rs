@@ -35,12 +35,12 @@ use acceptor::Acceptor;
 pub(crate) use initial_config::InitialConfig;
 use initial_config::{Answer, Ballot, Question};
 
-/// The acceptor's file in the metadata directory, by the name that the first release gave it.
+/// Name of the acceptor's file in the metadata directory, unchanged since the first release.
 const FILE: &str = "founding";
 /// Pause between two rounds of questions, in ms; random, so that two brokers do not keep proposing at the same time.
 const PAUSE_MS: std::ops::Range<u64> = 50..150;
-/// How long a reachable majority waits for missing voters. A broker also waits this long for each reachable broker with
-/// a lower id, to let that one propose first.
+/// How long a broker waits for missing voters once a majority is reachable. It waits this long again for each reachable
+/// broker with a lower id, so that those brokers can propose first.
 const PATIENCE: Duration = Duration::from_secs(3);
 /// How often a waiting broker logs what it waits for.
 const REMINDER: Duration = Duration::from_secs(10);
@@ -49,7 +49,7 @@ pub struct Bootstrap {
     disk: Disk,
     path: PathBuf,
     peers: Rc<Peers>,
-    /// The voters that `--peers` names and this broker, by id.
+    /// The ids of this broker and of the voters listed in `--peers`, in ascending order.
     named: Vec<BrokerId>,
     may_create: bool,
     acceptor: RefCell<Acceptor>,
@@ -57,11 +57,11 @@ pub struct Bootstrap {
     seen: Cell<Option<Ballot>>,
     /// Allows one write of the file at a time.
     writing: Budget,
-    /// Set once the node is open: it knows the current voters.
+    /// The source of the current voters. Set once the node is open.
     node: OnceCell<Rc<Node>>,
 }
 
-/// Why a broker can neither create nor join a cluster: the process has to end.
+/// Why a broker can neither create nor join a cluster: the process must exit.
 #[derive(Debug, thiserror::Error)]
 pub enum BootstrapError {
     /// The disk failed, so the broker's promises may not be durable.
@@ -85,7 +85,7 @@ struct Heard {
     answer: Answer,
 }
 
-/// When this broker began to wait, and when it last logged that.
+/// When this broker began to wait, and when it last logged that it is waiting.
 #[derive(Default)]
 struct Waiting {
     for_missing: Option<Monotonic>,
@@ -292,10 +292,10 @@ impl Bootstrap {
         tracing::info!("waiting for the cluster: {count} of {named} brokers are up; it starts once {until}");
     }
 
-    /// Answers the questions of a peer, which has received its welcome already, until the peer closes the connection.
+    /// Answers a peer's questions until the peer closes the connection. The handshake must be complete.
     ///
     /// # Errors
-    /// Errors of the disk; the process must end then.
+    /// A disk operation failed. The process must then exit.
     pub async fn serve(&self, hello: &Hello, read: ReadHalf, mut write: WriteHalf) -> Result<(), BootstrapError> {
         let mut frames = PeerFrameReader::new(read, limits::BOOTSTRAP_FRAME_BYTES_MAX);
         while let Ok(Some(body)) = frames.next().await {

@@ -1,11 +1,11 @@
 //! Control connections: they carry metadata requests to the controller, and its answers back.
 //!
 //! *Which core*: metadata.
-//! *Invariants*: a caller gets one answer, after this node has applied the change and every shard acts on it. It waits
-//! at most [`limits::CONTROL_WAIT_MS_MAX`] for the controller's answer, and then as long again until this node has
-//! applied the change. A request that was sent but not answered may have taken effect, so this module never sends it
-//! again. The number of calls in flight is bounded on both sides.
-//! *Not here*: repeating a request after an election (the caller knows its client's time-out, and decides that).
+//! *Invariants*: a caller gets one answer, after this node and all its shards have applied the change. The caller waits
+//! at most [`limits::CONTROL_WAIT_MS_MAX`] for the controller's answer, and at most that long again for this node to
+//! apply the change. A request that was sent but not answered may have taken effect, so this module never resends it.
+//! The number of calls in flight is bounded on both sides.
+//! *Not here*: retrying a request after an election (the caller decides, because it knows its client's timeout).
 
 mod client;
 mod frame;
@@ -59,7 +59,7 @@ impl Control {
         let bytes = frame::request_to_bytes(&request)?;
         let client = self.client_of(controller).await?;
         if client.version() < request.since_version() {
-            // An older controller would not know the request, and close the connection.
+            // An older controller would not recognize the request, and would close the connection.
             return Err(SubmitError::Busy);
         }
         let late = async {
@@ -68,8 +68,8 @@ impl Control {
         };
         let AnswerFrame { outcome, version, .. } = or(client.call(bytes), late).await?;
         if outcome.is_ok() {
-            // The change has taken effect, even if this node does not learn of it in time. While the disk here stalls,
-            // the node cannot learn of it, so do not wait then.
+            // The change has taken effect even if this node does not apply it in time. Stop waiting if the local disk
+            // stalls, because the node cannot apply the change during a stall.
             let late = self.peers.rt.sleep(Duration::from_millis(limits::CONTROL_WAIT_MS_MAX));
             or(self.node.reached(version), or(late, self.node.disk_has_stalled())).await;
         }
@@ -95,14 +95,14 @@ impl Control {
         }
     }
 
-    /// Answers the requests of a peer, which has received its welcome already, until the peer closes the connection.
+    /// Answers a peer's requests until the peer closes the connection. The handshake must be complete.
     pub async fn serve(self: Rc<Self>, read: ReadHalf, write: WriteHalf) {
         let mut frames = PeerFrameReader::new(read, limits::CONTROL_FRAME_BYTES_MAX);
         let answers = Answers::start(&self.peers.rt, write);
         while let Ok(Some(body)) = frames.next().await {
             let Ok(CallFrame { number, request }) = CallFrame::from_bytes(&body) else { break };
             if !answers.begin() {
-                // A correct peer never has more calls in flight: close the connection.
+                // A well-behaved peer never exceeds the limit on calls in flight, so close the connection.
                 break;
             }
             let (control, answers) = (self.clone(), answers.clone());

@@ -11,7 +11,7 @@ use raft::eraftpb::{Entry, Message, MessageType, Snapshot};
 
 use crate::metadata::raft_log::record::{ConfRecord, EntryRecord, LogRecord};
 
-/// The kinds of messages, with their numbers in a frame.
+/// The accepted message types, each with its code on the wire.
 const KINDS: [(u32, MessageType); 12] = [
     (3, MessageType::MsgAppend),
     (4, MessageType::MsgAppendResponse),
@@ -92,12 +92,12 @@ struct SnapshotRecord {
     image_bytes: u64,
 }
 
-/// The frame of a message, without a snapshot's image.
+/// Encodes a message as a frame. The image of a snapshot message is left out.
 pub fn to_bytes(message: &Message) -> Vec<u8> {
     FrameRecord { message: Some(record(message)), piece: Bytes::new() }.encode_to_vec()
 }
 
-/// The frame of one piece of an image.
+/// Encodes one piece of a snapshot's image as a frame.
 pub fn piece_to_bytes(piece: Bytes) -> Vec<u8> {
     FrameRecord { message: None, piece }.encode_to_vec()
 }

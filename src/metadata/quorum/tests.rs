@@ -274,8 +274,8 @@ fn with_one_far_behind(seed: u64) -> (Group, i32, i32) {
     (group, leader, behind)
 }
 
-/// Sessions last an hour here, and a voter waits for at least a second (`ELECTION_TICKS`) before it campaigns without a
-/// leader. Only the refused connection can show so early that a process has ended.
+/// Sessions last an hour here, and the election timeout (`ELECTION_TICKS`) is at least a second. Any faster reaction to
+/// the process's exit must therefore come from the refused connection.
 #[test]
 fn a_broker_whose_port_refuses_is_fenced_and_replaced_at_once() {
     for seed in 0..10 {

@@ -2,8 +2,8 @@
 //!
 //! *Which core*: metadata.
 //! *Invariants*: there is one stream per peer and direction, and it keeps the order; a new stream replaces the old one.
-//! A message counts only if it comes from the voter, and the data directory, that its stream belongs to. A snapshot is
-//! passed on once it is complete; if the stream breaks, the snapshot is sent again from the start.
+//! A message is accepted only from the voter (and data directory) that opened the stream. A snapshot is passed to the
+//! node once it is complete; if the stream breaks, the snapshot is sent again from the start.
 //! *Not here*: accepting connections and their hellos (server).
 
 use std::cell::RefCell;
@@ -29,7 +29,7 @@ pub(crate) struct Transport {
     node: Rc<Node>,
     peers: Rc<Peers>,
     outgoing: BTreeMap<u64, Rc<VoterStream>>,
-    /// The number of the latest stream of each peer.
+    /// The sequence number of each peer's latest incoming stream.
     incoming: RefCell<BTreeMap<u64, u64>>,
 }
 
@@ -42,7 +42,7 @@ pub(crate) enum StreamError {
     /// The content of a frame is malformed.
     #[error("not a message of the metadata group: {0}")]
     Malformed(String),
-    /// The message has another sender than the stream, or another receiver than this node.
+    /// The message's sender is not the stream's peer, or its recipient is not this node.
     #[error("a message from {from} to {to} on the stream of {peer}")]
     Misdirected {
         /// The voter that the stream belongs to.
@@ -89,7 +89,7 @@ impl Transport {
     /// controller binds it to its data directory, and the voter is admitted when it connects again.
     ///
     /// # Errors
-    /// A text for the peer: why it is not admitted.
+    /// The peer is not admitted. The error is the reason to send to the peer.
     pub(crate) fn admit(&self, hello: &Hello) -> Result<u64, String> {
         let (image, BrokerId(node_id)) = (self.node.image(), hello.node);
         let voter = image.voter(hello.node);
@@ -116,7 +116,7 @@ impl Transport {
         let (node, bind) =
             (self.node.clone(), Request::BindVoter { node: hello.node, directory_id: hello.directory_id });
         self.peers.rt.spawn(async move {
-            // If this fails, the voter's next attempt to connect repeats it.
+            // If the request fails, it is submitted again when the voter next connects.
             if let Err(error) = node.submit(bind).await {
                 tracing::info!("the directory id of a voter is not recorded yet: {error}");
             }
@@ -145,7 +145,7 @@ impl Transport {
             match message::from_bytes(body).map_err(malformed)? {
                 Frame::Message(message) => self.take(raft_id, message)?,
                 Frame::Snapshot(message, bytes) => {
-                    // This node could not store a larger snapshot.
+                    // Reject a snapshot that is empty, or too large for this node to store.
                     let is_good = (1..=SMALL_FILE_BYTES_MAX).contains(&bytes);
                     let image_bytes = usize::try_from(bytes).ok().filter(|_| is_good);
                     let image_bytes = image_bytes.ok_or_else(|| malformed(format!("an image of {bytes} bytes")))?;

@@ -44,7 +44,7 @@ pub(super) struct VoterStream {
 
 #[derive(Default)]
 struct State {
-    /// The connection's number, while there is one.
+    /// The sequence number of the current connection; `None` while disconnected.
     connection: Option<u64>,
     connections: u64,
     queue: VecDeque<Message>,
@@ -105,7 +105,7 @@ impl VoterStream {
         }
     }
 
-    /// Takes a message to send, or reports that it cannot be sent.
+    /// Queues a message for sending, or reports to raft that it cannot be sent.
     pub(super) fn offer(&self, message: Message) {
         let mut state = self.state.borrow_mut();
         if state.has_room_for(&message) {
@@ -121,7 +121,7 @@ impl VoterStream {
         }
     }
 
-    /// The voter has connected to this broker, so it probably listens: dials it at once.
+    /// Retries dialing at once. Called when the voter has connected to this broker, and so is probably listening.
     pub(super) fn on_heard(&self) {
         self.retry.notify();
     }
@@ -190,7 +190,7 @@ impl VoterStream {
         };
         let stream = self.clone();
         self.peers.rt.spawn(async move {
-            // The voter sends nothing on this connection. Reading only shows when it ends.
+            // The voter sends nothing on this connection. Read only to detect when the connection closes.
             while let Ok(Some(_)) = reader.next().await {}
             stream.lose(number);
         });
@@ -220,7 +220,7 @@ impl VoterStream {
         }
     }
 
-    /// A connection has ended: drops the messages that were not sent yet, and tells raft.
+    /// Handles a closed connection: drops the unsent messages, and notifies raft.
     fn lose(&self, number: u64) {
         let mut state = self.state.borrow_mut();
         if state.connection != Some(number) {

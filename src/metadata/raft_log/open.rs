@@ -21,7 +21,7 @@ use crate::metadata::image::{Image, Voter};
 /// Index and term of the initial snapshot. Each node of a group writes it locally, not as a copy from the leader.
 pub(crate) const BOOTSTRAP: (u64, u64) = (1, 1);
 
-/// The opened state of a node.
+/// A node's state as loaded from disk.
 pub struct Opened {
     pub wal: Wal,
     pub tail: Tail,
@@ -72,8 +72,8 @@ pub(crate) async fn last_index(disk: &Disk, dir: &Path) -> Result<u64, OpenError
     Ok(log.tail.last_index().max(snapshot::newest(&disk.list(dir).await?).unwrap_or(0)))
 }
 
-/// Replaces the state in `dir` with a snapshot that ends above [`last_index`], as if the group's leader had sent it.
-/// Call it before [`open`]. If it fails for want of disk space, the old state remains.
+/// Replaces the state in `dir` with a snapshot whose index is greater than [`last_index`], as if the group's leader had
+/// sent it. Call this before [`open`]. If disk space runs out, the old state is kept.
 ///
 /// # Errors
 /// As [`open`].
@@ -146,7 +146,7 @@ async fn recover(disk: &Disk, dir: &Path, identity: &Identity, newest: u64) -> R
     let file = disk.open(&path, OpenMode::Write).await?;
     let mut wal = Wal::resume(file, log.end).await?;
     if stale {
-        // The node has installed a leader's snapshot, but ended before the new log was in place: begin that log now.
+        // The node installed a leader's snapshot, but exited before the new log was in place. Create that log now.
         // The old log's entries above the snapshot do not follow the snapshot's last entry, and were never committed.
         let start = LogStart::new(identity, voter.raft_id, (tail.last_index(), tail.last_term()));
         let first = LogRecord { start: Some(start), ..LogRecord::of(tail.hard_state(), &[]) };
@@ -254,8 +254,8 @@ fn check(dir: &Path, log: &Log, held: &SnapshotImage, image: &Image) -> Result<(
     Err(OpenError::inconsistent(dir, fault))
 }
 
-/// The log's hard state, updated to the snapshot. If the snapshot's term is later, this node cannot have voted in that
-/// term.
+/// Returns the log's hard state, with its commit index and term raised to at least the snapshot's. If the term rises,
+/// the vote is cleared: this node cannot have voted in the new term.
 fn hard_state(log: &Log, held: &SnapshotImage) -> HardState {
     let mut state = log.tail.hard_state().clone();
     state.commit = state.commit.max(held.index);

@@ -26,7 +26,7 @@ pub struct RecordHeader {
     pub payload_bytes: usize,
     /// The record's number in its file, from 0.
     pub number: u64,
-    /// The number of the write that the record was part of, from 1.
+    /// The sequence number of the write that the record was part of, starting at 1.
     pub write: u64,
     /// Whether this is the last record of that write.
     pub ends_write: bool,
@@ -34,7 +34,7 @@ pub struct RecordHeader {
     pub payload_crc: u32,
 }
 
-/// The meaning of the 32 bytes at the place of a header.
+/// The result of decoding the 32 bytes where a header is expected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HeaderBytes {
     /// Nothing was written here.
@@ -152,7 +152,7 @@ pub struct HardStateRecord {
 pub struct EntryRecord {
     #[prost(uint64, tag = "1")]
     pub term: u64,
-    /// 0: a command; 1 and 2: membership changes.
+    /// 0: a normal entry, which carries a `Change` or is empty; 1 and 2: raft membership changes.
     #[prost(uint32, tag = "2")]
     pub kind: u32,
     #[prost(bytes = "bytes", tag = "3")]
@@ -202,7 +202,7 @@ impl LogRecord {
         LogRecord::decode(payload).map_err(|error| error.to_string())?.checked()
     }
 
-    /// Returns this record if this build knows the kinds of all entries.
+    /// Checks that this build knows the kind of every entry, and returns the record unchanged.
     ///
     /// # Errors
     /// An entry is of an unknown kind.

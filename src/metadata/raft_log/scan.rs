@@ -81,7 +81,7 @@ impl<'a> Scan<'a> {
         Ok(Some((at, payload)))
     }
 
-    /// Checks everything after the records: only the rest of a torn write may be there.
+    /// Checks the rest of the file after the last record. It may contain only zeros and the remains of a torn write.
     pub(super) async fn end(mut self) -> Result<LogEnd, OpenError> {
         let mut leftover = false;
         let mut position = self.position;
@@ -116,7 +116,7 @@ impl<'a> Scan<'a> {
         })
     }
 
-    /// Whether a sector of the record, other than that of its header, still has the zeros from before the write.
+    /// Whether any of the record's sectors after the header's sector is still all zeros, as it was before the write.
     async fn is_torn(&mut self, header: &RecordHeader) -> Result<bool, DiskError> {
         let end = self.position + RECORD_ALIGN as u64 + header.payload_bytes as u64;
         let mut sector = (self.position / SECTOR_BYTES + 1) * SECTOR_BYTES;

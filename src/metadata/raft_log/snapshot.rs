@@ -57,7 +57,8 @@ pub(crate) const IMAGE_BYTES_MAX: usize = SMALL_FILE_BYTES_MAX as usize - (1 << 
 /// Writes a snapshot, durably.
 ///
 /// # Errors
-/// Errors of the disk; after a shortage, call it again. A snapshot above [`SMALL_FILE_BYTES_MAX`] is not written.
+/// A disk operation failed; retry after a resource shortage. A snapshot larger than [`SMALL_FILE_BYTES_MAX`] is
+/// rejected.
 pub(crate) async fn write(disk: &Disk, dir: &Path, snapshot: &SnapshotImage) -> Result<(), DiskError> {
     let path = snapshot_path(dir, snapshot.index);
     let contents = to_bytes(snapshot);
@@ -71,7 +72,7 @@ pub(crate) async fn write(disk: &Disk, dir: &Path, snapshot: &SnapshotImage) -> 
 /// Reads a snapshot back.
 ///
 /// # Errors
-/// Errors of the disk, or [`OpenError::Corrupt`].
+/// Disk errors, or [`OpenError::Corrupt`].
 pub(crate) async fn read(disk: &Disk, dir: &Path, index: u64) -> Result<SnapshotImage, OpenError> {
     let path = snapshot_path(dir, index);
     let bytes = disk.read_small(&path).await?;
@@ -85,7 +86,7 @@ pub(crate) async fn read(disk: &Disk, dir: &Path, index: u64) -> Result<Snapshot
 /// Removes the snapshots before the one at `index`.
 ///
 /// # Errors
-/// Errors of the disk; the remaining snapshots are removed next time.
+/// Disk errors; the remaining snapshots are removed next time.
 pub(crate) async fn remove_older(disk: &Disk, dir: &Path, index: u64) -> Result<(), DiskError> {
     for entry in disk.list(dir).await? {
         if index_in_name(&entry.name).is_some_and(|other| other < index) {
@@ -98,7 +99,7 @@ pub(crate) async fn remove_older(disk: &Disk, dir: &Path, index: u64) -> Result<
 /// Removes the files of unfinished snapshots. Call it only while no snapshot is being written.
 ///
 /// # Errors
-/// Errors of the disk.
+/// Disk errors.
 pub(crate) async fn remove_unfinished(disk: &Disk, dir: &Path) -> Result<(), DiskError> {
     for entry in disk.list(dir).await? {
         if entry.name.starts_with(NAME_PREFIX) && index_in_name(&entry.name).is_none() {
@@ -128,7 +129,7 @@ pub(crate) fn to_bytes(snapshot: &SnapshotImage) -> Vec<u8> {
 /// Decodes a snapshot file.
 ///
 /// # Errors
-/// What is wrong with the file. The image in it is not checked.
+/// The file is invalid; the error says why. The image inside the file is not validated.
 pub(crate) fn from_bytes(bytes: &[u8]) -> Result<SnapshotImage, String> {
     let (header, payload) = bytes.split_at_checked(HEADER_BYTES).ok_or("shorter than its header")?;
     if &header[..8] != MAGIC {

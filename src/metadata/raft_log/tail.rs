@@ -1,4 +1,4 @@
-//! The end of the log, in memory, where raft reads it.
+//! The most recent log entries, kept in memory for raft to read.
 //!
 //! *Which core*: metadata.
 //! *Invariants*: the entries follow `truncated` without a gap, and include everything above the applied index. Of older
@@ -15,11 +15,11 @@ use raft::{GetEntriesContext, RaftState, Storage, StorageError};
 
 /// Maximum size of the applied entries that stay in memory, in bytes.
 pub(crate) const TAIL_BYTES_MAX: usize = 4 << 20;
-/// The same limit while a connected follower still needs the entries. It is higher, because a snapshot for the follower
-/// would be more expensive.
+/// Replaces `TAIL_BYTES_MAX` while a connected follower still needs the entries. This limit is higher because sending
+/// the follower a snapshot would cost more than keeping the entries.
 pub(crate) const TAIL_BYTES_FOR_SLOW_MAX: usize = 32 << 20;
 
-/// A snapshot in the form in which followers get it.
+/// A snapshot as it is sent to followers.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct SnapshotImage {
     /// Index of the last entry that it includes.
@@ -74,7 +74,7 @@ impl Tail {
     /// Appends consecutive entries. They replace all entries at or above the first one's index.
     ///
     /// # Errors
-    /// The entries would leave a gap, reach below `truncated`, or have falling terms.
+    /// The entries would leave a gap, start at or before `truncated`, or have decreasing terms.
     pub fn append(&mut self, entries: impl IntoIterator<Item = Entry>) -> Result<(), String> {
         for entry in entries {
             let (index, term) = (entry.index, entry.term);

@@ -180,7 +180,7 @@ fn a_torn_write_is_truncated_for_every_subset_of_its_sectors() {
         assert_eq!(entries[..2], [entry(2, 300), entry(3, 900)]);
         let whole = there + 1 == 1 << changed.len();
         assert!(if whole { entries.len() == 4 } else { entries.len() <= 3 }, "sectors {there:b}: {}", entries.len());
-        // The next record replaces the torn one, whatever its size, and another start finds it.
+        // The next record overwrites the torn one, whatever its size, and is found after another restart.
         for bytes in [10, 700, 2000] {
             disk.set_file_bytes(&log_path(dir()), &torn_log);
             sim_block_on(&disk, async {
@@ -194,8 +194,8 @@ fn a_torn_write_is_truncated_for_every_subset_of_its_sectors() {
     }
 }
 
-/// A power loss while the file grows for a record is not reported as corruption, whatever part of the growth is on
-/// disk.
+/// A power loss while the file is being extended is not reported as corruption, however much of the extension reached
+/// the disk.
 #[test]
 fn a_power_loss_while_the_file_grows_is_survived() {
     for seed in 0..60 {
@@ -365,8 +365,8 @@ fn held_at(index: u64, term: u64) -> SnapshotImage {
     SnapshotImage { index, term, conf_state: ConfState::from((vec![1], Vec::new())), image }
 }
 
-/// Entry 3 has term 2 here, and was never committed. The group has committed another entry 3, of term 1, by committing
-/// an entry of a later term.
+/// This node's entry 3 has term 2 and was never committed. The group committed a different entry 3, with term 1,
+/// indirectly: by committing a subsequent entry in a later term.
 #[test]
 fn a_snapshot_voids_an_entry_of_a_later_term_that_was_not_committed() {
     let disk = sim(9);

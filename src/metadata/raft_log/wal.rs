@@ -55,7 +55,7 @@ impl Wal {
         Ok(())
     }
 
-    /// Continues a log that a scan has read. Everything after its records is zeroed, and the file is flushed.
+    /// Reopens a scanned log for appending. Zeroes everything after the last record, and flushes the file.
     pub(super) async fn resume(handle: File, end: LogEnd) -> Result<Wal, DiskError> {
         let file = AppendFile::resume(handle.clone(), end.position, end.file_bytes).await?;
         if end.leftover {
@@ -78,12 +78,12 @@ impl Wal {
         self.file.end()
     }
 
-    /// Makes room for `bytes` more. After a lack of space nothing has changed, and the caller may try again.
+    /// Reserves space for `bytes` more bytes. If the disk is full, nothing changes and the caller may retry.
     pub(crate) async fn reserve(&mut self, bytes: u64) -> Result<(), DiskError> {
         self.file.reserve(bytes).await
     }
 
-    /// Makes some room in advance. Call it when no record waits to be written.
+    /// Reserves space in advance. Call this when no records are waiting to be written.
     pub(crate) async fn prewrite(&mut self) -> Result<(), DiskError> {
         self.reserve(ZEROS_BYTES / 2).await
     }
@@ -99,7 +99,7 @@ impl Wal {
     }
 }
 
-/// The records of one write, each with its header and padding.
+/// Encodes the records of one write, each with its header and padding.
 fn encode(payloads: &[Vec<u8>], first_number: u64, write: u64) -> Vec<u8> {
     let mut bytes = Vec::new();
     for (index, payload) in payloads.iter().enumerate() {

@@ -32,7 +32,7 @@ impl EntryWriter {
         self.bytes.is_empty()
     }
 
-    /// Begins another frame. Keeps at most `kept_bytes_max` of memory for it.
+    /// Clears the buffer for the next frame, and shrinks its capacity to at most `kept_bytes_max`.
     pub fn clear(&mut self, kept_bytes_max: usize) {
         self.bytes.clear();
         if self.bytes.capacity() > kept_bytes_max {
@@ -69,7 +69,7 @@ impl EntryWriter {
         self.i64(log_start_offset);
     }
 
-    /// The follower wants no more data of this partition.
+    /// The follower asks the leader to stop sending data for this partition.
     pub fn leave(&mut self, partition: PartitionId) {
         self.head(LEAVE, partition);
     }

@@ -95,7 +95,7 @@ proptest! {
         let body = Bytes::copy_from_slice(writer.body());
         let heard: Result<Vec<Entry>, BadEntry> = Entries::of(body.clone()).collect();
         prop_assert_eq!(heard.as_ref(), Ok(&entries));
-        // In a truncated frame, every entry that can be decoded is one that was encoded.
+        // Every entry that can be decoded from a truncated frame must match the original entry.
         let short: Vec<_> = Entries::of(body.slice(..cut % (body.len() + 1))).collect();
         for (index, entry) in short.iter().enumerate() {
             match entry {

@@ -18,7 +18,7 @@ use crate::rt::Rt;
 
 /// Pause before the next attempt to store a snapshot.
 const RETRY: Duration = Duration::from_secs(30);
-/// Interval of checks whether the archive has answered.
+/// How often to check whether a call to the archive has finished.
 const POLL: Duration = Duration::from_millis(20);
 
 /// Installs the newest snapshot of the archive if it is newer than everything in `dir`. Must run before the node opens

@@ -1,4 +1,4 @@
-//! This broker's part of the metadata group: created or joined, opened, and connected to its peers.
+//! Creates or joins the metadata group, opens this broker's node, and connects the node to its peers.
 //!
 //! *Which core*: metadata.
 //! *Invariants*: raft's state is on disk before `meta.properties` names the cluster. A directory that names a cluster
@@ -33,7 +33,7 @@ pub(super) struct Group {
     pub(super) peer_listener: Option<Rc<PeerListener>>,
 }
 
-/// Creates or joins the group. A new group needs a majority of its brokers: waits until they are up.
+/// Creates or joins the group. For a new group, waits until a majority of its brokers are up.
 pub(super) async fn form(world: &World, setup: &Setup, data_dir: &mut DataDir) -> Result<Group, String> {
     let cluster = setup.config.process.cluster.as_ref();
     let local = Local {

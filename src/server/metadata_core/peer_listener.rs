@@ -33,7 +33,7 @@ pub(super) struct PeerListener {
 }
 
 impl PeerListener {
-    /// Starts to listen for peers. While a cluster is being created, its peers are answered at once.
+    /// Starts to listen for peers. Bootstrap connections are served immediately, before the metadata group is open.
     pub(super) fn listen(
         world: &World,
         setup: &Setup,
@@ -58,13 +58,13 @@ impl PeerListener {
         Ok(peer_listener)
     }
 
-    /// From now on, connections for the metadata group are served.
+    /// Starts serving raft and control connections.
     pub(super) fn open_group(&self, local: &Local, transport: Rc<Transport>, control: Rc<Control>) {
         self.local.replace(local.clone());
         assert!(self.group.set((transport, control)).is_ok(), "the group is there once");
     }
 
-    /// From now on, followers' streams are handed to the shards.
+    /// Starts handing followers' replication streams to the shards.
     pub(super) fn open_shards(&self, mesh: Mesh) {
         assert!(self.mesh.set(mesh).is_ok(), "the shards begin once");
     }

@@ -1,9 +1,9 @@
 //! This broker's session with the controller: registration, heartbeats and controlled shutdown.
 //!
 //! *Which core*: metadata.
-//! *Invariants*: a heartbeat reports only metadata that every shard already acts on. One heartbeat is in flight at a
-//! time. A heartbeat without an answer is given up after two intervals, so that a dead controller does not delay the
-//! next one for longer.
+//! *Invariants*: a heartbeat reports only metadata that every shard has already applied. One heartbeat is in flight at
+//! a time. A heartbeat times out after two intervals, which limits how long a dead controller can delay the next
+//! heartbeat.
 //! *Not here*: how the controller handles heartbeats (`metadata::controller::brokers`).
 
 use std::cell::Cell;
@@ -40,7 +40,7 @@ pub(super) struct Session {
 }
 
 impl Session {
-    /// Registers this start of the broker. Retries while there is no controller, for instance during an election.
+    /// Registers this incarnation of the broker. Retries while there is no controller, for instance during an election.
     pub(super) async fn begin(
         rt: &Rt,
         node: Rc<Node>,
@@ -66,7 +66,7 @@ impl Session {
         }))
     }
 
-    /// Sends heartbeats for as long as the broker runs. Ends the process if another process has registered with the
+    /// Sends heartbeats for as long as the broker runs. Exits the process if another process has registered with the
     /// same node id.
     pub(super) async fn keep(self: Rc<Self>) {
         loop {
@@ -93,13 +93,14 @@ impl Session {
         }
     }
 
-    /// Asks the controller to move leaderships away while the disk here does not work. Repeated with each heartbeat,
-    /// because the controller may be a new one.
+    /// Asks the controller to move leaderships away while the local disk is failing. Repeated with each heartbeat,
+    /// because the controller may have changed.
     async fn hand_over(&self) {
         self.node.step_aside();
         let (broker, epoch) = (self.broker, self.epoch);
         if let Err(error) = or(self.control.ask(Request::HandOver { broker, epoch }), self.late()).await {
-            // This broker does not need the result, and its disk may keep it from seeing the change.
+            // This broker does not need the result, and its failing disk may prevent it from applying the change
+            // anyway.
             tracing::debug!(%error, "a hand-over was not answered");
         }
     }

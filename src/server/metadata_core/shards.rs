@@ -1,4 +1,4 @@
-//! Starts the shards: gives them what the disk holds of their partitions, and then each new image.
+//! Starts the shards: passes each shard the on-disk state of its partitions, and then every new image.
 //!
 //! *Which core*: metadata.
 
@@ -22,7 +22,8 @@ use crate::model::{PartitionId, ShardId};
 use crate::server::{Setup, World};
 use crate::shard::placement;
 
-/// Starts every shard with the node's image, sends its first publication, and from then on all later ones.
+/// Starts every shard with the node's image, sends each shard its first publication, and spawns tasks that forward
+/// later publications.
 pub(super) async fn begin(
     world: &World,
     setup: &Setup,
@@ -126,8 +127,8 @@ async fn begin_shards(
     Ok(())
 }
 
-/// Removes the shards' files from earlier starts, once every shard has written new ones. `generations` are the oldest
-/// checkpoints and epoch journals to keep.
+/// Removes the shards' files from earlier runs, once every shard has written new ones. `generations` holds the oldest
+/// checkpoint generation and the oldest epoch journal generation to keep.
 async fn take_over(world: World, data_dir: PathBuf, mesh: Mesh, shards: usize, generations: (u64, u64)) {
     let takes = (0..shards).map(|shard| mesh.call(Core::Shard(ShardId(shard)), TakeOver));
     if !join_all(takes).await.into_iter().all(|reply| reply.is_ok()) {

@@ -1,5 +1,5 @@
-//! The controller's work that no request triggers: it fences brokers that are silent or have ended, and moves leaders
-//! back to their preferred brokers.
+//! The controller's background work: fencing brokers that are silent or have exited, and moving leadership back to
+//! preferred leaders.
 //!
 //! *Which core*: metadata.
 //! *Invariants*: what the controller knows about the liveness of brokers and voters is not inherited: it is collected
@@ -22,7 +22,7 @@ use crate::rt::Monotonic;
 /// that, the voter gets a snapshot when it returns.
 const VOTER_SILENCE_MAX: Duration = Duration::from_secs(5);
 
-/// See the module. Empty before this node's first term as the controller.
+/// The active controller's in-memory state. Empty before this node's first term as the controller.
 pub(super) struct ControllerState {
     term: u64,
     liveness: Liveness,
@@ -67,7 +67,7 @@ impl ControllerState {
 }
 
 impl Machine {
-    /// Brings `proposed` up to `image`, and begins this node's term as the controller if that has not happened yet.
+    /// Advances `proposed` to `image` if it is behind, and initializes the controller state if a new term has begun.
     pub(super) fn attend(&mut self, now: Monotonic) {
         if self.proposed.version() < self.image.version() {
             self.proposed = Image::clone(&self.image);
@@ -83,14 +83,14 @@ impl Machine {
         }
     }
 
-    /// Begins the controller's term as soon as this node may decide, not at the next tick.
+    /// Begins the controller's work as soon as this node becomes the controller, without waiting for the next tick.
     pub(super) fn begin_term(&mut self, now: Monotonic) {
         if self.controller_term.is_some_and(|term| term != self.controller_state.term) {
             self.govern(now);
         }
     }
 
-    /// If this node is the controller: fences brokers that are silent or have ended, raises the metadata level, and
+    /// If this node is the controller: fences brokers that are silent or have exited, raises the metadata level, and
     /// moves leaders back to their preferred brokers. Changes that raft does not accept now are proposed again later.
     pub(super) fn govern(&mut self, now: Monotonic) {
         // A message may have ended this node's term since the last check, and raft would then forward proposals to the
@@ -114,7 +114,7 @@ impl Machine {
         }
     }
 
-    /// Raises the level of the metadata once every broker runs and supports a higher one.
+    /// Raises the metadata level once every broker is running and supports a higher level.
     pub(super) fn raise_level(&mut self) {
         let image = &self.proposed;
         let is_there = |voter: &Voter| image.brokers().contains_key(&voter.node_id);
@@ -141,19 +141,19 @@ impl Machine {
         self.controller_state.voters.insert(raft_id, VoterHeard { at: now, caught_up });
     }
 
-    /// The other voters that were heard lately, and when.
+    /// The other voters that this node has heard from recently, each with the time of its last message.
     fn voters_heard(&self, now: Monotonic) -> impl Iterator<Item = (u64, Monotonic)> {
         let heard = self.controller_state.voters.iter().map(|(raft_id, heard)| (*raft_id, heard.at));
         heard.filter(move |(_, at)| now.since(*at) <= VOTER_SILENCE_MAX)
     }
 
-    /// The voter that has most of the log; of several, the one that was heard last.
+    /// Returns the recently active voter that has replicated the most entries. Ties go to the voter heard from last.
     pub(super) fn best_successor(&self, now: Monotonic) -> Option<u64> {
         let matched = |raft_id| self.raw.raft.prs().get(raft_id).map_or(0, |progress| progress.matched);
         self.voters_heard(now).max_by_key(|(raft_id, at)| (matched(*raft_id), *at)).map(|(raft_id, _)| raft_id)
     }
 
-    /// The last entry that every recently heard voter has, or will have after the snapshot that is being sent to it.
+    /// Index of the last entry that every active voter has, or will have once it receives its pending snapshot.
     /// Voters that were silent for longer than [`VOTER_SILENCE_MAX`] do not count.
     pub(super) fn held_by_all_heard(&self, now: Monotonic) -> u64 {
         if self.controller_term != Some(self.controller_state.term) {

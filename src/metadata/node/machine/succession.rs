@@ -1,5 +1,5 @@
-//! Reactions to peers whose process has ended: a controller fences their brokers at once, and voters that followed such
-//! a peer elect another leader without waiting for a time-out.
+//! Handles peers whose process has exited. The controller fences such a broker at once. If the peer was the raft
+//! leader, its followers elect a new leader without waiting for the election timeout.
 //!
 //! *Which core*: metadata.
 //! *Invariants*: a refused connection counts only against the incarnation and the term that the voter had when it was
@@ -13,7 +13,7 @@ use super::Machine;
 use crate::model::{BrokerEpoch, BrokerId};
 use crate::rt::Monotonic;
 
-/// A voter as this broker knew it when it began to dial.
+/// A voter's state at the time when this broker began to dial it.
 #[derive(Clone, Copy, Debug)]
 pub struct DialedVoter {
     raft_id: u64,
@@ -44,8 +44,8 @@ impl Machine {
             self.gone_leader = Some((raft.term, dialed.raft_id));
             self.succeed(dialed.raft_id);
         } else if self.gone_leader == Some((raft.term, dialed.raft_id)) && raft.state == StateRole::PreCandidate {
-            // This node's first campaign failed if the other voters still followed the ended leader. Campaign again: by
-            // now they know that it has ended.
+            // This node's first campaign fails if the other voters are still following the dead leader. Campaign again,
+            // because by now they have noticed its exit.
             self.campaign();
         }
         self.govern(now);

@@ -114,7 +114,7 @@ impl Machine {
         }
         let raft = &self.raw.raft;
         if raft.state == StateRole::Leader && entry.term == raft.term && self.controller_term != Some(raft.term) {
-            // All entries of earlier terms are applied: from now on this node may decide.
+            // All entries of earlier terms are applied, so this node may now act as the controller.
             self.controller_term = Some(entry.term);
             self.elections += 1;
             self.proposed = Image::clone(&self.image);

@@ -1,5 +1,5 @@
-//! Tests that end the process or the machine at any moment: after a restart, every change that a client was told of
-//! must still be there.
+//! These tests kill the process or cut the power at arbitrary moments. Every change that was acknowledged to a client
+//! must survive the restart.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -18,8 +18,8 @@ struct Told {
     producer_ids: Vec<i64>,
 }
 
-/// Several clients create topics and allocate producer ids while the process or the machine ends `lives` times. Returns
-/// the results that clients received but that do not hold after a restart.
+/// Several clients create topics and allocate producer ids while the process or the machine crashes `lives` times.
+/// Returns the acknowledged results that did not survive a restart.
 fn run(seed: u64, lives: u64, disk: SimDisk) -> Vec<String> {
     let mut world = World { disk, ..World::new(seed) };
     let told = Rc::new(RefCell::new(Told::default()));
@@ -85,7 +85,7 @@ fn acknowledged_changes_survive_crashes_and_producer_ids_stay_unique() {
 fn the_crash_test_detects_a_disk_that_skips_flushes() {
     let found = (0..60).any(|seed| {
         let options = SimDiskOptions { bug_skip_flush: true, ..SimDiskOptions::default() };
-        // The missing flush shows as lost changes, or the node refuses its state at the start.
+        // A skipped flush shows up either as lost changes, or as a node that rejects its state at startup.
         !run(seed, 4, SimDisk::new(seed, options)).is_empty()
     });
     assert!(found);

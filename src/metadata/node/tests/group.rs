@@ -28,7 +28,7 @@ struct Member {
     disk: SimDisk,
     node: Option<Rc<Node>>,
     cut_off: bool,
-    /// The member gets no entries, but all other messages.
+    /// If set, log entries are not delivered to this member, but all other messages are.
     is_slow: bool,
     /// Number of snapshots that the member has received.
     snapshots: Cell<usize>,
@@ -264,8 +264,8 @@ const GONE: Duration = Duration::from_secs(6);
 /// A follower whose entries were compacted away gets the snapshot, then what came after it.
 #[test]
 fn a_node_that_was_gone_while_the_log_was_compacted_gets_a_snapshot() {
-    // In the first run, the log's growth causes snapshots. In the second, there is no snapshot until the follower needs
-    // one, and by then nothing changes.
+    // In the first run, the log's growth triggers snapshots. In the second, there is no snapshot until the follower
+    // needs one, and by then the group is idle.
     for snapshot_entries in [10, 1_000_000] {
         let mut group = Group::new(31, snapshot_entries);
         let leader = group.elect();
@@ -403,7 +403,7 @@ fn a_disk_that_stalls_for_a_second_starts_no_election() {
     }
 }
 
-/// No request triggers this: the controller does it at a tick.
+/// The controller fences the broker on a tick, not in response to a request.
 #[test]
 fn a_silent_broker_is_fenced_after_a_session_and_loses_its_leaderships() {
     let session = Duration::from_secs(2);
@@ -435,7 +435,7 @@ fn a_silent_broker_is_fenced_after_a_session_and_loses_its_leaderships() {
     assert!(image.lives(BrokerId(0)) && image.lives(BrokerId(1)));
     assert_eq!(image.leader_counts().get(&BrokerId(2)), None);
     assert_eq!(image.leader_counts().values().sum::<usize>(), 6);
-    // A new controller has not heard any broker yet, so it first listens for a session.
+    // A new controller has not heard from any broker yet, so it first waits for a full session timeout.
     group.kill(leader);
     let next = group.elect();
     let elected_ns = group.runtime.now_ns();

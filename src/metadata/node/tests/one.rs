@@ -394,7 +394,7 @@ fn a_snapshot_survives_a_temporary_shortage_at_any_step() {
     }
 }
 
-/// Writes do not fail here: those to the open log use space that was allocated before.
+/// No write faults are injected, because writes to the open log use preallocated space.
 #[test]
 fn a_start_survives_a_temporary_shortage_at_any_step() {
     for on in [FaultOn::Name, FaultOn::Read, FaultOn::Allocate] {

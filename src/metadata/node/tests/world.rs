@@ -60,7 +60,7 @@ impl World {
         World { runtime, executor, rt, disk: SimDisk::new(seed, SimDiskOptions::default()) }
     }
 
-    /// Processes the next event; false: there are no more events.
+    /// Processes the next event. Returns false if there are no more events.
     pub(super) fn step(&self) -> bool {
         self.runtime.run_ready();
         let due = [self.runtime.next_due(), self.disk.next_due()].into_iter().flatten().min();
@@ -110,7 +110,7 @@ impl World {
         node
     }
 
-    /// Ends the process; with `power_loss`, the whole machine.
+    /// Kills the process or, with `power_loss`, crashes the whole machine.
     pub(super) fn end(&mut self, power_loss: bool, seed: u64) {
         if power_loss {
             self.disk.crash(seed)
@@ -176,8 +176,8 @@ pub(super) fn created(reply: &Reply) -> Result<(), String> {
     })
 }
 
-/// An image without the parts that differ between starts: the controller, and the version, which empty entries
-/// increment.
+/// Encodes an image without the parts that differ across restarts: the controller and the version (which even empty
+/// entries increment).
 pub(super) fn content(image: &Image) -> Vec<u8> {
     let plain = image.with_controller(None);
     let level = Image::skip(&plain, 1_000_000);

@@ -36,7 +36,7 @@ struct AcceptorRecord {
 }
 
 impl Acceptor {
-    /// Promises to take part in no earlier ballot; returns the configuration that this broker accepted last.
+    /// Promises to reject all earlier ballots. Returns the configuration that this broker accepted last.
     ///
     /// # Errors
     /// This broker has promised a later ballot, which is returned.
@@ -76,13 +76,13 @@ impl Acceptor {
         self.chosen.as_ref()
     }
 
-    /// A ballot of `node` that is larger than all known ballots, including `seen`.
+    /// Returns a new ballot for `node` that is larger than all known ballots, including `seen`.
     pub(crate) fn next_ballot(&self, node: BrokerId, seen: Option<Ballot>) -> Ballot {
         let round = self.promised.max(seen).map_or(1, |ballot| ballot.round + 1);
         Ballot { round, node }
     }
 
-    /// The file's bytes.
+    /// Encodes the acceptor's state for its file.
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
         let record = AcceptorRecord {
             format: FORMAT,
@@ -94,7 +94,7 @@ impl Acceptor {
         [&crc32c::crc32c(&body).to_be_bytes()[..], &body].concat()
     }
 
-    /// Reads the file's bytes.
+    /// Decodes the acceptor's state from the content of its file.
     ///
     /// # Errors
     /// The bytes are damaged, or a newer build wrote them.

@@ -13,7 +13,7 @@ use crate::model::{BrokerId, Id};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InitialConfig {
     pub cluster_id: String,
-    /// The voters, by id, with their data directories as far as known.
+    /// The voters, ordered by id, each with its data directory id if known.
     pub voters: Vec<(BrokerId, Option<Uuid>)>,
 }
 
@@ -26,10 +26,10 @@ pub(crate) struct Ballot {
     pub node: BrokerId,
 }
 
-/// A question from a broker without a cluster to its peers.
+/// A request that a broker sends to its peers while it does not belong to a cluster yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Question {
-    /// Asks whether the peer is in a cluster. Contains the voters that the asking broker names.
+    /// Asks whether the peer is in a cluster. Contains the sender's configured voters.
     Status(Vec<BrokerId>),
     /// Asks the peer to ignore smaller ballots, and to return the configuration that it has accepted, if any.
     Prepare(Ballot, Vec<BrokerId>),
@@ -38,14 +38,14 @@ pub(crate) enum Question {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Answer {
-    /// The peer is in a cluster: its initial configuration and its current voters.
+    /// The peer is in a cluster. Contains the cluster's initial configuration and current voters.
     Member(InitialConfig, Vec<(BrokerId, Option<Uuid>)>),
-    /// The peer is in no cluster, and names the same voters.
+    /// The peer is not in a cluster, and is configured with the same voters as the asking broker.
     Empty,
     /// The peer ignores smaller ballots from now on. Contains the configuration that it accepted before, if any.
     Promised(Option<(Ballot, InitialConfig)>),
     Accepted,
-    /// The peer has promised to ignore this ballot because of a larger one, which is given.
+    /// The peer rejects the ballot, because it has promised the larger ballot given here.
     Superseded(Ballot),
     /// The peer does not take part; the text says why.
     Refused(String),

@@ -1,7 +1,7 @@
 //! Both ends of a control connection: numbered calls on one side, answers on the other.
 //!
 //! *Which core*: metadata.
-//! *Invariants*: when a connection ends, every call in flight on it ends, too, without an answer.
+//! *Invariants*: when a connection closes, every call in flight on it fails without an answer.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
@@ -136,7 +136,7 @@ impl Answers {
         answers
     }
 
-    /// Counts one more call; false: there are too many.
+    /// Registers a new call. Returns false if too many calls are already in flight.
     pub(super) fn begin(&self) -> bool {
         // Answers that a slow peer has not read yet count, too.
         let count = self.0.in_flight.get() + self.0.outbox.frames.borrow().len();

@@ -56,7 +56,7 @@ pub(super) fn request_to_bytes(request: &Request) -> Result<Bytes, SubmitError> 
     }
 }
 
-/// The frame of a call, with an encoded request.
+/// Builds a call frame around an already encoded request.
 pub(super) fn call_to_bytes(number: u64, request: Bytes) -> Vec<u8> {
     CallRecord { number, request }.encode_to_vec()
 }
