@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::group::StaticJoin;
 use crate::{Effects, Now, Rebalances, Record, Response, Settings, Ticket, TopicResult, WriteId, limits};
 
-/// The time, the settings, and where effects go.
+/// The current time, the settings, and the buffers that collect the call's effects.
 pub(crate) struct Context<'a> {
     pub(crate) now: Now,
     pub(crate) settings: &'a Settings,
@@ -18,7 +18,7 @@ pub(crate) struct Context<'a> {
 }
 
 impl Context<'_> {
-    /// The monotonic time in `ms` from now. The group's `on_deadline` will be called by then.
+    /// Returns the monotonic time `ms` milliseconds from now, and schedules the group's `on_deadline` to run by then.
     pub(crate) fn deadline_in(&mut self, ms: impl Into<i64>) -> u64 {
         let deadline = self.now.monotonic_ms.saturating_add_signed(ms.into().max(0));
         self.earliest_deadline = self.earliest_deadline.min(deadline);
@@ -80,7 +80,7 @@ impl Writes {
         self.purposes.remove(&id)
     }
 
-    /// Forgets all writes, in the order in which they were started.
+    /// Removes all writes and returns their purposes, oldest first.
     pub(crate) fn drain(&mut self) -> impl Iterator<Item = Purpose> + use<> {
         std::mem::take(&mut self.purposes).into_values()
     }

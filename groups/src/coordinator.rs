@@ -1,8 +1,8 @@
 //! The groups of one partition of `__consumer_offsets`: handles their requests and timers.
 //!
 //! *Owns*: the table of groups, and when each group's next deadline is due. `group` handles the requests to a group.
-//! *Invariants*: a group is in the table while the log has a record of it or a client uses it; its entry in `deadlines`
-//! is not later than its next deadline.
+//! *Invariants*: a group is in the table while the log has a record of it or a client uses it. The time stored for a
+//! group in `deadlines` is never later than the group's next deadline.
 
 mod cleanup;
 mod deadlines;
@@ -56,7 +56,7 @@ struct Entry {
     offsets: Offsets,
     /// The offset after the group's last record.
     end_offset: i64,
-    /// The group's entry in `deadlines`; `u64::MAX` if it has none.
+    /// The time stored for this group in `deadlines`; `u64::MAX` if there is none.
     armed_at: u64,
 }
 
@@ -77,7 +77,7 @@ impl Groups {
         }
     }
 
-    /// A member joins. The response may come only when a rebalance completes.
+    /// Handles a JoinGroup request. The response may be delayed until a rebalance completes.
     pub fn join(&mut self, now: Now, ticket: Ticket, request: &Join<'_>, effects: &mut Effects) {
         if let Err(error) = self.check_join(request) {
             let refused = JoinRefused { error, member_id: request.member_id.into() };
@@ -117,7 +117,7 @@ impl Groups {
         effects.answer(ticket, Response::Heartbeat(result));
     }
 
-    /// Members leave, or an administrator removes them.
+    /// Handles a LeaveGroup request, from a member or from an administrator who removes members.
     pub fn leave(&mut self, now: Now, ticket: Ticket, request: &Leave<'_>, effects: &mut Effects) {
         let result = self.check_member_request(request.group_id).map(|()| {
             let members = self.call(request.group_id, now, effects, |group, cx| group.leave(cx, request));
@@ -151,8 +151,8 @@ impl Groups {
         Some(self.deadlines.first().unwrap_or(u64::MAX).min(cleanup)).filter(|deadline| *deadline != u64::MAX)
     }
 
-    /// Handles the deadlines that have come, for a limited number of groups: if more are due, the next deadline is in
-    /// the past. A call before the deadline is harmless.
+    /// Handles expired deadlines for a limited number of groups. If more groups are due, `next_deadline` returns a time
+    /// in the past. Calling this early is harmless.
     pub fn on_timer(&mut self, now: Now, effects: &mut Effects) {
         for _ in 0..limits::GROUPS_PER_TIMER {
             let Some(group_id) = self.deadlines.due(now.monotonic_ms) else { break };
@@ -193,18 +193,18 @@ impl Groups {
         if is_known { Ok(()) } else { Err(Error::UnknownMemberId) }
     }
 
-    /// The high watermark that a response must wait for, so that all state that it shows is replicated. `group_id` is
-    /// `None` if it shows all groups.
+    /// The high watermark that a response must wait for, so that it exposes only replicated state. `group_id` is `None`
+    /// for a response that covers all groups.
     fn shown_at(&self, group_id: Option<&str>) -> i64 {
         let entry = group_id.and_then(|group_id| self.entries.get(group_id));
         match self.stage {
-            // The group may have been removed, and its tombstone may be any record up to the last.
+            // An unknown group may just have been deleted, and its tombstone could be the last record in the log.
             Stage::Loaded => entry.map_or(self.end_offset, |entry| entry.end_offset),
             Stage::Loading | Stage::Unloaded => 0,
         }
     }
 
-    /// Lets a group handle a call; `None`: there is no such group.
+    /// Runs `handle` on a group. Returns `None` if the group does not exist.
     fn call<R>(
         &mut self,
         group_id: &str,

@@ -11,9 +11,9 @@ use crate::Response;
 /// The time of a call.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Now {
-    /// Never goes back. Deadlines are in this time.
+    /// Monotonic time, used for deadlines.
     pub monotonic_ms: u64,
-    /// Since the Unix epoch. Timestamps in records are in this time.
+    /// Time since the Unix epoch, used for record timestamps.
     pub wall_ms: i64,
 }
 
@@ -21,7 +21,7 @@ pub struct Now {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Ticket(pub u64);
 
-/// A batch that the coordinator asked for. Ids are never reused by the same [`crate::Groups`].
+/// Identifies a write that the coordinator requested. The same [`crate::Groups`] never reuses an id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct WriteId(pub u64);
 
@@ -41,8 +41,8 @@ pub enum Effect {
         /// The ticket that the caller passed in with the request.
         ticket: Ticket,
         response: Response,
-        /// Wait until the partition's high watermark has reached this offset; 0: send at once. If the leadership ends
-        /// before, answer [`crate::Error::NotCoordinator`].
+        /// Send the response once the partition's high watermark reaches this offset; 0 means immediately. If the
+        /// leadership ends first, answer with [`crate::Error::NotCoordinator`].
         after: i64,
     },
     /// Append the records as one batch, for acks=-1, with the current time as their timestamps.
@@ -52,7 +52,7 @@ pub enum Effect {
         /// Never empty.
         records: Vec<Record>,
     },
-    /// Tell operators.
+    /// Report the removal of members to operators.
     Report(Removal),
 }
 
@@ -68,13 +68,13 @@ pub struct Removal {
 /// The deadline that a member missed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Missed {
-    /// A heartbeat, within the session timeout.
+    /// No heartbeat arrived within the session timeout.
     Heartbeat,
     /// A new member's join was not answered for so long that its client has probably given up.
     FirstJoin,
-    /// A JoinGroup, within the rebalance timeout.
+    /// No JoinGroup arrived within the rebalance timeout.
     Join,
-    /// A SyncGroup, within the rebalance timeout.
+    /// No SyncGroup arrived within the rebalance timeout.
     Sync,
 }
 
@@ -89,7 +89,7 @@ impl fmt::Display for Missed {
     }
 }
 
-/// The effects of one or more calls, in order. The caller owns it and reuses it.
+/// An ordered queue of the effects of one or more calls. The caller owns and reuses the queue.
 #[derive(Debug, Default)]
 pub struct Effects(VecDeque<Effect>);
 

@@ -1,9 +1,9 @@
-//! The errors that clients get, and those of failed writes.
+//! Errors that are returned to clients, and the reasons why a write can fail.
 
 /// An error of Kafka's protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, thiserror::Error)]
 pub enum Error {
-    /// The write failed for a reason that a retry does not change.
+    /// The write failed, and a retry would not help.
     #[error("UNKNOWN_SERVER_ERROR")]
     UnknownServerError,
     /// The metadata of an offset is longer than `offset.metadata.max.bytes`.
@@ -18,10 +18,10 @@ pub enum Error {
     /// Another broker coordinates the group.
     #[error("NOT_COORDINATOR")]
     NotCoordinator,
-    /// The request names another generation than the group's.
+    /// The generation in the request differs from the group's generation.
     #[error("ILLEGAL_GENERATION")]
     IllegalGeneration,
-    /// The member shares no protocol with all others, or has another protocol type.
+    /// The member has a different protocol type, or no protocol that all other members support.
     #[error("INCONSISTENT_GROUP_PROTOCOL")]
     InconsistentGroupProtocol,
     /// The group id is empty or too long.
@@ -35,7 +35,7 @@ pub enum Error {
     /// The member must rejoin.
     #[error("REBALANCE_IN_PROGRESS")]
     RebalanceInProgress,
-    /// A text of the request is longer than the log format allows.
+    /// A string in the request is longer than the log format allows.
     #[error("INVALID_REQUEST")]
     InvalidRequest,
     #[error("NON_EMPTY_GROUP")]

@@ -6,9 +6,9 @@
 //!             +-> Empty                             the last member has left
 //! ```
 //!
-//! *Invariants*: a stable or empty group has the generation, members and assignments of its last record in the log, as
-//! soon as that is appended; a rebalance in progress is only in memory. Each parked request belongs to a member, and is
-//! answered when the member is removed.
+//! *Invariants*: the generation, members and assignments of a stable or empty group match its most recently appended
+//! record. A rebalance in progress exists only in memory. Each parked request belongs to a member, and is answered when
+//! the member is removed.
 //! *Not here*: offsets.
 
 mod deadline;
@@ -43,14 +43,14 @@ pub(crate) struct Group {
     generation: i32,
     protocol: Option<Arc<str>>,
     leader: Option<Arc<str>>,
-    /// When the state last changed, in wall time; -1 if the record is too old to have it.
+    /// Wall-clock time of the last state change; -1 if the group's record is in an old version without this field.
     state_timestamp_ms: i64,
     members: Members,
-    /// The log has a record of the group, not only of its offsets.
+    /// Whether the log has a group record for this group. Offset records do not count.
     is_recorded: bool,
 
     phase: Phase,
-    /// Clients that got a member id and have not joined with it yet, and when each id expires.
+    /// Member ids that were issued to clients that have not joined with them yet, each with its expiry time.
     pending: BTreeMap<Arc<str>, u64>,
 }
 
@@ -167,15 +167,16 @@ impl Group {
         Ok(())
     }
 
-    /// Extends the member's session, unless it has a parked request: the session deadline then does not count, or
-    /// limits how long a new member's join may be parked.
+    /// Extends the member's session, unless the member has a parked request. In that case the session deadline is
+    /// ignored or, for a new member, limits how long its join may stay parked.
     fn touch(&mut self, cx: &mut Context<'_>, member_id: &str) {
         if let Some(member) = self.members.get_mut(member_id).filter(|member| member.parked == Parked::None) {
             member.session_deadline = cx.deadline_in(member.session_timeout_ms);
         }
     }
 
-    /// Removes a member or a pending member, and answers its parked request. Returns whether it was a member.
+    /// Removes a member or a pending member, and answers its parked request. Returns true only if a full member was
+    /// removed.
     fn remove(&mut self, cx: &mut Context<'_>, member_id: &str) -> bool {
         self.pending.remove(member_id);
         let mut removed = self.members.remove(member_id);

@@ -21,7 +21,7 @@ mod tests {
         assert_eq!(partition_for("a", 50), 97 % 50);
         assert_eq!(partition_for("hello", 50), 99_162_322 % 50);
         assert_eq!(partition_for("hello world", 50), 1_794_106_052 % 50);
-        // A character outside the basic multilingual plane counts as two units.
+        // A character outside the basic multilingual plane counts as two UTF-16 code units.
         assert_eq!(partition_for("\u{1F600}", 1_000_000), (0xD83D * 31 + 0xDE00) % 1_000_000);
     }
 

@@ -2,8 +2,8 @@
 //! `__consumer_offsets`.
 //!
 //! *Owns*: the groups whose ids hash to that partition ([`partition_for`]), their members, and their committed offsets.
-//! *Invariants*: only [`Groups::replay`] changes durable state, while the partition is loaded and afterwards; each
-//! [`Ticket`] is answered exactly once; the same calls give the same effects, in the same order.
+//! *Invariants*: only [`Groups::replay`] changes durable state, both during and after loading; each [`Ticket`] is
+//! answered exactly once; the same calls give the same effects, in the same order.
 //! *Not here*: the wire format, the log, a clock, randomness, KIP-848 groups, and offsets committed by transactions.
 //!
 //! How the owner of the partition uses it:
@@ -12,11 +12,11 @@
 //! 2. Pass requests to the method of the same name. The caller chooses a ticket for each response.
 //! 3. After *every* call, take all [`Effects`] out, in order, before the next request or timer:
 //!    * [`Effect::Answer`]: send the response once the high watermark has reached `after`.
-//! * [`Effect::Write`]: append the records as one batch. If it is refused, call `on_refused`. Otherwise call `replay`
-//!   for each record at once, and `on_replicated` or `on_not_replicated` when the outcome is known.
+//!    * [`Effect::Write`]: append the records as one batch. If the append is refused, call `on_refused`. Otherwise
+//!      `replay` each record at once, and call `on_replicated` or `on_not_replicated` when the outcome is known.
 //! 4. Call `on_timer` when `next_deadline` has come; read `next_deadline` again after each call.
 //! 5. Leadership ends: `unload`. Outcomes of earlier writes are ignored; they must not reach the `Groups` of the next
-//!    leadership, which numbers its writes anew.
+//!    leadership, which restarts the numbering of writes.
 
 #![cfg_attr(not(test), warn(clippy::disallowed_methods))]
 

@@ -1,32 +1,32 @@
-//! Every bound of this crate that is not a setting.
+//! All limits of this crate that are not configurable.
 
-/// Members and pending members of one group, whatever `group.max.size` says.
+/// Maximum number of members in a group, including pending members, regardless of `group.max.size`.
 pub(crate) const MEMBERS: usize = 5_000;
 
-/// The texts and metadata of all members of one group together.
+/// Maximum total size of the strings and metadata of a group's members.
 pub(crate) const MEMBER_BYTES: usize = 16 << 20;
 
-/// Protocols of one member. Clients have one to three.
+/// Maximum number of protocols per member. Real clients send one to three.
 pub(crate) const PROTOCOLS: usize = 100;
 
-/// One text of a request. The log format has room for 32,767 bytes, and a member id is made of two texts.
+/// Maximum length of a string in a request. The log format allows 32,767 bytes, and a member id combines two strings.
 pub(crate) const TEXT_BYTES: usize = 16_000;
 
-/// How long the join of a new member may be parked. Clients before version 4 do not know their member id yet: if they
-/// give up and retry, their first member stays in the group.
+/// Maximum time that a new member's join may stay parked. Before JoinGroup version 4, a joining client does not know
+/// its member id yet, so a client that times out and retries leaves an orphaned member in the group.
 pub(crate) const NEW_MEMBER_JOIN_MS: i64 = 300_000;
 
-/// The shortest time to join and to sync, whatever a client asks for: clients could not answer in less.
+/// Minimum timeout for the join and sync phases, even if a client requests less. Clients cannot respond any faster.
 pub(crate) const MIN_REBALANCE_MS: i32 = 1_000;
 
-/// Groups whose deadlines one call of `on_timer` handles.
+/// Maximum number of groups whose deadlines one `on_timer` call handles.
 pub(crate) const GROUPS_PER_TIMER: usize = 256;
 
-/// Groups and offsets that one step of the cleanup examines, not counting the offsets of the last group.
+/// Maximum number of groups plus offsets that one cleanup step examines. The step's last group may exceed the limit.
 pub(crate) const OFFSETS_PER_CLEANUP: usize = 10_000;
 
-/// Bytes of tombstones in one batch, which may exceed this by one record: well below `max.message.bytes`.
+/// Size limit for a batch of tombstones, well below `max.message.bytes`. A batch may exceed it by one record.
 pub(crate) const TOMBSTONE_BYTES: usize = 256 << 10;
 
-/// Pause before a refused batch is tried again, if no client waits for it.
+/// Delay before retrying a refused batch that no client is waiting for.
 pub(crate) const RETRY_MS: i64 = 5_000;

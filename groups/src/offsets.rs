@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::record::{Key, OffsetValue};
 use crate::{FetchedOffset, Record, limits};
 
-/// A committed offset, as the log has it.
+/// A committed offset, as stored in the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct CommittedOffset {
     pub(crate) offset: i64,
@@ -78,7 +78,7 @@ impl Offsets {
     }
 }
 
-/// The response for a partition; without a committed offset it has -1.
+/// Builds the OffsetFetch result for a partition. The offset is -1 if none was committed.
 pub(crate) fn fetched(partition: i32, committed: Option<&CommittedOffset>) -> FetchedOffset {
     FetchedOffset {
         partition,
@@ -96,7 +96,7 @@ pub(crate) struct Tombstones {
 }
 
 impl Tombstones {
-    /// `None`: the batch is full, and the tombstone must go into another one.
+    /// Adds a tombstone. Returns `None` if the batch is full, in which case the tombstone must go into a later batch.
     pub(crate) fn add(&mut self, key: Key<'_>) -> Option<()> {
         if self.bytes >= limits::TOMBSTONE_BYTES {
             return None;
@@ -112,7 +112,7 @@ impl Tombstones {
     }
 }
 
-/// One copy of each topic's name.
+/// Interned topic names.
 #[derive(Debug, Default)]
 pub(crate) struct TopicNames(BTreeSet<Arc<str>>);
 
@@ -126,7 +126,7 @@ impl TopicNames {
         topic
     }
 
-    /// `None`: no group has an offset of this topic.
+    /// Returns the interned name. `None` means that no group has an offset for this topic.
     pub(crate) fn get(&self, topic: &str) -> Option<&Arc<str>> {
         self.0.get(topic)
     }

@@ -10,8 +10,8 @@
 //!            session timeout i32, subscription bytes, assignment bytes
 //! ```
 //!
-//! Each begins with its version, an i16. Integers are big-endian; a string has an i16 length (-1: null), bytes and
-//! arrays an i32.
+//! Each key and value begins with its version, an i16. Integers are big-endian. Strings have an i16 length prefix (-1
+//! for null); bytes and arrays have an i32 length prefix.
 //!
 //! *Invariants*: input is not trusted: a length is checked against the remaining bytes before memory is allocated for
 //! it.
@@ -22,7 +22,7 @@ mod reader;
 use bytes::Bytes;
 pub(crate) use reader::Reader;
 
-/// A key or value that does not have the fields of its version.
+/// A key or value that does not match the schema of its version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("malformed record in __consumer_offsets: {0}")]
 pub struct Malformed(pub(crate) &'static str);
@@ -36,7 +36,7 @@ pub enum Key<'a> {
 }
 
 impl<'a> Key<'a> {
-    /// `None`: the version is not known here, and the caller skips the record.
+    /// Decodes a key. Returns `None` for an unknown key version; the caller then skips the record.
     pub fn read(key: &'a [u8]) -> Result<Option<Key<'a>>, Malformed> {
         let mut reader = Reader::new(key);
         match reader.i16()? {
@@ -89,13 +89,13 @@ impl<'a> OffsetValue<'a> {
         let offset = reader.i64()?;
         let leader_epoch = if version >= 3 { reader.i32()? } else { -1 };
         let (metadata, commit_timestamp_ms) = (reader.string()?, reader.i64()?);
-        // -1 means that there is none, not that the offset has expired.
+        // -1 means "no expiry time", not that the offset has expired.
         let expire_timestamp_ms = if version == 1 { Some(reader.i64()?).filter(|at| *at >= 0) } else { None };
         Ok(OffsetValue { offset, leader_epoch, metadata, commit_timestamp_ms, expire_timestamp_ms })
     }
 
-    /// The bytes of the value: version 1, which has no leader epoch, if the offset has its own expiry time; otherwise
-    /// version 3.
+    /// Encodes the value in version 3. An offset with its own expiry time is encoded in version 1 instead, which has no
+    /// leader epoch.
     pub fn write(&self) -> Bytes {
         let mut out = Vec::with_capacity(28 + self.metadata.len());
         put_i16(&mut out, if self.expire_timestamp_ms.is_some() { 1 } else { 3 });
@@ -136,7 +136,7 @@ pub struct MemberValue<'a> {
     pub instance_id: Option<&'a str>,
     pub client_id: &'a str,
     pub client_host: &'a str,
-    /// The session timeout if the record does not have it.
+    /// Defaults to the session timeout in record versions without this field.
     pub rebalance_timeout_ms: i32,
     pub session_timeout_ms: i32,
     /// The member's metadata for the group's protocol.
@@ -159,7 +159,7 @@ impl<'a> GroupValue<'a> {
         Ok(GroupValue { protocol_type, generation, protocol, leader, state_timestamp_ms, members })
     }
 
-    /// The bytes of the value, version 3.
+    /// Encodes the value in version 3.
     pub fn write(&self) -> Bytes {
         let mut out = Vec::with_capacity(64 + self.members.iter().map(MemberValue::bytes).sum::<usize>());
         put_i16(&mut out, 3);
@@ -208,7 +208,7 @@ impl<'a> MemberValue<'a> {
         put_bytes(out, self.assignment);
     }
 
-    /// The member's size in the record, or a little less.
+    /// Estimates the member's encoded size.
     fn bytes(&self) -> usize {
         let texts = self.member_id.len() + self.client_id.len() + self.client_host.len();
         24 + texts + self.instance_id.map_or(0, str::len) + self.subscription.len() + self.assignment.len()
@@ -227,8 +227,8 @@ fn put_i64(out: &mut Vec<u8>, value: i64) {
     out.extend_from_slice(&value.to_be_bytes());
 }
 
-/// Requests with longer texts are refused ([`crate::limits::TEXT_BYTES`]); a longer text that still gets here is
-/// truncated.
+/// Writes a string, truncating it if its length does not fit into an `i16`. This is only a safeguard: requests with
+/// strings longer than [`crate::limits::TEXT_BYTES`] are refused.
 fn put_string(out: &mut Vec<u8>, text: &str) {
     let text = &text[..text.floor_char_boundary(i16::MAX as usize)];
     put_i16(out, text.len() as i16);

@@ -13,13 +13,14 @@ pub struct Join<'a> {
     pub client_host: &'a str,
     /// After this time without a request the member is removed.
     pub session_timeout_ms: i32,
-    /// How long a rebalance may wait for this member; negative: the session timeout (version 0 has no such field).
+    /// How long a rebalance may wait for this member. If negative, the session timeout is used (version 0 has no such
+    /// field).
     pub rebalance_timeout_ms: i32,
     /// "consumer", "connect" and others.
     pub protocol_type: &'a str,
     /// In the client's order of preference.
     pub protocols: Vec<Protocol<'a>>,
-    /// The text of a fresh random uuid. It becomes a part of the member id if the member needs one.
+    /// A new random UUID, used as part of the member id if one has to be generated.
     pub fresh_uuid: &'a str,
     /// The client understands MEMBER_ID_REQUIRED (version 4 and later).
     pub can_require_member_id: bool,
@@ -49,7 +50,7 @@ pub struct Sync<'a> {
     pub protocol: Option<&'a str>,
     /// `protocol_type` and `protocol` are required (version 5 and later).
     pub must_name_protocol: bool,
-    /// From the group's leader; empty from all others.
+    /// Empty unless the sender is the group's leader.
     pub assignments: Vec<MemberAssignment<'a>>,
 }
 
@@ -57,7 +58,7 @@ pub struct Sync<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemberAssignment<'a> {
     pub member_id: &'a str,
-    /// Only the clients can read it.
+    /// Opaque to the broker.
     pub assignment: &'a [u8],
 }
 
@@ -87,7 +88,7 @@ pub struct LeavingMember<'a> {
     pub instance_id: Option<&'a str>,
 }
 
-/// OffsetCommit. The caller has taken out the partitions that do not exist, and answers them itself.
+/// OffsetCommit. The caller has already removed unknown partitions, and reports their errors itself.
 #[derive(Clone, Debug)]
 pub struct CommitOffsets<'a> {
     /// May be empty.
@@ -98,7 +99,7 @@ pub struct CommitOffsets<'a> {
     pub instance_id: Option<&'a str>,
     /// -1 if the client manages its partitions itself.
     pub generation: i32,
-    /// How long to keep the offsets (versions 2 to 4); -1: as long as the settings say.
+    /// How long to keep the offsets (versions 2 to 4). `None` or -1 selects the configured retention.
     pub retention_ms: Option<i64>,
     /// The client understands GROUP_ID_NOT_FOUND (version 9 and later).
     pub understands_group_id_not_found: bool,
@@ -144,7 +145,7 @@ pub struct DeleteOffsets<'a> {
     pub topics: Vec<TopicPartitions<'a>>,
 }
 
-/// ListGroups. Names of states and types match in any case; an empty list matches all.
+/// ListGroups. State and type names are case-insensitive; an empty list matches all groups.
 #[derive(Clone, Debug, Default)]
 pub struct ListGroups<'a> {
     /// See [`crate::GroupState::name`].

@@ -12,12 +12,12 @@ pub enum Response {
     Join(Result<Joined, JoinRefused>),
     Sync(Result<Synced, Error>),
     Heartbeat(Result<(), Error>),
-    /// LeaveGroup: an outcome for each member, in the request's order. Versions 0 to 2 have the first one's error only.
+    /// LeaveGroup: one result per member, in request order. Versions 0 to 2 return only the first member's error.
     Leave(Result<Vec<LeftMember>, Error>),
-    /// OffsetCommit: an outcome for each partition, in the request's order. An error of the group is in each partition.
+    /// OffsetCommit: one result per partition, in request order. A group-level error is repeated for each partition.
     CommitOffsets(Vec<TopicResult>),
-    /// OffsetFetch: in the request's order, or by topic and partition if the request names none. Versions 0 and 1 have
-    /// the error in each partition.
+    /// OffsetFetch: in request order, or sorted by topic and partition if the request asks for all offsets. Versions 0
+    /// and 1 repeat a group-level error for each partition.
     FetchOffsets(Result<Vec<FetchedTopic>, Error>),
     /// OffsetDelete: an outcome for each partition, in the request's order.
     DeleteOffsets(Result<Vec<TopicResult>, Error>),
@@ -26,11 +26,11 @@ pub enum Response {
     /// DescribeGroups, for one group. Versions 0 to 5 show GROUP_ID_NOT_FOUND as a group in state "Dead", without an
     /// error.
     DescribeGroup(Result<DescribedGroup, Error>),
-    /// ListGroups: by group id.
+    /// ListGroups: sorted by group id.
     ListGroups(Result<Vec<ListedGroup>, Error>),
 }
 
-/// A member of a new generation.
+/// A successful JoinGroup response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Joined {
     /// The member's id from now on.
@@ -41,7 +41,7 @@ pub struct Joined {
     pub protocol: Arc<str>,
     /// The member that assigns partitions.
     pub leader: Arc<str>,
-    /// All members if this one is the leader, otherwise none.
+    /// All members if the recipient is the leader; otherwise empty.
     pub members: Vec<JoinedMember>,
     /// The leader must not assign partitions: the group already has an assignment.
     pub skip_assignment: bool,
@@ -61,8 +61,8 @@ pub struct JoinedMember {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JoinRefused {
     pub error: Error,
-    /// For MEMBER_ID_REQUIRED the id to join with; otherwise the request's, or empty if the client must join without
-    /// one.
+    /// With MEMBER_ID_REQUIRED, the id that the client must rejoin with. With other errors, the id from the request, or
+    /// empty if the client must rejoin without an id.
     pub member_id: Arc<str>,
 }
 
@@ -159,7 +159,7 @@ pub struct DescribedGroup {
     pub members: Vec<DescribedMember>,
 }
 
-/// A member, as tools show it.
+/// A member in a DescribeGroups response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DescribedMember {
     pub member_id: Arc<str>,
@@ -173,7 +173,7 @@ pub struct DescribedMember {
     pub assignment: Bytes,
 }
 
-/// A group in a list.
+/// A group in a ListGroups response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListedGroup {
     pub group_id: Arc<str>,

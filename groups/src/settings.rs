@@ -17,7 +17,7 @@ pub struct Settings {
     pub offsets_retention_check_interval_ms: i64,
     /// `offset.metadata.max.bytes`
     pub offset_metadata_max_bytes: i32,
-    /// Deliberate fault: takes commits of any member and generation.
+    /// Injected fault: accepts offset commits from any member and generation.
     pub bug_take_any_commit: bool,
 }
 

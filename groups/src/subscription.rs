@@ -6,7 +6,7 @@
 
 use crate::record::{Malformed, Reader};
 
-/// The topics, whatever the version: each version begins in the same way.
+/// Parses the subscribed topics. This works for every version, because all versions begin with the same fields.
 pub(crate) fn topics(metadata: &[u8]) -> Result<Vec<&str>, Malformed> {
     let mut reader = Reader::new(metadata);
     if reader.i16()? < 0 {

@@ -1,4 +1,4 @@
-//! Measures the memory that each of many groups takes, and the time to load them.
+//! Measures the memory per group and the load time of a partition with many groups.
 
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
@@ -16,7 +16,7 @@ struct Counting;
 
 static ALLOCATED: AtomicUsize = AtomicUsize::new(0);
 
-/// Safety: all is passed on to the system's allocator.
+/// Safety: every call is forwarded to the system allocator.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         // Allocators keep a few bytes for themselves, and round up.

@@ -111,7 +111,7 @@ async fn bare(dir: &Path) {
     std::fs::remove_file(&path).ok();
 }
 
-/// A step of maintenance under way, with the index of its log.
+/// A running maintenance step, which yields the index of its log with its result.
 type Maintaining = std::pin::Pin<Box<dyn Future<Output = (usize, MaintenanceDone)>>>;
 
 /// Logs, their barrier, and the maintenance that runs beside the flush cycles.
@@ -144,8 +144,8 @@ impl Rig {
             self.maintaining.push(Box::pin(async move { (number, plan.execute().await) }));
         }
     }
-    /// Runs a flush cycle of all dirty logs, while steps of maintenance continue. Returns (flushed logs, files that
-    /// needed their own flush).
+    /// Runs a flush cycle for all dirty logs while maintenance continues. Returns the number of flushed logs and the
+    /// number of files that needed their own flush.
     async fn cycle(&mut self, now_ms: i64) -> (usize, usize) {
         self.cycle_while(now_ms, |_| {}).await
     }

@@ -1,18 +1,18 @@
-//! A file that grows at its end, into blocks that were filled with zeros before.
+//! An append-only file whose blocks are filled with zeros ahead of the appends.
 //!
 //! *Which core*: the executor that opened the file.
-//! *Invariants*: the partial last block is always written again with its old bytes, so a torn write damages nothing
-//! that was durable. Space is used only after its zeros were flushed.
-//! *Not here*: what the bytes mean, and finding their end after a crash. Segments and the shard's journal plan their
-//! own writes, because many of them share one flush; their zeros come from [`write_zeros`], too.
-//! *Why* zeros first: a flush of blocks that were written before needs no commit of the file system's journal.
+//! *Invariants*: rewriting the partial last block preserves its existing bytes, so a torn write cannot damage durable
+//! data. Space is used only after it has been zeroed and flushed.
+//! *Not here*: what the bytes mean, and finding the end of the data after a crash. Segments and the shard's journal
+//! plan their own writes, because many of those writes share one flush, but they also use [`write_zeros`].
+//! *Why* zeros first: flushing overwritten blocks does not require a commit of the file system's journal.
 
 use std::ops::Range;
 use std::rc::Rc;
 
 use crate::disk::{BLOCK_BYTES, DiskError, File, IoBuffer};
 
-/// Size of one write of zeros. Other writes may have to wait for one.
+/// Maximum size of a single write of zeros. Other writes may be queued behind such a write.
 pub const ZEROS_BYTES: u64 = 256 << 10;
 const BLOCK: u64 = BLOCK_BYTES as u64;
 
@@ -25,7 +25,8 @@ pub struct AppendFile {
 }
 
 impl AppendFile {
-    /// Fills an empty file with `head`, and with zeros up to at least `bytes`. Both are durable on return.
+    /// Writes `head` to an empty file and pads the file with zeros to a size of at least `bytes`. Everything is durable
+    /// on return.
     pub async fn create(file: File, head: &[u8], bytes: u64) -> Result<AppendFile, DiskError> {
         let mut new = AppendFile { file, end: 0, prewritten_end: 0, last_block: Vec::new() };
         new.write(head).await?;
@@ -36,7 +37,7 @@ impl AppendFile {
         Ok(new)
     }
 
-    /// Continues a file of `bytes` whose contents end at `end`.
+    /// Resumes appending to a file of size `bytes` whose data ends at position `end`.
     pub async fn resume(file: File, end: u64, bytes: u64) -> Result<AppendFile, DiskError> {
         let last_block = match end % BLOCK {
             0 => Vec::new(),
@@ -54,14 +55,14 @@ impl AppendFile {
         self.end + bytes <= self.prewritten_end
     }
 
-    /// Makes room for `bytes` more. After a lack of space nothing has changed, and the caller may try again.
+    /// Reserves space to append `bytes` more bytes. If the disk is full, nothing changes and the caller may retry.
     pub async fn reserve(&mut self, bytes: u64) -> Result<(), DiskError> {
         if self.has_room(bytes) {
             return Ok(());
         }
         let to = (self.end + bytes).next_multiple_of(ZEROS_BYTES);
         if self.prewritten_end < self.end {
-            // A resumed file ended within its last block.
+            // The file was resumed with data in a partial last block, which must be preserved.
             self.erase_to(to).await?;
         } else {
             write_zeros(&self.file, self.prewritten_end..to).await?;
@@ -78,12 +79,12 @@ impl AppendFile {
         self.file.flush().await
     }
 
-    /// Zeros the file from its end to `to`, without a flush: for the remains of a torn write.
+    /// Zeros the file from the append position up to `to`, without flushing. Used to erase the remains of a torn write.
     pub async fn erase_to(&self, to: u64) -> Result<(), DiskError> {
         erase(&self.file, &self.last_block, self.end..to).await
     }
 
-    /// Continues with another handle of the same file. After a rename, errors then show the new name.
+    /// Switches to another handle for the same file, so that errors show the new name after a rename.
     pub fn reopened(&mut self, file: File) {
         self.file = file;
     }
@@ -97,8 +98,8 @@ impl AppendFile {
     }
 }
 
-/// Zeros `range` and the rest of its last block, without a flush. If the range begins within a block, `kept` must hold
-/// the bytes of that block before it.
+/// Zeros `range` and the rest of its last block, without flushing. If the range starts in the middle of a block, `kept`
+/// must hold the bytes from the start of that block up to `range.start`.
 pub(crate) async fn erase(file: &File, kept: &[u8], range: Range<u64>) -> Result<(), DiskError> {
     let used = range.start % BLOCK;
     if used > 0 {
@@ -127,7 +128,7 @@ mod tests {
     use super::*;
     use crate::disk::{Disk, OpenMode, SimDisk, SimDiskOptions, sim_block_on};
 
-    /// Runs `change` on a file with `contents`. Returns the new contents without their last zeros, and the file's size.
+    /// Runs `change` on a file with `contents`. Returns the new contents without trailing zeros, and the file's size.
     fn changed(contents: &[u8], change: impl AsyncFnOnce(File) -> Result<(), DiskError>) -> (Vec<u8>, u64) {
         let (sim, path) = (SimDisk::new(1, SimDiskOptions::default()), Path::new("/d/file"));
         let disk = Disk::Sim(sim.clone());

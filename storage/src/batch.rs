@@ -1,10 +1,10 @@
-//! The record batch (magic 2): Kafka's unit on the wire and ours on disk, byte for byte.
+//! Kafka's record batch (magic 2), which has the same format on the wire and on disk.
 //!
 //! *Which core*: any.
-//! *Invariants*: records are never encoded again. A batch is stored as its producer sent it, except for `base_offset`
-//! and `partition_leader_epoch`, which the CRC does not cover. The header changes further, and gets a new CRC, if the
-//! producer's timestamps in it are wrong, or if the topic wants the time of the append (`produced`). If the topic wants
-//! another codec, the batch is built anew (`recompress`).
+//! *Invariants*: records are never re-encoded. A batch is stored as its producer sent it, except for `base_offset` and
+//! `partition_leader_epoch`, which the CRC does not cover. If the header's timestamps are wrong or the topic uses
+//! `LogAppendTime`, the broker also updates the timestamp fields and the CRC (`produced`). If the topic requires a
+//! different codec, the batch is rebuilt (`recompress`).
 //! *Not here*: what is inside a batch (`records`, `compression`).
 //!
 //! ```text
@@ -31,15 +31,15 @@ pub use recompress::recompress;
 
 use crate::ids::{LeaderEpoch, ProducerId};
 
-/// Bytes before the first record.
+/// Size of the batch header, which precedes the first record.
 pub const HEADER_BYTES: usize = 61;
-/// Bytes that `batch_length` does not count: the base offset and the length itself.
+/// Size of the fields that `batch_length` does not count: the base offset and the length itself.
 pub const LENGTH_PREFIX_BYTES: usize = 12;
-/// The CRC covers everything from here.
+/// Position of the first byte that the CRC covers.
 pub const CRC_START: usize = 21;
-/// The byte that says which format follows; older formats have it at the same place.
+/// Position of the magic byte, which identifies the format. The position is the same in older formats.
 const MAGIC_AT: usize = 16;
-/// Most bytes that the records of a batch may have after decompression, where the broker itself reads them.
+/// Maximum decompressed size of a batch's records. Applies only when the broker itself has to read them.
 pub(crate) const DECOMPRESSED_BYTES_MAX: usize = 64 << 20;
 /// Attribute bits: the codec.
 const CODEC: i16 = 0x07;
@@ -67,8 +67,8 @@ pub struct BatchHeader {
     pub attributes: i16,
     /// Offset of the last record minus `base_offset`.
     pub last_offset_delta: i32,
-    /// Timestamp from which the records' deltas count: the first record's, or the delete horizon. ms since the Unix
-    /// epoch.
+    /// Base for the records' timestamp deltas, in ms since the Unix epoch. It is either the first record's timestamp or
+    /// the delete horizon.
     pub base_timestamp: i64,
     /// Largest timestamp of the records, ms since the Unix epoch; with `LogAppendTime`, the timestamp of every record.
     /// If the stored value is too small to be right (see `understates_max_timestamp`), this is `base_timestamp`.
@@ -82,14 +82,14 @@ pub struct BatchHeader {
     pub record_count: i32,
 }
 
-/// Why bytes are not a batch that we store.
+/// Why a batch is invalid or unsupported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BatchError {
     /// Fewer bytes than the batch needs.
     #[error("{have} bytes, {need} needed")]
     Truncated {
         have: usize,
-        /// Bytes of the whole batch according to its length field, or of a header.
+        /// Size of the batch according to its length field, or the header size if even the header is incomplete.
         need: usize,
     },
     /// The length field is below a header's size or negative.
@@ -112,7 +112,7 @@ pub enum BatchError {
     Codec(u8),
 }
 
-/// How a batch's records are compressed; the numbers are those of the attributes.
+/// How a batch's records are compressed. The discriminants are the codec ids in the batch attributes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Compression {
     None = 0,
@@ -134,9 +134,10 @@ fn max_timestamp_field(bytes: &[u8]) -> i64 {
     i64::from_be_bytes(array(bytes, 35))
 }
 
-/// Is the max timestamp in the header at the start of `bytes` below the first record's? sarama before 1.45.1 sends -1
-/// there, and older releases of this broker stored it; only the records then have the real maximum. If a broker set the
-/// timestamps, the answer is always no: the time of the append may be earlier than the producer's timestamps.
+/// Whether the header at the start of `bytes` has a max timestamp below the first record's timestamp. sarama before
+/// 1.45.1 sends -1 in that field, and older releases of this broker stored it unchanged, so the real maximum must be
+/// read from the records. Always false if a broker set the timestamps, because the append time may be earlier than the
+/// producer's timestamps.
 pub(crate) fn understates_max_timestamp(bytes: &[u8]) -> bool {
     let is_by_broker = i16::from_be_bytes(array(bytes, 21)) & (LOG_APPEND_TIME | DELETE_HORIZON) != 0;
     !is_by_broker && max_timestamp_field(bytes) < i64::from_be_bytes(array(bytes, 27))
@@ -195,13 +196,13 @@ impl BatchHeader {
         }
     }
 
-    /// Did a broker set all its timestamps to `max_timestamp`, the time of the append?
+    /// Whether the timestamp type is `LogAppendTime`, in which case `max_timestamp` is the timestamp of every record.
     pub fn is_log_append_time(&self) -> bool {
         self.attributes & LOG_APPEND_TIME != 0
     }
 
-    /// Time until which compaction keeps the batch's tombstones, ms since the Unix epoch. Compaction sets it when it
-    /// first meets them (KIP-534).
+    /// Time until which compaction keeps the batch's tombstones, in ms since the Unix epoch. Set by the first
+    /// compaction that sees the tombstones (KIP-534).
     pub(crate) fn delete_horizon_ms(&self) -> Option<i64> {
         (self.attributes & DELETE_HORIZON != 0).then_some(self.base_timestamp)
     }
@@ -222,7 +223,7 @@ pub fn validate(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
     if bytes.len() < header.batch_bytes {
         return Err(BatchError::Truncated { have: bytes.len(), need: header.batch_bytes });
     }
-    // Checked before the other fields: if bits have changed, a wrong field is corruption, not a producer's mistake.
+    // Check the CRC before the other fields, so that corruption is not reported as a producer's mistake.
     let found = crc32c::crc32c(&bytes[CRC_START..header.batch_bytes]);
     if found != header.crc {
         return Err(BatchError::Crc { expected: header.crc, found });

@@ -1,13 +1,14 @@
 //! Checkpoints: how far each partition's log is known to be good, written every few seconds.
 //!
 //! *Which core*: each shard writes its own file; the executor that starts the process calls [`load`] once.
-//! *Invariants*: a file is replaced whole or not at all. A start reads the files of all earlier starts, and keeps them
-//! until each shard has written its own new file, so neither a changed shard count nor a full disk loses anything.
+//! *Invariants*: a file is replaced atomically. At startup the broker reads the files of all earlier runs, and keeps
+//! them until each shard has written its new file, so no checkpoint is lost if the shard count changes or the disk is
+//! full.
 //! *Not here*: deciding the values (log, partition) and when to save.
-//! *Why* the newest entry of a partition replaces older ones whole, and not field by field: a recovery point may be
-//! lowered, durably, before its log is truncated. A larger recovery point from an older file would then cover bytes
-//! that are gone. A value that is too low is always safe: with a lower recovery point, recovery scans more; the high
-//! watermark is learnt again from the leader, the log start offset from the segments.
+//! *Why* a partition's newest entry replaces older entries instead of being merged field by field: a recovery point may
+//! be durably lowered before the log is truncated, so a higher value from an older file could cover data that no longer
+//! exists. A value that is too low is always safe: a lower recovery point only makes recovery scan more, the high
+//! watermark is learnt again from the leader, and the log start offset is derived from the segments.
 
 mod file;
 #[cfg(test)]
@@ -21,7 +22,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-/// Most partitions that a file may hold.
+/// Maximum number of partitions in a checkpoint file.
 pub const PARTITIONS_MAX: usize = 1 << 20;
 
 /// The offsets of a partition's log that a restart needs.
@@ -34,18 +35,18 @@ pub struct Checkpoint {
     pub log_start_offset: i64,
 }
 
-/// What [`load`] found in the files of earlier starts.
+/// What [`load`] found in the files from earlier runs of the broker.
 #[derive(Debug)]
 pub struct Loaded {
     /// The newest checkpoint of each partition.
     pub checkpoints: BTreeMap<PartitionId, Checkpoint>,
-    /// The generation for this start's files.
+    /// The generation number for the files that this process writes.
     pub generation: u64,
-    /// Damaged files, each with what is wrong. Their partitions must be recovered from the beginning of their logs.
+    /// An error message for each damaged file. The affected partitions must be recovered from the start of their logs.
     pub damage: Vec<String>,
 }
 
-/// Reads the files of all earlier starts, whatever their number of shards.
+/// Reads the checkpoint files from all earlier runs, regardless of how many shards those runs had.
 pub async fn load(disk: &Disk, data_dir: &Path) -> Result<Loaded, DiskError> {
     let dir = dir_of(data_dir);
     let files = generations::list(disk, &dir).await?;
@@ -126,7 +127,7 @@ impl Checkpoints {
         state.checkpoints.retain(|id, _| is_here(*id));
         state.changed_to += u64::from(state.checkpoints.len() < count);
     }
-    /// Makes all checkpoints that were set so far durable; calls that come during a write share the next one. The
+    /// Makes all checkpoints set so far durable. Calls that arrive during a write are combined into the next write. The
     /// caller must not drop the future before it completes. After an error the old file is still there, and the next
     /// call writes the changes.
     pub async fn save(&self) -> Result<(), DiskError> {

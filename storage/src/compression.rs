@@ -1,6 +1,6 @@
-//! Kafka's four codecs, over the records of one batch.
+//! Compresses and decompresses the records of a batch with Kafka's four codecs.
 //!
-//! *Which core*: any, but not where a shard's other tasks wait: 1 MiB takes some milliseconds.
+//! *Which core*: any thread where it does not block a shard's other tasks, because 1 MiB takes several milliseconds.
 //! *Invariants*: the output is never larger than the caller's limit, and little more than that is ever allocated,
 //! whatever size the input claims. No input causes a panic.
 //! *Not here*: the format of the records (`records`).
@@ -18,7 +18,7 @@ use crate::batch::Compression;
 const FIRST_GUESS_BYTES: usize = 64 << 10;
 /// First bytes of xerial's snappy stream.
 const XERIAL_MAGIC: [u8; 8] = *b"\x82SNAPPY\0";
-/// Bytes of the magic, the version and the lowest compatible version.
+/// Size of xerial's header: the magic, the version and the lowest compatible version.
 const XERIAL_HEADER_BYTES: usize = 16;
 
 /// A codec and its level.
@@ -36,7 +36,7 @@ impl From<Compression> for Codec {
     }
 }
 
-/// Why bytes do not decompress.
+/// Why decompression failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecompressError {
     /// The bytes are not valid output of the codec.
@@ -47,7 +47,7 @@ pub enum DecompressError {
     TooLarge { bytes_max: usize },
 }
 
-/// Compresses `bytes`; snappy in its raw form.
+/// Compresses `bytes`. Snappy output is raw, without xerial framing.
 pub fn compress(codec: impl Into<Codec>, bytes: &[u8]) -> Vec<u8> {
     let Codec { compression, level } = codec.into();
     let written: io::Result<Vec<u8>> = match compression {
@@ -132,7 +132,7 @@ fn snappy(bytes: &[u8], bytes_max: usize) -> Result<Vec<u8>, DecompressError> {
     Ok(out)
 }
 
-/// Appends one raw snappy block.
+/// Decompresses one raw snappy block and appends the result to `out`.
 fn unsnap(block: &[u8], out: &mut Vec<u8>, bytes_max: usize) -> Result<(), DecompressError> {
     let claimed = snap::raw::decompress_len(block).map_err(|error| corrupt(Compression::Snappy, error))?;
     let (start, end) = (out.len(), out.len().saturating_add(claimed));

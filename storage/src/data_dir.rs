@@ -3,8 +3,8 @@
 //! *Which core*: the executor that starts the process opens the directory once; [`DataDir::attach`] gives every shard
 //! its own view.
 //! *Invariants*: one process uses a directory at a time. A directory always serves the same broker of the same cluster.
-//! Every name that this file creates or changes is durable when the call returns. A directory that may hold records is
-//! set aside (renamed) before it is removed.
+//! Every directory entry that this module creates or changes is durable when the call returns. A directory that may
+//! hold records is set aside (renamed) before it is removed.
 //! *Not here*: the files in a partition's directory (log), which partitions there should be (metadata).
 //!
 //! ```text
@@ -75,7 +75,7 @@ pub struct DataDir {
     path: PathBuf,
     identity: Identity,
     _lock: Option<Rc<DirLock>>,
-    /// Partitions whose directories were found at the start, and which were not opened since.
+    /// Partitions whose directories were found at startup and have not been opened yet.
     found: Rc<RefCell<BTreeSet<PartitionId>>>,
 }
 
@@ -95,8 +95,8 @@ impl DataDir {
         disk.create_dir_all(path).await?;
         let lock = disk.lock(&path.join(".lock")).await?;
         disk.forbid_defragmentation(path).await;
-        // The directory may just have been copied or restored, or a killed broker may have left writes and names
-        // unflushed. Later flushes cover only new writes, and logs rely on the names of their files.
+        // The directory may just have been copied or restored, or a killed broker may have left data and directory
+        // entries unflushed. Later flushes cover only new writes, and logs assume that their file names are durable.
         disk.sync_file_system(path).await?;
         let identity = match disk.read_small(&path.join(META)).await {
             Ok(text) => wanted.check(&text).map_err(|mismatch| mismatch_at(path, mismatch))?,
@@ -113,8 +113,9 @@ impl DataDir {
         disk.create_dir_all(&dir.partitions_path()).await?;
         Ok(dir)
     }
-    /// A view for another executor of the process that opened the directory; the first view holds the lock. `found` are
-    /// partitions whose directories are known to exist: [`DataDir::partition`] does not look for them on the disk.
+    /// Creates a view of an open data directory for another executor of this process. The original view holds the lock.
+    /// `found` lists partitions whose directories are known to exist, so [`DataDir::partition`] skips the disk lookup
+    /// for them.
     pub fn attach(disk: &Disk, path: &Path, identity: &Identity, found: BTreeSet<PartitionId>) -> DataDir {
         let found = Rc::new(RefCell::new(found));
         DataDir { disk: disk.clone(), path: path.to_owned(), identity: identity.clone(), _lock: None, found }
@@ -159,8 +160,8 @@ impl DataDir {
             Err(error) => Err(error.into()),
         }
     }
-    /// Cleans up after a killed process: removes an unfinished replacement of `meta.properties` (other tools' files are
-    /// not ours), and flushes the names of partitions' directories.
+    /// Cleans up after a killed process: removes the temporary copy of `meta.properties`, and flushes the directory
+    /// that holds the partitions. Files of other tools are left alone.
     async fn remove_leftovers(&self) -> Result<(), DataDirError> {
         self.disk.remove_if_there(&self.path.join(format!("{META}{TEMPORARY_SUFFIX}"))).await?;
         match self.disk.sync_dir(&self.partitions_path()).await {

@@ -31,7 +31,7 @@ use std::future::Future;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-/// The parts of glommio that the files below use, so that only this file names it.
+/// Re-exports the parts of glommio that the submodules use, so that only this file imports glommio.
 mod reactor {
     pub(super) use glommio::io::{DmaBuffer, DmaFile, OpenOptions, ReadResult};
     pub(super) use glommio::{GlommioError, allocate_dma_buffer_global, executor, spawn_local};
@@ -93,7 +93,7 @@ impl Disk {
             Disk::Sim(sim) => sim.create_dir_all(absolute(path)).await,
         }
     }
-    /// The entries of a directory, by name.
+    /// Lists the entries of a directory, sorted by name.
     pub async fn list(&self, path: &Path) -> Result<Vec<DirEntry>, DiskError> {
         match self {
             Disk::Ring => dir::list(absolute(path)).await,
@@ -159,8 +159,7 @@ impl Disk {
             Disk::Sim(sim) => sim.replace_small(absolute(path), contents).await,
         }
     }
-    /// Runs `work`, which would block other tasks of this core, on another thread. On a simulated disk, runs it here at
-    /// once.
+    /// Runs `work` on another thread, so that it does not block this core's tasks. On a simulated disk, runs it inline.
     pub async fn unblock<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
         match self {
             Disk::Ring => ring::detached(ring::blocking(work)).await,
@@ -181,7 +180,7 @@ impl Disk {
             Disk::Sim(sim) => sim.fs_facts(absolute(path)).await,
         }
     }
-    /// A risk to the records under the directory `path`, and what to do about it; `None` if no risk is known.
+    /// Returns a warning, with advice, if the file system under `path` is known to put records at risk.
     pub async fn fs_warning(&self, path: &Path) -> Result<Option<String>, DiskError> {
         match self {
             Disk::Ring => facts::gather(absolute(path)).await.map(|found| found.warning),
@@ -269,8 +268,9 @@ impl File {
             File::Sim(file) => file.flush().await,
         }
     }
-    /// Makes completed writes durable, in all files of this file system, if they went to blocks that had been written
-    /// and flushed before. Valid only where [`FsFacts::barrier_holds`]. An error is final, as for [`File::flush`].
+    /// Makes completed overwrites durable in all files of this file system. An overwrite is a write to blocks that were
+    /// already written and flushed. Valid only if [`FsFacts::barrier_holds`]. An error is final, as for
+    /// [`File::flush`].
     pub(crate) async fn flush_overwrites(&self) -> Result<(), DiskError> {
         match self {
             File::Ring(file) => ring::flush_overwrites(file).await,
@@ -312,8 +312,8 @@ impl File {
             File::Sim(file) => file.path(),
         }
     }
-    /// Closes this clone. The call for the last clone returns when the descriptor is closed. Dropping the last clone
-    /// also closes the file, without waiting.
+    /// Closes this handle. If it is the last clone, waits until the descriptor is closed. Dropping the last clone also
+    /// closes the file, without waiting.
     pub async fn close(self) -> Result<(), DiskError> {
         match self {
             File::Ring(file) => ring::close(file).await,
@@ -325,8 +325,8 @@ impl File {
     }
 }
 
-/// Runs a future with the machine's disk on a new executor on this thread, and returns the future's output. For tests
-/// and offline tools; `rt` has the executors of a server. Blocks the thread, and must not be called on an executor.
+/// Runs a future that uses the real disk on a new executor on this thread, and returns its output. Meant for tests and
+/// offline tools; the server's executors are in `rt`. Blocks the thread, and must not be called on an executor.
 pub fn ring_block_on<T>(future: impl Future<Output = T>) -> T {
     // The kernel limits the worker pool of a process's first executor to one or two threads for its whole life, so the
     // first executor is a throwaway.
@@ -346,7 +346,8 @@ pub fn ring_block_on<T>(future: impl Future<Output = T>) -> T {
     })
 }
 
-/// A relative path would be resolved synchronously on the executor, and against the working directory at that moment.
+/// Asserts that `path` is absolute. Resolving a relative path would block the executor and depend on the working
+/// directory.
 fn absolute(path: &Path) -> PathBuf {
     assert!(path.is_absolute(), "{} is not an absolute path", path.display());
     path.to_owned()

@@ -5,7 +5,7 @@
 //! *Invariants*: a change counts as durable only after its record was flushed. Everything after the tail is zeros. Only
 //! one write runs at a time. A partition's changes are in order. The file holds every change that the log's own
 //! `leader-epoch-checkpoint` may lack, and little else (see [`EpochJournal::shrink`]). Until the file is created, the
-//! files of earlier starts hold these changes.
+//! files from earlier runs of the broker hold these changes.
 //! *Not here*: the leader epochs of a log (epochs); writing its `leader-epoch-checkpoint` file (log, in the
 //! background).
 //! *Why*: after a failover, a thousand partitions begin a leader epoch at once, and a flush for each would take
@@ -29,33 +29,33 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
 use std::path::{Path, PathBuf};
 
-/// A file is rewritten when it has more records than this number plus twice those that are needed. This many records
-/// are read quickly.
+/// The file is rewritten when its record count exceeds twice the number of needed records plus this allowance, which is
+/// small enough to read quickly.
 const OUTDATED_RECORDS_MAX: usize = 10_000;
 
-/// Most records in one write (64 KiB). A torn write damages at most this many.
+/// Maximum number of records in one write (64 KiB). A torn write damages at most this many.
 const RECORDS_PER_WRITE_MAX: usize = (64 << 10) / RECORD_BYTES;
 
 /// Changes by partition, oldest first.
 pub type EpochChanges = BTreeMap<PartitionId, Vec<EpochChange>>;
 
-/// A position in the sequence of changes that [`EpochJournal::queue`] has taken.
+/// A position in the sequence of changes passed to [`EpochJournal::queue`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Mark(u64);
 
-/// What [`replay`] found in the journals of earlier starts.
+/// What [`replay`] found in the journals from earlier runs of the broker.
 #[derive(Debug)]
 pub struct Replayed {
-    /// To be applied, in order, to the leader epochs in each partition's own checkpoint. The journal of this start must
-    /// then get what [`unrecorded`] returns.
+    /// The caller applies these changes, in order, to the leader epochs from each partition's own checkpoint. It must
+    /// then pass the result of [`unrecorded`] to the new journal.
     pub changes: EpochChanges,
-    /// The generation for this start's journals.
+    /// The generation number for the journals that this process writes.
     pub generation: u64,
-    /// Damaged files, each with what is wrong. Leader epochs may be missing, and must be learnt from the batches.
+    /// An error message for each damaged file. Leader epochs may be missing, and must be recovered from the batches.
     pub damage: Vec<String>,
 }
 
-/// Reads the journals of all earlier starts, whatever their number of shards.
+/// Reads the journals from all earlier runs, regardless of how many shards those runs had.
 pub async fn replay(disk: &Disk, data_dir: &Path) -> Result<Replayed, DiskError> {
     let dir = dir_of(data_dir);
     let files = generations::list(disk, &dir).await?;
@@ -71,13 +71,13 @@ pub async fn replay(disk: &Disk, data_dir: &Path) -> Result<Replayed, DiskError>
     Ok(replayed)
 }
 
-/// Returns the changes that the journal must hold for a log that was just opened. They lead from the leader epochs in
-/// the log's own checkpoint, `written`, to those that the log has now, `epochs`. They also lead there if the `changes`
-/// that the journal already has are applied first.
+/// Returns the changes that the journal must hold for a log that was just opened. Applying them to `written` (the
+/// leader epochs in the log's own checkpoint) yields `epochs` (the log's current leader epochs), whether or not the
+/// journal's existing `changes` are applied first.
 ///
-/// After a crash, `changes` alone may not lead there: batches may have survived without the record of their epoch, or a
-/// record without the batches of its epoch. Such a difference must be recorded now: once a later epoch has begun, the
-/// next start would not notice it, but the start after that one would.
+/// After a crash, `changes` alone may not yield `epochs`: an epoch's batches may have survived without its journal
+/// record, or vice versa. The difference must be recorded now. Once a later epoch has begun, the next restart would
+/// miss the difference, and it would surface only at the restart after that.
 pub fn unrecorded(written: &EpochCache, changes: &[EpochChange], epochs: &EpochCache) -> Vec<EpochChange> {
     let mut recorded = written.clone();
     changes.iter().for_each(|change| change.apply(&mut recorded));
@@ -85,8 +85,8 @@ pub fn unrecorded(written: &EpochCache, changes: &[EpochChange], epochs: &EpochC
     let same = known.map(|known| known.iter().zip(epochs).take_while(|(known, epoch)| known == epoch).count());
     let differs = known.iter().zip(same).any(|(known, same)| same < known.len());
     let same = same[0].min(same[1]);
-    // If an older list has an entry that the log's epochs lack, first removes everything from the first difference on.
-    // Then adds the log's epochs from there.
+    // If `written` or `recorded` has an entry that `epochs` lacks, truncate at the first difference. Then add the
+    // entries of `epochs` from that point on.
     let from =
         known.iter().chain([&epochs]).filter_map(|entries| entries.get(same)).map(|(_, start_offset)| *start_offset);
     let cut = from.min().filter(|_| differs).map(|end_offset| EpochChange::Truncate { end_offset });
@@ -131,9 +131,9 @@ struct Needed {
 }
 
 impl EpochJournal {
-    /// A journal of `bytes` bytes. `carried` are the changes of its partitions that [`replay`] read. The file is
-    /// created when a change must become durable, or by [`EpochJournal::make_file`]. `number` must be unique within a
-    /// generation.
+    /// Creates a journal with a file size of `bytes`. `carried` holds the changes that [`replay`] read for this shard's
+    /// partitions. The file is created when a change must become durable, or by [`EpochJournal::make_file`]. `number`
+    /// must be unique within a generation.
     pub fn new(
         disk: &Disk,
         data_dir: &Path,
@@ -172,9 +172,9 @@ impl EpochJournal {
         }
         state.queued_to
     }
-    /// Call this when a log was opened, with its recovery point and the changes that [`unrecorded`] returned: from now
-    /// on the journal needs no other changes of this log. If some of them are not durable yet, returns the mark to wait
-    /// for before the log is used.
+    /// Call this after opening a log, with its recovery point and the changes that [`unrecorded`] returned. These
+    /// replace the changes that the journal keeps for the log. If any are not durable yet, returns the mark to wait for
+    /// before using the log.
     pub fn opened(&self, id: PartitionId, unrecorded: &[EpochChange], recovery_point: i64) -> Option<Mark> {
         let state = &mut *self.state.borrow_mut();
         let before: Vec<EpochChange> =
@@ -274,8 +274,8 @@ impl EpochJournal {
             }
         }
     }
-    /// Creates or replaces the file, with only the changes that are needed, queued ones included. Returns how many were
-    /// queued.
+    /// Creates or replaces the file, keeping only the changes that are still needed, including queued ones. Returns the
+    /// number of queued changes that are now durable.
     async fn rewrite(&self, tail: &mut Option<AppendFile>) -> Result<usize, DiskError> {
         let (records, queued_count) = {
             let state = self.state.borrow();

@@ -1,10 +1,10 @@
 //! Which leader epoch wrote which offsets (KIP-101): a list of (epoch, first offset).
 //!
 //! *Which core*: that of the log's shard.
-//! *Invariants*: leader epochs and start offsets rise strictly along the list, and none is negative. So there is at
-//! most one entry more than there are records.
-//! *Why* there may be an epoch without records: an epoch is durable before it is used. A record without its epoch never
-//! exists.
+//! *Invariants*: leader epochs and start offsets are strictly increasing and never negative, so a log with n records
+//! has at most n + 1 entries.
+//! *Why* an epoch may have no records: an epoch is made durable before it is used, so that no record exists without its
+//! epoch.
 
 mod checkpoint;
 

@@ -1,5 +1,5 @@
-//! A flush cycle: writes all dirty logs, and the journal's entry for many of them, and makes it all durable with one
-//! flush.
+//! A flush cycle writes the new data of all dirty logs, either to their own files or to one shared journal entry, and
+//! makes it all durable with one flush.
 //!
 //! *Which core*: that of a shard, which runs one flush cycle at a time.
 //! *Invariants*: the flush begins only after all writes have completed. A log's outcome is `Ok` only if both its write
@@ -45,13 +45,13 @@ impl Barrier {
             }
             opened => opened?,
         };
-        // Written and flushed at every start, so that it is clean from here on, whatever state a crash left it in.
+        // Write and flush the file at every startup, so that it is clean even after a crash.
         file.write_at(Rc::new(IoBuffer::zeroed(BLOCK_BYTES)), 0).await?;
         file.flush().await?;
         disk.sync_dir(data_dir).await?;
         Ok(Barrier { file: Some(file), reason: facts.reason })
     }
-    /// Without a barrier: a flush cycle flushes every file that it wrote.
+    /// Disables the barrier, so that a flush cycle flushes each file that it wrote.
     pub fn per_file(reason: &str) -> Barrier {
         Barrier { file: None, reason: reason.to_owned() }
     }
@@ -68,10 +68,10 @@ impl Barrier {
 pub struct CycleOutcome {
     /// One outcome for each plan, in the same order.
     pub logs: Vec<LogOutcome>,
-    /// Is the journal's entry durable, if there was one? If not, the batches in it must be made durable in another way.
+    /// The outcome of the journal entry, if there was one. After an error, its batches must be made durable another
+    /// way.
     pub entry: Result<(), DiskError>,
-    /// A flush failed. In all logs, data that was not flushed before cannot be trusted any more: **the process must
-    /// end**.
+    /// Set if a flush failed. Unflushed data can then no longer be trusted in any log: **the process must end**.
     pub flush_error: Option<DiskError>,
     pub bytes: u64,
     /// Was the barrier flushed, for a log or for the journal's entry?

@@ -1,7 +1,7 @@
 //! Ids that are part of stored data.
 //!
-//! *Why* newtypes: an id is made once, where it enters (wire, disk, metadata), and cannot be confused with another
-//! afterwards.
+//! *Why* newtypes: an id is wrapped once, where it enters the system (wire, disk, metadata), and cannot be confused
+//! with another kind of id afterwards.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -18,7 +18,7 @@ pub struct PartitionId {
     pub partition: i32,
 }
 
-/// Number of a partition's leadership; rises with every election (KIP-101).
+/// Identifies one leadership of a partition; increases with every election (KIP-101).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct LeaderEpoch(pub i32);
 

@@ -6,8 +6,8 @@
 //! and offsets never fall. The number of entries is bounded. A file that breaks these rules is refused as a whole: an
 //! index can always be rebuilt.
 //! *Not here*: when the files are written, and what is kept in memory of the active segment (`log`).
-//! *Why* an entry has a batch's *last* offset, but the position at which the batch begins: Kafka's own tools expect
-//! that. A look-up is still right: an entry at or below an offset points at or before the batch that holds the offset.
+//! *Why* an entry pairs a batch's *last* offset with its start position: Kafka's tools expect that. Lookups are still
+//! correct: an entry at or below the target offset never points past the batch that holds the target.
 //!
 //! ```text
 //! .index      offset minus the segment's base offset u32 | position u32                big-endian, 8 bytes an entry
@@ -22,10 +22,10 @@ pub use times::{TimeEntry, TimeIndex};
 
 use crate::batch::BatchHeader;
 
-/// Most entries of an index: Kafka's default of `segment.index.bytes`, 10 MiB, in offset entries.
+/// Maximum number of entries in an index: as many offset entries as fit Kafka's default `segment.index.bytes` (10 MiB).
 pub(crate) const ENTRIES_MAX: usize = (10 << 20) / 8;
 
-/// Why bytes are not a valid index.
+/// Why an index file is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum IndexError {
     /// The file ends within an entry.
@@ -93,8 +93,8 @@ impl IndexBuilder {
     }
 }
 
-/// An offset as an index stores it, relative to the segment's base offset. `None` if it does not fit: like Kafka's, it
-/// must be below 2^31.
+/// Converts an offset to its stored form, relative to the segment's base offset. Returns `None` if the result is out of
+/// range: as in Kafka, it must be below 2^31.
 fn relative(base_offset: i64, offset: i64) -> Option<u32> {
     offset
         .checked_sub(base_offset)
@@ -102,7 +102,7 @@ fn relative(base_offset: i64, offset: i64) -> Option<u32> {
         .and_then(|r| u32::try_from(r).ok())
 }
 
-/// The entries of a file, after the checks that both kinds of index share.
+/// Splits a file into entries, applying the checks that are common to both kinds of index.
 fn entries<const N: usize>(bytes: &[u8]) -> Result<&[[u8; N]], IndexError> {
     let (entries, rest) = bytes.as_chunks::<N>();
     if !rest.is_empty() {

@@ -3,15 +3,15 @@
 //!
 //! *Which core*: that of the shard. The executor that starts the process calls [`replay()`] once, before any log is
 //! opened.
-//! *Invariants*: an entry is valid only if all entries before it are. The journal has two files: while one is written,
-//! the logs write the contents of the other to their own segments. A file is written again only when no log needs it
-//! any more ([`Lease`]). All data in the journal belongs to space that its segment already has, so a full disk stops
-//! neither a replay nor a log.
+//! *Invariants*: an entry is valid only if all earlier entries are valid. The journal alternates between two files:
+//! while one receives entries, the logs write the data held in the other to their own segments. A file is reused only
+//! when no log needs it any more ([`Lease`]). Segment space is already allocated for all data in the journal, so a full
+//! disk cannot stop a replay or a log from writing that data.
 //! *Not here*: which logs use the journal (`log::journalled`), and when their data is written to their own files (the
 //! shard).
-//! *Why*: a write for each log costs the core 20 us, and the device as much. With 1,000 logs, a flush cycle took 28 ms
-//! without the journal, and takes 1 ms with it. Each log's bytes are written twice, but the second write combines many
-//! flush cycles.
+//! *Why*: a separate write costs 20 us of CPU time per log, and about the same on the device. With 1,000 logs, a flush
+//! cycle takes 28 ms without the journal and 1 ms with it. Each log's data is written twice, but the second write
+//! combines many flush cycles.
 //!
 //! ```text
 //! <data-dir>/journal/<shard>-<0|1>-<secret>   entries, each at the start of a block; then older entries, or zeros
@@ -34,7 +34,8 @@ use crate::disk::{BLOCK_BYTES, Disk, DiskError, File, IoBuffer, OpenMode};
 /// Largest size of an entry. If less than this is left in a file, the next entry goes to the other file.
 pub(crate) const ENTRY_BYTES_MAX: usize = 1 << 20;
 
-/// A log holds this as long as a file of the journal has data that the log's own files lack.
+/// Prevents reuse of a journal file. A log holds a lease while that file has data that is not yet in the log's own
+/// files.
 #[derive(Clone, Debug)]
 pub struct Lease(Rc<()>);
 
@@ -72,8 +73,8 @@ impl Half {
 }
 
 impl Journal {
-    /// Creates the two files of a shard, `bytes` each, with every block written. `secret` is random, so that data from
-    /// producers cannot pass for an entry. If there is no space, removes the files again.
+    /// Creates a shard's two files, each of size `bytes` and filled with zeros. `secret` must be random, so that
+    /// producers cannot forge an entry. If the disk is full, removes the files again.
     pub async fn create(
         disk: &Disk,
         data_dir: &Path,
@@ -107,14 +108,15 @@ impl Journal {
         Ok(Journal { halves, current: 0, secret, next_number: 1, file_bytes: bytes, entry_bytes: BLOCK_BYTES as u64 })
     }
 
-    /// The next entry, to be filled. `None`: there is no room, because logs still need the other file.
+    /// Starts the next entry. Returns `None` if the current file is full and logs still need the other file.
     pub fn begin(&self) -> Option<Entry> {
         let is_full = self.halves[self.current].end + ENTRY_BYTES_MAX as u64 > self.file_bytes;
         let half = &self.halves[if is_full { 1 - self.current } else { self.current }];
         let has_room = !is_full || half.is_free();
         has_room.then(|| Entry::new(self.next_number, half.lease.clone(), self.entry_bytes as usize))
     }
-    /// Adds the filled entry. It is durable once it is written, and its file or the barrier is flushed.
+    /// Finishes an entry and plans its write. The entry is durable after that write and a flush of its file or of the
+    /// barrier.
     pub fn end(&mut self, entry: Entry) -> EntryPlan {
         if !entry.lease().is(&self.halves[self.current].lease) {
             self.current = 1 - self.current;
@@ -125,7 +127,7 @@ impl Journal {
         plan
     }
 
-    /// How many entries of the last one's size still fit into the file that is being written.
+    /// Estimates how many more entries fit into the current file, based on the size of the last entry.
     pub fn entries_left(&self) -> usize {
         ((self.file_bytes - self.halves[self.current].end) / self.entry_bytes) as usize
     }
@@ -134,20 +136,21 @@ impl Journal {
         let other = &self.halves[1 - self.current];
         (!other.is_free()).then_some(&other.lease)
     }
-    /// Is there no log that needs the journal?
+    /// Whether all logs have released their leases.
     pub fn is_free(&self) -> bool {
         self.halves.iter().all(Half::is_free)
     }
-    /// The number of the next entry. Earlier entries may still be replayed, unless the journal was cleared after them.
+    /// Sequence number of the next entry. Earlier entries may still be replayed, unless the journal has since been
+    /// cleared.
     pub fn next_number(&self) -> u64 {
         self.next_number
     }
-    /// Durably invalidates all entries, as if the journal had never been used. No log may need the journal
-    /// ([`Journal::is_free`]), and no entry may begin before the returned future has completed.
+    /// Durably invalidates all entries, as if the journal had never been used. All leases must have been released
+    /// ([`Journal::is_free`]), and the caller must not begin an entry until the returned future has completed.
     pub fn clear(&mut self) -> impl Future<Output = Result<(), DiskError>> + use<> {
         assert!(self.is_free(), "the journal is cleared while a log needs it");
         let mut plans = Vec::new();
-        // The file that is being written comes last: its entries continue from here.
+        // Clear the current file last, so that its next entry gets a consecutive sequence number.
         for half in [1 - self.current, self.current] {
             if self.halves[half].end > 0 {
                 self.halves[half].end = 0;

@@ -1,6 +1,6 @@
 //! Bytes at rest: record batches, segments, logs, their recovery, and the disk below them.
 //!
-//! *Which core*: that of every shard, and the metadata's for the raft log. Nothing here is shared between cores.
+//! *Which core*: every shard's core, and the metadata core for the raft log. Nothing here is shared between cores.
 //! *Invariants*: `log_start_offset <= flushed_end_offset <= log_end_offset`; the bytes after a log's tail on disk are
 //! zeros.
 //! *Not here*: sockets, API keys, replicas, shards, raft. This crate does not use `net`.

@@ -29,9 +29,9 @@ use crate::ids::ProducerId;
 use budget::Budget;
 use clock::Clock;
 
-/// Batches that are remembered of each producer: as many as a client may have in flight.
+/// Number of batches remembered per producer, which equals the number that a client may have in flight.
 pub(crate) const BATCHES_REMEMBERED: usize = 5;
-/// A map frees memory when it has room for more than this many times its entries.
+/// The producer map is shrunk when its capacity exceeds its length by more than this factor.
 const ROOM_MAX: usize = 4;
 
 /// A batch that was appended.
@@ -57,7 +57,7 @@ struct Producer {
     batches: SmallVec<[Batch; 1]>,
     /// Time of the last write, by the table's clock.
     last_written_ms: i64,
-    /// Number of the last write among all batches of the shard. Orders producers whose `last_written_ms` are equal.
+    /// Shard-wide sequence number of the producer's last write. Breaks ties between equal `last_written_ms` values.
     last_written_order: u64,
 }
 
@@ -81,8 +81,7 @@ impl Producer {
         self.batches.truncate(kept);
     }
 
-    /// Memory that the producer takes. Its entry counts twice, because a map has up to twice the room that its entries
-    /// need.
+    /// Memory used by this producer. Its map entry counts double, because a map's capacity can be twice its length.
     fn bytes(&self) -> usize {
         let batches = if self.batches.spilled() { self.batches.capacity() * size_of::<Batch>() } else { 0 };
         2 * size_of::<(i64, Producer)>() + batches
@@ -102,13 +101,13 @@ impl Known {
         self.clock.now_ms().saturating_sub(producer.last_written_ms)
     }
 
-    /// Producers that may be forgotten when they are idle, with their ids. These are all producers, as there are no
-    /// transactions yet; a producer with an open transaction must never be among them.
+    /// Returns the producers that may be evicted when idle, with their ids. Currently all producers qualify, because
+    /// transactions are not supported; a producer with an open transaction would have to be excluded.
     fn forgettable(&self) -> impl Iterator<Item = (i64, &Producer)> {
         self.producers.iter().map(|(id, producer)| (*id, producer))
     }
 
-    /// Adds a batch. Returns the memory that its producer took before, and the memory that it takes now.
+    /// Adds a batch. Returns the producer's memory usage before and after.
     fn push(&mut self, header: &BatchHeader, order: u64) -> (usize, usize) {
         let (id, epoch) = (header.producer_id.0, header.producer_epoch);
         let before = self.producers.get(&id).map_or(0, Producer::bytes);
@@ -128,7 +127,7 @@ impl Known {
         (before, after)
     }
 
-    /// Forgets these producers. Returns how much memory they took.
+    /// Removes these producers and returns the number of bytes freed.
     fn forget(&mut self, ids: impl IntoIterator<Item = i64>) -> usize {
         let forgotten = ids.into_iter().filter_map(|id| self.producers.remove(&id));
         let bytes = forgotten.map(|producer| producer.bytes()).sum();
@@ -145,7 +144,7 @@ impl Known {
 pub struct ProducerTable {
     known: Rc<RefCell<Known>>,
     budget: Rc<Budget>,
-    /// The table's number in the budget.
+    /// The id under which the budget tracks this table.
     number: u64,
 }
 
@@ -158,7 +157,7 @@ impl Default for ProducerTable {
 
 impl Clone for ProducerTable {
     fn clone(&self) -> ProducerTable {
-        // The borrow must end before the copy is counted, because that may remove producers from this table.
+        // Release the borrow first: charging the copy to the budget may evict producers from this table.
         let known = self.known.borrow().clone();
         ProducerTable::within(Rc::clone(&self.budget), known)
     }
@@ -191,9 +190,9 @@ pub enum ProducerVerdict {
     First,
     /// The log has the batch already.
     Duplicate {
-        /// Offset of its first record there.
+        /// Offset of the stored batch's first record.
         base_offset: i64,
-        /// Offset of its last record there.
+        /// Offset of the stored batch's last record.
         last_offset: i64,
         /// Largest timestamp of its records, ms since the Unix epoch.
         timestamp: i64,
@@ -211,14 +210,14 @@ pub enum SequenceError {
     InvalidProducerEpoch { producer_id: ProducerId, found: i16, current: i16 },
 }
 
-/// The sequence number `count` after `sequence`. Sequence numbers wrap from 2^31 - 1 to 0.
+/// Advances `sequence` by `count`. Sequence numbers wrap from 2^31 - 1 to 0.
 fn sequence_after(sequence: i32, count: i32) -> i32 {
     ((i64::from(sequence) + i64::from(count)) & i64::from(i32::MAX)) as i32
 }
 
-/// How many sequence numbers `to` is after `from`; negative if it is before.
+/// The signed distance between two sequence numbers; negative if `to` precedes `from`.
 pub fn sequence_distance(from: i32, to: i32) -> i32 {
-    // Sequence numbers have 31 bits: the two shifts turn the highest of these into the sign.
+    // Sequence numbers have 31 bits; the two shifts sign-extend the difference.
     (to.wrapping_sub(from) << 1) >> 1
 }
 
@@ -273,8 +272,8 @@ impl ProducerTable {
         Ok(ProducerVerdict::Append)
     }
 
-    /// Adds a batch that is being appended; its header has the final offsets. `now_ms` only limits how often a line is
-    /// logged, so it may come from any clock.
+    /// Records a batch that is being appended; its header has the final offsets. `now_ms` is used only to rate-limit a
+    /// warning, so it may come from any clock.
     pub fn advance(&mut self, batch: &BatchHeader, now_ms: i64) {
         if batch.producer_id.0 < 0 || batch.is_control() {
             return;
@@ -285,7 +284,7 @@ impl ProducerTable {
     }
 
     /// Forgets producers that have not written for `expiration_ms` (`producer.id.expiration.ms`). Must be called at
-    /// regular intervals. `now_ms` is the wall clock, which may be set at any time: see `Clock`.
+    /// regular intervals. `now_ms` is wall-clock time, which may jump: see `Clock`.
     pub fn expire(&mut self, now_ms: i64, expiration_ms: i64) {
         let known = &mut *self.known.borrow_mut();
         known.clock.look(now_ms);

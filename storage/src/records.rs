@@ -1,6 +1,6 @@
 //! The records within a batch (magic 2).
 //!
-//! *Which core*: any, but not where other tasks wait while a batch is decompressed.
+//! *Which core*: any thread where decompressing a batch does not block other tasks.
 //! *Invariants*: every length is checked against the remaining bytes before it is used; no input causes a panic.
 //! Offsets rise strictly within a batch, and stay within its header's range.
 //! *Not here*: the batch's own header and checksum (`batch`), the codecs (`compression`).
@@ -21,7 +21,7 @@ use crate::batch::{BatchError, BatchHeader, HEADER_BYTES, NewRecord};
 use crate::compression::{DecompressError, decompress};
 use varint::{put_bytes, put_varint, take_bytes, take_varint, take_varlong};
 
-/// The smallest record: its length, attributes, two deltas, null key, null value, no headers.
+/// Minimum size of a record: its length, attributes, two deltas, null key, null value and no headers.
 const RECORD_BYTES_MIN: usize = 7;
 
 /// Why a batch's records cannot be read.
@@ -95,7 +95,7 @@ impl<'a> Records<'a> {
         Records { from_offset: offset, ..self }
     }
 
-    /// The records, oldest first. Ends with the last one, or after the first error.
+    /// Iterates over the records in offset order, stopping after the first error.
     pub fn iter(&self) -> RecordIter<'_> {
         let (header, bytes, from_offset) = (&self.header, &self.bytes, self.from_offset);
         RecordIter { header, bytes, from_offset, position: 0, index: 0, least_delta: 0, is_over: false }
@@ -188,7 +188,7 @@ impl<'a> RecordIter<'a> {
         if missing <= 0 {
             return (left > 0).then_some(Err("bytes follow the last record"));
         }
-        // Refuses a record count for which there are too few bytes, before any of these records is read.
+        // Fail early if the remaining bytes cannot hold the remaining number of records.
         if missing.saturating_mul(RECORD_BYTES_MIN as i64) > left as i64 {
             return Some(Err("fewer bytes than the records that are still to come"));
         }
@@ -240,8 +240,8 @@ pub(crate) fn encode(out: &mut Vec<u8>, offset_delta: i32, record: &NewRecord<'_
     out.extend(body);
 }
 
-/// Appends a record to the records of a batch with this header. Only the deltas change, because they count from the
-/// batch's base offset and base timestamp.
+/// Re-encodes `record` for the batch with header `batch`, and appends it to `out`. Only the deltas change, because they
+/// are relative to the batch's base offset and base timestamp.
 pub(crate) fn encode_again(out: &mut Vec<u8>, batch: &BatchHeader, record: &Record<'_>) {
     let mut body = vec![0];
     put_varint(&mut body, record.timestamp.wrapping_sub(batch.base_timestamp));

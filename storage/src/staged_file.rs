@@ -10,7 +10,7 @@ use std::rc::Rc;
 
 use crate::disk::{Disk, DiskError, File, IoBuffer, OpenMode};
 
-/// Ends the name of a file that is not complete yet. A start removes such files.
+/// File name suffix for incomplete files, which are removed at startup.
 pub(crate) const TEMPORARY_SUFFIX: &str = ".tmp";
 
 pub struct StagedFile {
@@ -26,12 +26,12 @@ impl StagedFile {
         StagedFile::under(disk, path, temporary_path(path))
     }
 
-    /// With another temporary name in the same directory.
+    /// Like `new`, but with a custom temporary path, which must be in the same directory.
     pub fn under(disk: &Disk, path: &Path, temporary: PathBuf) -> StagedFile {
         StagedFile { disk: disk.clone(), path: path.to_owned(), temporary: Some(temporary) }
     }
 
-    /// Creates the empty temporary file, in place of one that an earlier attempt left.
+    /// Creates an empty temporary file, replacing any left over from an earlier attempt.
     pub async fn create(&self) -> Result<File, DiskError> {
         self.discard().await?;
         self.disk.open(self.temporary.as_ref().expect("it is not renamed yet"), OpenMode::CreateNew).await

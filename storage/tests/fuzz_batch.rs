@@ -1,8 +1,8 @@
 //! Tests the code that reads batches, records and the small files beside a log. For any input it must return a value or
 //! an error, and never panic. What it accepts, it must be able to read again.
 //!
-//! Invariants: an input depends on one number only, which a failure prints. `CHRONIK_FUZZ_SEED=N` runs that input
-//! alone. `CHRONIK_FUZZ_MS` is the duration of the test in ms, 2,000 by default.
+//! Invariants: each input is derived from a single seed, which is printed on failure. `CHRONIK_FUZZ_SEED=N` runs only
+//! that input. `CHRONIK_FUZZ_MS` is the duration of the test in ms, 2,000 by default.
 //! Why valid inputs are damaged and get new checksums: random bytes get no further than the first check.
 
 use std::hint::black_box;
@@ -79,7 +79,7 @@ fn batch(random: &mut SmallRng) -> Vec<u8> {
     builder.build()
 }
 
-/// Damages a few places, and rarely all bytes.
+/// Corrupts the input in a few places or, occasionally, entirely.
 fn spoil(input: &mut Vec<u8>, random: &mut SmallRng) {
     const LIES: [&[u8]; 8] =
         [&[0], &[0x7f], &[0xff], &[0x80, 0], &[0x7f, 0xff, 0xff, 0xff], &[0x80, 0, 0, 0], &[0xff; 4], &[0xff; 10]];
@@ -106,7 +106,7 @@ fn spoil(input: &mut Vec<u8>, random: &mut SmallRng) {
     }
 }
 
-/// Mostly corrects the batch's length and checksum, because no damaged batch would get beyond these two checks.
+/// Repairs the batch's length and checksum most of the time, so that corrupted batches get past those two checks.
 fn mend(batch: &mut [u8], random: &mut SmallRng) {
     if batch.len() < HEADER_BYTES {
         return;

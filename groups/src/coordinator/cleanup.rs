@@ -1,8 +1,8 @@
 //! Deletes offsets that have expired (KIP-211) or whose topic was deleted, and groups that have neither members nor
 //! offsets left.
 //!
-//! A pass looks through all groups, in steps of bounded work. Each step writes one batch of tombstones at most, and the
-//! next step waits for its outcome, so that a step always sees what the log has.
+//! A pass scans all groups, in steps of bounded work. Each step writes at most one batch of tombstones. The next step
+//! waits for the outcome of that write, so it always sees state that matches the log.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -73,7 +73,7 @@ impl Groups {
         self.clean_up(now, effects);
     }
 
-    /// Does one step of a pass if it is due.
+    /// Runs the next cleanup step if one is due.
     pub(super) fn clean_up(&mut self, now: Now, effects: &mut Effects) {
         if self.cleanup.deadline() > now.monotonic_ms {
             return;
@@ -117,7 +117,7 @@ impl Groups {
         Pass { after: None, expires, deleted_topics: std::mem::take(&mut self.cleanup.deleted_topics) }
     }
 
-    /// Adds the group's tombstones; `None` if there are more than fit into the batch.
+    /// Adds the group's tombstones to `batch`. Returns `None` if they do not all fit.
     fn clean_group(&self, now: Now, pass: &Pass, entry: &Entry, batch: &mut Tombstones) -> Option<()> {
         let group_id = entry.group.id();
         let is_expired = self.expiry(now, pass, entry);

@@ -90,14 +90,14 @@ impl Groups {
         self.topic_names.iter()
     }
 
-    /// The durable state, as the records of a compacted log. Checks compare it with a replay of the log. The group
-    /// record of a rebalancing group is left out, because the group's state in memory is newer.
+    /// Returns the durable state as the records of a compacted log, for comparison with a replay of the log. Omits the
+    /// group record of a rebalancing group, because its state in memory is newer than the log.
     pub fn records(&self) -> impl Iterator<Item = Record> {
         self.records_after(None).map(|(_, record)| record)
     }
 
-    /// Like [`Groups::records`], but each with its group's id, and only for groups whose ids come after `group_id`. The
-    /// partition's owner can append these records again, some at a time, and then delete the older part of the log.
+    /// Like [`Groups::records`], but pairs each record with its group id and starts after `group_id`. The partition's
+    /// owner can re-append these records in chunks and then delete the older part of the log.
     pub fn records_after<'a>(&'a self, group_id: Option<&str>) -> impl Iterator<Item = (&'a str, Record)> {
         let bound = group_id.map_or(Bound::Unbounded, Bound::Excluded);
         self.entries.range::<str, _>((bound, Bound::Unbounded)).flat_map(|(group_id, entry)| {

@@ -1,4 +1,4 @@
-//! What operators see of the groups: rebalances, members and committed offsets.
+//! Group state for monitoring: rebalances, members and committed offsets.
 //!
 //! *Invariants*: nothing here changes a group. Each rebalance that was started is completed, failed or under way.
 
@@ -7,15 +7,15 @@ use std::sync::Arc;
 
 use crate::{GroupState, Groups};
 
-/// Rebalances, counted for one leadership of the partition.
+/// Rebalance counters for one leadership of the partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Rebalances {
-    /// Members were asked to join again.
+    /// Number of times that the members of a group were asked to rejoin.
     pub started: u64,
-    /// Every member got its assignment, or no member is left.
+    /// Number of rebalances that ended with an assignment for every member, or with an empty group.
     pub completed: u64,
-    /// A member was missing or the assignment could not be stored, so that the next rebalance began; or the leadership
-    /// ended.
+    /// Number of rebalances that had to restart because a member was missing or the assignment could not be stored, or
+    /// that were interrupted by the end of the leadership.
     pub failed: u64,
 }
 
@@ -30,7 +30,7 @@ pub struct GroupStatus {
 }
 
 impl Rebalances {
-    /// The rebalances since `earlier` was read.
+    /// Returns how much each counter has grown since `earlier`.
     pub fn since(self, earlier: Rebalances) -> Rebalances {
         Rebalances {
             started: self.started - earlier.started,
@@ -46,19 +46,19 @@ impl Rebalances {
 }
 
 impl Groups {
-    /// Counted since the partition was loaded.
+    /// Returns the rebalance counts since the partition was loaded.
     pub fn rebalances(&self) -> Rebalances {
         self.rebalances
     }
 
-    /// The offset after the last record that was applied. As long as this offset and [`Groups::rebalances`] stay the
-    /// same and no rebalance is under way, [`Groups::statuses`] returns the same.
+    /// The offset after the last applied record. The result of [`Groups::statuses`] can change only if this offset or
+    /// [`Groups::rebalances`] changes, or while a rebalance is in progress.
     pub fn end_offset(&self) -> i64 {
         self.end_offset
     }
 
-    /// The groups whose ids come after `group_id`, in order, until they have `offsets_max` offsets together. Empty:
-    /// there are no more groups.
+    /// Returns the next page of groups after `group_id`, sorted by id. The page ends once its number of groups plus
+    /// offsets reaches `offsets_max`. An empty page means that there are no more groups.
     pub fn statuses(&self, group_id: Option<&str>, offsets_max: usize) -> Vec<GroupStatus> {
         let bound = group_id.map_or(Bound::Unbounded, Bound::Excluded);
         let (mut statuses, mut weight) = (Vec::new(), 0);

@@ -157,8 +157,8 @@ impl Groups {
         Ok(())
     }
 
-    /// Continues the deletion of a group after a batch of tombstones. Meanwhile the group may have got members, or may
-    /// have been deleted in another way.
+    /// Continues deleting a group after a batch of tombstones. In the meantime members may have joined, or something
+    /// else may have deleted the group.
     pub(super) fn delete_rest(&mut self, ticket: Ticket, group_id: &str, effects: &mut Effects) {
         match self.delete_whole(ticket, group_id, effects) {
             Ok(()) => {}

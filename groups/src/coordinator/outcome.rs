@@ -1,4 +1,4 @@
-//! What follows when a batch is replicated, or fails.
+//! Handles the outcome of a write: the batch was replicated, or the write failed.
 
 use super::Groups;
 use crate::context::Purpose;
@@ -10,7 +10,7 @@ impl Groups {
         self.on_outcome(write, Ok(()), true, now, effects);
     }
 
-    /// Must be called when the batch was not appended. None of its records may have been replayed.
+    /// Must be called when the batch was not appended. The caller must not have replayed any of its records.
     pub fn on_refused(&mut self, write: WriteId, error: WriteError, now: Now, effects: &mut Effects) {
         self.on_outcome(write, Err(error), false, now, effects);
     }
@@ -57,7 +57,7 @@ impl Groups {
     }
 }
 
-/// Answers the request that waits for a write, if there is one, with an error.
+/// Sends an error response to the request, if any, that is waiting for the write.
 pub(super) fn refuse(purpose: Purpose, error: Error, effects: &mut Effects) {
     match purpose {
         Purpose::CommitOffsets { ticket, topics } => {
@@ -66,7 +66,7 @@ pub(super) fn refuse(purpose: Purpose, error: Error, effects: &mut Effects) {
         Purpose::DeleteOffsets { ticket, .. } => effects.answer(ticket, Response::DeleteOffsets(Err(error))),
         Purpose::DeleteGroup { ticket, .. } => effects.answer(ticket, Response::DeleteGroup(Err(error))),
         Purpose::StaticJoin(join) => refuse_join(join.ticket, error, effects),
-        // No request to answer here: the syncs that wait for the assignment are parked at their members.
+        // No request to answer here: SyncGroup requests that wait for the assignment are stored with their members.
         Purpose::Assignment { .. } | Purpose::EmptyGroup | Purpose::Cleanup => {}
     }
 }

@@ -5,7 +5,7 @@ use crate::Missed;
 use crate::context::Context;
 
 impl Group {
-    /// Handles all deadlines that have come.
+    /// Handles all expired deadlines.
     pub(crate) fn on_deadline(&mut self, cx: &mut Context<'_>) {
         let now = cx.now.monotonic_ms;
         self.pending.retain(|_, deadline| *deadline > now);
@@ -31,7 +31,7 @@ impl Group {
         cx.effects.report(&self.id, missed, late);
     }
 
-    /// When [`Group::on_deadline`] has something to do; `u64::MAX`: never.
+    /// The time at which [`Group::on_deadline`] must next run; `u64::MAX` if there is no deadline.
     pub(crate) fn next_deadline(&self) -> u64 {
         let join = if let Phase::Preparing { deadline, .. } = self.phase { deadline } else { u64::MAX };
         let members = self.members.iter().map(Member::deadline);

@@ -11,7 +11,7 @@ impl Group {
     pub(crate) fn join(&mut self, cx: &mut Context<'_>, ticket: Ticket, request: &Join<'_>) {
         if !self.has_room(cx, request) {
             refuse_join(cx.effects, ticket, Error::GroupMaxSizeReached, Arc::default());
-            // Clients give up after this error: if this one was a member, it does not come back.
+            // Clients do not retry after this error, so remove the client if it is a member.
             let was_member = self.remove(cx, request.member_id);
             self.on_removed(cx, was_member);
         } else if !self.has_common_protocol(request) {
@@ -94,10 +94,12 @@ impl Group {
         self.rebalance(cx);
     }
 
-    /// A member joins again: for a rebalance, to start one, or because the last response was lost.
+    /// Handles a join from an existing member, which is taking part in a rebalance, requesting one, or retrying after a
+    /// lost response.
     fn rejoin(&mut self, cx: &mut Context<'_>, ticket: Ticket, request: &Join<'_>) {
         let Some(member) = self.members.get_mut(request.member_id) else { return };
-        // The leader joins again when the partitions of a topic have changed, which its subscription does not show.
+        // A join from the leader of a stable group always starts a rebalance: the leader rejoins with an unchanged
+        // subscription when a topic's partitions change.
         let is_current = match self.phase {
             Phase::Completing { .. } => member.has_protocols(request),
             Phase::Stable { .. } => member.has_protocols(request) && self.leader.as_ref() != Some(&member.id),
@@ -120,8 +122,8 @@ impl Group {
         }
     }
 
-    /// Parks the member's join. If the member has a parked request already, that gets an error: its client has given it
-    /// up.
+    /// Parks the member's join. Any request that the member parked earlier gets an error, because the client has
+    /// abandoned it.
     pub(super) fn park_join(&mut self, cx: &mut Context<'_>, ticket: Ticket, member_id: &str) {
         if let Some(member) = self.members.get_mut(member_id) {
             refuse(cx.effects, member, Error::RebalanceInProgress);

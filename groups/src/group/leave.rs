@@ -25,7 +25,7 @@ impl Group {
     }
 }
 
-/// The outcome for one member, named as in the request.
+/// Builds the result for one member, echoing the ids from the request.
 pub(crate) fn left(leaving: &LeavingMember<'_>, result: Result<(), Error>) -> LeftMember {
     LeftMember { member_id: leaving.member_id.into(), instance_id: leaving.instance_id.map(Into::into), result }
 }

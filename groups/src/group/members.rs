@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crate::record::MemberValue;
 use crate::{Error, Join, Ticket};
 
-/// A request of a member that waits for the other members. A member has one at most.
+/// A request whose response is delayed until the other members are ready. Each member has at most one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Parked {
     #[default]
@@ -34,7 +34,7 @@ pub(crate) struct Member {
     pub(crate) client_host: Arc<str>,
     pub(crate) rebalance_timeout_ms: i32,
     pub(crate) session_timeout_ms: i32,
-    /// In the member's order of preference. The log has the group's protocol only.
+    /// In the member's order of preference. The log stores only the protocol that the group selected.
     pub(crate) protocols: Vec<MemberProtocol>,
     pub(crate) assignment: Bytes,
 
@@ -67,7 +67,7 @@ impl Member {
         member
     }
 
-    /// Takes timeouts and protocols from a later join.
+    /// Updates the timeouts and protocols when the member rejoins.
     pub(crate) fn update(&mut self, request: &Join<'_>) {
         let is_unset = request.rebalance_timeout_ms < 0;
         self.session_timeout_ms = request.session_timeout_ms;
@@ -77,8 +77,8 @@ impl Member {
         }
     }
 
-    /// The member from its record in the log. `previous` has the state that is not in the log: its other protocols, its
-    /// parked request and its deadline.
+    /// Rebuilds a member from its record in the log. `previous` supplies the state that the log does not store: the
+    /// member's other protocols, its parked request and its deadline.
     pub(crate) fn replay(value: &MemberValue<'_>, protocol: &Arc<str>, previous: Option<Member>) -> Member {
         let previous =
             previous.map(|member| (member.protocols, member.parked, member.must_sync, member.session_deadline));
@@ -139,7 +139,7 @@ impl Member {
         matches!(self.parked, Parked::Join(_))
     }
 
-    /// When the group removes the member, if it sends nothing until then.
+    /// The time at which the member is removed unless it sends a request first.
     pub(crate) fn deadline(&self) -> u64 {
         if self.parked == Parked::None || self.is_new { self.session_deadline } else { u64::MAX }
     }
@@ -160,8 +160,8 @@ pub(crate) fn protocols_of(request: &Join<'_>) -> Vec<MemberProtocol> {
         .collect()
 }
 
-/// All members of a group, in the order of their ids. Most groups have few, for which a tree would take several times
-/// the memory.
+/// All members of a group, sorted by id. This is a vector because most groups are small, and a tree would use several
+/// times as much memory.
 #[derive(Debug, Default)]
 pub(crate) struct Members {
     #[allow(clippy::vec_box, reason = "most groups have one member, and a vector has room for four at once")]
@@ -169,7 +169,7 @@ pub(crate) struct Members {
 }
 
 impl Members {
-    /// The member's index, or as an error the index at which to insert it.
+    /// Returns `Ok` with the member's index, or `Err` with the index at which to insert it.
     fn place(&self, id: &str) -> Result<usize, usize> {
         self.by_id.binary_search_by(|member| (*member.id).cmp(id))
     }
@@ -228,18 +228,18 @@ impl Members {
         }
     }
 
-    /// Size of the texts and metadata of all members.
+    /// Total size of all members' strings and metadata.
     pub(crate) fn bytes(&self) -> usize {
         self.iter().map(Member::bytes).sum()
     }
 
-    /// Whether all members support one of the protocols.
+    /// Whether at least one of `protocols` is supported by every member.
     pub(crate) fn support_one_of<'a>(&self, mut protocols: impl Iterator<Item = &'a str>) -> bool {
         protocols.any(|name| self.iter().all(|member| supports(&member.protocols, name)))
     }
 
-    /// The protocol that most members prefer, among those that all support; if several have equally many votes, the
-    /// first by name. `replaced` replaces the protocols of one member.
+    /// Selects the protocol that most members prefer, among those that all members support. In a tie, the name that
+    /// sorts first wins. `replaced` overrides the protocols of one member.
     pub(crate) fn preferred_protocol(&self, replaced: Option<(&str, &[MemberProtocol])>) -> Option<Arc<str>> {
         let lists = self.iter().map(|member| match replaced {
             Some((id, protocols)) if *id == *member.id => protocols,

@@ -7,8 +7,8 @@ use crate::context::{Context, Purpose};
 use crate::{Error, Joined, JoinedMember, Missed, Response, limits};
 
 impl Group {
-    /// Called when the members or their protocols have changed. Starts a rebalance; if one is already waiting for
-    /// members to join, ends the wait if all have joined.
+    /// Starts a rebalance after the members or their protocols have changed. If a rebalance is already in its join
+    /// phase, completes that phase provided that all members have joined.
     pub(super) fn rebalance(&mut self, cx: &mut Context<'_>) {
         match self.phase {
             Phase::Preparing { .. } => self.complete_if_all_joined(cx),
@@ -32,7 +32,7 @@ impl Group {
         }
     }
 
-    /// Answers all parked syncs with an error. The sessions of these members start anew.
+    /// Answers all parked SyncGroup requests with an error, and restarts those members' session timers.
     pub(super) fn refuse_syncs(&mut self, cx: &mut Context<'_>, error: Error) {
         for member in self.members.iter_mut().filter(|member| matches!(member.parked, Parked::Sync(_))) {
             refuse(cx.effects, member, error);
@@ -82,8 +82,8 @@ impl Group {
         }
         self.protocol = self.members.preferred_protocol(None);
         if self.members.is_empty() {
-            // The group becomes empty when this record is replayed. If the log refuses the record, the new deadline
-            // repeats the attempt.
+            // The group becomes empty when this record is replayed. If the append is refused, the write is retried at
+            // the new deadline.
             self.phase = Phase::Preparing { deadline: cx.deadline_in(limits::RETRY_MS), initial: None };
             let record = self.record(cx.now.wall_ms, |_| &[]);
             cx.write(vec![record], Purpose::EmptyGroup);

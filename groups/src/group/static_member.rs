@@ -107,7 +107,8 @@ impl Group {
                 let joined = if join.supports_skip_assignment {
                     Joined { skip_assignment: is_leader, ..joined }
                 } else {
-                    // A client computes no assignment if the response names another leader.
+                    // Report the old leader id, so that the client does not consider itself the leader and computes no
+                    // assignment.
                     Joined { leader: join.old_leader.unwrap_or_default(), members: Vec::new(), ..joined }
                 };
                 cx.answer(ticket, Response::Join(Ok(joined)));

@@ -21,7 +21,7 @@ impl Group {
         refuse(cx.effects, member, Error::RebalanceInProgress);
         member.parked = Parked::Sync(ticket);
         let is_leader = self.leader.as_ref() == Some(&member.id);
-        // If the leader asks again, its first assignment counts: members may get it at any time.
+        // If the leader retries, keep its first assignment, which may be sent to the members at any moment.
         if is_leader && let Phase::Completing { sync_deadline, write: None } = self.phase {
             let assignments = request.assignments.iter().map(|member| (member.member_id, member.assignment));
             let assignments: BTreeMap<&str, &[u8]> = assignments.collect();

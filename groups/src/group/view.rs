@@ -14,7 +14,7 @@ pub(crate) enum Subscriptions {
     Topics(BTreeSet<Arc<str>>),
     /// A member's subscription cannot be read: the group may consume any topic.
     Unknown,
-    /// The group has members whose protocol type does not say what they consume.
+    /// The group has members, but its protocol type does not reveal which topics they consume.
     Private,
 }
 
@@ -28,7 +28,7 @@ impl Subscriptions {
     }
 }
 
-/// The time from which the retention of an offset counts.
+/// When an offset's retention period starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum UnusedSince {
     Commit,
@@ -70,8 +70,8 @@ impl Group {
         Subscriptions::Topics(topics)
     }
 
-    /// `None`: no offset expires now, because the group rebalances, or because it is not known which topics its members
-    /// consume.
+    /// Returns when the retention period of the group's offsets starts. Returns `None` during a rebalance, when no
+    /// offset expires.
     pub(crate) fn unused_since(&self) -> Option<UnusedSince> {
         match self.phase {
             Phase::Empty if self.protocol_type.is_empty() || self.state_timestamp_ms < 0 => Some(UnusedSince::Commit),

@@ -13,7 +13,8 @@ impl<'a> Reader<'a> {
         Reader { rest: bytes, is_flexible: false }
     }
 
-    /// Reads the version of a value, which must be 0 to `flexible`. Version `flexible` is the flexible one.
+    /// Reads the version of a value, which must be from 0 to `flexible`. Only version `flexible` uses the flexible
+    /// encoding.
     pub(crate) fn version(&mut self, flexible: i16) -> Result<i16, Malformed> {
         let version = self.i16()?;
         if !(0..=flexible).contains(&version) {
@@ -50,7 +51,7 @@ impl<'a> Reader<'a> {
         self.take(length)
     }
 
-    /// The caller must not allocate memory for that many elements: the input may not have them.
+    /// Reads an array length. The caller must not preallocate from it, because the input may contain fewer elements.
     pub(crate) fn array_length(&mut self) -> Result<i64, Malformed> {
         let length = if self.is_flexible { self.compact_length()? } else { self.i32()?.into() };
         if length < 0 { Err(Malformed("an array is null")) } else { Ok(length) }

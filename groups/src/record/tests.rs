@@ -133,7 +133,7 @@ fn a_record_that_ends_early_is_malformed() {
 
 #[test]
 fn impossible_lengths_are_errors() {
-    // Two billion members, and a subscription of that size.
+    // Length fields that claim two billion members, and a subscription of two billion bytes.
     let begin = b"\0\x03\0\0\0\0\0\0\xff\xff\xff\xff\0\0\0\0\0\0\0\0";
     assert!(GroupValue::read(&[&begin[..], b"\x7f\xff\xff\xff"].concat()).is_err());
     let member = b"\0\0\0\x01\0\0\xff\xff\0\0\0\0\0\0\0\0\0\0\0\0\x7f\xff\xff\xff";

@@ -1,4 +1,4 @@
-//! The caller of the coordinator: one partition's log, its high watermark, and the responses that are sent.
+//! A test broker that drives the coordinator. It models one partition's log and high watermark, and records responses.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -38,7 +38,8 @@ pub(crate) enum Done {
     Wrote(WriteId, Vec<Record>),
     Refused(WriteId, WriteError),
     Reported(Removal),
-    /// The leadership ended before the high watermark allowed the response: the client is told to find the coordinator.
+    /// The leadership ended while the response was waiting for the high watermark. The client is told to look up the
+    /// coordinator again.
     NeverSent(Ticket),
 }
 
@@ -75,7 +76,7 @@ impl Broker {
         ticket
     }
 
-    /// Makes any call, and handles all effects that follow from it.
+    /// Runs `call` on the coordinator and handles all resulting effects.
     pub(crate) fn call(&mut self, call: impl FnOnce(&mut Groups, Now, &mut Effects)) {
         let now = self.now();
         call(&mut self.groups, now, &mut self.effects);
@@ -221,7 +222,7 @@ impl Broker {
     }
 }
 
-/// The groups of a log that has not been loaded completely yet.
+/// Replays `log` into a new coordinator, without calling `on_loaded`.
 pub(crate) fn replayed(settings: &Settings, log: &[Record]) -> Groups {
     let mut groups = Groups::new(settings.clone());
     for (offset, record) in log.iter().enumerate() {

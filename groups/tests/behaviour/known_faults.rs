@@ -1,4 +1,4 @@
-//! Tests for faults that group coordinators have had. The requests are written as in `transcripts`.
+//! Regression tests for known bugs of group coordinators. The requests use the syntax of `transcripts`.
 
 use groups::record::{GroupValue, Key};
 use groups::{Groups, Response, Settings};
@@ -148,7 +148,7 @@ fn a_rebalance_does_not_remove_static_members_that_are_away() {
     stage.play("join a old rebalance=5000\njoin b instance=i session=100000 rebalance=5000\ntime 5000");
     stage.play("sync a-1 1\nsync i-2 1\njoin a id=a-1 rebalance=5000");
     assert!(stage.play("time 10000").contains("members [a-1 i-2=i]"));
-    // The absent static member need not sync either before it is back.
+    // The absent static member is also exempt from the sync deadline until it returns.
     stage.play("sync a-1 2 a-1=x i-2=y\ntime 14000\nheartbeat a-1 2\ntime 20000\nheartbeat a-1 2");
     assert_eq!(stage.play("sync i-2 2 instance=i"), "9: assigned [y], consumer range\n= Stable\n");
 }

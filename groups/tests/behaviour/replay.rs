@@ -14,7 +14,7 @@ type Step = (u8, u8, u8);
 /// What the members know from the responses.
 #[derive(Default)]
 struct Known {
-    /// Their ids, and their last generation.
+    /// Each member's id and the last generation that it saw.
     members: Vec<(String, i32)>,
     leader: String,
     joins: u32,

@@ -89,7 +89,7 @@ impl Default for Stage {
 }
 
 impl Stage {
-    /// Performs several lines. Returns the outcome of the last one.
+    /// Runs several transcript lines and returns the output of the last line.
     pub(crate) fn play(&mut self, lines: &str) -> String {
         let outcomes = lines.lines().map(|line| self.perform(&Input::new(line.trim())));
         outcomes.last().unwrap_or_default()

@@ -64,7 +64,7 @@ impl BatchBuilder {
         }
     }
 
-    /// Sets the batch's place in a log.
+    /// Sets the base offset and the leader epoch.
     pub fn at(mut self, base_offset: i64, leader_epoch: LeaderEpoch) -> BatchBuilder {
         (self.base_offset, self.leader_epoch) = (base_offset, leader_epoch);
         self
@@ -99,7 +99,7 @@ impl BatchBuilder {
         self.record_count = self.record_count.checked_add(1).expect("so many records do not fit in memory");
     }
 
-    /// Bytes of the records so far, uncompressed.
+    /// Uncompressed size of the records added so far.
     #[cfg(test)]
     pub(crate) fn records_bytes(&self) -> usize {
         self.records.len()

@@ -4,9 +4,9 @@
 //! batch* stands for a range of offsets whose records are all gone: it is a header with a record count of 0 and without
 //! a producer id. It never crosses the start of a leader epoch, so replicas agree on where leader epochs begin even if
 //! their batches differ.
-//! *Why* not a real gap, as in Kafka: a missing batch stays an error that recovery, readers and followers detect. And
-//! if a follower's log ends inside a range that its leader has compacted since, the leader can send it the rest of the
-//! range.
+//! *Why* not leave a real gap, as Kafka does: recovery, readers and followers can still treat a missing batch as an
+//! error. Also, if a follower's log ends inside a range that the leader has since compacted, the leader can send the
+//! rest of the range.
 
 use std::ops::Range;
 
@@ -14,7 +14,7 @@ use super::{BatchHeader, CONTROL, HEADER_BYTES, TRANSACTIONAL};
 use crate::ids::{LeaderEpoch, ProducerId};
 
 impl BatchHeader {
-    /// Does the batch only stand for offsets whose records compaction has removed?
+    /// Whether this is a gap batch: a placeholder for offsets whose records compaction has removed.
     pub(crate) fn is_gap(&self) -> bool {
         self.record_count == 0 && self.producer_id.0 < 0 && !self.is_control()
     }
@@ -62,7 +62,7 @@ pub(crate) fn begin_gap_at(batches: &mut [u8], offset: i64) {
     }
 }
 
-/// Is there at least one batch, and none with a record?
+/// Whether `batches` contains at least one batch, and all of its batches are empty.
 pub fn has_no_record(mut batches: &[u8]) -> bool {
     let is_any = !batches.is_empty();
     while let Ok(header) = BatchHeader::parse(batches) {

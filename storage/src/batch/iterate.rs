@@ -1,4 +1,4 @@
-//! The batches of a piece of log, one after the other.
+//! Iterates over consecutive batches in a buffer.
 
 use super::{BatchError, BatchHeader, validate};
 
@@ -6,7 +6,7 @@ use super::{BatchError, BatchHeader, validate};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("no batch at byte {position}: {error}")]
 pub struct BadBatch {
-    /// Where the batch should begin, from the start of the bytes given.
+    /// Position of the invalid batch in the input.
     pub position: usize,
     pub error: BatchError,
 }
@@ -19,13 +19,14 @@ pub struct Batches<'a> {
     is_over: bool,
 }
 
-/// The batches in `bytes`, each fully checked ([`validate`]). Ends with the bytes, or after the first error.
+/// Iterates over the batches in `bytes`, checking each with [`validate`]. Stops at the end of the input or after the
+/// first error.
 pub fn batches(bytes: &[u8]) -> Batches<'_> {
     Batches { bytes, position: 0, is_over: false }
 }
 
 impl Batches<'_> {
-    /// Where the next batch begins, from the start of the bytes given.
+    /// Position of the next batch in the input.
     pub fn position(&self) -> usize {
         self.position
     }

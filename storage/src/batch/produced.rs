@@ -1,7 +1,7 @@
-//! What the broker requires of a batch from a *producer*, beyond the batch format, and what it corrects.
+//! Checks and corrections for batches from a *producer*, in addition to the format checks.
 //!
-//! *Why* it corrects: retention and searches by time use the header's max timestamp. Kafka computes it from the records
-//! of every batch; this broker reads the records of a compressed batch only if its header cannot be right.
+//! *Why* correct the header: retention and timestamp lookups use its max timestamp. Kafka computes that value from the
+//! records of every batch; this broker decompresses a batch for it only if the header is evidently wrong.
 
 use super::{
     BatchError, BatchHeader, CRC_START, Compression, DECOMPRESSED_BYTES_MAX, DELETE_HORIZON, HEADER_BYTES,
@@ -10,7 +10,7 @@ use super::{
 use crate::compression::DecompressError;
 use crate::records::{Record, Records, RecordsError};
 
-/// What a topic accepts.
+/// A topic's limits on produced batches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProducedLimits {
     /// `max.message.bytes`: the largest size of a whole batch.
@@ -42,7 +42,7 @@ pub enum ProducedError {
     /// A record has no key, and the topic is compacted.
     #[error("record {0} of the batch has no key, and the topic is compacted")]
     NoKey(usize),
-    /// The topic wants another codec, and the decompressed records would take too much memory.
+    /// The topic requires a different codec, and the decompressed records would take too much memory.
     #[error("the records take more than {max} bytes decompressed, which the topic's compression.type calls for")]
     TooLargeDecompressed { max: usize },
     /// Only coordinators write control batches.
@@ -64,16 +64,16 @@ pub enum ProducedError {
     Producer(i64),
 }
 
-/// The records of an uncompressed batch are always checked if there are at most this many: some 100 us of work.
+/// The records of an uncompressed batch are always validated if there are at most this many, which takes about 100 us.
 const RECORDS_CHECKED_MAX: i32 = 8192;
 
 /// Checks that `bytes` are exactly one intact batch that a producer may send under `limits`. The records inside are
 /// checked if they are uncompressed and not very many, or if the broker must read them anyway. Otherwise only the
 /// checksum is checked, and a malformed record is found by its reader.
 ///
-/// Returns the header to store the batch with. Its max timestamp is the records', and the timestamps count as set by
-/// the producer, whatever the attributes said. If the topic wants the time of the append, the attributes say so, and
-/// [`BatchHeader::appended_at`] fills in the time.
+/// Returns the header to store with the batch. Its max timestamp matches the records, and its timestamp type is
+/// `CreateTime`, whatever type the producer sent. If the topic uses `LogAppendTime`, the header has that type instead,
+/// and [`BatchHeader::appended_at`] fills in the time.
 pub fn validate_produced(bytes: &[u8], limits: &ProducedLimits) -> Result<BatchHeader, ProducedError> {
     let mut header = BatchHeader::parse(bytes)?;
     if bytes.len() > header.batch_bytes {
@@ -121,7 +121,7 @@ pub(super) fn check_timestamps(header: &BatchHeader, limits: &ProducedLimits) ->
         return Ok(());
     }
     let (min, max) = (limits.timestamp_min, limits.timestamp_max);
-    // -1 means "no timestamp". The base timestamp is the first record's. Retention depends only on these two.
+    // Retention depends only on the first record's (base) timestamp and the max timestamp. -1 means "no timestamp".
     for timestamp in [header.base_timestamp, header.max_timestamp] {
         if timestamp != -1 && !(min..=max).contains(&timestamp) {
             return Err(ProducedError::Timestamp { timestamp, min, max });
@@ -141,8 +141,7 @@ fn check_keys(bytes: &[u8], header: &BatchHeader) -> Result<(), ProducedError> {
     Ok(())
 }
 
-/// The indexes in `batch` of the records for which [`validate_produced`] refused it (KIP-467); at most the first
-/// `count_max`.
+/// Returns the indexes of the first `count_max` records that caused [`validate_produced`] to refuse `batch` (KIP-467).
 pub fn refused_records(batch: &[u8], error: &ProducedError, count_max: usize) -> Vec<i32> {
     let all = |is_refused: &dyn Fn(&Record<'_>) -> bool| {
         let records = Records::of(batch, DECOMPRESSED_BYTES_MAX.max(batch.len()));
@@ -160,8 +159,8 @@ pub fn refused_records(batch: &[u8], error: &ProducedError, count_max: usize) ->
 }
 
 impl BatchHeader {
-    /// The header for a batch that is appended now. If the topic wants the time of the append
-    /// ([`ProducedLimits::is_log_append_time`]), all records get this time.
+    /// Returns the header for a batch that is appended at `now_ms`. If the topic uses `LogAppendTime`
+    /// ([`ProducedLimits::is_log_append_time`]), `now_ms` becomes the timestamp of all records.
     pub fn appended_at(self, batch: &[u8], now_ms: i64) -> BatchHeader {
         if !self.is_log_append_time() {
             return self;
@@ -169,7 +168,7 @@ impl BatchHeader {
         BatchHeader { max_timestamp: now_ms, ..self }.with_crc_of(batch)
     }
 
-    /// This header, with the CRC that `batch` gets when it is stored with this header.
+    /// Recomputes the CRC over this header and the records of `batch`.
     fn with_crc_of(self, batch: &[u8]) -> BatchHeader {
         let mut head = [0; HEADER_BYTES];
         head.copy_from_slice(&batch[..HEADER_BYTES]);
@@ -213,9 +212,9 @@ fn correct_timestamps(bytes: &[u8], header: &mut BatchHeader) -> Result<(), Prod
     Ok(())
 }
 
-/// The largest timestamp of the records; checks each of them. If they are too large to decompress, returns the base
-/// timestamp, which is the first record's. The result is never below the base timestamp, because [`BatchHeader::parse`]
-/// ignores a smaller max timestamp.
+/// Validates the records and returns their largest timestamp. If they are too large to decompress, returns the base
+/// timestamp (the first record's timestamp). The result is never below the base timestamp, because
+/// [`BatchHeader::parse`] ignores a smaller max timestamp.
 fn newest_timestamp(batch: &[u8], header: &BatchHeader) -> Result<i64, ProducedError> {
     let records = Records::under(*header, batch, DECOMPRESSED_BYTES_MAX.max(batch.len()));
     match records.and_then(|records| records.newest()) {

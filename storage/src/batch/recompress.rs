@@ -1,6 +1,6 @@
-//! Compresses a producer's batch with another codec, as its topic wants it (`compression.type`).
+//! Recompresses a producer's batch with the topic's codec (`compression.type`).
 //!
-//! *Which core*: one where no other task has to wait for this: 1 MiB takes some 10 ms.
+//! *Which core*: any thread where it does not block other tasks, because 1 MiB takes about 10 ms.
 //! *Invariants*: offsets, producer and sequence stay the same, and so do the records, byte for byte. All records are
 //! checked, since they are decompressed anyway.
 //! *Not here*: deciding whether a batch is recompressed.
@@ -19,7 +19,7 @@ pub fn recompress(
     codec: Codec,
     limits: &ProducedLimits,
 ) -> Result<(Vec<u8>, BatchHeader), ProducedError> {
-    // Records that stay uncompressed must fit into the topic's largest batch: stop decompressing when they do not.
+    // Records that are stored uncompressed must fit the topic's maximum batch size, so stop decompressing at that size.
     let decompressed_bytes_max = match codec.compression {
         Compression::None => limits.batch_bytes_max.saturating_sub(HEADER_BYTES),
         _ => DECOMPRESSED_BYTES_MAX.max(batch.len()),

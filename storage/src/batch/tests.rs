@@ -22,7 +22,7 @@ fn three() -> BatchBuilder {
         .with(NewRecord { timestamp_delta: 7, key: Some(b"gone"), ..NewRecord::default() })
 }
 
-/// The batch with some bytes replaced, and with the checksum that fits them.
+/// Replaces some bytes of the batch and recomputes its checksum.
 fn patched(mut batch: Vec<u8>, at: usize, bytes: &[u8]) -> Vec<u8> {
     batch[at..at + bytes.len()].copy_from_slice(bytes);
     let crc = crc32c::crc32c(&batch[CRC_START..]);
@@ -30,7 +30,7 @@ fn patched(mut batch: Vec<u8>, at: usize, bytes: &[u8]) -> Vec<u8> {
     batch
 }
 
-/// The bytes that Kafka's documentation describes, as Kafka 4.3's own library writes them for these records.
+/// The expected bytes follow Kafka's documentation, and match what Kafka 4.3's library writes for these records.
 #[test]
 fn a_batch_has_the_same_bytes_as_in_kafka() {
     let batch = BatchBuilder::new(1_700_000_000_000)
@@ -82,7 +82,7 @@ fn assigning_an_offset_and_leader_epoch_keeps_the_checksum_valid() {
     assert_eq!(header.end_offset(), i64::MAX);
 }
 
-/// The iterator finds all batches, by their own lengths, and not only the first one.
+/// The iterator follows each batch's length field, and does not stop after the first batch.
 #[test]
 fn the_iterator_returns_all_batches_up_to_the_first_invalid_one() {
     let mut log = Vec::new();
@@ -160,7 +160,7 @@ fn unreadable_records_are_refused_if_the_max_timestamp_is_missing() {
     let wrong = patched(three().compression(Compression::Zstd).build(), 35, &[0xff; 8]);
     let garbage = patched(wrong, HEADER_BYTES, &[0; 4]);
     assert!(matches!(validate_produced(&garbage, &LIMITS), Err(ProducedError::Records(_))));
-    // These records are too large to decompress, so the first record's timestamp must do.
+    // These records are too large to decompress, so the first record's timestamp is used as the maximum.
     let zeros = vec![0; 65 << 20];
     let bomb = BatchBuilder::new(5_000).compression(Compression::Zstd).with(NewRecord::value(&zeros)).build();
     assert_eq!(validate_produced(&patched(bomb, 35, &[0xff; 8]), &LIMITS).unwrap().max_timestamp, 5_000);
@@ -272,7 +272,7 @@ fn a_recompressed_batch_changes_only_in_its_codec() {
     }
 }
 
-/// The same bytes in every run.
+/// Returns pseudorandom bytes that are the same in every run.
 fn random_bytes(count: usize) -> Vec<u8> {
     use rand::{Rng, SeedableRng};
     let mut random = rand::rngs::SmallRng::seed_from_u64(1);

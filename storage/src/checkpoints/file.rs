@@ -1,7 +1,7 @@
-//! The bytes of a checkpoint file.
+//! The checkpoint file format.
 //!
 //! *Which core*: any; bytes in, values out.
-//! *Invariants*: a file with any wrong bit is refused as a whole.
+//! *Invariants*: any corruption causes the whole file to be rejected.
 //!
 //! ```text
 //! 0 "CHRCKPT1"   8 count u32   12 count entries of 44 bytes   then crc32c u32 of everything before; all big-endian
@@ -33,7 +33,7 @@ pub(super) fn encode(checkpoints: &BTreeMap<PartitionId, Checkpoint>) -> Vec<u8>
     bytes
 }
 
-/// The checkpoints, or what is wrong with the file.
+/// Decodes a checkpoint file. The error describes what is wrong with the file.
 pub(super) fn decode(bytes: &[u8]) -> Result<Vec<(PartitionId, Checkpoint)>, String> {
     let (checked, crc) = bytes.split_last_chunk::<4>().ok_or("it is too short")?;
     if crc32c::crc32c(checked).to_be_bytes() != *crc {

@@ -1,4 +1,4 @@
-//! Checkpoints on the simulated disk, and their bytes.
+//! Tests checkpoints on the simulated disk, and their file format.
 
 use super::*;
 use crate::disk::{Fault, FaultOn, SimDisk, SimDiskOptions, sim_block_on};

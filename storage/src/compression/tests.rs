@@ -39,7 +39,7 @@ fn a_small_batch_that_claims_to_be_huge_is_refused_at_the_limit() {
     }
 }
 
-/// The format of Java's clients: a header, then blocks that follow their lengths.
+/// Java clients use this format: a header followed by length-prefixed blocks.
 #[test]
 fn snappy_in_xerials_framing_is_read() {
     let text = text();

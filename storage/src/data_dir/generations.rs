@@ -1,18 +1,18 @@
-//! Files that one process start writes and the next one reads: `<generation>-<number>`, with a generation per start and
-//! a number per shard.
+//! Files that one run of the broker writes and the next run reads. They are named `<generation>-<number>`, where the
+//! generation identifies the run and the number identifies the shard.
 //!
 //! *Which core*: the executor that starts the process lists the files; each shard writes its own.
-//! *Invariants*: a start reads all generations and writes only a new one. So the files of earlier starts, whatever
-//! their number of shards, stay untouched until everything in them has been written again.
+//! *Invariants*: each run reads all generations and writes only a new one. The files of earlier runs therefore stay
+//! untouched until all their contents have been rewritten, even if the shard count has changed.
 //! *Not here*: what the files hold (epoch_journal, checkpoints).
 
 use crate::disk::{Disk, DiskError};
 use std::path::{Path, PathBuf};
 
-/// The name of a file; names sort in the order of the starts that wrote them.
+/// A parsed file name. Files from earlier runs sort first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct FileNumber {
-    /// Number of the start that wrote the file, from 1.
+    /// Sequence number of the broker run that wrote the file, starting at 1.
     pub(crate) generation: u64,
     /// Number of the shard that wrote the file.
     pub(crate) number: u32,
@@ -28,8 +28,8 @@ impl FileNumber {
     }
 }
 
-/// Lists the files in `dir`, oldest generation first. Creates `dir`, and removes unfinished replacements: a start must
-/// call this before anything is written there.
+/// Lists the files in `dir`, oldest generation first. Also creates `dir` and removes leftover temporary files, so it
+/// must be called at startup before anything is written there.
 pub(crate) async fn list(disk: &Disk, dir: &Path) -> Result<Vec<FileNumber>, DiskError> {
     disk.create_dir_all(dir).await?;
     let mut files = Vec::new();
@@ -49,8 +49,8 @@ pub(crate) fn next(files: &[FileNumber]) -> u64 {
     files.iter().map(|file| file.generation).max().unwrap_or(0) + 1
 }
 
-/// Removes the files of all generations before `generation`. Everything in them must have been written again, durably.
-/// Leaves alone replacements that are being written meanwhile.
+/// Removes the files of all generations before `generation`. Their contents must already have been rewritten durably.
+/// Leaves temporary files alone, because a shard may be writing them.
 pub(crate) async fn remove_before(disk: &Disk, dir: &Path, generation: u64) -> Result<(), DiskError> {
     let found = disk.list(dir).await?;
     let files = found.iter().filter_map(|entry| FileNumber::parse(&entry.name));

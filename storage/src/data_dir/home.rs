@@ -3,8 +3,8 @@
 //! *Which core*: that of the log's shard.
 //! *Invariants*: `partition.metadata` is durable before any other file is created: a directory without it holds no
 //! records.
-//! *Why* it is not created with the topic: most partitions of a large topic are first written to much later, or never,
-//! and a new directory costs the file system four commits.
+//! *Why* the directory is not created with the topic: most partitions of a large topic get their first write much
+//! later, or never, and a new directory costs four file system commits.
 
 use std::cell::Cell;
 use std::ops::Deref;
@@ -21,7 +21,7 @@ const METADATA: &str = "partition.metadata";
 #[derive(Debug)]
 pub struct Home {
     path: PathBuf,
-    /// The topic that the directory will belong to when it is created. `None`: the directory exists.
+    /// The topic id to record when the directory is created; `None` if the directory already exists.
     awaits: Cell<Option<TopicId>>,
 }
 
@@ -67,8 +67,8 @@ impl DataDir {
             return Ok(Home::at(&path));
         }
         match read_topic_id(&self.disk, &path).await? {
-            // The directory's name is durable: the start flushed the names from earlier processes, and this process
-            // flushes each name when it creates the directory.
+            // The directory entry is already durable: entries from earlier processes were flushed at startup, and this
+            // process flushes each entry that it creates.
             Some(found) if found == id.topic_id => return Ok(Home::at(&path)),
             Some(_) => return Err(DataDirError::Occupied(path)),
             None => {}
@@ -96,7 +96,7 @@ pub(super) async fn read_topic_id(disk: &Disk, dir: &Path) -> Result<Option<Topi
     }
 }
 
-/// `version: 0`, then `topic_id: ` and the id (Kafka's PartitionMetadataFile).
+/// Parses Kafka's PartitionMetadataFile format: a `version: 0` line followed by a `topic_id: <id>` line.
 fn parse_topic_id(text: &[u8]) -> Option<TopicId> {
     let mut lines = str::from_utf8(text).ok()?.lines();
     if lines.next()? != "version: 0" {

@@ -19,7 +19,7 @@ pub struct Identity {
     /// The cluster; none until the broker has joined one.
     pub cluster_id: Option<String>,
     pub node_id: i32,
-    /// Id of the directory itself: a broker that comes back with another one has lost its disk.
+    /// Id of the directory itself. A broker that restarts with a different directory id has lost its disk.
     pub directory_id: Uuid,
 }
 

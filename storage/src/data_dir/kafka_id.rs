@@ -1,7 +1,7 @@
 //! Ids as Kafka writes them in text: the 16 bytes in URL-safe base64, without padding, 22 characters.
 //!
 //! *Which core*: any.
-//! *Invariants*: what is written reads back; nothing else is accepted.
+//! *Invariants*: the parser accepts exactly the strings that the encoder produces.
 //! Source: org.apache.kafka.common.Uuid.
 
 use uuid::Uuid;
@@ -10,7 +10,7 @@ const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwx
 const TEXT_CHARS: usize = 22;
 
 pub fn to_text(id: Uuid) -> String {
-    // 22 digits of 6 bits are 132 bits: the last has 4 zero bits.
+    // 22 digits of 6 bits make 132 bits, so the last digit is padded with 4 zero bits.
     let bits = id.as_u128();
     let digit = |index: usize| match 122_usize.checked_sub(index * 6) {
         Some(shift) => (bits >> shift) as usize & 63,

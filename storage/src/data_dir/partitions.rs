@@ -1,13 +1,13 @@
 //! Lists the directories of partitions, and sets directories aside.
 //!
 //! *Which core*: the executor that owns the partition; listing happens once, at the start.
-//! *Invariants*: a partition is identified by the id in its `partition.metadata`, never by its directory's name. A
-//! directory of a partition that the cluster's metadata does not have is renamed first and removed much later, so that
-//! a mistake can be undone.
+//! *Invariants*: a partition is identified by the id in its `partition.metadata`, never by its directory's name. If a
+//! partition is missing from the cluster metadata, its directory is renamed first and removed much later, so that a
+//! mistake can be undone.
 //! *Not here*: creating a directory (home), deciding which are stray.
-//! *Why* the name contains the time: a simulated disk keeps no file times, and a copied directory has new ones. The
-//! clock may have been wrong when the directory was named. So a stray directory is removed only after two checks, a day
-//! apart by the clock, have found it old enough.
+//! *Why* the new name contains a timestamp: the simulated disk has no file times, and copying a directory resets them.
+//! The clock may have been wrong at the time of the rename, so a stray directory is removed only after two checks, a
+//! day apart, have both found it old enough.
 
 use super::home::read_topic_id;
 use super::{DataDir, DataDirError};
@@ -16,14 +16,14 @@ use crate::ids::{PartitionId, TopicId};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use std::path::{Path, PathBuf};
 
-/// Small files that are read at the same time.
+/// Maximum number of `partition.metadata` files that are read concurrently.
 const READS_AT_ONCE: usize = 64;
 /// Time in ms between the first check that finds a stray directory old enough and the directory's removal.
 const SECOND_LOOK_MS: i64 = 24 * 3600 * 1000;
-/// Replaces the random number in the name of a stray directory that one check has found old enough.
+/// Marker that replaces the random number in a stray directory's name once the first check has found it old enough.
 const LOOKED_AT: u64 = 0;
-/// If a directory's name says that it was set aside more than this many ms after the removal limit, the clock was wrong
-/// when it was named.
+/// A timestamp in a directory's name that is more than this many ms past the removal cutoff is assumed to come from a
+/// wrong clock.
 const AHEAD_MS_MAX: i64 = 30 * SECOND_LOOK_MS;
 /// Longest name of a file, in bytes.
 const NAME_BYTES_MAX: usize = 255;
@@ -85,8 +85,8 @@ impl DataDir {
         });
         found.buffered(READS_AT_ONCE).try_collect().await
     }
-    /// Like [`DataDir::set_aside`], but only if the directory belongs to this topic id: a newer topic of the same name
-    /// may have created its own there.
+    /// Like [`DataDir::set_aside`], but only if the directory belongs to this topic id. A newer topic with the same
+    /// name may have created a directory at the same path.
     pub async fn set_partition_aside(
         &self,
         topic: &str,
@@ -151,7 +151,7 @@ impl DataDir {
 
 /// The name of a directory that was set aside.
 struct Aside<'a> {
-    /// The directory's original name, or most of it.
+    /// The directory's original name, possibly truncated.
     name: &'a str,
     /// When the directory was set aside, wall-clock ms.
     at_ms: i64,
@@ -186,7 +186,8 @@ pub(super) fn is_ours(name: &str) -> bool {
     is_partition || [SetAside::Stray, SetAside::Delete].iter().any(|why| Aside::parse(name, *why).is_some())
 }
 
-/// File systems and other tools leave such names in any directory: `lost+found`, `.snapshot`, `.DS_Store`, `.nfs0001`.
+/// Whether a file system or another tool may have created this entry: `lost+found`, `.snapshot`, `.DS_Store`,
+/// `.nfs0001`.
 pub(super) fn is_of_other_tools(name: &str) -> bool {
     name == "lost+found" || name.starts_with('.')
 }
@@ -198,8 +199,8 @@ fn parse_index(text: &str) -> Option<i32> {
     if plain { text.parse().ok() } else { None }
 }
 
-/// Can a partition's directory be named after this topic? Allows all names that Kafka allows, which cannot lead out of
-/// the parent directory. Also allows '+', for directories that must not have the name of any topic.
+/// Whether `name` is safe to use in a partition's directory name. Accepts all valid Kafka topic names, none of which
+/// can escape the parent directory. Also accepts '+', for internal names that must not collide with any topic.
 pub(super) fn is_topic_name(name: &str) -> bool {
     let legal = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-' | b'+');
     !name.is_empty() && name.len() <= TOPIC_CHARS_MAX && name != "." && name != ".." && name.bytes().all(legal)

@@ -1,9 +1,9 @@
 //! Block-aligned memory. Each thread keeps some freed buffers for reuse, so that a flush neither maps nor unmaps pages.
 //!
 //! *Which core*: any; a buffer never leaves its thread.
-//! *Invariants*: a buffer starts as zeros, because its padding reaches the disk; only callers of
-//! [`IoBuffer::uncleared`] promise to fill it themselves. Memory that a write still uses is never changed: the write
-//! holds a clone of the `Rc<IoBuffer>`, so no other code can have the buffer mutably.
+//! *Invariants*: a new buffer is zeroed, because its padding is written to disk. The exception is
+//! [`IoBuffer::uncleared`], whose callers fill the buffer themselves. A buffer never changes during a write: the write
+//! holds a clone of the `Rc<IoBuffer>`, so no other code can borrow the buffer mutably.
 //! *Not here*: buffers registered with the ring: they were not faster, and they count three times against the memlock
 //! limit.
 
@@ -13,9 +13,9 @@ use std::cell::RefCell;
 use std::ops::{Deref, DerefMut};
 use std::rc::Rc;
 
-/// Larger buffers are not kept: they are rare, and zeroing them costs more than mapping new memory.
+/// Maximum size of a buffer kept for reuse. Larger ones are rare, and zeroing them costs more than mapping new memory.
 const KEPT_BUFFER_BYTES_MAX: usize = 4 << 20;
-/// Most memory that a thread keeps for reuse.
+/// Maximum total size of the buffers that a thread keeps for reuse.
 const KEPT_BYTES_MAX: usize = 16 << 20;
 
 /// Block-aligned memory that the disk can write from and read into.
@@ -24,7 +24,7 @@ pub struct IoBuffer {
 }
 
 enum Memory {
-    /// Memory that we allocated, with its allocated size (trimming only hides the rest).
+    /// Memory that we allocated, and the size of the allocation, which trimming does not reduce.
     Owned(Rc<DmaBuffer>, usize),
     /// The result of a read; copied before it is changed.
     Read(ReadResult),
@@ -36,7 +36,7 @@ impl IoBuffer {
         let (buffer, is_used) = IoBuffer::taken(bytes);
         if is_used { buffer.filled_with(0) } else { buffer }
     }
-    /// A copy of `bytes` (not empty), filled up with zeros to whole blocks.
+    /// Copies `bytes`, which must not be empty, and pads the copy with zeros to whole blocks.
     pub(crate) fn padded(bytes: &[u8]) -> IoBuffer {
         let mut buffer = IoBuffer::uncleared(bytes.len().next_multiple_of(BLOCK_BYTES));
         let (used, padding) = buffer.split_at_mut(bytes.len());
@@ -51,7 +51,8 @@ impl IoBuffer {
         // Makes unfilled bytes visible in tests, where most memory is new and would be zeros.
         if cfg!(debug_assertions) { buffer.filled_with(0xa5) } else { buffer }
     }
-    /// Returns kept memory with its old contents (true), or new memory of zeros (false).
+    /// Reuses or allocates a buffer. The flag is true for a reused buffer, which still has its old contents, and false
+    /// for a new, zeroed one.
     fn taken(bytes: usize) -> (IoBuffer, bool) {
         assert!(bytes > 0 && bytes.is_multiple_of(BLOCK_BYTES), "a buffer of {bytes} bytes");
         if let Some((rc, capacity)) = KEPT.with_borrow_mut(|kept| kept.take(bytes)) {
@@ -78,7 +79,7 @@ impl IoBuffer {
             }
         }
     }
-    /// Bytes that were allocated for the buffer: trimming hides memory, but does not free it.
+    /// Size of the allocation. Trimming shortens the buffer but frees no memory.
     #[cfg(test)]
     pub(crate) fn allocated_bytes(&self) -> usize {
         match &self.memory {
@@ -90,7 +91,7 @@ impl IoBuffer {
     pub(super) fn from_read(result: ReadResult) -> IoBuffer {
         IoBuffer { memory: Memory::Read(result) }
     }
-    /// The memory, shared with a write.
+    /// Returns a shared reference to the memory, for a write to hold. The result of a read is copied first.
     pub(super) fn shared(&self) -> Rc<DmaBuffer> {
         match &self.memory {
             Memory::Owned(rc, _) => Rc::clone(rc),
@@ -144,7 +145,7 @@ impl Drop for IoBuffer {
         if let Memory::Owned(rc, capacity) = &self.memory
             && Rc::strong_count(rc) == 1
         {
-            // If the thread is ending, its list may be gone already; the memory is then just freed.
+            // If the thread is exiting, its buffer pool may already be destroyed; the memory is then simply freed.
             let _ = KEPT.try_with(|kept| kept.borrow_mut().put(Rc::clone(rc), *capacity));
         }
     }
@@ -167,8 +168,8 @@ impl Kept {
     }
     fn put(&mut self, rc: Rc<DmaBuffer>, capacity: usize) {
         let bytes = rc.len();
-        // The part that trimming hides stays unusable until the memory is freed, so memory that is mostly hidden is not
-        // kept.
+        // The trimmed-off part is unusable until the buffer is freed, so do not keep a buffer that was trimmed by more
+        // than half.
         let worth_it = bytes > 0 && bytes.is_multiple_of(BLOCK_BYTES) && capacity <= bytes * 2;
         if !worth_it || capacity > KEPT_BUFFER_BYTES_MAX || self.bytes + capacity > KEPT_BYTES_MAX {
             return;

@@ -1,7 +1,7 @@
 //! Keeps `xfs_fsr`, the defragmenter of XFS, away from a data directory.
 //!
 //! *Which core*: the blocking pool.
-//! *Invariants*: nothing here can fail a start. Without the permission, or on another file system, nothing changes.
+//! *Invariants*: errors here never prevent startup. Without permission, or on other file systems, this does nothing.
 //! *Why*: the defragmenter moves a file's blocks in a transaction that it does not flush. A flush of another file does
 //! not make the new location durable either. Records that are then written there and acknowledged are lost in a power
 //! cut.
@@ -18,7 +18,7 @@ const SET_ATTRIBUTES: libc::c_ulong = 0x401c_5820;
 const NO_DEFRAGMENTATION: u32 = 0x2000;
 const XFS_MAGIC: libc::__fsword_t = 0x5846_5342;
 
-/// Marks a directory and everything in it; what is created there later inherits the mark.
+/// Sets the no-defragmentation flag on a directory and everything in it. Files created there later inherit the flag.
 pub(super) fn forbid(directory: &Path) {
     if is_xfs(directory).unwrap_or(false)
         && let Err(error) = mark(directory)
@@ -37,7 +37,7 @@ fn is_xfs(directory: &Path) -> io::Result<bool> {
     Ok(returned == 0 && found.f_type == XFS_MAGIC)
 }
 
-/// Marks the directory itself last: if it has the mark, everything below was marked before.
+/// Sets the flag recursively. A directory is flagged after its contents, so a flagged directory can be skipped.
 fn mark(path: &Path) -> io::Result<()> {
     let file = fs::File::options().read(true).custom_flags(libc::O_NOFOLLOW).open(path)?;
     let mut attributes = [0_u32; 7];

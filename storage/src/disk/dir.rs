@@ -1,8 +1,8 @@
-//! The machine's directories and small files: plain system calls on the executor's blocking pool.
+//! Directories and small files on the real disk, using plain system calls on the executor's blocking pool.
 //!
 //! *Which core*: the calling executor's pool, off the core's own thread.
-//! *Invariants*: an operation that creates or replaces a file durably flushes the file before its name, and the name
-//! before it returns.
+//! *Invariants*: an operation that durably creates or replaces a file flushes the file first and then its directory,
+//! both before returning.
 //! *Not here*: reads and writes of logs (ring.rs).
 
 use super::fsync::{self, FsyncCovers};
@@ -17,11 +17,11 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-/// How long a directory's flush waits for a free descriptor, and how often it tries again.
+/// How long a directory flush waits for a free descriptor, and the pause between attempts.
 const SHORTAGE_TIME_MAX: Duration = Duration::from_secs(60);
 const SHORTAGE_PAUSE: Duration = Duration::from_millis(20);
 
-/// Runs `work` on the pool to its end, even if the caller's future is dropped.
+/// Runs `work` to completion on the blocking pool, even if the caller's future is dropped.
 async fn on_pool<T: Send + 'static>(
     operation: &'static str,
     path: PathBuf,
@@ -111,8 +111,8 @@ pub(super) async fn read_small(path: PathBuf) -> Result<Vec<u8>, DiskError> {
     .await
 }
 
-/// The steps of a [`crate::staged_file::StagedFile`] in one trip to the pool: a start may do this for thousands of
-/// partitions.
+/// Performs all steps of a [`crate::staged_file::StagedFile`] in a single job on the blocking pool, because startup may
+/// do this for thousands of partitions.
 pub(super) async fn replace_small(path: PathBuf, contents: Vec<u8>) -> Result<(), DiskError> {
     on_pool("replace", path, move |path| {
         let temporary = temporary_path(path);
@@ -132,7 +132,6 @@ pub(super) async fn replace_small(path: PathBuf, contents: Vec<u8>) -> Result<()
     .await
 }
 
-/// The space of a file system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Space {
     /// Size of the whole file system.
@@ -168,7 +167,8 @@ pub(super) async fn lock(path: PathBuf) -> Result<fs::File, DiskError> {
             Ok(()) => {}
             Err(fs::TryLockError::WouldBlock) => {
                 let mut holder = String::new();
-                // The lock's holder wrote its process id into the file. Without it, the message is only less helpful.
+                // The lock's holder wrote its process id into the file. The id only improves the message, so ignore
+                // read errors.
                 let known = file.take(20).read_to_string(&mut holder).is_ok() && !holder.is_empty();
                 let who = if known { format!("process {}", holder.trim()) } else { "another process".to_owned() };
                 let reason = format!("held by {who}: only one broker may use a data directory");

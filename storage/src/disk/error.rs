@@ -1,7 +1,7 @@
 //! What can go wrong with a disk operation.
 //!
 //! *Which core*: any.
-//! *Invariants*: an error names the operation and the path; a passing shortage is distinguished from damage.
+//! *Invariants*: an error names the operation and the path; a temporary resource shortage is distinguished from damage.
 //! *Not here*: what to do about it: a failed write takes its log offline, a failed flush ends the process.
 
 use std::path::{Path, PathBuf};
@@ -46,8 +46,7 @@ impl DiskError {
     pub fn is_shortage(&self) -> bool {
         self.reason.is_shortage()
     }
-    /// Can the operation be tried again, because it has changed nothing? True for a shortage, which passes, and for a
-    /// failed read.
+    /// Whether the operation changed nothing and can be retried. True for a temporary shortage and for a failed read.
     pub(crate) fn can_be_retried(&self) -> bool {
         let only_looks = matches!(self.operation, "read" | "size");
         self.is_shortage() || only_looks && matches!(self.reason, DiskErrorReason::Io(_))
@@ -55,7 +54,7 @@ impl DiskError {
 }
 
 impl DiskErrorReason {
-    /// Is this only a shortage of space, descriptors or memory? It passes, so the operation should be tried again. A
+    /// Whether this is a temporary shortage of space, descriptors or memory, so that the operation should be retried. A
     /// failed *flush* is never harmless, whatever its reason.
     pub fn is_shortage(&self) -> bool {
         match self {

@@ -2,14 +2,14 @@
 //! flushes reach a device at all.
 //!
 //! *Which core*: the calling executor's blocking pool, at start.
-//! *Invariants*: a guarantee that cannot be established counts as absent; `FsFacts::reason` says what was found.
+//! *Invariants*: a guarantee that cannot be verified is assumed not to hold; `FsFacts::reason` says what was found.
 //! *Not here*: what to do about it; how to flush on ext4 without a journal (fsync.rs).
 //! *Why* one flush can cover many files: on a file system that overwrites in place, a flush of a clean file sends the
 //! device one cache flush. That covers all completed writes to already written blocks, in all files on the device. With
 //! data journaling, copy on write, encryption or compression, a completed write may not have reached the device yet.
 //! *Why* not on XFS with reflinks, the default of mkfs.xfs: `cp` of a live directory clones its files, and the next
-//! write to a cloned block goes to a new place. A flush of another file does not make that place durable. Seen in an
-//! image of the device.
+//! write to a cloned block goes to a new location. Flushing another file does not make that location durable. We
+//! observed this in an image of the device.
 
 use super::ring::{blocking, detached};
 use super::{DiskError, DiskErrorReason};
@@ -20,7 +20,7 @@ use std::os::fd::AsRawFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-/// What a start learns about the file system under a directory.
+/// Properties of the file system under a directory, detected at startup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FsFacts {
     /// Does one fdatasync of a clean file make completed writes to prewritten blocks of other files durable?
@@ -31,7 +31,7 @@ pub struct FsFacts {
 
 pub(super) struct Found {
     pub(super) facts: FsFacts,
-    /// A risk to records, and what to do about it.
+    /// A warning, with advice, if the file system puts records at risk.
     pub(super) warning: Option<String>,
 }
 
@@ -73,8 +73,8 @@ struct Mount {
 }
 
 impl Mount {
-    /// The mount through which `path`, which is on `device`, is reached. There may be other mounts of the device:
-    /// containers and network namespaces mount single files and folders of it elsewhere.
+    /// Finds the mount of `device` that contains `path`. A device can have several mounts, because containers and
+    /// network namespaces mount individual files and directories elsewhere.
     fn of(mounts: &str, device: (u32, u32), path: &Path) -> Option<Mount> {
         let mounts = mounts.lines().filter_map(Mount::parse).filter(|mount| mount.device == device);
         mounts.max_by_key(|mount| if path.starts_with(&mount.point) { mount.point.len() } else { 0 })
@@ -122,16 +122,16 @@ pub(super) fn ext4_options(device: (u32, u32)) -> io::Result<String> {
     Ok(fs::read_to_string(path)?.trim().replace('\n', ","))
 }
 
-/// Does an ext4 file system have a journal? `options` must be all its options: only with a journal, `data=` is among
-/// them.
+/// Whether an ext4 file system has a journal. `options` must be the complete list, which includes `data=` only if there
+/// is a journal.
 pub(super) fn has_journal(options: &str) -> bool {
     options.split(',').any(|option| option.starts_with("data="))
 }
 
-/// Replaces the file system's own list of options if it could not be read.
+/// Placeholder for the file system's option list when that list cannot be read.
 const UNKNOWN_OPTIONS: &str = "(unknown)";
 
-/// What files inherit from the inode of the data directory, and how their file system treats their blocks.
+/// Flags that files inherit from the data directory's inode, and whether files can share blocks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct InodeFlags {
     /// Data goes through the journal (`chattr +j`).
@@ -163,8 +163,8 @@ fn inode_flags(directory: &Path) -> std::io::Result<InodeFlags> {
     struct Geometry([u32; 28]);
     let file = fs::File::open(directory)?;
     let (mut flags, mut xattr, mut geometry): (libc::c_long, [u32; 7], Geometry) = (0, [0; 7], Geometry([0; 28]));
-    // SAFETY: the calls write no more than they are given: a long, the 28 bytes of struct fsxattr, and the 112 bytes of
-    // the geometry.
+    // SAFETY: each call writes only within its buffer: a long, the 28 bytes of struct fsxattr, and the 112 bytes of the
+    // geometry.
     let supported = unsafe {
         (
             libc::ioctl(file.as_raw_fd(), GET_FLAGS, &raw mut flags) == 0,
@@ -172,7 +172,7 @@ fn inode_flags(directory: &Path) -> std::io::Result<InodeFlags> {
             libc::ioctl(file.as_raw_fd(), GET_XFS_GEOMETRY, &raw mut geometry) == 0,
         )
     };
-    // A file system that does not support these flags has not set them.
+    // If the file system does not support these flags, treat them as unset.
     let flags = if supported.0 { flags } else { 0 };
     let xflags = if supported.1 { xattr[0] } else { 0 };
     Ok(InodeFlags {
@@ -206,7 +206,7 @@ fn obstacle(mount: &Mount, options: &str, flags: InodeFlags) -> Option<&'static 
     }
 }
 
-/// A risk to acknowledged records that exists even if every flush succeeds, and what to do about it.
+/// Returns a warning, with advice, if acknowledged records can be lost on this mount even though every flush succeeds.
 fn risk(mount: &Mount, options: &str) -> Option<String> {
     let option = |wanted: &str| options.split(',').any(|option| option == wanted);
     let point = &mount.point;

@@ -2,7 +2,7 @@
 //!
 //! *Which core*: the blocking pool; every call here may wait for the device.
 //! *Invariants*: after [`FsyncCovers::flush`], fsck finds the file with its size and contents, on every kernel.
-//! *Not here*: whether a flush that succeeded can be believed (trust.rs).
+//! *Not here*: whether a successful flush can be trusted (trust.rs).
 //! *Why*: with a journal, one commit makes everything durable that belongs to a file. Without one, fsync writes block
 //! by block, and kernels have left some blocks out. Before Linux 6.5, fsync returns at once if the inode is clean, and
 //! does not flush the device. Later kernels flush the device, but not the inode's own block, which holds the size and
@@ -21,9 +21,10 @@ use super::{facts, trust};
 /// What an fsync makes durable, besides the file's own data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FsyncCovers {
-    /// All that is needed to find the file again. True with a journal, and as far as we know on other file systems.
+    /// All metadata needed to find the file after a crash. This holds for ext4 with a journal and, as far as we know,
+    /// for other file systems.
     Everything,
-    /// The file or directory itself, but not what a directory's entries name: a new directory needs its own fsync.
+    /// The file or directory itself, but not a directory's children: a new subdirectory needs its own fsync.
     Itself,
     /// Completed writes to blocks that were durable before. A new size, or new blocks of the file, may be lost.
     Overwrites,
@@ -32,9 +33,9 @@ pub(super) enum FsyncCovers {
 
 /// First Linux release that flushes the device at every fsync.
 const FLUSHES_DEVICE: Version = (6, 5, 0);
-/// First releases, of each series, whose fsync surely writes the inode too. The fix came in about March 2026; these
-/// releases are some weeks newer. If a distribution hides the last number, we use syncfs, which is slower and always
-/// right.
+/// The first release in each kernel series whose fsync is known to write the inode too. The fix landed around March
+/// 2026, a few weeks before these releases. If a distribution hides the patch level, we use syncfs, which is slower but
+/// always correct.
 const WRITES_INODE: [Version; 4] = [(6, 6, 140), (6, 12, 90), (6, 18, 30), (7, 0, 0)];
 
 type Version = (u32, u32, u32);
@@ -58,7 +59,7 @@ impl FsyncCovers {
             Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::PermissionDenied) => {
                 FsyncCovers::Everything
             }
-            // The cause may be passing, such as a shortage of descriptors, so the result is not remembered.
+            // The error may be temporary, such as a shortage of descriptors, so do not cache it.
             Err(error) => return Err(error),
         };
         known.insert(device, covers);

@@ -1,4 +1,4 @@
-//! The machine's files, read and written on the ring.
+//! Files on the real disk, read and written through io_uring.
 //!
 //! *Which core*: the executor that opened the file.
 //! *Invariants*: an operation that changes the disk runs in a detached task, because dropping a future cancels its
@@ -22,7 +22,7 @@ use std::task::{Poll, Waker};
 const NO_DIRECT_IO: &str =
     "its file system does not support direct I/O (O_DIRECT): put the data directory on another one, best ext4 or XFS";
 
-/// An open file of the machine.
+/// An open file on the real disk.
 pub struct RingFile {
     file: DmaFile,
     path: PathBuf,
@@ -42,7 +42,7 @@ impl RingFile {
     async fn fdatasync(&self) -> std::io::Result<()> {
         self.file.fdatasync().await.map_err(std::io::Error::from)
     }
-    /// Runs a flush that the ring does not offer; `self` keeps the descriptor open meanwhile.
+    /// Runs a kind of flush that the ring does not support on the blocking pool. `self` keeps the descriptor open.
     async fn flush_on_pool(
         &self,
         flush: impl FnOnce(RawFd) -> std::io::Result<()> + Send + 'static,
@@ -55,8 +55,8 @@ impl RingFile {
     }
 }
 
-/// Opens the file by name on the blocking pool, then again, unbuffered, through that descriptor. Opening by name on the
-/// ring would look the name up a second time, and panic if the file was renamed or removed meanwhile.
+/// Opens the file by name on the blocking pool, then reopens it for direct I/O through that descriptor. Opening by name
+/// on the ring would look the name up a second time, and panic if the file was renamed or removed meanwhile.
 pub(super) async fn open(path: PathBuf, mode: OpenMode) -> Result<RingFile, DiskError> {
     detached(async move {
         let named = {
@@ -91,13 +91,13 @@ fn open_by_name(path: &Path, mode: OpenMode) -> std::io::Result<std::fs::File> {
     if mode == OpenMode::TakeOver { await_writes_of_others(&file).map(|()| file) } else { Ok(file) }
 }
 
-/// Waits until direct writes of processes that have ended are complete. An exiting process does not wait for its direct
-/// writes: the kernel ends its rings in the background (`io_ring_exit_work`). An inode counts the writes under way, and
-/// fallocate first waits until there are none, on ext4 (`ext4_fallocate`) and on XFS (`xfs_file_fallocate`). If the
-/// file's first block exists, the call changes nothing. fsync does not wait, nor does ext4 when a file is truncated to
-/// its current size. If there is no space, or the call is not supported, we can do no more.
+/// Waits for direct writes that exited processes left in flight. An exiting process does not wait for them: the kernel
+/// tears down its rings in the background (`io_ring_exit_work`). We use fallocate because it first waits for all
+/// in-flight writes to the inode, on ext4 (`ext4_fallocate`) and on XFS (`xfs_file_fallocate`). It changes nothing if
+/// the file's first block exists. fsync does not wait, nor does truncating a file to its current size on ext4. If
+/// fallocate is unsupported or the disk is full, there is no fallback and the error is ignored.
 fn await_writes_of_others(file: &std::fs::File) -> std::io::Result<()> {
-    // SAFETY: it takes no memory, and the descriptor is open.
+    // SAFETY: the call takes no pointers, and the descriptor is open.
     if unsafe { libc::fallocate(file.as_raw_fd(), libc::FALLOC_FL_KEEP_SIZE, 0, 1) } == 0 {
         return Ok(());
     }
@@ -113,8 +113,8 @@ pub(super) async fn write_at(file: &Rc<RingFile>, buffer: Rc<IoBuffer>, position
     detached(async move { write_whole(&file, &buffer, position).await }).await
 }
 
-/// After a short write, continues from the block in which it ended. The caller's buffer lives until the last piece is
-/// written.
+/// Writes the whole buffer, resuming after a short write at the first incomplete block. The caller's buffer stays alive
+/// until the last piece is written.
 async fn write_whole(file: &RingFile, buffer: &IoBuffer, position: u64) -> Result<(), DiskError> {
     let mut written = 0;
     let mut piece = buffer.shared();
@@ -146,7 +146,7 @@ pub(super) async fn read_at(file: &Rc<RingFile>, position: u64, bytes: usize) ->
     if read.len() >= expected { Ok(read) } else { read_rest(file, position, read, expected).await }
 }
 
-/// Completes a read that ended before the end of the file. This is rare, so the extra copy does not matter.
+/// Completes a short read that stopped before the end of the file. This is rare, so the extra copy does not matter.
 async fn read_rest(
     file: &Rc<RingFile>,
     position: u64,
@@ -234,7 +234,7 @@ thread_local! {
     static FAILURE_WAITERS: RefCell<Vec<Waker>> = const { RefCell::new(Vec::new()) };
 }
 
-/// Runs `operation` to its end, even if the returned future is dropped.
+/// Runs `operation` to completion, even if the returned future is dropped.
 pub(super) async fn detached<T: 'static>(operation: impl Future<Output = T> + 'static) -> T {
     // The types are erased, so that the executor's code for a task is compiled once, and not for each operation.
     let outcome = detach(Box::pin(async move { Box::new(operation.await) as Box<dyn Any> })).await;

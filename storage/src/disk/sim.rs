@@ -7,7 +7,7 @@
 //! more.
 //! *Not here*: a device that tears a write within a sector, or flushed blocks that decay (but see
 //! [`SimDisk::flip_bit`]).
-//! *Why* so strict: real disks lose less than they are allowed to, so a missing flush would not show on them.
+//! *Why* so strict: real disks usually preserve more than they guarantee, so a missing flush would go unnoticed there.
 
 mod face;
 mod faults;
@@ -54,7 +54,7 @@ pub struct SimDiskOptions {
     pub ns_per_kib: u64,
     /// Space for file blocks, in bytes.
     pub capacity_bytes: Option<u64>,
-    /// Bytes that the device writes atomically: 512 or 4096.
+    /// Size of the device's atomic write unit: 512 or 4096.
     pub sector_bytes: usize,
     /// Does a flush of one file cover overwrites in place in other files, as on ext4 and XFS?
     pub barrier_holds: bool,
@@ -110,13 +110,13 @@ impl SimDisk {
         wakers.into_iter().for_each(Waker::wake);
     }
 
-    /// kill -9 of the process. What has completed stays. Each operation in flight happens partly, wholly or not at all,
-    /// and never returns; a write may also happen later, up to seconds after the next process has started. All handles
-    /// fail from now on, and all locks are free. The disk can be used again at once.
+    /// Simulates `kill -9`. Completed operations are kept. Each operation in flight takes effect fully, partly or not
+    /// at all, and never returns; a write may also land later, even seconds after the next process has started. All
+    /// handles become invalid and all locks are released. The disk can be used again immediately.
     pub fn kill(&self, seed: u64) {
         self.world.borrow_mut().end_process(&mut SmallRng::seed_from_u64(seed));
     }
-    /// Power loss: like [`SimDisk::kill`], and any part of what is not durable is lost.
+    /// Simulates a power loss: like [`SimDisk::kill`], but anything that is not durable may also be lost.
     pub fn crash(&self, seed: u64) {
         let dice = &mut SmallRng::seed_from_u64(seed);
         let mut world = self.world.borrow_mut();
@@ -124,7 +124,7 @@ impl SimDisk {
         world.lose_power(dice);
     }
 
-    /// Adds a fault. If several faults fit an operation, the first one is used.
+    /// Adds a fault. If several faults match an operation, the first one is used.
     pub fn fail(&self, fault: Fault) {
         self.world.borrow_mut().faults.push(fault);
     }
@@ -144,7 +144,7 @@ impl SimDisk {
     pub fn slow_down(&self, factor: u64) {
         self.world.borrow_mut().slowness = factor;
     }
-    /// Space that file blocks take.
+    /// Total size of the allocated file blocks.
     pub fn used_bytes(&self) -> u64 {
         self.world.borrow().used_bytes()
     }

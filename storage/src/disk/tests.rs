@@ -1,18 +1,18 @@
-//! Tests of the machine's disk and of the simulated one. Most run on both; some are possible on one only.
+//! Tests of the real disk and the simulated disk. Most tests run on both.
 
 use super::*;
 use std::cell::Cell;
 
 const BLOCK: u64 = BLOCK_BYTES as u64;
 
-/// Tests promises on the machine's disk, in a new directory.
+/// Runs the checks in `promises` on the real disk, in a new directory.
 fn on_ring<F: Future<Output = ()>>(promises: impl FnOnce(Disk, PathBuf) -> F) {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let base = dir.path().to_owned();
     ring_block_on(async move { promises(Disk::Ring, base).await });
 }
 
-/// Tests promises on the simulated disk, with a few seeds.
+/// Runs the checks in `promises` on the simulated disk, with a few seeds.
 fn on_sim<F: Future<Output = ()>>(promises: impl Fn(Disk, PathBuf) -> F) {
     for seed in 0..5 {
         let sim = SimDisk::new(seed, SimDiskOptions::default());

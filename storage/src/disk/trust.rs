@@ -2,24 +2,24 @@
 //!
 //! *Which core*: any; the state belongs to the process.
 //! *Invariants*: no flush succeeds after another one has failed, whatever the files or directories.
-//! *Why* here: the device may have dropped cached data of any file, and its next flush does not report that. The caller
-//! that gets the error may treat it as a problem of its own file only. The task that waits for
+//! *Why* this is process-wide: the device may have dropped cached data of any file, and its next flush does not report
+//! the loss. The caller that gets the error might assume that only its own file is affected. The task that waits for
 //! [`super::Disk::flush_failed`] ends the process.
 
 use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::sync::OnceLock;
 
-/// The error of a flush that succeeded after another one had failed.
+/// Error message for a flush that the system reported as successful after an earlier flush had failed.
 pub(super) const LOST: &str = "an earlier flush has failed: later ones cannot be trusted";
 
 static FAILURE: OnceLock<String> = OnceLock::new();
 
 /// Returns the outcome of a flush of `path`, but turns success into an error if an earlier flush has failed.
 ///
-/// A lack of space (ENOSPC, EDQUOT) is as final as any other error. It does not say what was dropped: that may be a
-/// name, or an earlier write that already counts as stored. A log hardly ever gets this error, because direct writes
-/// allocate their space before they complete.
+/// Running out of space (ENOSPC, EDQUOT) is as fatal as any other error, because we cannot tell what was dropped: it
+/// could be a directory entry, or an earlier write that is already considered stored. A log hardly ever gets this
+/// error, because direct writes allocate their space before they complete.
 pub(super) fn believed(flushed: io::Result<()>, path: &Path) -> io::Result<()> {
     match flushed {
         Ok(()) if failure().is_some() => Err(io::Error::other(LOST)),
@@ -31,9 +31,9 @@ pub(super) fn believed(flushed: io::Result<()>, path: &Path) -> io::Result<()> {
     }
 }
 
-/// Like [`believed`], for a new file that nothing relies on yet. File systems that allocate late (NFS, btrfs, some
-/// quotas) may notice only at the flush that there is no space. They then drop data of this file only, and the caller
-/// gives up the whole file.
+/// Like [`believed`], but for a new file that nothing relies on yet, so running out of space is not fatal. File systems
+/// that allocate late (NFS, btrfs, some quotas) may report a full disk only at the flush. They then drop only this
+/// file's data, and the caller discards the whole file.
 pub(super) fn believed_of_new_file(flushed: io::Result<()>, path: &Path) -> io::Result<()> {
     match flushed {
         Err(error) if lacks_space(&error) => Err(error),

@@ -19,7 +19,7 @@ use std::path::Path;
 const MAGIC: &[u8; 8] = b"CHREPOCH";
 const FORMAT: u32 = 1;
 const HEADER_BYTES: usize = 28;
-/// Size of a read, in bytes: a multiple of both blocks and records.
+/// Size of a read, in bytes: a multiple of both the block size and the record size.
 const READ_BYTES: usize = 8 * BLOCK_BYTES * RECORD_BYTES;
 
 pub(super) fn record_count(file: &AppendFile) -> usize {
@@ -37,15 +37,15 @@ pub(super) async fn create(
 ) -> Result<AppendFile, DiskError> {
     let mut head = header(number);
     head.extend(encode(records));
-    // Leave as much free space as the records fill: a full file must not be replaced by one that is full at once.
+    // Leave as much free space as the records occupy, so that the new file does not fill up again immediately.
     let needed = head.len() * 2 + RECORDS_PER_WRITE_MAX * RECORD_BYTES;
     let mut staged = StagedFile::new(disk, path);
     let file = match AppendFile::create(staged.create().await?, &head, bytes.max(needed as u64)).await {
         Err(error) if error.is_shortage() => return staged.discard().await.and(Err(error)),
         filled => filled?,
     };
-    // From here on the old file may have lost its name and must not be used any more. After a shortage the caller would
-    // continue to use it, so even a full disk is reported as an I/O error.
+    // From here on the old file may have been replaced and must not be used. The caller would keep using it after a
+    // shortage error, so report even a full disk as an I/O error.
     let final_error = |error: DiskError| DiskError { reason: DiskErrorReason::Io(error.reason.to_string()), ..error };
     staged.commit().await.map_err(final_error)?;
     Ok(file)
@@ -62,8 +62,8 @@ fn header(number: FileNumber) -> Vec<u8> {
     header
 }
 
-/// Reads the records of a file of any size, up to the first place without a valid one. Returns what is wrong with the
-/// file, unless that is only a torn last write.
+/// Reads the records of a file of any size, stopping at the first invalid record. Returns a description of any damage.
+/// A torn last write does not count as damage.
 pub(super) async fn read(
     file: &File,
     mut on_record: impl FnMut(PartitionId, EpochChange),
@@ -71,7 +71,7 @@ pub(super) async fn read(
     if let Some(damage) = damage_of_header(&file.read_at(0, BLOCK_BYTES).await?) {
         return Ok(Some(damage.to_owned()));
     }
-    // Index of the first place without a valid record, once it is found.
+    // Index of the first invalid record, once found.
     let mut end = None;
     let mut position = BLOCK_BYTES as u64;
     loop {
@@ -81,8 +81,8 @@ pub(super) async fn read(
             match (record, end) {
                 (Some((id, change)), None) => on_record(id, change),
                 (None, None) => end = Some(place),
-                // A torn last write may have lost its first sectors and kept later ones. A record beyond its range
-                // means damage.
+                // A torn last write may have lost its first sectors and kept later ones. A valid record beyond the
+                // reach of a single write means that the file is damaged.
                 (Some(_), Some(end)) if place >= end + RECORDS_PER_WRITE_MAX => {
                     return Ok(Some(format!("record {end} is damaged, and later ones are not")));
                 }

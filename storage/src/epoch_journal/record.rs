@@ -1,7 +1,7 @@
-//! A change of a partition's leader epochs, and its 40 bytes.
+//! A change to a partition's leader epochs, and its 40-byte encoding.
 //!
 //! *Which core*: any.
-//! *Invariants*: a record is valid only if its CRC and its values are. Zeros are not a record.
+//! *Invariants*: a valid record has a matching CRC and valid field values. An all-zero record is invalid.
 //!
 //! ```text
 //!  0 crc32c u32 (of 4..40)    8 topic id, 16 bytes    28 epoch i32 (a cut: -1)

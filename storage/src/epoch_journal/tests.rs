@@ -1,4 +1,4 @@
-//! The journal on the simulated disk, and its bytes.
+//! Tests the epoch journal on the simulated disk, and its file format.
 
 use super::record::decode;
 use super::*;
@@ -37,7 +37,7 @@ async fn new_journal(disk: &Disk, carried: EpochChanges) -> EpochJournal {
     journal_of(disk, generation, 0, BYTES, carried).await
 }
 
-/// A journal whose file exists.
+/// Creates a journal and its file.
 async fn journal_of(disk: &Disk, generation: u64, number: u32, bytes: u64, carried: EpochChanges) -> EpochJournal {
     disk.create_dir_all(&dir_of(Path::new(DIR))).await.unwrap();
     let journal = EpochJournal::new(disk, Path::new(DIR), generation, number, bytes, carried);
@@ -379,8 +379,8 @@ proptest! {
         };
         let mut whole = EpochCache::default();
         apply(&mut whole, &changes);
-        // A checkpoint that was written after `split` changes, and a journal of the changes after `from`, without those
-        // that it need not keep.
+        // Build a checkpoint from the first `split` changes, and a journal from the changes after `from`, omitting
+        // superseded changes.
         let split = split.index(changes.len() + 1);
         let from = from.index(split + 1);
         let mut cache = EpochCache::default();
@@ -402,8 +402,8 @@ fn applied(written: &EpochCache, changes: &[EpochChange]) -> EpochCache {
     epochs
 }
 
-/// Opens a log whose epochs are `recovered`, and adds to the journal's `changes` what they lack. Returns the epochs
-/// that the next start knows before it has read a batch.
+/// Simulates opening a log whose epochs are `recovered`, and adds the unrecorded changes to the journal's `changes`.
+/// Returns the epochs that the next startup would see before reading any batch.
 fn opened(written: &EpochCache, changes: &mut Vec<EpochChange>, recovered: &EpochCache) -> EpochCache {
     let unrecorded = unrecorded(written, changes, recovered);
     assert_eq!(applied(written, &unrecorded), *recovered, "once the journal is written anew");

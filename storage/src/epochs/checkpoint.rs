@@ -30,7 +30,7 @@ pub enum CheckpointError {
     /// The epoch or the start offset of an entry is not above that of the entry before it.
     #[error("line {0} does not lie beyond the one before it")]
     NotRising(usize),
-    /// The number of entries is not the one that the file says.
+    /// The number of entries does not match the count in the file's header.
     #[error("it says {expected} entries and has {found}")]
     Count { expected: usize, found: usize },
 }

@@ -23,8 +23,8 @@ fn an_epoch_ends_where_the_next_begins_and_the_last_at_the_logs_end() {
     assert_eq!(end(&EpochCache::default(), 3), None);
 }
 
-/// A consumer may have read up to the log's start in an epoch that was deleted since. It must not be sent back
-/// (KIP-320).
+/// A consumer may have read up to the log start offset in an epoch that has since been deleted. It must not be told to
+/// rewind (KIP-320).
 #[test]
 fn an_epoch_older_than_the_log_ends_where_the_log_begins() {
     let mut cache = cache(&[(2, 0), (5, 30)]);

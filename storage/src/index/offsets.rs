@@ -10,7 +10,7 @@ pub struct OffsetEntry {
     pub position: u64,
 }
 
-/// Entries of some of a segment's batches, in order.
+/// A sparse, sorted index of a segment's batches.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OffsetIndex {
     base_offset: i64,
@@ -53,8 +53,8 @@ impl OffsetIndex {
         rises && has_room
     }
 
-    /// The position from which to search for `offset`: the start of a batch at or before the one that holds it. Returns
-    /// 0 if no entry is at or below `offset`.
+    /// Returns the position from which to scan for `offset`: the start of the batch that holds the offset, or of an
+    /// earlier batch. Returns 0 if no entry is at or below `offset`.
     pub fn lookup(&self, offset: i64) -> u64 {
         let after = self.entries.partition_point(|&entry| self.entry(entry).offset <= offset);
         after.checked_sub(1).map_or(0, |index| u64::from(self.entries[index].1))

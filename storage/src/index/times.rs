@@ -11,7 +11,7 @@ pub struct TimeEntry {
     pub offset: i64,
 }
 
-/// The largest timestamps along a segment, in order.
+/// A sparse index of the running maximum of a segment's timestamps.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TimeIndex {
     base_offset: i64,

@@ -1,8 +1,8 @@
 //! An entry: the data that one flush cycle puts into the journal, and its format.
 //!
 //! *Which core*: any.
-//! *Invariants*: an entry is valid as a whole or not at all. A share holds bytes of one segment, with their position
-//! there.
+//! *Invariants*: an entry is valid as a whole or not at all. It consists of *shares*, each of which holds data for one
+//! segment and the position of that data in the segment.
 //!
 //! ```text
 //! 0 "CHRTURN1"   8 secret u64   16 number u64   24 length u32 (all bytes)   28 crc32c u32 (of all others)   32 shares
@@ -22,7 +22,7 @@ use crate::ids::{PartitionId, TopicId};
 const MAGIC: &[u8; 8] = b"CHRTURN1";
 const HEADER_BYTES: usize = 32;
 const SHARE_HEADER_BYTES: usize = 40;
-/// Larger entries are padded to a multiple of this, so that their buffers can be reused.
+/// Entries above this size are padded to a multiple of it, so that their buffers can be reused.
 const GRAIN_BYTES: usize = 64 << 10;
 
 /// An entry that is being filled.
@@ -42,11 +42,11 @@ pub(super) struct Share {
     pub(super) bytes: Range<usize>,
 }
 
-/// The number and the place of an entry.
+/// An entry's sequence number and its location in the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Head {
     pub(super) number: u64,
-    /// Where the entry ends without its padding, and where the next one begins.
+    /// Position just past the entry, excluding padding. The following entry begins at `next`.
     pub(super) end: usize,
     pub(super) next: usize,
 }
@@ -61,11 +61,10 @@ impl Entry {
     pub fn number(&self) -> u64 {
         self.number
     }
-    /// The lease that a log must hold if it has a share in this entry.
+    /// The lease that a log must hold if it has data in this entry.
     pub fn lease(&self) -> &Lease {
         &self.lease
     }
-    /// Does the entry have no share yet?
     pub fn is_empty(&self) -> bool {
         self.bytes.len() == HEADER_BYTES
     }
@@ -114,7 +113,7 @@ fn array<const N: usize>(bytes: &[u8], at: usize) -> Option<[u8; N]> {
     bytes.get(at..)?.first_chunk().copied()
 }
 
-/// The number and the place of the entry at `at` in a file. `None` if no complete entry begins there.
+/// Reads the header of the entry at position `at`. Returns `None` if no complete entry begins there.
 pub(super) fn read_head(file: &[u8], at: usize, secret: u64) -> Option<Head> {
     let header: [u8; HEADER_BYTES] = array(file, at)?;
     if !header.starts_with(MAGIC) || header[8..16] != secret.to_be_bytes() {
@@ -130,8 +129,8 @@ pub(super) fn read_head(file: &[u8], at: usize, secret: u64) -> Option<Head> {
     is_whole.then_some(Head { number, end: at + length, next: at + padded(length) })
 }
 
-/// The shares of the entry from `at` to `end`. `None` if they do not end exactly at `end`: the journal never writes
-/// such an entry.
+/// Parses the per-segment parts of the entry at `at..end`. Returns `None` if they do not fill the entry exactly, which
+/// never happens for an entry that the journal wrote.
 pub(super) fn read_shares(file: &[u8], at: usize, end: usize) -> Option<Vec<Share>> {
     let (mut shares, mut at) = (Vec::new(), at + HEADER_BYTES);
     while at < end {

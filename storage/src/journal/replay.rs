@@ -1,12 +1,12 @@
-//! Replay after a crash: copies data from the journals of the last start to the segments that lack it, then removes the
+//! Replay after a crash: copies data from the previous run's journals to the segments that lack it, then removes the
 //! journals.
 //!
 //! *Which core*: the executor that starts the process, before any log is opened.
 //! *Invariants*: replayed data is durable before a journal is removed. A replay that was interrupted begins again.
-//! Whatever an entry says, replay writes only to the last segment of a log, and only if that exists.
+//! Regardless of an entry's contents, replay writes only to a log's last segment, and only if that segment exists.
 //! *Not here*: which of the replayed bytes are valid batches (log recovery, which comes after).
 //! *Why* one flush for all segments, where the file system allows it (see `disk::FsFacts`): the replayed data goes to
-//! space that was written before, and 10,000 flushes took most of a start.
+//! space that was written before, and 10,000 separate flushes dominated the startup time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -20,11 +20,11 @@ use crate::disk::{BLOCK_BYTES, Disk, DiskError, DiskErrorReason, File, IoBuffer,
 use crate::ids::PartitionId;
 use crate::log::{parse_segment_name, segment_name};
 
-/// The journals' directory is renamed to this before it is removed, so that all files disappear at once: one of a
-/// shard's two files alone would look damaged.
+/// The journal directory is renamed to this before it is removed, so that all files disappear atomically. A journal
+/// with only one of its two files left would look damaged.
 const REPLAYED_NAME: &str = "journal-replayed";
 
-/// Number of segments that are written at the same time.
+/// Maximum number of segments that are written concurrently.
 const SEGMENTS_AT_ONCE: usize = 64;
 
 /// A position in a segment, and the bytes that belong there.
@@ -76,7 +76,7 @@ pub async fn replay(disk: &Disk, data_dir: &Path, homes: &BTreeMap<PartitionId, 
     Ok(bytes)
 }
 
-/// The shard in the name of a journal's file. `None` for other files, which other tools may leave there.
+/// Extracts the shard number from a journal file name. Returns `None` for unrelated files, which other tools may leave.
 fn shard_of(name: &str) -> Option<&str> {
     let (shard, rest) = name.split_once('-')?;
     let is_number = !shard.is_empty() && shard.bytes().all(|byte| byte.is_ascii_digit());
@@ -129,14 +129,14 @@ async fn replay_shard(
 struct Contents {
     path: PathBuf,
     bytes: Vec<u8>,
-    /// The unbroken sequence of entries at the file's beginning: its first and last number (0 if there is none), and
-    /// its end.
+    /// The next three fields describe the run of consecutive entries at the start of the file: its first and last
+    /// sequence number (0 if the run is empty), and the position where it ends.
     first_number: u64,
     last_number: u64,
     end: usize,
     shares: Vec<Share>,
-    /// (number, position) of valid entries after this sequence, which may be new or left over from earlier use of the
-    /// file.
+    /// Sequence number and position of each valid entry after the consecutive run. Such entries may be new, or left
+    /// over from an earlier use of the file.
     beyond: Vec<(u64, usize)>,
 }
 
@@ -175,9 +175,9 @@ impl Contents {
     }
 }
 
-/// Fails if durable entries are missing. The entries of both files must form one sequence of numbers, and no other
-/// entry may be newer than its last one. If a file has valid entries, but none at its beginning, its first new entry
-/// was being written. That happens only when the other file is full; if the other file is not full, entries were lost.
+/// Fails if durable entries are missing. The entries of both files must form one consecutive sequence, and no entry
+/// outside that sequence may be newer. A file with valid entries but an invalid first entry is acceptable only if the
+/// other file is full: the crash then interrupted the first write after switching files. Otherwise entries were lost.
 fn refuse_to_lose(files: &[Contents]) -> Result<(), ReplayError> {
     let used: Vec<&Contents> = files.iter().filter(|file| file.first_number > 0).collect();
     let last_number = used.last().map_or(0, |file| file.last_number);
@@ -204,8 +204,8 @@ async fn has_later_segment(disk: &Disk, home: &Path, segment: i64) -> Result<boo
         .any(|base_offset| base_offset > segment))
 }
 
-/// Writes the pieces to their positions, in order, and flushes the file, unless it is on the device that the caller
-/// flushes. Bytes around the pieces stay as they are.
+/// Writes the pieces to their positions, in order, preserving the surrounding bytes. Flushes the file unless it is on
+/// `flushed_device`, which the caller flushes.
 async fn write_pieces(
     disk: &Disk,
     path: &Path,
@@ -219,7 +219,7 @@ async fn write_pieces(
     };
     let size = file.size().await?;
     if !size.is_multiple_of(BLOCK_BYTES as u64) {
-        // The segment is sealed, which happened only after it had all its data. Writing a whole block would extend it.
+        // The segment is sealed, so it already has all its data. Writing a whole block would extend the file.
         return Ok(0);
     }
     let mut written = 0;

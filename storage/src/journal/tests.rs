@@ -18,7 +18,7 @@ fn id(partition: i32) -> PartitionId {
     PartitionId { topic_id: TopicId(Uuid::from_u64_pair(1, 2)), partition }
 }
 
-/// A journal, and segments of two blocks full of sevens that its entries belong to.
+/// A journal and its target segments. Each segment starts as two blocks filled with the byte 7.
 struct Rig {
     sim: SimDisk,
     disk: Disk,
@@ -45,7 +45,7 @@ impl Rig {
         });
         Rig { journal: journal.expect("the disk works"), sim, disk, homes }
     }
-    /// Writes an entry durably. Each share is (partition, position, byte, how many of this byte).
+    /// Writes an entry durably. Each element of `shares` is (partition, position, fill byte, length).
     fn enter(&mut self, shares: &[(i32, u64, u8, usize)]) -> Lease {
         let mut entry = self.journal.begin().expect("there is room");
         let lease = entry.lease().clone();
@@ -146,7 +146,7 @@ fn a_damaged_entry_before_a_good_one_keeps_the_broker_from_starting() {
         let damaged = rig.replay();
         match half {
             0 => assert!(matches!(damaged, Err(ReplayError::Damaged { .. })), "{damaged:?}"),
-            // No entry follows it, so it looks like a write that was never finished, and never acknowledged.
+            // The damaged entry is the last one, so it looks like an unfinished write that was never acknowledged.
             _ => assert_eq!(damaged, Ok(2 * (140 << 10))),
         }
     }
@@ -167,7 +167,7 @@ fn replay_leaves_removed_and_sealed_segments_alone() {
     assert_eq!(rig.segment(2).len(), 4100);
 }
 
-/// Producers choose the bytes that lie in the journal, even at the start of a block.
+/// Producers control the data in the journal, even at block boundaries, where an entry could begin.
 #[test]
 fn a_forged_entry_is_not_replayed_without_the_secret() {
     for (secret, replayed) in [(98, 0), (99, 6)] {

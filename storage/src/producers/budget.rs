@@ -1,9 +1,9 @@
-//! The memory that the producers of a shard's logs may take together.
+//! The memory budget that all producer tables of a shard share.
 //!
 //! *Which core*: a shard is a thread, so each thread has its own budget. In a simulation all shards share one.
 //! *Invariants*: after every change, the producers take no more than the budget. Those that have been idle longest are
 //! forgotten first.
-//! *Why* several are forgotten at once: the search for them looks at every producer of the shard.
+//! *Why* producers are evicted in bulk: finding the idlest ones requires a scan of all producers on the shard.
 
 use std::cell::{Cell, RefCell};
 use std::cmp::Reverse;
@@ -13,14 +13,13 @@ use std::rc::{Rc, Weak};
 use super::Known;
 use crate::disk::SMALL_FILE_BYTES_MAX;
 
-/// For each shard: enough for some 400,000 producers that have written one batch, or half as many that have written
-/// more.
+/// Memory limit per shard. It holds about 400,000 producers with one batch each, or 200,000 with several batches each.
 const BYTES_MAX: usize = 64 << 20;
-/// A snapshot takes less than its producers do in memory, so recovery can read the largest that there may be.
+/// A snapshot is smaller than its table in memory, so this guarantees that recovery can read any snapshot.
 const _: () = assert!(BYTES_MAX as u64 <= SMALL_FILE_BYTES_MAX);
 /// When the budget is used up, one in this many producers is forgotten.
 const FORGOTTEN_SHARE: usize = 8;
-/// Least time between two log lines.
+/// Minimum interval between warnings about evicted producers.
 const REPORT_INTERVAL_MS: u64 = 600_000;
 
 thread_local!(static BUDGET: Rc<Budget> = Rc::new(Budget::new(BYTES_MAX)));
@@ -34,7 +33,7 @@ pub(super) fn of_this_thread() -> Rc<Budget> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Usage {
     pub bytes: usize,
-    /// Most memory that they may take.
+    /// The memory limit for the shard's producers.
     pub bytes_max: usize,
     /// Number of producers that were forgotten early, for lack of memory, since the process began.
     pub forgotten: u64,
@@ -54,7 +53,7 @@ pub(super) struct Budget {
     next_table: Cell<u64>,
     next_order: Cell<u64>,
     forgotten: Cell<u64>,
-    /// Producers forgotten since the last log line, and when that line was written.
+    /// Number of producers evicted since the last warning, which was logged at `reported_ms`.
     unreported: Cell<u64>,
     reported_ms: Cell<Option<i64>>,
 }
@@ -93,13 +92,13 @@ impl Budget {
         self.resize(bytes, 0);
     }
 
-    /// Order number of the next batch among all batches of the shard.
+    /// Allocates the shard-wide sequence number for the next batch.
     pub(super) fn next_order(&self) -> u64 {
         self.next_order.replace(self.next_order.get() + 1)
     }
 
-    /// A table's memory changes from `before` to `after` bytes. If it grows, no table may be borrowed: each of them may
-    /// have to forget producers.
+    /// Records that a table's memory usage changed from `before` to `after` bytes. Growth can evict producers from any
+    /// table, so the caller must not hold a borrow of any table in that case.
     pub(super) fn resize(&self, before: usize, after: usize) {
         self.bytes.set(self.bytes.get() + after - before);
         while after > before && self.bytes.get() > self.bytes_max {
@@ -112,7 +111,8 @@ impl Budget {
         }
     }
 
-    /// Forgets a share of all producers: those that have been idle longest. Returns how many.
+    /// Evicts a fixed fraction of the producers, choosing those that have been idle longest. Returns the number
+    /// evicted.
     fn forget_idlest(&self) -> u64 {
         let tables: Vec<Rc<RefCell<Known>>> = self.tables.borrow().values().filter_map(Weak::upgrade).collect();
         let mut idle = Vec::new();

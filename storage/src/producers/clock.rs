@@ -1,7 +1,7 @@
-//! A clock that tells how long producers have been idle, although the wall clock may be set at any time.
+//! A clock that measures how long producers have been idle, and tolerates jumps of the wall clock.
 //!
-//! *Invariants*: if the wall clock is set, forward or back, while the broker runs or before it starts, no producer
-//! looks older.
+//! *Invariants*: a jump of the wall clock never makes a producer look older, whether the jump is forward or backward,
+//! and whether or not the broker is running.
 //! *Why* we do not compare the batches' timestamps with the wall clock, as Kafka does: a broker that starts with a
 //! wrong clock would forget all producers, at once or when the clock is corrected, and store their retries a second
 //! time.
@@ -24,9 +24,9 @@ impl Clock {
         self.now_ms
     }
 
-    /// Advances the clock; `wall_ms` is the wall clock's time. Must be called at regular intervals. The clock advances
-    /// by the time since the last call, but at most by the interval before that one. So an interval in which the wall
-    /// clock was set counts as an ordinary one, or not at all.
+    /// Advances the clock, given the wall-clock time `wall_ms`. Must be called at regular intervals. The clock advances
+    /// by the time since the last call, capped at the length of the previous interval. A forward jump of the wall clock
+    /// therefore counts as one normal interval, and a negative interval counts as zero.
     pub(super) fn look(&mut self, wall_ms: i64) {
         let Some(last_look_ms) = self.last_look_ms.replace(wall_ms) else { return };
         let interval_ms = wall_ms.saturating_sub(last_look_ms);

@@ -11,9 +11,9 @@
 //! All big-endian. The first part is Kafka's own format; Kafka's tools read it and skip the rest. *Why* a second part:
 //! Kafka's format has one batch for each producer, but we promise to recognise the last five after a restart, too.
 //!
-//! `last_written_ms` is the newest timestamp of all batches, less the time by which this producer has been idle longer
-//! than the producer that wrote last. So it does not depend on the broker's clock. The first releases stored the wall
-//! clock there.
+//! `last_written_ms` is stored in a form that does not depend on the broker's clock. The producer that wrote last gets
+//! the newest batch timestamp in the table. Every other producer gets that timestamp minus its additional idle time.
+//! Early releases stored the wall-clock time in this field.
 
 use super::budget;
 use super::clock::Clock;
@@ -23,16 +23,16 @@ use super::{BATCHES_REMEMBERED, Batch, Known, Producer, ProducerTable, sequence_
 const VERSION: i16 = 1;
 /// Version of our part.
 const OURS_VERSION: u8 = 1;
-/// Bytes of the version and the checksum.
+/// Combined size of the version and the checksum.
 const PREFIX_BYTES: usize = 6;
-/// The fewest bytes that one producer takes in both parts together.
+/// Minimum encoded size of one producer, counting both parts of the snapshot.
 const PRODUCER_BYTES_MIN: usize = 55;
 /// No coordinator has written for the producer.
 const NO_COORDINATOR_EPOCH: i32 = -1;
 /// The producer has no open transaction.
 const NO_TRANSACTION: i64 = -1;
 
-/// Why bytes are not a snapshot that we can read.
+/// Why a snapshot cannot be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SnapshotError {
     /// The snapshot is too short or too long.
@@ -44,7 +44,7 @@ pub enum SnapshotError {
         /// The CRC of the bytes.
         found: u32,
     },
-    /// Another version of this broker wrote the snapshot, or Kafka itself.
+    /// The snapshot was written by Kafka or by a different version of this broker.
     #[error("its version is unknown")]
     Version,
     /// The snapshot has values that this broker never writes.

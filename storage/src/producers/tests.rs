@@ -53,7 +53,7 @@ fn a_retry_of_any_of_the_last_five_batches_is_a_duplicate_at_its_first_offsets()
         let verdict = table.check(&batch(0, n * 10, 10, 0));
         assert_eq!(verdict, Ok(ProducerVerdict::Duplicate { base_offset, last_offset, timestamp }));
     }
-    // The sixth last batch is forgotten, and a part of a batch is not a retry.
+    // Only the last five batches are remembered, and resending part of a batch does not count as a retry.
     assert_eq!(expected_of(table.check(&batch(0, 0, 10, 0))), Some(60));
     assert_eq!(expected_of(table.check(&batch(0, 50, 9, 0))), Some(60));
     assert_eq!(expected_of(table.check(&batch(0, 51, 9, 0))), Some(60));
@@ -125,7 +125,7 @@ fn minutes_until_empty(table: &mut ProducerTable, mut wall_ms: i64, expiration_m
 fn an_idle_producer_expires_and_frees_its_memory() {
     let mut table = table(&(0..10_000).map(|id| of(id, 0, 0, 1, id)).collect::<Vec<_>>());
     assert!(table.known.borrow().producers.allocation_size() > 500_000);
-    // The first two calls only show how long an interval is.
+    // The first two calls only establish the length of an interval.
     assert_eq!(minutes_until_empty(&mut table, NOW, 100 * MINUTE), 101);
     assert_eq!((table.known.borrow().producers.allocation_size(), table.known.borrow().bytes), (0, 0));
 }
@@ -215,7 +215,7 @@ fn over_the_memory_budget_the_longest_idle_producers_are_removed() {
     assert_eq!(budget.usage().bytes, 0, "closed logs take nothing");
 }
 
-/// The truncation of a log copies its table, and the copy takes as much memory again.
+/// Truncating a log copies its producer table, which doubles the table's memory usage.
 #[test]
 fn a_copied_table_counts_against_the_budget_and_may_evict_producers() {
     let (budget, mut tables) = tables(1, 100 * Producer::new(0).bytes());
@@ -303,8 +303,8 @@ fn a_snapshot_that_is_cut_flipped_or_of_another_version_is_refused() {
 }
 
 proptest! {
-    /// After any history, a snapshot gives the same table. If a truncation of the table was enough, the result agrees
-    /// with a table that is rebuilt from the log.
+    /// After any history, a snapshot restores the same table. Whenever `truncate_to` reports that no rebuild is needed,
+    /// the truncated table agrees with one rebuilt from the log.
     #[test]
     fn snapshots_and_truncations_agree_with_the_log(
         steps in prop::collection::vec((0..4_i64, 1..5_i32, prop::bool::weighted(0.05)), 1..60),

@@ -1,6 +1,6 @@
-//! Zig-zag varints, and byte strings that follow their length as a varint.
+//! Zig-zag varints, and byte strings with a varint length prefix.
 
-/// Bits of each byte that hold a part of the number.
+/// Number of payload bits in each byte of a varint.
 const BITS: u32 = 7;
 
 fn take_unsigned(bytes: &mut &[u8], bytes_max: usize) -> Result<u64, &'static str> {
@@ -30,7 +30,7 @@ pub(super) fn take_varlong(bytes: &mut &[u8]) -> Result<i64, &'static str> {
     take_unsigned(bytes, 10).map(unzigzag)
 }
 
-/// Reads bytes that follow their length; a negative length gives `None`.
+/// Reads a length-prefixed byte string; a negative length gives `None`.
 pub(super) fn take_bytes<'a>(bytes: &mut &'a [u8]) -> Result<Option<&'a [u8]>, &'static str> {
     let Ok(length) = usize::try_from(take_varint(bytes)?) else { return Ok(None) };
     let (taken, rest) = bytes.split_at_checked(length).ok_or("a field is longer than its record")?;

@@ -1,11 +1,11 @@
-//! The simulated disk's operations: the same as the machine's. Each is a future that completes after one or more
-//! events.
+//! The simulated disk's operations, which mirror those of the real disk. Each is a future that completes after one or
+//! more events.
 //!
 //! *Which core*: the simulation's one thread.
 //! *Invariants*: an operation is in flight from its first poll, and continues even if its future is dropped. A handle
 //! of an earlier process fails with "gone"; operations that were in flight when the process ended never return.
-//! Operations that the system offers only in parts (replacing a small file, creating a path) consist of the same parts
-//! here, so that a crash can fall between them.
+//! Operations that need several system calls (replacing a small file, creating a path) take the same steps here, so
+//! that a crash can happen between the steps.
 
 use super::super::{
     BLOCK_BYTES, DirEntry, Disk, DiskError, DiskErrorReason, FsFacts, IoBuffer, OpenMode, SMALL_FILE_BYTES_MAX,
@@ -171,8 +171,8 @@ impl SimDisk {
         .await?;
         self.check_trust("flush directory", &path)
     }
-    /// Makes all names durable, and leaves the contents of files as they are: no other process writes to this disk, and
-    /// recovery is harder if data that a killed broker left unflushed stays unflushed.
+    /// Makes all directory entries durable, but not file contents. No other process writes to this disk, and leaving a
+    /// killed broker's data unflushed is a harder test for recovery.
     pub(in crate::disk) async fn sync_file_system(&self, path: PathBuf) -> Result<(), DiskError> {
         let upto = self.world.borrow().tree.sequence();
         let wanted = path.clone();

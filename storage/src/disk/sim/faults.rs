@@ -15,7 +15,7 @@ pub enum FaultOn {
     SyncDir,
 }
 
-/// A fault for the operations that match it.
+/// A rule that makes matching operations fail.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fault {
     pub on: FaultOn,

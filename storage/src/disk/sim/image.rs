@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::rc::Rc;
 
-/// Number of a completed change; numbers rise in the order in which changes complete on a disk.
+/// Sequence number of a change, assigned in the order in which changes complete on a disk.
 pub(super) type Sequence = u64;
 
 /// A block of zeros: comparing with it is much faster than testing byte by byte.
@@ -97,8 +97,8 @@ impl Image {
             block.content = Content::new(&block.content.to_vec()[..kept]);
         }
     }
-    /// Copies the file's bytes from `position` on into `buffer`, which must hold zeros. Returns how many bytes the file
-    /// has there.
+    /// Copies the file's data, starting at `position`, into `buffer`, which must be zeroed. Returns the number of bytes
+    /// read.
     pub(super) fn read(&self, position: u64, buffer: &mut [u8]) -> usize {
         let end = self.bytes.min(position + buffer.len() as u64);
         let bytes = end.saturating_sub(position) as usize;
@@ -128,12 +128,12 @@ fn flipped(content: &Content, byte: usize, bit: u8) -> Content {
     Content::new(&bytes)
 }
 
-/// What a power loss destroys.
+/// Parameters that decide which changes a power loss destroys.
 pub(super) struct Loss<'a> {
     pub(super) dice: &'a mut SmallRng,
     /// Probability that a change that was not durable survives.
     pub(super) survival: f64,
-    /// Bytes that the device writes atomically.
+    /// Size of the device's atomic write unit.
     pub(super) sector_bytes: usize,
 }
 
@@ -221,9 +221,8 @@ impl SimInode {
             self.durable.apply(&change);
         }
     }
-    /// Applies a flush of the device that was made through another file. It makes completed writes durable if their
-    /// blocks are durably marked as written and lie within the durable size, and if no earlier truncation that is still
-    /// pending frees them.
+    /// Applies a device flush that was issued through another file. A completed write becomes durable if its block is
+    /// durably marked as written, lies within the durable size, and is not freed by an earlier pending truncation.
     pub(super) fn make_durable_in_place(&mut self, upto: Sequence) {
         let durable = &mut self.durable;
         let mut cut_from = u64::MAX;
@@ -253,8 +252,7 @@ impl SimInode {
         self.current = self.durable.clone();
         self.changes.iter().for_each(|(_, change)| self.current.apply(change));
     }
-    /// Applies a power loss. Of the metadata changes, those before a random one survive; of the data, any sectors may
-    /// survive.
+    /// Applies a power loss. A random prefix of the metadata changes survives, and a random subset of the data sectors.
     pub(super) fn lose_power(&mut self, loss: &mut Loss<'_>) {
         let metadata_count = self.changes.iter().filter(|(_, change)| !matches!(change, Change::Data(..))).count();
         let mut kept = (0..metadata_count).take_while(|_| loss.dice.random_bool(loss.survival)).count();
@@ -305,7 +303,8 @@ impl SimInode {
     }
 }
 
-/// Takes each sector from the durable block or from any later write of the block: a cache writes back in any order.
+/// Picks each sector at random from the durable block or from a later write to it, because a cache writes back in any
+/// order.
 fn mix(durable: &Content, versions: &[Content], loss: &mut Loss<'_>) -> Content {
     let mut mixed = durable.to_vec();
     for start in (0..BLOCK_BYTES).step_by(loss.sector_bytes) {

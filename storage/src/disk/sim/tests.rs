@@ -41,7 +41,7 @@ fn over_crashes(options: &SimDiskOptions, setup: impl AsyncFn(Disk), mut look: i
     }
 }
 
-/// The different values of the bytes in a block; `None` if the file or the block is missing.
+/// The distinct byte values in a block; `None` if the file or the block is missing.
 fn seen(sim: &SimDisk, name: &str, block: usize) -> Option<BTreeSet<u8>> {
     let bytes = sim.file_bytes(path(name))?;
     Some(bytes.get(block * BLOCK_BYTES..(block + 1) * BLOCK_BYTES)?.iter().copied().collect())

@@ -1,9 +1,9 @@
-//! Names on a simulated disk: the current directories, the durable ones, and the changes between the two.
+//! The directory tree of a simulated disk: its current state, its durable state, and the changes between the two.
 //!
 //! *Which core*: the simulation's one thread.
-//! *Invariants*: a change of names is durable once every directory that it touches was flushed after it. A rename is
-//! one change, and never half done. A crash may keep or lose each change that was not durable, but loses all changes
-//! that build on a lost one.
+//! *Invariants*: a change to directory entries is durable once every affected directory has been flushed. A rename is a
+//! single, atomic change. A crash may keep or lose each change that was not durable, but always loses the changes that
+//! depend on a lost change.
 //! *Not here*: the contents of files (image.rs).
 
 use super::super::{DirEntry, DiskErrorReason};
@@ -95,7 +95,7 @@ impl Tree {
         self.entries(dir)?;
         Ok((dir, name))
     }
-    /// A node's file, and the number for a change of it.
+    /// Returns a node's file for modification, with a new sequence number for the change.
     pub(super) fn file_mut(&mut self, node: NodeId) -> Outcome<(&mut SimInode, Sequence)> {
         match self.nodes.get_mut(&node) {
             Some(Node::File(file)) => {
@@ -118,7 +118,7 @@ impl Tree {
     pub(super) fn opened(&mut self, node: NodeId) {
         *self.opens.entry(node).or_default() += 1;
     }
-    /// Ends the handle that [`Tree::opened`] counted.
+    /// Releases a handle that [`Tree::opened`] counted.
     pub(super) fn closed(&mut self, node: NodeId) {
         if let Some(count) = self.opens.get_mut(&node) {
             *count -= 1;
@@ -163,7 +163,7 @@ impl Tree {
     pub(super) fn make_dir(&mut self, path: &Path) -> Outcome<()> {
         self.add(path, Node::Dir { entries: BTreeMap::new(), durable: BTreeMap::new() }).map(drop)
     }
-    /// Creates a file that is durable, and so are its name and its directories.
+    /// Creates a file and its parent directories, all immediately durable.
     pub(super) fn put_durable(&mut self, path: &Path, file: SimInode) {
         let names: Vec<String> = names_of(path).collect();
         let (last, parents) = names.split_last().expect("a file has a name");
@@ -189,7 +189,7 @@ impl Tree {
         }
         id
     }
-    /// The entries of a directory, by name.
+    /// Lists the entries of a directory, sorted by name.
     pub(super) fn list(&self, path: &Path) -> Outcome<Vec<DirEntry>> {
         let entries = self.entries(self.resolve(path)?)?.iter();
         Ok(entries
@@ -264,14 +264,14 @@ impl Tree {
         Ok(())
     }
 
-    /// Flushes a directory: covers the changes of its names that had completed by `upto`.
+    /// Flushes a directory. The flush covers changes to its entries up to sequence number `upto`.
     pub(super) fn sync_dir(&mut self, path: &Path, upto: Sequence) -> Outcome<()> {
         let dir = self.resolve(path)?;
         self.entries(dir)?;
         self.sync_names(upto, |unflushed| unflushed == dir);
         Ok(())
     }
-    /// Flushes all directories: covers the changes of names that had completed by `upto`.
+    /// Flushes all directories. The flush covers changes to their entries up to sequence number `upto`.
     pub(super) fn sync_all_dirs(&mut self, upto: Sequence) {
         self.sync_names(upto, |_| true);
     }
@@ -298,8 +298,8 @@ impl Tree {
             durable.insert(name.clone(), change.node);
         }
     }
-    /// Flushes a file: makes its changes that had completed by `upto` durable. With `device`, also overwrites in place
-    /// in other files.
+    /// Flushes a file, making its changes up to sequence number `upto` durable. If `device` is set, in-place overwrites
+    /// in other files become durable too.
     pub(super) fn flush(&mut self, node: NodeId, upto: Sequence, device: bool) {
         self.each_dirty(|id, file| {
             if id == node {
@@ -345,7 +345,8 @@ impl Tree {
         self.opens.clear();
     }
 
-    /// Nodes with a name. With `ever`, also nodes that a crash could give a name again.
+    /// Returns the nodes that are reachable from the root. If `ever` is set, includes nodes that could reappear after a
+    /// crash.
     fn reachable(&self, ever: bool) -> BTreeSet<NodeId> {
         let (mut found, mut todo) = (BTreeSet::new(), vec![ROOT]);
         while let Some(id) = todo.pop() {
@@ -363,7 +364,7 @@ impl Tree {
         }
         found
     }
-    /// Forgets nodes that no name, handle or crash can bring back.
+    /// Drops nodes that have no name and no open handle, and that cannot reappear after a crash.
     fn sweep(&mut self) {
         let found = self.reachable(true);
         self.changes.retain(|change| change.places().any(|(dir, _)| found.contains(dir)));

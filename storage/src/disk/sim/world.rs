@@ -25,8 +25,8 @@ pub(super) enum Ending {
     Broken,
 }
 
-/// The effect of an operation, run when it ends. Gets the fault that the operation must report, if any. Returns the
-/// task to wake.
+/// Callback that applies an operation when it completes. It receives the fault to report, if any, and returns the task
+/// to wake.
 pub(super) type Work = Box<dyn FnOnce(&mut World, Ending, Option<DiskErrorReason>) -> Option<Waker>>;
 
 /// The longest time by which the device may delay a write of a killed process.
@@ -49,8 +49,8 @@ pub(super) struct World {
     pub(super) stalled_until_ns: u64,
     /// Factor by which all operations take longer than normal.
     pub(super) slowness: u64,
-    /// Number of processes that have ended. Each handle and lock stores the number at which it was made, and is invalid
-    /// once the number has changed.
+    /// Number of processes that have ended. Each handle and lock records this value when it is created, and becomes
+    /// invalid when the value changes.
     pub(super) life: u64,
     /// The first flush that failed in the current process.
     pub(super) flush_failure: Option<String>,
@@ -183,8 +183,8 @@ impl World {
         }
     }
 
-    /// Ends the process. Each operation in flight happens or not; a write may also happen in part, or some time later.
-    /// None of them returns. All handles are closed, and all locks are free.
+    /// Ends the process. Each operation in flight may or may not take effect, and never returns; a write may also be
+    /// partial or delayed. Closes all handles and releases all locks.
     pub(super) fn end_process(&mut self, dice: &mut SmallRng) {
         let mut in_flight: Vec<_> = std::mem::take(&mut self.in_flight).into_iter().collect();
         in_flight.shuffle(dice);
@@ -207,7 +207,7 @@ impl World {
     }
     /// Applies a power loss; the caller has ended the process ([`World::end_process`]).
     pub(super) fn lose_power(&mut self, dice: &mut SmallRng) {
-        // Crashes that keep everything or nothing reveal other faults than those that keep half.
+        // Vary the survival rate: keeping all changes or none exposes different bugs than keeping half of them.
         let survival = [0.0, 0.1, 0.5, 0.9, 1.0][dice.random_range(0..5)];
         self.late.clear();
         self.tree.lose_power(&mut Loss { dice, survival, sector_bytes: self.options.sector_bytes });
