@@ -89,9 +89,12 @@ impl Replace {
             old.iter().map(|(file, _)| file.base_offset.get()),
         );
         finished.await.map_err(no_way_back)?;
-        match compacted {
-            Some(compacted) => compacted.store(disk, dir).await,
-            None => Ok(()),
+        let Some(compacted) = compacted else { return Ok(()) };
+        match compacted.store(disk, dir).await {
+            // The old files are gone, so the log must switch to the new segment. Without this checkpoint, a restart
+            // only compacts the same records again.
+            Err(StepError::Disk(error)) if error.can_be_retried() => Ok(()),
+            stored => stored,
         }
     }
 }

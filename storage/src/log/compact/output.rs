@@ -39,9 +39,8 @@ impl Output {
             rest = &rest[header.batch_bytes..];
         }
         self.unwritten.extend_from_slice(batches);
-        if self.unwritten.len() >= WRITE_BYTES {
-            let whole_blocks = self.unwritten.len() - self.unwritten.len() % BLOCK_BYTES;
-            self.write(whole_blocks).await?;
+        while self.unwritten.len() >= WRITE_BYTES {
+            self.write(WRITE_BYTES).await?;
         }
         Ok(())
     }

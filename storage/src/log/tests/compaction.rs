@@ -9,7 +9,7 @@ use proptest::prelude::*;
 
 use super::rig::{Rig, Stored};
 use crate::batch::{BatchBuilder, Compression, NewRecord, batches};
-use crate::disk::{SimDisk, SimDiskOptions};
+use crate::disk::{DiskErrorReason, Fault, FaultOn, SimDisk, SimDiskOptions};
 use crate::ids::ProducerId;
 use crate::log::{CompactionConfig, InjectedFaults, LogConfig};
 use crate::records::Records;
@@ -285,6 +285,17 @@ fn a_crash_at_any_step_of_a_compaction_loses_no_records() {
     }
     println!("{crashes} crashes");
     assert!(crashes > 20, "each of many steps was the last one");
+}
+
+#[test]
+fn the_log_uses_the_new_segment_even_without_space_for_the_checkpoint() {
+    let (mut log, mut healthy) = (updated(), updated());
+    log.rig.sim.fail(Fault::every(FaultOn::Write, "compacted-to").with(DiskErrorReason::NoSpace));
+    assert!(log.compact(u32::MAX, 0) && healthy.compact(u32::MAX, 0));
+    assert!(log.rig.sim.error_count() > 0);
+    assert_eq!(log.rig.read_all(0, 1_000), healthy.rig.read_all(0, 1_000));
+    log.crash(1);
+    log.check();
 }
 
 #[test]
