@@ -46,8 +46,8 @@ pub(crate) struct Group {
     /// Wall-clock time of the last state change; -1 if the group's record is in an old version without this field.
     state_timestamp_ms: i64,
     members: Members,
-    /// Whether the log has a group record for this group. Offset records do not count.
-    is_recorded: bool,
+    /// The value of the group's newest record in the log. During a rebalance the fields above are newer than it.
+    recorded: Option<Box<[u8]>>,
 
     phase: Phase,
     /// Member ids that were issued to clients that have not joined with them yet, each with its expiry time.
@@ -92,7 +92,7 @@ impl Group {
             leader: None,
             state_timestamp_ms: -1,
             members: Members::default(),
-            is_recorded: false,
+            recorded: None,
             phase: Phase::Empty,
             pending: BTreeMap::new(),
         }
@@ -132,7 +132,7 @@ impl Group {
 
     /// Whether the group is unused and the log has no record of it.
     pub(crate) fn is_vacant(&self) -> bool {
-        self.is_unused() && !self.is_recorded
+        self.is_unused() && self.recorded.is_none()
     }
 
     pub(crate) fn heartbeat(&mut self, cx: &mut Context<'_>, request: &Heartbeat<'_>) -> Result<(), Error> {

@@ -3,6 +3,7 @@
 use std::ops::Bound;
 
 use super::{Cleanup, Groups, Stage, outcome};
+use crate::group::Group;
 use crate::offsets::CommittedOffset;
 use crate::record::{GroupValue, Key, Malformed, OffsetValue};
 use crate::{Effects, Error, Now, Record};
@@ -19,8 +20,8 @@ impl Groups {
                 self.replay_offset(offset, group_id, topic, partition, committed);
             }
             Some(Key::Group { group_id }) => {
-                let value = value.map(GroupValue::read).transpose()?;
-                self.replay_group(offset, group_id, value.as_ref());
+                let value = value.map(GroupValue::read).transpose()?.zip(value);
+                self.replay_group(offset, group_id, value);
             }
         }
         Ok(())
@@ -57,14 +58,14 @@ impl Groups {
     }
 
     /// `value` is `None` for the tombstone of a group. The group's offsets have separate tombstones.
-    fn replay_group(&mut self, record_offset: i64, group_id: &str, value: Option<&GroupValue<'_>>) {
+    fn replay_group(&mut self, record_offset: i64, group_id: &str, value: Option<(GroupValue<'_>, &[u8])>) {
         if value.is_some() {
             self.create(group_id);
         }
         let Some(entry) = self.entries.get_mut(group_id) else { return };
         entry.end_offset = record_offset + 1;
         match value {
-            Some(value) => self.rebalances.completed += u64::from(entry.group.replay(value)),
+            Some((value, bytes)) => self.rebalances.completed += u64::from(entry.group.replay(&value, bytes)),
             None => entry.group.replay_tombstone(),
         }
         if entry.is_vacant() {
@@ -93,19 +94,28 @@ impl Groups {
     /// Returns the durable state as the records of a compacted log, for comparison with a replay of the log. Omits the
     /// group record of a rebalancing group, because its state in memory is newer than the log.
     pub fn records(&self) -> impl Iterator<Item = Record> {
-        self.records_after(None).map(|(_, record)| record)
+        self.list_records(None, Group::rebuilt_record).map(|(_, record)| record)
     }
 
-    /// Like [`Groups::records`], but pairs each record with its group id and starts after `group_id`. The partition's
-    /// owner can re-append these records in chunks and then delete the older part of the log.
+    /// All records of the log that are still needed, each with its group's id, for the groups whose ids come after
+    /// `group_id`. The caller can append copies of them, and then delete the older part of the log. It must not replay
+    /// the copies: that would undo a rebalance in progress.
     pub fn records_after<'a>(&'a self, group_id: Option<&str>) -> impl Iterator<Item = (&'a str, Record)> {
+        self.list_records(group_id, Group::last_record)
+    }
+
+    fn list_records<'a>(
+        &'a self,
+        group_id: Option<&str>,
+        of_group: fn(&Group) -> Option<Record>,
+    ) -> impl Iterator<Item = (&'a str, Record)> {
         let bound = group_id.map_or(Bound::Unbounded, Bound::Excluded);
-        self.entries.range::<str, _>((bound, Bound::Unbounded)).flat_map(|(group_id, entry)| {
+        self.entries.range::<str, _>((bound, Bound::Unbounded)).flat_map(move |(group_id, entry)| {
             let offsets = entry.offsets.iter().map(|(topic, partition, committed)| {
                 let key = Key::Offset { group_id: entry.group.id(), topic, partition };
                 Record { key: key.write(), value: Some(committed.value().write()) }
             });
-            offsets.chain(entry.group.last_record()).map(|record| (&**group_id, record))
+            offsets.chain(of_group(&entry.group)).map(|record| (&**group_id, record))
         })
     }
 

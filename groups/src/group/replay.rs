@@ -11,12 +11,12 @@ use crate::{Effects, Error, Record};
 impl Group {
     /// Applies the group's record. State that is not in the log is kept: parked requests, deadlines, and the protocols
     /// that are not selected. Returns whether this ended a rebalance and left the group without members.
-    pub(crate) fn replay(&mut self, value: &GroupValue<'_>) -> bool {
+    pub(crate) fn replay(&mut self, value: &GroupValue<'_>, bytes: &[u8]) -> bool {
         self.protocol_type = value.protocol_type.into();
         self.generation = value.generation;
         self.protocol = value.protocol.map(Arc::from);
         self.state_timestamp_ms = value.state_timestamp_ms;
-        self.is_recorded = true;
+        self.recorded = Some(bytes.into());
         let protocol = self.protocol.clone().unwrap_or_default();
         let mut previous = std::mem::take(&mut self.members);
         for member in &value.members {
@@ -39,9 +39,15 @@ impl Group {
         was_rebalancing && self.is_empty()
     }
 
-    /// The group's last record in the log. `None` if there is none, or if a rebalance has changed the group since.
+    /// The group's newest record in the log, if it has one.
     pub(crate) fn last_record(&self) -> Option<Record> {
-        let is_latest = self.is_recorded && !self.is_rebalancing();
+        let value = self.recorded.clone()?;
+        Some(Record { key: Key::Group { group_id: &self.id }.write(), value: Some(value.into()) })
+    }
+
+    /// The same record, rebuilt from the group's state. `None` during a rebalance, which changes that state.
+    pub(crate) fn rebuilt_record(&self) -> Option<Record> {
+        let is_latest = self.recorded.is_some() && !self.is_rebalancing();
         is_latest.then(|| self.record(self.state_timestamp_ms, |member| &member.assignment))
     }
 

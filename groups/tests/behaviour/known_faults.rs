@@ -33,6 +33,15 @@ fn records_of_other_kinds_of_groups_are_skipped() {
 }
 
 #[test]
+fn a_log_that_is_rewritten_during_a_rebalance_keeps_the_members() {
+    let mut stage = two_members("");
+    stage.play("join c old");
+    let copies: Vec<_> = stage.broker.groups.records_after(None).map(|(_, record)| record).collect();
+    assert_eq!(copies.last(), stage.broker.log.last());
+    assert_eq!(GroupValue::read(copies[0].value.as_ref().unwrap()).unwrap().members.len(), 2);
+}
+
+#[test]
 fn the_log_may_have_gaps() {
     let mut stage = Stage::default();
     stage.play("commit - -1 t:0=5");

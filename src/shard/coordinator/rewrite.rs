@@ -48,7 +48,8 @@ impl Coordinator {
         let begin = shard.state.borrow().log_end_in(self.partition, self.leader_epoch).ok_or("it is led elsewhere")?;
         let (mut last, mut needed_bytes) = (None, 0);
         while let Some((group_id, records, bytes)) = self.records_after(last.as_deref()) {
-            let (_, replicated) = self.append(shard, &records).map_err(|error| error.to_string())?;
+            let appended = shard.append_records(self.partition, self.leader_epoch, &records);
+            let (_, replicated) = appended.map_err(|error| error.to_string())?;
             let outcomes = replicated.await.map_err(|error| error.to_string())?;
             outcomes.into_iter().try_for_each(|outcome| outcome.map(drop)).map_err(|error| error.to_string())?;
             needed_bytes += bytes;
