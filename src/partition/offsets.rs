@@ -110,7 +110,7 @@ impl ReplicaOffsets {
                 && self.log_start <= self.high_watermark
                 && self.high_watermark <= self.flushed_end
                 && self.flushed_end <= self.log_end,
-            "the offsets is broken: {self:?}"
+            "the offsets are out of order: {self:?}"
         );
     }
 }

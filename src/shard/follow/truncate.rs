@@ -85,7 +85,7 @@ impl Truncations {
 
 impl Shard {
     /// Starts a truncation. When it ends, the follower requests the next replication session.
-    pub(super) fn truncate(self: &Rc<Self>, id: PartitionId, wanted: Wanted) {
+    pub(in crate::shard) fn truncate(self: &Rc<Self>, id: PartitionId, wanted: Wanted) {
         let number = self.truncations.next_number.replace(self.truncations.next_number.get() + 1);
         let before = self.truncations.set(id, Progress::Waits(number));
         assert_eq!(before, None, "{id:?} is being truncated already");
@@ -93,6 +93,8 @@ impl Shard {
         self.rt.spawn(async move {
             let outcome = match wanted {
                 Wanted::Truncate(to) => shard.truncate_to(id, number, to).await,
+                // It was cancelled before this task first ran.
+                Wanted::BeginAt(_) if shard.truncations.get(id) != Some(Progress::Waits(number)) => Ok(None),
                 Wanted::BeginAt(at) => shard.begin_at(id, at).await.map(Some),
             };
             match outcome {

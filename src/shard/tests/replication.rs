@@ -10,6 +10,8 @@ use crate::message::ProduceError;
 use crate::metadata::image::Image;
 use crate::model::BrokerId;
 use crate::partition::Acks;
+use crate::partition::offsets::LogStartOffset;
+use crate::shard::follow::Wanted;
 
 #[test]
 fn acknowledged_records_are_flushed_by_every_in_sync_replica() {
@@ -307,4 +309,19 @@ fn a_waiting_truncation_is_not_lost_when_other_replicas_change() {
         cluster.produce(1, partition, b"record", Acks::All).expect("broker 3 follows");
     }
     assert_eq!(cluster.committed(), Vec::<Vec<i32>>::new(), "broker 3 never left");
+}
+
+#[test]
+fn a_follower_keeps_its_log_if_starting_over_is_cancelled_at_once() {
+    let cluster = Cluster::new(1, &[1, 1, 1]);
+    cluster.create_topic(1, 1, &[]);
+    cluster.until_led(1, 0);
+    cluster.produce_all(1, 0, 3);
+    let shard = cluster.shard(2, 0).clone();
+    cluster.run(async move {
+        shard.truncate(id(0), Wanted::BeginAt(LogStartOffset(100)));
+        shard.cancel_truncation(id(0)).await;
+    });
+    cluster.pass(Duration::from_secs(1));
+    assert_eq!(cluster.offsets(2, 0), Some([0, 3, 3, 3]));
 }
