@@ -208,7 +208,7 @@ impl Network {
         self.attempts.retain(|_, attempt| attempt.from.ip() != ip);
         self.end_connections_of(ip, |network, id, peer| match crash {
             Crash::Process => network.say_goodbye(id, 1 - peer),
-            Crash::Power => network.fall_silent(id, peer),
+            Crash::Power => network.fall_silent(id, 1 - peer),
         });
     }
 

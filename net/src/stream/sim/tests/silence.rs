@@ -60,6 +60,15 @@ fn both_ends_time_out_at_the_silence_limit_and_not_before() {
 }
 
 #[test]
+fn the_peer_of_a_machine_without_power_times_out() {
+    let (net, client, _server) = connected(1, quiet());
+    let (task, client) = reading(&net, client);
+    lock(&net.0).crash(SERVER, Crash::Power);
+    drive(&net, &mut vec![task], 2 * SILENCE_NS_MAX);
+    assert_eq!(error(&client), Some(TimedOut));
+}
+
+#[test]
 fn a_server_that_sends_after_its_client_timed_out_gets_a_reset() {
     let (net, client, (server_read, mut server_write)) = connected(1, quiet());
     let (task, client) = reading(&net, client);
