@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 
 use super::ring::timer::Timer;
 use super::{Monotonic, Rt};
@@ -38,7 +39,7 @@ impl Timers {
 
 /// Wakes the tasks whose deadlines have passed, for as long as the executor lives.
 pub(super) async fn drive() {
-    let mut armed = None;
+    let mut alarms = Alarms::default();
     poll_fn(|context| {
         loop {
             let now = Rt::Ring.now();
@@ -49,14 +50,37 @@ pub(super) async fn drive() {
                 }
                 timers.waiting.first_key_value().map(|((deadline, _), _)| *deadline)
             });
-            // A new timer each time, so that none is polled twice.
-            armed = next.map(|deadline| Timer::new(deadline.since(now)));
-            if armed.as_mut().is_none_or(|timer| Pin::new(timer).poll(context).is_pending()) {
+            if alarms.set(now, next, context).is_pending() {
                 return Poll::Pending;
             }
         }
     })
     .await
+}
+
+/// The timers that are registered with the reactor, the earliest last. Each is polled only once.
+///
+/// After 2^32 timers, which a busy shard reaches in days, glommio can no longer cancel any: it keeps only 32 bits of
+/// their ids. So that they do not pile up then, a timer is left to expire unless it would do that soon anyway.
+#[derive(Default)]
+struct Alarms(Vec<(Monotonic, Timer)>);
+
+impl Alarms {
+    const SOON: Duration = Duration::from_millis(1);
+    const COUNT_MAX: usize = 32;
+
+    /// Makes sure that the task is woken at `next` or earlier. Ready if that time has come already.
+    fn set(&mut self, now: Monotonic, next: Option<Monotonic>, context: &mut Context<'_>) -> Poll<()> {
+        self.0.retain(|(at, _)| Some(*at) == next || *at > now.after(Alarms::SOON));
+        let Some(next) = next.filter(|next| self.0.last().is_none_or(|(at, _)| next < at)) else {
+            return Poll::Pending;
+        };
+        let mut timer = Timer::new(next.since(now));
+        let polled = Pin::new(&mut timer).poll(context);
+        self.0.truncate(Alarms::COUNT_MAX - 1);
+        self.0.push((next, timer));
+        polled.map(drop)
+    }
 }
 
 /// Drops all wakers. Called before the executor ends, because glommio's wakers must not outlive it.
