@@ -121,6 +121,8 @@ pub struct Answer {
     pub held: Option<Permit>,
     /// Whether to close the connection after this response, which makes the client look for another broker.
     pub ends: Ends,
+    /// Whether the response is for a consumer that is behind. Sending it then gives way to producers.
+    pub is_backlog: bool,
 }
 
 /// See [`Answer::ends`].

@@ -289,6 +289,8 @@ pub struct Fetched {
     pub next_offset: i64,
     /// Set if the client's log has diverged: the leader epoch and the offset to which it must truncate (KIP-595).
     pub diverging: Option<(LeaderEpoch, i64)>,
+    /// Whether the records are older than the log's tail in memory.
+    pub is_backlog: bool,
 }
 
 /// Why a partition could not be read.

@@ -70,8 +70,9 @@ pub(crate) async fn run(broker: &Rc<Broker>, head: Head, request: FetchRequest) 
     let leaders = leaders(broker, head, &targets, &outcomes);
     let all_records = read_parts(&targets, &outcomes).map(|(_, fetched)| &fetched.records);
     let large: Vec<Bytes> = all_records.filter(|records| records.len() >= LARGE_FIELD_BYTES_MIN).cloned().collect();
+    let is_backlog = read_parts(&targets, &outcomes).any(|(_, fetched)| fetched.is_backlog);
     let response = respond(head, request.topics, targets, outcomes, leaders);
-    Ok(Answer { held, ends, ..head.answer_with(broker, &response, &large)? })
+    Ok(Answer { held, ends, is_backlog, ..head.answer_with(broker, &response, &large)? })
 }
 
 /// Minimum time that a connection stays open before the broker closes it to redirect the consumer.

@@ -53,6 +53,7 @@ enum Next {
 struct Batch {
     frames: Vec<Bytes>,
     bytes: usize,
+    has_backlog: bool,
     /// The memory that each request and its response hold until the response is written.
     held: Vec<((Permit, Permit), Option<Permit>)>,
 }
@@ -62,12 +63,13 @@ impl Batch {
     async fn collect(&mut self, connection: &Connection, mut in_flight: InFlight) -> Next {
         let mut outcome = (&mut in_flight.pending).await;
         loop {
-            let Answer { frame, held, ends } = match outcome {
+            let Answer { frame, held, ends, is_backlog } = match outcome {
                 Ok(answer) => answer,
                 // The responses collected so far are still written.
                 Err(close) => return Next::Close(close),
             };
             self.bytes += frame.iter().map(Bytes::len).sum::<usize>();
+            self.has_backlog |= is_backlog;
             self.frames.extend(frame);
             self.held.push((in_flight.held, held));
             if ends.applies(connection.opened) {
@@ -88,7 +90,7 @@ impl Batch {
     /// Writes the responses and releases their memory. Sending megabytes takes milliseconds, so if the shard has
     /// producers, a large write is split into pieces and yields between them.
     async fn write(&mut self, broker: &Broker, connection: &Connection, write: &mut WriteHalf) -> io::Result<()> {
-        let is_gentle = self.bytes > limits::RESPONSE_BYTES_PER_WRITE && broker.shard.has_producers();
+        let is_gentle = std::mem::take(&mut self.has_backlog) && broker.shard.has_producers();
         let piece_bytes = if is_gentle { limits::RESPONSE_PIECE_BYTES } else { usize::MAX };
         let (mut piece, mut bytes) = (SmallVec::<[&[u8]; 8]>::new(), 0);
         for slice in self.frames.iter().flat_map(|frame| frame.chunks(piece_bytes)) {

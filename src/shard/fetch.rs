@@ -11,7 +11,6 @@ use storage::batch::has_no_record;
 use storage::log::{ReadError, ReadPlan};
 
 use crate::injected::InjectedFaults;
-use crate::limits;
 use crate::local::Pass;
 use crate::message::{FetchError, FetchOrder, FetchOutcome, FetchPart, Fetched};
 use crate::model::LeaderEpoch;
@@ -30,9 +29,6 @@ impl Shard {
         let mut bytes_left = order.bytes_max;
         let mut first = order.first_batch_always;
         for part in order.parts {
-            if order.bytes_max - bytes_left > limits::RESPONSE_BYTES_PER_WRITE && self.has_producers() {
-                self.give_way().await;
-            }
             let outcome = self.fetch_records(part, bytes_left, first).await;
             if let Ok(fetched) = &outcome {
                 bytes_left = bytes_left.saturating_sub(fetched.records.len());
@@ -74,8 +70,10 @@ impl Shard {
                 records: bytes::Bytes::new(),
                 next_offset: part.offset,
                 diverging: Some((epoch, end_offset)),
+                is_backlog: false,
             }),
             Planned::Read { plan, at_work, high_watermark, log_start_offset } => {
+                let is_backlog = !plan.is_ready();
                 let done = self.read(plan).await;
                 drop(at_work);
                 let done = done.map_err(|error| {
@@ -94,7 +92,7 @@ impl Shard {
                     self.read_ahead(ahead);
                 }
                 let (records, next_offset) = (done.records, done.next_offset);
-                Ok(Fetched { high_watermark, log_start_offset, records, next_offset, diverging: None })
+                Ok(Fetched { high_watermark, log_start_offset, records, next_offset, diverging: None, is_backlog })
             }
         }
     }

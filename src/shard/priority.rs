@@ -30,11 +30,18 @@ pub(super) struct Readers {
     /// Allows only one page to be read ahead at a time while the shard has producers, because their writes queue behind
     /// these reads on the disk.
     disk: Budget,
+    /// Held by the reader that pauses. The others queue behind it, so that each pause opens only one time slice.
+    pausing: Budget,
 }
 
 impl Readers {
     pub(super) fn new() -> Readers {
-        Readers { slice_end: Cell::new(Monotonic(0)), ahead: Cell::new(0), disk: Budget::new(1) }
+        Readers {
+            slice_end: Cell::new(Monotonic(0)),
+            ahead: Cell::new(0),
+            disk: Budget::new(1),
+            pausing: Budget::new(1),
+        }
     }
 
     #[cfg(test)]
@@ -53,10 +60,15 @@ impl Shard {
     /// Yields to producers if the readers' time slice is over, so that the shard can append and flush the records that
     /// have arrived meanwhile. Readers call this between units of work.
     pub(crate) async fn give_way(&self) {
-        let begun = self.rt.now();
-        if begun < self.readers.slice_end.get() {
+        let is_in_slice = || self.rt.now() < self.readers.slice_end.get();
+        if is_in_slice() {
             return;
         }
+        let _only_one = self.readers.pausing.acquire(1).await;
+        if is_in_slice() {
+            return;
+        }
+        let begun = self.rt.now();
         self.rt.poll_io().await;
         if self.cycles.in_flight_since().is_some() || !self.state.borrow().dirty.is_empty() {
             or(self.cycles.next_end(), self.rt.sleep(PAUSE_MAX)).await;

@@ -119,6 +119,10 @@ impl LocalReplica {
 }
 
 impl Leading {
+    /// Whether produce requests with acks=-1 wait for this follower.
+    pub(crate) fn waits_for(&self, follower: BrokerId) -> bool {
+        self.leader.replica_status().possible_isr().any(|member| member == follower)
+    }
     pub(crate) fn new(leader: Leader) -> Leading {
         let told = (leader.offsets().high_watermark(), leader.offsets().log_start());
         let (streams, log_starts, begins) = (SmallVec::new(), SmallVec::new(), SmallVec::new());

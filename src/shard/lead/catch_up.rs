@@ -40,7 +40,11 @@ pub(super) async fn run(shard: Rc<Shard>, stream: Rc<FollowerStream>) {
     while !stream.is_over.get() {
         let next = {
             let state = &mut *stream.state.borrow_mut();
-            if state.caught.is_none() { state.to_read.pop_front() } else { None }
+            if state.caught.is_none() {
+                state.to_read_first.pop_front().or_else(|| state.to_read.pop_front())
+            } else {
+                None
+            }
         };
         let Some(id) = next else {
             stream.behind.notified().await;
@@ -78,7 +82,7 @@ impl Shard {
             let replica = state.partitions.get_mut(&id)?;
             let is_in_sync = match &replica.role {
                 Role::Leader(leading) if leading.leader.leader_epoch() == leader_epoch => {
-                    leading.leader.replica_status().possible_isr().any(|member| member == stream.broker)
+                    leading.waits_for(stream.broker)
                 }
                 Role::Leader(_) | Role::Follower(_) => return None,
             };

@@ -65,6 +65,8 @@ pub(super) struct State {
     pub(super) quiet: Vec<PartitionId>,
     /// Partitions whose followers need records that are only on the disk.
     pub(super) to_read: VecDeque<PartitionId>,
+    /// The same for in-sync followers. They come first, because producers wait for them.
+    pub(super) to_read_first: VecDeque<PartitionId>,
     /// The records that were read from the disk for a partition from `to_read`, and the session that they are for.
     pub(super) caught: Option<(PartitionId, u32, ReadDone)>,
     pub(super) under_way: usize,
@@ -272,11 +274,12 @@ impl State {
     }
 
     /// Queues a partition to be read from the disk: its follower needs records that are not in memory.
-    pub(super) fn read_from_disk(&mut self, id: PartitionId) {
+    pub(super) fn read_from_disk(&mut self, id: PartitionId, is_in_sync: bool) {
         if let Some(position) = self.open.get_mut(&id)
             && !std::mem::replace(&mut position.is_reading, true)
         {
-            self.to_read.push_back(id);
+            let queue = if is_in_sync { &mut self.to_read_first } else { &mut self.to_read };
+            queue.push_back(id);
         }
     }
 

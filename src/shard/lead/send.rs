@@ -13,7 +13,7 @@ use crate::limits;
 use crate::model::PartitionId;
 use crate::peer::replica::{DataHead, EntryWriter};
 use crate::shard::lead::FollowerStream;
-use crate::shard::lead::follower_stream::{Answer, Place, State as StreamState, Window};
+use crate::shard::lead::follower_stream::{Answer, Place, State as StreamState};
 use crate::shard::replica::{Leading, LocalReplica, Role};
 use crate::shard::{Map, Shard};
 
@@ -54,9 +54,7 @@ impl Shard {
             && state.under_way < stream.window.stream_bytes
             && let Some((id, place)) = state.next_ready()
         {
-            match led(partitions, id, &place)
-                .map(|(log, leading)| batches(id, &place, leading, log, stream.window, frame))
-            {
+            match led(partitions, id, &place).map(|(log, leading)| batches(id, &place, leading, log, stream, frame)) {
                 Some(Added::Batches { next_offset, bytes, is_all }) => {
                     state.on_sent(id, next_offset, bytes);
                     if !is_all {
@@ -64,8 +62,8 @@ impl Shard {
                     }
                 }
                 Some(Added::Nothing) | None => {}
-                Some(Added::OnDisk) => {
-                    state.read_from_disk(id);
+                Some(Added::OnDisk { is_in_sync }) => {
+                    state.read_from_disk(id, is_in_sync);
                     stream.behind.notify();
                 }
             }
@@ -91,7 +89,7 @@ enum Added {
         is_all: bool,
     },
     /// Nothing: the next batch must be read from the disk.
-    OnDisk,
+    OnDisk { is_in_sync: bool },
 }
 
 fn answers(state: &mut StreamState, frame: &mut EntryWriter) {
@@ -156,15 +154,15 @@ fn batches(
     place: &Place,
     leading: &Leading,
     log: &Log,
-    window: Window,
+    stream: &FollowerStream,
     frame: &mut EntryWriter,
 ) -> Added {
     let log_end = leading.leader.offsets().log_end().0;
-    if place.next_offset >= log_end || place.under_way >= window.partition_bytes {
+    if place.next_offset >= log_end || place.under_way >= stream.window.partition_bytes {
         return Added::Nothing;
     }
     if !log.holds_in_memory(place.next_offset) {
-        return Added::OnDisk;
+        return Added::OnDisk { is_in_sync: leading.waits_for(stream.broker) };
     }
     let before = frame.body().len();
     let room = limits::REPLICA_FRAME_BYTES - before;

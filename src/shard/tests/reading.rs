@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::rig::Rig;
+use crate::limits;
 
 #[test]
 fn a_consumer_of_a_backlog_waits_for_the_disk_only_at_the_start() {
@@ -26,4 +27,23 @@ fn a_consumer_of_a_backlog_waits_for_the_disk_only_at_the_start() {
     rig.fetch(0, BATCHES - 20, 1 << 20);
     assert_eq!(rig.now_ns(), before_ns, "the tail is in memory");
     assert_eq!(rig.shard.readers.ahead(), 0);
+}
+
+#[test]
+fn readers_pause_for_a_flush_cycle_but_not_for_a_stalled_disk() {
+    let rig = Rig::new(1);
+    rig.produce(0, 100);
+    rig.pass(Duration::from_millis(20));
+    let pause_us = || {
+        let (shard, before_ns) = (rig.shard.clone(), rig.now_ns());
+        rig.run(async move { shard.give_way().await });
+        (rig.now_ns() - before_ns) / 1_000
+    };
+    assert_eq!([pause_us(), pause_us()], [1, 0], "one poll for I/O opens a time slice");
+    rig.pass(Duration::from_micros(limits::READER_SLICE_US));
+    rig.disk.stall_until(rig.now_ns() + 1_000_000_000);
+    let _waiting = rig.begin_produce(0, 100);
+    assert_eq!(pause_us(), 1 + limits::READER_PAUSE_US_MAX);
+    rig.pass(Duration::from_micros(limits::READER_PAUSE_US_MAX - 1));
+    assert_eq!(pause_us(), 0, "readers may work for as long as they have paused");
 }

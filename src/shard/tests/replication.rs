@@ -325,3 +325,27 @@ fn a_follower_keeps_its_log_if_starting_over_is_cancelled_at_once() {
     cluster.pass(Duration::from_secs(1));
     assert_eq!(cluster.offsets(2, 0), Some([0, 3, 3, 3]));
 }
+
+#[test]
+fn new_records_do_not_queue_behind_those_of_a_follower_that_catches_up() {
+    let mut cluster = Cluster::new(1, &[1, 1, 1]);
+    cluster.create_topic(2, 1, &[]);
+    (0..2).for_each(|partition| cluster.until_led(1, partition));
+    cluster.crash(3, false, 1);
+    for _ in 0..100 {
+        cluster.produce(1, 0, &[7; 200_000], Acks::All).expect("two replicas are left");
+    }
+    cluster.start(3);
+    cluster.wait_for_replicas(1);
+    let flushed = |cluster: &Cluster| cluster.offsets(3, 0).map_or(0, |[_, _, flushed_end, _]| flushed_end);
+    let mut overtaken_by = Vec::new();
+    // The leader has the last 20 records in memory.
+    while flushed(&cluster) < 70 {
+        let before = flushed(&cluster);
+        cluster.produce(1, 1, b"new", Acks::All).expect("all are there");
+        overtaken_by.push(flushed(&cluster) - before);
+    }
+    overtaken_by.sort_unstable();
+    assert!(overtaken_by.len() > 20 && overtaken_by[overtaken_by.len() / 2] <= 1, "{overtaken_by:?}");
+    cluster.wait_for_replicas(0);
+}

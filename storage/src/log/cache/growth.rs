@@ -13,12 +13,15 @@ const PAGE: usize = PAGE_BYTES as usize;
 const EVICTED_MAX: usize = 1 << 16;
 /// An unused cache releases 1/16 of its growth on each call to [`Growth::limit`].
 const DECAY_PART: usize = 16;
+/// The cache counts as unused if readers have looked up less than 1/256 of its growth since the last call.
+const IDLE_PART: usize = 256;
 
 #[derive(Default)]
 pub(super) struct Growth {
     bytes: usize,
     bytes_max: usize,
-    was_used: bool,
+    /// Size of the pages that were looked up since the last [`Growth::limit`].
+    used_bytes: usize,
     evicted: PageSet,
     /// The pages in `evicted`, oldest first.
     order: VecDeque<PageId>,
@@ -33,13 +36,13 @@ impl Growth {
     pub(super) fn limit(&mut self, spare_bytes: isize) {
         self.bytes_max = self.bytes.saturating_add_signed(spare_bytes).min(EVICTED_MAX * PAGE);
         self.bytes = self.bytes.min(self.bytes_max);
-        if !std::mem::take(&mut self.was_used) {
+        if std::mem::take(&mut self.used_bytes) < self.bytes / IDLE_PART {
             self.bytes = self.bytes.saturating_sub((self.bytes / DECAY_PART).max(PAGE));
         }
     }
 
     pub(super) fn on_use(&mut self) {
-        self.was_used = true;
+        self.used_bytes += PAGE;
     }
 
     pub(super) fn on_miss(&mut self, id: PageId) {
