@@ -104,7 +104,7 @@ impl Peer {
 
     /// Sends SIGTERM to all nodes, and SIGKILL to those that do not end in time.
     fn stop(&mut self) {
-        self.nodes.iter().for_each(Node::ask_to_stop);
+        self.nodes.iter_mut().for_each(Node::ask_to_stop);
         self.nodes.iter_mut().for_each(Node::await_end);
     }
 

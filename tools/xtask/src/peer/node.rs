@@ -77,8 +77,11 @@ impl Node {
     }
 
     /// Sends SIGTERM.
-    pub(crate) fn ask_to_stop(&self) {
-        if let Ok(pid) = i32::try_from(self.child.id()) {
+    pub(crate) fn ask_to_stop(&mut self) {
+        // Once the process has been waited for, its id may belong to another one.
+        if let Ok(None) = self.child.try_wait()
+            && let Ok(pid) = i32::try_from(self.child.id())
+        {
             // SAFETY: plain system call on our own child, which has not been waited for.
             unsafe { libc::kill(pid, libc::SIGTERM) };
         }
