@@ -54,6 +54,8 @@ struct Ledger {
 }
 
 struct Context {
+    /// librdkafka still reports assignments to a consumer that is closing, but does not accept them.
+    is_closing: AtomicBool,
     member: usize,
     ledger: Arc<Ledger>,
 }
@@ -73,7 +75,9 @@ impl ConsumerContext for Context {
     }
 
     fn post_rebalance(&self, _consumer: &BaseConsumer<Self>, rebalance: &Rebalance<'_>) {
-        if let Rebalance::Assign(partitions) = rebalance {
+        if let Rebalance::Assign(partitions) = rebalance
+            && !self.is_closing.load(Ordering::SeqCst)
+        {
             self.ledger.on_assigned(self.member, partitions);
         }
     }
@@ -170,7 +174,7 @@ impl Group {
         config.set("enable.auto.commit", "false").set("auto.offset.reset", "earliest");
         config.set("session.timeout.ms", "20000").set("heartbeat.interval.ms", "200");
         config.set("reconnect.backoff.ms", "20").set("reconnect.backoff.max.ms", "200");
-        let context = Context { member, ledger: Arc::clone(&self.ledger) };
+        let context = Context { is_closing: AtomicBool::new(false), member, ledger: Arc::clone(&self.ledger) };
         let consumer: BaseConsumer<Context> = config.create_with_context(context).expect("the settings are valid");
         consumer.subscribe(&[&self.topic]).expect("a subscription");
         let leaves = Arc::new(AtomicBool::new(false));
@@ -264,9 +268,10 @@ impl Group {
 fn consume(consumer: &BaseConsumer<Context>, ledger: &Ledger, leaves: &AtomicBool) {
     let (member, mut uncommitted) = (consumer.context().member, 0);
     while !leaves.load(Ordering::SeqCst) {
-        // Errors are ignored: a broker is unavailable for a moment or the group rebalances, and the client recovers
-        // from that.
-        let Some(Ok(message)) = consumer.poll(Duration::from_millis(50)) else { continue };
+        // The client recovers from most errors, but librdkafka 2.12 does not retry an OffsetFetch after NOT_COORDINATOR.
+        // The errors are printed, so that a member that stands still for this reason can be told from a broker's fault.
+        let polled = consumer.poll(Duration::from_millis(50)).transpose();
+        let Ok(Some(message)) = polled.inspect_err(|error| println!("member {member}: {error}")) else { continue };
         ledger.on_record(member, message.partition(), message.offset());
         uncommitted += 1;
         if uncommitted >= COMMIT_EVERY {
@@ -285,6 +290,7 @@ fn consume(consumer: &BaseConsumer<Context>, ledger: &Ledger, leaves: &AtomicBoo
             ledger.on_record(member, message.partition(), message.offset());
         }
     }
+    consumer.context().is_closing.store(true, Ordering::SeqCst);
 }
 
 impl Drop for Member {
