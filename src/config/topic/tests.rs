@@ -168,7 +168,7 @@ fn described(name: &str, set: &[(&str, &str)], variables: &[(&str, &str)]) -> (S
 #[test]
 fn a_described_value_says_where_it_comes_from() {
     let nothing = described("retention.ms", &[], &[]);
-    let by_default = vec!["log.retention.hours=168 DefaultConfig".to_owned()];
+    let by_default = vec!["log.retention.hours=168 Default".to_owned()];
     assert_eq!(nothing, ("604800000".into(), Source::Default, by_default));
 
     let by_the_operator = described("retention.ms", &[], &[("CHRONIK_LOG_RETENTION_HOURS", "1")]);
@@ -178,13 +178,9 @@ fn a_described_value_says_where_it_comes_from() {
     assert_eq!((on_the_topic.0.as_str(), on_the_topic.1), ("5", Source::DynamicTopic));
     assert_eq!(
         on_the_topic.2,
-        [
-            "retention.ms=5 DynamicTopicConfig",
-            "log.retention.hours=1 StaticBrokerConfig",
-            "log.retention.hours=168 DefaultConfig"
-        ]
+        ["retention.ms=5 DynamicTopic", "log.retention.hours=1 StaticBroker", "log.retention.hours=168 Default"]
     );
-    assert_eq!(described("flush.ms", &[], &[]).2, ["log.flush.interval.ms=9223372036854775807 DefaultConfig"]);
+    assert_eq!(described("flush.ms", &[], &[]).2, ["log.flush.interval.ms=9223372036854775807 Default"]);
 }
 
 #[test]
@@ -219,7 +215,7 @@ const CLUSTER: [(&str, &str); 2] = [("CHRONIK_RAFT_ADDR", "0.0.0.0:9192"), ("CHR
 
 #[test]
 fn a_value_derived_from_the_broker_count_is_described_with_its_default() {
-    let both = ["min.insync.replicas=2 StaticBrokerConfig", "min.insync.replicas=1 DefaultConfig"];
+    let both = ["min.insync.replicas=2 StaticBroker", "min.insync.replicas=1 Default"];
     let (value, source, synonyms) = described("min.insync.replicas", &[], &CLUSTER);
     assert_eq!((value.as_str(), source), ("2", Source::StaticBroker));
     assert_eq!(synonyms, both);

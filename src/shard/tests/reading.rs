@@ -12,6 +12,7 @@ fn a_consumer_of_a_backlog_waits_for_the_disk_only_at_the_start() {
     for _ in 0..BATCHES {
         rig.produce(0, 100_000);
     }
+    rig.pass(Duration::from_millis(limits::PRODUCERS_RECENT_MS));
     let (mut at, mut fetches, mut waited) = (0, 0, Vec::new());
     while at < BATCHES {
         let before_ns = rig.now_ns();

@@ -102,7 +102,9 @@ fn execute(step: Step, black_box: &mut Option<Tally>) -> Result<()> {
         Step::Clippy => run_command(gate_cargo("clippy").args(["--quiet", "--all-targets", "--", "-D", "warnings"])),
         Step::Test => {
             run_command(
-                gate_cargo("test").args(["--quiet", "--lib"]).args(unoptimised(&["chronik", "net", "storage"])),
+                gate_cargo("test")
+                    .args(["--quiet", "--lib", "--no-fail-fast"])
+                    .args(unoptimised(&["chronik", "net", "storage"])),
             )?;
             run_command(gate_cargo("test").args(["--quiet", "--bins", "--examples"]).args(unoptimised(&["sim"])))?;
             run_command(gate_cargo("test").args(["--quiet", "--doc"]))

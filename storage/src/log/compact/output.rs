@@ -7,7 +7,7 @@ use std::rc::Rc;
 
 use crate::batch::BatchHeader;
 use crate::data_dir::home::Home;
-use crate::disk::{BLOCK_BYTES, Disk, DiskError, File, IoBuffer, OpenMode};
+use crate::disk::{Disk, DiskError, File, IoBuffer, OpenMode};
 use crate::log::maintenance::StepError;
 use crate::log::replace::temporary_path;
 use crate::log::segment::Segment;

@@ -2,6 +2,7 @@
 
 use io::ErrorKind::{ConnectionReset, TimedOut};
 
+use super::super::network::Crash;
 use super::*;
 use crate::stream::socket::SILENCE_MAX;
 
