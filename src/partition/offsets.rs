@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    #[should_panic(expected = "offsets is broken")]
+    #[should_panic(expected = "out of order")]
     fn the_high_watermark_cannot_pass_what_is_flushed() {
         offsets(0, 0, 3, 8).raise_high_watermark(HighWatermark(4));
     }
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    #[should_panic(expected = "offsets is broken")]
+    #[should_panic(expected = "out of order")]
     fn a_trim_cannot_pass_the_high_watermark() {
         offsets(0, 2, 3, 8).trim_to(LogStartOffset(3));
     }

@@ -133,7 +133,8 @@ fn a_follower_that_was_down_for_long_catches_up_and_rejoins_the_isr() {
         let waiting = cluster.begin_produce(1, 0, b"two", Acks::All);
         assert!(cluster.run(waiting).expect("it is answered")[0].is_ok());
         assert_eq!(cluster.isr(0), [1, 2]);
-        assert!(cluster.now_ns() > 9_000_000_000, "it had its time");
+        let waited_ms = cluster.now_ns() / 1_000_000;
+        assert!((2_500..4_000).contains(&waited_ms), "its stream times out, but it took {waited_ms} ms");
         cluster.start(3);
         cluster.wait_for_replicas(0);
         assert_eq!(cluster.committed(), [vec![1, 2], vec![1, 2, 3]]);
