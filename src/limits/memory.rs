@@ -148,8 +148,8 @@ impl ShardMemory {
         u32::try_from(window).expect("some MiB")
     }
 
-    /// Maximum amount of memory that the shard holds and cannot release at once. A produce request counts twice,
-    /// because its records are copied to their logs.
+    /// Upper bound on the shard's memory that cannot be freed on demand. A produce request counts twice, because its
+    /// records are copied to their logs.
     const fn held(&self) -> usize {
         let requests = 2 * self.produces + self.arriving + self.arriving_slowly + self.control + self.small;
         requests + self.responses + self.replicas + 2 * self.journal_file

@@ -36,8 +36,8 @@ impl AppendMarks {
         self.0.push_back((now, end_offset));
     }
 
-    /// Drops the mark whose removal leaves the smallest gap relative to its age, so that older marks are sparser. The
-    /// oldest mark stays.
+    /// Drops one mark, never the oldest or newest. Picks the mark whose neighbours are closest in time, relative to the
+    /// newer neighbour's age, so that old marks become sparser.
     fn drop_one(&mut self, now: Monotonic) {
         let time = |index: usize| self.0[index].0;
         let relative_gap = |index: usize| {

@@ -140,7 +140,7 @@ impl Follower {
         }
     }
 
-    /// The leader has answered the request for this session. `None`: the follower no longer waits for that answer.
+    /// Handles the leader's answer to a session request. Returns `None`, and changes nothing, if the answer is stale.
     pub(crate) fn on_answer(
         &mut self,
         session: u32,

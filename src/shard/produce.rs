@@ -1,7 +1,7 @@
 //! Appends producers' batches, and answers each request when its `acks` are met.
 //!
-//! *Invariants*: when [`Shard::produce`] returns, the offsets of each batch are fixed, unless the batch was refused or
-//! waits for the leadership (`early`); each part of an order is finished once.
+//! *Invariants*: when [`Shard::produce`] returns, each batch has its offsets, unless it was refused or is queued until
+//! this shard becomes leader (`early`). Each batch of a [`ProduceOrder`] gets exactly one outcome.
 
 mod early;
 mod skipped;

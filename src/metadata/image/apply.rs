@@ -139,7 +139,7 @@ impl Image {
         })
     }
 
-    /// Applies consecutive changes of one topic's partitions to a single copy of the topic.
+    /// Applies partition changes. A topic is copied once per run of consecutive changes to it, not once per change.
     fn change_partitions(&mut self, changes: &[PartitionChange], delta: &mut Delta) -> Result<(), String> {
         changes.chunk_by(|a, b| a.topic_id == b.topic_id).try_for_each(|of_topic| {
             let topic_id = of_topic[0].topic_id.into();

@@ -101,7 +101,8 @@ async fn replay_shard(
             by_segment.entry((*partition, *segment)).or_default().push((*position, &file.bytes[bytes.clone()]));
         }
     }
-    // The journal's own file is clean: a flush of it covers the segments on its device.
+    // The journal file has no pending writes, so it can serve as the barrier: flushing it flushes the device, including
+    // the writes to segments on that device.
     let barrier = match paths.first().filter(|_| one_flush) {
         Some(path) => Some(disk.open(path, OpenMode::Write).await?),
         None => None,

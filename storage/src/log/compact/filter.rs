@@ -44,7 +44,8 @@ pub(super) struct Filter {
     pub(super) forgets_latest: bool,
 }
 
-/// A range of offsets without records, which the next batch may extend.
+/// The offsets of consecutive batches from which compaction has removed all records. They are written as one empty
+/// batch.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Gap(Option<(Range<i64>, LeaderEpoch)>);
 
