@@ -24,6 +24,8 @@ mod view;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use bytes::Bytes;
+
 pub(crate) use leave::left;
 pub(crate) use static_member::StaticJoin;
 pub(crate) use view::{Subscriptions, UnusedSince};
@@ -47,7 +49,8 @@ pub(crate) struct Group {
     state_timestamp_ms: i64,
     members: Members,
     /// The value of the group's newest record in the log. During a rebalance the fields above are newer than it.
-    recorded: Option<Box<[u8]>>,
+    /// The members' subscriptions and assignments share its memory.
+    recorded: Option<Bytes>,
 
     phase: Phase,
     /// Member ids that were issued to clients that have not joined with them yet, each with its expiry time.

@@ -2,6 +2,8 @@
 
 use std::ops::Bound;
 
+use bytes::Bytes;
+
 use super::{Cleanup, Groups, Stage, outcome};
 use crate::group::Group;
 use crate::offsets::CommittedOffset;
@@ -20,7 +22,8 @@ impl Groups {
                 self.replay_offset(offset, group_id, topic, partition, committed);
             }
             Some(Key::Group { group_id }) => {
-                let value = value.map(GroupValue::read).transpose()?.zip(value);
+                let bytes = value.map(Bytes::copy_from_slice);
+                let value = bytes.as_deref().map(GroupValue::read).transpose()?.zip(bytes.as_ref());
                 self.replay_group(offset, group_id, value);
             }
         }
@@ -58,7 +61,7 @@ impl Groups {
     }
 
     /// `value` is `None` for the tombstone of a group. The group's offsets have separate tombstones.
-    fn replay_group(&mut self, record_offset: i64, group_id: &str, value: Option<(GroupValue<'_>, &[u8])>) {
+    fn replay_group(&mut self, record_offset: i64, group_id: &str, value: Option<(GroupValue<'_>, &Bytes)>) {
         if value.is_some() {
             self.create(group_id);
         }

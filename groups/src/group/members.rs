@@ -77,14 +77,24 @@ impl Member {
         }
     }
 
-    /// Rebuilds a member from its record in the log. `previous` supplies the state that the log does not store: the
+    /// Rebuilds a member from `value`, a part of `record`. `previous` supplies the state that the log does not store: the
     /// member's other protocols, its parked request and its deadline.
-    pub(crate) fn replay(value: &MemberValue<'_>, protocol: &Arc<str>, previous: Option<Member>) -> Member {
+    pub(crate) fn replay(
+        value: &MemberValue<'_>,
+        record: &Bytes,
+        protocol: &Arc<str>,
+        previous: Option<Member>,
+    ) -> Member {
         let previous =
             previous.map(|member| (member.protocols, member.parked, member.must_sync, member.session_deadline));
-        let (protocols, parked, must_sync, session_deadline) =
+        let (mut protocols, parked, must_sync, session_deadline) =
             previous.unwrap_or((vec![], Parked::None, false, u64::MAX));
-        let is_known = |known: &MemberProtocol| known.name == *protocol && known.metadata == value.subscription;
+        let selected = MemberProtocol { name: protocol.clone(), metadata: record.slice_ref(value.subscription) };
+        match protocols.iter_mut().find(|known| **known == selected) {
+            // They are equal, but the old one may keep an older record in memory.
+            Some(known) => *known = selected,
+            None => protocols = vec![selected],
+        }
         Member {
             id: value.member_id.into(),
             instance_id: value.instance_id.map(Arc::from),
@@ -92,12 +102,8 @@ impl Member {
             client_host: value.client_host.into(),
             rebalance_timeout_ms: value.rebalance_timeout_ms,
             session_timeout_ms: value.session_timeout_ms,
-            protocols: if protocols.iter().any(is_known) {
-                protocols
-            } else {
-                vec![MemberProtocol { name: protocol.clone(), metadata: Bytes::copy_from_slice(value.subscription) }]
-            },
-            assignment: Bytes::copy_from_slice(value.assignment),
+            protocols,
+            assignment: record.slice_ref(value.assignment),
             parked,
             is_new: false,
             must_sync,

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
+
 use super::members::Member;
 use super::{Group, Phase};
 use crate::context::Context;
@@ -11,12 +13,12 @@ use crate::{Effects, Error, Record};
 impl Group {
     /// Applies the group's record. State that is not in the log is kept: parked requests, deadlines, and the protocols
     /// that are not selected. Returns whether this ended a rebalance and left the group without members.
-    pub(crate) fn replay(&mut self, value: &GroupValue<'_>, bytes: &[u8]) -> bool {
+    pub(crate) fn replay(&mut self, value: &GroupValue<'_>, bytes: &Bytes) -> bool {
         self.protocol_type = value.protocol_type.into();
         self.generation = value.generation;
         self.protocol = value.protocol.map(Arc::from);
         self.state_timestamp_ms = value.state_timestamp_ms;
-        self.recorded = Some(bytes.into());
+        self.recorded = Some(bytes.clone());
         let protocol = self.protocol.clone().unwrap_or_default();
         let mut previous = std::mem::take(&mut self.members);
         for member in &value.members {
@@ -25,7 +27,7 @@ impl Group {
                 let replaced = previous.with_instance_id(member.instance_id?)?.id.clone();
                 previous.remove(&replaced)
             });
-            self.members.insert(Member::replay(member, &protocol, known));
+            self.members.insert(Member::replay(member, bytes, &protocol, known));
         }
         let shared = |id: &str| self.members.get(id).map_or_else(|| Arc::from(id), |member| member.id.clone());
         self.leader = value.leader.map(shared);
@@ -42,7 +44,7 @@ impl Group {
     /// The group's newest record in the log, if it has one.
     pub(crate) fn last_record(&self) -> Option<Record> {
         let value = self.recorded.clone()?;
-        Some(Record { key: Key::Group { group_id: &self.id }.write(), value: Some(value.into()) })
+        Some(Record { key: Key::Group { group_id: &self.id }.write(), value: Some(value) })
     }
 
     /// The same record, rebuilt from the group's state. `None` during a rebalance, which changes that state.
