@@ -59,9 +59,9 @@ pub(crate) const IN_ONE: &[Sought] = &[
     ("forget-barrier", 1),
     ("take-over-early", 95),
     ("acknowledge-early", 1),
-    ("keep-torn-tail", 198),
+    ("keep-torn-tail", 4),
     ("forget-producers", 2),
-    ("skip-replay", 19),
+    ("skip-replay", 32),
     ("find-deleted-records", 1),
 ];
 
@@ -71,8 +71,8 @@ pub(crate) const IN_CLUSTER: &[Sought] = &[
     ("forget-barrier", 1),
     ("acknowledge-early", 1),
     ("forget-producers", 3),
-    ("skip-replay", 90),
-    ("replay-what-was-cut", 84),
+    ("skip-replay", 72),
+    ("replay-what-was-cut", 151),
     ("serve-unreplicated", 1),
     ("acknowledge-unflushed", 5),
     ("skip-truncation", 7),
