@@ -20,6 +20,7 @@ mod sim;
 #[cfg(test)]
 mod tests;
 mod trust;
+mod write_cache;
 
 pub use buffer::IoBuffer;
 pub use dir::Space;

@@ -12,6 +12,7 @@
 //! observed this in an image of the device.
 
 use super::ring::{blocking, detached};
+use super::write_cache::WriteCache;
 use super::{DiskError, DiskErrorReason};
 use std::ffi::{OsStr, OsString};
 use std::fs;
@@ -50,6 +51,10 @@ pub(super) async fn gather(path: PathBuf) -> Result<Found, DiskError> {
         let options = all_options(&mount);
         let name = format!("{} on {}", mount.kind, mount.source);
         let facts = match obstacle(&mount, &options, flags) {
+            None if !WriteCache::of(device).is_volatile() => FsFacts {
+                barrier_holds: true,
+                reason: format!("{name} overwrites in place and has no volatile cache: overwrites need no flush"),
+            },
             None => FsFacts {
                 barrier_holds: true,
                 reason: format!("{name} overwrites in place: one flush per cycle covers every log"),

@@ -8,10 +8,11 @@
 
 use super::fsync::{self, FsyncCovers};
 use super::reactor::{DmaFile, GlommioError, OpenOptions, executor, spawn_local};
+use super::write_cache::WriteCache;
 use super::{BLOCK_BYTES, DiskError, DiskErrorReason, IoBuffer, OpenMode, trust};
 use futures_util::future::LocalBoxFuture;
 use std::any::Any;
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::future::{Future, poll_fn};
 use std::os::fd::{AsRawFd, RawFd};
 use std::os::unix::fs::OpenOptionsExt;
@@ -27,6 +28,8 @@ pub struct RingFile {
     file: DmaFile,
     path: PathBuf,
     fsync_covers: FsyncCovers,
+    /// Looked up only for files that serve as a barrier.
+    write_cache: OnceCell<WriteCache>,
 }
 
 impl RingFile {
@@ -79,7 +82,7 @@ pub(super) async fn open(path: PathBuf, mode: OpenMode) -> Result<RingFile, Disk
             let reason = format!("its device has blocks of {} bytes, {BLOCK_BYTES} is the most", file.alignment());
             return Err(DiskError::new("open", &path, DiskErrorReason::Io(reason)));
         }
-        Ok(RingFile { file, path, fsync_covers })
+        Ok(RingFile { file, path, fsync_covers, write_cache: OnceCell::new() })
     })
     .await
 }
@@ -185,6 +188,9 @@ pub(super) async fn flush(file: &Rc<RingFile>) -> Result<(), DiskError> {
 }
 
 pub(super) async fn flush_overwrites(file: &Rc<RingFile>) -> Result<(), DiskError> {
+    if !file.write_cache.get_or_init(|| WriteCache::of(file.device())).is_volatile() {
+        return file.believed(Ok(()));
+    }
     let file = Rc::clone(file);
     detached(async move {
         let flushed = match file.fsync_covers {

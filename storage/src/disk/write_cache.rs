@@ -1,0 +1,56 @@
+//! Whether a block device has a volatile write cache. Drives with power-loss protection and most cloud volumes have
+//! none, and their completed writes are durable.
+//!
+//! *Invariants*: a device counts as having a cache unless the kernel says that it has none. The kernel sends no flush
+//! to such a device anyway, so leaving the call out only saves the trip through a kernel thread.
+//! *Why* the kernel is asked each time: an operator may turn a drive's cache on while the broker runs.
+
+use std::fs::File;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+
+/// The open attribute `queue/write_cache` of a device, if the device had no cache when it was opened.
+pub(super) struct WriteCache(Option<File>);
+
+impl WriteCache {
+    pub(super) fn of((major, minor): (u32, u32)) -> WriteCache {
+        WriteCache::at(Path::new(&format!("/sys/dev/block/{major}:{minor}")))
+    }
+
+    fn at(device: &Path) -> WriteCache {
+        // A partition uses the queue of its disk.
+        let disk = if device.join("partition").exists() { device.join("..") } else { device.to_owned() };
+        WriteCache(File::open(disk.join("queue/write_cache")).ok().filter(writes_through))
+    }
+
+    pub(super) fn is_volatile(&self) -> bool {
+        !self.0.as_ref().is_some_and(writes_through)
+    }
+}
+
+fn writes_through(attribute: &File) -> bool {
+    let mut text = [0; 16];
+    attribute.read_at(&mut text, 0).is_ok_and(|bytes| &text[..bytes] == b"write through\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[test]
+    fn a_cache_is_volatile_unless_the_kernel_says_otherwise_now() {
+        let folder = tempfile::tempdir().unwrap();
+        let (disk, partition) = (folder.path(), folder.path().join("sda1"));
+        assert!(WriteCache::at(disk).is_volatile(), "nothing is known");
+        fs::create_dir(disk.join("queue")).unwrap();
+        fs::create_dir(&partition).unwrap();
+        fs::write(partition.join("partition"), "1\n").unwrap();
+        fs::write(disk.join("queue/write_cache"), "write through\n").unwrap();
+        let caches = [WriteCache::at(disk), WriteCache::at(&partition)];
+        assert!(!caches.iter().any(WriteCache::is_volatile));
+        fs::write(disk.join("queue/write_cache"), "write back\n").unwrap();
+        assert!(caches.iter().all(WriteCache::is_volatile));
+    }
+}
