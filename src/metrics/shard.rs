@@ -44,6 +44,8 @@ metric_set! {
         stage_acks: LatencyMs = "chronik_produce_stage_ms{stage=\"acks\"}";
         /// Time that a flush cycle takes for its writes and its flush.
         flush_turn: LatencyMs = "chronik_flush_turn_ms";
+        /// Time that a flush cycle takes for its writes alone.
+        flush_write: LatencyMs = "chronik_flush_write_ms";
         /// Logs that one flush cycle made durable.
         flush_turn_logs: Amount = "chronik_flush_turn_logs";
         /// Bytes that one flush cycle made durable.
@@ -182,6 +184,10 @@ impl ShardMetrics {
         self.flush_turn_bytes.observe(bytes);
         let cycles = if by_barrier { &self.flush_turns_barrier } else { &self.flush_turns_files };
         cycles.add(1);
+    }
+
+    pub(crate) fn cycle_writes(&self, time: Duration) {
+        self.flush_write.observe(time);
     }
 
     /// Counts logs that a flush cycle wrote to the journal.

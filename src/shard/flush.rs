@@ -116,12 +116,15 @@ pub(crate) async fn run(shard: Rc<Shard>) {
         }
         let begun = shard.rt.now();
         shard.cycles.begin(begun);
+        let durable = async {
+            let written = flush_cycle::write(plans, entry).await;
+            shard.metrics.cycle_writes(shard.rt.now().since(begun));
+            written.flush(&shard.flusher.barrier).await
+        };
         let outcome = match shard.flusher.epochs.take() {
-            None => flush_cycle::flush(&shard.flusher.barrier, plans, entry).await,
+            None => durable.await,
             // A new leader epoch must be durable before its batches are acknowledged.
-            Some(mark) => {
-                join(flush_cycle::flush(&shard.flusher.barrier, plans, entry), shard.make_epochs_durable(mark)).await.0
-            }
+            Some(mark) => join(durable, shard.make_epochs_durable(mark)).await.0,
         };
         shard.metrics.cycle(shard.rt.now().since(begun), cycle.logs(), outcome.bytes, outcome.own_flushes == 0);
         if let Some(error) = &outcome.flush_error {
