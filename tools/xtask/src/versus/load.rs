@@ -25,6 +25,8 @@ pub(crate) enum Load {
     Java,
     /// Reading a backlog; librdkafka.
     Consume,
+    /// 1,000 records a second to another topic, while a consumer reads a backlog of `--records` again and again.
+    Behind,
     /// Groups of one member each, which commit an offset for each partition again and again. A message is a commit.
     Commit,
     /// A group whose members all join again and again; latency from the last join to the last assignment. A message is
@@ -53,7 +55,7 @@ pub(crate) struct Outcome {
 
 /// Writes the backlog that a consume load will read; other loads need nothing.
 pub(crate) fn prepare(options: &Options, bootstrap: &str, topic: &str) -> Result<()> {
-    if options.load == Load::Consume {
+    if matches!(options.load, Load::Consume | Load::Behind) {
         let records = options.records.to_string();
         bench(
             options,
@@ -73,6 +75,7 @@ pub(crate) fn run(options: &Options, bootstrap: &str, topic: &str) -> Result<Out
         Load::Rebalance => closed(options, bootstrap, topic, &["--client", "raw", "--mode", "rebalance"]),
         Load::Rdkafka => rdkafka(options, bootstrap, topic),
         Load::Java => java(options, bootstrap, topic),
+        Load::Behind => behind(options, bootstrap, topic),
         Load::Consume => consume(options, bootstrap, topic),
     }
 }
@@ -111,6 +114,22 @@ fn consume(options: &Options, bootstrap: &str, topic: &str) -> Result<Outcome> {
     let mut figures = bench(options, bootstrap, topic, &["--mode", "consume", "--records", &records])?;
     (figures.p50_ms, figures.p99_ms) = (None, None);
     Ok(figures)
+}
+
+fn behind(options: &Options, bootstrap: &str, topic: &str) -> Result<Outcome> {
+    let (duration, ramp) = (format!("{}s", options.seconds), format!("{RAMP_SECONDS}s"));
+    let steady = ["--rate", "1000", "--duration", &duration, "--warm-up", &ramp, "--delete-topic"];
+    std::thread::scope(|scope| {
+        let producer = scope.spawn(|| bench(options, bootstrap, &format!("{topic}-new"), &steady));
+        let (mut records, mut seconds) = (0.0, 0.0);
+        while !producer.is_finished() {
+            let pass = consume(options, bootstrap, topic)?;
+            (records, seconds) = (records + pass.records, seconds + pass.records / pass.msgs_per_s);
+        }
+        // The latency is the producer's, and the rate is the consumer's: what one gains, the other may lose.
+        let produced = producer.join().ok().context("the producer's thread panicked")??;
+        Ok(Outcome { msgs_per_s: records / seconds, records, ..produced })
+    })
 }
 
 fn java(options: &Options, bootstrap: &str, topic: &str) -> Result<Outcome> {
