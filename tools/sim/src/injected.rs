@@ -78,7 +78,7 @@ pub(crate) const IN_CLUSTER: &[Sought] = &[
     ("skip-truncation", 7),
     ("cut-to-high-watermark", 3),
     ("act-on-unconfirmed-shrink", 13),
-    ("expand-early", 2),
+    ("expand-early", 1),
     ("ignore-min-insync", 110),
     ("answer-duplicates-at-once", 2),
     ("unclean-election", 26),
