@@ -150,6 +150,12 @@ impl History {
         self.0.deleted.borrow().possible_end(partition)
     }
 
+    /// Whether consumers have read all these values, at offsets that may have been deleted since.
+    pub(crate) fn was_read_and_deleted(&self, partition: i32, values: &[Vec<u8>]) -> bool {
+        let (read, deleted_end) = (self.0.values.borrow(), self.maybe_deleted_end(partition));
+        values.iter().all(|value| read.of(partition).any(|(offset, seen)| offset < deleted_end && seen == value))
+    }
+
     /// As [`History::told`], without records that may have been deleted.
     pub(crate) fn kept(&self, partition: i32) -> BTreeMap<i64, Vec<u8>> {
         self.told(partition).split_off(&self.maybe_deleted_end(partition))

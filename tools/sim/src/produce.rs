@@ -144,6 +144,12 @@ impl Producer {
 
     fn on_answer(&mut self, error_code: i16, base_offset: i64) -> Result<()> {
         let first = self.pending.front().map_or(0, |batch| batch.base_sequence);
+        let is_deleted = |batch: &Batch| self.client.history.was_read_and_deleted(self.partition, &batch.values);
+        if error_code == OUT_OF_ORDER_SEQUENCE && self.pending.front().is_some_and(is_deleted) {
+            // A replica that began its log after this batch cannot recognise the retry. Kafka gives the same error.
+            self.pending.pop_front();
+            bail!("{first} was written and deleted before it was acknowledged");
+        }
         if self.is_idempotent && [OUT_OF_ORDER_SEQUENCE, UNKNOWN_PRODUCER_ID].contains(&error_code) {
             // The rejected batch is the oldest pending one, and all before it were acknowledged. So its sequence number
             // is right, and the broker has forgotten acknowledged batches.
