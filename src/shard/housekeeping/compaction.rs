@@ -118,6 +118,9 @@ impl Shard {
                 worked.max(Duration::from_secs_f64(bytes as f64 / bytes_per_second))
             };
             let goes_on = self.rest(REST_MAX, pause, || self.is_compacting(id)).await;
+            if self.has_producers() {
+                self.give_way().await;
+            }
             rested.set(self.rt.now());
             goes_on
         };

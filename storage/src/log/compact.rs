@@ -113,7 +113,7 @@ impl Compaction {
     }
 
     /// Writes the next new segment; `None`: the compaction is done. `pace` is called with a number of bytes before they
-    /// are processed or written: it may wait in order to limit the rate, and returns false to stop the compaction.
+    /// are read or written: it may wait in order to limit the rate, and returns false to stop the compaction.
     pub async fn next(&mut self, pace: &impl AsyncFn(usize) -> bool) -> Result<Option<Replacement>, CompactError> {
         if !std::mem::replace(&mut self.has_keys, true) {
             self.read_keys(pace).await?;
@@ -132,10 +132,7 @@ impl Compaction {
         let from_offset = self.from_offset;
         for source in self.sources.iter().filter(|source| source.end_offset > from_offset) {
             let mut pieces = Pieces::of(source).await?;
-            while let Some(piece) = pieces.next().await? {
-                if !pace(piece.len()).await {
-                    return Err(CompactError::Stopped);
-                }
+            while let Some(piece) = pieces.next(pace).await? {
                 let hasher = self.filter.hasher.clone();
                 let keys = self.disk.unblock(move || filter::keys(&piece, from_offset, &hasher)).await;
                 let filter = Arc::get_mut(&mut self.filter).expect("it is shared only while segments are written");
@@ -163,10 +160,7 @@ impl Compaction {
             && (old.is_empty() || self.has_room(&output.segment, source, old.len()))
         {
             let mut pieces = Pieces::of(source).await?;
-            while let Some(piece) = pieces.next().await? {
-                if !pace(piece.len()).await {
-                    return Err(CompactError::Stopped);
-                }
+            while let Some(piece) = pieces.next(pace).await? {
                 let (filter, before) = (Arc::clone(&self.filter), std::mem::take(&mut gap));
                 let kept = self.disk.unblock(move || filter.apply(&piece, before)).await;
                 let kept = kept.map_err(|error| pieces.corrupt(error))?;

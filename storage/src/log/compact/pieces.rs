@@ -31,13 +31,16 @@ impl Pieces {
     }
 
     /// The next whole batches; `None`: there are no more.
-    pub(super) async fn next(&mut self) -> Result<Option<Vec<u8>>, CompactError> {
+    pub(super) async fn next(&mut self, pace: &impl AsyncFn(usize) -> bool) -> Result<Option<Vec<u8>>, CompactError> {
         while self.expected < self.end_offset {
             let start = self.position + self.unused.len() as u64;
             if start == self.end {
                 return Err(self.corrupt(format!("it ends at offset {}, before {}", self.expected, self.end_offset)));
             }
             let wanted = PIECE_BYTES.min((self.end - start) as usize);
+            if !pace(wanted).await {
+                return Err(CompactError::Stopped);
+            }
             let read = self.file.read_at(start, wanted.next_multiple_of(BLOCK_BYTES)).await?;
             let read = read.get(..wanted).ok_or_else(|| self.corrupt("the file is shorter than it was"))?;
             self.unused.extend_from_slice(read);
