@@ -83,9 +83,10 @@ impl Progress {
         }
         let second_s = (now_ns - last_ns) as f64 / 1e9;
         let at_s = (now_ns - self.window.start_ns) as f64 / 1e9;
-        let phase = if now_ns < self.window.from_ns {
+        let middle_ns = last_ns.midpoint(now_ns);
+        let phase = if middle_ns < self.window.from_ns {
             "warm-up"
-        } else if now_ns < self.window.until_ns {
+        } else if middle_ns < self.window.until_ns {
             "measured"
         } else {
             "awaiting"
