@@ -10,6 +10,7 @@
 
 #![allow(clippy::disallowed_methods, reason = "this is the interface to the real system")]
 
+mod crowd;
 pub mod sim;
 mod socket;
 

@@ -17,6 +17,7 @@ use bytes::BytesMut;
 use smallvec::SmallVec;
 use socket2::{Domain, Protocol, Socket, TcpKeepalive, Type};
 
+use super::crowd;
 use super::ring::io::PollableFd;
 
 /// Maximum number of slices per system call.
@@ -181,7 +182,7 @@ impl RingReadHalf {
 
     pub(super) async fn read_buf(&mut self, buffer: &mut BytesMut) -> io::Result<usize> {
         if self.is_drained {
-            self.connection.socket.readable().await?;
+            crowd::readable(&self.connection.socket).await?;
             self.is_drained = false;
         }
         loop {
@@ -191,7 +192,7 @@ impl RingReadHalf {
                     return Ok(bytes);
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    self.connection.socket.readable().await?;
+                    crowd::readable(&self.connection.socket).await?;
                 }
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) => return Err(error),

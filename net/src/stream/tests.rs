@@ -6,7 +6,8 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
-use futures_util::future::join;
+use futures_util::FutureExt;
+use futures_util::future::{join, join_all};
 
 use super::*;
 
@@ -48,6 +49,34 @@ fn all_slices_arrive_in_order_while_the_reader_is_slower_than_the_writer() {
         };
         let (_write, got) = join(writing, read_exactly(&mut read, expected.len())).await;
         assert!(got == expected);
+    });
+}
+
+#[test]
+fn each_of_many_waiting_readers_gets_its_bytes_and_the_end() {
+    run_on_ring(async {
+        // The second round reuses the descriptors of the first.
+        for _ in 0..2 {
+            let (mut clients, mut servers) = (Vec::new(), Vec::new());
+            for _ in 0..50 {
+                let (client, (mut read, mut write)) = pair().await;
+                clients.push(client);
+                servers.push(spawn_on_ring(async move {
+                    let mut buffer = BytesMut::with_capacity(64);
+                    assert!(read.read_buf(&mut buffer).now_or_never().is_none(), "this wait is cancelled");
+                    while read.read_buf(&mut buffer).await.expect("it is open") > 0 {
+                        write.write_all_vectored(&[&buffer.split()]).await.expect("it is open");
+                    }
+                }));
+            }
+            for number in (0..150).rev() {
+                let (read, write) = &mut clients[usize::from(number % 50)];
+                write.write_all_vectored(&[&[number]]).await.expect("it is open");
+                assert_eq!(read_exactly(read, 1).await[..], [number]);
+            }
+            drop(clients);
+            assert_eq!(join_all(servers).await, [Some(()); 50]);
+        }
     });
 }
 
