@@ -126,7 +126,15 @@ fn create(wire: &mut Wire, options: &Options) -> Result<bool> {
         .with_replication_factor(options.replication_factor)
         .with_configs(configs.collect());
     let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(20_000);
-    let response = at_controller(wire, options)?.call(&request, CREATE_VERSION_MAX)?;
+    let until = Instant::now() + LEADERS_TIMEOUT;
+    let response = loop {
+        let response = at_controller(wire, options)?.call(&request, CREATE_VERSION_MAX)?;
+        let has_moved = response.topics.iter().any(|topic| topic.error_code == ResponseError::NotController.code());
+        if !has_moved || Instant::now() >= until {
+            break response;
+        }
+        std::thread::sleep(RETRY);
+    };
     for result in &response.topics {
         match ResponseError::try_from_code(result.error_code) {
             None | Some(ResponseError::TopicAlreadyExists) => {}
