@@ -170,7 +170,7 @@ pub(crate) fn protocols_of(request: &Join<'_>) -> Vec<MemberProtocol> {
 /// times as much memory.
 #[derive(Debug, Default)]
 pub(crate) struct Members {
-    #[allow(clippy::vec_box, reason = "most groups have one member, and a vector has room for four at once")]
+    #[allow(clippy::vec_box, reason = "an insert or a removal moves only pointers")]
     by_id: Vec<Box<Member>>,
 }
 
@@ -183,6 +183,8 @@ impl Members {
     pub(crate) fn insert(&mut self, member: Member) {
         match self.place(&member.id) {
             Ok(place) => *self.by_id[place] = member,
+            // An insert would make room for four, but most groups have one member.
+            Err(_) if self.by_id.is_empty() => self.by_id = vec![Box::new(member)],
             Err(place) => self.by_id.insert(place, Box::new(member)),
         }
     }

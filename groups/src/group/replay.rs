@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::members::Member;
-use super::{Group, Phase};
+use super::{CONSUMER, Group, Phase};
 use crate::context::Context;
 use crate::record::{GroupValue, Key};
 use crate::{Effects, Error, Record};
@@ -14,7 +14,12 @@ impl Group {
     /// Applies the group's record. State that is not in the log is kept: parked requests, deadlines, and the protocols
     /// that are not selected. Returns whether this ended a rebalance and left the group without members.
     pub(crate) fn replay(&mut self, value: &GroupValue<'_>, bytes: &Bytes) -> bool {
-        self.protocol_type = value.protocol_type.into();
+        // Nearly all groups have this type, so they share its name.
+        thread_local!(static USUAL_TYPE: Arc<str> = CONSUMER.into());
+        self.protocol_type = match value.protocol_type {
+            CONSUMER => USUAL_TYPE.with(Arc::clone),
+            other => other.into(),
+        };
         self.generation = value.generation;
         self.protocol = value.protocol.map(Arc::from);
         self.state_timestamp_ms = value.state_timestamp_ms;
