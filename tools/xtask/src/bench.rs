@@ -50,6 +50,8 @@ enum Name {
     HotPartitions,
     /// 10,000 unused partitions: CPU, memory, and time to start with them.
     IdlePartitions,
+    /// 8,000 connections that each send a record a second: memory of each, beyond that for 8 at the same total rate.
+    ManyConnections,
     /// 10,000 consumer groups of one member and 10 offsets: memory of each, and time until they are served again after
     /// their coordinator is killed.
     ManyGroups,
@@ -57,6 +59,8 @@ enum Name {
     MetadataCommit,
     /// p99 of the replication lag, at half of the rate that librdkafka reaches.
     ReplicationLag,
+    /// Median latency of a small topic while a follower catches up with 2 GB of another, divided by that before.
+    CatchUp,
     /// Three brokers with 3,000 unused partitions of three replicas: CPU of each.
     IdleCluster,
     /// A broker that leads 1,000 of 3,000 partitions is killed: time until the others lead them all.
@@ -78,6 +82,8 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         Name::LargeBatches => rounds(options.rounds, large_batches)?,
         Name::HotPartitions => rounds(options.rounds, hot_partitions)?,
         Name::IdlePartitions => rounds(options.rounds, idle_partitions)?,
+        Name::ManyConnections => rounds(options.rounds, many_connections)?,
+        Name::CatchUp => rounds(options.rounds, cluster::catch_up)?,
         Name::ManyGroups => rounds(options.rounds, groups::many_groups)?,
         Name::MetadataCommit => rounds(options.rounds, cluster::metadata_commit)?,
         Name::ReplicationLag => rounds(options.rounds, cluster::replication_lag)?,
@@ -210,6 +216,17 @@ fn idle_partitions() -> Result<Value> {
         "kib_each_after_restart": each(broker.resident_mib()?),
         "start_s": start_s,
     }))
+}
+
+fn many_connections() -> Result<Value> {
+    let peak_mib = |connections: &str| {
+        let broker = broker()?;
+        let steady = ["--client", "raw", "--in-flight", "1", "--batch-records", "1", "--rate", "8000"];
+        load(&broker, &[&steady[..], &["--duration", "10s", "--connections", connections]].concat())?;
+        broker.peak_resident_mib()
+    };
+    let (few, many) = (peak_mib("8")?, peak_mib("8000")?);
+    Ok(json!({ "few_mib": few, "many_mib": many, "kib_each": (many - few) * 1024.0 / 8_000.0 }))
 }
 
 fn number(value: &Value, name: &str) -> Result<f64> {

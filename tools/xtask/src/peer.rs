@@ -12,9 +12,10 @@ mod node;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 
 use crate::command::{cargo, run};
+use crate::wire::Wire;
 pub(crate) use chronik::{binary, metric, metrics_page};
 pub(crate) use home::{Disk, Home};
 pub(crate) use kafka::{java_tool, tool};
@@ -108,6 +109,23 @@ impl Peer {
         self.nodes.iter_mut().for_each(Node::await_end);
     }
 
+    pub(crate) fn first_port(&self) -> u16 {
+        self.nodes[0].port()
+    }
+
+    /// Waits until every node names a leader for all partitions of a topic.
+    pub(crate) fn await_leaders(&self, topic: &str, partitions: i32) -> Result<()> {
+        let begun = Instant::now();
+        for node in &self.nodes {
+            let mut wire = Wire::connect(node.port())?;
+            while wire.led_partitions(topic)? < partitions {
+                ensure!(begun.elapsed() < START_LIMIT, "{topic} has no leaders");
+                std::thread::sleep(Duration::from_millis(20));
+            }
+        }
+        Ok(())
+    }
+
     /// Addresses for clients: `host:port,...`.
     pub(crate) fn bootstrap(&self) -> String {
         self.nodes.iter().map(Node::bootstrap).collect::<Vec<_>>().join(",")
@@ -126,6 +144,11 @@ impl Peer {
     /// Total resident memory of the nodes, in MiB.
     pub(crate) fn resident_mib(&self) -> Result<f64> {
         self.nodes.iter().map(Node::resident_mib).sum()
+    }
+
+    /// Sum of the largest resident memory that each node has had, in MiB.
+    pub(crate) fn peak_resident_mib(&self) -> Result<f64> {
+        self.nodes.iter().map(|node| node.status_mib("VmHWM:")).sum()
     }
 
     /// Total number of files and sockets that the nodes have open.

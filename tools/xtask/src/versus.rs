@@ -12,14 +12,16 @@ mod load;
 mod ratio;
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use clap::Args;
 use serde::Serialize;
 use serde_json::json;
 
-use crate::peer::{self, Disk, Home, Peer, cores, tool};
+use crate::peer::{self, Disk, Home, Peer, cores};
 use crate::results;
+use crate::wire::Wire;
 use load::{Load, Outcome};
 use ratio::{Ratio, Row};
 
@@ -150,16 +152,16 @@ fn start(options: &Options) -> Result<[Peer; 2]> {
 /// Runs the load once against one side, on a new topic.
 fn turn(options: &Options, peer: &Peer, round: u32) -> Result<Row> {
     let (bootstrap, topic) = (peer.bootstrap(), format!("versus-{round}"));
-    let partitions = options.partitions.to_string();
-    let (replicas, in_sync) =
-        (options.nodes.min(3).to_string(), format!("min.insync.replicas={}", options.nodes.min(2)));
-    let at = ["--bootstrap-server", &bootstrap, "--topic", &topic];
-    let as_wanted = ["--create", "--partitions", &partitions, "--replication-factor", &replicas, "--config", &in_sync];
-    tool("TopicCommand", &[&at[..], &as_wanted].concat())?;
+    let (replicas, mut wire) = (options.nodes.min(3), Wire::connect(peer.first_port())?);
+    wire.create_topic(&topic, i32::try_from(options.partitions)?, replicas)?;
+    peer.await_leaders(&topic, i32::try_from(options.partitions)?)?;
+    // Lets the leaders open their logs, and the other side remove its last topic.
+    std::thread::sleep(Duration::from_secs(1));
     load::prepare(options, &bootstrap, &topic)?;
-    let before = peer.cpu_seconds()?;
+    let (before, written_before) = (peer.cpu_seconds()?, peer.written_bytes()?);
     let Outcome { msgs_per_s, p50_ms, p99_ms, records } = load::run(options, &bootstrap, &topic)?;
     let cpu_seconds = peer.cpu_seconds()? - before;
+    let written = (peer.written_bytes()? - written_before) / f64::from(replicas);
     let is_of_groups = options.load.is_of_groups();
     // Commits and rebalances carry no values.
     let size = (!is_of_groups).then_some(options.size as f64);
@@ -170,9 +172,10 @@ fn turn(options: &Options, peer: &Peer, round: u32) -> Result<Row> {
         p99_ms,
         cpu_s_per_gb: size.map(|size| cpu_seconds / (records * size / 1e9)),
         cpu_us_each: is_of_groups.then_some(cpu_seconds / records * 1e6),
+        write_amplification: size.filter(|_| options.load.only_produces()).map(|size| written / (records * size)),
         rss_mib: Some(peer.resident_mib()?),
     };
-    tool("TopicCommand", &[&at[..], &["--delete"]].concat())?;
+    wire.delete_topic(&topic)?;
     Ok(row)
 }
 
@@ -180,7 +183,7 @@ fn print_ratios(first: &str, second: &str, rounds: u32, ratios: &[Ratio]) {
     println!("\n{second} over {first}, median of {rounds} paired rounds (min to max)");
     for ratio in ratios {
         println!(
-            "  {:<14} {:>12.1} {:>12.1}   x {:.2}  ({:.2} to {:.2})",
+            "  {:<20} {:>12.2} {:>12.2}   x {:.2}  ({:.2} to {:.2})",
             ratio.what, ratio.first, ratio.second, ratio.ratio, ratio.min, ratio.max
         );
     }

@@ -1,4 +1,4 @@
-//! Hand-encodes two Kafka requests: CreateTopics, and Metadata to count the partitions that have a leader.
+//! Hand-encodes three Kafka requests: CreateTopics, DeleteTopics, and Metadata to count the partitions that have a leader.
 //!
 //! Not here: a general client.
 //! Why by hand: Kafka's own tools take seconds to start their JVM, which would be measured too.
@@ -10,7 +10,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 
 const CREATE_TOPICS: (i16, i16) = (19, 4);
-const METADATA: (i16, i16) = (3, 1);
+const DELETE_TOPICS: (i16, i16) = (20, 3);
+const METADATA: (i16, i16) = (3, 4);
 const LIMIT: Duration = Duration::from_secs(30);
 
 /// A connection to a broker on this machine.
@@ -37,13 +38,24 @@ impl Wire {
         text(&mut body, &replicas.saturating_sub(1).max(1).to_string())?;
         body.extend(10_000_i32.to_be_bytes());
         body.push(0);
-        let answer = self.ask(CREATE_TOPICS, &body)?;
+        self.change_topic(CREATE_TOPICS, &body).with_context(|| format!("{name} is not created"))
+    }
+
+    pub(crate) fn delete_topic(&mut self, name: &str) -> Result<()> {
+        let mut body = 1_i32.to_be_bytes().to_vec();
+        text(&mut body, name)?;
+        body.extend(10_000_i32.to_be_bytes());
+        self.change_topic(DELETE_TOPICS, &body).with_context(|| format!("{name} is not deleted"))
+    }
+
+    fn change_topic(&mut self, api: (i16, i16), body: &[u8]) -> Result<()> {
+        let answer = self.ask(api, body)?;
         let mut rest = Fields(&answer);
         // Skips the throttle time, the number of topics, and the topic's name.
         rest.take(4 + 4)?;
         rest.text()?;
         let error = rest.i16()?;
-        ensure!(error == 0, "{name} is not created: error {error}");
+        ensure!(error == 0, "error {error}");
         Ok(())
     }
 
@@ -51,8 +63,12 @@ impl Wire {
     pub(crate) fn led_partitions(&mut self, topic: &str) -> Result<i32> {
         let mut body = 1_i32.to_be_bytes().to_vec();
         text(&mut body, topic)?;
+        // The request must not create the topic.
+        body.push(0);
         let answer = self.ask(METADATA, &body)?;
         let mut rest = Fields(&answer);
+        // Skips the throttle time.
+        rest.take(4)?;
         for _ in 0..rest.i32()? {
             // Skips a broker's id, host, port and rack.
             rest.take(4)?;
@@ -60,7 +76,8 @@ impl Wire {
             rest.take(4)?;
             rest.text()?;
         }
-        // Skips the controller id, the number of topics, and the topic's error, name and internal flag.
+        // Skips the cluster id, the controller id, the number of topics, and the topic's error, name and internal flag.
+        rest.text()?;
         rest.take(4 + 4 + 2)?;
         rest.text()?;
         rest.take(1)?;

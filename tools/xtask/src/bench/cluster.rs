@@ -91,6 +91,34 @@ pub(crate) fn replication_lag() -> Result<Value> {
     }))
 }
 
+/// Measures the latency of a small topic while one of its in-sync followers catches up with a large topic.
+pub(crate) fn catch_up() -> Result<Value> {
+    let mut peer = cluster()?;
+    let (bootstrap, mut asked) = (peer.nodes()[0].bootstrap(), Wire::connect(peer.first_port())?);
+    ["live", "large"].into_iter().try_for_each(|topic| asked.create_topic(topic, 4, NODES))?;
+    await_in_sync(&mut peer, 8)?;
+    let live = ["--topic", "live", "--rate", "300", "--warm-up", "1s", "--duration", "4s"];
+    let p50_ms = || chronik_bench::run(&bootstrap, &live)?.number("p50_ms");
+    let before_ms = p50_ms()?;
+    let away = &mut peer.nodes()[2];
+    away.ask_to_stop();
+    away.await_end();
+    let large = ["--topic", "large", "--records", "20000", "--message-size", "100000", "--warm-up", "0s"];
+    chronik_bench::run(&bootstrap, &large)?;
+    away.start_again()?;
+    let begun = Instant::now();
+    let during_ms = p50_ms()?;
+    let behind = peer.nodes().iter().filter_map(|node| metric(node.port(), "chronik_under_replicated_partitions"));
+    ensure!(behind.sum::<f64>() > 0.0, "the follower caught up before the end of the measurement");
+    await_in_sync(&mut peer, 8)?;
+    Ok(json!({
+        "before_p50_ms": before_ms,
+        "during_p50_ms": during_ms,
+        "caught_up_s": begun.elapsed().as_secs_f64(),
+        "ratio": during_ms / before_ms,
+    }))
+}
+
 /// Measures the CPU time that 3,000 unused partitions cost, with a replica on each broker.
 pub(crate) fn idle_cluster() -> Result<Value> {
     const IDLE: Duration = Duration::from_secs(20);

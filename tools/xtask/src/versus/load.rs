@@ -35,6 +35,10 @@ pub(crate) enum Load {
 }
 
 impl Load {
+    pub(crate) fn only_produces(self) -> bool {
+        matches!(self, Load::Closed | Load::Rdkafka | Load::Java)
+    }
+
     /// Whether the load measures consumer groups instead of records.
     pub(crate) fn is_of_groups(self) -> bool {
         matches!(self, Load::Commit | Load::Rebalance)

@@ -19,12 +19,14 @@ pub(crate) struct Row {
     pub cpu_s_per_gb: Option<f64>,
     /// The broker's CPU time per commit or rebalance. It limits the rate that a broker can reach on one core.
     pub cpu_us_each: Option<f64>,
+    /// Bytes that a replica writes to its file system for each byte of record values.
+    pub write_amplification: Option<f64>,
     /// The broker's resident memory after the turn.
     pub rss_mib: Option<f64>,
 }
 
 impl Row {
-    fn figures(&self) -> [(&'static str, Option<f64>); 7] {
+    fn figures(&self) -> [(&'static str, Option<f64>); 8] {
         [
             ("msgs_per_s", self.msgs_per_s),
             ("mb_per_s", self.mb_per_s),
@@ -32,13 +34,14 @@ impl Row {
             ("p99_ms", self.p99_ms),
             ("cpu_s_per_gb", self.cpu_s_per_gb),
             ("cpu_us_each", self.cpu_us_each),
+            ("write_amplification", self.write_amplification),
             ("rss_mib", self.rss_mib),
         ]
     }
 
     /// Formats the figures as one line.
     pub(crate) fn line(&self) -> String {
-        let told = self.figures().into_iter().filter_map(|(name, value)| Some(format!("{name} {:.1}", value?)));
+        let told = self.figures().into_iter().filter_map(|(name, value)| Some(format!("{name} {:.2}", value?)));
         told.collect::<Vec<_>>().join("  ")
     }
 }
