@@ -38,10 +38,10 @@ const STEP_SHORT_CHEAP_MS: i64 = 4_000;
 const STEP_LONG_MS: i64 = 60_000;
 
 /// Prewriting stops for a log that reaches both this flush size and this write rate: the zeros would double the bytes
-/// written to the device, which costs more than a file system commit. Measured without prewriting, throughput is the
-/// same at 150 KiB per flush, and a third higher at 600 KiB.
+/// written to the device, which costs more than a file system commit. Measured without prewriting, throughput is a fifth
+/// lower at 20 KiB per flush, and half as high again at 400 KiB. The rate is low because many logs share the device.
 const GROWS_FLUSH_BYTES: u64 = 192 << 10;
-const GROWS_BYTES_PER_MS: u64 = 200_000;
+const GROWS_BYTES_PER_MS: u64 = 20_000;
 /// The write rate is measured over at least this time.
 const RATE_WINDOW_MS: i64 = 50;
 
