@@ -3,7 +3,19 @@
 /// Number of payload bits in each byte of a varint.
 const BITS: u32 = 7;
 
+/// Every produced record has six numbers, and nearly all of them take one or two bytes.
+#[inline(always)]
 fn take_unsigned(bytes: &mut &[u8], bytes_max: usize) -> Result<u64, &'static str> {
+    let (number, rest) = match **bytes {
+        [low @ ..0x80, ref rest @ ..] => (u64::from(low), rest),
+        [low, high @ ..0x80, ref rest @ ..] => (u64::from(low & 0x7f) | u64::from(high) << BITS, rest),
+        _ => return take_long(bytes, bytes_max),
+    };
+    *bytes = rest;
+    Ok(number)
+}
+
+fn take_long(bytes: &mut &[u8], bytes_max: usize) -> Result<u64, &'static str> {
     let mut number = 0;
     for (index, &byte) in bytes.iter().take(bytes_max).enumerate() {
         number |= u64::from(byte & 0x7f) << (index as u32 * BITS);
@@ -20,6 +32,7 @@ fn unzigzag(number: u64) -> i64 {
 }
 
 /// Reads a number of 32 bits, in at most five bytes.
+#[inline(always)]
 pub(super) fn take_varint(bytes: &mut &[u8]) -> Result<i32, &'static str> {
     let number = take_unsigned(bytes, 5)?;
     u32::try_from(number).map(|number| unzigzag(u64::from(number)) as i32).map_err(|_| "a number is too large")
@@ -31,6 +44,7 @@ pub(super) fn take_varlong(bytes: &mut &[u8]) -> Result<i64, &'static str> {
 }
 
 /// Reads a length-prefixed byte string; a negative length gives `None`.
+#[inline(always)]
 pub(super) fn take_bytes<'a>(bytes: &mut &'a [u8]) -> Result<Option<&'a [u8]>, &'static str> {
     let Ok(length) = usize::try_from(take_varint(bytes)?) else { return Ok(None) };
     let (taken, rest) = bytes.split_at_checked(length).ok_or("a field is longer than its record")?;
