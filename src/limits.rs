@@ -76,6 +76,10 @@ pub(crate) const FETCH_WAIT_CROWDED_MS_MAX: u64 = 1_000;
 
 /// Maximum delay before a flush cycle, us. The delay lets producers that just got a response send their next batches.
 pub(crate) const GATHER_US_MAX: u64 = 1_000;
+/// Maximum number of flush cycles that a shard has in flight.
+pub(crate) const FLUSH_CYCLES_MAX: usize = 4;
+/// Flush cycles overlap only if they take longer than this, us.
+pub(crate) const FLUSH_CYCLE_SLOW_US: u64 = 1_000;
 
 /// Interval of checks for produce requests that have timed out, ms. There are no checks while no request waits.
 pub(crate) const PRODUCE_TIMEOUT_SWEEP_MS: u64 = 20;

@@ -6,7 +6,7 @@
 //! calls, which also bounds the messages waiting for room in a ring: a connection has one request in progress at a
 //! time, except for produce requests, which are limited by a memory budget.
 //! *Not here*: the calls themselves (`message`).
-//! *Why* one task per ring end: the ring's receive must not be polled in a select, and only one task may send.
+//! *Why* one task per ring end: only one task may receive, and only one may send.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;

@@ -16,7 +16,6 @@ pub mod sim;
 mod start;
 mod stop;
 mod thread;
-mod timers;
 mod watchdog;
 
 use std::future::Future;
@@ -102,10 +101,10 @@ impl Rt {
         }
     }
 
-    /// Sleeps at least for `time`, and at most one tick of the reactor longer.
+    /// Sleeps at least for `time`.
     pub async fn sleep(&self, time: Duration) {
         match self {
-            Rt::Ring => timers::Sleep::until(self.now().after(time)).await,
+            Rt::Ring => reactor::sleep(time).await,
             Rt::Sim(sim) => sim.sleep(time).await,
         }
     }
@@ -131,7 +130,7 @@ impl Rt {
         // The executor polls only when no task is runnable, so a yield is not enough.
         const SHORTEST: Duration = Duration::from_micros(1);
         match self {
-            Rt::Ring => ring::timer::sleep(SHORTEST).await,
+            Rt::Ring => reactor::poll_io().await,
             Rt::Sim(sim) => sim.sleep(SHORTEST).await,
         }
     }
@@ -205,7 +204,8 @@ impl Rt {
         match self {
             Rt::Ring => {
                 let name = process::executor_name();
-                ring::executor().spawn_blocking(move || process::with_executor_name(name, work)).await
+                reactor::on_glommio(ring::executor().spawn_blocking(move || process::with_executor_name(name, work)))
+                    .await
             }
             Rt::Sim(sim) => sim.unblock(work).await,
         }

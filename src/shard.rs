@@ -260,9 +260,9 @@ impl Shard {
         self.me
     }
 
-    /// Waits for the end of the flush cycle that is in flight, if one is.
-    pub(crate) async fn cycle_ended(&self) {
-        self.cycles.ended().await;
+    /// Waits while the flush cycles in flight keep another from beginning.
+    pub(crate) async fn until_cycle_may_begin(&self) {
+        self.cycles.until_open().await;
     }
 
     /// From now on, clients that wait for records are answered at once.

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
 use futures_util::future::join_all;
-use net::stream::{Accepted, Net, run_on_ring, spawn_on_ring};
+use net::stream::{Accepted, Net};
 
 const REQUEST_BYTES: usize = 300;
 const RUN: Duration = Duration::from_secs(4);
@@ -29,7 +29,7 @@ fn run(connections: usize, depth: usize) -> io::Result<()> {
     let (address, addresses) = mpsc::channel();
     let server = std::thread::spawn(move || {
         pin(0);
-        run_on_ring(serve(address, connections))
+        reactor::block_on(serve(address, connections))
     });
     let address = addresses.recv().map_err(io::Error::other)?;
     pin(1);
@@ -55,7 +55,7 @@ async fn serve(address: mpsc::Sender<SocketAddr>, connections: usize) -> Duratio
     let mut echoes = Vec::with_capacity(connections);
     for _ in 0..connections {
         let (mut read, mut write) = listener.accept().await.and_then(Accepted::bind).expect("it connects");
-        echoes.push(spawn_on_ring(async move {
+        echoes.push(reactor::spawn(async move {
             let mut buffer = BytesMut::with_capacity(16 << 10);
             while let Ok(1..) = read.read_buf(&mut buffer).await {
                 if write.write_all_vectored(&[&buffer]).await.is_err() {

@@ -1,16 +1,14 @@
-//! TCP, real (with glommio) or simulated. The only file of this crate that names glommio; its submodules see it as
-//! `ring`.
+//! TCP, real or simulated.
 //!
 //! *Which core*: a listener or connection belongs to the executor that created or bound it; only an [`Accepted`] moves
 //! between executors.
 //! *Invariants*: bytes are copied only into the caller's buffer. A connection closes when both halves are dropped.
 //! *Not here*: frames (`frame`), time-outs and limits (the server's).
 //! *Why own system calls*: one `recv` reads into spare capacity, and one `sendmsg` writes all slices; the ring is used
-//! only to wait. Glommio's own streams copy or zero buffers, or write one slice at a time.
+//! only to wait.
 
 #![allow(clippy::disallowed_methods, reason = "this is the interface to the real system")]
 
-mod crowd;
 pub mod sim;
 mod socket;
 
@@ -18,7 +16,6 @@ use std::io;
 use std::net::SocketAddr;
 
 use bytes::BytesMut;
-use glommio as ring;
 
 use sim::{SimAccepted, SimHost, SimListener, SimReadHalf, SimWriteHalf};
 use socket::{RingAccepted, RingListener, RingReadHalf, RingWriteHalf};
@@ -146,8 +143,7 @@ impl Accepted {
 
 impl ReadHalf {
     /// Reads some bytes into the spare capacity of `buffer`, which must have some; 0: the peer has closed the
-    /// connection. Dropping the future loses nothing. Poll it in a separate task: each poll without data takes memory
-    /// until data arrives.
+    /// connection. Dropping the future loses nothing.
     pub async fn read_buf(&mut self, buffer: &mut BytesMut) -> io::Result<usize> {
         assert!(buffer.capacity() > buffer.len(), "a read without room would look like the end");
         match &mut self.0 {
@@ -183,47 +179,6 @@ impl WriteHalf {
             WriteSide::Sim(half) => half.shutdown(),
         }
     }
-}
-
-/// Runs a future on an executor of this thread, under a watchdog: for this crate's tests and examples only.
-#[doc(hidden)]
-pub fn run_on_ring<T>(future: impl Future<Output = T>) -> T {
-    use std::sync::atomic::{AtomicBool, Ordering};
-    use std::sync::{Arc, Mutex};
-    let ended = Arc::new(AtomicBool::new(false));
-    let waker = Arc::new(Mutex::new(None::<std::task::Waker>));
-    let (seen, woken) = (ended.clone(), waker.clone());
-    let watchdog = std::thread::spawn(move || {
-        while !seen.load(Ordering::Relaxed) {
-            if let Some(waker) = &*woken.lock().expect("nobody panics with it") {
-                waker.wake_by_ref();
-            }
-            std::thread::sleep(std::time::Duration::from_millis(3));
-        }
-    });
-    let executor = ring::LocalExecutorBuilder::new(ring::Placement::Unbound)
-        .io_memory(64 << 10)
-        .preempt_timer(std::time::Duration::from_millis(1))
-        .make()
-        .expect("io_uring works here");
-    let result = executor.run(async move {
-        let heartbeat = std::future::poll_fn(move |cx| {
-            *waker.lock().expect("nobody panics with it") = Some(cx.waker().clone());
-            std::task::Poll::<()>::Pending
-        });
-        ring::spawn_local(heartbeat).detach();
-        future.await
-    });
-    ended.store(true, Ordering::Relaxed);
-    watchdog.join().expect("the watchdog ends");
-    result
-}
-
-/// Runs a task concurrently with the calling one on [`run_on_ring`]'s executor, and resolves when it has ended: for
-/// this crate's tests and examples only.
-#[doc(hidden)]
-pub fn spawn_on_ring(task: impl Future<Output = ()> + 'static) -> impl Future<Output = Option<()>> {
-    ring::spawn_local(task).detach()
 }
 
 #[cfg(test)]

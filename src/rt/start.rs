@@ -10,20 +10,16 @@
 
 use std::future::Future;
 use std::io;
-use std::path::Path;
 use std::pin::Pin;
 use std::sync::mpsc;
 use std::time::Duration;
 
 use super::process::{self, Limits, allowed_cpus};
-use super::ring::{self, LocalExecutorBuilder, Placement, PoolPlacement};
+use super::ring::{self, PoolPlacement};
 use super::thread::ExecutorThread;
 use super::watchdog::{self, Place, Watchdog};
-use super::{Rt, process_start, timers};
+use super::{Rt, process_start};
 
-/// Size of the memory that each executor registers with io_uring, in bytes. It is kept small because the kernel locks
-/// three times this amount and the broker gains nothing from registered memory.
-const IO_MEMORY_BYTES: usize = 64 << 10;
 /// Threads per executor, for [`Rt::unblock`] and for file operations that io_uring lacks.
 const BLOCKING_THREADS: usize = 2;
 
@@ -41,7 +37,7 @@ pub(crate) struct ExecutorSpec {
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Options {
-    /// How long a task may run before the executor checks sockets and disks.
+    /// How often glommio looks at its own rings while the executor is busy; also the time slice of a long task.
     pub preempt_timer: Duration,
     /// How long a pinned executor polls for work before it sleeps; zero: not at all.
     pub spin_before_park: Duration,
@@ -49,7 +45,7 @@ pub(crate) struct Options {
 
 impl Default for Options {
     fn default() -> Options {
-        Options { preempt_timer: Duration::from_millis(1), spin_before_park: Duration::ZERO }
+        Options { preempt_timer: Duration::from_millis(5), spin_before_park: Duration::ZERO }
     }
 }
 
@@ -209,33 +205,14 @@ fn begin(spec: ExecutorSpec, place: Place, options: &Options) -> Result<Begun, S
         // starts its work.
         if gone.recv().is_ok() {
             ring::spawn_local(place.take().await).detach();
-            ring::spawn_local(timers::drive()).detach();
             watchdog::observed(main(Rt::Ring)).await;
-            timers::clear();
         }
     };
-    let thread = ExecutorThread::start(&name, builder(pinned, options), main).map_err(StartError::Thread)?;
+    let pool = PoolPlacement::Unbound(BLOCKING_THREADS);
+    let builder = reactor::builder().preempt_timer(options.preempt_timer).blocking_thread_pool_placement(pool);
+    let spin = if pinned.is_some() { options.spin_before_park } else { Duration::ZERO };
+    let thread = ExecutorThread::start(&name, builder, spin, main).map_err(StartError::Thread)?;
     Ok(Begun { name, thread, is_ready, go })
-}
-
-fn builder(pinned: Option<usize>, options: &Options) -> LocalExecutorBuilder {
-    let spin = options.spin_before_park;
-    // glommio allows spinning only for executors that it places itself.
-    let placement = match pinned {
-        Some(cpu) if !spin.is_zero() && topology_is_readable() => Placement::Fixed(cpu),
-        Some(_) | None => Placement::Unbound,
-    };
-    LocalExecutorBuilder::new(placement)
-        .io_memory(IO_MEMORY_BYTES)
-        .preempt_timer(options.preempt_timer)
-        .spin_before_park(spin)
-        .blocking_thread_pool_placement(PoolPlacement::Unbound(BLOCKING_THREADS))
-}
-
-/// Can glommio read this machine's topology? If not, glommio would panic.
-fn topology_is_readable() -> bool {
-    Path::new("/sys/devices/system/node/node0/cpulist").exists()
-        && std::panic::catch_unwind(ring::CpuSet::online).is_ok_and(|set| set.is_ok())
 }
 
 /// Runs a throwaway executor, so that none of the broker's executors is the first in the process (see the module
@@ -244,12 +221,12 @@ fn warm_up() -> Result<(), StartError> {
     static DONE: std::sync::Mutex<bool> = std::sync::Mutex::new(false);
     let mut done = DONE.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
     if !*done {
-        let builder = LocalExecutorBuilder::new(Placement::Unbound).io_memory(IO_MEMORY_BYTES);
         let (ran, has_run) = mpsc::channel();
         let main = move || async move {
             let _ = ran.send(());
         };
-        let thread = ExecutorThread::start("warm-up", builder, main).map_err(StartError::Thread)?;
+        let thread =
+            ExecutorThread::start("warm-up", reactor::builder(), Duration::ZERO, main).map_err(StartError::Thread)?;
         let _ = thread.first_message(&has_run);
         thread.join().map_err(StartError::IoUring)?;
         *done = true;

@@ -14,26 +14,24 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::thread::{Builder, JoinHandle};
 use std::time::Duration;
 
-use super::ring::{GlommioError, LocalExecutorBuilder};
+use super::ring::LocalExecutorBuilder;
 
 /// How long to wait for an executor's first message before signalling it. Setting up its rings takes a few ms.
 const PATIENCE: Duration = Duration::from_millis(20);
 /// SIGURG: the broker does not use it otherwise, and without a handler it is ignored.
 const SIGNAL: libc::c_int = libc::SIGURG;
 
-pub(super) struct ExecutorThread(JoinHandle<Result<(), GlommioError<()>>>);
+pub(super) struct ExecutorThread(JoinHandle<io::Result<()>>);
 
 impl ExecutorThread {
     /// Starts a thread with an executor that runs the future of `main`. Fails if the thread cannot be created.
     pub(super) fn start<F: Future<Output = ()>>(
         name: &str,
         builder: LocalExecutorBuilder,
+        spin: Duration,
         main: impl FnOnce() -> F + Send + 'static,
     ) -> io::Result<ExecutorThread> {
-        let run = move || {
-            builder.make()?.run(async move { main().await });
-            Ok(())
-        };
+        let run = move || reactor::run(builder.make()?, spin, async move { main().await });
         Ok(ExecutorThread(Builder::new().name(name.to_owned()).spawn(run)?))
     }
 
@@ -67,7 +65,7 @@ impl ExecutorThread {
     /// Waits until the executor has ended. An error says why it could not be created.
     pub(super) fn join(self) -> io::Result<()> {
         match self.0.join() {
-            Ok(made) => made.map_err(io::Error::from),
+            Ok(made) => made,
             Err(_) => Err(io::Error::other("its thread panicked")),
         }
     }

@@ -89,7 +89,7 @@ impl Shard {
                     replica.metrics.counters.bytes_out.add(done.records.len() as u64);
                 }
                 if let Some(ahead) = done.ahead {
-                    self.read_ahead(ahead);
+                    self.read_ahead(ahead, false);
                 }
                 let (records, next_offset) = (done.records, done.next_offset);
                 Ok(Fetched { high_watermark, log_start_offset, records, next_offset, diverging: None, is_backlog })

@@ -1,11 +1,11 @@
 //! The flush cycle: everything that was appended since the last one is made durable with one barrier, then
 //! acknowledged.
 //!
-//! *Invariants*: one flush cycle at a time; a log's flushed end moves only after the barrier returned.
+//! *Invariants*: a log's flushed end moves only after its cycle and all earlier cycles are durable. A cycle with an entry
+//! in the journal overlaps no other: an entry is valid only if all earlier ones are.
+//! *Not here*: when a cycle begins (`flush_cycles`), and whether a log can be in two cycles (`storage::log`).
 //! *Why* two ways to write: flushing many files is slow. So many small writes go into one entry of the shard's journal
 //! (`journal`). Otherwise each log writes to its own file.
-//! *Why* no fixed interval: the next flush cycle begins when the disk is free and the clients that were just answered
-//! have sent their next requests (`flush_cycles`). It covers everything that was appended meanwhile.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -100,47 +100,76 @@ impl FlushCycle {
     }
 }
 
-/// Flushes for as long as the shard lives.
+/// Begins flush cycles for as long as the shard lives.
 pub(crate) async fn run(shard: Rc<Shard>) {
     loop {
-        let (cycle, plans, entry) = shard.plan_cycle();
-        if cycle.logs() == 0 {
-            if shard.stopping.get() && shard.state.borrow().dirty.is_empty() {
-                shard.flusher.over.notify();
-                return;
-            }
-            shard.flusher.wake.notified().await;
-            // Yield, so that requests that are already in socket buffers are included in this flush cycle.
-            shard.rt.yield_now().await;
+        shard.cycles.until_next_may_begin(&shard.rt).await;
+        if shard.wants_journal() && shard.cycles.in_flight() > 0 {
+            shard.cycles.next_end().await;
             continue;
         }
-        let begun = shard.rt.now();
-        shard.cycles.begin(begun);
-        let durable = async {
-            let written = flush_cycle::write(plans, entry).await;
-            shard.metrics.cycle_writes(shard.rt.now().since(begun));
-            written.flush(&shard.flusher.barrier).await
-        };
-        let outcome = match shard.flusher.epochs.take() {
-            None => durable.await,
-            // A new leader epoch must be durable before its batches are acknowledged.
-            Some(mark) => join(durable, shard.make_epochs_durable(mark)).await.0,
-        };
-        shard.metrics.cycle(shard.rt.now().since(begun), cycle.logs(), outcome.bytes, outcome.own_flushes == 0);
-        if let Some(error) = &outcome.flush_error {
-            // The device may have dropped completed writes of any log, and the next flush would still succeed.
-            shard.rt.die(&format!("a flush failed, so later flushes cannot be trusted: {error}"));
+        let (cycle, plans, entry) = shard.plan_cycle();
+        if cycle.logs() > 0 {
+            let number = shard.cycles.begin(shard.rt.now(), entry.is_some());
+            let epochs = shard.flusher.epochs.take();
+            shard.rt.spawn(shard.clone().run_cycle(number, cycle, plans, entry, epochs));
+        } else if shard.stopping.get() && shard.cycles.in_flight() == 0 && shard.state.borrow().dirty.is_empty() {
+            return shard.flusher.over.notify();
+        } else {
+            shard.flusher.wake.notified().await;
         }
-        shard.recovery.on_moved();
-        let waiting = shard.state.borrow().produces.waiting();
-        shard.apply_cycle(cycle, outcome);
-        let answered = waiting - shard.state.borrow().produces.waiting();
-        shard.cycles.end();
-        shard.cycles.gather(&shard.rt, answered, shard.rt.now().since(begun)).await;
     }
 }
 
 impl Shard {
+    async fn run_cycle(
+        self: Rc<Self>,
+        number: u64,
+        cycle: FlushCycle,
+        plans: Vec<FlushPlan>,
+        entry: Option<EntryPlan>,
+        epochs: Option<Mark>,
+    ) {
+        let begun = self.rt.now();
+        let durable = async {
+            let written = flush_cycle::write(&self.flusher.barrier, plans, entry).await;
+            self.metrics.cycle_writes(self.rt.now().since(begun));
+            self.after_writes(&cycle);
+            written.flush(&self.flusher.barrier).await
+        };
+        let outcome = match epochs {
+            None => durable.await,
+            // A new leader epoch must be durable before its batches are acknowledged.
+            Some(mark) => join(durable, self.make_epochs_durable(mark)).await.0,
+        };
+        self.metrics.cycle(self.rt.now().since(begun), cycle.logs(), outcome.bytes, outcome.own_flushes == 0);
+        if let Some(error) = &outcome.flush_error {
+            // The device may have dropped completed writes of any log, and the next flush would still succeed.
+            self.rt.die(&format!("a flush failed, so later flushes cannot be trusted: {error}"));
+        }
+        self.cycles.until_oldest(number).await;
+        self.recovery.on_moved();
+        let waiting = self.state.borrow().produces.waiting();
+        self.apply_cycle(cycle, outcome);
+        self.cycles.end(self.rt.now(), waiting - self.state.borrow().produces.waiting());
+        self.flusher.wake();
+    }
+
+    /// A log that has grown during its write may take part in the next cycle now, before this one is flushed.
+    fn after_writes(&self, cycle: &FlushCycle) {
+        let State { partitions, dirty, .. } = &mut *self.state.borrow_mut();
+        for (id, _) in &cycle.written {
+            if let Some(replica) = partitions.get_mut(id).filter(|replica| replica.log.needs_flush()) {
+                dirty.add(*id, &mut replica.is_dirty);
+            }
+        }
+    }
+
+    /// Are enough logs dirty for an entry in the journal?
+    fn wants_journal(&self) -> bool {
+        self.state.borrow().dirty.logs.len() >= self.config.journal.logs_min
+    }
+
     fn plan_cycle(self: &Rc<Self>) -> (FlushCycle, Vec<FlushPlan>, Option<EntryPlan>) {
         let state = &mut *self.state.borrow_mut();
         let now_ms = self.monotonic_ms();

@@ -2,8 +2,8 @@
 //!
 //! *Invariants*: on a shard without producers, readers never pause. With producers, readers may work for as long as
 //! they have paused, so they still get about half of the time.
-//! *Why* not glommio's task queues: the executor polls sockets and the disk only when no task is runnable, or once a
-//! millisecond. A produce needs three such polls, whatever the priority of its tasks.
+//! *Why* not glommio's task queues: the executor polls sockets and the disk only when no task is runnable, or four times
+//! a millisecond. A produce needs three such polls, whatever the priority of its tasks.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -54,7 +54,7 @@ impl Shard {
     /// Has this shard flushed records recently, as a leader or as a follower?
     pub(crate) fn has_producers(&self) -> bool {
         let recent = Duration::from_millis(limits::PRODUCERS_RECENT_MS);
-        self.cycles.last_begun().is_some_and(|begun| self.rt.now().since(begun) < recent)
+        self.cycles.any_since(self.rt.now().before(recent))
     }
 
     /// Yields to producers if the readers' time slice is over, so that the shard can append and flush the records that
@@ -85,15 +85,15 @@ impl Shard {
     }
 
     /// Prefetches the data that a reader will request next, while the reader processes its last response. Does nothing
-    /// if too many read-aheads are in flight.
-    pub(super) fn read_ahead(self: &Rc<Self>, ahead: ReadAhead) {
+    /// if too many read-aheads are in flight. `is_awaited`: the reader is a follower that producers wait for.
+    pub(super) fn read_ahead(self: &Rc<Self>, ahead: ReadAhead, is_awaited: bool) {
         if self.readers.ahead.get() >= self.memory.reads_ahead {
             return;
         }
         self.readers.ahead.update(|count| count + 1);
         let shard = self.clone();
         self.rt.spawn(async move {
-            if shard.has_producers() {
+            if shard.has_producers() && !is_awaited {
                 for page in ahead.by_page() {
                     let _only_one = shard.readers.disk.acquire(1).await;
                     shard.give_way().await;

@@ -1,4 +1,4 @@
-//! The disk: io_uring with O_DIRECT through glommio, or a simulated one. No other file of this crate names glommio.
+//! The disk: io_uring with O_DIRECT, or a simulated one. No other file of this crate names glommio.
 //!
 //! *Which core*: any executor; a file belongs to the executor that opened it.
 //! *Invariants*: an operation that changes the disk completes even if its future is dropped; positions, lengths and
@@ -33,9 +33,9 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 /// Re-exports the parts of glommio that the submodules use, so that only this file imports glommio.
-mod reactor {
-    pub(super) use glommio::io::{DmaBuffer, DmaFile, OpenOptions, ReadResult};
-    pub(super) use glommio::{GlommioError, allocate_dma_buffer_global, executor, spawn_local};
+mod runtime {
+    pub(super) use glommio::io::{DmaBuffer, DmaFile, OpenOptions};
+    pub(super) use glommio::{GlommioError, allocate_dma_buffer_global, executor};
 }
 
 /// Alignment, in bytes, of positions, lengths and memory of every read and write.
@@ -252,6 +252,14 @@ impl File {
             File::Sim(file) => file.write_at(buffer, position).await,
         }
     }
+    /// Like [`File::write_at`] to blocks that were already written and flushed, but this write, and no other, is durable
+    /// on return. Valid only if [`FsFacts::has_fua`]. An error may count as that of a [`File::flush`].
+    pub(crate) async fn overwrite_durably(&self, buffer: Rc<IoBuffer>, position: u64) -> Result<(), DiskError> {
+        match self {
+            File::Ring(file) => ring::overwrite_durably(file, buffer, position).await,
+            File::Sim(file) => file.overwrite_durably(buffer, position).await,
+        }
+    }
     /// Reads `bytes` from `position` (both aligned). Returns fewer bytes only at the end of the file.
     pub async fn read_at(&self, position: u64, bytes: usize) -> Result<IoBuffer, DiskError> {
         assert!(bytes > 0 && bytes.is_multiple_of(BLOCK_BYTES), "a read of {bytes} bytes");
@@ -332,15 +340,11 @@ pub fn ring_block_on<T>(future: impl Future<Output = T>) -> T {
     // The kernel limits the worker pool of a process's first executor to one or two threads for its whole life, so the
     // first executor is a throwaway.
     static WARM_UP: std::sync::Once = std::sync::Once::new();
-    let executor = || {
-        let builder = glommio::LocalExecutorBuilder::new(glommio::Placement::Unbound).io_memory(64 << 10);
-        builder.make().expect("io_uring is available (Linux 6.1 or later, not forbidden by seccomp or sysctl)")
-    };
     WARM_UP.call_once(|| {
-        let warmed = std::thread::spawn(move || executor().run(async {}));
+        let warmed = std::thread::spawn(|| reactor::block_on(async {}));
         warmed.join().expect("an empty task does not panic");
     });
-    executor().run(async {
+    reactor::block_on(async {
         let output = future.await;
         ring::drained().await;
         output

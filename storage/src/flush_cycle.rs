@@ -1,7 +1,7 @@
 //! A flush cycle writes the new data of all dirty logs, either to their own files or to one shared journal entry, and
 //! makes it all durable with one flush.
 //!
-//! *Which core*: that of a shard, which runs one flush cycle at a time.
+//! *Which core*: that of a shard.
 //! *Invariants*: the flush begins only after all writes have completed. A log's outcome is `Ok` only if both its write
 //! and the flush succeeded. The barrier covers only files on its own device; a partition's directory may be on
 //! another one.
@@ -23,6 +23,8 @@ use std::rc::Rc;
 #[derive(Clone)]
 pub struct Barrier {
     file: Option<File>,
+    /// The device of the data directory, if it has FUA.
+    fua_device: Option<(u32, u32)>,
     reason: String,
 }
 
@@ -31,8 +33,8 @@ impl Barrier {
     /// `<data-dir>/barrier`.
     pub async fn open(disk: &Disk, data_dir: &Path) -> Result<Barrier, DiskError> {
         let facts = disk.fs_facts(data_dir).await?;
-        if !facts.barrier_holds {
-            return Ok(Barrier { file: None, reason: facts.reason });
+        if !facts.barrier_holds && !facts.has_fua {
+            return Ok(Barrier::per_file(&facts.reason));
         }
         let path = data_dir.join("barrier");
         let file = match disk.open(&path, OpenMode::Write).await {
@@ -49,11 +51,12 @@ impl Barrier {
         file.write_at(Rc::new(IoBuffer::zeroed(BLOCK_BYTES)), 0).await?;
         file.flush().await?;
         disk.sync_dir(data_dir).await?;
-        Ok(Barrier { file: Some(file), reason: facts.reason })
+        let fua_device = facts.has_fua.then(|| file.device());
+        Ok(Barrier { file: facts.barrier_holds.then_some(file), fua_device, reason: facts.reason })
     }
     /// Disables the barrier, so that a flush cycle flushes each file that it wrote.
     pub fn per_file(reason: &str) -> Barrier {
-        Barrier { file: None, reason: reason.to_owned() }
+        Barrier { file: None, fua_device: None, reason: reason.to_owned() }
     }
     /// Does one flush cover all logs?
     pub fn holds(&self) -> bool {
@@ -89,11 +92,14 @@ pub struct Written {
 
 /// Runs a whole flush cycle: [`write()`], then [`Written::flush`].
 pub async fn flush(barrier: &Barrier, plans: Vec<FlushPlan>, entry: Option<EntryPlan>) -> CycleOutcome {
-    write(plans, entry).await.flush(barrier).await
+    write(barrier, plans, entry).await.flush(barrier).await
 }
 
 /// Writes everything concurrently, and waits until all writes have completed.
-pub async fn write(plans: Vec<FlushPlan>, entry: Option<EntryPlan>) -> Written {
+pub async fn write(barrier: &Barrier, plans: Vec<FlushPlan>, entry: Option<EntryPlan>) -> Written {
+    // FUA saves a round trip to the device, but one flush for several writes is cheaper still.
+    let shares_flush = barrier.holds() && (plans.len() > 1 || entry.is_some());
+    let fua_device = barrier.fua_device.filter(|_| !shares_flush);
     let of_logs: usize = plans.iter().map(FlushPlan::bytes).sum();
     let bytes = (of_logs + entry.as_ref().map_or(0, EntryPlan::bytes)) as u64;
     let write_entry = async {
@@ -102,7 +108,8 @@ pub async fn write(plans: Vec<FlushPlan>, entry: Option<EntryPlan>) -> Written {
             None => None,
         }
     };
-    let (logs, entry) = futures_util::join!(join_all(plans.into_iter().map(FlushPlan::write)), write_entry);
+    let write_logs = join_all(plans.into_iter().map(|plan| plan.write(fua_device)));
+    let (logs, entry) = futures_util::join!(write_logs, write_entry);
     Written { logs, entry, bytes }
 }
 

@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 use futures_util::future::join;
 
 use super::*;
-use crate::stream::{Net, WriteHalf, run_on_ring};
+use crate::stream::{Net, WriteHalf};
 
 const MAX: usize = 1 << 20;
 
@@ -36,7 +36,7 @@ fn frames_are_read_whole_from_a_stream_in_pieces_of_any_size() {
     for piece in [1, 7, 4096, 65_537, usize::MAX] {
         // Sending single bytes is slow: use only the small bodies then.
         let bodies: Vec<Vec<u8>> = bodies.iter().filter(|body| piece > 7 || body.len() <= 4096).cloned().collect();
-        run_on_ring(async {
+        reactor::block_on(async {
             let (mut frames, mut write, _peer_read) = reader().await;
             let stream: Vec<u8> = bodies.iter().flat_map(|body| frame(body)).collect();
             let writing = async move {
@@ -59,7 +59,7 @@ fn frames_are_read_whole_from_a_stream_in_pieces_of_any_size() {
 /// Lengths are checked before memory is allocated.
 #[test]
 fn negative_and_oversized_lengths_are_errors_and_take_no_memory() {
-    run_on_ring(async {
+    reactor::block_on(async {
         let (mut frames, mut write, _peer_read) = reader().await;
         write.write_all_vectored(&[&(-1i32).to_be_bytes(), &i32::MAX.to_be_bytes()]).await.expect("it is open");
         assert!(matches!(frames.next_length().await, Err(FrameError::Negative(-1))));
@@ -71,7 +71,7 @@ fn negative_and_oversized_lengths_are_errors_and_take_no_memory() {
 
 #[test]
 fn reading_the_length_allocates_no_memory_for_the_body() {
-    run_on_ring(async {
+    reactor::block_on(async {
         let (mut frames, mut write, _peer_read) = reader().await;
         let length = i32::try_from(MAX).expect("it fits");
         write.write_all_vectored(&[&length.to_be_bytes(), b"half a requ"]).await.expect("it is open");
@@ -86,7 +86,7 @@ fn reading_the_length_allocates_no_memory_for_the_body() {
 #[test]
 fn a_stream_may_end_between_frames_only() {
     for (sent, is_clean) in [(0, true), (2, false), (4, false), (9, false), (14, true)] {
-        run_on_ring(async {
+        reactor::block_on(async {
             let (mut frames, mut write, _peer_read) = reader().await;
             write.write_all_vectored(&[&frame(b"ten  bytes")[..sent]]).await.expect("it is open");
             write.shutdown();
@@ -114,7 +114,7 @@ fn a_stream_may_end_between_frames_only() {
 
 #[test]
 fn a_connection_of_small_frames_holds_little_memory() {
-    run_on_ring(async {
+    reactor::block_on(async {
         let (mut frames, mut write, _peer_read) = reader().await;
         for _ in 0..500 {
             write.write_all_vectored(&[&frame(&[7; 300])]).await.expect("it is open");
@@ -127,7 +127,7 @@ fn a_connection_of_small_frames_holds_little_memory() {
 
 #[test]
 fn the_reader_knows_if_the_next_frame_is_buffered() {
-    run_on_ring(async {
+    reactor::block_on(async {
         let (mut frames, mut write, _peer_read) = reader().await;
         let two = [frame(&[1; 300]), frame(&[2; 300])].concat();
         write.write_all_vectored(&[&two]).await.expect("it is open");

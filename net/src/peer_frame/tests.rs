@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 use futures_util::future::join;
 
 use super::*;
-use crate::stream::{Net, run_on_ring};
+use crate::stream::Net;
 
 const MAX: usize = 1 << 20;
 
@@ -27,7 +27,7 @@ fn frames_are_read_whole_from_a_stream_in_pieces_of_any_size() {
         [0, 1, 300, 16_376, 16_384, 5, 70_000, 1 << 20, 2].iter().map(|&bytes| vec![bytes as u8; bytes]).collect();
     for piece in [1, 7, 4096, usize::MAX] {
         let bodies: Vec<Vec<u8>> = bodies.iter().filter(|body| piece > 7 || body.len() <= 300).cloned().collect();
-        run_on_ring(async {
+        reactor::block_on(async {
             let (read, mut write, _peer_read) = pair().await;
             let mut frames = PeerFrameReader::new(read, MAX);
             let stream: Vec<u8> = bodies.iter().flat_map(|body| frame(body)).collect();
@@ -50,7 +50,7 @@ fn frames_are_read_whole_from_a_stream_in_pieces_of_any_size() {
 
 #[test]
 fn read_exactly_leaves_the_bytes_after_the_frame_in_the_stream() {
-    run_on_ring(async {
+    reactor::block_on(async {
         let (mut read, mut stream, _peer_read) = pair().await;
         write(&mut stream, &[b"hel", b"lo"]).await.expect("it is open");
         write(&mut stream, &[]).await.expect("it is open");
@@ -75,7 +75,7 @@ fn oversized_damaged_and_truncated_frames_are_errors() {
         (frame(b"a body")[..8].to_vec(), "unexpected end"),
         (frame(b"a body")[..13].to_vec(), "unexpected end"),
     ] {
-        run_on_ring(async {
+        reactor::block_on(async {
             for exactly in [true, false] {
                 let (mut read, mut write, _peer_read) = pair().await;
                 write.write_all_vectored(&[&bytes]).await.expect("it is open");

@@ -17,9 +17,6 @@ use bytes::BytesMut;
 use smallvec::SmallVec;
 use socket2::{Domain, Protocol, Socket, TcpKeepalive, Type};
 
-use super::crowd;
-use super::ring::io::PollableFd;
-
 /// Maximum number of slices per system call.
 const SLICES_MAX: usize = libc::UIO_MAXIOV as usize;
 
@@ -31,7 +28,7 @@ pub(super) const SILENCE_MAX: Duration = Duration::from_millis(2_500);
 pub(super) const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
 pub struct RingListener {
-    socket: PollableFd<Socket>,
+    socket: Socket,
     local_address: SocketAddr,
 }
 
@@ -43,7 +40,7 @@ pub struct RingAccepted {
 
 /// A connection on its executor, shared by its halves.
 struct Connection {
-    socket: PollableFd<Socket>,
+    socket: Socket,
     /// Whether the socket stays in use under another descriptor, so that dropping this must not shut it down.
     is_handed_on: Cell<bool>,
 }
@@ -68,7 +65,7 @@ pub(super) fn listen(address: SocketAddr, backlog: i32) -> io::Result<RingListen
     socket.listen(backlog)?;
     socket.set_nonblocking(true)?;
     let local_address = ip_address(&socket.local_addr()?)?;
-    Ok(RingListener { socket: on_this_executor(socket)?, local_address })
+    Ok(RingListener { socket, local_address })
 }
 
 pub(super) async fn connect(address: SocketAddr) -> io::Result<(RingReadHalf, RingWriteHalf)> {
@@ -76,13 +73,12 @@ pub(super) async fn connect(address: SocketAddr) -> io::Result<(RingReadHalf, Ri
     socket.set_tcp_nodelay(true)?;
     end_when_silent(&socket)?;
     match socket.connect(&address.into()) {
-        Ok(()) => return split(on_this_executor(socket)?),
+        Ok(()) => return split(socket),
         Err(error) if error.raw_os_error() == Some(libc::EINPROGRESS) => {}
         Err(error) => return Err(error),
     }
-    let socket = on_this_executor(socket)?;
-    socket.writable().await?;
-    match socket.get_ref().take_error()? {
+    reactor::writable(&socket).await?;
+    match socket.take_error()? {
         None => split(socket),
         Some(error) => Err(error),
     }
@@ -94,11 +90,7 @@ fn end_when_silent(socket: &Socket) -> io::Result<()> {
     socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(PROBE_INTERVAL).with_interval(PROBE_INTERVAL))
 }
 
-fn on_this_executor(socket: Socket) -> io::Result<PollableFd<Socket>> {
-    Ok(PollableFd::new(socket)?)
-}
-
-fn split(socket: PollableFd<Socket>) -> io::Result<(RingReadHalf, RingWriteHalf)> {
+fn split(socket: Socket) -> io::Result<(RingReadHalf, RingWriteHalf)> {
     let connection = Rc::new(Connection { socket, is_handed_on: Cell::new(false) });
     Ok((RingReadHalf { connection: connection.clone(), is_drained: false }, RingWriteHalf { connection }))
 }
@@ -110,13 +102,13 @@ fn ip_address(address: &socket2::SockAddr) -> io::Result<SocketAddr> {
 impl RingListener {
     pub(super) async fn accept(&self) -> io::Result<RingAccepted> {
         loop {
-            match self.socket.get_ref().accept() {
+            match self.socket.accept() {
                 Ok((socket, address)) => {
                     let peer = ip_address(&address).unwrap_or((Ipv4Addr::UNSPECIFIED, 0).into());
                     let peer_address = SocketAddr::new(peer.ip().to_canonical(), peer.port());
                     return Ok(RingAccepted { socket, peer_address });
                 }
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => self.socket.readable().await?,
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => reactor::readable(&self.socket).await?,
                 // The peer closed the connection before it was accepted: accept the next one without a pause.
                 Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
@@ -141,12 +133,12 @@ impl RingAccepted {
 
     pub(super) fn bind(self) -> io::Result<(RingReadHalf, RingWriteHalf)> {
         self.socket.set_tcp_nodelay(true)?;
-        split(on_this_executor(self.socket)?)
+        split(self.socket)
     }
 
     pub(super) fn unbind(read: RingReadHalf, write: RingWriteHalf) -> io::Result<RingAccepted> {
         assert!(Rc::ptr_eq(&read.connection, &write.connection), "the halves are of one connection");
-        let socket = read.connection.socket.get_ref().try_clone()?;
+        let socket = read.connection.socket.try_clone()?;
         let peer_address = ip_address(&socket.peer_addr()?)?;
         read.connection.is_handed_on.set(true);
         let peer_address = SocketAddr::new(peer_address.ip().to_canonical(), peer_address.port());
@@ -161,7 +153,7 @@ impl Connection {
 
     fn shutdown(&self) {
         // This fails only if the connection has ended already.
-        let _ = self.socket.get_ref().shutdown(std::net::Shutdown::Both);
+        let _ = self.socket.shutdown(std::net::Shutdown::Both);
     }
 }
 
@@ -182,7 +174,7 @@ impl RingReadHalf {
 
     pub(super) async fn read_buf(&mut self, buffer: &mut BytesMut) -> io::Result<usize> {
         if self.is_drained {
-            crowd::readable(&self.connection.socket).await?;
+            reactor::readable(&self.connection.socket).await?;
             self.is_drained = false;
         }
         loop {
@@ -192,7 +184,7 @@ impl RingReadHalf {
                     return Ok(bytes);
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    crowd::readable(&self.connection.socket).await?;
+                    reactor::readable(&self.connection.socket).await?;
                 }
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) => return Err(error),
@@ -222,7 +214,7 @@ impl RingWriteHalf {
             match send(self.connection.fd(), rest) {
                 Ok(bytes) => IoSlice::advance_slices(&mut rest, bytes),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    self.connection.socket.writable().await?;
+                    reactor::writable(&self.connection.socket).await?;
                 }
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) => return Err(error),

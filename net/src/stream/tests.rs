@@ -36,7 +36,7 @@ async fn read_exactly(half: &mut ReadHalf, bytes: usize) -> BytesMut {
 
 #[test]
 fn all_slices_arrive_in_order_while_the_reader_is_slower_than_the_writer() {
-    run_on_ring(async {
+    reactor::block_on(async {
         let ((_, mut write), (mut read, _)) = pair().await;
         let whole: Vec<u8> = (0..8_000_000u32).map(|number| (number % 251) as u8).collect();
         let expected = whole.clone();
@@ -54,14 +54,14 @@ fn all_slices_arrive_in_order_while_the_reader_is_slower_than_the_writer() {
 
 #[test]
 fn each_of_many_waiting_readers_gets_its_bytes_and_the_end() {
-    run_on_ring(async {
+    reactor::block_on(async {
         // The second round reuses the descriptors of the first.
         for _ in 0..2 {
             let (mut clients, mut servers) = (Vec::new(), Vec::new());
             for _ in 0..50 {
                 let (client, (mut read, mut write)) = pair().await;
                 clients.push(client);
-                servers.push(spawn_on_ring(async move {
+                servers.push(reactor::spawn(async move {
                     let mut buffer = BytesMut::with_capacity(64);
                     assert!(read.read_buf(&mut buffer).now_or_never().is_none(), "this wait is cancelled");
                     while read.read_buf(&mut buffer).await.expect("it is open") > 0 {
@@ -82,11 +82,11 @@ fn each_of_many_waiting_readers_gets_its_bytes_and_the_end() {
 
 #[test]
 fn one_task_reads_while_another_writes_the_same_connection() {
-    run_on_ring(async {
+    reactor::block_on(async {
         let ((mut read, mut write), (mut peer_read, mut peer_write)) = pair().await;
         let done = Rc::new(Cell::new(false));
         let seen = done.clone();
-        let _task = spawn_on_ring(async move {
+        let _task = reactor::spawn(async move {
             let buffer = read_exactly(&mut read, 5).await;
             assert_eq!(&buffer[..], b"reply");
             seen.set(true);
@@ -103,21 +103,21 @@ fn one_task_reads_while_another_writes_the_same_connection() {
 
 #[test]
 fn shutdown_ends_the_other_halfs_pending_read_at_once() {
-    run_on_ring(async {
+    reactor::block_on(async {
         let ((mut read, write), (mut peer_read, _peer_write)) = pair().await;
         let ended = Rc::new(Cell::new(None));
         let seen = ended.clone();
-        let _task = spawn_on_ring(async move {
+        let _task = reactor::spawn(async move {
             let mut buffer = BytesMut::with_capacity(16);
             seen.set(Some(read.read_buf(&mut buffer).await.expect("a clean end")));
         });
-        ring::timer::sleep(Duration::from_millis(20)).await;
+        reactor::sleep(Duration::from_millis(20)).await;
         assert_eq!(ended.get(), None);
         write.shutdown();
         let mut buffer = BytesMut::with_capacity(16);
         assert_eq!(peer_read.read_buf(&mut buffer).await.expect("a clean end"), 0);
         while ended.get().is_none() {
-            ring::timer::sleep(Duration::from_millis(1)).await;
+            reactor::sleep(Duration::from_millis(1)).await;
         }
         assert_eq!(ended.get(), Some(0));
     });
@@ -126,7 +126,7 @@ fn shutdown_ends_the_other_halfs_pending_read_at_once() {
 /// Every read after the end of a stream returns 0.
 #[test]
 fn reads_after_the_end_of_a_stream_return_no_bytes() {
-    run_on_ring(async {
+    reactor::block_on(async {
         let ((read, write), (mut peer_read, _peer_write)) = pair().await;
         drop((read, write));
         let mut buffer = BytesMut::with_capacity(16);
@@ -138,13 +138,13 @@ fn reads_after_the_end_of_a_stream_return_no_bytes() {
 
 #[test]
 fn a_write_to_a_closed_connection_is_an_error_and_not_a_signal() {
-    run_on_ring(async {
+    reactor::block_on(async {
         let ((read, write), (_peer_read, mut peer_write)) = pair().await;
         drop((read, write));
         let begun = Instant::now();
         while peer_write.write_all_vectored(&[&[0; 4096]]).await.is_ok() {
             assert!(begun.elapsed() < Duration::from_secs(10));
-            ring::timer::sleep(Duration::from_millis(1)).await;
+            reactor::sleep(Duration::from_millis(1)).await;
         }
     });
 }
@@ -152,7 +152,7 @@ fn a_write_to_a_closed_connection_is_an_error_and_not_a_signal() {
 /// A restarted broker gets its port at once, but a second broker on the same port fails to start.
 #[test]
 fn a_second_listener_on_an_address_fails_until_the_first_is_closed() {
-    run_on_ring(async {
+    reactor::block_on(async {
         let first = listener();
         let address = first.local_address();
         let second = Net::Ring.listen(address, 16).err().expect("it is taken");
@@ -170,7 +170,7 @@ fn a_second_listener_on_an_address_fails_until_the_first_is_closed() {
 
 #[test]
 fn a_connect_without_a_listener_is_refused() {
-    run_on_ring(async {
+    reactor::block_on(async {
         let address = listener().local_address();
         let error = Net::Ring.connect(address).await.err().expect("nobody listens");
         assert_eq!(error.kind(), io::ErrorKind::ConnectionRefused);
@@ -180,7 +180,7 @@ fn a_connect_without_a_listener_is_refused() {
 #[test]
 fn an_accepted_connection_moves_to_another_executor_or_closes() {
     fn assert_send<T: Send>(_: &T) {}
-    let address = run_on_ring(async {
+    let address = reactor::block_on(async {
         let listener = listener();
         let address = listener.local_address();
         let client = std::thread::spawn(move || {
@@ -198,7 +198,7 @@ fn an_accepted_connection_moves_to_another_executor_or_closes() {
         assert_eq!(kept.peer_address().ip(), IpAddr::V4(Ipv4Addr::LOCALHOST));
         drop(listener.accept().await.expect("it connects"));
         let other = std::thread::spawn(move || {
-            run_on_ring(async move {
+            reactor::block_on(async move {
                 let (mut read, mut write) = kept.bind().expect("it is ours");
                 let ping = read_exactly(&mut read, 4).await;
                 write.write_all_vectored(&[&ping, b"-pong"]).await.expect("it is open");
@@ -213,7 +213,7 @@ fn an_accepted_connection_moves_to_another_executor_or_closes() {
 
 #[test]
 fn a_wildcard_ipv6_listener_reports_ipv4_peers_as_ipv4() {
-    run_on_ring(async {
+    reactor::block_on(async {
         let Ok(listener) = Net::Ring.listen((Ipv6Addr::UNSPECIFIED, 0).into(), 16) else {
             // This machine has no IPv6.
             return;
@@ -227,7 +227,7 @@ fn a_wildcard_ipv6_listener_reports_ipv4_peers_as_ipv4() {
 
 #[test]
 fn a_half_closed_peer_still_gets_its_answer() {
-    run_on_ring(async {
+    reactor::block_on(async {
         let listener = listener();
         let address = listener.local_address();
         let client = std::thread::spawn(move || {
@@ -251,10 +251,10 @@ fn a_half_closed_peer_still_gets_its_answer() {
 
 #[test]
 fn accept_and_connect_work_after_a_dropped_accept() {
-    run_on_ring(async {
+    reactor::block_on(async {
         let listener = listener();
         for _ in 0..3 {
-            let nap = ring::timer::sleep(Duration::from_millis(2));
+            let nap = reactor::sleep(Duration::from_millis(2));
             futures_util::future::select(std::pin::pin!(listener.accept()), std::pin::pin!(nap)).await;
         }
         let (connected, accepted) = join(Net::Ring.connect(listener.local_address()), listener.accept()).await;
@@ -264,7 +264,7 @@ fn accept_and_connect_work_after_a_dropped_accept() {
 
 #[test]
 fn a_connection_still_works_after_unbind_and_bind() {
-    run_on_ring(async {
+    reactor::block_on(async {
         let ((mut peer_read, mut peer_write), (mut read, mut write)) = pair().await;
         peer_write.write_all_vectored(&[b"first"]).await.expect("it is open");
         assert_eq!(read_exactly(&mut read, 5).await, "first"[..]);

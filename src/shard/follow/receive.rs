@@ -56,7 +56,7 @@ pub(super) async fn run(
 ) -> Result<(), Fault> {
     loop {
         if reader.needs_more() {
-            shard.cycle_ended().await;
+            shard.until_cycle_may_begin().await;
         }
         let Some(body) = reader.next().await? else { return Ok(()) };
         if !stream.is_connected() {

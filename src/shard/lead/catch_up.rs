@@ -104,7 +104,7 @@ impl Shard {
                     replica.log.apply_read(&done);
                 }
                 if let Some(ahead) = done.ahead.clone() {
-                    self.read_ahead(ahead);
+                    self.read_ahead(ahead, is_in_sync);
                 }
                 let before = stream.state.borrow_mut().at(id, session)?.log_end_at_read.replace(log_end);
                 let appended = log_end - before.unwrap_or(log_end);

@@ -1,8 +1,14 @@
 //! When the next flush cycle begins.
 
+use std::cell::RefCell;
+use std::rc::Rc;
 use std::time::Duration;
 
+use storage::disk::SimDiskOptions;
+
 use super::rig::Rig;
+use crate::limits;
+use crate::shard::flush_cycles::FlushCycles;
 
 const CYCLE_TIME: Duration = Duration::from_micros(300);
 const PATIENCE: Duration = Duration::from_micros(100);
@@ -14,16 +20,18 @@ fn waited(answered: usize, coming: &[Duration]) -> Duration {
     let shard = rig.shard.clone();
     let coming = coming.to_vec();
     rig.run(async move {
-        let begun = shard.rt.now();
-        shard.cycles.end();
+        shard.rt.sleep(CYCLE_TIME).await;
+        let (begun, cycles) = (shard.rt.now(), Rc::new(FlushCycles::default()));
+        cycles.begin(begun.before(CYCLE_TIME), false);
+        cycles.end(begun, answered);
         for time in coming {
-            let shard = shard.clone();
+            let (shard, cycles) = (shard.clone(), cycles.clone());
             shard.rt.clone().spawn(async move {
                 shard.rt.sleep(time).await;
-                shard.cycles.on_produce();
+                cycles.on_produce();
             });
         }
-        shard.cycles.gather(&shard.rt, answered, CYCLE_TIME).await;
+        cycles.until_next_may_begin(&shard.rt).await;
         shard.rt.now().since(begun)
     })
 }
@@ -41,20 +49,48 @@ fn the_next_flush_cycle_waits_only_briefly_for_missing_producers() {
     assert_eq!(waited(3, &[Duration::from_micros(20)]), PATIENCE);
 }
 
-#[test]
-fn only_a_cycle_in_flight_is_waited_for() {
-    let rig = Rig::empty(1);
-    let shard = rig.shard.clone();
-    rig.run(async move {
-        shard.cycles.ended().await;
-        shard.cycles.begin(shard.rt.now());
-        let begun = shard.rt.now();
-        let ending = shard.clone();
-        shard.rt.spawn(async move {
-            ending.rt.sleep(PATIENCE).await;
-            ending.cycles.end();
+/// Produces a record to each of `partitions` at this interval, on a disk with this range of flush times. Returns the
+/// mean latency, and the largest number of cycles in flight.
+fn steady(partitions: i32, interval: Duration, flush_us: (u64, u64)) -> (Duration, usize) {
+    const ROUNDS: u32 = 200;
+    let flush_ns = flush_us.0 * 1_000..=flush_us.1 * 1_000;
+    let rig = Rig::on_disk(1, SimDiskOptions { flush_ns, write_ns: 50_000..=50_000, ..SimDiskOptions::default() });
+    rig.create_topic(1, partitions, 1 << 20);
+    let round = || Vec::from_iter((0..partitions).map(|partition| rig.begin_produce(partition, 10)));
+    // Creates the files, and the journal if there are enough partitions.
+    round();
+    rig.pass(Duration::from_secs(2));
+    let (latencies, mut in_flight) = (Rc::new(RefCell::new(Vec::new())), 0);
+    for _ in 0..ROUNDS {
+        let (reply, rt, latencies) = (round().remove(0), rig.shard.rt.clone(), latencies.clone());
+        rig.shard.rt.spawn(async move {
+            let begun = rt.now();
+            assert!(reply.await.expect("it runs")[0].is_ok());
+            latencies.borrow_mut().push(rt.now().since(begun));
         });
-        shard.cycles.ended().await;
-        assert_eq!(shard.rt.now().since(begun), PATIENCE);
-    });
+        rig.pass(interval);
+        in_flight = in_flight.max(rig.shard.cycles.in_flight());
+    }
+    rig.pass(Duration::from_secs(1));
+    assert_eq!(latencies.borrow().len(), ROUNDS as usize);
+    (latencies.take().into_iter().sum::<Duration>() / ROUNDS, in_flight)
+}
+
+#[test]
+fn on_a_slow_disk_a_record_waits_for_little_more_than_its_own_flush() {
+    let (latency, in_flight) = steady(1, Duration::from_millis(1), (10_000, 10_000));
+    // One cycle at a time would give 15 ms.
+    assert!(latency < Duration::from_millis(12), "{latency:?}");
+    assert_eq!(in_flight, limits::FLUSH_CYCLES_MAX);
+}
+
+#[test]
+fn flushes_may_complete_in_any_order() {
+    assert_eq!(steady(3, Duration::from_millis(1), (100, 20_000)).1, limits::FLUSH_CYCLES_MAX);
+}
+
+#[test]
+fn cycles_do_not_overlap_on_a_fast_disk_or_with_the_journal() {
+    assert_eq!(steady(1, Duration::from_micros(100), (300, 300)).1, 1);
+    assert_eq!(steady(16, Duration::from_millis(1), (10_000, 10_000)).1, 1);
 }

@@ -55,9 +55,12 @@ impl Rig {
     }
     /// A shard without partitions.
     pub(super) fn empty(seed: u64) -> Rig {
+        Rig::on_disk(seed, SimDiskOptions::default())
+    }
+    pub(super) fn on_disk(seed: u64, disk: SimDiskOptions) -> Rig {
         let runtime = SimRuntime::new(seed);
         let (_, rt) = runtime.new_executor("shard");
-        let sim = SimDisk::new(seed, SimDiskOptions::default());
+        let sim = SimDisk::new(seed, disk);
         let net = SimNet::new(seed, SimNetOptions::default()).host(Ipv4Addr::LOCALHOST.into());
         let parts = run(&runtime, &rt, &sim, parts(rt.clone(), Disk::Sim(sim.clone()), net));
         let shard = Shard::start(parts);

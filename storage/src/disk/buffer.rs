@@ -8,10 +8,9 @@
 //! limit.
 
 use super::BLOCK_BYTES;
-use super::reactor::{DmaBuffer, ReadResult, allocate_dma_buffer_global};
+use super::runtime::{DmaBuffer, allocate_dma_buffer_global};
 use std::cell::RefCell;
 use std::ops::{Deref, DerefMut};
-use std::rc::Rc;
 
 /// Maximum size of a buffer kept for reuse. Larger ones are rare, and zeroing them costs more than mapping new memory.
 const KEPT_BUFFER_BYTES_MAX: usize = 4 << 20;
@@ -20,14 +19,10 @@ const KEPT_BYTES_MAX: usize = 16 << 20;
 
 /// Block-aligned memory that the disk can write from and read into.
 pub struct IoBuffer {
-    memory: Memory,
-}
-
-enum Memory {
-    /// Memory that we allocated, and the size of the allocation, which trimming does not reduce.
-    Owned(Rc<DmaBuffer>, usize),
-    /// The result of a read; copied before it is changed.
-    Read(ReadResult),
+    /// `None` only while the buffer is dropped.
+    memory: Option<DmaBuffer>,
+    /// The length, which trimming makes less than that of `memory`.
+    bytes: usize,
 }
 
 impl IoBuffer {
@@ -55,11 +50,12 @@ impl IoBuffer {
     /// for a new, zeroed one.
     fn taken(bytes: usize) -> (IoBuffer, bool) {
         assert!(bytes > 0 && bytes.is_multiple_of(BLOCK_BYTES), "a buffer of {bytes} bytes");
-        if let Some((rc, capacity)) = KEPT.with_borrow_mut(|kept| kept.take(bytes)) {
-            return (IoBuffer { memory: Memory::Owned(rc, capacity) }, true);
+        if let Some(memory) = KEPT.with_borrow_mut(|kept| kept.take(bytes)) {
+            return (IoBuffer { memory: Some(memory), bytes }, true);
         }
-        let rc = Rc::new(allocate_dma_buffer_global(bytes));
-        (IoBuffer { memory: Memory::Owned(rc, bytes) }.filled_with(0), false)
+        let mut memory = allocate_dma_buffer_global(bytes);
+        memory.as_bytes_mut().fill(0);
+        (IoBuffer { memory: Some(memory), bytes }, false)
     }
     fn filled_with(mut self, byte: u8) -> IoBuffer {
         self.fill(byte);
@@ -72,111 +68,67 @@ impl IoBuffer {
     }
     /// Shortens the buffer to its first `bytes`, which may be any number: a read may end within a block.
     pub(super) fn cut(&mut self, bytes: usize) {
-        match &mut self.memory {
-            Memory::Owned(rc, _) => exclusive(rc).trim_to_size(bytes),
-            Memory::Read(result) => {
-                *result = ReadResult::slice(result, 0, bytes).expect("bytes is within the result");
-            }
-        }
+        self.bytes = self.bytes.min(bytes);
     }
     /// Size of the allocation. Trimming shortens the buffer but frees no memory.
     #[cfg(test)]
     pub(crate) fn allocated_bytes(&self) -> usize {
-        match &self.memory {
-            Memory::Owned(_, capacity) => *capacity,
-            Memory::Read(result) => result.len(),
-        }
+        self.memory.as_ref().map_or(0, DmaBuffer::len)
     }
-    /// A buffer with the result of a read.
-    pub(super) fn from_read(result: ReadResult) -> IoBuffer {
-        IoBuffer { memory: Memory::Read(result) }
-    }
-    /// Returns a shared reference to the memory, for a write to hold. The result of a read is copied first.
-    pub(super) fn shared(&self) -> Rc<DmaBuffer> {
-        match &self.memory {
-            Memory::Owned(rc, _) => Rc::clone(rc),
-            Memory::Read(result) => match copied(result).memory {
-                Memory::Owned(ref rc, _) => Rc::clone(rc),
-                Memory::Read(_) => unreachable!("a copy is owned"),
-            },
-        }
-    }
-}
-
-/// Copies `bytes` (not empty) to new memory, which is padded with zeros to whole blocks and trimmed to the length of
-/// `bytes`.
-fn copied(bytes: &[u8]) -> IoBuffer {
-    let mut copy = IoBuffer::padded(bytes);
-    copy.cut(bytes.len());
-    copy
-}
-
-fn exclusive(rc: &mut Rc<DmaBuffer>) -> &mut DmaBuffer {
-    Rc::get_mut(rc).expect("memory in flight is held by the write's Rc<IoBuffer>, which nobody else has mutably")
 }
 
 impl Deref for IoBuffer {
     type Target = [u8];
     fn deref(&self) -> &[u8] {
-        match &self.memory {
-            Memory::Owned(rc, _) => rc.as_bytes(),
-            Memory::Read(result) => result,
-        }
+        self.memory.as_ref().map_or(&[], |memory| &memory.as_bytes()[..self.bytes])
     }
 }
 
 impl DerefMut for IoBuffer {
     fn deref_mut(&mut self) -> &mut [u8] {
-        if let Memory::Read(result) = &self.memory {
-            if result.is_empty() {
-                return &mut [];
-            }
-            *self = copied(result);
-        }
-        match &mut self.memory {
-            Memory::Owned(rc, _) => exclusive(rc).as_bytes_mut(),
-            Memory::Read(_) => unreachable!("it was just copied"),
-        }
+        self.memory.as_mut().map_or(&mut [], |memory| &mut memory.as_bytes_mut()[..self.bytes])
     }
 }
 
 impl Drop for IoBuffer {
     fn drop(&mut self) {
-        if let Memory::Owned(rc, capacity) = &self.memory
-            && Rc::strong_count(rc) == 1
-        {
+        if let Some(memory) = self.memory.take() {
             // If the thread is exiting, its buffer pool may already be destroyed; the memory is then simply freed.
-            let _ = KEPT.try_with(|kept| kept.borrow_mut().put(Rc::clone(rc), *capacity));
+            let _ = KEPT.try_with(|kept| kept.borrow_mut().put(memory));
         }
     }
 }
 
 thread_local!(static KEPT: RefCell<Kept> = RefCell::new(Kept::default()));
 
-/// Memory for reuse, grouped by its (trimmed) size in blocks.
+/// Memory for reuse, grouped by its size in blocks.
 #[derive(Default)]
 struct Kept {
-    by_blocks: Vec<Vec<(Rc<DmaBuffer>, usize)>>,
+    by_blocks: Vec<Vec<DmaBuffer>>,
     bytes: usize,
+    /// The size that gives up a buffer next when the pool is full. All sizes take turns, so that the buffers of an
+    /// earlier load do not stay for ever.
+    next_to_free: usize,
 }
 
 impl Kept {
-    fn take(&mut self, bytes: usize) -> Option<(Rc<DmaBuffer>, usize)> {
-        let (rc, capacity) = self.by_blocks.get_mut(bytes / BLOCK_BYTES)?.pop()?;
-        self.bytes -= capacity;
-        Some((rc, capacity))
+    fn take(&mut self, bytes: usize) -> Option<DmaBuffer> {
+        let memory = self.by_blocks.get_mut(bytes / BLOCK_BYTES)?.pop()?;
+        self.bytes -= bytes;
+        Some(memory)
     }
-    fn put(&mut self, rc: Rc<DmaBuffer>, capacity: usize) {
-        let bytes = rc.len();
-        // The trimmed-off part is unusable until the buffer is freed, so do not keep a buffer that was trimmed by more
-        // than half.
-        let worth_it = bytes > 0 && bytes.is_multiple_of(BLOCK_BYTES) && capacity <= bytes * 2;
-        if !worth_it || capacity > KEPT_BUFFER_BYTES_MAX || self.bytes + capacity > KEPT_BYTES_MAX {
+    fn put(&mut self, memory: DmaBuffer) {
+        if memory.len() > KEPT_BUFFER_BYTES_MAX {
             return;
         }
-        self.by_blocks.resize_with(KEPT_BUFFER_BYTES_MAX / BLOCK_BYTES + 1, Vec::new);
-        self.by_blocks[bytes / BLOCK_BYTES].push((rc, capacity));
-        self.bytes += capacity;
+        let blocks = memory.len() / BLOCK_BYTES;
+        self.by_blocks.resize_with(self.by_blocks.len().max(blocks + 1), Vec::new);
+        while self.bytes + memory.len() > KEPT_BYTES_MAX {
+            self.next_to_free = (self.next_to_free + 1) % self.by_blocks.len();
+            self.take(self.next_to_free * BLOCK_BYTES);
+        }
+        self.bytes += memory.len();
+        self.by_blocks[blocks].push(memory);
     }
 }
 
@@ -196,15 +148,14 @@ mod tests {
     }
 
     #[test]
-    fn a_trimmed_buffer_is_reused_unless_most_of_it_was_trimmed() {
+    fn a_trimmed_buffer_is_reused_at_its_full_size_even_if_other_sizes_fill_the_pool() {
+        drop(Vec::from_iter((0..20).map(|_| IoBuffer::zeroed(1 << 20))));
         let mut buffer = IoBuffer::zeroed(4 * BLOCK_BYTES);
         buffer.trim(3 * BLOCK_BYTES);
         assert_eq!(buffer.len(), 3 * BLOCK_BYTES);
         drop(buffer);
-        let mut wasteful = IoBuffer::zeroed(64 * BLOCK_BYTES);
-        wasteful.trim(BLOCK_BYTES);
-        drop(wasteful);
-        KEPT.with_borrow(|kept| assert_eq!(kept.bytes, 4 * BLOCK_BYTES));
+        let (again, is_used) = IoBuffer::taken(4 * BLOCK_BYTES);
+        assert_eq!((again.len(), is_used), (4 * BLOCK_BYTES, true));
     }
 
     #[test]

@@ -12,7 +12,7 @@
 //! observed this in an image of the device.
 
 use super::ring::{blocking, detached};
-use super::write_cache::WriteCache;
+use super::write_cache::{self, WriteCache};
 use super::{DiskError, DiskErrorReason};
 use std::ffi::{OsStr, OsString};
 use std::fs;
@@ -26,6 +26,8 @@ use std::path::{Path, PathBuf};
 pub struct FsFacts {
     /// Does one fdatasync of a clean file make completed writes to prewritten blocks of other files durable?
     pub barrier_holds: bool,
+    /// Can one write to prewritten blocks be made durable without a flush of the cache (force unit access)?
+    pub has_fua: bool,
     /// Why the barrier holds, or why not, as a sentence for the log.
     pub reason: String,
 }
@@ -44,23 +46,24 @@ pub(super) async fn gather(path: PathBuf) -> Result<Found, DiskError> {
         let device = (libc::major(metadata.dev()), libc::minor(metadata.dev()));
         let Some(mount) = Mount::of(&mounts, device, &path) else {
             let reason = format!("device {}:{} is not in mountinfo: flushing each file", device.0, device.1);
-            return Ok(Found { facts: FsFacts { barrier_holds: false, reason }, warning: None });
+            return Ok(Found { facts: FsFacts { barrier_holds: false, has_fua: false, reason }, warning: None });
         };
         let flags = inode_flags(&path)
             .map_err(|error| DiskError::new("look up", &path, DiskErrorReason::Io(error.to_string())))?;
         let options = all_options(&mount);
         let name = format!("{} on {}", mount.kind, mount.source);
-        let facts = match obstacle(&mount, &options, flags) {
-            None if !WriteCache::of(device).is_volatile() => FsFacts {
-                barrier_holds: true,
-                reason: format!("{name} overwrites in place and has no volatile cache: overwrites need no flush"),
-            },
-            None => FsFacts {
-                barrier_holds: true,
-                reason: format!("{name} overwrites in place: one flush per cycle covers every log"),
-            },
-            Some(why) => FsFacts { barrier_holds: false, reason: format!("{name}: {why}: flushing each file") },
+        let barrier_obstacle = obstacle(&mount, &options, flags);
+        let has_fua = passes_fua_on(&mount, &options, flags) && write_cache::has_fua(&write_cache::in_sysfs(device));
+        let how = match (barrier_obstacle, has_fua) {
+            (None, _) if !WriteCache::of(device).is_volatile() => {
+                " overwrites in place and has no volatile cache: overwrites need no flush"
+            }
+            (None, true) => " overwrites in place: one flush per cycle covers every log, and a single log uses FUA",
+            (None, false) => " overwrites in place: one flush per cycle covers every log",
+            (Some(why), true) => &format!(": {why}: writing each file with FUA"),
+            (Some(why), false) => &format!(": {why}: flushing each file"),
         };
+        let facts = FsFacts { barrier_holds: barrier_obstacle.is_none(), has_fua, reason: format!("{name}{how}") };
         Ok(Found { facts, warning: risk(&mount, &options).map(|risk| format!("{name}, {risk}")) })
     }))
     .await
@@ -211,6 +214,13 @@ fn obstacle(mount: &Mount, options: &str, flags: InodeFlags) -> Option<&'static 
     }
 }
 
+/// Does a synchronous overwrite become a write with FUA? If it hits a cloned block, the kernel adds an fsync. That is
+/// not reliable on ext4 without a journal (fsync.rs).
+fn passes_fua_on(mount: &Mount, options: &str, flags: InodeFlags) -> bool {
+    let in_place = obstacle(mount, options, InodeFlags { owns_blocks: true, ..flags }).is_none();
+    in_place && (mount.kind == "xfs" || has_journal(options))
+}
+
 /// Returns a warning, with advice, if acknowledged records can be lost on this mount even though every flush succeeds.
 fn risk(mount: &Mount, options: &str) -> Option<String> {
     let option = |wanted: &str| options.split(',').any(|option| option == wanted);
@@ -264,6 +274,20 @@ mod tests {
             assert!(verdict(line, none).is_some(), "{line}");
         }
         assert!(verdict("27 1 8:1 / /d rw - xfs /dev/sda1 rw", InodeFlags::default()).is_some(), "reflinks");
+    }
+
+    #[test]
+    fn fua_is_used_on_xfs_and_on_ext4_with_a_journal() {
+        for (end, expected) in [
+            ("xfs /dev/sda1 rw", true),
+            ("ext4 /dev/sda1 rw,data=ordered", true),
+            ("ext4 /dev/sda1 rw,data=journal", false),
+            ("ext4 /dev/sda1 rw", false),
+            ("btrfs /dev/sda1 rw", false),
+        ] {
+            let mount = Mount::parse(&format!("27 1 8:1 / /d rw - {end}")).expect("a line of mountinfo");
+            assert_eq!(passes_fua_on(&mount, &mount.options, InodeFlags::default()), expected, "{end}");
+        }
     }
 
     #[test]

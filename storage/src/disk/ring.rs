@@ -7,10 +7,11 @@
 //! *Not here*: directories (dir.rs), memory (buffer.rs).
 
 use super::fsync::{self, FsyncCovers};
-use super::reactor::{DmaFile, GlommioError, OpenOptions, executor, spawn_local};
+use super::runtime::{DmaFile, GlommioError, OpenOptions, executor};
 use super::write_cache::WriteCache;
 use super::{BLOCK_BYTES, DiskError, DiskErrorReason, IoBuffer, OpenMode, trust};
 use futures_util::future::LocalBoxFuture;
+use reactor::on_glommio;
 use std::any::Any;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::future::{Future, poll_fn};
@@ -32,6 +33,12 @@ pub struct RingFile {
     write_cache: OnceCell<WriteCache>,
 }
 
+impl AsRawFd for RingFile {
+    fn as_raw_fd(&self) -> RawFd {
+        self.file.as_raw_fd()
+    }
+}
+
 impl RingFile {
     pub(super) fn path(&self) -> &Path {
         &self.path
@@ -41,9 +48,6 @@ impl RingFile {
     }
     fn error(&self, operation: &'static str, error: GlommioError<()>) -> DiskError {
         ring_error(operation, &self.path, error)
-    }
-    async fn fdatasync(&self) -> std::io::Result<()> {
-        self.file.fdatasync().await.map_err(std::io::Error::from)
     }
     /// Runs a kind of flush that the ring does not support on the blocking pool. `self` keeps the descriptor open.
     async fn flush_on_pool(
@@ -72,7 +76,7 @@ pub(super) async fn open(path: PathBuf, mode: OpenMode) -> Result<RingFile, Disk
         };
         let (named, fsync_covers) = named.map_err(|error| DiskError::from_io("open", &path, &error))?;
         let through = format!("/proc/self/fd/{}", named.as_raw_fd());
-        let opened = OpenOptions::new().read(true).write(mode != OpenMode::Read).dma_open(through).await;
+        let opened = on_glommio(OpenOptions::new().read(true).write(mode != OpenMode::Read).dma_open(through)).await;
         let file = opened.map_err(|error| match error.raw_os_error() {
             // The kernel has just accepted the same flags without O_DIRECT.
             Some(libc::EINVAL) => DiskError::new("open", &path, DiskErrorReason::Io(NO_DIRECT_IO.to_owned())),
@@ -113,73 +117,69 @@ fn await_writes_of_others(file: &std::fs::File) -> std::io::Result<()> {
 
 pub(super) async fn write_at(file: &Rc<RingFile>, buffer: Rc<IoBuffer>, position: u64) -> Result<(), DiskError> {
     let file = Rc::clone(file);
-    detached(async move { write_whole(&file, &buffer, position).await }).await
+    detached(async move { write_whole(&file, &buffer, position, 0).await }).await
 }
 
-/// Writes the whole buffer, resuming after a short write at the first incomplete block. The caller's buffer stays alive
-/// until the last piece is written.
-async fn write_whole(file: &RingFile, buffer: &IoBuffer, position: u64) -> Result<(), DiskError> {
-    let mut written = 0;
-    let mut piece = buffer.shared();
-    loop {
-        let count = file.file.write_rc_at(piece, position + written as u64).await;
-        let count = count.map_err(|error| file.error("write", error))?;
-        if written + count >= buffer.len() {
-            return Ok(());
+pub(super) async fn overwrite_durably(
+    file: &Rc<RingFile>,
+    buffer: Rc<IoBuffer>,
+    position: u64,
+) -> Result<(), DiskError> {
+    let file = Rc::clone(file);
+    detached(async move {
+        match write_whole(&file, &buffer, position, libc::RWF_DSYNC).await {
+            Ok(()) => file.believed(Ok(())),
+            Err(error) if error.is_shortage() => Err(error),
+            // The kernel adds a flush if the file's metadata has changed, and does not say which of the two has failed.
+            // If a plain write works, it must have been the flush.
+            Err(error) => {
+                write_whole(&file, &buffer, position, 0).await?;
+                file.believed(Err(std::io::Error::other(error)))
+            }
         }
-        let whole_blocks = count - count % BLOCK_BYTES;
-        if whole_blocks == 0 {
+    })
+    .await
+}
+
+/// Writes the whole buffer, resuming after a short write at the first incomplete block.
+async fn write_whole(file: &Rc<RingFile>, buffer: &Rc<IoBuffer>, position: u64, flags: i32) -> Result<(), DiskError> {
+    let mut written = 0;
+    while written < buffer.len() {
+        let count = reactor::write(file, buffer, written, position + written as u64, flags).await;
+        let count = count.map_err(|error| DiskError::from_io("write", &file.path, &error))?;
+        if count < BLOCK_BYTES {
             let reason = format!("only {} of {} bytes at {position}", written + count, buffer.len());
             return Err(DiskError::new("write", &file.path, DiskErrorReason::Io(reason)));
         }
-        written += whole_blocks;
-        let mut rest = IoBuffer::zeroed(buffer.len() - written);
-        rest.copy_from_slice(&buffer[written..]);
-        piece = rest.shared();
+        written += count - count % BLOCK_BYTES;
     }
+    Ok(())
 }
 
+/// Reads `bytes`, resuming after a short read unless that has reached the end of the file.
 pub(super) async fn read_at(file: &Rc<RingFile>, position: u64, bytes: usize) -> Result<IoBuffer, DiskError> {
-    let read = file.file.read_at_aligned(position, bytes).await;
-    let read = IoBuffer::from_read(read.map_err(|error| file.error("read", error))?);
-    if read.len() == bytes {
-        return Ok(read);
-    }
-    let expected = size(file).await?.saturating_sub(position).min(bytes as u64) as usize;
-    if read.len() >= expected { Ok(read) } else { read_rest(file, position, read, expected).await }
-}
-
-/// Completes a short read that stopped before the end of the file. This is rare, so the extra copy does not matter.
-async fn read_rest(
-    file: &Rc<RingFile>,
-    position: u64,
-    first: IoBuffer,
-    expected: usize,
-) -> Result<IoBuffer, DiskError> {
-    let mut whole = IoBuffer::zeroed(expected.next_multiple_of(BLOCK_BYTES));
-    let mut have = first.len() - first.len() % BLOCK_BYTES;
-    whole[..have].copy_from_slice(&first[..have]);
-    while have < expected {
-        let wanted = (expected - have).next_multiple_of(BLOCK_BYTES);
-        let read = file.file.read_at_aligned(position + have as u64, wanted).await;
-        let read = read.map_err(|error| file.error("read", error))?;
-        let end = (have + read.len()).min(expected);
-        whole[have..end].copy_from_slice(&read[..end - have]);
-        if end < expected && read.len() < BLOCK_BYTES {
-            let reason = format!("only {end} of {expected} bytes at {position}");
+    let (mut buffer, mut have) = (IoBuffer::uncleared(bytes), 0);
+    loop {
+        let read = reactor::read(file, buffer, have, position + have as u64).await;
+        let (filled, count) = read.map_err(|error| DiskError::from_io("read", &file.path, &error))?;
+        (buffer, have) = (filled, have + count);
+        if have == bytes || position + have as u64 >= size(file).await? {
+            buffer.cut(have);
+            return Ok(buffer);
+        }
+        if count < BLOCK_BYTES {
+            let reason = format!("only {have} of {bytes} bytes at {position}");
             return Err(DiskError::new("read", &file.path, DiskErrorReason::Io(reason)));
         }
-        have = if end == expected { end } else { have + read.len() - read.len() % BLOCK_BYTES };
+        have -= have % BLOCK_BYTES;
     }
-    whole.cut(expected);
-    Ok(whole)
 }
 
 pub(super) async fn flush(file: &Rc<RingFile>) -> Result<(), DiskError> {
     let file = Rc::clone(file);
     detached(async move {
         let flushed = match file.fsync_covers {
-            FsyncCovers::Everything | FsyncCovers::Itself => file.fdatasync().await,
+            FsyncCovers::Everything | FsyncCovers::Itself => reactor::fdatasync(&file).await,
             covers => file.flush_on_pool(move |descriptor| covers.flush(&descriptor)).await,
         };
         file.believed(flushed)
@@ -195,7 +195,7 @@ pub(super) async fn flush_overwrites(file: &Rc<RingFile>) -> Result<(), DiskErro
     detached(async move {
         let flushed = match file.fsync_covers {
             FsyncCovers::Nothing => file.flush_on_pool(fsync::syncfs).await,
-            _ => file.fdatasync().await,
+            _ => reactor::fdatasync(&file).await,
         };
         file.believed(flushed)
     })
@@ -205,7 +205,7 @@ pub(super) async fn flush_overwrites(file: &Rc<RingFile>) -> Result<(), DiskErro
 pub(super) async fn allocate(file: &Rc<RingFile>, bytes: u64) -> Result<(), DiskError> {
     let file = Rc::clone(file);
     detached(async move {
-        let allocated = file.file.pre_allocate(bytes, false).await;
+        let allocated = on_glommio(file.file.pre_allocate(bytes, false)).await;
         allocated.map_err(|error| file.error("allocate", error))
     })
     .await
@@ -213,16 +213,17 @@ pub(super) async fn allocate(file: &Rc<RingFile>, bytes: u64) -> Result<(), Disk
 
 pub(super) async fn set_size(file: &Rc<RingFile>, bytes: u64) -> Result<(), DiskError> {
     let file = Rc::clone(file);
-    detached(async move { file.file.truncate(bytes).await.map_err(|error| file.error("set size", error)) }).await
+    detached(async move { on_glommio(file.file.truncate(bytes)).await.map_err(|error| file.error("set size", error)) })
+        .await
 }
 
 pub(super) async fn size(file: &Rc<RingFile>) -> Result<u64, DiskError> {
-    file.file.file_size().await.map_err(|error| file.error("size", error))
+    on_glommio(file.file.file_size()).await.map_err(|error| file.error("size", error))
 }
 
 pub(super) async fn close(file: Rc<RingFile>) -> Result<(), DiskError> {
     let Ok(RingFile { file, path, .. }) = Rc::try_unwrap(file) else { return Ok(()) };
-    detached(async move { file.close().await.map_err(|error| ring_error("close", &path, error)) }).await
+    detached(async move { on_glommio(file.close()).await.map_err(|error| ring_error("close", &path, error)) }).await
 }
 
 /// Uses the system's message if there is one: glommio's message has the path that it was given, such as
@@ -249,7 +250,7 @@ pub(super) async fn detached<T: 'static>(operation: impl Future<Output = T> + 's
 
 fn detach(operation: LocalBoxFuture<'static, Box<dyn Any>>) -> impl Future<Output = Option<Box<dyn Any>>> {
     IN_FLIGHT.set(IN_FLIGHT.get() + 1);
-    let task = spawn_local(async move {
+    reactor::spawn(async move {
         let outcome = operation.await;
         IN_FLIGHT.set(IN_FLIGHT.get() - 1);
         if IN_FLIGHT.get() == 0 {
@@ -259,8 +260,7 @@ fn detach(operation: LocalBoxFuture<'static, Box<dyn Any>>) -> impl Future<Outpu
             FAILURE_WAITERS.take().into_iter().for_each(Waker::wake);
         }
         outcome
-    });
-    task.detach()
+    })
 }
 
 /// Waits until every detached operation of this thread has ended.
@@ -291,5 +291,5 @@ pub(super) async fn flush_failed() -> String {
 pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     // The types are erased for the same reason as in `detached`.
     let work: Box<dyn FnOnce() -> Box<dyn Any + Send> + Send> = Box::new(move || Box::new(work()));
-    *executor().spawn_blocking(work).await.downcast().expect("the work returns this type")
+    *on_glommio(executor().spawn_blocking(work)).await.downcast().expect("the work returns this type")
 }

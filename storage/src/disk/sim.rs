@@ -58,6 +58,8 @@ pub struct SimDiskOptions {
     pub sector_bytes: usize,
     /// Does a flush of one file cover overwrites in place in other files, as on ext4 and XFS?
     pub barrier_holds: bool,
+    /// Can a write bypass the cache?
+    pub has_fua: bool,
     /// Number of reads in a million that fail.
     pub read_errors_per_million: u32,
     /// Number of writes in a million that fail.
@@ -84,6 +86,7 @@ impl Default for SimDiskOptions {
             capacity_bytes: None,
             sector_bytes: 512,
             barrier_holds: true,
+            has_fua: false,
             read_errors_per_million: 0,
             write_errors_per_million: 0,
             flush_errors_per_million: 0,

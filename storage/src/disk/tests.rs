@@ -37,6 +37,7 @@ macro_rules! on_both {
 
 on_both!(
     a_file_reads_back_what_was_written,
+    a_durable_overwrite_that_cannot_be_written_is_no_failed_flush,
     open_errors_tell_missing_files_from_existing_ones,
     a_read_is_short_only_where_the_file_ends,
     allocated_space_reads_as_zeros_and_counts_as_size,
@@ -64,6 +65,17 @@ async fn taking_over_a_file_keeps_its_contents(disk: Disk, base: PathBuf) {
     let file = disk.open(&path, OpenMode::TakeOver).await.unwrap();
     assert_eq!(file.size().await.unwrap(), 2 * BLOCK);
     assert!(file.read_at(0, 2 * BLOCK_BYTES).await.unwrap().iter().all(|&byte| byte == 1));
+}
+
+async fn a_durable_overwrite_that_cannot_be_written_is_no_failed_flush(disk: Disk, base: PathBuf) {
+    let (path, block) = (base.join("file"), |byte| Rc::new(IoBuffer::padded(&[byte])));
+    let file = disk.open(&path, OpenMode::CreateNew).await.unwrap();
+    file.write_at(block(1), 0).await.unwrap();
+    file.flush().await.unwrap();
+    let read_only = disk.open(&path, OpenMode::Read).await.unwrap();
+    assert!(read_only.overwrite_durably(block(2), 0).await.is_err());
+    file.overwrite_durably(block(3), 0).await.unwrap();
+    assert_eq!(read_only.read_at(0, BLOCK_BYTES).await.unwrap()[0], 3);
 }
 
 async fn a_file_reads_back_what_was_written(disk: Disk, base: PathBuf) {

@@ -7,25 +7,37 @@
 
 use std::fs::File;
 use std::os::unix::fs::FileExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// The open attribute `queue/write_cache` of a device, if the device had no cache when it was opened.
 pub(super) struct WriteCache(Option<File>);
 
 impl WriteCache {
-    pub(super) fn of((major, minor): (u32, u32)) -> WriteCache {
-        WriteCache::at(Path::new(&format!("/sys/dev/block/{major}:{minor}")))
+    pub(super) fn of(device: (u32, u32)) -> WriteCache {
+        WriteCache::at(&in_sysfs(device))
     }
 
     fn at(device: &Path) -> WriteCache {
-        // A partition uses the queue of its disk.
-        let disk = if device.join("partition").exists() { device.join("..") } else { device.to_owned() };
-        WriteCache(File::open(disk.join("queue/write_cache")).ok().filter(writes_through))
+        WriteCache(File::open(queue(device).join("write_cache")).ok().filter(writes_through))
     }
 
     pub(super) fn is_volatile(&self) -> bool {
         !self.0.as_ref().is_some_and(writes_through)
     }
+}
+
+pub(super) fn in_sysfs((major, minor): (u32, u32)) -> PathBuf {
+    PathBuf::from(format!("/sys/dev/block/{major}:{minor}"))
+}
+
+/// Does the device have a volatile cache that a write can bypass (force unit access)?
+pub(super) fn has_fua(device: &Path) -> bool {
+    WriteCache::at(device).is_volatile() && std::fs::read(queue(device).join("fua")).is_ok_and(|text| text == b"1\n")
+}
+
+/// A partition uses the queue of its disk.
+fn queue(device: &Path) -> PathBuf {
+    device.join(if device.join("partition").exists() { "../queue" } else { "queue" })
 }
 
 fn writes_through(attribute: &File) -> bool {
@@ -52,5 +64,9 @@ mod tests {
         assert!(!caches.iter().any(WriteCache::is_volatile));
         fs::write(disk.join("queue/write_cache"), "write back\n").unwrap();
         assert!(caches.iter().all(WriteCache::is_volatile));
+        for (text, expected) in [("0\n", false), ("1\n", true)] {
+            fs::write(disk.join("queue/fua"), text).unwrap();
+            assert_eq!(has_fua(&partition), expected);
+        }
     }
 }

@@ -1,4 +1,5 @@
-//! The shard's read cache: pages of segment files, kept for other readers and later reads.
+//! The shard's read cache: pages of segment files, kept for other readers and later reads. While consumers lag
+//! behind, it also keeps the pages that are written (`growth`).
 //!
 //! *Which core*: a shard's; all logs of the shard share one cache.
 //! *Invariants*: the cache is bounded in bytes; a page holds only flushed batches, which do not change; a page that
@@ -11,10 +12,13 @@
 //! in turn would evict each other's next pages.
 
 mod growth;
+#[cfg(test)]
+mod tests;
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::future::poll_fn;
+use std::ops::Range;
 use std::rc::Rc;
 use std::task::{Poll, Waker};
 
@@ -23,7 +27,7 @@ use hashbrown::{HashMap, HashSet};
 use super::file::SegmentFile;
 use super::sparse::SparseIndex;
 use crate::disk::{BLOCK_BYTES, DiskError, IoBuffer};
-use growth::Growth;
+use growth::{Growth, Origin};
 
 /// Size of a page. A page is read as a whole.
 pub(super) const PAGE_BYTES: u64 = 256 << 10;
@@ -73,6 +77,14 @@ enum Use {
     NotYet,
     /// As [`Use::NotYet`], and the page was already spared once when the cache needed room.
     Spared,
+    /// The page was kept when it was written, and no reader has used it yet.
+    Written,
+}
+
+impl Use {
+    fn is_ahead(self) -> bool {
+        matches!(self, Use::NotYet | Use::Spared)
+    }
 }
 
 /// A segment file as it was when a read was planned. Only a truncation can change its bytes below position `end`. A
@@ -125,6 +137,29 @@ impl ReadCache {
     /// Bytes that the cache holds now.
     pub fn bytes(&self) -> usize {
         self.state.borrow().bytes
+    }
+
+    /// Offers the pages that are complete now that these `positions` of a file are flushed. `copy` returns a page's
+    /// bytes if they are still in memory.
+    pub(super) fn on_flushed(
+        &self,
+        file: &SegmentFile,
+        positions: Range<u64>,
+        copy: impl Fn(Range<u64>) -> Option<IoBuffer>,
+    ) {
+        let state = &mut *self.state.borrow_mut();
+        for index in positions.start / PAGE_BYTES..positions.end / PAGE_BYTES {
+            let (id, start) = ((file.key.get(), index), index * PAGE_BYTES);
+            if !state.growth.keeps_written() {
+                state.growth.on_dropped(id, Origin::Written);
+            } else if !state.pages.contains_key(&id)
+                && let Some(buffer) = copy(start..start + PAGE_BYTES)
+            {
+                state.growth.on_kept_written();
+                let page = Page { stable_bytes: buffer.len(), buffer: Rc::new(buffer) };
+                state.insert(id, page, Use::Written);
+            }
+        }
     }
 
     /// The page at `index`.
@@ -216,7 +251,7 @@ impl State {
                 Poll::Pending
             }
             Some(Entry::Ready(page, before)) if page.stable_bytes >= wanted => {
-                if used == Use::Used && std::mem::replace(before, used) != Use::Used {
+                if used == Use::Used && std::mem::replace(before, used).is_ahead() {
                     self.ahead_bytes -= page.buffer.len();
                 }
                 Poll::Ready(Some(page.clone()))
@@ -224,11 +259,24 @@ impl State {
             Some(Entry::Ready(..)) | None => Poll::Ready(None),
         }
     }
+    fn insert(&mut self, id: PageId, page: Page, used: Use) {
+        self.bytes += page.buffer.len();
+        if used.is_ahead() {
+            self.ahead_bytes += page.buffer.len();
+        }
+        if let Some(Entry::Loading(waiting)) = self.pages.insert(id, Entry::Ready(page, used)) {
+            waiting.into_iter().for_each(Waker::wake);
+        }
+        if self.in_order.insert(id) {
+            self.order.push_back(id);
+        }
+        self.shrink();
+    }
     fn remove(&mut self, id: PageId) {
         match self.pages.remove(&id) {
             Some(Entry::Ready(page, used)) => {
                 self.bytes -= page.buffer.len();
-                if used != Use::Used {
+                if used.is_ahead() {
                     self.ahead_bytes -= page.buffer.len();
                 }
             }
@@ -247,9 +295,10 @@ impl State {
                     *used = Use::Spared;
                     self.order.push_back(id);
                 }
-                Some(_) | None => {
+                entry => {
+                    let is_unread = matches!(entry, Some(Entry::Ready(_, Use::Written)));
                     self.in_order.remove(&id);
-                    self.growth.on_evicted(id);
+                    self.growth.on_dropped(id, if is_unread { Origin::Written } else { Origin::Read });
                     self.remove(id);
                 }
             }
@@ -270,32 +319,20 @@ impl Loading<'_> {
         state.remove(id);
         state.growth.on_miss(id);
         state.pages.insert(id, Entry::Loading(Vec::new()));
-        if used != Use::Used {
+        if used.is_ahead() {
             state.ahead_bytes += PAGE_BYTES as usize;
         }
         Loading { cache, id, used }
     }
     fn done(self, page: Page) {
-        let state = &mut *self.cache.state.borrow_mut();
-        state.bytes += page.buffer.len();
-        if self.used != Use::Used {
-            state.ahead_bytes += page.buffer.len();
-        }
-        let before = state.pages.insert(self.id, Entry::Ready(page, self.used));
-        if state.in_order.insert(self.id) {
-            state.order.push_back(self.id);
-        }
-        state.shrink();
-        if let Some(Entry::Loading(waiting)) = before {
-            waiting.into_iter().for_each(Waker::wake);
-        }
+        self.cache.state.borrow_mut().insert(self.id, page, self.used);
     }
 }
 
 impl Drop for Loading<'_> {
     fn drop(&mut self) {
         let mut state = self.cache.state.borrow_mut();
-        if self.used != Use::Used {
+        if self.used.is_ahead() {
             state.ahead_bytes -= PAGE_BYTES as usize;
         }
         // The read has failed or was cancelled: one of the waiting tasks reads the page instead.
@@ -304,94 +341,5 @@ impl Drop for Loading<'_> {
         {
             waiting.into_iter().for_each(Waker::wake);
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::data_dir::home::Home;
-    use crate::disk::{Disk, SimDisk, SimDiskOptions, sim_block_on};
-    use crate::log::file::Place;
-    use futures_util::FutureExt;
-    use std::path::Path;
-
-    const PAGES: u64 = 32;
-
-    /// A cache of eight pages, and two files with more pages than that.
-    fn rig() -> (SimDisk, ReadCache, [Source; 2]) {
-        let sim = SimDisk::new(1, SimDiskOptions::default());
-        let (disk, dir) = (Disk::Sim(sim.clone()), Rc::new(Home::at(Path::new("/log"))));
-        let file = |number: i64| {
-            let file = SegmentFile::new(&disk, &dir, number as u64, number, Place::Named);
-            sim.set_file_bytes(&file.path(), &vec![number as u8; (PAGES * PAGE_BYTES) as usize]);
-            Source::new(&file, PAGES * PAGE_BYTES)
-        };
-        (sim.clone(), ReadCache::new(8 * PAGE_BYTES as usize), [file(1), file(2)])
-    }
-    /// Is the page there? Also marks it as used.
-    fn is_there(cache: &ReadCache, file: &Source, index: u64) -> bool {
-        cache.page(file, index).now_or_never().is_some()
-    }
-
-    #[test]
-    fn an_unused_read_ahead_page_is_spared_from_eviction_once() {
-        let (sim, cache, [slow, fast]) = rig();
-        for index in 0..4 {
-            assert!(cache.has_room_ahead());
-            sim_block_on(&sim, cache.read_ahead(&slow, index));
-        }
-        assert!(!cache.has_room_ahead(), "half of it is not used yet");
-        for index in 0..9 {
-            sim_block_on(&sim, cache.page(&fast, index)).expect("read");
-            assert!(cache.bytes() <= 8 * PAGE_BYTES as usize);
-        }
-        assert!(is_there(&cache, &slow, 0), "spared once");
-        assert!(cache.has_room_ahead());
-        for index in 9..26 {
-            sim_block_on(&sim, cache.page(&fast, index)).expect("read");
-        }
-        assert!((1..4).all(|index| !is_there(&cache, &slow, index)), "its reader never came");
-        assert!(cache.state.borrow().ahead_bytes == 0);
-    }
-
-    #[test]
-    fn the_cache_grows_for_pages_that_are_read_again_and_gives_memory_back() {
-        const PAGE: usize = PAGE_BYTES as usize;
-        let (sim, cache, [file, _]) = rig();
-        let misses = || {
-            let is_miss = |index: &u64| {
-                let was_there = cache.holds(&file, *index);
-                sim_block_on(&sim, cache.page(&file, *index)).expect("read");
-                !was_there
-            };
-            (0..PAGES).filter(is_miss).count()
-        };
-        cache.resize(8 * PAGE, 1 << 30);
-        assert_eq!((misses(), cache.bytes()), (32, 8 * PAGE), "one pass takes no more memory");
-        assert_eq!((misses(), misses(), cache.bytes()), (24, 0, 32 * PAGE));
-        cache.resize(8 * PAGE, -10 * PAGE as isize);
-        assert_eq!(cache.bytes(), 22 * PAGE, "other programs need memory");
-        (0..14).for_each(|_| cache.resize(8 * PAGE, 1 << 30));
-        assert_eq!(cache.bytes(), 8 * PAGE, "the readers are gone");
-    }
-
-    #[test]
-    fn alternating_readers_find_their_read_ahead_pages_in_the_cache() {
-        let (sim, cache, files) = rig();
-        let mut waits = 0;
-        // Each reader reads two pages and has two more read ahead, so the two readers together fill the cache exactly.
-        for round in 0..PAGES / 2 - 1 {
-            for file in &files {
-                for index in 2 * round..2 * round + 2 {
-                    waits += u32::from(!is_there(&cache, file, index));
-                    sim_block_on(&sim, cache.page(file, index)).expect("read");
-                }
-                for index in 2 * round + 2..2 * round + 4 {
-                    sim_block_on(&sim, cache.read_ahead(file, index));
-                }
-            }
-        }
-        assert_eq!(waits, 4, "only the first two pages of each");
     }
 }

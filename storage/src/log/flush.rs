@@ -54,6 +54,8 @@ pub struct FlushPlan {
 pub(crate) struct FlushWritten {
     plan: FlushPlan,
     written: Result<File, DiskError>,
+    /// The write needs no flush.
+    is_durable: bool,
 }
 
 /// The result of a flush cycle for one log.
@@ -70,14 +72,21 @@ impl FlushPlan {
     pub fn bytes(&self) -> usize {
         self.buffer.len()
     }
-    pub(crate) async fn write(self) -> FlushWritten {
+    /// An overwrite on `fua_device` is durable at once.
+    pub(crate) async fn write(self, fua_device: Option<(u32, u32)>) -> FlushWritten {
         self.file.zeros_landed(self.end_position()).await;
-        let written = match self.file.open().await {
+        let opened = self.file.open().await;
+        let has_fua = opened.as_ref().is_ok_and(|file| fua_device == Some(file.device()));
+        let is_durable = has_fua && !self.needs_own_flush && !self.acknowledge_early;
+        let written = match opened {
+            Ok(file) if is_durable => {
+                file.overwrite_durably(Rc::clone(&self.buffer), self.position).await.map(|()| file)
+            }
             Ok(file) => self.write_to(&file).await.map(|()| file),
             Err(error) => Err(error),
         };
         self.file.takes_next_write.set(written.is_ok() && !self.needs_own_flush);
-        FlushWritten { plan: self, written }
+        FlushWritten { plan: self, written, is_durable }
     }
     async fn write_to(&self, file: &File) -> Result<(), DiskError> {
         file.write_at(Rc::clone(&self.buffer), self.position).await?;
@@ -102,7 +111,7 @@ impl FlushWritten {
         self.flushes().is_some_and(|file| self.plan.needs_own_flush || barrier_device != Some(file.device()))
     }
     fn flushes(&self) -> Option<&File> {
-        self.written.as_ref().ok().filter(|_| !self.plan.acknowledge_early)
+        self.written.as_ref().ok().filter(|_| !self.is_durable && !self.plan.acknowledge_early)
     }
     /// Flushes the file, and its directory if the file is new there.
     pub(crate) async fn flush(&self) -> Result<(), DiskError> {
@@ -219,7 +228,8 @@ impl Log {
             self.journalled.release();
         }
         if let Some(segment) = self.segments.iter_mut().rfind(|segment| Rc::ptr_eq(&segment.file, &outcome.file)) {
-            segment.flushed_bytes = outcome.used_end;
+            let flushed = std::mem::replace(&mut segment.flushed_bytes, outcome.used_end)..outcome.used_end;
+            self.cache.on_flushed(&segment.file, flushed, |page| self.tail.copy(&segment.file, page));
         }
         self.close_rolled();
         self.tail.evict(self.flushed_end_offset, self.config.tail_cache_bytes);

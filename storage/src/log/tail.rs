@@ -9,6 +9,7 @@
 //! *Why* one buffer: an append copies a batch once, and flushes, replication and fetches all use that copy.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::rc::Rc;
 
 use super::file::SegmentFile;
@@ -302,6 +303,20 @@ impl Tail {
     pub(super) fn last_since(&self, file: &Rc<SegmentFile>, position: u64) -> Option<&[u8]> {
         let last = self.chunks.back().filter(|last| Rc::ptr_eq(&last.file, file) && last.start <= position)?;
         Some(&last.memory.bytes()[(position - last.start) as usize..last.used])
+    }
+    /// Copies whole blocks of `file`; `None` unless the tail has all of them.
+    pub(super) fn copy(&self, file: &Rc<SegmentFile>, blocks: Range<u64>) -> Option<IoBuffer> {
+        let of_file = |chunk: &Chunk| Rc::ptr_eq(&chunk.file, file);
+        let first = self.chunks.iter().rposition(|chunk| of_file(chunk) && chunk.start <= blocks.start)?;
+        let (mut copy, mut at) = (IoBuffer::uncleared((blocks.end - blocks.start) as usize), blocks.start);
+        for chunk in self.chunks.range(first..).take_while(|chunk| of_file(chunk) && chunk.start < blocks.end) {
+            let end = chunk.end_position().min(blocks.end);
+            let bytes =
+                chunk.memory.bytes().get(at.checked_sub(chunk.start)? as usize..(end - chunk.start) as usize)?;
+            copy[(at - blocks.start) as usize..][..bytes.len()].copy_from_slice(bytes);
+            at = end;
+        }
+        (at == blocks.end).then_some(copy)
     }
     /// Number of bytes from the batch containing `offset` up to `limit_end`.
     pub(super) fn bytes_between(&self, offset: i64, limit_end: i64) -> usize {

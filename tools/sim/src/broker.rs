@@ -41,6 +41,7 @@ pub(crate) fn run(seed: u64, steps_max: Option<u64>, injected: InjectedFaults) -
         // With slow flushes more data accumulates for each write, so a crash can lose more.
         flush_ns: if dice.random() { SimDiskOptions::default().flush_ns } else { 2 * MS..=30 * MS },
         sector_bytes: if dice.random() { 512 } else { 4096 },
+        has_fua: dice.random_range(0..4) == 0,
         ..SimDiskOptions::default()
     });
     // In a third of the worlds, records are deleted: by clients, and by retention once the clock is days ahead.

@@ -101,6 +101,13 @@ impl Setting {
             sizes: if dice.random_range(0..4) == 0 { Sizes::Blocks } else { Sizes::Mixed },
             disk: injected.of_disk(SimDiskOptions {
                 sector_bytes: if dice.random() { 512 } else { 4096 },
+                // With slow flushes, flush cycles overlap.
+                flush_ns: if dice.random_range(0..3) > 0 {
+                    SimDiskOptions::default().flush_ns
+                } else {
+                    MS / 10..=10 * MS
+                },
+                has_fua: dice.random_range(0..4) == 0,
                 ..SimDiskOptions::default()
             }),
             strikes: strikes.to_vec(),

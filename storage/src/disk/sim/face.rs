@@ -225,7 +225,7 @@ impl SimDisk {
         self.run_named(FaultOn::Read, "look up", &path, move |world| {
             world.tree.list(&wanted)?;
             let barrier_holds = world.options.barrier_holds;
-            Ok(FsFacts { barrier_holds, reason: "simulated".to_owned() })
+            Ok(FsFacts { barrier_holds, has_fua: world.options.has_fua, reason: "simulated".to_owned() })
         })
         .await
     }
@@ -306,6 +306,23 @@ impl SimFile {
             world.write(node, position, &buffer, ending)
         })
         .await
+    }
+    pub(in crate::disk) async fn overwrite_durably(
+        &self,
+        buffer: Rc<IoBuffer>,
+        position: u64,
+    ) -> Result<(), DiskError> {
+        let (node, block) = (self.node, BLOCK_BYTES as u64);
+        self.run(FaultOn::Write, "write", buffer.len(), move |world, ending| {
+            world.write(node, position, &buffer, ending)?;
+            if ending == Ending::Whole && !world.options.bug_skip_flush {
+                let (file, upto) = world.tree.file_mut(node)?;
+                file.make_durable_in_place(upto, position / block..(position + buffer.len() as u64) / block);
+            }
+            Ok(())
+        })
+        .await?;
+        self.disk.check_trust("flush", &self.path)
     }
     pub(in crate::disk) async fn read_at(&self, position: u64, bytes: usize) -> Result<IoBuffer, DiskError> {
         let node = self.node;

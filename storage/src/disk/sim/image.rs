@@ -221,14 +221,16 @@ impl SimInode {
             self.durable.apply(&change);
         }
     }
-    /// Applies a device flush that was issued through another file. A completed write becomes durable if its block is
+    /// Applies a device flush that was issued through another file, or a write with FUA, to `blocks`.
+    /// A completed write becomes durable if its block is
     /// durably marked as written, lies within the durable size, and is not freed by an earlier pending truncation.
-    pub(super) fn make_durable_in_place(&mut self, upto: Sequence) {
+    pub(super) fn make_durable_in_place(&mut self, upto: Sequence, blocks: Range<u64>) {
         let durable = &mut self.durable;
         let mut cut_from = u64::MAX;
         self.changes.retain(|(sequence, change)| match change {
             Change::Data(block, _) => {
-                let within = *block < cut_from && block * (BLOCK_BYTES as u64) < durable.bytes;
+                let within =
+                    blocks.contains(block) && *block < cut_from && block * (BLOCK_BYTES as u64) < durable.bytes;
                 let becomes_durable = *sequence <= upto && within && durable.is_written(*block);
                 if becomes_durable {
                     durable.apply(change);

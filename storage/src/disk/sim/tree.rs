@@ -305,7 +305,7 @@ impl Tree {
             if id == node {
                 file.make_durable(upto);
             } else if device {
-                file.make_durable_in_place(upto);
+                file.make_durable_in_place(upto, 0..u64::MAX);
             }
         });
     }

@@ -387,7 +387,8 @@ fn append_after_a_kill_in_flight(seed: u64, options: SimDiskOptions) {
     rig.flush();
     rig.append(&batch(2, 9000, 5, 2)).expect("appended");
     let plan = rig.log().flush_plan(0).expect("there is something to flush");
-    let mut write = Box::pin(flush_cycle::write(vec![plan], None));
+    let barrier = rig.barrier.clone().expect("it is open");
+    let mut write = Box::pin(flush_cycle::write(&barrier, vec![plan], None));
     assert!(write.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
     rig.kill(seed);
     rig.append(&batch(1, 400, 5, 3)).expect("appended");

@@ -140,7 +140,10 @@ impl Rig {
         let write = |bytes: &u16| {
             self.append_some(1, *bytes, 2, fill);
             let plan = self.log().flush_plan(now_ms)?;
-            Some(sim_block_on(&self.sim, flush_cycle::write(vec![plan], None)))
+            Some(sim_block_on(
+                &self.sim,
+                flush_cycle::write(self.barrier.as_ref().expect("it is open"), vec![plan], None),
+            ))
         };
         sizes.iter().filter_map(write).collect()
     }
@@ -279,7 +282,7 @@ proptest! {
         retention_bytes in prop_oneof![2 => Just(None), 1 => Just(Some(40_000))],
         ops in prop::collection::vec(op(), 1..120),
     ) {
-        run(seed, SimDiskOptions { sector_bytes, barrier_holds, ..SimDiskOptions::default() }, config(retention_bytes), ops);
+        run(seed, SimDiskOptions { sector_bytes, barrier_holds, has_fua: seed % 3 == 0, ..SimDiskOptions::default() }, config(retention_bytes), ops);
     }
 }
 
@@ -303,6 +306,21 @@ fn recovery_ends_the_log_at_the_first_gap_among_unflushed_writes() {
 }
 
 #[test]
+fn with_fua_an_overwrite_survives_a_crash_without_a_flush() {
+    for seed in 0..20 {
+        let options = SimDiskOptions { has_fua: true, barrier_holds: seed % 2 == 0, ..SimDiskOptions::default() };
+        let mut rig = Rig::on(SimDisk::new(seed, options), LogConfig::default());
+        for own_flushes in [1, 0, 0] {
+            rig.append_some(1, 5_000, 0, 1);
+            let outcome = rig.flush().expect("a batch is new");
+            assert_eq!((outcome.own_flushes, outcome.barrier), (own_flushes, false), "only a new file is flushed");
+        }
+        rig.crash(seed);
+        assert_eq!(rig.log().offsets().flushed_end_offset, 3);
+    }
+}
+
+#[test]
 fn a_write_waits_until_the_last_one_has_completed() {
     let mut rig = Rig::new(1, LogConfig::default());
     rig.append_some(1, 100, 0, 1);
@@ -311,7 +329,7 @@ fn a_write_waits_until_the_last_one_has_completed() {
     let first = rig.log().flush_plan(1).expect("a batch is new");
     rig.append_some(1, 100, 0, 3);
     assert!(rig.log().flush_plan(1).is_none(), "both writes have the same block");
-    sim_block_on(&rig.sim, flush_cycle::write(vec![first], None));
+    sim_block_on(&rig.sim, flush_cycle::write(rig.barrier.as_ref().expect("it is open"), vec![first], None));
     assert!(rig.log().flush_plan(1).is_some());
 }
 

@@ -8,15 +8,16 @@ use std::path::Path;
 use super::Finding;
 use super::source::Source;
 
-/// The only files that may name glommio, apart from benchmarks.
-const GLOMMIO_FILES: [&str; 3] = ["storage/src/disk.rs", "net/src/stream.rs", "src/rt.rs"];
+/// The only files that may name glommio, apart from the reactor and benchmarks.
+const GLOMMIO_FILES: [&str; 2] = ["storage/src/disk.rs", "src/rt.rs"];
 
 /// Modules that must be pure state machines. Each path covers both the `.rs` file and the folder of that name.
 const PURE: [&str; 5] =
     ["src/partition", "groups/src", "src/metadata/change", "src/metadata/image", "src/metadata/controller"];
 
 /// Names that a pure state machine must not use.
-const IMPURE: [&str; 9] = ["async", "await", "Instant", "SystemTime", "tracing", "rand", "glommio", "tokio", "thread"];
+const IMPURE: [&str; 10] =
+    ["reactor", "async", "await", "Instant", "SystemTime", "tracing", "rand", "glommio", "tokio", "thread"];
 
 /// Checks a text file for paths outside the project and for markers of unfinished work.
 pub(crate) fn in_any_text(file: &Path, text: &str) -> Vec<Finding> {
@@ -50,8 +51,8 @@ pub(crate) fn in_source(source: &Source) -> Vec<Finding> {
         findings
             .extend(Source::words(view, word).map(|at| Finding::new(file, source.line(at), format!("{word}: {what}"))));
     };
-    if !is_one_of(file, &GLOMMIO_FILES) && !file.starts_with("benches") {
-        find(&source.code, "glommio", "only disk.rs, stream.rs and rt.rs name it");
+    if !is_one_of(file, &GLOMMIO_FILES) && !starts_with_one_of(file, &["reactor", "benches"]) {
+        find(&source.code, "glommio", "only the reactor, disk.rs and rt.rs name it");
     }
     if starts_with_one_of(file, &PURE) {
         for word in IMPURE {
@@ -100,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn only_three_files_may_use_glommio_but_comments_may_name_it() {
+    fn only_a_few_files_may_use_glommio_but_comments_may_name_it() {
         let text = "//! A.\nuse glommio::x;\n";
         assert!(findings("src/rt.rs", text).is_empty());
         assert!(findings("src/shard.rs", "//! A.\n// As glommio does.\n").is_empty());

@@ -1,0 +1,125 @@
+//! The operations of the ring, as futures.
+//!
+//! *Invariants*: an operation owns the memory and the file that it uses, so its future may be dropped at any time. The
+//! operation is then cancelled, but may still take effect.
+
+use std::io;
+use std::mem::ManuallyDrop;
+use std::ops::{Deref, DerefMut};
+use std::os::fd::AsRawFd;
+use std::pin::Pin;
+use std::rc::Rc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use io_uring::types::{Fd, FsyncFlags, Timespec};
+use io_uring::{opcode, squeue};
+
+use crate::Reactor;
+
+/// Waits until a socket probably has data or a connection to accept, or has ended.
+pub async fn readable(socket: &impl AsRawFd) -> io::Result<()> {
+    ready_for(socket, libc::POLLIN).await.0.map(drop)
+}
+
+/// Waits until a socket probably has room for data, or has ended.
+pub async fn writable(socket: &impl AsRawFd) -> io::Result<()> {
+    ready_for(socket, libc::POLLOUT).await.0.map(drop)
+}
+
+fn ready_for(socket: &impl AsRawFd, events: libc::c_short) -> Operation<()> {
+    // SAFETY: a poll uses no memory, and does no harm if its descriptor is closed or reused.
+    unsafe { Operation::begin(opcode::PollAdd::new(Fd(socket.as_raw_fd()), events as u32).build(), ()) }
+}
+
+/// Reads into `buffer`, from index `from` to its end. Returns the buffer and the number of bytes read.
+pub async fn read<F, B>(file: &Rc<F>, buffer: B, from: usize, position: u64) -> io::Result<(B, usize)>
+where
+    F: AsRawFd + 'static,
+    B: DerefMut<Target = [u8]> + 'static,
+{
+    let mut buffer = Rc::new(buffer);
+    let room = &mut Rc::get_mut(&mut buffer).expect("it is new")[from..];
+    let entry = opcode::Read::new(Fd(file.as_raw_fd()), room.as_mut_ptr(), length(room)).offset(position);
+    // SAFETY: the operation has the only reference to the buffer.
+    let (read, (_, buffer)) = unsafe { Operation::begin(entry.build(), (file.clone(), buffer)) }.await;
+    Ok((Rc::into_inner(buffer).expect("it was not shared"), read?))
+}
+
+/// Writes `buffer`, from index `from` to its end. Returns the number of bytes written. `flags` are those of
+/// pwritev2(2).
+pub async fn write<F, B>(file: &Rc<F>, buffer: &Rc<B>, from: usize, position: u64, flags: i32) -> io::Result<usize>
+where
+    F: AsRawFd + 'static,
+    B: Deref<Target = [u8]> + 'static,
+{
+    let bytes = &buffer[from..];
+    let entry =
+        opcode::Write::new(Fd(file.as_raw_fd()), bytes.as_ptr(), length(bytes)).offset(position).rw_flags(flags);
+    // SAFETY: the operation shares the buffer, which therefore cannot change.
+    unsafe { Operation::begin(entry.build(), (file.clone(), buffer.clone())) }.await.0
+}
+
+pub async fn fdatasync<F: AsRawFd + 'static>(file: &Rc<F>) -> io::Result<()> {
+    let entry = opcode::Fsync::new(Fd(file.as_raw_fd())).flags(FsyncFlags::DATASYNC);
+    // SAFETY: the operation uses no memory.
+    unsafe { Operation::begin(entry.build(), file.clone()) }.await.0.map(drop)
+}
+
+/// Lets the reactor submit operations and collect completions, and lets the tasks that waited for them run.
+pub async fn poll_io() {
+    // SAFETY: the operation uses no memory.
+    let _cannot_fail = unsafe { Operation::begin(opcode::Nop::new().build(), ()) }.await;
+    futures_lite::future::yield_now().await;
+}
+
+/// Begins an operation that completes after `time`.
+pub(crate) fn alarm(time: Duration) -> impl Future {
+    let time = Rc::new(Timespec::from(time));
+    // SAFETY: the operation owns the time.
+    unsafe { Operation::begin(opcode::Timeout::new(Rc::as_ptr(&time)).build(), time) }
+}
+
+fn length(bytes: &[u8]) -> u32 {
+    u32::try_from(bytes.len()).unwrap_or(u32::MAX)
+}
+
+/// An operation in flight. It resolves to its result and to what it owned.
+struct Operation<T: 'static> {
+    id: u64,
+    owned: Option<T>,
+}
+
+impl<T> Operation<T> {
+    /// # Safety
+    /// `owned` must keep the memory that `entry` points to valid, and in place when `owned` is moved.
+    unsafe fn begin(entry: squeue::Entry, owned: T) -> Operation<T> {
+        let id = Reactor::with(|reactor| {
+            reactor.unpark();
+            // SAFETY: `owned` is kept until the operation is complete or abandoned.
+            unsafe { reactor.ring.begin(entry) }
+        });
+        Operation { id, owned: Some(owned) }
+    }
+}
+
+impl<T: Unpin> Future for Operation<T> {
+    type Output = (io::Result<usize>, T);
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        let result = ready!(Reactor::with(|reactor| reactor.ring.poll(self.id, context.waker())));
+        let result = usize::try_from(result).map_err(|_| io::Error::from_raw_os_error(-result));
+        Poll::Ready((result, self.owned.take().expect("an operation completes once")))
+    }
+}
+
+impl<T> Drop for Operation<T> {
+    fn drop(&mut self) {
+        // Without a reactor, the memory leaks: the kernel may still use it.
+        let Some(owned) = self.owned.take().map(ManuallyDrop::new) else { return };
+        Reactor::if_running(|reactor| {
+            reactor.ring.abandon(self.id, Box::new(ManuallyDrop::into_inner(owned)));
+            reactor.unpark();
+        });
+    }
+}
