@@ -1,19 +1,15 @@
 //! Measures what this machine can do at best, for comparison with the broker's figures. Prints one line of JSON.
 //!
 //! Owns: a loop of one 4 KiB write and one fdatasync, sequential direct writes of 1 MiB, one TCP stream over loopback.
-//! Not here: any code of the broker. `cargo xtask bench` divides the broker's figures by these. Why glommio directly:
-//! the result includes the cost of glommio's reactor, but no cost of the broker's own code.
+//! Not here: any code of the broker. `cargo xtask bench` divides the broker's figures by these.
+//! Why blocking system calls: no runtime adds its cost to them.
 
+use std::fs::File;
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
-use std::sync::{Arc, Mutex};
-use std::task::Waker;
 use std::time::{Duration, Instant};
-
-use futures_util::future::join_all;
-use glommio::io::{DmaFile, OpenOptions};
-use glommio::{LocalExecutor, LocalExecutorBuilder, Placement};
 
 const BLOCK_BYTES: usize = 4096;
 const BLOCKS: u64 = 16_384;
@@ -24,14 +20,15 @@ const CHUNKS: u64 = 1024;
 const CHUNKS_AT_ONCE: u64 = 4;
 const TCP_TIME: Duration = Duration::from_secs(2);
 
+/// Memory that is aligned for direct I/O.
+#[repr(align(4096))]
+struct Chunk([u8; CHUNK_BYTES]);
+
 fn main() {
-    // The first executor of a process permanently gets a kernel worker pool of only one or two threads. So a throwaway
-    // executor runs before the measured one.
-    std::thread::spawn(|| executor().run(async {})).join().expect("an empty task does not panic");
     let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("the build folder can be written");
-    let file = folder.path().join("floor");
-    let (flush_us, write_mb_per_s) =
-        watched(async move { (write_and_flush(&file).await, write_sequentially(&file).await) });
+    let chunk = Box::new(Chunk([7; CHUNK_BYTES]));
+    let flush_us = write_and_flush(&folder.path().join("small"), &chunk);
+    let write_mb_per_s = write_sequentially(&folder.path().join("large"), &chunk);
     let at = |quantile: f64| flush_us[(quantile * (flush_us.len() - 1) as f64) as usize];
     println!(
         "{}",
@@ -45,52 +42,46 @@ fn main() {
 }
 
 /// Repeatedly writes one block to preallocated space and calls fdatasync. Returns the sorted times in microseconds.
-async fn write_and_flush(path: &Path) -> Vec<f64> {
-    let file = prewritten(path, BLOCKS * BLOCK_BYTES as u64).await;
+fn write_and_flush(path: &Path, chunk: &Chunk) -> Vec<f64> {
+    let file = prewritten(path, chunk, BLOCKS * BLOCK_BYTES as u64);
     let mut times = Vec::new();
     for number in 0..FLUSHES_UNMEASURED + FLUSHES {
-        let mut block = file.alloc_dma_buffer(BLOCK_BYTES);
-        block.as_bytes_mut().fill(number as u8);
         let started = Instant::now();
-        file.write_at(block, number % BLOCKS * BLOCK_BYTES as u64).await.expect("space that was written before");
-        file.fdatasync().await.expect("a flush");
+        file.write_all_at(&chunk.0[..BLOCK_BYTES], number % BLOCKS * BLOCK_BYTES as u64)
+            .expect("space that was written before");
+        file.sync_data().expect("a flush");
         if number >= FLUSHES_UNMEASURED {
             times.push(started.elapsed().as_secs_f64() * 1e6);
         }
     }
-    file.close().await.expect("closed");
     times.sort_by(f64::total_cmp);
     times
 }
 
 /// Writes a whole file with a few 1 MiB writes in flight, then flushes it. Returns millions of bytes per second.
-async fn write_sequentially(path: &Path) -> f64 {
-    let file = prewritten(path, CHUNKS * CHUNK_BYTES as u64).await;
+fn write_sequentially(path: &Path, chunk: &Chunk) -> f64 {
+    let file = prewritten(path, chunk, CHUNKS * CHUNK_BYTES as u64);
     let started = Instant::now();
-    for first in (0..CHUNKS).step_by(CHUNKS_AT_ONCE as usize) {
-        let writes = (first..first + CHUNKS_AT_ONCE).map(|chunk| {
-            let mut buffer = file.alloc_dma_buffer(CHUNK_BYTES);
-            buffer.as_bytes_mut()[..8].copy_from_slice(&chunk.to_le_bytes());
-            file.write_at(buffer, chunk * CHUNK_BYTES as u64)
-        });
-        for outcome in join_all(writes).await {
-            outcome.expect("space that was written before");
+    std::thread::scope(|scope| {
+        for first in 0..CHUNKS_AT_ONCE {
+            let (file, indexes) = (&file, (first..CHUNKS).step_by(CHUNKS_AT_ONCE as usize));
+            let write = |index| file.write_all_at(&chunk.0, index * CHUNK_BYTES as u64).expect("an overwrite");
+            scope.spawn(move || indexes.for_each(write));
         }
-    }
-    file.fdatasync().await.expect("a flush");
+    });
+    file.sync_data().expect("a flush");
     let bytes = CHUNKS as f64 * CHUNK_BYTES as f64;
     bytes / 1e6 / started.elapsed().as_secs_f64()
 }
 
 /// Creates a file of `bytes` bytes, with every block written and flushed.
-async fn prewritten(path: &Path, bytes: u64) -> DmaFile {
-    let file = OpenOptions::new().create(true).read(true).write(true).dma_open(path).await.expect("a new file");
+fn prewritten(path: &Path, chunk: &Chunk, bytes: u64) -> File {
+    let file =
+        File::options().create_new(true).write(true).custom_flags(libc::O_DIRECT).open(path).expect("a new file");
     for position in (0..bytes).step_by(CHUNK_BYTES) {
-        let mut zeros = file.alloc_dma_buffer(CHUNK_BYTES);
-        zeros.as_bytes_mut().fill(0);
-        file.write_at(zeros, position).await.expect("there is space");
+        file.write_all_at(&chunk.0, position).expect("there is space");
     }
-    file.fdatasync().await.expect("a flush");
+    file.sync_data().expect("a flush");
     file
 }
 
@@ -117,31 +108,4 @@ fn loopback() -> f64 {
     }
     sender.join().expect("it wrote");
     bytes as f64 / 1e6 / started.elapsed().as_secs_f64()
-}
-
-fn executor() -> LocalExecutor {
-    LocalExecutorBuilder::new(Placement::Unbound).io_memory(16 << 20).make().expect("io_uring works here")
-}
-
-/// Runs `measure` on an executor that another thread wakes regularly, because the reactor may sleep although a task is
-/// runnable.
-fn watched<T: 'static>(measure: impl Future<Output = T> + 'static) -> T {
-    let waker: Arc<Mutex<Option<Waker>>> = Arc::default();
-    let woken = Arc::clone(&waker);
-    std::thread::spawn(move || {
-        loop {
-            if let Some(waker) = &*woken.lock().expect("nobody panics with it") {
-                waker.wake_by_ref();
-            }
-            std::thread::sleep(Duration::from_millis(3));
-        }
-    });
-    executor().run(async move {
-        glommio::spawn_local(std::future::poll_fn(move |context| {
-            *waker.lock().expect("nobody panics with it") = Some(context.waker().clone());
-            std::task::Poll::<()>::Pending
-        }))
-        .detach();
-        measure.await
-    })
 }

@@ -1,4 +1,4 @@
-//! Executors, clock, sleep, randomness and channels between executors, backed by either glommio or the simulator. This
+//! Executors, clock, sleep, randomness and channels between executors, real (glommio and `reactor`) or simulated. This
 //! is the only file in the package that imports glommio by name; its submodules use the alias `ring`.
 //!
 //! *Which core*: any executor; an [`Rt`] belongs to the executor that created it.

@@ -19,7 +19,7 @@ use crate::{OnDrop, Reactor, operation};
 
 /// For this long after its last I/O, an executor counts as busy.
 pub(crate) const LINGER: Duration = Duration::from_millis(5);
-/// While tasks keep each other runnable, the ring still gets a turn this often.
+/// While tasks keep each other runnable, the ring gets a turn after this time, once all have been polled.
 const TURN_INTERVAL: Duration = Duration::from_micros(250);
 
 /// Runs a future that waits for glommio's rings or its blocking pool. Without this, it would see its events late.
@@ -29,6 +29,10 @@ pub async fn on_glommio<T>(future: impl Future<Output = T>) -> T {
     future.await
 }
 
+fn is_glommio_awaited() -> bool {
+    Reactor::with(|reactor| reactor.on_glommio > 0)
+}
+
 pub(crate) async fn drive(spin: Duration) {
     let mut last_io = Instant::now();
     loop {
@@ -36,7 +40,7 @@ pub(crate) async fn drive(spin: Duration) {
         let quiet = last_io.elapsed();
         let timeout = if !is_alone {
             Duration::ZERO
-        } else if quiet >= spin.max(LINGER) || Reactor::with(|reactor| reactor.on_glommio > 0) {
+        } else if quiet >= spin.max(LINGER) || is_glommio_awaited() {
             park().await;
             Duration::ZERO
         } else if quiet < spin {
@@ -56,8 +60,10 @@ pub(crate) async fn drive(spin: Duration) {
     }
 }
 
-/// Yields until no other task is runnable. Returns `false` if that takes longer than [`TURN_INTERVAL`].
+/// Yields until no other task is runnable. Returns `false` if that takes too long.
 async fn let_others_run() -> bool {
+    // glommio looks at its rings when the tasks run out of work, so they get no new work while one of them needs that.
+    let patience = if is_glommio_awaited() { LINGER } else { TURN_INTERVAL };
     // glommio does not show its run queue, but it counts polls, and adds to `total_runtime` before it collects its own
     // events. The counts lag by one yield, so it takes two quiet yields in a row to be sure.
     let (begun, executor, mut quiet_yields) = (Instant::now(), glommio::executor(), 0);
@@ -66,7 +72,7 @@ async fn let_others_run() -> bool {
         let counts = executor.executor_stats();
         if counts.tasks_executed() == 1 && counts.total_runtime().is_zero() {
             quiet_yields += 1;
-        } else if begun.elapsed() < TURN_INTERVAL {
+        } else if begun.elapsed() < patience {
             quiet_yields = 0;
         } else {
             return false;
@@ -77,10 +83,15 @@ async fn let_others_run() -> bool {
 
 /// Leaves the waiting to glommio, until the ring has a completion or a task has new work for the reactor.
 async fn park() {
-    let _alarm = Reactor::with(|reactor| reactor.timers.next(Instant::now())).map(operation::alarm);
-    let descriptor = Reactor::with(|Reactor { ring, listeners, .. }| {
+    let time = Reactor::with(
+        |Reactor { timers, listeners, .. }| {
+            if listeners.may_sleep() { timers.next(Instant::now()) } else { Some(Duration::ZERO) }
+        },
+    );
+    let _alarm = time.map(operation::alarm);
+    let descriptor = Reactor::with(|Reactor { ring, .. }| {
         ring.submit(Duration::ZERO);
-        (ring.is_all_submitted() && listeners.may_sleep()).then(|| ring.descriptor())
+        ring.is_all_submitted().then(|| ring.descriptor())
     });
     let Some(Ok(ring)) = descriptor.map(PollableFd::new) else { return };
     let mut is_parked = false;

@@ -88,11 +88,15 @@ impl Ring {
 
     /// Submits the queued operations, and waits up to `timeout` for a completion.
     pub(crate) fn submit(&mut self, timeout: Duration) {
-        let mut submission = self.uring.submission();
-        // SAFETY: see `begin`.
-        while self.queued.front().is_some_and(|entry| unsafe { submission.push(entry) }.is_ok()) {
-            self.queued.pop_front();
+        while let Some(entry) = self.queued.front() {
+            // SAFETY: see `begin`.
+            if unsafe { self.uring.submission().push(entry) }.is_ok() {
+                self.queued.pop_front();
+            } else if !self.uring.submit().is_ok_and(|taken| taken > 0) {
+                break;
+            }
         }
+        let submission = self.uring.submission();
         let needs_kernel = !submission.is_empty() || submission.taskrun() || submission.cq_overflow();
         drop(submission);
         let entered = if !timeout.is_zero() && self.queued.is_empty() {

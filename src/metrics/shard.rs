@@ -80,7 +80,7 @@ metric_set! {
         connections_idle_closed: Counter = "chronik_connections_idle_closed_total";
         /// Memory that requests hold, bytes.
         request_memory: Gauge = "chronik_memory_used_bytes{budget=\"requests\"}";
-        /// Memory that holds blocks of logs that were read from the disk, bytes.
+        /// Memory that holds blocks of logs for readers that are behind, bytes.
         cache_memory: Gauge = "chronik_memory_used_bytes{budget=\"read_cache\"}";
         /// Most memory that requests may hold, bytes.
         request_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"requests\"}";

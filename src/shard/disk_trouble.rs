@@ -37,7 +37,7 @@ impl fmt::Display for Trouble {
 }
 
 /// Recent failures of the disk. Stalls of the shard's own writes are not recorded here: they show in the duration of
-/// the flush cycle in flight.
+/// the oldest flush cycle in flight.
 #[derive(Default)]
 pub(crate) struct DiskHealth {
     full: Failing,
@@ -121,7 +121,7 @@ impl Shard {
         self.disk_health.unreadable.lasts(now).then_some(Trouble::IsUnreadable)
     }
 
-    /// Has the flush cycle in flight taken at least `ms`?
+    /// Has the oldest flush cycle in flight taken at least `ms`?
     pub(crate) fn disk_stalls_for(&self, ms: u64) -> bool {
         self.cycles.in_flight_since().is_some_and(|since| self.rt.now().since(since) >= Duration::from_millis(ms))
     }

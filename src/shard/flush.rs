@@ -1,5 +1,4 @@
-//! The flush cycle: everything that was appended since the last one is made durable with one barrier, then
-//! acknowledged.
+//! The flush cycle: everything that was appended since the last one is made durable together, then acknowledged.
 //!
 //! *Invariants*: a log's flushed end moves only after its cycle and all earlier cycles are durable. A cycle with an entry
 //! in the journal overlaps no other: an entry is valid only if all earlier ones are.
@@ -105,7 +104,7 @@ pub(crate) async fn run(shard: Rc<Shard>) {
     loop {
         shard.cycles.until_next_may_begin(&shard.rt).await;
         if shard.wants_journal() && shard.cycles.in_flight() > 0 {
-            shard.cycles.next_end().await;
+            shard.cycles.drain();
             continue;
         }
         let (cycle, plans, entry) = shard.plan_cycle();
@@ -142,7 +141,8 @@ impl Shard {
             // A new leader epoch must be durable before its batches are acknowledged.
             Some(mark) => join(durable, self.make_epochs_durable(mark)).await.0,
         };
-        self.metrics.cycle(self.rt.now().since(begun), cycle.logs(), outcome.bytes, outcome.own_flushes == 0);
+        let by_barrier = outcome.own_flushes == 0 && self.flusher.barrier.holds();
+        self.metrics.cycle(self.rt.now().since(begun), cycle.logs(), outcome.bytes, by_barrier);
         if let Some(error) = &outcome.flush_error {
             // The device may have dropped completed writes of any log, and the next flush would still succeed.
             self.rt.die(&format!("a flush failed, so later flushes cannot be trusted: {error}"));

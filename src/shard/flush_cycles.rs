@@ -52,6 +52,11 @@ impl FlushCycles {
         number
     }
 
+    /// Makes the next cycle wait until none is in flight.
+    pub(crate) fn drain(&self) {
+        self.is_exclusive.set(true);
+    }
+
     /// Waits until all cycles before this one have ended.
     pub(crate) async fn until_oldest(&self, number: u64) {
         while self.ended.get() < number {

@@ -2,8 +2,8 @@
 //!
 //! *Invariants*: on a shard without producers, readers never pause. With producers, readers may work for as long as
 //! they have paused, so they still get about half of the time.
-//! *Why* not glommio's task queues: the executor polls sockets and the disk only when no task is runnable, or four times
-//! a millisecond. A produce needs three such polls, whatever the priority of its tasks.
+//! *Why* not glommio's task queues: the executor polls sockets and the disk only when no task is runnable, or when
+//! all have run for a while. A produce needs three such polls, whatever the priority of its tasks.
 
 use std::cell::Cell;
 use std::rc::Rc;

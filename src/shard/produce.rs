@@ -116,6 +116,10 @@ impl Shard {
         effects: &mut Effects,
     ) -> Result<(), ProduceError> {
         let Terms { acks, deadline, now, now_ms } = terms;
+        // Requests that time out release their memory budget, but their batches stay in memory until they are written.
+        if self.cycles.in_flight_since().is_some_and(|since| now.since(since) >= FLUSH_WAIT) {
+            return Err(ProduceError::Storage);
+        }
         let Appended { base_offset, end_offset, log_append_time_ms } =
             state.append(part, acks, now, now_ms, &self.metrics, self.config.injected)?;
         let replica = state.partitions.get_mut(&part.partition).expect("it was appended to just now");

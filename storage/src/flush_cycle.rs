@@ -1,5 +1,5 @@
 //! A flush cycle writes the new data of all dirty logs, either to their own files or to one shared journal entry, and
-//! makes it all durable with one flush.
+//! makes it all durable, with one flush where the file system allows it. A write with FUA needs no flush.
 //!
 //! *Which core*: that of a shard.
 //! *Invariants*: the flush begins only after all writes have completed. A log's outcome is `Ok` only if both its write
@@ -83,7 +83,7 @@ pub struct CycleOutcome {
     pub own_flushes: usize,
 }
 
-/// A flush cycle whose writes have completed. They are durable only after [`Written::flush`].
+/// A flush cycle whose writes have completed. All of them are durable after [`Written::flush`].
 pub struct Written {
     logs: Vec<crate::log::FlushWritten>,
     entry: Option<Result<File, DiskError>>,

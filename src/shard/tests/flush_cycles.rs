@@ -94,3 +94,17 @@ fn cycles_do_not_overlap_on_a_fast_disk_or_with_the_journal() {
     assert_eq!(steady(1, Duration::from_micros(100), (300, 300)).1, 1);
     assert_eq!(steady(16, Duration::from_millis(1), (10_000, 10_000)).1, 1);
 }
+
+#[test]
+fn records_do_not_pile_up_behind_a_disk_that_hangs() {
+    let rig = Rig::new(1);
+    rig.produce(0, 100);
+    rig.disk.stall_until(rig.now_ns() + 100_000_000_000);
+    let _hangs = rig.begin_produce(0, 100);
+    rig.pass(Duration::from_secs(31));
+    let before = rig.memory_bytes();
+    assert!(rig.run(rig.begin_produce(0, 100_000)).expect("it runs")[0].is_err());
+    assert_eq!(rig.memory_bytes(), before);
+    rig.pass(Duration::from_secs(70));
+    rig.produce(0, 100);
+}

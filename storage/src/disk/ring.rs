@@ -117,7 +117,10 @@ fn await_writes_of_others(file: &std::fs::File) -> std::io::Result<()> {
 
 pub(super) async fn write_at(file: &Rc<RingFile>, buffer: Rc<IoBuffer>, position: u64) -> Result<(), DiskError> {
     let file = Rc::clone(file);
-    detached(async move { write_whole(&file, &buffer, position, 0).await }).await
+    detached(async move {
+        write_whole(&file, &buffer, position, 0).await.map_err(|error| DiskError::from_io("write", &file.path, &error))
+    })
+    .await
 }
 
 pub(super) async fn overwrite_durably(
@@ -128,28 +131,22 @@ pub(super) async fn overwrite_durably(
     let file = Rc::clone(file);
     detached(async move {
         match write_whole(&file, &buffer, position, libc::RWF_DSYNC).await {
-            Ok(()) => file.believed(Ok(())),
-            Err(error) if error.is_shortage() => Err(error),
+            Err(error) if trust::precedes_device(&error) => Err(DiskError::from_io("write", &file.path, &error)),
             // The kernel adds a flush if the file's metadata has changed, and does not say which of the two has failed.
-            // If a plain write works, it must have been the flush.
-            Err(error) => {
-                write_whole(&file, &buffer, position, 0).await?;
-                file.believed(Err(std::io::Error::other(error)))
-            }
+            written => file.believed(written),
         }
     })
     .await
 }
 
 /// Writes the whole buffer, resuming after a short write at the first incomplete block.
-async fn write_whole(file: &Rc<RingFile>, buffer: &Rc<IoBuffer>, position: u64, flags: i32) -> Result<(), DiskError> {
+async fn write_whole(file: &Rc<RingFile>, buffer: &Rc<IoBuffer>, position: u64, flags: i32) -> std::io::Result<()> {
     let mut written = 0;
     while written < buffer.len() {
-        let count = reactor::write(file, buffer, written, position + written as u64, flags).await;
-        let count = count.map_err(|error| DiskError::from_io("write", &file.path, &error))?;
+        let count = reactor::write(file, buffer, written, position + written as u64, flags).await?;
         if count < BLOCK_BYTES {
             let reason = format!("only {} of {} bytes at {position}", written + count, buffer.len());
-            return Err(DiskError::new("write", &file.path, DiskErrorReason::Io(reason)));
+            return Err(std::io::Error::other(reason));
         }
         written += count - count % BLOCK_BYTES;
     }

@@ -41,6 +41,12 @@ pub(super) fn believed_of_new_file(flushed: io::Result<()>, path: &Path) -> io::
     }
 }
 
+/// Is this an error with which the kernel refuses a synchronous write before any flush? A lack of space counts as one:
+/// on XFS, overwriting a cloned block needs space, and a full disk must not end the process.
+pub(super) fn precedes_device(error: &io::Error) -> bool {
+    lacks_space(error) || matches!(error.raw_os_error(), Some(libc::EBADF | libc::EFBIG | libc::EPERM | libc::ENOMEM))
+}
+
 pub(super) fn lacks_space(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
 }
@@ -53,6 +59,13 @@ pub(super) fn failure() -> Option<&'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_error_of_the_device_may_be_that_of_a_flush() {
+        for errno in [libc::EIO, libc::ETIMEDOUT, libc::ENODATA, libc::EREMOTEIO, libc::ENOLINK] {
+            assert!(!precedes_device(&io::Error::from_raw_os_error(errno)), "{errno}");
+        }
+    }
 
     #[test]
     fn a_new_file_without_space_does_not_count_as_a_failed_flush() {

@@ -121,7 +121,7 @@ impl ReadCache {
     pub fn new(bytes_max: usize) -> ReadCache {
         ReadCache { state: Rc::new(RefCell::new(State { bytes_max, ..State::default() })) }
     }
-    /// Sets the base size to `bytes_max`. The cache grows beyond its base size to hold pages that are read repeatedly:
+    /// Sets the base size to `bytes_max`. The cache grows beyond its base size for pages that readers have missed:
     /// `spare_bytes` is how much further it may grow or, if negative, how much of the growth it must release. Call this
     /// regularly: a cache without readers shrinks a little on each call.
     pub fn resize(&self, bytes_max: usize, spare_bytes: isize) {
@@ -251,6 +251,9 @@ impl State {
                 Poll::Pending
             }
             Some(Entry::Ready(page, before)) if page.stable_bytes >= wanted => {
+                if *before == Use::Written {
+                    self.growth.on_written_wanted();
+                }
                 if used == Use::Used && std::mem::replace(before, used).is_ahead() {
                     self.ahead_bytes -= page.buffer.len();
                 }

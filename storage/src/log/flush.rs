@@ -1,7 +1,7 @@
 //! One log's part in a flush cycle: a single write of its oldest unflushed chunk.
 //!
 //! *Which core*: the log's; the plan owns what it writes, so that the log can be used while it runs.
-//! *Invariants*: `flushed_end_offset` moves only when the flush cycle's flush has returned; outcomes are applied in the
+//! *Invariants*: `flushed_end_offset` moves only when the flush cycle is durable; outcomes are applied in the
 //! order of their plans. A log's next write begins only when the previous write has completed, because both cover the
 //! same partial block. It need not wait for the flush, though: up to [`FLUSHES_IN_FLIGHT_MAX`] writes may be unflushed,
 //! and any subset of them may survive a crash. They all lie in one segment, and their total size is at most that of the
@@ -72,7 +72,7 @@ impl FlushPlan {
     pub fn bytes(&self) -> usize {
         self.buffer.len()
     }
-    /// An overwrite on `fua_device` is durable at once.
+    /// An overwrite on `fua_device` is durable on return, and needs no flush.
     pub(crate) async fn write(self, fua_device: Option<(u32, u32)>) -> FlushWritten {
         self.file.zeros_landed(self.end_position()).await;
         let opened = self.file.open().await;

@@ -24,7 +24,7 @@ use clap::{Args, ValueEnum};
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
-use crate::command::{cargo, command, output, quietly, run as run_command};
+use crate::command::{cargo, command, gate_cargo, output, quietly, run as run_command};
 use crate::tools::{Need, ensure_packages};
 use crate::workspace;
 pub(crate) use guest::{GuestOptions, run as run_guest};
@@ -108,7 +108,9 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         if options.fs == FileSystem::Ext4NoJournal {
             repair(&boot.disk())?;
         }
-        println!("cut {cut}: {}, known {}, {:.1} s", crash, boot.ledger, started.elapsed().as_secs_f64());
+        let with_fua = log.entries.iter().filter(|entry| entry.is_fua && !entry.is_flush && !entry.is_metadata).count();
+        let seconds = started.elapsed().as_secs_f64();
+        println!("cut {cut}: {crash}, {with_fua} with FUA alone, known {}, {seconds:.1} s", boot.ledger);
     }
     boot.seconds = 0;
     if let Life::Lost(said) = boot.run(LOG_BYTES)? {
@@ -200,8 +202,8 @@ fn repair(disk: &Path) -> Result<()> {
 
 /// Builds the black-box tests, and returns the path that cargo reports.
 fn black_box_binary() -> Result<PathBuf> {
-    let build = ["test", "--quiet", "--package", "chronik", "--test", "black_box", "--no-run", "--message-format=json"];
-    let said = output(&mut cargo(build))?;
+    // The same build as the gate's, so that it is usually there already.
+    let said = output(gate_cargo("test").args(["--quiet", "--test", "*", "--no-run", "--message-format=json"]))?;
     let executable = said.lines().rev().find_map(|line| {
         let message: serde_json::Value = serde_json::from_str(line).ok()?;
         let is_it = message["target"]["name"] == "black_box";

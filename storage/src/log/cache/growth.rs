@@ -6,7 +6,7 @@
 //! | the missed page was | the cache | and ends up as large as |
 //! |---|---|---|
 //! | read before | grows by a page | the distance between its readers |
-//! | written, and never read | keeps written pages from now on, and grows by one of them | the lag of its readers |
+//! | written, and never read | keeps written pages while readers want them, and grows by one of them | the lag of its readers |
 //!
 //! *Why* not always: consumers that keep up, and a single pass over an old backlog, gain nothing from a larger cache.
 //! Copying into new memory would only cost the producers CPU time.
@@ -43,6 +43,8 @@ pub(super) struct Growth {
     /// Size of the pages that were looked up since the last [`Growth::limit`].
     used_bytes: usize,
     idle_calls: usize,
+    /// Calls to [`Growth::limit`] since a reader last wanted a written page.
+    unwanted_calls: usize,
     dropped: HashMap<PageId, Origin, foldhash::fast::FixedState>,
     /// The pages in `dropped`, oldest first.
     order: VecDeque<PageId>,
@@ -63,8 +65,11 @@ impl Growth {
         self.bytes = self.bytes.min(self.bytes_max);
         let is_idle = std::mem::take(&mut self.used_bytes) <= self.bytes / IDLE_PART;
         self.idle_calls = if is_idle { self.idle_calls + 1 } else { 0 };
-        if self.idle_calls > IDLE_CALLS || self.bytes_max == 0 {
+        if self.idle_calls > IDLE_CALLS {
             self.bytes = self.bytes.saturating_sub((self.bytes / DECAY_PART).max(PAGE));
+        }
+        self.unwanted_calls += 1;
+        if self.unwanted_calls > IDLE_CALLS || self.bytes_max == 0 {
             self.for_written = None;
         }
     }
@@ -73,10 +78,17 @@ impl Growth {
         self.used_bytes += PAGE;
     }
 
+    pub(super) fn on_written_wanted(&mut self) {
+        self.unwanted_calls = 0;
+    }
+
     pub(super) fn on_miss(&mut self, id: PageId) {
         match self.dropped.get(&id) {
             Some(Origin::Read) => self.grow(),
-            Some(Origin::Written) => self.for_written = Some(self.for_written.unwrap_or(0) + PAGE),
+            Some(Origin::Written) => {
+                self.for_written = Some(self.for_written.unwrap_or(0) + PAGE);
+                self.on_written_wanted();
+            }
             None => {}
         }
     }

@@ -107,6 +107,11 @@ fn a_reader_with_a_steady_lag_soon_needs_no_disk() {
         }
     }
     assert!(cache.bytes() < 2 * LAG as usize * 70_001, "{} bytes", cache.bytes());
+    for _ in 0..=growth::IDLE_CALLS {
+        assert!(cache.state.borrow().growth.keeps_written());
+        cache.resize(2 * PAGE_BYTES as usize, 1 << 30);
+    }
+    assert!(!cache.state.borrow().growth.keeps_written(), "the reader is gone");
     cache.resize(2 * PAGE_BYTES as usize, isize::MIN);
     assert_eq!(cache.bytes(), 2 * PAGE_BYTES as usize, "other programs need the memory");
 }

@@ -8,7 +8,7 @@ use std::path::Path;
 use super::Finding;
 use super::source::Source;
 
-/// The only files that may name glommio, apart from the reactor and benchmarks.
+/// The only files that may name glommio, apart from the reactor.
 const GLOMMIO_FILES: [&str; 2] = ["storage/src/disk.rs", "src/rt.rs"];
 
 /// Modules that must be pure state machines. Each path covers both the `.rs` file and the folder of that name.
@@ -51,7 +51,7 @@ pub(crate) fn in_source(source: &Source) -> Vec<Finding> {
         findings
             .extend(Source::words(view, word).map(|at| Finding::new(file, source.line(at), format!("{word}: {what}"))));
     };
-    if !is_one_of(file, &GLOMMIO_FILES) && !starts_with_one_of(file, &["reactor", "benches"]) {
+    if !is_one_of(file, &GLOMMIO_FILES) && !file.starts_with("reactor") {
         find(&source.code, "glommio", "only the reactor, disk.rs and rt.rs name it");
     }
     if starts_with_one_of(file, &PURE) {
