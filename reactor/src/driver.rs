@@ -94,13 +94,12 @@ async fn park() {
         ring.is_all_submitted().then(|| ring.descriptor())
     });
     let Some(Ok(ring)) = descriptor.map(PollableFd::new) else { return };
-    let mut is_parked = false;
-    let unparked = poll_fn(|context| {
-        if std::mem::replace(&mut is_parked, true) {
-            return Poll::Ready(Ok(()));
-        }
-        Reactor::with(|reactor| reactor.parked = Some(context.waker().clone()));
-        Poll::Pending
+    let waker = poll_fn(|context| Poll::Ready(context.waker().clone())).await;
+    Reactor::with(|reactor| reactor.parked = Some(waker));
+    // Not every wake-up counts: glommio also wakes this task when it has cancelled the poll of an earlier call.
+    let unparked = poll_fn(|_| match Reactor::with(|reactor| reactor.parked.is_some()) {
+        true => Poll::Pending,
+        false => Poll::Ready(Ok(())),
     });
     // After an error, the driver only looks at the ring once too often.
     let _ = or(ring.readable(), unparked).await;

@@ -159,3 +159,14 @@ fn a_dropped_operation_keeps_what_it_owns_until_it_is_cancelled() {
         }
     });
 }
+
+#[test]
+fn a_parked_driver_rests_after_a_task_has_woken_it() {
+    block_on(async {
+        on_glommio(glommio::executor().spawn_blocking(|| thread::sleep(3 * LINGER))).await;
+        sleep(20 * LINGER).await;
+        // The driver begins an alarm each time that it parks.
+        let begun = Reactor::with(|reactor| reactor.ring.last_id);
+        assert!(begun < 10, "{begun} operations");
+    });
+}
