@@ -253,7 +253,7 @@ impl File {
         }
     }
     /// Like [`File::write_at`] to blocks that were already written and flushed, but this write, and no other, is durable
-    /// on return. Valid only if [`FsFacts::has_fua`]. An error may count as that of a [`File::flush`].
+    /// on return. Valid only if [`FsFacts::sync_writes`]. An error may count as that of a [`File::flush`].
     pub(crate) async fn overwrite_durably(&self, buffer: Rc<IoBuffer>, position: u64) -> Result<(), DiskError> {
         match self {
             File::Ring(file) => ring::overwrite_durably(file, buffer, position).await,

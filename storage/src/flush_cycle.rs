@@ -1,5 +1,5 @@
 //! A flush cycle writes the new data of all dirty logs, either to their own files or to one shared journal entry, and
-//! makes it all durable, with one flush where the file system allows it. A write with FUA needs no flush.
+//! makes it all durable, with one flush where the file system allows it. A synchronous write needs no flush.
 //!
 //! *Which core*: that of a shard.
 //! *Invariants*: the flush begins only after all writes have completed. A log's outcome is `Ok` only if both its write
@@ -23,8 +23,8 @@ use std::rc::Rc;
 #[derive(Clone)]
 pub struct Barrier {
     file: Option<File>,
-    /// The device of the data directory, if it has FUA.
-    fua_device: Option<(u32, u32)>,
+    /// The device of the data directory, if synchronous writes are worthwhile there.
+    sync_device: Option<(u32, u32)>,
     reason: String,
 }
 
@@ -33,7 +33,7 @@ impl Barrier {
     /// `<data-dir>/barrier`.
     pub async fn open(disk: &Disk, data_dir: &Path) -> Result<Barrier, DiskError> {
         let facts = disk.fs_facts(data_dir).await?;
-        if !facts.barrier_holds && !facts.has_fua {
+        if !facts.barrier_holds && !facts.sync_writes {
             return Ok(Barrier::per_file(&facts.reason));
         }
         let path = data_dir.join("barrier");
@@ -51,12 +51,12 @@ impl Barrier {
         file.write_at(Rc::new(IoBuffer::zeroed(BLOCK_BYTES)), 0).await?;
         file.flush().await?;
         disk.sync_dir(data_dir).await?;
-        let fua_device = facts.has_fua.then(|| file.device());
-        Ok(Barrier { file: facts.barrier_holds.then_some(file), fua_device, reason: facts.reason })
+        let sync_device = facts.sync_writes.then(|| file.device());
+        Ok(Barrier { file: facts.barrier_holds.then_some(file), sync_device, reason: facts.reason })
     }
     /// Disables the barrier, so that a flush cycle flushes each file that it wrote.
     pub fn per_file(reason: &str) -> Barrier {
-        Barrier { file: None, fua_device: None, reason: reason.to_owned() }
+        Barrier { file: None, sync_device: None, reason: reason.to_owned() }
     }
     /// Does one flush cover all logs?
     pub fn holds(&self) -> bool {
@@ -97,9 +97,9 @@ pub async fn flush(barrier: &Barrier, plans: Vec<FlushPlan>, entry: Option<Entry
 
 /// Writes everything concurrently, and waits until all writes have completed.
 pub async fn write(barrier: &Barrier, plans: Vec<FlushPlan>, entry: Option<EntryPlan>) -> Written {
-    // FUA saves a round trip to the device, but one flush for several writes is cheaper still.
+    // A synchronous write saves a round trip, but one flush for several writes is cheaper still.
     let shares_flush = barrier.holds() && (plans.len() > 1 || entry.is_some());
-    let fua_device = barrier.fua_device.filter(|_| !shares_flush);
+    let sync_device = barrier.sync_device.filter(|_| !shares_flush);
     let of_logs: usize = plans.iter().map(FlushPlan::bytes).sum();
     let bytes = (of_logs + entry.as_ref().map_or(0, EntryPlan::bytes)) as u64;
     let write_entry = async {
@@ -108,7 +108,7 @@ pub async fn write(barrier: &Barrier, plans: Vec<FlushPlan>, entry: Option<Entry
             None => None,
         }
     };
-    let write_logs = join_all(plans.into_iter().map(|plan| plan.write(fua_device)));
+    let write_logs = join_all(plans.into_iter().map(|plan| plan.write(sync_device)));
     let (logs, entry) = futures_util::join!(write_logs, write_entry);
     Written { logs, entry, bytes }
 }

@@ -26,8 +26,9 @@ use std::path::{Path, PathBuf};
 pub struct FsFacts {
     /// Does one fdatasync of a clean file make completed writes to prewritten blocks of other files durable?
     pub barrier_holds: bool,
-    /// Can one write to prewritten blocks be made durable without a flush of the cache (force unit access)?
-    pub has_fua: bool,
+    /// Is a synchronous overwrite reliable, and cheaper than a write and a flush of its file? It is if the device has FUA
+    /// (force unit access), and on XFS with reflinks, where each file's flush would take a kernel thread.
+    pub sync_writes: bool,
     /// Why the barrier holds, or why not, as a sentence for the log.
     pub reason: String,
 }
@@ -46,24 +47,30 @@ pub(super) async fn gather(path: PathBuf) -> Result<Found, DiskError> {
         let device = (libc::major(metadata.dev()), libc::minor(metadata.dev()));
         let Some(mount) = Mount::of(&mounts, device, &path) else {
             let reason = format!("device {}:{} is not in mountinfo: flushing each file", device.0, device.1);
-            return Ok(Found { facts: FsFacts { barrier_holds: false, has_fua: false, reason }, warning: None });
+            return Ok(Found { facts: FsFacts { barrier_holds: false, sync_writes: false, reason }, warning: None });
         };
         let flags = inode_flags(&path)
             .map_err(|error| DiskError::new("look up", &path, DiskErrorReason::Io(error.to_string())))?;
         let options = all_options(&mount);
         let name = format!("{} on {}", mount.kind, mount.source);
         let barrier_obstacle = obstacle(&mount, &options, flags);
-        let has_fua = passes_fua_on(&mount, &options, flags) && write_cache::has_fua(&write_cache::in_sysfs(device));
-        let how = match (barrier_obstacle, has_fua) {
-            (None, _) if !WriteCache::of(device).is_volatile() => {
-                " overwrites in place and has no volatile cache: overwrites need no flush"
-            }
-            (None, true) => " overwrites in place: one flush per cycle covers every log, and a single log uses FUA",
-            (None, false) => " overwrites in place: one flush per cycle covers every log",
-            (Some(why), true) => &format!(": {why}: writing each file with FUA"),
-            (Some(why), false) => &format!(": {why}: flushing each file"),
+        let has_fua = write_cache::has_fua(&write_cache::in_sysfs(device));
+        let is_volatile = WriteCache::of(device).is_volatile();
+        let sync_writes = honours_sync_writes(&mount, &options, flags) && (has_fua || barrier_obstacle.is_some());
+        let cache = match (is_volatile, has_fua) {
+            (false, _) => "no volatile cache",
+            (true, true) => "volatile cache, FUA",
+            (true, false) => "volatile cache, no FUA",
         };
-        let facts = FsFacts { barrier_holds: barrier_obstacle.is_none(), has_fua, reason: format!("{name}{how}") };
+        let how = match (barrier_obstacle, sync_writes) {
+            (None, _) if !is_volatile => "overwrites need no flush",
+            (None, true) => "one flush per cycle covers every log, and a single log is written synchronously",
+            (None, false) => "one flush per cycle covers every log",
+            (Some(why), true) => &format!("{why}: writing each file synchronously"),
+            (Some(why), false) => &format!("{why}: flushing each file"),
+        };
+        let reason = format!("{name} ({cache}): {how}");
+        let facts = FsFacts { barrier_holds: barrier_obstacle.is_none(), sync_writes, reason };
         Ok(Found { facts, warning: risk(&mount, &options).map(|risk| format!("{name}, {risk}")) })
     }))
     .await
@@ -214,9 +221,9 @@ fn obstacle(mount: &Mount, options: &str, flags: InodeFlags) -> Option<&'static 
     }
 }
 
-/// Does a synchronous overwrite become a write with FUA? If it hits a cloned block, the kernel adds an fsync. That is
+/// Is a synchronous overwrite known to be durable? Without FUA, or on a cloned block, the kernel adds an fsync. That is
 /// not reliable on ext4 without a journal (fsync.rs).
-fn passes_fua_on(mount: &Mount, options: &str, flags: InodeFlags) -> bool {
+fn honours_sync_writes(mount: &Mount, options: &str, flags: InodeFlags) -> bool {
     let in_place = obstacle(mount, options, InodeFlags { owns_blocks: true, ..flags }).is_none();
     in_place && (mount.kind == "xfs" || has_journal(options))
 }
@@ -277,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn fua_is_used_on_xfs_and_on_ext4_with_a_journal() {
+    fn synchronous_writes_are_trusted_on_xfs_and_on_ext4_with_a_journal() {
         for (end, expected) in [
             ("xfs /dev/sda1 rw", true),
             ("ext4 /dev/sda1 rw,data=ordered", true),
@@ -286,7 +293,7 @@ mod tests {
             ("btrfs /dev/sda1 rw", false),
         ] {
             let mount = Mount::parse(&format!("27 1 8:1 / /d rw - {end}")).expect("a line of mountinfo");
-            assert_eq!(passes_fua_on(&mount, &mount.options, InodeFlags::default()), expected, "{end}");
+            assert_eq!(honours_sync_writes(&mount, &mount.options, InodeFlags::default()), expected, "{end}");
         }
     }
 

@@ -132,7 +132,7 @@ pub(super) async fn overwrite_durably(
     detached(async move {
         match write_whole(&file, &buffer, position, libc::RWF_DSYNC).await {
             Err(error) if trust::precedes_device(&error) => Err(DiskError::from_io("write", &file.path, &error)),
-            // The kernel adds a flush if the file's metadata has changed, and does not say which of the two has failed.
+            // The kernel adds a flush unless FUA is enough, and does not say which of the two has failed.
             written => file.believed(written),
         }
     })

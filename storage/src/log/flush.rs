@@ -72,12 +72,12 @@ impl FlushPlan {
     pub fn bytes(&self) -> usize {
         self.buffer.len()
     }
-    /// An overwrite on `fua_device` is durable on return, and needs no flush.
-    pub(crate) async fn write(self, fua_device: Option<(u32, u32)>) -> FlushWritten {
+    /// An overwrite on `sync_device` is durable on return, and needs no flush.
+    pub(crate) async fn write(self, sync_device: Option<(u32, u32)>) -> FlushWritten {
         self.file.zeros_landed(self.end_position()).await;
         let opened = self.file.open().await;
-        let has_fua = opened.as_ref().is_ok_and(|file| fua_device == Some(file.device()));
-        let is_durable = has_fua && !self.needs_own_flush && !self.acknowledge_early;
+        let is_on_it = opened.as_ref().is_ok_and(|file| sync_device == Some(file.device()));
+        let is_durable = is_on_it && !self.needs_own_flush && !self.acknowledge_early;
         let written = match opened {
             Ok(file) if is_durable => {
                 file.overwrite_durably(Rc::clone(&self.buffer), self.position).await.map(|()| file)

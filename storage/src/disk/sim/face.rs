@@ -225,7 +225,7 @@ impl SimDisk {
         self.run_named(FaultOn::Read, "look up", &path, move |world| {
             world.tree.list(&wanted)?;
             let barrier_holds = world.options.barrier_holds;
-            Ok(FsFacts { barrier_holds, has_fua: world.options.has_fua, reason: "simulated".to_owned() })
+            Ok(FsFacts { barrier_holds, sync_writes: world.options.has_fua, reason: "simulated".to_owned() })
         })
         .await
     }
