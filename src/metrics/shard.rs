@@ -84,7 +84,7 @@ metric_set! {
         cache_memory: Gauge = "chronik_memory_used_bytes{budget=\"read_cache\"}";
         /// Most memory that requests may hold, bytes.
         request_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"requests\"}";
-        /// Most memory that blocks of logs may hold, bytes.
+        /// Memory that blocks of logs may hold now, bytes. It grows with demand; a full cache is normal.
         cache_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"read_cache\"}";
         /// Memory that the state of idempotent producers takes, bytes.
         producer_memory: Gauge = "chronik_memory_used_bytes{budget=\"producers\"}";

@@ -211,7 +211,7 @@ fn obstacle(mount: &Mount, options: &str, flags: InodeFlags) -> Option<&'static 
         "ext4" if option(UNKNOWN_OPTIONS) => Some("its options in /proc/fs/ext4 can't be read"),
         "xfs" if option("nobarrier") => Some("mounted without barriers, flushes are not honoured"),
         "xfs" if starts("rtdev=") || flags.real_time => Some("a real-time section is another device"),
-        "xfs" if !flags.owns_blocks => Some("made with reflinks, and cloned blocks are not overwritten in place"),
+        "xfs" if !flags.owns_blocks => Some("with reflinks, one flush does not cover all files"),
         "xfs" if option("zoned") || starts("max_open_zones=") => Some("zoned, it does not overwrite in place"),
         "ext4" | "xfs" if option("dax") || option("dax=always") || flags.direct_access => Some("direct access memory"),
         "ext4" | "xfs" if flags.encrypted => Some("encrypted, writes may pass through the page cache"),
