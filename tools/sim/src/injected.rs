@@ -61,7 +61,7 @@ pub(crate) const IN_ONE: &[Sought] = &[
     ("acknowledge-early", 1),
     ("keep-torn-tail", 113),
     ("forget-producers", 2),
-    ("skip-replay", 51),
+    ("skip-replay", 432),
     ("find-deleted-records", 7),
 ];
 
