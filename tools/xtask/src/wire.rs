@@ -25,7 +25,7 @@ impl Wire {
         Ok(Self(stream))
     }
 
-    /// Creates a topic, and waits for the answer. With several replicas, all but one must be in sync for writes.
+    /// Creates a topic, and waits for the answer. With several replicas, two must be in sync for writes.
     pub(crate) fn create_topic(&mut self, name: &str, partitions: i32, replicas: u16) -> Result<()> {
         let mut body = 1_i32.to_be_bytes().to_vec();
         text(&mut body, name)?;
@@ -35,7 +35,7 @@ impl Wire {
         body.extend(0_i32.to_be_bytes());
         body.extend(1_i32.to_be_bytes());
         text(&mut body, "min.insync.replicas")?;
-        text(&mut body, &replicas.saturating_sub(1).max(1).to_string())?;
+        text(&mut body, &replicas.min(2).to_string())?;
         body.extend(10_000_i32.to_be_bytes());
         body.push(0);
         self.change_topic(CREATE_TOPICS, &body).with_context(|| format!("{name} is not created"))
