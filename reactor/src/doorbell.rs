@@ -70,13 +70,13 @@ impl Listeners {
         Ok(Listeners { doorbell: Arc::new(doorbell), waiting: Vec::new() })
     }
 
-    /// Announces that the executor will sleep. Returns `false` if it must not, because the doorbell has rung.
+    /// Marks the executor as asleep. Returns `false` if a signal is pending: the executor must then stay awake.
     pub(crate) fn may_sleep(&self) -> bool {
         self.doorbell.is_asleep.store(true, SeqCst);
         !self.doorbell.is_rung.load(SeqCst)
     }
 
-    /// Ends the sleep, and wakes the tasks whose signals were raised. Returns whether the doorbell has rung.
+    /// Marks the executor as awake, and wakes the tasks that have pending signals. Returns whether any was pending.
     pub(crate) fn wake_signalled(&mut self) -> bool {
         self.doorbell.is_asleep.store(false, SeqCst);
         let has_rung = self.doorbell.is_rung.swap(false, SeqCst);

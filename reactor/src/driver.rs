@@ -1,6 +1,6 @@
 //! The task that drives the ring. When no other task is runnable, it waits for the next event in one of two ways:
 //!
-//! | state of the executor | who waits |
+//! | state of the executor | how the executor waits |
 //! |---|---|
 //! | busy: it had I/O within [`LINGER`] | the driver blocks the thread in the ring; glommio sees a running task |
 //! | idle, or a task is in [`on_glommio`] | the driver parks; glommio waits for its own events and for the ring |

@@ -5,7 +5,7 @@
 //! *Not here*: running tasks, opening and closing files, and the blocking pool. Those are glommio's; wrap its I/O in
 //! [`on_glommio`].
 //! *Why* not glommio's rings: each time glommio sleeps, it arms and cancels three timers in about ten system calls. A
-//! produce request needs three such sleeps, which cost more than all its other work.
+//! produce request needs three such sleeps, which took about 40 % of its CPU time.
 
 #![allow(clippy::disallowed_methods, reason = "this is the interface to the real system")]
 
