@@ -101,15 +101,15 @@ fn a_busy_executor_avoids_glommios_rings_and_never_blocks_with_runnable_tasks() 
         assert!(times[150] < LINGER, "{times:?}");
         // The driver blocks for a sleep, so it needs no alarm. A descheduled thread may need a few attempts.
         let begun = || Reactor::with(|reactor| reactor.ring.last_id);
-        for _ in 0..100 {
+        for attempt in 1.. {
             poll_io().await;
             let before = begun();
             sleep(LINGER / 5).await;
             if begun() == before {
-                return;
+                break;
             }
+            assert!(attempt < 100, "the driver always parks");
         }
-        panic!("the driver always parks");
     });
 }
 

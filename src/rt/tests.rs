@@ -179,10 +179,13 @@ fn panics_in_handed_off_work() {
 #[test]
 fn a_panic_on_an_executor_ends_the_process_with_its_name() {
     match case().as_deref() {
-        Some("task") => return panics_in_a_task(),
-        Some("handed off") => return panics_in_handed_off_work(),
-        _ => {}
+        Some("task") => panics_in_a_task(),
+        Some(_) => panics_in_handed_off_work(),
+        None => watches_children_panic(),
     }
+}
+
+fn watches_children_panic() {
     let cases = [
         ("task", "executor shard-7 panicked", "the offsets is broken"),
         ("handed off", "executor shard-8 panicked", "cannot decompress"),
@@ -212,10 +215,11 @@ fn waits_for_a_signal() {
 
 #[test]
 fn a_stop_signal_reaches_the_main_thread_only() {
+    if case().is_some() { waits_for_a_signal() } else { signals_children() }
+}
+
+fn signals_children() {
     use std::io::{BufRead, BufReader, Read};
-    if case().is_some() {
-        return waits_for_a_signal();
-    }
     for (signal, name) in [(libc::SIGTERM, "Terminate"), (libc::SIGINT, "Interrupt")] {
         let child = child("rt::tests::a_stop_signal_reaches_the_main_thread_only", "wait").spawn();
         let mut child = child.expect("the child starts");

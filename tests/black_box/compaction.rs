@@ -13,8 +13,8 @@ use rdkafka::Message;
 use rdkafka::consumer::Consumer;
 
 use crate::support::broker::{Broker, Options};
+use crate::support::eventually;
 use crate::support::load::{LIMIT, Record, create_topic, offsets, produce, reader};
-use crate::support::{eventually, shared};
 
 const UPDATES: Updates = Updates { keys: 100, value_bytes: 1_000 };
 /// Compaction looks for work every 100 ms.
@@ -76,9 +76,6 @@ fn log_bytes(dir: &Path) -> u64 {
 
 #[test]
 fn a_topic_of_updates_shrinks_and_its_readers_miss_no_newest_value() {
-    if !shared::is_ours() {
-        return;
-    }
     let mut broker =
         Broker::start_with(Options { settings: SETTINGS.map(str::to_owned).to_vec(), ..Options::default() });
     create_topic(&broker.bootstrap(), "updates", 1, &CONFIGS);

@@ -81,9 +81,6 @@ fn settings_changed_at_runtime_apply_at_once_and_after_a_restart() {
     const SETTING: &str = "message.max.bytes";
     const ALL: (i8, &str) = (BROKER, "");
     const ONE: (i8, &str) = (BROKER, "1");
-    if !shared::is_ours() {
-        return;
-    }
     let mut broker = Broker::start();
     let bootstrap = broker.bootstrap();
     create_topic(&bootstrap, "t", 1, &[]);

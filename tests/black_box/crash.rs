@@ -13,7 +13,7 @@ use crate::support::broker::Broker;
 use crate::support::load::{create_topic, read_all};
 use crate::support::pump::Pump;
 use crate::support::wire::{PRODUCE_VERSION, Wire, batch, encode, frame, produce_to_all, read_answer};
-use crate::support::{number_from_environment, random_from_environment, shared};
+use crate::support::{number_from_environment, random_from_environment};
 
 const PARTITIONS: usize = 4;
 const GATE_ROUNDS: u32 = 5;
@@ -23,9 +23,6 @@ const JOURNAL_TIME_MAX: Duration = Duration::from_secs(60);
 
 #[test]
 fn an_idempotent_producer_finds_its_records_once_and_in_order_after_every_kill() {
-    if !shared::is_ours() {
-        return;
-    }
     let rounds = number_from_environment("CHRONIK_CRASH_ROUNDS").unwrap_or(GATE_ROUNDS);
     let mut random = random_from_environment("CHRONIK_CRASH_SEED");
     let mut broker = Broker::start();
@@ -54,9 +51,6 @@ fn an_idempotent_producer_finds_its_records_once_and_in_order_after_every_kill()
 #[test]
 fn acknowledged_records_in_the_shard_journal_survive_every_kill() {
     const PARTITIONS: i32 = 40;
-    if !shared::is_ours() {
-        return;
-    }
     let rounds = number_from_environment("CHRONIK_CRASH_ROUNDS").unwrap_or(GATE_ROUNDS);
     let mut random = random_from_environment("CHRONIK_CRASH_SEED");
     let mut broker = Broker::start();

@@ -36,9 +36,6 @@ const QUICK: &str = "group.initial.rebalance.delay.ms=0";
 
 #[test]
 fn every_record_is_processed_while_members_come_and_go() {
-    if !shared::is_ours() {
-        return;
-    }
     let mut broker = Broker::start_with(Options { settings: vec![QUICK.to_owned()], ..Options::default() });
     let bootstrap = broker.bootstrap();
     let mut random = random_from_environment("CHRONIK_CAMPAIGN_SEED");
@@ -123,9 +120,6 @@ enum Moment {
 
 #[test]
 fn a_group_continues_after_its_coordinator_dies() {
-    if !shared::is_ours() {
-        return;
-    }
     let mut cluster = Cluster::with(&[QUICK]);
     let mut random = random_from_environment("CHRONIK_CAMPAIGN_SEED");
     let topic = fresh_name("coordinated");
@@ -201,7 +195,7 @@ fn coordinator(cluster: &Cluster, group: &str) -> i32 {
 
 #[test]
 fn kafkas_tools_consume_describe_reset_and_delete_a_group() {
-    let Some(tools) = kafka_tools() else { return };
+    let tools = kafka_tools();
     let (bootstrap, topic, group) = (shared::bootstrap(), fresh_name("grouped"), fresh_name("tools"));
     create_topic(&bootstrap, &topic, 2, &[]);
     let records: Vec<Record> = (0..100).map(|n| Record::of(format!("{n}"))).collect();
@@ -229,9 +223,6 @@ fn kafkas_tools_consume_describe_reset_and_delete_a_group() {
 
 #[test]
 fn the_log_of_committed_offsets_stays_short() {
-    if !shared::is_ours() {
-        return;
-    }
     let settings = [QUICK, "offsets.topic.num.partitions=1", "offsets.topic.segment.bytes=1048576"];
     let mut broker =
         Broker::start_with(Options { settings: settings.map(str::to_owned).to_vec(), ..Options::default() });

@@ -4,13 +4,11 @@
 //! share one broker; a test that kills, starves or disconnects a broker starts its own.
 //! Invariants: every broker is a separate process with its own folder, and ends with the test; every wait has a time
 //! limit.
+//! A test runs to its end or fails; it never skips itself. A test that cannot run everywhere says why in `#[ignore]`.
+//! Time limits only detect a hang: no test that the gate runs asserts a latency.
 //! Not here: anything that a unit test, a transcript or the simulator can show.
 //!
-//! Environment: `CHRONIK_TEST_SERVER` is the binary to test (default: the one that cargo built).
-//! `CHRONIK_TEST_BOOTSTRAP=host:port` runs the tests that need no process of ours against a broker that is already
-//! running, for instance Apache Kafka (whose partitions are in `CHRONIK_TEST_DATA_DIR`). If a third-party client is not
-//! installed, a test is skipped with a message, or fails with `CHRONIK_TEST_CLIENTS=required`. With
-//! `CHRONIK_TEST_KEEP`, a failed test keeps its brokers' folders.
+//! docs/testing.md lists the environment variables, and the reasons for `#[ignore]` that the gate knows.
 
 mod clients;
 mod cluster;

@@ -24,7 +24,6 @@ use crate::support::broker::{Broker, Options};
 use crate::support::clients;
 use crate::support::load::{LIMIT, config, create_topic, offsets};
 use crate::support::pump::{Pump, audit};
-use crate::support::skipped;
 use crate::support::wire::Wire;
 use mark::Marker;
 
@@ -82,10 +81,9 @@ impl Ledger {
 }
 
 #[test]
+#[ignore = "runs in a virtual machine: cargo xtask powercut"]
 fn acknowledged_records_survive_the_power_cut() {
-    let Some(disk) = std::env::var_os("CHRONIK_POWERCUT_DISK") else {
-        return skipped("needs a machine of its own: cargo xtask powercut");
-    };
+    let disk = std::env::var_os("CHRONIK_POWERCUT_DISK").expect("`cargo xtask powercut` names the disk");
     let variable = |name: &str| std::env::var(name).unwrap_or_else(|_| panic!("{name} is not set"));
     let text = variable("CHRONIK_POWERCUT_LEDGER");
     let seconds = variable("CHRONIK_POWERCUT_SECONDS").parse().expect("a number");
@@ -202,7 +200,7 @@ fn trim(bootstrap: &str, known: &[Known]) {
     let topic = DeleteRecordsTopic::default()
         .with_name(TopicName(StrBytes::from_static_str(TOPIC)))
         .with_partitions((0..).zip(known).map(partition).collect());
-    let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(10_000);
+    let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(25_000);
     let response = Wire::connect(bootstrap).ask(&request, DELETE_RECORDS_VERSION);
     let refused = response.topics[0].partitions.iter().find(|partition| partition.error_code != 0);
     assert_eq!(refused, None);

@@ -18,9 +18,9 @@ use rdkafka::{Offset, TopicPartitionList};
 
 use crate::support::broker::{Broker, Options};
 use crate::support::cluster::{Cluster, LIMIT};
+use crate::support::eventually;
 use crate::support::load::{Record, admin, admin_options, config, create_topic, delete_topic, offsets, produce, read};
 use crate::support::wire::{PRODUCE_VERSION, Wire, batch, produce_to_all};
-use crate::support::{eventually, shared};
 
 const NODES: [i32; 3] = [1, 2, 3];
 const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
@@ -30,12 +30,14 @@ const TRIMMED: i64 = 37;
 
 #[test]
 fn the_current_broker_reads_all_data_of_released_brokers() {
-    write_archive("one", |folder| {
-        let mut broker = alone(folder);
-        broker.launch();
-        fill(&broker.bootstrap(), &[&broker]);
-        broker.kill();
-    });
+    if let Ok(release) = std::env::var("CHRONIK_TEST_RELEASE") {
+        write_archive(&release, "one", |folder| {
+            let mut broker = alone(folder);
+            broker.launch();
+            fill(&broker.bootstrap(), &[&broker]);
+            broker.kill();
+        });
+    }
     for archive in archives("one") {
         let folder = unpack(&archive);
         let mut broker = alone(folder.path());
@@ -50,13 +52,15 @@ fn the_current_broker_reads_all_data_of_released_brokers() {
 
 #[test]
 fn the_current_cluster_reads_all_data_of_released_clusters() {
-    write_archive("three", |folder| {
-        let mut cluster = three(folder);
-        cluster.launch(&NODES);
-        cluster.await_ready(&NODES);
-        fill(&cluster.bootstrap(), &NODES.map(|node| &cluster[node]));
-        cluster.kill(&NODES);
-    });
+    if let Ok(release) = std::env::var("CHRONIK_TEST_RELEASE") {
+        write_archive(&release, "three", |folder| {
+            let mut cluster = three(folder);
+            cluster.launch(&NODES);
+            cluster.await_ready(&NODES);
+            fill(&cluster.bootstrap(), &NODES.map(|node| &cluster[node]));
+            cluster.kill(&NODES);
+        });
+    }
     for archive in archives("three") {
         let folder = unpack(&archive);
         let mut cluster = three(folder.path());
@@ -170,9 +174,6 @@ fn archive_dir() -> PathBuf {
 
 /// Returns every release's archive of the given `kind`.
 fn archives(kind: &str) -> Vec<PathBuf> {
-    if !shared::is_ours() {
-        return Vec::new();
-    }
     let listed = fs::read_dir(archive_dir()).expect("there are archives");
     let mut archives: Vec<PathBuf> = listed.map(|entry| entry.expect("it can be listed").path()).collect();
     archives.retain(|path| path.to_string_lossy().ends_with(&format!("-{kind}.tar.zst")));
@@ -189,9 +190,8 @@ fn unpack(archive: &Path) -> tempfile::TempDir {
     folder
 }
 
-/// If `CHRONIK_TEST_RELEASE` is set, calls `fill` with a new folder, and packs the folder into an archive.
-fn write_archive(kind: &str, fill: impl FnOnce(&Path)) {
-    let Ok(release) = std::env::var("CHRONIK_TEST_RELEASE") else { return };
+/// Calls `fill` with a new folder, and packs the folder into an archive.
+fn write_archive(release: &str, kind: &str, fill: impl FnOnce(&Path)) {
     let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a folder");
     fill(folder.path());
     // `-S` leaves out the holes of files: most of the preallocated space was never written.

@@ -1,7 +1,5 @@
 //! Brokers in common environments: as a service of an ordinary user, on a separate file system, with IPv6 addresses.
 
-use std::net::{Ipv6Addr, TcpListener};
-
 use kafka_protocol::messages::MetadataRequest;
 
 use crate::support::broker::{Broker, Options};
@@ -9,7 +7,6 @@ use crate::support::cluster::Cluster;
 use crate::support::image::Image;
 use crate::support::load::{LIMIT, Record, create_topic, produce, read_all};
 use crate::support::wire::Wire;
-use crate::support::{shared, skipped};
 
 const MIB: u64 = 1 << 20;
 /// User id of the account `nobody`: the same on every distribution.
@@ -33,14 +30,9 @@ exec setpriv --pdeathsig keep --no-new-privs --reuid 65534 --regid 65534 --clear
 "#;
 
 #[test]
+#[ignore = "needs mounts, 8 MiB of locked memory"]
 fn an_unprivileged_service_keeps_its_records_on_its_own_file_system() {
-    if !shared::is_ours() {
-        return;
-    }
-    if locked_bytes_max() < LOCKED_KIB * 1024 {
-        return skipped("processes may lock less memory here than a service of systemd's");
-    }
-    let Some(image) = Image::mounted(256 * MIB) else { return };
+    let image = Image::mounted(256 * MIB);
     // mkfs has created a `lost+found` that only root may read, in the folder that becomes the data directory.
     assert!(image.path().join("lost+found").exists());
     std::os::unix::fs::chown(image.path(), Some(USER), Some(USER)).expect("mounting was allowed, too");
@@ -63,21 +55,9 @@ fn an_unprivileged_service_keeps_its_records_on_its_own_file_system() {
     broker.stop(LIMIT);
 }
 
-fn locked_bytes_max() -> u64 {
-    let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
-    // SAFETY: the call only writes into the struct.
-    assert_eq!(unsafe { libc::getrlimit(libc::RLIMIT_MEMLOCK, &raw mut limit) }, 0);
-    limit.rlim_max
-}
-
 #[test]
+#[ignore = "needs IPv6"]
 fn a_listener_on_all_addresses_serves_ipv4_and_ipv6() {
-    if !shared::is_ours() {
-        return;
-    }
-    if TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).is_err() {
-        return skipped("this machine has no IPv6");
-    }
     let arguments = ["--bind-addr", "[::]", "--admin-bind-addr", "[::]", "--advertised-addr", "[::1]"];
     let broker = Broker::start_with(Options { arguments: arguments.map(str::to_owned).to_vec(), ..Options::default() });
     let by_ipv6 = format!("[::1]:{}", broker.port());
@@ -91,9 +71,6 @@ fn a_listener_on_all_addresses_serves_ipv4_and_ipv6() {
 
 #[test]
 fn clients_are_sent_to_the_port_that_is_advertised() {
-    if !shared::is_ours() {
-        return;
-    }
     let arguments = ["--advertised-addr", "127.0.0.1:1234"];
     let broker = Broker::start_with(Options { arguments: arguments.map(str::to_owned).to_vec(), ..Options::default() });
     let told = &Wire::connect(&broker.bootstrap()).ask(&MetadataRequest::default(), 9).brokers[0];
@@ -104,9 +81,6 @@ fn clients_are_sent_to_the_port_that_is_advertised() {
 /// log this as a truncation.
 #[test]
 fn brokers_that_restart_without_data_loss_log_no_truncation() {
-    if !shared::is_ours() {
-        return;
-    }
     let mut cluster = Cluster::start();
     create_topic(&cluster.bootstrap(), "t", 6, &[]);
     (0..6).for_each(|partition| drop(produce(&cluster.bootstrap(), "t", partition, &[], &[Record::of("x")])));

@@ -18,7 +18,6 @@ pub(crate) mod shared;
 pub(crate) mod trimmer;
 pub(crate) mod wire;
 
-use std::io::Write;
 use std::time::{Duration, Instant, SystemTime};
 
 use rand::{SeedableRng, rngs::SmallRng};
@@ -33,13 +32,6 @@ pub(crate) fn eventually<T>(limit: Duration, what: &str, mut condition: impl FnM
         assert!(Instant::now() < deadline, "not within {limit:?}: {what}");
         std::thread::sleep(Duration::from_millis(20));
     }
-}
-
-/// Prints why a test is skipped. This bypasses libtest's capture: a skipped test must be seen.
-pub(crate) fn skipped(why: &str) {
-    let test = std::thread::current().name().unwrap_or("a test").to_owned();
-    // The test must not fail if standard error is closed.
-    let _unseen = std::io::stderr().write_all(format!("skipped {test}: {why}\n").as_bytes());
 }
 
 /// A topic name that no other test uses.

@@ -26,26 +26,28 @@ use kafka_protocol::protocol::{Decodable, Encodable, Request, StrBytes};
 
 #[test]
 fn fuzz_a_request_is_decoded_or_refused() {
-    crate::run(&samples(), |input| {
-        let [key, key_low, version, version_low, ..] = input else { return };
-        let Ok(key) = ApiKey::try_from(i16::from_be_bytes([*key, *key_low])) else { return };
-        let version = i16::from_be_bytes([*version, *version_low]);
-        let header_version = key.request_header_version(version);
-        let is_served = TABLE.iter().any(|api| api.key == key && (api.min..=api.max).contains(&version));
-        if !is_served || shape::check_header(header_version, input).is_err() {
-            return;
+    crate::run(&samples(), decode_or_refuse);
+}
+
+fn decode_or_refuse(input: &[u8]) {
+    let [key, key_low, version, version_low, ..] = input else { return };
+    let Ok(key) = ApiKey::try_from(i16::from_be_bytes([*key, *key_low])) else { return };
+    let version = i16::from_be_bytes([*version, *version_low]);
+    let header_version = key.request_header_version(version);
+    let is_served = TABLE.iter().any(|api| api.key == key && (api.min..=api.max).contains(&version));
+    if !is_served || shape::check_header(header_version, input).is_err() {
+        return;
+    }
+    let mut body = Bytes::copy_from_slice(input);
+    if RequestHeader::decode(&mut body, header_version).is_err() {
+        return;
+    }
+    if let Ok(taken) = shape::check(key, version, &body) {
+        let behind = body.len() - taken;
+        if let Some(left) = decode(key, version, body) {
+            assert_eq!(left, behind, "the decoder ends where the check did");
         }
-        let mut body = Bytes::copy_from_slice(input);
-        if RequestHeader::decode(&mut body, header_version).is_err() {
-            return;
-        }
-        if let Ok(taken) = shape::check(key, version, &body) {
-            let behind = body.len() - taken;
-            if let Some(left) = decode(key, version, body) {
-                assert_eq!(left, behind, "the decoder ends where the check did");
-            }
-        }
-    });
+    }
 }
 
 #[test]

@@ -212,12 +212,10 @@ fn an_accepted_connection_moves_to_another_executor_or_closes() {
 }
 
 #[test]
+#[ignore = "needs IPv6"]
 fn a_wildcard_ipv6_listener_reports_ipv4_peers_as_ipv4() {
     reactor::block_on(async {
-        let Ok(listener) = Net::Ring.listen((Ipv6Addr::UNSPECIFIED, 0).into(), 16) else {
-            // This machine has no IPv6.
-            return;
-        };
+        let listener = Net::Ring.listen((Ipv6Addr::UNSPECIFIED, 0).into(), 16).expect("this machine has IPv6");
         let address = (Ipv4Addr::LOCALHOST, listener.local_address().port()).into();
         let (connected, accepted) = join(Net::Ring.connect(address), listener.accept()).await;
         connected.expect("it listens");

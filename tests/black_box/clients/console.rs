@@ -10,7 +10,7 @@ use crate::support::{fresh_name, shared};
 
 #[test]
 fn the_console_consumer_reads_what_the_console_producer_wrote_with_every_codec() {
-    let Some(tools) = kafka_tools() else { return };
+    let tools = kafka_tools();
     let (bootstrap, topic) = (shared::bootstrap(), fresh_name("console"));
     create_topic(&bootstrap, &topic, 1, &[]);
     for codec in ["none", "gzip", "snappy", "lz4", "zstd"] {
@@ -71,7 +71,7 @@ fn the_console_consumer_reads_what_the_console_producer_wrote_with_every_codec()
 /// The topic's `compression.type` changes, so that the broker recompresses batches with each codec.
 #[test]
 fn the_console_consumer_reads_recompressed_batches_and_their_append_time() {
-    let Some(tools) = kafka_tools() else { return };
+    let tools = kafka_tools();
     let (bootstrap, topic) = (shared::bootstrap(), fresh_name("recompressed"));
     create_topic(&bootstrap, &topic, 1, &[("message.timestamp.type", "LogAppendTime")]);
     let codecs = ["uncompressed", "gzip", "snappy", "lz4", "zstd"];
@@ -100,7 +100,7 @@ fn the_console_consumer_reads_recompressed_batches_and_their_append_time() {
 
 #[test]
 fn the_producer_performance_tool_has_every_record_acknowledged() {
-    let Some(tools) = kafka_tools() else { return };
+    let tools = kafka_tools();
     let (bootstrap, topic) = (shared::bootstrap(), fresh_name("perf"));
     create_topic(&bootstrap, &topic, 4, &[]);
     let said = tools.run(
@@ -131,7 +131,7 @@ fn the_producer_performance_tool_has_every_record_acknowledged() {
 
 #[test]
 fn the_verifiable_producer_sees_its_offsets_in_order() {
-    let Some(tools) = kafka_tools() else { return };
+    let tools = kafka_tools();
     let (bootstrap, topic) = (shared::bootstrap(), fresh_name("verifiable"));
     create_topic(&bootstrap, &topic, 1, &[]);
     let said = tools.run(

@@ -139,16 +139,17 @@ fn reading_after_the_last_offset_returns_an_error() {
 }
 
 #[test]
-fn a_waiting_reader_gets_a_record_at_once() {
+fn a_record_ends_the_wait_of_a_fetch() {
     let (bootstrap, topic) = (shared::bootstrap(), fresh_name("wake"));
     create_topic(&bootstrap, &topic, 1, &[]);
     produce(&bootstrap, &topic, 0, &[], &[Record::of("0")]);
-    let consumer = load::reader(&bootstrap, &topic, 0, 0);
+    let patient = [("fetch.wait.max.ms", "240000"), ("socket.timeout.ms", "300000")];
+    let consumer = load::reader_with(&bootstrap, &topic, 0, 0, &patient);
     consumer.poll(LIMIT).expect("a record").expect("the first");
-    // The consumer now waits in a fetch, which lasts 500 ms unless a record arrives.
+    // The consumer now waits in a fetch, which lasts longer than the test unless a record arrives.
     std::thread::sleep(Duration::from_millis(100));
     produce(&bootstrap, &topic, 0, &[], &[Record::of("1")]);
-    let message = consumer.poll(Duration::from_millis(300)).expect("woken by the record").expect("the second");
+    let message = consumer.poll(LIMIT).expect("woken by the record").expect("the second");
     assert_eq!(message.offset(), 1);
 }
 

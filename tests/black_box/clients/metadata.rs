@@ -6,15 +6,11 @@ use rdkafka::consumer::{BaseConsumer, Consumer};
 
 use crate::support::broker::Broker;
 use crate::support::load::{self, Record, create_topic, produce, read_all};
-use crate::support::shared;
 
 const PARTITIONS: i32 = 10_000;
 
 #[test]
 fn ten_thousand_partitions_are_created_listed_used_and_opened_again() {
-    if !shared::is_ours() {
-        return;
-    }
     let mut broker = Broker::start();
     let bootstrap = broker.bootstrap();
     let before = broker.resident_bytes();

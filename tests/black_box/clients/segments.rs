@@ -8,9 +8,9 @@ use crate::support::{eventually, fresh_name, shared};
 
 #[test]
 fn kafka_dumps_our_sealed_segments_and_finds_every_batch_valid() {
-    let Some(tools) = kafka_tools() else { return };
+    let tools = kafka_tools();
     let (bootstrap, topic) = (shared::bootstrap(), fresh_name("segments"));
-    let Some(folder) = shared::partition_dir(&topic, 0) else { return };
+    let folder = shared::partition_dir(&topic, 0);
     create_topic(&bootstrap, &topic, 1, &[("segment.bytes", "1048576")]);
     let records: Vec<Record> = (0..4000_u32)
         .map(|n| Record {

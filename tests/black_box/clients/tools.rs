@@ -6,7 +6,7 @@ use crate::support::{fresh_name, shared};
 
 #[test]
 fn kafka_topics_creates_describes_grows_and_deletes() {
-    let Some(tools) = kafka_tools() else { return };
+    let tools = kafka_tools();
     let (bootstrap, topic) = (shared::bootstrap(), fresh_name("topics"));
     let run =
         |arguments: &[&str]| tools.run("TopicCommand", &[&["--bootstrap-server", &bootstrap], arguments].concat());
@@ -29,7 +29,7 @@ fn kafka_topics_creates_describes_grows_and_deletes() {
 
 #[test]
 fn kafka_topics_shows_why_a_request_was_refused() {
-    let Some(tools) = kafka_tools() else { return };
+    let tools = kafka_tools();
     let (bootstrap, topic) = (shared::bootstrap(), fresh_name("wrong"));
     create_topic(&bootstrap, &topic, 1, &[]);
     let refused = |arguments: &[&str]| {
@@ -43,7 +43,7 @@ fn kafka_topics_shows_why_a_request_was_refused() {
 
 #[test]
 fn kafka_configs_alters_and_describes_a_topic() {
-    let Some(tools) = kafka_tools() else { return };
+    let tools = kafka_tools();
     let (bootstrap, topic) = (shared::bootstrap(), fresh_name("configs"));
     create_topic(&bootstrap, &topic, 1, &[]);
     let entity = ["--bootstrap-server", &bootstrap, "--entity-type", "topics", "--entity-name", &topic];
@@ -67,7 +67,7 @@ fn kafka_configs_alters_and_describes_a_topic() {
 
 #[test]
 fn kafka_configs_describes_the_broker() {
-    let Some(tools) = kafka_tools() else { return };
+    let tools = kafka_tools();
     let bootstrap = shared::bootstrap();
     let brokers =
         ["--bootstrap-server", &bootstrap, "--entity-type", "brokers", "--entity-name", "1", "--describe", "--all"];
@@ -78,7 +78,7 @@ fn kafka_configs_describes_the_broker() {
 
 #[test]
 fn kafka_get_offsets_and_kafka_delete_records_agree() {
-    let Some(tools) = kafka_tools() else { return };
+    let tools = kafka_tools();
     let (bootstrap, topic) = (shared::bootstrap(), fresh_name("offsets"));
     create_topic(&bootstrap, &topic, 2, &[]);
     let record = |timestamp_ms| Record { timestamp_ms: Some(timestamp_ms), ..Record::of("x") };
@@ -106,7 +106,7 @@ fn kafka_get_offsets_and_kafka_delete_records_agree() {
 
 #[test]
 fn kafkas_tools_show_api_versions_cluster_id_and_endpoints() {
-    let Some(tools) = kafka_tools() else { return };
+    let tools = kafka_tools();
     let bootstrap = shared::bootstrap();
     let versions = tools.run("BrokerApiVersionsCommand", &["--bootstrap-server", &bootstrap]);
     for api in

@@ -16,7 +16,7 @@ use crate::support::load::create_topic;
 use crate::support::pump::Pump;
 use crate::support::reader::Reader;
 use crate::support::trimmer::Trimmer;
-use crate::support::{eventually, number_from_environment, random_from_environment, shared};
+use crate::support::{eventually, number_from_environment, random_from_environment};
 
 const NODES: [i32; 3] = [1, 2, 3];
 /// Each topic has its own producer and consumer. "one" accepts records with a single in-sync replica, the others need
@@ -50,9 +50,6 @@ const HAND: [(Fault, usize); 5] =
 
 #[test]
 fn acknowledged_records_keep_their_offsets_on_every_replica_after_broker_faults() {
-    if !shared::is_ours() {
-        return;
-    }
     let hands = number_from_environment("CHRONIK_CAMPAIGN_HANDS");
     let mut random = random_from_environment("CHRONIK_CAMPAIGN_SEED");
     let mut campaign = Campaign::start(&mut random);

@@ -1,12 +1,10 @@
 //! Tests third-party clients while brokers die: producers continue, consumers read everything in order, and tools show
 //! the current state.
 
-use std::time::Duration;
-
 use crate::support::clients::{kafka_tools, python};
 use crate::support::cluster::{Cluster, LIMIT};
+use crate::support::eventually;
 use crate::support::load::{create_topic, offsets};
-use crate::support::{eventually, shared};
 
 const RECORDS: i64 = 6000;
 /// The producer's rate in records per second, low enough to keep it running for several seconds.
@@ -29,10 +27,7 @@ fn while_the_leader_dies<T: Send>(cluster: &mut Cluster, client: impl FnOnce(&st
 
 #[test]
 fn a_java_producer_keeps_every_record_in_order_when_the_leader_dies() {
-    if !shared::is_ours() {
-        return;
-    }
-    let Some(tools) = kafka_tools() else { return };
+    let tools = kafka_tools();
     let mut cluster = Cluster::start();
     let (records, pace) = (RECORDS.to_string(), PER_SECOND.to_string());
     // The tool disables retries and idempotence, which producers enable by default. This config re-enables them.
@@ -56,16 +51,12 @@ fn a_java_producer_keeps_every_record_in_order_when_the_leader_dies() {
 
 #[test]
 fn python_clients_go_on_when_their_leader_dies() {
-    if !shared::is_ours() {
-        return;
-    }
     for client in ["confluent", "kafka-python"] {
         let mut cluster = Cluster::start();
         let (records, pace) = (RECORDS.to_string(), PER_SECOND.to_string());
         let said = while_the_leader_dies(&mut cluster, |bootstrap| {
             python("failover.py", &[client, bootstrap, "t", &records, &pace])
         });
-        let Some(said) = said else { return };
         assert_eq!(said.trim(), "ok");
     }
 }
@@ -73,10 +64,7 @@ fn python_clients_go_on_when_their_leader_dies() {
 /// The in-sync replicas shrink and grow again, as Kafka's tools show them to an operator.
 #[test]
 fn kafkas_tools_show_the_current_isr_through_every_broker() {
-    if !shared::is_ours() {
-        return;
-    }
-    let Some(tools) = kafka_tools() else { return };
+    let tools = kafka_tools();
     let mut cluster = Cluster::start();
     create_topic(&cluster.bootstrap(), "t", 1, &[]);
     cluster.await_in_sync(&[1, 2, 3]);
@@ -89,13 +77,12 @@ fn kafkas_tools_show_the_current_isr_through_every_broker() {
         ids
     };
     cluster.kill(&[3]);
-    let limit = Duration::from_secs(11);
     for node in [1, 2] {
-        eventually(limit, "it tells that broker 3 is out", || (in_sync(&cluster, node) == [1, 2]).then_some(()));
+        eventually(LIMIT, "it tells that broker 3 is out", || (in_sync(&cluster, node) == [1, 2]).then_some(()));
     }
     cluster.launch(&[3]);
     cluster.await_ready(&[3]);
     for node in [1, 2, 3] {
-        eventually(limit, "it tells that broker 3 is back", || (in_sync(&cluster, node) == [1, 2, 3]).then_some(()));
+        eventually(LIMIT, "it tells that broker 3 is back", || (in_sync(&cluster, node) == [1, 2, 3]).then_some(()));
     }
 }

@@ -19,7 +19,7 @@ use crate::support::network::Network;
 use crate::support::pump::Pump;
 use crate::support::reader::Reader;
 use crate::support::wire::{PRODUCE_VERSION, Wire, batch, produce_request};
-use crate::support::{eventually, number_from_environment, random_from_environment, shared};
+use crate::support::{eventually, number_from_environment, random_from_environment};
 
 const NODES: [i32; 3] = [1, 2, 3];
 const TOPIC: &str = "t";
@@ -51,11 +51,9 @@ const OTHERS: [Cut; 5] = [
 ];
 
 #[test]
+#[ignore = "needs network namespaces"]
 fn network_cuts_lose_no_acknowledged_record_and_expose_no_uncommitted_one() {
-    if !shared::is_ours() {
-        return;
-    }
-    let Some(network) = Network::new(3) else { return };
+    let network = Network::new(3);
     let mut random = random_from_environment("CHRONIK_CAMPAIGN_SEED");
     // With this setting, a slow follower stays in sync for ten minutes. An unreachable follower must be removed from
     // the in-sync replicas sooner.

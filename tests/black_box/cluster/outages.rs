@@ -1,8 +1,9 @@
 //! Long outages: how long clients wait meanwhile, and how soon all replicas are in sync afterwards.
 //!
-//! Owns: the load, the measurement and the limits that all outages share. The tests take minutes. They run only if
-//! `CHRONIK_CUT_ROUNDS` (the number of times to repeat each cut) is set, as in `cargo xtask cuts`; `cuts` and
-//! `faults::disk` always test short cuts and disk faults. `CHRONIK_CAMPAIGN_SEED` reproduces the choice of victims.
+//! Owns: the load, the measurement and the limits that all outages share. These are measurements, which
+//! `cargo xtask cuts` runs on a quiet machine; in the gate, `cuts` and `faults::disk` test short cuts and disk faults.
+//! `CHRONIK_CUT_ROUNDS` is the number of times to repeat each cut, and `CHRONIK_CAMPAIGN_SEED` reproduces the choice of
+//! victims.
 //! Invariants: an exceeded limit fails the test only at its end, because the results of the other outages are still
 //! useful.
 
@@ -14,7 +15,6 @@ use std::time::{Duration, Instant};
 use crate::support::cluster::Cluster;
 use crate::support::load::create_topic;
 use crate::support::pump::Pump;
-use crate::support::{number_from_environment, skipped};
 
 const NODES: [i32; 3] = [1, 2, 3];
 const TOPIC: &str = "t";
@@ -31,16 +31,6 @@ struct Outages {
     cluster: Cluster,
     pump: Pump,
     broken: Vec<String>,
-}
-
-/// Returns the number of times to repeat each cut. If `CHRONIK_CUT_ROUNDS` is not set, reports the test as skipped and
-/// returns `None`.
-fn rounds() -> Option<u32> {
-    let rounds = number_from_environment("CHRONIK_CUT_ROUNDS");
-    if rounds.is_none() {
-        skipped("takes minutes: cargo xtask cuts");
-    }
-    rounds
 }
 
 /// Sleeps for `time`. Returns the longest time that this thread waited for a core. The test prints it, because the

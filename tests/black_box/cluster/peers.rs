@@ -3,20 +3,19 @@
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
-use std::time::Duration;
 
 use chronik::model::BrokerId;
 use chronik::peer::hello::{Answer, HELLO_BYTES_MAX, Hello, PEER_FORMAT, Purpose};
 use chronik::peer::supported::Supported;
 
-use crate::support::cluster::Cluster;
+use crate::support::cluster::{Cluster, LIMIT};
 
 struct Peer(TcpStream);
 
 impl Peer {
     fn connect(cluster: &Cluster, node: i32) -> Self {
         let stream = TcpStream::connect(("127.0.0.1", cluster.raft_port(node))).expect("it listens");
-        stream.set_read_timeout(Some(Duration::from_secs(10))).expect("a socket option");
+        stream.set_read_timeout(Some(LIMIT)).expect("a socket option");
         Self(stream)
     }
 

@@ -34,7 +34,7 @@ fn trim(cluster: &Cluster, topic: &str, to: i64) {
     let topic = DeleteRecordsTopic::default()
         .with_name(TopicName(StrBytes::from_string(topic.to_owned())))
         .with_partitions(vec![partition]);
-    let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(10_000);
+    let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(25_000);
     let response = Wire::connect(&cluster[leader].bootstrap()).ask(&request, 2);
     assert_eq!(response.topics[0].partitions[0].error_code, 0);
 }

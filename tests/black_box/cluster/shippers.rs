@@ -1,7 +1,6 @@
 //! Log shippers deliver every line during a rolling restart of the brokers.
 //!
-//! By default, each program ships a few hundred lines; `CHRONIK_SHIPPED_LINES=300000` keeps all of them busy. The
-//! programs are kcat, rsyslog (Debian's rsyslog-kafka) and Telegraf; those that are not installed are skipped.
+//! By default, each program ships a few hundred lines; `CHRONIK_SHIPPED_LINES=300000` keeps all of them busy.
 
 use std::fs::File;
 use std::io::Write;
@@ -10,9 +9,10 @@ use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use crate::support::clients::{program, run};
 use crate::support::cluster::{Cluster, LIMIT};
 use crate::support::load::{create_topic, read_all};
-use crate::support::{eventually, guard, number_from_environment, shared, skipped};
+use crate::support::{eventually, guard, number_from_environment};
 
 const PARTITIONS: i32 = 3;
 /// The pause between two bursts of lines.
@@ -25,24 +25,30 @@ struct Shipper {
     process: Child,
 }
 
-/// Starts a shipper, if it is installed. The arguments are the bootstrap servers and a folder for the shipper's files.
-type Start = fn(&str, &Path) -> Option<Shipper>;
+/// Starts a shipper. The arguments are the bootstrap servers and a folder for the shipper's files.
+type Start = fn(&str, &Path) -> Shipper;
 
 #[test]
-fn every_line_that_log_shippers_send_arrives_though_all_brokers_restart() {
-    if !shared::is_ours() {
-        return;
-    }
+fn every_line_that_kcat_and_rsyslog_send_arrives_though_all_brokers_restart() {
+    every_line_arrives(&[("kcat", kcat), ("rsyslog", rsyslog)]);
+}
+
+#[test]
+#[ignore = "Debian has no Telegraf; with it in PATH: cargo test --test black_box telegraf -- --ignored"]
+fn every_line_that_telegraf_sends_arrives_though_all_brokers_restart() {
+    every_line_arrives(&[("telegraf", telegraf)]);
+}
+
+fn every_line_arrives(programs: &[(&str, Start)]) {
     let (lines, bursts) = number_from_environment("CHRONIK_SHIPPED_LINES").map_or((800, 40), |lines| (lines, 200));
     let mut cluster = Cluster::start();
     let bootstrap = cluster.bootstrap();
     let home = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a folder");
-    let start = |(topic, start): (&str, Start)| {
+    let start = |(topic, start): &(&str, Start)| {
         create_topic(&bootstrap, topic, PARTITIONS, &[]);
         start(&bootstrap, home.path())
     };
-    let all: [(&str, Start); 3] = [("kcat", kcat), ("rsyslog", rsyslog), ("telegraf", telegraf)];
-    let mut shippers: Vec<Shipper> = all.into_iter().filter_map(start).collect();
+    let mut shippers: Vec<Shipper> = programs.iter().map(start).collect();
     let have_restarted = AtomicBool::new(false);
     let shipped = std::thread::scope(|scope| {
         let feeder = scope.spawn(|| feed(&mut shippers, lines, lines.div_ceil(bursts), &have_restarted));
@@ -90,15 +96,15 @@ fn arrived(bootstrap: &str, topic: &str, lines: u32) -> (usize, usize) {
     (records, is_missing.into_iter().filter(|is_missing| *is_missing).count())
 }
 
-fn kcat(bootstrap: &str, _home: &Path) -> Option<Shipper> {
-    let mut command = Command::new("kcat");
+fn kcat(bootstrap: &str, _home: &Path) -> Shipper {
+    let mut command = program("kcat");
     command.args(["-P", "-t", "kcat", "-b", bootstrap]).stdin(Stdio::piped());
-    let mut process = start("kcat", command)?;
+    let mut process = start(command);
     let sink = process.stdin.take().expect("asked for");
-    Some(Shipper { name: "kcat", sink: Box::new(sink), process })
+    Shipper { name: "kcat", sink: Box::new(sink), process }
 }
 
-fn rsyslog(bootstrap: &str, home: &Path) -> Option<Shipper> {
+fn rsyslog(bootstrap: &str, home: &Path) -> Shipper {
     let (lines, config) = (home.join("rsyslog.lines"), home.join("rsyslog.conf"));
     let sink = File::create(&lines).expect("a file");
     let brokers: Vec<String> = bootstrap.split(',').map(|address| format!("{address:?}")).collect();
@@ -118,20 +124,17 @@ ruleset(name="ship" queue.type="LinkedList") {{
         brokers = brokers.join(","),
     );
     std::fs::write(&config, text).expect("a file");
-    // This check fails if the module omkafka is missing: rsyslog does not start with a configuration that loads a
-    // missing module.
-    let mut check = Command::new("rsyslogd");
-    check.arg("-N1").arg("-f").arg(&config).env("PATH", path()).stderr(Stdio::null());
-    if !check.status().is_ok_and(|status| status.success()) {
-        skipped("rsyslog with omkafka is not installed");
-        return None;
-    }
-    let mut command = Command::new("rsyslogd");
-    command.arg("-n").arg("-f").arg(&config).arg("-i").arg(home.join("rsyslog.pid")).env("PATH", path());
-    Some(Shipper { name: "rsyslog", sink: Box::new(sink), process: start("rsyslogd", command)? })
+    // This check names a missing module, such as omkafka.
+    let mut check = program("rsyslogd");
+    check.arg("-N1").arg("-f").arg(&config);
+    let checked = run(check, b"", LIMIT);
+    assert!(checked.status.success(), "{}", checked.stderr);
+    let mut command = program("rsyslogd");
+    command.arg("-n").arg("-f").arg(&config).arg("-i").arg(home.join("rsyslog.pid"));
+    Shipper { name: "rsyslog", sink: Box::new(sink), process: start(command) }
 }
 
-fn telegraf(bootstrap: &str, home: &Path) -> Option<Shipper> {
+fn telegraf(bootstrap: &str, home: &Path) -> Shipper {
     let (lines, config) = (home.join("telegraf.lines"), home.join("telegraf.conf"));
     let sink = File::create(&lines).expect("a file");
     let brokers: Vec<String> = bootstrap.split(',').map(|address| format!("{address:?}")).collect();
@@ -156,27 +159,12 @@ data_format = "influx"
         brokers = brokers.join(","),
     );
     std::fs::write(&config, text).expect("a file");
-    let mut command = Command::new("telegraf");
+    let mut command = program("telegraf");
     command.arg("--config").arg(&config);
-    Some(Shipper { name: "telegraf", sink: Box::new(sink), process: start("telegraf", command)? })
+    Shipper { name: "telegraf", sink: Box::new(sink), process: start(command) }
 }
 
-/// Starts a program. `None`: it cannot be started; the reason is printed.
-fn start(name: &str, mut command: Command) -> Option<Child> {
-    let process = guard::spawn({
-        command.stdout(Stdio::null()).stderr(Stdio::null());
-        command
-    });
-    match process {
-        Ok(process) => Some(process),
-        Err(error) => {
-            skipped(&format!("{name}: {error}"));
-            None
-        }
-    }
-}
-
-/// Returns `PATH` plus the `sbin` folders, which hold the daemons and may be in root's `PATH` only.
-fn path() -> String {
-    format!("{}:/usr/sbin:/sbin", std::env::var("PATH").unwrap_or_default())
+fn start(mut command: Command) -> Child {
+    command.stdout(Stdio::null()).stderr(Stdio::null());
+    guard::spawn(command).expect("it is installed")
 }

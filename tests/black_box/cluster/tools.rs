@@ -20,7 +20,7 @@ fn brokers(list: &str) -> Vec<i32> {
 /// leadership back to the preferred leaders.
 #[test]
 fn kafkas_tools_show_the_isr_and_elect_preferred_leaders() {
-    let Some(tools) = kafka_tools() else { return };
+    let tools = kafka_tools();
     let mut cluster = Cluster::with(&["auto.leader.rebalance.enable=false"]);
     let bootstrap = |cluster: &Cluster, node: i32| cluster[node].bootstrap();
     let topics =
@@ -98,7 +98,7 @@ fn preferred_replicas_lead_again_once_they_are_back_in_the_isr() {
 
 #[test]
 fn kafka_metadata_quorum_describes_the_group_from_any_broker() {
-    let Some(tools) = kafka_tools() else { return };
+    let tools = kafka_tools();
     let mut cluster = Cluster::start();
     let controller = cluster.controller(&[1, 2, 3]);
     for node in 1..=3 {

@@ -1,6 +1,6 @@
 //! A large compacted topic: how far it shrinks, and how much compaction affects producers and consumers.
 //!
-//! The test takes minutes. It runs only if `CHRONIK_COMPACTION_GIGABYTES` is set, as `cargo xtask compaction` does.
+//! The test asserts what consumers read, and prints the latencies. `cargo xtask compaction` compares them with the goal.
 //! *Why* phases: over minutes, a shared machine's speed varies enough to hide the effect of compaction. So compaction
 //! is halted and resumed every few seconds, and each ratio compares two consecutive phases.
 
@@ -20,7 +20,7 @@ use serde_json::json;
 use super::{SETTINGS, Updates, Values, read_to};
 use crate::support::broker::{Broker, Options};
 use crate::support::load::{LIMIT, admin, admin_options, config, create_topic, offsets};
-use crate::support::{eventually, number_from_environment, shared, skipped};
+use crate::support::{eventually, number_from_environment};
 
 const UPDATES: Updates = Updates { keys: 1_000, value_bytes: 10_000 };
 /// How many updates of each key are in memory at once.
@@ -28,20 +28,14 @@ const ROUNDS_AT_ONCE: usize = 20;
 /// How many pairs of phases are measured: one phase without compaction, and one with it.
 const PAIRS: usize = 8;
 const PHASE: Duration = Duration::from_secs(5);
-/// Maximum ratio of p99 produce latency with compaction to p99 produce latency without it.
-const P99_RATIO_MAX: f64 = 1.2;
 /// Values of `log.cleaner.io.max.bytes.per.second`: one that halts compaction, and the default.
 const HALTED: &str = "1";
 const RUNNING: &str = "134217728";
 
 #[test]
-fn compaction_shrinks_a_large_topic_and_barely_delays_producers() {
-    let Some(gigabytes) = number_from_environment("CHRONIK_COMPACTION_GIGABYTES") else {
-        return skipped("takes minutes: cargo xtask compaction");
-    };
-    if !shared::is_ours() {
-        return;
-    }
+#[ignore = "measures for minutes: cargo xtask compaction"]
+fn a_large_topic_shrinks_under_load_and_keeps_its_newest_values() {
+    let gigabytes = number_from_environment("CHRONIK_COMPACTION_GIGABYTES").unwrap_or(10);
     let mut broker =
         Broker::start_with(Options { settings: SETTINGS.map(str::to_owned).to_vec(), ..Options::default() });
     create_topic(&broker.bootstrap(), "updates", 1, &[("cleanup.policy", "compact")]);
@@ -76,7 +70,6 @@ fn compaction_shrinks_a_large_topic_and_barely_delays_producers() {
     let ratio = f64::midpoint(ratios[(PAIRS - 1) / 2], ratios[PAIRS / 2]);
     let result = json!({ "p99_ratio": ratio, "p99_ms_without_and_with": pairs, "compacted_bytes": compacted_bytes });
     println!("{}", json!({ "bench": "compaction", "gigabytes": gigabytes, "result": result }));
-    assert!(ratio <= P99_RATIO_MAX, "producers' p99 is {ratio:.2} times that without compaction");
 }
 
 /// Limits the speed of compaction from now on.

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
 use std::os::unix::fs::FileExt;
-use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
@@ -14,13 +13,11 @@ use kafka_protocol::records::Compression;
 use crate::support::broker::Broker;
 use crate::support::eventually;
 use crate::support::load::{LIMIT, create_topic};
-use crate::support::shared;
 use crate::support::wire::{PRODUCE_VERSION, Wire, batch, produce_request};
 
 const TOPIC: &str = "t";
 const NOT_LEADER_OR_FOLLOWER: i16 = 6;
 const FETCH_VERSION: i16 = 12;
-const STOP: Duration = Duration::from_secs(10);
 
 /// The values that every partition gets, each in its own batch.
 const VALUES: [&[u8]; 5] = [b"zero", b"one", b"two", b"three", b"four"];
@@ -77,9 +74,6 @@ fn fetch(wire: &mut Wire, partition: usize) -> Result<Bytes, i16> {
 
 #[test]
 fn a_tail_torn_at_any_byte_of_the_last_three_batches_costs_only_the_torn_batches() {
-    if !shared::is_ours() {
-        return;
-    }
     let torn: usize = VALUES[2..].iter().map(|value| batch(&[value], Compression::None).len()).sum();
     let mut broker = Broker::start();
     let lengths = fill(&broker, torn);
@@ -90,7 +84,7 @@ fn a_tail_torn_at_any_byte_of_the_last_three_batches_costs_only_the_torn_batches
     };
     // The broker is stopped, not killed: otherwise its journal could still contain the torn batches, and none would be
     // lost.
-    assert!(broker.stop(STOP).success());
+    assert!(broker.stop(LIMIT).success());
     for cut in 1..=torn {
         let file = segment(&broker, cut - 1);
         let at = (whole - cut) as u64;
@@ -125,15 +119,12 @@ fn a_tail_torn_at_any_byte_of_the_last_three_batches_costs_only_the_torn_batches
 
 #[test]
 fn a_bit_flipped_at_any_byte_is_an_error_or_harmless_and_never_wrong_data() {
-    if !shared::is_ours() {
-        return;
-    }
     let whole: usize = VALUES.iter().map(|value| batch(&[value], Compression::None).len()).sum();
     let mut broker = Broker::start();
     fill(&broker, whole);
     let good = fetch(&mut Wire::connect(&broker.bootstrap()), 0).expect("just written");
     assert_eq!(good.len(), whole);
-    assert!(broker.stop(STOP).success());
+    assert!(broker.stop(LIMIT).success());
     for at in 0..whole {
         let file = segment(&broker, at);
         let mut byte = [0];

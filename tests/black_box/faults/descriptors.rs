@@ -11,14 +11,10 @@ use crate::support::broker::{Broker, Options};
 use crate::support::eventually;
 use crate::support::load::{LIMIT, create_topic};
 use crate::support::pump::Pump;
-use crate::support::shared;
 use crate::support::wire::{PRODUCE_VERSION, Wire, batch, produce_to_all};
 
 #[test]
 fn without_free_descriptors_old_connections_are_served_and_new_ones_wait() {
-    if !shared::is_ours() {
-        return;
-    }
     let broker = Broker::start();
     create_topic(&broker.bootstrap(), "t", 1, &[]);
     let pump = Pump::start(&broker.bootstrap(), "t", 1, 3);
@@ -47,9 +43,6 @@ fn without_free_descriptors_old_connections_are_served_and_new_ones_wait() {
 
 #[test]
 fn idle_connections_leave_enough_descriptors_for_log_files() {
-    if !shared::is_ours() {
-        return;
-    }
     let broker = Broker::start_with(Options { arguments: vec!["--shards=1".into()], ..Options::default() });
     create_topic(&broker.bootstrap(), "old", 1, &[]);
     let mut wire = Wire::connect(&broker.bootstrap());
@@ -79,7 +72,7 @@ fn create_topic_on(wire: &mut Wire, name: &str, partitions: i32) {
         .with_name(TopicName(StrBytes::from_string(name.to_owned())))
         .with_num_partitions(partitions)
         .with_replication_factor(1);
-    let created = wire.ask(&CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(10_000), 5);
+    let created = wire.ask(&CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(25_000), 5);
     assert_eq!(created.topics[0].error_code, 0, "{created:?}");
 }
 

@@ -12,17 +12,14 @@ use crate::support::load::{
     LIMIT, Record, create_topic, delete_topic, offsets, produce, read, read_all, reader, try_produce,
 };
 use crate::support::pump::Pump;
-use crate::support::shared;
 use crate::support::wire::{PRODUCE_VERSION, Wire, batch, produce_request};
 
 const MIB: u64 = 1 << 20;
 
 #[test]
+#[ignore = "needs mounts"]
 fn a_full_disk_refuses_writes_serves_reads_and_goes_on_when_there_is_space() {
-    if !shared::is_ours() {
-        return;
-    }
-    let Some(image) = Image::mounted(192 * MIB) else { return };
+    let image = Image::mounted(192 * MIB);
     let ballast = image.path().join("ballast");
     let mut broker = Broker::start_with(Options { data_dir: Some(image.path().join("data")), ..Options::default() });
     create_topic(&broker.bootstrap(), "t", 1, &[("segment.bytes", "4194304")]);
@@ -58,11 +55,9 @@ fn a_full_disk_refuses_writes_serves_reads_and_goes_on_when_there_is_space() {
 }
 
 #[test]
+#[ignore = "needs mounts"]
 fn a_broker_killed_on_a_full_disk_serves_reads_and_appends_after_a_topic_deletion() {
-    if !shared::is_ours() {
-        return;
-    }
-    let Some(image) = Image::mounted(192 * MIB) else { return };
+    let image = Image::mounted(192 * MIB);
     let settings = vec!["log.retention.check.interval.ms=1000".into()];
     let data_dir = Some(image.path().join("data"));
     let mut broker = Broker::start_with(Options { data_dir, settings, ..Options::default() });
@@ -120,16 +115,14 @@ fn assert_holds(broker: &Broker, kept: &[Vec<u8>]) {
 }
 
 #[test]
+#[ignore = "needs mounts"]
 fn a_failed_disk_is_logged_and_loses_no_acknowledged_record() {
-    if !shared::is_ours() {
-        return;
-    }
-    let Some(image) = Image::mounted(256 * MIB) else { return };
+    let image = Image::mounted(256 * MIB);
     let mut broker = Broker::start_with(Options { data_dir: Some(image.path().join("data")), ..Options::default() });
     create_topic(&broker.bootstrap(), "t", 1, &[]);
     let small: Vec<Record> = (0..500).map(|n| Record::of(format!("{n}"))).collect();
     let mut kept = Vec::new();
-    let patient = [("message.timeout.ms", "10000"), ("linger.ms", "0")];
+    let patient = [("message.timeout.ms", "30000"), ("linger.ms", "0")];
     keep(&mut kept, &try_produce(&broker.bootstrap(), "t", 0, &patient, &small), &small);
     assert_eq!(kept.len(), 500);
     image.shut_down();
@@ -137,7 +130,7 @@ fn a_failed_disk_is_logged_and_loses_no_acknowledged_record() {
     assert!(after[0].is_err(), "acknowledged though nothing can be written");
     // A failed write takes one log offline, and a failed flush ends the process. Here either may happen first, and both
     // are logged.
-    eventually(Duration::from_secs(10), "it says what has failed", || {
+    eventually(LIMIT, "it says what has failed", || {
         let log = broker.log();
         (log.contains("Input/output error") || log.contains("os error 5") || log.contains("EIO")).then_some(())
     });
@@ -149,11 +142,9 @@ fn a_failed_disk_is_logged_and_loses_no_acknowledged_record() {
 }
 
 #[test]
+#[ignore = "needs mounts"]
 fn a_stalled_disk_delays_only_produce_requests() {
-    if !shared::is_ours() {
-        return;
-    }
-    let Some(image) = Image::mounted(256 * MIB) else { return };
+    let image = Image::mounted(256 * MIB);
     let mut broker = Broker::start_with(Options { data_dir: Some(image.path().join("data")), ..Options::default() });
     let bootstrap = broker.bootstrap();
     create_topic(&bootstrap, "t", 2, &[]);
@@ -163,62 +154,53 @@ fn a_stalled_disk_delays_only_produce_requests() {
     let pump = Pump::start_with(&bootstrap, "t", &[0; 2], 4, &patient);
     pump.advance(1000);
     let acknowledged = pump.acknowledged_each()[0];
-    std::thread::scope(|scope| {
-        // Long enough for a client to start meanwhile, even on a busy machine.
-        let stalled = scope.spawn(|| image.stall(Duration::from_secs(5)));
-        eventually(LIMIT, "nothing is acknowledged", || {
-            let before = pump.acknowledged();
-            std::thread::sleep(Duration::from_millis(300));
-            (pump.acknowledged() == before).then_some(())
-        });
+    let stall = image.stall();
+    eventually(LIMIT, "nothing is acknowledged", || {
         let before = pump.acknowledged();
-        assert!(!stalled.is_finished());
-        // Neither of these requests writes anything.
-        assert_eq!(offsets(&bootstrap, "t", 0).0, 0);
-        read(&bootstrap, "t", 0, (acknowledged - 100).max(0), acknowledged);
-        assert!(!stalled.is_finished(), "what needs no disk has waited for it");
-        assert_eq!(pump.acknowledged(), before, "acknowledged while nothing could be flushed");
+        std::thread::sleep(Duration::from_millis(300));
+        (pump.acknowledged() == before).then_some(())
     });
+    let before = pump.acknowledged();
+    // Neither of these requests writes anything.
+    assert_eq!(offsets(&bootstrap, "t", 0).0, 0);
+    read(&bootstrap, "t", 0, (acknowledged - 100).max(0), acknowledged);
+    assert_eq!(pump.acknowledged(), before, "acknowledged while nothing could be flushed");
+    drop(stall);
     pump.advance(1000);
     pump.finish();
     broker.stop(LIMIT);
 }
 
 #[test]
-fn a_broker_stopped_during_a_disk_stall_closes_its_connections_at_once() {
-    if !shared::is_ours() {
-        return;
-    }
-    let Some(image) = Image::mounted(256 * MIB) else { return };
+#[ignore = "needs mounts"]
+fn a_broker_stopped_during_a_disk_stall_closes_its_connections_without_the_disk() {
+    let image = Image::mounted(256 * MIB);
     let mut broker = Broker::start_with(Options { data_dir: Some(image.path().join("data")), ..Options::default() });
     create_topic(&broker.bootstrap(), "t", 1, &[]);
     let mut wire = Wire::connect(&broker.bootstrap());
     let produce = produce_request("t", 0, -1, batch(&[b"x"], Compression::None));
     assert_eq!(wire.ask(&produce, PRODUCE_VERSION).responses[0].partition_responses[0].error_code, 0);
-    std::thread::scope(|scope| {
-        let stalled = scope.spawn(|| image.stall(Duration::from_secs(10)));
-        wire.set_limit(Duration::from_millis(300));
-        // Send requests until one gets no response, which shows that the disk has stalled.
-        let is_answered = |wire: &mut Wire| {
-            wire.send(&produce, PRODUCE_VERSION);
-            wire.receive_raw().is_ok()
-        };
-        while is_answered(&mut wire) {}
-        broker.signal(libc::SIGTERM);
-        wire.set_limit(LIMIT);
-        assert!(wire.is_closed());
-        assert!(!stalled.is_finished(), "the client has waited for the disk");
-    });
+    let stall = image.stall();
+    wire.set_limit(Duration::from_millis(300));
+    // Send requests until one gets no response, which shows that the disk has stalled.
+    let is_answered = |wire: &mut Wire| {
+        wire.send(&produce, PRODUCE_VERSION);
+        wire.receive_raw().is_ok()
+    };
+    while is_answered(&mut wire) {}
+    broker.signal(libc::SIGTERM);
+    wire.set_limit(LIMIT);
+    assert!(wire.is_closed());
+    assert!(!broker.log().contains("the stop took too long"), "only the end of the process closed the connection");
+    drop(stall);
     // The exit status may be an error, if the disk stalled for too long, so it is not checked.
     broker.wait(LIMIT);
 }
 
 #[test]
+#[ignore = "needs mounts"]
 fn produce_requests_that_fill_the_memory_do_not_block_metadata_requests() {
-    if !shared::is_ours() {
-        return;
-    }
-    let Some(image) = Image::mounted(1024 * MIB) else { return };
+    let image = Image::mounted(1024 * MIB);
     let data_dir = Some(image.path().join("data"));
     let arguments = vec!["--shards=1".into()];
     let mut broker = Broker::start_with(Options { data_dir, arguments, ..Options::default() });
@@ -226,7 +208,7 @@ fn produce_requests_that_fill_the_memory_do_not_block_metadata_requests() {
     create_topic(&bootstrap, "t", 1, &[]);
     let produce = produce_request("t", 0, -1, batch(&[&[7; 1_000_000]], Compression::None));
     std::thread::scope(|scope| {
-        let stalled = scope.spawn(|| image.stall(Duration::from_secs(8)));
+        let stall = image.stall();
         for _ in 0..12 {
             scope.spawn(|| {
                 let mut wire = Wire::connect(&bootstrap);
@@ -246,17 +228,15 @@ fn produce_requests_that_fill_the_memory_do_not_block_metadata_requests() {
             assert_eq!(wire.ask(&ApiVersionsRequest::default(), 0).error_code, 0);
             assert_eq!(wire.ask(&MetadataRequest::default().with_topics(None), 9).topics.len(), 1);
         }
-        assert!(!stalled.is_finished(), "answered only when the disk went on");
+        drop(stall);
     });
     broker.stop(LIMIT);
 }
 
 #[test]
+#[ignore = "needs mounts"]
 fn an_unreadable_log_is_logged_and_the_broker_continues() {
-    if !shared::is_ours() {
-        return;
-    }
-    let Some(image) = Image::mounted(256 * MIB) else { return };
+    let image = Image::mounted(256 * MIB);
     let mut broker = Broker::start_with(Options {
         data_dir: Some(image.path().join("data")),
         arguments: vec!["--log-level".to_owned(), "info,chronik::server=debug".to_owned()],

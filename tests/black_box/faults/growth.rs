@@ -6,8 +6,8 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use crate::support::broker::Broker;
+use crate::support::eventually;
 use crate::support::load::{LIMIT, Record, create_topic, delete_topic, produce, read_all};
-use crate::support::{eventually, shared};
 
 /// Sizes of the header and of each record in a leader epoch journal.
 const EPOCHS_HEAD_BYTES: usize = 4096;
@@ -38,9 +38,6 @@ fn kept(broker: &Broker) -> Option<(usize, usize)> {
 
 #[test]
 fn a_deleted_topic_is_forgotten_by_the_next_start() {
-    if !shared::is_ours() {
-        return;
-    }
     let mut broker = Broker::start();
     create_topic(&broker.bootstrap(), "gone", 100, &[]);
     create_topic(&broker.bootstrap(), "kept", 3, &[]);
@@ -58,9 +55,6 @@ fn a_deleted_topic_is_forgotten_by_the_next_start() {
 /// Earlier releases kept every leader epoch, and could not start with more than 64 MiB of them.
 #[test]
 fn a_journal_of_leader_epochs_that_has_grown_too_large_is_read_and_shrinks() {
-    if !shared::is_ours() {
-        return;
-    }
     let mut broker = Broker::start();
     create_topic(&broker.bootstrap(), "t", 1, &[]);
     produce(&broker.bootstrap(), "t", 0, &[], &[Record::of("a")]);

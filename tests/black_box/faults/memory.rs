@@ -9,7 +9,7 @@ use kafka_protocol::records::Compression;
 use crate::support::broker::{Broker, Options, free_port, server};
 use crate::support::load::{create_topic, read};
 use crate::support::wire::{PRODUCE_VERSION, Wire, batch, produce_to_all};
-use crate::support::{eventually, guard, load::LIMIT, shared, skipped};
+use crate::support::{eventually, guard, load::LIMIT};
 
 const MIB: usize = 1 << 20;
 
@@ -70,14 +70,10 @@ impl Drop for Contained {
 }
 
 #[test]
+#[ignore = "needs cgroups"]
 fn eight_shards_with_512_mib_accept_more_records_than_fit_in_memory() {
     const PARTITIONS: i32 = 128;
-    if !shared::is_ours() {
-        return;
-    }
-    let Some(cgroup) = Cgroup::with_memory(512 * MIB) else {
-        return skipped("needs to make a cgroup that limits memory");
-    };
+    let cgroup = Cgroup::with_memory(512 * MIB).expect("this process may make a cgroup that limits memory");
     let mut broker = Contained::start(cgroup, &["--shards=8"]);
     eventually(LIMIT, "it listens", || std::net::TcpStream::connect(&broker.bootstrap).ok());
     create_topic(&broker.bootstrap, "t", PARTITIONS, &[]);
@@ -99,9 +95,6 @@ fn eight_shards_with_512_mib_accept_more_records_than_fit_in_memory() {
 #[test]
 fn the_request_memory_limit_follows_queued_max_request_bytes() {
     const SMALL_REQUESTS: f64 = (2 * 32 * MIB) as f64;
-    if !shared::is_ours() {
-        return;
-    }
     let settings = vec!["queued.max.request.bytes=20000000".into()];
     let broker = Broker::start_with(Options { settings, arguments: vec!["--shards=2".into()], ..Options::default() });
     let is_limit = |series: &str| series.starts_with("chronik_memory_limit_bytes") && series.contains("requests");

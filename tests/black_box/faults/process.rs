@@ -1,30 +1,21 @@
 //! Starting a broker twice or with wrong settings, stopping it normally, and the metrics of its process.
 
-use std::time::Duration;
-
 use chronik::metrics::table::Metric;
 use chronik::metrics::tables;
 use kafka_protocol::records::Compression;
 
 use crate::support::broker::Broker;
+use crate::support::eventually;
 use crate::support::load::{LIMIT, create_topic, read};
 use crate::support::pump::Pump;
 use crate::support::wire::{PRODUCE_VERSION, Wire, batch, frame, produce_request, produce_to_all};
-use crate::support::{eventually, shared};
-
-/// Time limit for a process to exit when it is expected to refuse to start.
-const REFUSAL: Duration = Duration::from_secs(10);
-const STOP: Duration = Duration::from_secs(10);
 
 #[test]
 fn a_second_process_on_the_same_data_is_refused() {
-    if !shared::is_ours() {
-        return;
-    }
     let broker = Broker::start();
     let data = broker.data_dir().display().to_string();
     let (status, said) =
-        Broker::run_to_end(&["standalone", "--kafka-port", "0", "--admin-port", "0", "--data-dir", &data], REFUSAL);
+        Broker::run_to_end(&["standalone", "--kafka-port", "0", "--admin-port", "0", "--data-dir", &data], LIMIT);
     assert!(!status.success());
     assert!(said.contains(&data), "it names the folder: {said}");
     create_topic(&broker.bootstrap(), "t", 1, &[]);
@@ -32,14 +23,11 @@ fn a_second_process_on_the_same_data_is_refused() {
 
 #[test]
 fn a_second_broker_on_the_same_port_is_refused() {
-    if !shared::is_ours() {
-        return;
-    }
     let broker = Broker::start();
     let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a folder");
     let (port, data) = (broker.port().to_string(), folder.path().display().to_string());
     let (status, said) =
-        Broker::run_to_end(&["standalone", "--kafka-port", &port, "--admin-port", "0", "--data-dir", &data], REFUSAL);
+        Broker::run_to_end(&["standalone", "--kafka-port", &port, "--admin-port", "0", "--data-dir", &data], LIMIT);
     assert!(!status.success());
     assert!(said.contains(&port), "it names the port: {said}");
     create_topic(&broker.bootstrap(), "t", 1, &[]);
@@ -47,15 +35,12 @@ fn a_second_broker_on_the_same_port_is_refused() {
 
 #[test]
 fn sigterm_under_load_ends_with_0_and_the_producer_goes_on_after_the_restart() {
-    if !shared::is_ours() {
-        return;
-    }
     let mut broker = Broker::start();
     create_topic(&broker.bootstrap(), "t", 3, &[]);
     let pump = Pump::start(&broker.bootstrap(), "t", 3, 1);
     for _ in 0..3 {
         pump.advance(2000);
-        let status = broker.stop(STOP);
+        let status = broker.stop(LIMIT);
         assert_eq!(status.code(), Some(0), "{status}");
         broker.launch();
     }
@@ -65,9 +50,6 @@ fn sigterm_under_load_ends_with_0_and_the_producer_goes_on_after_the_restart() {
 
 #[test]
 fn wrong_settings_are_refused_with_a_helpful_error() {
-    if !shared::is_ours() {
-        return;
-    }
     let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a folder");
     let data = folder.path().display().to_string();
     for (arguments, expected) in [
@@ -79,7 +61,7 @@ fn wrong_settings_are_refused_with_a_helpful_error() {
     ] {
         let all =
             [&["standalone", "--kafka-port", "0", "--admin-port", "0", "--data-dir", &data], &arguments[..]].concat();
-        let (status, said) = Broker::run_to_end(&all, REFUSAL);
+        let (status, said) = Broker::run_to_end(&all, LIMIT);
         assert!(!status.success(), "{arguments:?}");
         assert!(said.contains(expected), "{arguments:?}: {said}");
         assert!(!said.contains("panicked"), "{arguments:?}: {said}");
@@ -127,9 +109,6 @@ const STILL: [&str; 33] = [
 
 #[test]
 fn the_metrics_move_under_load() {
-    if !shared::is_ours() {
-        return;
-    }
     let broker = Broker::start();
     let bootstrap = broker.bootstrap();
     create_topic(&bootstrap, "t", 1, &[]);

@@ -10,7 +10,6 @@ use crate::support::broker::{Broker, Options};
 use crate::support::eventually;
 use crate::support::image::Image;
 use crate::support::load::{LIMIT, Record, create_topic, delete_topic, offsets, produce, try_produce};
-use crate::support::shared;
 use crate::support::wire::Wire;
 
 const MIB: u64 = 1 << 20;
@@ -34,11 +33,9 @@ fn keep_only(broker: &Broker, topic: &str, bytes: &str) {
 }
 
 #[test]
+#[ignore = "needs mounts"]
 fn a_full_disk_accepts_records_again_after_retention_deletes_segments() {
-    if !shared::is_ours() {
-        return;
-    }
-    let Some(image) = Image::mounted(192 * MIB) else { return };
+    let image = Image::mounted(192 * MIB);
     let settings = vec!["log.retention.check.interval.ms=1000".into()];
     let data_dir = Some(image.path().join("data"));
     let mut broker = Broker::start_with(Options { data_dir, settings, ..Options::default() });
@@ -61,9 +58,6 @@ fn a_full_disk_accepts_records_again_after_retention_deletes_segments() {
 
 #[test]
 fn a_broker_deletes_old_data_soon_after_its_start_and_logs_it() {
-    if !shared::is_ours() {
-        return;
-    }
     // By default, the broker looks for old data every five minutes. This test does not wait that long after the
     // restart.
     let mut broker = Broker::start();

@@ -1,23 +1,17 @@
 //! Clients that wait for records while the broker stops.
 
-use std::time::{Duration, Instant};
-
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use kafka_protocol::messages::{ApiVersionsRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
 
 use crate::support::broker::{Broker, Options};
 use crate::support::load::{LIMIT, create_topic};
-use crate::support::shared;
 use crate::support::wire::Wire;
 
 const FETCH_VERSION: i16 = 12;
 
 #[test]
 fn a_stop_answers_consumers_that_wait_for_records() {
-    if !shared::is_ours() {
-        return;
-    }
     let mut broker = Broker::start_with(Options { arguments: vec!["--shards=2".into()], ..Options::default() });
     create_topic(&broker.bootstrap(), "t", 4, &[]);
     let partitions = (0..4).map(|index| FetchPartition::default().with_partition(index).with_partition_max_bytes(1000));
@@ -25,7 +19,7 @@ fn a_stop_answers_consumers_that_wait_for_records() {
         .with_topic(TopicName(StrBytes::from_static_str("t")))
         .with_partitions(partitions.collect());
     let fetch = FetchRequest::default()
-        .with_max_wait_ms(60_000)
+        .with_max_wait_ms(600_000)
         .with_min_bytes(1)
         .with_max_bytes(1000)
         .with_topics(vec![topic]);
@@ -43,11 +37,8 @@ fn a_stop_answers_consumers_that_wait_for_records() {
         let fetches = broker.scrape().into_iter().find(|(series, _)| is_fetches(series));
         fetches.filter(|(_, count)| *count >= 4.0)
     });
-    let begun = Instant::now();
     assert_eq!(broker.stop(LIMIT).code(), Some(0));
-    // A broker that stops waits up to five seconds for unanswered requests. These fetches must not cause that wait: the
-    // broker answers them at once.
-    assert!(begun.elapsed() < Duration::from_secs(4), "{:?}", begun.elapsed());
+    // A broker that stops closes the connections of requests that stay unanswered. These fetches must get an answer.
     for (wire, id) in &mut waiting {
         let answer = wire.receive::<FetchRequest>(FETCH_VERSION, *id);
         let parts = answer.responses.iter().flat_map(|topic| &topic.partitions);

@@ -14,22 +14,24 @@ use crate::support::clients;
 use crate::support::image::{FileSystem, Image};
 use crate::support::load::{LIMIT, create_topic};
 use crate::support::pump::Pump;
-use crate::support::shared;
 
 const IMAGE_BYTES: u64 = 400 << 20;
 const COPY_LIMIT: Duration = Duration::from_secs(60);
 
 #[test]
+#[ignore = "needs mounts"]
 fn records_of_a_copied_data_directory_survive_a_power_cut_on_ext4() {
     survives_with_its_copy(FileSystem::Ext4);
 }
 
 #[test]
+#[ignore = "needs mounts"]
 fn records_of_a_copied_data_directory_survive_a_power_cut_on_ext4_without_journal() {
     survives_with_its_copy(FileSystem::Ext4WithoutJournal);
 }
 
 #[test]
+#[ignore = "needs mounts"]
 fn records_of_a_copied_data_directory_survive_a_power_cut_on_xfs() {
     survives_with_its_copy(FileSystem::Xfs);
 }
@@ -37,10 +39,7 @@ fn records_of_a_copied_data_directory_survive_a_power_cut_on_xfs() {
 /// Copies the data of a stopped broker, starts a broker on the copy, produces to an old topic and a new one, and cuts
 /// the power.
 fn survives_with_its_copy(kind: FileSystem) {
-    if !shared::is_ours() {
-        return;
-    }
-    let Some(image) = Image::mounted_with(kind, IMAGE_BYTES) else { return };
+    let image = Image::mounted_with(kind, IMAGE_BYTES);
     let start =
         |name: &str| Broker::start_with(Options { data_dir: Some(image.path().join(name)), ..Options::default() });
     let mut broker = start("original");

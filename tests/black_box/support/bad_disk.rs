@@ -2,7 +2,7 @@
 //! the file system that is mounted.
 //!
 //! Invariants: when dropped, the disk works again, is unmounted, and its program ends.
-//! Needs root, a C compiler and libfuse3-dev, which `cargo xtask cuts` installs.
+//! A test that uses it is marked `#[ignore = "needs mounts, FUSE"]`.
 //! Why not `Image::stall`: it blocks only writes, but a disk that does not answer blocks reads too.
 
 use std::fs::{self, File};
@@ -52,7 +52,7 @@ impl BadDisk {
         let server = guard::spawn(server).expect("it was just compiled");
         let disk = at("served").join("disk");
         eventually(LIMIT, "the disk is served", || disk.exists().then_some(()));
-        Self { image: Image::on(&disk), server, folder }
+        Self { image: Some(Image::on(&disk)), server, folder }
     }
 
     /// Where the disk is mounted.

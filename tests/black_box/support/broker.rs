@@ -17,7 +17,7 @@ use super::{eventually, guard};
 
 /// Added to the Kafka port to get the admin listener's port.
 const ADMIN_OFFSET: u16 = 4000;
-const START_LIMIT: Duration = Duration::from_secs(30);
+const LIMIT: Duration = Duration::from_secs(30);
 
 /// How a broker differs from the defaults.
 #[derive(Clone, Debug, Default)]
@@ -73,7 +73,7 @@ impl Broker {
 
     /// Waits until the launched process is ready.
     pub(crate) fn await_ready(&mut self) {
-        eventually(START_LIMIT, "the broker is ready", || {
+        eventually(LIMIT, "the broker is ready", || {
             let child = self.child.as_mut().expect("it was just started");
             let ended = child.try_wait().expect("our own child");
             assert!(ended.is_none(), "the broker ended at start: {ended:?}\n{}", self.log_tail());
@@ -143,7 +143,7 @@ impl Broker {
     /// Sends SIGKILL and waits until the process has ended.
     pub(crate) fn kill(&mut self) {
         self.signal(libc::SIGKILL);
-        self.wait(Duration::from_secs(20));
+        self.wait(LIMIT);
     }
 
     /// Sends SIGKILL, unless the process has already ended.
@@ -223,7 +223,7 @@ impl Broker {
 
     /// Every series of `/metrics` and its value.
     pub(crate) fn scrape(&self) -> BTreeMap<String, f64> {
-        let answer = self.admin_get("/metrics").expect("an answer");
+        let answer = eventually(LIMIT, "/metrics answers", || self.admin_get("/metrics"));
         let (head, body) = answer.split_once("\r\n\r\n").expect("a head and a body");
         assert!(head.starts_with("HTTP/1.1 200"), "{head}");
         let samples =

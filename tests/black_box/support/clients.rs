@@ -1,6 +1,7 @@
 //! Runs third-party programs: Kafka's tools on a JVM, Python scripts, kcat.
 //!
 //! Invariants: each run has a time limit; a program that exceeds it is killed, and the test fails with its output.
+//! A missing program fails the test.
 //! Not here: installing them (`cargo xtask tools`).
 
 use std::ffi::OsStr;
@@ -9,10 +10,12 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
-use super::{guard, skipped};
+use super::guard;
 
 /// A third-party client that runs longer than this is considered stuck.
 const LIMIT: Duration = Duration::from_secs(90);
+
+const MISSING: &str = "is not installed; `cargo xtask tools` installs what the gate needs";
 
 pub(crate) struct Output {
     pub status: ExitStatus,
@@ -24,10 +27,8 @@ pub(crate) struct KafkaTools {
     jars: PathBuf,
 }
 
-/// Kafka's tools, if they are installed.
-pub(crate) fn kafka_tools() -> Option<KafkaTools> {
-    let jars = target().join("kafka-tools");
-    found(jars.join(".installed").exists(), "Kafka's tools").then_some(KafkaTools { jars })
+pub(crate) fn kafka_tools() -> KafkaTools {
+    KafkaTools { jars: installed("kafka-tools") }
 }
 
 impl KafkaTools {
@@ -44,7 +45,7 @@ impl KafkaTools {
 
     /// As [`Self::run_with_input`], for tools that may fail.
     pub(crate) fn try_run<S: AsRef<OsStr>>(&self, class: &str, arguments: &[S], input: &[u8]) -> Output {
-        let mut java = Command::new("java");
+        let mut java = program("java");
         // A tool runs for about a second: the simple compiler and garbage collector start fastest.
         java.args(["-Xmx256m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]);
         java.arg(format!("-Dlog4j2.configurationFile={}", self.jars.join("log4j2.properties").display()));
@@ -65,26 +66,28 @@ impl KafkaTools {
     }
 }
 
-/// Runs a script of tests/black_box/python with these arguments; `None` where the clients are not installed.
-pub(crate) fn python(script: &str, arguments: &[&str]) -> Option<String> {
-    let python = target().join("clients/bin/python");
-    if !found(target().join("clients/.installed").exists(), "the Python clients") {
-        return None;
-    }
-    let mut command = Command::new(python);
+/// Runs a script of tests/black_box/python with these arguments, and returns its standard output.
+pub(crate) fn python(script: &str, arguments: &[&str]) -> String {
+    let mut command = Command::new(installed("clients").join("bin/python"));
     command.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/black_box/python").join(script)).args(arguments);
-    Some(expect_success(script, run(command, b"", LIMIT)))
+    expect_success(script, run(command, b"", LIMIT))
 }
 
-/// Runs kcat; `None` where it is not installed.
-pub(crate) fn kcat(arguments: &[&str], input: &[u8]) -> Option<String> {
-    let installed = Command::new("kcat").arg("-V").output().is_ok();
-    if !found(installed, "kcat") {
-        return None;
-    }
-    let mut command = Command::new("kcat");
+/// Runs kcat, and returns its standard output.
+pub(crate) fn kcat(arguments: &[&str], input: &[u8]) -> String {
+    let mut command = program("kcat");
     command.args(arguments);
-    Some(expect_success("kcat", run(command, input, LIMIT)))
+    expect_success("kcat", run(command, input, LIMIT))
+}
+
+/// The command for an installed program. Panics if the program is missing.
+pub(crate) fn program(name: &str) -> Command {
+    // The `sbin` folders may be in root's `PATH` only.
+    let path = format!("{}:/usr/sbin:/sbin", std::env::var("PATH").unwrap_or_default());
+    assert!(std::env::split_paths(&path).any(|folder| folder.join(name).exists()), "{name} {MISSING}");
+    let mut command = Command::new(name);
+    command.env("PATH", path);
+    command
 }
 
 /// Runs a program with this input. Panics if it takes longer than `limit`.
@@ -128,16 +131,9 @@ fn expect_success(name: &str, output: Output) -> String {
     output.stdout
 }
 
-fn found(installed: bool, what: &str) -> bool {
-    if !installed {
-        let required = std::env::var("CHRONIK_TEST_CLIENTS").is_ok_and(|value| value == "required");
-        assert!(!required, "{what}: not installed");
-        skipped(&format!("{what}: not installed; `cargo xtask tools` does it"));
-    }
-    installed
-}
-
-/// The build folder, in which `cargo xtask tools` installs the clients.
-fn target() -> PathBuf {
-    Path::new(env!("CARGO_TARGET_TMPDIR")).parent().expect("tmp lies in it").to_path_buf()
+/// The folder in which `cargo xtask tools` has installed some clients. Panics if they are missing.
+fn installed(name: &str) -> PathBuf {
+    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name(name);
+    assert!(folder.join(".installed").exists(), "{} {MISSING}", folder.display());
+    folder
 }

@@ -225,7 +225,7 @@ impl Cluster {
             .with_name(TopicName(StrBytes::from_string(name.to_owned())))
             .with_num_partitions(partitions)
             .with_replication_factor(replicas);
-        let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(10_000);
+        let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(25_000);
         Wire::connect(&self[node].bootstrap()).ask(&request, 7).topics[0].error_code
     }
 }

@@ -1,17 +1,16 @@
 //! A separate file system for a test: an image file, mounted through a loop device.
 //!
 //! Invariants: when dropped, the file system is unmounted, and an image file that was created for it is deleted.
-//! Needs root. Where mounting is impossible, the constructors return `None` and print why.
+//! A test that uses it is marked `#[ignore = "needs mounts"]`.
 
 use std::ffi::CString;
 use std::fs::File;
 use std::os::fd::AsRawFd;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::Duration;
 
-use super::{clients, skipped};
+use super::clients;
 
 const LIMIT: Duration = Duration::from_secs(30);
 
@@ -52,17 +51,13 @@ pub(crate) struct Image {
 }
 
 impl Image {
-    /// Makes and mounts an ext4 image. `None`: that is impossible here; the reason is printed.
-    pub(crate) fn mounted(bytes: u64) -> Option<Self> {
+    /// Makes and mounts an ext4 image.
+    pub(crate) fn mounted(bytes: u64) -> Self {
         Self::mounted_with(FileSystem::Ext4, bytes)
     }
 
     /// As [`Self::mounted`], with any file system.
-    pub(crate) fn mounted_with(kind: FileSystem, bytes: u64) -> Option<Self> {
-        if kind == FileSystem::Xfs && !Path::new("/sbin/mkfs.xfs").exists() {
-            skipped("mkfs.xfs is not installed");
-            return None;
-        }
+    pub(crate) fn mounted_with(kind: FileSystem, bytes: u64) -> Self {
         let folder = folder();
         let file = folder.path().join("image");
         File::create(&file).and_then(|file| file.set_len(bytes)).expect("an image file");
@@ -70,20 +65,15 @@ impl Image {
     }
 
     /// Formats an existing file with ext4, and mounts it.
-    pub(crate) fn on(file: &Path) -> Option<Self> {
+    pub(crate) fn on(file: &Path) -> Self {
         Self { folder: folder(), file: file.to_owned(), kind: FileSystem::Ext4 }.made()
     }
 
-    fn made(self) -> Option<Self> {
+    fn made(self) -> Self {
         std::fs::create_dir(self.path()).expect("a folder");
         self.kind.make(&self.file).expect("mkfs runs");
-        match self.mount() {
-            Ok(()) => Some(self),
-            Err(why) => {
-                skipped(&format!("nothing can be mounted here: {why}"));
-                None
-            }
-        }
+        self.mount().expect("this process may mount images");
+        self
     }
 
     /// Where the image is mounted.
@@ -96,11 +86,10 @@ impl Image {
         self.tell(SHUTDOWN, NO_LOG_FLUSH);
     }
 
-    /// Blocks all writes and flushes on the file system for `time`.
-    pub(crate) fn stall(&self, time: Duration) {
+    /// Blocks all writes and flushes on the file system until the result is dropped.
+    pub(crate) fn stall(&self) -> Stall<'_> {
         self.tell(FREEZE, 0);
-        std::thread::sleep(time);
-        self.tell(THAW, 0);
+        Stall(self)
     }
 
     fn tell(&self, what: libc::c_ulong, argument: u32) {
@@ -162,6 +151,15 @@ impl Image {
     }
 }
 
+#[must_use = "the stall ends when this is dropped"]
+pub(crate) struct Stall<'a>(&'a Image);
+
+impl Drop for Stall<'_> {
+    fn drop(&mut self) {
+        self.0.tell(THAW, 0);
+    }
+}
+
 impl Drop for Image {
     fn drop(&mut self) {
         // An error is ignored: the image may never have been mounted.
@@ -189,9 +187,7 @@ fn run(program: &str, arguments: &[&Path]) -> Result<(), String> {
 }
 
 fn output(program: &str, arguments: &[&Path]) -> clients::Output {
-    let mut command = Command::new(program);
-    // `mkfs` is in a folder that may be in root's `PATH` only.
-    let path = std::env::var("PATH").unwrap_or_default();
-    command.args(arguments).env("PATH", format!("{path}:/usr/sbin:/sbin"));
+    let mut command = clients::program(program);
+    command.args(arguments);
     clients::run(command, b"", LIMIT)
 }

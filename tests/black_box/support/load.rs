@@ -188,7 +188,21 @@ pub(crate) fn try_offsets(bootstrap: &str, topic: &str, partition: i32) -> Resul
 
 /// A consumer that reads from `offset` of one partition, without a group.
 pub(crate) fn reader(bootstrap: &str, topic: &str, partition: i32, offset: i64) -> BaseConsumer {
+    reader_with(bootstrap, topic, partition, offset, &[])
+}
+
+/// As [`reader`], with further settings.
+pub(crate) fn reader_with(
+    bootstrap: &str,
+    topic: &str,
+    partition: i32,
+    offset: i64,
+    settings: &[(&str, &str)],
+) -> BaseConsumer {
     let mut config = config(bootstrap);
+    for (key, value) in settings {
+        config.set(*key, *value);
+    }
     // librdkafka needs a group id even if the group is never joined.
     config.set("group.id", "unused").set("enable.auto.commit", "false");
     config.set("check.crcs", "true").set("auto.offset.reset", "error");

@@ -3,7 +3,7 @@
 //!
 //! Invariants: the network is removed when it is dropped. Each direction is cut separately; the test always reaches all
 //! brokers.
-//! Needs root, iproute2 and nftables. Where they are missing, [`Network::new`] returns `None` and prints why.
+//! A test that uses it is marked `#[ignore = "needs network namespaces"]`.
 
 use std::net::Ipv4Addr;
 use std::path::Path;
@@ -11,9 +11,9 @@ use std::process::Command;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
-use super::{clients, skipped};
+use super::clients;
 
-const LIMIT: Duration = Duration::from_secs(10);
+const LIMIT: Duration = Duration::from_secs(30);
 /// The test's own address on the bridge.
 const TEST: u8 = 254;
 /// Matches the first packet of a Raft connection by the format and purpose fields that follow the 8-byte frame header.
@@ -31,8 +31,8 @@ impl Machine {
     /// The command that runs a program in the namespace. `ip` replaces itself with the program, which keeps the process
     /// id.
     pub(crate) fn command(&self, program: &Path) -> Command {
-        let mut command = Command::new("ip");
-        command.args(["netns", "exec", &self.namespace]).arg(program).env("PATH", path());
+        let mut command = clients::program("ip");
+        command.args(["netns", "exec", &self.namespace]).arg(program);
         command
     }
 }
@@ -43,8 +43,8 @@ pub(crate) struct Network {
 }
 
 impl Network {
-    /// Machines for brokers 1 to `count`. `None`: no network can be made here; the reason is printed.
-    pub(crate) fn new(count: u8) -> Option<Self> {
+    /// Machines for brokers 1 to `count`.
+    pub(crate) fn new(count: u8) -> Self {
         static NEXT: AtomicU8 = AtomicU8::new(0);
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
         let process = std::process::id();
@@ -53,13 +53,8 @@ impl Network {
         let machine =
             |node| Machine { namespace: format!("chronik-{process}-{number}-{node}"), address: address(node) };
         let network = Self { bridge: format!("ch{process}-{number}"), machines: (1..=count).map(machine).collect() };
-        match network.build(address(TEST)) {
-            Ok(()) => Some(network),
-            Err(why) => {
-                skipped(&format!("no network can be made here: {why}"));
-                None
-            }
-        }
+        network.build(address(TEST)).expect("this process may make network namespaces");
+        network
     }
 
     fn build(&self, test: Ipv4Addr) -> Result<(), String> {
@@ -139,17 +134,9 @@ fn nft(namespace: &str, arguments: &str) -> Result<(), String> {
     run("ip", &format!("netns exec {namespace} nft {arguments}"))
 }
 
-/// Returns `PATH` plus the `sbin` folders, which hold `ip` and `nft` and may be in root's `PATH` only.
-fn path() -> String {
-    format!("{}:/usr/sbin:/sbin", std::env::var("PATH").unwrap_or_default())
-}
-
 fn run(program: &str, arguments: &str) -> Result<(), String> {
-    if !std::env::split_paths(&path()).any(|folder| folder.join(program).exists()) {
-        return Err(format!("{program} is not installed"));
-    }
-    let mut command = Command::new(program);
-    command.args(arguments.split(' ')).env("PATH", path());
+    let mut command = clients::program(program);
+    command.args(arguments.split(' '));
     let output = clients::run(command, b"", LIMIT);
     if output.status.success() { Ok(()) } else { Err(format!("{program} {arguments}: {}", output.stderr.trim())) }
 }

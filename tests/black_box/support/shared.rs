@@ -25,15 +25,12 @@ pub(crate) fn foreign() -> Option<String> {
 
 /// The folder of a partition of the shared broker. If the tests did not start that broker, `CHRONIK_TEST_DATA_DIR` must
 /// name the folder with its partitions.
-pub(crate) fn partition_dir(topic: &str, partition: i32) -> Option<PathBuf> {
+pub(crate) fn partition_dir(topic: &str, partition: i32) -> PathBuf {
     if foreign().is_none() {
-        return Some(with_ours(|broker| broker.partition_dir(topic, partition)));
+        return with_ours(|broker| broker.partition_dir(topic, partition));
     }
-    let data = std::env::var_os("CHRONIK_TEST_DATA_DIR");
-    if data.is_none() {
-        super::skipped("needs the broker's data");
-    }
-    Some(PathBuf::from(data?).join(format!("{topic}-{partition}")))
+    let data = std::env::var_os("CHRONIK_TEST_DATA_DIR").expect("CHRONIK_TEST_DATA_DIR names the broker's data");
+    PathBuf::from(data).join(format!("{topic}-{partition}"))
 }
 
 /// Gives access to the shared broker's process and files.
@@ -47,15 +44,6 @@ pub(crate) fn with_ours<T>(look: impl FnOnce(&Broker) -> T) -> T {
     });
     let ours = ours.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
     look(ours.as_ref().expect("it is stopped only at the end"))
-}
-
-/// Whether the tests start their own brokers. If not, this prints that the test is skipped.
-pub(crate) fn is_ours() -> bool {
-    let ours = foreign().is_none();
-    if !ours {
-        super::skipped("needs a broker process of its own");
-    }
-    ours
 }
 
 extern "C" fn stop() {

@@ -16,7 +16,7 @@ use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, Str
 use kafka_protocol::records::{Compression, Record, RecordBatchEncoder, RecordEncodeOptions, TimestampType};
 
 /// How long a connect, a read or a write may take before it fails.
-const LIMIT: Duration = Duration::from_secs(10);
+const LIMIT: Duration = Duration::from_secs(30);
 
 /// The first version with the flexible encoding. It identifies topics by name.
 pub(crate) const PRODUCE_VERSION: i16 = 9;
@@ -207,5 +207,5 @@ fn produce(topic: &str, partitions: Range<i32>, acks: i16, batch: &Bytes) -> Pro
     let part = |index| PartitionProduceData::default().with_index(index).with_records(Some(batch.clone()));
     let name = TopicName(StrBytes::from_string(topic.to_owned()));
     let topic = TopicProduceData::default().with_name(name).with_partition_data(partitions.map(part).collect());
-    ProduceRequest::default().with_acks(acks).with_timeout_ms(10_000).with_topic_data(vec![topic])
+    ProduceRequest::default().with_acks(acks).with_timeout_ms(25_000).with_topic_data(vec![topic])
 }

@@ -8,17 +8,14 @@ use kafka_protocol::messages::{ApiVersionsRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
 
 use crate::support::broker::{Broker, Options};
+use crate::support::eventually;
 use crate::support::load::{LIMIT, Record, create_topic, produce, read_all};
 use crate::support::wire::{Wire, encode, frame};
-use crate::support::{eventually, shared};
 
 const MIB: u64 = 1 << 20;
 
 #[test]
 fn two_thousand_incomplete_requests_use_little_memory_and_block_no_client() {
-    if !shared::is_ours() {
-        return;
-    }
     let broker = Broker::start();
     let bootstrap = broker.bootstrap();
     create_topic(&bootstrap, "t", 1, &[]);
@@ -43,9 +40,6 @@ fn two_thousand_incomplete_requests_use_little_memory_and_block_no_client() {
 
 #[test]
 fn waiting_small_requests_stay_within_their_memory_limit_and_block_no_client() {
-    if !shared::is_ours() {
-        return;
-    }
     let broker = Broker::start_with(Options { arguments: vec!["--shards=1".into()], ..Options::default() });
     let bootstrap = broker.bootstrap();
     create_topic(&bootstrap, "t", 1, &[]);
@@ -77,9 +71,6 @@ fn waiting_small_requests_stay_within_their_memory_limit_and_block_no_client() {
 
 #[test]
 fn clients_that_read_no_responses_use_little_memory_and_block_no_client() {
-    if !shared::is_ours() {
-        return;
-    }
     let broker = Broker::start();
     let bootstrap = broker.bootstrap();
     create_topic(&bootstrap, "t", 1, &[]);
@@ -109,9 +100,6 @@ fn clients_that_read_no_responses_use_little_memory_and_block_no_client() {
 
 #[test]
 fn closed_connections_use_no_descriptors_and_no_cpu() {
-    if !shared::is_ours() {
-        return;
-    }
     let broker = Broker::start();
     let bootstrap = broker.bootstrap();
     let descriptors = || std::fs::read_dir(format!("/proc/{}/fd", broker.pid())).expect("it runs").count();

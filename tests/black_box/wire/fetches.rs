@@ -48,9 +48,6 @@ fn produce_to_all(bootstrap: &str, topic: &str) {
 
 #[test]
 fn a_fetch_below_min_bytes_waits_without_using_cpu() {
-    if !shared::is_ours() {
-        return;
-    }
     let arguments = ["--shards", "2"].map(str::to_owned).to_vec();
     let broker = Broker::start_with(Options { arguments, ..Options::default() });
     let bootstrap = broker.bootstrap();

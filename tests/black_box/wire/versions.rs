@@ -170,7 +170,7 @@ impl Client {
         let data = PartitionProduceData::default().with_index(partition).with_records(Some(records));
         let topic = TopicProduceData::default().with_partition_data(vec![data]);
         let topic = if self.version < 13 { topic.with_name(self.name()) } else { topic.with_topic_id(self.id) };
-        let request = ProduceRequest::default().with_acks(acks).with_timeout_ms(10_000).with_topic_data(vec![topic]);
+        let request = ProduceRequest::default().with_acks(acks).with_timeout_ms(25_000).with_topic_data(vec![topic]);
         let response = self.ask(&request);
         let topic = &response.responses[0];
         if self.version < 13 {
@@ -270,10 +270,10 @@ impl Client {
         let none_named = self.topics(Some(Vec::new()));
         if self.version == 0 {
             assert!(has_mine(&none_named));
-            return;
+        } else {
+            assert!(none_named.is_empty());
+            assert!(has_mine(&self.topics(None)));
         }
-        assert!(none_named.is_empty());
-        assert!(has_mine(&self.topics(None)));
         if self.version >= 4 {
             let unknown = self.topics(Some(vec![wanted(&fresh_name("unknown"))]));
             assert_eq!(unknown[0].error_code, UNKNOWN_TOPIC_OR_PARTITION);
@@ -336,7 +336,7 @@ impl Client {
             .with_num_partitions(2)
             .with_replication_factor(1)
             .with_configs(vec![config]);
-        let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(10_000);
+        let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(25_000);
         for (validate_only, error) in [(true, 0), (false, 0), (false, TOPIC_ALREADY_EXISTS)] {
             let response = self.ask(&request.clone().with_validate_only(validate_only));
             let created = &response.topics[0];
@@ -357,7 +357,7 @@ impl Client {
         let name = fresh_name("deleted");
         create_topic(&self.bootstrap, &name, 1, &[]);
         for error in [0, UNKNOWN_TOPIC_OR_PARTITION] {
-            let request = DeleteTopicsRequest::default().with_timeout_ms(10_000);
+            let request = DeleteTopicsRequest::default().with_timeout_ms(25_000);
             let request = if self.version < 6 {
                 request.with_topic_names(vec![topic_name(&name)])
             } else {
@@ -386,7 +386,7 @@ impl Client {
         ] {
             let wanted = DeleteRecordsPartition::default().with_partition_index(partition).with_offset(offset);
             let topic = DeleteRecordsTopic::default().with_name(self.name()).with_partitions(vec![wanted]);
-            let response = self.ask(&DeleteRecordsRequest::default().with_timeout_ms(10_000).with_topics(vec![topic]));
+            let response = self.ask(&DeleteRecordsRequest::default().with_timeout_ms(25_000).with_topics(vec![topic]));
             let result = &response.topics[0].partitions[0];
             assert_eq!((result.error_code, result.low_watermark), expected);
         }

@@ -1,16 +1,23 @@
 //! The CI gate: its steps, in order, each named and timed.
 //!
-//! Invariants: a failing step ends the gate; every test of the workspace runs in exactly one step.
+//! Invariants: a failing step ends the gate; every test of the workspace belongs to exactly one step; a test that did
+//!   not run is counted and printed as skipped, with the reason.
 //! Not here: what a step does beyond calling cargo (see `tidy`, `tools`, `search`).
 //! Why one list: the gate is the same on a developer's machine and in CI. Black-box tests are a separate step because
 //!   they need third-party clients; the gate prints their count last.
 
+mod needs;
+mod tally;
+
+use std::process::Command;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use clap::{Args, ValueEnum};
+pub(crate) use needs::Need;
+use tally::{Skip, Tally};
 
-use crate::command::{cargo, command, gate_cargo, run as run_command, watched};
+use crate::command::{cargo, command, gate_cargo, run as run_command, watched_for};
 use crate::{search, tidy, tools, workspace};
 
 /// Arguments of `cargo xtask ci`.
@@ -62,52 +69,56 @@ const ALL: [Step; 10] = [
 /// Number of black-box tests that run in parallel. It may exceed the number of cores, because the tests mostly wait.
 const TESTS_AT_ONCE: usize = 3;
 
-/// Numbers of passed and failed tests, as reported by cargo's test harness.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Tally {
-    passed: u64,
-    failed: u64,
-}
-
 /// Runs the gate, or only the requested steps.
 pub(crate) fn run(options: &Options) -> Result<()> {
-    let mut took = Vec::new();
-    let mut black_box = None;
+    let mut done = Vec::new();
+    let mut outcome = Ok(());
     for step in ALL.into_iter().filter(|step| options.only.is_empty() || options.only.contains(step)) {
         println!("\n== {}", name(step));
-        let started = Instant::now();
-        let outcome = execute(step, &mut black_box);
+        let (started, mut tally) = (Instant::now(), Tally::default());
+        outcome = execute(step, &mut tally).map_err(|error| error.context(format!("the step {} failed", name(step))));
         let time = started.elapsed();
         println!("== {}: {} in {}", name(step), if outcome.is_ok() { "ok" } else { "FAILED" }, seconds(time));
-        took.push((step, time));
-        if let Err(error) = outcome {
-            print_tally(black_box);
-            return Err(error.context(format!("the step {} failed", name(step))));
+        done.push((step, time, tally));
+        if outcome.is_err() {
+            break;
         }
     }
-    println!();
-    for (step, time) in &took {
-        println!("{:<10} {:>8}", name(*step), seconds(*time));
-    }
-    println!("{:<10} {:>8}", "all", seconds(took.iter().map(|(_, time)| *time).sum()));
-    print_tally(black_box);
-    Ok(())
+    report(&done);
+    outcome
 }
 
-fn execute(step: Step, black_box: &mut Option<Tally>) -> Result<()> {
+fn report(done: &[(Step, Duration, Tally)]) {
+    println!();
+    for Skip { test, reason } in done.iter().flat_map(|(_, _, tally)| &tally.skips) {
+        println!("skipped {test}: {reason}");
+    }
+    for (step, time, tally) in done {
+        let tests = if *tally == Tally::default() { String::new() } else { format!("   {tally}") };
+        println!("{:<10} {:>8}{tests}", name(*step), seconds(*time));
+    }
+    println!("{:<10} {:>8}", "all", seconds(done.iter().map(|(_, time, _)| *time).sum()));
+    if let Some((_, _, tally)) = done.iter().find(|(step, ..)| *step == Step::BlackBox) {
+        println!("{tally}");
+    }
+}
+
+fn execute(step: Step, tally: &mut Tally) -> Result<()> {
     match step {
         Step::Fmt => run_command(&mut cargo(["fmt", "--all", "--check"])),
         Step::Tidy => tidy::run(),
         Step::Tools => tools::install_all(),
         Step::Clippy => run_command(gate_cargo("clippy").args(["--quiet", "--all-targets", "--", "-D", "warnings"])),
         Step::Test => {
-            run_command(
-                gate_cargo("test")
-                    .args(["--quiet", "--lib", "--no-fail-fast"])
-                    .args(unoptimised(&["chronik", "net", "storage"])),
-            )?;
-            run_command(gate_cargo("test").args(["--quiet", "--bins", "--examples"]).args(unoptimised(&["sim"])))?;
-            run_command(gate_cargo("test").args(["--quiet", "--doc"]))
+            let tests = |targets: &[&str], packages: &[&str]| {
+                let mut tests = gate_cargo("test");
+                tests.arg("--quiet").args(targets).args(unoptimised(packages));
+                tests
+            };
+            let is_notable = |line: &str| !line.is_empty() && !line.ends_with(" ... ok");
+            run_tests(|| tests(&["--lib"], &["chronik", "net", "storage"]), is_notable, tally)?;
+            run_tests(|| tests(&["--bins", "--examples"], &["sim"]), is_notable, tally)?;
+            run_tests(|| tests(&["--doc"], &[]), is_notable, tally)
         }
         Step::Doc => {
             let mut doc = gate_cargo("doc");
@@ -116,15 +127,16 @@ fn execute(step: Step, black_box: &mut Option<Tally>) -> Result<()> {
         }
         Step::BlackBox => {
             tools::install_all()?;
-            run_black_box(black_box)
+            let tests = || {
+                let mut tests = gate_cargo("test");
+                tests.args(["--test", "*"]).env("RUST_TEST_THREADS", TESTS_AT_ONCE.to_string());
+                tests
+            };
+            run_tests(tests, |_| true, tally)?;
+            ensure!(tally.passed > 0, "no black-box test ran");
+            Ok(())
         }
-        Step::Librdkafka => {
-            // Makes sure that cargo has compiled librdkafka, which these tests are linked with.
-            run_command(gate_cargo("test").args(["--quiet", "--test", "*", "--no-run"]))?;
-            // Runs in a separate process, because that process moves into a network namespace.
-            let mut tests = command(&std::env::current_exe()?.display().to_string(), ["clients", "--quick"]);
-            run_command(tests.env("CHRONIK_TEST_SERVER", workspace::gate_binary("chronik-server")))
-        }
+        Step::Librdkafka => run_librdkafka(tally),
         Step::Sim => search::sim_in_the_gate(),
         Step::Fuzz => search::fuzz_for(Duration::from_secs(60), || gate_cargo("test")),
     }
@@ -137,39 +149,48 @@ fn unoptimised(packages: &[&str]) -> impl Iterator<Item = String> {
     packages.iter().map(setting)
 }
 
-/// Runs every test in a tests/ folder. A missing client is a failure here; a plain `cargo test` skips its tests.
-fn run_black_box(black_box: &mut Option<Tally>) -> Result<()> {
-    let mut tests = gate_cargo("test");
-    tests.args(["--test", "*", "--no-fail-fast"]);
-    tests.env("CHRONIK_TEST_CLIENTS", "required").env("RUST_TEST_THREADS", TESTS_AT_ONCE.to_string());
-    let (succeeded, lines) = watched(&mut tests)?;
-    let sum = tally(lines.iter().map(String::as_str)).context("cargo test printed no result")?;
-    *black_box = Some(sum);
-    ensure!(succeeded && sum.failed == 0, "{} black-box tests failed", sum.failed);
-    ensure!(sum.passed > 0, "no black-box test ran");
+/// Runs the tests that are not ignored, and then the ignored ones whose needs this machine meets. `cargo_test` selects
+/// the targets.
+fn run_tests(cargo_test: impl Fn() -> Command, of_interest: fn(&str) -> bool, tally: &mut Tally) -> Result<()> {
+    let run = |arguments: &[&str]| {
+        let mut tests = cargo_test();
+        // Only this format gives the reasons of ignored tests.
+        tests.args(["--no-fail-fast", "--", "--format=pretty"]).args(arguments);
+        let (succeeded, lines) = watched_for(&mut tests, of_interest)?;
+        anyhow::Ok((succeeded, Tally::read(&lines)?))
+    };
+    let (mut succeeded, mut first) = run(&[])?;
+    let possible = needs::take_possible(&mut first.skips, Need::probe);
+    tally.add(first);
+    if !possible.is_empty() {
+        let names = possible.iter().map(String::as_str);
+        let (also_succeeded, second) = run(&["--ignored", "--exact"].into_iter().chain(names).collect::<Vec<_>>())?;
+        let ran = second.passed + second.failed;
+        tally.add(second);
+        ensure!(ran == possible.len(), "{ran} of {} tests with special needs ran", possible.len());
+        succeeded &= also_succeeded;
+    }
+    ensure!(succeeded && tally.failed == 0, "{} tests failed, or a test program crashed", tally.failed);
     Ok(())
 }
 
-/// Adds up the `test result:` lines; `None` if there are none.
-fn tally<'a>(lines: impl Iterator<Item = &'a str>) -> Option<Tally> {
-    let mut sum = None;
-    for result in lines.filter_map(|line| line.strip_prefix("test result:")) {
-        let sum: &mut Tally = sum.get_or_insert_default();
-        sum.passed += count_before(result, " passed");
-        sum.failed += count_before(result, " failed");
+fn run_librdkafka(tally: &mut Tally) -> Result<()> {
+    tools::install_all()?;
+    // The tests use fixed ports.
+    if let Err(error) = needs::probe_private_loopback() {
+        let reason = format!("needs a network namespace ({error:#})");
+        tally.skips.push(Skip { test: "librdkafka's quick tests".to_owned(), reason });
+        return Ok(());
     }
-    sum
-}
-
-fn count_before(text: &str, word: &str) -> u64 {
-    let digits = text.split(word).next().and_then(|before| before.rsplit(' ').next());
-    digits.and_then(|digits| digits.parse().ok()).unwrap_or(0)
-}
-
-fn print_tally(black_box: Option<Tally>) {
-    if let Some(Tally { passed, failed }) = black_box {
-        println!("{passed} passed, {failed} failed");
-    }
+    // Makes sure that cargo has compiled librdkafka, which these tests are linked with.
+    run_command(gate_cargo("test").args(["--quiet", "--test", "*", "--no-run"]))?;
+    // Runs in a separate process, because that process moves into a network namespace.
+    let mut tests = command(&std::env::current_exe()?.display().to_string(), ["clients", "--quick"]);
+    tests.env("CHRONIK_TEST_SERVER", workspace::gate_binary("chronik-server"));
+    let (succeeded, lines) = watched_for(&mut tests, |_| true)?;
+    tally.add(Tally::read(&lines)?);
+    ensure!(succeeded, "{} tests failed", tally.failed);
+    Ok(())
 }
 
 fn name(step: Step) -> String {
@@ -183,17 +204,6 @@ fn seconds(time: Duration) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_tally_is_the_sum_over_all_test_binaries() {
-        let lines = [
-            "running 3 tests",
-            "test result: ok. 3 passed; 0 failed; 0 ignored; 0 measured; 0 filtered out; finished in 0.10s",
-            "test result: FAILED. 10 passed; 2 failed; 0 ignored; 0 measured; 0 filtered out; finished in 4.00s",
-        ];
-        assert_eq!(tally(lines.into_iter()), Some(Tally { passed: 13, failed: 2 }));
-        assert_eq!(tally(["no such line"].into_iter()), None);
-    }
 
     #[test]
     fn every_step_is_in_the_list_once() {

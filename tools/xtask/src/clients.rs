@@ -162,13 +162,12 @@ pub(crate) fn run(options: &Options) -> Result<()> {
 
 fn run_quick() -> Result<()> {
     librdkafka::quick::install()?;
-    if let Err(error) = network::leave() {
-        println!("SKIPPED: librdkafka's tests use fixed ports, and need a network of their own: {error:#}");
-        return Ok(());
-    }
+    network::leave()?;
     let tests = librdkafka::quick::run()?;
     let failures: Vec<String> =
         tests.iter().filter(|test| test.outcome != Outcome::Passed).map(ToString::to_string).collect();
+    // The gate reads this line, which has the form of cargo's.
+    println!("test result: {} passed; {} failed", tests.len() - failures.len(), failures.len());
     ensure!(failures.is_empty(), "{} of {} tests failed:\n{}", failures.len(), tests.len(), failures.join("\n"));
     Ok(())
 }

@@ -78,12 +78,19 @@ pub(crate) fn quietly(command: &mut Command) -> Result<()> {
 
 /// Runs the command, and prints its standard output line by line. Returns whether it succeeded, and all these lines.
 pub(crate) fn watched(command: &mut Command) -> Result<(bool, Vec<String>)> {
+    watched_for(command, |_| true)
+}
+
+/// As [`watched`], but prints only the lines that are `of_interest`.
+pub(crate) fn watched_for(command: &mut Command, of_interest: fn(&str) -> bool) -> Result<(bool, Vec<String>)> {
     let mut child = command.stdout(Stdio::piped()).spawn().with_context(|| line(command))?;
     let stdout = child.stdout.take().expect("standard output was asked for");
     let mut lines = Vec::new();
     for text in BufReader::new(stdout).lines() {
         let text = text.with_context(|| line(command))?;
-        println!("{text}");
+        if of_interest(&text) {
+            println!("{text}");
+        }
         lines.push(text);
     }
     Ok((child.wait().with_context(|| line(command))?.success(), lines))

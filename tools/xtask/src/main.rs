@@ -11,6 +11,7 @@ mod ci;
 mod clients;
 mod command;
 mod failover;
+mod long_tests;
 mod peer;
 mod powercut;
 mod results;
@@ -49,17 +50,17 @@ enum Task {
     /// Runs every fuzz target for an equal share of the time.
     Fuzz(search::FuzzOptions),
     /// Kills a loaded broker with SIGKILL again and again, and checks that every acknowledged record is there.
-    Crash(search::CrashOptions),
+    Crash(long_tests::CrashOptions),
     /// Kills, freezes and restarts the brokers of a loaded cluster, and compares all replicas.
-    Campaign(search::CampaignOptions),
+    Campaign(long_tests::CampaignOptions),
     /// Cuts the network between loaded brokers, loses packets, and makes disks fail: measures how long clients wait.
-    Cuts(search::CutsOptions),
+    Cuts(long_tests::CutsOptions),
     /// Lets members of consumer groups come and go, and kills coordinators: every record is processed, and no committed
     /// offset is lost.
-    Groups(search::GroupsOptions),
+    Groups(long_tests::GroupsOptions),
     /// Compacts a large topic under load: measures how far it shrinks, and how much it disturbs producers and
     /// consumers.
-    Compaction(search::CompactionOptions),
+    Compaction(long_tests::CompactionOptions),
     /// Compares this broker with Apache Kafka under the same load, in turns.
     Versus(versus::Options),
     /// Runs a named benchmark of this broker, and stores the result in bench-results/.
@@ -86,11 +87,11 @@ fn main() -> std::process::ExitCode {
         Task::Clients(options) => clients::run(&options),
         Task::Sim(options) => search::sim(&options),
         Task::Fuzz(options) => search::fuzz(&options),
-        Task::Crash(options) => search::crash(&options),
-        Task::Campaign(options) => search::campaign(&options),
-        Task::Cuts(options) => search::cuts(&options),
-        Task::Groups(options) => search::groups(&options),
-        Task::Compaction(options) => search::compaction(&options),
+        Task::Crash(options) => long_tests::crash(&options),
+        Task::Campaign(options) => long_tests::campaign(&options),
+        Task::Cuts(options) => long_tests::cuts(&options),
+        Task::Groups(options) => long_tests::groups(&options),
+        Task::Compaction(options) => long_tests::compaction(&options),
         Task::Versus(options) => versus::run(&options),
         Task::Bench(options) => bench::run(&options),
         Task::Failover(options) => failover::run(&options),

@@ -1,11 +1,12 @@
 //! Checks the house rules that the compiler does not check.
 //!
-//! Owns: walking the tree, and the report. The rules are in `layers` (which module may use which) and `words` (names
-//!   that are not allowed in some files).
+//! Owns: walking the tree, and the report. The rules are in `layers` (which module may use which), `words` (names
+//!   that are not allowed in some files) and `skips` (tests that do not run).
 //! Invariants: a finding fails the run, a notice does not; both name the file.
 //! Why: a rule that is documented but not enforced is soon broken.
 
 mod layers;
+mod skips;
 mod source;
 mod words;
 
@@ -60,6 +61,7 @@ pub(crate) fn run() -> Result<()> {
     for source in &sources {
         findings.extend(words::in_source(source));
         findings.extend(layers::in_source(source));
+        findings.extend(skips::in_source(source));
         let lines = source.text.lines().count();
         if lines > LINES_NOTICED {
             println!("notice: {} has {lines} lines", source.file.display());

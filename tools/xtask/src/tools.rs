@@ -23,6 +23,7 @@ pub(crate) use python::{environment as python_environment, pip};
 pub(crate) fn install_all() -> Result<()> {
     ensure_packages(Need::Build)?;
     ensure_packages(Need::Clients)?;
+    ensure_packages(Need::FileSystems)?;
     kafka::install()?;
     python::install()
 }

@@ -363,7 +363,7 @@ fn a_node_recovers_from_a_crash_at_any_step_of_a_snapshot_install() {
         group.run_until(Group::all_alike);
         assert_eq!(group.image(old).topic_count(), 30, "after {steps} steps");
         if installed > 3 {
-            return;
+            break;
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use super::{NODES, Outages, PARTITIONS, TOPIC, pass, rounds};
+use super::{NODES, Outages, PARTITIONS, TOPIC, pass};
 use crate::support::bad_disk::{BadDisk, Behaviour};
 use crate::support::broker::Options;
 use crate::support::cluster::{Cluster, LIMIT};
@@ -25,10 +25,8 @@ enum Fault {
 }
 
 #[test]
+#[ignore = "measures for minutes: cargo xtask cuts"]
 fn clients_go_on_within_seconds_while_a_disk_does_not_work() {
-    if rounds().is_none() {
-        return;
-    }
     let disks = NODES.map(|_| BadDisk::mounted(DISK_BYTES));
     let folders: Vec<PathBuf> = disks.iter().map(BadDisk::path).collect();
     let mut outages = Outages::start(Cluster::in_folders(&folders, &Options::default()));

@@ -8,11 +8,11 @@ use rand::Rng;
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
 
-use super::{NODES, Outages, PAUSES, pass, rounds};
+use super::{NODES, Outages, PAUSES, pass};
 use crate::support::broker::Options;
 use crate::support::cluster::Cluster;
 use crate::support::network::Network;
-use crate::support::random_from_environment;
+use crate::support::{number_from_environment, random_from_environment};
 
 /// How long each cut lasts.
 const CUT: Duration = Duration::from_secs(20);
@@ -43,9 +43,10 @@ enum Cut {
 }
 
 #[test]
+#[ignore = "measures for minutes: cargo xtask cuts"]
 fn clients_go_on_within_seconds_while_brokers_do_not_reach_each_other() {
-    let Some(rounds) = rounds() else { return };
-    let network = Network::new(3).expect("cuts need a network of their own");
+    let rounds = number_from_environment("CHRONIK_CUT_ROUNDS").unwrap_or(1);
+    let network = Network::new(3);
     let mut random = random_from_environment("CHRONIK_CAMPAIGN_SEED");
     let mut outages = Outages::start(Cluster::on(&network, &Options::default()));
     let sockets = outages.sockets();
@@ -72,11 +73,9 @@ fn clients_go_on_within_seconds_while_brokers_do_not_reach_each_other() {
 }
 
 #[test]
+#[ignore = "measures for minutes: cargo xtask cuts"]
 fn lost_packets_delay_acknowledgements_and_cause_no_election() {
-    if rounds().is_none() {
-        return;
-    }
-    let network = Network::new(3).expect("packets are lost in a network of their own");
+    let network = Network::new(3);
     let mut outages = Outages::start(Cluster::on(&network, &Options::default()));
     let elections = outages.elections();
     outages.suffer(&format!("{LOSS_PERCENT} % of all packets lost"), WAIT_WITH_LOSS_MAX, || {

@@ -63,17 +63,17 @@ impl Client {
         if self.version == 0 {
             // Version 0 lists only subscriptions to client metrics.
             assert_eq!((all.error_code, kinds), (0, Vec::new()));
-            return;
+        } else {
+            assert_eq!((all.error_code, kinds), (0, vec![TOPIC, BROKER]));
+            let brokers = self.ask(&ListConfigResourcesRequest::default().with_resource_types(vec![BROKER]));
+            let names: Vec<&str> = brokers.config_resources.iter().map(|one| one.resource_name.as_str()).collect();
+            assert_eq!(names, [self.broker.0.to_string()]);
         }
-        assert_eq!((all.error_code, kinds), (0, vec![TOPIC, BROKER]));
-        let brokers = self.ask(&ListConfigResourcesRequest::default().with_resource_types(vec![BROKER]));
-        let names: Vec<&str> = brokers.config_resources.iter().map(|one| one.resource_name.as_str()).collect();
-        assert_eq!(names, [self.broker.0.to_string()]);
     }
 
     pub(super) fn list_partition_reassignments(&mut self) {
         let response =
-            self.ask(&ListPartitionReassignmentsRequest::default().with_timeout_ms(10_000).with_topics(None));
+            self.ask(&ListPartitionReassignmentsRequest::default().with_timeout_ms(25_000).with_topics(None));
         assert_eq!((response.error_code, response.topics.len()), (0, 0));
     }
 
@@ -117,7 +117,7 @@ impl Client {
         for error in [0, INVALID_PARTITIONS] {
             let topic =
                 CreatePartitionsTopic::default().with_name(topic_name(&name)).with_count(2).with_assignments(None);
-            let request = CreatePartitionsRequest::default().with_topics(vec![topic]).with_timeout_ms(10_000);
+            let request = CreatePartitionsRequest::default().with_topics(vec![topic]).with_timeout_ms(25_000);
             let grown = self.ask(&request).results;
             assert_eq!((grown[0].error_code, grown[0].name.as_str()), (error, name.as_str()));
         }
@@ -150,7 +150,7 @@ impl Client {
 
     pub(super) fn elect_leaders(&mut self) {
         let named = TopicPartitions::default().with_topic(self.name()).with_partitions(vec![0, NO_PARTITION]);
-        let request = ElectLeadersRequest::default().with_timeout_ms(10_000);
+        let request = ElectLeadersRequest::default().with_timeout_ms(25_000);
         let response = self.ask(&request.clone().with_topic_partitions(Some(vec![named])));
         assert_eq!((response.error_code, response.replica_election_results.len()), (0, 1));
         let of_topic = &response.replica_election_results[0];

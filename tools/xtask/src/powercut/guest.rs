@@ -70,7 +70,7 @@ fn live(settings: &Path) -> Result<()> {
 }
 
 fn run_test(boot: &Boot, disk: &Path) -> Result<()> {
-    let mut test = guest(&boot.test_binary.display().to_string(), &[TEST, "--exact", "--nocapture"]);
+    let mut test = guest(&boot.test_binary.display().to_string(), &[TEST, "--exact", "--ignored", "--nocapture"]);
     test.env("CHRONIK_TEST_SERVER", &boot.server).env("CHRONIK_POWERCUT_DISK", disk).env("TMPDIR", &boot.scratch);
     test.env("CHRONIK_POWERCUT_LEDGER", &boot.ledger).env("CHRONIK_POWERCUT_SECONDS", boot.seconds.to_string());
     if boot.copied {

@@ -36,6 +36,11 @@ impl Source {
         })
     }
 
+    /// The functions under `#[test]`, attributes included.
+    pub(crate) fn tests(&self) -> impl Iterator<Item = Range<usize>> + '_ {
+        self.code.match_indices("#[test]").map(|(start, _)| start..item_end(&self.code, start))
+    }
+
     /// Returns the 1-based line number of a byte position.
     pub(crate) fn line(&self, position: usize) -> usize {
         self.text[..position].matches('\n').count() + 1

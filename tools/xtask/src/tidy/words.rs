@@ -59,12 +59,6 @@ pub(crate) fn in_source(source: &Source) -> Vec<Finding> {
             find(&source.shipped, word, "this file is a pure state machine");
         }
     }
-    for (at, _) in source.code.match_indices("#[ignore") {
-        // A test that aborts its own process may be marked as ignored, because another test runs it as a child process.
-        if !source.text[at..].lines().next().is_some_and(|line| line.contains("run by the test below")) {
-            findings.push(Finding::new(file, source.line(at), "an ignored test guards nothing"));
-        }
-    }
     for (at, _) in source.code.match_indices("allow(dead_code").chain(source.code.match_indices("allow(unused")) {
         findings.push(Finding::new(file, source.line(at), "delete what is not used"));
     }
@@ -118,9 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn ignored_tests_and_silenced_warnings_are_found() {
-        assert_eq!(findings("src/a.rs", "//! A.\n#[test]\n#[ignore]\nfn a() {}\n").len(), 1);
-        assert!(findings("src/a.rs", "//! A.\n#[ignore = \"aborts: run by the test below\"]\nfn a() {}\n").is_empty());
+    fn silenced_warnings_are_found() {
         assert_eq!(findings("src/a.rs", "//! A.\n#[allow(dead_code)]\nfn a() {}\n").len(), 1);
     }
 

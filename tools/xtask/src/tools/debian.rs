@@ -16,8 +16,6 @@ pub(crate) enum Need {
     Build,
     /// To run the third-party clients and the fault tests.
     Clients,
-    /// To simulate disks that fail on demand.
-    BadDisks,
     /// To build the clients' own test suites.
     Suites,
     /// To run a virtual machine whose power can be cut.
@@ -32,9 +30,11 @@ enum Probe {
     Program(&'static str),
     File(&'static str),
     PythonModule(&'static str),
+    /// For a package whose files have different paths on different processors.
+    Package(&'static str),
 }
 
-const PACKAGES: [(Need, &str, Probe); 20] = [
+const PACKAGES: [(Need, &str, Probe); 22] = [
     (Need::Build, "git", Probe::Program("git")),
     (Need::Build, "make", Probe::Program("make")),
     (Need::Build, "gcc", Probe::Program("gcc")),
@@ -45,9 +45,11 @@ const PACKAGES: [(Need, &str, Probe); 20] = [
     (Need::Clients, "maven", Probe::Program("mvn")),
     (Need::Clients, "python3-venv", Probe::PythonModule("ensurepip")),
     (Need::Clients, "e2fsprogs", Probe::File("/sbin/mkfs.ext4")),
+    (Need::Clients, "rsyslog-kafka", Probe::Package("rsyslog-kafka")),
+    (Need::Clients, "util-linux", Probe::Program("unshare")),
     (Need::Clients, "iproute2", Probe::File("/sbin/ip")),
     (Need::Clients, "nftables", Probe::File("/usr/sbin/nft")),
-    (Need::BadDisks, "libfuse3-dev", Probe::File("/usr/include/fuse3/fuse.h")),
+    (Need::Clients, "libfuse3-dev", Probe::File("/usr/include/fuse3/fuse.h")),
     (Need::Suites, "rapidjson-dev", Probe::File("/usr/include/rapidjson/rapidjson.h")),
     (Need::Suites, "default-jdk-headless", Probe::Program("javac")),
     (Need::Suites, "golang-go", Probe::Program("go")),
@@ -102,6 +104,7 @@ fn is_there(probe: Probe) -> bool {
     match probe {
         Probe::Program(name) => exists(name),
         Probe::File(path) => Path::new(path).exists(),
+        Probe::Package(name) => Path::new(&format!("/var/lib/dpkg/info/{name}.md5sums")).exists(),
         Probe::PythonModule(module) => quietly(&mut command("python3", ["-c", &format!("import {module}")])).is_ok(),
     }
 }

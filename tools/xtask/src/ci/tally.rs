@@ -1,0 +1,79 @@
+//! Counts passed, failed and skipped tests from the output of cargo's test harness.
+//!
+//! Invariants: every test that the harness counts as ignored is listed with its reason.
+
+use std::fmt;
+
+use anyhow::{Result, ensure};
+
+/// A test that did not run.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Skip {
+    pub test: String,
+    pub reason: String,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Tally {
+    pub passed: usize,
+    pub failed: usize,
+    pub skips: Vec<Skip>,
+}
+
+impl Tally {
+    /// Adds up the output of several test programs.
+    pub(super) fn read(lines: &[impl AsRef<str>]) -> Result<Self> {
+        let lines = || lines.iter().map(AsRef::as_ref);
+        let results: Vec<&str> = lines().filter_map(|line| line.strip_prefix("test result:")).collect();
+        ensure!(!results.is_empty(), "the tests printed no result");
+        let sum = |word| results.iter().filter_map(|result| count_before(result, word)).sum::<usize>();
+        let skips: Vec<Skip> = lines().filter_map(skip).collect();
+        ensure!(skips.len() == sum(" ignored"), "{} tests are ignored, {} with a reason", sum(" ignored"), skips.len());
+        Ok(Self { passed: sum(" passed"), failed: sum(" failed"), skips })
+    }
+
+    pub(super) fn add(&mut self, other: Self) {
+        self.passed += other.passed;
+        self.failed += other.failed;
+        self.skips.extend(other.skips);
+    }
+}
+
+impl fmt::Display for Tally {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} passed, {} failed, {} skipped", self.passed, self.failed, self.skips.len())
+    }
+}
+
+fn skip(line: &str) -> Option<Skip> {
+    let (test, reason) = line.strip_prefix("test ")?.split_once(" ... ignored, ")?;
+    Some(Skip { test: test.to_owned(), reason: reason.to_owned() })
+}
+
+fn count_before(text: &str, word: &str) -> Option<usize> {
+    text.split_once(word)?.0.rsplit(' ').next()?.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_tally_is_the_sum_over_all_test_programs() {
+        let lines = [
+            "running 4 tests",
+            "test a::b ... ignored, needs mounts",
+            "test result: ok. 3 passed; 0 failed; 1 ignored; 0 measured; 0 filtered out; finished in 0.10s",
+            "test result: FAILED. 10 passed; 2 failed; 0 ignored; 0 measured; 0 filtered out; finished in 4.00s",
+        ];
+        let tally = Tally::read(&lines).expect("it is complete");
+        assert_eq!(tally.to_string(), "13 passed, 2 failed, 1 skipped");
+        assert_eq!(tally.skips, [Skip { test: "a::b".into(), reason: "needs mounts".into() }]);
+    }
+
+    #[test]
+    fn output_without_a_result_or_a_reason_is_an_error() {
+        assert!(Tally::read(&["no such line"]).is_err());
+        assert!(Tally::read(&["test a ... ignored", "test result: ok. 0 passed; 0 failed; 1 ignored"]).is_err());
+    }
+}

@@ -1,0 +1,120 @@
+//! Runs black-box tests for longer than the gate does, and those that the gate leaves out because they measure.
+//!
+//! Not here: the tests themselves (tests/black_box).
+
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+use clap::Args;
+use serde_json::Value;
+
+use crate::command::{cargo, run, watched};
+use crate::tools::{Need, ensure_packages};
+use crate::{results, workspace};
+
+/// The goal for the ratio of p99 produce latency with compaction to p99 produce latency without it.
+const COMPACTION_P99_RATIO_MAX: f64 = 1.2;
+
+/// Arguments of `cargo xtask crash`.
+#[derive(Args)]
+pub(crate) struct CrashOptions {
+    /// Number of times that the broker is killed.
+    #[arg(long, default_value_t = 100)]
+    rounds: u32,
+}
+
+/// Arguments of `cargo xtask campaign`.
+#[derive(Args)]
+pub(crate) struct CampaignOptions {
+    /// Number of rounds, with fourteen faults each.
+    #[arg(long, default_value_t = 10)]
+    hands: u32,
+}
+
+/// Arguments of `cargo xtask cuts`.
+#[derive(Args)]
+pub(crate) struct CutsOptions {
+    /// Number of rounds, with 4 outages of 20 s each.
+    #[arg(long, default_value_t = 20)]
+    rounds: u32,
+}
+
+/// Arguments of `cargo xtask groups`.
+#[derive(Args)]
+pub(crate) struct GroupsOptions {
+    /// Minutes during which members come and go.
+    #[arg(long, default_value_t = 10)]
+    minutes: u32,
+    /// Number of times that a group's coordinator is killed, in a separate test.
+    #[arg(long, default_value_t = 50)]
+    kills: u32,
+}
+
+/// Arguments of `cargo xtask compaction`.
+#[derive(Args)]
+pub(crate) struct CompactionOptions {
+    /// Gigabytes of updates to 1,000 keys. Needs 1.5 times as much disk space.
+    #[arg(long, default_value_t = 10)]
+    gigabytes: u32,
+}
+
+/// Kills a loaded broker again and again.
+pub(crate) fn crash(options: &CrashOptions) -> Result<()> {
+    rounds("crash::", "CHRONIK_CRASH_ROUNDS", options.rounds)
+}
+
+/// Kills and freezes the brokers of a loaded cluster, and disturbs the network between them.
+pub(crate) fn campaign(options: &CampaignOptions) -> Result<()> {
+    rounds("campaign::", "CHRONIK_CAMPAIGN_HANDS", options.hands)?;
+    rounds("cuts::", "CHRONIK_CAMPAIGN_HANDS", options.hands)
+}
+
+/// Causes longer outages of a loaded cluster: cut networks, lost packets, failing disks.
+pub(crate) fn cuts(options: &CutsOptions) -> Result<()> {
+    ensure_packages(Need::Clients)?;
+    let mut outages = black_box("outages::")?;
+    // Run the tests serially, because they measure timing.
+    outages.arg("--test-threads=1");
+    run(outages.env("CHRONIK_CUT_ROUNDS", options.rounds.to_string()))
+}
+
+/// Tests consumer groups whose members come and go, and whose coordinators are killed.
+pub(crate) fn groups(options: &GroupsOptions) -> Result<()> {
+    let mut groups = black_box("groups::")?;
+    groups.env("CHRONIK_GROUP_MINUTES", options.minutes.to_string());
+    run(groups.env("CHRONIK_GROUP_ROUNDS", options.kills.to_string()))
+}
+
+/// Compacts a large topic. Measures how far it shrinks and how much it disturbs producers and consumers, and stores the
+/// figures.
+pub(crate) fn compaction(options: &CompactionOptions) -> Result<()> {
+    let mut test = black_box("compaction::large")?;
+    let (succeeded, lines) = watched(test.env("CHRONIK_COMPACTION_GIGABYTES", options.gigabytes.to_string()))?;
+    ensure!(succeeded, "the test failed");
+    let figures = lines.iter().rfind(|line| line.starts_with('{')).context("the test printed no figures")?;
+    let figures: Value = serde_json::from_str(figures)?;
+    let ratio = figures["result"]["p99_ratio"].as_f64().context("the figures have no p99_ratio")?;
+    results::store_if_clean("bench", figures)?;
+    ensure!(
+        ratio <= COMPACTION_P99_RATIO_MAX,
+        "the data is correct, but the producers' p99 is {ratio:.2} times that without compaction; the goal is \
+         {COMPACTION_P99_RATIO_MAX}"
+    );
+    Ok(())
+}
+
+/// Runs a black-box test with more rounds than in the gate.
+fn rounds(test: &str, variable: &str, count: u32) -> Result<()> {
+    run(black_box(test)?.env(variable, count.to_string()))
+}
+
+/// A command that runs black-box tests against the release build, unless CHRONIK_TEST_SERVER names another server.
+fn black_box(tests: &str) -> Result<Command> {
+    let mut command = cargo(["test", "--package", "chronik", "--test", "black_box", tests, "--"]);
+    command.args(["--include-ignored", "--nocapture"]);
+    if std::env::var_os("CHRONIK_TEST_SERVER").is_none() {
+        run(&mut cargo(["build", "--quiet", "--release", "--bin", "chronik-server"]))?;
+        command.env("CHRONIK_TEST_SERVER", workspace::release_binary("chronik-server"));
+    }
+    Ok(command)
+}
