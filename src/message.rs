@@ -15,6 +15,7 @@ use storage::data_dir::identity::Identity;
 use storage::disk::FsFacts;
 use storage::epoch_journal::EpochChanges;
 
+use crate::metadata::image::Image;
 use crate::metadata::publish::Publication;
 use crate::metadata::request as metadata_request;
 use crate::model::{LeaderEpoch, PartitionId, ShardId};
@@ -168,8 +169,9 @@ pub struct CoordinateGroup {
 }
 
 /// A request to a coordinator: a closure that owns the request's data and passes it to a method of [`groups::Groups`].
+/// The image is that of the coordinator's shard.
 pub(crate) type GroupRequest =
-    Box<dyn FnOnce(&mut groups::Groups, groups::Now, groups::Ticket, &mut groups::Effects) + Send + Sync>;
+    Box<dyn FnOnce(&mut groups::Groups, &Image, groups::Now, groups::Ticket, &mut groups::Effects) + Send + Sync>;
 
 /// See [`ShardRequest::ReplicaStream`].
 pub struct ReplicaStream {
@@ -428,4 +430,4 @@ pub(crate) enum Envelope {
 }
 
 /// The cluster's metadata, shared by all cores.
-pub(crate) type SharedImage = Arc<crate::metadata::image::Image>;
+pub(crate) type SharedImage = Arc<Image>;

@@ -10,6 +10,7 @@ mod load;
 mod observe;
 mod offsets;
 mod outcome;
+mod unreplicated;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,6 +19,8 @@ pub use observe::{GroupStatus, Rebalances};
 
 use cleanup::Cleanup;
 use deadlines::Deadlines;
+use load::TopicIds;
+use unreplicated::Unreplicated;
 
 use crate::context::{Context, Writes};
 use crate::group::{Group, left};
@@ -33,6 +36,8 @@ pub struct Groups {
     stage: Stage,
     entries: BTreeMap<Arc<str>, Box<Entry>>,
     topic_names: TopicNames,
+    loaded_topic_ids: TopicIds,
+    unreplicated: Unreplicated,
     deadlines: Deadlines,
     cleanup: Cleanup,
     writes: Writes,
@@ -69,6 +74,8 @@ impl Groups {
             stage: Stage::Loading,
             entries: BTreeMap::new(),
             topic_names: TopicNames::default(),
+            loaded_topic_ids: TopicIds::default(),
+            unreplicated: Unreplicated::default(),
             deadlines: Deadlines::default(),
             cleanup: Cleanup::default(),
             writes: Writes::default(),
@@ -130,7 +137,7 @@ impl Groups {
     pub fn describe_group(&self, ticket: Ticket, group_id: &str, effects: &mut Effects) {
         let entry = self.check_loaded().and_then(|()| self.entries.get(group_id).ok_or(Error::GroupIdNotFound));
         let result = entry.map(|entry| entry.group.describe());
-        effects.answer_after(ticket, Response::DescribeGroup(result), self.shown_at(Some(group_id)));
+        effects.answer_after(ticket, Response::DescribeGroup(result), self.read_at(Some(group_id)));
     }
 
     /// Lists the groups of this partition.
@@ -142,7 +149,7 @@ impl Groups {
             let groups = groups.filter(|_| matches(&request.types, "classic"));
             groups.filter(|group| matches(&request.states, group.state.name())).collect()
         });
-        effects.answer_after(ticket, Response::ListGroups(result), self.shown_at(None));
+        effects.answer_after(ticket, Response::ListGroups(result), self.read_at(None));
     }
 
     /// When to call [`Groups::on_timer`], in monotonic milliseconds; `None`: no timer is needed until the next call.
@@ -202,6 +209,11 @@ impl Groups {
             Stage::Loaded => entry.map_or(self.end_offset, |entry| entry.end_offset),
             Stage::Loading | Stage::Unloaded => 0,
         }
+    }
+
+    /// As [`Groups::shown_at`], for a request that only reads. It does not wait while replication is stalled.
+    fn read_at(&self, group_id: Option<&str>) -> i64 {
+        if self.unreplicated.is_stalled() { 0 } else { self.shown_at(group_id) }
     }
 
     /// Runs `handle` on a group. Returns `None` if the group does not exist.

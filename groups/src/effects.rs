@@ -42,7 +42,8 @@ pub enum Effect {
         ticket: Ticket,
         response: Response,
         /// Send the response once the partition's high watermark reaches this offset; 0 means immediately. If the
-        /// leadership ends first, answer with [`crate::Error::NotCoordinator`].
+        /// leadership ends first, answer with [`crate::Error::NotCoordinator`]; if it takes longer than a write may
+        /// take, with [`crate::Error::CoordinatorNotAvailable`].
         after: i64,
     },
     /// Append the records as one batch, for acks=-1, with the current time as their timestamps.

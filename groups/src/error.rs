@@ -6,6 +6,9 @@ pub enum Error {
     /// The write failed, and a retry would not help.
     #[error("UNKNOWN_SERVER_ERROR")]
     UnknownServerError,
+    /// The topic of an offset has been deleted.
+    #[error("UNKNOWN_TOPIC_OR_PARTITION")]
+    UnknownTopicOrPartition,
     /// The metadata of an offset is longer than `offset.metadata.max.bytes`.
     #[error("OFFSET_METADATA_TOO_LARGE")]
     OffsetMetadataTooLarge,
@@ -59,6 +62,7 @@ impl Error {
     pub fn code(self) -> i16 {
         match self {
             Error::UnknownServerError => -1,
+            Error::UnknownTopicOrPartition => 3,
             Error::OffsetMetadataTooLarge => 12,
             Error::CoordinatorLoadInProgress => 14,
             Error::CoordinatorNotAvailable => 15,

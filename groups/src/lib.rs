@@ -8,8 +8,10 @@
 //!
 //! How the owner of the partition uses it:
 //!
-//! 1. Become leader: `Groups::new`, `replay` each record of the partition up to the log end, then `on_loaded`.
-//! 2. Pass requests to the method of the same name. The caller chooses a ticket for each response.
+//! 1. Become leader: `Groups::new`, `replay` each record of the partition up to the log end, then `on_loaded` and
+//!    `forget_deleted_topics`. The log may be compacted.
+//! 2. Pass requests to the method of the same name, after `on_high_watermark`. The caller chooses a ticket for each
+//!    response.
 //! 3. After *every* call, take all [`Effects`] out, in order, before the next request or timer:
 //!    * [`Effect::Answer`]: send the response once the high watermark has reached `after`.
 //!    * [`Effect::Write`]: append the records as one batch. If the append is refused, call `on_refused`. Otherwise

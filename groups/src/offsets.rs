@@ -36,7 +36,7 @@ impl CommittedOffset {
         Some(self.expire_timestamp_ms).filter(|at| *at >= 0)
     }
 
-    /// The value of the offset's record.
+    /// The value of the offset's record, without the topic's id.
     pub(crate) fn value(&self) -> OffsetValue<'_> {
         OffsetValue {
             offset: self.offset,
@@ -44,21 +44,27 @@ impl CommittedOffset {
             metadata: &self.metadata,
             commit_timestamp_ms: self.commit_timestamp_ms,
             expire_timestamp_ms: self.expire_timestamp_ms(),
+            topic_id: None,
         }
     }
 }
 
 /// Committed offsets by topic and partition. The topic names are shared with [`TopicNames`].
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Offsets(BTreeMap<(Arc<str>, i32), CommittedOffset>);
 
 impl Offsets {
-    pub(crate) fn insert(&mut self, topic: Arc<str>, partition: i32, offset: CommittedOffset) {
-        self.0.insert((topic, partition), offset);
-    }
-
-    pub(crate) fn remove(&mut self, topic: Arc<str>, partition: i32) {
-        self.0.remove(&(topic, partition));
+    /// Sets the offset of a partition, or removes it. Returns the offset that the partition had.
+    pub(crate) fn set(
+        &mut self,
+        topic: Arc<str>,
+        partition: i32,
+        offset: Option<CommittedOffset>,
+    ) -> Option<CommittedOffset> {
+        match offset {
+            Some(offset) => self.0.insert((topic, partition), offset),
+            None => self.0.remove(&(topic, partition)),
+        }
     }
 
     pub(crate) fn get(&self, topic: Arc<str>, partition: i32) -> Option<&CommittedOffset> {
@@ -132,8 +138,8 @@ impl TopicNames {
     }
 
     /// All names that are in use, and possibly some that no group uses any more.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &str> {
-        self.0.iter().map(|topic| &**topic)
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.0.iter()
     }
 
     /// Forgets the names that no group uses.

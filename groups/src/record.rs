@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! key 1 (0)  group string, topic string, partition i32
+//! value 4    offset i64, leader epoch i32, metadata string, commit timestamp i64, tag 0: topic id
 //! value 3    offset i64, leader epoch i32, metadata string, commit timestamp i64
 //! value 1    offset i64, metadata string, commit timestamp i64, expire timestamp i64
 //! key 2      group string
@@ -11,7 +12,8 @@
 //! ```
 //!
 //! Each key and value begins with its version, an i16. Integers are big-endian. Strings have an i16 length prefix (-1
-//! for null); bytes and arrays have an i32 length prefix.
+//! for null); bytes and arrays have an i32 length prefix. Version 4 is flexible: a string's prefix is an unsigned
+//! varint of its length plus one, and tagged fields follow the others.
 //!
 //! *Invariants*: input is not trusted: a length is checked against the remaining bytes before memory is allocated for
 //! it.
@@ -26,6 +28,13 @@ pub(crate) use reader::Reader;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("malformed record in __consumer_offsets: {0}")]
 pub struct Malformed(pub(crate) &'static str);
+
+/// Tells a topic from an earlier one of the same name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct TopicId(pub [u8; 16]);
+
+/// The tagged field of an offset's value that holds the topic's id.
+const TOPIC_ID_TAG: u32 = 0;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Key<'a> {
@@ -79,6 +88,8 @@ pub struct OffsetValue<'a> {
     pub commit_timestamp_ms: i64,
     /// When the offset expires, if the client set a time.
     pub expire_timestamp_ms: Option<i64>,
+    /// `None` in versions before 4.
+    pub topic_id: Option<TopicId>,
 }
 
 impl<'a> OffsetValue<'a> {
@@ -91,22 +102,34 @@ impl<'a> OffsetValue<'a> {
         let (metadata, commit_timestamp_ms) = (reader.string()?, reader.i64()?);
         // -1 means "no expiry time", not that the offset has expired.
         let expire_timestamp_ms = if version == 1 { Some(reader.i64()?).filter(|at| *at >= 0) } else { None };
-        Ok(OffsetValue { offset, leader_epoch, metadata, commit_timestamp_ms, expire_timestamp_ms })
+        let topic_id = reader.tagged_field(TOPIC_ID_TAG)?.map(<[u8; 16]>::try_from).transpose();
+        let topic_id = topic_id.map_err(|_| Malformed("a topic id does not have 16 bytes"))?.map(TopicId);
+        Ok(OffsetValue { offset, leader_epoch, metadata, commit_timestamp_ms, expire_timestamp_ms, topic_id })
     }
 
-    /// Encodes the value in version 3. An offset with its own expiry time is encoded in version 1 instead, which has no
-    /// leader epoch.
+    /// Encodes the value in version 4. An offset with its own expiry time is encoded in version 1 instead, which has
+    /// neither a leader epoch nor a topic id.
     pub fn write(&self) -> Bytes {
-        let mut out = Vec::with_capacity(28 + self.metadata.len());
-        put_i16(&mut out, if self.expire_timestamp_ms.is_some() { 1 } else { 3 });
-        put_i64(&mut out, self.offset);
-        if self.expire_timestamp_ms.is_none() {
-            put_i32(&mut out, self.leader_epoch);
-        }
-        put_string(&mut out, self.metadata);
-        put_i64(&mut out, self.commit_timestamp_ms);
+        let mut out = Vec::with_capacity(48 + self.metadata.len());
         if let Some(expire_timestamp_ms) = self.expire_timestamp_ms {
+            put_i16(&mut out, 1);
+            put_i64(&mut out, self.offset);
+            put_string(&mut out, self.metadata);
+            put_i64(&mut out, self.commit_timestamp_ms);
             put_i64(&mut out, expire_timestamp_ms);
+            return out.into();
+        }
+        put_i16(&mut out, 4);
+        put_i64(&mut out, self.offset);
+        put_i32(&mut out, self.leader_epoch);
+        put_varint(&mut out, self.metadata.len() + 1);
+        out.extend_from_slice(self.metadata.as_bytes());
+        put_i64(&mut out, self.commit_timestamp_ms);
+        put_varint(&mut out, self.topic_id.iter().len());
+        if let Some(TopicId(id)) = self.topic_id {
+            put_varint(&mut out, TOPIC_ID_TAG as usize);
+            put_varint(&mut out, id.len());
+            out.extend_from_slice(&id);
         }
         out.into()
     }
@@ -225,6 +248,14 @@ fn put_i32(out: &mut Vec<u8>, value: i32) {
 
 fn put_i64(out: &mut Vec<u8>, value: i64) {
     out.extend_from_slice(&value.to_be_bytes());
+}
+
+fn put_varint(out: &mut Vec<u8>, mut value: usize) {
+    while value >= 0x80 {
+        out.push(value as u8 | 0x80);
+        value >>= 7;
+    }
+    out.push(value as u8);
 }
 
 /// Writes a string, truncating it if its length does not fit into an `i16`. This is only a safeguard: requests with

@@ -1,5 +1,7 @@
 //! Requests, independent of protocol versions: where the version matters, a field says what the client supports.
 
+use crate::record::TopicId;
+
 #[derive(Clone, Debug)]
 pub struct Join<'a> {
     pub group_id: &'a str,
@@ -109,6 +111,9 @@ pub struct CommitOffsets<'a> {
 #[derive(Clone, Debug)]
 pub struct TopicOffsets<'a> {
     pub topic: &'a str,
+    /// `None` if the topic has been deleted meanwhile. The caller must look it up in the same metadata whose deletions
+    /// it passes to [`crate::Groups::on_topic_deleted`].
+    pub topic_id: Option<TopicId>,
     pub partitions: Vec<OffsetToCommit<'a>>,
 }
 

@@ -89,6 +89,7 @@ fn log() -> Vec<(Vec<u8>, Vec<u8>)> {
                 metadata: "",
                 commit_timestamp_ms: 1_700_000_000_000,
                 expire_timestamp_ms: None,
+                topic_id: None,
             };
             let key = Key::Offset { group_id: &group_id, topic: &topic, partition: 0 };
             log.push((key.write().to_vec(), value.write().to_vec()));

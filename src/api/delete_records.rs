@@ -1,7 +1,8 @@
 //! DeleteRecords (API 21).
 //!
 //! *Behaviour*: raises the log start offset to the given offset, or to the high watermark for -1. Returns the new log
-//! start offset once every in-sync replica has deleted the records, or REQUEST_TIMED_OUT.
+//! start offset once every in-sync replica has deleted the records, or REQUEST_TIMED_OUT. Internal topics and topics
+//! that are only compacted are refused: their old records are state that applications still need.
 //! *Versions*: 0 to 2.
 
 use std::rc::Rc;
@@ -13,7 +14,9 @@ use kafka_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 
 use crate::api::error::{Code, KafkaCode};
 use crate::broker::Broker;
+use crate::config::topic::is_only_compacted;
 use crate::message::{DeleteRecords, DeleteRecordsPart};
+use crate::metadata::controller::is_internal_topic;
 use crate::model::PartitionId;
 
 pub(crate) async fn run(broker: &Rc<Broker>, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
@@ -26,7 +29,9 @@ pub(crate) async fn run(broker: &Rc<Broker>, request: DeleteRecordsRequest) -> D
             let index = wanted.partition_index;
             let found = found.filter(|found| found.partition(index).is_some());
             refusals.push(match (found, wanted.offset) {
+                _ if is_internal_topic(&topic.name) => Some(ResponseError::InvalidTopicException.code()),
                 (None, _) => Some(ResponseError::UnknownTopicOrPartition.code()),
+                (Some(found), _) if is_only_compacted(&found.configs) => Some(ResponseError::PolicyViolation.code()),
                 (Some(_), ..-1) => Some(ResponseError::OffsetOutOfRange.code()),
                 (Some(found), offset) => {
                     let partition = PartitionId { topic_id: found.id, partition: index };

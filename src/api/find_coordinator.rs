@@ -58,7 +58,7 @@ async fn offsets_topic_is_there(broker: &Rc<Broker>) -> Result<(), ResponseError
         return Err(ResponseError::CoordinatorNotAvailable);
     }
     match image.topic_by_name(CONSUMER_OFFSETS) {
-        Some(topic) if keeps_offsets(topic) => return Ok(()),
+        Some(topic) if keeps_offsets(&image, topic) => return Ok(()),
         // A controller of an earlier release would write committed offsets into the ordinary topic.
         Some(_) if offsets_topic(&image).is_none() && image.level() < level::RENAMING => {
             return Err(ResponseError::CoordinatorNotAvailable);

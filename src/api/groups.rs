@@ -34,6 +34,15 @@ pub(super) async fn ask(
     group_id: &str,
     ask: impl FnOnce(&mut Groups, Now, Ticket, &mut Effects) + Send + Sync + 'static,
 ) -> Result<Response, Error> {
+    ask_with_image(broker, group_id, |groups, _, now, ticket, effects| ask(groups, now, ticket, effects)).await
+}
+
+/// As [`ask`], with the metadata of the coordinator's shard, which may differ from that of this shard.
+pub(super) async fn ask_with_image(
+    broker: &Broker,
+    group_id: &str,
+    ask: impl FnOnce(&mut Groups, &Image, Now, Ticket, &mut Effects) + Send + Sync + 'static,
+) -> Result<Response, Error> {
     let partition = partition_of(&broker.image(), group_id).ok_or(Error::NotCoordinator)?;
     ask_partition(broker, partition, ask).await
 }
@@ -42,7 +51,7 @@ pub(super) async fn ask(
 pub(super) async fn ask_partition(
     broker: &Broker,
     partition: PartitionId,
-    ask: impl FnOnce(&mut Groups, Now, Ticket, &mut Effects) + Send + Sync + 'static,
+    ask: impl FnOnce(&mut Groups, &Image, Now, Ticket, &mut Effects) + Send + Sync + 'static,
 ) -> Result<Response, Error> {
     let asked = broker.ask(broker.shard_of(partition), CoordinateGroup { partition, ask: Box::new(ask) });
     // A join may wait for minutes. When the broker stops, the error sends the member to the next coordinator.

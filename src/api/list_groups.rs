@@ -46,7 +46,7 @@ async fn list(
     partition: PartitionId,
     request: Arc<ListGroupsRequest>,
 ) -> Result<Vec<groups::ListedGroup>, Error> {
-    let listed = ask_partition(broker, partition, move |groups, _, ticket, effects| {
+    let listed = ask_partition(broker, partition, move |groups, _, _, ticket, effects| {
         let states = request.states_filter.iter().map(|name| name.as_str()).collect();
         let types = request.types_filter.iter().map(|name| name.as_str()).collect();
         groups.list_groups(ticket, &groups::ListGroups { states, types }, effects);

@@ -6,6 +6,7 @@
 
 use std::rc::Rc;
 
+use groups::record::TopicId;
 use groups::{CommitOffsets, OffsetToCommit, TopicOffsets};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
@@ -14,8 +15,9 @@ use kafka_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 
 use crate::api::Head;
 use crate::api::error::{self, Code};
-use crate::api::groups::{ask, code};
+use crate::api::groups::{ask_with_image, code};
 use crate::broker::Broker;
+use crate::metadata::image::Image;
 
 pub(crate) async fn run(broker: &Rc<Broker>, head: Head, mut request: OffsetCommitRequest) -> OffsetCommitResponse {
     let image = broker.image();
@@ -49,7 +51,7 @@ async fn commit(broker: &Rc<Broker>, version: i16, request: OffsetCommitRequest)
         return Vec::new();
     }
     let group_id = request.group_id.to_string();
-    let committed = ask(broker, &group_id, move |groups, now, ticket, effects| {
+    let committed = ask_with_image(broker, &group_id, move |groups, image, now, ticket, effects| {
         let commit = CommitOffsets {
             group_id: &request.group_id,
             member_id: &request.member_id,
@@ -57,7 +59,7 @@ async fn commit(broker: &Rc<Broker>, version: i16, request: OffsetCommitRequest)
             generation: request.generation_id_or_member_epoch,
             retention_ms: (version <= 4).then_some(request.retention_time_ms),
             understands_group_id_not_found: version >= 9,
-            topics: request.topics.iter().map(topic_offsets).collect(),
+            topics: request.topics.iter().map(|topic| topic_offsets(image, topic)).collect(),
         };
         groups.commit_offsets(now, ticket, &commit, effects);
     });
@@ -70,12 +72,13 @@ async fn commit(broker: &Rc<Broker>, version: i16, request: OffsetCommitRequest)
     }
 }
 
-fn topic_offsets(topic: &OffsetCommitRequestTopic) -> TopicOffsets<'_> {
+fn topic_offsets<'a>(image: &Image, topic: &'a OffsetCommitRequestTopic) -> TopicOffsets<'a> {
     let partitions = topic.partitions.iter().map(|partition| OffsetToCommit {
         partition: partition.partition_index,
         offset: partition.committed_offset,
         leader_epoch: partition.committed_leader_epoch,
         metadata: partition.committed_metadata.as_deref().unwrap_or_default(),
     });
-    TopicOffsets { topic: &topic.name, partitions: partitions.collect() }
+    let topic_id = image.topic_by_name(&topic.name).map(|known| TopicId(known.id.0.into_bytes()));
+    TopicOffsets { topic: &topic.name, topic_id, partitions: partitions.collect() }
 }

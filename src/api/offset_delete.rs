@@ -1,6 +1,6 @@
 //! OffsetDelete (API 47).
 //!
-//! *Behaviour*: the offset of a partition that no longer exists can still be deleted.
+//! *Behaviour*: a partition that does not exist gets UNKNOWN_TOPIC_OR_PARTITION.
 //! *Versions*: 0.
 
 use std::rc::Rc;
@@ -11,6 +11,7 @@ use kafka_protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse, TopicN
 
 use crate::api::groups::{ask, code, outcome, text};
 use crate::broker::Broker;
+use crate::metadata::image::Image;
 
 pub(crate) async fn run(broker: &Rc<Broker>, request: OffsetDeleteRequest) -> OffsetDeleteResponse {
     let group_id = request.group_id.to_string();
@@ -24,16 +25,20 @@ pub(crate) async fn run(broker: &Rc<Broker>, request: OffsetDeleteRequest) -> Of
     });
     let deleted: Result<Vec<TopicResult>, groups::Error> = outcome!(deleted.await, DeleteOffsets);
     match deleted {
-        Ok(topics) => OffsetDeleteResponse::default().with_topics(topics.iter().map(topic).collect()),
+        Ok(topics) => OffsetDeleteResponse::default()
+            .with_topics(topics.iter().map(|deleted| topic(&broker.image(), deleted)).collect()),
         Err(error) => OffsetDeleteResponse::default().with_error_code(error.code()),
     }
 }
 
-fn topic(deleted: &TopicResult) -> OffsetDeleteResponseTopic {
+fn topic(image: &Image, deleted: &TopicResult) -> OffsetDeleteResponseTopic {
+    let known = image.topic_by_name(&deleted.topic);
     let partitions = deleted.partitions.iter().map(|partition| {
+        let exists = known.is_some_and(|known| known.partition(partition.partition).is_some());
+        let result = if exists { partition.result } else { Err(groups::Error::UnknownTopicOrPartition) };
         OffsetDeleteResponsePartition::default()
             .with_partition_index(partition.partition)
-            .with_error_code(code(&partition.result))
+            .with_error_code(code(&result))
     });
     OffsetDeleteResponseTopic::default()
         .with_partitions(partitions.collect())

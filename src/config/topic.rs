@@ -285,6 +285,11 @@ pub(crate) fn is_compacted(overrides: &Overrides) -> bool {
     has_policy("compact", overrides) == Some(true)
 }
 
+/// Whether the topic keeps the newest record of each key for ever.
+pub(crate) fn is_only_compacted(overrides: &Overrides) -> bool {
+    is_compacted(overrides) && has_policy("delete", overrides) == Some(false)
+}
+
 /// Does the topic's own `cleanup.policy` include this policy? `None` if the topic does not set it.
 fn has_policy(policy: &str, overrides: &Overrides) -> Option<bool> {
     match given("cleanup.policy", overrides)? {

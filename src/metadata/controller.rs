@@ -48,7 +48,9 @@ pub(crate) use liveness::Liveness;
 pub(crate) use lost::report_lost_replicas;
 pub(crate) use names::{CLUSTER_METADATA, CONSUMER_OFFSETS, is_internal_topic, topic_name_fault};
 pub(crate) use offline::{FailedLog, report_failed_logs};
-pub(crate) use offsets_topic::{OffsetsTopic, create_offsets_topic, keeps_offsets, offsets_topic};
+pub(crate) use offsets_topic::{
+    OffsetsTopic, compact_offsets_topic, create_offsets_topic, keeps_offsets, offsets_topic,
+};
 pub use partitions::create_partitions;
 pub(crate) use partitions::{CreatePartitionsError, PartitionIncrease};
 pub(crate) use refusals::Refusals;

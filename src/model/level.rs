@@ -13,6 +13,7 @@
 //! | 3 | no commands; every broker coordinates consumer groups |
 //! | 4 | no commands; every broker compacts logs, and topics can enable it |
 //! | 5 | topics can be renamed, and their directories can have other names than the topics |
+//! | 6 | `__consumer_offsets` is compacted |
 
 pub(crate) const FEATURE: &str = "chronik.version";
 /// The level of a cluster whose image has no level.
@@ -24,5 +25,7 @@ pub(crate) const GROUPS: u32 = 3;
 pub(crate) const COMPACTION: u32 = 4;
 /// From this level on, a topic can be renamed, and another topic can get its old name.
 pub(crate) const RENAMING: u32 = 5;
+/// From this level on, `__consumer_offsets` is compacted. Earlier builds rewrite and trim it, and reset its policy.
+pub(crate) const COMPACTED_OFFSETS: u32 = 6;
 /// The newest level that this build supports.
-pub(crate) const NEWEST: u32 = RENAMING;
+pub(crate) const NEWEST: u32 = COMPACTED_OFFSETS;

@@ -40,7 +40,6 @@ impl Shard {
         let Publication { image, delta } = publication;
         for topic in delta.topics_deleted.values() {
             self.close_topic(topic).await;
-            self.on_topic_deleted(&topic.name);
         }
         let created = delta.topics_created.iter().filter_map(|id| image.topic(*id));
         let of_created = created.flat_map(|topic| topic.partitions.iter().map(|(index, _)| (topic.clone(), *index)));
@@ -58,6 +57,7 @@ impl Shard {
         } else {
             self.adopt(&image, delta.topics_created.iter().chain(&delta.topics_changed));
         }
+        delta.topics_deleted.values().for_each(|topic| self.on_topic_deleted(&topic.name));
         self.assign_all(mine).await;
         if !delta.brokers.is_empty() {
             self.on_brokers_changed(&image, &delta);

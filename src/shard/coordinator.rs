@@ -7,7 +7,6 @@
 //! *Not here*: what a request means (`groups`), Kafka's wire structs (`api`).
 
 mod load;
-mod rewrite;
 mod show;
 
 use std::cell::{Cell, RefCell};
@@ -50,11 +49,6 @@ struct Coordinator {
     partition: PartitionId,
     leader_epoch: LeaderEpoch,
     state: RefCell<CoordinatorState>,
-    /// The size of the partition's log.
-    log_bytes: Cell<u64>,
-    /// The size of the groups' live records when the log was last rewritten.
-    needed_bytes: Cell<u64>,
-    is_rewriting: Cell<bool>,
     /// The rebalances that the metrics have counted already.
     rebalances: Cell<Rebalances>,
 }
@@ -82,9 +76,7 @@ pub(crate) async fn follow_leaders(shard: Rc<Shard>) {
         }
         for (partition, leader_epoch) in led {
             if !shard.coordinators.by_partition.borrow().contains_key(&partition) {
-                let bug_take_any_commit = shard.config.injected.take_any_commit;
-                let settings = groups::Settings { bug_take_any_commit, ..shard.config.broker.groups() };
-                let coordinator = Rc::new(Coordinator::new(partition, leader_epoch, settings));
+                let coordinator = Rc::new(Coordinator::new(partition, leader_epoch, shard.new_groups()));
                 shard.coordinators.by_partition.borrow_mut().insert(partition, coordinator.clone());
                 shard.rt.spawn(load::run(shard.clone(), coordinator));
             }
@@ -122,7 +114,8 @@ impl Shard {
         self.coordinators.leaders_changed.notify();
     }
 
-    /// A topic was deleted: removes the offsets that were committed for it.
+    /// A topic was deleted: removes the offsets that were committed for it. The shard must have adopted the image
+    /// without the topic, so that no further commit for it is accepted.
     pub(crate) fn on_topic_deleted(self: &Rc<Self>, topic: &str) {
         let coordinators: Vec<Rc<Coordinator>> = self.coordinators.by_partition.borrow().values().cloned().collect();
         for coordinator in coordinators {
@@ -138,11 +131,17 @@ impl Shard {
         match (leader_epoch, coordinator) {
             (Some(leader_epoch), Some(coordinator)) if coordinator.leader_epoch == leader_epoch => {
                 let ticket = Ticket(coordinator.state.borrow_mut().callers.insert(caller) as u64);
-                coordinator.act(self, |groups, now, effects| ask(groups, now, ticket, effects));
+                let image = self.image();
+                coordinator.act(self, |groups, now, effects| ask(groups, &image, now, ticket, effects));
             }
             (Some(_), _) => caller.reply::<CoordinateGroup>(Err(groups::Error::CoordinatorLoadInProgress)),
             (None, _) => caller.reply::<CoordinateGroup>(Err(groups::Error::NotCoordinator)),
         }
+    }
+
+    fn new_groups(&self) -> Groups {
+        let bug_take_any_commit = self.config.injected.take_any_commit;
+        Groups::new(groups::Settings { bug_take_any_commit, ..self.config.broker.groups() })
     }
 
     fn groups_now(&self) -> Now {
@@ -185,16 +184,25 @@ impl Shard {
         }
     }
 
-    /// Waits until the high watermark has reached `offset`. Returns false if the leadership ends first.
-    async fn is_replicated(&self, id: PartitionId, leader_epoch: LeaderEpoch, offset: i64) -> bool {
+    /// Waits until the high watermark has reached `offset`, for as long as a write may take.
+    async fn until_replicated(
+        &self,
+        id: PartitionId,
+        leader_epoch: LeaderEpoch,
+        offset: i64,
+    ) -> Result<(), groups::Error> {
+        let given_up = self.rt.now().after(Duration::from_millis(self.config.broker.offsets_commit_timeout_ms));
         loop {
             match self.state.borrow().high_watermark_in(id, leader_epoch) {
-                None => return false,
-                Some(high_watermark) if high_watermark >= offset => return true,
+                None => return Err(groups::Error::NotCoordinator),
+                Some(high_watermark) if high_watermark >= offset => return Ok(()),
+                Some(_) if self.rt.now() >= given_up => return Err(groups::Error::CoordinatorNotAvailable),
                 Some(_) => {}
             }
-            let deadline = self.rt.now().after(Duration::from_secs(1));
+            let deadline = self.rt.now().after(Duration::from_secs(1)).min(given_up);
             self.watch(WatchOrder { parts: vec![(id, offset - 1)], bytes_min: 1, deadline }).await;
+            // The watch of a log that has gone offline ends at once.
+            self.rt.yield_now().await;
         }
     }
 }
@@ -226,17 +234,9 @@ impl State {
 }
 
 impl Coordinator {
-    fn new(partition: PartitionId, leader_epoch: LeaderEpoch, settings: groups::Settings) -> Coordinator {
-        let state = CoordinatorState { groups: Groups::new(settings), effects: Effects::new(), callers: Slab::new() };
-        Coordinator {
-            partition,
-            leader_epoch,
-            state: RefCell::new(state),
-            log_bytes: Cell::new(0),
-            needed_bytes: Cell::new(0),
-            is_rewriting: Cell::new(false),
-            rebalances: Cell::default(),
-        }
+    fn new(partition: PartitionId, leader_epoch: LeaderEpoch, groups: Groups) -> Coordinator {
+        let state = CoordinatorState { groups, effects: Effects::new(), callers: Slab::new() };
+        Coordinator { partition, leader_epoch, state: RefCell::new(state), rebalances: Cell::default() }
     }
 
     fn next_deadline(&self) -> u64 {
@@ -247,6 +247,9 @@ impl Coordinator {
     fn act(self: &Rc<Self>, shard: &Rc<Shard>, act: impl FnOnce(&mut Groups, Now, &mut Effects)) {
         {
             let CoordinatorState { groups, effects, .. } = &mut *self.state.borrow_mut();
+            if let Some(high_watermark) = shard.state.borrow().high_watermark_in(self.partition, self.leader_epoch) {
+                groups.on_high_watermark(high_watermark);
+            }
             act(groups, shard.groups_now(), effects);
         }
         let mut removals = Vec::new();
@@ -276,21 +279,14 @@ impl Coordinator {
         }
         let waiting = shard.clone();
         shard.rt.spawn(async move {
-            let is_replicated = waiting.is_replicated(id, leader_epoch, after).await;
-            caller.reply::<CoordinateGroup>(if is_replicated {
-                Ok(response)
-            } else {
-                Err(groups::Error::NotCoordinator)
-            });
+            let replicated = waiting.until_replicated(id, leader_epoch, after).await;
+            caller.reply::<CoordinateGroup>(replicated.map(|()| response));
         });
     }
 
     fn write(self: &Rc<Self>, shard: &Rc<Shard>, id: WriteId, records: &[Record]) {
         match self.append(shard, records) {
-            Ok((bytes, replicated)) => {
-                shard.rt.spawn(self.clone().await_replicas(shard.clone(), id, replicated));
-                self.on_log_grown(shard, bytes);
-            }
+            Ok(replicated) => shard.rt.spawn(self.clone().await_replicas(shard.clone(), id, replicated)),
             Err(error) => {
                 let CoordinatorState { groups, effects, .. } = &mut *self.state.borrow_mut();
                 groups.on_refused(id, error, shard.groups_now(), effects);
@@ -298,18 +294,15 @@ impl Coordinator {
         }
     }
 
-    /// Appends records, and applies them to the groups. Returns the records' size, and the reply that comes once they
-    /// are replicated.
-    fn append(&self, shard: &Rc<Shard>, records: &[Record]) -> Result<(u64, ReplyFuture<ProduceOrder>), WriteError> {
+    /// Appends records, and applies them to the groups. Returns the reply that comes once they are replicated.
+    fn append(&self, shard: &Rc<Shard>, records: &[Record]) -> Result<ReplyFuture<ProduceOrder>, WriteError> {
         let (base_offset, replicated) = shard.append_records(self.partition, self.leader_epoch, records)?;
         let groups = &mut self.state.borrow_mut().groups;
-        let mut bytes = 0;
         for (offset, record) in (base_offset..).zip(records) {
             let replayed = groups.replay(offset, &record.key, record.value.as_deref());
             replayed.expect("groups read what they write");
-            bytes += record.key.len() + record.value.as_ref().map_or(0, Bytes::len);
         }
-        Ok((bytes as u64, replicated))
+        Ok(replicated)
     }
 
     async fn await_replicas(self: Rc<Self>, shard: Rc<Shard>, id: WriteId, replicated: ReplyFuture<ProduceOrder>) {

@@ -7,12 +7,10 @@
 use std::time::{Duration, Instant};
 
 mod first_release;
+mod internal;
+mod stored;
 
-use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
-use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
-use kafka_protocol::messages::{
-    DescribeGroupsRequest, FindCoordinatorRequest, GroupId, OffsetCommitRequest, OffsetFetchRequest, TopicName,
-};
+use kafka_protocol::messages::{DescribeGroupsRequest, FindCoordinatorRequest, GroupId};
 use kafka_protocol::protocol::StrBytes;
 use rand::Rng;
 use rand::rngs::SmallRng;
@@ -219,64 +217,4 @@ fn kafkas_tools_consume_describe_reset_and_delete_a_group() {
     let deleted = groups(&["--delete"]);
     assert!(deleted.contains("successful"), "{deleted}");
     assert_eq!(consume("200"), 200, "it begins anew");
-}
-
-#[test]
-fn the_log_of_committed_offsets_stays_short() {
-    let settings = [QUICK, "offsets.topic.num.partitions=1", "offsets.topic.segment.bytes=1048576"];
-    let mut broker =
-        Broker::start_with(Options { settings: settings.map(str::to_owned).to_vec(), ..Options::default() });
-    create_topic(&broker.bootstrap(), "t", 1, &[]);
-    let note = "n".repeat(4_000);
-    let mut wire = Wire::connect(&broker.bootstrap());
-    eventually(LIMIT, "there are groups", || {
-        let request = FindCoordinatorRequest::default().with_coordinator_keys(vec![StrBytes::from_static_str("g")]);
-        (wire.ask(&request, 4).coordinators[0].error_code == 0).then_some(())
-    });
-    // These commits fill eight segments, but only the newest commit of each of the ten groups is needed.
-    for offset in 0..2_000 {
-        let commit = commit(&format!("g{}", offset % 10), "t", offset, &note);
-        eventually(LIMIT, "it is committed", || {
-            (wire.ask(&commit, 8).topics[0].partitions[0].error_code == 0).then_some(())
-        });
-    }
-    let (log_start, log_end) = offsets(&broker.bootstrap(), "__consumer_offsets", 0);
-    assert!(log_end > 2_000 && log_start > 1_000, "{log_start} to {log_end}");
-    let folder = broker.partition_dir("__consumer_offsets", 0);
-    eventually(LIMIT * 2, "old segments are deleted", || {
-        let segments = std::fs::read_dir(&folder).expect("it is there").filter_map(Result::ok);
-        let is_log = |entry: &std::fs::DirEntry| entry.path().extension().is_some_and(|kind| kind == "log");
-        (segments.filter(is_log).count() <= 4).then_some(())
-    });
-    broker.kill();
-    broker.launch();
-    let mut wire = Wire::connect(&broker.bootstrap());
-    for group in 0..10 {
-        let request = fetch(&format!("g{group}"), "t");
-        let found = eventually(LIMIT, "the groups are loaded", || {
-            let found = wire.ask(&request, 5);
-            (found.error_code == 0).then(|| found.topics[0].partitions[0].committed_offset)
-        });
-        assert_eq!(found, 1_990 + group);
-    }
-}
-
-fn commit(group: &str, topic: &str, offset: i64, note: &str) -> OffsetCommitRequest {
-    let partition = OffsetCommitRequestPartition::default()
-        .with_committed_offset(offset)
-        .with_committed_metadata(Some(StrBytes::from_string(note.to_owned())));
-    let name = TopicName(StrBytes::from_string(topic.to_owned()));
-    let topic = OffsetCommitRequestTopic::default().with_name(name).with_partitions(vec![partition]);
-    OffsetCommitRequest::default()
-        .with_group_id(GroupId(StrBytes::from_string(group.to_owned())))
-        .with_generation_id_or_member_epoch(-1)
-        .with_topics(vec![topic])
-}
-
-fn fetch(group: &str, topic: &str) -> OffsetFetchRequest {
-    let name = TopicName(StrBytes::from_string(topic.to_owned()));
-    let topic = OffsetFetchRequestTopic::default().with_name(name).with_partition_indexes(vec![0]);
-    OffsetFetchRequest::default()
-        .with_group_id(GroupId(StrBytes::from_string(group.to_owned())))
-        .with_topics(Some(vec![topic]))
 }

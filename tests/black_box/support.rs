@@ -6,6 +6,7 @@ pub(crate) mod bad_disk;
 pub(crate) mod broker;
 pub(crate) mod clients;
 pub(crate) mod cluster;
+pub(crate) mod commits;
 pub(crate) mod guard;
 pub(crate) mod image;
 pub(crate) mod load;

@@ -53,6 +53,17 @@ impl Cleanup {
         }
     }
 
+    /// Schedules the deletion of the topic's offsets whose records lie below `end_offset`.
+    pub(super) fn on_topic_deleted(&mut self, topic: &Arc<str>, end_offset: i64) {
+        self.deleted_topics.insert(topic.clone(), end_offset);
+    }
+
+    /// Whether the offset belongs to a deleted topic, and only waits for its tombstone.
+    pub(super) fn is_of_deleted_topic(&self, topic: &str, committed: &CommittedOffset) -> bool {
+        let of_pass = self.pass.as_ref().and_then(|pass| pass.deleted_topics.get(topic));
+        self.deleted_topics.get(topic).or(of_pass).is_some_and(|end_offset| committed.record_offset < *end_offset)
+    }
+
     /// Handles the outcome of a step's batch. If the batch was refused, the pass begins again after a pause.
     pub(super) fn on_outcome(&mut self, now: Now, was_appended: bool) {
         self.is_writing = false;
@@ -66,10 +77,10 @@ impl Cleanup {
 
 impl Groups {
     /// Must be called when a topic was deleted: deletes the topic's offsets from all groups. Before
-    /// [`Groups::on_loaded`] this has no effect; see [`Groups::topics`].
+    /// [`Groups::on_loaded`] this has no effect; see [`Groups::forget_deleted_topics`].
     pub fn on_topic_deleted(&mut self, now: Now, topic: &str, effects: &mut Effects) {
         let Some(topic) = self.topic_names.get(topic).filter(|_| self.stage == Stage::Loaded) else { return };
-        self.cleanup.deleted_topics.insert(topic.clone(), self.end_offset);
+        self.cleanup.on_topic_deleted(topic, self.end_offset);
         self.clean_up(now, effects);
     }
 

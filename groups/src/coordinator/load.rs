@@ -1,14 +1,21 @@
 //! Loads and unloads the groups, and applies the partition's records.
+//!
+//! *Invariants*: a record depends on no earlier one, because compaction leaves only the newest record of each key: a
+//! group's record may come before or after its offsets, and a tombstone may have nothing to delete.
 
-use std::ops::Bound;
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::unreplicated::Change;
 use super::{Cleanup, Groups, Stage, outcome};
-use crate::group::Group;
 use crate::offsets::CommittedOffset;
-use crate::record::{GroupValue, Key, Malformed, OffsetValue};
+use crate::record::{GroupValue, Key, Malformed, OffsetValue, TopicId};
 use crate::{Effects, Error, Now, Record};
+
+/// For each topic name in the loaded records: the ids that it had, each with the offset after its last record.
+pub(super) type TopicIds = BTreeMap<Arc<str>, BTreeMap<TopicId, i64>>;
 
 impl Groups {
     /// Applies a record of the partition. To load the partition, the caller passes all records in log order;
@@ -44,16 +51,14 @@ impl Groups {
         }
         let Some(entry) = self.entries.get_mut(group_id) else { return };
         entry.end_offset = record_offset + 1;
-        match committed {
-            Some(committed) => {
-                let committed = CommittedOffset::new(&committed, record_offset);
-                entry.offsets.insert(self.topic_names.intern(topic), partition, committed);
-            }
-            None => {
-                if let Some(topic) = self.topic_names.get(topic) {
-                    entry.offsets.remove(topic.clone(), partition);
-                }
-            }
+        let topic = self.topic_names.intern(topic);
+        let offset = committed.map(|committed| CommittedOffset::new(&committed, record_offset));
+        let before = entry.offsets.set(topic.clone(), partition, offset);
+        if self.stage == Stage::Loaded {
+            let group_id = entry.group.id().clone();
+            self.unreplicated.push(Change { record_offset, group_id, topic, partition, before });
+        } else if let Some(topic_id) = committed.and_then(|committed| committed.topic_id) {
+            self.loaded_topic_ids.entry(topic).or_default().insert(topic_id, record_offset + 1);
         }
         if entry.is_vacant() {
             self.remove(group_id);
@@ -87,38 +92,33 @@ impl Groups {
         }
     }
 
-    /// The topics with committed offsets, and possibly some that had them recently. After a load, the caller must pass
-    /// the topics that do not exist any more to [`Groups::on_topic_deleted`]: they may have been deleted while no
-    /// broker had this partition loaded.
-    pub fn topics(&self) -> impl Iterator<Item = &str> {
-        self.topic_names.iter()
+    /// Must be called after [`Groups::on_loaded`]: deletes the offsets of topics that were deleted while no broker had
+    /// this partition loaded. `id_of` returns the id of the topic that has a name now.
+    pub fn forget_deleted_topics(&mut self, now: Now, id_of: impl Fn(&str) -> Option<TopicId>, effects: &mut Effects) {
+        let loaded = std::mem::take(&mut self.loaded_topic_ids);
+        for topic in self.topic_names.iter() {
+            // Each coordinator has newer metadata than the one before, so the records of a deleted topic come before
+            // all records of its successor.
+            let deleted_end_offset = id_of(topic).map_or(Some(self.end_offset), |present| {
+                let earlier = loaded.get(topic)?.iter().filter(|(id, _)| **id != present);
+                earlier.map(|(_, end_offset)| *end_offset).max()
+            });
+            if let Some(end_offset) = deleted_end_offset {
+                self.cleanup.on_topic_deleted(topic, end_offset);
+            }
+        }
+        self.clean_up(now, effects);
     }
 
     /// Returns the durable state as the records of a compacted log, for comparison with a replay of the log. Omits the
     /// group record of a rebalancing group, because its state in memory is newer than the log.
     pub fn records(&self) -> impl Iterator<Item = Record> {
-        self.list_records(None, Group::rebuilt_record).map(|(_, record)| record)
-    }
-
-    /// All records of the log that are still needed, each with its group's id, for the groups whose ids come after
-    /// `group_id`. The caller can append copies of them, and then delete the older part of the log. It must not replay
-    /// the copies: that would undo a rebalance in progress.
-    pub fn records_after<'a>(&'a self, group_id: Option<&str>) -> impl Iterator<Item = (&'a str, Record)> {
-        self.list_records(group_id, Group::last_record)
-    }
-
-    fn list_records<'a>(
-        &'a self,
-        group_id: Option<&str>,
-        of_group: fn(&Group) -> Option<Record>,
-    ) -> impl Iterator<Item = (&'a str, Record)> {
-        let bound = group_id.map_or(Bound::Unbounded, Bound::Excluded);
-        self.entries.range::<str, _>((bound, Bound::Unbounded)).flat_map(move |(group_id, entry)| {
+        self.entries.values().flat_map(|entry| {
             let offsets = entry.offsets.iter().map(|(topic, partition, committed)| {
                 let key = Key::Offset { group_id: entry.group.id(), topic, partition };
                 Record { key: key.write(), value: Some(committed.value().write()) }
             });
-            offsets.chain(of_group(&entry.group)).map(|record| (&**group_id, record))
+            offsets.chain(entry.group.rebuilt_record())
         })
     }
 
@@ -133,6 +133,6 @@ impl Groups {
             self.rebalances.failed += u64::from(entry.group.is_rebalancing());
             entry.group.unload(effects);
         }
-        (self.deadlines, self.topic_names) = Default::default();
+        (self.deadlines, self.topic_names, self.unreplicated) = Default::default();
     }
 }

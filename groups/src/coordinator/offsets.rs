@@ -5,11 +5,11 @@ use std::sync::Arc;
 use super::Groups;
 use crate::context::Purpose;
 use crate::group::Subscriptions;
-use crate::offsets::{Tombstones, fetched};
+use crate::offsets::{CommittedOffset, Tombstones, fetched};
 use crate::record::{Key, OffsetValue};
 use crate::{
     CommitOffsets, DeleteOffsets, Effects, Error, FetchOffsets, FetchedTopic, Now, OffsetToCommit, PartitionResult,
-    Record, Response, Ticket, TopicResult, limits,
+    Record, Response, Ticket, TopicOffsets, TopicResult, limits,
 };
 
 impl Groups {
@@ -17,8 +17,9 @@ impl Groups {
     pub fn commit_offsets(&mut self, now: Now, ticket: Ticket, request: &CommitOffsets<'_>, effects: &mut Effects) {
         let check = self.check_commit(now, request, effects);
         let mut records = Vec::new();
-        let mut commit = |topic: &str, asked: &OffsetToCommit<'_>| {
+        let mut commit = |topic: &TopicOffsets<'_>, asked: &OffsetToCommit<'_>| {
             check?;
+            topic.topic_id.ok_or(Error::UnknownTopicOrPartition)?;
             if !self.fits(asked.metadata) {
                 return Err(Error::OffsetMetadataTooLarge);
             }
@@ -30,7 +31,7 @@ impl Groups {
             partitions: topic
                 .partitions
                 .iter()
-                .map(|asked| PartitionResult { partition: asked.partition, result: commit(topic.topic, asked) })
+                .map(|asked| PartitionResult { partition: asked.partition, result: commit(topic, asked) })
                 .collect(),
         });
         let topics = topics.collect();
@@ -61,19 +62,24 @@ impl Groups {
 
     fn fits(&self, metadata: &str) -> bool {
         let allowed = usize::try_from(self.settings.offset_metadata_max_bytes).unwrap_or(0);
-        metadata.len() <= allowed.min(limits::TEXT_BYTES)
+        // Despite its name, Kafka applies the setting to the length of a Java string.
+        metadata.len() <= limits::TEXT_BYTES
+            && (metadata.len() <= allowed || metadata.encode_utf16().count() <= allowed)
     }
 
     pub fn fetch_offsets(&self, ticket: Ticket, request: &FetchOffsets<'_>, effects: &mut Effects) {
         let result = self.check_loaded().map(|()| self.fetch(request));
-        effects.answer_after(ticket, Response::FetchOffsets(result), self.shown_at(Some(request.group_id)));
+        effects.answer_after(ticket, Response::FetchOffsets(result), self.read_at(Some(request.group_id)));
     }
 
     fn fetch(&self, request: &FetchOffsets<'_>) -> Vec<FetchedTopic> {
-        let offsets = self.entries.get(request.group_id).map(|entry| &entry.offsets);
+        let offsets = self.readable_offsets(request.group_id);
+        let is_live = |topic: &str, committed: &CommittedOffset| !self.cleanup.is_of_deleted_topic(topic, committed);
         let mut fetched_topics: Vec<FetchedTopic> = Vec::new();
         let Some(topics) = &request.topics else {
-            for (topic, partition, committed) in offsets.into_iter().flat_map(|offsets| offsets.iter()) {
+            for (topic, partition, committed) in
+                offsets.iter().filter(|(topic, _, committed)| is_live(topic, committed))
+            {
                 if fetched_topics.last().is_none_or(|last| last.topic != *topic) {
                     fetched_topics.push(FetchedTopic { topic: topic.clone(), partitions: Vec::new() });
                 }
@@ -85,7 +91,7 @@ impl Groups {
         };
         for asked in topics {
             let known = self.topic_names.get(asked.topic);
-            let committed = |partition| offsets?.get(known?.clone(), partition);
+            let committed = |partition| offsets.get(known?.clone(), partition).filter(|it| is_live(asked.topic, it));
             let partitions =
                 asked.partitions.iter().map(|partition| fetched(*partition, committed(*partition))).collect();
             let topic = known.cloned().unwrap_or_else(|| Arc::from(asked.topic));
@@ -168,14 +174,15 @@ impl Groups {
     }
 }
 
-fn record(now: Now, request: &CommitOffsets<'_>, topic: &str, asked: &OffsetToCommit<'_>) -> Record {
+fn record(now: Now, request: &CommitOffsets<'_>, topic: &TopicOffsets<'_>, asked: &OffsetToCommit<'_>) -> Record {
     let value = OffsetValue {
         offset: asked.offset,
         leader_epoch: asked.leader_epoch,
         metadata: asked.metadata,
         commit_timestamp_ms: now.wall_ms,
         expire_timestamp_ms: request.retention_ms.filter(|ms| *ms >= 0).map(|ms| now.wall_ms.saturating_add(ms)),
+        topic_id: topic.topic_id,
     };
-    let key = Key::Offset { group_id: request.group_id, topic, partition: asked.partition };
+    let key = Key::Offset { group_id: request.group_id, topic: topic.topic, partition: asked.partition };
     Record { key: key.write(), value: Some(value.write()) }
 }

@@ -18,6 +18,7 @@ impl Groups {
     /// Must be called when the batch was appended and its records were replayed, but the replicas did not acknowledge
     /// it. The batch may still survive.
     pub fn on_not_replicated(&mut self, write: WriteId, error: WriteError, now: Now, effects: &mut Effects) {
+        self.unreplicated.on_stalled(self.end_offset);
         self.on_outcome(write, Err(error), true, now, effects);
     }
 

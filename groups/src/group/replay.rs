@@ -46,13 +46,7 @@ impl Group {
         was_rebalancing && self.is_empty()
     }
 
-    /// The group's newest record in the log, if it has one.
-    pub(crate) fn last_record(&self) -> Option<Record> {
-        let value = self.recorded.clone()?;
-        Some(Record { key: Key::Group { group_id: &self.id }.write(), value: Some(value) })
-    }
-
-    /// The same record, rebuilt from the group's state. `None` during a rebalance, which changes that state.
+    /// The group's newest record in the log, rebuilt from its state. `None` during a rebalance, which changes that state.
     pub(crate) fn rebuilt_record(&self) -> Option<Record> {
         let is_latest = self.recorded.is_some() && !self.is_rebalancing();
         is_latest.then(|| self.record(self.state_timestamp_ms, |member| &member.assignment))

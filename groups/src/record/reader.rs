@@ -59,13 +59,18 @@ impl<'a> Reader<'a> {
 
     /// Skips the tagged fields that end each structure of a flexible version.
     pub(crate) fn tagged_fields(&mut self) -> Result<(), Malformed> {
+        self.tagged_field(0).map(drop)
+    }
+
+    /// Reads all tagged fields of a structure, and returns the one with this tag.
+    pub(crate) fn tagged_field(&mut self, wanted: u32) -> Result<Option<&'a [u8]>, Malformed> {
         let count = if self.is_flexible { self.varint()? } else { 0 };
+        let mut found = None;
         for _ in 0..count {
-            let _tag = self.varint()?;
-            let length = self.varint()?;
-            self.take(length.into())?;
+            let (tag, length) = (self.varint()?, self.varint()?);
+            found = Some(self.take(length.into())?).filter(|_| tag == wanted).or(found);
         }
-        Ok(())
+        Ok(found)
     }
 
     fn compact_length(&mut self) -> Result<i64, Malformed> {

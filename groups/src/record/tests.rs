@@ -13,7 +13,14 @@ const GROUP_VALUE_3: &[u8] = b"\0\x03\0\x08consumer\0\0\0\x02\0\x05range\0\x03a-
 
 fn offset_value() -> OffsetValue<'static> {
     let commit_timestamp_ms = 1_700_000_000_000;
-    OffsetValue { offset: 42, leader_epoch: 5, metadata: "meta", commit_timestamp_ms, expire_timestamp_ms: None }
+    OffsetValue {
+        offset: 42,
+        leader_epoch: 5,
+        metadata: "meta",
+        commit_timestamp_ms,
+        expire_timestamp_ms: None,
+        topic_id: None,
+    }
 }
 
 fn member() -> MemberValue<'static> {
@@ -60,8 +67,13 @@ fn keys_of_other_versions_are_skipped() {
 
 #[test]
 fn offsets_are_as_kafka_writes_them() {
-    assert_eq!(offset_value().write(), OFFSET_VALUE_3);
-    assert_eq!(OffsetValue::read(OFFSET_VALUE_3), Ok(offset_value()));
+    let with_id = OffsetValue { topic_id: Some(TopicId([b'i'; 16])), ..offset_value() };
+    let version_4 = b"\0\x04\0\0\0\0\0\0\0\x2a\0\0\0\x05\x05meta\0\0\x01\x8b\xcf\xe5\x68\0\x01\0\x10iiiiiiiiiiiiiiii";
+    assert_eq!(&with_id.write()[..], version_4);
+    assert_eq!(OffsetValue::read(version_4), Ok(with_id));
+    let metadata = "m".repeat(4_000);
+    let long = OffsetValue { metadata: &metadata, ..offset_value() };
+    assert_eq!(OffsetValue::read(&long.write()), Ok(long));
     let expiring = OffsetValue { expire_timestamp_ms: Some(1_700_000_000_001), leader_epoch: -1, ..offset_value() };
     let version_1 = b"\0\x01\0\0\0\0\0\0\0\x2a\0\x04meta\0\0\x01\x8b\xcf\xe5\x68\0\0\0\x01\x8b\xcf\xe5\x68\x01";
     assert_eq!(&expiring.write()[..], version_1);
@@ -74,10 +86,8 @@ fn offsets_of_every_version_are_read() {
     let fields = b"\0\0\0\0\0\0\0\x2a\0\x04meta\0\0\x01\x8b\xcf\xe5\x68\0";
     assert_eq!(OffsetValue::read(&[b"\0\0", &fields[..]].concat()), Ok(old));
     assert_eq!(OffsetValue::read(&[b"\0\x02", &fields[..]].concat()), Ok(old));
-    // Version 4 is flexible; tagged field 0 is the topic's id.
-    let version_4 = b"\0\x04\0\0\0\0\0\0\0\x2a\0\0\0\x05\x05meta\0\0\x01\x8b\xcf\xe5\x68\0\x01\0\x10iiiiiiiiiiiiiiii";
-    assert_eq!(OffsetValue::read(version_4), Ok(offset_value()));
-    assert!(OffsetValue::read(&[b"\0\x05", &version_4[2..]].concat()).is_err());
+    assert_eq!(OffsetValue::read(OFFSET_VALUE_3), Ok(offset_value()));
+    assert!(OffsetValue::read(&[b"\0\x05", &offset_value().write()[2..]].concat()).is_err());
 }
 
 #[test]

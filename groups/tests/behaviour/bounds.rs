@@ -14,7 +14,11 @@ fn with_offsets(count: i32) -> Broker {
         generation: -1,
         retention_ms: None,
         understands_group_id_not_found: false,
-        topics: vec![TopicOffsets { topic: "a-topic-with-a-name", partitions: (0..count).map(offset).collect() }],
+        topics: vec![TopicOffsets {
+            topic: "a-topic-with-a-name",
+            topic_id: broker.topic_id("a-topic-with-a-name"),
+            partitions: (0..count).map(offset).collect(),
+        }],
     };
     broker.request(|groups, now, ticket, effects| groups.commit_offsets(now, ticket, &request, effects));
     broker.done.clear();

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use groups::record::Key;
+use groups::record::{Key, TopicId};
 use groups::{
     Effect, Effects, GroupState, Groups, Now, Record, Removal, Response, Settings, Ticket, WriteError, WriteId,
 };
@@ -25,6 +25,8 @@ pub(crate) struct Broker {
     pub refusals: VecDeque<WriteError>,
     /// Everything that has happened since the test last emptied this list.
     pub done: Vec<Done>,
+    /// How often each topic was deleted and created again.
+    pub recreated: BTreeMap<String, u8>,
     /// Responses that wait for the high watermark.
     waiting: Vec<(Ticket, Response, i64)>,
     issued: BTreeSet<Ticket>,
@@ -55,6 +57,7 @@ impl Broker {
             replicates: true,
             refusals: VecDeque::new(),
             done: Vec::new(),
+            recreated: BTreeMap::new(),
             waiting: Vec::new(),
             issued: BTreeSet::new(),
             answered: BTreeSet::new(),
@@ -68,6 +71,10 @@ impl Broker {
         Now { monotonic_ms: self.now_ms, wall_ms: EPOCH_MS + self.now_ms as i64 }
     }
 
+    pub(crate) fn topic_id(&self, topic: &str) -> Option<TopicId> {
+        topic_id(&self.recreated, topic)
+    }
+
     /// Sends a request with a new ticket.
     pub(crate) fn request(&mut self, ask: impl FnOnce(&mut Groups, Now, Ticket, &mut Effects)) -> Ticket {
         let ticket = Ticket(self.issued.len() as u64 + 1);
@@ -79,6 +86,7 @@ impl Broker {
     /// Runs `call` on the coordinator and handles all resulting effects.
     pub(crate) fn call(&mut self, call: impl FnOnce(&mut Groups, Now, &mut Effects)) {
         let now = self.now();
+        self.groups.on_high_watermark(self.high_watermark);
         call(&mut self.groups, now, &mut self.effects);
         while let Some(effect) = self.effects.pop() {
             match effect {
@@ -175,6 +183,10 @@ impl Broker {
         self.groups = replayed(&self.settings, &self.log);
         self.high_watermark = self.log.len() as i64;
         self.call(|groups, now, effects| groups.on_loaded(now, effects));
+        let recreated = self.recreated.clone();
+        self.call(|groups, now, effects| {
+            groups.forget_deleted_topics(now, |topic| topic_id(&recreated, topic), effects)
+        });
     }
 
     fn answer(&mut self, ticket: Ticket, response: Response) {
@@ -193,6 +205,10 @@ impl Broker {
         let collect = |groups: &Groups| groups.records().map(|record| (record.key, record.value)).collect();
         let (live, replayed): (BTreeMap<_, _>, BTreeMap<_, _>) =
             (collect(&self.groups), collect(&replayed(&self.settings, &self.log)));
+        for keeps_tombstones in [true, false] {
+            let compacted = compacted(&self.settings, &self.log, keeps_tombstones);
+            assert_eq!(collect(&compacted), replayed, "compaction changes nothing");
+        }
         for (key, value) in &live {
             assert_eq!(replayed.get(key), Some(value), "{:?}", Key::read(key));
         }
@@ -229,4 +245,22 @@ pub(crate) fn replayed(settings: &Settings, log: &[Record]) -> Groups {
         groups.replay(offset as i64, &record.key, record.value.as_deref()).unwrap();
     }
     groups
+}
+
+/// Replays what compaction leaves of `log`: the newest record of each key, at its offset.
+fn compacted(settings: &Settings, log: &[Record], keeps_tombstones: bool) -> Groups {
+    let newest: BTreeMap<_, _> = log.iter().enumerate().map(|(offset, record)| (&record.key, offset)).collect();
+    let mut groups = Groups::new(settings.clone());
+    for offset in newest.into_values().collect::<BTreeSet<_>>() {
+        let Record { key, value } = &log[offset];
+        if keeps_tombstones || value.is_some() {
+            groups.replay(offset as i64, key, value.as_deref()).unwrap();
+        }
+    }
+    groups
+}
+
+/// Every topic exists, except the one named `gone`.
+fn topic_id(recreated: &BTreeMap<String, u8>, topic: &str) -> Option<TopicId> {
+    (topic != "gone").then(|| TopicId([1 + recreated.get(topic).unwrap_or(&0); 16]))
 }

@@ -211,6 +211,7 @@ impl World {
             understands_group_id_not_found: false,
             topics: vec![TopicOffsets {
                 topic: "t",
+                topic_id: self.broker.topic_id("t"),
                 partitions: vec![OffsetToCommit { partition, offset, leader_epoch: -1, metadata: "" }],
             }],
         };
@@ -250,13 +251,18 @@ impl World {
     }
 
     fn check_offsets(&mut self) {
-        let last = self.commits.iter().filter_map(|(partition, commits)| Some((*partition, commits.last()?.1)));
-        let expected: BTreeMap<i32, i64> = last.collect();
         let mut effects = groups::Effects::new();
+        self.broker.groups.on_high_watermark(self.broker.high_watermark);
         self.broker.groups.fetch_offsets(Ticket(0), &FetchOffsets { group_id: "g", topics: None }, &mut effects);
-        let Some(groups::Effect::Answer { response: Response::FetchOffsets(Ok(topics)), .. }) = effects.pop() else {
+        let Some(groups::Effect::Answer { response: Response::FetchOffsets(Ok(topics)), after, .. }) = effects.pop()
+        else {
             panic!("offsets can be fetched in each state")
         };
+        // The response has exactly the commits that are replicated when it is sent.
+        let replicated = after.max(self.broker.high_watermark) as usize;
+        let last = |commits: &[(usize, i64)]| Some(commits.iter().rfind(|(at, _)| *at < replicated)?.1);
+        let expected: BTreeMap<i32, i64> =
+            self.commits.iter().filter_map(|(partition, commits)| Some((*partition, last(commits)?))).collect();
         let partitions = topics.iter().flat_map(|topic| &topic.partitions);
         let fetched: BTreeMap<i32, i64> = partitions.map(|fetched| (fetched.partition, fetched.offset)).collect();
         assert_eq!(fetched, expected);

@@ -22,7 +22,7 @@ fn tombstones_of_unknown_groups_and_offsets_are_no_error() {
     let mut groups = Groups::new(Settings::default());
     replay(&mut groups, 0, Key::Group { group_id: "g" }, None);
     replay(&mut groups, 1, Key::Offset { group_id: "g", topic: "t", partition: 0 }, None);
-    assert_eq!(groups.topics().count(), 0);
+    assert_eq!(groups.records().count(), 0);
 }
 
 #[test]
@@ -30,15 +30,6 @@ fn records_of_other_kinds_of_groups_are_skipped() {
     let mut groups = Groups::new(Settings::default());
     groups.replay(0, b"\0\x03\0\x01g", Some(b"\0\0\0\0\0\x01\0")).unwrap();
     groups.replay(1, b"\0\x63whatever", None).unwrap();
-}
-
-#[test]
-fn a_log_that_is_rewritten_during_a_rebalance_keeps_the_members() {
-    let mut stage = two_members("");
-    stage.play("join c old");
-    let copies: Vec<_> = stage.broker.groups.records_after(None).map(|(_, record)| record).collect();
-    assert_eq!(copies.last(), stage.broker.log.last());
-    assert_eq!(GroupValue::read(copies[0].value.as_ref().unwrap()).unwrap().members.len(), 2);
 }
 
 #[test]
@@ -211,6 +202,7 @@ fn offset_retention_starts_at_the_commit_if_the_group_record_has_no_timestamp() 
         metadata: "",
         commit_timestamp_ms: EPOCH_MS,
         expire_timestamp_ms: None,
+        topic_id: None,
     };
     replay(&mut broker.groups, 1, Key::Offset { group_id: "g", topic: "t", partition: 0 }, Some(&commit.write()));
     broker.high_watermark = 2;

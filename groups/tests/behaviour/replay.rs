@@ -121,7 +121,11 @@ fn perform(broker: &mut Broker, known: &mut Known, step: Step) {
                 generation,
                 retention_ms: (how % 5 == 0).then_some(30_000),
                 understands_group_id_not_found: true,
-                topics: vec![TopicOffsets { topic, partitions: vec![offset(0), offset(1)] }],
+                topics: vec![TopicOffsets {
+                    topic,
+                    topic_id: broker.topic_id(topic),
+                    partitions: vec![offset(0), offset(1)],
+                }],
             };
             broker.request(|groups, now, ticket, effects| groups.commit_offsets(now, ticket, &request, effects));
         }

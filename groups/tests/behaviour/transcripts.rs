@@ -14,6 +14,7 @@
 //! > fetch t:0 t:1 | fetch                 `fetch` alone: all offsets
 //! > delete-offsets t:0 | delete-group | describe | list | list states=stable types=classic
 //! > topic-deleted t | time 3000 | fail-over | unload
+//! > recreated t                           the topic gets a new id, unnoticed; no topic is named `gone`
 //! > rebalances                            how many there were since the last load
 //! > hold | replicated | timed-out         from now on batches stay in flight; the oldest is replicated, or not
 //! > refuse NotLeader                      the next batch is not appended
@@ -39,7 +40,7 @@ use super::broker::Broker;
 #[test]
 fn groups_match_the_transcripts() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/behaviour/transcripts");
-    ::transcripts::check(&folder, 17, Stage::default, |stage, input| stage.perform(&Input::new(input)));
+    ::transcripts::check(&folder, 18, Stage::default, |stage, input| stage.perform(&Input::new(input)));
 }
 
 /// Parses the words of an input.
@@ -151,7 +152,7 @@ impl Stage {
                     let (offset, metadata) = value.split_once(',').unwrap_or((value, ""));
                     let offset =
                         OffsetToCommit { partition, offset: offset.parse().unwrap(), leader_epoch: 7, metadata };
-                    TopicOffsets { topic, partitions: vec![offset] }
+                    TopicOffsets { topic, topic_id: broker.topic_id(topic), partitions: vec![offset] }
                 });
                 let request = CommitOffsets {
                     group_id,
@@ -187,6 +188,7 @@ impl Stage {
             "topic-deleted" => {
                 broker.call(|groups, now, effects| groups.on_topic_deleted(now, input.words[0], effects));
             }
+            "recreated" => *broker.recreated.entry(input.words[0].to_owned()).or_default() += 1,
             "rebalances" => {}
             "time" => broker.advance_to(input.words[0].parse().unwrap()),
             "fail-over" => broker.fail_over(),

@@ -123,9 +123,14 @@ fn alter(image: &Image, request: &ConfigAlteration, rules: &Rules) -> Result<Con
     };
     let mut configs = results(&request.operations, present, check, rules)?;
     if request.target == ConfigTarget::Topic(CONSUMER_OFFSETS.to_owned()) {
-        // Ignore this config instead of refusing the request: clients may not change it, but tools send it together
-        // with the topic's other configs.
-        configs.remove(CLEANUP_POLICY);
+        // Other changes of the policy are ignored, not refused: AlterConfigs resets every config that it does not name.
+        let policy = configs.remove(CLEANUP_POLICY).flatten();
+        if policy.is_some_and(|policy| parts(&policy).any(|part| part == "delete")) {
+            let text = format!(
+                "{CLEANUP_POLICY} of {CONSUMER_OFFSETS} cannot include delete: groups would lose their offsets."
+            );
+            return Err(AlterConfigsError::InvalidConfig(text));
+        }
     }
     let record = |(name, value)| ConfigRecord { name, value };
     let change = ConfigChange { owner: Some(owner), configs: configs.into_iter().map(record).collect() };

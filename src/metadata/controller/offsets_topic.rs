@@ -1,8 +1,9 @@
 //! The topic in which the coordinators of consumer groups store committed offsets.
 //!
 //! *Which core*: metadata. Pure.
-//! *Invariants*: only the coordinators delete records from it: retention would delete offsets that are still needed.
-//! Its cleanup policy distinguishes it from an ordinary topic of the same name, so clients cannot change that config.
+//! *Invariants*: it is compacted, and nothing else deletes its records: retention would delete offsets that are still
+//! needed. Its cleanup policy distinguishes it from an ordinary topic of the same name, so clients cannot change that
+//! config. Below [`level::COMPACTED_OFFSETS`] the policy is empty, because older brokers would set it back to that.
 //! *Why* there may be an ordinary topic of this name: the first release had no consumer groups, and created any topic
 //! that a client named. That topic is renamed, not deleted, because it may hold users' records. The directories of its
 //! partitions keep their names, so that no broker has to move files; the directories of the new topic get other names.
@@ -44,9 +45,19 @@ pub(crate) fn offsets_topic(image: &Image) -> Option<&Arc<Topic>> {
     image.topic_by_name(CONSUMER_OFFSETS).filter(|topic| !is_ordinary(topic))
 }
 
-/// Whether retention is off for this topic. Earlier releases let clients turn it on.
-pub(crate) fn keeps_offsets(topic: &Topic) -> bool {
-    topic.configs.get(CLEANUP_POLICY).is_some_and(String::is_empty)
+/// Whether the topic has the cleanup policy that it must have. Earlier releases let clients turn retention on.
+pub(crate) fn keeps_offsets(image: &Image, topic: &Topic) -> bool {
+    topic.configs.get(CLEANUP_POLICY).is_some_and(|present| present == policy(image))
+}
+
+fn policy(image: &Image) -> &'static str {
+    if image.level() >= level::COMPACTED_OFFSETS { "compact" } else { "" }
+}
+
+/// Turns compaction on for a topic that was created at a lower metadata level.
+pub(crate) fn compact_offsets_topic(image: &Image) -> Option<Change> {
+    let topic = offsets_topic(image).filter(|_| image.level() >= level::COMPACTED_OFFSETS)?;
+    (!keeps_offsets(image, topic)).then(|| Change::new(keep_offsets(image, topic)))
 }
 
 /// Whether a client created this topic in the first release, which did not compact topics.
@@ -63,15 +74,15 @@ pub(crate) fn create_offsets_topic(
 ) -> Decision<Result<(), CreateTopicError>> {
     let present = image.topic_by_name(CONSUMER_OFFSETS);
     match present {
-        Some(topic) if keeps_offsets(topic) => return Decision::nothing(Ok(())),
-        Some(topic) if !is_ordinary(topic) => return Decision::propose(Ok(()), keep_offsets(topic)),
+        Some(topic) if keeps_offsets(image, topic) => return Decision::nothing(Ok(())),
+        Some(topic) if !is_ordinary(topic) => return Decision::propose(Ok(()), keep_offsets(image, topic)),
         Some(_) if image.level() < level::RENAMING => {
             let text = "an ordinary topic has this name, and is renamed once every broker runs the new build";
             return Decision::nothing(Err(CreateTopicError::InvalidRequest(text.to_owned())));
         }
         Some(_) | None => {}
     }
-    let configs = [(CLEANUP_POLICY, String::new()), ("segment.bytes", request.segment_bytes.to_string())];
+    let configs = [(CLEANUP_POLICY, policy(image).to_owned()), ("segment.bytes", request.segment_bytes.to_string())];
     let request = NewTopic {
         name: CONSUMER_OFFSETS.to_owned(),
         partitions: request.partitions,
@@ -88,8 +99,8 @@ pub(crate) fn create_offsets_topic(
     Decision { outcome: Ok(()), changes: rename.into_iter().chain([create]).map(Change::new).collect() }
 }
 
-fn keep_offsets(topic: &Topic) -> Action {
-    let policy = ConfigRecord { name: CLEANUP_POLICY.to_owned(), value: Some(String::new()) };
+fn keep_offsets(image: &Image, topic: &Topic) -> Action {
+    let policy = ConfigRecord { name: CLEANUP_POLICY.to_owned(), value: Some(policy(image).to_owned()) };
     let change = ConfigChange { owner: Some(ConfigOwner::Topic(topic.id.into())), configs: vec![policy] };
     Action::SetConfigs(SetConfigs { changes: vec![change] })
 }

@@ -4,6 +4,7 @@
 //! it covers. The number of groups on a page is bounded; those with the smallest lag are left out.
 
 use std::collections::{BTreeMap, HashMap};
+use std::ops::Range;
 use std::sync::Arc;
 
 use groups::{GroupState, GroupStatus};
@@ -17,8 +18,8 @@ use crate::metrics::partition::PartitionMetrics;
 const STATES: [GroupState; 4] =
     [GroupState::Empty, GroupState::PreparingRebalance, GroupState::CompletingRebalance, GroupState::Stable];
 
-/// End offsets of partitions, by topic and partition number.
-type Ends<'a> = HashMap<(&'a str, i32), i64>;
+/// The offsets that consumers can read, by topic and partition number.
+type Readable<'a> = HashMap<(&'a str, i32), Range<i64>>;
 
 /// If `singly` is set, the offset and lag of each partition are rendered too.
 pub(super) fn render<'a>(
@@ -33,18 +34,19 @@ pub(super) fn render<'a>(
         let count = groups.iter().filter(|group| group.state == state).count();
         page.sample(of_state, &format!("state=\"{}\"", state.name()), count);
     }
-    let ends = if groups.is_empty() { Ends::new() } else { partitions.map(|partition| end(partition)).collect() };
+    let readable =
+        if groups.is_empty() { Readable::new() } else { partitions.map(|partition| readable_of(partition)).collect() };
     let mut offsets_left = if singly { limits::GROUP_OFFSETS_SHOWN_MAX } else { 0 };
-    for group in most_behind(groups, &ends) {
+    for group in most_behind(groups, &readable) {
         let label = format!("group=\"{}\"", escaped(&group.group_id));
         page.sample(members, &label, group.members);
-        for (topic, lag) in lag_by_topic(group, &ends) {
+        for (topic, lag) in lag_by_topic(group, &readable) {
             page.sample(topic_lag, &format!("{label},{}", topic_label(topic)), lag);
         }
         for (topic, partition, offset) in group.offsets.iter().take(offsets_left) {
             let labels = format!("{label},{},partition=\"{partition}\"", topic_label(topic));
             page.sample(committed, &labels, offset);
-            if let Some(lag) = lag(&ends, topic, *partition, *offset) {
+            if let Some(lag) = lag(&readable, topic, *partition, *offset) {
                 page.sample(partition_lag, &labels, lag);
             }
         }
@@ -52,24 +54,30 @@ pub(super) fn render<'a>(
     }
 }
 
-/// Returns the partition's name and the offset that consumer lag is measured against: the high watermark on a leader,
-/// but the log end offset on a follower, which may learn the high watermark late.
-fn end(partition: &PartitionMetrics) -> ((&str, i32), i64) {
+/// Returns the partition's name and the offsets that consumer lag is measured against. They end at the high watermark
+/// on a leader, but at the log end offset on a follower, which may learn the high watermark late.
+fn readable_of(partition: &PartitionMetrics) -> ((&str, i32), Range<i64>) {
     let counters = &partition.counters;
     let end = if partition.leader.leads() { &counters.high_watermark } else { &counters.log_end_offset };
-    ((&partition.topic, partition.partition), end.get())
+    ((&partition.topic, partition.partition), counters.log_start_offset.get()..end.get())
 }
 
-/// Number of records from the committed offset to the partition's end; `None` if this broker has no replica of it.
-fn lag(ends: &Ends<'_>, topic: &str, partition: i32, committed: i64) -> Option<i64> {
-    Some(ends.get(&(topic, partition))?.saturating_sub(committed).max(0))
+/// Number of offsets from the committed offset to the partition's end, without those that are deleted; `None` if this
+/// broker has no replica of the partition.
+fn lag(readable: &Readable<'_>, topic: &str, partition: i32, committed: i64) -> Option<i64> {
+    let Range { start, end } = readable.get(&(topic, partition))?;
+    Some(end.saturating_sub(committed.max(*start)).max(0))
 }
 
 /// The groups to show. If there are too many for a page, only those with the largest lag.
-fn most_behind<'a>(mut groups: Vec<&'a GroupStatus>, ends: &Ends<'_>) -> Vec<&'a GroupStatus> {
+fn most_behind<'a>(mut groups: Vec<&'a GroupStatus>, readable: &Readable<'_>) -> Vec<&'a GroupStatus> {
     if groups.len() > limits::GROUPS_SHOWN_MAX {
         let lag = |group: &GroupStatus| -> i64 {
-            group.offsets.iter().filter_map(|(topic, partition, offset)| lag(ends, topic, *partition, *offset)).sum()
+            group
+                .offsets
+                .iter()
+                .filter_map(|(topic, partition, offset)| lag(readable, topic, *partition, *offset))
+                .sum()
         };
         groups.sort_by_cached_key(|group| (std::cmp::Reverse(lag(group)), group.group_id.clone()));
         groups.truncate(limits::GROUPS_SHOWN_MAX);
@@ -80,11 +88,11 @@ fn most_behind<'a>(mut groups: Vec<&'a GroupStatus>, ends: &Ends<'_>) -> Vec<&'a
 
 /// The group's lag for each topic. A topic is omitted if the group has committed an offset for a partition that has no
 /// replica on this broker.
-fn lag_by_topic<'a>(group: &'a GroupStatus, ends: &Ends<'_>) -> impl Iterator<Item = (&'a str, i64)> + use<'a> {
+fn lag_by_topic<'a>(group: &'a GroupStatus, readable: &Readable<'_>) -> impl Iterator<Item = (&'a str, i64)> + use<'a> {
     let mut lags: BTreeMap<&str, Option<i64>> = BTreeMap::new();
     for (topic, partition, offset) in &group.offsets {
         let sum = lags.entry(topic).or_insert(Some(0));
-        *sum = sum.zip(lag(ends, topic, *partition, *offset)).map(|(sum, lag)| sum + lag);
+        *sum = sum.zip(lag(readable, topic, *partition, *offset)).map(|(sum, lag)| sum + lag);
     }
     lags.into_iter().filter_map(|(topic, lag)| Some((topic, lag?)))
 }

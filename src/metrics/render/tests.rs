@@ -208,6 +208,26 @@ fn a_groups_lag_is_shown_where_the_partitions_are_known() {
 }
 
 #[test]
+fn deleted_records_are_no_lag() {
+    let metrics = Arc::new(Metrics::new(1));
+    let partition = PartitionMetrics::new("t".into(), 0);
+    partition.counters.log_start_offset.set(90);
+    partition.counters.log_end_offset.set(100);
+    metrics.shards[0].partitions.put(vec![Arc::new(partition)]);
+    let group = |offset: i64| GroupStatus {
+        group_id: offset.to_string().into(),
+        state: GroupState::Empty,
+        members: 0,
+        offsets: vec![("t".into(), 0, offset)],
+    };
+    metrics.shards[0].groups.put(vec![Arc::new([5, 95].map(group).to_vec())]);
+    let (_, samples) = parse(&Renderer::new(metrics, true).render());
+    for family in ["chronik_group_lag", "chronik_group_partition_lag"] {
+        assert_eq!(samples[family].values().collect::<Vec<_>>(), [&10.0, &5.0]);
+    }
+}
+
+#[test]
 fn the_groups_with_the_most_lag_are_shown_if_there_are_too_many() {
     let metrics = busy();
     let group = |number: usize| GroupStatus {

@@ -3,10 +3,13 @@
 //! *Invariants*: requests are refused until all records are loaded, so nothing is appended to the partition meanwhile.
 //! The high watermark is known before the first request is served. Any records that were not written by a coordinator
 //! are skipped: in earlier releases, `__consumer_offsets` could be an ordinary topic.
+//! *Why* a failed load begins again at the log's start: compaction may meanwhile remove the tombstone of a record that
+//! the failed attempt has applied.
 
 use std::rc::Rc;
 use std::time::Duration;
 
+use groups::record::TopicId;
 use storage::batch::batches;
 use storage::records::Records;
 
@@ -19,23 +22,35 @@ const READ_BYTES: usize = 1 << 20;
 const BATCH_BYTES_MAX: usize = 64 << 20;
 /// Interval for polling whether the high watermark is known: a new leader knows it once its followers have answered.
 const HIGH_WATERMARK_LOOK: Duration = Duration::from_millis(5);
+/// The first and the longest pause after a failed load; it doubles each time.
+const RETRY_PAUSE_MIN: Duration = Duration::from_millis(100);
+const RETRY_PAUSE_MAX: Duration = Duration::from_secs(30);
 
+/// Loads the groups, and tries again until that succeeds or the leadership ends.
 pub(super) async fn run(shard: Rc<Shard>, coordinator: Rc<Coordinator>) {
     let begun = shard.rt.now();
     let name = shard.state.borrow().name_of(coordinator.partition);
-    match coordinator.load(&shard).await {
-        Ok(Some(Replayed { records, foreign })) => {
-            let took_ms = shard.rt.now().since(begun).as_millis();
-            tracing::debug!("the groups of {name} are loaded: {records} records in {took_ms} ms");
-            if foreign > 0 {
-                tracing::warn!("{name}: skipped {foreign} records that no group coordinator wrote");
-            }
+    let mut pause = RETRY_PAUSE_MIN;
+    let Replayed { records, foreign } = loop {
+        match coordinator.load(&shard).await {
+            Ok(Some(replayed)) => break replayed,
+            // Another broker leads the partition by now.
+            Ok(None) => return,
+            Err(reason) => tracing::error!(
+                "cannot load the consumer groups of {name}, which are unavailable; the next attempt is in {pause:?}: {reason}"
+            ),
         }
-        // Another broker leads the partition by now.
-        Ok(None) => {}
-        Err(reason) => tracing::error!(
-            "cannot load the consumer groups of {name}, which are unavailable until another broker leads it: {reason}"
-        ),
+        coordinator.state.borrow_mut().groups = shard.new_groups();
+        shard.rt.sleep(pause).await;
+        pause = (pause * 2).min(RETRY_PAUSE_MAX);
+    };
+    let took_ms = shard.rt.now().since(begun).as_millis();
+    if pause > RETRY_PAUSE_MIN {
+        tracing::info!("the consumer groups of {name} are available again after {took_ms} ms");
+    }
+    tracing::debug!("the groups of {name} are loaded: {records} records in {took_ms} ms");
+    if foreign > 0 {
+        tracing::warn!("{name}: skipped {foreign} records that no group coordinator wrote");
     }
 }
 
@@ -57,17 +72,19 @@ impl Coordinator {
                 let Some(log_end) = state.log_end_in(self.partition, self.leader_epoch) else { return Ok(None) };
                 let replica = state.partitions.get_mut(&self.partition).expect("it is led here");
                 offset = offset.max(replica.log.offsets().log_start_offset);
+                if offset >= log_end {
+                    break;
+                }
                 let plan =
                     replica.log.read_plan(offset, log_end, READ_BYTES, true).map_err(|error| error.to_string())?;
                 (plan, replica.at_work.enter())
             };
             let (plan, _at_work) = plan;
             let read = plan.execute().await.map_err(|error| error.to_string())?;
-            if read.next_offset == offset {
-                break;
+            if read.next_offset <= offset {
+                return Err(format!("the log has no batch at offset {offset}"));
             }
             self.replay(offset, &read.records, &mut replayed)?;
-            self.log_bytes.set(self.log_bytes.get() + read.records.len() as u64);
             offset = read.next_offset;
             shard.rt.yield_now().await;
         }
@@ -79,8 +96,10 @@ impl Coordinator {
             }
             shard.rt.sleep(HIGH_WATERMARK_LOOK).await;
         }
+        let image = shard.image();
+        let id_of = |name: &str| image.topic_by_name(name).map(|topic| TopicId(topic.id.0.into_bytes()));
         self.act(shard, |groups, now, effects| groups.on_loaded(now, effects));
-        self.forget_deleted_topics(shard);
+        self.act(shard, |groups, now, effects| groups.forget_deleted_topics(now, id_of, effects));
         Ok(Some(replayed))
     }
 
@@ -102,14 +121,5 @@ impl Coordinator {
             }
         }
         Ok(())
-    }
-
-    /// Removes the offsets of topics that were deleted while no coordinator had the groups loaded.
-    fn forget_deleted_topics(self: &Rc<Self>, shard: &Rc<Shard>) {
-        let image = shard.image();
-        let topics: Vec<String> = self.state.borrow().groups.topics().map(str::to_owned).collect();
-        for topic in topics.iter().filter(|topic| image.topic_by_name(topic).is_none()) {
-            self.act(shard, |groups, now, effects| groups.on_topic_deleted(now, topic, effects));
-        }
     }
 }

@@ -4,14 +4,14 @@ use std::fs;
 
 use chronik::metadata::raft_log::record::{HeaderBytes, RECORD_ALIGN, RecordHeader};
 
-use super::{commit, coordinator, fetch};
+use super::coordinator;
 use crate::support::broker::Broker;
 use crate::support::cluster::{Cluster, LIMIT};
+use crate::support::commits::{OFFSETS, commit, fetch};
 use crate::support::eventually;
 use crate::support::load::{Record, create_topic, produce, read_all};
 use crate::support::wire::Wire;
 
-const OFFSETS: &str = "__consumer_offsets";
 /// Clients can no longer create a topic named `__consumer_offsets`. So the test creates one whose name has the same
 /// length, and renames it in the brokers' files.
 const STAND_IN: &str = "as-the-first-named";
@@ -33,7 +33,7 @@ fn a_user_topic_named_consumer_offsets_is_renamed_and_keeps_its_records() {
     cluster.await_ready(&[1, 2]);
     eventually(LIMIT, "an offset is committed", || {
         let mut wire = Wire::connect(&cluster[coordinator(&cluster, "g")].bootstrap());
-        (wire.try_ask(&commit("g", KEPT, 42, ""), 8)?.topics[0].partitions[0].error_code == 0).then_some(())
+        (wire.try_ask(&commit("g", KEPT, 0..1, 42, ""), 8)?.topics[0].partitions[0].error_code == 0).then_some(())
     });
     let said = format!("topic {OFFSETS} is named {KEPT} from now on");
     assert_eq!((1..=2).filter(|node| cluster[*node].log().contains(&said)).count(), 1, "the controller says so");

@@ -73,6 +73,10 @@ impl Stage {
             }
             "create" => self.create(&items),
             "create_offsets" => self.create_offsets(),
+            "compact_offsets" => {
+                let changes = compact_offsets_topic(&self.image).into_iter().collect();
+                self.conclude(Decision { outcome: String::new(), changes })
+            }
             // Creates an ordinary topic of any name, as the first release did when a client named one.
             "named" => {
                 let id = self.next_id().into();

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use super::Machine;
 use crate::metadata::change::{Action, Change, SetFeature};
-use crate::metadata::controller::{Liveness, balance, fence_brokers, recompute_leaders};
+use crate::metadata::controller::{Liveness, balance, compact_offsets_topic, fence_brokers, recompute_leaders};
 use crate::metadata::image::{Broker, Image, Voter};
 use crate::metadata::request::{Quorum, QuorumVoter, Request};
 use crate::model::level;
@@ -106,6 +106,7 @@ impl Machine {
             let _ = self.propose_all(&fences);
         }
         self.raise_level();
+        let _ = self.propose_all(compact_offsets_topic(&self.proposed).as_slice());
         let is_due = |interval: &Duration| now.since(self.controller_state.balanced) >= *interval;
         if self.rules.balance_interval.as_ref().is_some_and(is_due) {
             self.controller_state.balanced = now;
