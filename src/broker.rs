@@ -5,6 +5,7 @@
 //! *Invariants*: one message per (request, shard).
 //! *Not here*: Kafka's wire structs (`api`), partitions (`shard`).
 
+mod batch_checks;
 mod producer_ids;
 
 use std::rc::Rc;
@@ -28,6 +29,7 @@ use crate::rt::{Monotonic, Rt};
 use crate::shard::{Shard, placement};
 
 pub(crate) use crate::mesh::Stopping;
+pub(crate) use batch_checks::{BatchChecks, TimeSlice};
 pub(crate) use producer_ids::ProducerIds;
 
 /// How long a change of metadata waits for a controller if the client gives no timeout.
@@ -50,9 +52,7 @@ pub struct Broker {
     /// How many shards there are.
     pub shards: usize,
     pub producer_ids: ProducerIds,
-    /// The permit to recompress a batch. There is only one, because recompression uses a lot of memory and occupies a
-    /// thread that is also needed for disk operations.
-    pub recompressing: Budget,
+    pub batch_checks: BatchChecks,
     /// Memory budget for small requests other than Produce. It is separate so that they do not wait behind large
     /// requests, or behind produce requests that are held up by a slow disk.
     pub small_bytes: Budget,

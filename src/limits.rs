@@ -14,8 +14,14 @@ pub(crate) const RING_MESSAGES_MAX: usize = 4096;
 /// Maximum number of partitions in one produce request: the shard has 20 bits for a part's index.
 pub(crate) const PRODUCE_PARTS_MAX: usize = 1 << 20;
 
-/// Maximum number of invalid records that a response lists for one refused batch.
-pub(crate) const RECORD_ERRORS_MAX: usize = 1000;
+/// Maximum decompressed size of the records of a produced batch. It bounds the processor time of their check.
+pub(crate) const BATCH_DECOMPRESSED_BYTES_MAX: usize = 256 << 20;
+
+/// A batch that is larger than this when decompressed is checked apart from the others, so that it does not delay them.
+pub(crate) const USUAL_BATCH_DECOMPRESSED_BYTES: usize = 8 << 20;
+
+/// How long the check of a request's records runs before the shard's other tasks and its I/O get a turn.
+pub(crate) const BATCH_CHECK_SLICE_US: u64 = 250;
 
 /// Maximum number of in-flight requests per connection. Responses must be sent in order, so they pile up behind a slow
 /// request.

@@ -2,8 +2,7 @@
 //!
 //! *Behaviour*: batches are checked here, on the connection's core, and handed to their partitions' shards before the
 //! next request is read. Only the acknowledgements are awaited later, so batches keep their order and do not delay each
-//! other. If a topic needs another codec, its batches are compressed again on a separate thread, and only their
-//! connection waits for that.
+//! other. While a batch is decompressed or compressed again (`broker::batch_checks`), its connection waits.
 //! *Versions*: 3 to 13. 13 names topics by id (KIP-516).
 //! *Not here*: acks and offsets (`partition`), the order of responses (`connection`).
 
@@ -20,12 +19,12 @@ use kafka_protocol::messages::produce_response::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, PartitionProduceResponse, ProduceResponse, TopicProduceResponse,
 };
 use kafka_protocol::protocol::StrBytes;
-use storage::batch::{self, ProducedError};
+use storage::batch::ProducedError;
 
 use crate::api::error::{self, Code, KafkaCode};
 use crate::api::leader_hint::LeaderHints;
 use crate::api::{Answer, Close, Ends, Head};
-use crate::broker::Broker;
+use crate::broker::{Broker, TimeSlice};
 use crate::limits;
 use crate::mesh::ReplyFuture;
 use crate::message::{ProduceOrder, ProduceOutcome, ProducePart};
@@ -102,6 +101,7 @@ pub(crate) async fn start(broker: &Rc<Broker>, head: Head, request: ProduceReque
     by_shard.resize_with(broker.shards, ShardParts::default);
     let mut response = ProduceResponse::default();
     let mut refused = false;
+    let mut slice = TimeSlice::new(&broker.rt, received);
     // The metadata of a new topic may arrive a moment later, so the request waits for it. If this batch were refused
     // and the next one accepted, their order would be wrong.
     let patience = received.after(Duration::from_millis(limits::LEADERSHIP_AWAITED_MS_MAX));
@@ -119,7 +119,9 @@ pub(crate) async fn start(broker: &Rc<Broker>, head: Head, request: ProduceReque
                 .ok_or_else(|| Refusal::new(ResponseError::InvalidRequiredAcks, "acks must be -1, 0 or 1"))
                 .and_then(|_| locate(topic.as_deref(), &topic_data, partition_data, head.version));
             let checked = match located {
-                Ok((topic, id)) => check(broker, topic, id, partition_data, &request.transactional_id).await,
+                Ok((topic, id)) => {
+                    check(broker, &mut slice, topic, id, partition_data, &request.transactional_id).await
+                }
                 Err(refusal) => Err(refusal),
             };
             match checked {
@@ -182,6 +184,7 @@ fn locate<'a>(
 /// Validates a partition's batch, and recompresses it if the topic is configured with a different codec.
 async fn check(
     broker: &Broker,
+    slice: &mut TimeSlice<'_>,
     topic: &Topic,
     partition: PartitionId,
     data: &PartitionProduceData,
@@ -197,18 +200,10 @@ async fn check(
         if let ProducedError::Timestamp { .. } = error {
             broker.shard.on_timestamps_refused(&topic.name, &batch);
         }
-        let records = batch::refused_records(&batch, &error, limits::RECORD_ERRORS_MAX);
-        Refusal { code: error.code(), message: error.to_string(), records }
+        Refusal { code: error.code(), message: error.to_string(), records: error.records().to_vec() }
     };
-    let header = batch::validate_produced(&batch, &allowed).map_err(refuse)?;
-    let Some(codec) = codec.filter(|codec| header.compression() != Ok(codec.compression)) else {
-        return Ok(ProducePart { partition, batch, header });
-    };
-    let _turn = broker.recompressing.acquire(1).await;
-    let as_sent = batch.clone();
-    let recompress = move || batch::recompress(&as_sent, &header, codec, &allowed);
-    let (batch, header) = broker.rt.unblock(recompress).await.map_err(refuse)?;
-    Ok(ProducePart { partition, batch: batch.into(), header })
+    let (batch, header) = broker.batch_checks.admit(slice, &batch, allowed, codec).await.map_err(refuse)?;
+    Ok(ProducePart { partition, batch, header })
 }
 
 impl Pending {

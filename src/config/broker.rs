@@ -137,6 +137,9 @@ settings! {
             "offsets.topic.replication.factor", Kind::Int(between(1, i16::MAX as i64)), Some("3");
         /// Size at which a segment of the topic of committed offsets is rolled, bytes.
         offsets_topic_segment_bytes: i32 = "offsets.topic.segment.bytes", Kind::Int(at_least(1 << 20)), Some("104857600");
+        /// Checks the records inside compressed and very large batches. false saves processor time, but a faulty
+        /// producer can then store a batch that stops consumers. Kafka always checks them.
+        record_validation_enable: bool = "record.validation.enable", Kind::Bool, Some("true");
         /// Most bytes per second that a shard reads from disk for one replication stream whose follower is far behind.
         replica_catch_up_bytes_per_second_max: u64 =
             "replica.catch.up.bytes.per.second.max", Kind::Long(at_least(1 << 16)), Some("268435456");
@@ -315,8 +318,9 @@ mod tests {
     use super::*;
 
     /// Settings that Kafka does not have, or no longer has.
-    const OURS: [&str; 3] = [
+    const OURS: [&str; 4] = [
         "metadata.log.max.entries.between.snapshots",
+        "record.validation.enable",
         "replica.catch.up.bytes.per.second.max",
         "replica.lag.max.messages",
     ];

@@ -11,7 +11,7 @@ use storage::disk::DiskError;
 use storage::epoch_journal::EpochJournal;
 use storage::flush_cycle::Barrier;
 
-use crate::broker::{Broker, ProducerIds};
+use crate::broker::{BatchChecks, Broker, ProducerIds};
 use crate::connection::{self, Connections};
 use crate::limits::{self, ShardMemory};
 use crate::local::{Budget, Notify};
@@ -125,7 +125,7 @@ impl ShardCore {
             image: beginning.image,
         });
         let producer_ids = ProducerIds::default();
-        let recompressing = Budget::new(1);
+        let batch_checks = BatchChecks::new(config.broker.record_validation_enable);
         let small_bytes = self.connections.small_request_bytes();
         let response_bytes = Budget::new(self.memory.responses);
         let broker = Broker {
@@ -136,7 +136,7 @@ impl ShardCore {
             metrics,
             shards,
             producer_ids,
-            recompressing,
+            batch_checks,
             small_bytes,
             response_bytes,
         };

@@ -16,17 +16,19 @@
 //! Source: <https://kafka.apache.org/documentation/#recordbatch>
 
 mod build;
+mod check;
 mod empty;
 mod iterate;
 pub mod produced;
 mod recompress;
 
 pub use build::{BatchBuilder, NewRecord};
+pub use check::{Checked, RecordCheck};
 pub(crate) use empty::begin_gap_at;
 pub use empty::has_no_record;
 pub use iterate::{BadBatch, Batches, batches};
 pub(crate) use produced::correct;
-pub use produced::{ProducedError, ProducedLimits, refused_records, validate_produced};
+pub use produced::{Produced, ProducedError, ProducedLimits};
 pub use recompress::recompress;
 
 use crate::ids::{LeaderEpoch, ProducerId};
@@ -39,7 +41,7 @@ pub const LENGTH_PREFIX_BYTES: usize = 12;
 pub const CRC_START: usize = 21;
 /// Position of the magic byte, which identifies the format. The position is the same in older formats.
 const MAGIC_AT: usize = 16;
-/// Maximum decompressed size of a batch's records. Applies only when the broker itself has to read them.
+/// Most decompressed bytes of one batch that the broker holds in memory at once.
 pub(crate) const DECOMPRESSED_BYTES_MAX: usize = 64 << 20;
 /// Attribute bits: the codec.
 const CODEC: i16 = 0x07;

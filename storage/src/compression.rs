@@ -3,9 +3,12 @@
 //! *Which core*: any thread where it does not block a shard's other tasks, because 1 MiB takes several milliseconds.
 //! *Invariants*: the output is never larger than the caller's limit, and little more than that is ever allocated,
 //! whatever size the input claims. No input causes a panic.
-//! *Not here*: the format of the records (`records`).
-//! *Why* both snappy forms: under the same codec number, librdkafka writes raw snappy, and Java writes the stream
-//! format of xerial's library.
+//! *Not here*: the format of the records (`records`), decompression piece by piece (`stream`).
+
+mod gzip;
+mod lz4;
+mod snappy;
+mod stream;
 
 use std::borrow::Cow;
 use std::io::{self, Read, Write};
@@ -14,12 +17,11 @@ use zstd::zstd_safe;
 
 use crate::batch::Compression;
 
+pub use stream::Decoder;
+pub(crate) use stream::Stream;
+
 /// Smallest output buffer that zstd decompression begins with, unless the caller's limit is lower.
 const FIRST_GUESS_BYTES: usize = 64 << 10;
-/// First bytes of xerial's snappy stream.
-const XERIAL_MAGIC: [u8; 8] = *b"\x82SNAPPY\0";
-/// Size of xerial's header: the magic, the version and the lowest compatible version.
-const XERIAL_HEADER_BYTES: usize = 16;
 
 /// A codec and its level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,7 +76,7 @@ pub fn decompress(codec: Compression, bytes: &[u8], bytes_max: usize) -> Result<
         Compression::None if bytes.len() > bytes_max => Err(DecompressError::TooLarge { bytes_max }),
         Compression::None => return Ok(Cow::Borrowed(bytes)),
         Compression::Gzip => read_all(codec, flate2::bufread::MultiGzDecoder::new(bytes), bytes_max),
-        Compression::Snappy => snappy(bytes, bytes_max),
+        Compression::Snappy => unsnap(bytes, bytes_max),
         Compression::Lz4 => read_all(codec, lz4_flex::frame::FrameDecoder::new(bytes), bytes_max),
         Compression::Zstd => zstd(bytes, bytes_max),
     };
@@ -115,35 +117,17 @@ fn zstd(bytes: &[u8], bytes_max: usize) -> Result<Vec<u8>, DecompressError> {
     }
 }
 
-fn snappy(bytes: &[u8], bytes_max: usize) -> Result<Vec<u8>, DecompressError> {
-    let mut out = Vec::new();
-    if !bytes.starts_with(&XERIAL_MAGIC) {
-        unsnap(bytes, &mut out, bytes_max)?;
-        return Ok(out);
-    }
-    let mut rest = bytes.get(XERIAL_HEADER_BYTES..).ok_or_else(|| corrupt(Compression::Snappy, "its header is cut"))?;
-    while !rest.is_empty() {
-        let cut = || corrupt(Compression::Snappy, "a block is cut");
-        let (length, blocks) = rest.split_first_chunk::<4>().ok_or_else(cut)?;
-        let (block, after) = blocks.split_at_checked(u32::from_be_bytes(*length) as usize).ok_or_else(cut)?;
-        unsnap(block, &mut out, bytes_max)?;
-        rest = after;
+fn unsnap(bytes: &[u8], bytes_max: usize) -> Result<Vec<u8>, DecompressError> {
+    let (mut blocks, mut out) = (snappy::Blocks::new(bytes)?, Vec::new());
+    while let Some(block) = blocks.next_block()? {
+        let start = out.len();
+        if start + block.bytes > bytes_max {
+            return Err(DecompressError::TooLarge { bytes_max });
+        }
+        out.resize(start + block.bytes, 0);
+        block.decompress(&mut out[start..])?;
     }
     Ok(out)
-}
-
-/// Decompresses one raw snappy block and appends the result to `out`.
-fn unsnap(block: &[u8], out: &mut Vec<u8>, bytes_max: usize) -> Result<(), DecompressError> {
-    let claimed = snap::raw::decompress_len(block).map_err(|error| corrupt(Compression::Snappy, error))?;
-    let (start, end) = (out.len(), out.len().saturating_add(claimed));
-    if end > bytes_max {
-        return Err(DecompressError::TooLarge { bytes_max });
-    }
-    out.resize(end, 0);
-    snap::raw::Decoder::new()
-        .decompress(block, &mut out[start..])
-        .map_err(|error| corrupt(Compression::Snappy, error))?;
-    Ok(())
 }
 
 #[cfg(test)]

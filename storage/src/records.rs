@@ -3,7 +3,8 @@
 //! *Which core*: any thread where decompressing a batch does not block other tasks.
 //! *Invariants*: every length is checked against the remaining bytes before it is used; no input causes a panic.
 //! Offsets rise strictly within a batch, and stay within its header's range.
-//! *Not here*: the batch's own header and checksum (`batch`), the codecs (`compression`).
+//! *Not here*: the batch's own header and checksum (`batch`), the codecs (`compression`), records that arrive in
+//! pieces (`skim`).
 //!
 //! ```text
 //! length varint | attributes i8 | timestamp delta varlong | offset delta varint | key | value |
@@ -13,12 +14,14 @@
 //! ```
 //! All varints are zig-zag. Source: <https://kafka.apache.org/documentation/#record>
 
+mod skim;
 mod varint;
 
 use std::borrow::Cow;
 
 use crate::batch::{BatchError, BatchHeader, HEADER_BYTES, NewRecord};
 use crate::compression::{DecompressError, decompress};
+pub(crate) use skim::{Outline, Skim};
 use varint::{put_bytes, put_varint, take_bytes, take_varint, take_varlong};
 
 /// Minimum size of a record: its length, attributes, two deltas, null key, null value and no headers.
@@ -75,15 +78,7 @@ impl<'a> Records<'a> {
     /// The records of `batch`, which must be one whole batch. Fails if they take more than `decompressed_bytes_max`
     /// when decompressed. Does not check the checksum.
     pub fn of(batch: &'a [u8], decompressed_bytes_max: usize) -> Result<Records<'a>, RecordsError> {
-        Records::under(BatchHeader::parse(batch)?, batch, decompressed_bytes_max)
-    }
-
-    /// Like [`Records::of`], but reads the batch with `header` instead of its own.
-    pub(crate) fn under(
-        header: BatchHeader,
-        batch: &'a [u8],
-        decompressed_bytes_max: usize,
-    ) -> Result<Records<'a>, RecordsError> {
+        let header = BatchHeader::parse(batch)?;
         let whole = batch.get(HEADER_BYTES..header.batch_bytes);
         let records = whole.ok_or(BatchError::Truncated { have: batch.len(), need: header.batch_bytes })?;
         let bytes = decompress(header.compression()?, records, decompressed_bytes_max)?;
@@ -104,11 +99,6 @@ impl<'a> Records<'a> {
     /// Size of the decompressed records.
     pub fn bytes(&self) -> usize {
         self.bytes.len()
-    }
-
-    /// The decompressed records, still encoded.
-    pub(crate) fn as_bytes(&self) -> &[u8] {
-        &self.bytes
     }
 
     /// (offset, timestamp) of the first record at or after `timestamp`, ms since the Unix epoch.
@@ -153,23 +143,11 @@ impl<'a> RecordIter<'a> {
         let mut rest = &self.bytes[self.position..];
         let length = take_varint(&mut rest)?;
         let length = usize::try_from(length).map_err(|_| "a negative length")?;
-        let (mut body, after) = rest.split_at_checked(length).ok_or("longer than the bytes that are left")?;
-        let (_attributes, fields) = body.split_first().ok_or("no attributes")?;
-        body = fields;
-        let timestamp_delta = take_varlong(&mut body)?;
-        let offset_delta = i64::from(take_varint(&mut body)?);
+        let (body, after) = rest.split_at_checked(length).ok_or("longer than the bytes that are left")?;
+        let Fields { timestamp_delta, offset_delta, key, value, headers, header_count } = Fields::of(body)?;
+        let offset_delta = i64::from(offset_delta);
         if offset_delta < self.least_delta || offset_delta > i64::from(self.header.last_offset_delta) {
             return Err("its offset is out of order or outside the batch's range");
-        }
-        let key = take_bytes(&mut body)?;
-        let value = take_bytes(&mut body)?;
-        let header_count = usize::try_from(take_varint(&mut body)?).map_err(|_| "a negative number of headers")?;
-        let headers = body;
-        for _ in 0..header_count {
-            take_header(&mut body)?;
-        }
-        if !body.is_empty() {
-            return Err("longer than its fields");
         }
         self.position = self.bytes.len() - after.len();
         self.least_delta = offset_delta + 1;
@@ -217,6 +195,42 @@ impl<'a> Iterator for RecordIter<'a> {
         }
         None
     }
+}
+
+/// A record as it is encoded.
+struct Fields<'a> {
+    timestamp_delta: i64,
+    offset_delta: i32,
+    key: Option<&'a [u8]>,
+    value: Option<&'a [u8]>,
+    headers: &'a [u8],
+    header_count: usize,
+}
+
+impl<'a> Fields<'a> {
+    /// `body` is a record without its length.
+    #[inline(always)]
+    fn of(mut body: &'a [u8]) -> Result<Self, &'static str> {
+        let _attributes = body.split_off_first().ok_or("no attributes")?;
+        let timestamp_delta = take_varlong(&mut body)?;
+        let offset_delta = take_varint(&mut body)?;
+        let key = take_bytes(&mut body)?;
+        let value = take_bytes(&mut body)?;
+        let header_count = take_header_count(&mut body)?;
+        let headers = body;
+        for _ in 0..header_count {
+            take_header(&mut body)?;
+        }
+        if !body.is_empty() {
+            return Err("longer than its fields");
+        }
+        Ok(Fields { timestamp_delta, offset_delta, key, value, headers, header_count })
+    }
+}
+
+#[inline(always)]
+fn take_header_count(bytes: &mut &[u8]) -> Result<usize, &'static str> {
+    usize::try_from(take_varint(bytes)?).map_err(|_| "a negative number of headers")
 }
 
 fn take_header<'a>(bytes: &mut &'a [u8]) -> Result<(&'a [u8], Option<&'a [u8]>), &'static str> {

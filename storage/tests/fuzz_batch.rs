@@ -12,8 +12,8 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use storage::batch::{BatchBuilder, BatchHeader, CRC_START, Compression, HEADER_BYTES, NewRecord};
-use storage::batch::{ProducedLimits, batches, recompress, validate, validate_produced};
-use storage::compression::{compress, decompress};
+use storage::batch::{Produced, ProducedError, ProducedLimits, RecordCheck, batches, recompress, validate};
+use storage::compression::{Decoder, compress, decompress};
 use storage::epochs::EpochCache;
 use storage::ids::{LeaderEpoch, ProducerId};
 use storage::index::{IndexBuilder, OffsetIndex, TimeIndex};
@@ -121,12 +121,19 @@ fn mend(batch: &mut [u8], random: &mut SmallRng) {
     }
 }
 
+fn validate_produced(batch: &[u8], limits: &ProducedLimits) -> Result<BatchHeader, ProducedError> {
+    let mut decoder = Decoder::default();
+    Ok(RecordCheck::new(Produced::new(batch, limits)?, &mut decoder, DECOMPRESSED_MAX)?.finish()?.header)
+}
+
 fn a_produced_batch(random: &mut SmallRng) {
     let mut input = batch(random);
     spoil(&mut input, random);
     mend(&mut input, random);
     if let Ok(mut header) = validate_produced(&input, &LIMITS) {
         assert_eq!(header.batch_bytes, input.len());
+        let records = Records::of(&input, DECOMPRESSED_MAX).expect("what is accepted can be decompressed");
+        assert_eq!(records.iter().filter(Result::is_ok).count(), header.record_count as usize);
         if let Ok((anew, of_anew)) = recompress(&input, &header, codec(random).into(), &LIMITS) {
             assert_eq!(validate(&anew), Ok(of_anew));
             assert_eq!(validate_produced(&anew, &LIMITS), Ok(of_anew));

@@ -8,5 +8,6 @@ mod batches;
 mod connections;
 mod fetches;
 mod order;
+mod records;
 mod requests;
 mod versions;

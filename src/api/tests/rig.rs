@@ -18,7 +18,7 @@ use storage::epoch_journal::{self, EpochJournal};
 use storage::flush_cycle::Barrier;
 use uuid::Uuid;
 
-use crate::broker::{Broker, ProducerIds};
+use crate::broker::{BatchChecks, Broker, ProducerIds};
 use crate::config::process::Machine;
 use crate::config::{Config, Given, Origin, Sources};
 use crate::limits;
@@ -98,7 +98,7 @@ impl Rig {
         let shard = Shard::start(parts);
         assert!(served.set(shard.clone()).is_ok());
         let broker = Rc::new(Broker {
-            recompressing: Budget::new(1),
+            batch_checks: BatchChecks::new(true),
             rt,
             shard,
             mesh,

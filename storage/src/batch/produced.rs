@@ -1,14 +1,14 @@
 //! Checks and corrections for batches from a *producer*, in addition to the format checks.
 //!
-//! *Why* correct the header: retention and timestamp lookups use its max timestamp. Kafka computes that value from the
-//! records of every batch; this broker decompresses a batch for it only if the header is evidently wrong.
+//! *Not here*: the records inside (`check`).
+//! *Why* correct the header: retention and timestamp lookups use its max timestamp.
 
 use super::{
-    BatchError, BatchHeader, CRC_START, Compression, DECOMPRESSED_BYTES_MAX, DELETE_HORIZON, HEADER_BYTES,
-    LOG_APPEND_TIME, array, max_timestamp_field, understates_max_timestamp, validate,
+    BatchError, BatchHeader, CRC_START, Compression, DELETE_HORIZON, HEADER_BYTES, LOG_APPEND_TIME, array,
+    max_timestamp_field, understates_max_timestamp, validate,
 };
 use crate::compression::DecompressError;
-use crate::records::{Record, Records, RecordsError};
+use crate::records::RecordsError;
 
 /// A topic's limits on produced batches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,11 +39,10 @@ pub enum ProducedError {
     Gaps { record_count: i32, last_offset_delta: i32 },
     #[error("a batch of {bytes} bytes, the topic takes {max} (max.message.bytes)")]
     TooLarge { bytes: usize, max: usize },
-    /// A record has no key, and the topic is compacted.
-    #[error("record {0} of the batch has no key, and the topic is compacted")]
-    NoKey(usize),
-    /// The topic requires a different codec, and the decompressed records would take too much memory.
-    #[error("the records take more than {max} bytes decompressed, which the topic's compression.type calls for")]
+    /// The records with these indexes have no key, and the topic is compacted.
+    #[error("a record has no key, and the topic is compacted")]
+    NoKey(Vec<i32>),
+    #[error("the batch's records exceed {max} bytes when decompressed; send smaller batches")]
     TooLargeDecompressed { max: usize },
     /// Only coordinators write control batches.
     #[error("a control batch from a client")]
@@ -52,11 +51,11 @@ pub enum ProducedError {
     Transactional,
     /// A timestamp outside `message.timestamp.before.max.ms` and `message.timestamp.after.max.ms`.
     #[error("timestamp {timestamp} is outside {min} to {max}")]
-    Timestamp { timestamp: i64, min: i64, max: i64 },
+    Timestamp { timestamp: i64, min: i64, max: i64, records: Vec<i32> },
     /// The batch says that a broker set its timestamps, but has no max timestamp.
     #[error("timestamp type LogAppendTime without a timestamp")]
     LogAppendTime,
-    /// The records do not match the header. Checked only where that is cheap: see [`validate_produced`].
+    /// The records do not match the header.
     #[error("the records are malformed: {0}")]
     Records(RecordsError),
     /// The batch has a producer id, but no producer epoch or no sequence.
@@ -64,97 +63,120 @@ pub enum ProducedError {
     Producer(i64),
 }
 
-/// The records of an uncompressed batch are always validated if there are at most this many, which takes about 100 us.
-const RECORDS_CHECKED_MAX: i32 = 8192;
-
-/// Checks that `bytes` are exactly one intact batch that a producer may send under `limits`. The records inside are
-/// checked if they are uncompressed and not very many, or if the broker must read them anyway. Otherwise only the
-/// checksum is checked, and a malformed record is found by its reader.
-///
-/// Returns the header to store with the batch. Its max timestamp matches the records, and its timestamp type is
-/// `CreateTime`, whatever type the producer sent. If the topic uses `LogAppendTime`, the header has that type instead,
-/// and [`BatchHeader::appended_at`] fills in the time.
-pub fn validate_produced(bytes: &[u8], limits: &ProducedLimits) -> Result<BatchHeader, ProducedError> {
-    let mut header = BatchHeader::parse(bytes)?;
-    if bytes.len() > header.batch_bytes {
-        return Err(ProducedError::Several(bytes.len() - header.batch_bytes));
-    }
-    // Checked before the checksum, to save reading a batch that is too large.
-    if header.batch_bytes > limits.batch_bytes_max {
-        return Err(ProducedError::TooLarge { bytes: header.batch_bytes, max: limits.batch_bytes_max });
-    }
-    validate(bytes)?;
-    let (record_count, last_offset_delta) = (header.record_count, header.last_offset_delta);
-    if record_count <= 0 || last_offset_delta != record_count - 1 {
-        return Err(ProducedError::Gaps { record_count, last_offset_delta });
-    }
-    if header.is_control() {
-        return Err(ProducedError::Control);
-    }
-    if header.is_transactional() {
-        return Err(ProducedError::Transactional);
-    }
-    if header.is_log_append_time() && max_timestamp_field(bytes) == -1 {
-        return Err(ProducedError::LogAppendTime);
-    }
-    if header.producer_id.0 >= 0 && (header.producer_epoch < 0 || header.base_sequence < 0) {
-        return Err(ProducedError::Producer(header.producer_id.0));
-    }
-    if limits.is_log_append_time {
-        if is_cheap_to_read(&header)? {
-            newest_timestamp(bytes, &header)?;
+impl ProducedError {
+    /// The indexes of the records that caused the refusal (KIP-467); empty if the batch as a whole did.
+    pub fn records(&self) -> &[i32] {
+        match self {
+            ProducedError::Timestamp { records, .. } | ProducedError::NoKey(records) => records,
+            ProducedError::Records(RecordsError::Malformed { index, .. }) => std::slice::from_ref(index),
+            _ => &[],
         }
-        header.attributes = header.attributes & !DELETE_HORIZON | LOG_APPEND_TIME;
-    } else {
-        correct_timestamps(bytes, &mut header)?;
     }
-    if limits.needs_keys {
-        check_keys(bytes, &header)?;
-    }
-    check_timestamps(&header, limits)?;
-    Ok(header)
 }
 
-/// Checks the timestamps against the limits, unless the topic uses the time of the append.
-pub(super) fn check_timestamps(header: &BatchHeader, limits: &ProducedLimits) -> Result<(), ProducedError> {
-    if limits.is_log_append_time {
-        return Ok(());
-    }
-    let (min, max) = (limits.timestamp_min, limits.timestamp_max);
-    // Retention depends only on the first record's (base) timestamp and the max timestamp. -1 means "no timestamp".
-    for timestamp in [header.base_timestamp, header.max_timestamp] {
-        if timestamp != -1 && !(min..=max).contains(&timestamp) {
-            return Err(ProducedError::Timestamp { timestamp, min, max });
+impl From<DecompressError> for ProducedError {
+    fn from(error: DecompressError) -> Self {
+        match error {
+            DecompressError::TooLarge { bytes_max } => ProducedError::TooLargeDecompressed { max: bytes_max },
+            DecompressError::Corrupt { .. } => ProducedError::Records(error.into()),
         }
     }
-    Ok(())
 }
 
-fn check_keys(bytes: &[u8], header: &BatchHeader) -> Result<(), ProducedError> {
-    let records =
-        Records::under(*header, bytes, DECOMPRESSED_BYTES_MAX.max(bytes.len())).map_err(ProducedError::Records)?;
-    for (index, record) in records.iter().enumerate() {
-        if record.map_err(ProducedError::Records)?.key.is_none() {
-            return Err(ProducedError::NoKey(index));
-        }
+impl ProducedLimits {
+    /// -1 means "no timestamp".
+    pub(super) fn allows(&self, timestamp: i64) -> bool {
+        self.is_log_append_time || timestamp == -1 || (self.timestamp_min..=self.timestamp_max).contains(&timestamp)
     }
-    Ok(())
+
+    pub(super) fn refusal_of(&self, timestamp: i64, records: Vec<i32>) -> ProducedError {
+        ProducedError::Timestamp { timestamp, min: self.timestamp_min, max: self.timestamp_max, records }
+    }
 }
 
-/// Returns the indexes of the first `count_max` records that caused [`validate_produced`] to refuse `batch` (KIP-467).
-pub fn refused_records(batch: &[u8], error: &ProducedError, count_max: usize) -> Vec<i32> {
-    let all = |is_refused: &dyn Fn(&Record<'_>) -> bool| {
-        let records = Records::of(batch, DECOMPRESSED_BYTES_MAX.max(batch.len()));
-        let records = (0..).zip(records.iter().flat_map(Records::iter).map_while(Result::ok));
-        records.filter(|(_, record)| is_refused(record)).map(|(index, _)| index).take(count_max).collect()
-    };
-    match error {
-        ProducedError::Timestamp { min, max, .. } => {
-            all(&|record| record.timestamp != -1 && !(*min..=*max).contains(&record.timestamp))
+/// Checking this many uncompressed records takes about 100 us.
+const QUICK_RECORDS_MAX: i32 = 8192;
+
+/// One intact batch whose header a producer may send. Its records are not checked yet.
+#[derive(Clone, Copy, Debug)]
+pub struct Produced<'a> {
+    pub(super) bytes: &'a [u8],
+    pub(super) header: BatchHeader,
+    pub(super) limits: &'a ProducedLimits,
+    compression: Compression,
+}
+
+impl<'a> Produced<'a> {
+    /// Checks the size, the checksum and the header of `bytes`.
+    pub fn new(bytes: &'a [u8], limits: &'a ProducedLimits) -> Result<Self, ProducedError> {
+        let header = BatchHeader::parse(bytes)?;
+        if bytes.len() > header.batch_bytes {
+            return Err(ProducedError::Several(bytes.len() - header.batch_bytes));
         }
-        ProducedError::NoKey(_) => all(&|record| record.key.is_none()),
-        ProducedError::Records(RecordsError::Malformed { index, .. }) => vec![*index],
-        _ => Vec::new(),
+        // Checked before the checksum, to save reading a batch that is too large.
+        if header.batch_bytes > limits.batch_bytes_max {
+            return Err(ProducedError::TooLarge { bytes: header.batch_bytes, max: limits.batch_bytes_max });
+        }
+        validate(bytes)?;
+        let (record_count, last_offset_delta) = (header.record_count, header.last_offset_delta);
+        if record_count <= 0 || last_offset_delta != record_count - 1 {
+            return Err(ProducedError::Gaps { record_count, last_offset_delta });
+        }
+        if header.is_control() {
+            return Err(ProducedError::Control);
+        }
+        if header.is_transactional() {
+            return Err(ProducedError::Transactional);
+        }
+        if header.is_log_append_time() && max_timestamp_field(bytes) == -1 {
+            return Err(ProducedError::LogAppendTime);
+        }
+        if header.producer_id.0 >= 0 && (header.producer_epoch < 0 || header.base_sequence < 0) {
+            return Err(ProducedError::Producer(header.producer_id.0));
+        }
+        Ok(Produced { bytes, header, limits, compression: header.compression()? })
+    }
+
+    pub fn compression(&self) -> Compression {
+        self.compression
+    }
+
+    /// Whether the records are uncompressed and so few that their check needs no pause.
+    pub fn is_quick_to_check(&self) -> bool {
+        self.compression == Compression::None && self.header.record_count <= QUICK_RECORDS_MAX
+    }
+
+    /// Whether the broker needs the records even if it trusts the producer: for their keys, or because the header's max
+    /// timestamp is evidently wrong.
+    pub fn must_be_read(&self) -> bool {
+        let is_wrong =
+            self.header.attributes & (LOG_APPEND_TIME | DELETE_HORIZON) != 0 || understates_max_timestamp(self.bytes);
+        self.limits.needs_keys || (is_wrong && !self.limits.is_log_append_time)
+    }
+
+    /// Returns the header to store if the records are taken to be as the header says.
+    pub fn trusted(&self) -> Result<BatchHeader, ProducedError> {
+        self.header_to_store(self.header.max_timestamp)
+    }
+
+    /// The header for records whose largest timestamp is `newest`. Its timestamp type is the topic's, whatever type the
+    /// producer sent; for `LogAppendTime`, [`BatchHeader::appended_at`] fills in the time.
+    pub(super) fn header_to_store(&self, newest: i64) -> Result<BatchHeader, ProducedError> {
+        let sent = self.header;
+        // Only a broker may set these attributes.
+        let attributes = sent.attributes & !(LOG_APPEND_TIME | DELETE_HORIZON);
+        if self.limits.is_log_append_time {
+            return Ok(BatchHeader { attributes: attributes | LOG_APPEND_TIME, ..sent });
+        }
+        // `BatchHeader::parse` ignores a max timestamp below the base timestamp.
+        let max_timestamp = newest.max(sent.base_timestamp);
+        if let Some(timestamp) = [sent.base_timestamp, max_timestamp].into_iter().find(|it| !self.limits.allows(*it)) {
+            return Err(self.limits.refusal_of(timestamp, Vec::new()));
+        }
+        if (attributes, max_timestamp) == (sent.attributes, max_timestamp_field(self.bytes)) {
+            return Ok(sent);
+        }
+        Ok(BatchHeader { attributes, max_timestamp, ..sent }.with_crc_of(self.bytes))
     }
 }
 
@@ -190,36 +212,4 @@ fn put_corrections(bytes: &mut [u8], header: &BatchHeader) {
     bytes[17..21].copy_from_slice(&header.crc.to_be_bytes());
     bytes[21..23].copy_from_slice(&header.attributes.to_be_bytes());
     bytes[35..43].copy_from_slice(&header.max_timestamp.to_be_bytes());
-}
-
-/// Are the records cheap enough to check in every case?
-fn is_cheap_to_read(header: &BatchHeader) -> Result<bool, BatchError> {
-    Ok(header.compression()? == Compression::None && header.record_count <= RECORDS_CHECKED_MAX)
-}
-
-/// Corrects the header's timestamps to match the records, and its CRC to match the new header.
-fn correct_timestamps(bytes: &[u8], header: &mut BatchHeader) -> Result<(), ProducedError> {
-    let is_wrong = header.attributes & (LOG_APPEND_TIME | DELETE_HORIZON) != 0 || understates_max_timestamp(bytes);
-    if !is_wrong && !is_cheap_to_read(header)? {
-        return Ok(());
-    }
-    // Only a broker may set these attributes.
-    header.attributes &= !(LOG_APPEND_TIME | DELETE_HORIZON);
-    header.max_timestamp = newest_timestamp(bytes, header)?;
-    if is_wrong || header.max_timestamp != max_timestamp_field(bytes) {
-        *header = header.with_crc_of(bytes);
-    }
-    Ok(())
-}
-
-/// Validates the records and returns their largest timestamp. If they are too large to decompress, returns the base
-/// timestamp (the first record's timestamp). The result is never below the base timestamp, because
-/// [`BatchHeader::parse`] ignores a smaller max timestamp.
-fn newest_timestamp(batch: &[u8], header: &BatchHeader) -> Result<i64, ProducedError> {
-    let records = Records::under(*header, batch, DECOMPRESSED_BYTES_MAX.max(batch.len()));
-    match records.and_then(|records| records.newest()) {
-        Ok(newest) => Ok(newest.map_or(header.base_timestamp, |(_, timestamp)| timestamp.max(header.base_timestamp))),
-        Err(RecordsError::Decompress(DecompressError::TooLarge { .. })) => Ok(header.base_timestamp),
-        Err(error) => Err(ProducedError::Records(error)),
-    }
 }

@@ -1,7 +1,7 @@
 //! What a valid batch is, and what a producer may send.
 
 use super::*;
-use crate::compression::Codec;
+use crate::compression::{Codec, Decoder, compress};
 use crate::records::Records;
 
 const LIMITS: ProducedLimits = ProducedLimits {
@@ -13,6 +13,14 @@ const LIMITS: ProducedLimits = ProducedLimits {
 };
 const CODECS: [Compression; 5] =
     [Compression::None, Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd];
+
+fn check(batch: &[u8], limits: &ProducedLimits) -> Result<Checked, ProducedError> {
+    RecordCheck::new(Produced::new(batch, limits)?, &mut Decoder::default(), 100 << 20)?.finish()
+}
+
+fn validate_produced(batch: &[u8], limits: &ProducedLimits) -> Result<BatchHeader, ProducedError> {
+    check(batch, limits).map(|checked| checked.header)
+}
 
 fn three() -> BatchBuilder {
     let headers = [("trace", Some(&b"1"[..])), ("empty", None)];
@@ -132,11 +140,9 @@ fn a_wrong_max_timestamp_is_corrected_from_the_records_in_every_codec() {
         assert_eq!((&kept[..], header.max_timestamp), (&right[..], 5_070), "{codec:?}: nothing to correct");
         assert_eq!(stored(&patched(right.clone(), 35, &[0xff; 8])).0, right, "{codec:?}: -1");
         assert_eq!(stored(&patched(right.clone(), 35, &4_999_i64.to_be_bytes())).0, right, "{codec:?}: too early");
-    }
-    // Uncompressed records are always read, so any wrong maximum is corrected.
-    let right = three().build();
-    for wrong in [5_000_i64, 8_000] {
-        assert_eq!(stored(&patched(right.clone(), 35, &wrong.to_be_bytes())).0, right, "{wrong}");
+        for wrong in [5_000_i64, 8_000] {
+            assert_eq!(stored(&patched(right.clone(), 35, &wrong.to_be_bytes())).0, right, "{codec:?}: {wrong}");
+        }
     }
 }
 
@@ -155,15 +161,68 @@ fn a_corrected_max_timestamp_keeps_to_the_limits() {
     assert!(matches!(validate_produced(&late, &limits), Err(ProducedError::Timestamp { timestamp: 5_070, .. })));
 }
 
+/// The header of [`three`], followed by these bytes.
+fn with_records(codec: Compression, records: &[u8]) -> Vec<u8> {
+    let mut batch = Vec::new();
+    validate(&three().compression(codec).build()).unwrap().write(records, &mut batch);
+    batch
+}
+
 #[test]
-fn unreadable_records_are_refused_if_the_max_timestamp_is_missing() {
-    let wrong = patched(three().compression(Compression::Zstd).build(), 35, &[0xff; 8]);
-    let garbage = patched(wrong, HEADER_BYTES, &[0; 4]);
-    assert!(matches!(validate_produced(&garbage, &LIMITS), Err(ProducedError::Records(_))));
-    // These records are too large to decompress, so the first record's timestamp is used as the maximum.
-    let zeros = vec![0; 65 << 20];
-    let bomb = BatchBuilder::new(5_000).compression(Compression::Zstd).with(NewRecord::value(&zeros)).build();
-    assert_eq!(validate_produced(&patched(bomb, 35, &[0xff; 8]), &LIMITS).unwrap().max_timestamp, 5_000);
+fn malformed_records_are_refused_in_every_codec() {
+    let good = three().build().split_off(HEADER_BYTES);
+    let with = |at: usize, byte: u8| [&good[..at], &[byte], &good[at + 1..]].concat();
+    let last = good.len() - 11;
+    let wrong = [
+        ("a cut record", good[..good.len() - 1].to_vec(), 2),
+        ("a missing record", good[..last].to_vec(), 2),
+        ("no record", Vec::new(), 0),
+        ("a byte too many", [&good[..], &[0]].concat(), 3),
+        ("a record too many", [&good[..], &good[last..]].concat(), 3),
+        ("a first offset of 1", with(3, 2), 0),
+        ("an offset twice", with(last + 3, 2), 2),
+        ("a value length of -2", with(good.len() - 2, 3), 2),
+    ];
+    for (codec, limits) in CODECS.into_iter().flat_map(|codec| [(codec, LIMITS), (codec, APPEND_TIME)]) {
+        assert!(check(&with_records(codec, &compress(codec, &good)), &limits).is_ok());
+        for (name, records, index) in &wrong {
+            let error = check(&with_records(codec, &compress(codec, records)), &limits).unwrap_err();
+            assert!(matches!(error, ProducedError::Records(_)), "{codec:?}, {name}: {error}");
+            assert_eq!(error.records(), [*index], "{codec:?}, {name}: {error}");
+        }
+    }
+}
+
+#[test]
+fn gzip_with_several_members_must_be_recompressed() {
+    let records = three().build().split_off(HEADER_BYTES);
+    for (size, expected) in [(records.len(), false), (20, true)] {
+        let members: Vec<u8> = records.chunks(size).flat_map(|part| compress(Compression::Gzip, part)).collect();
+        let checked = check(&with_records(Compression::Gzip, &members), &LIMITS).unwrap();
+        assert_eq!(checked.must_be_recompressed, expected);
+    }
+}
+
+#[test]
+fn a_batch_that_is_too_large_for_compaction_is_refused_only_by_a_compacted_topic() {
+    let zeros = vec![0; DECOMPRESSED_BYTES_MAX];
+    let record = NewRecord { key: Some(b"k"), ..NewRecord::value(&zeros) };
+    let batch = BatchBuilder::new(5_000).compression(Compression::Zstd).with(record).build();
+    assert!(check(&batch, &LIMITS).is_ok());
+    let refused = check(&batch, &ProducedLimits { needs_keys: true, ..LIMITS });
+    assert_eq!(refused, Err(ProducedError::TooLargeDecompressed { max: DECOMPRESSED_BYTES_MAX }));
+}
+
+#[test]
+fn a_trusted_batch_is_read_only_for_its_keys_or_its_max_timestamp() {
+    let batch = three().compression(Compression::Zstd).build();
+    let must_be_read = |batch: &[u8], limits| Produced::new(batch, &limits).unwrap().must_be_read();
+    assert!(!must_be_read(&batch, LIMITS));
+    assert!(must_be_read(&batch, ProducedLimits { needs_keys: true, ..LIMITS }));
+    assert!(must_be_read(&patched(batch.clone(), 35, &[0xff; 8]), LIMITS));
+    assert_eq!(Produced::new(&batch, &LIMITS).unwrap().trusted(), validate_produced(&batch, &LIMITS));
+    let early = ProducedLimits { timestamp_max: 5_069, ..LIMITS };
+    assert!(matches!(Produced::new(&batch, &early).unwrap().trusted(), Err(ProducedError::Timestamp { .. })));
 }
 
 /// Older releases stored such headers: the maximum is then taken to be the first record's timestamp.
@@ -218,19 +277,19 @@ fn invalid_produced_batches_are_refused_with_the_matching_error() {
 fn a_refusal_lists_the_invalid_records() {
     for codec in CODECS {
         let batch = three().compression(codec).build();
-        let refused = |limits: ProducedLimits| {
-            let error = validate_produced(&batch, &limits).unwrap_err();
-            refused_records(&batch, &error, 2)
-        };
+        let refused = |limits: ProducedLimits| check(&batch, &limits).unwrap_err().records().to_vec();
         assert_eq!(refused(ProducedLimits { timestamp_max: 5_069, ..LIMITS }), [1]);
         assert_eq!(refused(ProducedLimits { timestamp_min: 5_008, ..LIMITS }), [0, 2]);
-        assert_eq!(refused(ProducedLimits { timestamp_min: 6_000, ..LIMITS }), [0, 1], "not more than asked for");
+        assert_eq!(refused(ProducedLimits { timestamp_min: 6_000, ..LIMITS }), [0, 1, 2]);
         assert_eq!(refused(ProducedLimits { needs_keys: true, ..LIMITS }), [1], "the second has no key");
         assert_eq!(refused(ProducedLimits { batch_bytes_max: 1, ..LIMITS }), [], "it is the batch");
     }
-    let without_keys = ["a", "b", "c"].map(|value| NewRecord::value(value.as_bytes()));
-    let batch = without_keys.into_iter().fold(BatchBuilder::new(5_000), BatchBuilder::with).build();
-    assert_eq!(refused_records(&batch, &ProducedError::NoKey(0), 9), [0, 1, 2]);
+    let batch = (0..2000).fold(BatchBuilder::new(5_000), |batch, _| batch.with(NewRecord::value(b"x"))).build();
+    let error = check(&batch, &ProducedLimits { needs_keys: true, ..LIMITS }).unwrap_err();
+    assert_eq!(error, ProducedError::NoKey((0..1000).collect()));
+    // Neither timestamp in the header shows that a record in the middle is too old.
+    let old = three().with(NewRecord { timestamp_delta: -4_500, ..NewRecord::default() }).build();
+    assert_eq!(check(&old, &LIMITS).unwrap_err().records(), [3]);
 }
 
 const APPEND_TIME: ProducedLimits = ProducedLimits { is_log_append_time: true, ..LIMITS };
@@ -307,11 +366,4 @@ fn the_topics_limits_also_apply_to_a_recompressed_batch() {
     let random = BatchBuilder::new(5_000).with(NewRecord::value(&random_bytes(9_000))).build();
     let limits = ProducedLimits { batch_bytes_max: random.len(), ..LIMITS };
     assert!(matches!(anew(&random, Compression::Gzip, &limits), Err(ProducedError::TooLarge { .. })), "it has grown");
-    let garbage = patched(three().compression(Compression::Zstd).build(), HEADER_BYTES, &[0; 4]);
-    assert!(matches!(anew(&garbage, Compression::Lz4, &LIMITS), Err(ProducedError::Records(_))));
-    // The header of a compressed batch is trusted until its records are read.
-    let late = patched(three().compression(Compression::Zstd).build(), 35, &5_000_i64.to_be_bytes());
-    let limits = ProducedLimits { timestamp_max: 5_069, ..LIMITS };
-    let refused = anew(&late, Compression::None, &limits);
-    assert!(matches!(refused, Err(ProducedError::Timestamp { timestamp: 5_070, .. })));
 }

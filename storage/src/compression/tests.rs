@@ -43,7 +43,7 @@ fn a_small_batch_that_claims_to_be_huge_is_refused_at_the_limit() {
 #[test]
 fn snappy_in_xerials_framing_is_read() {
     let text = text();
-    let mut framed = XERIAL_MAGIC.to_vec();
+    let mut framed = snappy::XERIAL_MAGIC.to_vec();
     framed.extend([0, 0, 0, 1, 0, 0, 0, 1]);
     for block in text.chunks(32 << 10) {
         let block = compress(Compression::Snappy, block);

@@ -103,6 +103,29 @@ fn a_record_with_a_wrong_length_is_refused_at_its_position() {
 }
 
 #[test]
+fn skimming_in_pieces_of_any_size_agrees_with_reading() {
+    let good = builder().build();
+    let bytes = [0, 1, 2, 3, 4, 6, 0x20, 0x7e, 0x7f, 0x80, 0x81, 0xff];
+    for (position, byte) in (HEADER_BYTES..good.len()).flat_map(|at| bytes.map(|byte| (at, byte))) {
+        let mut batch = good.clone();
+        batch[position] = byte;
+        let records = Records::of(&batch, 10_000).unwrap();
+        let outline = |record: &Record<'_>| Outline {
+            offset_delta: (record.offset - records.header.base_offset) as i32,
+            timestamp_delta: record.timestamp.wrapping_sub(records.header.base_timestamp),
+            has_key: record.key.is_some(),
+        };
+        let read = all(&records).ok().map(|all| all.iter().map(outline).collect::<Vec<_>>());
+        for size in [1, 2, 3, 7, 20, batch.len()] {
+            let (mut skim, mut skimmed) = (Skim::new(4), Vec::new());
+            let fed = records.bytes.chunks(size).try_for_each(|piece| skim.feed(piece, |it| skimmed.push(it)));
+            let skimmed = fed.and_then(|()| skim.finish()).ok().map(|()| skimmed);
+            assert_eq!(skimmed, read, "byte {position} is {byte}, pieces of {size}");
+        }
+    }
+}
+
+#[test]
 fn a_wrong_record_count_is_refused() {
     let mut batch = builder().build();
     batch[57..61].copy_from_slice(&i32::MAX.to_be_bytes());

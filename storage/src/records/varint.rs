@@ -43,10 +43,19 @@ pub(super) fn take_varlong(bytes: &mut &[u8]) -> Result<i64, &'static str> {
     take_unsigned(bytes, 10).map(unzigzag)
 }
 
-/// Reads a length-prefixed byte string; a negative length gives `None`.
+/// Reads the length of a byte string; `None` for a null string.
+#[inline(always)]
+pub(super) fn take_length(bytes: &mut &[u8]) -> Result<Option<usize>, &'static str> {
+    match take_varint(bytes)? {
+        -1 => Ok(None),
+        length => usize::try_from(length).map(Some).map_err(|_| "a negative length"),
+    }
+}
+
+/// Reads a length-prefixed byte string.
 #[inline(always)]
 pub(super) fn take_bytes<'a>(bytes: &mut &'a [u8]) -> Result<Option<&'a [u8]>, &'static str> {
-    let Ok(length) = usize::try_from(take_varint(bytes)?) else { return Ok(None) };
+    let Some(length) = take_length(bytes)? else { return Ok(None) };
     let (taken, rest) = bytes.split_at_checked(length).ok_or("a field is longer than its record")?;
     *bytes = rest;
     Ok(Some(taken))

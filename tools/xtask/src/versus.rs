@@ -70,6 +70,9 @@ pub(crate) struct Options {
     /// Largest batch in bytes, for `rdkafka` and `java`.
     #[arg(long, default_value_t = 16_384)]
     batch: u32,
+    /// Codec of the batches, for `rdkafka`. The values are text that compresses as well as logs do.
+    #[arg(long, value_name = "CODEC", value_parser = ["gzip", "snappy", "lz4", "zstd"])]
+    compression: Option<String>,
     /// Requests in flight from a client to each broker, for `rdkafka` and `java` [default: the client's own].
     #[arg(long, value_name = "REQUESTS")]
     in_flight: Option<u32>,
@@ -100,6 +103,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         "--rate is for --load rdkafka and java: the others go as fast as they are answered"
     );
     ensure!(paced || options.in_flight.is_none(), "--in-flight is for --load rdkafka and java");
+    ensure!(options.load == Load::Rdkafka || options.compression.is_none(), "--compression is for --load rdkafka");
     peer::build()?;
     let peers = start(options)?;
     let mut rows: [Vec<Row>; 2] = [Vec::new(), Vec::new()];

@@ -110,6 +110,9 @@ fn rdkafka(options: &Options, bootstrap: &str, topic: &str) -> Result<Outcome> {
     if let Some(requests) = &in_flight {
         arguments.extend(["--in-flight", requests]);
     }
+    if let Some(codec) = &options.compression {
+        arguments.extend(["--compression", codec]);
+    }
     bench(options, bootstrap, topic, &arguments)
 }
 
