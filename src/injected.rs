@@ -31,6 +31,9 @@ pub struct InjectedFaults {
     pub unclean_election: bool,
     /// A replica that leaves the ISR stays an eligible leader replica, although enough others remain in sync.
     pub stay_eligible: bool,
+    /// A broker that has restarted leads without comparing its log with the other replicas', and followers truncate
+    /// even records that they know to be committed.
+    pub trust_restored_directory: bool,
     /// A raft voter forgets its vote.
     pub vote_twice: bool,
     /// A raft voter sends messages before the entries or votes that they acknowledge are durable.

@@ -9,7 +9,7 @@ pub mod replication;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-pub(crate) use isr::{IsrAnswer, IsrMember, IsrProposal, LostReplica, ProposedIsr};
+pub(crate) use isr::{IsrAnswer, IsrMember, IsrProposal, LostReplica, StepDown, ProposedIsr};
 pub use storage::ids::{LeaderEpoch, PartitionId, ProducerId, TopicId};
 
 /// A broker: a data directory and the process that uses it. The id stays the same across restarts.

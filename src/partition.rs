@@ -17,13 +17,14 @@ pub(crate) mod isr;
 pub(crate) mod leader;
 pub(crate) mod log_end_marks;
 pub(crate) mod offsets;
+mod probation;
 pub(crate) mod produce_waiters;
 pub(crate) mod replica;
 
 #[cfg(test)]
 mod tests;
 
-use crate::model::{IsrProposal, LostReplica};
+use crate::model::{IsrProposal, LostReplica, PartitionId, StepDown};
 
 pub(crate) use fetch_waiters::FetchTicket;
 pub(crate) use follower::Follower;
@@ -45,6 +46,10 @@ pub(crate) enum Effect {
     /// Tell the controller that the given replica has lost records and must not be elected. Repeat the report until the
     /// controller confirms it.
     ReportLost(LostReplica),
+    /// The leader's probation is over: it serves clients from now on.
+    Serve(PartitionId),
+    /// Ask the controller to elect the successor. Repeat the request until the leadership has ended.
+    StepDown(StepDown),
 }
 
 /// Effects, in the order in which they must happen.

@@ -328,7 +328,7 @@ impl State {
         match believed {
             Some(epoch) if epoch < replica.role.leader_epoch() => Err(FetchError::FencedLeaderEpoch),
             Some(epoch) if epoch > replica.role.leader_epoch() => Err(FetchError::UnknownLeaderEpoch),
-            Some(_) | None if replica.role.leader().is_some() => Ok(replica),
+            Some(_) | None if replica.role.serves() => Ok(replica),
             Some(_) | None if is_down => Err(FetchError::Storage),
             Some(_) | None => Err(FetchError::NotLeader),
         }

@@ -109,6 +109,9 @@ pub struct PartitionRecord {
     /// Replicas whose logs have failed since their brokers last registered.
     #[prost(int32, repeated, tag = "8")]
     pub offline: Vec<i32>,
+    /// The leader epoch that began with the last unclean election; 0: there was none. Builds before level 6 drop it.
+    #[prost(int32, tag = "9")]
+    pub unclean_epoch: i32,
 }
 
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -208,6 +211,8 @@ pub enum Reason {
     LogsFailed = 6,
     /// A broker's disk is currently failing. Earlier builds read this as `Unknown`.
     DiskFails = 7,
+    /// Leaders have found replicas with records that they lack.
+    SteppedDown = 8,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, prost::Oneof)]

@@ -45,7 +45,7 @@ pub(crate) use elections::{ElectLeaderError, ElectLeadersOutcome, Election, Part
 pub(crate) use hand_over::hand_over;
 pub(crate) use isr::alter_isr;
 pub(crate) use liveness::Liveness;
-pub(crate) use lost::report_lost_replicas;
+pub(crate) use lost::{report_lost_replicas, step_down};
 pub(crate) use names::{CLUSTER_METADATA, CONSUMER_OFFSETS, is_internal_topic, topic_name_fault};
 pub(crate) use offline::{FailedLog, report_failed_logs};
 pub(crate) use offsets_topic::{

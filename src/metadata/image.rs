@@ -47,6 +47,9 @@ pub struct Partition {
     pub leader: Option<BrokerId>,
     /// Incremented whenever the leader changes.
     pub leader_epoch: LeaderEpoch,
+    /// The leader epoch that began with the last unclean election, which may have discarded committed records; 0: there
+    /// was none.
+    pub unclean_epoch: LeaderEpoch,
     /// Incremented by every change of this record.
     pub partition_epoch: PartitionEpoch,
 }

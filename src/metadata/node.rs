@@ -101,7 +101,7 @@ pub enum NodeFailure {
     /// The raft log could not be written or flushed: its content on disk is unknown.
     #[error("raft log: {0}")]
     Disk(#[from] DiskError),
-    /// A committed entry cannot be applied.
+    /// A committed entry cannot be applied, or the leader lacks it.
     #[error("metadata log: {0}")]
     Apply(String),
 }

@@ -139,10 +139,7 @@ mod tests {
             replicas: vec![1],
             isr: vec![1],
             leader: 1,
-            leader_epoch: 0,
-            partition_epoch: 0,
-            elr: vec![],
-            offline: vec![],
+            ..PartitionRecord::default()
         };
         let topic = TopicRecord {
             id: Id { high: 0, low },

@@ -15,7 +15,7 @@ use crate::metadata::controller::{
     Election, FailedLog, Heartbeat, IncarnationError, NewTopic, OffsetsTopic, PartitionIncrease, PartitionName,
     ProducerIdBlock, RegisterBrokerError, TopicRef,
 };
-use crate::model::{BrokerEpoch, BrokerId, IsrAnswer, IsrProposal, LostReplica};
+use crate::model::{BrokerEpoch, BrokerId, IsrAnswer, IsrProposal, LostReplica, StepDown};
 
 /// A request to the metadata core.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -88,6 +88,13 @@ pub enum Request {
     },
     /// Creates the topic of committed offsets, unless it exists.
     CreateOffsetsTopic(OffsetsTopic),
+    /// Asks the controller to replace leaders by replicas that have more records.
+    StepDown {
+        /// The leader of the partitions.
+        broker: BrokerId,
+        epoch: BrokerEpoch,
+        partitions: Vec<StepDown>,
+    },
 }
 
 impl Request {
@@ -96,6 +103,7 @@ impl Request {
         match self {
             Request::HandOver { .. } => 2,
             Request::ReportLostReplicas { .. } | Request::CreateOffsetsTopic(_) => 3,
+            Request::StepDown { .. } => 4,
             _ => 1,
         }
     }
@@ -124,6 +132,8 @@ pub enum Reply {
     /// The report was accepted; the metadata shows what has changed.
     ReportLostReplicas(Result<(), IncarnationError>),
     CreateOffsetsTopic(Result<(), CreateTopicError>),
+    /// The request was accepted; the metadata shows what has changed.
+    StepDown(Result<(), IncarnationError>),
 }
 
 /// The metadata group, as its leader sees it.

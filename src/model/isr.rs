@@ -15,6 +15,15 @@ pub struct LostReplica {
     pub replica: BrokerId,
 }
 
+/// A leader gives up its leadership to a replica that has records which the leader lacks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct StepDown {
+    pub partition: PartitionId,
+    /// The epoch of the leader that steps down.
+    pub leader_epoch: LeaderEpoch,
+    pub successor: BrokerId,
+}
+
 /// An ISR change that a leader proposes to the controller. The controller commits it only if the leader epoch and
 /// partition epoch are current, and each member's broker is alive with the given broker epoch. The commit increments
 /// the partition epoch even if the members stay the same, which invalidates the leader's earlier proposals.

@@ -24,6 +24,8 @@ pub struct SessionRequest {
     pub end_offset: i64,
     /// Leader epoch of the follower's last record; `None`: its log is empty.
     pub last_epoch: Option<LeaderEpoch>,
+    /// The follower has refused to truncate its log after the last answer: the leader seems to have lost records.
+    pub objects: bool,
 }
 
 /// The leader's answer to a [`SessionRequest`].
@@ -37,6 +39,15 @@ pub enum SessionAnswer {
         leader_epoch: LeaderEpoch,
         /// Where that epoch ends in the leader's log.
         end_offset: i64,
+    },
+    /// As `Diverging`, from a leader on probation whose log ends before the follower's. The follower objects if its log
+    /// contains the leader's.
+    Shorter {
+        /// The epoch of the leader's last record.
+        leader_epoch: LeaderEpoch,
+        /// The leader's log end offset.
+        end_offset: i64,
+        log_start_offset: i64,
     },
     /// The logs have nothing in common: the follower drops its log, and begins a new one at this offset.
     BeginAt(i64),

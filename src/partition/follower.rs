@@ -4,10 +4,12 @@
 //! *Invariants*: nothing is appended before its log and the leader's agree, and only at the log's end; the log is
 //! truncated by comparing leader epochs, never to the high watermark (KIP-101); messages of earlier sessions are
 //! neither processed nor sent; the high watermark never falls within a leader epoch, and never exceeds the local
-//! flushed end.
+//! flushed end; records below the high watermark are truncated only after an unclean election.
 //! *Not here*: the bytes and their checksums, time (the shard's event loop decides when to retry), and the truncation
 //! itself. Storage does not truncate a log while a flush of it is in flight, so no flushed end from before a truncation
 //! arrives after it.
+
+use std::ops::Range;
 
 use storage::epochs::EpochCache;
 
@@ -31,6 +33,17 @@ pub(crate) enum Effect {
     Follow,
     /// Open a new session later, or when new metadata arrives.
     TryLater,
+    /// As `TryLater`, but the log keeps records that the leader lacks, and the next request objects.
+    Object(Objection),
+}
+
+/// Why a follower does not truncate its log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Objection {
+    /// The log contains that of a leader on probation, so this replica can lead in its place.
+    HasMore,
+    /// The leader lacks the committed records from this offset on.
+    Committed { from_offset: i64 },
 }
 
 /// Why a message from the leader is invalid. The caller must close the stream and open a new one.
@@ -83,6 +96,8 @@ pub(crate) struct Follower {
     last_epoch: Option<LeaderEpoch>,
     session: u32,
     stage: Stage,
+    /// Whether the last answer of the leader was refused.
+    objects: bool,
     injected: InjectedFaults,
 }
 
@@ -97,6 +112,7 @@ impl Follower {
             last_epoch: None,
             session: 0,
             stage: Stage::Idle,
+            objects: false,
             injected,
         }
     }
@@ -129,8 +145,8 @@ impl Follower {
         }
         self.session += 1;
         self.stage = Stage::Asked;
-        let Follower { leader_epoch, session, last_epoch, .. } = *self;
-        Effect::Ask(SessionRequest { leader_epoch, session, end_offset, last_epoch })
+        let Follower { leader_epoch, session, last_epoch, objects, .. } = *self;
+        Effect::Ask(SessionRequest { leader_epoch, session, end_offset, last_epoch, objects })
     }
 
     /// The stream has broken. A truncation that has begun continues.
@@ -141,30 +157,59 @@ impl Follower {
     }
 
     /// Handles the leader's answer to a session request. Returns `None`, and changes nothing, if the answer is stale.
+    /// All elections after the leader epoch `clean_since` were clean; `None`: that is not known of any epoch.
     pub(crate) fn on_answer(
         &mut self,
         session: u32,
         answer: SessionAnswer,
         epochs: &EpochCache,
+        clean_since: Option<LeaderEpoch>,
     ) -> Result<Option<Effect>, LeaderFault> {
         if self.stage != Stage::Asked || session != self.session {
             return Ok(None);
         }
+        // After an unclean election, the leader's log is the right one whatever it lacks.
+        let may_object = clean_since.is_some_and(|since| since <= self.last_epoch.unwrap_or(LeaderEpoch(0)));
         let (stage, effect) = match answer {
             SessionAnswer::Agreed => (Stage::Following, Effect::Follow),
             SessionAnswer::NotYet | SessionAnswer::Fenced => (Stage::Idle, Effect::TryLater),
             SessionAnswer::BeginAt(log_start) => (Stage::Truncating, Effect::BeginAt(LogStartOffset(log_start))),
-            SessionAnswer::Diverging { leader_epoch, end_offset } => {
+            SessionAnswer::Shorter { leader_epoch, end_offset, log_start_offset }
+                if may_object && self.contains(epochs, leader_epoch, log_start_offset..end_offset) =>
+            {
+                (Stage::Idle, Effect::Object(Objection::HasMore))
+            }
+            SessionAnswer::Shorter { log_start_offset, .. } if self.last_epoch.is_none() => {
+                (Stage::Truncating, Effect::BeginAt(LogStartOffset(log_start_offset)))
+            }
+            SessionAnswer::Diverging { leader_epoch, end_offset }
+            | SessionAnswer::Shorter { leader_epoch, end_offset, .. } => {
                 let log_end = self.offsets.log_end().0;
                 let to = divergence::common_end(epochs, log_end, leader_epoch, end_offset);
                 if to >= log_end {
                     return Err(LeaderFault::NoProgress);
                 }
-                (Stage::Truncating, Effect::Truncate(LogEndOffset(to.max(self.offsets.log_start().0))))
+                match to.max(self.offsets.log_start().0) {
+                    to if may_object && to < self.offsets.high_watermark().0 => {
+                        (Stage::Idle, Effect::Object(Objection::Committed { from_offset: to }))
+                    }
+                    to => (Stage::Truncating, Effect::Truncate(LogEndOffset(to))),
+                }
             }
         };
         self.stage = stage;
+        if effect != Effect::TryLater {
+            self.objects = matches!(effect, Effect::Object(_));
+        }
         Ok(Some(effect))
+    }
+
+    /// Whether this log has, or has deleted, all records of a log with these `offsets` whose last record is of
+    /// `last_epoch`, and has no record that the other log has deleted.
+    fn contains(&self, epochs: &EpochCache, last_epoch: LeaderEpoch, offsets: Range<i64>) -> bool {
+        let (log_start, log_end) = (self.offsets.log_start().0, self.offsets.log_end().0);
+        let has_last = offsets.end <= log_end && epochs.epoch_at(offsets.end - 1) == Some(last_epoch);
+        log_start >= offsets.start && (log_start >= offsets.end || has_last)
     }
 
     /// The log was durably truncated to `end`: the requested offset, or a lower one if a batch crossed it. The next

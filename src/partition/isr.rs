@@ -232,6 +232,11 @@ impl Isr {
         replica.map(|replica| replica.flushed_end = replica.flushed_end.max(Some(end.0))).is_some()
     }
 
+    /// The replicas on other brokers.
+    pub(super) fn others(&self) -> &[Replica] {
+        &self.others
+    }
+
     /// The status of the replicas, for operators.
     pub(crate) fn status(&self) -> ReplicaStatus<'_> {
         ReplicaStatus(self)

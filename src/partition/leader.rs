@@ -2,7 +2,8 @@
 //!
 //! *Which core*: the shard that owns the partition.
 //! *Invariants*: only the high watermark releases an acks=-1 waiter, and only the leader's own flush an acks=1 waiter;
-//! there are no acks=-1 waiters while too few replicas are in sync.
+//! there are no acks=-1 waiters while too few replicas are in sync; while its probation keeps the leader from serving
+//! clients, neither the high watermark nor the ISR changes.
 //! *Not here*: sequence numbers (the append checks and updates the log's producer table), and the bytes. The sender
 //! reads the log from each follower's position on: there is no queue here that could overflow.
 
@@ -13,12 +14,13 @@ use storage::epochs::EpochCache;
 use crate::injected::InjectedFaults;
 use crate::model::replication::{ReplicaAck, SessionAnswer, SessionRequest};
 use crate::model::{
-    BrokerEpoch, BrokerId, IsrAnswer, IsrProposal, LeaderEpoch, LostReplica, PartitionEpoch, PartitionId,
+    BrokerEpoch, BrokerId, IsrAnswer, IsrProposal, LeaderEpoch, LostReplica, PartitionEpoch, PartitionId, StepDown,
 };
 use crate::partition::divergence;
 use crate::partition::fetch_waiters::{FetchTicket, FetchWaiters};
 use crate::partition::isr::{Assignment, Isr, ReplicaStatus};
 use crate::partition::offsets::{FlushedEndOffset, HighWatermark, LogEndOffset, LogStartOffset, ReplicaOffsets};
+use crate::partition::probation::Probation;
 use crate::partition::produce_waiters::{Acks, ProduceWaiters, Waiter};
 use crate::partition::replica::{LagLimits, ReplicationSession};
 use crate::partition::{AckError, Acknowledged, Effect, Effects};
@@ -46,6 +48,9 @@ pub(crate) struct Leadership {
     pub leader_epoch: LeaderEpoch,
     /// How far behind an in-sync replica may be.
     pub lag_limits: LagLimits,
+    /// How long the leader waits for replicas on fenced brokers before it serves clients; `None`: it is not on
+    /// probation.
+    pub probation: Option<Duration>,
     /// Deliberate faults, for the simulator.
     pub injected: InjectedFaults,
 }
@@ -57,6 +62,8 @@ pub(crate) struct Leader {
     epoch_start_offset: i64,
     offsets: ReplicaOffsets,
     isr: Isr,
+    /// Boxed, because few leaders have one.
+    probation: Option<Box<Probation>>,
     flushed_waiters: ProduceWaiters,
     replicated_waiters: ProduceWaiters,
     fetches: FetchWaiters,
@@ -79,11 +86,16 @@ impl Leader {
         if leadership.injected.lead_from_log_end {
             offsets.raise_high_watermark(HighWatermark(offsets.flushed_end().0));
         }
+        let probation = leadership.probation.map(|patience| {
+            let times = (patience, leadership.lag_limits.time);
+            Box::new(Probation::new(leadership.leader_epoch, epoch_start_offset, times, now))
+        });
         let mut leader = Leader {
             leadership,
             epoch_start_offset,
             offsets,
             isr: Isr::new(leadership.broker, assignment, min_insync, leadership.lag_limits, leadership.injected, now),
+            probation,
             flushed_waiters: ProduceWaiters::default(),
             replicated_waiters: ProduceWaiters::default(),
             fetches: FetchWaiters::default(),
@@ -110,10 +122,15 @@ impl Leader {
         self.isr.status()
     }
 
+    /// Whether clients may produce and fetch. A leader on probation first compares its log with the other replicas'.
+    pub(crate) fn serves(&self) -> bool {
+        self.probation.as_ref().is_none_or(|probation| probation.serves())
+    }
+
     /// Whether consumers may be told the latest offset. A new leader's high watermark may at first be below its
     /// predecessor's (KIP-207).
     pub(crate) fn knows_high_watermark(&self) -> bool {
-        self.offsets.high_watermark().0 >= self.epoch_start_offset
+        self.serves() && self.offsets.high_watermark().0 >= self.epoch_start_offset
     }
 
     /// Whether a produce with these acks may be appended.
@@ -160,11 +177,11 @@ impl Leader {
     /// offset of the batch that contains [`Leader::first_needed`]; it is ignored if that is `None`.
     pub(crate) fn on_session_request(
         &mut self,
-        broker: BrokerId,
-        broker_epoch: BrokerEpoch,
+        (broker, broker_epoch): (BrokerId, BrokerEpoch),
         request: &SessionRequest,
         epochs: &EpochCache,
         begin_offset: i64,
+        fx: &mut Effects,
     ) -> SessionAnswer {
         if request.leader_epoch > self.leadership.leader_epoch {
             return SessionAnswer::NotYet;
@@ -181,8 +198,29 @@ impl Leader {
         match self.isr.on_session(broker, session, answer == SessionAnswer::Agreed) {
             None => SessionAnswer::NotYet,
             Some(false) => SessionAnswer::Fenced,
-            Some(true) => answer,
+            Some(true) => self.answer_on_probation(broker, request, answer, epochs, fx).unwrap_or(answer),
         }
+    }
+
+    /// The answer that replaces the `usual` one; `None`: the leader is not on probation.
+    fn answer_on_probation(
+        &mut self,
+        broker: BrokerId,
+        request: &SessionRequest,
+        usual: SessionAnswer,
+        epochs: &EpochCache,
+        fx: &mut Effects,
+    ) -> Option<SessionAnswer> {
+        let probation = self.probation.as_mut()?;
+        let follower = self.isr.others().iter().find(|replica| replica.broker == broker)?;
+        let had_successor = probation.successor().is_some();
+        let answer = probation.answer(follower, request, usual, (epochs, &self.offsets));
+        if let Some(successor) = probation.successor().filter(|_| !had_successor) {
+            let Leadership { partition, leader_epoch, .. } = self.leadership;
+            self.on_resigned(AckError::NotLeader, fx);
+            fx.push(Effect::StepDown(StepDown { partition, leader_epoch, successor }));
+        }
+        Some(answer)
     }
 
     /// A follower's stream has broken.
@@ -298,10 +336,11 @@ impl Leader {
         self.fetches.unpark(ticket);
     }
 
-    /// Whether ticks are needed: a produce waits, a replica lags, or the leader has not noticed yet that a controller
-    /// is known again.
+    /// Whether ticks are needed: a produce waits, a replica lags or is awaited, or the leader has not noticed yet that a
+    /// controller is known again.
     pub(crate) fn needs_tick(&self) -> bool {
         self.patience.is_some()
+            || self.probation.as_ref().is_some_and(|probation| probation.is_waiting())
             || !self.flushed_waiters.is_empty()
             || !self.replicated_waiters.is_empty()
             || self.isr.needs_tick(self.offsets.log_end().0)
@@ -311,6 +350,13 @@ impl Leader {
     /// and proposes an ISR.
     fn reevaluate(&mut self, now: Monotonic, fx: &mut Effects) {
         self.isr.look(&self.offsets, now);
+        if self.probation.as_mut().is_some_and(|probation| probation.look(self.isr.others(), now)) {
+            fx.push(Effect::Serve(self.leadership.partition));
+            self.fetches.wake_all(|ticket| fx.push(Effect::Wake(ticket)));
+        }
+        if !self.serves() {
+            return;
+        }
         self.refuse_if_too_few(fx);
         self.advance_high_watermark(fx);
         let Leadership { partition, leader_epoch, .. } = self.leadership;
@@ -330,7 +376,7 @@ impl Leader {
     }
 
     fn advance_high_watermark(&mut self, fx: &mut Effects) {
-        let Some(target) = self.isr.high_watermark(self.offsets.flushed_end()) else { return };
+        let Some(target) = self.isr.high_watermark(self.offsets.flushed_end()).filter(|_| self.serves()) else { return };
         if self.offsets.raise_high_watermark(target) {
             let log_start = self.offsets.log_start();
             self.replicated_waiters.release(target.0, |waiter| fx.push(acknowledge(&waiter, log_start)));

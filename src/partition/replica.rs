@@ -207,11 +207,15 @@ impl Replica {
         self.is_open && self.flushed_end.is_some_and(|end| end == view.log_end || moves())
     }
 
+    /// Whether the replica is in the ISR or the ELR, and so has all committed records unless its disk has lost some.
+    pub(super) fn could_lead(&self) -> bool {
+        self.is_member || self.is_eligible_leader
+    }
+
     /// Whether the replica lacks committed records that it had flushed, and could still be elected. True once per
     /// session.
     pub(super) fn has_lost(&mut self, high_watermark: i64) -> bool {
-        let could_lead = self.is_member || self.is_eligible_leader;
-        let has_lost = could_lead && self.flushed_end.is_some_and(|end| end < high_watermark);
+        let has_lost = self.could_lead() && self.flushed_end.is_some_and(|end| end < high_watermark);
         has_lost && !std::mem::replace(&mut self.is_told_lost, true)
     }
 

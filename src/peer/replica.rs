@@ -15,11 +15,13 @@
 //! 2 ack     leader epoch i32 | session u32 | flushed end i64
 //! 3 leave
 //! 4 answer  session u32 | 0 agreed, 1 diverging, 2 begin at, 3 not yet, 4 fenced, u8 | epoch i32 | offset i64
+//!           or session u32 | 5 shorter, u8 | epoch i32 | log end i64 | log start i64
 //! 5 data    leader epoch i32 | session u32 | high watermark i64 | log start i64 | length u32 | batches
 //! 6 closed  session u32
 //! 7 deleted leader epoch i32 | session u32 | log start i64
+//! 9 object  as open
 //! ```
-//! Followers send kinds 1 to 3 and 7, leaders the others. Every change of this format needs a new protocol version: see
+//! Followers send kinds 1 to 3, 7 and 9, leaders the others. Every change of this format needs a new protocol version: see
 //! [`super::supported`].
 
 mod decode;
@@ -45,6 +47,7 @@ const ANSWER: u8 = 4;
 const DATA: u8 = 5;
 const CLOSED: u8 = 6;
 const DELETED: u8 = 7;
+const OBJECT: u8 = 9;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {

@@ -9,6 +9,7 @@
 //! | 1 | the first release; its hellos do not say what it supports |
 //! | 2 | followers report what they have deleted; brokers can ask for other leaders while their disk does not work |
 //! | 3 | leaders report followers that have lost records; brokers can request the topic of committed offsets |
+//! | 4 | followers can object to a truncation, and leaders can step down |
 
 use crate::model::level;
 
@@ -16,7 +17,7 @@ use crate::model::level;
 pub(crate) const TELLS_LOG_START: u32 = 2;
 
 /// The newest version that this build supports.
-const NEWEST_VERSION: u32 = 3;
+const NEWEST_VERSION: u32 = 4;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Supported {

@@ -25,7 +25,7 @@ use crate::limits;
 use crate::metadata::image::{Delta, Image, Partition, Topic};
 use crate::metadata::publish::Publication;
 use crate::metrics::PartitionMetrics;
-use crate::model::{LeaderEpoch, PartitionId};
+use crate::model::{LeaderEpoch, PartitionId, level};
 use crate::partition::isr::{AssignedReplica, Assignment};
 use crate::partition::leader::Leadership;
 use crate::partition::replica::LagLimits;
@@ -237,6 +237,7 @@ impl Shard {
         let Some(config) = self.topic_config(id.topic_id) else { return };
         let assignment = assignment(partition, &self.image());
         let state = &mut *self.state.borrow_mut();
+        let may_lack_records = self.expects_restores(&state.image) && partition.replicas.len() > 1;
         if state.failures.has_failed(id) {
             return;
         }
@@ -244,12 +245,16 @@ impl Shard {
         if let Some(start_offset) = epoch_starts_at {
             replica.log.assign_epoch(partition.leader_epoch, start_offset);
         }
+        // A restart ends a leadership, so the first leader of a partition has not restarted.
+        replica.is_proven |= partition.leader_epoch == LeaderEpoch(0);
+        let patience = Duration::from_millis(self.config.broker.broker_session_timeout_ms);
         let time = Duration::from_millis(self.config.broker.replica_lag_time_max_ms);
         let leadership = Leadership {
             partition: id,
             broker: self.me,
             leader_epoch: partition.leader_epoch,
             lag_limits: LagLimits { time, records: self.config.broker.lag_records_max() },
+            probation: (may_lack_records && !replica.is_proven).then_some(patience),
             injected: self.config.injected,
         };
         let offsets = *replica.role.offsets();
@@ -257,7 +262,15 @@ impl Shard {
         replica.role = Role::Leader(Leading::new(leader));
         state.failures.on_open(id);
         replica.show();
-        self.change(state, |state, effects| self.append_early(state, id, effects));
+        match replica.role.serves() {
+            true => self.change(state, |state, effects| self.append_early(state, id, effects)),
+            false => self.waiting.notify(),
+        }
+    }
+
+    /// Whether replicas defend their records against a leader that was restored from an older copy.
+    pub(super) fn expects_restores(&self, image: &Image) -> bool {
+        image.level() >= level::RESTORES && !self.config.injected.trust_restored_directory
     }
 
     /// Whether this replica is already a follower in the partition's current leader epoch.
@@ -281,7 +294,15 @@ impl Shard {
                     Role::Follower(Following::new(Follower::new(leader_epoch, *role.offsets(), self.config.injected)));
             }
         });
-        self.state.borrow_mut().failures.on_open(id);
+        {
+            let state = &mut *self.state.borrow_mut();
+            state.failures.on_open(id);
+            if let Some(replica) = state.partitions.get_mut(&id) {
+                let is_in_sync = partition.isr.contains(&self.me);
+                replica.is_proven &= is_in_sync || partition.elr.contains(&self.me);
+                replica.is_proven |= is_in_sync && partition.leader.is_some();
+            }
+        }
         self.follow_on_stream(&self.image(), partition.leader, id);
     }
 

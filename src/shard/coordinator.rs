@@ -216,7 +216,7 @@ impl State {
     }
 
     fn leads_in(&self, id: PartitionId) -> Option<LeaderEpoch> {
-        Some(self.partitions.get(&id)?.role.leader()?.leader_epoch())
+        self.partitions.get(&id)?.role.leader().filter(|leader| leader.serves()).map(Leader::leader_epoch)
     }
 
     /// The partition's leader, if this shard leads it in `leader_epoch`.

@@ -42,6 +42,16 @@ impl Shard {
                     state.failures.on_lost(replica);
                     self.failing.notify();
                 }
+                Effect::Serve(id) => {
+                    self.change(state, |state, effects| self.append_early(state, id, effects));
+                    self.on_leaders_changed();
+                }
+                Effect::StepDown(step) => {
+                    let (name, broker) = (state.name_of(step.partition), step.successor.0);
+                    tracing::info!("{name}: broker {broker} has records that this broker lacks, and leads in its place");
+                    state.failures.on_step_down(step);
+                    self.failing.notify();
+                }
             }
         }
     }

@@ -8,6 +8,7 @@
 //! replaced.
 
 mod lost;
+mod step_down;
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
@@ -17,15 +18,15 @@ use std::time::Duration;
 use crate::limits;
 use crate::metadata::controller::FailedLog;
 use crate::metadata::request as metadata_request;
-use crate::model::{LostReplica, PartitionId};
+use crate::model::{LostReplica, PartitionId, StepDown};
 use crate::shard::{Shard, State};
 
-/// Reports failed logs, and followers that have lost records, for as long as the shard lives.
+/// Reports failed logs, followers that have lost records and leaders that step down, for as long as the shard lives.
 pub(crate) async fn report(shard: Rc<Shard>) {
     loop {
         shard.failing.notified().await;
         let mut pause_ms = limits::FAILED_LOGS_PAUSE_MS_MIN;
-        while let Some(report) = shard.failures_to_report().or_else(|| shard.lost_to_report()) {
+        while let Some(report) = shard.next_report() {
             let is_heard = shard.is_heard(report).await;
             shard.rt.sleep(Duration::from_millis(pause_ms)).await;
             pause_ms = match is_heard {
@@ -46,6 +47,8 @@ pub(crate) struct Failures {
     unopened: BTreeSet<PartitionId>,
     /// Followers on other brokers that have lost records. They are listed here until the metadata reflects the loss.
     lost: BTreeSet<LostReplica>,
+    /// Leaders on this shard that wait for the controller to elect their successors.
+    stepping_down: BTreeSet<StepDown>,
 }
 
 impl Failures {
@@ -80,6 +83,9 @@ impl Failures {
     pub(super) fn on_lost(&mut self, replica: LostReplica) {
         self.lost.insert(replica);
     }
+    pub(super) fn on_step_down(&mut self, step: StepDown) {
+        self.stepping_down.insert(step);
+    }
 }
 
 impl Shard {
@@ -104,6 +110,10 @@ impl Shard {
         self.on_leaders_changed();
     }
 
+    fn next_report(&self) -> Option<metadata_request::Request> {
+        self.failures_to_report().or_else(|| self.step_downs_to_report()).or_else(|| self.lost_to_report())
+    }
+
     /// Returns a report of failed logs that are not offline in the metadata yet. The report's size is limited, so it
     /// may not include all of them.
     fn failures_to_report(&self) -> Option<metadata_request::Request> {
@@ -120,8 +130,9 @@ impl Shard {
 
     /// Sends a report. Returns whether the controller has accepted it.
     async fn is_heard(&self, report: metadata_request::Request) -> bool {
-        use metadata_request::Reply::{ReportFailedLogs, ReportLostReplicas};
-        matches!(self.ask_controller(report).await, Some(ReportFailedLogs(Ok(())) | ReportLostReplicas(Ok(()))))
+        use metadata_request::Reply::{ReportFailedLogs, ReportLostReplicas, StepDown};
+        let reply = self.ask_controller(report).await;
+        matches!(reply, Some(ReportFailedLogs(Ok(())) | ReportLostReplicas(Ok(())) | StepDown(Ok(()))))
     }
 }
 

@@ -178,6 +178,9 @@ impl State {
             return Err(self.not_led(part.partition));
         };
         let Role::Leader(leading) = &mut replica.role else { return Err(self.not_led(part.partition)) };
+        if !leading.leader.serves() {
+            return Err(ProduceError::NotLeader);
+        }
         leading.leader.admit(acks).map_err(|_| ProduceError::NotEnoughReplicas)?;
         let of_append = |time_ms: i64| part.header.is_log_append_time().then_some(time_ms);
         let verdict = replica.log.producers().check(&part.header);

@@ -36,6 +36,9 @@ pub(crate) struct LocalReplica {
     pub(crate) at_work: Gate,
     /// Is a maintenance step of the log in flight?
     pub(crate) in_maintenance: bool,
+    /// Whether the log is known to have all committed records: it has been in sync with a leader since it was opened,
+    /// and has been in the ISR or the ELR ever since. Any other log leads only on probation.
+    pub(crate) is_proven: bool,
 }
 
 #[expect(clippy::large_enum_variant, reason = "most replicas of a busy shard lead, and a box would cost them a detour")]
@@ -73,6 +76,8 @@ pub(crate) struct Following {
     /// Is an ack queued that was not sent yet?
     pub(crate) ack_is_due: bool,
     pub(crate) refused: Refused,
+    /// Whether the follower has logged that its leader lacks committed records.
+    pub(crate) has_warned: bool,
 }
 
 /// How often in a row the leader's data was refused.
@@ -104,7 +109,7 @@ impl Refused {
 impl LocalReplica {
     pub(crate) fn new(role: Role, log: Log, metrics: Arc<PartitionMetrics>) -> LocalReplica {
         let at_work = Gate::default();
-        LocalReplica { role, log, metrics, is_dirty: false, tail_bytes: 0, at_work, in_maintenance: false }
+        LocalReplica { role, log, metrics, is_dirty: false, tail_bytes: 0, at_work, in_maintenance: false, is_proven: false }
     }
 
     /// Deletes the records that the leader has deleted, up to this follower's high watermark. Returns whether there
@@ -219,6 +224,10 @@ impl Role {
             Role::Follower(_) => None,
         }
     }
+    /// Whether this replica leads, and clients may produce and fetch.
+    pub(crate) fn serves(&self) -> bool {
+        self.leader().is_some_and(Leader::serves)
+    }
     pub(crate) fn leader_mut(&mut self) -> Option<&mut Leader> {
         match self {
             Role::Leader(leading) => Some(&mut leading.leader),
@@ -262,7 +271,7 @@ impl Role {
 impl Following {
     /// Follows no leader until `stream` is set.
     pub(crate) fn new(follower: Follower) -> Following {
-        Following { follower, stream: None, ack_is_due: false, refused: Refused::default() }
+        Following { follower, stream: None, ack_is_due: false, refused: Refused::default(), has_warned: false }
     }
 
     /// The follower's log is durable up to `end`.

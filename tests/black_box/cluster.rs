@@ -10,6 +10,7 @@ mod outages;
 mod peers;
 mod replication;
 mod restart;
+mod restore;
 mod scale;
 mod shippers;
 mod slow_follower;

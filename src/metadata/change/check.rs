@@ -78,9 +78,12 @@ fn partition_changes(changes: &[PartitionChange]) -> Result<(), ChangeError> {
 }
 
 fn partition(record: &PartitionRecord) -> Result<(), ChangeError> {
-    let PartitionRecord { partition, replicas, isr, leader, leader_epoch, partition_epoch, elr, offline } = record;
+    let PartitionRecord { partition, replicas, isr, leader, leader_epoch, partition_epoch, elr, offline, .. } = record;
     ensure(*partition >= 0 && *leader_epoch >= 0 && *partition_epoch >= 0, || {
         format!("partition {partition} at leader epoch {leader_epoch}, partition epoch {partition_epoch}")
+    })?;
+    ensure((0..=*leader_epoch).contains(&record.unclean_epoch), || {
+        format!("partition {partition} at leader epoch {leader_epoch}, elected uncleanly in {}", record.unclean_epoch)
     })?;
     ensure(!replicas.is_empty(), || format!("partition {partition} without replicas"))?;
     broker_ids("replicas", replicas)?;

@@ -16,8 +16,7 @@ fn partition(partition: i32) -> PartitionRecord {
         leader: 2,
         leader_epoch: 4,
         partition_epoch: 9,
-        elr: vec![],
-        offline: vec![],
+        ..PartitionRecord::default()
     }
 }
 

@@ -100,16 +100,7 @@ impl Placer {
 
 fn fresh(partition: i32, replicas: Vec<i32>, isr: Vec<i32>) -> PartitionRecord {
     let leader = isr[0];
-    PartitionRecord {
-        partition,
-        replicas,
-        isr,
-        leader,
-        leader_epoch: 0,
-        partition_epoch: 0,
-        elr: Vec::new(),
-        offline: Vec::new(),
-    }
+    PartitionRecord { partition, replicas, isr, leader, ..PartitionRecord::default() }
 }
 
 /// Builds a partition with the replicas that the client assigned. The replicas on live brokers form the ISR.

@@ -116,6 +116,21 @@ pub(super) fn without(
     recompute_from(before, &current, lives, terms)
 }
 
+/// The partition's next record after its leader has stepped down for `heir`. The other in-sync replicas have no more
+/// than that leader, so they are neither in sync nor eligible any longer.
+pub(super) fn step_down(
+    before: &Partition,
+    heir: BrokerId,
+    lives: impl Fn(BrokerId) -> bool,
+    terms: Terms,
+) -> Option<Partition> {
+    let mut current = before.clone();
+    current.isr = [heir].into_iter().collect();
+    current.elr.retain(|id| *id != heir);
+    // The heir may be fenced because it is still starting, and an unclean election would choose the same leader again.
+    recompute_from(before, &current, lives, Terms { unclean: false, ..terms })
+}
+
 /// Computes the next record. `before` is the committed record; `current` is that record with the latest event applied,
 /// for example without a replica that has lost records.
 fn recompute_from(
@@ -135,7 +150,11 @@ fn recompute_from(
     };
     let after = match leader.or_else(outsider) {
         Some(leader) if live.contains(&leader) => successor(current, live, Some(leader), terms),
-        Some(outsider) => successor(current, [outsider].into_iter().collect(), Some(outsider), terms),
+        Some(outsider) => {
+            let after = successor(current, [outsider].into_iter().collect(), Some(outsider), terms);
+            let is_clean = current.elr.contains(&outsider);
+            Partition { unclean_epoch: if is_clean { after.unclean_epoch } else { after.leader_epoch }, ..after }
+        }
         None => successor(current, current.isr.clone(), None, terms),
     };
     let is_other = (after.leader, &after.isr, &after.elr, &after.offline)

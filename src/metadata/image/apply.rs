@@ -295,6 +295,7 @@ impl From<&PartitionRecord> for Partition {
             offline: record.offline.iter().map(|id| BrokerId(*id)).collect(),
             leader: (record.leader != NO_LEADER).then_some(BrokerId(record.leader)),
             leader_epoch: LeaderEpoch(record.leader_epoch),
+            unclean_epoch: LeaderEpoch(record.unclean_epoch),
             partition_epoch: PartitionEpoch(record.partition_epoch),
         }
     }
@@ -357,6 +358,7 @@ impl PartitionRecord {
             isr: state.isr.iter().map(|id| id.0).collect(),
             leader: state.leader.map_or(NO_LEADER, |id| id.0),
             leader_epoch: state.leader_epoch.0,
+            unclean_epoch: state.unclean_epoch.0,
             partition_epoch: state.partition_epoch.0,
             elr: state.elr.iter().map(|id| id.0).collect(),
             offline: state.offline.iter().map(|id| id.0).collect(),

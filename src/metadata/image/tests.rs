@@ -15,10 +15,7 @@ fn partition(partition: i32) -> PartitionRecord {
         replicas: vec![1],
         isr: vec![1],
         leader: 1,
-        leader_epoch: 0,
-        partition_epoch: 0,
-        elr: vec![],
-        offline: vec![],
+        ..PartitionRecord::default()
     }
 }
 

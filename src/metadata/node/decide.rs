@@ -5,7 +5,7 @@
 use crate::metadata::controller::{
     Beat, Decision, Liveness, Rules, allocate_producer_ids, alter_configs, alter_isr, bind_voter, create_offsets_topic,
     create_partitions, create_topics, delete_topics, elect_leaders, hand_over, heartbeat, register_broker,
-    report_failed_logs, report_lost_replicas,
+    report_failed_logs, report_lost_replicas, step_down,
 };
 use crate::metadata::image::Image;
 use crate::metadata::request::{Quorum, Reply, Request};
@@ -66,6 +66,9 @@ pub(super) fn decide(request: &Request, grounds: &Grounds<'_>) -> Decision<Reply
         }
         Request::ReportLostReplicas { broker, epoch, replicas } => {
             report_lost_replicas(image, *broker, *epoch, replicas, rules).map(Reply::ReportLostReplicas)
+        }
+        Request::StepDown { broker, epoch, partitions } => {
+            step_down(image, *broker, *epoch, partitions, rules).map(Reply::StepDown)
         }
         Request::HandOver { broker, epoch } => hand_over(image, *broker, *epoch, rules).map(Reply::HandOver),
         Request::ElectLeaders { partitions, election } => {

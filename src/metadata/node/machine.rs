@@ -32,6 +32,7 @@ use crate::model::{BrokerId, TopicId, level};
 use crate::rt::Monotonic;
 
 mod controller_state;
+mod restored;
 mod succession;
 mod turn;
 
@@ -75,6 +76,8 @@ pub(super) struct Machine {
     tail_bytes_max: usize,
     /// The index of the snapshot being written, if any. Entries above it must stay in the tail.
     keep_above: Option<u64>,
+    /// Why the node must stop, until `turn` has returned it.
+    fault: Option<String>,
     elections: u64,
     seed: u64,
 }
@@ -115,7 +118,7 @@ pub(super) struct Output {
     pub(super) committed: Vec<Duration>,
     /// The current term, if its leader is known.
     pub(super) led_term: Option<u64>,
-    /// The error message, if a committed entry could not be applied.
+    /// The error message, if a committed entry could not be applied or the leader lacks it.
     pub(super) fault: Option<String>,
 }
 
@@ -166,6 +169,7 @@ impl Machine {
             waiting: VecDeque::new(),
             tail_bytes_max: usize::try_from(snapshot_bytes).unwrap_or(usize::MAX).min(TAIL_BYTES_MAX),
             keep_above: None,
+            fault: None,
             elections: 0,
             seed,
         };
@@ -271,7 +275,11 @@ impl Machine {
         Ok(())
     }
 
-    pub(super) fn on_message(&mut self, message: Message, now: Monotonic) {
+    pub(super) fn on_message(&mut self, mut message: Message, now: Monotonic) {
+        if let Err(fault) = self.allow_for_restores(&mut message) {
+            self.fault = Some(fault);
+            return;
+        }
         // Ignore proposals that another node forwards through raft: clients must send requests to the controller
         // itself.
         if message.get_msg_type() != MessageType::MsgPropose {

@@ -125,6 +125,7 @@ fn because(reason: Reason) -> &'static str {
         Reason::Reconfigured => "configs have changed",
         Reason::LogsFailed => "a log has failed",
         Reason::DiskFails => "a broker's disk does not work",
+        Reason::SteppedDown => "another replica has records that its leader lacks",
         Reason::Part => "see what follows",
     }
 }

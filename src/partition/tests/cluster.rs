@@ -300,7 +300,7 @@ impl World {
                         );
                     }
                 }
-                Effect::Wake(_) | Effect::ReportLost(_) => {}
+                Effect::Wake(_) | Effect::ReportLost(_) | Effect::Serve(_) | Effect::StepDown(_) => {}
                 Effect::ProposeIsr(proposal) => {
                     let incarnation = self.brokers[b].incarnation;
                     self.proposals.push(Pending { from: b, incarnation, proposal: *proposal, is_given_up: false });

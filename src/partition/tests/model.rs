@@ -160,14 +160,16 @@ impl Run {
             broker: REPLICAS[0],
             leader_epoch: LeaderEpoch(0),
             lag_limits: LagLimits { time: Duration::MAX, records: None },
+            probation: None,
             injected: InjectedFaults::default(),
         };
         let mut leader = Leader::new(leadership, offsets, &model.assignment(0), 2, Monotonic(0));
         for other in &REPLICAS[1..] {
             let leader_epoch = LeaderEpoch(0);
-            let request = SessionRequest { leader_epoch, session: 1, end_offset: 0, last_epoch: None };
+            let request = SessionRequest { leader_epoch, session: 1, end_offset: 0, last_epoch: None, objects: false };
             let begin = leader.first_needed(&request).unwrap_or(0);
-            let answer = leader.on_session_request(*other, BROKER_EPOCH, &request, &EpochCache::default(), begin);
+            let (follower, epochs) = ((*other, BROKER_EPOCH), EpochCache::default());
+ let answer = leader.on_session_request(follower, &request, &epochs, begin, &mut Vec::new());
             assert_eq!(answer, SessionAnswer::Agreed);
         }
         Run { leader, model, partition_epoch: 0, next_ticket: 0, answered: BTreeSet::new() }
@@ -292,6 +294,7 @@ impl Run {
                 }
                 Effect::ProposeIsr(proposal) => panic!("nobody lags, nobody may join: {proposal:?}"),
                 Effect::ReportLost(lost) => panic!("nobody loses records: {lost:?}"),
+ Effect::Serve(_) | Effect::StepDown(_) => panic!("the leader is not on probation"),
             }
         }
         outcome

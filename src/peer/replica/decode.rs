@@ -3,7 +3,7 @@
 use bytes::{Buf, Bytes};
 use uuid::Uuid;
 
-use super::{ACK, ANSWER, CLOSED, DATA, DELETED, DataEntry, Entry, LEAVE, Message, OPEN};
+use super::{ACK, ANSWER, CLOSED, DATA, DELETED, DataEntry, Entry, LEAVE, Message, OBJECT, OPEN};
 use crate::model::replication::{ReplicaAck, ReplicaLogStart, SessionAnswer, SessionRequest};
 use crate::model::{LeaderEpoch, PartitionId, TopicId};
 
@@ -41,11 +41,12 @@ impl Entries {
         let topic_id = TopicId(Uuid::from_u128(body.try_get_u128()?));
         let partition = PartitionId { topic_id, partition: i32_of(body, "partition")? };
         let message = match kind {
-            OPEN => Message::Open(SessionRequest {
+            OPEN | OBJECT => Message::Open(SessionRequest {
                 leader_epoch: LeaderEpoch(i32_of(body, "leader epoch")?),
                 session: body.try_get_u32()?,
                 end_offset: i64_of(body, "log end offset")?,
                 last_epoch: Some(body.try_get_i32()?).filter(|epoch| *epoch >= 0).map(LeaderEpoch),
+                objects: kind == OBJECT,
             }),
             ACK => Message::Ack(ReplicaAck {
                 leader_epoch: LeaderEpoch(i32_of(body, "leader epoch")?),
@@ -99,11 +100,16 @@ fn answer(body: &mut Bytes) -> Result<SessionAnswer, BadEntry> {
     let offset_of = || if offset >= 0 { Ok(offset) } else { Err(BadEntry::Negative("offset")) };
     match kind {
         0 => Ok(SessionAnswer::Agreed),
-        1 if epoch < 0 => Err(BadEntry::Negative("leader epoch")),
+        1 | 5 if epoch < 0 => Err(BadEntry::Negative("leader epoch")),
         1 => Ok(SessionAnswer::Diverging { leader_epoch: LeaderEpoch(epoch), end_offset: offset_of()? }),
         2 => Ok(SessionAnswer::BeginAt(offset_of()?)),
         3 => Ok(SessionAnswer::NotYet),
         4 => Ok(SessionAnswer::Fenced),
+        5 => Ok(SessionAnswer::Shorter {
+            leader_epoch: LeaderEpoch(epoch),
+            end_offset: offset_of()?,
+            log_start_offset: i64_of(body, "log start offset")?,
+        }),
         other => Err(BadEntry::Answer(other)),
     }
 }

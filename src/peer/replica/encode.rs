@@ -2,7 +2,7 @@
 
 use storage::ids::PartitionId;
 
-use super::{ACK, ANSWER, CLOSED, DATA, DELETED, LEAVE, OPEN};
+use super::{ACK, ANSWER, CLOSED, DATA, DELETED, LEAVE, OBJECT, OPEN};
 use crate::model::LeaderEpoch;
 use crate::model::replication::{ReplicaAck, ReplicaLogStart, SessionAnswer, SessionRequest};
 
@@ -42,8 +42,8 @@ impl EntryWriter {
 
     /// The follower asks for a session.
     pub fn open(&mut self, partition: PartitionId, request: &SessionRequest) {
-        let SessionRequest { leader_epoch, session, end_offset, last_epoch } = *request;
-        self.head(OPEN, partition);
+        let SessionRequest { leader_epoch, session, end_offset, last_epoch, objects } = *request;
+        self.head(if objects { OBJECT } else { OPEN }, partition);
         self.i32(leader_epoch.0);
         self.u32(session);
         self.i64(end_offset);
@@ -82,12 +82,16 @@ impl EntryWriter {
             SessionAnswer::BeginAt(log_start) => (2, -1, log_start),
             SessionAnswer::NotYet => (3, -1, -1),
             SessionAnswer::Fenced => (4, -1, -1),
+            SessionAnswer::Shorter { leader_epoch, end_offset, .. } => (5, leader_epoch.0, end_offset),
         };
         self.head(ANSWER, partition);
         self.u32(session);
         self.bytes.push(kind);
         self.i32(epoch);
         self.i64(offset);
+        if let SessionAnswer::Shorter { log_start_offset, .. } = answer {
+            self.i64(log_start_offset);
+        }
     }
 
     /// The leader sends batches. `fill` appends complete batches to the buffer, and nothing else.

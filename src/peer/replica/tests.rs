@@ -25,6 +25,9 @@ fn answer() -> impl Strategy<Value = SessionAnswer> {
         Just(SessionAnswer::Agreed),
         (epoch(), offset())
             .prop_map(|(leader_epoch, end_offset)| SessionAnswer::Diverging { leader_epoch, end_offset }),
+        (epoch(), offset(), offset()).prop_map(|(leader_epoch, end_offset, log_start_offset)| {
+            SessionAnswer::Shorter { leader_epoch, end_offset, log_start_offset }
+        }),
         offset().prop_map(SessionAnswer::BeginAt),
         Just(SessionAnswer::NotYet),
         Just(SessionAnswer::Fenced),
@@ -34,7 +37,7 @@ fn answer() -> impl Strategy<Value = SessionAnswer> {
 fn message() -> impl Strategy<Value = Message> {
     let open = (epoch(), any::<u32>(), offset(), proptest::option::of(epoch())).prop_map(
         |(leader_epoch, session, end_offset, last_epoch)| {
-            Message::Open(SessionRequest { leader_epoch, session, end_offset, last_epoch })
+            Message::Open(SessionRequest { leader_epoch, session, end_offset, last_epoch, objects: session % 2 == 1 })
         },
     );
     let ack = (epoch(), any::<u32>(), offset()).prop_map(|(leader_epoch, session, flushed_end_offset)| {

@@ -51,6 +51,8 @@ impl Session {
     ) -> Result<Rc<Session>, String> {
         let broker = registration.broker;
         let epoch = register(rt, &control, registration).await?;
+        // Older metadata may name this broker as a leader, or lack topics whose directories would then be set aside.
+        node.reached(epoch.0.unsigned_abs()).await;
         Ok(Rc::new(Session {
             rt: rt.clone(),
             node,

@@ -5,8 +5,10 @@
 
 use std::time::Duration;
 
+use storage::checkpoints::Checkpoint;
 use storage::data_dir::DataDirError;
 use storage::data_dir::home::Home;
+use storage::epoch_journal::EpochChange;
 use storage::log::Log;
 
 use super::NotOpened;
@@ -31,6 +33,9 @@ impl Shard {
             return Err(NotOpened::Failed("its topic is gone".into()));
         };
         let home = self.home(&topic.directory, id).await?;
+        if !home.is_made() {
+            self.forget_if_removed(id, leader_epoch).await?;
+        }
         let config = self.log_config(&config);
         let known = self.recovery.known_of(id, leader_epoch);
         let high_watermark = known.high_watermark;
@@ -52,6 +57,24 @@ impl Shard {
             LogEndOffset(offsets.log_end_offset),
         );
         Ok((opened.log, offsets))
+    }
+
+    /// Forgets the records of a log whose directory was removed, so that they are copied from the leader again. Without
+    /// a leader on another broker, the checkpoint stays and keeps the log offline: it must not lead without records.
+    async fn forget_if_removed(&self, id: PartitionId, leader_epoch: LeaderEpoch) -> Result<(), NotOpened> {
+        let (image, known) = (self.image(), self.recovery.known_of(id, leader_epoch));
+        let had_records = known.recovery_point.max(known.high_watermark) > known.log_start_offset;
+        let leader = image.partition(id).and_then(|partition| partition.leader);
+        if !had_records || !self.expects_restores(&image) || leader.is_none_or(|leader| leader == self.me) {
+            return Ok(());
+        }
+        let name = self.state.borrow().name_of(id);
+        tracing::warn!("{name}: its directory is missing, so its records are copied from the leader again");
+        let mark = self.recovery.note_epoch(id, EpochChange::Truncate { end_offset: 0 });
+        self.recovery.durable(mark).await?;
+        self.recovery.on_opened(id);
+        self.recovery.note(id, Checkpoint::default());
+        Ok(self.recovery.save().await?)
     }
 
     /// Returns the partition's directory. Waits if another shard still has the directory of a deleted topic's partition

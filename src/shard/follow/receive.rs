@@ -14,7 +14,7 @@ use storage::log::{AppendError, FollowError};
 
 use crate::model::PartitionId;
 use crate::model::replication::{BatchSpan, Data, SessionAnswer};
-use crate::partition::follower::{Effect, LeaderFault};
+use crate::partition::follower::{Effect, LeaderFault, Objection};
 use crate::partition::offsets::LogEndOffset;
 use crate::peer::replica::{BadEntry, DataEntry, Entries, Entry, Message};
 use crate::shard::follow::send::follower_on;
@@ -137,9 +137,11 @@ impl Shard {
         (session, answer): (u32, SessionAnswer),
         truncations: &mut Required,
     ) -> Result<(), PartitionFault> {
+        let partition = state.image.partition(id).filter(|_| self.expects_restores(&state.image));
+        let clean_since = partition.map(|partition| partition.unclean_epoch);
         let Some(replica) = state.partitions.get_mut(&id) else { return Ok(()) };
         let Some(following) = follower_on(&mut replica.role, stream) else { return Ok(()) };
-        match following.follower.on_answer(session, answer, replica.log.epochs())? {
+        match following.follower.on_answer(session, answer, replica.log.epochs(), clean_since)? {
             Some(Effect::Follow) => {
                 following.tell_flushed(id);
                 if following.follower.offsets().log_start().0 > 0 {
@@ -148,7 +150,19 @@ impl Shard {
             }
             Some(Effect::Truncate(to)) => truncations.push((id, Wanted::Truncate(to))),
             Some(Effect::BeginAt(at)) => truncations.push((id, Wanted::BeginAt(at))),
-            Some(Effect::TryLater) => stream.open_later(id, self.rt.now()),
+            Some(Effect::TryLater | Effect::Object(Objection::HasMore)) => stream.open_later(id, self.rt.now()),
+            Some(Effect::Object(Objection::Committed { from_offset })) => {
+                if !std::mem::replace(&mut following.has_warned, true) {
+                    let (name, leader) = (name_of(&replica.metrics), stream.key.leader.0);
+                    self.metrics.replication_error();
+                    tracing::error!(
+                        "{name}: broker {leader}, its leader, lacks the acknowledged records from offset {from_offset} \
+                         on. This replica keeps them, and stays out of sync unless the leader steps down; see \
+                         docs/backup.md"
+                    );
+                }
+                stream.open_later(id, self.rt.now());
+            }
             Some(Effect::Ask(_)) | None => {}
         }
         Ok(())

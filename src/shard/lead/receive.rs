@@ -66,7 +66,7 @@ impl Shard {
     ) -> Result<(), Fault> {
         let Entry { partition: id, message } = entry;
         match message {
-            Message::Open(request) => self.on_open(state, stream, id, &request),
+            Message::Open(request) => self.on_open(state, stream, id, &request, effects),
             Message::Deleted(start) => self.on_deleted(state, stream, id, &start),
             Message::Ack(ack) => {
                 if let Err(fault) = self.on_ack(state, stream, id, &ack, effects) {
@@ -131,13 +131,14 @@ impl Shard {
         stream: &Rc<FollowerStream>,
         id: PartitionId,
         request: &SessionRequest,
+        effects: &mut Effects,
     ) {
         let replica = state.partitions.get_mut(&id).filter(|replica| replica.log.is_offline().is_none());
         let Some((Role::Leader(leading), log)) = replica.map(|replica| (&mut replica.role, &replica.log)) else {
             return stream.on_answer(id, None, request.session, SessionAnswer::NotYet);
         };
         match leading.begin_offset(log, request) {
-            Ok(begin_offset) => answer_session_request(leading, log, stream, id, request, begin_offset),
+            Ok(begin_offset) => answer_session_request(leading, log, stream, id, request, begin_offset, effects),
             Err(offset) => {
                 if leading.begin_search(offset) {
                     self.rt.spawn(self.clone().find_batch(id, offset));
@@ -199,9 +200,10 @@ fn answer_session_request(
     id: PartitionId,
     request: &SessionRequest,
     begin_offset: i64,
+    effects: &mut Effects,
 ) {
-    let answer =
-        leading.leader.on_session_request(stream.broker, stream.broker_epoch, request, log.epochs(), begin_offset);
+    let follower = (stream.broker, stream.broker_epoch);
+    let answer = leading.leader.on_session_request(follower, request, log.epochs(), begin_offset, effects);
     // The follower's older streams are not used any more, even if this shard has not yet noticed that they were closed.
     // A late request on one of them is fenced or refused, and changes nothing.
     if answer != SessionAnswer::Fenced && answer != SessionAnswer::NotYet {

@@ -1,6 +1,6 @@
 //! Keeps batches for partitions that this shard leads according to the metadata, but cannot lead yet: the log of a new
-//! topic is being opened, or the leader epoch is being made durable. The batches wait for the leadership for a moment,
-//! so that the client need not send them again.
+//! topic is being opened, the leader epoch is being made durable, or the leader is on probation. The batches wait for
+//! the leadership for a moment, so that the client need not send them again.
 //!
 //! *Invariants*: the batches of a partition are appended in the order in which they came. Each is appended or refused
 //! once, and nothing of a refused batch was written. Waiting batches count towards the memory budget of requests.
@@ -37,7 +37,7 @@ impl State {
     /// Does the metadata name `me` as the partition's leader, although this shard does not lead it yet?
     pub(super) fn is_about_to_lead(&self, me: BrokerId, id: PartitionId) -> bool {
         let is_to_lead = self.image.partition(id).is_some_and(|partition| partition.leader == Some(me));
-        let leads = self.partitions.get(&id).is_some_and(|replica| replica.role.leader().is_some());
+        let leads = self.partitions.get(&id).is_some_and(|replica| replica.role.serves());
         is_to_lead && !leads && !self.is_down(&id)
     }
 }

@@ -53,10 +53,7 @@ impl Cluster {
             replicas: replicas.clone(),
             isr: replicas.clone(),
             leader,
-            leader_epoch: 0,
-            partition_epoch: 0,
-            elr: Vec::new(),
-            offline: Vec::new(),
+            ..PartitionRecord::default()
         });
         let configs: Configs = configs.iter().map(|(name, value)| ((*name).into(), (*value).into())).collect();
         let topic =

@@ -82,10 +82,7 @@ impl Rig {
             replicas: vec![1],
             isr: vec![1],
             leader: 1,
-            leader_epoch: 0,
-            partition_epoch: 0,
-            elr: vec![],
-            offline: vec![],
+            ..PartitionRecord::default()
         });
         let configs = Configs::from([("segment.bytes".to_owned(), segment_bytes.to_string())]);
         let topic = TopicRecord {

@@ -42,7 +42,8 @@ impl Home {
     pub(crate) fn missing(path: &Path, topic_id: TopicId) -> Home {
         Home { path: path.to_owned(), awaits: Cell::new(Some(topic_id)) }
     }
-    pub(crate) fn is_made(&self) -> bool {
+    /// Whether the directory exists.
+    pub fn is_made(&self) -> bool {
         self.awaits.get().is_none()
     }
     /// Creates the directory durably, unless it exists.

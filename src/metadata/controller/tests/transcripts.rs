@@ -15,7 +15,7 @@ use crate::metadata::change::{ConfigOwner, CreateTopics, PartitionChange, Partit
 use crate::metadata::controller::*;
 use crate::metadata::image::{Delta, Image};
 use crate::model::{
-    BrokerEpoch, BrokerId, IsrMember, IsrProposal, LeaderEpoch, LostReplica, PartitionEpoch, PartitionId, TopicId,
+    BrokerEpoch, BrokerId, IsrMember, IsrProposal, LeaderEpoch, LostReplica, PartitionEpoch, PartitionId, StepDown, TopicId,
     level,
 };
 
@@ -66,6 +66,7 @@ impl Stage {
             "isr" => self.alter_isr(&items),
             "failed" => self.report_failed_logs(&items),
             "lost" => self.report_lost_replicas(&items),
+            "step_down" => self.step_down(&items),
             "elect" => self.elect(rest),
             "balance" => {
                 let changes = balance(&self.image, &rules());
@@ -152,6 +153,16 @@ impl Stage {
             LostReplica { partition, leader_epoch, replica: BrokerId(replica.unwrap()) }
         });
         let decision = report_lost_replicas(&self.image, broker, epoch, &replicas.collect::<Vec<_>>(), &rules());
+        self.conclude(decision.map(heard))
+    }
+
+    fn step_down(&mut self, items: &[&str]) -> String {
+        let (broker, epoch) = self.reporter(items[0]);
+        let steps = items[1..].iter().map(|item| {
+            let (partition, leader_epoch, successor) = reported(item);
+            StepDown { partition, leader_epoch, successor: BrokerId(successor.unwrap()) }
+        });
+        let decision = step_down(&self.image, broker, epoch, &steps.collect::<Vec<_>>(), &rules());
         self.conclude(decision.map(heard))
     }
 
@@ -371,12 +382,13 @@ fn describe_changes(changes: &[PartitionChange], text: &mut String) {
 
 fn describe_partitions(topic: &str, partitions: &[PartitionRecord], text: &mut String) {
     for record in partitions.iter().take(8) {
-        let PartitionRecord { partition, replicas, isr, leader, leader_epoch, partition_epoch, elr, offline } = record;
+        let PartitionRecord { partition, replicas, isr, leader, leader_epoch, partition_epoch, elr, offline, .. } = record;
         let eligible = if elr.is_empty() { String::new() } else { format!(" eligible {elr:?}") };
         let offline = if offline.is_empty() { String::new() } else { format!(" offline {offline:?}") };
+        let unclean = if record.unclean_epoch == 0 { String::new() } else { format!(" unclean in {}", record.unclean_epoch) };
         writeln!(
             text,
-            "= {topic} partition {partition}: replicas {replicas:?} isr {isr:?} leader {leader}{eligible}{offline} epochs {leader_epoch} {partition_epoch}"
+            "= {topic} partition {partition}: replicas {replicas:?} isr {isr:?} leader {leader}{eligible}{offline} epochs {leader_epoch} {partition_epoch}{unclean}"
         )
         .unwrap();
     }

@@ -21,7 +21,7 @@ use crate::rt::Monotonic;
 impl Machine {
     /// Takes raft's output, applies committed entries, and answers the requests whose changes have taken effect.
     pub(in crate::metadata::node) fn turn(&mut self, acknowledged: u64, now: Monotonic) -> Output {
-        let mut output = Output::default();
+        let mut output = Output { fault: self.fault.take(), ..Output::default() };
         let mut delta = Delta::default();
         let before = self.image.clone();
         self.watch_leadership();

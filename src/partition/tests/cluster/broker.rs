@@ -150,6 +150,7 @@ impl Broker {
                 broker: BrokerId(self.index as i32),
                 leader_epoch,
                 lag_limits,
+ probation: None,
                 injected: InjectedFaults::default(),
             };
             let leader = Leader::new(leadership, offsets, &controller.assignment(), controller.min_insync, now);
@@ -244,7 +245,7 @@ impl Broker {
             (Frame::Ask(incarnation, request), Role::Leader(leader)) => {
                 let begin = leader.first_needed(&request).unwrap_or(0);
                 let from_id = BrokerId(from as i32);
-                let answer = leader.on_session_request(from_id, incarnation, &request, &self.epochs, begin);
+                let answer = leader.on_session_request((from_id, incarnation), &request, &self.epochs, begin, &mut fx);
                 let (session, position) = (request.session, request.end_offset as usize);
                 if answer == SessionAnswer::Agreed {
                     self.senders[from] = Some(Sender { session, position });
@@ -253,7 +254,7 @@ impl Broker {
             }
             (Frame::Ask(_, request), Role::Follower(_)) => Some(Frame::Answer(request.session, SessionAnswer::NotYet)),
             (Frame::Answer(session, answer), Role::Follower(follower)) => {
-                match follower.on_answer(session, answer, &self.epochs).map_err(drop)? {
+                match follower.on_answer(session, answer, &self.epochs, None).map_err(drop)? {
                     Some(follower::Effect::Truncate(to)) => self.cut = Some(to.0 as usize),
                     Some(follower::Effect::BeginAt(at)) => panic!("a log of records is dropped, for {at:?}"),
                     _ => {}

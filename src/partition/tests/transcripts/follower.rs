@@ -4,6 +4,7 @@
 //! > follow 5 start=0 high=3 flushed=9 end=9 epochs=0:0,3:7     leader epoch 5 begins, with this local log
 //! > open
 //! > answer 1 Agreed | NotYet | Fenced | BeginAt 7 | Diverging 3 8      to the request for session 1
+//! > answer 1 Shorter 3 8 start=0 clean_since=2    no unclean election came after leader epoch 2
 //! > cut 8 | begun 7                               the log was truncated, or dropped and begun anew
 //! > data high=5 start=0 9..11@3 11..12@5          batches and their leader epochs; session= and leader_epoch=
 //!                                                 default to the current ones
@@ -57,7 +58,10 @@ impl Stage {
         let follower = self.follower.as_mut().unwrap();
         match input.verb {
             "open" => return Ok(Some(follower.open(&self.epochs))),
-            "answer" => return follower.on_answer(input.number(0) as u32, answer(input), &self.epochs),
+            "answer" => {
+                let clean_since = input.value("clean_since").map(|epoch| LeaderEpoch(epoch as i32));
+                return follower.on_answer(input.number(0) as u32, answer(input), &self.epochs, clean_since);
+            }
             "data" => self.data(input)?,
             "cut" => {
                 self.epochs.truncate_from_end(input.number(0));
@@ -96,14 +100,16 @@ impl Stage {
 
     fn describe(&mut self, effect: Effect) -> String {
         match effect {
-            Effect::Ask(SessionRequest { leader_epoch, session, end_offset, last_epoch }) => {
+            Effect::Ask(SessionRequest { leader_epoch, session, end_offset, last_epoch, objects }) => {
                 self.session = session;
                 let epoch = last_epoch.map_or("empty".to_owned(), |epoch| format!("the last epoch is {}", epoch.0));
-                format!("session {session} in leader epoch {}: my log ends at {end_offset}, {epoch}", leader_epoch.0)
+                let (current, objects) = (leader_epoch.0, if objects { ", and I object" } else { "" });
+                format!("session {session} in leader epoch {current}: my log ends at {end_offset}, {epoch}{objects}")
             }
             Effect::Truncate(to) => format!("cut to {}", to.0),
             Effect::BeginAt(at) => format!("begin anew at {}", at.0),
             Effect::Follow => "the logs agree".to_owned(),
+            Effect::Object(objection) => format!("keep the records: {objection:?}"),
             Effect::TryLater => "try later".to_owned(),
         }
     }
@@ -118,6 +124,11 @@ fn answer(input: &Input) -> SessionAnswer {
         "Diverging" => {
             SessionAnswer::Diverging { leader_epoch: LeaderEpoch(input.number(2) as i32), end_offset: input.number(3) }
         }
+        "Shorter" => SessionAnswer::Shorter {
+            leader_epoch: LeaderEpoch(input.number(2) as i32),
+            end_offset: input.number(3),
+            log_start_offset: input.value("start").unwrap_or(0),
+        },
         other => panic!("{other}?"),
     }
 }

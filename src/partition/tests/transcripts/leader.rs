@@ -3,10 +3,11 @@
 //!
 //! ```text
 //! > lead 5 replicas=1,2,3 isr=1,2 min=2 start=0 high=3 flushed=5 end=5 epochs=0:0,3:2 lag=10000 records=100
+//! > lead 5 replicas=1,2,3 isr=1 elr=2 probation=2000     waits that long for fenced brokers
 //! > produce 7 acks=-1 records=2 deadline=100       ticket 7 waits for other replicas until 100
 //! > produce 8 acks=1 deadline=100 flush_by=30000   ticket 8 waits for the leader's own flush until 30000
 //! > again 8 acks=-1 3..5                           ticket 8 is a duplicate of records that were appended before
-//! > open 2 end=3 epoch=4 session=1 incarnation=1 leader_epoch=5
+//! > open 2 end=3 epoch=4 session=1 incarnation=1 leader_epoch=5 [objects]
 //! > ack 2 7 session=1 incarnation=1 leader_epoch=5   options default to the current values; opens a session first
 //! > close 2
 //! > isr 1,2,3 [elr=3]                              new metadata with this committed ISR
@@ -60,7 +61,7 @@ impl super::Stage for Stage {
                 let (base, end) = input.word(2).split_once("..").unwrap();
                 self.wait(input, (base.parse().unwrap(), end.parse().unwrap()), &mut fx)
             }
-            "open" => self.open(input),
+            "open" => self.open(input, &mut fx),
             "ack" => self.ack(input, &mut fx),
             "isr" => {
                 self.isr = brokers(input.word(0));
@@ -102,6 +103,7 @@ impl Stage {
         *self = Stage { epochs: input.epochs(), ..Stage::default() };
         self.replicas = brokers(input.text("replicas").unwrap());
         self.isr = brokers(input.text("isr").unwrap());
+        self.elr = input.text("elr").map_or(Vec::new(), brokers);
         self.live = self.replicas.iter().map(|broker| (*broker, Some(BrokerEpoch(1)))).collect();
         self.epochs.assign(leader_epoch, offsets.log_end().0);
         let partition = PartitionId { topic_id: TopicId(uuid::Uuid::nil()), partition: 0 };
@@ -112,6 +114,7 @@ impl Stage {
             broker: BrokerId(1),
             leader_epoch,
             lag_limits,
+            probation: input.value("probation").map(|patience| Duration::from_millis(patience as u64)),
             injected: InjectedFaults::default(),
         };
         let min = input.value("min").unwrap_or(1) as usize;
@@ -161,7 +164,7 @@ impl Stage {
         String::new()
     }
 
-    fn open(&mut self, input: &Input) -> String {
+    fn open(&mut self, input: &Input, fx: &mut Effects) -> String {
         let broker = broker(input.word(0));
         let newest = self.sessions.entry(broker).or_default();
         let session = input.value("session").map_or(*newest + 1, |session| session as u32);
@@ -170,16 +173,16 @@ impl Stage {
         let leader_epoch = input.value("leader_epoch").map_or(leader.leader_epoch(), |epoch| LeaderEpoch(epoch as i32));
         let last_epoch = input.value("epoch").map(|epoch| LeaderEpoch(epoch as i32));
         let end_offset = input.value("end").unwrap_or(0);
-        let request = SessionRequest { leader_epoch, session, end_offset, last_epoch };
+        let request = SessionRequest { leader_epoch, session, end_offset, last_epoch, objects: input.words.contains(&"objects") };
         let incarnation = BrokerEpoch(input.value("incarnation").unwrap_or(1));
         let begin = leader.first_needed(&request).unwrap_or(0);
-        format!("{:?}\n", leader.on_session_request(broker, incarnation, &request, &self.epochs, begin))
+        format!("{:?}\n", leader.on_session_request((broker, incarnation), &request, &self.epochs, begin, fx))
     }
 
     fn ack(&mut self, input: &Input, fx: &mut Effects) -> String {
         let broker = broker(input.word(0));
         if !self.sessions.contains_key(&broker) {
-            self.open(&Input { verb: "open", words: vec![input.word(0)] });
+            self.open(&Input { verb: "open", words: vec![input.word(0)] }, fx);
         }
         let leader = self.leader.as_mut().unwrap();
         let ack = ReplicaAck {
@@ -238,6 +241,8 @@ impl Stage {
             Effect::Answer { ticket, outcome: Err(error) } => writeln!(text, "ticket {}: {error:?}", ticket.0),
             Effect::Wake(ticket) => writeln!(text, "fetch {} wakes", ticket.0),
             Effect::ReportLost(lost) => writeln!(text, "broker {} has lost records", lost.replica.0),
+            Effect::Serve(_) => writeln!(text, "the probation is over"),
+            Effect::StepDown(step) => writeln!(text, "step down for broker {}", step.successor.0),
             Effect::ProposeIsr(proposal) => {
                 let members = proposal.isr.iter().map(|member| match member.broker_epoch {
                     Some(epoch) => format!("{} (incarnation {})", member.broker.0, epoch.0),
@@ -256,6 +261,9 @@ impl Stage {
         let leader = self.leader.as_ref().unwrap();
         let refuses = if leader.admit(Acks::All).is_err() { ", acks=-1 is refused" } else { "" };
         let unknown = if leader.knows_high_watermark() { "" } else { ", latest is not known yet" };
+        if !leader.serves() {
+            return format!("{}, no client is served\n", offsets(leader.offsets()));
+        }
         format!("{}{refuses}{unknown}\n", offsets(leader.offsets()))
     }
 }
