@@ -22,6 +22,7 @@ use axum::routing::get;
 use tokio::sync::oneshot;
 
 use crate::config::Config;
+use crate::config::running::Running;
 use crate::metadata::image::Image;
 use crate::metrics::latest::Latest;
 use crate::metrics::{Metrics, Renderer, State as BrokerState};
@@ -146,7 +147,7 @@ async fn ready(State(shared): State<Arc<Shared>>) -> impl IntoResponse {
     }
 }
 
-/// Can this broker be stopped without making any partition refuse writes with acks=-1?
+/// Can this broker be stopped without losing the controller, or making any partition refuse writes with acks=-1?
 async fn stoppable(State(shared): State<Arc<Shared>>) -> impl IntoResponse {
     let image = {
         let mut image = shared.image.lock().unwrap_or_else(PoisonError::into_inner);
@@ -159,8 +160,8 @@ async fn stoppable(State(shared): State<Arc<Shared>>) -> impl IntoResponse {
     if image.controller().is_none() {
         return (StatusCode::SERVICE_UNAVAILABLE, "no majority of brokers\n".to_owned());
     }
-    let config = &shared.config;
-    let obstacles = stoppable::obstacles(&image, config.process.node_id, &config.broker);
+    let me = shared.config.process.node_id;
+    let obstacles = stoppable::obstacles(&image, me, &Running::under(&shared.config, &image, me).broker());
     if obstacles.is_empty() {
         return (StatusCode::OK, "stoppable\n".to_owned());
     }

@@ -98,8 +98,12 @@ impl Broker {
     /// Returns the time until which this broker redirects clients to other brokers, which may be in the past.
     /// Redirecting starts once the broker has been without a controller for long enough that the other brokers, if they
     /// have a controller, have taken over its leaderships. It is limited in time because clients that keep coming back
-    /// have found no better broker. Returns `None` if a controller is known or was lost only recently.
+    /// have found no better broker. Returns `None` if a controller is known or was lost only recently, or if too few
+    /// other brokers run to have one.
     pub(crate) fn sends_away_until(&self) -> Option<Monotonic> {
+        if !self.shard.others_may_elect() {
+            return None;
+        }
         // The controller fences this broker after one session timeout. The extra half timeout covers the case where the
         // controller was also cut off and had to be replaced first.
         let time = Duration::from_millis(self.config.broker.broker_session_timeout_ms) * 3 / 2;

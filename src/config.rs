@@ -28,6 +28,7 @@ use std::path::PathBuf;
 
 use crate::injected::InjectedFaults;
 use crate::limits::JournalBounds;
+use crate::model::ReplicationDefaults;
 use crate::rt::Options;
 use broker::{BrokerConfig, Known};
 use cluster::{ClusterConfig, Mode};
@@ -172,6 +173,29 @@ impl Config {
     pub(crate) fn configured(&self, name: &str) -> Option<&str> {
         let line = self.lines.iter().find(|line| line.name == name)?;
         line.value.as_deref().filter(|_| line.origin != Origin::Default)
+    }
+
+    /// This broker's replication defaults in a cluster that has this many voters, however many `--peers` names.
+    pub(crate) fn replication_defaults(&self, voters: usize) -> ReplicationDefaults {
+        let mut defaults = self.broker.replication_defaults();
+        if self.process.cluster.as_ref().is_none_or(|cluster| cluster.voter_count() >= voters) {
+            return defaults;
+        }
+        let derived = ReplicationDefaults::of_cluster(voters);
+        let is_given = |name| {
+            let line = self.lines.iter().find(|line| line.name == name);
+            line.is_some_and(|line| !matches!(line.origin, Origin::Default | Origin::Derived(_)))
+        };
+        if !is_given("min.insync.replicas") {
+            defaults.min_insync_replicas = derived.min_insync_replicas;
+        }
+        if !is_given("default.replication.factor") {
+            defaults.replication_factor = derived.replication_factor;
+        }
+        if !is_given("offsets.topic.replication.factor") {
+            defaults.offsets_replication_factor = derived.offsets_replication_factor;
+        }
+        defaults
     }
 
     /// Prints every setting with its value and origin, as a configuration file that gives the same settings.

@@ -105,8 +105,8 @@ calls! {
         DeleteRecords(DeleteRecords) -> Vec<Result<i64, DeleteRecordsError>>,
         /// The metadata has changed. The shard replies once it has applied the change.
         Publish(Publication) -> (),
-        /// The metadata core's disk has stalled or recovered. During a stall, the shard gets no new metadata.
-        MetadataStalls(MetadataStalls) -> (),
+        /// Says regularly whether the shard's metadata may be outdated. The reply shows that the shard's thread runs.
+        MetadataHealth(MetadataHealth) -> (),
         /// Create the checkpoint file and epoch journal for this run of the broker, carrying over the state from
         /// earlier runs. Waits for space if the disk is full. The shard replies once the files are durable.
         TakeOver(TakeOver) -> (),
@@ -147,8 +147,15 @@ pub struct LogSize {
     pub offset_lag: i64,
 }
 
-/// See [`ShardRequest::MetadataStalls`].
-pub struct MetadataStalls(pub bool);
+/// See [`ShardRequest::MetadataHealth`].
+#[derive(Clone, Copy, Debug, Default)]
+pub struct MetadataHealth {
+    /// The metadata core waits for the disk, and sends no new metadata.
+    pub stalls: bool,
+    /// The other brokers may be a majority, and so may elect leaders without this broker.
+    pub others_may_elect: bool,
+}
+
 /// See [`ShardRequest::TakeOver`].
 pub struct TakeOver;
 /// See [`ShardCoreRequest::Stop`].

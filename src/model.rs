@@ -2,6 +2,7 @@
 //!
 //! *Which core*: any. *Not here*: behaviour.
 
+mod defaults;
 mod isr;
 pub(crate) mod level;
 pub mod replication;
@@ -9,7 +10,8 @@ pub mod replication;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-pub(crate) use isr::{IsrAnswer, IsrMember, IsrProposal, LostReplica, StepDown, ProposedIsr};
+pub use defaults::ReplicationDefaults;
+pub(crate) use isr::{IsrAnswer, IsrMember, IsrProposal, LostReplica, ProposedIsr, StepDown};
 pub use storage::ids::{LeaderEpoch, PartitionId, ProducerId, TopicId};
 
 /// A broker: a data directory and the process that uses it. The id stays the same across restarts.

@@ -61,7 +61,7 @@ use crate::config::topic::TopicConfig;
 use crate::limits::{self, ShardMemory};
 use crate::local::{Flag, Notify, Pulse};
 use crate::mesh::Mesh;
-use crate::message::{FetchError, SharedImage};
+use crate::message::{FetchError, MetadataHealth, SharedImage};
 use crate::metrics::ShardMetrics;
 use crate::model::{BrokerId, LeaderEpoch, PartitionId, ShardId, TopicId};
 use crate::partition::Effects;
@@ -112,6 +112,7 @@ pub struct Shard {
     pub(crate) leaders_changed: Pulse,
     /// The time since which this shard has known no controller; `None`: it knows one.
     controller_lost: Cell<Option<Monotonic>>,
+    metadata_health: Cell<MetadataHealth>,
     disk_health: disk_trouble::DiskHealth,
     deletions: follow::deleted::Deletions,
     /// Signalled when a follower on another broker has deleted records.
@@ -223,6 +224,7 @@ impl Shard {
             truncations: Default::default(),
             leaders_changed: Pulse::default(),
             controller_lost: Cell::new(None),
+            metadata_health: Cell::default(),
             disk_health: Default::default(),
             deletions: Default::default(),
             log_starts_moved: Pulse::default(),

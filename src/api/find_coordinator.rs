@@ -68,7 +68,7 @@ async fn offsets_topic_is_there(broker: &Rc<Broker>) -> Result<(), ResponseError
     let config = &broker.config.broker;
     let topic = OffsetsTopic {
         partitions: config.offsets_topic_num_partitions,
-        replication_factor: config.offsets_topic_replication_factor,
+        replication_factor: broker.running(&image).replication.offsets_replication_factor,
         segment_bytes: config.offsets_topic_segment_bytes,
     };
     match broker.change_metadata_within(Request::CreateOffsetsTopic(topic), CREATION_WAIT).await {

@@ -55,8 +55,7 @@ pub(crate) async fn run(broker: &Rc<Broker>, head: Head, request: MetadataReques
 /// Whether this broker has probably lost its leaderships without learning of it. Its outdated Metadata response would
 /// then keep clients here, whereas clients that get no response ask another broker.
 pub(super) fn is_stale(broker: &Broker) -> bool {
-    let has_others = broker.image().brokers().len() > 1;
-    has_others && broker.sends_away_until().is_some_and(|until| broker.rt.now() < until)
+    broker.sends_away_until().is_some_and(|until| broker.rt.now() < until)
 }
 
 /// The topics that do not exist and that may be created automatically.

@@ -12,6 +12,7 @@ use super::process::Derived;
 use super::setting::{Setting, settings};
 use super::value::{Kind, Value, at_least, between};
 use super::{suggest, topic};
+use crate::model::ReplicationDefaults;
 
 const I32_MAX: i64 = i32::MAX as i64;
 
@@ -155,14 +156,10 @@ settings! {
 }
 
 impl BrokerConfig {
-    /// Derives the settings that depend on the number of initial voters, unless they were given. In a cluster of three
-    /// or more, acknowledged records then survive the loss of one broker.
+    /// Derives the settings that depend on the number of initial voters, unless they were given.
     pub(super) fn derive(&mut self, voters: usize, is_given: impl Fn(&str) -> bool) -> Vec<Derived> {
-        let (replicas, in_sync) = match voters {
-            1 => (1, 1),
-            2 => (2, 1),
-            _ => (3, 2),
-        };
+        let ReplicationDefaults { min_insync_replicas: in_sync, replication_factor: replicas, .. } =
+            ReplicationDefaults::of_cluster(voters);
         let mut derived = Vec::new();
         let mut derive = |name, value: i32| {
             derived.push(Derived { name, value: value.to_string(), from: format!("voters: {voters}") });
@@ -183,6 +180,14 @@ impl BrokerConfig {
             derive("min.insync.replicas", in_sync);
         }
         derived
+    }
+
+    pub(super) fn replication_defaults(&self) -> ReplicationDefaults {
+        ReplicationDefaults {
+            min_insync_replicas: self.min_insync_replicas,
+            replication_factor: self.default_replication_factor,
+            offsets_replication_factor: self.offsets_topic_replication_factor,
+        }
     }
 
     /// The retention time in ms, from the first of `log.retention.ms`, `.minutes` and `.hours` that is set; -1: no

@@ -8,6 +8,8 @@ use super::Config;
 use super::broker::{self, BrokerConfig, Known};
 use super::topic::Overrides;
 use super::topic::describe::{Source, Synonym};
+use crate::metadata::image::Image;
+use crate::model::{BrokerId, ReplicationDefaults};
 
 /// The settings that clients may change. They are used only by logs and by batch validation.
 const CHANGEABLE: [&str; 20] = [
@@ -40,6 +42,8 @@ pub struct Running<'a> {
     pub of_broker: Option<&'a Overrides>,
     /// What clients have changed for all brokers.
     pub of_all: Option<&'a Overrides>,
+    /// The cluster's values, which override those that this broker was started with.
+    pub replication: ReplicationDefaults,
 }
 
 /// May clients change the setting while brokers run?
@@ -60,14 +64,25 @@ pub(crate) fn check(name: &str, value: &str) -> Result<(), String> {
 
 impl<'a> From<&'a Config> for Running<'a> {
     fn from(started_with: &'a Config) -> Running<'a> {
-        Running { started_with, of_broker: None, of_all: None }
+        Running { started_with, of_broker: None, of_all: None, replication: started_with.broker.replication_defaults() }
     }
 }
 
-impl Running<'_> {
+impl<'a> Running<'a> {
+    /// The settings of the broker `me` under this metadata.
+    pub(crate) fn under(started_with: &'a Config, image: &'a Image, me: BrokerId) -> Running<'a> {
+        let changes = |broker| image.broker_configs(broker).map(|configs| &**configs);
+        let own = || started_with.replication_defaults(image.voters().len());
+        let replication = image.replication_defaults().unwrap_or_else(own);
+        Running { started_with, of_broker: changes(Some(me)), of_all: changes(None), replication }
+    }
+
     /// The broker settings in force.
     pub fn broker(&self) -> BrokerConfig {
         let mut config = self.started_with.broker.clone();
+        config.min_insync_replicas = self.replication.min_insync_replicas;
+        config.default_replication_factor = self.replication.replication_factor;
+        config.offsets_topic_replication_factor = self.replication.offsets_replication_factor;
         for name in CHANGEABLE {
             if let Some((_, value)) = self.changes(name).next()
                 && let Ok(Known::Acts(value)) = broker::check(name, &value)
@@ -90,7 +105,11 @@ impl Running<'_> {
     /// All values of a setting, highest precedence first: set by clients, configured at startup, default.
     pub(super) fn values(&self, name: &'static str) -> Vec<Synonym> {
         let Some(setting) = broker::setting(name) else { return Vec::new() };
-        let configured = self.started_with.configured(name).map(|value| (Source::StaticBroker, value.to_owned()));
+        let own = self.started_with.broker.replication_defaults().named();
+        let of_cluster = self.replication.named().into_iter().find(|named| named.0 == name && !own.contains(named));
+        let configured = of_cluster.map(|(_, value)| value.to_string());
+        let configured = configured.or_else(|| self.started_with.configured(name).map(str::to_owned));
+        let configured = configured.map(|value| (Source::StaticBroker, value));
         let default = setting.default.map(|value| (Source::Default, value.to_owned()));
         let all = self.changes(name).chain(configured).chain(default);
         all.map(|(source, value)| Synonym { name, value, source }).collect()
@@ -110,7 +129,7 @@ mod tests {
         let config = Config::default();
         let (own, all) =
             (changed(&[("log.retention.ms", "5")]), changed(&[("log.retention.ms", "6"), ("log.roll.ms", " 7 ")]));
-        let running = Running { started_with: &config, of_broker: Some(&own), of_all: Some(&all) };
+        let running = Running { of_broker: Some(&own), of_all: Some(&all), ..Running::from(&config) };
         assert_eq!((running.broker().retention_ms(), running.broker().roll_ms()), (5, 7));
         let values: Vec<_> = running.values("log.retention.ms").into_iter().map(|it| (it.value, it.source)).collect();
         let expected = [("5", Source::DynamicBroker), ("6", Source::DynamicDefaultBroker)];

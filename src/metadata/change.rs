@@ -31,7 +31,7 @@ pub struct Change {
     #[prost(uint32, tag = "1")]
     pub format: u32,
     /// Always present in what [`Change::from_bytes`] returns.
-    #[prost(oneof = "Action", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20")]
+    #[prost(oneof = "Action", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 21")]
     pub action: Option<Action>,
 }
 
@@ -73,6 +73,9 @@ pub enum Action {
     /// Renames a topic. The directories of its partitions keep their names.
     #[prost(message, tag = "12")]
     RenameTopic(RenameTopic),
+    /// Records the replication defaults that a broker was started with.
+    #[prost(message, tag = "21")]
+    DeclareDefaults(DeclareDefaults),
 }
 
 /// A config's name and value; without a value, the config is removed and its default applies again.
@@ -337,6 +340,19 @@ pub struct BindVoter {
     pub raft_id: u64,
     #[prost(message, required, tag = "2")]
     pub directory_id: Id,
+}
+
+/// See [`Action::DeclareDefaults`].
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct DeclareDefaults {
+    #[prost(int32, tag = "1")]
+    pub broker: i32,
+    #[prost(int32, tag = "2")]
+    pub min_insync_replicas: i32,
+    #[prost(int32, tag = "3")]
+    pub replication_factor: i32,
+    #[prost(int32, tag = "4")]
+    pub offsets_replication_factor: i32,
 }
 
 /// Why a change cannot be encoded or decoded.

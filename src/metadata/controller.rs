@@ -18,6 +18,7 @@ use crate::metadata::image::Configs;
 
 mod brokers;
 mod configs;
+mod defaults;
 mod elections;
 mod hand_over;
 mod isr;
@@ -40,6 +41,7 @@ pub(crate) use brokers::{
 pub use brokers::{Heartbeat, heartbeat};
 pub use configs::alter_configs;
 pub(crate) use configs::{AlterConfigsError, ConfigAlteration, ConfigOperation, ConfigTarget, ConfigVerb};
+pub(crate) use defaults::declare_defaults;
 pub use elections::elect_leaders;
 pub(crate) use elections::{ElectLeaderError, ElectLeadersOutcome, Election, PartitionName, balance};
 pub(crate) use hand_over::hand_over;

@@ -15,9 +15,12 @@ use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 use uuid::Uuid;
 
-use crate::model::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch, PartitionId, ProducerId, TopicId, level};
+use crate::model::{
+    BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch, PartitionId, ProducerId, ReplicationDefaults, TopicId, level,
+};
 
 mod apply;
+mod defaults;
 mod delta;
 mod ordered_map;
 mod snapshot;
@@ -132,6 +135,7 @@ pub struct Image {
     topics: OrderedMap<TopicId, Arc<Topic>>,
     names: OrderedMap<TopicName, TopicId>,
     broker_configs: Arc<BTreeMap<Option<BrokerId>, Arc<Configs>>>,
+    defaults: Arc<BTreeMap<BrokerId, ReplicationDefaults>>,
     next_producer_id: i64,
     features: Arc<BTreeMap<String, i16>>,
     partition_count: usize,
@@ -151,6 +155,7 @@ impl Image {
             topics: OrderedMap::default(),
             names: OrderedMap::default(),
             broker_configs: Arc::default(),
+            defaults: Arc::default(),
             next_producer_id: 0,
             features: Arc::default(),
             partition_count: 0,

@@ -324,6 +324,11 @@ impl Node {
         }
     }
 
+    /// Whether the other voters may be a majority. Those whose ports refuse connections do not run.
+    pub(crate) fn others_may_elect(&self) -> bool {
+        self.machine.borrow().others_may_elect(self.rt.now())
+    }
+
     /// A connection to a peer has succeeded.
     pub(crate) fn reached_peer(&self, raft_id: u64) {
         self.machine.borrow_mut().on_reached(raft_id);

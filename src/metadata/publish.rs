@@ -134,13 +134,8 @@ mod tests {
     use crate::model::Id;
 
     fn create(image: &Image, low: u64) -> Publication {
-        let partition = PartitionRecord {
-            partition: 0,
-            replicas: vec![1],
-            isr: vec![1],
-            leader: 1,
-            ..PartitionRecord::default()
-        };
+        let partition =
+            PartitionRecord { partition: 0, replicas: vec![1], isr: vec![1], leader: 1, ..PartitionRecord::default() };
         let topic = TopicRecord {
             id: Id { high: 0, low },
             name: format!("t{low}"),

@@ -15,7 +15,7 @@ use crate::metadata::controller::{
     Election, FailedLog, Heartbeat, IncarnationError, NewTopic, OffsetsTopic, PartitionIncrease, PartitionName,
     ProducerIdBlock, RegisterBrokerError, TopicRef,
 };
-use crate::model::{BrokerEpoch, BrokerId, IsrAnswer, IsrProposal, LostReplica, StepDown};
+use crate::model::{BrokerEpoch, BrokerId, IsrAnswer, IsrProposal, LostReplica, ReplicationDefaults, StepDown};
 
 /// A request to the metadata core.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -95,6 +95,8 @@ pub enum Request {
         epoch: BrokerEpoch,
         partitions: Vec<StepDown>,
     },
+    /// Records the replication defaults that a broker was started with.
+    DeclareDefaults { broker: BrokerId, epoch: BrokerEpoch, defaults: ReplicationDefaults },
 }
 
 impl Request {
@@ -103,7 +105,7 @@ impl Request {
         match self {
             Request::HandOver { .. } => 2,
             Request::ReportLostReplicas { .. } | Request::CreateOffsetsTopic(_) => 3,
-            Request::StepDown { .. } => 4,
+            Request::StepDown { .. } | Request::DeclareDefaults { .. } => 4,
             _ => 1,
         }
     }
@@ -134,6 +136,8 @@ pub enum Reply {
     CreateOffsetsTopic(Result<(), CreateTopicError>),
     /// The request was accepted; the metadata shows what has changed.
     StepDown(Result<(), IncarnationError>),
+    /// The request was accepted; the metadata shows what has changed.
+    DeclareDefaults(Result<(), IncarnationError>),
 }
 
 /// The metadata group, as its leader sees it.

@@ -336,8 +336,8 @@ impl Leader {
         self.fetches.unpark(ticket);
     }
 
-    /// Whether ticks are needed: a produce waits, a replica lags or is awaited, or the leader has not noticed yet that a
-    /// controller is known again.
+    /// Whether ticks are needed: a produce waits, a replica lags or is awaited, or the leader has not noticed yet that
+    /// a controller is known again.
     pub(crate) fn needs_tick(&self) -> bool {
         self.patience.is_some()
             || self.probation.as_ref().is_some_and(|probation| probation.is_waiting())
@@ -376,7 +376,9 @@ impl Leader {
     }
 
     fn advance_high_watermark(&mut self, fx: &mut Effects) {
-        let Some(target) = self.isr.high_watermark(self.offsets.flushed_end()).filter(|_| self.serves()) else { return };
+        let Some(target) = self.isr.high_watermark(self.offsets.flushed_end()).filter(|_| self.serves()) else {
+            return;
+        };
         if self.offsets.raise_high_watermark(target) {
             let log_start = self.offsets.log_start();
             self.replicated_waiters.release(target.0, |waiter| fx.push(acknowledge(&waiter, log_start)));

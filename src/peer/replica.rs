@@ -21,8 +21,8 @@
 //! 7 deleted leader epoch i32 | session u32 | log start i64
 //! 9 object  as open
 //! ```
-//! Followers send kinds 1 to 3, 7 and 9, leaders the others. Every change of this format needs a new protocol version: see
-//! [`super::supported`].
+//! Followers send kinds 1 to 3, 7 and 9, leaders the others. Every change of this format needs a new protocol version:
+//! see [`super::supported`].
 
 mod decode;
 mod encode;

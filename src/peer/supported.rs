@@ -9,7 +9,7 @@
 //! | 1 | the first release; its hellos do not say what it supports |
 //! | 2 | followers report what they have deleted; brokers can ask for other leaders while their disk does not work |
 //! | 3 | leaders report followers that have lost records; brokers can request the topic of committed offsets |
-//! | 4 | followers can object to a truncation, and leaders can step down |
+//! | 4 | followers can object to a truncation; leaders can step down; brokers declare their defaults |
 
 use crate::model::level;
 

@@ -1,4 +1,4 @@
-//! The acceptor: hands each new connection to the shard with the fewest connections.
+//! The acceptor: hands each new connection to the shard with the fewest connections, among those that run.
 //!
 //! *Which core*: metadata. *Invariants*: open connections never exceed `max.connections`, nor the bounds set by file
 //! descriptors and memory: many clients must not keep the broker from opening its files. The call that hands a
@@ -17,6 +17,7 @@ use crate::mesh::Mesh;
 use crate::message::Core;
 use crate::model::ShardId;
 use crate::rt::{Monotonic, Rt};
+use crate::server::metadata_core::BlockedShards;
 use crate::server::{Setup, World};
 
 /// The bounds on the number of connections.
@@ -70,7 +71,7 @@ impl Seldom {
 }
 
 /// Accepts client connections for as long as the broker runs.
-pub(crate) async fn run(world: World, setup: Setup, mesh: Mesh, listener: Listener) {
+pub(crate) async fn run(world: World, setup: Setup, mesh: Mesh, listener: Listener, blocked: BlockedShards) {
     let open = Rc::new(RefCell::new(vec![0usize; setup.shards]));
     let bounds = Bounds::new(&world, &setup);
     let (connections_max, why) = bounds.smallest();
@@ -104,8 +105,13 @@ pub(crate) async fn run(world: World, setup: Setup, mesh: Mesh, listener: Listen
             }
             continue;
         }
+        let shard = fewest(&open.borrow(), &blocked);
+        if blocked.contains(ShardId(shard)) && setup.config.process.cluster.is_some() {
+            // The client would wait for its timeout. Without the connection, it asks another broker at once.
+            setup.metrics.process.connection_refused();
+            continue;
+        }
         setup.metrics.process.connection_accepted();
-        let shard = fewest(&open.borrow());
         open.borrow_mut()[shard] += 1;
         let ended = mesh.call(Core::Shard(ShardId(shard)), accepted);
         let open = open.clone();
@@ -117,6 +123,7 @@ pub(crate) async fn run(world: World, setup: Setup, mesh: Mesh, listener: Listen
     }
 }
 
-fn fewest(open: &[usize]) -> usize {
-    open.iter().enumerate().min_by_key(|(_, count)| **count).map_or(0, |(shard, _)| shard)
+/// The shard with the fewest connections; a blocked one only if all are blocked.
+fn fewest(open: &[usize], blocked: &BlockedShards) -> usize {
+    (0..open.len()).min_by_key(|shard| (blocked.contains(ShardId(*shard)), open[*shard])).unwrap_or(0)
 }

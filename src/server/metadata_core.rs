@@ -11,6 +11,7 @@ mod group;
 mod peer_listener;
 mod session;
 mod shards;
+mod watch;
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -24,7 +25,7 @@ use uuid::Uuid;
 use crate::admin::Images;
 use crate::limits;
 use crate::mesh::{Caller, Mesh, MeshEnds};
-use crate::message::{Core, MetadataRequest, MetadataStalls, Request, Stop};
+use crate::message::{Core, MetadataRequest, Request, Stop};
 use crate::metadata::controller::BrokerRegistration;
 use crate::metadata::image::{Endpoint, PeerAddress};
 use crate::metadata::node::Node;
@@ -37,6 +38,7 @@ use crate::server::{Setup, World, accept, end_with_a_failed_flush};
 
 use group::Group;
 use session::Session;
+pub(super) use watch::BlockedShards;
 
 /// If opening the data directory takes longer than this, the broker logs the reason for the delay.
 const SYNC_PATIENCE: Duration = Duration::from_secs(5);
@@ -120,8 +122,10 @@ async fn start(
         peer_listener.open_shards(mesh.clone());
         session
     });
+    let blocked = BlockedShards::watch(&world.rt, &node, mesh, setup.shards);
     if let Some(session) = &session {
-        world.rt.spawn(session.clone().keep());
+        let defaults = setup.config.replication_defaults(image.voters().len());
+        world.rt.spawn(session.clone().keep(defaults, blocked.clone()));
         session.unfenced().await;
     }
     tracing::info!(
@@ -131,8 +135,7 @@ async fn start(
         identity.node_id,
         listener.local_address()
     );
-    world.rt.spawn(accept::run(world.clone(), setup.clone(), mesh.clone(), listener));
-    world.rt.spawn(tell_stalls(world.rt.clone(), node.clone(), mesh.clone(), setup.shards));
+    world.rt.spawn(accept::run(world.clone(), setup.clone(), mesh.clone(), listener, blocked));
     Ok(Running { node, session, _data_dir: data_dir })
 }
 
@@ -143,19 +146,6 @@ async fn show_images(node: Rc<Node>, images: Images) {
         let version = publication.image.version();
         images.put(publication.image);
         subscription.acknowledge(version);
-    }
-}
-
-/// Tells the shards when a disk stall of the metadata log begins or ends. During a stall, they send clients to brokers
-/// with newer metadata.
-async fn tell_stalls(rt: Rt, node: Rc<Node>, mesh: Mesh, shards: usize) {
-    let mut told = false;
-    loop {
-        rt.sleep(Duration::from_millis(limits::DISK_LOOK_MS)).await;
-        let stalls = node.disk_stalls_for(limits::DISK_CLIENTS_MS);
-        if std::mem::replace(&mut told, stalls) != stalls {
-            join_all((0..shards).map(|shard| mesh.call(Core::Shard(ShardId(shard)), MetadataStalls(stalls)))).await;
-        }
     }
 }
 

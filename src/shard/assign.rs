@@ -95,6 +95,11 @@ impl Shard {
         self.controller_lost.get().map(|lost| lost.after(time)).filter(|since| *since <= self.rt.now())
     }
 
+    /// Whether the other brokers may have a controller although this one has none.
+    pub(crate) fn others_may_elect(&self) -> bool {
+        self.metadata_health.get().others_may_elect
+    }
+
     async fn assign_all(self: &Rc<Self>, partitions: Vec<(Arc<Topic>, PartitionId)>) {
         let assigned = partitions.into_iter().map(|(topic, id)| self.clone().assign(topic, id));
         stream::iter(assigned).buffer_unordered(limits::PARTITIONS_OPENING_MAX).collect::<Vec<()>>().await;
@@ -353,8 +358,7 @@ impl Shard {
 
     /// The settings in force.
     pub(crate) fn running<'a>(&'a self, image: &'a Image) -> Running<'a> {
-        let changes = |broker| image.broker_configs(broker).map(|configs| &**configs);
-        Running { started_with: &self.config, of_broker: changes(Some(self.me)), of_all: changes(None) }
+        Running::under(&self.config, image, self.me)
     }
 
     fn log_config(&self, topic: &TopicConfig) -> LogConfig {

@@ -4,7 +4,7 @@
 //! *Invariants*: no decision here is permanent: once the disk works again, the broker uses it again, and its replicas
 //! rejoin the ISR.
 //! *Not here*: the election of other leaders (the metadata core asks the controller for it), logs that have failed for
-//! good (`failures`).
+//! good (`failures`), a device that blocks this shard's thread (the metadata core watches for that).
 //! *Why* clients are redirected: a broker whose disk stalls cannot apply the controller's decisions, and so does not
 //! learn that other brokers lead its partitions.
 
@@ -42,15 +42,6 @@ impl fmt::Display for Trouble {
 pub(crate) struct DiskHealth {
     full: Failing,
     unreadable: Failing,
-    /// The metadata core waits for the disk, and sends no new metadata.
-    metadata_stalls: Cell<bool>,
-}
-
-impl DiskHealth {
-    /// The metadata core has begun or stopped waiting for the disk.
-    pub(super) fn on_metadata_stalls(&self, stalls: bool) {
-        self.metadata_stalls.set(stalls);
-    }
 }
 
 /// The times of the first and the last failure in a series.
@@ -131,7 +122,7 @@ impl Shard {
     /// controller elects other leaders at once.
     pub(crate) fn sends_clients_away(&self, is_stopping: bool) -> bool {
         let patience_ms = if is_stopping { limits::DISK_STOPPING_MS } else { limits::DISK_CLIENTS_MS };
-        if !self.disk_stalls_for(patience_ms) && !self.disk_health.metadata_stalls.get() {
+        if !self.disk_stalls_for(patience_ms) && !self.metadata_health.get().stalls {
             return false;
         }
         let state = self.state.borrow();

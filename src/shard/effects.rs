@@ -48,7 +48,9 @@ impl Shard {
                 }
                 Effect::StepDown(step) => {
                     let (name, broker) = (state.name_of(step.partition), step.successor.0);
-                    tracing::info!("{name}: broker {broker} has records that this broker lacks, and leads in its place");
+                    tracing::info!(
+                        "{name}: broker {broker} has records that this broker lacks, and leads in its place"
+                    );
                     state.failures.on_step_down(step);
                     self.failing.notify();
                 }

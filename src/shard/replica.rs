@@ -109,7 +109,16 @@ impl Refused {
 impl LocalReplica {
     pub(crate) fn new(role: Role, log: Log, metrics: Arc<PartitionMetrics>) -> LocalReplica {
         let at_work = Gate::default();
-        LocalReplica { role, log, metrics, is_dirty: false, tail_bytes: 0, at_work, in_maintenance: false, is_proven: false }
+        LocalReplica {
+            role,
+            log,
+            metrics,
+            is_dirty: false,
+            tail_bytes: 0,
+            at_work,
+            in_maintenance: false,
+            is_proven: false,
+        }
     }
 
     /// Deletes the records that the leader has deleted, up to this follower's high watermark. Returns whether there

@@ -6,7 +6,7 @@
 use std::rc::Rc;
 
 use crate::mesh::Caller;
-use crate::message::{Call, DescribeLogs, EpochEnds, MetadataStalls, ShardRequest};
+use crate::message::{Call, DescribeLogs, EpochEnds, MetadataHealth, ShardRequest};
 use crate::shard::Shard;
 
 impl Shard {
@@ -27,9 +27,9 @@ impl Shard {
             ShardRequest::Publish(publication) => {
                 self.later(caller, publication, async |shard, publication| shard.on_publication(publication).await);
             }
-            ShardRequest::MetadataStalls(MetadataStalls(stalls)) => {
-                self.disk_health.on_metadata_stalls(stalls);
-                caller.reply::<MetadataStalls>(());
+            ShardRequest::MetadataHealth(health) => {
+                self.metadata_health.set(health);
+                caller.reply::<MetadataHealth>(());
             }
             ShardRequest::TakeOver(call) => self.later(caller, call, async |shard, _| shard.take_over().await),
             ShardRequest::ReplicaStream(call) => {

@@ -1,9 +1,12 @@
 //! Clusters of three broker processes.
 
+mod blocked;
 mod bootstrap;
 mod campaign;
 mod clients;
 mod cuts;
+mod defaults;
+mod majority;
 mod metadata;
 mod metrics;
 mod outages;

@@ -83,7 +83,10 @@ fn fuzz_a_replication_frame_is_read_or_refused() {
     let id = PartitionId { topic_id: TopicId(Uuid::from_u128(7)), partition: 3 };
     let leader_epoch = LeaderEpoch(5);
     let mut follower = EntryWriter::default();
-    follower.open(id, &SessionRequest { leader_epoch, session: 1, end_offset: 9, last_epoch: Some(leader_epoch), objects: false });
+    follower.open(
+        id,
+        &SessionRequest { leader_epoch, session: 1, end_offset: 9, last_epoch: Some(leader_epoch), objects: false },
+    );
     follower.ack(id, &ReplicaAck { leader_epoch, session: 1, flushed_end_offset: 9 });
     follower.leave(id);
     let mut leader = EntryWriter::default();

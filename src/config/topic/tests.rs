@@ -267,7 +267,7 @@ fn dynamic_broker_configs_are_described_and_take_effect() {
     let config = config(&[("CHRONIK_LOG_RETENTION_HOURS", "1")]);
     let (own, all) =
         (overrides(&[("log.retention.ms", "5")]), overrides(&[("log.retention.ms", "6"), ("log.roll.ms", "7")]));
-    let running = Running { started_with: &config, of_broker: Some(&own), of_all: Some(&all) };
+    let running = Running { of_broker: Some(&own), of_all: Some(&all), ..Running::from(&config) };
     let acts = effective(&Overrides::new(), &running.broker());
     assert_eq!((acts.retention_ms, acts.segment_ms), (Some(5), 7));
     let find = |all: Vec<Described>, name| all.into_iter().find(|described| described.name == name).expect("described");

@@ -28,6 +28,7 @@ pub(super) fn change(change: &Change) -> Result<(), ChangeError> {
         Action::SetFeature(feature) => ensure(!feature.name.is_empty() && feature.level <= i16::MAX as u32, || {
             format!("feature {:?} at level {}", feature.name, feature.level)
         }),
+        Action::DeclareDefaults(declare) => broker_ids("brokers", &[declare.broker]),
         Action::BindVoter(bind) => id(&bind.directory_id),
         Action::FenceBrokers(fence) => {
             broker_ids("fenced brokers", &fence.brokers)?;

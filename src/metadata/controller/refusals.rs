@@ -12,6 +12,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crate::limits;
 use crate::metadata::image::Broker;
 use crate::model::{BrokerEpoch, BrokerId};
 use crate::rt::Monotonic;
@@ -19,6 +20,10 @@ use crate::rt::Monotonic;
 /// How long after the first refusal messages from an exited process may still arrive. Any later message shows that the
 /// broker is alive.
 const LAST_WORDS: Duration = Duration::from_millis(200);
+
+/// How long a refusal says that a port is closed. The port is dialed again sooner, so an older refusal means that later
+/// attempts got no answer at all.
+const CLOSED_FOR: Duration = Duration::from_millis(3 * limits::PEER_BACKOFF_MS_MAX);
 
 /// The refused connections of each broker; see the module.
 #[derive(Clone, Debug, Default)]
@@ -44,6 +49,11 @@ impl Refusals {
 
     pub(crate) fn on_reached(&mut self, broker: BrokerId) {
         self.0.remove(&broker);
+    }
+
+    /// Whether the broker's port has refused the latest connection attempts.
+    pub(crate) fn still_refuses(&self, broker: BrokerId, now: Monotonic) -> bool {
+        self.0.get(&broker).is_some_and(|refusal| now.since(refusal.latest) < CLOSED_FOR)
     }
 
     /// Whether refused connections show that this incarnation has exited. `heard` is the time of its last message.
@@ -76,6 +86,14 @@ mod tests {
         assert!(!refusals.has_ended(image.brokers().get(&BrokerId(1)).unwrap(), None));
         refusals.on_reached(broker.id);
         assert!(!refusals.has_ended(broker, None));
+    }
+
+    #[test]
+    fn a_port_counts_as_closed_only_while_it_keeps_refusing() {
+        let mut refusals = Refusals::default();
+        refusals.on_refused(BrokerId(2), BrokerEpoch(1), at(100));
+        assert!(refusals.still_refuses(BrokerId(2), at(1_200)) && !refusals.still_refuses(BrokerId(1), at(1_200)));
+        assert!(!refusals.still_refuses(BrokerId(2), at(10_000)), "it may have started behind a cut");
     }
 
     #[test]

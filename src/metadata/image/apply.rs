@@ -63,6 +63,10 @@ impl Image {
             Action::AllocateProducerIds(block) => self.allocate_producer_ids(block),
             Action::SetFeature(feature) => self.set_feature(feature, delta),
             Action::FenceBrokers(fence) => self.fence(fence, delta),
+            Action::DeclareDefaults(declare) => {
+                delta.broker_configs.insert(None);
+                self.declare_defaults(declare)
+            }
             Action::BindVoter(bind) => self.bind_voter(bind),
             Action::BeginLeaving(leave) => self.begin_leaving(leave, delta),
             Action::RenameTopic(rename) => self.rename_topic(rename, delta),

@@ -71,6 +71,7 @@ impl Delta {
         delta.brokers.extend(changes(older.brokers.iter(), newer.brokers.iter(), Arc::ptr_eq).map(|(id, ..)| *id));
         let configs = changes(older.broker_configs.iter(), newer.broker_configs.iter(), Arc::ptr_eq);
         delta.broker_configs.extend(configs.map(|(owner, ..)| *owner));
+        delta.broker_configs.extend((older.defaults != newer.defaults).then_some(None));
         let features = changes(older.features.iter(), newer.features.iter(), |a, b| a == b);
         delta.features.extend(features.map(|(name, ..)| name.clone()));
         delta

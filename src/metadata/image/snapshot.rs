@@ -12,7 +12,9 @@ use std::sync::Arc;
 use prost::Message;
 
 use super::{Broker, Configs, Image, Topic, Voter, apply};
-use crate::metadata::change::{self, ConfigChange, ConfigOwner, ConfigRecord, RegisterBroker, TopicRecord};
+use crate::metadata::change::{
+    self, ConfigChange, ConfigOwner, ConfigRecord, DeclareDefaults, RegisterBroker, TopicRecord,
+};
 use crate::model::{BrokerEpoch, BrokerId, Id};
 
 /// The version of the format that this build writes, and the newest that it reads.
@@ -41,6 +43,8 @@ struct ImageRecord {
     next_producer_id: i64,
     #[prost(btree_map = "string, uint32", tag = "9")]
     features: BTreeMap<String, u32>,
+    #[prost(message, repeated, tag = "10")]
+    defaults: Vec<DeclareDefaults>,
 }
 
 #[derive(Clone, Copy, PartialEq, prost::Message)]
@@ -119,6 +123,7 @@ impl Image {
                 .iter()
                 .map(|(owner, configs)| broker_configs(*owner, configs))
                 .collect(),
+            defaults: self.defaults.iter().map(|(broker, defaults)| DeclareDefaults::of(*broker, *defaults)).collect(),
             next_producer_id: self.next_producer_id,
             features: self
                 .features
@@ -155,6 +160,7 @@ impl ImageRecord {
         for (name, level) in self.features {
             features.insert(name, i16::try_from(level).map_err(|_| format!("feature level {level}"))?);
         }
+        self.defaults.iter().try_for_each(|declare| image.declare_defaults(declare))?;
         image.version = self.version;
         image.next_producer_id = self.next_producer_id;
         if image.next_producer_id < 0 { Err(format!("next producer id {}", image.next_producer_id)) } else { Ok(image) }

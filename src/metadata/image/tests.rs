@@ -10,13 +10,7 @@ fn step(image: &Image, action: Action) -> (Image, Delta) {
 }
 
 fn partition(partition: i32) -> PartitionRecord {
-    PartitionRecord {
-        partition,
-        replicas: vec![1],
-        isr: vec![1],
-        leader: 1,
-        ..PartitionRecord::default()
-    }
+    PartitionRecord { partition, replicas: vec![1], isr: vec![1], leader: 1, ..PartitionRecord::default() }
 }
 
 fn topic(low: u64, name: &str, partitions: i32) -> TopicRecord {

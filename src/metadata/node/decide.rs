@@ -4,8 +4,8 @@
 
 use crate::metadata::controller::{
     Beat, Decision, Liveness, Rules, allocate_producer_ids, alter_configs, alter_isr, bind_voter, create_offsets_topic,
-    create_partitions, create_topics, delete_topics, elect_leaders, hand_over, heartbeat, register_broker,
-    report_failed_logs, report_lost_replicas, step_down,
+    create_partitions, create_topics, declare_defaults, delete_topics, elect_leaders, hand_over, heartbeat,
+    register_broker, report_failed_logs, report_lost_replicas, step_down,
 };
 use crate::metadata::image::Image;
 use crate::metadata::request::{Quorum, Reply, Request};
@@ -69,6 +69,9 @@ pub(super) fn decide(request: &Request, grounds: &Grounds<'_>) -> Decision<Reply
         }
         Request::StepDown { broker, epoch, partitions } => {
             step_down(image, *broker, *epoch, partitions, rules).map(Reply::StepDown)
+        }
+        Request::DeclareDefaults { broker, epoch, defaults } => {
+            declare_defaults(image, *broker, *epoch, *defaults, rules).map(Reply::DeclareDefaults)
         }
         Request::HandOver { broker, epoch } => hand_over(image, *broker, *epoch, rules).map(Reply::HandOver),
         Request::ElectLeaders { partitions, election } => {

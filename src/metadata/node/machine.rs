@@ -241,7 +241,7 @@ impl Machine {
         self.controller_state.on_request(request, &self.proposed, now);
         let grounds = Grounds {
             image: &self.proposed,
-            rules: &self.rules,
+            rules: &self.rules(),
             liveness: self.controller_state.liveness(),
             now,
             ids,
@@ -258,6 +258,11 @@ impl Machine {
         let version = self.proposed.version();
         self.waiting.push_back(Waiting { version, reply: outcome, answer, submitted: now, in_flight });
         Ok(ticket)
+    }
+
+    /// The rules for the next decision.
+    fn rules(&self) -> Rules {
+        self.rules.under(&self.proposed)
     }
 
     fn propose_all(&mut self, changes: &[Change]) -> Result<(), SubmitError> {

@@ -70,11 +70,24 @@ pub(super) fn report(before: &Image, after: &Image, change: &Change) {
             );
             return;
         }
+        Action::DeclareDefaults(declare) => return report_defaults(after, BrokerId(declare.broker)),
         Action::SetConfigs(_) | Action::AllocateProducerIds(_) | Action::BindVoter(_) => return,
     };
     partitions.iter().take(LINES_MAX).for_each(|change| report_partition(before, after, change, why));
     if partitions.len() > LINES_MAX {
         tracing::info!("and {} partitions more: {why}", partitions.len() - LINES_MAX);
+    }
+}
+
+/// Warns of the settings in which the broker that has just declared its defaults differs from another one.
+fn report_defaults(image: &Image, broker: BrokerId) {
+    let (Some(own), Some(in_force)) = (image.defaults_of(broker), image.replication_defaults()) else { return };
+    let all = image.brokers().keys().filter_map(|other| image.defaults_of(*other));
+    for ((name, value), (_, highest)) in own.named().into_iter().zip(in_force.named()) {
+        if all.clone().any(|other| !other.named().contains(&(name, value))) {
+            let broker = broker.0;
+            tracing::warn!("broker {broker} has {name}={value}, unlike another broker: all use the highest, {highest}");
+        }
     }
 }
 

@@ -169,7 +169,7 @@ impl Run {
             let request = SessionRequest { leader_epoch, session: 1, end_offset: 0, last_epoch: None, objects: false };
             let begin = leader.first_needed(&request).unwrap_or(0);
             let (follower, epochs) = ((*other, BROKER_EPOCH), EpochCache::default());
- let answer = leader.on_session_request(follower, &request, &epochs, begin, &mut Vec::new());
+            let answer = leader.on_session_request(follower, &request, &epochs, begin, &mut Vec::new());
             assert_eq!(answer, SessionAnswer::Agreed);
         }
         Run { leader, model, partition_epoch: 0, next_ticket: 0, answered: BTreeSet::new() }
@@ -294,7 +294,7 @@ impl Run {
                 }
                 Effect::ProposeIsr(proposal) => panic!("nobody lags, nobody may join: {proposal:?}"),
                 Effect::ReportLost(lost) => panic!("nobody loses records: {lost:?}"),
- Effect::Serve(_) | Effect::StepDown(_) => panic!("the leader is not on probation"),
+                Effect::Serve(_) | Effect::StepDown(_) => panic!("the leader is not on probation"),
             }
         }
         outcome

@@ -134,7 +134,7 @@ async fn open_node(
         snapshot_bytes: setup.config.broker.metadata_log_max_record_bytes_between_snapshots,
         snapshot_entries: setup.config.broker.metadata_log_max_entries_between_snapshots,
         metrics: setup.metrics.metadata.clone(),
-        ..NodeOptions::standalone(raft_identity, rules(setup))
+        ..NodeOptions::standalone(raft_identity, rules(setup, initial.voters.len()))
     };
     let dir = data_dir.path().join("metadata");
     let archive = setup.config.process.cluster.as_ref().and_then(|cluster| cluster.metadata_archive.clone());
@@ -159,12 +159,12 @@ fn check_topic_configs(configs: &Configs, metadata_level: u32) -> Result<(), Str
     config::topic::validate_all(configs)
 }
 
-fn rules(setup: &Setup) -> Rules {
-    let broker = &setup.config.broker;
+fn rules(setup: &Setup, voters: usize) -> Rules {
+    let (broker, defaults) = (&setup.config.broker, setup.config.replication_defaults(voters));
     Rules {
         partitions_default: broker.num_partitions,
-        replication_factor_default: broker.default_replication_factor,
-        min_insync_replicas_default: usize::try_from(broker.min_insync_replicas).unwrap_or(1),
+        replication_factor_default: defaults.replication_factor,
+        min_insync_replicas_default: usize::try_from(defaults.min_insync_replicas).unwrap_or(1),
         session: Duration::from_millis(broker.broker_session_timeout_ms),
         balance_interval: broker
             .auto_leader_rebalance_enable

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use futures_lite::future::or;
 
+use super::BlockedShards;
 use crate::limits;
 use crate::metadata::controller::{BrokerRegistration, Heartbeat};
 use crate::metadata::image::Image;
@@ -21,7 +22,7 @@ use crate::metadata::quorum::Control;
 use crate::metadata::request::{Reply, Request, SubmitError};
 use crate::metadata::wait::Signal;
 use crate::metrics::Metrics;
-use crate::model::{BrokerEpoch, BrokerId};
+use crate::model::{BrokerEpoch, BrokerId, ReplicationDefaults, level};
 use crate::rt::{Monotonic, Rt};
 
 pub(super) struct Session {
@@ -69,8 +70,8 @@ impl Session {
     }
 
     /// Sends heartbeats for as long as the broker runs. Exits the process if another process has registered with the
-    /// same node id.
-    pub(super) async fn keep(self: Rc<Self>) {
+    /// same node id. `defaults` are those that this broker was started with.
+    pub(super) async fn keep(self: Rc<Self>, defaults: ReplicationDefaults, blocked: BlockedShards) {
         loop {
             let begun = self.rt.now();
             match or(self.beat(), self.late()).await {
@@ -85,13 +86,27 @@ impl Session {
                 Err(SubmitError::Stopping) => return,
                 Err(error) => tracing::debug!(%error, "a heartbeat was not answered"),
             }
+            self.declare(defaults).await;
             let shards = &self.metrics.shards;
             if self.node.disk_stalls_for(limits::DISK_PATIENCE_MS)
+                || blocked.any()
                 || shards.iter().any(|shard| shard.disk_trouble.get() > 0)
             {
                 self.hand_over().await;
             }
             or(self.next_is_due(begun), self.leaves()).await;
+        }
+    }
+
+    /// Tells the controller this broker's defaults, unless the metadata has them or cannot hold them yet.
+    async fn declare(&self, defaults: ReplicationDefaults) {
+        let (image, broker, epoch) = (self.node.image(), self.broker, self.epoch);
+        if image.level() >= level::DEFAULTS
+            && image.defaults_of(broker) != Some(defaults)
+            && let Err(error) =
+                or(self.control.ask(Request::DeclareDefaults { broker, epoch, defaults }), self.late()).await
+        {
+            tracing::debug!(%error, "the defaults are declared again after the next heartbeat");
         }
     }
 

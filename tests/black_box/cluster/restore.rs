@@ -61,7 +61,8 @@ impl Backup {
 fn cluster_with(replicas: &[i32], min_insync: &'static str) -> Cluster {
     let cluster = Cluster::start();
     let brokers = replicas.iter().map(|node| BrokerId(*node)).collect();
-    let min = CreatableTopicConfig::default().with_name("min.insync.replicas".into()).with_value(Some(min_insync.into()));
+    let min =
+        CreatableTopicConfig::default().with_name("min.insync.replicas".into()).with_value(Some(min_insync.into()));
     let topic = CreatableTopic::default()
         .with_name(TopicName(StrBytes::from_static_str(TOPIC)))
         .with_num_partitions(-1)
@@ -110,7 +111,8 @@ fn assert_holds(cluster: &Cluster, numbers: impl Iterator<Item = u8>) {
 
 fn await_isr(cluster: &Cluster, via: i32, isr: &[i32]) {
     eventually(LIMIT, "these replicas are in sync", || {
-        let mut found: Vec<i32> = cluster.metadata(via).topics.first()?.partitions[0].isr_nodes.iter().map(|id| id.0).collect();
+        let mut found: Vec<i32> =
+            cluster.metadata(via).topics.first()?.partitions[0].isr_nodes.iter().map(|id| id.0).collect();
         found.sort_unstable();
         (found == isr).then_some(())
     });
@@ -195,7 +197,8 @@ fn a_follower_keeps_committed_records_until_an_unclean_election_makes_it_the_lea
     let mut cluster = with_two_histories();
     eventually(LIMIT, "broker 2 is unfenced", || (cluster.metadata(3).brokers.len() == 3).then_some(()));
     assert!(cluster[1].stop(LIMIT).success());
-    let request = ElectLeadersRequest::default().with_election_type(1).with_topic_partitions(None).with_timeout_ms(10_000);
+    let request =
+        ElectLeadersRequest::default().with_election_type(1).with_topic_partitions(None).with_timeout_ms(10_000);
     eventually(LIMIT, "broker 2 leads", || {
         Wire::connect(&cluster[3].bootstrap()).try_ask(&request, 2)?;
         (cluster.leader(3, TOPIC, 0) == Some(2)).then_some(())

@@ -15,8 +15,8 @@ use crate::metadata::change::{ConfigOwner, CreateTopics, PartitionChange, Partit
 use crate::metadata::controller::*;
 use crate::metadata::image::{Delta, Image};
 use crate::model::{
-    BrokerEpoch, BrokerId, IsrMember, IsrProposal, LeaderEpoch, LostReplica, PartitionEpoch, PartitionId, StepDown, TopicId,
-    level,
+    BrokerEpoch, BrokerId, IsrMember, IsrProposal, LeaderEpoch, LostReplica, PartitionEpoch, PartitionId, StepDown,
+    TopicId, level,
 };
 
 #[test]
@@ -382,10 +382,12 @@ fn describe_changes(changes: &[PartitionChange], text: &mut String) {
 
 fn describe_partitions(topic: &str, partitions: &[PartitionRecord], text: &mut String) {
     for record in partitions.iter().take(8) {
-        let PartitionRecord { partition, replicas, isr, leader, leader_epoch, partition_epoch, elr, offline, .. } = record;
+        let PartitionRecord { partition, replicas, isr, leader, leader_epoch, partition_epoch, elr, offline, .. } =
+            record;
         let eligible = if elr.is_empty() { String::new() } else { format!(" eligible {elr:?}") };
         let offline = if offline.is_empty() { String::new() } else { format!(" offline {offline:?}") };
-        let unclean = if record.unclean_epoch == 0 { String::new() } else { format!(" unclean in {}", record.unclean_epoch) };
+        let unclean =
+            if record.unclean_epoch == 0 { String::new() } else { format!(" unclean in {}", record.unclean_epoch) };
         writeln!(
             text,
             "= {topic} partition {partition}: replicas {replicas:?} isr {isr:?} leader {leader}{eligible}{offline} epochs {leader_epoch} {partition_epoch}{unclean}"

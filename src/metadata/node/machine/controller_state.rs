@@ -76,7 +76,7 @@ impl Machine {
             let predecessor = self.leader_heard.filter(|(broker, _)| *broker != self.voter.node_id);
             self.controller_state =
                 ControllerState::new(term, Liveness::new(self.rules.session, now).after(predecessor), now);
-            let changes = recompute_leaders(&self.proposed, &self.rules);
+            let changes = recompute_leaders(&self.proposed, &self.rules());
             // If raft does not accept these changes now, they are proposed again when a broker is next registered,
             // fenced or unfenced.
             let _ = self.propose_all(&changes);
@@ -102,7 +102,7 @@ impl Machine {
         self.attend(now);
         let gone = self.controller_state.liveness.expired(&self.proposed, &self.refusals, now);
         if !gone.is_empty() {
-            let fences = fence_brokers(&self.proposed, &gone, &self.rules);
+            let fences = fence_brokers(&self.proposed, &gone, &self.rules());
             let _ = self.propose_all(&fences);
         }
         self.raise_level();
@@ -110,7 +110,7 @@ impl Machine {
         let is_due = |interval: &Duration| now.since(self.controller_state.balanced) >= *interval;
         if self.rules.balance_interval.as_ref().is_some_and(is_due) {
             self.controller_state.balanced = now;
-            let moves = balance(&self.proposed, &self.rules);
+            let moves = balance(&self.proposed, &self.rules());
             let _ = self.propose_all(&moves);
         }
     }

@@ -63,8 +63,8 @@ impl Machine {
         match committed.find(|(index, term)| log.term(*index).is_ok_and(|ours| ours != 0 && ours != *term)) {
             None => Ok(()),
             Some((index, _)) => Err(format!(
-                "the controller lacks entry {index}, which was committed: it was elected with the vote of a broker that \
-                 was restored from an older copy. This broker's files are unchanged; see docs/backup.md"
+                "the controller lacks entry {index}, which was committed: it was elected with the vote of a broker \
+                 that was restored from an older copy. This broker's files are unchanged; see docs/backup.md"
             )),
         }
     }

@@ -56,6 +56,12 @@ impl Machine {
         voter.into_iter().for_each(|broker| self.refusals.on_reached(broker));
     }
 
+    pub(in crate::metadata::node) fn others_may_elect(&self, now: Monotonic) -> bool {
+        let voters = self.image.voters();
+        let others = voters.values().filter(|voter| voter.raft_id != self.voter.raft_id);
+        others.filter(|voter| !self.refusals.still_refuses(voter.node_id, now)).count() > voters.len() / 2
+    }
+
     /// Stops following the leader `gone`, so that this node can vote for another voter. The remaining voters campaign
     /// in the order of their raft ids: the first at once, the second after two ticks, and each further one a tick
     /// later.

@@ -150,7 +150,7 @@ impl Broker {
                 broker: BrokerId(self.index as i32),
                 leader_epoch,
                 lag_limits,
- probation: None,
+                probation: None,
                 injected: InjectedFaults::default(),
             };
             let leader = Leader::new(leadership, offsets, &controller.assignment(), controller.min_insync, now);

@@ -173,7 +173,8 @@ impl Stage {
         let leader_epoch = input.value("leader_epoch").map_or(leader.leader_epoch(), |epoch| LeaderEpoch(epoch as i32));
         let last_epoch = input.value("epoch").map(|epoch| LeaderEpoch(epoch as i32));
         let end_offset = input.value("end").unwrap_or(0);
-        let request = SessionRequest { leader_epoch, session, end_offset, last_epoch, objects: input.words.contains(&"objects") };
+        let request =
+            SessionRequest { leader_epoch, session, end_offset, last_epoch, objects: input.words.contains(&"objects") };
         let incarnation = BrokerEpoch(input.value("incarnation").unwrap_or(1));
         let begin = leader.first_needed(&request).unwrap_or(0);
         format!("{:?}\n", leader.on_session_request((broker, incarnation), &request, &self.epochs, begin, fx))

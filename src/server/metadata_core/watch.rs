@@ -1,0 +1,74 @@
+//! Calls each shard regularly: the call tells the shard how current its metadata is, and the reply shows that the
+//! shard's thread runs.
+//!
+//! *Which core*: metadata.
+//! *Why* from here: a hung device can block a shard's thread inside a system call, and with it the shard's own check of
+//! the disk. If the device blocks this thread too, the heartbeats stop, and the controller fences the broker.
+//! *Why* looks are counted, not timed: after a pause of the whole process, no shard is to blame.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures_lite::future::or;
+
+use crate::limits;
+use crate::mesh::Mesh;
+use crate::message::{Core, MetadataHealth};
+use crate::metadata::node::Node;
+use crate::model::ShardId;
+use crate::rt::Rt;
+
+const LOOK: Duration = Duration::from_millis(limits::DISK_LOOK_MS);
+
+/// The shards whose threads have not replied for [`limits::DISK_PATIENCE_MS`].
+#[derive(Clone)]
+pub(crate) struct BlockedShards(Rc<[Cell<bool>]>);
+
+impl BlockedShards {
+    /// Watches the shards until they stop.
+    pub(super) fn watch(rt: &Rt, node: &Rc<Node>, mesh: &Mesh, shards: usize) -> BlockedShards {
+        let blocked = BlockedShards((0..shards).map(|_| Cell::new(false)).collect());
+        for shard in (0..shards).map(ShardId) {
+            rt.spawn(blocked.clone().watch_one(rt.clone(), node.clone(), mesh.clone(), shard));
+        }
+        blocked
+    }
+
+    pub(crate) fn contains(&self, shard: ShardId) -> bool {
+        self.0[shard.0].get()
+    }
+
+    pub(super) fn any(&self) -> bool {
+        self.0.iter().any(Cell::get)
+    }
+
+    async fn watch_one(self, rt: Rt, node: Rc<Node>, mesh: Mesh, shard: ShardId) {
+        let is_blocked = &self.0[shard.0];
+        loop {
+            rt.sleep(LOOK).await;
+            let health = MetadataHealth {
+                stalls: node.disk_stalls_for(limits::DISK_CLIENTS_MS),
+                others_may_elect: node.others_may_elect(),
+            };
+            let blocks = async {
+                for _ in 0..limits::DISK_PATIENCE_MS / limits::DISK_LOOK_MS {
+                    rt.sleep(LOOK).await;
+                }
+                is_blocked.set(true);
+                tracing::warn!(
+                    "shard {} is blocked, probably by the disk: until it runs again, other in-sync replicas lead this \
+                     broker's partitions",
+                    shard.0
+                );
+                std::future::pending().await
+            };
+            if or(mesh.call(Core::Shard(shard), health), blocks).await.is_err() {
+                return;
+            }
+            if is_blocked.replace(false) {
+                tracing::info!("shard {} runs again", shard.0);
+            }
+        }
+    }
+}
