@@ -48,6 +48,8 @@ pub struct SimDiskOptions {
     pub write_ns: RangeInclusive<u64>,
     /// Latency of a file's flush, in ns.
     pub flush_ns: RangeInclusive<u64>,
+    /// Latency of a directory's flush, in ns.
+    pub sync_dir_ns: RangeInclusive<u64>,
     /// Latency of all other operations, in ns.
     pub other_ns: RangeInclusive<u64>,
     /// Time to transfer one KiB, in ns.
@@ -81,6 +83,7 @@ impl Default for SimDiskOptions {
             read_ns: 40_000..=200_000,
             write_ns: 20_000..=300_000,
             flush_ns: 50_000..=1_000_000,
+            sync_dir_ns: 20_000..=500_000,
             other_ns: 20_000..=500_000,
             ns_per_kib: 500,
             capacity_bytes: None,

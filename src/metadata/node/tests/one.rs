@@ -243,7 +243,8 @@ fn a_snapshot_is_due_by_bytes_too() {
 #[test]
 fn what_is_applied_while_a_snapshot_is_taken_goes_into_the_next_log() {
     // Renames are slow, so that during a snapshot more entries are applied than the tail otherwise keeps.
-    let options_of_disk = SimDiskOptions { other_ns: 30_000_000..=30_000_000, ..SimDiskOptions::default() };
+    let slow = 30_000_000..=30_000_000;
+    let options_of_disk = SimDiskOptions { other_ns: slow.clone(), sync_dir_ns: slow, ..SimDiskOptions::default() };
     let mut world = World { disk: SimDisk::new(19, options_of_disk), ..World::new(19) };
     let node = world.open(NodeOptions { snapshot_entries: 3, ..options() });
     world.register(&node);

@@ -97,7 +97,8 @@ impl World {
             FaultOn::Read => &self.options.read_ns,
             FaultOn::Write => &self.options.write_ns,
             FaultOn::Flush => &self.options.flush_ns,
-            FaultOn::Allocate | FaultOn::Name | FaultOn::SyncDir => &self.options.other_ns,
+            FaultOn::SyncDir => &self.options.sync_dir_ns,
+            FaultOn::Allocate | FaultOn::Name => &self.options.other_ns,
         };
         let latency_ns = self.dice.random_range(range.clone()) + bytes as u64 * self.options.ns_per_kib / 1024;
         self.next_operation += 1;
