@@ -1,210 +1,208 @@
-//! A client: its options, what it reports to the checkers, and how it finds the leader of a partition.
+//! The clients of a run: which there are, and what they have in common.
 //!
-//! *Not here*: what producers and consumers do (`produce`, `consume`).
+//! *Not here*: what each kind of client does (the submodules).
 
+mod commit;
+mod consume;
+mod inspect;
 mod leaders;
+mod member;
+mod produce;
+mod reconfigure;
+mod recreate;
+mod requests;
 
 use std::cell::RefCell;
 use std::fmt;
 use std::net::SocketAddr;
 use std::rc::Rc;
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use chronik::rt::Rt;
-use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
-use kafka_protocol::messages::{CreateTopicsRequest, MetadataRequest, TopicName};
-use kafka_protocol::protocol::StrBytes;
+use kafka_protocol::messages::{FindCoordinatorRequest, TopicName};
 use net::stream::Net;
 
-use crate::check::History;
-use crate::produce::{Sizes, random_ms};
+use crate::check::Checker;
+use crate::check::history::Topic;
+use crate::mix::{Feature, Mix};
+use crate::status::{Phase, Status};
 use crate::trace::Trace;
 use crate::wire::Wire;
 use crate::world::{Boot, Process};
-use crate::{consume, produce};
+use leaders::Leaders;
+use member::Member;
 
-pub(crate) use leaders::Leaders;
+const MEMBERS: usize = 4;
 
-/// The topic that all clients use.
-pub(crate) const TOPIC: &str = "records";
-const CREATE_TOPICS_VERSION: i16 = 4;
-const METADATA_VERSION: i16 = 8;
-const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
-const TOPIC_ALREADY_EXISTS: i16 = 36;
-
-/// Options that all clients of a run share.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Crew {
-    /// How many producers there are. The last one is not idempotent and asks for acks=1.
-    pub producers: usize,
-    /// Number of consumers. Each one reads all partitions.
-    pub consumers: usize,
-    pub partitions: i32,
-    pub replication_factor: i16,
-    pub min_insync_replicas: usize,
-    /// The longest pause of a producer between two rounds, in ms.
-    pub pause_ms_max: u64,
-    /// Whether records acknowledged with acks=1 must survive. This is guaranteed only in runs with a single broker.
-    pub keeps_acks_of_one: bool,
-    pub batches: Batches,
-    /// Whether consumers also send DeleteRecords requests.
-    pub deletes: bool,
+/// What the clients of a run share.
+pub(crate) struct Clients {
+    pub mix: Rc<Mix>,
+    /// The plain topic comes first.
+    pub topics: Vec<Rc<Topic>>,
+    /// The addresses of all brokers.
+    pub addresses: Vec<SocketAddr>,
+    pub status: Status,
 }
 
-impl Crew {
-    pub(crate) fn count(&self) -> usize {
-        self.producers + self.consumers
+impl Clients {
+    /// The process that runs all clients of the mix, on one executor.
+    pub(crate) fn boot(self, trace: Trace) -> Boot {
+        Rc::new(move |process: Process| {
+            let client = |topic: &Rc<Topic>, name: String| Client {
+                rt: process.executors[0].clone(),
+                net: process.net.clone(),
+                trace: trace.clone(),
+                name,
+                mix: self.mix.clone(),
+                status: self.status.clone(),
+                topic: topic.clone(),
+                leaders: RefCell::new(Leaders::new(self.addresses.clone())),
+            };
+            for topic in &self.topics {
+                let name = topic.mix.name;
+                for number in 0..topic.mix.idempotent_producers + topic.mix.plain_producers {
+                    client(topic, format!("{name} producer {number}"))
+                        .spawn(Phase::Calm, |it| produce::run(it, number));
+                }
+                for number in 0..topic.mix.consumers {
+                    client(topic, format!("{name} consumer {number}")).spawn(Phase::LastRead, consume::run);
+                }
+                if self.mix.has(Feature::ConfigChanges) {
+                    client(topic, format!("{name} admin")).spawn(Phase::Calm, reconfigure::run);
+                }
+            }
+            let plain = &self.topics[0];
+            if self.mix.has(Feature::Groups) {
+                let ledger = Rc::default();
+                for number in 0..MEMBERS {
+                    let run = |client| Member { client, ledger: Rc::clone(&ledger) }.run();
+                    client(plain, format!("member {number}")).spawn(Phase::Calm, run);
+                }
+                client(plain, "committer".into()).spawn(Phase::LastRead, commit::run);
+                if self.mix.has(Feature::TinySegments) {
+                    client(plain, "offsets admin".into()).spawn(Phase::Calm, reconfigure::shrink_offsets_topic);
+                }
+            }
+            if self.mix.has(Feature::TopicDeletion) {
+                client(plain, "recreator".into()).spawn(Phase::Calm, recreate::run);
+            }
+        })
     }
 }
 
-/// How many batches a producer makes.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Batches {
-    Exactly(u64),
-    /// The producer keeps sending until the faults stop, and then sends this many more batches.
-    UntilCalmAnd(u64),
-}
-
-/// How a client finds the leader of a partition.
-pub(crate) enum Route {
-    /// There is only one broker.
-    Only(SocketAddr),
-    Leaders(RefCell<Leaders>),
-}
-
-pub(crate) struct Client {
-    pub rt: Rt,
-    /// The client's index: producers come first.
-    pub number: usize,
-    pub history: History,
-    pub sizes: Sizes,
-    pub crew: Crew,
-    pub net: Net,
-    pub route: Route,
-    pub trace: Trace,
-}
-
-/// Starts the clients' process: one client on each executor, the producers first.
-pub(crate) fn boot(
-    crew: Crew,
-    history: History,
-    sizes: Sizes,
+struct Client {
+    rt: Rt,
+    net: Net,
     trace: Trace,
-    route: impl Fn() -> Route + 'static,
-) -> Boot {
-    Rc::new(move |process: Process| {
-        for (number, rt) in process.executors.into_iter().enumerate() {
-            let (net, history, trace) = (process.net.clone(), history.clone(), trace.clone());
-            let client = Client { rt: rt.clone(), number, history, sizes, crew, net, route: route(), trace };
-            if number < crew.producers {
-                rt.spawn(produce::run(client, number + 1 < crew.producers));
-            } else {
-                rt.spawn(consume::run(client));
-            }
-        }
-    })
+    name: String,
+    mix: Rc<Mix>,
+    status: Status,
+    topic: Rc<Topic>,
+    leaders: RefCell<Leaders>,
 }
 
 impl Client {
-    /// Connects to the leader of a partition. With several brokers, this creates the topic if it is missing, and then
-    /// fails: the caller must try again.
-    pub(crate) async fn connect(&self, partition: i32) -> Result<Wire> {
-        let address = match &self.route {
-            Route::Only(address) => *address,
-            Route::Leaders(leaders) => self.find_leader(leaders, partition).await?,
-        };
+    /// Starts the client's work, which must end in the phase `finishes_in`.
+    fn spawn<F: Future<Output = ()> + 'static>(self, finishes_in: Phase, work: impl FnOnce(Client) -> F) {
+        let (rt, status, name) = (self.rt.clone(), self.status.clone(), self.name.clone());
+        status.on_started(&name, finishes_in);
+        let work = work(self);
+        rt.spawn(async move {
+            work.await;
+            status.on_finished(&name);
+        });
+    }
+
+    fn topic_name(&self) -> TopicName {
+        requests::topic_name(self.topic.mix.name)
+    }
+
+    async fn connect_to(&self, address: SocketAddr) -> Result<Wire> {
         Wire::connect(&self.rt, &self.net, address).await
     }
 
-    /// A request to the partition's leader failed: the next connection looks for the leader again.
-    pub(crate) fn on_lost(&self, partition: i32) {
-        if let Route::Leaders(leaders) = &self.route {
-            leaders.borrow_mut().on_lost(partition);
+    async fn connect_to_any(&self) -> Result<Wire> {
+        let address = self.leaders.borrow().bootstrap(self.rt.random_u64());
+        self.connect_to(address).await
+    }
+
+    async fn connect_to_coordinator(&self, group: &str) -> Result<Wire> {
+        let request = FindCoordinatorRequest::default().with_key(requests::text(group));
+        let found = self.connect_to_any().await?.ask(&request, 2).await?;
+        ensure!(found.error_code == 0, "FindCoordinator: error {}", found.error_code);
+        self.connect_to(SocketAddr::new(found.host.parse()?, u16::try_from(found.port)?)).await
+    }
+
+    /// Connects to the leader of a partition. If the topic is missing, this creates it, and then fails: the caller must
+    /// try again.
+    async fn connect(&self, partition: i32) -> Result<Wire> {
+        if self.leaders.borrow().address(partition).is_none() {
+            let (topic, mut wire) = (&self.topic.mix, self.connect_to_any().await?);
+            let Some(metadata) = requests::metadata(&mut wire, topic.name).await? else {
+                let configs = topic.configs.iter().map(|(name, values)| (*name, values[0].as_str()));
+                requests::create_topic(&mut wire, &self.mix, topic.name, topic.partitions, configs).await?;
+                bail!("{} is created", topic.name)
+            };
+            self.leaders.borrow_mut().on_metadata(&metadata);
         }
+        let address = self.leaders.borrow().address(partition);
+        self.connect_to(address.with_context(|| format!("{partition} has no leader"))?).await
+    }
+
+    /// A request to the partition's leader failed: the next connection looks for the leader again.
+    fn on_lost(&self, partition: i32) {
+        self.leaders.borrow_mut().on_lost(partition);
     }
 
     /// The newest leader epoch that this client knows; -1: none.
-    pub(crate) fn leader_epoch(&self, partition: i32) -> i32 {
-        match &self.route {
-            Route::Only(_) => -1,
-            Route::Leaders(leaders) => leaders.borrow().leader_epoch(partition).unwrap_or(-1),
+    fn leader_epoch(&self, partition: i32) -> i32 {
+        self.leaders.borrow().leader_epoch(partition).unwrap_or(-1)
+    }
+
+    /// The offset below which the leader that this client knows must know that all records are deleted.
+    fn deleted_end(&self, partition: i32) -> i64 {
+        self.topic.history(partition).borrow().deleted.end(self.leader_epoch(partition))
+    }
+
+    /// The leader returned the log start. `deleted_end` is the value of [`Client::deleted_end`] when the request was
+    /// sent.
+    fn on_log_start(&self, partition: i32, log_start: i64, deleted_end: i64) {
+        let outcome = self.topic.history(partition).borrow_mut().deleted.on_log_start(log_start, deleted_end);
+        self.check(Checker::DeletedRecords, partition, outcome);
+    }
+
+    /// Reports the outcome of a check of a partition.
+    fn check(&self, checker: Checker, partition: i32, outcome: Result<()>) {
+        if outcome.is_err() {
+            self.status.note(checker.of(&format!("{} for {}", self.topic.name_of(partition), self.name), outcome));
         }
     }
 
-    async fn find_leader(&self, leaders: &RefCell<Leaders>, partition: i32) -> Result<SocketAddr> {
-        if let Some(address) = leaders.borrow().address(partition) {
-            return Ok(address);
-        }
-        let bootstrap = leaders.borrow().bootstrap(self.rt.random_u64());
-        let mut wire = Wire::connect(&self.rt, &self.net, bootstrap).await?;
-        let topic = MetadataRequestTopic::default().with_name(Some(topic_name()));
-        let request = MetadataRequest::default().with_topics(Some(vec![topic])).with_allow_auto_topic_creation(false);
-        let answer = wire.ask(&request, METADATA_VERSION).await?;
-        match answer.topics.first().map_or(-1, |topic| topic.error_code) {
-            0 => leaders.borrow_mut().on_metadata(&answer),
-            UNKNOWN_TOPIC_OR_PARTITION => {
-                self.create_topic(&mut wire).await?;
-                bail!("{TOPIC} is created")
-            }
-            code => bail!("Metadata: error {code}"),
-        }
-        let address = leaders.borrow().address(partition);
-        address.with_context(|| format!("{partition} has no leader"))
+    fn log(&self, what: fmt::Arguments<'_>) {
+        self.trace.log(self.rt.now().0, &self.name, what);
     }
 
-    /// Creates the topic if it does not exist.
-    pub(crate) async fn create_topic(&self, wire: &mut Wire) -> Result<()> {
-        let Crew { partitions, replication_factor, min_insync_replicas, .. } = self.crew;
-        let min_insync_replicas = min_insync_replicas.to_string();
-        let configs = [("min.insync.replicas", min_insync_replicas.as_str())];
-        let configs = if replication_factor > 1 { &configs[..] } else { &[] };
-        create_topic(wire, partitions, replication_factor, configs).await
-    }
-
-    /// Whether there is only one broker. If so, [`Client::connect`] does not create the topic, and producers must do
-    /// it.
-    pub(crate) fn is_alone_with_a_broker(&self) -> bool {
-        matches!(self.route, Route::Only(_))
-    }
-
-    pub(crate) fn log(&self, what: fmt::Arguments<'_>) {
-        self.trace.log(self.rt.now().0, &self.name(), what);
-    }
-
-    pub(crate) fn name(&self) -> String {
-        format!("client {}", self.number)
+    fn random(&self, below: u64) -> u64 {
+        self.rt.random_u64() % below
     }
 
     /// Sleeps for a random time shorter than `ms_max`.
-    pub(crate) async fn pause(&self, ms_max: u64) {
-        self.rt.sleep(random_ms(self.rt.random_u64(), ms_max)).await;
+    async fn pause(&self, ms_max: u64) {
+        self.rt.sleep(Duration::from_millis(self.random(ms_max))).await;
     }
-}
 
-/// Creates the topic if it does not exist.
-pub(crate) async fn create_topic(
-    wire: &mut Wire,
-    partitions: i32,
-    replication_factor: i16,
-    configs: &[(&str, &str)],
-) -> Result<()> {
-    let config = |(name, value): &(&str, &str)| {
-        let name = StrBytes::from_string((*name).to_owned());
-        CreatableTopicConfig::default().with_name(name).with_value(Some(StrBytes::from_string((*value).to_owned())))
-    };
-    let topic = CreatableTopic::default()
-        .with_name(topic_name())
-        .with_num_partitions(partitions)
-        .with_replication_factor(replication_factor)
-        .with_configs(configs.iter().map(config).collect());
-    let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(2_000);
-    let answer = wire.ask(&request, CREATE_TOPICS_VERSION).await?;
-    let code = answer.topics.first().map_or(-1, |topic| topic.error_code);
-    ensure!([0, TOPIC_ALREADY_EXISTS].contains(&code), "CreateTopics: error {code}");
-    Ok(())
-}
+    /// Logs an error, and waits before the next attempt.
+    async fn back_off(&self, error: &anyhow::Error) {
+        self.log(format_args!("{error:#}"));
+        self.pause(200).await;
+    }
 
-pub(crate) fn topic_name() -> TopicName {
-    TopicName(StrBytes::from_static_str(TOPIC))
+    /// Waits while the brokers are to be left idle. Returns whether the last read is due.
+    async fn await_turn(&self) -> bool {
+        while self.status.phase() == Phase::Idle {
+            self.pause(200).await;
+        }
+        self.status.phase() == Phase::LastRead
+    }
 }

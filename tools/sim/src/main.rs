@@ -1,30 +1,29 @@
 //! Chronik's simulator: machines, network, disks and time on one thread, all driven by one seed.
 //!
-//! Owns: the command line. `world` has the simulated parts, `nemesis` injects faults, `trace` records what happens,
-//! `search` runs many seeds. A scenario (`broker`, `cluster`, `compacted`, `groups`, and `toy` in tests) says what runs
-//! in the world and what must hold.
+//! Owns: the command line. A seed draws a `mix`; `run` builds its `world`, in which the brokers (`process`) serve the
+//! clients (`client`) while the `nemesis` causes faults. The checkers (`check`) examine what clients are told and what
+//! the disks hold (`audit`). `injected` lists the deliberate bugs that they must find. See `docs/simulator.md`.
 
-mod broker;
+mod audit;
 mod check;
 mod client;
-mod cluster;
-mod compacted;
-mod consume;
-mod groups;
 mod injected;
-mod inspect;
+mod mix;
 mod nemesis;
 mod process;
-mod produce;
+mod record;
 mod replicas;
-mod scenario;
+mod run;
 mod search;
+mod status;
 #[cfg(test)]
 mod tests;
 mod trace;
 mod wire;
 mod world;
 
+use std::collections::BTreeMap;
+use std::fmt::Write;
 use std::ops::Range;
 use std::process::ExitCode;
 
@@ -32,44 +31,52 @@ use anyhow::{Context, Result, ensure};
 use clap::Parser;
 use tracing_subscriber::EnvFilter;
 
-use injected::InjectedFaults;
-use scenario::Scenario;
+use check::Breach;
+use injected::{Bug, InjectedFaults};
+use mix::{Constraints, Feature, Mix};
+use run::Report;
 
-/// Simulates Chronik: the same seed gives the same run, byte for byte.
+/// Simulates Chronik. Each seed draws its own mix of features and faults, and always gives the same run.
 #[derive(Parser)]
 #[command(group(clap::ArgGroup::new("which").required(true)))]
 struct Cli {
-    /// Replays one seed, and prints its trace.
+    /// Runs one seed, and prints its mix and its trace.
     #[arg(long, group = "which", value_name = "N")]
     seed: Option<u64>,
     /// Searches the seeds from A up to, but not including, B.
     #[arg(long, group = "which", value_name = "A..B", value_parser = range)]
     seeds: Option<Range<u64>>,
-    /// Injects each fault of the scenario in turn; each must be found within this many seeds.
-    #[arg(long, group = "which", value_name = "SEEDS")]
+    /// Injects each bug, or only that of --bug, into the mix that aims at it. One of the bug's checkers must fail
+    /// within this many seeds, and that seed must pass without the bug.
+    #[arg(long, group = "which", value_name = "SEEDS", conflicts_with = "aim")]
     find_planted: Option<u64>,
+    /// Forces features into the mix.
+    #[arg(long, value_name = "FEATURE", value_delimiter = ',')]
+    with: Vec<Feature>,
+    /// Keeps features out of the mix.
+    #[arg(long, value_name = "FEATURE", value_delimiter = ',')]
+    without: Vec<Feature>,
+    /// Short for `--with cluster`.
+    #[arg(long)]
+    cluster: bool,
+    /// Short for `--with compaction`.
+    #[arg(long)]
+    compacted: bool,
+    /// Short for `--with groups`.
+    #[arg(long)]
+    groups: bool,
+    /// Injects a bug, which the run should find.
+    #[arg(long, value_name = "NAME", value_parser = injected::named)]
+    bug: Option<&'static Bug>,
+    /// Uses the mix that aims at this bug, without injecting it.
+    #[arg(long, value_name = "NAME", value_parser = injected::named)]
+    aim: Option<&'static Bug>,
     /// Ends a run after this many steps of virtual time.
     #[arg(long, value_name = "N")]
     steps: Option<u64>,
-    /// Runs a cluster instead of one broker.
-    #[arg(long)]
-    cluster: bool,
-    /// Runs one broker with a compacted topic.
-    #[arg(long, conflicts_with = "cluster")]
-    compacted: bool,
-    /// Runs a cluster with a consumer group.
-    #[arg(long, conflicts_with_all = ["cluster", "compacted"])]
-    groups: bool,
-    /// Injects a fault, which the run should find.
-    #[arg(long, value_name = "NAME", value_parser = planted)]
-    bug: Option<InjectedFaults>,
     /// Prints the brokers' log between the lines of the trace, e.g. `--log info`.
     #[arg(long, value_name = "FILTER")]
     log: Option<EnvFilter>,
-}
-
-fn planted(name: &str) -> Result<InjectedFaults> {
-    InjectedFaults::planted(name).context("there is no such bug")
 }
 
 fn range(text: &str) -> Result<Range<u64>> {
@@ -79,77 +86,107 @@ fn range(text: &str) -> Result<Range<u64>> {
     Ok(range)
 }
 
+/// Everything but the seed that determines a run.
+#[derive(Clone)]
+struct Options {
+    with: Vec<Feature>,
+    without: Vec<Feature>,
+    aim: Option<&'static Bug>,
+    bug: Option<&'static Bug>,
+    steps_max: Option<u64>,
+}
+
+impl Options {
+    fn mix(&self, seed: u64) -> Mix {
+        let (with, without) = (self.with.clone(), self.without.clone());
+        Mix::draw(seed, &Constraints { with, without, aim: self.aim.map(|bug| &bug.aim) })
+    }
+
+    fn run(&self, seed: u64) -> Report {
+        run::run(seed, self.mix(seed), self.bug.map_or_else(InjectedFaults::default, Bug::faults), self.steps_max)
+    }
+
+    /// The command that repeats a run.
+    fn command(&self, seed: u64) -> String {
+        let features = [("with", &self.with), ("without", &self.without)];
+        let features = features.into_iter().flat_map(|(flag, all)| all.iter().map(move |it| format!("--{flag} {it} ")));
+        let bugs = [("aim", self.aim), ("bug", self.bug)];
+        let bugs = bugs.into_iter().filter_map(|(flag, bug)| Some(format!("--{flag} {} ", bug?.name)));
+        format!("cargo xtask sim {}--seed {seed}", features.chain(bugs).collect::<String>())
+    }
+
+    fn failure(&self, seed: u64, breach: &Breach) -> String {
+        format!("seed {seed} FAILED: {breach}\n{}\n  repeat it: {}", self.mix(seed), self.command(seed))
+    }
+}
+
 fn main() -> ExitCode {
-    let cli = Cli::parse();
-    if let Some(filter) = cli.log {
+    let Cli { seed, seeds, find_planted, mut with, without, cluster, compacted, groups, bug, aim, steps, log } =
+        Cli::parse();
+    let short = [(cluster, Feature::Cluster), (compacted, Feature::Compaction), (groups, Feature::Groups)];
+    with.extend(short.into_iter().filter_map(|(is_given, feature)| is_given.then_some(feature)));
+    let options = Options { with, without, aim, bug, steps_max: steps };
+    if let Some(filter) = log {
         tracing_subscriber::fmt().with_env_filter(filter).without_time().with_writer(std::io::stdout).init();
     }
-    let injected = cli.bug.unwrap_or_default();
-    let scenario = match (cli.cluster, cli.compacted, cli.groups) {
-        (true, ..) => scenario::CLUSTER,
-        (_, true, _) => scenario::COMPACTED,
-        (.., true) => scenario::GROUPS,
-        _ => scenario::BROKER,
-    };
-    match (cli.seed, cli.seeds, cli.find_planted) {
-        (Some(seed), _, _) => replay(&scenario, seed, cli.steps, injected),
-        (None, Some(seeds), _) => search_for_failures(&scenario, seeds, cli.steps, injected),
-        (None, None, Some(seeds_max)) => find_planted(&scenario, seeds_max),
+    if seed.is_none() {
+        // A panic is reported as the failure of its seed.
+        std::panic::set_hook(Box::new(|_| {}));
+    }
+    let has_passed = match (seed, seeds, find_planted) {
+        (Some(seed), _, _) => replay(&options, seed),
+        (None, Some(seeds), _) => search_for_failures(&options, seeds),
+        (None, None, Some(seeds_max)) => find_bugs(&options, seeds_max),
         (None, None, None) => unreachable!("clap asks for one of them"),
-    }
-}
-
-fn replay(scenario: &Scenario, seed: u64, steps_max: Option<u64>, injected: InjectedFaults) -> ExitCode {
-    let (report, verdict) = (scenario.run)(seed, steps_max, injected);
-    print!("{}", report.trace);
-    println!("seed {seed}: {} steps, digest {:016x}", report.steps, report.digest);
-    match verdict {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            eprintln!("seed {seed} FAILED: {error:#}");
-            ExitCode::FAILURE
-        }
-    }
-}
-
-fn find_planted(scenario: &Scenario, seeds_max: u64) -> ExitCode {
-    // A broker's own assertion may find the fault. The search reports such a panic, so the panic hook need not print
-    // it.
-    std::panic::set_hook(Box::new(|_| {}));
-    let mut all_found = true;
-    for (name, first) in scenario.planted {
-        let injected = InjectedFaults::planted(name).expect("it is one of them");
-        let run = |seed| (scenario.run)(seed, None, injected).1;
-        match search::first_failure(*first..first + 1, run).or_else(|| search::first_failure(1..seeds_max + 1, run)) {
-            Some((seed, reason)) => {
-                println!("{name} is found by seed {seed}: {reason}");
-                if seed != *first {
-                    println!(
-                        "  seed {first} no longer finds it; to save the search, set {seed} in tools/sim/src/injected.rs"
-                    );
-                }
-            }
-            None => {
-                eprintln!("{name} is NOT FOUND by {seeds_max} seeds");
-                all_found = false;
-            }
-        }
-    }
-    if all_found { ExitCode::SUCCESS } else { ExitCode::FAILURE }
-}
-
-fn search_for_failures(
-    scenario: &Scenario,
-    seeds: Range<u64>,
-    steps_max: Option<u64>,
-    injected: InjectedFaults,
-) -> ExitCode {
-    let count = seeds.end - seeds.start;
-    let flags = format!("{}{}", scenario.flag, injected.flag());
-    let tell = |seed, reason: &str| {
-        eprintln!("seed {seed} FAILED: {reason}\n  replay it: cargo xtask sim {flags}--seed {seed}");
     };
-    let failed = search::search(seeds, |seed| (scenario.run)(seed, steps_max, injected).1, tell);
-    println!("{count} seeds, {} failed", failed.len());
-    if failed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+fn replay(options: &Options, seed: u64) -> bool {
+    println!("{}\n{}", options.command(seed), options.mix(seed));
+    trace::print_from_now_on();
+    let Report { verdict, digest, steps } = options.run(seed);
+    println!("seed {seed}: {steps} steps, digest {digest:016x}");
+    verdict.inspect_err(|breach| eprintln!("{}", options.failure(seed, breach))).is_ok()
+}
+
+fn search_for_failures(options: &Options, seeds: Range<u64>) -> bool {
+    let verdicts = search::in_parallel(seeds, |seed| {
+        // At once, because a long search may be stopped early.
+        options.run(seed).verdict.inspect_err(|breach| eprintln!("{}", options.failure(seed, breach)))
+    });
+    let mut failed = BTreeMap::new();
+    verdicts.iter().filter_map(|it| it.as_ref().err()).for_each(|it| *failed.entry(it.checker).or_insert(0) += 1);
+    let mut summary = format!("{} seeds, {} failed", verdicts.len(), failed.values().sum::<u64>());
+    failed.iter().for_each(|(checker, count)| write!(summary, ", {checker}: {count}").expect("it is a string"));
+    println!("{summary}");
+    failed.is_empty()
+}
+
+fn find_bugs(options: &Options, seeds_max: u64) -> bool {
+    let bugs = injected::BUGS.iter().filter(|bug| options.bug.is_none_or(|only| only.name == bug.name));
+    let found = search::in_parallel(bugs, |bug| {
+        find_bug(options, bug, seeds_max).map(|how| println!("{how}")).map_err(|why| eprintln!("{why}")).is_ok()
+    });
+    println!("{} injected bugs, {} found", found.len(), found.iter().filter(|is_found| **is_found).count());
+    !found.contains(&false)
+}
+
+/// Tells how the bug was found, or why its test has failed.
+fn find_bug(options: &Options, bug: &'static Bug, seeds_max: u64) -> Result<String, String> {
+    let faulty = Options { aim: Some(bug), bug: Some(bug), ..options.clone() };
+    let mut others = String::new();
+    let caught = |seed| match faulty.run(seed).verdict.err()? {
+        breach if bug.checkers.contains(&breach.checker) => Some((seed, breach)),
+        breach => {
+            others += &format!("\n  seed {seed} fails, but not with one of its checkers: {breach}");
+            None
+        }
+    };
+    let Some((seed, breach)) = (1..=seeds_max).find_map(caught) else {
+        return Err(format!("{} is NOT FOUND by {seeds_max} seeds; try: {}{others}", bug.name, faulty.command(1)));
+    };
+    let sound = Options { bug: None, ..faulty };
+    sound.run(seed).verdict.map_err(|breach| format!("without {}, {}", bug.name, sound.failure(seed, &breach)))?;
+    Ok(format!("{} is found by seed {seed}: {breach}", bug.name))
 }

@@ -5,18 +5,16 @@
 
 mod disk;
 mod network;
+mod restore;
+
+use std::ops::RangeInclusive;
 
 use rand::Rng;
 use storage::disk::{Fault, FaultOn};
 
-use crate::world::{Crash, MachineId, Stopped, World};
-
-const MS: u64 = 1_000_000;
-const SECOND: u64 = 1000 * MS;
-/// How long faults are injected.
-const TORMENT_NS: u64 = 20 * SECOND;
-/// How long a world has to finish its work after the last fault.
-const GRACE_NS: u64 = 120 * SECOND;
+use crate::mix::{Feature, Mix};
+use crate::world::{Crash, MS, MachineId, SECOND, World};
+use restore::Restore;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Strike {
@@ -24,6 +22,8 @@ pub(crate) enum Strike {
     Power,
     /// All machines that may crash lose power at the same time.
     PowerOfAll,
+    /// A process is killed, and stays down for longer than tombstones are kept.
+    Absence,
     /// No packet gets from one machine to another; the other direction works.
     CutOneWay,
     Cut,
@@ -59,7 +59,7 @@ pub(crate) enum Strike {
 }
 
 /// The faults for worlds with one broker. A fault that is listed more often is drawn more often.
-pub(crate) const WITH_ONE: [Strike; 13] = [
+pub(crate) const OF_ONE_BROKER: [Strike; 14] = [
     Strike::Kill,
     Strike::Kill,
     Strike::Power,
@@ -68,6 +68,7 @@ pub(crate) const WITH_ONE: [Strike; 13] = [
     Strike::Cut,
     Strike::Reset,
     Strike::Stall,
+    Strike::SlowDisk,
     Strike::BreakDisk,
     Strike::BreakDisk,
     Strike::BreakDisk,
@@ -75,11 +76,35 @@ pub(crate) const WITH_ONE: [Strike; 13] = [
     Strike::Clock,
 ];
 
-/// Additional faults for worlds in which retention may delete records.
-pub(crate) const WITH_CLOCKS_OFF_BY_DAYS: [Strike; 3] = [Strike::ClockByDays; 3];
+pub(crate) const OF_CLUSTERS: [Strike; 19] = [
+    Strike::Kill,
+    Strike::Power,
+    Strike::PowerOfAll,
+    Strike::CutOneWay,
+    Strike::Cut,
+    Strike::Isolate,
+    Strike::LongCut,
+    Strike::LongIsolate,
+    Strike::Chain,
+    Strike::Lose,
+    Strike::Delay,
+    Strike::Reset,
+    Strike::Stall,
+    Strike::Freeze,
+    Strike::SlowDisk,
+    Strike::StallDisk,
+    Strike::BreakDisk,
+    Strike::FillDisk,
+    Strike::Clock,
+];
+
+/// Faults that leave at least two of three brokers working and connected to each other and to all clients.
+pub(crate) const LONE: [Strike; 4] = [Strike::LongCut, Strike::LongIsolate, Strike::Chain, Strike::StallDisk];
+
+const ABSENCE_NS: RangeInclusive<u64> = 4 * SECOND..=12 * SECOND;
 /// The clock is set back by at most 12 hours. The producers' timestamps are a day old, so they are never in the future,
 /// even if [`Strike::Clock`] sets the clock back by some more hours.
-const DAYS_OFF_MS: std::ops::RangeInclusive<i64> = -12 * 3_600_000..=9 * 24 * 3_600_000;
+const DAYS_OFF_MS: RangeInclusive<i64> = -12 * 3_600_000..=9 * 24 * 3_600_000;
 
 /// A repair that is planned for a later time.
 enum Mend {
@@ -93,73 +118,49 @@ enum Mend {
 }
 
 pub(crate) struct Nemesis {
-    /// Machines that may crash. Each has a list of executor counts to choose from when it restarts.
-    victims: Vec<(MachineId, Vec<usize>)>,
-    /// Machines whose connections may break: victims and others.
+    /// The machines that may crash: the brokers.
+    victims: Vec<MachineId>,
+    /// The machines whose connections may break: brokers and clients.
     all: Vec<MachineId>,
-    /// The faults to draw from; each entry is equally likely.
-    repertoire: Vec<Strike>,
-    /// Mean time between two faults.
-    pause_ns: u64,
+    mix: Mix,
     next_strike_ns: u64,
-    strikes_once: bool,
     mends: Vec<(u64, Mend)>,
+    restore: Option<Restore>,
     /// Whether log flushes fail soon after some restarts. This exposes bugs where an interrupted recovery leaves a log
     /// in a wrong state.
     interrupts_recoveries: bool,
 }
 
 impl Nemesis {
-    /// Injects a fault from `repertoire` about every `pause_ns`. Only `victims` crash; each has a list of executor
-    /// counts to choose from when it restarts. Connections may fail between any machines.
-    pub(crate) fn new(
-        victims: Vec<(MachineId, Vec<usize>)>,
-        others: &[MachineId],
-        pause_ns: u64,
-        repertoire: &[Strike],
-    ) -> Nemesis {
-        let all = victims.iter().map(|(victim, _)| *victim).chain(others.iter().copied()).collect();
-        Nemesis {
-            victims,
-            all,
-            repertoire: repertoire.to_vec(),
-            pause_ns,
-            next_strike_ns: pause_ns,
-            strikes_once: false,
+    /// Starts the brokers, and plans the faults of the mix.
+    pub(crate) fn new(world: &mut World, mix: &Mix, brokers: &[MachineId], clients: MachineId) -> Nemesis {
+        let nemesis = Nemesis {
+            victims: brokers.to_vec(),
+            all: [brokers, &[clients]].concat(),
+            mix: mix.clone(),
+            next_strike_ns: mix.strike_pause_ms * MS,
             mends: Vec::new(),
-            interrupts_recoveries: repertoire.contains(&Strike::BreakDisk),
-        }
+            restore: mix.has(Feature::Restore).then(|| Restore::plan(world, brokers)),
+            interrupts_recoveries: mix.strikes.contains(&Strike::BreakDisk),
+        };
+        brokers.iter().for_each(|broker| nemesis.start(world, *broker));
+        nemesis
     }
 
-    /// Limits the faults to a single one.
-    pub(crate) fn once(self) -> Nemesis {
-        Nemesis { strikes_once: true, ..self }
-    }
-
-    /// Injects faults for [`TORMENT_NS`], repairs them, and waits until the world has finished its work.
-    pub(crate) fn torment(mut self, world: &mut World, is_done: impl Fn() -> bool) -> Stopped {
-        let mut stopped = Stopped::Time;
-        while stopped == Stopped::Time && world.now_ns() < TORMENT_NS {
-            stopped = world.run_until(self.next_ns(), &is_done);
-            if stopped == Stopped::Time {
-                self.act(world);
-            }
-        }
-        self.relent(world);
-        if stopped == Stopped::Time {
-            let deadline_ns = world.now_ns() + GRACE_NS;
-            stopped = world.run_until(deadline_ns, is_done);
-        }
-        stopped
+    fn start(&self, world: &mut World, broker: MachineId) {
+        let shards = world.dice.random_range(self.mix.shards.clone());
+        world.start(broker, 1 + shards);
     }
 
     /// The time of the next fault or repair.
     pub(crate) fn next_ns(&self) -> u64 {
-        self.mends.iter().map(|(at_ns, _)| *at_ns).chain([self.next_strike_ns]).min().expect("it always has plans")
+        let plans = self.mends.iter().map(|(at_ns, _)| *at_ns).chain(self.restore.as_ref().map(Restore::next_ns));
+        plans.fold(self.next_strike_ns, u64::min)
     }
 
-    /// Performs any repairs that are due, and injects the next fault if it is due.
-    pub(crate) fn act(&mut self, world: &mut World) {
+    /// Performs any repairs that are due, and injects the next fault if it is due. Returns the broker that got an older
+    /// copy of its data directory, if one did.
+    pub(crate) fn act(&mut self, world: &mut World) -> Option<MachineId> {
         let now_ns = world.now_ns();
         self.attend_to_the_dead(world);
         while let Some(due) = self.mends.iter().position(|(at_ns, _)| *at_ns <= now_ns) {
@@ -168,15 +169,15 @@ impl Nemesis {
         }
         if self.next_strike_ns <= now_ns {
             self.strike(world);
-            let pause_ns = world.dice.random_range(1..=2 * self.pause_ns);
-            self.next_strike_ns = if self.strikes_once { u64::MAX } else { now_ns + pause_ns };
+            let pause_ns = world.dice.random_range(1..=2 * self.mix.strike_pause_ms * MS);
+            self.next_strike_ns = if self.mix.has(Feature::LoneFault) { u64::MAX } else { now_ns + pause_ns };
         }
+        self.restore_if_due(world)
     }
 
     /// Plans the restart of each process that ended without being killed.
     fn attend_to_the_dead(&mut self, world: &mut World) {
-        for index in 0..self.victims.len() {
-            let (victim, _) = self.victims[index];
+        for victim in self.victims.clone() {
             let is_planned = |(_, mend): &(u64, Mend)| matches!(mend, Mend::Restart(id) if *id == victim);
             if !world.is_up(victim) && !self.mends.iter().any(is_planned) {
                 self.plan_restart(world, victim);
@@ -216,10 +217,7 @@ impl Nemesis {
                 world.disk(id).stall_until(0);
             }
             Mend::Restart(id) => {
-                let choices = self.victims.iter().find(|(victim, _)| *victim == id).map(|(_, choices)| &choices[..]);
-                let choices = choices.expect("only victims are restarted");
-                let executors = choices[world.dice.random_range(0..choices.len())];
-                world.start(id, executors);
+                self.start(world, id);
                 if self.interrupts_recoveries && world.chance(2) {
                     let skip_count = world.dice.random_range(0..5);
                     self.break_disk(world, id, Fault::next(FaultOn::Flush, "/partitions/").after(skip_count));
@@ -233,15 +231,12 @@ impl Nemesis {
     }
 
     fn strike(&mut self, world: &mut World) {
-        let (victim, _) = self.victims[world.dice.random_range(0..self.victims.len())];
-        match self.repertoire[world.dice.random_range(0..self.repertoire.len())] {
+        let victim = self.victims[world.dice.random_range(0..self.victims.len())];
+        match self.mix.strikes[world.dice.random_range(0..self.mix.strikes.len())] {
             Strike::Kill => self.crash(world, victim, Crash::Kill),
             Strike::Power => self.crash(world, victim, Crash::Power),
-            Strike::PowerOfAll => {
-                for index in 0..self.victims.len() {
-                    self.crash(world, self.victims[index].0, Crash::Power);
-                }
-            }
+            Strike::PowerOfAll => self.crash_all(world, Crash::Power),
+            Strike::Absence => self.send_away(world, victim),
             Strike::CutOneWay => self.cut(world, false),
             Strike::Cut => self.cut(world, true),
             Strike::Isolate => self.isolate(world, victim),
@@ -277,8 +272,20 @@ impl Nemesis {
         }
     }
 
+    fn crash_all(&mut self, world: &mut World, crash: Crash) {
+        self.victims.clone().into_iter().for_each(|victim| self.crash(world, victim, crash));
+    }
+
+    /// Kills a broker for long, unless one is down already: the others should go on working meanwhile.
+    fn send_away(&mut self, world: &mut World, victim: MachineId) {
+        if self.victims.iter().all(|broker| world.is_up(*broker)) {
+            world.crash(victim, Crash::Kill);
+            self.mends.push((world.now_ns() + world.dice.random_range(ABSENCE_NS), Mend::Restart(victim)));
+        }
+    }
+
     fn plan_restart(&mut self, world: &mut World, victim: MachineId) {
-        let down_ns = world.dice.random_range(MS..=2000 * MS);
+        let down_ns = world.dice.random_range(MS..=self.mix.down_ms_max * MS);
         self.mends.push((world.now_ns() + down_ns, Mend::Restart(victim)));
     }
 }

@@ -31,16 +31,12 @@ pub(crate) struct Broker {
     /// How many brokers the cluster has; 1: a standalone broker.
     pub count: usize,
     /// Settings in addition to those of every simulated broker.
-    pub settings: &'static [(&'static str, &'static str)],
+    pub settings: Vec<(&'static str, &'static str)>,
     pub injected: InjectedFaults,
     pub running: Running,
 }
 
 impl Broker {
-    pub(crate) fn alone(injected: InjectedFaults) -> Broker {
-        Broker { number: 1, count: 1, settings: &[], injected, running: Running::default() }
-    }
-
     /// Runs the metadata core on the first executor, and a shard on each of the others.
     pub(crate) fn boot(self) -> Boot {
         Rc::new(move |process: Process| {
@@ -69,15 +65,16 @@ impl Broker {
             given("pin", "false"),
             given("shards", &shards.to_string()),
             given("log.segment.bytes", "1048576"),
-        ];
-        if self.count == 1 {
+            given("advertised-addr", &format!("10.0.0.{}", self.number)),
             // The broker checks often, so that it also deletes records and forgets idempotent producers while the clock
             // is wrong.
-            flags.push(given("log.retention.check.interval.ms", "1000"));
-        } else {
+            given("log.retention.check.interval.ms", "1000"),
+            given("group.min.session.timeout.ms", "1000"),
+            given("group.initial.rebalance.delay.ms", "0"),
+        ];
+        if self.count > 1 {
             flags.extend([
                 given("node-id", &self.number.to_string()),
-                given("advertised-addr", &format!("10.0.0.{}", self.number)),
                 given("raft-addr", &format!("0.0.0.0:{PEER_PORT}")),
                 given("peers", &self.peers()),
                 given("bootstrap", "true"),

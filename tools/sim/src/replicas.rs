@@ -14,80 +14,124 @@ use bytes::Bytes;
 use chronik::metadata::image::Image;
 use chronik::metadata::raft_log::open;
 use chronik::metadata::raft_log::record::{HeaderBytes, LogRecord, RecordHeader};
-use kafka_protocol::records::RecordBatchDecoder;
-use storage::batch::validate;
+use storage::batch::{BatchHeader, validate};
 use storage::disk::{Disk, SimDisk, SimDiskOptions, sim_block_on};
 
-use crate::client::TOPIC;
+use crate::check::keys::Table;
+use crate::record::Record;
+use journal::Piece;
 
 /// The length of a record's header in the raft log.
 const RAFT_HEADER_BYTES: usize = 32;
 const METADATA_DIR: &str = "/data/metadata";
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+/// A partition's log, from its first segment up to the first batch that is missing or damaged.
+#[derive(Clone, Debug, Default)]
 pub(crate) struct ReplicaLog {
-    /// The log's batches, concatenated.
-    pub bytes: Vec<u8>,
-    /// The record values in those batches, by offset.
-    pub values: BTreeMap<i64, Vec<u8>>,
+    /// The base offset of the first segment, and that of the last one.
+    pub start_offset: i64,
+    pub active_base_offset: i64,
+    pub end_offset: i64,
+    pub batches: Vec<Batch>,
+    pub records: BTreeMap<i64, Record>,
+    pub table: Table,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Batch {
+    pub end_offset: i64,
+    pub bytes: Bytes,
 }
 
 impl ReplicaLog {
-    /// Returns the log's bytes, starting at the first batch whose end offset is above `offset`.
-    pub(crate) fn bytes_after(&self, offset: i64) -> &[u8] {
-        let mut rest = &self.bytes[..];
-        while let Some((_, length)) = whole_batch(rest).filter(|(header, _)| header.end_offset() <= offset) {
-            rest = &rest[length..];
+    /// Reads the partition with the directory `name`. `pieces` are its bytes in the journals.
+    pub(crate) fn durable(disk: &SimDisk, name: &str, pieces: &[Piece]) -> Result<ReplicaLog> {
+        let mut segments = durable_segments(disk, name).into_iter().peekable();
+        let mut log = ReplicaLog::default();
+        let mut is_first = true;
+        while let Some((base_offset, mut bytes)) = segments.next() {
+            // The journal may still have pieces of a segment that compaction has replaced. Such a segment is complete.
+            if segments.peek().is_none_or(|(next, _)| end_of(&bytes) != Some(*next)) {
+                pieces.iter().filter(|piece| piece.segment == base_offset).for_each(|piece| piece.apply(&mut bytes));
+            }
+            if std::mem::take(&mut is_first) {
+                (log.start_offset, log.end_offset) = (base_offset, base_offset);
+            }
+            log.active_base_offset = base_offset;
+            let mut rest = Bytes::from(bytes);
+            while let Some(header) = whole_batch(&rest).filter(|header| header.base_offset == log.end_offset) {
+                let bytes = rest.split_to(header.batch_bytes);
+                log.add(Record::all_of(&header, bytes.clone())?, Batch { end_offset: header.end_offset(), bytes });
+            }
         }
-        rest
+        Ok(log)
+    }
+
+    fn add(&mut self, records: Vec<(i64, Record)>, batch: Batch) {
+        records.iter().for_each(|(offset, record)| self.table.add(*offset, record));
+        self.records.extend(records);
+        self.end_offset = batch.end_offset;
+        self.batches.push(batch);
+    }
+
+    /// The batches whose end offset is above `offset`.
+    pub(crate) fn batches_after(&self, offset: i64) -> impl Iterator<Item = &Batch> {
+        self.batches.iter().filter(move |batch| batch.end_offset > offset)
+    }
+
+    /// A log of these records (see [`Record::parse`]), each in a batch of its own.
+    #[cfg(test)]
+    pub(crate) fn of(records: &[&str]) -> ReplicaLog {
+        let mut log = ReplicaLog::default();
+        for (offset, text) in (0..).zip(records) {
+            let batch = Batch { end_offset: offset + 1, bytes: Bytes::from((*text).to_owned()) };
+            log.add(vec![(offset, Record::parse(text))], batch);
+        }
+        log
     }
 }
 
-/// A partition's log, from its first segment up to the first batch that is missing or damaged.
-pub(crate) fn durable_log(disk: &SimDisk, partition: i32) -> Result<ReplicaLog> {
-    let dir = format!("/data/partitions/{TOPIC}-{partition}");
-    let mut files = disk.durable_files(Path::new(&dir));
-    for piece in journal::durable_pieces(disk, partition) {
-        let name = Path::new(&dir).join(format!("{:020}.log", piece.segment));
-        if let Some(bytes) = files.get_mut(&name) {
-            let end = piece.position + piece.bytes.len();
-            bytes.resize(bytes.len().max(end), 0);
-            bytes[piece.position..end].copy_from_slice(&piece.bytes);
+/// The files of a partition's segments, by base offset.
+fn durable_segments(disk: &SimDisk, name: &str) -> BTreeMap<i64, Vec<u8>> {
+    let (mut segments, mut replacements) = (BTreeMap::new(), Vec::new());
+    for (path, bytes) in disk.durable_files(&Path::new("/data/partitions").join(name)) {
+        let Some((stem, extension)) = path.file_name().and_then(|name| name.to_str()?.split_once('.')) else {
+            continue;
+        };
+        match extension {
+            "log" => {
+                // The batches of `prepared.log` count, too. While it becomes a segment, it may exist under both names.
+                let first = BatchHeader::parse(&bytes).map(|first| first.base_offset);
+                if let Some(base_offset) = first.ok().or_else(|| stem.parse().ok()) {
+                    segments.entry(base_offset).or_insert(bytes);
+                }
+            }
+            "replacement" => {
+                let offsets = stem.split_once('-').and_then(|(base, end)| Some(base.parse().ok()?..end.parse().ok()?));
+                replacements.extend(offsets.map(|offsets| (offsets, bytes)));
+            }
+            _ => {}
         }
     }
-    let mut segments: BTreeMap<i64, Vec<u8>> = BTreeMap::new();
-    for (path, bytes) in files {
-        if path.extension().is_some_and(|extension| extension == "log")
-            && let Ok(first) = storage::batch::BatchHeader::parse(&bytes)
-        {
-            // While a prepared file becomes a segment, it may exist under both names.
-            segments.entry(first.base_offset).or_insert(bytes);
-        }
+    for (offsets, bytes) in replacements {
+        segments.retain(|base_offset, _| !offsets.contains(base_offset));
+        segments.insert(offsets.start, bytes);
     }
-    let mut log = ReplicaLog::default();
-    let mut end_offset = segments.first_key_value().map_or(0, |(first, _)| *first);
-    for bytes in segments.into_values() {
-        let mut rest = &bytes[..];
-        while let Some((header, length)) = whole_batch(rest).filter(|(header, _)| header.base_offset == end_offset) {
-            end_offset = header.end_offset();
-            log.bytes.extend_from_slice(&rest[..length]);
-            rest = &rest[length..];
-        }
-    }
-    for set in RecordBatchDecoder::decode_all(&mut Bytes::from(log.bytes.clone()))? {
-        for record in set.records {
-            log.values.insert(record.offset, record.value.unwrap_or_default().to_vec());
-        }
-    }
-    Ok(log)
+    segments
 }
 
-/// The first batch and its length, if the batch is complete and valid.
-fn whole_batch(bytes: &[u8]) -> Option<(storage::batch::BatchHeader, usize)> {
-    let batch_length = i32::from_be_bytes(bytes.get(8..12)?.try_into().ok()?);
-    let length = 12 + usize::try_from(batch_length).ok()?;
-    let header = validate(bytes.get(..length)?).ok()?;
-    Some((header, length))
+/// The end offset of a segment's complete and valid batches.
+fn end_of(mut segment: &[u8]) -> Option<i64> {
+    let mut end_offset = None;
+    while let Some(header) = whole_batch(segment) {
+        (end_offset, segment) = (Some(header.end_offset()), &segment[header.batch_bytes..]);
+    }
+    end_offset
+}
+
+/// The header of the first batch, if the batch is complete and valid.
+fn whole_batch(bytes: &[u8]) -> Option<BatchHeader> {
+    validate(bytes.get(..BatchHeader::parse(bytes).ok()?.batch_bytes)?).ok()
 }
 
 /// An entry of the metadata log.

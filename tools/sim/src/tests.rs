@@ -1,4 +1,3 @@
 //! Scenarios that only tests run.
 
 mod bootstrap;
-mod toy;

@@ -1,48 +1,44 @@
-//! What happened in a simulated run, as text: the same seed gives the same text, byte for byte.
+//! What happens in a simulated run, as lines of text: the same seed gives the same lines, byte for byte.
 //!
-//! *Invariants*: lines are in the order of events. The digest covers all lines, the text only the last [`LINES_MAX`].
+//! *Why* lines are printed and not kept: the brokers' own log then appears between them, and a run that hangs or panics
+//! has shown what led there.
 
-use std::cell::RefCell;
-use std::collections::VecDeque;
-use std::fmt::{self, Display, Write};
+use std::cell::Cell;
+use std::fmt;
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::rc::Rc;
 
-const LINES_MAX: usize = 200_000;
+use crate::world::SECOND;
+
+thread_local! {
+    static IS_PRINTED: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Prints the traces of this thread's runs.
+pub(crate) fn print_from_now_on() {
+    IS_PRINTED.set(true);
+}
 
 /// A run's log. Clones are cheap and share the same log.
 #[derive(Clone, Default)]
-pub(crate) struct Trace(Rc<RefCell<Lines>>);
-
-#[derive(Default)]
-struct Lines {
-    kept: VecDeque<String>,
-    digest: u64,
+pub(crate) struct Trace {
+    digest: Rc<Cell<u64>>,
 }
 
 impl Trace {
     /// Adds a line. `now_ns` is virtual time, `source` the machine or client that the line is about.
     pub(crate) fn log(&self, now_ns: u64, source: &str, what: fmt::Arguments<'_>) {
-        let mut line = String::new();
-        write!(line, "{:>6}.{:09} {source:<10} {what}", now_ns / 1_000_000_000, now_ns % 1_000_000_000)
-            .expect("writing to a string never fails");
-        let lines = &mut *self.0.borrow_mut();
-        for byte in line.bytes().chain([b'\n']) {
-            // FNV-1a.
-            lines.digest = (lines.digest ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3);
+        let line = format!("{:>6}.{:09} {source:<18} {what}", now_ns / SECOND, now_ns % SECOND);
+        let mut hasher = DefaultHasher::new();
+        (self.digest.get(), &line).hash(&mut hasher);
+        self.digest.set(hasher.finish());
+        if IS_PRINTED.get() {
+            println!("{line}");
         }
-        if lines.kept.len() == LINES_MAX {
-            lines.kept.pop_front();
-        }
-        lines.kept.push_back(line);
     }
 
+    /// A hash of all lines.
     pub(crate) fn digest(&self) -> u64 {
-        self.0.borrow().digest
-    }
-}
-
-impl Display for Trace {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.borrow().kept.iter().try_for_each(|line| writeln!(f, "{line}"))
+        self.digest.get()
     }
 }

@@ -3,9 +3,11 @@
 //! Owns: the loop that advances all of them. *Which core*: everything runs on one thread.
 //! *Invariants*: time advances to the next event of any part, and every part handles its due events before a task runs.
 //! All randomness comes from the seed: the same seed and the same calls give the same trace.
-//! *Not here*: faults (`nemesis`), what runs on the machines (scenarios), what must hold (`check`).
+//! *Not here*: faults (`nemesis`), what runs on the machines (`process`, `client`), what must hold (`check`).
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
+use std::path::PathBuf;
 use std::rc::Rc;
 
 use chronik::rt::Rt;
@@ -17,6 +19,10 @@ use rand::{Rng, RngCore, SeedableRng};
 use storage::disk::{Disk, SimDisk, SimDiskOptions};
 
 use crate::trace::Trace;
+
+/// Units of virtual time, in ns.
+pub(crate) const MS: u64 = 1_000_000;
+pub(crate) const SECOND: u64 = 1000 * MS;
 
 /// The time that the wall clock of a new world shows, ms since the Unix epoch.
 const WALL_START_MS: i64 = 1_700_000_000_000;
@@ -114,6 +120,8 @@ pub(crate) struct World {
     /// The wall clock's current offset (positive is ahead), and its largest offset so far.
     wall_offset_ms: i64,
     wall_offset_max_ms: i64,
+    was_wall_clock_set: bool,
+    last_exit: String,
 }
 
 impl World {
@@ -131,6 +139,8 @@ impl World {
             steps: 0,
             wall_offset_ms: 0,
             wall_offset_max_ms: 0,
+            was_wall_clock_set: false,
+            last_exit: String::new(),
         }
     }
 
@@ -207,6 +217,15 @@ impl World {
         &self.machines[id.0].disk
     }
 
+    /// Gives a machine a new disk with these files; the machine must be down.
+    pub(crate) fn replace_disk(&mut self, id: MachineId, files: &BTreeMap<PathBuf, Vec<u8>>) {
+        assert!(!self.is_up(id), "{} still runs", self.name(id));
+        let disk = SimDisk::new(self.dice.next_u64(), self.options.disk.clone());
+        disk.run_due(self.now_ns);
+        files.iter().for_each(|(path, bytes)| disk.set_file_bytes(path, bytes));
+        self.machines[id.0].disk = disk;
+    }
+
     pub(crate) fn executors(&self, id: MachineId) -> &[SimExecutor] {
         &self.machines[id.0].executors
     }
@@ -221,6 +240,11 @@ impl World {
         self.runtime.jump_wall_clock(offset_ms - self.wall_offset_ms);
         self.wall_offset_ms = offset_ms;
         self.wall_offset_max_ms = self.wall_offset_max_ms.max(offset_ms);
+        self.was_wall_clock_set = true;
+    }
+
+    pub(crate) fn was_wall_clock_set(&self) -> bool {
+        self.was_wall_clock_set
     }
 
     /// How far the wall clock is set ahead.
@@ -247,12 +271,18 @@ impl World {
         self.trace.log(self.now_ns, who, what);
     }
 
+    /// Which process was the last to exit on its own, and why; empty if none has.
+    pub(crate) fn last_exit(&self) -> &str {
+        &self.last_exit
+    }
+
     /// Cleans up after a process that exited on its own. Returns whether an operation of its disk had failed; without
     /// such an error, a process has no reason to exit.
     fn bury(&mut self, death: &Death) -> bool {
         let dead = self.machines.iter().position(|machine| machine.executors.contains(&death.executor));
         let id = MachineId(dead.expect("every executor is a machine's"));
         self.log(self.name(id), format_args!("dies: {}", death.message));
+        self.last_exit = format!("{} exited: {}", self.name(id), death.message);
         let machine = &self.machines[id.0];
         let has_reason = machine.disk.error_count() > machine.earlier_disk_errors;
         let crash = if self.chance(2) { Crash::Kill } else { Crash::Power };

@@ -14,14 +14,11 @@ use clap::Args;
 use crate::command::{cargo, command, gate_cargo, output, run};
 use crate::workspace;
 
-/// Simulation seeds that the gate runs with one broker.
-const GATE_SEEDS: &str = "1..200";
+/// Simulation seeds that the gate runs, each with its own mix.
+const GATE_SEEDS: &str = "1..401";
 
-/// Simulation seeds that the gate runs with a cluster, and with consumer groups.
-const GATE_CLUSTER_SEEDS: &str = "1..101";
-
-/// The simulator must detect each injected fault within this many seeds.
-const GATE_SEEDS_TO_FIND: &str = "4000";
+/// The simulator must find each injected bug within this many seeds of the mix that aims at it.
+const GATE_SEEDS_TO_FIND: &str = "200";
 
 /// Arguments of `cargo xtask sim`.
 #[derive(Args)]
@@ -47,18 +44,10 @@ pub(crate) fn sim(options: &SimOptions) -> Result<()> {
     run(&mut command(&workspace::gate_binary("sim").display().to_string(), &options.arguments))
 }
 
-/// Runs the seeds that every change must pass, and checks that the simulator detects injected faults.
+/// Runs the seeds that every change must pass, and checks that the simulator finds every injected bug.
 pub(crate) fn sim_in_the_gate() -> Result<()> {
-    let searches: [&[&str]; 6] = [
-        &["--seeds", GATE_SEEDS],
-        &["--find-planted", GATE_SEEDS_TO_FIND],
-        &["--cluster", "--seeds", GATE_CLUSTER_SEEDS],
-        &["--cluster", "--find-planted", GATE_SEEDS_TO_FIND],
-        &["--groups", "--seeds", GATE_CLUSTER_SEEDS],
-        &["--groups", "--find-planted", GATE_SEEDS_TO_FIND],
-    ];
-    for arguments in searches {
-        sim(&SimOptions { arguments: arguments.iter().copied().map(Into::into).collect() })?;
+    for arguments in [["--seeds", GATE_SEEDS], ["--find-planted", GATE_SEEDS_TO_FIND]] {
+        sim(&SimOptions { arguments: arguments.map(Into::into).to_vec() })?;
     }
     Ok(())
 }

@@ -1,5 +1,5 @@
-//! All brokers share one metadata history: an entry that one broker knows to be committed at an index is the same on
-//! every broker, and every new leader was in sync or eligible before.
+//! The checker `one-history`: an entry of the metadata log that one broker knows to be committed is the same on every
+//! broker, and every new leader was in sync or eligible before.
 
 use std::collections::BTreeMap;
 
@@ -38,8 +38,8 @@ impl OneHistory {
         Ok(())
     }
 
-    /// Returns the candidates for the current metadata. The first image includes all entries known to be committed;
-    /// each further image adds one broker's later entries. The result is empty if no broker has started. Fails if a new
+    /// Returns the candidates for the current metadata. Each includes all entries known to be committed, and
+    /// one broker's later entries. The result is empty if no broker has started. Fails if a new
     /// leader was neither in sync nor eligible before its election.
     pub(crate) fn replay(&self) -> Result<Vec<Image>> {
         let Some(mut image) = self.oldest.clone() else { return Ok(Vec::new()) };
@@ -52,7 +52,7 @@ impl OneHistory {
             let newer = tail.range(image.version() + 1..);
             newer.fold(image.clone(), |image, (index, entry)| apply(&image, *index, entry).unwrap_or(image))
         });
-        Ok(std::iter::once(image.clone()).chain(tails).collect())
+        Ok(tails.collect())
     }
 }
 

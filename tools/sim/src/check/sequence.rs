@@ -1,28 +1,41 @@
-//! An idempotent producer writes no duplicate and leaves no gap: its values 0, 1, 2 and so on are in the partition in
-//! this order, each once. Values may be missing only where records were deleted before a consumer read them.
+//! The checker `sequence`: an idempotent producer writes no duplicate and leaves no gap. Its values 0, 1, 2 and so on
+//! are in the partition in this order, each once. Values may be missing only where records were deleted before a
+//! consumer read them.
 
 use std::collections::BTreeMap;
 
 use anyhow::{Result, ensure};
 
-use super::deleted::Deleted;
-use super::one_value::{OneValue, shown};
+use super::history::History;
 
-/// Values of idempotent producers are named `i<producer>-<number>`.
-pub(crate) fn check(read: &OneValue, deleted: &Deleted) -> Result<()> {
-    // By partition and producer: the number that must come next, and whether numbers may be missing before it.
-    let mut next: BTreeMap<(i32, String), (u64, bool)> = BTreeMap::new();
-    for (&(partition, offset), value) in read.iter() {
-        let name = shown(value);
-        let Some((producer, number)) = name.split_once('-').filter(|_| name.starts_with('i')) else { continue };
-        let deleted_end = deleted.possible_end(partition);
-        let (due, may_miss) = next.entry((partition, producer.into())).or_insert((0, deleted_end > 0));
+/// Checks a partition that consumers have read to its end. Values of idempotent producers are named
+/// `i<producer>-<number>`.
+pub(crate) fn check(history: &History) -> Result<()> {
+    let deleted_end = history.deleted.possible_end();
+    // By producer: the number that must come next, and whether numbers may be missing before it.
+    let mut next: BTreeMap<&str, (u64, bool)> = BTreeMap::new();
+    for (offset, record) in history.told() {
+        let name = record.name().filter(|name| name.starts_with('i'));
+        let Some((producer, number)) = name.and_then(|name| name.split_once('-')) else { continue };
+        let (due, may_miss) = next.entry(producer).or_insert((0, deleted_end > 0));
         let number: u64 = number.parse()?;
         ensure!(
             number == *due || (*may_miss && number > *due),
-            "partition {partition} offset {offset}: {name} stands where {producer}-{due} is due"
+            "offset {offset} holds {record} where {producer}-{due} is due"
         );
-        (*due, *may_miss) = (number + 1, offset < deleted_end);
+        (*due, *may_miss) = (number + 1, *offset < deleted_end);
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn duplicates_and_gaps_are_detected() {
+        assert!(check(&History::of(&["i0-0", "i1-0", "p2-7", "a=", "i0-1"])).is_ok());
+        assert!(check(&History::of(&["i0-0", "i0-0"])).is_err());
+        assert!(check(&History::of(&["i0-0", "i0-2"])).is_err());
+    }
 }

@@ -68,7 +68,7 @@ impl Nemesis {
 
     /// Cuts the connection between two brokers, in one direction or both.
     pub(super) fn cut_for_long(&mut self, world: &mut World, from: MachineId) {
-        let others = self.victims.iter().map(|(other, _)| *other).filter(|other| *other != from);
+        let others = self.victims.iter().copied().filter(|other| *other != from);
         let others: Vec<MachineId> = others.collect();
         if others.is_empty() {
             return;
@@ -81,7 +81,7 @@ impl Nemesis {
     /// Disconnects a broker from all others, in one direction or both.
     pub(super) fn isolate_for_long(&mut self, world: &mut World, victim: MachineId) {
         let (is_deaf, is_mute) = [(true, true), (true, false), (false, true)][world.dice.random_range(0..3)];
-        let others = self.victims.iter().map(|(other, _)| *other).filter(|other| *other != victim);
+        let others = self.victims.iter().copied().filter(|other| *other != victim);
         let directions = others.flat_map(|other| [(is_deaf, (other, victim)), (is_mute, (victim, other))]);
         let cut: Vec<_> = directions.filter(|(is_cut, _)| *is_cut).map(|(_, direction)| direction).collect();
         self.cut_all(world, cut);
@@ -89,7 +89,7 @@ impl Nemesis {
 
     /// Puts the brokers in a random order, and disconnects all that are not neighbours in it.
     pub(super) fn chain(&mut self, world: &mut World) {
-        let mut line: Vec<MachineId> = self.victims.iter().map(|(victim, _)| *victim).collect();
+        let mut line: Vec<MachineId> = self.victims.clone();
         line.shuffle(&mut world.dice);
         let mut apart = Vec::new();
         for (place, one) in line.iter().enumerate() {

@@ -1,4 +1,4 @@
-//! Reads a partition's durable bytes from the shards' journals, along with their positions in the partition's segments.
+//! Reads the durable bytes in the shards' journals, along with their positions in the partitions' segments.
 //!
 //! *Invariants*: in each journal file, only the initial run of consecutively numbered entries is valid.
 //! *Why* this does not use the broker's own reader: see `replicas`. The format is drawn in
@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use chronik::limits::JournalBounds;
+use chronik::model::PartitionId;
 use storage::disk::SimDisk;
 
 const DIR: &str = "/data/journal";
@@ -28,23 +29,45 @@ pub(crate) struct Piece {
     pub bytes: Vec<u8>,
 }
 
-/// All durable bytes of a partition in the journals, oldest first.
-pub(crate) fn durable_pieces(disk: &SimDisk, partition: i32) -> Vec<Piece> {
-    let mut by_number = BTreeMap::new();
-    for file in disk.durable_files(Path::new(DIR)).into_values() {
-        let (mut at, mut last) = (0, None);
-        while let Some((number, entry)) = whole_entry(&file[at..])
-            && last.is_none_or(|last| number == last + 1)
-        {
-            by_number.insert(number, pieces(entry, partition));
-            last = Some(number);
-            at += match entry.len() {
-                large if large > 64 << 10 => large.next_multiple_of(64 << 10),
-                small => small.next_power_of_two().max(BLOCK_BYTES),
-            };
-        }
+impl Piece {
+    /// Writes the piece into its segment's file.
+    pub(crate) fn apply(&self, file: &mut Vec<u8>) {
+        let end = self.position + self.bytes.len();
+        file.resize(file.len().max(end), 0);
+        file[self.position..end].copy_from_slice(&self.bytes);
     }
-    by_number.into_values().flatten().collect()
+}
+
+/// A topic id and a partition.
+type Owner = (u128, u64);
+
+/// The pieces of each partition in the journals of one disk, oldest first.
+pub(crate) struct Journal(BTreeMap<Owner, Vec<Piece>>);
+
+impl Journal {
+    pub(crate) fn durable(disk: &SimDisk) -> Journal {
+        let mut by_number = BTreeMap::new();
+        for (path, file) in disk.durable_files(Path::new(DIR)) {
+            let (mut at, mut last) = (0, None);
+            while let Some((number, entry)) = file.get(at..).and_then(whole_entry)
+                && last.is_none_or(|last| number == last + 1)
+            {
+                by_number.insert((number, path.clone()), pieces(entry));
+                last = Some(number);
+                at += match entry.len() {
+                    large if large > 64 << 10 => large.next_multiple_of(64 << 10),
+                    small => small.next_power_of_two().max(BLOCK_BYTES),
+                };
+            }
+        }
+        let mut journal = Journal(BTreeMap::new());
+        by_number.into_values().flatten().for_each(|(owner, piece)| journal.0.entry(owner).or_default().push(piece));
+        journal
+    }
+
+    pub(crate) fn pieces_of(&self, id: PartitionId) -> &[Piece] {
+        self.0.get(&(id.topic_id.0.as_u128(), id.partition.unsigned_abs().into())).map_or(&[], Vec::as_slice)
+    }
 }
 
 fn number<const N: usize>(bytes: &[u8], at: usize) -> u64 {
@@ -60,18 +83,18 @@ fn whole_entry(rest: &[u8]) -> Option<(u64, &[u8])> {
     (u64::from(crc) == number::<4>(entry, 28)).then(|| (number::<8>(entry, 16), entry))
 }
 
-fn pieces(entry: &[u8], partition: i32) -> Vec<Piece> {
+fn pieces(entry: &[u8]) -> Vec<(Owner, Piece)> {
     let (mut found, mut at) = (Vec::new(), HEADER_BYTES);
     while at < entry.len() {
         let start = at + SHARE_HEADER_BYTES;
         let end = start + number::<4>(entry, at + 36) as usize;
-        if number::<4>(entry, at + 16) == partition as u64 {
-            found.push(Piece {
-                segment: number::<8>(entry, at + 20) as i64,
-                position: number::<8>(entry, at + 28) as usize,
-                bytes: entry[start..end].to_vec(),
-            });
-        }
+        let topic_id = u128::from(number::<8>(entry, at)) << 64 | u128::from(number::<8>(entry, at + 8));
+        let piece = Piece {
+            segment: number::<8>(entry, at + 20) as i64,
+            position: number::<8>(entry, at + 28) as usize,
+            bytes: entry[start..end].to_vec(),
+        };
+        found.push(((topic_id, number::<4>(entry, at + 16)), piece));
         at = end;
     }
     found

@@ -11,11 +11,9 @@ use rand::seq::SliceRandom;
 use storage::disk::SimDiskOptions;
 
 use crate::process::{Broker, Running};
-use crate::world::{Crash, MachineId, Stopped, World, WorldOptions};
+use crate::world::{Crash, MS, MachineId, SECOND, Stopped, World, WorldOptions};
 
 const BROKERS: usize = 3;
-const MS: u64 = 1_000_000;
-const SECOND: u64 = 1000 * MS;
 
 struct Cluster {
     world: World,
@@ -26,6 +24,8 @@ struct Cluster {
 
 impl Cluster {
     fn new(seed: u64) -> Cluster {
+        // The test harness shows the trace if a test fails.
+        crate::trace::print_from_now_on();
         let mut world = World::new(seed, WorldOptions { disk: SimDiskOptions::default(), ..WorldOptions::default() });
         let running: Vec<Running> = (0..BROKERS).map(|_| Running::default()).collect();
         let machines = (1..=BROKERS)
@@ -48,7 +48,7 @@ impl Cluster {
     fn run(&mut self, time_ns: u64) -> BTreeSet<String> {
         let until_ns = self.world.now_ns() + time_ns;
         let stopped = self.world.run_until(until_ns, || false);
-        assert_ne!(stopped, Stopped::Died, "seed {}\n{}", self.seed, self.world.trace);
+        assert_ne!(stopped, Stopped::Died, "seed {}: {}", self.seed, self.world.last_exit());
         let running = self.running.iter().filter_map(|running| running.borrow().clone());
         running.filter_map(|metrics| metrics.process.health.cluster_id().map(str::to_owned)).collect()
     }
@@ -60,7 +60,7 @@ impl Cluster {
             running[*broker].borrow().as_ref().is_some_and(|metrics| metrics.process.health.state() == State::Ready)
         };
         let stopped = self.world.run_until(until_ns, || brokers.iter().all(is_ready));
-        assert_eq!(stopped, Stopped::Condition, "seed {}\n{}", self.seed, self.world.trace);
+        assert_eq!(stopped, Stopped::Condition, "seed {}", self.seed);
     }
 }
 
@@ -119,6 +119,6 @@ fn brokers_never_form_two_clusters_despite_crashes_and_lost_messages() {
         (0..3).for_each(|broker| cluster.start(broker));
         cluster.run_until_ready(&[0, 1, 2], 60 * SECOND);
         seen.extend(cluster.run(0));
-        assert_eq!(seen.len(), 1, "seed {seed}\n{}", cluster.world.trace);
+        assert_eq!(seen.len(), 1, "seed {seed}");
     }
 }

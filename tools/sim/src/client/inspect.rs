@@ -6,7 +6,10 @@ use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, D
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{DeleteRecordsRequest, ListOffsetsRequest};
 
-use crate::client::{Client, topic_name};
+use super::Client;
+use crate::check::Checker;
+use crate::check::by_time::Search;
+use crate::mix::Feature;
 use crate::wire::Wire;
 
 const LIST_OFFSETS_VERSION: i16 = 5;
@@ -15,16 +18,17 @@ const DELETE_RECORDS_VERSION: i16 = 1;
 const EARLIEST: i64 = -2;
 
 /// Searches for records by time if there is only one broker. Sometimes deletes records, if the clients may do that.
-pub(crate) async fn run(client: &Client, partition: i32) -> Result<()> {
-    let searches = client.is_alone_with_a_broker();
-    if !searches && !client.crew.deletes {
+pub(super) async fn run(client: &Client, partition: i32) -> Result<()> {
+    let searches = client.mix.brokers == 1 && !client.topic.mix.is_compacted;
+    let deletes = client.mix.has(Feature::DeleteRecords) && client.random(3) == 0;
+    if !searches && !deletes {
         return Ok(());
     }
     let mut wire = client.connect(partition).await?;
     for _ in 0..if searches { 3 } else { 0 } {
         search(client, &mut wire, partition).await?;
     }
-    if client.crew.deletes && client.rt.random_u64().is_multiple_of(3) {
+    if deletes {
         delete(client, &mut wire, partition).await?;
         if searches {
             search(client, &mut wire, partition).await?;
@@ -34,19 +38,20 @@ pub(crate) async fn run(client: &Client, partition: i32) -> Result<()> {
 }
 
 /// Asks the leader for the start of the partition's log.
-pub(crate) async fn log_start(client: &Client, wire: &mut Wire, partition: i32) -> Result<i64> {
-    let deleted_end = client.history.deleted_end(partition, client.leader_epoch(partition));
+pub(super) async fn log_start(client: &Client, wire: &mut Wire, partition: i32) -> Result<i64> {
+    let deleted_end = client.deleted_end(partition);
     let (offset, _) = list_offset(client, wire, partition, EARLIEST).await?.context("a log has a start")?;
-    client.history.on_log_start(partition, offset, deleted_end);
+    client.on_log_start(partition, offset, deleted_end);
     Ok(offset)
 }
 
 async fn search(client: &Client, wire: &mut Wire, partition: i32) -> Result<()> {
-    let Some(asked) = client.history.draw_search(partition, client.rt.random_u64()) else { return Ok(()) };
+    let history = client.topic.history(partition);
+    let Some(asked) = Search::draw(&history.borrow(), client.rt.random_u64()) else { return Ok(()) };
     let answer = list_offset(client, wire, partition, asked.timestamp).await?;
     log_start(client, wire, partition).await?;
     client.log(format_args!("{partition}: since {} there is {answer:?}", asked.timestamp));
-    client.history.on_found(partition, asked, answer);
+    client.check(Checker::ByTime, partition, asked.check(&history.borrow(), answer));
     Ok(())
 }
 
@@ -57,7 +62,7 @@ async fn list_offset(client: &Client, wire: &mut Wire, partition: i32, timestamp
         .with_partition_index(partition)
         .with_current_leader_epoch(client.leader_epoch(partition))
         .with_timestamp(timestamp);
-    let topic = ListOffsetsTopic::default().with_name(topic_name()).with_partitions(vec![wanted]);
+    let topic = ListOffsetsTopic::default().with_name(client.topic_name()).with_partitions(vec![wanted]);
     let request = ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(vec![topic]);
     let answer = wire.ask(&request, LIST_OFFSETS_VERSION).await?;
     let part = answer.topics.first().and_then(|topic| topic.partitions.first()).context("no partition")?;
@@ -68,17 +73,17 @@ async fn list_offset(client: &Client, wire: &mut Wire, partition: i32, timestamp
 /// Asks for the deletion of all records below a random offset that clients know of. The offset may be in the middle of
 /// a batch.
 async fn delete(client: &Client, wire: &mut Wire, partition: i32) -> Result<()> {
-    let leader_epoch = client.leader_epoch(partition);
-    let (start, end) = (client.history.deleted_end(partition, leader_epoch), client.history.told_end(partition));
+    let (history, leader_epoch) = (client.topic.history(partition), client.leader_epoch(partition));
+    let (start, end) = (client.deleted_end(partition), history.borrow().told_end());
     if end <= start {
         return Ok(());
     }
     // Usually this deletes only a few records, so that the other consumers still find some to read.
-    let most = if client.rt.random_u64().is_multiple_of(8) { end - start } else { (end - start).min(20) };
-    let to = start + 1 + (client.rt.random_u64() % most.unsigned_abs()) as i64;
-    client.history.on_deletion_asked(partition, to);
+    let most = if client.random(8) == 0 { end - start } else { (end - start).min(20) };
+    let to = start + 1 + client.random(most.unsigned_abs()) as i64;
+    history.borrow_mut().deleted.on_asked(to);
     let wanted = DeleteRecordsPartition::default().with_partition_index(partition).with_offset(to);
-    let topic = DeleteRecordsTopic::default().with_name(topic_name()).with_partitions(vec![wanted]);
+    let topic = DeleteRecordsTopic::default().with_name(client.topic_name()).with_partitions(vec![wanted]);
     let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(2_000);
     let answer = wire.ask(&request, DELETE_RECORDS_VERSION).await?;
     let part = answer.topics.first().and_then(|topic| topic.partitions.first()).context("no partition")?;
@@ -87,6 +92,6 @@ async fn delete(client: &Client, wire: &mut Wire, partition: i32) -> Result<()> 
     // DeleteRecords carries no leader epoch, so confirm it with ListOffsets, which fails if the broker is not the
     // leader in that epoch.
     list_offset(client, wire, partition, EARLIEST).await?;
-    client.history.on_deleted(partition, leader_epoch, part.low_watermark);
+    history.borrow_mut().deleted.on_told(leader_epoch, part.low_watermark);
     Ok(())
 }

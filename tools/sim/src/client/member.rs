@@ -4,43 +4,31 @@
 //! *Invariants*: a member continues from the offsets that the coordinator returns, and never commits lower ones.
 
 use std::cell::RefCell;
-use std::fmt;
-use std::net::SocketAddr;
 use std::rc::Rc;
-use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use chronik::rt::Rt;
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::messages::leave_group_request::MemberIdentity;
-use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
-use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use kafka_protocol::messages::{
-    FindCoordinatorRequest, GroupId, HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest,
-    OffsetCommitRequest, OffsetFetchRequest, SyncGroupRequest,
+    GroupId, HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, SyncGroupRequest,
 };
 use kafka_protocol::protocol::StrBytes;
-use net::stream::Net;
 
-use super::PARTITIONS;
-use super::ledger::Ledger;
-use crate::client::{create_topic, topic_name};
-use crate::trace::Trace;
+use super::Client;
+use super::requests::{self, OFFSET_COMMIT_VERSION, text};
+use crate::check::Checker;
+use crate::check::group::Ledger;
+use crate::status::Phase;
 use crate::wire::Wire;
 
 const GROUP: &str = "group";
 const SESSION_MS: i32 = 1_500;
-const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
 const UNKNOWN_MEMBER_ID: i16 = 25;
 const MEMBER_ID_REQUIRED: i16 = 79;
 
-pub(crate) struct Member {
-    pub rt: Rt,
-    pub net: Net,
-    pub brokers: Vec<SocketAddr>,
-    pub trace: Trace,
-    pub number: usize,
+pub(super) struct Member {
+    pub client: Client,
     pub ledger: Rc<RefCell<Ledger>>,
 }
 
@@ -51,58 +39,48 @@ struct Place {
     generation: i32,
 }
 
-/// The offset that a member has reached in a partition.
-struct Position {
-    partition: i32,
-    offset: i64,
-}
-
 impl Member {
-    /// Joins the group repeatedly; never returns.
-    pub(crate) async fn run(self) {
+    /// Joins the group repeatedly, until the group has committed an offset of every partition after the last fault.
+    pub(super) async fn run(self) {
         let mut id = StrBytes::default();
-        loop {
+        while !self.is_done() {
             match self.take_part(&mut id).await {
                 Ok(()) => id = StrBytes::default(),
-                Err(error) => self.log(format_args!("{error:#}")),
+                Err(error) => self.client.log(format_args!("{error:#}")),
             }
-            self.pause(300).await;
+            self.client.pause(300).await;
         }
+    }
+
+    fn is_done(&self) -> bool {
+        (0..self.client.topic.mix.partitions).all(|partition| self.ledger.borrow().recovered.contains(&partition))
     }
 
     /// Joins the group and commits until a request fails. Returns `Ok` if the member left or vanished; it then rejoins
     /// as a new member.
     async fn take_part(&self, id: &mut StrBytes) -> Result<()> {
-        let mut wire = self.find_coordinator().await?;
+        let mut wire = self.client.connect_to_coordinator(GROUP).await?;
         let joined = self.join(&mut wire, id).await?;
         let mut place = Place { wire, id: joined.member_id.clone(), generation: joined.generation_id };
         let partitions = self.sync(&mut place, &joined, id).await?;
-        self.log(format_args!("is {:?} in generation {}, with {partitions:?}", place.id, place.generation));
-        let mut positions = self.positions(&mut place, &partitions).await?;
-        loop {
+        self.client.log(format_args!("is {:?} in generation {}, with {partitions:?}", place.id, place.generation));
+        // A coordinator that was replaced may return outdated offsets, but then it also rejects commits.
+        let mut positions =
+            requests::committed(&mut place.wire, GROUP, self.client.topic.mix.name, &partitions).await?;
+        while !self.is_done() {
             // Some pauses are longer than the session timeout: then the group rebalances without this member.
-            self.pause(if self.draws(30) { 4_000 } else { 400 }).await;
-            positions.iter_mut().for_each(|position| position.offset += 1 + self.random(7));
+            self.client.pause(if self.client.random(30) == 0 { 4_000 } else { 400 }).await;
+            positions.iter_mut().for_each(|(_, offset)| *offset += 1 + self.client.random(7) as i64);
             self.commit(&mut place, &positions, id).await?;
             self.heartbeat(&mut place, id).await?;
-            if self.draws(40) {
-                self.log(format_args!("vanishes"));
-                return Ok(());
-            }
-            if self.draws(40) {
-                return self.leave(&mut place).await;
+            match self.client.random(40) {
+                0 => break,
+                1 => return self.leave(&mut place).await,
+                _ => {}
             }
         }
-    }
-
-    async fn find_coordinator(&self) -> Result<Wire> {
-        let some = self.brokers[self.rt.random_u64() as usize % self.brokers.len()];
-        let mut wire = Wire::connect(&self.rt, &self.net, some).await?;
-        let request = FindCoordinatorRequest::default().with_key(text(GROUP));
-        let found = wire.ask(&request, 2).await?;
-        ensure!(found.error_code == 0, "FindCoordinator: error {}", found.error_code);
-        let address = SocketAddr::new(found.host.parse()?, u16::try_from(found.port)?);
-        Wire::connect(&self.rt, &self.net, address).await
+        self.client.log(format_args!("vanishes"));
+        Ok(())
     }
 
     async fn join(&self, wire: &mut Wire, id: &mut StrBytes) -> Result<JoinGroupResponse> {
@@ -132,7 +110,8 @@ impl Member {
         if joined.leader == joined.member_id {
             for (index, member) in (0..).zip(&joined.members) {
                 let count = joined.members.len() as i32;
-                let partitions: Vec<i32> = (0..PARTITIONS).filter(|partition| partition % count == index).collect();
+                let partitions: Vec<i32> =
+                    (0..self.client.topic.mix.partitions).filter(|partition| partition % count == index).collect();
                 self.ledger.borrow_mut().on_named(place.generation, &member.member_id, &partitions);
                 let bytes: Vec<u8> = partitions.iter().map(|partition| *partition as u8).collect();
                 let assignment = SyncGroupRequestAssignment::default().with_member_id(member.member_id.clone());
@@ -147,45 +126,28 @@ impl Member {
         let synced = place.wire.ask(&request, 3).await?;
         check("SyncGroup", synced.error_code, id)?;
         let partitions: Vec<i32> = synced.assignment.iter().map(|partition| i32::from(*partition)).collect();
-        self.ledger.borrow_mut().on_given(place.generation, &place.id, &partitions);
+        let given = self.ledger.borrow_mut().on_given(place.generation, &place.id, &partitions);
+        self.client.status.note(Checker::OneOwner.of(GROUP, given));
         Ok(partitions)
     }
 
-    /// The group's committed offsets. A coordinator that was replaced may return outdated ones, but then it also
-    /// rejects commits.
-    async fn positions(&self, place: &mut Place, partitions: &[i32]) -> Result<Vec<Position>> {
-        let topic =
-            OffsetFetchRequestTopic::default().with_name(topic_name()).with_partition_indexes(partitions.to_vec());
-        let request = OffsetFetchRequest::default().with_group_id(group()).with_topics(Some(vec![topic]));
-        let fetched = place.wire.ask(&request, 5).await?;
-        ensure!(fetched.error_code == 0, "OffsetFetch: error {}", fetched.error_code);
-        let fetched = fetched.topics.into_iter().flat_map(|topic| topic.partitions);
-        let positions = fetched.map(|it| Position { partition: it.partition_index, offset: it.committed_offset });
-        Ok(positions.collect())
-    }
-
-    async fn commit(&self, place: &mut Place, positions: &[Position], id: &mut StrBytes) -> Result<()> {
-        let before: Vec<i64> =
-            positions.iter().map(|position| self.ledger.borrow().committed(position.partition)).collect();
-        let partitions = positions.iter().map(|position| {
-            OffsetCommitRequestPartition::default()
-                .with_partition_index(position.partition)
-                .with_committed_offset(position.offset)
-        });
-        let topic = OffsetCommitRequestTopic::default().with_name(topic_name()).with_partitions(partitions.collect());
-        let request = OffsetCommitRequest::default()
-            .with_group_id(group())
+    /// Commits an offset for each partition in `positions`.
+    async fn commit(&self, place: &mut Place, positions: &[(i32, i64)], id: &mut StrBytes) -> Result<()> {
+        let before: Vec<i64> = positions.iter().map(|(index, _)| self.ledger.borrow().committed(*index)).collect();
+        let request = requests::commit(GROUP, self.client.topic.mix.name, positions)
             .with_generation_id_or_member_epoch(place.generation)
-            .with_member_id(place.id.clone())
-            .with_topics(vec![topic]);
-        let answer = place.wire.ask(&request, 7).await?;
+            .with_member_id(place.id.clone());
+        let answer = place.wire.ask(&request, OFFSET_COMMIT_VERSION).await?;
         let codes = answer.topics.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.error_code);
-        for ((position, before), code) in positions.iter().zip(before).zip(codes) {
-            if code == UNKNOWN_TOPIC_OR_PARTITION {
-                create_topic(&mut place.wire, PARTITIONS, 3, &[]).await?;
-            }
+        for (((partition, offset), before), code) in positions.iter().zip(before).zip(codes) {
             check("OffsetCommit", code, id)?;
-            self.ledger.borrow_mut().on_committed(position.partition, position.offset, before);
+            let ledger = &mut *self.ledger.borrow_mut();
+            self.client
+                .status
+                .note(Checker::CommittedOffsets.of(GROUP, ledger.on_committed(*partition, *offset, before)));
+            if self.client.status.phase() > Phase::Faults {
+                ledger.recovered.insert(*partition);
+            }
         }
         Ok(())
     }
@@ -199,29 +161,11 @@ impl Member {
     }
 
     async fn leave(&self, place: &mut Place) -> Result<()> {
-        self.log(format_args!("leaves"));
+        self.client.log(format_args!("leaves"));
         let member = MemberIdentity::default().with_member_id(place.id.clone());
         let request = LeaveGroupRequest::default().with_group_id(group()).with_members(vec![member]);
         place.wire.ask(&request, 3).await?;
         Ok(())
-    }
-
-    fn log(&self, what: fmt::Arguments<'_>) {
-        self.trace.log(self.rt.now().0, &format!("member {}", self.number), what);
-    }
-
-    /// Sleeps for a random time shorter than `ms_max`.
-    async fn pause(&self, ms_max: i64) {
-        self.rt.sleep(Duration::from_millis(self.random(ms_max).unsigned_abs())).await;
-    }
-
-    /// Returns true with a probability of 1 / `one_in`.
-    fn draws(&self, one_in: i64) -> bool {
-        self.random(one_in) == 0
-    }
-
-    fn random(&self, below: i64) -> i64 {
-        (self.rt.random_u64() % below.unsigned_abs()) as i64
     }
 }
 
@@ -237,8 +181,4 @@ fn check(request: &str, code: i16, id: &mut StrBytes) -> Result<()> {
 
 fn group() -> GroupId {
     GroupId(text(GROUP))
-}
-
-fn text(text: &'static str) -> StrBytes {
-    StrBytes::from_static_str(text)
 }

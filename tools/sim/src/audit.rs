@@ -1,0 +1,192 @@
+//! Applies the checkers to the brokers' disks, so that they cover every replica and not only the leaders that clients
+//! happen to ask.
+//!
+//! *Not here*: how disks are read (`replicas`), what must hold (`check`).
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use chronik::metadata::image::{self, Image};
+use chronik::model::{BrokerId, PartitionId};
+
+use crate::check::availability::Availability;
+use crate::check::history::Topic;
+use crate::check::one_history::OneHistory;
+use crate::check::replicas::{check_complete, check_copies, check_equal};
+use crate::check::{Breach, Checker, compaction, deleted, keys, sequence};
+use crate::mix::{Feature, Mix};
+use crate::replicas::journal::Journal;
+use crate::replicas::{self, ReplicaLog};
+use crate::world::{MS, MachineId, World};
+
+pub(crate) struct Audit {
+    mix: Rc<Mix>,
+    /// In the order of their node ids, which begin with 1.
+    brokers: Vec<MachineId>,
+    topics: Vec<Rc<Topic>>,
+    metadata: OneHistory,
+    availability: BTreeMap<String, Availability>,
+    /// The broker that got an older copy of its directory, until it has all records again.
+    restored: Option<MachineId>,
+}
+
+/// A partition, as the disks have it.
+struct Stored {
+    topic: Rc<Topic>,
+    index: i32,
+    configs: image::Configs,
+    /// The replicas' brokers, each with whether it may become the leader.
+    brokers: Vec<(MachineId, bool)>,
+    /// The log of each of `brokers`.
+    logs: Vec<ReplicaLog>,
+}
+
+impl Audit {
+    pub(crate) fn new(mix: Rc<Mix>, brokers: Vec<MachineId>, topics: Vec<Rc<Topic>>) -> Audit {
+        Audit { mix, brokers, topics, metadata: OneHistory::default(), availability: BTreeMap::new(), restored: None }
+    }
+
+    pub(crate) fn on_restored(&mut self, broker: MachineId) {
+        self.restored = Some(broker);
+    }
+
+    /// Checks what must hold at any time.
+    pub(crate) fn check(&mut self, world: &World) -> Result<(), Breach> {
+        self.read_and_check(world).map(drop)
+    }
+
+    pub(crate) fn check_availability(&mut self, world: &World) -> Result<(), Breach> {
+        self.partitions().into_iter().try_for_each(|(topic, index)| {
+            let (name, end) = (topic.name_of(index), topic.history(index).borrow().acknowledged_end());
+            let availability = self.availability.entry(name.clone()).or_default();
+            Checker::Availability.of(&name, availability.check(end, world.now_ns() / MS))
+        })
+    }
+
+    /// As [`Audit::check`]. Also returns the first thing that idle brokers must do soon, and have not done yet.
+    pub(crate) fn unsettled(&mut self, world: &World) -> Result<Option<Breach>, Breach> {
+        Ok(self.read_and_check(world)?.iter().try_for_each(|stored| stored.check_settled(world)).err())
+    }
+
+    /// As [`Audit::check`], once consumers have read everything.
+    pub(crate) fn check_at_end(&mut self, world: &World) -> Result<(), Breach> {
+        self.check(world)?;
+        self.partitions().into_iter().try_for_each(|(topic, index)| {
+            Checker::Sequence.of(&topic.name_of(index), sequence::check(&topic.history(index).borrow()))
+        })
+    }
+
+    fn partitions(&self) -> Vec<(Rc<Topic>, i32)> {
+        self.topics.iter().flat_map(|topic| (0..topic.mix.partitions).map(|index| (topic.clone(), index))).collect()
+    }
+
+    fn read_and_check(&mut self, world: &World) -> Result<Vec<Stored>, Breach> {
+        let images = self.read_metadata(world).map_err(|error| Checker::OneHistory.breach(error))?;
+        let journals: Vec<Journal> = self.brokers.iter().map(|id| Journal::durable(world.disk(*id))).collect();
+        let mut all = Vec::new();
+        for (topic, index) in self.partitions() {
+            match self.read_partition(world, &images, &journals, &topic, index)? {
+                Some(stored) => all.push(stored),
+                None if topic.history(index).borrow().told().is_empty() => {}
+                None => return Err(Checker::EnoughCopies.breach(format_args!("no disk knows {}", topic.mix.name))),
+            }
+        }
+        all.iter().try_for_each(|stored| self.check_partition(world, stored))?;
+        self.restored = self.restored.filter(|broker| !all.iter().all(|stored| stored.is_complete_on(*broker)));
+        Ok(all)
+    }
+
+    /// The candidates for the current metadata: see [`OneHistory::replay`].
+    fn read_metadata(&mut self, world: &World) -> anyhow::Result<Vec<Image>> {
+        for id in &self.brokers {
+            let name = world.name(*id);
+            if let Some(committed) = replicas::committed(world.disk(*id)).map_err(|it| it.context(name.to_owned()))? {
+                self.metadata.on_committed(name, committed)?;
+            }
+        }
+        self.metadata.replay()
+    }
+
+    /// Returns `None` if no candidate for the metadata has the topic.
+    fn read_partition(
+        &self,
+        world: &World,
+        images: &[Image],
+        journals: &[Journal],
+        topic: &Rc<Topic>,
+        index: i32,
+    ) -> Result<Option<Stored>, Breach> {
+        let candidates = images.iter().filter_map(|image| Some((image, image.topic_by_name(topic.mix.name)?)));
+        // A creation that was not committed may linger in one broker's log, with another topic id. A topic that has
+        // records is in the logs of a majority.
+        let holders = |id| images.iter().filter(|image| image.topic(id).is_some()).count();
+        let Some((image, described)) = candidates.max_by_key(|(image, it)| (holders(it.id), image.version())) else {
+            return Ok(None);
+        };
+        let id = PartitionId { topic_id: described.id, partition: index };
+        let may_lead = |broker: &BrokerId| {
+            let is_listed = |it: &image::Partition| it.isr.contains(broker) || it.elr.contains(broker);
+            images.iter().all(|image| image.partition(id).is_some_and(is_listed))
+        };
+        let configs = (*described.configs).clone();
+        let mut stored = Stored { topic: topic.clone(), index, configs, brokers: Vec::new(), logs: Vec::new() };
+        for broker in image.partition(id).iter().flat_map(|partition| &partition.replicas) {
+            let place = broker.0.unsigned_abs() as usize - 1;
+            let (machine, name) = (self.brokers[place], topic.name_of(index));
+            let log = ReplicaLog::durable(world.disk(machine), &name, journals[place].pieces_of(id));
+            stored.logs.push(log.map_err(|error| Checker::OneValue.breach(error.context(name)))?);
+            stored.brokers.push((machine, may_lead(broker)));
+        }
+        Ok(Some(stored))
+    }
+
+    fn check_partition(&self, world: &World, stored: &Stored) -> Result<(), Breach> {
+        let name = stored.topic.name_of(stored.index);
+        let history = &mut *stored.topic.history(stored.index).borrow_mut();
+        if self.mix.has(Feature::Retention) {
+            // Retention may have deleted records since a client last asked for the log start.
+            stored.logs.iter().for_each(|log| history.deleted.on_trimmed(log.start_offset));
+        }
+        if let Some(retention_ms) = stored.topic.mix.retention_ms_min() {
+            Checker::Retention.of(&name, deleted::check_retention(history, retention_ms, world.latest_wall_ms()))?;
+        }
+        for ((broker, may_lead), log) in stored.brokers.iter().zip(&stored.logs) {
+            if *may_lead && self.restored != Some(*broker) {
+                let replica = format!("{name} on {}", world.name(*broker));
+                Checker::NewestValue.of(&replica, keys::check_newest(history, &log.table, log.end_offset))?;
+                Checker::InSync.of(&replica, check_complete(history, log))?;
+                let revived = keys::revived(history, &log.table, log.end_offset);
+                Checker::DeletedKeys.of(&replica, keys::check_none_revived(history, revived.first()))?;
+            }
+        }
+        let copies_min = self.mix.min_insync_replicas - usize::from(self.restored.is_some());
+        Checker::EnoughCopies.of(&name, check_copies(history, &stored.logs, copies_min))
+    }
+}
+
+impl Stored {
+    /// Whether the broker has no replica, or one with all records.
+    fn is_complete_on(&self, broker: MachineId) -> bool {
+        let history = self.topic.history(self.index).borrow();
+        self.brokers.iter().zip(&self.logs).all(|((id, _), log)| *id != broker || check_complete(&history, log).is_ok())
+    }
+
+    fn check_settled(&self, world: &World) -> Result<(), Breach> {
+        let (name, history) = (self.topic.name_of(self.index), self.topic.history(self.index).borrow());
+        let deleted_end = history.deleted.possible_end();
+        Checker::EqualReplicas.of(&name, check_equal(&self.logs, deleted_end, self.topic.mix.is_compacted))?;
+        for ((broker, may_lead), log) in self.brokers.iter().zip(&self.logs) {
+            let replica = format!("{name} on {}", world.name(*broker));
+            // With this, every replica has passed the checks of its records by the end of the run.
+            if !may_lead {
+                return Err(Checker::EqualReplicas.breach(format_args!("{replica} is not in sync")));
+            }
+            Checker::EqualReplicas.of(&replica, check_complete(&history, log))?;
+            // Compaction measures ages with the wall clock, and rightly waits if that was set back.
+            if !world.was_wall_clock_set() {
+                Checker::CompactionEnds.of(&replica, compaction::check(&self.configs, log, deleted_end))?;
+            }
+        }
+        Ok(())
+    }
+}

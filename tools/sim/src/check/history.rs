@@ -1,0 +1,109 @@
+//! Everything that brokers told the clients about a partition, and the checker `one-value`: an offset has one record,
+//! for the producer whose record was acknowledged there and for every consumer.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use anyhow::{Result, ensure};
+
+use super::deleted::Deleted;
+use super::keys::Keys;
+use crate::mix::TopicMix;
+use crate::record::Record;
+
+/// A topic of the run, with the histories of its partitions.
+pub(crate) struct Topic {
+    pub mix: TopicMix,
+    partitions: Vec<RefCell<History>>,
+}
+
+impl Topic {
+    pub(crate) fn new(mix: &TopicMix) -> Rc<Topic> {
+        Rc::new(Topic { mix: mix.clone(), partitions: (0..mix.partitions).map(|_| RefCell::default()).collect() })
+    }
+
+    pub(crate) fn history(&self, partition: i32) -> &RefCell<History> {
+        &self.partitions[partition.unsigned_abs() as usize]
+    }
+
+    pub(crate) fn name_of(&self, partition: i32) -> String {
+        format!("{}-{partition}", self.mix.name)
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct History {
+    /// The records that were acknowledged or consumed, by offset.
+    told: BTreeMap<i64, Record>,
+    acknowledged_end: i64,
+    pub deleted: Deleted,
+    pub keys: Keys,
+}
+
+impl History {
+    /// A batch was acknowledged: its records have the offsets from `base_offset` on.
+    pub(crate) fn on_acknowledged(&mut self, base_offset: i64, records: &[Record]) -> Result<()> {
+        ensure!(base_offset >= 0, "a batch was acknowledged without an offset");
+        for (offset, record) in (base_offset..).zip(records) {
+            self.on_told(offset, record)?;
+            self.keys.on_acknowledged(record);
+            self.acknowledged_end = self.acknowledged_end.max(offset + 1);
+        }
+        Ok(())
+    }
+
+    /// A client was told that this record is at this offset.
+    pub(crate) fn on_told(&mut self, offset: i64, record: &Record) -> Result<()> {
+        let known = self.told.entry(offset).or_insert_with(|| record.clone());
+        let (before_ms, now_ms) = (known.timestamp_ms, record.timestamp_ms);
+        ensure!(known == record, "offset {offset} held {known} (time {before_ms}), now {record} (time {now_ms})");
+        self.keys.on_told(offset, record);
+        Ok(())
+    }
+
+    pub(crate) fn told(&self) -> &BTreeMap<i64, Record> {
+        &self.told
+    }
+
+    /// The records that were acknowledged or consumed, without those that DeleteRecords or retention may have deleted.
+    pub(crate) fn kept(&self) -> impl Iterator<Item = (i64, &Record)> {
+        self.told.range(self.deleted.possible_end()..).map(|(offset, record)| (*offset, record))
+    }
+
+    /// The highest acknowledged offset + 1.
+    pub(crate) fn acknowledged_end(&self) -> i64 {
+        self.acknowledged_end
+    }
+
+    /// The highest acknowledged or consumed offset + 1.
+    pub(crate) fn told_end(&self) -> i64 {
+        self.told.last_key_value().map_or(0, |(last, _)| last + 1)
+    }
+
+    /// Whether consumers have read all these records, at offsets that may have been deleted since.
+    pub(crate) fn was_read_and_deleted(&self, records: &[Record]) -> bool {
+        records.iter().all(|record| self.told.range(..self.deleted.possible_end()).any(|(_, read)| read == record))
+    }
+
+    /// A history in which these records (see [`Record::parse`]) were consumed, from offset 0 on.
+    #[cfg(test)]
+    pub(crate) fn of(records: &[&str]) -> History {
+        let mut history = History::default();
+        (0..).zip(records).for_each(|(offset, text)| history.on_told(offset, &Record::parse(text)).unwrap());
+        history
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_second_record_at_an_offset_is_detected() {
+        let mut history = History::of(&["a", "b"]);
+        assert!(history.on_acknowledged(1, &[Record::parse("b"), Record::parse("c")]).is_ok());
+        assert!(history.on_told(2, &Record::parse("x")).is_err());
+        assert!(history.on_told(2, &Record { timestamp_ms: 1, ..Record::parse("c") }).is_err());
+    }
+}

@@ -1,0 +1,141 @@
+//! Consumers: each reads every partition from the start, repeatedly, and reports all records to the checkers.
+
+use anyhow::{Result, anyhow, ensure};
+use bytes::Bytes;
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use storage::batch::batches;
+
+use super::{Client, inspect, requests};
+use crate::check::Checker;
+use crate::check::keys::{self, Table};
+use crate::check::offsets::FetchedOffsets;
+use crate::mix::Sizes;
+use crate::record::Record;
+use crate::wire::Wire;
+
+const FETCH_VERSION: i16 = 11;
+const OFFSET_OUT_OF_RANGE: i16 = 1;
+
+/// One read of a partition, from its start to its end.
+struct Read<'a> {
+    client: &'a Client,
+    partition: i32,
+    /// The offset of the next fetch.
+    due: i64,
+    /// The highest high watermark that a leader has returned.
+    high_watermark: i64,
+    table: Table,
+}
+
+/// The values that a read found without their tombstones, and the leader epoch in which all of that read happened.
+type Revived = Option<(i32, Vec<(i64, i64)>)>;
+
+/// Reads all partitions repeatedly.
+pub(super) async fn run(client: Client) {
+    let mut revived: Vec<Revived> = vec![None; client.topic.mix.partitions as usize];
+    loop {
+        let is_last = client.await_turn().await;
+        for (partition, revived) in (0..).zip(&mut revived) {
+            let mut read = Read { client: &client, partition, due: 0, high_watermark: 0, table: Table::default() };
+            let leader_epoch = client.leader_epoch(partition);
+            while let Err(error) = read.continue_to_end(is_last).await {
+                client.on_lost(partition);
+                client.back_off(&error.context(partition)).await;
+            }
+            read.check_keys(leader_epoch, revived);
+            if !is_last && let Err(error) = inspect::run(&client, partition).await {
+                client.log(format_args!("{partition}: {error:#}"));
+            }
+        }
+        if is_last {
+            return;
+        }
+        client.pause(500).await;
+    }
+}
+
+impl Read<'_> {
+    async fn continue_to_end(&mut self, is_last: bool) -> Result<()> {
+        let mut wire = self.client.connect(self.partition).await?;
+        let mut offsets = FetchedOffsets::default();
+        while self.fetch(&mut wire, &mut offsets).await? {}
+        // This fails if a new leader's high watermark is still lower than its predecessor's was. The caller then retries.
+        let told_end = self.client.topic.history(self.partition).borrow().told_end();
+        let end = if is_last { told_end } else { self.high_watermark };
+        ensure!(self.due >= end, "the log ends at {}, but clients were told of all below {end}", self.due);
+        Ok(())
+    }
+
+    /// Sends one fetch. Returns whether there are more records.
+    async fn fetch(&mut self, wire: &mut Wire, offsets: &mut FetchedOffsets) -> Result<bool> {
+        let Read { client, partition, due: before, .. } = *self;
+        let deleted_end = client.deleted_end(partition);
+        let wanted = FetchPartition::default()
+            .with_partition(partition)
+            .with_current_leader_epoch(client.leader_epoch(partition))
+            .with_fetch_offset(before)
+            .with_partition_max_bytes(if client.topic.mix.sizes == Sizes::Small { 10_000 } else { 60_000 });
+        let topic = FetchTopic::default().with_topic(client.topic_name());
+        let part = requests::fetch(wire, topic, wanted, FETCH_VERSION).await?;
+        if part.error_code == OFFSET_OUT_OF_RANGE {
+            let log_start = inspect::log_start(client, wire, partition).await?;
+            if log_start > before {
+                client.log(format_args!("{partition}: {before} to {log_start} is deleted"));
+                self.due = log_start;
+                return Ok(true);
+            }
+            // The log starts at or below the offset, and this client has read all records below it.
+            let breach = anyhow!("all below {before} was read, and now that is out of range");
+            client.check(Checker::Offsets, partition, Err(breach));
+        }
+        ensure!(part.error_code == 0, "error {}", part.error_code);
+        client.check(Checker::Offsets, partition, offsets.on_fetched(part.log_start_offset, part.high_watermark));
+        client.on_log_start(partition, part.log_start_offset, deleted_end);
+        self.high_watermark = self.high_watermark.max(part.high_watermark);
+        let taken = self.take(&part.records.unwrap_or_default(), offsets);
+        client.check(Checker::OneValue, partition, taken);
+        client.log(format_args!("{partition}: {before} to {} of {}", self.due, part.high_watermark));
+        client.check(Checker::ReaderEnds, partition, offsets.on_advanced(before, self.due));
+        if self.due == before && before < part.high_watermark {
+            client.pause(200).await;
+        }
+        Ok(self.due < part.high_watermark)
+    }
+
+    /// Reports the records of a response. Fails if one cannot be decoded, or is not what other clients were told.
+    fn take(&mut self, fetched: &Bytes, offsets: &FetchedOffsets) -> Result<()> {
+        let Read { client, partition, due: before, .. } = *self;
+        let (history, is_compacted) = (client.topic.history(partition), client.topic.mix.is_compacted);
+        for batch in batches(fetched) {
+            let (header, batch) = batch?;
+            for (offset, record) in Record::all_of(&header, fetched.slice_ref(batch))? {
+                if offset >= before {
+                    client.check(Checker::Offsets, partition, offsets.on_record(offset, self.due, is_compacted));
+                    history.borrow_mut().on_told(offset, &record)?;
+                    self.table.add(offset, &record);
+                    self.due = offset + 1;
+                }
+            }
+            if is_compacted {
+                self.due = self.due.max(header.end_offset());
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks the keys of a finished read, which began in `leader_epoch`. One read may see a value just before
+    /// compaction removes it, and then be too slow for its tombstone. The next read of the same replica cannot see that
+    /// value again.
+    fn check_keys(&self, leader_epoch: i32, earlier: &mut Revived) {
+        let Read { client, partition, due, .. } = *self;
+        let history = &*client.topic.history(partition).borrow();
+        client.check(Checker::NewestValue, partition, keys::check_newest(history, &self.table, due));
+        let is_of_one_leader = client.leader_epoch(partition) == leader_epoch;
+        let revived = is_of_one_leader.then(|| (leader_epoch, keys::revived(history, &self.table, due)));
+        if let (Some((earlier_epoch, earlier)), Some((_, revived))) = (&*earlier, &revived) {
+            let again = revived.iter().find(|value| *earlier_epoch == leader_epoch && earlier.contains(value));
+            client.check(Checker::DeletedKeys, partition, keys::check_none_revived(history, again));
+        }
+        *earlier = revived;
+    }
+}

@@ -1,0 +1,228 @@
+//! Producers: idempotent ones with acks=-1 that have several requests in flight and retry them after every error, and
+//! plain ones with acks=1 that never retry.
+//!
+//! *Not here*: how a producer finds the leader (`client`).
+
+use std::collections::VecDeque;
+
+use anyhow::{Result, anyhow, bail, ensure};
+use bytes::Bytes;
+use kafka_protocol::messages::{InitProducerIdRequest, ProduceRequest};
+use storage::batch::{BatchBuilder, NewRecord};
+use storage::ids::ProducerId;
+
+use super::Client;
+use super::requests::{self, PRODUCE_VERSION};
+use crate::check::Checker;
+use crate::mix::{RECORD_AGE_MS, Sizes};
+use crate::record::Record;
+use crate::status::Phase;
+use crate::world::MS;
+
+/// Maximum number of requests in flight. This is Kafka's limit for idempotent producers.
+const IN_FLIGHT_MAX: usize = 5;
+/// How many batches a producer makes after the last fault.
+const LAST_BATCHES: u64 = 10;
+/// The number of keys that all producers update often.
+const BUSY_KEYS: u64 = 4;
+const OUT_OF_ORDER_SEQUENCE: i16 = 45;
+const UNKNOWN_PRODUCER_ID: i16 = 59;
+/// A batch with one value of this size fills exactly one block of the disk.
+const BLOCK_VALUE_BYTES: usize = 4096 - 61 - 9;
+
+struct Batch {
+    records: Vec<Record>,
+    base_sequence: i32,
+}
+
+/// A producer and its unacknowledged batches.
+struct Producer {
+    client: Client,
+    number: i32,
+    is_idempotent: bool,
+    partition: i32,
+    /// The records' timestamps are this time plus the virtual time.
+    epoch_ms: i64,
+    producer: Option<(i64, i16)>,
+    /// Batches that are not acknowledged, the oldest first. The first `sent` of them were sent on the current
+    /// connection.
+    pending: VecDeque<Batch>,
+    sent: usize,
+    batches_made: u64,
+    /// How many batches the producer makes in all; known once the faults have stopped.
+    batches_max: Option<u64>,
+    next_sequence: i32,
+    /// The number in the name of the next value.
+    next_value: u64,
+    /// The keys that only this producer uses, and has not deleted.
+    own_keys: Vec<Bytes>,
+}
+
+/// Runs a producer until its work is done, and reconnects after every error.
+pub(super) async fn run(client: Client, number: i32) {
+    let mut producer = Producer {
+        number,
+        is_idempotent: number < client.topic.mix.idempotent_producers,
+        partition: number % client.topic.mix.partitions,
+        epoch_ms: client.rt.wall_ms() - RECORD_AGE_MS,
+        client,
+        producer: None,
+        pending: VecDeque::new(),
+        sent: 0,
+        batches_made: 0,
+        batches_max: None,
+        next_sequence: 0,
+        next_value: 0,
+        own_keys: Vec::new(),
+    };
+    while let Err(error) = producer.connect_and_produce().await {
+        producer.sent = 0;
+        if !producer.is_idempotent {
+            producer.pending.clear();
+        }
+        producer.client.on_lost(producer.partition);
+        producer.client.back_off(&error).await;
+    }
+}
+
+impl Producer {
+    async fn connect_and_produce(&mut self) -> Result<()> {
+        let mut wire = self.client.connect(self.partition).await?;
+        if self.is_idempotent && self.producer.is_none() {
+            let request =
+                InitProducerIdRequest::default().with_transactional_id(None).with_transaction_timeout_ms(60_000);
+            let answer = wire.ask(&request, 1).await?;
+            ensure!(answer.error_code == 0, "InitProducerId: error {}", answer.error_code);
+            self.producer = Some((answer.producer_id.0, answer.producer_epoch));
+            self.client.log(format_args!("is producer {}", answer.producer_id.0));
+        }
+        loop {
+            // A broker accepts any first sequence from a producer that it does not know (as Kafka does). So the first
+            // batch must be acknowledged before the next is sent: if the leader changed between the two, the second
+            // batch could be accepted first.
+            let is_known = self.pending.front().is_none_or(|oldest| oldest.base_sequence > 0) && self.batches_made > 0;
+            let in_flight_max = 1 + self.client.rt.random_u64() as usize % if is_known { IN_FLIGHT_MAX } else { 1 };
+            while self.sent < in_flight_max && (self.sent < self.pending.len() || self.makes_more()) {
+                if self.sent == self.pending.len() {
+                    self.make_batch();
+                }
+                wire.send(&self.request(&self.pending[self.sent]), PRODUCE_VERSION).await?;
+                self.sent += 1;
+            }
+            if self.sent == 0 {
+                return Ok(());
+            }
+            // If the producer waits for all answers, its next requests leave together, and the broker writes them
+            // together.
+            let answers = if self.client.rt.random_u64().is_multiple_of(2) { 1 } else { self.sent };
+            for _ in 0..answers {
+                let answer = requests::produced(wire.receive::<ProduceRequest>(PRODUCE_VERSION).await?)?;
+                self.on_answer(answer.error_code, answer.base_offset)?;
+            }
+            self.client.pause(self.client.topic.mix.pause_ms_max).await;
+        }
+    }
+
+    fn makes_more(&mut self) -> bool {
+        let made = self.batches_made;
+        self.client.status.phase() == Phase::Faults || made < *self.batches_max.get_or_insert(made + LAST_BATCHES)
+    }
+
+    fn on_answer(&mut self, error_code: i16, base_offset: i64) -> Result<()> {
+        let history = &mut *self.client.topic.history(self.partition).borrow_mut();
+        let Some(Batch { records, base_sequence: first }) = self.pending.front() else { bail!("an answer to nothing") };
+        let first = *first;
+        if error_code == OUT_OF_ORDER_SEQUENCE && history.was_read_and_deleted(records) {
+            // A replica that began its log after this batch cannot recognise the retry. Kafka gives the same error.
+            self.pending.pop_front();
+            bail!("{first} was written and deleted before it was acknowledged");
+        }
+        if self.is_idempotent && [OUT_OF_ORDER_SEQUENCE, UNKNOWN_PRODUCER_ID].contains(&error_code) {
+            // The rejected batch is the oldest pending one, and all before it were acknowledged. So its sequence number
+            // is right, and the broker has forgotten acknowledged batches.
+            let told = anyhow!("error {error_code} at sequence {first}, although all before it is acknowledged");
+            self.client.check(Checker::Sequence, self.partition, Err(told));
+        }
+        ensure!(error_code == 0, "error {error_code} at {first}");
+        self.client.log(format_args!("{first} and {} more at offset {base_offset}", records.len() - 1));
+        // A single broker flushes before it acknowledges, so it keeps records with acks=1, too.
+        if self.is_idempotent || self.client.mix.brokers == 1 {
+            self.client.check(Checker::OneValue, self.partition, history.on_acknowledged(base_offset, records));
+        }
+        self.pending.pop_front();
+        self.sent -= 1;
+        Ok(())
+    }
+
+    fn make_batch(&mut self) {
+        let count = if self.client.topic.mix.sizes == Sizes::Blocks { 1 } else { 1 + self.client.random(4) };
+        let records: Vec<Record> = (0..count).map(|_| self.make_record()).collect();
+        let history = &mut *self.client.topic.history(self.partition).borrow_mut();
+        records.iter().for_each(|record| history.keys.on_sent(record));
+        self.pending.push_back(Batch { records, base_sequence: self.next_sequence });
+        self.next_sequence += count as i32;
+        self.batches_made += 1;
+    }
+
+    fn make_record(&mut self) -> Record {
+        // Timestamps are not always in order.
+        let timestamp_ms = self.epoch_ms + (self.client.rt.now().0 / MS + self.client.random(100)) as i64;
+        let (key, is_tombstone) = self.client.topic.mix.is_compacted.then(|| self.draw_key()).unzip();
+        Record { key, value: (is_tombstone != Some(true)).then(|| self.make_value()), timestamp_ms }
+    }
+
+    /// Returns a key, and whether to delete it. Most keys are written rarely, and never again after their deletion: a
+    /// later record would hide that an earlier one was lost or has come back.
+    fn draw_key(&mut self) -> (Bytes, bool) {
+        let own = self.client.random(self.own_keys.len().max(1) as u64) as usize;
+        match self.client.random(10) {
+            0..5 => (format!("busy{}", self.client.random(BUSY_KEYS)).into(), self.client.random(8) == 0),
+            5 if own < self.own_keys.len() => (self.own_keys[own].clone(), false),
+            6..8 if self.own_keys.len() > 10 => (self.own_keys.swap_remove(own), true),
+            _ => {
+                let key = Bytes::from(format!("k{}-{}", self.number, self.next_value));
+                self.own_keys.push(key.clone());
+                (key, false)
+            }
+        }
+    }
+
+    fn make_value(&mut self) -> Bytes {
+        let name = format!("{}{}-{} ", if self.is_idempotent { 'i' } else { 'p' }, self.number, self.next_value);
+        self.next_value += 1;
+        let value_bytes = match self.client.topic.mix.sizes {
+            Sizes::Mixed if self.client.random(8) == 0 => name.len() + self.client.random(40_000) as usize,
+            Sizes::Mixed | Sizes::Small => name.len() + self.client.random(300) as usize,
+            Sizes::Blocks => BLOCK_VALUE_BYTES,
+        };
+        let mut value = vec![b'.'; value_bytes];
+        value[..name.len()].copy_from_slice(name.as_bytes());
+        value.into()
+    }
+
+    fn request(&self, batch: &Batch) -> ProduceRequest {
+        let base_ms = batch.records.first().map_or(-1, |first| first.timestamp_ms);
+        let mut builder = BatchBuilder::new(base_ms);
+        if let Some((id, epoch)) = self.producer {
+            builder = builder.producer(ProducerId(id), epoch, batch.base_sequence);
+        }
+        for Record { key, value, timestamp_ms } in &batch.records {
+            let (key, value) = (key.as_deref(), value.as_deref());
+            builder.push(NewRecord { timestamp_delta: timestamp_ms - base_ms, key, value, ..NewRecord::default() });
+        }
+        let acks = if self.is_idempotent { -1 } else { 1 };
+        requests::produce(self.client.topic.mix.name, self.partition, builder.build(), acks)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_batch_of_one_block_value_is_a_block() {
+        let batch =
+            BatchBuilder::new(0).producer(ProducerId(7), 0, 99).with(NewRecord::value(&[b'.'; BLOCK_VALUE_BYTES]));
+        assert_eq!(batch.build().len(), 4096);
+    }
+}

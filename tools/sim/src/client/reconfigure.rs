@@ -1,0 +1,45 @@
+//! Clients that change the configs of topics while those are in use.
+
+use anyhow::{Context, Result, ensure};
+use kafka_protocol::messages::IncrementalAlterConfigsRequest;
+use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+
+use super::Client;
+use super::requests::text;
+use crate::status::Phase;
+
+const TOPIC_RESOURCE: i8 = 2;
+
+/// Gives random configs of the client's topic one of the values that the mix allows, until the faults stop.
+pub(super) async fn run(client: Client) {
+    let configs: Vec<_> = client.topic.mix.configs.iter().filter(|(_, values)| values.len() > 1).collect();
+    while client.status.phase() == Phase::Faults {
+        let (name, values) = configs[client.random(configs.len() as u64) as usize];
+        let value = &values[client.random(values.len() as u64) as usize];
+        if let Err(error) = set(&client, client.topic.mix.name, name, value).await {
+            client.back_off(&error).await;
+        }
+        client.pause(1_500).await;
+    }
+}
+
+/// Gives the topic of committed offsets segments of a few dozen commits, as soon as it exists.
+pub(super) async fn shrink_offsets_topic(client: Client) {
+    while let Err(error) = set(&client, "__consumer_offsets", "internal.segment.bytes", "2000").await {
+        client.back_off(&error).await;
+    }
+}
+
+async fn set(client: &Client, topic: &str, name: &str, value: &str) -> Result<()> {
+    let config = AlterableConfig::default().with_name(text(name)).with_value(Some(text(value)));
+    let resource = AlterConfigsResource::default()
+        .with_resource_type(TOPIC_RESOURCE)
+        .with_resource_name(text(topic))
+        .with_configs(vec![config]);
+    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+    let answer = client.connect_to_any().await?.ask(&request, 1).await?;
+    let answer = answer.responses.first().context("no resource")?;
+    ensure!(answer.error_code == 0, "{name}={value}: error {} {:?}", answer.error_code, answer.error_message);
+    client.log(format_args!("sets {name}={value}"));
+    Ok(())
+}

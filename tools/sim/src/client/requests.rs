@@ -1,0 +1,130 @@
+//! Requests that several kinds of clients send.
+
+use anyhow::{Context, Result, bail, ensure};
+use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::fetch_response::PartitionData;
+use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
+use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
+use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use kafka_protocol::messages::produce_response::PartitionProduceResponse;
+use kafka_protocol::messages::{
+    CreateTopicsRequest, FetchRequest, GroupId, MetadataRequest, MetadataResponse, OffsetCommitRequest,
+    OffsetFetchRequest, ProduceRequest, ProduceResponse, TopicName,
+};
+use kafka_protocol::protocol::StrBytes;
+
+use crate::mix::Mix;
+use crate::wire::Wire;
+
+pub(super) const PRODUCE_VERSION: i16 = 8;
+pub(super) const OFFSET_COMMIT_VERSION: i16 = 7;
+pub(super) const TIMEOUT_MS: i32 = 2_000;
+const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
+const TOPIC_ALREADY_EXISTS: i16 = 36;
+
+pub(super) fn text(text: &str) -> StrBytes {
+    StrBytes::from_string(text.to_owned())
+}
+
+pub(super) fn topic_name(name: &str) -> TopicName {
+    TopicName(text(name))
+}
+
+/// The metadata of one topic; `None` if the broker does not know it.
+pub(super) async fn metadata(wire: &mut Wire, topic: &str) -> Result<Option<MetadataResponse>> {
+    let topic = MetadataRequestTopic::default().with_name(Some(topic_name(topic)));
+    let request = MetadataRequest::default().with_topics(Some(vec![topic])).with_allow_auto_topic_creation(false);
+    let answer = wire.ask(&request, 12).await?;
+    match answer.topics.first().map_or(-1, |topic| topic.error_code) {
+        0 => Ok(Some(answer)),
+        UNKNOWN_TOPIC_OR_PARTITION => Ok(None),
+        code => bail!("Metadata: error {code}"),
+    }
+}
+
+/// Creates a topic with the mix's replication, unless it exists.
+pub(super) async fn create_topic(
+    wire: &mut Wire,
+    mix: &Mix,
+    name: &str,
+    partitions: i32,
+    configs: impl IntoIterator<Item = (&str, &str)>,
+) -> Result<()> {
+    let config =
+        |name, value: &str| CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value)));
+    let minimum = config("min.insync.replicas", &mix.min_insync_replicas.to_string());
+    let topic = CreatableTopic::default()
+        .with_name(topic_name(name))
+        .with_num_partitions(partitions)
+        .with_replication_factor(mix.replication_factor())
+        .with_configs(configs.into_iter().map(|(name, value)| config(name, value)).chain([minimum]).collect());
+    let answer =
+        wire.ask(&CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS), 4).await?;
+    let created = answer.topics.first().context("no topic")?;
+    let (code, message) = (created.error_code, &created.error_message);
+    ensure!([0, TOPIC_ALREADY_EXISTS].contains(&code), "CreateTopics: error {code} {message:?}");
+    Ok(())
+}
+
+pub(super) fn produce(topic: &str, partition: i32, batch: Vec<u8>, acks: i16) -> ProduceRequest {
+    let data = PartitionProduceData::default().with_index(partition).with_records(Some(batch.into()));
+    let topic = TopicProduceData::default().with_name(topic_name(topic)).with_partition_data(vec![data]);
+    ProduceRequest::default().with_acks(acks).with_timeout_ms(TIMEOUT_MS).with_topic_data(vec![topic])
+}
+
+/// The answer for the only partition of a produce.
+pub(super) fn produced(answer: ProduceResponse) -> Result<PartitionProduceResponse> {
+    answer.responses.into_iter().flat_map(|topic| topic.partition_responses).next().context("no partition")
+}
+
+/// Fetches from one partition. From `version` 13 on, `topic` must have the topic's id; before, its name.
+pub(super) async fn fetch(
+    wire: &mut Wire,
+    topic: FetchTopic,
+    wanted: FetchPartition,
+    version: i16,
+) -> Result<PartitionData> {
+    let request = FetchRequest::default()
+        .with_max_wait_ms(300)
+        .with_min_bytes(1)
+        .with_max_bytes(wanted.partition_max_bytes)
+        .with_topics(vec![topic.with_partitions(vec![wanted])]);
+    let answer = wire.ask(&request, version).await?;
+    let code = answer.error_code;
+    answer
+        .responses
+        .into_iter()
+        .flat_map(|topic| topic.partitions)
+        .next()
+        .with_context(|| format!("Fetch: error {code}"))
+}
+
+/// A commit of (partition, offset) pairs, from a client that is not a member of the group.
+pub(super) fn commit(group: &str, topic: &str, offsets: &[(i32, i64)]) -> OffsetCommitRequest {
+    let partitions = offsets.iter().map(|(partition, offset)| {
+        OffsetCommitRequestPartition::default().with_partition_index(*partition).with_committed_offset(*offset)
+    });
+    let topic = OffsetCommitRequestTopic::default().with_name(topic_name(topic)).with_partitions(partitions.collect());
+    OffsetCommitRequest::default().with_group_id(GroupId(text(group))).with_topics(vec![topic])
+}
+
+/// A group's committed offsets, as (partition, offset); -1 if there is none.
+pub(super) async fn committed(
+    wire: &mut Wire,
+    group: &str,
+    topic: &str,
+    partitions: &[i32],
+) -> Result<Vec<(i32, i64)>> {
+    let topic =
+        OffsetFetchRequestTopic::default().with_name(topic_name(topic)).with_partition_indexes(partitions.to_vec());
+    let request = OffsetFetchRequest::default().with_group_id(GroupId(text(group))).with_topics(Some(vec![topic]));
+    let answer = wire.ask(&request, 5).await?;
+    ensure!(answer.error_code == 0, "OffsetFetch: error {}", answer.error_code);
+    let fetched = answer.topics.into_iter().flat_map(|topic| topic.partitions).map(|it| {
+        ensure!(it.error_code == 0, "OffsetFetch: error {} of partition {}", it.error_code, it.partition_index);
+        Ok((it.partition_index, it.committed_offset))
+    });
+    fetched.collect()
+}

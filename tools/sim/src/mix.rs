@@ -1,0 +1,277 @@
+//! The mix of a run: which features it uses, with which settings, under which faults. Every seed draws its own.
+//!
+//! *Why* each seed leaves out about half of the features and most kinds of faults (swarm testing): some bugs need
+//! several features together, and others need many faults of the same two kinds, which a run with everything would
+//! dilute.
+
+mod topic;
+
+pub(crate) use topic::{RECORD_AGE_MS, Sizes, TopicMix};
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::ops::RangeInclusive;
+
+use clap::ValueEnum;
+use rand::rngs::SmallRng;
+use rand::seq::{IndexedRandom, SliceRandom};
+use rand::{Rng, SeedableRng};
+use storage::disk::SimDiskOptions;
+
+use crate::nemesis::{self, Strike};
+use crate::world::MS;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
+pub(crate) enum Feature {
+    /// Three or five brokers instead of one.
+    Cluster,
+    /// A compacted topic beside the plain one.
+    Compaction,
+    /// Retention by time or size that deletes within seconds.
+    Retention,
+    /// Consumers send DeleteRecords.
+    DeleteRecords,
+    /// Topic configs change while the topics are in use.
+    ConfigChanges,
+    /// A consumer group, and offsets that are committed without one.
+    Groups,
+    /// A topic is deleted and created again, repeatedly.
+    TopicDeletion,
+    /// Segments of a few batches.
+    TinySegments,
+    /// Flushes of files take milliseconds.
+    SlowFlushes,
+    /// Flushes of directories take up to 200 ms.
+    SlowDirectoryFlushes,
+    /// Brokers stay down for longer than tombstones are kept.
+    LongAbsences,
+    /// One broker of a cluster gets an older copy of its data directory.
+    Restore,
+    /// A cluster of three gets a single fault, and must stay available.
+    LoneFault,
+    /// All brokers restart when the clients have written everything.
+    FinalRestart,
+}
+
+impl Feature {
+    /// The share of the seeds that draw this feature.
+    fn share(self) -> f64 {
+        match self {
+            Feature::Cluster | Feature::Compaction => 0.6,
+            Feature::TinySegments | Feature::FinalRestart => 0.5,
+            Feature::LoneFault => 0.15,
+            _ => 0.3,
+        }
+    }
+}
+
+/// How a seed's mix is narrowed down.
+#[derive(Clone, Default)]
+pub(crate) struct Constraints {
+    pub with: Vec<Feature>,
+    pub without: Vec<Feature>,
+    pub aim: Option<&'static Aim>,
+}
+
+/// A mix that is chosen to hit one kind of bug. The seed still draws all settings that `tune` leaves alone.
+pub(crate) struct Aim {
+    /// The mix has these features, and no others.
+    pub features: &'static [Feature],
+    pub strikes: &'static [Strike],
+    pub tune: fn(&mut Mix),
+}
+
+#[derive(Clone)]
+pub(crate) struct Mix {
+    features: BTreeSet<Feature>,
+    pub brokers: usize,
+    /// Each start of a broker draws its number of shards from this range.
+    pub shards: RangeInclusive<usize>,
+    /// Broker settings, in addition to those of every simulated broker.
+    pub settings: Vec<(&'static str, &'static str)>,
+    pub min_insync_replicas: usize,
+    /// The plain topic.
+    pub records: TopicMix,
+    /// The compacted topic. It exists only with [`Feature::Compaction`].
+    pub table: TopicMix,
+    pub disk: SimDiskOptions,
+    /// The faults to draw from; each entry is equally likely.
+    pub strikes: Vec<Strike>,
+    /// The mean time between two faults.
+    pub strike_pause_ms: u64,
+    /// The longest time that a crashed broker stays down.
+    pub down_ms_max: u64,
+    /// The time between two examinations of the disks.
+    pub audit_pause_ms: u64,
+}
+
+impl Mix {
+    pub(crate) fn draw(seed: u64, constraints: &Constraints) -> Mix {
+        // The world draws from the seed itself.
+        let dice = &mut SmallRng::seed_from_u64(!seed);
+        let features = draw_features(dice, constraints);
+        let has = |feature| features.contains(&feature);
+        let is_cluster = has(Feature::Cluster);
+        let mut mix = Mix {
+            brokers: match is_cluster {
+                true if has(Feature::LoneFault) || constraints.aim.is_some() => 3,
+                true => pick(dice, &[3, 3, 3, 3, 5]),
+                false => 1,
+            },
+            shards: if is_cluster { 1..=pick(dice, &[1, 2]) } else { 1..=3 },
+            settings: vec![
+                ("log.cleaner.backoff.ms", pick(dice, &["100", "500", "2000"])),
+                ("log.cleaner.io.max.bytes.per.second", pick(dice, &["100000", "1000000", "134217728"])),
+                // The smaller table holds a few dozen keys, so that a compaction takes several passes.
+                ("log.cleaner.dedupe.buffer.size", pick(dice, &["4000", "134217728", "134217728"])),
+                ("offsets.topic.num.partitions", pick(dice, &["1", "2"])),
+            ],
+            min_insync_replicas: match is_cluster {
+                // With one copy, the restored directory could be the only one that had a record.
+                true if has(Feature::Restore) || constraints.aim.is_some() => 2,
+                true => pick(dice, &[1, 2, 2, 2]),
+                false => 1,
+            },
+            records: TopicMix::plain(dice, &features),
+            table: TopicMix::compacted(dice, &features),
+            disk: draw_disk(dice, &features),
+            strikes: draw_strikes(dice, &features),
+            strike_pause_ms: match is_cluster {
+                true if has(Feature::LoneFault) => 3_000,
+                true => pick(dice, &[300, 1_000, 3_000]),
+                false => pick(dice, &[300, 300, 1_000, 3_000]),
+            },
+            down_ms_max: pick(dice, &[200, 2_000, 2_000]),
+            audit_pause_ms: 2_000,
+            features,
+        };
+        if let Some(aim) = constraints.aim {
+            mix.strikes = aim.strikes.to_vec();
+            (aim.tune)(&mut mix);
+        }
+        mix
+    }
+
+    pub(crate) fn has(&self, feature: Feature) -> bool {
+        self.features.contains(&feature)
+    }
+
+    pub(crate) fn topics(&self) -> impl Iterator<Item = &TopicMix> {
+        std::iter::once(&self.records).chain(self.has(Feature::Compaction).then_some(&self.table))
+    }
+
+    pub(crate) fn replication_factor(&self) -> i16 {
+        self.brokers.min(3) as i16
+    }
+
+    /// Replaces a broker setting.
+    pub(crate) fn set(&mut self, name: &'static str, value: &'static str) {
+        self.settings.retain(|(other, _)| *other != name);
+        self.settings.push((name, value));
+    }
+}
+
+fn draw_features(dice: &mut SmallRng, Constraints { with, without, aim }: &Constraints) -> BTreeSet<Feature> {
+    let all = Feature::value_variants().iter().copied();
+    let mut features: BTreeSet<Feature> = all.filter(|feature| dice.random_bool(feature.share())).collect();
+    if let Some(aim) = aim {
+        features = aim.features.iter().copied().collect();
+    }
+    features.retain(|feature| !without.contains(feature));
+    let of_clusters = [Feature::Restore, Feature::LoneFault];
+    if with.iter().any(|feature| of_clusters.contains(feature)) {
+        features.insert(Feature::Cluster);
+    }
+    features.extend(with);
+    if !features.contains(&Feature::Cluster) {
+        features.retain(|feature| !of_clusters.contains(feature));
+    }
+    // These would be further faults.
+    let not_lone = [Feature::Restore, Feature::LongAbsences, Feature::SlowDirectoryFlushes];
+    if with.iter().any(|feature| not_lone.contains(feature)) {
+        features.remove(&Feature::LoneFault);
+    }
+    if features.contains(&Feature::LoneFault) {
+        features.retain(|feature| !not_lone.contains(feature));
+    }
+    features
+}
+
+fn draw_disk(dice: &mut SmallRng, features: &BTreeSet<Feature>) -> SimDiskOptions {
+    let mut disk = SimDiskOptions::default();
+    (disk.sector_bytes, disk.has_fua) = (pick(dice, &[512, 4096]), dice.random_ratio(1, 4));
+    if features.contains(&Feature::SlowFlushes) {
+        // Flush cycles overlap, and more data accumulates for each write, so that a crash can lose more.
+        disk.flush_ns = pick(dice, &[MS / 10..=10 * MS, 2 * MS..=30 * MS]);
+    }
+    if features.contains(&Feature::SlowDirectoryFlushes) {
+        disk.sync_dir_ns = MS..=pick(dice, &[30, 200]) * MS;
+    }
+    disk
+}
+
+fn draw_strikes(dice: &mut SmallRng, features: &BTreeSet<Feature>) -> Vec<Strike> {
+    if features.contains(&Feature::LoneFault) {
+        return vec![pick(dice, &nemesis::LONE)];
+    }
+    let is_cluster = features.contains(&Feature::Cluster);
+    let mut strikes = if is_cluster { nemesis::OF_CLUSTERS.to_vec() } else { nemesis::OF_ONE_BROKER.to_vec() };
+    strikes.shuffle(dice);
+    strikes.truncate(dice.random_range(1..=if is_cluster { 5 } else { strikes.len() }));
+    if features.contains(&Feature::LongAbsences) {
+        strikes.push(Strike::Absence);
+    }
+    if features.contains(&Feature::Retention) && !is_cluster && dice.random() {
+        strikes.push(Strike::ClockByDays);
+    }
+    strikes
+}
+
+fn pick<T: Clone>(dice: &mut SmallRng, choices: &[T]) -> T {
+    choices.choose(dice).expect("there is a choice").clone()
+}
+
+impl fmt::Display for Feature {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.to_possible_value().expect("no feature is hidden").get_name())
+    }
+}
+
+/// Several lines, each indented.
+impl fmt::Display for Mix {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Mix { brokers, shards, min_insync_replicas, strikes, strike_pause_ms, down_ms_max, .. } = self;
+        write!(f, "  features:")?;
+        self.features.iter().try_for_each(|feature| write!(f, " {feature}"))?;
+        write!(f, "\n  brokers: {brokers}, shards {shards:?}, min.insync.replicas={min_insync_replicas}")?;
+        self.settings.iter().try_for_each(|(name, value)| write!(f, " {name}={value}"))?;
+        self.topics().try_for_each(|topic| write!(f, "\n  {topic}"))?;
+        let SimDiskOptions { sector_bytes, has_fua, write_ns, flush_ns, sync_dir_ns, .. } = &self.disk;
+        let [write, flush, directory] = [write_ns, flush_ns, sync_dir_ns].map(|ns| *ns.end() as f64 / MS as f64);
+        write!(f, "\n  disks: sectors of {sector_bytes} bytes, FUA {has_fua}, ")?;
+        writeln!(f, "ms at most: write {write}, flush {flush}, directory flush {directory}")?;
+        write!(f, "  faults: {strikes:?} every {strike_pause_ms} ms, down for up to {down_ms_max} ms")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn any_two_features_meet_in_a_few_hundred_seeds() {
+        let mixes: Vec<Mix> = (1..300).map(|seed| Mix::draw(seed, &Constraints::default())).collect();
+        let features = || Feature::value_variants().iter().filter(|feature| **feature != Feature::LoneFault);
+        for (one, other) in features().flat_map(|one| features().map(move |other| (*one, *other))) {
+            assert!(mixes.iter().any(|mix| mix.has(one) && mix.has(other)), "{one} never meets {other}");
+        }
+    }
+
+    #[test]
+    fn every_feature_can_be_forced_into_the_mix_and_out_of_it() {
+        for (feature, seed) in Feature::value_variants().iter().flat_map(|it| (1..50).map(move |seed| (*it, seed))) {
+            assert!(Mix::draw(seed, &Constraints { with: vec![feature], ..Constraints::default() }).has(feature));
+            assert!(!Mix::draw(seed, &Constraints { without: vec![feature], ..Constraints::default() }).has(feature));
+        }
+    }
+}

@@ -1,0 +1,48 @@
+//! A record as the checkers compare it, whether a producer made it, a consumer read it or a disk holds it.
+
+use std::fmt;
+
+use anyhow::Result;
+use bytes::Bytes;
+use kafka_protocol::records::RecordBatchDecoder;
+use storage::batch::BatchHeader;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Record {
+    pub key: Option<Bytes>,
+    /// The record's name, a space and padding. `None` is a tombstone.
+    pub value: Option<Bytes>,
+    pub timestamp_ms: i64,
+}
+
+impl Record {
+    /// The name at the beginning of the value; `None` for a tombstone.
+    pub(crate) fn name(&self) -> Option<&str> {
+        std::str::from_utf8(self.value.as_ref()?.split(|byte| *byte == b' ').next()?).ok()
+    }
+
+    /// The records of one batch, with their offsets. The broker's own decoder is not used: it could share an error with
+    /// the broker's encoder.
+    pub(crate) fn all_of(header: &BatchHeader, mut batch: Bytes) -> Result<Vec<(i64, Record)>> {
+        if header.record_count == 0 {
+            return Ok(Vec::new());
+        }
+        let records = RecordBatchDecoder::decode(&mut batch)?.records.into_iter();
+        Ok(records.map(|it| (it.offset, Record { key: it.key, value: it.value, timestamp_ms: it.timestamp })).collect())
+    }
+
+    /// A record from `name`, `key=name`, or `key=` for a tombstone.
+    #[cfg(test)]
+    pub(crate) fn parse(text: &str) -> Record {
+        let bytes = |text: &str| (!text.is_empty()).then(|| Bytes::from(text.to_owned()));
+        let (key, value) = text.split_once('=').unwrap_or(("", text));
+        Record { key: bytes(key), value: bytes(value), timestamp_ms: 0 }
+    }
+}
+
+impl fmt::Display for Record {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name().unwrap_or("a tombstone"))?;
+        self.key.as_ref().map_or(Ok(()), |key| write!(f, " of key {}", String::from_utf8_lossy(key)))
+    }
+}

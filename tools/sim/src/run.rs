@@ -1,0 +1,181 @@
+//! One run: builds the world of a mix, and takes it through the phases of [`Phase`].
+//!
+//! *Invariants*: a run ends at its first breach. Once the faults stop, each phase must end within [`PHASE_NS_MAX`].
+//! *Not here*: what a run contains (`mix`), what must hold (`check`).
+
+use std::any::Any;
+use std::net::SocketAddr;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::rc::Rc;
+
+use net::stream::sim::SimNetOptions;
+
+use crate::audit::Audit;
+use crate::check::history::Topic;
+use crate::check::{Breach, Checker};
+use crate::client::Clients;
+use crate::injected::InjectedFaults;
+use crate::mix::{Feature, Mix};
+use crate::nemesis::Nemesis;
+use crate::process::{Broker, KAFKA_PORT, Running};
+use crate::status::{Phase, Status};
+use crate::world::{Crash, MS, MachineId, SECOND, Stopped, World, WorldOptions};
+
+/// How long faults are injected.
+const FAULTS_NS: u64 = 20 * SECOND;
+const PHASE_NS_MAX: u64 = 60 * SECOND;
+
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Report {
+    pub verdict: Result<(), Breach>,
+    /// Hash of everything that happened.
+    pub digest: u64,
+    /// How many steps of virtual time the run took.
+    pub steps: u64,
+}
+
+/// Why a run has ended before its last phase did.
+enum Ended {
+    Breach(Breach),
+    /// The run has taken as many steps as it may.
+    Steps,
+}
+
+impl From<Breach> for Ended {
+    fn from(breach: Breach) -> Ended {
+        Ended::Breach(breach)
+    }
+}
+
+struct Run {
+    world: World,
+    mix: Rc<Mix>,
+    brokers: Vec<MachineId>,
+    clients: MachineId,
+    status: Status,
+    audit: Audit,
+}
+
+/// Runs one seed, for at most `steps_max` steps of virtual time.
+pub(crate) fn run(seed: u64, mix: Mix, injected: InjectedFaults, steps_max: Option<u64>) -> Report {
+    let mut run = Run::new(seed, mix, injected, steps_max);
+    let verdict = match catch_unwind(AssertUnwindSafe(|| run.all_phases())) {
+        Ok(Ok(()) | Err(Ended::Steps)) => Ok(()),
+        Ok(Err(Ended::Breach(breach))) => Err(breach),
+        Err(panic) => Err(Checker::NoCrash.breach(format_args!("panic: {}", message_of(&*panic)))),
+    };
+    Report { verdict, digest: run.world.digest(), steps: run.world.steps() }
+}
+
+fn message_of(panic: &(dyn Any + Send)) -> &str {
+    let text = panic.downcast_ref::<String>().map(String::as_str);
+    text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("without a message")
+}
+
+impl Run {
+    fn new(seed: u64, mix: Mix, injected: InjectedFaults, steps_max: Option<u64>) -> Run {
+        let (mix, status) = (Rc::new(mix), Status::default());
+        let (disk, net) = (injected.of_disk(mix.disk.clone()), injected.of_net(SimNetOptions::default()));
+        let mut world = World::new(seed, WorldOptions { net, disk, steps_max });
+        let brokers: Vec<MachineId> = (1..=mix.brokers)
+            .map(|number| {
+                let settings = mix.settings.clone();
+                let broker = Broker { number, count: mix.brokers, settings, injected, running: Running::default() };
+                world.add_machine(&format!("broker {number}"), broker.boot())
+            })
+            .collect();
+        let topics: Vec<Rc<Topic>> = mix.topics().map(Topic::new).collect();
+        let addresses = brokers.iter().map(|id| SocketAddr::new(world.ip(*id), KAFKA_PORT)).collect();
+        let clients = Clients { mix: mix.clone(), topics: topics.clone(), addresses, status: status.clone() };
+        let clients = world.add_machine("clients", clients.boot(world.trace.clone()));
+        let audit = Audit::new(mix.clone(), brokers.clone(), topics);
+        Run { world, mix, brokers, clients, status, audit }
+    }
+
+    fn all_phases(&mut self) -> Result<(), Ended> {
+        self.inject_faults()?;
+        self.enter(Phase::Calm);
+        self.await_clients()?;
+        self.enter(Phase::Idle);
+        if self.mix.has(Feature::FinalRestart) {
+            self.restart_all();
+        }
+        self.await_settled()?;
+        self.enter(Phase::LastRead);
+        self.await_clients()?;
+        Ok(self.audit.check_at_end(&self.world)?)
+    }
+
+    fn enter(&self, phase: Phase) {
+        self.world.log("world", format_args!("enters the phase {phase:?}"));
+        self.status.enter(phase);
+    }
+
+    fn inject_faults(&mut self) -> Result<(), Ended> {
+        let mut nemesis = Nemesis::new(&mut self.world, &self.mix, &self.brokers, self.clients);
+        self.world.start(self.clients, 1);
+        let audit_pause_ns = self.mix.audit_pause_ms * MS;
+        let mut next_audit_ns = audit_pause_ns;
+        while self.world.now_ns() < FAULTS_NS {
+            self.advance(nemesis.next_ns().min(next_audit_ns), |_| false)?;
+            if self.world.now_ns() >= next_audit_ns {
+                next_audit_ns += audit_pause_ns;
+                self.audit.check(&self.world)?;
+                if self.mix.has(Feature::LoneFault) {
+                    self.audit.check_availability(&self.world)?;
+                }
+            }
+            if let Some(broker) = nemesis.act(&mut self.world) {
+                self.audit.on_restored(broker);
+            }
+        }
+        nemesis.relent(&mut self.world);
+        Ok(())
+    }
+
+    /// Runs until the clients have finished what they must in this phase.
+    fn await_clients(&mut self) -> Result<(), Ended> {
+        self.advance(self.world.now_ns() + PHASE_NS_MAX, |status| status.unfinished().is_none())?;
+        let Some(client) = self.status.unfinished() else { return Ok(()) };
+        // The disks may show why.
+        self.audit.check(&self.world)?;
+        Err(Checker::Progress.breach(format_args!("nothing breaks any more, but {client} does not finish")).into())
+    }
+
+    fn restart_all(&mut self) {
+        for broker in &self.brokers {
+            let crash = if self.world.chance(2) { Crash::Kill } else { Crash::Power };
+            self.world.crash(*broker, crash);
+            self.world.start(*broker, 1 + self.mix.shards.end());
+        }
+    }
+
+    /// Runs until replicas have caught up and compactions have ended.
+    fn await_settled(&mut self) -> Result<(), Ended> {
+        let deadline_ns = self.world.now_ns() + PHASE_NS_MAX;
+        let mut pause_ns = SECOND / 2;
+        loop {
+            self.advance(deadline_ns.min(self.world.now_ns() + pause_ns), |_| false)?;
+            match self.audit.unsettled(&self.world)? {
+                None => return Ok(()),
+                Some(breach) if self.world.now_ns() >= deadline_ns => return Err(breach.into()),
+                Some(_) => pause_ns += pause_ns / 2,
+            }
+        }
+    }
+
+    /// Runs until `until_ns` or until `is_done`, whichever is first.
+    fn advance(&mut self, until_ns: u64, is_done: impl Fn(&Status) -> bool) -> Result<(), Ended> {
+        let status = &self.status;
+        let stopped = self.world.run_until(until_ns, || status.verdict().is_err() || is_done(status));
+        status.verdict()?;
+        match stopped {
+            Stopped::Condition | Stopped::Time | Stopped::Quiet => Ok(()),
+            Stopped::Steps => Err(Ended::Steps),
+            Stopped::Died => Err(Checker::NoCrash.breach(self.world.last_exit()).into()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

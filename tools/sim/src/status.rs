@@ -1,0 +1,68 @@
+//! What a run and its clients tell each other: the run's phase, which clients still work, and the first breach.
+//!
+//! *Invariants*: the first breach of a run is its verdict; later ones do not replace it.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use crate::check::Breach;
+
+/// The phases of a run, in order.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Phase {
+    /// The nemesis injects faults.
+    #[default]
+    Faults,
+    /// All faults are repaired, and the clients that write finish their work.
+    Calm,
+    /// No client sends anything: replicas must catch up, and compactions must end.
+    Idle,
+    /// The clients that read do so for the last time.
+    LastRead,
+}
+
+/// Clones are cheap and share the same data.
+#[derive(Clone, Default)]
+pub(crate) struct Status(Rc<Inner>);
+
+#[derive(Default)]
+struct Inner {
+    phase: Cell<Phase>,
+    /// The clients that still work, each with the phase in which it must finish.
+    working: RefCell<BTreeMap<String, Phase>>,
+    breach: RefCell<Option<Breach>>,
+}
+
+impl Status {
+    pub(crate) fn phase(&self) -> Phase {
+        self.0.phase.get()
+    }
+
+    pub(crate) fn enter(&self, phase: Phase) {
+        self.0.phase.set(phase);
+    }
+
+    pub(crate) fn on_started(&self, client: &str, finishes_in: Phase) {
+        self.0.working.borrow_mut().insert(client.to_owned(), finishes_in);
+    }
+
+    pub(crate) fn on_finished(&self, client: &str) {
+        self.0.working.borrow_mut().remove(client);
+    }
+
+    /// The first client that must finish in the current phase, and has not.
+    pub(crate) fn unfinished(&self) -> Option<String> {
+        self.0.working.borrow().iter().find(|(_, phase)| **phase <= self.phase()).map(|(name, _)| name.clone())
+    }
+
+    pub(crate) fn note(&self, outcome: Result<(), Breach>) {
+        if let Err(breach) = outcome {
+            self.0.breach.borrow_mut().get_or_insert(breach);
+        }
+    }
+
+    pub(crate) fn verdict(&self) -> Result<(), Breach> {
+        self.0.breach.borrow().clone().map_or(Ok(()), Err)
+    }
+}
