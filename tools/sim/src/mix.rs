@@ -145,6 +145,10 @@ impl Mix {
             audit_pause_ms: 2_000,
             features,
         };
+        if mix.table.sizes == Sizes::Mixed {
+            // At a low rate, one compaction of so many bytes would take longer than a run.
+            mix.set("log.cleaner.io.max.bytes.per.second", "134217728");
+        }
         if let Some(aim) = constraints.aim {
             mix.strikes = aim.strikes.to_vec();
             (aim.tune)(&mut mix);

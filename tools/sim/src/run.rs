@@ -1,6 +1,6 @@
 //! One run: builds the world of a mix, and takes it through the phases of [`Phase`].
 //!
-//! *Invariants*: a run ends at its first breach. Once the faults stop, each phase must end within [`PHASE_NS_MAX`].
+//! *Invariants*: a run ends at its first breach. Once the faults stop, no phase may stall for [`PHASE_NS_MAX`].
 //! *Not here*: what a run contains (`mix`), what must hold (`check`).
 
 use std::any::Any;
@@ -24,6 +24,7 @@ use crate::world::{Crash, MS, MachineId, SECOND, Stopped, World, WorldOptions};
 /// How long faults are injected.
 const FAULTS_NS: u64 = 20 * SECOND;
 const PHASE_NS_MAX: u64 = 60 * SECOND;
+const SETTLE_NS_MAX: u64 = 300 * SECOND;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Report {
@@ -150,16 +151,20 @@ impl Run {
         }
     }
 
-    /// Runs until replicas have caught up and compactions have ended.
+    /// Runs until replicas have caught up and compactions have ended. With slow disks and hundreds of segments that
+    /// takes long, so the time limit begins again whenever the disks show progress, up to [`SETTLE_NS_MAX`].
     fn await_settled(&mut self) -> Result<(), Ended> {
-        let deadline_ns = self.world.now_ns() + PHASE_NS_MAX;
-        let mut pause_ns = SECOND / 2;
+        let last_ns = self.world.now_ns() + SETTLE_NS_MAX;
+        let (mut unsettled, mut deadline_ns, mut pause_ns) = (None, last_ns, SECOND / 2);
         loop {
             self.advance(deadline_ns.min(self.world.now_ns() + pause_ns), |_| false)?;
-            match self.audit.unsettled(&self.world)? {
-                None => return Ok(()),
-                Some(breach) if self.world.now_ns() >= deadline_ns => return Err(breach.into()),
-                Some(_) => pause_ns += pause_ns / 2,
+            pause_ns = (pause_ns + pause_ns / 2).min(10 * SECOND);
+            let Some(breach) = self.audit.unsettled(&self.world)? else { return Ok(()) };
+            if unsettled.replace(breach.clone()).is_none_or(|before| before != breach) {
+                deadline_ns = last_ns.min(self.world.now_ns() + PHASE_NS_MAX);
+            }
+            if self.world.now_ns() >= deadline_ns {
+                return Err(breach.into());
             }
         }
     }
