@@ -35,6 +35,8 @@ pub(crate) struct Options {
     /// A wrapper program that execs the server, followed by the wrapper's arguments. The server's path and arguments
     /// are appended.
     pub launcher: Vec<String>,
+    /// Another build, instead of the server under test.
+    pub server: Option<PathBuf>,
 }
 
 /// A broker with its data. Its process may be running or not.
@@ -69,6 +71,11 @@ impl Broker {
     pub(crate) fn launch(&mut self) {
         self.launch_only();
         self.await_ready();
+    }
+
+    /// Uses the server under test from the next launch on.
+    pub(crate) fn upgrade(&mut self) {
+        self.options.server = None;
     }
 
     /// Waits until the launched process is ready.
@@ -279,13 +286,14 @@ impl Drop for Broker {
 
 /// The command for the server under test, without this harness's environment variables: a broker refuses variables that
 /// it does not know.
-fn server_command(Options { machine, launcher, .. }: &Options) -> Command {
+fn server_command(Options { machine, launcher, server: other, .. }: &Options) -> Command {
+    let server = other.clone().unwrap_or_else(server);
     let mut command = match (machine, &launcher[..]) {
-        (Some(machine), _) => machine.command(&server()),
-        (None, []) => Command::new(server()),
+        (Some(machine), _) => machine.command(&server),
+        (None, []) => Command::new(server),
         (None, [program, arguments @ ..]) => {
             let mut command = Command::new(program);
-            command.args(arguments).arg(server());
+            command.args(arguments).arg(server);
             command
         }
     };

@@ -5,6 +5,7 @@
 //! committed offset is never lost, and never moves back.
 //! Not here: producing the records (`pump`). Record n of a partition has offset n.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
@@ -13,6 +14,7 @@ use std::time::{Duration, Instant};
 use ::groups::record::{Key, OffsetValue};
 use rdkafka::client::ClientContext;
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer, ConsumerContext, Rebalance};
+use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::{Message, Offset, TopicPartitionList};
 
 use super::eventually;
@@ -51,6 +53,8 @@ struct Ledger {
     commits_in_flight: AtomicUsize,
     /// The first error that was found.
     fault: Mutex<Option<String>>,
+    /// The errors that the members got from their clients.
+    errors: Mutex<Vec<String>>,
 }
 
 struct Context {
@@ -88,6 +92,13 @@ impl Ledger {
         self.fault.lock().expect("no holder panics").get_or_insert(fault);
     }
 
+    fn on_error(&self, error: &KafkaError) {
+        // librdkafka reports each closed connection in this way. No operation has failed.
+        if error.rdkafka_error_code() != Some(RDKafkaErrorCode::BrokerTransportFailure) {
+            self.errors.lock().expect("no holder panics").push(error.to_string());
+        }
+    }
+
     fn on_assigned(&self, member: usize, partitions: &TopicPartitionList) {
         let owners = &mut *self.owners.lock().expect("no holder panics");
         for partition in partitions.elements() {
@@ -105,8 +116,8 @@ impl Ledger {
         }
     }
 
-    /// Commits a member's positions. Errors are ignored: the coordinator is unavailable or the group rebalances, and
-    /// the next commit makes up for it.
+    /// Commits a member's positions. An error is no fault: the coordinator is unavailable or the group rebalances,
+    /// and the next commit makes up for it.
     fn commit(&self, consumer: &BaseConsumer<Context>) {
         let Ok(positions) = consumer.position() else { return };
         let mut offsets = TopicPartitionList::new();
@@ -119,7 +130,7 @@ impl Ledger {
             return;
         }
         self.commits_in_flight.fetch_add(1, Ordering::SeqCst);
-        let committed = consumer.commit(&offsets, CommitMode::Sync);
+        let committed = consumer.commit(&offsets, CommitMode::Sync).inspect_err(|error| self.on_error(error));
         self.commits_in_flight.fetch_sub(1, Ordering::SeqCst);
         for at in offsets.elements().iter().filter(|_| committed.is_ok()) {
             let Offset::Offset(offset) = at.offset() else { continue };
@@ -150,6 +161,7 @@ impl Group {
             acknowledged: (0..partitions).map(|_| AtomicI64::new(-1)).collect(),
             commits_in_flight: AtomicUsize::new(0),
             fault: Mutex::default(),
+            errors: Mutex::default(),
         };
         Self {
             bootstrap: bootstrap.to_owned(),
@@ -204,6 +216,20 @@ impl Group {
             assert!(Instant::now() < deadline, "{processed:?} of {ends:?} are processed, owners: {owners:?}");
             std::thread::sleep(Duration::from_millis(20));
         }
+    }
+
+    /// Waits until every partition has an owner, and this many members own some.
+    pub(crate) fn await_owners(&self, members: usize) {
+        eventually(LIMIT * 3, "the members have their partitions", || {
+            let owners = self.ledger.owners.lock().expect("no holder panics");
+            let owners: BTreeSet<usize> = owners.iter().copied().collect::<Option<_>>()?;
+            (owners.len() == members).then_some(())
+        });
+    }
+
+    /// The errors of polls and commits since the last call.
+    pub(crate) fn take_errors(&self) -> Vec<String> {
+        std::mem::take(&mut self.ledger.errors.lock().expect("no holder panics"))
     }
 
     fn assert_sound(&self) {
@@ -270,7 +296,7 @@ fn consume(consumer: &BaseConsumer<Context>, ledger: &Ledger, leaves: &AtomicBoo
     while !leaves.load(Ordering::SeqCst) {
         // The client recovers from most errors, but librdkafka 2.12 does not retry an OffsetFetch after NOT_COORDINATOR.
         // The errors are printed, so that a member that stands still for this reason can be told from a broker's fault.
-        let polled = consumer.poll(Duration::from_millis(50)).transpose();
+        let polled = consumer.poll(Duration::from_millis(50)).transpose().inspect_err(|error| ledger.on_error(error));
         let Ok(Some(message)) = polled.inspect_err(|error| println!("member {member}: {error}")) else { continue };
         ledger.on_record(member, message.partition(), message.offset());
         uncommitted += 1;

@@ -137,7 +137,7 @@ impl Pump {
             stop: AtomicBool::new(false),
         });
         let thread = {
-            let (config, topic, ledger) = (client(bootstrap, settings), topic.to_owned(), Arc::clone(&ledger));
+            let (config, topic, ledger) = (producer_config(bootstrap, settings), topic.to_owned(), Arc::clone(&ledger));
             std::thread::spawn(move || produce(&config, &topic, &ledger, seed))
         };
         let (bootstrap, topic) = (bootstrap.to_owned(), topic.to_owned());
@@ -255,7 +255,8 @@ impl Drop for Pump {
     }
 }
 
-fn client(bootstrap: &str, settings: &[(&str, &str)]) -> ClientConfig {
+/// The settings of an idempotent producer that outlasts any fault.
+pub(crate) fn producer_config(bootstrap: &str, settings: &[(&str, &str)]) -> ClientConfig {
     let mut config = config(bootstrap);
     config.set("enable.idempotence", "true").set("acks", "-1").set("linger.ms", "2");
     config.set("message.timeout.ms", "300000").set("request.timeout.ms", "10000");

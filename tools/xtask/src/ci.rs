@@ -15,7 +15,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use clap::{Args, ValueEnum};
 pub(crate) use needs::Need;
-use tally::{Skip, Tally};
+use tally::Skip;
+pub(crate) use tally::Tally;
 
 use crate::command::{cargo, command, gate_cargo, run as run_command, watched_for};
 use crate::{search, tidy, tools, workspace};

@@ -8,7 +8,8 @@ use anyhow::{Context, Result, ensure};
 use clap::Args;
 use serde_json::Value;
 
-use crate::command::{cargo, run, watched};
+use crate::ci::Tally;
+use crate::command::{cargo, gate_cargo, run, watched};
 use crate::tools::{Need, ensure_packages};
 use crate::{results, workspace};
 
@@ -58,6 +59,14 @@ pub(crate) struct CompactionOptions {
     gigabytes: u32,
 }
 
+/// Arguments of `cargo xtask keys`.
+#[derive(Args)]
+pub(crate) struct KeysOptions {
+    /// Minutes of faults.
+    #[arg(long, default_value_t = 20)]
+    minutes: u32,
+}
+
 /// Kills a loaded broker again and again.
 pub(crate) fn crash(options: &CrashOptions) -> Result<()> {
     rounds("crash::", "CHRONIK_CRASH_ROUNDS", options.rounds)
@@ -75,22 +84,21 @@ pub(crate) fn cuts(options: &CutsOptions) -> Result<()> {
     let mut outages = black_box("outages::")?;
     // Run the tests serially, because they measure timing.
     outages.arg("--test-threads=1");
-    run(outages.env("CHRONIK_CUT_ROUNDS", options.rounds.to_string()))
+    pass(outages.env("CHRONIK_CUT_ROUNDS", options.rounds.to_string())).map(drop)
 }
 
 /// Tests consumer groups whose members come and go, and whose coordinators are killed.
 pub(crate) fn groups(options: &GroupsOptions) -> Result<()> {
     let mut groups = black_box("groups::")?;
     groups.env("CHRONIK_GROUP_MINUTES", options.minutes.to_string());
-    run(groups.env("CHRONIK_GROUP_ROUNDS", options.kills.to_string()))
+    pass(groups.env("CHRONIK_GROUP_ROUNDS", options.kills.to_string())).map(drop)
 }
 
 /// Compacts a large topic. Measures how far it shrinks and how much it disturbs producers and consumers, and stores the
 /// figures.
 pub(crate) fn compaction(options: &CompactionOptions) -> Result<()> {
     let mut test = black_box("compaction::large")?;
-    let (succeeded, lines) = watched(test.env("CHRONIK_COMPACTION_GIGABYTES", options.gigabytes.to_string()))?;
-    ensure!(succeeded, "the test failed");
+    let lines = pass(test.env("CHRONIK_COMPACTION_GIGABYTES", options.gigabytes.to_string()))?;
     let figures = lines.iter().rfind(|line| line.starts_with('{')).context("the test printed no figures")?;
     let figures: Value = serde_json::from_str(figures)?;
     let ratio = figures["result"]["p99_ratio"].as_f64().context("the figures have no p99_ratio")?;
@@ -103,15 +111,29 @@ pub(crate) fn compaction(options: &CompactionOptions) -> Result<()> {
     Ok(())
 }
 
+/// Updates the keys of compacted topics while brokers are killed, and compares every replica with a model.
+pub(crate) fn keys(options: &KeysOptions) -> Result<()> {
+    rounds("every_key_after_minutes_of_faults", "CHRONIK_KEYS_MINUTES", options.minutes)
+}
+
 /// Runs a black-box test with more rounds than in the gate.
 fn rounds(test: &str, variable: &str, count: u32) -> Result<()> {
-    run(black_box(test)?.env(variable, count.to_string()))
+    pass(black_box(test)?.env(variable, count.to_string())).map(drop)
+}
+
+/// Runs tests, and returns their output. A filter that matches no test is an error.
+pub(crate) fn pass(tests: &mut Command) -> Result<Vec<String>> {
+    let (succeeded, lines) = watched(tests)?;
+    ensure!(succeeded, "a test failed");
+    ensure!(Tally::read(&lines)?.passed > 0, "no test ran");
+    Ok(lines)
 }
 
 /// A command that runs black-box tests against the release build, unless CHRONIK_TEST_SERVER names another server.
-fn black_box(tests: &str) -> Result<Command> {
-    let mut command = cargo(["test", "--package", "chronik", "--test", "black_box", tests, "--"]);
-    command.args(["--include-ignored", "--nocapture"]);
+pub(crate) fn black_box(tests: &str) -> Result<Command> {
+    // The gate's profile, in which the tests are usually built already.
+    let mut command = gate_cargo("test");
+    command.args(["--test", "black_box", tests, "--", "--include-ignored", "--nocapture"]);
     if std::env::var_os("CHRONIK_TEST_SERVER").is_none() {
         run(&mut cargo(["build", "--quiet", "--release", "--bin", "chronik-server"]))?;
         command.env("CHRONIK_TEST_SERVER", workspace::release_binary("chronik-server"));

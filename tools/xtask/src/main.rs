@@ -61,6 +61,9 @@ enum Task {
     /// Compacts a large topic under load: measures how far it shrinks, and how much it disturbs producers and
     /// consumers.
     Compaction(long_tests::CompactionOptions),
+    /// Updates compacted topics while brokers are killed, records deleted and configs changed: every replica must have
+    /// the newest value of every key.
+    Keys(long_tests::KeysOptions),
     /// Compares this broker with Apache Kafka under the same load, in turns.
     Versus(versus::Options),
     /// Runs a named benchmark of this broker, and stores the result in bench-results/.
@@ -70,8 +73,8 @@ enum Task {
     /// Loads a broker for an hour while clients and topics come and go: memory, open files and disk space must not
     /// grow.
     Soak(soak::Options),
-    /// Upgrades a loaded cluster from an earlier commit, one broker at a time: no record is lost, and no client gets an
-    /// error.
+    /// Upgrades a loaded cluster from an earlier commit, one broker at a time: no record and no committed offset is
+    /// lost, and no client gets an error.
     Upgrade(upgrade::Options),
     /// Cuts the power of a virtual machine with a loaded broker, and checks that every acknowledged record is there.
     Powercut(powercut::Options),
@@ -92,6 +95,7 @@ fn main() -> std::process::ExitCode {
         Task::Cuts(options) => long_tests::cuts(&options),
         Task::Groups(options) => long_tests::groups(&options),
         Task::Compaction(options) => long_tests::compaction(&options),
+        Task::Keys(options) => long_tests::keys(&options),
         Task::Versus(options) => versus::run(&options),
         Task::Bench(options) => bench::run(&options),
         Task::Failover(options) => failover::run(&options),

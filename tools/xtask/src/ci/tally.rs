@@ -8,13 +8,13 @@ use anyhow::{Result, ensure};
 
 /// A test that did not run.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Skip {
+pub(crate) struct Skip {
     pub test: String,
     pub reason: String,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Tally {
+pub(crate) struct Tally {
     pub passed: usize,
     pub failed: usize,
     pub skips: Vec<Skip>,
@@ -22,7 +22,7 @@ pub(super) struct Tally {
 
 impl Tally {
     /// Adds up the output of several test programs.
-    pub(super) fn read(lines: &[impl AsRef<str>]) -> Result<Self> {
+    pub(crate) fn read(lines: &[impl AsRef<str>]) -> Result<Self> {
         let lines = || lines.iter().map(AsRef::as_ref);
         let results: Vec<&str> = lines().filter_map(|line| line.strip_prefix("test result:")).collect();
         ensure!(!results.is_empty(), "the tests printed no result");

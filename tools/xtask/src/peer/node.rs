@@ -5,7 +5,7 @@
 use std::fs::{self, File};
 use std::net::{Ipv4Addr, TcpStream};
 use std::os::unix::process::CommandExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::Instant;
 
@@ -47,20 +47,6 @@ impl Node {
     pub(crate) fn start_again(&mut self) -> Result<()> {
         self.child = self.start.command.spawn().with_context(|| format!("starting {} again", self.start.name))?;
         Ok(())
-    }
-
-    /// Starts another build of the program, on the same data.
-    pub(crate) fn start_as(&mut self, program: &Path) -> Result<()> {
-        let before = &self.start.command;
-        let mut command = Command::new(program);
-        command.args(before.get_args());
-        before.get_envs().filter(|(_, value)| value.is_none()).for_each(|(name, _)| {
-            command.env_remove(name);
-        });
-        let log = File::options().append(true).open(&self.start.log).context(self.start.name)?;
-        prepare(&mut command, log)?;
-        self.start.command = command;
-        self.start_again()
     }
 
     /// Waits until the process is ready.

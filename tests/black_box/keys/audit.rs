@@ -1,0 +1,106 @@
+//! Makes a broker the leader of everything, and compares what it serves with the model.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use kafka_protocol::messages::TopicName;
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
+use kafka_protocol::messages::fetch_response::PartitionData;
+use kafka_protocol::protocol::StrBytes;
+use storage::batch::batches;
+use storage::records::Records;
+
+use super::NODES;
+use super::writer::{Update, newest_values};
+use crate::support::cluster::{Cluster, LIMIT};
+use crate::support::eventually;
+use crate::support::wire::Wire;
+
+const FETCH_VERSION: i16 = 12;
+const FETCH_BYTES: i32 = 4 << 20;
+const REREAD_PAUSE: Duration = Duration::from_millis(300);
+
+/// Stops the two other brokers one after the other, so that each hands its partitions over, and starts them again.
+pub(super) fn make_leader(cluster: &mut Cluster, node: i32) {
+    let others: Vec<i32> = NODES.into_iter().filter(|other| *other != node).collect();
+    eventually(LIMIT * 4, "the broker leads every partition", || {
+        cluster.await_in_sync(&NODES);
+        let topics = cluster.metadata(node).topics;
+        if topics.iter().flat_map(|topic| &topic.partitions).all(|partition| partition.leader_id.0 == node) {
+            return Some(());
+        }
+        others.iter().for_each(|other| _ = cluster[*other].stop(LIMIT));
+        cluster.launch(&others);
+        cluster.await_ready(&others);
+        None
+    });
+}
+
+/// Reads a partition from broker `node` until compaction has left one record of each key. Asserts each time that its log
+/// begins at `start`, ends with the history, and gives the model's value for every key.
+pub(super) fn compare(cluster: &Cluster, node: i32, at: (&str, usize), start: usize, history: &[Update]) {
+    let name = format!("{}-{} on broker {node}", at.0, at.1);
+    let keys = eventually(LIMIT * 3, &format!("{name} is compacted"), || {
+        let read = read(&cluster[node].bootstrap(), &name, at, start, history);
+        assert_same_values(&name, &read, start, history);
+        let keys: BTreeSet<u32> = read.iter().map(|(_, update)| update.key).collect();
+        if keys.len() < read.len() {
+            std::thread::sleep(REREAD_PAUSE);
+        }
+        (keys.len() == read.len()).then_some(keys.len())
+    });
+    println!("{name}: {keys} keys are left of {} records, and all are right", history.len() - start);
+}
+
+fn read(address: &str, name: &str, at: (&str, usize), start: usize, history: &[Update]) -> Vec<(usize, Update)> {
+    let (mut read, mut next) = (Vec::new(), start as i64);
+    while next < history.len() as i64 {
+        let what = format!("{name} has a batch at offset {next}");
+        let fetched = eventually(LIMIT, &what, || fetch(address, at, next));
+        assert_eq!(fetched.log_start_offset, start as i64, "the log start of {name}");
+        assert!(fetched.high_watermark <= history.len() as i64, "{name} ends at {}", fetched.high_watermark);
+        let from = next;
+        // The response may end within a batch.
+        for (header, batch) in batches(&fetched.records.unwrap_or_default()).map_while(Result::ok) {
+            for record in Records::of(batch, usize::MAX).expect("readable records").iter() {
+                let record = record.expect("a readable record");
+                if record.offset >= next {
+                    let (offset, update) = (record.offset as usize, history[record.offset as usize]);
+                    assert!(update.is(offset, record.key, record.value), "{name}: offset {offset} is not {update:?}");
+                    read.push((offset, update));
+                }
+            }
+            next = next.max(header.end_offset());
+        }
+        assert!(next > from, "{name}: a reader does not get past offset {from}");
+    }
+    read
+}
+
+fn assert_same_values(name: &str, read: &[(usize, Update)], start: usize, history: &[Update]) {
+    let expected = newest_values(history.iter().copied().enumerate().skip(start));
+    let found = newest_values(read.iter().copied());
+    let lost: Vec<_> = expected.iter().filter(|(key, offset)| found.get(key) != Some(offset)).collect();
+    let back: Vec<_> = found.iter().filter(|(key, _)| !expected.contains_key(key)).collect();
+    assert!(
+        lost.is_empty() && back.is_empty(),
+        "{name}: {} values are lost and {} deleted keys are back; the first as (key, offset): {:?}, {:?}",
+        lost.len(),
+        back.len(),
+        lost.first(),
+        back.first(),
+    );
+}
+
+/// `None`: the broker has returned no records, as it may for a moment after it became the leader.
+fn fetch(address: &str, (topic, partition): (&str, usize), offset: i64) -> Option<PartitionData> {
+    let partition = FetchPartition::default()
+        .with_partition(partition as i32)
+        .with_fetch_offset(offset)
+        .with_partition_max_bytes(FETCH_BYTES);
+    let name = TopicName(StrBytes::from_string(topic.to_owned()));
+    let topic = FetchTopic::default().with_topic(name).with_partitions(vec![partition]);
+    let request = FetchRequest::default().with_max_bytes(FETCH_BYTES).with_topics(vec![topic]);
+    let fetched = Wire::connect(address).try_ask(&request, FETCH_VERSION)?.responses.pop()?.partitions.pop()?;
+    fetched.records.as_ref().is_some_and(|records| !records.is_empty()).then_some(fetched)
+}
