@@ -35,6 +35,7 @@ mod show;
 mod tails;
 #[cfg(test)]
 mod tests;
+mod tombstones;
 pub(crate) mod watch;
 
 use std::cell::{Cell, RefCell};

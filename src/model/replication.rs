@@ -9,6 +9,7 @@
 //! leader    Data: batches from the follower's log end on, the leader's high watermark and log start offset
 //! follower  ReplicaAck: its flushed end offset, in this session
 //! follower  ReplicaLogStart: its log start offset, in this session
+//! leader    TombstoneOffsets: which tombstones of a compacted log may go, and which may be gone
 //! ```
 
 use crate::model::LeaderEpoch;
@@ -97,4 +98,13 @@ pub struct ReplicaAck {
     pub session: u32,
     /// First offset that is not durable at the follower.
     pub flushed_end_offset: i64,
+}
+
+/// What the replicas of a compacted log must know about its tombstones.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct TombstoneOffsets {
+    /// All replicas have flushed up to this offset, so the tombstones below it may go.
+    pub everywhere_end: i64,
+    /// The leader's log has every tombstone from this offset on.
+    pub complete_from: i64,
 }

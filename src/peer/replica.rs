@@ -19,6 +19,7 @@
 //! 5 data    leader epoch i32 | session u32 | high watermark i64 | log start i64 | length u32 | batches
 //! 6 closed  session u32
 //! 7 deleted leader epoch i32 | session u32 | log start i64
+//! 8 tombstones  session u32 | flushed by all replicas i64 | tombstones complete from i64
 //! 9 object  as open
 //! ```
 //! Followers send kinds 1 to 3, 7 and 9, leaders the others. Every change of this format needs a new protocol version:
@@ -33,7 +34,7 @@ pub use encode::{DataHead, EntryWriter};
 
 use bytes::Bytes;
 
-use crate::model::replication::{ReplicaAck, ReplicaLogStart, SessionAnswer, SessionRequest};
+use crate::model::replication::{ReplicaAck, ReplicaLogStart, SessionAnswer, SessionRequest, TombstoneOffsets};
 use crate::model::{LeaderEpoch, PartitionId};
 
 /// Size of a data entry without its batches, in bytes.
@@ -47,6 +48,7 @@ const ANSWER: u8 = 4;
 const DATA: u8 = 5;
 const CLOSED: u8 = 6;
 const DELETED: u8 = 7;
+const TOMBSTONES: u8 = 8;
 const OBJECT: u8 = 9;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -72,6 +74,8 @@ pub enum Message {
     Data(DataEntry),
     /// From the leader: this session has ended, and the follower should open another.
     Closed { session: u32 },
+    /// From the leader of a compacted log.
+    Tombstones { session: u32, offsets: TombstoneOffsets },
 }
 
 /// A part of the leader's log.

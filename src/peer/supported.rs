@@ -9,12 +9,14 @@
 //! | 1 | the first release; its hellos do not say what it supports |
 //! | 2 | followers report what they have deleted; brokers can ask for other leaders while their disk does not work |
 //! | 3 | leaders report followers that have lost records; brokers can request the topic of committed offsets |
-//! | 4 | followers can object to a truncation; leaders can step down; brokers declare their defaults |
+//! | 4 | followers can object to a truncation; leaders can step down, and say which tombstones all replicas have; brokers declare their defaults |
 
 use crate::model::level;
 
 /// The first protocol version in which followers report their log start offset.
 pub(crate) const TELLS_LOG_START: u32 = 2;
+/// The first protocol version in which leaders say which tombstones may go.
+pub(crate) const TELLS_TOMBSTONES: u32 = 4;
 
 /// The newest version that this build supports.
 const NEWEST_VERSION: u32 = 4;

@@ -7,7 +7,7 @@
 
 use std::rc::Rc;
 
-use storage::batch::has_no_record;
+use storage::batch::ForConsumers;
 use storage::log::{ReadError, ReadPlan};
 
 use crate::injected::InjectedFaults;
@@ -39,22 +39,25 @@ impl Shard {
         outcomes
     }
 
-    /// Reads from one partition, and keeps reading while the result has only batches that compaction has emptied. Some
-    /// clients react to a response without records by retrying with a higher byte limit, and eventually give up. Empty
-    /// batches that reach the high watermark are returned, so that the client continues from there.
-    async fn fetch_records(self: &Rc<Self>, part: FetchPart, bytes_left: usize, at_least_one: bool) -> FetchOutcome {
-        let mut outcome = self.fetch_part(part, bytes_left, at_least_one).await;
-        while let Ok(fetched) = &outcome
-            && has_no_record(&fetched.records)
-            && fetched.next_offset < fetched.high_watermark
-        {
-            let rest = FetchPart { offset: fetched.next_offset, last_fetched_epoch: None, ..part };
-            match self.fetch_part(rest, bytes_left, at_least_one).await {
-                Ok(next) if !next.records.is_empty() => outcome = Ok(next),
-                Ok(_) | Err(_) => break,
+    /// Reads from one partition, and keeps reading while the result has only batches that compaction has emptied. The
+    /// client gets such a batch only if no record follows below the high watermark.
+    async fn fetch_records(
+        self: &Rc<Self>,
+        mut part: FetchPart,
+        bytes_left: usize,
+        at_least_one: bool,
+    ) -> FetchOutcome {
+        loop {
+            let mut fetched = self.fetch_part(part, bytes_left, at_least_one).await?;
+            match ForConsumers::of(std::mem::take(&mut fetched.records)) {
+                ForConsumers::OnlyOffsets(_) if fetched.next_offset < fetched.high_watermark => {
+                    (part.offset, part.last_fetched_epoch) = (fetched.next_offset, None);
+                }
+                ForConsumers::Records(records) | ForConsumers::OnlyOffsets(records) => {
+                    return Ok(Fetched { records, ..fetched });
+                }
             }
         }
-        outcome
     }
 
     async fn fetch_part(self: &Rc<Self>, part: FetchPart, bytes_left: usize, at_least_one: bool) -> FetchOutcome {

@@ -120,9 +120,10 @@ impl Shard {
         }
     }
 
-    /// Executes a step and all further steps that are due, and waits for them. The log does not count towards the limit
-    /// of logs in maintenance.
-    async fn maintain_at_once(self: &Rc<Self>, id: PartitionId, step: Option<Step>) {
+    /// Executes the steps that are due and waits for them, unless the log is in maintenance already. The log does not
+    /// count towards the limit of logs in maintenance.
+    async fn maintain_at_once(self: &Rc<Self>, id: PartitionId) {
+        let step = self.update(|state, effects| self.begin_step(id, state.partitions.get_mut(&id)?, effects));
         let Some(step) = step else { return };
         // In a separate task, so that a step that has begun is completed even if the caller stops waiting.
         let (shard, (done, ended)) = (self.clone(), local::oneshot());

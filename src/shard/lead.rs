@@ -27,7 +27,7 @@ use net::stream::Accepted;
 use crate::limits;
 use crate::model::{BrokerEpoch, BrokerId};
 use crate::peer::hello::{Hello, Purpose};
-use crate::peer::supported::{Supported, TELLS_LOG_START};
+use crate::peer::supported::Supported;
 use crate::shard::Shard;
 use crate::shard::replica::Role;
 
@@ -54,11 +54,10 @@ impl Shard {
             Ok(halves) => halves,
             Err(error) => return tracing::warn!("no replication to broker {}: {error}", hello.node.0),
         };
-        let version = Supported::OURS.version_with(&hello.supports);
-        let tells_log_start = version.is_some_and(|version| version >= TELLS_LOG_START);
+        let version = Supported::OURS.version_with(&hello.supports).unwrap_or(0);
         let window = Window::new(window_bytes);
         let moved = self.offsets_moved.clone();
-        let stream = Rc::new(FollowerStream::new(hello.node, broker_epoch, tells_log_start, window, moved));
+        let stream = Rc::new(FollowerStream::new(hello.node, broker_epoch, version, window, moved));
         self.state.borrow_mut().follower_streams.push(stream.clone());
         self.rt.spawn(send::run(self.clone(), stream.clone(), write));
         self.rt.spawn(catch_up::run(self.clone(), stream.clone()));

@@ -19,8 +19,10 @@ use crate::model::replication::SessionRequest;
 use crate::model::{BrokerId, IsrProposal, LeaderEpoch, PartitionId};
 use crate::partition::offsets::{FlushedEndOffset, HighWatermark, LogStartOffset, ReplicaOffsets};
 use crate::partition::{AckError, Effects, Follower, Leader};
+use crate::peer::supported::TELLS_LOG_START;
 use crate::shard::follow::LeaderStream;
 use crate::shard::lead::FollowerStream;
+use crate::shard::tombstones::LeaderTombstones;
 
 /// A partition's replica: its logic and its log.
 pub(crate) struct LocalReplica {
@@ -58,6 +60,7 @@ pub(crate) struct Leading {
     told: (HighWatermark, LogStartOffset),
     /// The last proposed change of in-sync replicas, to log each change once.
     pub(crate) told_proposal: Option<IsrProposal>,
+    pub(crate) tombstones: LeaderTombstones,
     /// The log start offsets that followers have reported.
     log_starts: SmallVec<[(BrokerId, i64); 2]>,
     /// The first offsets that followers need, each paired with the base offset of the batch that contains it (`None`
@@ -78,6 +81,8 @@ pub(crate) struct Following {
     pub(crate) refused: Refused,
     /// Whether the follower has logged that its leader lacks committed records.
     pub(crate) has_warned: bool,
+    /// All replicas have flushed up to this offset, as the leader last said of a compacted log.
+    pub(crate) everywhere_end: i64,
 }
 
 /// How often in a row the leader's data was refused.
@@ -140,7 +145,15 @@ impl Leading {
     pub(crate) fn new(leader: Leader) -> Leading {
         let told = (leader.offsets().high_watermark(), leader.offsets().log_start());
         let (streams, log_starts, begins) = (SmallVec::new(), SmallVec::new(), SmallVec::new());
-        Leading { leader, streams, told, told_proposal: None, log_starts, begins }
+        Leading {
+            leader,
+            streams,
+            told,
+            told_proposal: None,
+            tombstones: LeaderTombstones::default(),
+            log_starts,
+            begins,
+        }
     }
 
     /// Returns the offset at which a follower's log must begin if it has nothing in common with this one. That is the
@@ -183,7 +196,7 @@ impl Leading {
     pub(crate) fn is_deleted_everywhere(&self, offset: i64) -> bool {
         let has_deleted = |broker: BrokerId| {
             let stream = self.streams.iter().find(|stream| stream.broker == broker);
-            let says = stream.is_none_or(|stream| stream.tells_log_start);
+            let says = stream.is_none_or(|stream| stream.version >= TELLS_LOG_START);
             !says || self.log_starts.iter().any(|(other, start)| *other == broker && *start >= offset)
         };
         let status = self.leader.replica_status();
@@ -280,7 +293,14 @@ impl Role {
 impl Following {
     /// Follows no leader until `stream` is set.
     pub(crate) fn new(follower: Follower) -> Following {
-        Following { follower, stream: None, ack_is_due: false, refused: Refused::default(), has_warned: false }
+        Following {
+            follower,
+            stream: None,
+            ack_is_due: false,
+            refused: Refused::default(),
+            has_warned: false,
+            everywhere_end: 0,
+        }
     }
 
     /// The follower's log is durable up to `end`.

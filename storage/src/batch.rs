@@ -24,8 +24,8 @@ mod recompress;
 
 pub use build::{BatchBuilder, NewRecord};
 pub use check::{Checked, RecordCheck};
-pub(crate) use empty::begin_gap_at;
-pub use empty::has_no_record;
+pub use empty::ForConsumers;
+pub(crate) use empty::{begin_gap_at, write_gap_within};
 pub use iterate::{BadBatch, Batches, batches};
 pub(crate) use produced::correct;
 pub use produced::{Produced, ProducedError, ProducedLimits};

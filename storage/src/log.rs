@@ -4,7 +4,7 @@
 //! *Invariants*: `log_start_offset <= flushed_end_offset <= log_end_offset`, asserted after every change; offsets have
 //! no gaps; at most one write is in flight on the device; on disk, only zeros follow the last batch; after a failed
 //! write nothing is appended or read any more.
-//! *Not here*: the high watermark, acknowledgements, leadership (`src/partition`); when to flush (the shard's flush
+//! *Not here*: changes of the list of segments (`segments`); the high watermark, acknowledgements, leadership (`src/partition`); when to flush (the shard's flush
 //! cycle).
 //! *Why* plan, execute, apply: making a plan borrows the log briefly, and executing it needs no borrow. So no borrow
 //! lives across an await, and reads, flushes and maintenance of one log can run at the same time.
@@ -24,6 +24,7 @@ mod cache;
 mod clock;
 mod compact;
 mod config;
+mod date;
 mod deleted;
 mod file;
 mod first_seen;
@@ -47,6 +48,7 @@ mod save;
 mod scan;
 mod seal;
 mod segment;
+mod segments;
 mod small;
 mod sparse;
 mod tail;
@@ -58,7 +60,7 @@ mod truncate;
 pub use append::{AppendError, Appended, FollowError};
 pub use cache::ReadCache;
 pub use clock::Now;
-pub use compact::{CompactError, Compaction, CompactionConfig};
+pub use compact::{CompactError, Compaction, CompactionConfig, CompactionPlan, Replicated};
 pub use config::{InjectedFaults, LogConfig};
 pub use deleted::{DeleteReason, Deleted};
 pub(crate) use file::{parse_segment_name, segment_name};
@@ -92,10 +94,10 @@ use journalled::Journalled;
 use maintenance::Pauses;
 use prewrite::Ahead;
 use read::Cursor;
-use replace::Replacements;
 use retain::Retention;
 use save::Saved;
 use segment::Segment;
+use segments::Segments;
 use tail::Tail;
 
 pub struct Log {
@@ -103,8 +105,7 @@ pub struct Log {
     cache: ReadCache,
     dir: Rc<Home>,
     config: LogConfig,
-    /// Oldest first, never empty. Batches are appended to the last one.
-    segments: VecDeque<Segment>,
+    segments: Segments,
     /// The file of the next segment, created in advance.
     prepared: Option<Rc<SegmentFile>>,
     tail: Tail,
@@ -112,7 +113,6 @@ pub struct Log {
     retention: Retention,
     deleted: DeletedByReason,
     compacted: Compacted,
-    replacements: Replacements,
     /// When segments without timestamps were first seen, as stored in `segments-first-seen`.
     first_seen: FirstSeen,
     /// Where recent reads of older records ended, so that the next read can begin there without a search.
@@ -140,8 +140,6 @@ pub struct Log {
     maintenance_in_flight: bool,
     /// Did the last step of maintenance write zeros?
     prewrote_last: bool,
-    /// The target offset of the truncation in progress.
-    truncating_to: Option<i64>,
     ahead: Ahead,
 }
 
@@ -189,6 +187,8 @@ impl Log {
     /// journal before it appends anything.
     pub fn assign_epoch(&mut self, epoch: LeaderEpoch, start_offset: i64) {
         self.epochs.assign(epoch, start_offset);
+        self.compacted.on_leading(start_offset);
+        self.has_chores |= !self.compacted.is_stored();
     }
     /// Below this offset the log, its producers and its epochs are durable. A checkpoint stores it.
     pub fn recovery_point(&self) -> i64 {

@@ -3,8 +3,8 @@
 use bytes::{Buf, Bytes};
 use uuid::Uuid;
 
-use super::{ACK, ANSWER, CLOSED, DATA, DELETED, DataEntry, Entry, LEAVE, Message, OBJECT, OPEN};
-use crate::model::replication::{ReplicaAck, ReplicaLogStart, SessionAnswer, SessionRequest};
+use super::{ACK, ANSWER, CLOSED, DATA, DELETED, DataEntry, Entry, LEAVE, Message, OBJECT, OPEN, TOMBSTONES};
+use crate::model::replication::{ReplicaAck, ReplicaLogStart, SessionAnswer, SessionRequest, TombstoneOffsets};
 use crate::model::{LeaderEpoch, PartitionId, TopicId};
 
 /// A frame that does not consist of valid entries. The caller must close the stream.
@@ -68,6 +68,13 @@ impl Entries {
                 records: records(body)?,
             }),
             CLOSED => Message::Closed { session: body.try_get_u32()? },
+            TOMBSTONES => Message::Tombstones {
+                session: body.try_get_u32()?,
+                offsets: TombstoneOffsets {
+                    everywhere_end: i64_of(body, "offset")?,
+                    complete_from: i64_of(body, "offset")?,
+                },
+            },
             other => return Err(BadEntry::Kind(other)),
         };
         Ok(Entry { partition, message })

@@ -2,9 +2,9 @@
 
 use storage::ids::PartitionId;
 
-use super::{ACK, ANSWER, CLOSED, DATA, DELETED, LEAVE, OBJECT, OPEN};
+use super::{ACK, ANSWER, CLOSED, DATA, DELETED, LEAVE, OBJECT, OPEN, TOMBSTONES};
 use crate::model::LeaderEpoch;
-use crate::model::replication::{ReplicaAck, ReplicaLogStart, SessionAnswer, SessionRequest};
+use crate::model::replication::{ReplicaAck, ReplicaLogStart, SessionAnswer, SessionRequest, TombstoneOffsets};
 
 /// Collects the entries of a frame. The next frame reuses its memory.
 #[derive(Debug, Default)]
@@ -114,6 +114,15 @@ impl EntryWriter {
     pub fn closed(&mut self, partition: PartitionId, session: u32) {
         self.head(CLOSED, partition);
         self.u32(session);
+    }
+
+    /// The leader says which tombstones may go. Requires protocol version [`crate::peer::supported::TELLS_TOMBSTONES`] or
+    /// a later one.
+    pub fn tombstones(&mut self, partition: PartitionId, session: u32, offsets: TombstoneOffsets) {
+        self.head(TOMBSTONES, partition);
+        self.u32(session);
+        self.i64(offsets.everywhere_end);
+        self.i64(offsets.complete_from);
     }
 
     fn head(&mut self, kind: u8, partition: PartitionId) {

@@ -60,6 +60,9 @@ fn message() -> impl Strategy<Value = Message> {
         (any::<u32>(), answer()).prop_map(|(session, answer)| Message::Answer { session, answer }),
         data,
         any::<u32>().prop_map(|session| Message::Closed { session }),
+        (any::<u32>(), 0..i64::MAX, 0..i64::MAX).prop_map(|(session, everywhere_end, complete_from)| {
+            Message::Tombstones { session, offsets: TombstoneOffsets { everywhere_end, complete_from } }
+        }),
     ]
 }
 
@@ -80,6 +83,7 @@ fn write(entries: &[Entry]) -> EntryWriter {
                 assert_eq!(writer.body().len() - before, DATA_HEAD_BYTES + data.records.len());
             }
             Message::Closed { session } => writer.closed(*partition, *session),
+            Message::Tombstones { session, offsets } => writer.tombstones(*partition, *session, *offsets),
         }
     }
     writer

@@ -98,6 +98,14 @@ impl Shard {
                 }
                 Ok(())
             }
+            Message::Tombstones { session, offsets } => {
+                if let Some(replica) = state.partitions.get_mut(&id)
+                    && follower_on(&mut replica.role, stream).is_some()
+                {
+                    replica.on_tombstone_offsets(session, offsets);
+                }
+                Ok(())
+            }
             Message::Open(_) | Message::Ack(_) | Message::Deleted(_) | Message::Leave => return Err(Fault::NoLeader),
         };
         if let Err(fault) = heard {

@@ -82,8 +82,9 @@ impl Shard {
 
     /// Checks one log, and waits for the maintenance that is due.
     async fn look_over(self: &Rc<Self>, id: PartitionId, wall_ms: i64) {
-        let step = self.update(|state, effects| {
-            let replica = state.partitions.get_mut(&id)?;
+        {
+            let state = &mut *self.state.borrow_mut();
+            let Some(replica) = state.partitions.get_mut(&id) else { return };
             // Only the leader decides what is deleted, and its followers take over its log start: if each replica
             // decided, clocks that differ would lead to different log starts.
             let deletable_below = match &replica.role {
@@ -92,9 +93,8 @@ impl Shard {
             };
             replica.log.look_over(Now { monotonic_ms: self.monotonic_ms(), wall_ms }, deletable_below);
             state.tails.count(replica);
-            self.begin_step(id, replica, effects)
-        });
-        self.maintain_at_once(id, step).await;
+        }
+        self.maintain_at_once(id).await;
     }
 
     /// Logs what was deleted, and why.

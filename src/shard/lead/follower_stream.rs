@@ -13,16 +13,17 @@ use storage::log::ReadDone;
 
 use crate::limits;
 use crate::local::Notify;
-use crate::model::replication::SessionAnswer;
+use crate::model::replication::{SessionAnswer, TombstoneOffsets};
 use crate::model::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionId};
+use crate::peer::supported::TELLS_TOMBSTONES;
 use crate::shard::Map;
 
 pub(crate) struct FollowerStream {
     pub(crate) broker: BrokerId,
     /// The broker epoch of the follower's broker, from the stream's hello.
     pub(crate) broker_epoch: BrokerEpoch,
-    /// Whether the follower's protocol version supports reporting log start offsets.
-    pub(crate) tells_log_start: bool,
+    /// The protocol version of the connection.
+    pub(crate) version: u32,
     pub(super) window: Window,
     pub(super) state: RefCell<State>,
     /// Wakes the sender: there is something to send, or the stream has ended.
@@ -72,10 +73,11 @@ pub(super) struct State {
     pub(super) under_way: usize,
 }
 
-/// An answer to a session request, or a notice that a session was closed.
+/// An answer to a session request, or a notice about a session.
 pub(super) enum Answer {
     To(u32, SessionAnswer),
     Closed(u32),
+    Tombstones(u32, TombstoneOffsets),
 }
 
 /// How far a partition has been sent.
@@ -105,14 +107,14 @@ impl FollowerStream {
     pub(super) fn new(
         broker: BrokerId,
         broker_epoch: BrokerEpoch,
-        tells_log_start: bool,
+        version: u32,
         window: Window,
         offsets_moved: Rc<Notify>,
     ) -> FollowerStream {
         FollowerStream {
             broker,
             broker_epoch,
-            tells_log_start,
+            version,
             window,
             state: RefCell::default(),
             news: Notify::default(),
@@ -154,6 +156,15 @@ impl FollowerStream {
         let state = &mut *self.state.borrow_mut();
         if let Some(position) = state.forget(id) {
             state.answers.push_back((id, Answer::Closed(position.place.session)));
+            self.news.notify();
+        }
+    }
+
+    /// Queues `offsets` for the partition's follower, if it has a session and its protocol version knows them.
+    pub(crate) fn tell_tombstones(&self, id: PartitionId, offsets: TombstoneOffsets) {
+        let state = &mut *self.state.borrow_mut();
+        if let Some(position) = state.open.get(&id).filter(|_| self.version >= TELLS_TOMBSTONES) {
+            state.answers.push_back((id, Answer::Tombstones(position.place.session, offsets)));
             self.news.notify();
         }
     }

@@ -12,7 +12,7 @@ use storage::log::{Log, ReadError};
 
 use crate::limits;
 use crate::model::PartitionId;
-use crate::model::replication::{ReplicaAck, ReplicaLogStart, SessionAnswer, SessionRequest};
+use crate::model::replication::{ReplicaAck, ReplicaLogStart, SessionAnswer, SessionRequest, TombstoneOffsets};
 use crate::partition::Effects;
 use crate::partition::leader::AckBeyondLogEnd;
 use crate::peer::replica::{BadEntry, Entries, Entry, Message};
@@ -79,7 +79,9 @@ impl Shard {
                 stream.forget(id);
                 self.leave(state, stream, id, effects);
             }
-            Message::Answer { .. } | Message::Data(_) | Message::Closed { .. } => return Err(Fault::NoFollower),
+            Message::Answer { .. } | Message::Data(_) | Message::Closed { .. } | Message::Tombstones { .. } => {
+                return Err(Fault::NoFollower);
+            }
         }
         Ok(())
     }
@@ -137,6 +139,7 @@ impl Shard {
         let Some((Role::Leader(leading), log)) = replica.map(|replica| (&mut replica.role, &replica.log)) else {
             return stream.on_answer(id, None, request.session, SessionAnswer::NotYet);
         };
+        let request = &leading.vet_session(log, (stream.broker, stream.broker_epoch), *request);
         match leading.begin_offset(log, request) {
             Ok(begin_offset) => answer_session_request(leading, log, stream, id, request, begin_offset, effects),
             Err(offset) => {
@@ -224,4 +227,8 @@ fn answer_session_request(
         Place { session, leader_epoch, next_offset, under_way: 0 }
     });
     stream.on_answer(id, begin, request.session, answer);
+    let offsets = TombstoneOffsets { complete_from: log.tombstones_complete_from(), ..leading.tombstones.told };
+    if offsets != TombstoneOffsets::default() {
+        stream.tell_tombstones(id, offsets);
+    }
 }

@@ -99,6 +99,7 @@ fn answers(state: &mut StreamState, frame: &mut EntryWriter) {
         match answer {
             Answer::To(session, answer) => frame.answer(id, session, answer),
             Answer::Closed(session) => frame.closed(id, session),
+            Answer::Tombstones(session, offsets) => frame.tombstones(id, session, offsets),
         }
     }
 }

@@ -6,9 +6,11 @@
 //! their batches differ.
 //! *Why* not leave a real gap, as Kafka does: recovery, readers and followers can still treat a missing batch as an
 //! error. Also, if a follower's log ends inside a range that the leader has since compacted, the leader can send the
-//! rest of the range.
+//! rest of the range. Consumers get such batches only where no record follows ([`ForConsumers`]).
 
 use std::ops::Range;
+
+use bytes::Bytes;
 
 use super::{BatchHeader, CONTROL, HEADER_BYTES, TRANSACTIONAL};
 use crate::ids::{LeaderEpoch, ProducerId};
@@ -62,14 +64,40 @@ pub(crate) fn begin_gap_at(batches: &mut [u8], offset: i64) {
     }
 }
 
-/// Whether `batches` contains at least one batch, and all of its batches are empty.
-pub fn has_no_record(mut batches: &[u8]) -> bool {
-    let is_any = !batches.is_empty();
-    while let Ok(header) = BatchHeader::parse(batches) {
-        if header.record_count != 0 {
-            return false;
+/// If `batches` begins with a gap batch that reaches beyond the end of `offsets`, writes a gap batch for just these
+/// offsets to `out`, and returns true.
+pub(crate) fn write_gap_within(batches: &[u8], offsets: Range<i64>, out: &mut Vec<u8>) -> bool {
+    let gap = BatchHeader::parse(batches).ok().filter(|header| header.is_gap() && header.end_offset() > offsets.end);
+    gap.map(|gap| BatchHeader::gap(offsets, gap.leader_epoch).write(&[], out)).is_some()
+}
+
+/// What a consumer gets of some batches. Some clients fail on batches without records: kafka-go on two in a row, others
+/// on a response that has nothing else.
+#[derive(Debug, PartialEq, Eq)]
+pub enum ForConsumers {
+    /// The batches that have records. Empty if there were no batches at all.
+    Records(Bytes),
+    /// No batch has a record. Holds the last batch, which tells a consumer where to go on.
+    OnlyOffsets(Bytes),
+}
+
+impl ForConsumers {
+    /// `batches` must be whole and valid. They are copied only if some of them are left out.
+    pub fn of(batches: Bytes) -> ForConsumers {
+        let each = || {
+            let mut rest = &batches[..];
+            std::iter::from_fn(move || {
+                let header = BatchHeader::parse(rest).ok()?;
+                Some((header.record_count > 0, rest.split_off(..header.batch_bytes)?))
+            })
+        };
+        if each().all(|(has_records, _)| has_records) {
+            return ForConsumers::Records(batches);
         }
-        batches = batches.get(header.batch_bytes..).unwrap_or_default();
+        let kept: Vec<&[u8]> = each().filter_map(|(has_records, batch)| has_records.then_some(batch)).collect();
+        match each().last() {
+            Some((_, last)) if kept.is_empty() => ForConsumers::OnlyOffsets(batches.slice_ref(last)),
+            Some(_) | None => ForConsumers::Records(kept.concat().into()),
+        }
     }
-    is_any
 }

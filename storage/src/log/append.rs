@@ -104,11 +104,11 @@ impl Log {
     /// Puts a batch at the end of the log. `header` is the header to be stored.
     fn push(&mut self, bytes: &[u8], header: &BatchHeader, now_ms: i64) {
         assert_eq!(bytes.len(), header.batch_bytes, "one whole batch");
-        assert!(self.truncating_to.is_none(), "an append while the log is being cut");
+        assert!(self.segments.truncating_to().is_none(), "an append while the log is being cut");
         if self.is_full_for(header, now_ms) {
             self.roll(now_ms);
         }
-        let active = self.segments.back_mut().expect("a log has a segment");
+        let active = self.segments.active_mut();
         let slot = self.tail.push(&active.file, active.bytes, header, bytes);
         batch::assign(slot, header.base_offset, header.leader_epoch);
         batch::correct(slot, header);

@@ -4,7 +4,7 @@
 //! *Invariants*: only segments below the high watermark and the recovery point are compacted, never the active one.
 //! Records keep their offsets: an empty batch (`batch::empty`) covers a range whose records are removed. A new segment
 //! replaces old ones only once it is complete and durable, and then in one step (`replace`).
-//! *Not here*: when a log is compacted, and how fast (the shard); which records stay (`filter`).
+//! *Not here*: when a log is compacted, and how fast (`plan`, and the shard); which records stay (`filter`).
 //!
 //! ```text
 //! compacted | to be compacted                    | too new, or active
@@ -16,24 +16,28 @@ mod filter;
 mod latest;
 mod output;
 mod pieces;
-mod state;
+mod plan;
+mod progress;
 
-pub(super) use state::{CHECKPOINT_NAME, Compacted};
+pub use plan::Replicated;
+pub(super) use progress::{COMPACTED_NAME, Compacted, Progress, StoreProgress};
 
 use std::collections::VecDeque;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
 
 use super::deleted::Deleted;
-use super::file::{Place, SegmentFile};
+use super::file::{Place, SegmentFile, segment_name};
 use super::maintenance::StepError;
-use super::next_key;
-use super::replace::{self, Replacement};
+use super::replace::Replacement;
 use super::segment::Segment;
+use super::segments::Claim;
+use super::{LogConfig, next_key};
 use crate::data_dir::home::Home;
 use crate::disk::{Disk, DiskError};
-use filter::{Filter, Gap};
+use crate::staged_file::TEMPORARY_SUFFIX;
+use filter::{Carried, Filter};
 use output::Output;
 use pieces::Pieces;
 
@@ -70,8 +74,8 @@ pub enum CompactError {
         position: u64,
         reason: String,
     },
-    /// The caller has stopped the compaction.
-    #[error("it was given up")]
+    /// The caller has stopped the compaction, or the log has, because it must be truncated.
+    #[error("the compaction was stopped")]
     Stopped,
 }
 
@@ -92,102 +96,129 @@ struct Source {
     seen_ms: i64,
 }
 
-/// A compaction in progress. It runs without borrowing the log.
-pub struct Compaction {
-    disk: Disk,
-    dir: Rc<Home>,
-    /// Segments that are not rewritten yet, oldest first.
-    sources: VecDeque<Source>,
+/// A compaction that has not read its keys yet. It runs without borrowing the log.
+///
+/// Its steps call `pace` with a number of bytes before they read or write them. `pace` may wait in order to limit the
+/// rate, and returns false to stop the compaction.
+pub struct CompactionPlan {
+    compaction: Compaction,
     /// Keys are read from this offset on; everything before it is compacted already.
     from_offset: i64,
-    segment_bytes: u64,
-    index_interval_bytes: u64,
-    has_keys: bool,
-    filter: Arc<Filter>,
 }
 
-impl Compaction {
+impl CompactionPlan {
     /// Memory that the table of keys and their newest offsets takes.
     pub fn memory_bytes(&self) -> usize {
-        self.filter.latest.bytes()
+        self.compaction.filter.latest.bytes()
     }
 
-    /// Writes the next new segment; `None`: the compaction is done. `pace` is called with a number of bytes before they
-    /// are read or written: it may wait in order to limit the rate, and returns false to stop the compaction.
-    pub async fn next(&mut self, pace: &impl AsyncFn(usize) -> bool) -> Result<Option<Replacement>, CompactError> {
-        if !std::mem::replace(&mut self.has_keys, true) {
-            self.read_keys(pace).await?;
-        }
-        let Some(first) = self.sources.front() else { return Ok(None) };
-        let temporary = replace::temporary_path(&self.dir, first.file.base_offset.get());
-        let written = self.write_segment(pace).await;
-        if !matches!(written, Ok(_) | Err(CompactError::Flush(_))) {
-            // Frees the space of the unfinished file, because the disk may be full.
-            self.disk.remove_if_there(&temporary).await?;
-        }
-        written.map(Some)
-    }
-
-    async fn read_keys(&mut self, pace: &impl AsyncFn(usize) -> bool) -> Result<(), CompactError> {
-        let from_offset = self.from_offset;
-        for source in self.sources.iter().filter(|source| source.end_offset > from_offset) {
+    /// Finds the newest offset of each key, for as many keys as the table has room for.
+    pub async fn read_keys(self, pace: &impl AsyncFn(usize) -> bool) -> Result<Compaction, CompactError> {
+        let CompactionPlan { mut compaction, from_offset } = self;
+        let Compaction { disk, sources, filter, .. } = &mut compaction;
+        let filter = Arc::get_mut(filter).expect("it is shared only while segments are written");
+        'sources: for source in sources.iter().filter(|source| source.end_offset > from_offset) {
             let mut pieces = Pieces::of(source).await?;
             while let Some(piece) = pieces.next(pace).await? {
-                let hasher = self.filter.hasher.clone();
-                let keys = self.disk.unblock(move || filter::keys(&piece, from_offset, &hasher)).await;
-                let filter = Arc::get_mut(&mut self.filter).expect("it is shared only while segments are written");
+                let hasher = filter.hasher.clone();
+                let keys = disk.unblock(move || filter::keys(&piece, from_offset, &hasher)).await;
                 for (key, offset) in keys.map_err(|error| pieces.corrupt(error))? {
                     if !filter.latest.put(key, offset) {
                         filter.known_end = offset;
-                        self.sources.retain(|source| source.file.base_offset.get() < offset);
-                        return Ok(());
+                        break 'sources;
                     }
                 }
             }
         }
-        Ok(())
+        sources.retain(|source| source.file.base_offset.get() < filter.known_end);
+        Ok(compaction)
+    }
+}
+
+/// A compaction that has at least one more segment to write. Dropping it ends the compaction.
+pub struct Compaction {
+    disk: Disk,
+    dir: Rc<Home>,
+    pub(super) config: LogConfig,
+    pub(super) claim: Rc<Claim>,
+    /// Segments that are not rewritten yet, oldest first.
+    sources: VecDeque<Source>,
+    filter: Arc<Filter>,
+    /// See [`Carried::keeps_tombstones`].
+    keeps_tombstones: bool,
+}
+
+impl Compaction {
+    /// Writes one new segment that replaces as many old ones as it has room for. The caller passes it to
+    /// [`super::Log::replace`], which gives the compaction back. `now_ms` is wall-clock time: tombstones that are found
+    /// for the first time stay for `delete_retention_ms` from then on.
+    pub async fn write_next(
+        self,
+        now_ms: i64,
+        pace: &impl AsyncFn(usize) -> bool,
+    ) -> Result<Replacement, CompactError> {
+        let (disk, base_offset) = (self.disk.clone(), self.sources[0].file.base_offset.get());
+        let file = SegmentFile::new(&disk, &self.dir, next_key(), base_offset, Place::Named);
+        let number = if self.config.injected.install_unfinished_segment { 0 } else { file.key.get() };
+        let temporary = self.dir.join(format!("{}.{number}{TEMPORARY_SUFFIX}", segment_name(base_offset, "log")));
+        let written = self.write_segment(file, &temporary, now_ms, pace).await;
+        if !matches!(written, Ok(_) | Err(CompactError::Flush(_))) {
+            // Frees the space of the unfinished file, because the disk may be full.
+            disk.remove_if_there(&temporary).await?;
+        }
+        written
     }
 
-    /// Writes one new segment that replaces as many old ones as it has room for.
-    async fn write_segment(&mut self, pace: &impl AsyncFn(usize) -> bool) -> Result<Replacement, CompactError> {
-        let base_offset = self.sources[0].file.base_offset.get();
-        let file = SegmentFile::new(&self.disk, &self.dir, next_key(), base_offset, Place::Named);
-        let segment = Segment::empty(file, self.index_interval_bytes, self.sources[0].seen_ms);
-        let mut output = Output::create(&self.disk, &self.dir, segment).await?;
-        let (mut gap, mut deleted, mut old_bytes) = (Gap::default(), Deleted::default(), 0);
-        let (mut old, mut end_offset) = (Vec::new(), base_offset);
+    async fn write_segment(
+        mut self,
+        file: Rc<SegmentFile>,
+        temporary: &Path,
+        now_ms: i64,
+        pace: &impl AsyncFn(usize) -> bool,
+    ) -> Result<Replacement, CompactError> {
+        let segment = Segment::empty(file, self.config.index_interval_bytes, self.sources[0].seen_ms);
+        let (mut old, mut old_bytes, mut end_offset) = (Vec::new(), 0, segment.base_offset);
+        let mut output = Output::create(&self.disk, temporary, segment).await?;
+        let mut carried = Carried { keeps_tombstones: self.keeps_tombstones, ..Carried::default() };
         while let Some(source) = self.sources.front()
             && (old.is_empty() || self.has_room(&output.segment, source, old.len()))
         {
             let mut pieces = Pieces::of(source).await?;
             while let Some(piece) = pieces.next(pace).await? {
-                let (filter, before) = (Arc::clone(&self.filter), std::mem::take(&mut gap));
-                let kept = self.disk.unblock(move || filter.apply(&piece, before)).await;
-                let kept = kept.map_err(|error| pieces.corrupt(error))?;
-                if !pace(kept.batches.len()).await {
+                let filter = Arc::clone(&self.filter);
+                let kept = self.disk.unblock(move || filter.apply(&piece, now_ms, carried)).await;
+                let batches;
+                (batches, carried) = kept.map_err(|error| pieces.corrupt(error))?;
+                if !pace(batches.len()).await {
                     return Err(CompactError::Stopped);
                 }
-                output.add(&kept.batches).await?;
-                (gap, deleted.records) = (kept.gap, deleted.records + kept.deleted);
+                output.add(&batches).await?;
             }
             output.segment.seen_ms = output.segment.seen_ms.max(source.seen_ms);
             (old_bytes, end_offset) = (old_bytes + source.bytes, source.end_offset);
-            old.push((Rc::clone(&source.file), source.file.key.get()));
+            old.push(Rc::clone(&source.file));
             self.sources.pop_front();
         }
-        let mut rest = Vec::new();
-        gap.end(&mut rest);
-        output.add(&rest).await?;
+        let mut last_gap = Vec::new();
+        carried.gap.end(&mut last_gap);
+        output.add(&last_gap).await?;
         let segment = output.end().await?;
-        deleted.bytes = old_bytes.saturating_sub(segment.bytes);
-        let is_last = self.sources.is_empty();
-        let compacted = is_last.then_some(Compacted { end_offset: self.filter.known_end });
-        Ok(Replacement { segment, old, end_offset, deleted, compacted })
+        let deleted = Deleted { records: carried.deleted, bytes: old_bytes.saturating_sub(segment.bytes) };
+        self.keeps_tombstones = carried.keeps_tombstones;
+        Ok(Replacement { segment, temporary: temporary.to_owned(), old, end_offset, deleted, rest: self })
+    }
+
+    /// The compaction knows the newest record of each key below this offset.
+    pub(super) fn known_end(&self) -> i64 {
+        self.filter.known_end
+    }
+    pub(super) fn unless_complete(self) -> Option<Compaction> {
+        (!self.sources.is_empty()).then_some(self)
     }
 
     /// Is there room for the next old segment in the new one, even if all its records stay?
     fn has_room(&self, segment: &Segment, source: &Source, count: usize) -> bool {
-        segment.bytes < self.segment_bytes / 2
+        segment.bytes < self.config.segment_bytes / 2
             && segment.bytes + source.bytes <= i32::MAX as u64
             && source.end_offset - segment.base_offset <= i64::from(i32::MAX)
             && count < REPLACED_MAX

@@ -67,4 +67,12 @@ pub struct InjectedFaults {
     pub replay_what_was_cut: bool,
     /// Compaction also removes the newest record of a key.
     pub compact_latest: bool,
+    /// A compaction does not wait for its replacement, and the next one writes to the same temporary file.
+    pub install_unfinished_segment: bool,
+    /// Segments are deleted during a compaction, which goes on although its replacement of them was discarded.
+    pub compact_past_discarded: bool,
+    /// Compacted records stay in memory, and a read from disk returns no gap batch that reaches into them.
+    pub stop_reads_at_memory: bool,
+    /// Tombstones are removed whether the other replicas have them or not.
+    pub expire_tombstones_alone: bool,
 }

@@ -150,7 +150,7 @@ impl Log {
         self.planned_end_offset() < self.log_end_offset
             && self.offline.is_none()
             && (self.in_flight.is_empty() || self.can_overlap())
-            && self.truncating_to.is_none()
+            && self.segments.truncating_to().is_none()
     }
     /// May the next write begin although earlier ones are not flushed? Only if all are overwrites of prewritten blocks.
     fn can_overlap(&self) -> bool {

@@ -3,16 +3,18 @@
 //! *Which core*: the log's.
 //! *Invariants*: at most one step is in flight per log; a flush never waits for a whole step, at most for a single
 //! write of zeros. After a shortage, only the steps that need space pause; deletion goes on, because it frees space.
-//! *Not here*: what each step does (prewrite, name, roll, seal, save, retain, replace, first_seen).
+//! *Not here*: what each step does (prewrite, name, roll, seal, save, retain, replace, date, first_seen).
 
 use super::Log;
 use super::clock::Moment;
+use super::compact::StoreProgress;
+use super::date::{Date, Timestamps};
 use super::file::Place;
 use super::first_seen::NoteFirstSeen;
 use super::name::Name;
 use super::prewrite::Prewrite;
 use super::replace::Replace;
-use super::retain::{Date, Plant, Remove};
+use super::retain::{Plant, Remove};
 use super::roll::Prepare;
 use super::save::Save;
 use super::seal::Seal;
@@ -44,10 +46,11 @@ enum Step {
     Seal(Seal),
     Save(Save),
     Remove(Remove),
-    Replace(Replace),
+    Replace(Box<Replace>),
     Plant(Plant),
     Date(Date),
     NoteFirstSeen(NoteFirstSeen),
+    StoreProgress(StoreProgress),
 }
 
 /// A step that has been executed.
@@ -64,11 +67,12 @@ enum StepDone {
     Prepare(Prepare),
     Seal(Seal, i64),
     Save(Save),
-    Remove(Remove),
-    Replace(Replace),
+    Remove,
+    Replace(Box<Replace>),
     Plant,
-    Date(Date, Option<i64>),
+    Date(Date, Timestamps),
     NoteFirstSeen(NoteFirstSeen),
+    StoreProgress(StoreProgress),
 }
 
 /// Why a step failed.
@@ -116,11 +120,12 @@ impl MaintenancePlan {
             Step::Prepare(step) => step.execute().await.map(|()| StepDone::Prepare(step)),
             Step::Seal(step) => step.execute().await.map(|max_timestamp| StepDone::Seal(step, max_timestamp)),
             Step::Save(mut step) => step.execute().await.map(|()| StepDone::Save(step)),
-            Step::Remove(step) => step.execute().await.map(|()| StepDone::Remove(step)),
-            Step::Replace(step) => step.execute().await.map(|()| StepDone::Replace(step)),
+            Step::Remove(step) => step.execute().await.map(|()| StepDone::Remove),
+            Step::Replace(mut step) => step.execute().await.map(|()| StepDone::Replace(step)),
             Step::Plant(step) => step.execute().await.map(|()| StepDone::Plant),
-            Step::Date(step) => step.execute().await.map(|max_timestamp| StepDone::Date(step, max_timestamp)),
+            Step::Date(step) => step.execute().await.map(|timestamps| StepDone::Date(step, timestamps)),
             Step::NoteFirstSeen(step) => step.execute().await.map(|()| StepDone::NoteFirstSeen(step)),
+            Step::StoreProgress(step) => step.execute().await.map(|()| StepDone::StoreProgress(step)),
         };
         MaintenanceDone { outcome, planned: self.planned, pauses: self.pauses }
     }
@@ -143,7 +148,7 @@ impl Log {
     /// postponed step. A call without a due step costs a few comparisons. `monotonic_ms` is the time on a monotonic
     /// clock.
     pub fn maintenance_plan(&mut self, monotonic_ms: i64) -> Option<MaintenancePlan> {
-        if self.maintenance_in_flight || self.truncating_to.is_some() || self.offline.is_some() {
+        if self.maintenance_in_flight || self.segments.truncating_to().is_some() || self.offline.is_some() {
             return None;
         }
         let now = Moment::at(monotonic_ms);
@@ -206,10 +211,14 @@ impl Log {
         if let Some(step) = self.note_first_seen_due() {
             return Some(Step::NoteFirstSeen(step));
         }
+        if let Some(step) = self.store_progress_due() {
+            return Some(Step::StoreProgress(step));
+        }
         let mut closed = self.segments.iter().take(self.segments.len() - 1);
         // `has_chores` stays true while a step waits for a flush or for saved state.
         self.has_chores = !closed.all(|segment| segment.has_files)
             || self.active().file.place.get() == Place::Prepared
+            || !self.compacted.is_stored()
             || self.why_delete_oldest().is_some();
         None
     }
@@ -227,11 +236,12 @@ impl Log {
             Ok(StepDone::Prepare(step)) => self.on_prepared(&step),
             Ok(StepDone::Seal(step, max_timestamp)) => self.on_sealed(&step, max_timestamp),
             Ok(StepDone::Save(step)) => self.on_saved(step),
-            Ok(StepDone::Remove(step)) => self.on_removed(&step),
-            Ok(StepDone::Replace(step)) => self.on_replaced(step),
+            Ok(StepDone::Remove) => self.on_removed(),
+            Ok(StepDone::Replace(step)) => self.on_replaced(*step),
             Ok(StepDone::Plant) => self.on_planted(),
-            Ok(StepDone::Date(step, max_timestamp)) => self.on_dated(&step, max_timestamp),
+            Ok(StepDone::Date(step, timestamps)) => self.on_dated(&step, timestamps),
             Ok(StepDone::NoteFirstSeen(step)) => self.on_first_seen_noted(step),
+            Ok(StepDone::StoreProgress(step)) => self.on_progress_stored(&step),
             Err(StepError::Disk(error)) if error.can_be_retried() => {
                 let is_first = self.paused.is_none();
                 self.paused = Some((done.pauses, done.planned.after_ms(POSTPONED_MS)));

@@ -9,16 +9,18 @@ use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::rc::Rc;
 
-use super::compact::{CHECKPOINT_NAME, Compacted};
+use super::compact::{COMPACTED_NAME, Compacted, Progress};
 use super::deleted::DeletedByReason;
 use super::file::{PREPARED_NAME, parse_segment_name};
 use super::first_seen::FIRST_SEEN_NAME;
 use super::journalled::Journalled;
+use super::maintenance::StepError;
 use super::prewrite::Ahead;
 use super::recover::Recovery;
-use super::replace::{self, Replacements};
+use super::replace;
 use super::retain::Retention;
 use super::save::EPOCHS_NAME;
+use super::segments::Segments;
 use super::tail::Tail;
 use super::{Log, LogConfig, ReadCache};
 use crate::data_dir::home::Home;
@@ -115,7 +117,7 @@ impl Found {
                 found.has_epochs = true;
             } else if entry.name == FIRST_SEEN_NAME {
                 found.has_first_seen = true;
-            } else if entry.name == CHECKPOINT_NAME {
+            } else if entry.name == COMPACTED_NAME {
                 found.has_compacted = true;
             } else if entry.name.ends_with(TEMPORARY_SUFFIX) {
                 found.leftovers.push(entry.name.clone());
@@ -155,7 +157,7 @@ impl Log {
             entries = disk.list(&dir).await?;
         }
         let found = Found::new(&entries);
-        let stored = if found.has_compacted { Compacted::read(disk, &dir).await? } else { Compacted::default() };
+        let mut stored = if found.has_compacted { Progress::read(disk, &dir).await? } else { Progress::default() };
         let mut recovery = Recovery::new(disk, &dir, &config, &known, found, now_ms);
         recovery.run().await?;
         let Recovery { segments, first_seen, saved, producers, mut epochs, end_offset, last_block, report, .. } =
@@ -170,21 +172,21 @@ impl Log {
         // Removes epochs before the log start, as [`Log::trim`] does: if a log without records had epochs, a follower
         // would never find the offset at which its epochs and the leader's diverge.
         epochs.truncate_from_start(log_start_offset);
-        if stored.end_offset > end_offset {
+        if stored.is_compacted_beyond(end_offset) {
             // The stored offset would be wrong once the log has grown beyond it again.
-            disk.remove_if_there(&dir.join(CHECKPOINT_NAME)).await?;
+            stored = stored.truncated(end_offset);
+            stored.store(disk, &dir).await.map_err(StepError::into_disk_error)?;
         }
         let log = Log {
             disk: disk.clone(),
             cache: cache.clone(),
             dir,
-            segments,
+            segments: Segments::new(segments),
             prepared: None,
             saved,
             retention: Retention::default(),
             deleted: DeletedByReason::default(),
-            compacted: Compacted { end_offset: stored.end_offset.min(end_offset) },
-            replacements: Replacements::new(),
+            compacted: Compacted::new(stored),
             first_seen,
             cursors: VecDeque::new(),
             tail: Tail::new(last_block),
@@ -203,7 +205,6 @@ impl Log {
             in_flight: Default::default(),
             maintenance_in_flight: false,
             prewrote_last: false,
-            truncating_to: None,
             ahead,
             config,
         };

@@ -1,8 +1,8 @@
 //! Reads records. Reads from memory complete immediately; reads from disk are planned first and executed later.
 //!
 //! *Which core*: the log's; the log can be used while a plan runs.
-//! *Invariants*: a read returns whole batches without a gap, none of which ends beyond the limit; only flushed batches
-//! are read from disk.
+//! *Invariants*: a read returns whole batches without a gap, none of which ends beyond the limit; a gap batch that
+//! reaches beyond the limit is cut there, so that every read makes progress; only flushed batches are read from disk.
 //! *Not here*: the high watermark (the caller's limit), checking batches from disk (read_disk).
 
 use std::cell::Cell;
@@ -112,7 +112,7 @@ impl Log {
         if from_offset < self.log_start_offset || from_offset > self.log_end_offset {
             return Err(ReadError::OutOfRange);
         }
-        let end_offset = self.truncating_to.unwrap_or(self.log_end_offset);
+        let end_offset = self.segments.truncating_to().unwrap_or(self.log_end_offset);
         let limit_end = limit_end_offset.min(end_offset);
         let kind = if from_offset >= limit_end {
             Kind::Done(ReadDone { next_offset: from_offset, ..ReadDone::default() })
@@ -139,7 +139,7 @@ impl Log {
     }
     /// Is everything from `offset` on in memory?
     pub fn holds_in_memory(&self, offset: i64) -> bool {
-        let is_whole = self.offline.is_none() && self.truncating_to.is_none();
+        let is_whole = self.offline.is_none() && self.segments.truncating_to().is_none();
         is_whole && offset >= self.tail.start_offset(self.log_end_offset) && offset <= self.log_end_offset
     }
     /// Reads from memory, from the batch that holds `from_offset` (see [`Log::holds_in_memory`]) to the log's end.
@@ -219,6 +219,7 @@ impl Log {
             at_least_one: false,
             epochs: self.epochs_between(segment.base_offset, end_offset),
             wants_index: Cell::new(false),
+            cuts_gaps: !self.config.injected.stop_reads_at_memory,
         }
     }
 

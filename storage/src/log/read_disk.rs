@@ -52,6 +52,8 @@ pub(super) struct DiskRead {
     pub(super) epochs: SmallVec<[(LeaderEpoch, i64); 2]>,
     /// Were the index files missing or wrong?
     pub(super) wants_index: Cell<bool>,
+    /// False only with the injected fault [`super::InjectedFaults::stop_reads_at_memory`].
+    pub(super) cuts_gaps: bool,
 }
 
 /// The pages that a sequential reader will want next. They are read while the reader handles the current ones.
@@ -113,7 +115,17 @@ impl DiskRead {
                     if records.is_empty() {
                         // The batch seems to reach beyond the limit. If its header is damaged, that must be reported:
                         // otherwise the reader would wait forever for the limit to rise.
-                        self.take(&mut pages, position, &header, &mut Vec::new()).await?;
+                        let mut batch = Vec::new();
+                        self.take(&mut pages, position, &header, &mut batch).await?;
+                        if self.cuts_gaps
+                            && batch::write_gap_within(&batch, self.from_offset..self.limit_end, &mut records)
+                        {
+                            return Ok(ReadDone {
+                                records: records.into(),
+                                next_offset: self.limit_end,
+                                ..ReadDone::default()
+                            });
+                        }
                     }
                     break;
                 }

@@ -3,41 +3,43 @@
 //! *Which core*: the log's, in the background.
 //! *Invariants*: after a crash at any point, recovery finds either the old segments or the new one; readers of an old
 //! segment can finish; the new segment has no index files until maintenance seals it.
-//! *Not here*: the contents of the new segment (`compact`).
+//! *Not here*: the contents of the new segment (`compact`), the order of changes (`segments`).
 //! *Why* a rename is the commit point: several files cannot be replaced atomically, but one file can be renamed
 //! atomically, and its new name tells recovery what remains to be done.
 //!
 //! ```text
-//! <base>.log.tmp            the new segment, whole and durable; a restart removes it
+//! <base>.log.<number>.tmp   the new segment, whole and durable; a restart removes it
 //! <base>-<end>.replacement  decided: the old segments from <base> to <end> are removed, then this is renamed
 //! <base>.log                done
 //! ```
 
-use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
+use futures_channel::oneshot;
+
 use super::Log;
-use super::compact::Compacted;
+use super::compact::{CompactError, Compaction};
 use super::deleted::{DeleteReason, Deleted};
 use super::file::{SegmentFile, parse_segment_name, segment_name};
 use super::maintenance::StepError;
 use super::segment::Segment;
-use crate::disk::{DirEntry, Disk, DiskError, DiskErrorReason};
-use crate::staged_file::TEMPORARY_SUFFIX;
+use super::segments::Claim;
+use crate::disk::{DirEntry, Disk, DiskError, DiskErrorReason, OpenMode};
 
 const REPLACEMENT_EXTENSION: &str = "replacement";
 
 /// A new segment under its temporary name, and the segments that it will replace.
 pub struct Replacement {
     pub(super) segment: Segment,
-    /// Files of the old segments, oldest first, each with the key that it had when the replacement was written.
-    pub(super) old: Vec<(Rc<SegmentFile>, u64)>,
+    pub(super) temporary: PathBuf,
+    /// Files of the old segments, oldest first.
+    pub(super) old: Vec<Rc<SegmentFile>>,
     pub(super) end_offset: i64,
-    /// Number of records and bytes that the replacement removes.
     pub(super) deleted: Deleted,
-    /// How far the log is compacted after this replacement; `None` if that is unchanged.
-    pub(super) compacted: Option<Compacted>,
+    /// The rest of the compaction. It is given back only when the new segment is in place, so it can neither run ahead
+    /// nor go on after a failure.
+    pub(super) rest: Compaction,
 }
 
 impl Replacement {
@@ -47,55 +49,72 @@ impl Replacement {
     }
 }
 
+/// The rest of the compaction, unless it is complete.
+type Outcome = Result<Option<Compaction>, CompactError>;
+
 /// The step of maintenance that puts a [`Replacement`] into place.
 pub(super) struct Replace {
     replacement: Replacement,
-    /// Are the old segments still as they were? If not, the new segment is discarded.
+    /// False: the new segment is discarded.
     is_wanted: bool,
-}
-
-/// The path of a new segment while it is written.
-pub(super) fn temporary_path(dir: &Path, base_offset: i64) -> PathBuf {
-    dir.join(segment_name(base_offset, "log") + TEMPORARY_SUFFIX)
+    reply: Option<oneshot::Sender<Outcome>>,
 }
 
 impl Replace {
-    pub(super) async fn execute(&self) -> Result<(), StepError> {
-        let Replacement { segment, old, end_offset, compacted, .. } = &self.replacement;
-        let (disk, dir) = (&segment.file.disk, &segment.file.dir);
-        let temporary = temporary_path(dir, segment.base_offset);
-        if !self.is_wanted {
-            return Ok(disk.remove_if_there(&temporary).await?);
+    pub(super) fn claim(&self) -> &Claim {
+        &self.replacement.rest.claim
+    }
+
+    pub(super) async fn execute(&mut self) -> Result<(), StepError> {
+        let outcome = self.install_or_discard().await;
+        if let Err(error) = &outcome {
+            reply(&mut self.reply, Err(error.clone().into()));
         }
+        outcome
+    }
+
+    async fn install_or_discard(&mut self) -> Result<(), StepError> {
+        let Replacement { segment, temporary, old, end_offset, .. } = &self.replacement;
+        let (disk, dir) = (&segment.file.disk, &segment.file.dir);
         let decided = dir.join(format!("{:020}-{end_offset:020}.{REPLACEMENT_EXTENSION}", segment.base_offset));
-        let decide = async {
-            for (file, _) in old {
-                file.keep_open().await?;
+        let decision = if self.is_wanted { self.decide(&decided).await } else { Err(CompactError::Stopped) };
+        if let Err(error) = decision {
+            old.iter().for_each(|file| file.keep_open_no_more());
+            let removed = disk.remove_if_there(temporary).await;
+            match error {
+                // The rename may have happened all the same.
+                CompactError::Disk(error) if !error.can_be_retried() => return Err(error.into()),
+                CompactError::Stopped => {}
+                error => reply(&mut self.reply, Err(error)),
             }
-            disk.rename(&temporary, &decided).await
-        };
-        if let Err(error) = decide.await {
-            old.iter().for_each(|(file, _)| file.keep_open_no_more());
-            disk.remove_if_there(&temporary).await?;
-            return Err(error.into());
+            self.is_wanted = false;
+            return Ok(removed?);
         }
         disk.sync_dir(dir).await.map_err(StepError::Flush)?;
-        let finished = finish(
-            disk,
-            dir,
-            &decided,
-            segment.base_offset,
-            *end_offset,
-            old.iter().map(|(file, _)| file.base_offset.get()),
-        );
-        finished.await.map_err(no_way_back)?;
-        let Some(compacted) = compacted else { return Ok(()) };
-        match compacted.store(disk, dir).await {
-            // The old files are gone, so the log must switch to the new segment. Without this checkpoint, a restart
-            // only compacts the same records again.
-            Err(StepError::Disk(error)) if error.can_be_retried() => Ok(()),
-            stored => stored,
+        let old = old.iter().map(|file| file.base_offset.get());
+        finish(disk, dir, &decided, segment.base_offset, *end_offset, old).await.map_err(no_way_back)
+    }
+
+    /// Renames the new segment to `decided`, if it is as long as what was written to it.
+    async fn decide(&self, decided: &Path) -> Result<(), CompactError> {
+        let Replacement { segment, temporary, old, rest, .. } = &self.replacement;
+        let disk = &segment.file.disk;
+        let bytes = disk.open(temporary, OpenMode::Read).await?.size().await?;
+        if bytes != segment.bytes && !rest.config.injected.install_unfinished_segment {
+            let reason = format!("the file ends there, but {} bytes were written", segment.bytes);
+            return Err(CompactError::Corrupt { path: temporary.clone(), position: bytes, reason });
         }
+        for file in old {
+            file.keep_open().await?;
+        }
+        Ok(disk.rename(temporary, decided).await?)
+    }
+}
+
+fn reply(to: &mut Option<oneshot::Sender<Outcome>>, outcome: Outcome) {
+    if let Some(sender) = to.take() {
+        // If the compaction's task has stopped waiting, the compaction ends here.
+        drop(sender.send(outcome));
     }
 }
 
@@ -154,44 +173,39 @@ fn parse_decided(name: &str) -> Option<(i64, i64)> {
 }
 
 impl Log {
-    /// Queues a replacement, which maintenance will put into place.
-    pub fn replace(&mut self, replacement: Replacement) {
-        self.replacements.push_back(replacement);
+    /// Queues a replacement, which the caller's maintenance will put into place. The future then returns the rest of the
+    /// compaction, or `None` if it is complete. It does not resolve while the log is offline.
+    pub fn replace(&mut self, replacement: Replacement) -> impl Future<Output = Outcome> + use<> {
+        let (sender, receiver) = oneshot::channel();
+        let is_hasty = self.config.injected.install_unfinished_segment && self.maintenance_in_flight;
+        self.segments.queue(Replace { replacement, is_wanted: true, reply: (!is_hasty).then_some(sender) });
         self.has_chores = true;
+        async move { receiver.await.unwrap_or(if is_hasty { Ok(None) } else { Err(CompactError::Stopped) }) }
     }
 
-    pub(super) fn replace_due(&mut self) -> Option<Replace> {
-        let replacement = self.replacements.pop_front()?;
-        let is_wanted = self.place_of(&replacement).is_some();
-        Some(Replace { replacement, is_wanted })
+    pub(super) fn replace_due(&mut self) -> Option<Box<Replace>> {
+        let mut replace = self.segments.take_replacement()?;
+        replace.is_wanted = !replace.claim().is_revoked() && self.segments.index_of(&replace.replacement.old).is_some();
+        Some(replace)
     }
-    /// The index of the first old segment; `None` if any of the old segments has changed or is gone.
-    fn place_of(&self, replacement: &Replacement) -> Option<usize> {
-        let (first, _) = replacement.old.first()?;
-        let index = self.segments.iter().position(|segment| Rc::ptr_eq(&segment.file, first))?;
-        let there = self.segments.range(index..).map(|segment| &segment.file);
-        let is_same = |((old, key), file): (&(Rc<SegmentFile>, u64), &Rc<SegmentFile>)| {
-            Rc::ptr_eq(old, file) && file.key.get() == *key
-        };
-        let count = replacement.old.iter().zip(there).take_while(|pair| is_same(*pair)).count();
-        (count == replacement.old.len() && index + count < self.segments.len()).then_some(index)
-    }
-    pub(super) fn on_replaced(&mut self, replace: Replace) {
-        let Replace { replacement, is_wanted } = replace;
-        let Some(index) = self.place_of(&replacement).filter(|_| is_wanted) else { return };
-        let Replacement { segment, old, deleted, compacted, .. } = replacement;
-        let after = self.segments.split_off(index + old.len());
-        self.segments.truncate(index);
-        old.iter().for_each(|(file, _)| self.cache.forget_file(file));
-        segment.file.is_sealed.set(true);
-        self.segments.push_back(segment);
-        self.segments.extend(after);
-        self.deleted.add(DeleteReason::Superseded, deleted.records as i64, deleted.bytes);
-        self.compacted = compacted.unwrap_or(self.compacted);
-        // The disk may have space again.
-        (self.paused, self.has_chores) = (None, true);
+    pub(super) fn on_replaced(&mut self, mut replace: Replace) {
+        let Replacement { segment, old, end_offset, deleted, rest, .. } = replace.replacement;
+        let injected = self.config.injected;
+        if replace.is_wanted {
+            old.iter().for_each(|file| self.cache.forget_file(file));
+            segment.file.is_sealed.set(true);
+            self.segments.install(&rest.claim, &old, segment);
+            if !injected.stop_reads_at_memory {
+                self.tail.forget_below(end_offset);
+            }
+            self.deleted.add(DeleteReason::Superseded, deleted.records as i64, deleted.bytes);
+            // The disk may have space again.
+            self.paused = None;
+        } else if !injected.compact_past_discarded {
+            return;
+        }
+        self.compacted.on_compacted(end_offset.min(rest.known_end()));
+        self.has_chores = true;
+        reply(&mut replace.reply, Ok(rest.unless_complete()));
     }
 }
-
-/// Replacements that wait for maintenance.
-pub(super) type Replacements = VecDeque<Replacement>;

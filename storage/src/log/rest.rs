@@ -22,13 +22,17 @@ impl Log {
         now.ms_since(*self.last_used.get_or_insert(now)) >= IDLE_MS
     }
     pub(super) fn rest_if_idle(&mut self, now: Moment) {
-        if !self.is_flushed() || !self.is_idle(now) || self.maintenance_in_flight || self.truncating_to.is_some() {
+        if !self.is_flushed()
+            || !self.is_idle(now)
+            || self.maintenance_in_flight
+            || self.segments.truncating_to().is_some()
+        {
             return;
         }
         self.tail.shrink();
         self.cursors = Default::default();
         self.ahead = Ahead::new(&self.dir);
-        for segment in &mut self.segments {
+        for segment in self.segments.iter_mut() {
             segment.file.close();
             if let Some(index) = &mut segment.index {
                 index.shrink(INDEX_ENTRIES_IDLE_MAX);

@@ -5,7 +5,7 @@
 //! stays. A segment is removed only when the next segment's file is durable under its final name: otherwise, a restart
 //! might not find the log's next offset. No step here needs space, so that records can be deleted when the disk is
 //! full.
-//! *Not here*: storing the new log start (checkpoints).
+//! *Not here*: storing the new log start (checkpoints); waiting for a compaction (`segments`).
 
 use std::rc::Rc;
 
@@ -14,7 +14,7 @@ use super::clock::{Moment, Now};
 use super::deleted::DeleteReason;
 use super::file::{Place, SegmentFile, segment_name};
 use super::maintenance::StepError;
-use super::sparse::SparseIndex;
+use super::segment::Segment;
 
 /// Removes a segment's files.
 pub(super) struct Remove {
@@ -48,21 +48,6 @@ impl Plant {
     }
 }
 
-/// Finds the largest timestamp of a sealed segment in its index files.
-pub(super) struct Date {
-    file: Rc<SegmentFile>,
-    bytes: u64,
-}
-
-impl Date {
-    /// Returns the timestamp, or -1 if no record has one. `None`: the index files are missing or not valid, and must be
-    /// written again.
-    pub(super) async fn execute(&self) -> Result<Option<i64>, StepError> {
-        let index = SparseIndex::read(&self.file, self.bytes, 1).await?;
-        Ok(index.map(|index| index.newest().map_or(-1, |(timestamp, _)| timestamp)))
-    }
-}
-
 /// What retention must remember between two calls of [`Log::look_over`].
 #[derive(Default)]
 pub(super) struct Retention {
@@ -70,8 +55,6 @@ pub(super) struct Retention {
     limit_offset: i64,
     /// Wall-clock time of the last [`Log::look_over`].
     now_ms: i64,
-    /// Segments whose files must be removed, oldest first; they are not part of the log any more.
-    outdated: Vec<Rc<SegmentFile>>,
     /// Must the last segment's file be created, although it has no batch?
     pub(super) wants_plant: bool,
 }
@@ -98,10 +81,8 @@ impl Log {
         let age_ms = active.begun.filter(|_| active.in_use).map_or(0, |begun| begun.age_ms(now_ms));
         let is_old = age_ms > self.config.segment_ms;
         let is_over = active.newest_ms().is_some_and(|newest| self.is_expired(newest));
-        let is_quiet = self.is_flushed();
         let may_go = is_over && self.retention.limit_offset >= self.log_end_offset;
-        let may_roll = active.bytes > 0 && is_quiet && self.truncating_to.is_none();
-        if may_roll && ((is_old && !self.is_sealing_late()) || may_go) {
+        if self.may_roll_by_time() && ((is_old && !self.is_sealing_late()) || may_go) {
             self.roll(now_ms);
         }
     }
@@ -124,6 +105,9 @@ impl Log {
     /// Takes the oldest segments out of the log while there is a reason to delete them.
     fn delete_segments(&mut self) {
         while let Some(reason) = self.why_delete_oldest() {
+            if self.segments.is_oldest_claimed() && !self.config.injected.compact_past_discarded {
+                return;
+            }
             let next = &self.segments[1];
             if next.base_offset > self.recovery_point {
                 // The state of the producers in the oldest segment is not saved yet.
@@ -135,10 +119,8 @@ impl Log {
                 return;
             }
             let next_base_offset = next.base_offset;
-            let oldest = self.segments.pop_front().expect("there is more than one");
-            oldest.file.close();
+            let oldest = self.segments.pop_oldest();
             self.deleted.add(reason, next_base_offset - self.log_start_offset, oldest.bytes);
-            self.retention.outdated.push(oldest.file);
             self.move_log_start(next_base_offset);
         }
     }
@@ -163,13 +145,13 @@ impl Log {
     }
 
     pub(super) fn remove_due(&mut self) -> Option<Remove> {
-        if self.retention.outdated.is_empty() {
+        if self.segments.next_outdated().is_none() {
             self.delete_segments();
         }
-        self.retention.outdated.first().map(|file| Remove { file: Rc::clone(file) })
+        self.segments.next_outdated().map(|file| Remove { file: Rc::clone(file) })
     }
-    pub(super) fn on_removed(&mut self, removed: &Remove) {
-        self.retention.outdated.retain(|file| !Rc::ptr_eq(file, &removed.file));
+    pub(super) fn on_removed(&mut self) {
+        self.segments.on_outdated_removed();
         // The disk has space again.
         self.paused = None;
     }
@@ -181,20 +163,10 @@ impl Log {
     pub(super) fn on_planted(&mut self) {
         self.retention.wants_plant = false;
     }
-    /// Returns a step that finds the largest timestamp of a segment, if retention or compaction needs it.
-    pub(super) fn date_due(&self) -> Option<Date> {
-        let oldest = self.segments.front().expect("a log has a segment");
-        let matters = self.config.retention_ms.is_some() && self.segments.len() > 1 && oldest.has_files;
-        let may_go = self.segments.len() > 1 && self.segments[1].base_offset <= self.retention.limit_offset;
-        let for_retention = (matters && may_go && oldest.max_timestamp.is_none()).then_some(oldest);
-        let undated = for_retention.or_else(|| self.undated_for_compaction());
-        undated.map(|segment| Date { file: Rc::clone(&segment.file), bytes: segment.bytes })
-    }
-    pub(super) fn on_dated(&mut self, date: &Date, max_timestamp: Option<i64>) {
-        let mut segments = self.segments.iter_mut();
-        if let Some(segment) = segments.find(|segment| Rc::ptr_eq(&segment.file, &date.file)) {
-            segment.max_timestamp = max_timestamp;
-            segment.has_files &= max_timestamp.is_some();
-        }
+    /// The oldest segment, if retention needs its age and that is not known.
+    pub(super) fn undated_for_retention(&self) -> Option<&Segment> {
+        let (oldest, end_offset) = (&self.segments[0], self.segments.get(1)?.base_offset);
+        let matters = self.config.retention_ms.is_some() && end_offset <= self.retention.limit_offset;
+        (matters && oldest.has_files && oldest.max_timestamp.is_none()).then_some(oldest)
     }
 }

@@ -57,7 +57,7 @@ impl Log {
             }
             None => SegmentFile::new(&self.disk, &self.dir, next_key(), self.log_end_offset, Place::Missing),
         };
-        self.segments.push_back(Segment::empty(file, self.config.index_interval_bytes, now_ms));
+        self.segments.push(Segment::empty(file, self.config.index_interval_bytes, now_ms));
         self.has_chores = true;
         self.close_rolled();
     }
@@ -78,6 +78,10 @@ impl Log {
         }
     }
 
+    /// Can the log be rolled without an append?
+    pub(super) fn may_roll_by_time(&self) -> bool {
+        self.active().bytes > 0 && self.is_flushed() && self.segments.truncating_to().is_none()
+    }
     /// Are there so many unsealed segments that the log must not be rolled by time?
     pub(super) fn is_sealing_late(&self) -> bool {
         let closed = self.segments.iter().rev().skip(1);

@@ -244,6 +244,14 @@ impl Tail {
             self.chunks.pop_front();
         }
     }
+    /// Drops the chunks of the sealed segments below `end_offset`, which a compaction has replaced. They would serve
+    /// removed records, and keep the old files open.
+    pub(super) fn forget_below(&mut self, end_offset: i64) {
+        while let Some(first) = self.chunks.front().filter(|first| first.end_offset <= end_offset) {
+            self.bytes -= first.capacity();
+            self.chunks.pop_front();
+        }
+    }
     /// Drops everything except the partial last block. The log must be flushed to its end.
     pub(super) fn shrink(&mut self) {
         let Some(mut last) = self.chunks.pop_back() else { return };
@@ -288,6 +296,12 @@ impl Tail {
         while let Some(chunk) = self.chunks.get(chunk_index).filter(|chunk| chunk.base_offset < limit_end) {
             let start = chunk.find(next_offset.max(chunk.base_offset));
             let (end, end_offset) = chunk.run(start, limit_end, left, at_least_one && is_first);
+            if is_first
+                && end == start
+                && batch::write_gap_within(&chunk.memory.bytes()[start..], offset..limit_end, out)
+            {
+                return limit_end;
+            }
             out.extend_from_slice(&chunk.memory.bytes()[start..end]);
             (left, is_first) = (left.saturating_sub(end - start), is_first && end == start);
             next_offset = next_offset.max(end_offset);

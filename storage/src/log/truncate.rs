@@ -8,7 +8,7 @@
 
 use std::rc::Rc;
 
-use super::compact::{CHECKPOINT_NAME, Compacted};
+use super::compact::Progress;
 use super::file::{Place, SegmentFile, segment_name};
 use super::first_seen::FIRST_SEEN_NAME;
 use super::index_files::skip_to;
@@ -30,8 +30,8 @@ use crate::producers::ProducerTable;
 /// Why a log can't be truncated now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TruncateError {
-    /// Some batches are not flushed, or a flush, a step of maintenance or a truncation is in flight: the caller must
-    /// try again after that.
+    /// Some batches are not flushed, or a flush, a step of maintenance, a compaction or a truncation is in flight: the
+    /// caller must try again after that. A compaction is told to end.
     #[error("the log is busy")]
     Busy,
     /// A write failed before.
@@ -64,7 +64,7 @@ struct Left {
     producers: ProducerTable,
     epochs: EpochCache,
     snapshots: Vec<i64>,
-    compacted: Compacted,
+    progress: Progress,
 }
 
 /// A truncation that was executed.
@@ -205,6 +205,7 @@ impl TruncatePlan {
                     table.advance(&header, self.now_ms);
                 }
             }
+            file.close();
         }
         self.left.producers = table;
         self.rebuilds_producers = false;
@@ -221,19 +222,18 @@ impl TruncatePlan {
         }
         let has_snapshot = files.len() > 1;
         small::replace(&self.disk, &self.dir, files).await?;
+        if left.progress.truncated(end_offset) != left.progress {
+            left.progress.truncated(end_offset).store(&self.disk, &self.dir).await?;
+        }
         let above = left.snapshots.iter().filter(|offset| **offset > end_offset);
         let mut outdated: Vec<String> = above.map(|offset| segment_name(*offset, "snapshot")).collect();
         let base_offset = ended.segment.base_offset;
         outdated.push(FIRST_SEEN_NAME.to_owned());
-        if left.compacted.end_offset > end_offset {
-            outdated.push(CHECKPOINT_NAME.to_owned());
-        }
         outdated.extend(["index", "timeindex"].map(|extension| segment_name(base_offset, extension)));
         for name in outdated {
             self.disk.remove_if_there(&self.dir.join(name)).await?;
         }
         self.disk.sync_dir(&self.dir).await.map_err(StepError::Flush)?;
-        left.compacted.end_offset = left.compacted.end_offset.min(end_offset);
         left.snapshots.retain(|offset| *offset < end_offset);
         left.snapshots.extend(has_snapshot.then_some(end_offset));
         Ok(())
@@ -250,7 +250,9 @@ impl Log {
         if self.offline.is_some() {
             return Err(TruncateError::Offline);
         }
-        if !self.is_flushed() || self.maintenance_in_flight || self.truncating_to.is_some() {
+        let is_compacting = to_offset < self.log_end_offset && self.segments.revoke_claim();
+        let is_truncating = self.segments.truncating_to().is_some();
+        if !self.is_flushed() || self.maintenance_in_flight || is_compacting || is_truncating {
             return Err(TruncateError::Busy);
         }
         if to_offset >= self.log_end_offset {
@@ -262,12 +264,12 @@ impl Log {
         let known = index.as_ref().and_then(|index| index.lookup(to_offset - 1));
         let safe = known.map_or(self.segments[last].base_offset, |place| place.last_offset + 1);
         self.recovery_point = self.recovery_point.min(safe);
-        self.truncating_to = Some(to_offset);
+        self.segments.begin_truncation(to_offset);
         let left = Left {
             producers: self.producers.clone(),
             epochs: self.epochs.clone(),
             snapshots: self.saved.snapshots.clone(),
-            compacted: self.compacted,
+            progress: self.compacted.stored,
         };
         Ok(Some(TruncatePlan {
             disk: self.disk.clone(),
@@ -286,21 +288,14 @@ impl Log {
     /// Applies an executed truncation. Returns the new end of the log. After an error the log is offline, and after a
     /// failed flush the process must end.
     pub fn apply_truncate(&mut self, done: TruncateDone) -> Result<i64, MaintenanceError> {
-        assert!(self.truncating_to.is_some(), "a cut ended that had not begun");
-        let (mut ended, left) = match done.outcome {
+        let (ended, left) = match done.outcome {
             Ok(cut) => cut,
             Err(error) => {
                 // The truncation is incomplete, so the log cannot be used.
                 return Err(self.on_step_failed(error));
             }
         };
-        self.truncating_to = None;
-        let kept = self.segments.partition_point(|segment| segment.base_offset < ended.segment.base_offset);
-        if ended.segment.bytes > 0 {
-            ended.segment.begun = self.segments[kept].begun;
-        }
-        self.segments.truncate(kept);
-        self.segments.push_back(ended.segment);
+        self.segments.end_truncation(ended.segment);
         self.tail = Tail::new(ended.last_block);
         self.cursors.clear();
         self.first_seen.clear();
@@ -309,7 +304,8 @@ impl Log {
         self.journalled = Journalled::default();
         self.recovery_point = ended.end_offset;
         self.saved = Saved::at(self.saved.is_closing(), left.snapshots, left.epochs.clone());
-        (self.producers, self.epochs, self.compacted) = (left.producers, left.epochs, left.compacted);
+        (self.producers, self.epochs) = (left.producers, left.epochs);
+        self.compacted.on_truncated(ended.end_offset);
         self.assert_offsets();
         Ok(self.log_end_offset)
     }

@@ -1,8 +1,8 @@
 //! Decides which records of a batch stay.
 //!
 //! *Invariants*: as in Kafka, the newest record of each key stays. If it is a tombstone, it stays until its batch's
-//! delete horizon has passed; the first compaction that finds the tombstone sets that horizon (KIP-534). Records
-//! without a key are removed. The last batch of each producer stays, even if it has no records left; control batches
+//! delete horizon has passed; the first compaction that finds the tombstone sets that horizon (KIP-534). Unlike in Kafka,
+//! it also stays until every replica has it. Records without a key are removed. The last batch of each producer stays, even if it has no records left; control batches
 //! stay unchanged. Batches keep their offsets, producer fields and codec.
 //! *Not here*: I/O. This code runs on another thread than the log.
 
@@ -36,7 +36,8 @@ pub(super) struct Filter {
     pub(super) latest: LatestOffsets,
     /// `latest` covers the records below this offset. Records at or above it are always kept.
     pub(super) known_end: i64,
-    pub(super) now_ms: i64,
+    /// Tombstones at or above this offset stay, whatever their age.
+    pub(super) tombstones_end: i64,
     pub(super) delete_retention_ms: i64,
     /// The last offset of each active producer.
     pub(super) producers: HashMap<i64, i64>,
@@ -71,33 +72,52 @@ impl Gap {
     }
 }
 
+/// What the filter carries from one piece of log to the next.
+#[derive(Default)]
+pub(super) struct Carried {
+    /// The gap at the end of the piece.
+    pub(super) gap: Gap,
+    /// How many records were removed so far.
+    pub(super) deleted: u64,
+    /// A batch could not be decoded. It may hold old values of any key, so no later tombstone may go.
+    pub(super) keeps_tombstones: bool,
+}
+
 impl Filter {
-    /// Filters a piece of log. `gap` is the gap at the end of the piece before it.
-    pub(super) fn apply(&self, piece: &[u8], mut gap: Gap) -> Result<Kept, BadBatch> {
-        let (mut out, mut deleted) = (Vec::new(), 0);
+    /// Filters a piece of log, and returns the batches that remain.
+    pub(super) fn apply(
+        &self,
+        piece: &[u8],
+        now_ms: i64,
+        mut carried: Carried,
+    ) -> Result<(Vec<u8>, Carried), BadBatch> {
+        let mut out = Vec::new();
         for batch in batches(piece) {
             let (header, batch) = batch?;
-            let before = header.record_count;
-            match self.rest_of(&header, batch) {
-                Rest::All => {
-                    gap.end(&mut out);
+            let rest = self.rest_of(&header, batch, now_ms, carried.keeps_tombstones);
+            carried.keeps_tombstones |= matches!(rest, Rest::Undecoded);
+            let count_left = match rest {
+                Rest::All | Rest::Undecoded => {
+                    carried.gap.end(&mut out);
                     out.extend_from_slice(batch);
+                    header.record_count
                 }
                 Rest::Batch(rest, compressed) => {
-                    gap.end(&mut out);
-                    deleted += i64::from(before - rest.record_count);
+                    carried.gap.end(&mut out);
                     rest.write(&compressed, &mut out);
+                    rest.record_count
                 }
                 Rest::Nothing => {
-                    deleted += i64::from(before);
-                    gap.add(&header, &mut out);
+                    carried.gap.add(&header, &mut out);
+                    0
                 }
-            }
+            };
+            carried.deleted += u64::from(header.record_count.abs_diff(count_left));
         }
-        Ok(Kept { batches: out, gap, deleted: deleted.unsigned_abs() })
+        Ok((out, carried))
     }
 
-    fn rest_of(&self, header: &BatchHeader, batch: &[u8]) -> Rest {
+    fn rest_of(&self, header: &BatchHeader, batch: &[u8], now_ms: i64, keeps_tombstones: bool) -> Rest {
         if header.is_control() {
             return Rest::All;
         }
@@ -109,12 +129,14 @@ impl Filter {
         if header.record_count == 0 {
             return without_records();
         }
-        // A batch that cannot be decoded, or would be too large, stays as it is.
-        let Ok(records) = Records::of(batch, DECOMPRESSED_BYTES_MAX) else { return Rest::All };
-        let Ok(records) = records.iter().collect::<Result<Vec<Record<'_>>, _>>() else { return Rest::All };
-        let kept: Vec<&Record<'_>> = records.iter().filter(|record| self.stays(header, record)).collect();
+        let Ok(records) = Records::of(batch, DECOMPRESSED_BYTES_MAX) else { return Rest::Undecoded };
+        let Ok(records) = records.iter().collect::<Result<Vec<Record<'_>>, _>>() else { return Rest::Undecoded };
+        let is_expired = !keeps_tombstones && header.delete_horizon_ms().is_some_and(|horizon_ms| now_ms >= horizon_ms);
+        let kept: Vec<&Record<'_>> = records.iter().filter(|record| self.stays(record, is_expired)).collect();
         let Some(first) = kept.first() else { return without_records() };
-        let sets_horizon = header.delete_horizon_ms().is_none() && kept.iter().any(|record| record.value.is_none());
+        // Beyond `known_end`, the old values of a tombstone's key are not removed yet.
+        let lacks_horizon = header.delete_horizon_ms().is_none() && header.end_offset() <= self.known_end;
+        let sets_horizon = lacks_horizon && kept.iter().any(|record| record.value.is_none());
         if kept.len() == records.len() && !sets_horizon {
             return Rest::All;
         }
@@ -122,7 +144,7 @@ impl Filter {
         let mut rest = BatchHeader { max_timestamp: newest_ms, record_count: kept.len() as i32, ..*header };
         if sets_horizon {
             rest.attributes |= DELETE_HORIZON;
-            rest.base_timestamp = self.now_ms.saturating_add(self.delete_retention_ms);
+            rest.base_timestamp = now_ms.saturating_add(self.delete_retention_ms);
         } else if header.delete_horizon_ms().is_none() {
             rest.base_timestamp = first.timestamp;
         }
@@ -132,30 +154,23 @@ impl Filter {
         Rest::Batch(rest, compress(codec, &encoded))
     }
 
-    fn stays(&self, header: &BatchHeader, record: &Record<'_>) -> bool {
+    /// `is_expired`: the delete horizon of the record's batch has passed.
+    fn stays(&self, record: &Record<'_>, is_expired: bool) -> bool {
         if record.offset >= self.known_end {
             return true;
         }
         let Some(key) = record.key else { return false };
         let latest = self.latest.get(self.hasher.hash(key));
         let is_latest = latest.is_none_or(|latest| record.offset >= latest && !self.forgets_latest);
-        let is_kept = || header.delete_horizon_ms().is_none_or(|horizon_ms| self.now_ms < horizon_ms);
-        is_latest && (record.value.is_some() || is_kept())
+        is_latest && (record.value.is_some() || !is_expired || record.offset >= self.tombstones_end)
     }
-}
-
-/// What remains of a piece of log.
-pub(super) struct Kept {
-    pub(super) batches: Vec<u8>,
-    /// The gap at the end of the piece.
-    pub(super) gap: Gap,
-    /// How many records were removed.
-    pub(super) deleted: u64,
 }
 
 /// What remains of a batch.
 enum Rest {
     All,
+    /// The batch is damaged or too large, and stays as it is.
+    Undecoded,
     /// The new header, and the remaining records in their compressed form.
     Batch(BatchHeader, Vec<u8>),
     Nothing,

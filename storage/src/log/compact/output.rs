@@ -3,13 +3,12 @@
 //! *Invariants*: the segment has a temporary name until it replaces old ones (`replace`); a restart removes files with
 //! such names.
 
+use std::path::Path;
 use std::rc::Rc;
 
 use crate::batch::BatchHeader;
-use crate::data_dir::home::Home;
 use crate::disk::{Disk, DiskError, File, IoBuffer, OpenMode};
 use crate::log::maintenance::StepError;
-use crate::log::replace::temporary_path;
 use crate::log::segment::Segment;
 
 /// Size of one write. Kept small because a producer's write may have to wait behind it.
@@ -25,10 +24,9 @@ pub(super) struct Output {
 }
 
 impl Output {
-    pub(super) async fn create(disk: &Disk, dir: &Rc<Home>, segment: Segment) -> Result<Output, DiskError> {
-        let path = temporary_path(dir, segment.base_offset);
-        disk.remove_if_there(&path).await?;
-        let file = disk.open(&path, OpenMode::CreateNew).await?;
+    pub(super) async fn create(disk: &Disk, path: &Path, segment: Segment) -> Result<Output, DiskError> {
+        disk.remove_if_there(path).await?;
+        let file = disk.open(path, OpenMode::CreateNew).await?;
         Ok(Output { file, segment, unwritten: Vec::new(), position: 0 })
     }
 

@@ -1,12 +1,12 @@
 //! A sealed segment, read in pieces of whole batches.
 //!
-//! *Invariants*: the batches of a segment must follow each other without a gap; damage is an error. The file stays open
-//! until its last piece was read, even if retention removes it meanwhile.
+//! *Invariants*: the batches of a segment must follow each other without a gap; damage is an error. The file is open only
+//! while it is read, so a compaction needs two descriptors however many segments it reads.
 //! *Why* not the read cache: compaction would evict the pages that consumers read.
 
 use super::{CompactError, Source};
 use crate::batch::{BatchHeader, HEADER_BYTES};
-use crate::disk::{BLOCK_BYTES, File};
+use crate::disk::{BLOCK_BYTES, File, OpenMode};
 
 /// Size of one read. Kept small because a producer's write may have to wait behind it.
 const PIECE_BYTES: usize = 128 << 10;
@@ -26,7 +26,7 @@ pub(super) struct Pieces {
 impl Pieces {
     pub(super) async fn of(source: &Source) -> Result<Pieces, CompactError> {
         let Source { file, bytes, end_offset, .. } = source;
-        let (expected, file) = (file.base_offset.get(), file.open().await?);
+        let (expected, file) = (file.base_offset.get(), file.disk.open(&file.path(), OpenMode::Read).await?);
         Ok(Pieces { file, position: 0, unused: Vec::new(), expected, end: *bytes, end_offset: *end_offset })
     }
 

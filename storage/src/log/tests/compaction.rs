@@ -1,5 +1,8 @@
 //! Compaction against a model: a list of all records that were ever appended.
 
+mod changes;
+mod tombstones;
+
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::pin;
@@ -8,10 +11,14 @@ use std::task::{Context, Poll, Waker};
 use proptest::prelude::*;
 
 use super::rig::{Rig, Stored};
-use crate::batch::{BatchBuilder, Compression, NewRecord, batches};
-use crate::disk::{DiskErrorReason, Fault, FaultOn, SimDisk, SimDiskOptions};
+use crate::batch::{BatchBuilder, BatchHeader, Compression, NewRecord, batches};
+use crate::disk::{DiskErrorReason, Fault, FaultOn, SimDisk, SimDiskOptions, sim_block_on};
+use crate::epoch_journal::EpochChange;
 use crate::ids::ProducerId;
-use crate::log::{CompactionConfig, InjectedFaults, LogConfig};
+use crate::log::{
+    CompactError, Compaction, CompactionConfig, CompactionPlan, InjectedFaults, LogConfig, MaintenanceError, Offsets,
+    Replacement, Replicated,
+};
 use crate::records::Records;
 
 /// Longer than one interval between compactions, and shorter than two.
@@ -30,6 +37,9 @@ struct Appended {
 struct Compacted {
     rig: Rig,
     appended: BTreeMap<i64, Appended>,
+    /// How far the other replicas have flushed.
+    everywhere_end: i64,
+    keys_bytes_max: usize,
 }
 
 fn config() -> LogConfig {
@@ -64,7 +74,12 @@ fn run_some<T>(sim: &SimDisk, future: impl Future<Output = T>, left: &mut u32) -
 
 impl Compacted {
     fn new(seed: u64, config: LogConfig) -> Compacted {
-        Compacted { rig: Rig::on(SimDisk::new(seed, SimDiskOptions::default()), config), appended: BTreeMap::new() }
+        Compacted {
+            rig: Rig::on(SimDisk::new(seed, SimDiskOptions::default()), config),
+            appended: BTreeMap::new(),
+            everywhere_end: i64::MAX,
+            keys_bytes_max: 1 << 20,
+        }
     }
 
     /// Appends one batch with a record for each key: a tombstone if the flag is true, else a new value.
@@ -89,31 +104,121 @@ impl Compacted {
         self.rig.flush_all();
     }
 
-    /// Does all maintenance and a compaction. The power fails if that takes more than `events` disk events.
-    fn compact(&mut self, mut events: u32, seed: u64) -> bool {
+    /// Lets enough time pass for the log to save its state, and does all maintenance.
+    fn settle(&mut self) {
         self.rig.now_ms += 6_000;
-        self.rig.maintain();
+        let everywhere_end = self.everywhere_end;
+        self.rig.log().on_replicated_everywhere(everywhere_end);
+        self.maintain();
         self.rig.checkpoint();
-        let (now_ms, high_watermark, sim) = (self.rig.now_ms, self.rig.acknowledged_end, self.rig.sim.clone());
-        if self.rig.log().compaction_due(now_ms, high_watermark).is_none() {
-            self.rig.maintain();
-            return true;
+    }
+    /// Does the maintenance that is due. Steps that find no space are postponed.
+    fn maintain(&mut self) {
+        self.maintain_some(&mut { u32::MAX }).expect("it ends");
+    }
+    /// `None`: the disk has handled `events` events before the maintenance was done.
+    fn maintain_some(&mut self, events: &mut u32) -> Option<()> {
+        let (now_ms, sim) = (self.rig.now_ms, self.rig.sim.clone());
+        while let Some(step) = self.rig.log().maintenance_plan(now_ms) {
+            let applied = self.rig.log().apply_maintenance(run_some(&sim, step.execute(), events)?);
+            assert!(matches!(applied, Ok(()) | Err(MaintenanceError::Postponed { .. })), "{applied:?}");
         }
-        let compaction = self.rig.log().compaction(now_ms, high_watermark, 1 << 10, 7);
-        let mut compaction = compaction.expect("it is due");
-        let pace = async |_| true;
-        loop {
-            let Some(written) = run_some(&sim, compaction.next(&pace), &mut events) else { break };
-            let Some(replacement) = written.expect("the disk works") else { return true };
-            self.rig.log().replace(replacement);
-            while let Some(step) = self.rig.log().maintenance_plan(now_ms) {
-                let Some(done) = run_some(&sim, step.execute(), &mut events) else {
-                    return self.crash(seed);
-                };
-                self.rig.log().apply_maintenance(done).expect("the disk works");
+        Some(())
+    }
+
+    /// Plans a compaction if one is due.
+    fn plan(&mut self) -> Option<CompactionPlan> {
+        let (now_ms, high_watermark) = (self.rig.now_ms, self.rig.acknowledged_end);
+        self.rig.log().compaction_due(now_ms, high_watermark);
+        self.maintain_unless_compacting();
+        self.rig.log().compaction_due(now_ms, high_watermark)?;
+        let (replicated, bytes_max) =
+            (Replicated { high_watermark, everywhere_end: self.everywhere_end }, self.keys_bytes_max);
+        self.rig.log().compaction_plan(now_ms, replicated, bytes_max, 7)
+    }
+    /// Does what the question whether a compaction is due has asked for.
+    fn maintain_unless_compacting(&mut self) {
+        if !self.rig.log().wants_compaction() {
+            self.maintain();
+        }
+    }
+    /// Begins a compaction, and writes its first segment.
+    fn write_first(&mut self) -> Replacement {
+        let plan = self.plan().expect("a compaction is due");
+        let compaction = sim_block_on(&self.rig.sim, plan.read_keys(&async |_| true)).expect("the disk works");
+        self.write_next(compaction)
+    }
+    fn write_next(&self, compaction: Compaction) -> Replacement {
+        sim_block_on(&self.rig.sim, compaction.write_next(self.rig.now_ms, &async |_| true)).expect("the disk works")
+    }
+    fn install(&mut self, replacement: Replacement) -> Result<Option<Compaction>, CompactError> {
+        let installed = self.rig.log().replace(replacement);
+        self.maintain();
+        sim_block_on(&self.rig.sim, installed)
+    }
+    /// Installs a replacement, and completes its compaction.
+    fn install_all(&mut self, mut replacement: Replacement) -> Result<(), CompactError> {
+        while let Some(rest) = self.install(replacement)? {
+            replacement = self.write_next(rest);
+        }
+        Ok(())
+    }
+
+    /// Does all maintenance and a compaction. The power fails if that takes more than `events` disk events.
+    fn compact(&mut self, events: u32, seed: u64) -> bool {
+        self.compact_beside(events, seed, &mut |_| {})
+    }
+    /// As [`Compacted::compact`], and calls `meanwhile` each time a new segment is written but not installed.
+    fn compact_beside(&mut self, mut events: u32, seed: u64, meanwhile: &mut dyn FnMut(&mut Compacted)) -> bool {
+        self.settle();
+        let Some(plan) = self.plan() else { return true };
+        let (sim, pace) = (self.rig.sim.clone(), async |_| true);
+        let run = || {
+            let mut rest = Some(run_some(&sim, plan.read_keys(&pace), &mut events)?.expect("the disk works"));
+            while let Some(compaction) = rest {
+                let written = run_some(&sim, compaction.write_next(self.rig.now_ms, &pace), &mut events)?;
+                meanwhile(self);
+                let installed = self.rig.log().replace(written.expect("the disk works"));
+                self.maintain_some(&mut events)?;
+                rest = sim_block_on(&sim, installed).expect("it is installed");
             }
+            Some(())
+        };
+        run().is_some() || self.crash(seed)
+    }
+    /// Adds other keys and compacts, until the tombstones that the log had are older than their delete horizon.
+    fn compact_until_tombstones_expire(&mut self) {
+        for _ in 0..4 {
+            (0..30).for_each(|_| self.append(&[(255, false)], Compression::None, 0));
+            assert!(self.compact(u32::MAX, 0));
         }
-        self.crash(seed)
+    }
+
+    fn truncate(&mut self, to_offset: i64) {
+        let now_ms = self.rig.now_ms;
+        let mut plan = self.rig.log().truncate_plan(to_offset, now_ms).expect("it is idle").expect("there is more");
+        let done = sim_block_on(&self.rig.sim, plan.execute()).expect("nothing is short");
+        assert_eq!(self.rig.log().apply_truncate(done), Ok(to_offset));
+        self.rig.note_change(EpochChange::Truncate { end_offset: to_offset });
+        self.appended.split_off(&to_offset);
+        self.rig.acknowledged_end = to_offset;
+        self.rig.checkpoint();
+    }
+
+    /// The offsets of the records of `key` that a reader gets.
+    fn offsets_of(&mut self, key: u8) -> Vec<i64> {
+        let start = self.rig.log().offsets().log_start_offset;
+        let (bytes, mut offsets) = (self.rig.read_all(start, 1_000).expect("it can be read"), Vec::new());
+        for batch in batches(&bytes) {
+            let records = Records::of(batch.expect("a batch").1, 1 << 20).expect("readable");
+            let of_key =
+                records.iter().map(|record| record.expect("a record")).filter(|record| record.key == Some(&[key]));
+            offsets.extend(of_key.map(|record| record.offset));
+        }
+        offsets
+    }
+    fn newest(&mut self, key: u8) -> Option<i64> {
+        self.offsets_of(key).pop()
     }
 
     fn crash(&mut self, seed: u64) -> bool {
@@ -124,12 +229,15 @@ impl Compacted {
     }
 
     /// Checks that the log holds only records that were appended, in order, and the newest record of each key, unless
-    /// that is a tombstone that may be gone.
+    /// that is below the log start or a tombstone that may be gone.
     fn check(&mut self) {
         let end = self.rig.log().offsets().log_end_offset;
         assert_eq!(end, self.appended.last_key_value().map_or(0, |(offset, _)| offset + 1));
-        let bytes = self.rig.read_all(0, 1_000).expect("it can be read");
-        let (mut expected, mut last_offset, mut found) = (0, -1, BTreeMap::new());
+        let start = self.rig.log().offsets().log_start_offset;
+        let bytes = self.rig.read_all(start, 1_000).expect("it can be read");
+        let first = BatchHeader::parse(&bytes).map_or(start, |header| header.base_offset);
+        assert!(first <= start);
+        let (mut expected, mut last_offset, mut found) = (first, -1, BTreeMap::new());
         self.rig.stored.clear();
         for batch in batches(&bytes) {
             let (header, bytes) = batch.expect("a batch");
@@ -149,9 +257,9 @@ impl Compacted {
         assert_eq!(expected, end);
         let latest: BTreeMap<u8, i64> = self.appended.iter().map(|(offset, record)| (record.key, *offset)).collect();
         for (key, offset) in latest {
-            let is_tombstone = self.appended[&offset].value.is_none();
+            let may_be_gone = self.appended[&offset].value.is_none() || offset < first;
             assert!(
-                found.get(&key) == Some(&offset) || is_tombstone && !found.contains_key(&key),
+                found.get(&key) == Some(&offset) || may_be_gone && !found.contains_key(&key),
                 "key {key} at {offset}"
             );
         }
@@ -161,8 +269,21 @@ impl Compacted {
 
 #[derive(Clone, Debug)]
 enum Op {
-    Append { keys: Vec<(u8, bool)>, codec: Compression, producer: u8 },
-    Compact { events: u32, seed: u64 },
+    Append {
+        keys: Vec<(u8, bool)>,
+        codec: Compression,
+        producer: u8,
+    },
+    Compact {
+        events: u32,
+        seed: u64,
+    },
+    /// DeleteRecords removes this percentage of the log while a compaction runs.
+    CompactAndTrim {
+        percent: i64,
+        events: u32,
+        seed: u64,
+    },
     NewEpoch,
     Restart,
 }
@@ -175,19 +296,28 @@ fn op() -> impl Strategy<Value = Op> {
             .prop_map(|(keys, codec, producer)| Op::Append { keys, codec, producer }),
         2 => Just(Op::Compact { events: u32::MAX, seed: 0 }),
         1 => (0..120_u32, any::<u64>()).prop_map(|(events, seed)| Op::Compact { events, seed }),
+        1 => (0..60_i64, 0..300_u32, any::<u64>()).prop_map(|(percent, events, seed)| Op::CompactAndTrim { percent, events, seed }),
         1 => Just(Op::NewEpoch),
         1 => Just(Op::Restart),
     ]
 }
 
 fn run(ops: Vec<Op>, config: LogConfig) {
-    let mut log = Compacted::new(5, config);
+    let mut log = Compacted { keys_bytes_max: 1 << 8, ..Compacted::new(5, config) };
     for op in ops {
         log.rig.now_ms += 10;
         match op {
             Op::Append { keys, codec, producer } => log.append(&keys, codec, producer),
             Op::Compact { events, seed } => {
                 log.compact(events, seed);
+                log.check();
+            }
+            Op::CompactAndTrim { percent, events, seed } => {
+                log.compact_beside(events, seed, &mut |log| {
+                    let Offsets { log_start_offset: start, log_end_offset: end, .. } = log.rig.log().offsets();
+                    log.rig.log().trim(start + (end - start) * percent / 100);
+                    log.maintain();
+                });
                 log.check();
             }
             Op::NewEpoch => log.rig.new_epoch(),
@@ -205,8 +335,8 @@ fn run(ops: Vec<Op>, config: LogConfig) {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 50, ..ProptestConfig::default() })]
     #[test]
-    fn the_newest_record_of_each_key_stays_where_it_was(ops in prop::collection::vec(op(), 1..150)) {
-        run(ops, config());
+    fn the_newest_record_of_each_key_stays_where_it_was(ops in prop::collection::vec(op(), 1..150), tail_cache_bytes in 0..30_000_usize) {
+        run(ops, LogConfig { tail_cache_bytes, ..config() });
     }
 }
 
@@ -305,7 +435,7 @@ fn a_reader_goes_on_in_a_segment_that_is_replaced() {
     let (sim, end) = (log.rig.sim.clone(), log.rig.log().offsets().log_end_offset);
     let plan = log.rig.log().read_plan(3, end, 500, true).expect("planned");
     log.compact(u32::MAX, 0);
-    let read = crate::disk::sim_block_on(&sim, plan.execute()).expect("the old file is still there for it");
+    let read = sim_block_on(&sim, plan.execute()).expect("the old file is still there for it");
     let (header, batch) = batches(&read.records).next().expect("a batch").expect("a good one");
     assert_eq!((header.base_offset, header.record_count), (3, 3), "as it was");
     assert_eq!(Records::of(batch, 1 << 20).expect("readable").iter().count(), 3);

@@ -1,7 +1,7 @@
 //! Logs with ranges of offsets without records, as a follower gets them from a leader that has compacted its log.
 
 use super::rig::{Rig, Stored, batch, producer_batch};
-use crate::batch::{self, BatchHeader, has_no_record};
+use crate::batch::{self, BatchHeader, ForConsumers};
 use crate::disk::sim_block_on;
 use crate::ids::LeaderEpoch;
 use crate::log::LogConfig;
@@ -49,7 +49,9 @@ fn check_reads(rig: &mut Rig) {
         assert!(!first.is_gap() || first.base_offset == from, "a follower whose log ends at {from} can append it");
     }
     let (records, next) = rig.read(5, 1003, 100).expect("it can be read");
-    assert_eq!((has_no_record(&records), next), (true, 700));
+    assert_eq!((records, next), (gap(5, 700), 700));
+    let (records, next) = rig.read(6, 350, 100).expect("it can be read");
+    assert_eq!((records, next), (gap(6, 350), 350), "a gap is cut at the limit");
 }
 
 #[test]
@@ -101,4 +103,15 @@ fn a_log_can_be_trimmed_and_truncated_within_a_gap() {
     assert_eq!(rig.log().apply_truncate(done).expect("the disk works"), 704, "the gap goes whole");
     let end = rig.log().append_as_follower(&gap(704, 2000), 10);
     assert_eq!(end, Ok(2000), "its leader sends it again");
+}
+
+#[test]
+fn consumers_get_a_batch_without_records_only_if_there_is_no_other() {
+    let mut rig = rig();
+    let stored: Vec<Vec<u8>> = rig.stored.iter().map(|stored| stored.bytes.to_vec()).collect();
+    let mut read = |from, to| ForConsumers::of(rig.read(from, to, 1 << 20).expect("it can be read").0.into());
+    assert_eq!(read(0, 1003), ForConsumers::Records([&stored[0][..], &stored[4]].concat().into()));
+    assert_eq!(read(0, 1000), ForConsumers::Records(stored[0].clone().into()));
+    assert_eq!(read(5, 1000), ForConsumers::OnlyOffsets(stored[3].clone().into()));
+    assert_eq!(read(1003, 1003), ForConsumers::Records(Vec::new().into()));
 }

@@ -1,0 +1,150 @@
+//! Decides when a log is compacted, and which of its segments.
+
+use std::rc::Rc;
+
+use super::filter::Filter;
+use super::latest::{KeyHasher, LatestOffsets};
+use super::{Compaction, CompactionConfig, CompactionPlan, Source};
+use crate::log::Log;
+use crate::log::file::Place;
+use crate::log::segment::Segment;
+
+/// What a compaction must know about the partition's other replicas.
+#[derive(Clone, Copy, Debug)]
+pub struct Replicated {
+    /// Only records below this offset are compacted.
+    pub high_watermark: i64,
+    /// All replicas, in sync or not, have flushed up to this offset. Tombstones from there on stay.
+    pub everywhere_end: i64,
+}
+
+impl Log {
+    /// Rolls the active segment if its first record has waited longer than `lag_max_ms`, because the active segment is
+    /// never compacted. Returns whether it did: maintenance must then seal the segment. `now_ms` is wall-clock time.
+    pub fn roll_for_compaction(&mut self, now_ms: i64) -> bool {
+        let (Some(config), active) = (self.config.compaction, self.active()) else { return false };
+        let age_ms = active.begun.map_or(now_ms.saturating_sub(active.seen_ms), |begun| begun.age_ms(now_ms));
+        let is_due = age_ms > config.lag_max_ms && self.may_roll_by_time() && !self.is_sealing_late();
+        if is_due {
+            self.roll(now_ms);
+            self.retention.wants_plant = true;
+        }
+        is_due
+    }
+
+    /// Returns how urgently the log needs compaction: its dirty ratio, plus 1 if uncompacted records have waited longer
+    /// than `lag_max_ms`. `None`: no compaction is due. `now_ms` is wall-clock time.
+    pub fn compaction_due(&mut self, now_ms: i64, high_watermark: i64) -> Option<f64> {
+        let config = self.config.compaction?;
+        let count = self.compactable(&config, now_ms, high_watermark);
+        let first_dirty = self.first_dirty();
+        if first_dirty >= count {
+            return None;
+        }
+        let bytes = |from: usize| self.segments.range(from..count).map(|segment| segment.bytes).sum::<u64>() as f64;
+        let share = bytes(first_dirty) / bytes(0).max(1.0);
+        if self.segments[first_dirty].begun.is_some_and(|begun| begun.age_ms(now_ms) > config.lag_max_ms) {
+            return Some(1.0 + share);
+        }
+        (share > config.dirty_ratio_min).then_some(share)
+    }
+
+    /// Plans a compaction of all eligible segments, and claims them until the compaction is dropped. Its key table takes
+    /// at most `keys_bytes_max`; segments whose keys do not fit must wait for the next compaction. `secret` must be
+    /// random, so that producers cannot construct two keys with the same hash.
+    pub fn compaction_plan(
+        &mut self,
+        now_ms: i64,
+        replicated: Replicated,
+        keys_bytes_max: usize,
+        secret: u128,
+    ) -> Option<CompactionPlan> {
+        let (config, injected) = (self.config.compaction?, self.config.injected);
+        let count = self.compactable(&config, now_ms, replicated.high_watermark);
+        let source = |index: usize| {
+            let segment = &self.segments[index];
+            let (file, end_offset) = (Rc::clone(&segment.file), self.segment_end_offset(index));
+            Source { file, bytes: segment.bytes, end_offset, seen_ms: segment.seen_ms }
+        };
+        let sources: Vec<Source> = (0..count).map(source).collect();
+        // Records below the log start count too: the log start may not be durable yet.
+        let from_offset = self.compacted.current.compacted_end.max(self.segments[0].base_offset);
+        let known_end = sources.last().map(|source| source.end_offset).filter(|end| *end > from_offset)?;
+        let tombstones_end = self.compacted.tombstones_end().min(replicated.everywhere_end);
+        let filter = Filter {
+            hasher: KeyHasher::new(secret),
+            latest: LatestOffsets::new(usize::try_from(known_end - from_offset).unwrap_or(usize::MAX), keys_bytes_max),
+            known_end,
+            tombstones_end: if injected.expire_tombstones_alone { known_end } else { tombstones_end },
+            delete_retention_ms: config.delete_retention_ms,
+            producers: self.producers.last_offsets(),
+            forgets_latest: injected.compact_latest,
+        };
+        // Only an injected fault plans a compaction during another change.
+        let claim = if self.segments.is_settled() { self.segments.claim() } else { Rc::default() };
+        let compaction = Compaction {
+            disk: self.disk.clone(),
+            dir: Rc::clone(&self.dir),
+            config: self.config.clone(),
+            claim,
+            sources: sources.into(),
+            filter: filter.into(),
+            keeps_tombstones: false,
+        };
+        Some(CompactionPlan { compaction, from_offset })
+    }
+
+    /// Must the compaction under way go on? Not if the log is offline, a truncation waits, or the topic is no longer
+    /// compacted.
+    pub fn wants_compaction(&self) -> bool {
+        self.offline.is_none() && self.config.compaction.is_some() && self.segments.is_claimed()
+    }
+
+    /// The index of the first segment that is not compacted to its end.
+    fn first_dirty(&self) -> usize {
+        self.segment_of(self.compacted.current.compacted_end)
+    }
+
+    /// How many segments, from the oldest on, may be compacted now.
+    fn compactable(&mut self, config: &CompactionConfig, now_ms: i64, high_watermark: i64) -> usize {
+        let is_hasty = self.config.injected.install_unfinished_segment && self.segments.has_replacement();
+        if self.offline.is_some() || !(self.segments.is_settled() || is_hasty) {
+            return 0;
+        }
+        let limit = high_watermark.min(self.flushed_end_offset).min(self.recovery_point);
+        let is_old = |segment: &Segment| {
+            let newest_ms =
+                || segment.newest_ms().is_some_and(|newest| now_ms.saturating_sub(newest) >= config.lag_min_ms);
+            config.lag_min_ms == 0 || newest_ms()
+        };
+        let may_be = |index: &usize| {
+            let segment = &self.segments[*index];
+            segment.has_files && self.segment_end_offset(*index) <= limit && is_old(segment)
+        };
+        let count = (0..self.segments.len() - 1).take_while(may_be).count();
+        // A changed config may need ages that are not known yet.
+        self.has_chores |= self.undated_for_compaction().is_some();
+        // Recovery may replay journal entries into the last segment that has a file, so this segment is not compacted
+        // before a later one has a file.
+        let is_there = |segment: &Segment| segment.file.place.get() == Place::Named && !segment.file.dir_dirty.get();
+        if count == 0 || self.segments.range(count..).any(is_there) {
+            return count;
+        }
+        self.retention.wants_plant = true;
+        self.has_chores = true;
+        count - 1
+    }
+
+    /// A sealed segment whose age matters to compaction but is not known.
+    pub(in crate::log) fn undated_for_compaction(&self) -> Option<&Segment> {
+        let config = self.config.compaction?;
+        let mut closed = self.segments.iter().take(self.segments.len() - 1).enumerate();
+        let first_dirty = self.first_dirty();
+        let is_undated = |(index, segment): &(usize, &Segment)| {
+            let for_min = config.lag_min_ms > 0 && segment.max_timestamp.is_none();
+            let for_max = config.lag_max_ms < i64::MAX && *index == first_dirty && segment.begun.is_none();
+            segment.has_files && (for_min || for_max)
+        };
+        closed.find(is_undated).map(|(_, segment)| segment)
+    }
+}

@@ -1,0 +1,136 @@
+//! How far a log is compacted, and how far its tombstones may be gone.
+//!
+//! *Invariants*: `compacted-to` is never too high. It may be too low: then some segments are compacted again without
+//! need. A tombstone is removed only below the stored `tombstones-replicated-to`, so a replica whose log ends at or
+//! above that offset has missed no tombstone.
+//!
+//! ```text
+//! compacted-to, tombstones-replicated-to: "0\n" (the format), then "<offset>\n"
+//! ```
+
+use std::path::Path;
+use std::rc::Rc;
+
+use crate::data_dir::home::Home;
+use crate::disk::{Disk, DiskError};
+use crate::log::maintenance::StepError;
+use crate::log::{Log, small};
+
+pub(in crate::log) const COMPACTED_NAME: &str = "compacted-to";
+const REPLICATED_NAME: &str = "tombstones-replicated-to";
+const FORMAT: &str = "0";
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(in crate::log) struct Progress {
+    /// Below this offset, no key has two records.
+    pub(super) compacted_end: i64,
+    /// All replicas had flushed the log up to this offset, so tombstones below it may be gone.
+    pub(super) replicated_end: i64,
+}
+
+impl Progress {
+    /// The stored offsets; 0 for a file that is missing or damaged.
+    pub(in crate::log) async fn read(disk: &Disk, dir: &Path) -> Result<Progress, DiskError> {
+        let read = async |name: &str| {
+            let text = small::read(disk, &dir.join(name)).await?.unwrap_or_default();
+            Ok::<i64, DiskError>(parse(&String::from_utf8_lossy(&text)).unwrap_or(0))
+        };
+        Ok(Progress { compacted_end: read(COMPACTED_NAME).await?, replicated_end: read(REPLICATED_NAME).await? })
+    }
+    pub(in crate::log) async fn store(self, disk: &Disk, dir: &Path) -> Result<(), StepError> {
+        let file = |name: &str, offset: i64| (name.to_owned(), format!("{FORMAT}\n{offset}\n").into_bytes());
+        let files = vec![file(COMPACTED_NAME, self.compacted_end), file(REPLICATED_NAME, self.replicated_end)];
+        small::replace(disk, dir, files).await
+    }
+    /// What still holds once the log has lost its records from `end_offset` on.
+    pub(in crate::log) fn truncated(self, end_offset: i64) -> Progress {
+        Progress {
+            compacted_end: self.compacted_end.min(end_offset),
+            replicated_end: self.replicated_end.min(end_offset),
+        }
+    }
+    /// Does the log count as compacted beyond `end_offset`?
+    pub(in crate::log) fn is_compacted_beyond(self, end_offset: i64) -> bool {
+        self.compacted_end > end_offset
+    }
+}
+
+fn parse(text: &str) -> Option<i64> {
+    text.strip_prefix(FORMAT)?.strip_prefix('\n')?.strip_suffix('\n')?.parse().ok()
+}
+
+/// A log's progress in memory and on disk. Maintenance stores it when the two differ.
+#[derive(Clone, Copy, Debug, Default)]
+pub(in crate::log) struct Compacted {
+    pub(super) current: Progress,
+    pub(in crate::log) stored: Progress,
+}
+
+impl Compacted {
+    pub(in crate::log) fn new(stored: Progress) -> Compacted {
+        Compacted { current: stored, stored }
+    }
+    pub(in crate::log) fn is_stored(&self) -> bool {
+        self.current == self.stored
+    }
+    pub(in crate::log) fn on_compacted(&mut self, end_offset: i64) {
+        self.current.compacted_end = self.current.compacted_end.max(end_offset);
+    }
+    pub(in crate::log) fn on_truncated(&mut self, end_offset: i64) {
+        *self = Compacted { current: self.current.truncated(end_offset), stored: self.stored.truncated(end_offset) };
+    }
+    /// A replica that begins to lead will copy no more records, so it has no gaps beyond its `log_end_offset`.
+    pub(in crate::log) fn on_leading(&mut self, log_end_offset: i64) {
+        self.current = self.current.truncated(log_end_offset);
+    }
+    /// The offset below which a compaction may remove tombstones.
+    pub(super) fn tombstones_end(&self) -> i64 {
+        self.current.compacted_end.min(self.current.replicated_end).min(self.stored.replicated_end)
+    }
+}
+
+/// The step of maintenance that stores a log's [`Progress`].
+pub(in crate::log) struct StoreProgress {
+    disk: Disk,
+    dir: Rc<Home>,
+    progress: Progress,
+}
+
+impl StoreProgress {
+    pub(in crate::log) async fn execute(&self) -> Result<(), StepError> {
+        self.progress.store(&self.disk, &self.dir).await
+    }
+}
+
+impl Log {
+    /// Tombstones below this offset may be missing from the log. A replica that has older records, and whose log ends
+    /// below this offset, would never learn of those deletions.
+    pub fn tombstones_complete_from(&self) -> i64 {
+        self.compacted.current.replicated_end
+    }
+    /// All replicas have flushed the log up to `end_offset`, so later compactions may remove the tombstones below it.
+    pub fn on_replicated_everywhere(&mut self, end_offset: i64) {
+        let progress = &mut self.compacted.current;
+        progress.replicated_end = progress.replicated_end.max(end_offset.min(progress.compacted_end));
+        self.has_chores |= !self.compacted.is_stored();
+    }
+    /// This follower copies a log whose [`Log::tombstones_complete_from`] is `offset`, and so inherits its gaps.
+    pub fn inherit_missing_tombstones(&mut self, offset: i64) {
+        let progress = &mut self.compacted.current;
+        let own = progress.replicated_end.min(self.log_end_offset);
+        progress.replicated_end = if offset > self.log_end_offset { offset } else { own };
+        self.has_chores |= !self.compacted.is_stored();
+    }
+
+    pub(in crate::log) fn store_progress_due(&self) -> Option<StoreProgress> {
+        let is_due = !self.compacted.is_stored() && self.dir.is_made();
+        is_due.then(|| StoreProgress {
+            disk: self.disk.clone(),
+            dir: Rc::clone(&self.dir),
+            progress: self.compacted.current,
+        })
+    }
+    pub(in crate::log) fn on_progress_stored(&mut self, step: &StoreProgress) {
+        self.compacted.stored = step.progress;
+    }
+}
