@@ -1,7 +1,11 @@
 //! Compacted topics shrink to the newest record of each key. Consumers miss none of these records, whenever they read
 //! and even if the broker is killed.
 
+mod changes;
+mod kafka_go;
 mod large;
+mod replicas;
+mod topic;
 
 use std::collections::BTreeMap;
 use std::path::Path;

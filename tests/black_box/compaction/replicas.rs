@@ -1,0 +1,77 @@
+//! A deleted key stays deleted on a replica that was away, however long that was.
+
+use kafka_protocol::messages::ElectLeadersRequest;
+
+use super::topic::Topic;
+use crate::support::clients::{program, run};
+use crate::support::cluster::{Cluster, LIMIT};
+use crate::support::eventually;
+use crate::support::wire::Wire;
+
+/// A cluster whose topic has a value of the key "victim", and the topic's preferred leader, which is stopped.
+fn with_a_stopped_replica() -> (Cluster, Topic, i32) {
+    let mut cluster = Cluster::with(&["log.cleaner.backoff.ms=100"]);
+    let mut topic = Topic::create(&cluster.bootstrap(), "table", &[]);
+    topic.write_segment(&[("victim", Some(1))]);
+    let node = cluster.metadata(1).topics[0].partitions[0].replica_nodes[0].0;
+    assert!(cluster[node].stop(LIMIT).success());
+    (cluster, topic, node)
+}
+
+/// Starts a broker, and makes it the leader. It must be the preferred one.
+fn return_and_lead(cluster: &mut Cluster, topic: &Topic, node: i32) {
+    cluster[node].launch();
+    eventually(2 * LIMIT, "the preferred replica leads", || {
+        let all = ElectLeadersRequest::default().with_topic_partitions(None).with_timeout_ms(25_000);
+        Wire::connect(&cluster[node].bootstrap()).ask(&all, 2);
+        (1..=3).all(|other| cluster.leader(other, topic.name, 0) == Some(node)).then_some(())
+    });
+}
+
+fn compact(cluster: &mut Cluster, topic: &mut Topic) {
+    let running = cluster.running();
+    topic.compact_on(&running.iter().map(|node| &cluster[*node]).collect::<Vec<_>>());
+}
+
+fn compact_until_the_tombstone_is_gone(cluster: &mut Cluster, topic: &mut Topic) {
+    eventually(4 * LIMIT, "the tombstone expires", || {
+        compact(cluster, topic);
+        (!topic.records_of("victim").contains(&true)).then_some(())
+    });
+    assert_eq!(topic.records_of("victim"), [], "the old value is back");
+}
+
+#[test]
+fn a_tombstone_waits_for_a_replica_that_is_away() {
+    let (mut cluster, mut topic, node) = with_a_stopped_replica();
+    topic.write_segment(&[("victim", None)]);
+    (0..3).for_each(|_| compact(&mut cluster, &mut topic));
+    assert_eq!(topic.records_of("victim"), [true]);
+    return_and_lead(&mut cluster, &topic, node);
+    assert_eq!(topic.records_of("victim").last(), Some(&true));
+    compact_until_the_tombstone_is_gone(&mut cluster, &mut topic);
+}
+
+#[test]
+fn a_replica_that_is_restored_after_a_tombstone_has_gone_copies_the_log_anew() {
+    let (mut cluster, mut topic, node) = with_a_stopped_replica();
+    let backup = tempfile::tempdir().expect("a folder");
+    let (data, copy) = (cluster[node].data_dir(), backup.path().join("data"));
+    let copy_over = |from, to| {
+        let mut command = program("cp");
+        command.arg("-a").args([from, to]);
+        assert!(run(command, b"", LIMIT).status.success());
+    };
+    copy_over(&data, &copy);
+    cluster[node].launch();
+    topic.write_segment(&[("victim", None)]);
+    compact_until_the_tombstone_is_gone(&mut cluster, &mut topic);
+    // The other follower may be a compaction behind the leader.
+    compact(&mut cluster, &mut topic);
+
+    assert!(cluster[node].stop(LIMIT).success());
+    std::fs::remove_dir_all(&data).expect("it can be removed");
+    copy_over(&copy, &data);
+    return_and_lead(&mut cluster, &topic, node);
+    assert_eq!(topic.records_of("victim"), [], "the old value is back");
+}

@@ -1,0 +1,10 @@
+// Preloaded into a broker: each fsync takes 200 ms longer, as the flush of a directory does on a busy disk.
+#include <sys/syscall.h>
+#include <time.h>
+#include <unistd.h>
+
+int fsync(int descriptor) {
+    const struct timespec delay = {.tv_nsec = 200 * 1000 * 1000};
+    nanosleep(&delay, NULL);
+    return (int)syscall(SYS_fsync, descriptor);
+}
