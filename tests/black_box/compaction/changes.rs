@@ -70,7 +70,7 @@ fn a_key_stays_deleted_if_records_are_deleted_during_a_compaction() {
         topic.compact_on(&[&broker]);
         (!topic.records_of("victim").contains(&true)).then_some(())
     });
-    assert_eq!(topic.records_of("victim"), [], "the old value is back");
+    assert_eq!(topic.records_of("victim").len(), 0, "the old value is back");
 }
 
 #[test]

@@ -38,7 +38,7 @@ fn compact_until_the_tombstone_is_gone(cluster: &mut Cluster, topic: &mut Topic)
         compact(cluster, topic);
         (!topic.records_of("victim").contains(&true)).then_some(())
     });
-    assert_eq!(topic.records_of("victim"), [], "the old value is back");
+    assert_eq!(topic.records_of("victim").len(), 0, "the old value is back");
 }
 
 #[test]
@@ -73,5 +73,5 @@ fn a_replica_that_is_restored_after_a_tombstone_has_gone_copies_the_log_anew() {
     std::fs::remove_dir_all(&data).expect("it can be removed");
     copy_over(&copy, &data);
     return_and_lead(&mut cluster, &topic, node);
-    assert_eq!(topic.records_of("victim"), [], "the old value is back");
+    assert_eq!(topic.records_of("victim").len(), 0, "the old value is back");
 }

@@ -106,7 +106,7 @@ pub(crate) fn run_sarama(skips: &[Skip]) -> Result<Vec<Test>> {
 
 impl Module {
     fn install(&self) -> Result<String> {
-        ensure_packages(Need::Suites)?;
+        ensure_packages(Need::Clients)?;
         fs::create_dir_all(home())?;
         let mut build = command("go", ["test", "-c"]);
         build.args(self.build_flags).arg("-o").arg(self.binary()).arg(format!("./{}", self.package));

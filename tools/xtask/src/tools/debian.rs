@@ -52,7 +52,7 @@ const PACKAGES: [(Need, &str, Probe); 22] = [
     (Need::Clients, "libfuse3-dev", Probe::File("/usr/include/fuse3/fuse.h")),
     (Need::Suites, "rapidjson-dev", Probe::File("/usr/include/rapidjson/rapidjson.h")),
     (Need::Suites, "default-jdk-headless", Probe::Program("javac")),
-    (Need::Suites, "golang-go", Probe::Program("go")),
+    (Need::Clients, "golang-go", Probe::Program("go")),
     (Need::Suites, "npm", Probe::Program("npm")),
     (Need::PowerCut, "user-mode-linux", Probe::Program("linux.uml")),
     (Need::PowerCut, "dmsetup", Probe::File("/sbin/dmsetup")),
