@@ -221,6 +221,23 @@ fn a_follower_whose_partition_directory_was_removed_copies_the_records_again() {
 }
 
 #[test]
+fn a_broker_stops_rather_than_follow_a_controller_that_has_lost_metadata() {
+    let mut cluster = Cluster::start();
+    let intact = cluster.controller(&NODES);
+    let (absent, restored) = (1 + intact % 3, 1 + (intact + 1) % 3);
+    let backup = Backup::of_running(&cluster, restored);
+    cluster.kill(&[absent]);
+    assert_eq!(cluster.create_topic_of(intact, TOPIC, 1), 0);
+    cluster.kill(&[restored, intact]);
+    backup.restore(&cluster);
+    cluster.launch(&[absent, restored]);
+    cluster.await_ready(&[absent, restored]);
+    cluster[intact].launch_only();
+    assert!(!cluster[intact].wait(LIMIT).success());
+    assert!(cluster[intact].log().contains("the controller lacks entry"), "{}", cluster[intact].log_tail());
+}
+
+#[test]
 fn a_whole_cluster_is_restored_from_copies_of_its_stopped_brokers() {
     let mut cluster = cluster_with(&NODES, "2");
     cluster.kill(&NODES);
