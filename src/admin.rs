@@ -22,7 +22,6 @@ use axum::routing::get;
 use tokio::sync::oneshot;
 
 use crate::config::Config;
-use crate::config::running::Running;
 use crate::metadata::image::Image;
 use crate::metrics::latest::Latest;
 use crate::metrics::{Metrics, Renderer, State as BrokerState};
@@ -161,7 +160,7 @@ async fn stoppable(State(shared): State<Arc<Shared>>) -> impl IntoResponse {
         return (StatusCode::SERVICE_UNAVAILABLE, "no majority of brokers\n".to_owned());
     }
     let me = shared.config.process.node_id;
-    let obstacles = stoppable::obstacles(&image, me, &Running::under(&shared.config, &image, me).broker());
+    let obstacles = stoppable::obstacles(&image, me, &image.running(&shared.config, me).broker());
     if obstacles.is_empty() {
         return (StatusCode::OK, "stoppable\n".to_owned());
     }

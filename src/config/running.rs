@@ -8,8 +8,7 @@ use super::Config;
 use super::broker::{self, BrokerConfig, Known};
 use super::topic::Overrides;
 use super::topic::describe::{Source, Synonym};
-use crate::metadata::image::Image;
-use crate::model::{BrokerId, ReplicationDefaults};
+use crate::model::ReplicationDefaults;
 
 /// The settings that clients may change. They are used only by logs and by batch validation.
 const CHANGEABLE: [&str; 20] = [
@@ -68,15 +67,7 @@ impl<'a> From<&'a Config> for Running<'a> {
     }
 }
 
-impl<'a> Running<'a> {
-    /// The settings of the broker `me` under this metadata.
-    pub(crate) fn under(started_with: &'a Config, image: &'a Image, me: BrokerId) -> Running<'a> {
-        let changes = |broker| image.broker_configs(broker).map(|configs| &**configs);
-        let own = || started_with.replication_defaults(image.voters().len());
-        let replication = image.replication_defaults().unwrap_or_else(own);
-        Running { started_with, of_broker: changes(Some(me)), of_all: changes(None), replication }
-    }
-
+impl Running<'_> {
     /// The broker settings in force.
     pub fn broker(&self) -> BrokerConfig {
         let mut config = self.started_with.broker.clone();

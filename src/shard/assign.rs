@@ -358,7 +358,7 @@ impl Shard {
 
     /// The settings in force.
     pub(crate) fn running<'a>(&'a self, image: &'a Image) -> Running<'a> {
-        Running::under(&self.config, image, self.me)
+        image.running(&self.config, self.me)
     }
 
     fn log_config(&self, topic: &TopicConfig) -> LogConfig {

@@ -1,4 +1,4 @@
-//! The replication defaults that the brokers have declared.
+//! The replication defaults that the brokers have declared, and the settings that are in force with them.
 //!
 //! *Which core*: any. Pure.
 //! *Not here*: why the highest value counts (`controller::defaults`).
@@ -6,10 +6,20 @@
 use std::sync::Arc;
 
 use super::Image;
+use crate::config::Config;
+use crate::config::running::Running;
 use crate::metadata::change::DeclareDefaults;
 use crate::model::{BrokerId, ReplicationDefaults};
 
 impl Image {
+    /// The settings in force on the broker `me`.
+    pub(crate) fn running<'a>(&'a self, started_with: &'a Config, me: BrokerId) -> Running<'a> {
+        let changes = |broker| self.broker_configs(broker).map(|configs| &**configs);
+        let own = || started_with.replication_defaults(self.voters.len());
+        let replication = self.replication_defaults().unwrap_or_else(own);
+        Running { started_with, of_broker: changes(Some(me)), of_all: changes(None), replication }
+    }
+
     /// The defaults in force on all brokers; `None` until every broker has declared its own.
     pub(crate) fn replication_defaults(&self) -> Option<ReplicationDefaults> {
         let is_complete = self.brokers.keys().all(|broker| self.defaults.contains_key(broker));

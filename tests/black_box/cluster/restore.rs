@@ -227,7 +227,10 @@ fn a_broker_stops_rather_than_follow_a_controller_that_has_lost_metadata() {
     let (absent, restored) = (1 + intact % 3, 1 + (intact + 1) % 3);
     let backup = Backup::of_running(&cluster, restored);
     cluster.kill(&[absent]);
-    assert_eq!(cluster.create_topic_of(intact, TOPIC, 1), 0);
+    // That an entry is committed is written to the disk only with the next one.
+    for topic in [TOPIC, "u"] {
+        assert_eq!(cluster.create_topic_of(intact, topic, 1), 0);
+    }
     cluster.kill(&[restored, intact]);
     backup.restore(&cluster);
     cluster.launch(&[absent, restored]);
