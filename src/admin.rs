@@ -22,9 +22,11 @@ use axum::routing::get;
 use tokio::sync::oneshot;
 
 use crate::config::Config;
+use crate::limits;
 use crate::metadata::image::Image;
 use crate::metrics::latest::Latest;
 use crate::metrics::{Metrics, Renderer, State as BrokerState};
+use crate::rt::Rt;
 use bounded::Bounded;
 
 /// How long requests in flight may take once the listener is told to stop.
@@ -73,7 +75,8 @@ pub fn start(config: &Config, metrics: Arc<Metrics>, images: Images) -> Result<A
     if !local_addr.ip().is_loopback() {
         tracing::warn!(%local_addr, "the admin listener is open to other machines, and does not authenticate connections");
     }
-    let renderer = Mutex::new(Renderer::new(metrics.clone(), config.process.partition_metrics));
+    let page_bytes = limits::metrics_page_bytes(Rt::Ring.memory_bytes());
+    let renderer = Mutex::new(Renderer::new(metrics.clone(), config.process.partition_metrics, page_bytes));
     let shared = Arc::new(Shared { metrics, renderer, config: config.clone(), images, image: Mutex::new(None) });
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(AdminError::Thread)?;
     let (stop, stopped) = oneshot::channel();

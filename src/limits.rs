@@ -5,7 +5,7 @@
 
 mod memory;
 
-pub(crate) use memory::ShardMemory;
+pub(crate) use memory::{REPLICA_BYTES, ShardMemory, StoredMemory, metrics_page_bytes, partitions_bytes};
 
 /// Capacity of one ring between two executors, in messages. A capacity below about 1,000 reduces throughput, and each
 /// slot is small.
@@ -148,6 +148,10 @@ pub(crate) const DISK_CLIENTS_MS: u64 = 4_000;
 
 /// Interval of a shard's housekeeping, ms.
 pub(crate) const HOUSEKEEPING_MS: u64 = 2_000;
+/// Maximum size of the metrics page, however much memory there is.
+pub(crate) const METRICS_PAGE_BYTES_MAX: usize = 32 << 20;
+/// Longer group ids are shortened on the metrics page, where each of the group's series repeats the id.
+pub(crate) const GROUP_ID_SHOWN_BYTES_MAX: usize = 256;
 /// Maximum number of partitions on the metrics page. The first ones in name order are shown.
 pub(crate) const PARTITIONS_SHOWN_MAX: usize = 10_000;
 /// Maximum number of consumer groups on the metrics page. The groups with the largest lag are shown.
@@ -235,6 +239,9 @@ pub(crate) const CONNECTIONS_MIN: usize = 1_000;
 /// Minimum interval between log messages about connections that are refused or cannot be accepted, ms. Clients retry
 /// constantly and would flood the log.
 pub(crate) const REFUSALS_LOGGED_MS: u64 = 300_000;
+
+/// Minimum interval between a shard's log messages about requests that exceed the same memory budget, ms.
+pub(crate) const OVER_BUDGET_LOGGED_MS: u64 = 60_000;
 
 /// Longest time for which a stopping broker waits for requests in flight, ms.
 pub(crate) const DRAIN_MS_MAX: u64 = 5_000;

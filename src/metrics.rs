@@ -62,9 +62,20 @@ const OF_PROCESS: [Metric; 2] = [
     Metric { name: "chronik_build_info", kind: Type::Gauge, help: "Always 1; the labels say which build this is." },
 ];
 
+/// The page of metrics itself.
+const OF_PAGE: [Metric; 3] = [
+    Metric { name: "chronik_metrics_page_bytes", kind: Type::Gauge, help: "Size of this page, bytes." },
+    Metric { name: "chronik_metrics_page_limit_bytes", kind: Type::Gauge, help: "Largest size of this page, bytes." },
+    Metric {
+        name: "chronik_metrics_omitted_series",
+        kind: Type::Gauge,
+        help: "Series of topics, partitions and groups that this page has no room for.",
+    },
+];
+
 /// Every metric that is rendered, in groups. Each group has a title, the labels that all its metrics share, and its
 /// metrics.
-pub fn tables() -> [(&'static str, &'static str, &'static [Metric]); 9] {
+pub fn tables() -> [(&'static str, &'static str, &'static [Metric]); 10] {
     [
         ("Requests, produce, flush, memory", "gauges: `shard`", ShardMetrics::TABLE),
         (
@@ -86,6 +97,7 @@ pub fn tables() -> [(&'static str, &'static str, &'static [Metric]); 9] {
         ("Metadata", "", MetadataMetrics::TABLE),
         ("Connections", "", ProcessMetrics::TABLE),
         ("Process", "", system::TABLE),
+        ("This page", "", &OF_PAGE),
         ("State", "", &OF_PROCESS),
     ]
 }

@@ -12,6 +12,7 @@
 
 mod ask;
 pub(crate) mod assign;
+mod budgets;
 pub(crate) mod checkpoint;
 mod close;
 mod coordinator;
@@ -59,7 +60,7 @@ use storage::log::ReadCache;
 
 use crate::config::Config;
 use crate::config::topic::TopicConfig;
-use crate::limits::{self, ShardMemory};
+use crate::limits::{self, ShardMemory, StoredMemory};
 use crate::local::{Flag, Notify, Pulse};
 use crate::mesh::Mesh;
 use crate::message::{FetchError, MetadataHealth, SharedImage};
@@ -87,6 +88,7 @@ pub struct Shard {
     pub(crate) data_dir: DataDir,
     /// The shard's share of the memory, by purpose.
     pub(crate) memory: ShardMemory,
+    budgets: budgets::Budgets,
     /// Data that was read from disk, for all logs of the shard.
     pub(crate) read_cache: ReadCache,
     pub(crate) config: Arc<Config>,
@@ -183,6 +185,7 @@ impl Shard {
     /// Makes a shard without partitions and starts its loops.
     pub fn start(parts: Parts) -> Rc<Shard> {
         let memory = ShardMemory::new(parts.rt.memory_bytes(), parts.shards);
+        let budgets = budgets::Budgets::new(StoredMemory::new(parts.rt.memory_bytes(), parts.shards));
         let flusher = flush::Flusher::new(parts.barrier);
         let state = State {
             image: parts.image,
@@ -209,6 +212,7 @@ impl Shard {
             mesh: parts.mesh,
             data_dir: parts.data_dir,
             memory,
+            budgets,
             read_cache: ReadCache::new(memory.read_cache),
             config: parts.config,
             metrics: parts.metrics,

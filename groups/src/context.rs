@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::group::StaticJoin;
-use crate::{Effects, Now, Rebalances, Record, Response, Settings, Ticket, TopicResult, WriteId, limits};
+use crate::{Effects, Memory, Now, Rebalances, Record, Response, Settings, Ticket, TopicResult, WriteId, limits};
 
 /// The current time, the settings, and the buffers that collect the call's effects.
 pub(crate) struct Context<'a> {
@@ -13,6 +13,8 @@ pub(crate) struct Context<'a> {
     pub(crate) effects: &'a mut Effects,
     pub(crate) writes: &'a mut Writes,
     pub(crate) rebalances: &'a mut Rebalances,
+    /// The charges of all groups.
+    pub(crate) memory: &'a mut Memory,
     /// The earliest deadline that this call has set.
     pub(crate) earliest_deadline: u64,
 }

@@ -4,6 +4,7 @@
 //! *Invariants*: a group is in the table while the log has a record of it or a client uses it. The time stored for a
 //! group in `deadlines` is never later than the group's next deadline.
 
+mod budgets;
 mod cleanup;
 mod deadlines;
 mod load;
@@ -26,7 +27,8 @@ use crate::context::{Context, Writes};
 use crate::group::{Group, left};
 use crate::offsets::{Offsets, TopicNames};
 use crate::{
-    Effects, Error, Heartbeat, Join, JoinRefused, Leave, ListGroups, Now, Response, Settings, Sync, Ticket, limits,
+    Allowance, Effects, Error, Heartbeat, Join, JoinRefused, Leave, ListGroups, Memory, Now, Response, Settings, Sync,
+    Ticket, limits,
 };
 
 /// The groups of one partition of `__consumer_offsets`, for one leadership.
@@ -42,6 +44,9 @@ pub struct Groups {
     cleanup: Cleanup,
     writes: Writes,
     rebalances: Rebalances,
+    /// The charges of all entries and their offsets.
+    memory: Memory,
+    allowance: Allowance,
     /// The offset after the last replayed record.
     end_offset: i64,
 }
@@ -80,13 +85,15 @@ impl Groups {
             cleanup: Cleanup::default(),
             writes: Writes::default(),
             rebalances: Rebalances::default(),
+            memory: Memory::default(),
+            allowance: Allowance::default(),
             end_offset: 0,
         }
     }
 
     /// Handles a JoinGroup request. The response may be delayed until a rebalance completes.
     pub fn join(&mut self, now: Now, ticket: Ticket, request: &Join<'_>, effects: &mut Effects) {
-        if let Err(error) = self.check_join(request) {
+        if let Err(error) = self.check_join(request).and_then(|()| self.afford_join(request, effects)) {
             let refused = JoinRefused { error, member_id: request.member_id.into() };
             return effects.answer(ticket, Response::Join(Err(refused)));
         }
@@ -97,7 +104,8 @@ impl Groups {
     /// A member asks for its assignment; the leader's request contains the assignments of all members.
     pub fn sync(&mut self, now: Now, ticket: Ticket, request: &Sync<'_>, effects: &mut Effects) {
         let names_protocol = request.protocol_type.is_some() && request.protocol.is_some();
-        let error = match self.check_member_request(request.group_id) {
+        let error = match self.check_member_request(request.group_id).and_then(|()| self.afford_sync(request, effects))
+        {
             Err(error) => error,
             Ok(()) if request.must_name_protocol && !names_protocol => Error::InconsistentGroupProtocol,
             Ok(()) => {
@@ -114,7 +122,7 @@ impl Groups {
     pub fn heartbeat(&mut self, now: Now, ticket: Ticket, request: &Heartbeat<'_>, effects: &mut Effects) {
         let result = match self.check_member_request(request.group_id) {
             Ok(()) => {
-                let result = self.call(request.group_id, now, effects, |group, cx| group.heartbeat(cx, request));
+                let result = self.touch(request.group_id, now, effects, |group, cx| group.heartbeat(cx, request));
                 result.unwrap_or(Err(Error::UnknownMemberId))
             }
             // It is not known yet whether the member exists. If it does not, its next heartbeat gets the error.
@@ -224,9 +232,25 @@ impl Groups {
         effects: &mut Effects,
         handle: impl FnOnce(&mut Group, &mut Context<'_>) -> R,
     ) -> Option<R> {
+        self.touch(group_id, now, effects, |group, cx| {
+            let before = group.memory();
+            let result = handle(group, cx);
+            *cx.memory = *cx.memory + group.memory() - before;
+            result
+        })
+    }
+
+    /// As [`Groups::call`], for the frequent requests that change only deadlines: counting visits every member.
+    fn touch<R>(
+        &mut self,
+        group_id: &str,
+        now: Now,
+        effects: &mut Effects,
+        handle: impl FnOnce(&mut Group, &mut Context<'_>) -> R,
+    ) -> Option<R> {
         let entry = self.entries.get_mut(group_id)?;
-        let Groups { settings, writes, rebalances, .. } = self;
-        let mut cx = Context { now, settings, effects, writes, rebalances, earliest_deadline: u64::MAX };
+        let Groups { settings, writes, rebalances, memory, .. } = self;
+        let mut cx = Context { now, settings, effects, writes, rebalances, memory, earliest_deadline: u64::MAX };
         let result = handle(&mut entry.group, &mut cx);
         if cx.earliest_deadline < entry.armed_at {
             self.deadlines.set(entry.group.id(), &mut entry.armed_at, cx.earliest_deadline);
@@ -250,6 +274,7 @@ impl Groups {
         if !self.entries.contains_key(group_id) {
             let group_id = Arc::<str>::from(group_id);
             let group = Group::new(group_id.clone());
+            self.memory = self.memory + group.memory();
             let entry = Entry { group, offsets: Offsets::default(), end_offset: 0, armed_at: u64::MAX };
             self.entries.insert(group_id, Box::new(entry));
         }
@@ -257,6 +282,7 @@ impl Groups {
 
     fn remove(&mut self, group_id: &str) {
         if let Some(mut entry) = self.entries.remove(group_id) {
+            self.memory = self.memory - entry.group.memory();
             self.deadlines.set(entry.group.id(), &mut entry.armed_at, u64::MAX);
         }
     }

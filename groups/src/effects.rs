@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::Response;
+use crate::{Budget, Response};
 
 /// The time of a call.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -55,6 +55,8 @@ pub enum Effect {
     },
     /// Report the removal of members to operators.
     Report(Removal),
+    /// Tell operators that a request was refused: the responses have no field for the reason.
+    OverBudget { group_id: Arc<str>, budget: Budget },
 }
 
 /// A group has removed members that missed a deadline.
@@ -120,6 +122,10 @@ impl Effects {
         if !member_ids.is_empty() {
             self.0.push_back(Effect::Report(Removal { group_id: group_id.clone(), missed, member_ids }));
         }
+    }
+
+    pub(crate) fn over_budget(&mut self, group_id: &str, budget: Budget) {
+        self.0.push_back(Effect::OverBudget { group_id: group_id.into(), budget });
     }
 
     pub(crate) fn write(&mut self, id: WriteId, records: Vec<Record>) {

@@ -41,6 +41,9 @@ pub enum Error {
     /// A string in the request is longer than the log format allows.
     #[error("INVALID_REQUEST")]
     InvalidRequest,
+    /// The offset does not fit into [`crate::Budget::Groups`].
+    #[error("POLICY_VIOLATION")]
+    PolicyViolation,
     #[error("NON_EMPTY_GROUP")]
     NonEmptyGroup,
     #[error("GROUP_ID_NOT_FOUND")]
@@ -48,6 +51,7 @@ pub enum Error {
     /// The member must join again with the id in the response.
     #[error("MEMBER_ID_REQUIRED")]
     MemberIdRequired,
+    /// The group is full, or the member does not fit into a [`crate::Budget`].
     #[error("GROUP_MAX_SIZE_REACHED")]
     GroupMaxSizeReached,
     /// Another member id holds the group instance id.
@@ -74,6 +78,7 @@ impl Error {
             Error::InvalidSessionTimeout => 26,
             Error::RebalanceInProgress => 27,
             Error::InvalidRequest => 42,
+            Error::PolicyViolation => 44,
             Error::NonEmptyGroup => 68,
             Error::GroupIdNotFound => 69,
             Error::MemberIdRequired => 79,

@@ -15,6 +15,7 @@ mod deadline;
 mod join;
 mod leave;
 mod members;
+mod memory;
 mod rebalance;
 mod replay;
 mod static_member;

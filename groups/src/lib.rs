@@ -10,8 +10,8 @@
 //!
 //! 1. Become leader: `Groups::new`, `replay` each record of the partition up to the log end, then `on_loaded` and
 //!    `forget_deleted_topics`. The log may be compacted.
-//! 2. Pass requests to the method of the same name, after `on_high_watermark`. The caller chooses a ticket for each
-//!    response.
+//! 2. Pass requests to the method of the same name, after `on_high_watermark` and `allow`. The caller chooses a ticket
+//!    for each response.
 //! 3. After *every* call, take all [`Effects`] out, in order, before the next request or timer:
 //!    * [`Effect::Answer`]: send the response once the high watermark has reached `after`.
 //!    * [`Effect::Write`]: append the records as one batch. If the append is refused, call `on_refused`. Otherwise
@@ -29,6 +29,7 @@ mod error;
 mod group;
 mod hash;
 mod limits;
+mod memory;
 mod offsets;
 pub mod record;
 mod request;
@@ -40,6 +41,7 @@ pub use coordinator::{GroupStatus, Groups, Rebalances};
 pub use effects::{Effect, Effects, Missed, Now, Record, Removal, Ticket, WriteId};
 pub use error::{Error, WriteError};
 pub use hash::partition_for;
+pub use memory::{Allowance, Budget, Memory};
 pub use request::{
     CommitOffsets, DeleteOffsets, FetchOffsets, Heartbeat, Join, Leave, LeavingMember, ListGroups, MemberAssignment,
     OffsetToCommit, Protocol, Sync, TopicOffsets, TopicPartitions,

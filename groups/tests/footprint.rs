@@ -6,11 +6,12 @@ use std::alloc::{GlobalAlloc, Layout, System};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use groups::record::{GroupValue, Key, MemberValue, OffsetValue};
+use groups::record::{GroupValue, Key, MemberValue, OffsetValue, TopicId};
 use groups::{Effects, Groups, Now, Settings};
 
 const GROUPS: usize = 10_000;
 const OFFSETS: usize = 10;
+const TOPIC_ID: TopicId = TopicId([1; 16]);
 
 struct Counting;
 
@@ -47,10 +48,13 @@ fn ten_thousand_groups_are_small_and_load_fast() {
         groups.replay(offset as i64, key, Some(value)).unwrap();
     }
     groups.on_loaded(Now::default(), &mut Effects::new());
+    groups.forget_deleted_topics(Now::default(), |_| Some(TOPIC_ID), &mut Effects::new());
     let elapsed = started.elapsed();
     let bytes = (ALLOCATED.load(Ordering::Relaxed) - before) / GROUPS;
     println!("{bytes} bytes a group, {elapsed:?} for {} records", log.len());
     assert!(bytes <= 2_500, "{bytes} bytes a group");
+    let charged = groups.memory();
+    assert!(bytes <= (charged.groups + charged.members) / GROUPS, "{bytes} bytes a group, but {charged:?} for all");
     // An optimised build takes a fraction of a second; this limit catches quadratic work.
     assert!(elapsed < Duration::from_secs(10), "{elapsed:?}");
 }
@@ -89,7 +93,7 @@ fn log() -> Vec<(Vec<u8>, Vec<u8>)> {
                 metadata: "",
                 commit_timestamp_ms: 1_700_000_000_000,
                 expire_timestamp_ms: None,
-                topic_id: None,
+                topic_id: Some(TOPIC_ID),
             };
             let key = Key::Offset { group_id: &group_id, topic: &topic, partition: 0 };
             log.push((key.write().to_vec(), value.write().to_vec()));

@@ -12,7 +12,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::api::error::{Code, KafkaCode};
 use crate::broker::{Broker, timeout};
-use crate::metadata::controller::PartitionIncrease;
+use crate::metadata::controller::{CreatePartitionsError, PartitionIncrease};
 use crate::metadata::request::{Reply, Request, SubmitError};
 use crate::model::BrokerId;
 
@@ -24,6 +24,11 @@ pub(crate) async fn run(broker: &Rc<Broker>, request: CreatePartitionsRequest) -
         Reply::CreatePartitions(outcomes) => Ok(outcomes),
         _ => Err(SubmitError::Unknown),
     });
+    for (name, outcome) in outcomes.iter().flatten() {
+        if let Err(CreatePartitionsError::OverBudget(why)) = outcome {
+            broker.shard.on_over_budget("partitions", format_args!("refused to add partitions to topic {name}: {why}"));
+        }
+    }
     let results = match outcomes {
         Ok(outcomes) => outcomes
             .into_iter()

@@ -41,12 +41,12 @@ pub(crate) async fn run(broker: &Rc<Broker>, head: Head, request: CreateTopicsRe
 }
 
 /// Creates topics that a Metadata request named, with the broker's defaults. Waits for at most `AUTO_CREATION_WAIT`;
-/// the controller finishes the creation even if that takes longer. Returns the names that the controller refused
-/// because they collide with other topics.
+/// the controller finishes the creation even if that takes longer. Returns the names that the controller refused for
+/// good, with the error codes: they collide with other topics, or exceed a limit.
 ///
 /// Other failures are not returned: the Metadata response then says that the topic does not exist, and the client asks
 /// again.
-pub(crate) async fn automatically(broker: &Rc<Broker>, names: Vec<String>) -> Vec<String> {
+pub(crate) async fn automatically(broker: &Rc<Broker>, names: Vec<String>) -> Vec<(String, Code)> {
     let bytes: usize = names.iter().map(|name| size_of::<NewTopic>() + name.len()).sum();
     // The creation reserves its own memory, because it may take longer than the Metadata request, which releases its
     // memory when it is answered.
@@ -60,9 +60,13 @@ pub(crate) async fn automatically(broker: &Rc<Broker>, names: Vec<String>) -> Ve
             tracing::debug!("topics that a client asked for are not created yet: {error}");
             Vec::new()
         });
-        let refused =
-            outcomes.into_iter().filter(|(_, outcome)| matches!(outcome, Err(CreateTopicError::InvalidName(_))));
-        done.send(refused.map(|(name, _)| name).collect());
+        let refused = outcomes.into_iter().filter_map(|(name, outcome)| {
+            use CreateTopicError::{InvalidName, OverBudget, TooManyPartitions};
+            let error =
+                outcome.err().filter(|error| matches!(error, InvalidName(_) | OverBudget(_) | TooManyPartitions))?;
+            Some((name, error.code()))
+        });
+        done.send(refused.collect());
         drop(held);
     });
     or(async { refused.await.unwrap_or_default() }, async {
@@ -78,10 +82,14 @@ async fn create(
     validate_only: bool,
     wait: Duration,
 ) -> Result<Vec<Outcome>, SubmitError> {
-    match broker.change_metadata(Request::CreateTopics { topics, validate_only }, wait).await? {
-        Reply::CreateTopics(outcomes) => Ok(outcomes),
-        _ => Err(SubmitError::Unknown),
+    let reply = broker.change_metadata(Request::CreateTopics { topics, validate_only }, wait).await?;
+    let Reply::CreateTopics(outcomes) = reply else { return Err(SubmitError::Unknown) };
+    for (name, outcome) in &outcomes {
+        if let Err(CreateTopicError::OverBudget(why)) = outcome {
+            broker.shard.on_over_budget("partitions", format_args!("refused to create topic {name}: {why}"));
+        }
     }
+    Ok(outcomes)
 }
 
 fn change(topic: CreatableTopic) -> NewTopic {

@@ -191,7 +191,7 @@ impl KafkaCode for CreateTopicError {
             CreateTopicError::InvalidReplicaAssignment(_) => ResponseError::InvalidReplicaAssignment,
             CreateTopicError::InvalidConfig(_) => ResponseError::InvalidConfig,
             CreateTopicError::InvalidRequest(_) => ResponseError::InvalidRequest,
-            CreateTopicError::TooManyPartitions => ResponseError::PolicyViolation,
+            CreateTopicError::TooManyPartitions | CreateTopicError::OverBudget(_) => ResponseError::PolicyViolation,
         };
         error.code()
     }
@@ -216,7 +216,9 @@ impl KafkaCode for CreatePartitionsError {
             CreatePartitionsError::InvalidReplicaAssignment(_) => ResponseError::InvalidReplicaAssignment,
             CreatePartitionsError::InvalidReplicationFactor(_) => ResponseError::InvalidReplicationFactor,
             CreatePartitionsError::InvalidRequest(_) => ResponseError::InvalidRequest,
-            CreatePartitionsError::TooManyPartitions => ResponseError::PolicyViolation,
+            CreatePartitionsError::TooManyPartitions | CreatePartitionsError::OverBudget(_) => {
+                ResponseError::PolicyViolation
+            }
         };
         error.code()
     }

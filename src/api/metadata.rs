@@ -2,8 +2,9 @@
 //!
 //! *Behaviour*: returns brokers, topics, and partitions with leader and ISR, from the image. A missing topic is created
 //! if the request and `auto.create.topics.enable` both allow it, usually before the response is sent. If the creation
-//! takes longer or fails, the topic gets UNKNOWN_TOPIC_OR_PARTITION, which every client retries. If a leader has
-//! probably just died, the response is delayed briefly so that it can name the new leader.
+//! takes longer or fails, the topic gets UNKNOWN_TOPIC_OR_PARTITION, which every client retries; if it exceeds a
+//! limit, POLICY_VIOLATION. If a leader has probably just died, the response is delayed briefly so that it can name the
+//! new leader.
 //! *Versions*: 0 to 13. From 10 on topics may be named by id; 13 may answer with a top-level error.
 
 use std::rc::Rc;
@@ -33,7 +34,7 @@ pub(crate) async fn run(broker: &Rc<Broker>, head: Head, request: MetadataReques
     let is_allowed = request.allow_auto_topic_creation || head.version < 4;
     let may_create = is_allowed && broker.config.broker.auto_create_topics_enable;
     let missing = wanted.as_ref().filter(|_| may_create).map_or(Vec::new(), |topics| missing(&broker.image(), topics));
-    let refused = if missing.is_empty() { missing } else { create_topics::automatically(broker, missing).await };
+    let refused = if missing.is_empty() { Vec::new() } else { create_topics::automatically(broker, missing).await };
     let leads = |topic: &Topic, leader| topic.partitions.iter().any(|(_, partition)| partition.leader == Some(leader));
     let leads_any = |image: &Image, leader: BrokerId| match &wanted {
         None => image.topics().any(|topic| leads(topic, leader)),
@@ -90,20 +91,20 @@ fn named<'a>(image: &'a Image, wanted: &MetadataRequestTopic) -> Option<&'a Arc<
 }
 
 /// Builds the response for one topic. `refused`: names that the controller did not accept.
-fn find(image: &Image, head: Head, wanted: MetadataRequestTopic, refused: &[String]) -> MetadataResponseTopic {
+fn find(image: &Image, head: Head, wanted: MetadataRequestTopic, refused: &[(String, Code)]) -> MetadataResponseTopic {
     if let Some(topic) = named(image, &wanted) {
         return describe(image, topic);
     }
     let MetadataRequestTopic { topic_id: id, name, .. } = wanted;
-    let error = match &name {
-        Some(name) if id.is_nil() && refused.iter().any(|refused| refused == name.as_str()) => {
-            ResponseError::InvalidTopicException
-        }
-        Some(name) if id.is_nil() => unknown_topic(name),
-        _ => ResponseError::UnknownTopicId,
+    let code = match &name {
+        Some(name) if id.is_nil() => match refused.iter().find(|(refused, _)| refused == name.as_str()) {
+            Some((_, code)) => *code,
+            None => unknown_topic(name).code(),
+        },
+        _ => ResponseError::UnknownTopicId.code(),
     };
     MetadataResponseTopic::default()
-        .with_error_code(error.code())
+        .with_error_code(code)
         .with_topic_id(id)
         .with_is_internal(name.as_ref().is_some_and(|name| is_internal_topic(name)))
         // In versions before 12 the name cannot be null.

@@ -2,15 +2,15 @@
 //!
 //! *Which core*: any; a pure function of two numbers.
 //! *Invariants*: memory that cannot be released at once (requests, responses, journals) takes at most half of the
-//! total, and caches at most a quarter. The rest is for everything without a budget: buffers of sockets and disks,
-//! metadata, the allocator.
+//! total, and caches at most a quarter. What clients store (partitions, groups) has budgets of its own; the caches
+//! shrink if all are used at once.
 //! *Not here*: reading how much memory there is (`rt`).
 //! *Why* budgets depend on the machine: a broker has a shard for each processor that it sees, and a container may see
 //! 32 processors but have 1 GiB. With fixed budgets, the OOM killer would end the broker under load.
 
 use super::{
     ARRIVING_BYTES_PER_SHARD_MAX, COMPACTION_BYTES_PER_SHARD_MAX, CONNECTIONS_PER_SHARD_MAX,
-    CONTROL_BYTES_PER_SHARD_MAX, JournalBounds, PRODUCE_BYTES_MIN, PRODUCE_BYTES_PER_SHARD_MAX,
+    CONTROL_BYTES_PER_SHARD_MAX, JournalBounds, METRICS_PAGE_BYTES_MAX, PRODUCE_BYTES_MIN, PRODUCE_BYTES_PER_SHARD_MAX,
     READ_CACHE_BYTES_PER_SHARD, READS_AHEAD_MAX, REPLICA_BYTES_PER_SHARD_MAX, REPLICA_WINDOW_BYTES_MAX,
     REPLICA_WINDOW_BYTES_MIN, RESPONSE_BYTES_PER_SHARD_MAX, SMALL_BYTES_PER_SHARD_MAX, TAIL_BYTES_PER_SHARD_MAX,
 };
@@ -23,6 +23,19 @@ const CONNECTION_BYTES: usize = 16 << 10;
 /// The size of a journal file is a multiple of this, and at least [`JOURNAL_FILE_BYTES_MIN`].
 const JOURNAL_PIECE_BYTES: usize = MIB;
 const JOURNAL_FILE_BYTES_MIN: usize = 2 * MIB;
+
+/// The memory that a replica of an idle partition is charged, including its metadata and its metrics.
+pub(crate) const REPLICA_BYTES: usize = 12 << 10;
+
+/// The budget for the replicas on a broker with `memory_bytes`.
+pub(crate) fn partitions_bytes(memory_bytes: u64) -> usize {
+    usize::try_from(memory_bytes / 8).unwrap_or(usize::MAX)
+}
+
+/// The size of the metrics page of a broker with `memory_bytes`. Rendering takes up to three times as much.
+pub(crate) fn metrics_page_bytes(memory_bytes: u64) -> usize {
+    usize::try_from(memory_bytes / 64).unwrap_or(usize::MAX).min(METRICS_PAGE_BYTES_MAX)
+}
 
 /// The memory budgets of one shard, in bytes. `connections` and `reads_ahead` are counts, not bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,6 +70,23 @@ pub(crate) struct ShardMemory {
     pub control_request_max: usize,
     /// Maximum number of connections; each has some memory of its own.
     pub connections: usize,
+}
+
+/// The budgets of one shard for what clients store. They have no upper bound.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct StoredMemory {
+    /// The shard's share of [`partitions_bytes`], which the controller enforces for the whole broker.
+    pub partitions: usize,
+    pub groups: groups::Memory,
+}
+
+impl StoredMemory {
+    /// The budgets of each of `shards` shards in a process with `memory_bytes`.
+    pub(crate) fn new(memory_bytes: u64, shards: usize) -> StoredMemory {
+        let share = usize::try_from(memory_bytes).unwrap_or(usize::MAX) / shards.max(1);
+        let groups = groups::Memory { groups: share / 8, members: share / 16 };
+        StoredMemory { partitions: partitions_bytes(memory_bytes) / shards.max(1), groups }
+    }
 }
 
 /// Budgets with which a shard still works well: requests of 16 MiB, and 64 MiB in all (see [`ShardMemory::held`]). With

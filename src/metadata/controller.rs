@@ -17,6 +17,7 @@ use crate::metadata::change::{Action, Change};
 use crate::metadata::image::Configs;
 
 mod brokers;
+mod capacity;
 mod configs;
 mod defaults;
 mod elections;
@@ -76,6 +77,8 @@ pub struct Rules {
     pub session: Duration,
     /// How often leadership is moved back to preferred leaders; `None`: never.
     pub balance_interval: Option<Duration>,
+    /// The memory of the broker that has the least, as far as the controller knows.
+    pub memory_bytes: u64,
     /// Checks one config of a topic.
     pub check_topic_config: ConfigCheck,
     /// Checks all configs of a topic together, for a given metadata level.

@@ -329,6 +329,11 @@ impl Node {
         self.machine.borrow().others_may_elect(self.rt.now())
     }
 
+    /// Records how much memory a broker has; `None`: its build does not say.
+    pub(crate) fn on_memory(&self, broker: BrokerId, memory_bytes: Option<u64>) {
+        self.machine.borrow_mut().on_memory(broker, memory_bytes.unwrap_or(u64::MAX));
+    }
+
     /// A connection to a peer has succeeded.
     pub(crate) fn reached_peer(&self, raft_id: u64) {
         self.machine.borrow_mut().on_reached(raft_id);

@@ -1,7 +1,7 @@
 //! Renders metrics in Prometheus' text format (exposition format 0.0.4).
 //!
 //! *Which core*: the admin thread. *Invariants*: it only reads atomics; all lines of a family are together, after its
-//! help text.
+//! help text; series that clients can add (topics, partitions, groups) are left out once the page has its size.
 //! *Why counters are summed over shards and gauges are not*: users want the rate of the whole broker, but the level of
 //! each shard.
 
@@ -17,22 +17,27 @@ use super::instrument::{HistogramReading, Reading, Type};
 use super::partition::PartitionMetrics;
 use super::process::State;
 use super::table::{Metric, MetricSet};
-use super::{Metrics, OF_PROCESS, metadata::MetadataMetrics, process::ProcessMetrics, shard::ShardMetrics, system};
+use super::{
+    Metrics, OF_PAGE, OF_PROCESS, metadata::MetadataMetrics, process::ProcessMetrics, shard::ShardMetrics, system,
+};
 
 /// Collects and renders the metrics. Keeps the lists of partitions and groups between scrapes.
 pub(crate) struct Renderer {
     metrics: Arc<Metrics>,
     with_partitions: bool,
+    page_bytes_max: usize,
+    /// Whether the last page left out series.
+    was_full: bool,
     partitions: Vec<Vec<Arc<PartitionMetrics>>>,
     groups: Vec<Vec<Arc<Vec<GroupStatus>>>>,
 }
 
 impl Renderer {
     /// If `with_partitions` is set, per-partition metrics are rendered too.
-    pub(crate) fn new(metrics: Arc<Metrics>, with_partitions: bool) -> Renderer {
+    pub(crate) fn new(metrics: Arc<Metrics>, with_partitions: bool, page_bytes_max: usize) -> Renderer {
         let partitions = metrics.shards.iter().map(|_| Vec::new()).collect();
         let groups = metrics.shards.iter().map(|_| Vec::new()).collect();
-        Renderer { metrics, with_partitions, partitions, groups }
+        Renderer { metrics, with_partitions, page_bytes_max, was_full: false, partitions, groups }
     }
 
     /// Renders the present values of all metrics.
@@ -53,9 +58,24 @@ impl Renderer {
         page.sample(&OF_PROCESS[0], "", u8::from(is_ready));
         page.sample(&OF_PROCESS[1], &version, 1);
         self.take_lists();
+        // Partitions leave a quarter of the page to the groups.
+        page.bytes_max = Some(self.page_bytes_max / 4 * 3);
         partitions::render(&mut page, self.partitions.iter().flatten(), self.with_partitions);
+        page.bytes_max = Some(self.page_bytes_max);
         let groups = self.groups.iter().flatten().flat_map(|groups| groups.iter());
         groups::render(&mut page, groups, self.partitions.iter().flatten(), self.with_partitions);
+        page.bytes_max = None;
+        for (metric, value) in OF_PAGE.iter().zip([page.bytes, self.page_bytes_max, page.omitted]) {
+            page.sample(metric, "", value);
+        }
+        if !std::mem::replace(&mut self.was_full, page.omitted > 0) && self.was_full {
+            tracing::warn!(
+                "/metrics leaves out {} series, because its memory budget is {} bytes. Use --no-partition-metrics, or \
+                 give the broker more memory.",
+                page.omitted,
+                self.page_bytes_max
+            );
+        }
         page.finish()
     }
 
@@ -113,6 +133,11 @@ fn add(mut one: Reading, other: Reading) -> Reading {
 #[derive(Default)]
 struct Page {
     families: Vec<(&'static str, String)>,
+    /// Size of all samples.
+    bytes: usize,
+    /// Samples are left out once `bytes` has reached this.
+    bytes_max: Option<usize>,
+    omitted: usize,
 }
 
 impl Page {
@@ -147,28 +172,40 @@ impl Page {
     }
 
     fn sample(&mut self, metric: &Metric, labels: &str, value: impl std::fmt::Display) {
+        if self.bytes_max.is_some_and(|bytes_max| self.bytes >= bytes_max) {
+            self.omitted += 1;
+            return;
+        }
         let series = series(metric.family(), &[metric.labels(), labels]);
+        self.add(metric, format_args!("{series} {value}"));
+    }
+
+    fn add(&mut self, metric: &Metric, line: std::fmt::Arguments<'_>) {
+        let text = self.family(metric);
+        let before = text.len();
         // Writing to a string cannot fail.
-        let _ = writeln!(self.family(metric), "{series} {value}");
+        let _ = writeln!(text, "{line}");
+        self.bytes += text.len() - before;
     }
 
     fn histogram(&mut self, metric: &Metric, labels: &str, histogram: &HistogramReading) {
         let family = metric.family();
         let labels = joined(&[metric.labels(), labels]);
-        let text = self.family(metric);
         let bounds = histogram.bounds.iter().map(f64::to_string).chain(["+Inf".to_owned()]);
         let mut count = 0_u64;
         for (bound, in_bucket) in bounds.zip(&histogram.counts) {
             count = count.wrapping_add(*in_bucket);
             let series = series(&format!("{family}_bucket"), &[&labels, &format!("le=\"{bound}\"")]);
-            let _ = writeln!(text, "{series} {count}");
+            self.add(metric, format_args!("{series} {count}"));
         }
-        let _ = writeln!(text, "{} {}", series(&format!("{family}_sum"), &[&labels]), histogram.sum);
-        let _ = writeln!(text, "{} {count}", series(&format!("{family}_count"), &[&labels]));
+        self.add(metric, format_args!("{} {}", series(&format!("{family}_sum"), &[&labels]), histogram.sum));
+        self.add(metric, format_args!("{} {count}", series(&format!("{family}_count"), &[&labels])));
     }
 
     fn finish(self) -> String {
-        self.families.into_iter().map(|(_, text)| text).collect()
+        let mut page = String::with_capacity(self.families.iter().map(|(_, text)| text.len()).sum());
+        page.extend(self.families.into_iter().map(|(_, text)| text));
+        page
     }
 }
 

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use groups::{GroupStatus, Rebalances};
+use groups::{Allowance, GroupStatus, Rebalances};
 
 use super::instrument::{Amount, ByApi, ByError, Counter, Gauge, LatencyMs, SizeBytes};
 use super::latest::Latest;
@@ -97,6 +97,18 @@ metric_set! {
         compaction_memory: Gauge = "chronik_memory_used_bytes{budget=\"compaction\"}";
         /// Most memory that these keys may take, bytes.
         compaction_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"compaction\"}";
+        /// Memory that the replicas of partitions are charged, bytes.
+        partition_memory: Gauge = "chronik_memory_used_bytes{budget=\"partitions\"}";
+        /// No partitions are created once the sum over a broker's shards would exceed this sum, bytes.
+        partition_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"partitions\"}";
+        /// Memory that consumer groups and their committed offsets are charged, bytes.
+        group_memory: Gauge = "chronik_memory_used_bytes{budget=\"groups\"}";
+        /// New offsets are refused above this, and new groups above three quarters of it, bytes.
+        group_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"groups\"}";
+        /// Memory that the members of groups are charged, bytes.
+        member_memory: Gauge = "chronik_memory_used_bytes{budget=\"group_members\"}";
+        /// New members are refused above this, and those of new groups above three quarters of it, bytes.
+        member_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"group_members\"}";
         /// Bytes that compaction has removed from logs.
         compaction_removed: Counter = "chronik_compaction_removed_bytes_total";
         /// 1 while the disk stalls, is full or cannot be read, so that other brokers should lead.
@@ -276,6 +288,18 @@ impl ShardMetrics {
     pub(crate) fn set_compaction_memory(&self, bytes: usize, bytes_max: usize) {
         self.compaction_memory.set_size(bytes);
         self.compaction_memory_max.set_size(bytes_max);
+    }
+
+    pub(crate) fn set_partition_memory(&self, bytes: usize, bytes_max: usize) {
+        self.partition_memory.set_size(bytes);
+        self.partition_memory_max.set_size(bytes_max);
+    }
+
+    pub(crate) fn set_group_memory(&self, Allowance { used, limit }: Allowance) {
+        self.group_memory.set_size(used.groups);
+        self.group_memory_max.set_size(limit.groups);
+        self.member_memory.set_size(used.members);
+        self.member_memory_max.set_size(limit.members);
     }
 
     /// Counts the bytes that a compaction removed from a log.

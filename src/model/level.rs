@@ -13,7 +13,7 @@
 //! | 3 | no commands; every broker coordinates consumer groups |
 //! | 4 | no commands; every broker compacts logs, and topics can enable it |
 //! | 5 | topics can be renamed, and their directories can have other names than the topics |
-//! | 6 | `__consumer_offsets` is compacted; unclean elections and brokers' defaults are recorded; leaders step down |
+//! | 6 | `__consumer_offsets` is compacted; unclean elections and brokers' defaults are recorded; leaders step down; partitions have a budget |
 
 pub(crate) const FEATURE: &str = "chronik.version";
 /// The level of a cluster whose image has no level.
@@ -32,5 +32,7 @@ pub(crate) const COMPACTED_OFFSETS: u32 = 6;
 pub(crate) const RESTORES: u32 = 6;
 /// From this level on, the metadata holds the replication defaults of each broker.
 pub(crate) const DEFAULTS: u32 = 6;
+/// From this level on, every broker can decode the controller's refusal of partitions that exceed the memory budget.
+pub(crate) const BUDGETS: u32 = 6;
 /// The newest level that this build supports.
 pub(crate) const NEWEST: u32 = COMPACTED_OFFSETS;

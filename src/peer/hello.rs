@@ -111,6 +111,8 @@ struct SupportedRecord {
     newest_version: u32,
     #[prost(uint32, tag = "3")]
     metadata_level: u32,
+    #[prost(uint64, optional, tag = "4")]
+    memory_bytes: Option<u64>,
 }
 
 #[derive(Clone, Copy, PartialEq, prost::Oneof)]
@@ -153,14 +155,25 @@ struct AnswerRecord {
 
 impl SupportedRecord {
     fn of(supported: &Supported) -> Option<SupportedRecord> {
-        let Supported { oldest_version, newest_version, metadata_level } = *supported;
-        (*supported != Supported::FIRST).then_some(SupportedRecord { oldest_version, newest_version, metadata_level })
+        let Supported { oldest_version, newest_version, metadata_level, memory_bytes } = *supported;
+        (*supported != Supported::FIRST).then_some(SupportedRecord {
+            oldest_version,
+            newest_version,
+            metadata_level,
+            memory_bytes,
+        })
     }
 
     fn read(record: Option<SupportedRecord>) -> Supported {
-        record.map_or(Supported::FIRST, |SupportedRecord { oldest_version, newest_version, metadata_level }| {
-            Supported { oldest_version, newest_version, metadata_level }
-        })
+        record.map_or(
+            Supported::FIRST,
+            |SupportedRecord { oldest_version, newest_version, metadata_level, memory_bytes }| Supported {
+                oldest_version,
+                newest_version,
+                metadata_level,
+                memory_bytes,
+            },
+        )
     }
 }
 

@@ -28,14 +28,20 @@ pub struct Supported {
     pub newest_version: u32,
     /// The newest metadata level that the build supports.
     pub metadata_level: u32,
+    /// The broker's memory, which limits the partitions of its cluster. Only the metadata core announces it.
+    pub memory_bytes: Option<u64>,
 }
 
 impl Supported {
-    pub const OURS: Supported =
-        Supported { oldest_version: 1, newest_version: NEWEST_VERSION, metadata_level: level::NEWEST };
+    pub const OURS: Supported = Supported {
+        oldest_version: 1,
+        newest_version: NEWEST_VERSION,
+        metadata_level: level::NEWEST,
+        memory_bytes: None,
+    };
     /// What the first release supports.
     pub(crate) const FIRST: Supported =
-        Supported { oldest_version: 1, newest_version: 1, metadata_level: level::FIRST };
+        Supported { oldest_version: 1, newest_version: 1, metadata_level: level::FIRST, memory_bytes: None };
 
     /// The version for a connection with this peer; `None`: there is none that both support.
     pub(crate) fn version_with(&self, peer: &Supported) -> Option<u32> {

@@ -9,13 +9,15 @@
 //! below it.
 
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
 /// Reads a file; `None` if that fails. Tests replace it.
 type ReadFile<'a> = &'a dyn Fn(&Path) -> Option<String>;
 
-/// Memory that this process may use, in bytes.
+/// Memory that this process may use, in bytes. It is read once, so that all budgets come from the same figure.
 pub(super) fn total_bytes() -> u64 {
-    total(&read_file)
+    static TOTAL: LazyLock<u64> = LazyLock::new(|| total(&read_file));
+    *TOTAL
 }
 
 /// Memory that this process can still use, in bytes. Cached pages of files that the kernel can drop count as free.
@@ -58,7 +60,8 @@ struct Cgroup {
 /// File and field names that differ between the two versions of cgroups.
 struct Files {
     file_system: &'static str,
-    limit: &'static str,
+    /// Above `memory.high` the kernel throttles the process until it stalls, so that is a limit, too.
+    limits: &'static [&'static str],
     used: &'static str,
     /// The field of `memory.stat` for cached pages of files that can be dropped.
     droppable: &'static str,
@@ -66,17 +69,21 @@ struct Files {
 
 const V1: Files = Files {
     file_system: "cgroup",
-    limit: "memory.limit_in_bytes",
+    limits: &["memory.limit_in_bytes"],
     used: "memory.usage_in_bytes",
     droppable: "total_inactive_file",
 };
-const V2: Files =
-    Files { file_system: "cgroup2", limit: "memory.max", used: "memory.current", droppable: "inactive_file" };
+const V2: Files = Files {
+    file_system: "cgroup2",
+    limits: &["memory.max", "memory.high"],
+    used: "memory.current",
+    droppable: "inactive_file",
+};
 
 impl Cgroup {
-    /// `None` if there is no limit: the file contains "max", or is missing because this is the root cgroup.
+    /// `None` if there is no limit: the files contain "max", or are missing because this is the root cgroup.
     fn limit(&self, read: ReadFile) -> Option<u64> {
-        read(&self.dir.join(self.files.limit))?.trim().parse().ok()
+        self.files.limits.iter().filter_map(|file| read(&self.dir.join(file))?.trim().parse().ok()).min()
     }
 
     fn used(&self, read: ReadFile) -> Option<u64> {
@@ -152,6 +159,20 @@ mod tests {
             ("/sys/fs/cgroup/kafka.slice/broker.service/memory.max", "max\n"),
         ];
         assert_eq!(machine(&files), (GIB, GIB / 2));
+    }
+
+    #[test]
+    fn the_smaller_of_the_hard_limit_and_the_throttling_limit_counts() {
+        for (max, high) in [("max", "1073741824"), ("2147483648", "1073741824"), ("1073741824", "2147483648")] {
+            let files = [
+                ("/proc/self/mountinfo", "30 24 0:26 / /sys/fs/cgroup rw - cgroup2 cgroup2 rw"),
+                ("/proc/self/cgroup", "0::/broker.service\n"),
+                ("/sys/fs/cgroup/broker.service/memory.max", max),
+                ("/sys/fs/cgroup/broker.service/memory.high", high),
+                ("/sys/fs/cgroup/broker.service/memory.current", "536870912"),
+            ];
+            assert_eq!(machine(&files), (GIB, GIB / 2), "{max} {high}");
+        }
     }
 
     #[test]

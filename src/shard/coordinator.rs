@@ -6,6 +6,7 @@
 //! coordinator; its state changes only by records that are in the log; each caller gets one reply.
 //! *Not here*: what a request means (`groups`), Kafka's wire structs (`api`).
 
+mod budgets;
 mod load;
 mod show;
 
@@ -18,7 +19,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_lite::future::or;
 use futures_util::FutureExt;
-use groups::{Effect, Effects, Groups, Now, Rebalances, Record, Removal, Response, Ticket, WriteError, WriteId};
+use groups::{
+    Effect, Effects, Groups, Memory, Now, Rebalances, Record, Removal, Response, Ticket, WriteError, WriteId,
+};
 use slab::Slab;
 use storage::batch::{self, BatchBuilder, NewRecord};
 
@@ -42,6 +45,9 @@ pub(crate) struct Coordinators {
     timer_at: Cell<u64>,
     /// Wakes the timer: a deadline is earlier than `timer_at`.
     timer_changed: Notify,
+    /// The sum of the coordinators' `memory`.
+    memory_used: Cell<Memory>,
+    memory_limit: Cell<Memory>,
 }
 
 /// Coordinates the groups of one partition during one leader epoch.
@@ -51,6 +57,8 @@ struct Coordinator {
     state: RefCell<CoordinatorState>,
     /// The rebalances that the metrics have counted already.
     rebalances: Cell<Rebalances>,
+    /// What the groups used after the last call.
+    memory: Cell<Memory>,
 }
 
 struct CoordinatorState {
@@ -66,6 +74,7 @@ pub(crate) async fn follow_leaders(shard: Rc<Shard>) {
     loop {
         shard.coordinators.leaders_changed.notified().await;
         let led = shard.state.borrow().led_offsets_partitions();
+        shard.limit_groups(led.len());
         let of_led = |coordinator: &Coordinator| led.get(&coordinator.partition) == Some(&coordinator.leader_epoch);
         let ended: Vec<Rc<Coordinator>> = {
             let mut by_partition = shard.coordinators.by_partition.borrow_mut();
@@ -236,7 +245,13 @@ impl State {
 impl Coordinator {
     fn new(partition: PartitionId, leader_epoch: LeaderEpoch, groups: Groups) -> Coordinator {
         let state = CoordinatorState { groups, effects: Effects::new(), callers: Slab::new() };
-        Coordinator { partition, leader_epoch, state: RefCell::new(state), rebalances: Cell::default() }
+        Coordinator {
+            partition,
+            leader_epoch,
+            state: RefCell::new(state),
+            rebalances: Cell::default(),
+            memory: Cell::default(),
+        }
     }
 
     fn next_deadline(&self) -> u64 {
@@ -250,6 +265,7 @@ impl Coordinator {
             if let Some(high_watermark) = shard.state.borrow().high_watermark_in(self.partition, self.leader_epoch) {
                 groups.on_high_watermark(high_watermark);
             }
+            groups.allow(shard.coordinators.allowance());
             act(groups, shard.groups_now(), effects);
         }
         let mut removals = Vec::new();
@@ -259,9 +275,12 @@ impl Coordinator {
                 Effect::Answer { ticket, response, after } => self.answer(shard, ticket, response, after),
                 Effect::Write { id, records } => self.write(shard, id, &records),
                 Effect::Report(removal) => removals.push(removal),
+                Effect::OverBudget { group_id, budget } => shard.on_group_refused(&group_id, budget),
             }
         }
         report(&removals);
+        let memory = self.state.borrow().groups.memory();
+        shard.coordinators.memory_used.update(|used| used + memory - self.memory.replace(memory));
         // The records that were written may have ended a rebalance.
         let rebalances = self.state.borrow().groups.rebalances();
         shard.metrics.rebalances(rebalances.since(self.rebalances.replace(rebalances)));

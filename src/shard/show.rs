@@ -55,6 +55,7 @@ impl Shard {
     /// Updates the metrics that housekeeping refreshes now and then.
     pub(crate) fn show(&self) {
         self.metrics.set_cache_memory(self.read_cache.bytes(), self.memory.read_cache + self.read_cache.grown_bytes());
+        self.show_budgets();
         let producers = storage::producers::usage();
         self.metrics.set_producers(producers.bytes, producers.bytes_max, producers.forgotten);
         if self.partitions_changed.replace(false) {

@@ -4,6 +4,7 @@
 
 pub(crate) mod bad_disk;
 pub(crate) mod broker;
+pub(crate) mod cgroup;
 pub(crate) mod clients;
 pub(crate) mod cluster;
 pub(crate) mod commits;

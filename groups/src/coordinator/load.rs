@@ -10,6 +10,7 @@ use bytes::Bytes;
 
 use super::unreplicated::Change;
 use super::{Cleanup, Groups, Stage, outcome};
+use crate::memory::offset_bytes;
 use crate::offsets::CommittedOffset;
 use crate::record::{GroupValue, Key, Malformed, OffsetValue, TopicId};
 use crate::{Effects, Error, Now, Record};
@@ -53,7 +54,10 @@ impl Groups {
         entry.end_offset = record_offset + 1;
         let topic = self.topic_names.intern(topic);
         let offset = committed.map(|committed| CommittedOffset::new(&committed, record_offset));
+        let charge = |offset: &Option<CommittedOffset>| offset.as_ref().map_or(0, |it| offset_bytes(&it.metadata));
+        self.memory.groups += charge(&offset);
         let before = entry.offsets.set(topic.clone(), partition, offset);
+        self.memory.groups -= charge(&before);
         if self.stage == Stage::Loaded {
             let group_id = entry.group.id().clone();
             self.unreplicated.push(Change { record_offset, group_id, topic, partition, before });
@@ -72,10 +76,12 @@ impl Groups {
         }
         let Some(entry) = self.entries.get_mut(group_id) else { return };
         entry.end_offset = record_offset + 1;
+        let before = entry.group.memory();
         match value {
             Some((value, bytes)) => self.rebalances.completed += u64::from(entry.group.replay(&value, bytes)),
             None => entry.group.replay_tombstone(),
         }
+        self.memory = self.memory + entry.group.memory() - before;
         if entry.is_vacant() {
             self.remove(group_id);
         }
@@ -133,6 +139,6 @@ impl Groups {
             self.rebalances.failed += u64::from(entry.group.is_rebalancing());
             entry.group.unload(effects);
         }
-        (self.deadlines, self.topic_names, self.unreplicated) = Default::default();
+        (self.deadlines, self.topic_names, self.unreplicated, self.memory) = Default::default();
     }
 }

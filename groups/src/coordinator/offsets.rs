@@ -8,21 +8,22 @@ use crate::group::Subscriptions;
 use crate::offsets::{CommittedOffset, Tombstones, fetched};
 use crate::record::{Key, OffsetValue};
 use crate::{
-    CommitOffsets, DeleteOffsets, Effects, Error, FetchOffsets, FetchedTopic, Now, OffsetToCommit, PartitionResult,
-    Record, Response, Ticket, TopicOffsets, TopicResult, limits,
+    Budget, CommitOffsets, DeleteOffsets, Effects, Error, FetchOffsets, FetchedTopic, Now, OffsetToCommit,
+    PartitionResult, Record, Response, Ticket, TopicOffsets, TopicResult, limits,
 };
 
 impl Groups {
     /// Commits offsets. The response comes when they are replicated.
     pub fn commit_offsets(&mut self, now: Now, ticket: Ticket, request: &CommitOffsets<'_>, effects: &mut Effects) {
         let check = self.check_commit(now, request, effects);
-        let mut records = Vec::new();
+        let (mut records, mut taken) = (Vec::new(), 0);
         let mut commit = |topic: &TopicOffsets<'_>, asked: &OffsetToCommit<'_>| {
             check?;
             topic.topic_id.ok_or(Error::UnknownTopicOrPartition)?;
             if !self.fits(asked.metadata) {
                 return Err(Error::OffsetMetadataTooLarge);
             }
+            self.afford_offset(request.group_id, topic.topic, asked, &mut taken)?;
             records.push(record(now, request, topic, asked));
             Ok(())
         };
@@ -34,7 +35,10 @@ impl Groups {
                 .map(|asked| PartitionResult { partition: asked.partition, result: commit(topic, asked) })
                 .collect(),
         });
-        let topics = topics.collect();
+        let topics: Vec<TopicResult> = topics.collect();
+        if topics.iter().flat_map(|topic| &topic.partitions).any(|it| it.result == Err(Error::PolicyViolation)) {
+            effects.over_budget(request.group_id, Budget::Groups);
+        }
         if records.is_empty() {
             effects.answer(ticket, Response::CommitOffsets(topics));
         } else {
@@ -48,7 +52,7 @@ impl Groups {
             return Err(Error::InvalidGroupId);
         }
         let CommitOffsets { member_id, instance_id, generation, .. } = *request;
-        let check = self.call(request.group_id, now, effects, |group, cx| {
+        let check = self.touch(request.group_id, now, effects, |group, cx| {
             group.check_commit(cx, member_id, instance_id, generation)
         });
         match check {

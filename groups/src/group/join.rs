@@ -31,16 +31,10 @@ impl Group {
     /// Whether the group may admit the client. Pending members count too. If the limit was lowered below the size of
     /// the group, the first members to rejoin stay.
     fn has_room(&self, cx: &Context<'_>, request: &Join<'_>) -> bool {
-        let texts = request.client_id.len() + request.client_host.len() + request.instance_id.map_or(0, str::len);
-        let metadata = request.protocols.iter().map(|protocol| protocol.name.len() + protocol.metadata.len());
-        if self.members.bytes() + texts + metadata.sum::<usize>() > limits::MEMBER_BYTES {
+        if self.members.bytes() + request.bytes() > limits::MEMBER_BYTES {
             return false;
         }
-        let member = match request.instance_id {
-            Some(instance_id) if request.member_id.is_empty() => self.members.with_instance_id(instance_id),
-            _ => self.members.get(request.member_id),
-        };
-        match member {
+        match self.joining(request) {
             Some(member) if matches!(self.phase, Phase::Preparing { .. }) => {
                 member.has_joined()
                     || self.members.iter().filter(|member| member.has_joined()).count() < cx.max_members()
@@ -50,6 +44,14 @@ impl Group {
                 self.pending.contains_key(request.member_id)
                     || self.members.len() + self.pending.len() < cx.max_members()
             }
+        }
+    }
+
+    /// The member that joins again, or that a static member replaces.
+    pub(super) fn joining(&self, request: &Join<'_>) -> Option<&Member> {
+        match request.instance_id {
+            Some(instance_id) if request.member_id.is_empty() => self.members.with_instance_id(instance_id),
+            _ => self.members.get(request.member_id),
         }
     }
 

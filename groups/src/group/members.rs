@@ -150,8 +150,10 @@ impl Member {
         if self.parked == Parked::None || self.is_new { self.session_deadline } else { u64::MAX }
     }
 
-    fn bytes(&self) -> usize {
-        let texts = self.id.len() + self.client_id.len() + self.client_host.len();
+    /// Size of the member's strings and subscriptions.
+    pub(crate) fn bytes(&self) -> usize {
+        let instance_id = self.instance_id.as_deref().map_or(0, str::len);
+        let texts = self.id.len() + self.client_id.len() + self.client_host.len() + instance_id;
         texts + self.protocols.iter().map(|protocol| protocol.name.len() + protocol.metadata.len()).sum::<usize>()
     }
 }

@@ -3,6 +3,7 @@
 use groups::{CommitOffsets, Join, OffsetToCommit, Protocol, Response, Settings, Ticket, TopicOffsets};
 
 use super::broker::{Broker, Done};
+use super::transcripts::Stage;
 
 fn with_offsets(count: i32) -> Broker {
     let mut broker = Broker::new(Settings::default());
@@ -101,4 +102,13 @@ fn oversized_join_requests_are_refused() {
         assert!(matches!(response, Response::Join(Err(refused)) if refused.error == error), "{error}");
         assert_eq!(broker.state("g"), None);
     }
+}
+
+#[test]
+fn a_large_assignment_needs_room_in_the_budget_of_members() {
+    let mut stage = Stage::default();
+    stage.play("budgets members=10000\njoin a old\ntime 3000");
+    let refused = stage.play(&format!("sync a-1 1 a-1={}", "x".repeat(10_000)));
+    assert_eq!(refused, "over the budget of Members\n2: GROUP_MAX_SIZE_REACHED\n= CompletingRebalance\n");
+    assert!(stage.play(&format!("sync a-1 1 a-1={}", "x".repeat(5_000))).ends_with("= Stable\n"));
 }

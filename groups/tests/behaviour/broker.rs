@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use groups::record::{Key, TopicId};
 use groups::{
-    Effect, Effects, GroupState, Groups, Now, Record, Removal, Response, Settings, Ticket, WriteError, WriteId,
+    Allowance, Budget, Effect, Effects, GroupState, Groups, Memory, Now, Record, Removal, Response, Settings, Ticket,
+    WriteError, WriteId,
 };
 
 /// Wall time at monotonic time 0.
@@ -25,6 +26,7 @@ pub(crate) struct Broker {
     pub refusals: VecDeque<WriteError>,
     /// Everything that has happened since the test last emptied this list.
     pub done: Vec<Done>,
+    pub memory_limit: Memory,
     /// How often each topic was deleted and created again.
     pub recreated: BTreeMap<String, u8>,
     /// Responses that wait for the high watermark.
@@ -40,6 +42,7 @@ pub(crate) enum Done {
     Wrote(WriteId, Vec<Record>),
     Refused(WriteId, WriteError),
     Reported(Removal),
+    OverBudget(Budget),
     /// The leadership ended while the response was waiting for the high watermark. The client is told to look up the
     /// coordinator again.
     NeverSent(Ticket),
@@ -57,6 +60,7 @@ impl Broker {
             replicates: true,
             refusals: VecDeque::new(),
             done: Vec::new(),
+            memory_limit: Allowance::default().limit,
             recreated: BTreeMap::new(),
             waiting: Vec::new(),
             issued: BTreeSet::new(),
@@ -87,6 +91,7 @@ impl Broker {
     pub(crate) fn call(&mut self, call: impl FnOnce(&mut Groups, Now, &mut Effects)) {
         let now = self.now();
         self.groups.on_high_watermark(self.high_watermark);
+        self.groups.allow(Allowance { used: self.groups.memory(), limit: self.memory_limit });
         call(&mut self.groups, now, &mut self.effects);
         while let Some(effect) = self.effects.pop() {
             match effect {
@@ -96,6 +101,7 @@ impl Broker {
                 Effect::Answer { ticket, response, after } => self.waiting.push((ticket, response, after)),
                 Effect::Write { id, records } => self.write(id, records),
                 Effect::Report(removal) => self.done.push(Done::Reported(removal)),
+                Effect::OverBudget { budget, .. } => self.done.push(Done::OverBudget(budget)),
             }
         }
     }

@@ -245,7 +245,7 @@ impl World {
                         self.owners.clear();
                     }
                 }
-                Done::Refused(..) | Done::NeverSent(_) | Done::Reported(..) => {}
+                Done::Refused(..) | Done::NeverSent(_) | Done::Reported(..) | Done::OverBudget(_) => {}
             }
         }
     }

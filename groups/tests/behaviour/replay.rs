@@ -164,7 +164,18 @@ proptest! {
             perform(&mut broker, &mut known, step);
             broker.check_replay();
         }
+        // With the members gone, the count that was kept along the way equals a fresh one.
+        (broker.replicates, broker.refusals) = (true, Default::default());
+        while !broker.in_flight.is_empty() {
+            broker.replicate();
+        }
+        broker.advance_to(broker.now_ms + 400_000);
+        let counted = broker.groups.memory();
+        prop_assert_eq!(counted.members, 0);
         broker.fail_over();
+        if broker.groups.memory().members == 0 {
+            prop_assert_eq!(broker.groups.memory(), counted);
+        }
         broker.check_replay();
         broker.call(|groups, _, effects| groups.unload(effects));
         prop_assert_eq!(broker.unanswered(), []);

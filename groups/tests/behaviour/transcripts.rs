@@ -15,6 +15,7 @@
 //! > delete-offsets t:0 | delete-group | describe | list | list states=stable types=classic
 //! > topic-deleted t | time 3000 | fail-over | unload
 //! > recreated t                           the topic gets a new id, unnoticed; no topic is named `gone`
+//! > budgets groups=4096 members=8192      limits in bytes; `memory` shows what is used
 //! > rebalances                            how many there were since the last load
 //! > hold | replicated | timed-out         from now on batches stay in flight; the oldest is replicated, or not
 //! > refuse NotLeader                      the next batch is not appended
@@ -32,7 +33,8 @@ use std::path::Path;
 use ::transcripts::Input;
 use groups::{
     CommitOffsets, DeleteOffsets, FetchOffsets, GroupState, Heartbeat, Join, Leave, LeavingMember, ListGroups,
-    MemberAssignment, OffsetToCommit, Protocol, Rebalances, Settings, Sync, TopicOffsets, TopicPartitions, WriteError,
+    MemberAssignment, Memory, OffsetToCommit, Protocol, Rebalances, Settings, Sync, TopicOffsets, TopicPartitions,
+    WriteError,
 };
 
 use super::broker::Broker;
@@ -40,7 +42,7 @@ use super::broker::Broker;
 #[test]
 fn groups_match_the_transcripts() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/behaviour/transcripts");
-    ::transcripts::check(&folder, 18, Stage::default, |stage, input| stage.perform(&Input::new(input)));
+    ::transcripts::check(&folder, 19, Stage::default, |stage, input| stage.perform(&Input::new(input)));
 }
 
 /// Parses the words of an input.
@@ -101,6 +103,9 @@ impl Stage {
         if input.verb == "rebalances" {
             let Rebalances { started, completed, failed } = self.broker.groups.rebalances();
             return format!("{started} started, {completed} completed, {failed} failed\n");
+        }
+        if input.verb == "memory" {
+            return format!("{:?}\n", self.broker.groups.memory());
         }
         let mut text = String::new();
         for done in std::mem::take(&mut self.broker.done) {
@@ -189,7 +194,11 @@ impl Stage {
                 broker.call(|groups, now, effects| groups.on_topic_deleted(now, input.words[0], effects));
             }
             "recreated" => *broker.recreated.entry(input.words[0].to_owned()).or_default() += 1,
-            "rebalances" => {}
+            "budgets" => {
+                let bytes = |name| input.number(name, i32::MAX) as usize;
+                broker.memory_limit = Memory { groups: bytes("groups"), members: bytes("members") };
+            }
+            "rebalances" | "memory" => {}
             "time" => broker.advance_to(input.words[0].parse().unwrap()),
             "fail-over" => broker.fail_over(),
             "unload" => broker.call(|groups, _, effects| groups.unload(effects)),

@@ -65,7 +65,8 @@ fn is_ordinary(topic: &Topic) -> bool {
     topic.configs.get(CLEANUP_POLICY).is_none_or(|policy| !policy.is_empty() && !policy.contains("compact"))
 }
 
-/// Creates the topic unless it exists, and renames an ordinary topic that has its name.
+/// Creates the topic unless it exists, and renames an ordinary topic that has its name. The budget for partitions does
+/// not apply: consumers must work however many topics there are.
 pub(crate) fn create_offsets_topic(
     image: &Image,
     request: &OffsetsTopic,

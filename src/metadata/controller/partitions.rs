@@ -7,11 +7,12 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+use super::capacity::Capacity;
 use super::placement::Placer;
-use super::{Decision, PARTITIONS_PER_REQUEST_MAX, duplicates, names, placement};
+use super::{Decision, PARTITIONS_PER_REQUEST_MAX, Rules, duplicates, names, placement};
 use crate::metadata::change::{Action, CreatePartitions, NewPartitions, PartitionRecord};
 use crate::metadata::image::{Image, Topic};
-use crate::model::BrokerId;
+use crate::model::{BrokerId, level};
 
 /// A client's request for more partitions of a topic.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,15 +43,29 @@ pub enum CreatePartitionsError {
     /// More than [`PARTITIONS_PER_REQUEST_MAX`] partitions in the request.
     #[error("Excessively large number of partitions per request.")]
     TooManyPartitions,
+    /// The partitions exceed a broker's memory budget.
+    #[error("{0}")]
+    OverBudget(String),
+}
+
+impl CreatePartitionsError {
+    fn over_budget(image: &Image, text: String) -> CreatePartitionsError {
+        if image.level() >= level::BUDGETS { Self::OverBudget(text) } else { Self::InvalidRequest(text) }
+    }
 }
 
 /// The result for each topic, in the order of the request; duplicates are listed once.
 pub(crate) type CreatePartitionsOutcome = Vec<(String, Result<(), CreatePartitionsError>)>;
 
-pub fn create_partitions(image: &Image, requests: &[PartitionIncrease]) -> Decision<CreatePartitionsOutcome> {
+pub fn create_partitions(
+    image: &Image,
+    requests: &[PartitionIncrease],
+    rules: &Rules,
+) -> Decision<CreatePartitionsOutcome> {
     let twice = duplicates(requests.iter().map(|request| &request.name));
     let (mut answered, mut topics) = (BTreeSet::new(), Vec::new());
     let (mut room, mut placer) = (PARTITIONS_PER_REQUEST_MAX, Placer::new(image));
+    let mut capacity = Capacity::new(image, rules.memory_bytes);
     let mut outcome = Vec::with_capacity(requests.len());
     for request in requests.iter().filter(|request| answered.insert(&request.name)) {
         let result = if twice.contains(&&request.name) {
@@ -58,9 +73,11 @@ pub fn create_partitions(image: &Image, requests: &[PartitionIncrease]) -> Decis
         } else {
             increase(image, request, room, &mut placer)
         };
-        let result = result.map(|new| {
+        let result = result.and_then(|new| {
+            capacity.take(&new.partitions).map_err(|text| CreatePartitionsError::over_budget(image, text))?;
             room -= new.partitions.len();
             topics.push(new);
+            Ok(())
         });
         outcome.push((request.name.clone(), result));
     }

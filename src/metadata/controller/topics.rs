@@ -7,11 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::capacity::Capacity;
 use super::placement::Placer;
 use super::{Decision, PARTITIONS_PER_REQUEST_MAX, Rules, duplicates, names, placement};
 use crate::metadata::change::{Action, CreateTopics, DeleteTopics, PartitionRecord, TopicRecord};
 use crate::metadata::image::{Configs, Image};
-use crate::model::{BrokerId, TopicId};
+use crate::model::{BrokerId, TopicId, level};
 
 /// A client's request for a new topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,6 +68,15 @@ pub enum CreateTopicError {
     /// More than [`PARTITIONS_PER_REQUEST_MAX`] partitions in the request.
     #[error("Excessively large number of partitions per request.")]
     TooManyPartitions,
+    /// The partitions exceed a broker's memory budget.
+    #[error("{0}")]
+    OverBudget(String),
+}
+
+impl CreateTopicError {
+    fn over_budget(image: &Image, text: String) -> CreateTopicError {
+        if image.level() >= level::BUDGETS { Self::OverBudget(text) } else { Self::InvalidRequest(text) }
+    }
 }
 
 /// The result for each topic, in the order of the request; duplicates are listed once.
@@ -84,7 +94,7 @@ pub fn create_topics(
     let too_many = total_partitions(requests, rules) > PARTITIONS_PER_REQUEST_MAX;
     let (mut outcome, mut topics) = (Vec::with_capacity(requests.len()), Vec::new());
     let (mut answered, mut taken) = (BTreeSet::new(), BTreeSet::new());
-    let mut placer = Placer::new(image);
+    let (mut placer, mut capacity) = (Placer::new(image), Capacity::new(image, rules.memory_bytes));
     for (request, id) in requests.iter().zip(ids) {
         if !answered.insert(&request.name) {
             continue;
@@ -97,10 +107,11 @@ pub fn create_topics(
             check_name(image, &request.name, &mut taken)
                 .and_then(|()| create_topic(image, request, *id, rules, &mut placer))
         };
-        let result = result.map(|record| {
+        let result = result.and_then(|record| {
+            capacity.take(&record.partitions).map_err(|text| CreateTopicError::over_budget(image, text))?;
             let created = CreatedTopic::of(&record);
             topics.push(record);
-            created
+            Ok(created)
         });
         outcome.push((request.name.clone(), result));
     }

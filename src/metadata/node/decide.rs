@@ -37,7 +37,7 @@ pub(super) fn decide(request: &Request, grounds: &Grounds<'_>) -> Decision<Reply
         }
         Request::DeleteTopics { topics } => delete_topics(image, topics).map(Reply::DeleteTopics),
         Request::CreatePartitions { topics, validate_only } => {
-            unless(*validate_only, create_partitions(image, topics).map(Reply::CreatePartitions))
+            unless(*validate_only, create_partitions(image, topics, rules).map(Reply::CreatePartitions))
         }
         Request::AlterConfigs { resources, validate_only } => {
             unless(*validate_only, alter_configs(image, resources, rules).map(Reply::AlterConfigs))

@@ -68,6 +68,8 @@ pub(super) struct Machine {
     gone_leader: Option<(u64, u64)>,
     /// The newest metadata level that each broker supports, according to its latest report.
     levels: BTreeMap<BrokerId, u32>,
+    /// The memory of each broker, according to its latest report.
+    memory_bytes: BTreeMap<BrokerId, u64>,
     writing: Writing,
     /// The current or latest controller, and when this node last heard from it.
     leader_heard: Option<(BrokerId, Monotonic)>,
@@ -164,6 +166,7 @@ impl Machine {
             refusals: Refusals::default(),
             gone_leader: None,
             levels: BTreeMap::from([(voter.node_id, level::NEWEST)]),
+            memory_bytes: BTreeMap::from([(voter.node_id, rules.memory_bytes)]),
             writing: Writing::default(),
             leader_heard: None,
             waiting: VecDeque::new(),
@@ -330,6 +333,11 @@ impl Machine {
     /// A broker has reported the newest metadata level that it supports.
     pub(super) fn on_level(&mut self, broker: BrokerId, level: u32) {
         self.levels.insert(broker, level);
+    }
+
+    pub(super) fn on_memory(&mut self, broker: BrokerId, memory_bytes: u64) {
+        self.memory_bytes.insert(broker, memory_bytes);
+        self.rules.memory_bytes = self.memory_bytes.values().copied().fold(memory_bytes, u64::min);
     }
 
     /// A snapshot from the leader is durable: its image replaces the current one.

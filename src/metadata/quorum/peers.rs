@@ -40,7 +40,7 @@ impl Peers {
             broker_epoch: None,
             to,
             purpose,
-            supports: Supported::OURS,
+            supports: Supported { memory_bytes: Some(self.rt.memory_bytes()), ..Supported::OURS },
         };
         dial(&self.rt, &self.net, (host, *port), &hello, frame_bytes_max).await
     }

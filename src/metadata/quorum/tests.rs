@@ -60,6 +60,7 @@ fn rules() -> Rules {
         min_insync_replicas_default: 1,
         session: Duration::from_secs(3600),
         balance_interval: None,
+        memory_bytes: u64::MAX,
         check_topic_config: |_, _| Ok(()),
         check_topic_configs: |_, _| Ok(()),
         check_broker_config: |_, _| Ok(()),

@@ -96,6 +96,7 @@ impl Transport {
         let voter = voter.ok_or_else(|| format!("broker {node_id} has no vote in cluster {}", image.cluster_id()))?;
         match voter.directory_id {
             Some(known) if known == hello.directory_id => {
+                self.node.on_memory(hello.node, hello.supports.memory_bytes);
                 self.node.check_level(hello.node, hello.supports.metadata_level).map(|()| voter.raft_id)
             }
             Some(known) => Err(format!(

@@ -4,6 +4,7 @@
 //! it covers. The number of groups on a page is bounded; those with the smallest lag are left out.
 
 use std::collections::{BTreeMap, HashMap};
+use std::hash::BuildHasher;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -37,12 +38,16 @@ pub(super) fn render<'a>(
     let readable =
         if groups.is_empty() { Readable::new() } else { partitions.map(|partition| readable_of(partition)).collect() };
     let mut offsets_left = if singly { limits::GROUP_OFFSETS_SHOWN_MAX } else { 0 };
-    for group in most_behind(groups, &readable) {
-        let label = format!("group=\"{}\"", escaped(&group.group_id));
-        page.sample(members, &label, group.members);
+    let shown: Vec<_> =
+        most_behind(groups, &readable).into_iter().map(|group| (group, label(&group.group_id))).collect();
+    // The lags of topics come first, in case the page has no room for everything.
+    for (group, label) in &shown {
+        page.sample(members, label, group.members);
         for (topic, lag) in lag_by_topic(group, &readable) {
             page.sample(topic_lag, &format!("{label},{}", topic_label(topic)), lag);
         }
+    }
+    for (group, label) in &shown {
         for (topic, partition, offset) in group.offsets.iter().take(offsets_left) {
             let labels = format!("{label},{},partition=\"{partition}\"", topic_label(topic));
             page.sample(committed, &labels, offset);
@@ -52,6 +57,16 @@ pub(super) fn render<'a>(
         }
         offsets_left = offsets_left.saturating_sub(group.offsets.len());
     }
+}
+
+/// The label of a group. A long id is cut, and ends with its hash, so that no two groups have the same series.
+fn label(group_id: &str) -> String {
+    if group_id.len() <= limits::GROUP_ID_SHOWN_BYTES_MAX {
+        return format!("group=\"{}\"", escaped(group_id));
+    }
+    let beginning = &group_id[..group_id.floor_char_boundary(limits::GROUP_ID_SHOWN_BYTES_MAX)];
+    let hash = foldhash::quality::FixedState::default().hash_one(group_id);
+    format!("group=\"{}...{hash:016x}\"", escaped(beginning))
 }
 
 /// Returns the partition's name and the offsets that consumer lag is measured against. They end at the high watermark

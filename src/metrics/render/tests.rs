@@ -100,7 +100,7 @@ fn busy() -> Arc<Metrics> {
 #[test]
 fn the_text_is_prometheus_own_format() {
     for with_partitions in [false, true] {
-        let mut renderer = Renderer::new(busy(), with_partitions);
+        let mut renderer = Renderer::new(busy(), with_partitions, usize::MAX);
         let (types, samples) = parse(&renderer.render());
         assert_eq!(types["chronik_raft_commit_latency_ms"], "histogram");
         assert_eq!(types["chronik_requests_total"], "counter");
@@ -113,7 +113,7 @@ fn the_text_is_prometheus_own_format() {
 
 #[test]
 fn counters_are_added_up_and_gauges_are_shown_by_shard() {
-    let (_, samples) = parse(&Renderer::new(busy(), false).render());
+    let (_, samples) = parse(&Renderer::new(busy(), false, usize::MAX).render());
     assert_eq!(samples["chronik_requests_total"]["api=\"Produce\""], 2.0);
     assert_eq!(samples["chronik_errors_total"]["code=\"3\",error=\"UNKNOWN_TOPIC_OR_PARTITION\""], 2.0);
     assert_eq!(samples["chronik_flush_turns_total"]["by=\"files\""], 1.0);
@@ -123,7 +123,7 @@ fn counters_are_added_up_and_gauges_are_shown_by_shard() {
 
 #[test]
 fn buckets_add_up_to_the_count() {
-    let (types, samples) = parse(&Renderer::new(busy(), false).render());
+    let (types, samples) = parse(&Renderer::new(busy(), false, usize::MAX).render());
     let histograms = types.iter().filter(|(_, kind)| *kind == "histogram").map(|(name, _)| name);
     for name in histograms {
         for (labels, count) in &samples[&format!("{name}_count")] {
@@ -141,23 +141,23 @@ fn buckets_add_up_to_the_count() {
 
 #[test]
 fn topics_have_totals_and_partitions_are_shown_if_asked() {
-    let (types, samples) = parse(&Renderer::new(busy(), false).render());
+    let (types, samples) = parse(&Renderer::new(busy(), false, usize::MAX).render());
     assert_eq!(samples["chronik_topic_in_records_total"]["topic=\"odd\\\"topic\\\\\""], 20.0);
     assert!(!types.contains_key("chronik_partition_log_end_offset"));
-    let (_, samples) = parse(&Renderer::new(busy(), true).render());
+    let (_, samples) = parse(&Renderer::new(busy(), true, usize::MAX).render());
     assert_eq!(samples["chronik_partition_log_end_offset"].len(), 2);
 }
 
 #[test]
 fn replica_metrics_are_shown_by_the_leader_only() {
     let metrics = busy();
-    let (types, samples) = parse(&Renderer::new(metrics.clone(), false).render());
+    let (types, samples) = parse(&Renderer::new(metrics.clone(), false, usize::MAX).render());
     assert!(!types.contains_key("chronik_raft_isr_size"));
     assert_eq!(samples["chronik_led_partitions"][""], 2.0);
     assert_eq!(samples["chronik_under_replicated_partitions"][""], 2.0);
     assert_eq!(samples["chronik_under_min_isr_partitions"][""], 1.0);
     let metrics = busy();
-    let mut renderer = Renderer::new(metrics.clone(), true);
+    let mut renderer = Renderer::new(metrics.clone(), true, usize::MAX);
     let (_, samples) = parse(&renderer.render());
     let topic = r#"topic="odd\"topic\\""#;
     let of = |labels: &str| format!("{topic}{labels}");
@@ -178,7 +178,7 @@ fn replica_metrics_are_shown_by_the_leader_only() {
 
 #[test]
 fn exactly_the_documented_metrics_are_rendered() {
-    let (types, _) = parse(&Renderer::new(busy(), true).render());
+    let (types, _) = parse(&Renderer::new(busy(), true, usize::MAX).render());
     let documented: BTreeSet<String> =
         tables().iter().flat_map(|(_, _, rows)| rows.iter().map(|metric| metric.family().to_owned())).collect();
     assert_eq!(types.into_keys().collect::<BTreeSet<_>>(), documented);
@@ -186,7 +186,7 @@ fn exactly_the_documented_metrics_are_rendered() {
 
 #[test]
 fn a_broker_that_has_done_nothing_shows_its_families() {
-    let (types, samples) = parse(&Renderer::new(Arc::new(Metrics::new(1)), false).render());
+    let (types, samples) = parse(&Renderer::new(Arc::new(Metrics::new(1)), false, usize::MAX).render());
     assert!(types.contains_key("chronik_errors_total"));
     assert_eq!(samples["chronik_ready"][""], 0.0);
     assert_eq!(samples["chronik_raft_commit_latency_ms_count"][""], 0.0);
@@ -194,14 +194,14 @@ fn a_broker_that_has_done_nothing_shows_its_families() {
 
 #[test]
 fn a_groups_lag_is_shown_where_the_partitions_are_known() {
-    let (types, samples) = parse(&Renderer::new(busy(), false).render());
+    let (types, samples) = parse(&Renderer::new(busy(), false, usize::MAX).render());
     assert_eq!(samples["chronik_groups"]["state=\"Stable\""], 2.0);
     assert_eq!(samples["chronik_group_members"]["group=\"g1\""], 2.0);
     let topic = r#"group="g1",topic="odd\"topic\\""#;
     assert_eq!(samples["chronik_group_lag"][topic], 4.0);
     assert_eq!(samples["chronik_group_lag"].len(), 2, "nothing is said of what is elsewhere");
     assert!(!types.contains_key("chronik_group_committed_offset"));
-    let (_, samples) = parse(&Renderer::new(busy(), true).render());
+    let (_, samples) = parse(&Renderer::new(busy(), true, usize::MAX).render());
     assert_eq!(samples["chronik_group_committed_offset"][r#"group="g1",topic="far",partition="0""#], 5.0);
     assert_eq!(samples["chronik_group_partition_lag"][&format!("{topic},partition=\"1\"")], 4.0);
     assert_eq!(samples["chronik_group_partition_lag"].len(), 2);
@@ -221,7 +221,7 @@ fn deleted_records_are_no_lag() {
         offsets: vec![("t".into(), 0, offset)],
     };
     metrics.shards[0].groups.put(vec![Arc::new([5, 95].map(group).to_vec())]);
-    let (_, samples) = parse(&Renderer::new(metrics, true).render());
+    let (_, samples) = parse(&Renderer::new(metrics, true, usize::MAX).render());
     for family in ["chronik_group_lag", "chronik_group_partition_lag"] {
         assert_eq!(samples[family].values().collect::<Vec<_>>(), [&10.0, &5.0]);
     }
@@ -238,10 +238,34 @@ fn the_groups_with_the_most_lag_are_shown_if_there_are_too_many() {
         offsets: (0..10).map(|n| ("odd\"topic\\".into(), n, i64::from(number != 9_000) * 7)).collect(),
     };
     metrics.shards[0].groups.put(vec![Arc::new((0..10_000).map(group).collect())]);
-    let text = Renderer::new(metrics, true).render();
+    let text = Renderer::new(metrics, true, usize::MAX).render();
     assert!(text.len() < 2 << 20, "{} bytes", text.len());
     let (_, samples) = parse(&text);
     assert_eq!(samples["chronik_groups"]["state=\"Empty\""], 10_000.0);
     assert_eq!(samples["chronik_group_members"].len(), crate::limits::GROUPS_SHOWN_MAX);
     assert_eq!(samples["chronik_group_members"]["group=\"009000\""], 0.0);
+}
+
+#[test]
+fn a_page_keeps_to_its_size_and_still_shows_the_lag_of_groups_with_long_ids() {
+    const PAGE_BYTES: usize = 400_000;
+    let metrics = Arc::new(Metrics::new(1));
+    let topic = |number| Arc::<str>::from(format!("{number:0>200}"));
+    metrics.shards[0]
+        .partitions
+        .put((0..1_000).map(|number| Arc::new(PartitionMetrics::new(topic(number), 0))).collect());
+    let group = |number| GroupStatus {
+        group_id: format!("{number:\">15000}").into(),
+        state: GroupState::Empty,
+        members: 0,
+        offsets: (0..50).map(|partition| (topic(usize::from(partition > 0)), partition, 1)).collect(),
+    };
+    metrics.shards[0].groups.put(vec![Arc::new((0..20).map(group).collect())]);
+    let text = Renderer::new(metrics, true, PAGE_BYTES).render();
+    let (_, samples) = parse(&text);
+    let sample_bytes: usize = text.lines().filter(|line| !line.starts_with('#')).map(|line| line.len() + 1).sum();
+    assert!((PAGE_BYTES..PAGE_BYTES + 2_000).contains(&sample_bytes), "{sample_bytes}");
+    assert_eq!(samples["chronik_group_lag"].len(), 20);
+    assert_eq!(samples["chronik_groups"]["state=\"Empty\""], 20.0);
+    assert!(samples["chronik_metrics_omitted_series"][""] > 1_000.0);
 }

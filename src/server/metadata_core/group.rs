@@ -134,7 +134,7 @@ async fn open_node(
         snapshot_bytes: setup.config.broker.metadata_log_max_record_bytes_between_snapshots,
         snapshot_entries: setup.config.broker.metadata_log_max_entries_between_snapshots,
         metrics: setup.metrics.metadata.clone(),
-        ..NodeOptions::standalone(raft_identity, rules(setup, initial.voters.len()))
+        ..NodeOptions::standalone(raft_identity, rules(world, setup, initial.voters.len()))
     };
     let dir = data_dir.path().join("metadata");
     let archive = setup.config.process.cluster.as_ref().and_then(|cluster| cluster.metadata_archive.clone());
@@ -159,7 +159,7 @@ fn check_topic_configs(configs: &Configs, metadata_level: u32) -> Result<(), Str
     config::topic::validate_all(configs)
 }
 
-fn rules(setup: &Setup, voters: usize) -> Rules {
+fn rules(world: &World, setup: &Setup, voters: usize) -> Rules {
     let (broker, defaults) = (&setup.config.broker, setup.config.replication_defaults(voters));
     Rules {
         partitions_default: broker.num_partitions,
@@ -169,6 +169,7 @@ fn rules(setup: &Setup, voters: usize) -> Rules {
         balance_interval: broker
             .auto_leader_rebalance_enable
             .then(|| Duration::from_secs(broker.leader_imbalance_check_interval_seconds)),
+        memory_bytes: world.rt.memory_bytes(),
         check_topic_config: config::topic::validate,
         check_topic_configs,
         check_broker_config: config::running::check,

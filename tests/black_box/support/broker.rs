@@ -116,6 +116,11 @@ impl Broker {
         (output.status, format!("{}{}", output.stdout, output.stderr))
     }
 
+    /// Changes the options for the next launch.
+    pub(crate) fn reconfigure(&mut self, change: impl FnOnce(Options) -> Options) {
+        self.options = change(self.options.clone());
+    }
+
     pub(crate) fn is_running(&mut self) -> bool {
         self.child.as_mut().is_some_and(|child| child.try_wait().expect("our own child").is_none())
     }

@@ -62,7 +62,8 @@ impl Cluster {
         Self::build(&vec![1; folders.len()], |node| Options { data_dir: Some(folder(node)), ..options.clone() })
     }
 
-    fn build(shards: &[u32], options: impl Fn(i32) -> Options) -> Self {
+    /// Creates a broker for each number of shards, with the options for its node id.
+    pub(crate) fn build(shards: &[u32], options: impl Fn(i32) -> Options) -> Self {
         let ports: BTreeMap<i32, u16> = (1..).zip(shards).map(|(node, _)| (node, free_port())).collect();
         let broker = |(node, shards): (i32, &u32)| {
             let others = ports.iter().filter(|(other, _)| **other != node);

@@ -11,6 +11,7 @@ pub(super) fn done(done: &Done) -> String {
         Done::Wrote(id, records) => {
             format!("write {}: {}", id.0, records.iter().map(record).collect::<Vec<_>>().join("; "))
         }
+        Done::OverBudget(budget) => format!("over the budget of {budget:?}"),
         Done::Reported(removal) => format!("removed {}: {}", removal.member_ids.join(", "), removal.missed),
         Done::NeverSent(ticket) => format!("{}: never sent", ticket.0),
         Done::Refused(id, error) => format!("write {} refused: {error:?}", id.0),

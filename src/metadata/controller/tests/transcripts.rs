@@ -22,7 +22,7 @@ use crate::model::{
 #[test]
 fn controller_decisions_match_the_transcripts() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/metadata/testdata/controller");
-    let stage = || Stage { image: Image::empty("cluster", []), next_id: 1, without_disk: None };
+    let stage = || Stage { image: Image::empty("cluster", []), next_id: 1, without_disk: None, memory_bytes: u64::MAX };
     ::transcripts::check(&folder, 4, stage, Stage::perform);
 }
 
@@ -30,6 +30,7 @@ struct Stage {
     image: Image,
     next_id: u64,
     without_disk: Option<BrokerId>,
+    memory_bytes: u64,
 }
 
 impl Stage {
@@ -58,6 +59,10 @@ impl Stage {
                 let brokers: Vec<BrokerId> = rest.split(' ').map(|id| BrokerId(id.parse().unwrap())).collect();
                 let changes = fence_brokers(&self.image, &brokers, &rules());
                 self.conclude(Decision { outcome: String::new(), changes })
+            }
+            "memory_mib" => {
+                self.memory_bytes = rest.parse::<u64>().unwrap() << 20;
+                String::new()
             }
             "without_disk" => {
                 self.without_disk = rest.parse().ok().map(BrokerId);
@@ -227,7 +232,8 @@ impl Stage {
         let ids: Vec<TopicId> =
             (self.next_id..).take(requests.len()).map(|low| TopicId(Uuid::from_u64_pair(0, low))).collect();
         self.next_id += requests.len() as u64;
-        let decision = create_topics(&self.image, &requests, &ids, &rules());
+        let decision =
+            create_topics(&self.image, &requests, &ids, &Rules { memory_bytes: self.memory_bytes, ..rules() });
         self.conclude(decision.map(|outcome| {
             lines(outcome, |created| {
                 let CreatedTopic { partitions, replication_factor, configs, .. } = created;
@@ -277,7 +283,7 @@ impl Stage {
             }
         };
         let requests: Vec<PartitionIncrease> = items.iter().map(request).collect();
-        let decision = create_partitions(&self.image, &requests);
+        let decision = create_partitions(&self.image, &requests, &Rules { memory_bytes: self.memory_bytes, ..rules() });
         self.conclude(decision.map(|outcome| lines(outcome, |()| "grown".to_owned())))
     }
 
@@ -481,6 +487,7 @@ pub(crate) fn rules() -> Rules {
         min_insync_replicas_default: 1,
         session: Duration::from_secs(2),
         balance_interval: None,
+        memory_bytes: u64::MAX,
         check_topic_config: check,
         check_topic_configs: |configs, _| match configs.len() {
             3.. => Err("more configs than a topic in a transcript may have".to_owned()),

@@ -1,0 +1,96 @@
+//! What groups are charged for, and the budgets that they are charged to.
+//!
+//! *Invariants*: only requests are refused, never records of the log. A request that needs no more memory than its
+//! group has already is never refused.
+//! *Why* two budgets: members leave by themselves, offsets stay for days. Consumers must be able to restart while the
+//! offsets of other groups fill their budget.
+//! *Why* fixed charges: they include the copies for the metrics, and leave room for small changes, so that a commit or
+//! a rejoin of ordinary size costs nothing.
+
+use std::ops::{Add, Sub};
+
+/// The charge for a group, besides its id: mostly the first node of its tree of offsets.
+pub(crate) const GROUP_BYTES: usize = 1 << 10;
+/// The charge for an offset with up to [`METADATA_BYTES_INCLUDED`] of metadata.
+const OFFSET_BYTES: usize = 256;
+const METADATA_BYTES_INCLUDED: usize = 64;
+/// The charge for a member whose strings and subscriptions take up to [`MEMBER_BYTES_INCLUDED`].
+const MEMBER_BYTES: usize = 2 << 10;
+const MEMBER_BYTES_INCLUDED: usize = 1_536;
+/// The size of an assignment that is accepted whatever the budget, for each member.
+pub(crate) const ASSIGNMENT_BYTES_INCLUDED: usize = 1 << 10;
+
+pub(crate) fn offset_bytes(metadata: &str) -> usize {
+    OFFSET_BYTES + metadata.len().saturating_sub(METADATA_BYTES_INCLUDED)
+}
+
+/// The charge for a member whose strings and subscriptions take `bytes`.
+pub(crate) fn member_bytes(bytes: usize) -> usize {
+    MEMBER_BYTES + bytes.saturating_sub(MEMBER_BYTES_INCLUDED)
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Budget {
+    /// Groups and their committed offsets.
+    Groups,
+    /// Members, with their subscriptions and assignments.
+    Members,
+}
+
+/// A number of bytes for each [`Budget`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Memory {
+    pub groups: usize,
+    pub members: usize,
+}
+
+/// The budgets that a partition's groups share with those of other partitions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Allowance {
+    /// What all these groups use.
+    pub used: Memory,
+    pub limit: Memory,
+}
+
+impl Default for Allowance {
+    fn default() -> Allowance {
+        Allowance { used: Memory::default(), limit: Memory { groups: usize::MAX, members: usize::MAX } }
+    }
+}
+
+impl Allowance {
+    /// Whether an existing group may take `bytes` more.
+    pub(crate) fn lets_grow(&self, budget: Budget, bytes: usize) -> bool {
+        bytes == 0 || self.used.of(budget) + bytes <= self.limit.of(budget)
+    }
+
+    /// Whether a new group may take `bytes`. The last quarter of each budget is kept for the existing groups.
+    pub(crate) fn lets_begin(&self, budget: Budget, bytes: usize) -> bool {
+        self.used.of(budget) + bytes <= self.limit.of(budget) / 4 * 3
+    }
+}
+
+impl Memory {
+    pub fn of(self, budget: Budget) -> usize {
+        match budget {
+            Budget::Groups => self.groups,
+            Budget::Members => self.members,
+        }
+    }
+}
+
+impl Add for Memory {
+    type Output = Memory;
+
+    fn add(self, other: Memory) -> Memory {
+        Memory { groups: self.groups + other.groups, members: self.members + other.members }
+    }
+}
+
+impl Sub for Memory {
+    type Output = Memory;
+
+    fn sub(self, other: Memory) -> Memory {
+        Memory { groups: self.groups - other.groups, members: self.members - other.members }
+    }
+}

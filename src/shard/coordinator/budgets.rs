@@ -1,0 +1,49 @@
+//! Shares the shard's budgets for groups among its coordinators.
+//!
+//! *Invariants*: the coordinators get the part of the budgets that their partitions are of all partitions of
+//! `__consumer_offsets` with a replica on this shard. The rest stays free for the groups that the shard takes over when
+//! other brokers fail.
+
+use groups::{Allowance, Budget, Memory};
+
+use super::{Coordinators, beginning};
+use crate::metadata::controller::offsets_topic;
+use crate::model::PartitionId;
+use crate::shard::Shard;
+
+impl Coordinators {
+    pub(in crate::shard) fn allowance(&self) -> Allowance {
+        Allowance { used: self.memory_used.get(), limit: self.memory_limit.get() }
+    }
+}
+
+impl Shard {
+    /// Sets the limits for a shard that leads `led` partitions of `__consumer_offsets`.
+    pub(super) fn limit_groups(&self, led: usize) {
+        let state = self.state.borrow();
+        let ids = offsets_topic(&state.image).into_iter().flat_map(|topic| {
+            topic.partitions.iter().map(|(index, _)| PartitionId { topic_id: topic.id, partition: *index })
+        });
+        let replicas = ids.filter(|id| state.partitions.contains_key(id)).count().max(1);
+        let Memory { groups, members } = self.budgets.memory.groups;
+        self.coordinators
+            .memory_limit
+            .set(Memory { groups: groups / replicas * led, members: members / replicas * led });
+    }
+
+    pub(super) fn on_group_refused(&self, group_id: &str, budget: Budget) {
+        let (name, remedy) = match budget {
+            Budget::Groups => ("groups", "Delete unused groups, lower offsets.retention.minutes,"),
+            Budget::Members => ("group_members", "Stop consumers that are not needed,"),
+        };
+        let Allowance { used, limit } = self.coordinators.allowance();
+        let (group_id, used, limit) = (beginning(group_id), used.of(budget), limit.of(budget));
+        self.on_over_budget(
+            name,
+            format_args!(
+                "refused a request of group {group_id:?}: {used} of the {limit} bytes of this shard's memory budget \
+                 \"{name}\" are used, and new groups get only three quarters of it. {remedy} or give the broker more memory."
+            ),
+        );
+    }
+}
