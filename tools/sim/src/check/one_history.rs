@@ -1,10 +1,10 @@
 //! The checker `one-history`: an entry of the metadata log that one broker knows to be committed is the same on every
-//! broker, and every new leader was in sync or eligible before.
+//! broker, and every new leader was in sync or eligible before, or was named by a leader that stepped down.
 
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, ensure};
-use chronik::metadata::change::Change;
+use chronik::metadata::change::{Action, Change, Reason};
 use chronik::metadata::image::{Image, Partition};
 
 use crate::replicas::{Committed, Entry};
@@ -61,23 +61,26 @@ fn apply(image: &Image, index: u64, entry: &Entry) -> Result<Image> {
     if !entry.is_change {
         return Ok(image.skip(index));
     }
-    let (after, delta) = image.apply(index, &Change::from_bytes(&entry.data)?)?;
+    let change = Change::from_bytes(&entry.data)?;
+    // Such a successor has the records of the leader that named it. The checkers of the logs verify that.
+    let is_named = matches!(&change.action, Some(Action::ChangePartitions(it)) if it.reason() == Reason::SteppedDown);
+    let (after, delta) = image.apply(index, &change)?;
     for partition in &delta.partitions {
         if let (Some(before), Some(after)) = (image.partition(*partition), after.partition(*partition)) {
-            check(before, after).with_context(|| format!("{partition:?}"))?;
+            check(before, after, is_named).with_context(|| format!("{partition:?}"))?;
         }
     }
     Ok(after)
 }
 
-fn check(before: &Partition, after: &Partition) -> Result<()> {
+fn check(before: &Partition, after: &Partition, is_named: bool) -> Result<()> {
     ensure!(after.leader_epoch >= before.leader_epoch, "the leader epoch fell");
     ensure!(after.partition_epoch >= before.partition_epoch, "the partition epoch fell");
     let Some(leader) = after.leader else { return Ok(()) };
     ensure!(after.isr.contains(&leader), "leader {leader:?} is not in the ISR {:?}", after.isr);
     if after.leader_epoch > before.leader_epoch || before.leader != after.leader {
         let was_in_sync = before.isr.contains(&leader) || before.elr.contains(&leader);
-        ensure!(was_in_sync, "{leader:?} leads; {:?} were in sync, {:?} eligible", before.isr, before.elr);
+        ensure!(was_in_sync || is_named, "{leader:?} leads; {:?} were in sync, {:?} eligible", before.isr, before.elr);
         ensure!(after.leader_epoch > before.leader_epoch, "{leader:?} leads in an epoch of {:?}", before.leader);
     }
     Ok(())
