@@ -18,6 +18,8 @@ use super::{eventually, guard};
 /// Added to the Kafka port to get the admin listener's port.
 const ADMIN_OFFSET: u16 = 4000;
 const LIMIT: Duration = Duration::from_secs(30);
+/// A start includes the recovery of the logs, and catching up with a load that goes on.
+const READY_LIMIT: Duration = Duration::from_secs(120);
 
 /// How a broker differs from the defaults.
 #[derive(Clone, Debug, Default)]
@@ -80,7 +82,7 @@ impl Broker {
 
     /// Waits until the launched process is ready.
     pub(crate) fn await_ready(&mut self) {
-        eventually(LIMIT, "the broker is ready", || {
+        eventually(READY_LIMIT, "the broker is ready", || {
             let child = self.child.as_mut().expect("it was just started");
             let ended = child.try_wait().expect("our own child");
             assert!(ended.is_none(), "the broker ended at start: {ended:?}\n{}", self.log_tail());
