@@ -19,7 +19,8 @@ fn eight_shards_with_512_mib_accept_more_records_than_fit_in_memory() {
     let cgroup = Cgroup::with_mib(512);
     let mut broker =
         Broker::start_with(cgroup.confine(Options { arguments: vec!["--shards=8".into()], ..Options::default() }));
-    create_topic(&broker.bootstrap(), "t", PARTITIONS, &[]);
+    // The records have old timestamps, and a slow run lasts until retention looks at them.
+    create_topic(&broker.bootstrap(), "t", PARTITIONS, &[("retention.ms", "-1")]);
     let (value, mut wire) = (vec![7; 50_000], Wire::connect(&broker.bootstrap()));
     wire.set_limit(LIMIT);
     // Write 4 MiB to each partition, which is how much each log would cache on a machine with plenty of memory.
