@@ -91,16 +91,17 @@ impl Probation {
         let last_epoch = (end_offset > log_start_offset).then(|| epochs.epoch_at(end_offset - 1)).flatten();
         let may_step_down = usual != SessionAnswer::Agreed && offsets.high_watermark().0 <= end_offset;
         let is_ahead = may_step_down && self.is_ahead(request, last_epoch);
+        // Records that were acknowledged with acks=1 are not given up for a tail that may never have been committed.
+        let has_more = is_ahead && offsets.log_end().0 == end_offset;
         let takes_over = match follower.could_lead() {
-            true => is_ahead || may_step_down && request.objects,
+            true => has_more || may_step_down && request.objects,
             false => is_ahead && request.objects,
         };
         if takes_over {
             self.stage = Stage::SteppingDown(follower.broker);
             return SessionAnswer::NotYet;
         }
-        // Records that were acknowledged with acks=1 are not given up for a tail that may never have been committed.
-        if is_ahead && offsets.log_end().0 == end_offset {
+        if has_more {
             let leader_epoch = last_epoch.or(request.last_epoch).unwrap_or(LeaderEpoch(0));
             return SessionAnswer::Shorter { leader_epoch, end_offset, log_start_offset };
         }

@@ -173,7 +173,7 @@ fn a_restored_leader_steps_down_for_a_replica_that_is_neither_in_sync_nor_eligib
 
 #[test]
 fn a_restored_leader_that_returns_first_steps_down_for_an_eligible_replica_that_comes_late() {
-    let mut cluster = with_the_last_leader_restored("2", |cluster| cluster.kill(&[2]));
+    let mut cluster = with_the_last_leader_restored("2", |cluster| assert!(cluster[2].stop(LIMIT).success()));
     cluster[1].launch();
     produce(&cluster, 3, 1, 100..102);
     cluster[2].launch();
