@@ -12,11 +12,10 @@ use chronik::model::{BrokerId, PartitionId};
 use crate::check::availability::Availability;
 use crate::check::history::Topic;
 use crate::check::one_history::OneHistory;
-use crate::check::replicas::{check_complete, check_copies, check_equal};
+use crate::check::replicas::{check_complete, check_copies, check_epochs, check_equal};
 use crate::check::{Breach, Checker, compaction, deleted, keys, sequence};
 use crate::mix::{Feature, Mix};
-use crate::replicas::journal::Journal;
-use crate::replicas::{self, ReplicaLog};
+use crate::replicas::{self, Journals, ReplicaLog};
 use crate::world::{MS, MachineId, World};
 
 pub(crate) struct Audit {
@@ -82,7 +81,8 @@ impl Audit {
 
     fn read_and_check(&mut self, world: &World) -> Result<Vec<Stored>, Breach> {
         let images = self.read_metadata(world).map_err(|error| Checker::OneHistory.breach(error))?;
-        let journals: Vec<Journal> = self.brokers.iter().map(|id| Journal::durable(world.disk(*id))).collect();
+        let journals = self.brokers.iter().map(|id| Journals::durable(world.disk(*id))).collect::<Result<Vec<_>, _>>();
+        let journals = journals.map_err(|error| Checker::LeaderEpochs.breach(error))?;
         let mut all = Vec::new();
         for (topic, index) in self.partitions() {
             match self.read_partition(world, &images, &journals, &topic, index)? {
@@ -104,6 +104,8 @@ impl Audit {
                 self.metadata.on_committed(name, committed)?;
             }
         }
+        let majority = self.brokers.len() / 2 + 1;
+        self.metadata.check_copies(majority - usize::from(self.mix.has(Feature::Restore)))?;
         self.metadata.replay()
     }
 
@@ -112,7 +114,7 @@ impl Audit {
         &self,
         world: &World,
         images: &[Image],
-        journals: &[Journal],
+        journals: &[Journals],
         topic: &Rc<Topic>,
         index: i32,
     ) -> Result<Option<Stored>, Breach> {
@@ -133,7 +135,7 @@ impl Audit {
         for broker in image.partition(id).iter().flat_map(|partition| &partition.replicas) {
             let place = broker.0.unsigned_abs() as usize - 1;
             let (machine, name) = (self.brokers[place], topic.name_of(index));
-            let log = ReplicaLog::durable(world.disk(machine), &name, journals[place].pieces_of(id));
+            let log = ReplicaLog::durable(world.disk(machine), &name, id, &journals[place]);
             stored.logs.push(log.map_err(|error| Checker::OneValue.breach(error.context(name)))?);
             stored.brokers.push((machine, may_lead(broker)));
         }
@@ -155,6 +157,7 @@ impl Audit {
                 let replica = format!("{name} on {}", world.name(*broker));
                 Checker::NewestValue.of(&replica, keys::check_newest(history, &log.table, log.end_offset))?;
                 Checker::InSync.of(&replica, check_complete(history, log))?;
+                Checker::LeaderEpochs.of(&replica, check_epochs(history, log))?;
                 let revived = keys::revived(history, &log.table, log.end_offset);
                 Checker::DeletedKeys.of(&replica, keys::check_none_revived(history, revived.first()))?;
             }

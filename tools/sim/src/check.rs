@@ -24,6 +24,7 @@ pub(crate) enum Checker {
     OneValue,
     EnoughCopies,
     InSync,
+    LeaderEpochs,
     EqualReplicas,
     Sequence,
     Offsets,
@@ -44,6 +45,13 @@ pub(crate) enum Checker {
 }
 
 impl Checker {
+    /// The checker that a panic counts for. The leader's own assertion on replicas that join the ISR stops a run before
+    /// a disk could show the breach.
+    pub(crate) fn of_panic(message: &str) -> Breach {
+        let is_about_isr = message.contains("joins, and lacks records");
+        if is_about_isr { Checker::InSync } else { Checker::NoCrash }.breach(format_args!("panic: {message}"))
+    }
+
     pub(crate) fn breach(self, what: impl fmt::Display) -> Breach {
         Breach { checker: self, what: format!("{what:#}") }
     }

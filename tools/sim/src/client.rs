@@ -29,7 +29,7 @@ use crate::mix::{Feature, Mix};
 use crate::status::{Phase, Status};
 use crate::trace::Trace;
 use crate::wire::Wire;
-use crate::world::{Boot, Process};
+use crate::world::{Boot, Process, SECOND};
 use leaders::Leaders;
 use member::Member;
 
@@ -140,6 +140,8 @@ impl Client {
         if self.leaders.borrow().address(partition).is_none() {
             let (topic, mut wire) = (&self.topic.mix, self.connect_to_any().await?);
             let Some(metadata) = requests::metadata(&mut wire, topic.name).await? else {
+                // A topic that is created at once would have all its leaders on the first broker.
+                ensure!(self.rt.now().0 > 2 * SECOND || self.mix.brokers == 1, "waits for all brokers");
                 let configs = topic.configs.iter().map(|(name, values)| (*name, values[0].as_str()));
                 requests::create_topic(&mut wire, &self.mix, topic.name, topic.partitions, configs).await?;
                 bail!("{} is created", topic.name)

@@ -16,7 +16,7 @@ use clap::ValueEnum;
 use rand::rngs::SmallRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{Rng, SeedableRng};
-use storage::disk::SimDiskOptions;
+use storage::disk::{FaultOn, SimDiskOptions};
 
 use crate::nemesis::{self, Strike};
 use crate::world::MS;
@@ -97,10 +97,15 @@ pub(crate) struct Mix {
     pub disk: SimDiskOptions,
     /// The faults to draw from; each entry is equally likely.
     pub strikes: Vec<Strike>,
+    /// How long faults are injected.
+    pub faults_ms: u64,
     /// The mean time between two faults.
     pub strike_pause_ms: u64,
-    /// The longest time that a crashed broker stays down.
+    /// The longest time that a crashed broker stays down, or a disk stays broken.
     pub down_ms_max: u64,
+    /// An operation that fails soon after half of the restarts, and a part of its path. This exposes bugs where an
+    /// interrupted recovery leaves a log in a wrong state.
+    pub fails_after_restart: Option<(FaultOn, &'static str)>,
     /// The time between two examinations of the disks.
     pub audit_pause_ms: u64,
 }
@@ -136,12 +141,15 @@ impl Mix {
             table: TopicMix::compacted(dice, &features),
             disk: draw_disk(dice, &features),
             strikes: draw_strikes(dice, &features),
+            // A busy log is compacted every 5 s, and a tombstone lasts for two compactions.
+            faults_ms: if has(Feature::Compaction) { pick(dice, &[20_000, 20_000, 40_000]) } else { 20_000 },
             strike_pause_ms: match is_cluster {
                 true if has(Feature::LoneFault) => 3_000,
                 true => pick(dice, &[300, 1_000, 3_000]),
                 false => pick(dice, &[300, 300, 1_000, 3_000]),
             },
             down_ms_max: pick(dice, &[200, 2_000, 2_000]),
+            fails_after_restart: None,
             audit_pause_ms: 2_000,
             features,
         };
@@ -151,7 +159,11 @@ impl Mix {
         }
         if let Some(aim) = constraints.aim {
             mix.strikes = aim.strikes.to_vec();
+            // The least load: an aim adds what it needs.
+            (mix.records.sizes, mix.records.consumers) = (Sizes::Small, 1);
             (aim.tune)(&mut mix);
+        } else if mix.strikes.contains(&Strike::BreakDisk) {
+            mix.fails_after_restart = Some((pick(dice, &[FaultOn::Flush, FaultOn::Write]), "/partitions/"));
         }
         mix
     }
@@ -244,7 +256,7 @@ impl fmt::Display for Feature {
 /// Several lines, each indented.
 impl fmt::Display for Mix {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Mix { brokers, shards, min_insync_replicas, strikes, strike_pause_ms, down_ms_max, .. } = self;
+        let Mix { brokers, shards, min_insync_replicas, strikes, faults_ms, strike_pause_ms, down_ms_max, .. } = self;
         write!(f, "  features:")?;
         self.features.iter().try_for_each(|feature| write!(f, " {feature}"))?;
         write!(f, "\n  brokers: {brokers}, shards {shards:?}, min.insync.replicas={min_insync_replicas}")?;
@@ -254,7 +266,10 @@ impl fmt::Display for Mix {
         let [write, flush, directory] = [write_ns, flush_ns, sync_dir_ns].map(|ns| *ns.end() as f64 / MS as f64);
         write!(f, "\n  disks: sectors of {sector_bytes} bytes, FUA {has_fua}, ")?;
         writeln!(f, "ms at most: write {write}, flush {flush}, directory flush {directory}")?;
-        write!(f, "  faults: {strikes:?} every {strike_pause_ms} ms, down for up to {down_ms_max} ms")
+        write!(
+            f,
+            "  faults: {strikes:?} every {strike_pause_ms} ms for {faults_ms} ms, down for up to {down_ms_max} ms"
+        )
     }
 }
 

@@ -10,7 +10,7 @@ mod restore;
 use std::ops::RangeInclusive;
 
 use rand::Rng;
-use storage::disk::{Fault, FaultOn};
+use storage::disk::Fault;
 
 use crate::mix::{Feature, Mix};
 use crate::world::{Crash, MS, MachineId, SECOND, World};
@@ -52,6 +52,10 @@ pub(crate) enum Strike {
     BreakDisk,
     /// A disk has little or no space left.
     FillDisk,
+    /// A disk has no space at all, for longer than its partitions may be unavailable.
+    LongFillDisk,
+    /// One broker is killed, and one fails to write the next leader epoch.
+    BreakEpochJournals,
     /// The wall clock jumps by up to an hour, forward or back.
     Clock,
     /// The wall clock is set up to 9 days ahead, or up to 12 hours back.
@@ -76,7 +80,8 @@ pub(crate) const OF_ONE_BROKER: [Strike; 14] = [
     Strike::Clock,
 ];
 
-pub(crate) const OF_CLUSTERS: [Strike; 19] = [
+pub(crate) const OF_CLUSTERS: [Strike; 20] = [
+    Strike::BreakEpochJournals,
     Strike::Kill,
     Strike::Power,
     Strike::PowerOfAll,
@@ -101,7 +106,7 @@ pub(crate) const OF_CLUSTERS: [Strike; 19] = [
 /// Faults that leave at least two of three brokers working and connected to each other and to all clients.
 pub(crate) const LONE: [Strike; 4] = [Strike::LongCut, Strike::LongIsolate, Strike::Chain, Strike::StallDisk];
 
-const ABSENCE_NS: RangeInclusive<u64> = 4 * SECOND..=12 * SECOND;
+const ABSENCE_NS: RangeInclusive<u64> = 5 * SECOND..=20 * SECOND;
 /// The clock is set back by at most 12 hours. The producers' timestamps are a day old, so they are never in the future,
 /// even if [`Strike::Clock`] sets the clock back by some more hours.
 const DAYS_OFF_MS: RangeInclusive<i64> = -12 * 3_600_000..=9 * 24 * 3_600_000;
@@ -126,9 +131,6 @@ pub(crate) struct Nemesis {
     next_strike_ns: u64,
     mends: Vec<(u64, Mend)>,
     restore: Option<Restore>,
-    /// Whether log flushes fail soon after some restarts. This exposes bugs where an interrupted recovery leaves a log
-    /// in a wrong state.
-    interrupts_recoveries: bool,
 }
 
 impl Nemesis {
@@ -141,7 +143,6 @@ impl Nemesis {
             next_strike_ns: mix.strike_pause_ms * MS,
             mends: Vec::new(),
             restore: mix.has(Feature::Restore).then(|| Restore::plan(world, brokers)),
-            interrupts_recoveries: mix.strikes.contains(&Strike::BreakDisk),
         };
         brokers.iter().for_each(|broker| nemesis.start(world, *broker));
         nemesis
@@ -188,7 +189,7 @@ impl Nemesis {
     /// Repairs everything except the wall clock, and injects no further faults.
     pub(crate) fn relent(mut self, world: &mut World) {
         world.log("nemesis", format_args!("relents"));
-        self.interrupts_recoveries = false;
+        self.mix.fails_after_restart = None;
         self.attend_to_the_dead(world);
         while !self.mends.is_empty() {
             let (_, mend) = self.mends.remove(0);
@@ -218,9 +219,11 @@ impl Nemesis {
             }
             Mend::Restart(id) => {
                 self.start(world, id);
-                if self.interrupts_recoveries && world.chance(2) {
+                if let Some((on, path)) = self.mix.fails_after_restart
+                    && world.chance(2)
+                {
                     let skip_count = world.dice.random_range(0..5);
-                    self.break_disk(world, id, Fault::next(FaultOn::Flush, "/partitions/").after(skip_count));
+                    self.break_disk(world, id, Fault::next(on, path).after(skip_count));
                 }
             }
             Mend::Heal(from, to) => {
@@ -252,6 +255,8 @@ impl Nemesis {
             Strike::StallDisk => self.stall_disk(world, victim),
             Strike::BreakDisk => self.break_something_of_disk(world, victim),
             Strike::FillDisk => self.fill_disk(world, victim),
+            Strike::LongFillDisk => self.fill_disk_for_long(world, victim),
+            Strike::BreakEpochJournals => self.break_epoch_journals(world, victim),
             Strike::Clock => {
                 let by_ms = world.dice.random_range(-3_600_000..=3_600_000);
                 world.log("nemesis", format_args!("sets the wall clock {by_ms} ms on"));

@@ -6,24 +6,53 @@
 
 pub(crate) mod journal;
 
-use std::collections::BTreeMap;
-use std::path::Path;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use bytes::Bytes;
 use chronik::metadata::image::Image;
 use chronik::metadata::raft_log::open;
 use chronik::metadata::raft_log::record::{HeaderBytes, LogRecord, RecordHeader};
+use chronik::model::PartitionId;
 use storage::batch::{BatchHeader, validate};
-use storage::disk::{Disk, SimDisk, SimDiskOptions, sim_block_on};
+use storage::disk::{BLOCK_BYTES, Disk, SimDisk, SimDiskOptions, sim_block_on};
+use storage::epoch_journal::{self, EpochChange, EpochChanges};
 
 use crate::check::keys::Table;
 use crate::record::Record;
-use journal::Piece;
+use journal::Journal;
 
 /// The length of a record's header in the raft log.
 const RAFT_HEADER_BYTES: usize = 32;
 const METADATA_DIR: &str = "/data/metadata";
+
+type Files = BTreeMap<PathBuf, Vec<u8>>;
+
+/// What a disk has of its partitions outside their directories.
+pub(crate) struct Journals {
+    batches: Journal,
+    epochs: EpochChanges,
+}
+
+impl Journals {
+    pub(crate) fn durable(disk: &SimDisk) -> Result<Journals> {
+        let copy = disk_with(&disk.durable_files(Path::new("/data/epochs")));
+        let replayed = sim_block_on(&copy, epoch_journal::replay(&Disk::Sim(copy.clone()), Path::new("/data")))?;
+        Ok(Journals { batches: Journal::durable(disk), epochs: replayed.changes })
+    }
+}
+
+/// A new disk with these files, for readers that need a disk. It leaves out most of the zeros that were written ahead
+/// of a file's end: reading those would take most of an audit's time.
+fn disk_with(files: &Files) -> SimDisk {
+    let disk = SimDisk::new(0, SimDiskOptions::default());
+    for (path, bytes) in files {
+        let last_used = bytes.chunks(BLOCK_BYTES).rposition(|block| block != &[0; BLOCK_BYTES][..block.len()]);
+        disk.set_file_bytes(path, &bytes[..bytes.len().min((last_used.unwrap_or(0) + 2) * BLOCK_BYTES)]);
+    }
+    disk
+}
 
 /// A partition's log, from its first segment up to the first batch that is missing or damaged.
 #[derive(Clone, Debug, Default)]
@@ -35,19 +64,26 @@ pub(crate) struct ReplicaLog {
     pub batches: Vec<Batch>,
     pub records: BTreeMap<i64, Record>,
     pub table: Table,
+    /// The leader epochs that `leader-epoch-checkpoint` or the epoch journals name.
+    pub recorded_epochs: BTreeSet<i32>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Batch {
     pub end_offset: i64,
+    pub leader_epoch: i32,
     pub bytes: Bytes,
 }
 
 impl ReplicaLog {
-    /// Reads the partition with the directory `name`. `pieces` are its bytes in the journals.
-    pub(crate) fn durable(disk: &SimDisk, name: &str, pieces: &[Piece]) -> Result<ReplicaLog> {
-        let mut segments = durable_segments(disk, name).into_iter().peekable();
-        let mut log = ReplicaLog::default();
+    /// Reads the partition `id`, whose directory is called `name`.
+    pub(crate) fn durable(disk: &SimDisk, name: &str, id: PartitionId, journals: &Journals) -> Result<ReplicaLog> {
+        let dir = Path::new("/data/partitions").join(name);
+        let (files, pieces) = (disk.durable_files(&dir), journals.batches.pieces_of(id));
+        let recorded_epochs =
+            recorded_epochs(files.get(&dir.join("leader-epoch-checkpoint")), journals.epochs.get(&id));
+        let mut log = ReplicaLog { recorded_epochs, ..ReplicaLog::default() };
+        let mut segments = segments(files).into_iter().peekable();
         let mut is_first = true;
         while let Some((base_offset, mut bytes)) = segments.next() {
             // The journal may still have pieces of a segment that compaction has replaced. Such a segment is complete.
@@ -61,7 +97,8 @@ impl ReplicaLog {
             let mut rest = Bytes::from(bytes);
             while let Some(header) = whole_batch(&rest).filter(|header| header.base_offset == log.end_offset) {
                 let bytes = rest.split_to(header.batch_bytes);
-                log.add(Record::all_of(&header, bytes.clone())?, Batch { end_offset: header.end_offset(), bytes });
+                let batch = Batch { end_offset: header.end_offset(), leader_epoch: header.leader_epoch.0, bytes };
+                log.add(Record::all_of(&header, batch.bytes.clone())?, batch);
             }
         }
         Ok(log)
@@ -84,17 +121,27 @@ impl ReplicaLog {
     pub(crate) fn of(records: &[&str]) -> ReplicaLog {
         let mut log = ReplicaLog::default();
         for (offset, text) in (0..).zip(records) {
-            let batch = Batch { end_offset: offset + 1, bytes: Bytes::from((*text).to_owned()) };
+            let batch = Batch { end_offset: offset + 1, leader_epoch: 0, bytes: Bytes::from((*text).to_owned()) };
             log.add(vec![(offset, Record::parse(text))], batch);
         }
         log
     }
 }
 
+fn recorded_epochs(checkpoint: Option<&Vec<u8>>, changes: Option<&Vec<EpochChange>>) -> BTreeSet<i32> {
+    let text = checkpoint.map(|bytes| String::from_utf8_lossy(bytes)).unwrap_or_default();
+    let written = text.lines().filter_map(|line| line.split_once(' ')?.0.parse().ok());
+    let journalled = changes.into_iter().flatten().filter_map(|change| match change {
+        EpochChange::Begin { epoch, .. } => Some(epoch.0),
+        _ => None,
+    });
+    written.chain(journalled).collect()
+}
+
 /// The files of a partition's segments, by base offset.
-fn durable_segments(disk: &SimDisk, name: &str) -> BTreeMap<i64, Vec<u8>> {
+fn segments(files: Files) -> BTreeMap<i64, Vec<u8>> {
     let (mut segments, mut replacements) = (BTreeMap::new(), Vec::new());
-    for (path, bytes) in disk.durable_files(&Path::new("/data/partitions").join(name)) {
+    for (path, bytes) in files {
         let Some((stem, extension)) = path.file_name().and_then(|name| name.to_str()?.split_once('.')) else {
             continue;
         };
@@ -162,10 +209,7 @@ pub(crate) fn committed(disk: &SimDisk) -> Result<Option<Committed>> {
     let payload = log.get(RAFT_HEADER_BYTES..RAFT_HEADER_BYTES + header.payload_bytes).unwrap_or_default();
     let Some(start) = LogRecord::read(payload).ok().and_then(|record| record.start) else { return Ok(None) };
     // Opening the log may write to it, so this opens a copy.
-    let copy = SimDisk::new(0, SimDiskOptions::default());
-    for (path, bytes) in &files {
-        copy.set_file_bytes(path, bytes);
-    }
+    let copy = disk_with(&files);
     let opening =
         async { open::open(&Disk::Sim(copy.clone()), Path::new(METADATA_DIR), &start.identity(), None).await };
     let opened = sim_block_on(&copy, opening)?;

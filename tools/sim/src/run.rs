@@ -21,8 +21,6 @@ use crate::process::{Broker, KAFKA_PORT, Running};
 use crate::status::{Phase, Status};
 use crate::world::{Crash, MS, MachineId, SECOND, Stopped, World, WorldOptions};
 
-/// How long faults are injected.
-const FAULTS_NS: u64 = 20 * SECOND;
 const PHASE_NS_MAX: u64 = 60 * SECOND;
 const SETTLE_NS_MAX: u64 = 300 * SECOND;
 
@@ -63,7 +61,7 @@ pub(crate) fn run(seed: u64, mix: Mix, injected: InjectedFaults, steps_max: Opti
     let verdict = match catch_unwind(AssertUnwindSafe(|| run.all_phases())) {
         Ok(Ok(()) | Err(Ended::Steps)) => Ok(()),
         Ok(Err(Ended::Breach(breach))) => Err(breach),
-        Err(panic) => Err(Checker::NoCrash.breach(format_args!("panic: {}", message_of(&*panic)))),
+        Err(panic) => Err(Checker::of_panic(message_of(&*panic))),
     };
     Report { verdict, digest: run.world.digest(), steps: run.world.steps() }
 }
@@ -117,7 +115,7 @@ impl Run {
         self.world.start(self.clients, 1);
         let audit_pause_ns = self.mix.audit_pause_ms * MS;
         let mut next_audit_ns = audit_pause_ns;
-        while self.world.now_ns() < FAULTS_NS {
+        while self.world.now_ns() < self.mix.faults_ms * MS {
             self.advance(nemesis.next_ns().min(next_audit_ns), |_| false)?;
             if self.world.now_ns() >= next_audit_ns {
                 next_audit_ns += audit_pause_ns;

@@ -9,7 +9,7 @@ use anyhow::{Result, ensure};
 
 /// How many fetches in a row may return nothing although there is more to read. One can, if its wait ends just as new
 /// records arrive.
-const FRUITLESS_MAX: u32 = 10;
+const FRUITLESS_MAX: u32 = 5;
 
 /// The offsets of one partition, as one connection sees them.
 #[derive(Default)]

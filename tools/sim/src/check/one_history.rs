@@ -1,5 +1,6 @@
 //! The checker `one-history`: an entry of the metadata log that one broker knows to be committed is the same on every
-//! broker, and every new leader was in sync or eligible before, or was named by a leader that stepped down.
+//! broker and is on a majority of the disks; a term has one leader; and every new leader of a partition was in sync or
+//! eligible before, or was named by a leader that stepped down.
 
 use std::collections::BTreeMap;
 
@@ -17,11 +18,20 @@ pub(crate) struct OneHistory {
     entries: BTreeMap<u64, Entry>,
     /// For each broker, the entries after its commit index. They may be committed without the broker knowing it yet.
     tails: BTreeMap<String, BTreeMap<u64, Entry>>,
+    /// Each broker's commit index.
+    commits: BTreeMap<String, u64>,
+    /// All entries that any broker had, by index and term.
+    proposed: BTreeMap<(u64, u64), Entry>,
 }
 
 impl OneHistory {
     /// A broker knows these entries to be committed.
     pub(crate) fn on_committed(&mut self, broker: &str, Committed { image, entries, tail }: Committed) -> Result<()> {
+        self.commits.insert(broker.to_owned(), entries.last_key_value().map_or(image.version(), |(index, _)| *index));
+        for (index, entry) in entries.iter().chain(&tail) {
+            let known = self.proposed.entry((*index, entry.term)).or_insert_with(|| entry.clone());
+            ensure!(known == entry, "{broker}: term {} has two different entries {index}", entry.term);
+        }
         if self.oldest.as_ref().is_none_or(|oldest| image.version() < oldest.version()) {
             self.oldest = Some(image);
         }
@@ -35,6 +45,15 @@ impl OneHistory {
             );
         }
         self.tails.insert(broker.to_owned(), tail);
+        Ok(())
+    }
+
+    /// Checks that the last committed entry is on at least `copies_min` disks.
+    pub(crate) fn check_copies(&self, copies_min: usize) -> Result<()> {
+        let Some((index, entry)) = self.entries.last_key_value() else { return Ok(()) };
+        let holds = |broker: &&String| self.commits[*broker] >= *index || self.tails[*broker].get(index) == Some(entry);
+        let copies = self.tails.keys().filter(holds).count();
+        ensure!(copies >= copies_min, "entry {index} is committed, but {copies} disks hold it");
         Ok(())
     }
 

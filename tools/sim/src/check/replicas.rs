@@ -3,6 +3,7 @@
 //! `enough-copies` and `in-sync`: every acknowledged or consumed record is always on at least `min.insync.replicas`
 //! disks, and on the disk of every replica that may become the leader. In a compacted topic, a newer record of the same
 //! key takes its place.
+//! `leader-epochs`: such a replica has also recorded the leader epochs of those records.
 //! `equal-replicas`: idle replicas are equal, byte for byte. Each compacts its own log, so those of a compacted topic
 //! only end at the same offset.
 
@@ -10,7 +11,7 @@ use anyhow::{Result, bail, ensure};
 
 use super::history::History;
 use crate::record::Record;
-use crate::replicas::ReplicaLog;
+use crate::replicas::{Batch, ReplicaLog};
 
 fn holds(history: &History, log: &ReplicaLog, offset: i64, record: &Record) -> bool {
     match log.records.get(&offset) {
@@ -39,6 +40,19 @@ pub(crate) fn check_complete(history: &History, log: &ReplicaLog) -> Result<()> 
     };
     let ReplicaLog { start_offset, end_offset, .. } = log;
     bail!("clients were told of {record} at offset {offset}, but the log ({start_offset} to {end_offset}) lacks it")
+}
+
+/// Checks that the leader epoch of every acknowledged or consumed batch is recorded outside the batch.
+pub(crate) fn check_epochs(history: &History, log: &ReplicaLog) -> Result<()> {
+    let told = log.batches_after(history.deleted.possible_end());
+    for Batch { end_offset, leader_epoch, .. } in told.take_while(|batch| batch.end_offset <= history.told_end()) {
+        let recorded = &log.recorded_epochs;
+        ensure!(
+            recorded.contains(leader_epoch),
+            "the batch that ends at {end_offset} is of leader epoch {leader_epoch}, but only {recorded:?} are recorded"
+        );
+    }
+    Ok(())
 }
 
 /// Checks that all replicas are equal, except for batches below `deleted_end`, which some replicas may have removed

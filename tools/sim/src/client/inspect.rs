@@ -80,6 +80,7 @@ async fn delete(client: &Client, wire: &mut Wire, partition: i32) -> Result<()> 
     }
     // Usually this deletes only a few records, so that the other consumers still find some to read.
     let most = if client.random(8) == 0 { end - start } else { (end - start).min(20) };
+    let most = most.min(client.topic.mix.deleted_at_once_max);
     let to = start + 1 + client.random(most.unsigned_abs()) as i64;
     history.borrow_mut().deleted.on_asked(to);
     let wanted = DeleteRecordsPartition::default().with_partition_index(partition).with_offset(to);

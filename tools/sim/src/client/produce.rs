@@ -178,7 +178,7 @@ impl Producer {
         match self.client.random(10) {
             0..5 => (format!("busy{}", self.client.random(BUSY_KEYS)).into(), self.client.random(8) == 0),
             5 if own < self.own_keys.len() => (self.own_keys[own].clone(), false),
-            6..8 if self.own_keys.len() > 10 => (self.own_keys.swap_remove(own), true),
+            6..8 if self.own_keys.len() > self.client.topic.mix.live_keys => (self.own_keys.swap_remove(own), true),
             _ => {
                 let key = Bytes::from(format!("k{}-{}", self.number, self.next_value));
                 self.own_keys.push(key.clone());

@@ -7,6 +7,7 @@ use crate::mix::Feature::*;
 use crate::mix::{Aim, Mix, Sizes};
 use crate::nemesis::Strike::*;
 use crate::world::MS;
+use storage::disk::FaultOn;
 
 pub(crate) const BUGS: &[Bug] = &[
     Bug {
@@ -30,13 +31,13 @@ pub(crate) const BUGS: &[Bug] = &[
     Bug {
         name: "never-probe-connections",
         inject: |faults| faults.never_probe = true,
-        aim: Aim { features: &[Cluster, LoneFault], strikes: &[LongIsolate, LongCut], tune: as_drawn },
-        checkers: &[Availability, EqualReplicas, Progress],
+        aim: Aim { features: &[Cluster, LoneFault], strikes: &[LongCut], tune: on_every_broker },
+        checkers: &[EqualReplicas],
     },
     Bug {
         name: "keep-leading-without-disk",
         inject: |faults| faults.broker.keep_leading_without_disk = true,
-        aim: Aim { features: &[Cluster, LoneFault], strikes: &[StallDisk], tune: as_drawn },
+        aim: Aim { features: &[Cluster, LoneFault, TinySegments], strikes: &[LongFillDisk], tune: as_drawn },
         checkers: &[Availability],
     },
     Bug {
@@ -48,8 +49,8 @@ pub(crate) const BUGS: &[Bug] = &[
     Bug {
         name: "keep-torn-tail",
         inject: |faults| faults.broker.log.keep_torn_tail = true,
-        aim: Aim { features: &[SlowFlushes], strikes: &[Power], tune: during_writes },
-        checkers: &[InSync, OneValue, Sequence, Offsets],
+        aim: Aim { features: &[SlowFlushes], strikes: &[Power], tune: tearing_writes },
+        checkers: &[OneValue, Sequence, Progress],
     },
     Bug {
         name: "forget-producers",
@@ -66,14 +67,14 @@ pub(crate) const BUGS: &[Bug] = &[
     Bug {
         name: "replay-what-was-cut",
         inject: |faults| faults.broker.log.replay_what_was_cut = true,
-        aim: Aim { features: &[Cluster, SlowFlushes], strikes: &[Isolate, Kill], tune: on_one_busy_shard },
+        aim: Aim { features: &[Cluster, LoneFault, SlowFlushes], strikes: &[LongIsolate], tune: beside_the_journal },
         checkers: &[InSync, EqualReplicas, OneValue],
     },
     Bug {
         name: "keep-cut-tail",
         inject: |faults| faults.broker.log.keep_tail_on_truncation = true,
-        aim: Aim { features: &[Cluster], strikes: &[Isolate, Kill], tune: in_blocks },
-        checkers: &[InSync, EqualReplicas, OneValue],
+        aim: Aim { features: &[Cluster, LoneFault], strikes: &[LongIsolate], tune: without_writes_after_truncation },
+        checkers: &[EqualReplicas],
     },
     Bug {
         name: "serve-unreplicated",
@@ -90,7 +91,7 @@ pub(crate) const BUGS: &[Bug] = &[
     Bug {
         name: "skip-truncation",
         inject: |faults| faults.broker.skip_truncation = true,
-        aim: Aim { features: &[Cluster], strikes: &[Isolate], tune: as_drawn },
+        aim: Aim { features: &[Cluster, LoneFault], strikes: &[LongIsolate], tune: on_every_broker },
         checkers: &[InSync, EqualReplicas, OneValue],
     },
     Bug {
@@ -108,13 +109,13 @@ pub(crate) const BUGS: &[Bug] = &[
     Bug {
         name: "expand-early",
         inject: |faults| faults.broker.expand_early = true,
-        aim: Aim { features: &[Cluster], strikes: &[Absence], tune: audited_often },
+        aim: Aim { features: &[Cluster, SlowFlushes], strikes: &[Kill], tune: every_second },
         checkers: &[InSync],
     },
     Bug {
         name: "lead-from-log-end",
         inject: |faults| faults.broker.lead_from_log_end = true,
-        aim: Aim { features: &[Cluster], strikes: &[Isolate, Kill], tune: audited_often },
+        aim: Aim { features: &[Cluster], strikes: &[Kill, StallDisk], tune: with_unreplicated_records },
         checkers: &[InSync, EnoughCopies, OneValue],
     },
     Bug {
@@ -132,14 +133,14 @@ pub(crate) const BUGS: &[Bug] = &[
     Bug {
         name: "forget-unrecorded-epochs",
         inject: |faults| faults.broker.forget_unrecorded_epochs = true,
-        aim: Aim { features: &[Cluster], strikes: &[Kill], tune: during_writes },
-        checkers: &[InSync, EqualReplicas, OneValue, Progress],
+        aim: Aim { features: &[Cluster], strikes: &[BreakEpochJournals], tune: with_time_to_recover },
+        checkers: &[LeaderEpochs],
     },
     Bug {
         name: "unclean-election",
         inject: |faults| faults.broker.unclean_election = true,
-        aim: Aim { features: &[Cluster], strikes: &[Kill, Isolate], tune: as_drawn },
-        checkers: &[OneHistory],
+        aim: Aim { features: &[Cluster], strikes: &[Kill, Isolate], tune: every_second },
+        checkers: &[OneHistory, OneValue, InSync],
     },
     Bug {
         name: "stay-eligible",
@@ -150,13 +151,13 @@ pub(crate) const BUGS: &[Bug] = &[
     Bug {
         name: "vote-twice",
         inject: |faults| faults.broker.vote_twice = true,
-        aim: Aim { features: &[Cluster], strikes: &[PowerOfAll, Isolate], tune: as_drawn },
+        aim: Aim { features: &[Cluster], strikes: &[PowerOfAll, Delay], tune: with_many_elections },
         checkers: &[OneHistory],
     },
     Bug {
         name: "send-before-flush",
         inject: |faults| faults.broker.send_before_flush = true,
-        aim: Aim { features: &[Cluster, SlowFlushes, ConfigChanges], strikes: &[PowerOfAll, SlowDisk], tune: as_drawn },
+        aim: Aim { features: &[Cluster, ConfigChanges], strikes: &[StallDisk, Isolate], tune: audited_often },
         checkers: &[OneHistory],
     },
     Bug {
@@ -174,14 +175,44 @@ pub(crate) const BUGS: &[Bug] = &[
     Bug {
         name: "answer-commits-early",
         inject: |faults| faults.broker.answer_commits_early = true,
-        aim: Aim { features: &[Cluster, Groups], strikes: &[Isolate], tune: as_drawn },
-        checkers: &[CommittedOffsets],
+        aim: Aim { features: &[Cluster, Groups], strikes: &[Isolate], tune: every_second },
+        checkers: &[CommittedOffsets, OneOwner],
     },
     Bug {
         name: "take-any-commit",
         inject: |faults| faults.broker.take_any_commit = true,
         aim: Aim { features: &[Groups], strikes: &[Reset], tune: as_drawn },
         checkers: &[CommittedOffsets],
+    },
+    Bug {
+        name: "install-unfinished-segment",
+        inject: |faults| faults.broker.log.install_unfinished_segment = true,
+        aim: Aim { features: &[Compaction, SlowFlushes], strikes: &[Power], tune: behind_slow_maintenance },
+        checkers: &[NewestValue, InSync],
+    },
+    Bug {
+        name: "compact-past-discarded",
+        inject: |faults| faults.broker.log.compact_past_discarded = true,
+        aim: Aim { features: &[Compaction, DeleteRecords], strikes: &[Reset], tune: with_slow_compactions },
+        checkers: &[DeletedKeys],
+    },
+    Bug {
+        name: "stop-reads-at-memory",
+        inject: |faults| faults.broker.log.stop_reads_at_memory = true,
+        aim: Aim { features: &[Compaction, TinySegments], strikes: &[Kill], tune: compacting_between_restarts },
+        checkers: &[ReaderEnds],
+    },
+    Bug {
+        name: "expire-tombstones-alone",
+        inject: |faults| faults.broker.log.expire_tombstones_alone = true,
+        aim: Aim { features: &[Cluster, Compaction, TinySegments], strikes: &[Absence], tune: compacting_eagerly },
+        checkers: &[DeletedKeys],
+    },
+    Bug {
+        name: "trust-restored-directory",
+        inject: |faults| faults.broker.trust_restored_directory = true,
+        aim: Aim { features: &[Cluster, Restore], strikes: &[Reset], tune: audited_often },
+        checkers: &[InSync, EnoughCopies, OneValue],
     },
 ];
 
@@ -196,7 +227,6 @@ fn quickly(mix: &mut Mix) {
 fn on_one_busy_shard(mix: &mut Mix) {
     (mix.shards, mix.strike_pause_ms) = (1..=1, 1_000);
     (mix.records.partitions, mix.records.pause_ms_max, mix.records.sizes) = (3, 50, Sizes::Small);
-    mix.records.consumers = 1;
 }
 
 fn in_blocks(mix: &mut Mix) {
@@ -213,7 +243,7 @@ fn during_writes(mix: &mut Mix) {
 
 /// For bugs that leave records on too few disks only for a moment.
 fn audited_often(mix: &mut Mix) {
-    (mix.audit_pause_ms, mix.strike_pause_ms, mix.records.sizes) = (200, 1_000, Sizes::Small);
+    (mix.audit_pause_ms, mix.strike_pause_ms) = (500, 1_000);
 }
 
 /// Compactions follow each other closely, and tombstones go as soon as they may. The plain topic is nearly idle.
@@ -223,11 +253,86 @@ fn compacting_eagerly(mix: &mut Mix) {
     mix.set("log.cleaner.dedupe.buffer.size", "1000000");
     (mix.records.idempotent_producers, mix.records.plain_producers, mix.records.consumers) = (1, 0, 0);
     (mix.table.partitions, mix.table.pause_ms_max, mix.table.sizes) = (1, 300, Sizes::Small);
+    (mix.faults_ms, mix.table.live_keys) = (30_000, 10);
     mix.table.set("cleanup.policy", &["compact"]);
     mix.table.set("internal.segment.bytes", &[4_000]);
     for name in ["min.cleanable.dirty.ratio", "delete.retention.ms", "min.compaction.lag.ms"] {
         mix.table.set(name, &[0]);
     }
+}
+
+/// After a restart, the batches in memory begin in the middle of a segment.
+fn compacting_between_restarts(mix: &mut Mix) {
+    compacting_eagerly(mix);
+    (mix.strike_pause_ms, mix.down_ms_max) = (3_000, 200);
+}
+
+/// A compaction ends while the log's maintenance is busy, and the next one takes long to flush its segment.
+fn behind_slow_maintenance(mix: &mut Mix) {
+    compacting_eagerly(mix);
+    mix.table.set("internal.segment.bytes", &[1_000_000]);
+    mix.table.set("segment.ms", &[400]);
+    (mix.strike_pause_ms, mix.audit_pause_ms, mix.disk.flush_ns) = (15_000, 50, 50 * MS..=150 * MS);
+}
+
+/// DeleteRecords removes the first of the many segments that one slow compaction merges, and leaves the others.
+fn with_slow_compactions(mix: &mut Mix) {
+    compacting_eagerly(mix);
+    mix.set("log.cleaner.io.max.bytes.per.second", "30000");
+    (mix.shards, mix.table.deleted_at_once_max) = (1..=1, 8);
+    mix.table.set("cleanup.policy", &["compact,delete"]);
+    mix.table.set("internal.segment.bytes", &[1_000_000]);
+    mix.table.set("segment.ms", &[400]);
+}
+
+/// Small writes go through the journal, and large ones do not.
+fn beside_the_journal(mix: &mut Mix) {
+    on_one_busy_shard(mix);
+    (mix.records.sizes, mix.records.pause_ms_max, mix.records.consumers) = (Sizes::Mixed, 200, 0);
+    (mix.records.partitions, mix.records.plain_producers, mix.strike_pause_ms) = (6, 6, 4_000);
+}
+
+/// Leaders change while a follower lacks records that were written with acks=1.
+fn with_unreplicated_records(mix: &mut Mix) {
+    audited_often(mix);
+    (mix.records.partitions, mix.records.idempotent_producers, mix.records.plain_producers) = (3, 0, 3);
+    mix.records.consumers = 2;
+}
+
+/// Between two crashes, the only log gets just a few writes, of which the last is torn.
+fn tearing_writes(mix: &mut Mix) {
+    in_blocks(mix);
+    (mix.strike_pause_ms, mix.down_ms_max, mix.fails_after_restart) =
+        (300, 200, Some((FaultOn::Write, "/partitions/")));
+    (mix.shards, mix.records.partitions, mix.records.consumers) = (1..=1, 1, 0);
+}
+
+/// A leader is cut off shortly before the producers finish, so that nothing overwrites what it must truncate.
+fn without_writes_after_truncation(mix: &mut Mix) {
+    (mix.records.partitions, mix.records.idempotent_producers, mix.records.plain_producers) = (3, 0, 3);
+    (mix.strike_pause_ms, mix.records.pause_ms_max, mix.records.consumers) = (16_500, 200, 0);
+}
+
+/// All voters start at about the same time, again and again. The topic is nearly idle.
+fn with_many_elections(mix: &mut Mix) {
+    (mix.strike_pause_ms, mix.down_ms_max, mix.audit_pause_ms) = (1_000, 2, 1_000);
+    (mix.records.idempotent_producers, mix.records.plain_producers, mix.records.consumers) = (1, 0, 0);
+    mix.disk.flush_ns = 10 * MS..=50 * MS;
+}
+
+/// Whichever broker is struck, it leads a partition that takes records with acks=1.
+fn on_every_broker(mix: &mut Mix) {
+    (mix.records.partitions, mix.records.plain_producers, mix.strike_pause_ms) = (3, 3, 4_000);
+}
+
+fn every_second(mix: &mut Mix) {
+    mix.strike_pause_ms = 1_000;
+}
+
+/// A broker is in sync again before the next fault.
+fn with_time_to_recover(mix: &mut Mix) {
+    (mix.strike_pause_ms, mix.down_ms_max, mix.records.partitions) = (3_000, 2_000, 3);
+    mix.records.set("segment.ms", &[i64::MAX]);
 }
 
 fn with_one_copy(mix: &mut Mix) {

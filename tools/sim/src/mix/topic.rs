@@ -51,6 +51,10 @@ pub(crate) struct TopicMix {
     /// The longest pause of a producer between two rounds.
     pub pause_ms_max: u64,
     pub sizes: Sizes,
+    /// A producer begins to delete its keys when it has this many.
+    pub live_keys: usize,
+    /// The most records that one DeleteRecords deletes.
+    pub deleted_at_once_max: i64,
     /// The values that each config may get during the run. The topic is created with the first.
     pub configs: BTreeMap<&'static str, Vec<String>>,
 }
@@ -66,6 +70,8 @@ impl TopicMix {
             consumers: 2,
             pause_ms_max: if features.contains(&Feature::Cluster) { 500 } else { 200 },
             sizes: pick(dice, &[Sizes::Small, Sizes::Small, Sizes::Mixed, Sizes::Blocks]),
+            live_keys: 0,
+            deleted_at_once_max: i64::MAX,
             configs: BTreeMap::new(),
         };
         topic.draw_segments(dice, features, &[500, 3_000, WEEK_MS, WEEK_MS, WEEK_MS, WEEK_MS]);
@@ -82,6 +88,8 @@ impl TopicMix {
             consumers: 1,
             pause_ms_max: pick(dice, &[150, 500]),
             sizes: pick(dice, &[Sizes::Small, Sizes::Small, Sizes::Small, Sizes::Mixed]),
+            live_keys: pick(dice, &[10, 10, 100]),
+            deleted_at_once_max: pick(dice, &[10, i64::MAX]),
             configs: BTreeMap::new(),
         };
         // The active segment is never compacted, so segments must end by size or by age.

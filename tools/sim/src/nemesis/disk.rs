@@ -5,7 +5,7 @@ use rand::Rng;
 use storage::disk::{Fault, FaultOn};
 
 use super::{MS, Mend, Nemesis};
-use crate::world::{MachineId, World};
+use crate::world::{Crash, MachineId, SECOND, World};
 
 /// Operations that can fail. Flushes are drawn more often: after a failed flush, a broker must exit instead of trusting
 /// its disk.
@@ -36,8 +36,21 @@ impl Nemesis {
         let what = format!("{on:?} of *{path_contains}* after {skip_count}, {fail_count} times");
         world.log("nemesis", format_args!("breaks the disk of {}: {what}", world.name(victim)));
         world.disk(victim).fail(fault);
-        let until_ns = world.now_ns() + world.dice.random_range(MS..=2000 * MS);
+        let until_ns = world.now_ns() + world.dice.random_range(MS..=self.mix.down_ms_max * MS);
         self.mends.push((until_ns, Mend::ReplaceDisk(victim)));
+    }
+
+    /// The partitions of `victim` get new leader epochs, which one broker may then have only in its batches.
+    pub(super) fn break_epoch_journals(&mut self, world: &mut World, victim: MachineId) {
+        self.crash(world, victim, Crash::Kill);
+        let other = self.victims[world.dice.random_range(0..self.victims.len())];
+        self.break_disk(world, other, Fault::next(FaultOn::Write, "/epochs/"));
+    }
+
+    pub(super) fn fill_disk_for_long(&mut self, world: &mut World, victim: MachineId) {
+        world.log("nemesis", format_args!("leaves {} no space", world.name(victim)));
+        world.disk(victim).set_capacity_bytes(Some(0));
+        self.mends.push((world.now_ns() + 15 * SECOND, Mend::GiveSpace(victim)));
     }
 
     /// Leaves at most 2 MiB of free space on the disk.
