@@ -21,8 +21,6 @@ use crate::world::MS;
 
 /// Maximum number of requests in flight. This is Kafka's limit for idempotent producers.
 const IN_FLIGHT_MAX: usize = 5;
-/// How many batches a producer makes after the last fault.
-const LAST_BATCHES: u64 = 10;
 /// The number of keys that all producers update often.
 const BUSY_KEYS: u64 = 4;
 const OUT_OF_ORDER_SEQUENCE: i16 = 45;
@@ -124,8 +122,8 @@ impl Producer {
     }
 
     fn makes_more(&mut self) -> bool {
-        let made = self.batches_made;
-        self.client.status.phase() == Phase::Faults || made < *self.batches_max.get_or_insert(made + LAST_BATCHES)
+        let (made, last) = (self.batches_made, self.client.topic.mix.last_batches);
+        self.client.status.phase() == Phase::Faults || made < *self.batches_max.get_or_insert(made + last)
     }
 
     fn on_answer(&mut self, error_code: i16, base_offset: i64) -> Result<()> {

@@ -67,7 +67,7 @@ pub(crate) const BUGS: &[Bug] = &[
     Bug {
         name: "replay-what-was-cut",
         inject: |faults| faults.broker.log.replay_what_was_cut = true,
-        aim: Aim { features: &[Cluster, LoneFault, SlowFlushes], strikes: &[LongIsolate], tune: beside_the_journal },
+        aim: Aim { features: &[Cluster, SlowFlushes], strikes: &[Isolate], tune: beside_the_journal },
         checkers: &[InSync, EqualReplicas, OneValue],
     },
     Bug {
@@ -285,11 +285,11 @@ fn with_slow_compactions(mix: &mut Mix) {
     mix.table.set("segment.ms", &[400]);
 }
 
-/// Small writes go through the journal, and large ones do not.
+/// Some flush cycles use the journal, and others write to the same positions in the segment itself.
 fn beside_the_journal(mix: &mut Mix) {
-    on_one_busy_shard(mix);
-    (mix.records.sizes, mix.records.pause_ms_max, mix.records.consumers) = (Sizes::Mixed, 200, 0);
-    (mix.records.partitions, mix.records.plain_producers, mix.strike_pause_ms) = (6, 6, 4_000);
+    (mix.shards, mix.records.partitions, mix.records.plain_producers) = (1..=1, 6, 6);
+    (mix.strike_pause_ms, mix.audit_pause_ms, mix.records.pause_ms_max) = (2_000, 300, 400);
+    mix.records.set("segment.ms", &[i64::MAX]);
 }
 
 /// Leaders change while a follower lacks records that were written with acks=1.
@@ -311,6 +311,7 @@ fn tearing_writes(mix: &mut Mix) {
 fn without_writes_after_truncation(mix: &mut Mix) {
     (mix.records.partitions, mix.records.idempotent_producers, mix.records.plain_producers) = (3, 0, 3);
     (mix.strike_pause_ms, mix.records.pause_ms_max, mix.records.consumers) = (16_500, 200, 0);
+    mix.records.last_batches = 0;
 }
 
 /// All voters start at about the same time, again and again. The topic is nearly idle.

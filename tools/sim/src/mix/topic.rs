@@ -50,6 +50,8 @@ pub(crate) struct TopicMix {
     pub consumers: i32,
     /// The longest pause of a producer between two rounds.
     pub pause_ms_max: u64,
+    /// How many batches a producer makes after the last fault.
+    pub last_batches: u64,
     pub sizes: Sizes,
     /// A producer begins to delete its keys when it has this many.
     pub live_keys: usize,
@@ -69,6 +71,7 @@ impl TopicMix {
             plain_producers: 1,
             consumers: 2,
             pause_ms_max: if features.contains(&Feature::Cluster) { 500 } else { 200 },
+            last_batches: 10,
             sizes: pick(dice, &[Sizes::Small, Sizes::Small, Sizes::Mixed, Sizes::Blocks]),
             live_keys: 0,
             deleted_at_once_max: i64::MAX,
@@ -87,6 +90,7 @@ impl TopicMix {
             plain_producers: 0,
             consumers: 1,
             pause_ms_max: pick(dice, &[150, 500]),
+            last_batches: 10,
             sizes: pick(dice, &[Sizes::Small, Sizes::Small, Sizes::Small, Sizes::Mixed]),
             live_keys: pick(dice, &[10, 10, 100]),
             deleted_at_once_max: pick(dice, &[10, i64::MAX]),
