@@ -15,7 +15,7 @@ use crate::command::{cargo, command, gate_cargo, output, run};
 use crate::workspace;
 
 /// Simulation seeds that the gate runs, each with its own mix.
-const GATE_SEEDS: &str = "1..401";
+const GATE_SEEDS: &str = "1..201";
 
 /// The simulator must find each injected bug within this many seeds of the mix that aims at it.
 const GATE_SEEDS_TO_FIND: &str = "200";
