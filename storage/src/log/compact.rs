@@ -115,22 +115,21 @@ impl CompactionPlan {
     /// Finds the newest offset of each key, for as many keys as the table has room for.
     pub async fn read_keys(self, pace: &impl AsyncFn(usize) -> bool) -> Result<Compaction, CompactError> {
         let CompactionPlan { mut compaction, from_offset } = self;
-        let Compaction { disk, sources, filter, .. } = &mut compaction;
-        let filter = Arc::get_mut(filter).expect("it is shared only while segments are written");
-        'sources: for source in sources.iter().filter(|source| source.end_offset > from_offset) {
+        'sources: for source in compaction.sources.iter().filter(|source| source.end_offset > from_offset) {
             let mut pieces = Pieces::of(source).await?;
             while let Some(piece) = pieces.next(pace).await? {
-                let hasher = filter.hasher.clone();
-                let keys = disk.unblock(move || filter::keys(&piece, from_offset, &hasher)).await;
-                for (key, offset) in keys.map_err(|error| pieces.corrupt(error))? {
-                    if !filter.latest.put(key, offset) {
-                        filter.known_end = offset;
-                        break 'sources;
-                    }
+                let mut filter =
+                    Arc::into_inner(compaction.filter).expect("it is shared only while segments are written");
+                let (has_room, filter) =
+                    compaction.disk.unblock(move || (filter.learn(&piece, from_offset), filter)).await;
+                compaction.filter = Arc::new(filter);
+                if !has_room.map_err(|error| pieces.corrupt(error))? {
+                    break 'sources;
                 }
             }
         }
-        sources.retain(|source| source.file.base_offset.get() < filter.known_end);
+        let known_end = compaction.known_end();
+        compaction.sources.retain(|source| source.file.base_offset.get() < known_end);
         Ok(compaction)
     }
 }

@@ -9,12 +9,11 @@ use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::rc::Rc;
 
-use super::compact::{COMPACTED_NAME, Compacted, Progress};
+use super::compact::{COMPACTED_NAME, Compacted};
 use super::deleted::DeletedByReason;
 use super::file::{PREPARED_NAME, parse_segment_name};
 use super::first_seen::FIRST_SEEN_NAME;
 use super::journalled::Journalled;
-use super::maintenance::StepError;
 use super::prewrite::Ahead;
 use super::recover::Recovery;
 use super::replace;
@@ -157,7 +156,7 @@ impl Log {
             entries = disk.list(&dir).await?;
         }
         let found = Found::new(&entries);
-        let mut stored = if found.has_compacted { Progress::read(disk, &dir).await? } else { Progress::default() };
+        let has_compacted = found.has_compacted;
         let mut recovery = Recovery::new(disk, &dir, &config, &known, found, now_ms);
         recovery.run().await?;
         let Recovery { segments, first_seen, saved, producers, mut epochs, end_offset, last_block, report, .. } =
@@ -172,11 +171,8 @@ impl Log {
         // Removes epochs before the log start, as [`Log::trim`] does: if a log without records had epochs, a follower
         // would never find the offset at which its epochs and the leader's diverge.
         epochs.truncate_from_start(log_start_offset);
-        if stored.is_compacted_beyond(end_offset) {
-            // The stored offset would be wrong once the log has grown beyond it again.
-            stored = stored.truncated(end_offset);
-            stored.store(disk, &dir).await.map_err(StepError::into_disk_error)?;
-        }
+        let compacted =
+            if has_compacted { Compacted::open(disk, &dir, end_offset).await? } else { Compacted::default() };
         let log = Log {
             disk: disk.clone(),
             cache: cache.clone(),
@@ -186,7 +182,7 @@ impl Log {
             saved,
             retention: Retention::default(),
             deleted: DeletedByReason::default(),
-            compacted: Compacted::new(stored),
+            compacted,
             first_seen,
             cursors: VecDeque::new(),
             tail: Tail::new(last_block),

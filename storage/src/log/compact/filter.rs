@@ -9,27 +9,11 @@
 use std::collections::HashMap;
 use std::ops::Range;
 
-use super::latest::{KeyHash, KeyHasher, LatestOffsets};
+use super::latest::{KeyHasher, LatestOffsets};
 use crate::batch::{BadBatch, BatchHeader, DECOMPRESSED_BYTES_MAX, DELETE_HORIZON, batches};
 use crate::compression::compress;
 use crate::ids::LeaderEpoch;
 use crate::records::{self, Record, Records};
-
-/// The keys of a piece of log, with their offsets.
-pub(super) fn keys(piece: &[u8], from_offset: i64, hasher: &KeyHasher) -> Result<Vec<(KeyHash, i64)>, BadBatch> {
-    let mut keys = Vec::new();
-    for batch in batches(piece) {
-        let (header, batch) = batch?;
-        if header.is_control() || header.last_offset() < from_offset {
-            continue;
-        }
-        let Ok(records) = Records::of(batch, DECOMPRESSED_BYTES_MAX) else { continue };
-        // Records after the first damaged one are not read, so they supersede no older ones.
-        let readable = records.iter().map_while(Result::ok).filter(|record| record.offset >= from_offset);
-        keys.extend(readable.filter_map(|record| Some((hasher.hash(record.key?), record.offset))));
-    }
-    Ok(keys)
-}
 
 pub(super) struct Filter {
     pub(super) hasher: KeyHasher,
@@ -84,6 +68,26 @@ pub(super) struct Carried {
 }
 
 impl Filter {
+    /// Notes the keys of a piece of log from `from_offset` on. Returns false if the table is full: `known_end` is then the
+    /// offset of the first key that it lacks.
+    pub(super) fn learn(&mut self, piece: &[u8], from_offset: i64) -> Result<bool, BadBatch> {
+        for batch in batches(piece) {
+            let (header, batch) = batch?;
+            if header.is_control() || header.last_offset() < from_offset {
+                continue;
+            }
+            let Ok(records) = Records::of(batch, DECOMPRESSED_BYTES_MAX) else { continue };
+            // Records after the first damaged one are not read, so they supersede no older ones.
+            for record in records.iter().map_while(Result::ok).filter(|record| record.offset >= from_offset) {
+                if record.key.is_some_and(|key| !self.latest.put(self.hasher.hash(key), record.offset)) {
+                    self.known_end = record.offset;
+                    return Ok(false);
+                }
+            }
+        }
+        Ok(true)
+    }
+
     /// Filters a piece of log, and returns the batches that remain.
     pub(super) fn apply(
         &self,
@@ -130,18 +134,21 @@ impl Filter {
             return without_records();
         }
         let Ok(records) = Records::of(batch, DECOMPRESSED_BYTES_MAX) else { return Rest::Undecoded };
-        let Ok(records) = records.iter().collect::<Result<Vec<Record<'_>>, _>>() else { return Rest::Undecoded };
         let is_expired = !keeps_tombstones && header.delete_horizon_ms().is_some_and(|horizon_ms| now_ms >= horizon_ms);
-        let kept: Vec<&Record<'_>> = records.iter().filter(|record| self.stays(record, is_expired)).collect();
-        let Some(first) = kept.first() else { return without_records() };
+        // The records are decoded again for each use, because a small batch may have millions of them.
+        let verdicts = records.iter().map(|record| record.map(|record| self.stays(&record, is_expired)));
+        let Ok(verdicts) = verdicts.collect::<Result<Vec<bool>, _>>() else { return Rest::Undecoded };
+        let kept = || records.iter().flatten().zip(&verdicts).filter_map(|(record, stays)| stays.then_some(record));
+        let Some(first) = kept().next() else { return without_records() };
         // Beyond `known_end`, the old values of a tombstone's key are not removed yet.
         let lacks_horizon = header.delete_horizon_ms().is_none() && header.end_offset() <= self.known_end;
-        let sets_horizon = lacks_horizon && kept.iter().any(|record| record.value.is_none());
-        if kept.len() == records.len() && !sets_horizon {
+        let sets_horizon = lacks_horizon && kept().any(|record| record.value.is_none());
+        let count = verdicts.iter().filter(|stays| **stays).count();
+        if count == verdicts.len() && !sets_horizon {
             return Rest::All;
         }
-        let newest_ms = kept.iter().map(|record| record.timestamp).max().expect("there is one");
-        let mut rest = BatchHeader { max_timestamp: newest_ms, record_count: kept.len() as i32, ..*header };
+        let newest_ms = kept().map(|record| record.timestamp).max().expect("there is one");
+        let mut rest = BatchHeader { max_timestamp: newest_ms, record_count: count as i32, ..*header };
         if sets_horizon {
             rest.attributes |= DELETE_HORIZON;
             rest.base_timestamp = now_ms.saturating_add(self.delete_retention_ms);
@@ -149,7 +156,7 @@ impl Filter {
             rest.base_timestamp = first.timestamp;
         }
         let mut encoded = Vec::with_capacity(batch.len());
-        kept.iter().for_each(|record| records::encode_again(&mut encoded, &rest, record));
+        kept().for_each(|record| records::encode_again(&mut encoded, &rest, &record));
         let codec = header.compression().expect("its records were read");
         Rest::Batch(rest, compress(codec, &encoded))
     }

@@ -29,13 +29,15 @@ pub(in crate::log) struct Progress {
 }
 
 impl Progress {
-    /// The stored offsets; 0 for a file that is missing or damaged.
-    pub(in crate::log) async fn read(disk: &Disk, dir: &Path) -> Result<Progress, DiskError> {
+    /// The stored offsets; both 0 if a file is missing or damaged. So a `compacted-to` without the other file is not
+    /// trusted: the release that wrote it could count a log as compacted beyond old values.
+    async fn read(disk: &Disk, dir: &Path) -> Result<Progress, DiskError> {
         let read = async |name: &str| {
             let text = small::read(disk, &dir.join(name)).await?.unwrap_or_default();
-            Ok::<i64, DiskError>(parse(&String::from_utf8_lossy(&text)).unwrap_or(0))
+            Ok::<Option<i64>, DiskError>(parse(&String::from_utf8_lossy(&text)))
         };
-        Ok(Progress { compacted_end: read(COMPACTED_NAME).await?, replicated_end: read(REPLICATED_NAME).await? })
+        let both = read(COMPACTED_NAME).await?.zip(read(REPLICATED_NAME).await?);
+        Ok(both.map(|(compacted_end, replicated_end)| Progress { compacted_end, replicated_end }).unwrap_or_default())
     }
     pub(in crate::log) async fn store(self, disk: &Disk, dir: &Path) -> Result<(), StepError> {
         let file = |name: &str, offset: i64| (name.to_owned(), format!("{FORMAT}\n{offset}\n").into_bytes());
@@ -48,10 +50,6 @@ impl Progress {
             compacted_end: self.compacted_end.min(end_offset),
             replicated_end: self.replicated_end.min(end_offset),
         }
-    }
-    /// Does the log count as compacted beyond `end_offset`?
-    pub(in crate::log) fn is_compacted_beyond(self, end_offset: i64) -> bool {
-        self.compacted_end > end_offset
     }
 }
 
@@ -67,8 +65,15 @@ pub(in crate::log) struct Compacted {
 }
 
 impl Compacted {
-    pub(in crate::log) fn new(stored: Progress) -> Compacted {
-        Compacted { current: stored, stored }
+    /// Reads the progress of a log that has a `compacted-to`, and that recovery has found to end at `end_offset`.
+    pub(in crate::log) async fn open(disk: &Disk, dir: &Path, end_offset: i64) -> Result<Compacted, DiskError> {
+        let stored = Progress::read(disk, dir).await?;
+        if stored.compacted_end <= end_offset {
+            return Ok(Compacted { current: stored, stored });
+        }
+        // A truncation was interrupted. The file would be wrong once the log has grown again; removing it needs no space.
+        disk.remove_if_there(&dir.join(COMPACTED_NAME)).await?;
+        Ok(Compacted { current: stored.truncated(end_offset), stored: Progress::default() })
     }
     pub(in crate::log) fn is_stored(&self) -> bool {
         self.current == self.stored

@@ -91,3 +91,13 @@ fn an_idle_log_is_compacted_after_the_maximum_lag_also_across_restarts() {
         assert_eq!(log.offsets_of(VICTIM), [1], "restart at {restart_at}");
     }
 }
+
+#[test]
+fn a_log_that_an_earlier_release_has_counted_as_compacted_is_compacted_again() {
+    let mut log = with_a_tombstone(config());
+    let path = log.rig.path("compacted-to");
+    sim_block_on(&log.rig.sim, log.rig.disk.replace_small(&path, b"0\n2\n")).expect("the disk works");
+    log.crash(1);
+    log.compact_until_tombstones_expire();
+    assert_eq!(log.newest(VICTIM), None);
+}
