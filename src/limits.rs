@@ -19,6 +19,8 @@ pub(crate) const BATCH_DECOMPRESSED_BYTES_MAX: usize = 256 << 20;
 
 /// A batch that is larger than this when decompressed is checked apart from the others, so that it does not delay them.
 pub(crate) const USUAL_BATCH_DECOMPRESSED_BYTES: usize = 8 << 20;
+/// So is a batch whose check takes more steps than this, such as one of thousands of empty gzip members.
+pub(crate) const USUAL_BATCH_CHECK_STEPS: usize = 1024;
 
 /// How long the check of a request's records runs before the shard's other tasks and its I/O get a turn.
 pub(crate) const BATCH_CHECK_SLICE_US: u64 = 250;

@@ -40,16 +40,22 @@ impl<'a> TimeSlice<'a> {
         TimeSlice { rt, end: begun.after(SLICE) }
     }
 
-    async fn run(&mut self, mut check: RecordCheck<'_>) -> Result<Checked, ProducedError> {
-        loop {
-            if self.rt.now() >= self.end {
-                self.rt.poll_io().await;
-                self.end = self.rt.now().after(SLICE);
-            }
+    async fn pause_if_used_up(&mut self) {
+        if self.rt.now() >= self.end {
+            self.rt.poll_io().await;
+            self.end = self.rt.now().after(SLICE);
+        }
+    }
+
+    /// `None`: the check needs more than `steps_max` steps.
+    async fn run(&mut self, mut check: RecordCheck<'_>, steps_max: usize) -> Result<Option<Checked>, ProducedError> {
+        for _ in 0..steps_max {
+            self.pause_if_used_up().await;
             if let Some(checked) = check.step()? {
-                return Ok(checked);
+                return Ok(Some(checked));
             }
         }
+        Ok(None)
     }
 }
 
@@ -66,6 +72,7 @@ impl BatchChecks {
         allowed: ProducedLimits,
         codec: Option<Codec>,
     ) -> Result<(Bytes, BatchHeader), ProducedError> {
+        slice.pause_if_used_up().await;
         let batch = Produced::new(sent, &allowed)?;
         let other_codec = codec.filter(|codec| codec.compression != batch.compression());
         let Checked { header, must_be_recompressed } = if batch.is_quick_to_check() {
@@ -88,16 +95,21 @@ impl BatchChecks {
     async fn check_in_slices(&self, slice: &mut TimeSlice<'_>, batch: Produced<'_>) -> Result<Checked, ProducedError> {
         let permit = self.usual.acquire(1).await;
         let mut decoder = self.decoder.take();
-        let outcome =
-            async { slice.run(RecordCheck::new(batch, &mut decoder, limits::USUAL_BATCH_DECOMPRESSED_BYTES)?).await }
-                .await;
+        let usual = async {
+            let check = RecordCheck::new(batch, &mut decoder, limits::USUAL_BATCH_DECOMPRESSED_BYTES)?;
+            slice.run(check, limits::USUAL_BATCH_CHECK_STEPS).await
+        };
+        let outcome = usual.await;
         self.decoder.set(decoder);
         drop(permit);
-        if !matches!(outcome, Err(ProducedError::TooLargeDecompressed { .. })) {
-            return outcome;
+        match outcome {
+            Ok(Some(checked)) => return Ok(checked),
+            Ok(None) | Err(ProducedError::TooLargeDecompressed { .. }) => {}
+            Err(error) => return Err(error),
         }
         // The size shows only during the check, so a large batch starts again. Its decoder is freed afterwards.
-        let _permit = self.large.acquire(1).await;
-        slice.run(RecordCheck::new(batch, &mut Decoder::default(), limits::BATCH_DECOMPRESSED_BYTES_MAX)?).await
+        let (_permit, mut decoder) = (self.large.acquire(1).await, Decoder::default());
+        let check = RecordCheck::new(batch, &mut decoder, limits::BATCH_DECOMPRESSED_BYTES_MAX)?;
+        Ok(slice.run(check, usize::MAX).await?.expect("the steps are not limited"))
     }
 }

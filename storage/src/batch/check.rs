@@ -2,7 +2,8 @@
 //! and keys.
 //!
 //! *Which core*: any. The check goes in short steps, and the caller decides when to pause.
-//! *Invariants*: every Kafka client can read a batch that passes, unless [`Checked::must_be_recompressed`] is set.
+//! *Invariants*: every Kafka client can read a batch that passes, unless [`Checked::must_be_recompressed`] is set or
+//! the batch exceeds a size limit of that client.
 
 use super::{BatchHeader, DECOMPRESSED_BYTES_MAX, HEADER_BYTES, Produced, ProducedError};
 use crate::compression::{Decoder, Stream};

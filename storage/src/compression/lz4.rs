@@ -24,6 +24,8 @@ const HAS_BLOCK_CHECKSUMS: u8 = 0x10;
 const REQUIRED_FLAGS: u8 = 0x60;
 /// Bit of a block's length: the block is not compressed.
 const IS_PLAIN: u32 = 1 << 31;
+/// The last bytes of a compressed block are literals, so they are the same before and after decompression.
+const LAST_LITERALS: usize = 5;
 
 pub(super) struct Frame<'a> {
     rest: &'a [u8],
@@ -82,7 +84,12 @@ impl<'a> Frame<'a> {
             return Err(bad("a block's checksum is wrong"));
         }
         let bytes = if length & IS_PLAIN == 0 {
-            lz4_flex::block::decompress_into(block, &mut out[..self.block_bytes_max]).map_err(bad)?
+            let bytes = lz4_flex::block::decompress_into(block, &mut out[..self.block_bytes_max]).map_err(bad)?;
+            // Java fails on an empty block, and liblz4 on one that ends with too few literals.
+            if bytes == 0 || !block.ends_with(&out[bytes.saturating_sub(LAST_LITERALS)..bytes]) {
+                return Err(bad("a block does not end with five literals"));
+            }
+            bytes
         } else {
             out[..block.len()].copy_from_slice(block);
             block.len()

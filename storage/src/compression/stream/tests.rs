@@ -82,6 +82,23 @@ fn linked_lz4_blocks_and_a_second_frame_are_refused() {
 }
 
 #[test]
+fn an_lz4_block_must_have_data_and_end_with_literals() {
+    let header = &compress(Compression::Lz4, b"")[..7];
+    let frame = |block: &[u8]| [header, &(block.len() as u32).to_le_bytes(), block, &[0; 4]].concat();
+    // Four literals, a match of these four, and then the last literals.
+    assert_eq!(read(Compression::Lz4, &frame(b"\x40abcd\x04\0\x50vwxyz")).unwrap(), b"abcdabcdvwxyz");
+    assert!(is_corrupt(Compression::Lz4, &frame(b"\x40abcd\x04\0\x10z")));
+    assert!(is_corrupt(Compression::Lz4, &frame(b"\0")));
+}
+
+#[test]
+fn gzip_that_refers_to_bytes_before_its_start_is_refused() {
+    let zeros = compress(Compression::Gzip, &[0; 3]);
+    // One block, which repeats the previous byte three times.
+    assert!(is_corrupt(Compression::Gzip, &[&zeros[..10], &[0x03, 0x02, 0], &zeros[zeros.len() - 8..]].concat()));
+}
+
+#[test]
 fn several_gzip_members_and_zstd_frames_are_read() {
     for codec in [Compression::Gzip, Compression::Zstd] {
         assert_eq!(read(codec, &compress(codec, b"twice").repeat(2)).unwrap(), b"twicetwice");
