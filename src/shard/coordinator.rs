@@ -27,7 +27,7 @@ use storage::batch::{self, BatchBuilder, NewRecord};
 
 use crate::local::Notify;
 use crate::mesh::{Caller, ReplyFuture};
-use crate::message::{CoordinateGroup, ProduceError, ProduceOrder, ProducePart, WatchOrder};
+use crate::message::{CoordinateGroup, GroupRequest, ProduceError, ProduceOrder, ProducePart, WatchOrder};
 use crate::metadata::controller::offsets_topic;
 use crate::model::{LeaderEpoch, PartitionId};
 use crate::partition::{Acks, Leader};
@@ -66,6 +66,8 @@ struct CoordinatorState {
     effects: Effects,
     /// Callers that wait for a reply, by ticket.
     callers: Slab<Caller>,
+    /// Requests that wait for the load, in their order. `None` once the load has ended or taken too long.
+    early: Option<Vec<(GroupRequest, Caller)>>,
 }
 
 /// Starts a coordinator when this shard begins to lead a partition of `__consumer_offsets`, and ends it with that
@@ -81,6 +83,7 @@ pub(crate) async fn follow_leaders(shard: Rc<Shard>) {
             by_partition.extract_if(.., |_, coordinator| !of_led(coordinator)).map(|(_, ended)| ended).collect()
         };
         for coordinator in ended {
+            coordinator.refuse_early(groups::Error::NotCoordinator);
             coordinator.act(&shard, |groups, _, effects| groups.unload(effects));
         }
         for (partition, leader_epoch) in led {
@@ -139,9 +142,10 @@ impl Shard {
         let coordinator = self.coordinators.by_partition.borrow().get(&partition).cloned();
         match (leader_epoch, coordinator) {
             (Some(leader_epoch), Some(coordinator)) if coordinator.leader_epoch == leader_epoch => {
-                let ticket = Ticket(coordinator.state.borrow_mut().callers.insert(caller) as u64);
-                let image = self.image();
-                coordinator.act(self, |groups, now, effects| ask(groups, &image, now, ticket, effects));
+                if let Some(early) = &mut coordinator.state.borrow_mut().early {
+                    return early.push((ask, caller));
+                }
+                coordinator.ask(self, ask, caller);
             }
             (Some(_), _) => caller.reply::<CoordinateGroup>(Err(groups::Error::CoordinatorLoadInProgress)),
             (None, _) => caller.reply::<CoordinateGroup>(Err(groups::Error::NotCoordinator)),
@@ -244,7 +248,7 @@ impl State {
 
 impl Coordinator {
     fn new(partition: PartitionId, leader_epoch: LeaderEpoch, groups: Groups) -> Coordinator {
-        let state = CoordinatorState { groups, effects: Effects::new(), callers: Slab::new() };
+        let state = CoordinatorState { groups, effects: Effects::new(), callers: Slab::new(), early: Some(Vec::new()) };
         Coordinator {
             partition,
             leader_epoch,
@@ -256,6 +260,20 @@ impl Coordinator {
 
     fn next_deadline(&self) -> u64 {
         self.state.borrow().groups.next_deadline().unwrap_or(u64::MAX)
+    }
+
+    fn ask(self: &Rc<Self>, shard: &Rc<Shard>, ask: GroupRequest, caller: Caller) {
+        let ticket = Ticket(self.state.borrow_mut().callers.insert(caller) as u64);
+        let image = shard.image();
+        self.act(shard, |groups, now, effects| ask(groups, &image, now, ticket, effects));
+    }
+
+    /// Ends the wait of requests for the load.
+    fn take_early(&self) -> Vec<(GroupRequest, Caller)> {
+        self.state.borrow_mut().early.take().unwrap_or_default()
+    }
+    fn refuse_early(&self, error: groups::Error) {
+        self.take_early().into_iter().for_each(|(_, caller)| caller.reply::<CoordinateGroup>(Err(error)));
     }
 
     /// Runs `act` on the groups, and executes the effects.

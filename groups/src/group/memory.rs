@@ -4,6 +4,9 @@ use super::Group;
 use crate::memory::{ASSIGNMENT_BYTES_INCLUDED, GROUP_BYTES, member_bytes};
 use crate::{Join, Memory, Sync};
 
+/// A member may rejoin with this many protocols of the size of its one, also while the budget is used up.
+const PROTOCOLS_REOFFERED_MAX: usize = 4;
+
 impl Group {
     pub(crate) fn memory(&self) -> Memory {
         let sizes = self.members.iter().map(|member| member.bytes()).chain(self.pending.keys().map(|id| id.len()));
@@ -17,7 +20,11 @@ impl Group {
 
     pub(crate) fn growth_by_join(&self, request: &Join<'_>) -> usize {
         let pending = self.pending.contains_key(request.member_id).then_some(request.member_id.len());
-        let present = self.joining(request).map(|member| member.bytes()).or(pending);
+        // A load restores only the protocol that the group has selected, and the member offers all of them again.
+        let restored = |protocols: usize| {
+            if protocols == 1 { request.protocols.len().clamp(1, PROTOCOLS_REOFFERED_MAX) } else { 1 }
+        };
+        let present = self.joining(request).map(|member| member.bytes() * restored(member.protocols.len())).or(pending);
         request.member_bytes().saturating_sub(present.map_or(0, member_bytes))
     }
 

@@ -1,14 +1,16 @@
 //! Loads a coordinator: reads the records of its partition, from the log's start to its end.
 //!
-//! *Invariants*: requests are refused until all records are loaded, so nothing is appended to the partition meanwhile.
+//! *Invariants*: requests wait, or are refused, until all records are loaded, so nothing is appended to the partition meanwhile.
 //! The high watermark is known before the first request is served. Any records that were not written by a coordinator
 //! are skipped: in earlier releases, `__consumer_offsets` could be an ordinary topic.
 //! *Why* a failed load begins again at the log's start: compaction may meanwhile remove the tombstone of a record that
 //! the failed attempt has applied.
 
+use std::future::pending;
 use std::rc::Rc;
 use std::time::Duration;
 
+use futures_lite::future::or;
 use groups::record::TopicId;
 use storage::batch::batches;
 use storage::records::Records;
@@ -25,14 +27,37 @@ const HIGH_WATERMARK_LOOK: Duration = Duration::from_millis(5);
 /// The first and the longest pause after a failed load; it doubles each time.
 const RETRY_PAUSE_MIN: Duration = Duration::from_millis(100);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(30);
+/// How long requests wait for a load. Most loads are shorter, and some clients retry a commit only twice.
+const REQUESTS_WAIT: Duration = Duration::from_secs(1);
+/// A load that takes this much longer is logged.
+const SLOW_LOAD: Duration = Duration::from_secs(10);
 
-/// Loads the groups, and tries again until that succeeds or the leadership ends.
+/// Loads the groups, and then serves the requests that have waited for that.
 pub(super) async fn run(shard: Rc<Shard>, coordinator: Rc<Coordinator>) {
+    let if_slow = async {
+        shard.rt.sleep(REQUESTS_WAIT).await;
+        coordinator.refuse_early(groups::Error::CoordinatorLoadInProgress);
+        shard.rt.sleep(SLOW_LOAD).await;
+        let name = shard.state.borrow().name_of(coordinator.partition);
+        tracing::warn!(
+            "the consumer groups of {name} are still loading, and are unavailable: the log is large or cannot be read, or \
+             fewer than min.insync.replicas replicas are in sync"
+        );
+        pending().await
+    };
+    or(load_with_retries(&shard, &coordinator), if_slow).await;
+    for (ask, caller) in coordinator.take_early() {
+        coordinator.ask(&shard, ask, caller);
+    }
+}
+
+/// Tries to load the groups until that succeeds or the leadership ends.
+async fn load_with_retries(shard: &Rc<Shard>, coordinator: &Rc<Coordinator>) {
     let begun = shard.rt.now();
     let name = shard.state.borrow().name_of(coordinator.partition);
     let mut pause = RETRY_PAUSE_MIN;
     let Replayed { records, foreign } = loop {
-        match coordinator.load(&shard).await {
+        match coordinator.load(shard).await {
             Ok(Some(replayed)) => break replayed,
             // Another broker leads the partition by now.
             Ok(None) => return,
