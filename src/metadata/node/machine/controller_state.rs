@@ -124,7 +124,9 @@ impl Machine {
             false => self.levels.get(&broker.id).copied().unwrap_or(level::FIRST),
         };
         let newest = image.brokers().values().map(supported).min().unwrap_or(level::FIRST);
-        if newest > image.level() && image.voters().values().all(is_there) {
+        // Lower levels did not record unclean elections. A replica that has yet to truncate after one would refuse to.
+        let must_wait = || (image.level() + 1..=newest).contains(&level::RESTORES) && !is_all_in_sync(image);
+        if newest > image.level() && image.voters().values().all(is_there) && !must_wait() {
             let raise = Action::SetFeature(SetFeature { name: level::FEATURE.to_owned(), level: newest });
             // If raft does not accept the proposal now, the next tick repeats it.
             let _ = self.propose(&Change::new(raise));
@@ -186,4 +188,10 @@ impl Machine {
             voters: voters.collect(),
         }
     }
+}
+
+/// Whether every replica that is not offline is in sync.
+fn is_all_in_sync(image: &Image) -> bool {
+    let mut partitions = image.topics().flat_map(|topic| topic.partitions.iter());
+    partitions.all(|(_, it)| it.replicas.iter().all(|broker| it.isr.contains(broker) || it.offline.contains(broker)))
 }
