@@ -185,6 +185,10 @@ impl Stored {
                 return Err(Checker::EqualReplicas.breach(format_args!("{replica} is not in sync")));
             }
             Checker::EqualReplicas.of(&replica, check_complete(&history, log))?;
+            // A stale batch there could have the expected offset after the next crash.
+            if log.has_remains {
+                return Err(Checker::CleanTail.breach(format_args!("{replica}: not only zeros follow the last batch")));
+            }
             // Compaction measures ages with the wall clock, and rightly waits if that was set back.
             if !world.was_wall_clock_set() {
                 Checker::CompactionEnds.of(&replica, compaction::check(&self.configs, log, deleted_end))?;

@@ -26,6 +26,7 @@ pub(crate) enum Checker {
     InSync,
     LeaderEpochs,
     EqualReplicas,
+    CleanTail,
     Sequence,
     Offsets,
     ByTime,

@@ -48,10 +48,14 @@ impl Journals {
 fn disk_with(files: &Files) -> SimDisk {
     let disk = SimDisk::new(0, SimDiskOptions::default());
     for (path, bytes) in files {
-        let last_used = bytes.chunks(BLOCK_BYTES).rposition(|block| block != &[0; BLOCK_BYTES][..block.len()]);
+        let last_used = bytes.chunks(BLOCK_BYTES).rposition(|block| !is_zeros(block));
         disk.set_file_bytes(path, &bytes[..bytes.len().min((last_used.unwrap_or(0) + 2) * BLOCK_BYTES)]);
     }
     disk
+}
+
+fn is_zeros(block: &[u8]) -> bool {
+    *block == [0; BLOCK_BYTES][..block.len()]
 }
 
 /// A partition's log, from its first segment up to the first batch that is missing or damaged.
@@ -64,6 +68,8 @@ pub(crate) struct ReplicaLog {
     pub batches: Vec<Batch>,
     pub records: BTreeMap<i64, Record>,
     pub table: Table,
+    /// Whether anything but zeros follows the last batch in its file.
+    pub has_remains: bool,
     /// The leader epochs that `leader-epoch-checkpoint` or the epoch journals name.
     pub recorded_epochs: BTreeSet<i32>,
 }
@@ -100,6 +106,7 @@ impl ReplicaLog {
                 let batch = Batch { end_offset: header.end_offset(), leader_epoch: header.leader_epoch.0, bytes };
                 log.add(Record::all_of(&header, batch.bytes.clone())?, batch);
             }
+            log.has_remains = !rest.chunks(BLOCK_BYTES).all(is_zeros);
         }
         Ok(log)
     }

@@ -57,6 +57,12 @@ struct Run {
 
 /// Runs one seed, for at most `steps_max` steps of virtual time.
 pub(crate) fn run(seed: u64, mix: Mix, injected: InjectedFaults, steps_max: Option<u64>) -> Report {
+    // A new thread, because the broker numbers its files with a counter of the thread: no run may depend on earlier ones.
+    std::thread::scope(|scope| scope.spawn(|| run_here(seed, mix, injected, steps_max)).join())
+        .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+}
+
+fn run_here(seed: u64, mix: Mix, injected: InjectedFaults, steps_max: Option<u64>) -> Report {
     let mut run = Run::new(seed, mix, injected, steps_max);
     let verdict = match catch_unwind(AssertUnwindSafe(|| run.all_phases())) {
         Ok(Ok(()) | Err(Ended::Steps)) => Ok(()),

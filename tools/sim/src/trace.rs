@@ -7,16 +7,15 @@ use std::cell::Cell;
 use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::rc::Rc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::world::SECOND;
 
-thread_local! {
-    static IS_PRINTED: Cell<bool> = const { Cell::new(false) };
-}
+static IS_PRINTED: AtomicBool = AtomicBool::new(false);
 
-/// Prints the traces of this thread's runs.
+/// Prints the traces of all runs.
 pub(crate) fn print_from_now_on() {
-    IS_PRINTED.set(true);
+    IS_PRINTED.store(true, Ordering::Relaxed);
 }
 
 /// A run's log. Clones are cheap and share the same log.
@@ -32,7 +31,7 @@ impl Trace {
         let mut hasher = DefaultHasher::new();
         (self.digest.get(), &line).hash(&mut hasher);
         self.digest.set(hasher.finish());
-        if IS_PRINTED.get() {
+        if IS_PRINTED.load(Ordering::Relaxed) {
             println!("{line}");
         }
     }

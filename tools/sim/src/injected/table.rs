@@ -50,7 +50,7 @@ pub(crate) const BUGS: &[Bug] = &[
         name: "keep-torn-tail",
         inject: |faults| faults.broker.log.keep_torn_tail = true,
         aim: Aim { features: &[SlowFlushes], strikes: &[Power], tune: tearing_writes },
-        checkers: &[OneValue, Sequence, Progress],
+        checkers: &[CleanTail],
     },
     Bug {
         name: "forget-producers",
@@ -97,7 +97,7 @@ pub(crate) const BUGS: &[Bug] = &[
     Bug {
         name: "cut-to-high-watermark",
         inject: |faults| faults.broker.cut_to_high_watermark = true,
-        aim: Aim { features: &[Cluster], strikes: &[PowerOfAll, Kill], tune: audited_often },
+        aim: Aim { features: &[Cluster, SlowFlushes], strikes: &[PowerOfAll], tune: audited_between_flushes },
         checkers: &[InSync, EnoughCopies, OneValue],
     },
     Bug {
@@ -299,12 +299,14 @@ fn with_unreplicated_records(mix: &mut Mix) {
     mix.records.consumers = 2;
 }
 
-/// Between two crashes, the only log gets just a few writes, of which the last is torn.
+/// The last write of a short run is often torn, and no producer retries it.
 fn tearing_writes(mix: &mut Mix) {
     in_blocks(mix);
     (mix.strike_pause_ms, mix.down_ms_max, mix.fails_after_restart) =
         (300, 200, Some((FaultOn::Write, "/partitions/")));
     (mix.shards, mix.records.partitions, mix.records.consumers) = (1..=1, 1, 0);
+    (mix.records.idempotent_producers, mix.records.plain_producers, mix.records.last_batches) = (0, 6, 0);
+    (mix.faults_ms, mix.records.pause_ms_max, mix.disk.write_ns) = (2_000, 20, 5 * MS..=20 * MS);
 }
 
 /// A leader is cut off shortly before the producers finish, so that nothing overwrites what it must truncate.
@@ -334,6 +336,12 @@ fn every_second(mix: &mut Mix) {
 fn with_time_to_recover(mix: &mut Mix) {
     (mix.strike_pause_ms, mix.down_ms_max, mix.records.partitions) = (3_000, 2_000, 3);
     mix.records.set("segment.ms", &[i64::MAX]);
+}
+
+/// For bugs that the next flush repairs.
+fn audited_between_flushes(mix: &mut Mix) {
+    (mix.audit_pause_ms, mix.disk.flush_ns, mix.strike_pause_ms, mix.down_ms_max) = (50, 20 * MS..=40 * MS, 4_000, 200);
+    (mix.records.pause_ms_max, mix.records.consumers) = (200, 0);
 }
 
 fn with_one_copy(mix: &mut Mix) {

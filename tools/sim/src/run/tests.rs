@@ -45,7 +45,7 @@ fn the_same_seed_gives_the_same_run() {
     let all = Constraints { with: Feature::value_variants().to_vec(), ..Constraints::default() };
     let alone = Constraints { without: vec![Feature::Cluster], ..Constraints::default() };
     for constraints in [all, alone] {
-        let run = |seed| run(seed, Mix::draw(1, &constraints), InjectedFaults::default(), None);
+        let run = |seed| run(seed, Mix::draw(1, &constraints), InjectedFaults::default(), Some(15_000));
         let first = run(1);
         assert_eq!(first, run(1));
         assert_ne!(first.digest, run(2).digest);
