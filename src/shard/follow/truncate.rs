@@ -270,7 +270,8 @@ impl Shard {
             Ok((log, _)) => {
                 let name = name_of(&metrics);
                 tracing::info!(
-                    "{name}: replaced by an empty log that starts at offset {}: the leader has no earlier records",
+                    "{name}: copying the leader's log anew from offset {}: the leader has deleted records or tombstones \
+                     that this replica lacks",
                     at.0
                 );
                 if let Role::Follower(following) = &mut role {
