@@ -254,7 +254,8 @@ impl Machine {
         let Decision { outcome, changes } = decide(request, &grounds);
         let in_flight = !changes.is_empty();
         self.propose_all(&changes)?;
-        if matches!(request, Request::RegisterBroker(_)) {
+        // At once, so that a client finds the new level as soon as the last broker is ready.
+        if in_flight || matches!(request, Request::RegisterBroker(_)) {
             self.raise_level();
         }
         let (answer, ticket) = oneshot();
