@@ -69,13 +69,14 @@ fn wrong_settings_are_refused_with_a_helpful_error() {
 }
 
 /// Metrics that change only when something fails, or that may stay zero in this test.
-const STILL: [&str; 33] = [
+const STILL: [&str; 34] = [
     "chronik_connections_refused_total",
     "chronik_connections_accept_errors_total",
     "chronik_connections_idle_closed_total",
     "chronik_memory_used_bytes",
     "chronik_producers_forgotten_total",
     "chronik_logs_offline",
+    "chronik_metrics_omitted_series",
     "chronik_recovery_scanned_bytes_total",
     "chronik_recovery_torn_tails_total",
     "chronik_flush_barrier",
