@@ -201,7 +201,8 @@ impl Leading {
         };
         let status = self.leader.replica_status();
         let mut others = status.possible_isr().filter(|broker| *broker != self.leader.broker());
-        !status.is_under_min() && others.all(has_deleted)
+        // Followers do not report a log start of 0.
+        offset == 0 || !status.is_under_min() && others.all(has_deleted)
     }
 
     /// The log has grown: followers are sent the new batches at once, in parallel with the local flush.

@@ -13,6 +13,7 @@ use crate::support::cluster::{Cluster, LIMIT};
 use crate::support::eventually;
 use crate::support::load::create_topic;
 use crate::support::pump::Pump;
+use crate::support::trimmer::Trimmer;
 use crate::support::wire::{Wire, batch, produce_request};
 
 /// The special timestamp with which ListOffsets requests the latest offset.
@@ -145,4 +146,11 @@ fn a_follower_that_missed_many_segments_rejoins_the_isr_with_the_same_bytes() {
     cluster.launch(&[away]);
     cluster.await_ready(&[away]);
     cluster.finish_alike(&[("t", pump.finish())]);
+}
+
+#[test]
+fn deleting_the_records_below_offset_0_succeeds() {
+    let cluster = Cluster::start();
+    create_topic(&cluster.bootstrap(), "t", 1, &[]);
+    assert_eq!(Trimmer::start(&cluster.bootstrap(), "t", || vec![0]).finish(), [0]);
 }
