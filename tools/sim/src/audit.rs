@@ -71,7 +71,8 @@ impl Audit {
     pub(crate) fn check_at_end(&mut self, world: &World) -> Result<(), Breach> {
         self.check(world)?;
         self.partitions().into_iter().try_for_each(|(topic, index)| {
-            Checker::Sequence.of(&topic.name_of(index), sequence::check(&topic.history(index).borrow()))
+            let checked = sequence::check(&topic.history(index).borrow(), self.brokers.len() > 1);
+            Checker::Sequence.of(&topic.name_of(index), checked)
         })
     }
 

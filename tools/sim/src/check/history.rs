@@ -36,6 +36,8 @@ impl Topic {
 pub(crate) struct History {
     /// The records that were acknowledged or consumed, by offset.
     told: BTreeMap<i64, Record>,
+    /// For each offset of `told`: what may have been deleted when a client first heard of the record.
+    deleted_ends: BTreeMap<i64, i64>,
     acknowledged_end: i64,
     pub deleted: Deleted,
     pub keys: Keys,
@@ -55,6 +57,7 @@ impl History {
 
     /// A client was told that this record is at this offset.
     pub(crate) fn on_told(&mut self, offset: i64, record: &Record) -> Result<()> {
+        self.deleted_ends.entry(offset).or_insert_with(|| self.deleted.possible_end());
         let known = self.told.entry(offset).or_insert_with(|| record.clone());
         let (before_ms, now_ms) = (known.timestamp_ms, record.timestamp_ms);
         ensure!(known == record, "offset {offset} held {known} (time {before_ms}), now {record} (time {now_ms})");
@@ -64,6 +67,11 @@ impl History {
 
     pub(crate) fn told(&self) -> &BTreeMap<i64, Record> {
         &self.told
+    }
+
+    /// Records below the result may have been deleted before the record at `offset` was written.
+    pub(crate) fn deleted_end_when_told(&self, offset: i64) -> i64 {
+        self.deleted_ends[&offset]
     }
 
     /// The records that were acknowledged or consumed, without those that DeleteRecords or retention may have deleted.

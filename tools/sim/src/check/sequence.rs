@@ -1,7 +1,11 @@
 //! The checker `sequence`: an idempotent producer writes no duplicate and leaves no gap. Its values 0, 1, 2 and so on
 //! are in the partition in this order, each once. Values may be missing only where records were deleted before a
 //! consumer read them.
+//!
+//! There is one exception, as in Kafka. A replica that copies the log anew from its start knows no producer whose records
+//! were all deleted. When it leads, it writes that producer's retry again.
 
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use anyhow::{Result, ensure};
@@ -10,20 +14,21 @@ use super::history::History;
 
 /// Checks a partition that consumers have read to its end. Values of idempotent producers are named
 /// `i<producer>-<number>`.
-pub(crate) fn check(history: &History) -> Result<()> {
+pub(crate) fn check(history: &History, is_replicated: bool) -> Result<()> {
     let deleted_end = history.deleted.possible_end();
-    // By producer: the number that must come next, and whether numbers may be missing before it.
-    let mut next: BTreeMap<&str, (u64, bool)> = BTreeMap::new();
+    // By producer: the number that must come next, and the offset of the one before it.
+    let mut next: BTreeMap<&str, (u64, i64)> = BTreeMap::new();
     for (offset, record) in history.told() {
         let name = record.name().filter(|name| name.starts_with('i'));
         let Some((producer, number)) = name.and_then(|name| name.split_once('-')) else { continue };
-        let (due, may_miss) = next.entry(producer).or_insert((0, deleted_end > 0));
         let number: u64 = number.parse()?;
-        ensure!(
-            number == *due || (*may_miss && number > *due),
-            "offset {offset} holds {record} where {producer}-{due} is due"
-        );
-        (*due, *may_miss) = (number + 1, *offset < deleted_end);
+        let (due, previous) = next.insert(producer, (number + 1, *offset)).unwrap_or((0, 0));
+        let is_allowed = match number.cmp(&due) {
+            Ordering::Equal => true,
+            Ordering::Greater => previous < deleted_end,
+            Ordering::Less => is_replicated && previous < history.deleted_end_when_told(*offset),
+        };
+        ensure!(is_allowed, "offset {offset} holds {record} where {producer}-{due} is due");
     }
     Ok(())
 }
@@ -31,11 +36,27 @@ pub(crate) fn check(history: &History) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::record::Record;
 
     #[test]
     fn duplicates_and_gaps_are_detected() {
-        assert!(check(&History::of(&["i0-0", "i1-0", "p2-7", "a=", "i0-1"])).is_ok());
-        assert!(check(&History::of(&["i0-0", "i0-0"])).is_err());
-        assert!(check(&History::of(&["i0-0", "i0-2"])).is_err());
+        assert!(check(&History::of(&["i0-0", "i1-0", "p2-7", "a=", "i0-1"]), true).is_ok());
+        assert!(check(&History::of(&["i0-0", "i0-0"]), true).is_err());
+        assert!(check(&History::of(&["i0-0", "i0-2"]), true).is_err());
+    }
+
+    #[test]
+    fn a_retry_may_be_written_again_only_after_the_deletion_of_the_producers_records() {
+        let retried = |deleted_before, deleted_after| {
+            let mut history = History::of(&["i0-0", "i0-1"]);
+            history.deleted.on_asked(deleted_before);
+            history.on_told(2, &Record::parse("i0-0")).unwrap();
+            history.deleted.on_asked(deleted_after);
+            history
+        };
+        assert!(check(&retried(2, 2), true).is_ok());
+        assert!(check(&retried(2, 2), false).is_err(), "a single replica remembers its producers");
+        assert!(check(&retried(1, 1), true).is_err(), "the log still had a record of the producer");
+        assert!(check(&retried(0, 2), true).is_err(), "the deletion came after the duplicate");
     }
 }
