@@ -19,14 +19,15 @@ use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{Html, IntoResponse};
 use axum::routing::get;
+use config::Config;
+use config::running::Running;
+use metadata::image::Image;
+use metrics::latest::Latest;
+use metrics::{Metrics, Renderer, State as BrokerState};
+use runtime::Rt;
 use tokio::sync::oneshot;
 
-use crate::config::Config;
 use crate::limits;
-use crate::metadata::image::Image;
-use crate::metrics::latest::Latest;
-use crate::metrics::{Metrics, Renderer, State as BrokerState};
-use crate::rt::Rt;
 use bounded::Bounded;
 
 /// How long requests in flight may take once the listener is told to stop.
@@ -163,7 +164,7 @@ async fn stoppable(State(shared): State<Arc<Shared>>) -> impl IntoResponse {
         return (StatusCode::SERVICE_UNAVAILABLE, "no majority of brokers\n".to_owned());
     }
     let me = shared.config.process.node_id;
-    let obstacles = stoppable::obstacles(&image, me, &image.running(&shared.config, me).broker());
+    let obstacles = stoppable::obstacles(&image, me, &Running::of(&shared.config, &image, me).broker());
     if obstacles.is_empty() {
         return (StatusCode::OK, "stoppable\n".to_owned());
     }

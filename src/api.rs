@@ -54,15 +54,14 @@ use std::task::{Context, Poll};
 use bytes::{BufMut, Bytes};
 use kafka_protocol::messages::{ApiKey, RequestHeader, ResponseHeader};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request as KafkaRequest, StrBytes};
+use model::{Monotonic, TopicId};
+use runtime::local::Permit;
 use uuid::Uuid;
 
 use crate::api::error::Codes;
 use crate::api::frame::{Frame, FrameWriter};
 use crate::broker::Broker;
-use crate::local::Permit;
-use crate::metadata::image::{Image, Topic};
-use crate::model::TopicId;
-use crate::rt::Monotonic;
+use ::metadata::image::{Image, Topic};
 
 /// An API that this broker serves, and its first and last version.
 #[derive(Clone, Copy, Debug)]

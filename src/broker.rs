@@ -12,20 +12,20 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use config::Config;
+use config::running::Running;
 use futures_lite::future::or;
 use futures_util::future::join_all;
+use metadata::image::Image;
+use metadata::request as metadata_request;
+use metrics::ShardMetrics;
+use model::{Monotonic, PartitionId, ShardId};
+use runtime::Rt;
+use runtime::local::Budget;
 
-use crate::config::Config;
-use crate::config::running::Running;
 use crate::limits;
-use crate::local::Budget;
 use crate::mesh::{Caller, Mesh, ReplyFuture};
 use crate::message::{Call, Core, FetchOrder, FetchOutcome, ShardRequest, SharedImage};
-use crate::metadata::image::Image;
-use crate::metadata::request as metadata_request;
-use crate::metrics::ShardMetrics;
-use crate::model::{PartitionId, ShardId};
-use crate::rt::{Monotonic, Rt};
 use crate::shard::{Shard, placement};
 
 pub(crate) use crate::mesh::Stopping;

@@ -12,14 +12,10 @@ use std::fs;
 use std::path::PathBuf;
 
 use clap::{Arg, ArgAction, ArgMatches, Command};
-
-use crate::config::cluster::Mode;
-use crate::config::process::{Machine, ProcessSettings};
-use crate::config::value::Kind;
-use crate::config::{
-    CONFIG_VARIABLE, Config, ConfigErrors, Given, Origin, Setting, Sources, VARIABLE_PREFIX, reference,
-};
-use crate::rt;
+use config::cluster::Mode;
+use config::process::{Machine, ProcessSettings};
+use config::value::Kind;
+use config::{CONFIG_VARIABLE, Config, ConfigErrors, Given, Origin, Setting, Sources, VARIABLE_PREFIX, reference};
 
 /// What the command line asks for.
 #[derive(Debug)]
@@ -151,7 +147,7 @@ pub fn parse(
 
 /// The processors that this process may use.
 pub fn machine() -> Machine {
-    Machine { cpus: rt::allowed_cpus(), processors: rt::usable_processors() }
+    Machine { cpus: runtime::allowed_cpus(), processors: runtime::usable_processors() }
 }
 
 /// The variables with our prefix, as text.

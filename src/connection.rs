@@ -17,15 +17,16 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use futures_lite::future::or;
+use model::Monotonic;
 use net::frame::FrameError;
 use net::stream::Accepted;
+use runtime::Rt;
+use runtime::local::{Budget, Notify};
 use slab::Slab;
 
 use crate::api::Close;
 use crate::broker::Broker;
 use crate::limits::{self, ShardMemory};
-use crate::local::{Budget, Notify};
-use crate::rt::{Monotonic, Rt};
 use body::RequestMemory;
 use client::Client;
 use responses::Responses;

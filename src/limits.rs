@@ -1,11 +1,12 @@
-//! Every bound of the server in one place, each with its reason.
+//! The bounds of connections, requests and shards, each with its reason. The other crates have their own `limits`.
 //!
 //! *Which core*: any. *Not here*: what the operator can set (`config`), and bounds of Kafka's protocol. The memory
 //! budgets in this file are upper limits. [`ShardMemory`] derives the actual ones from the available memory.
 
 mod memory;
 
-pub(crate) use memory::{REPLICA_BYTES, ShardMemory, StoredMemory, metrics_page_bytes, partitions_bytes};
+pub(crate) use cluster::limits::{DISK_LOOK_MS, DISK_PATIENCE_MS};
+pub(crate) use memory::{ShardMemory, StoredMemory, metrics_page_bytes};
 
 /// Capacity of one ring between two executors, in messages. A capacity below about 1,000 reduces throughput, and each
 /// slot is small.
@@ -95,35 +96,8 @@ pub(crate) const PRODUCE_TIMEOUT_SWEEP_MS: u64 = 20;
 /// same connection wait too.
 pub(crate) const LEADERSHIP_AWAITED_MS_MAX: u64 = 500;
 
-/// Pause after a failed ISR change before the next proposal, ms. Metadata that explains the failure is probably on its
-/// way.
-pub(crate) const ISR_PROPOSAL_RETRY_MS: u64 = 100;
-
 /// Size of a shard's epoch journal: room for about 100,000 changes before it is rewritten.
 pub(crate) const EPOCH_JOURNAL_BYTES: u64 = 4 << 20;
-
-/// When a shard's flush cycles use its journal, and how large the journal is. The simulator uses smaller values.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct JournalBounds {
-    /// A flush cycle uses the journal if at least this many logs have new batches. With fewer logs, writing to their
-    /// own files is just as fast. The threshold is low because the journal saves writes: a fast disk has many small
-    /// flush cycles, and a slow disk can do only a few writes per second.
-    pub logs_min: usize,
-    /// Size of each of the journal's two files. Whenever one is full, every log must write the data that it has in that
-    /// file to its own segments. The contents are also held in memory, and the next start after a crash reads them.
-    pub file_bytes: u64,
-}
-
-impl JournalBounds {
-    /// Maximum size of a journal file. The gain from a larger file would not justify the extra memory.
-    pub(crate) const FILE_BYTES_MAX: usize = 32 << 20;
-}
-
-impl Default for JournalBounds {
-    fn default() -> JournalBounds {
-        JournalBounds { logs_min: 8, file_bytes: JournalBounds::FILE_BYTES_MAX as u64 }
-    }
-}
 
 /// Delay before a shard tries again to create its journal after running out of space, ms.
 pub(crate) const JOURNAL_RETRY_MS: u64 = 60_000;
@@ -131,12 +105,6 @@ pub(crate) const JOURNAL_RETRY_MS: u64 = 60_000;
 /// Time for which a broker without a controller sends clients to other brokers, ms. Long enough for clients to find a
 /// broker that has a controller.
 pub(crate) const SENDS_AWAY_MS: u64 = 10_000;
-
-/// Interval at which a shard checks whether its disk works, ms.
-pub(crate) const DISK_LOOK_MS: u64 = 500;
-
-/// How long a disk may stall or fail before this broker's leaderships are moved to other brokers, ms.
-pub const DISK_PATIENCE_MS: u64 = 2_000;
 
 /// Time for which a disk failure counts as recent, ms. Longer than the interval at which logs retry failed operations.
 pub(crate) const DISK_FAILURE_RECENT_MS: u64 = HOUSEKEEPING_MS + 1_000;
@@ -152,14 +120,6 @@ pub(crate) const DISK_CLIENTS_MS: u64 = 4_000;
 pub(crate) const HOUSEKEEPING_MS: u64 = 2_000;
 /// Maximum size of the metrics page, however much memory there is.
 pub(crate) const METRICS_PAGE_BYTES_MAX: usize = 32 << 20;
-/// Longer group ids are shortened on the metrics page, where each of the group's series repeats the id.
-pub(crate) const GROUP_ID_SHOWN_BYTES_MAX: usize = 256;
-/// Maximum number of partitions on the metrics page. The first ones in name order are shown.
-pub(crate) const PARTITIONS_SHOWN_MAX: usize = 10_000;
-/// Maximum number of consumer groups on the metrics page. The groups with the largest lag are shown.
-pub(crate) const GROUPS_SHOWN_MAX: usize = 1_000;
-/// Maximum number of committed offsets of consumer groups on one metrics page; each takes about 200 bytes.
-pub(crate) const GROUP_OFFSETS_SHOWN_MAX: usize = 5_000;
 /// Number of committed offsets that a shard collects for the metrics before it yields to other tasks. Collecting this
 /// many takes about 100 us.
 pub(crate) const GROUP_OFFSETS_PER_LOOK: usize = 1_000;
@@ -263,16 +223,6 @@ pub(crate) const ACCEPT_BACKOFF_MS_MAX: u64 = 1_000;
 /// Maximum number of connections that the kernel queues until the acceptor takes them.
 pub(crate) const LISTEN_BACKLOG: i32 = 1024;
 
-/// First pause before a peer is dialed again, ms; doubled each time. It is short so that this broker notices early when
-/// the peer's process has ended: the peer's port then refuses connections.
-pub(crate) const PEER_BACKOFF_MS_MIN: u64 = 3;
-
-/// Longest pause before a peer is dialed again, ms.
-pub(crate) const PEER_BACKOFF_MS_MAX: u64 = 1_000;
-
-/// Maximum frame size during cluster bootstrap, bytes: enough for several hundred voters.
-pub(crate) const BOOTSTRAP_FRAME_BYTES_MAX: usize = 64 << 10;
-
 /// Maximum number of concurrent connections from peers. Each peer opens a few for metadata, and one from each of its
 /// shards to each of this broker's shards.
 pub(crate) const PEER_CONNECTIONS_MAX: usize = 65_536;
@@ -292,29 +242,6 @@ pub(crate) const METADATA_WAIT_MS_MAX: u64 = 60_000;
 /// Longest time for which a client's request without a timeout waits for a controller, ms: enough for several
 /// elections.
 pub(crate) const METADATA_WAIT_MS: u64 = 5_000;
-
-/// Maximum size of a metadata request or response between brokers, bytes.
-pub(crate) const CONTROL_FRAME_BYTES_MAX: usize = 8 << 20;
-
-/// Maximum number of metadata requests that one broker may have in flight to another.
-pub(crate) const CONTROL_CALLS_MAX: usize = 1024;
-
-/// Timeout of a metadata request between brokers, ms. It also limits how long the sender then waits for the change to
-/// be applied to its own metadata.
-pub(crate) const CONTROL_WAIT_MS_MAX: u64 = 10_000;
-
-/// Maximum frame size in the metadata Raft group, bytes: enough for a message that contains only the largest command.
-pub(crate) const RAFT_FRAME_BYTES_MAX: usize = 8 << 20;
-
-/// Maximum number of Raft messages queued for one peer. Further messages are dropped, and Raft is notified.
-pub(crate) const RAFT_QUEUE_MESSAGES_MAX: usize = 4096;
-
-/// Maximum total size of the entries in the Raft messages queued for one peer. A larger message is accepted only if the
-/// queue is empty.
-pub(crate) const RAFT_QUEUE_BYTES_MAX: usize = 32 << 20;
-
-/// Longest time for connecting and the handshake between two brokers, ms; then the peer is dialed again.
-pub(crate) const PEER_HELLO_MS_MAX: u64 = 2_000;
 
 /// First pause before a follower dials a leader again, ms; doubled each time.
 pub(crate) const REPLICA_BACKOFF_MS_MIN: u64 = 50;
@@ -376,26 +303,11 @@ pub(crate) const FAILED_LOGS_PAUSE_MS_MAX: u64 = 1_000;
 /// Maximum number of failed logs in one report to the controller.
 pub(crate) const FAILED_LOGS_PER_REPORT_MAX: usize = 1_000;
 
-/// A follower that is behind and has flushed nothing for longer than this is not proposed for the ISR, ms. Every write
-/// with acks=-1 waits for the follower as soon as it is proposed, even if the controller refuses the proposal.
-pub(crate) const REPLICA_STANDS_STILL_MS: u64 = 1_000;
-
-/// Time for which an in-sync follower may take to open its partitions with a new leader, ms. It must first learn of the
-/// election, and may have to truncate its log. A follower that cannot reach the leader would otherwise delay all
-/// acks=-1 produces for `replica.lag.time.max.ms`.
-pub(crate) const REPLICA_OPEN_MS: u64 = 2_500;
-
-/// Time for which an in-sync follower may take to reopen its partitions after its stream has broken, ms.
-pub(crate) const REPLICA_REOPEN_MS: u64 = 500;
-
 /// Interval at which leaders check whether followers still lag, ms. There are no checks while none lags.
 pub(crate) const ISR_LOOK_MS: u64 = 500;
 
 /// Longest pause before the next attempt to truncate a busy log, ms.
 pub(crate) const TRUNCATE_RETRY_MS_MAX: u64 = 100;
-
-/// Pause before a necessary write is retried after there was no space, ms.
-pub(crate) const NO_SPACE_RETRY_MS: u64 = 500;
 
 #[cfg(test)]
 mod tests {

@@ -8,7 +8,7 @@ use std::io::Write;
 use std::process::ExitCode;
 
 use chronik::cli::{self, Action, CliError};
-use chronik::config::Config;
+use config::Config;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -34,7 +34,7 @@ fn main() -> ExitCode {
 }
 
 fn run(config: Config) -> ExitCode {
-    chronik::rt::block_stop_signals();
+    runtime::block_stop_signals();
     let _log = match cli::log::start(&config.process.log_level) {
         Ok(log) => log,
         Err(error) => {

@@ -16,17 +16,17 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 
+use model::ShardId;
+use runtime::Rt;
+use runtime::local::{self, Notify};
 use slab::Slab;
 
 use crate::limits;
-use crate::local::{self, Notify};
 use crate::message::{Call, Core, Envelope, Reply, Request};
-use crate::model::ShardId;
-use crate::rt::{self, Rt};
 
 /// One executor's ring endpoints, before that executor has started.
 pub struct MeshEnds {
-    links: Vec<(Core, rt::Sender<Envelope>, rt::Receiver<Envelope>)>,
+    links: Vec<(Core, runtime::Sender<Envelope>, runtime::Receiver<Envelope>)>,
 }
 
 /// Creates the rings between the metadata executor and `shards` shard executors. Element 0 of the result holds the
@@ -36,8 +36,8 @@ pub fn full_mesh(shards: usize) -> Vec<MeshEnds> {
     let mut ends: Vec<MeshEnds> = (0..=shards).map(|_| MeshEnds { links: Vec::new() }).collect();
     for a in 0..=shards {
         for b in a + 1..=shards {
-            let (to_b, from_a) = rt::channel(limits::RING_MESSAGES_MAX);
-            let (to_a, from_b) = rt::channel(limits::RING_MESSAGES_MAX);
+            let (to_b, from_a) = runtime::channel(limits::RING_MESSAGES_MAX);
+            let (to_a, from_b) = runtime::channel(limits::RING_MESSAGES_MAX);
             ends[a].links.push((core(b), to_b, from_b));
             ends[b].links.push((core(a), to_a, from_a));
         }
@@ -111,7 +111,7 @@ impl Outbox {
         self.filled.notify();
     }
 
-    async fn send_all(self: Rc<Self>, rt: Rt, mut sender: rt::Sender<Envelope>) {
+    async fn send_all(self: Rc<Self>, rt: Rt, mut sender: runtime::Sender<Envelope>) {
         sender.connect(&rt).await;
         loop {
             let next = self.queue.borrow_mut().pop_front();

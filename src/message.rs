@@ -9,19 +9,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use cluster::peer::hello::Hello;
+use cluster::publish::Publication;
+use metadata::image::Image;
+use metadata::request as metadata_request;
+use model::{LeaderEpoch, Monotonic, PartitionId, ShardId};
+use replication::{Acknowledged, Acks};
 use storage::batch::BatchHeader;
 use storage::checkpoints::Checkpoint;
 use storage::data_dir::identity::Identity;
 use storage::disk::FsFacts;
 use storage::epoch_journal::EpochChanges;
-
-use crate::metadata::image::Image;
-use crate::metadata::publish::Publication;
-use crate::metadata::request as metadata_request;
-use crate::model::{LeaderEpoch, PartitionId, ShardId};
-use crate::partition::{Acknowledged, Acks};
-use crate::peer::hello::Hello;
-use crate::rt::Monotonic;
 
 /// A call to an executor, from another or from itself. Its type determines the receiver and the type of the reply.
 pub trait Call: 'static {

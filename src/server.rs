@@ -19,16 +19,16 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
+use config::Config;
+use metrics::Metrics;
+use model::ShardId;
 use net::stream::Net;
+use runtime::{ExecutorSpec, Rt, StopFlag};
 use storage::disk::Disk;
 
 use crate::admin::{self, Images};
-use crate::config::Config;
 use crate::limits::ShardMemory;
 use crate::mesh::{self, MeshEnds};
-use crate::metrics::Metrics;
-use crate::model::ShardId;
-use crate::rt::{self, ExecutorSpec, Rt, StopFlag};
 
 /// An executor's runtime, disk and network: real or simulated.
 #[derive(Clone)]
@@ -63,7 +63,7 @@ pub fn run(mut config: Config) -> ExitCode {
     };
     let shards = config.process.shards;
     fit_memory(&mut config);
-    let (stop, stop_flag) = rt::stop_pair();
+    let (stop, stop_flag) = runtime::stop_pair();
     let setup = Setup {
         metrics: Arc::new(Metrics::new(shards)),
         stop: stop_flag.clone(),
@@ -81,12 +81,12 @@ pub fn run(mut config: Config) -> ExitCode {
         Ok(admin) => admin,
         Err(error) => return fail(&error.to_string()),
     };
-    let executors = match rt::start(executors(&setup), &setup.config.executor_options()) {
+    let executors = match runtime::start(executors(&setup), &setup.config.executor_options()) {
         Ok(executors) => executors,
         Err(error) => return fail(&error.to_string()),
     };
     warn_of_replicas(&setup.config);
-    let signal = rt::wait_for_stop_signal();
+    let signal = runtime::wait_for_stop_signal();
     tracing::info!("{signal:?}: stopping");
     stop.raise();
     std::thread::spawn(|| {
@@ -178,10 +178,10 @@ async fn end_with_a_failed_flush(world: World) {
     world.rt.die(&format!("a flush failed, so later flushes cannot be trusted: {what}"));
 }
 
-fn metadata_main(setup: Setup, ends: MeshEnds) -> rt::Main {
+fn metadata_main(setup: Setup, ends: MeshEnds) -> runtime::Main {
     Box::new(move |rt| Box::pin(metadata_core::run(world(rt), setup, ends)))
 }
 
-fn shard_main(setup: Setup, id: ShardId, ends: MeshEnds) -> rt::Main {
+fn shard_main(setup: Setup, id: ShardId, ends: MeshEnds) -> runtime::Main {
     Box::new(move |rt| Box::pin(shard_core::run(world(rt), setup, id, ends)))
 }

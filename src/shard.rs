@@ -44,10 +44,17 @@ use std::future::Future;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use config::Config;
+use config::topic::TopicConfig;
 use futures_lite::future::or;
 use futures_util::lock::Mutex;
 use hashbrown::HashMap;
+use metrics::ShardMetrics;
+use model::{BrokerId, LeaderEpoch, Monotonic, PartitionId, ShardId, TopicId};
 use net::stream::Net;
+use replication::Effects;
+use runtime::Rt;
+use runtime::local::{Flag, Notify, Pulse};
 use slab::Slab;
 use storage::batch::ProducedLimits;
 use storage::checkpoints::Checkpoints;
@@ -58,17 +65,9 @@ use storage::epoch_journal::{EpochChanges, EpochJournal};
 use storage::flush_cycle::Barrier;
 use storage::log::ReadCache;
 
-use crate::config::Config;
-use crate::config::topic::TopicConfig;
 use crate::limits::{self, ShardMemory, StoredMemory};
-use crate::local::{Flag, Notify, Pulse};
 use crate::mesh::Mesh;
 use crate::message::{FetchError, MetadataHealth, SharedImage};
-use crate::metrics::ShardMetrics;
-use crate::model::{BrokerId, LeaderEpoch, PartitionId, ShardId, TopicId};
-use crate::partition::Effects;
-use crate::rt::{Monotonic, Rt};
-
 use flush_cycles::FlushCycles;
 use follow::LeaderStream;
 use lead::FollowerStream;

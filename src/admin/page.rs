@@ -2,8 +2,8 @@
 //!
 //! *Which core*: the admin thread. *Invariants*: no scripts and no external resources; every text is escaped.
 
-use crate::config::Config;
-use crate::metrics::{Metrics, State};
+use config::Config;
+use metrics::{Metrics, State};
 
 pub(super) fn status(config: &Config, metrics: &Metrics) -> String {
     let process = &config.process;

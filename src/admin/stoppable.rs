@@ -5,10 +5,10 @@
 //! with no more replicas than `min.insync.replicas` is never an obstacle: it refuses writes whenever one of its brokers
 //! stops, so the operator would wait in vain. For the same reason, the majority of fewer than three voters is none.
 
-use crate::config::broker::BrokerConfig;
-use crate::config::topic;
-use crate::metadata::image::Image;
-use crate::model::BrokerId;
+use config::broker::BrokerConfig;
+use config::topic;
+use metadata::image::Image;
+use model::BrokerId;
 
 /// One line if the other voters are no majority without the broker `me`, then one for each partition that would refuse
 /// writes, ordered by topic and partition.

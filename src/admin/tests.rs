@@ -4,11 +4,10 @@ use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
 use std::time::Instant;
 
+use metadata::change::{Action, Change, CreateTopics, EndpointRecord, PartitionRecord, RegisterBroker, TopicRecord};
+use model::{BrokerId, Id};
+
 use super::*;
-use crate::metadata::change::{
-    Action, Change, CreateTopics, EndpointRecord, PartitionRecord, RegisterBroker, TopicRecord,
-};
-use crate::model::{BrokerId, Id};
 
 fn config() -> Config {
     let mut config = Config::default();
@@ -38,13 +37,13 @@ fn metrics_health_and_page_are_served() {
     let address = admin.local_addr();
     assert_eq!(ask(address, "/live"), ("HTTP/1.1 200 OK".into(), "live\n".into()));
     assert_eq!(ask(address, "/ready"), ("HTTP/1.1 503 Service Unavailable".into(), "starting\n".into()));
-    metrics.process.set_state(crate::metrics::State::Ready);
+    metrics.process.set_state(metrics::State::Ready);
     assert_eq!(ask(address, "/ready"), ("HTTP/1.1 200 OK".into(), "ready\n".into()));
     metrics.shard(0).requests(3);
     assert!(ask(address, "/metrics").1.contains("chronik_requests_total{api=\"Metadata\"} 1\n"));
     assert!(ask(address, "/").1.contains("<h1>Chronik</h1>"));
     assert_eq!(ask(address, "/nothing").0, "HTTP/1.1 404 Not Found");
-    metrics.process.set_state(crate::metrics::State::Stopping);
+    metrics.process.set_state(metrics::State::Stopping);
     assert_eq!(ask(address, "/ready").1, "stopping\n");
     admin.stop();
 }

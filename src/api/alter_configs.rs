@@ -8,11 +8,11 @@ use std::rc::Rc;
 use kafka_protocol::messages::alter_configs_request::AlterConfigsResource;
 use kafka_protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
 use kafka_protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
+use metadata::controller::{ConfigAlteration, ConfigOperation, ConfigTarget, ConfigVerb};
+use metadata::image::{Configs, Image};
 
 use crate::api::incremental_alter_configs::{alter, target};
 use crate::broker::Broker;
-use crate::metadata::controller::{ConfigAlteration, ConfigOperation, ConfigTarget, ConfigVerb};
-use crate::metadata::image::{Configs, Image};
 
 pub(crate) async fn run(broker: &Rc<Broker>, request: AlterConfigsRequest) -> AlterConfigsResponse {
     let image = broker.image();

@@ -9,12 +9,12 @@ use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
+use metadata::controller::{CreatePartitionsError, PartitionIncrease};
+use metadata::request::{Reply, Request, SubmitError};
+use model::BrokerId;
 
 use crate::api::error::{Code, KafkaCode};
 use crate::broker::{Broker, timeout};
-use crate::metadata::controller::{CreatePartitionsError, PartitionIncrease};
-use crate::metadata::request::{Reply, Request, SubmitError};
-use crate::model::BrokerId;
 
 pub(crate) async fn run(broker: &Rc<Broker>, request: CreatePartitionsRequest) -> CreatePartitionsResponse {
     let names: Vec<String> = request.topics.iter().map(|topic| topic.name.to_string()).collect();

@@ -7,21 +7,21 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use config::topic::describe;
 use futures_lite::future::or;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::create_topics_response::{CreatableTopicConfigs, CreatableTopicResult};
 use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
+use metadata::controller::{CreateTopicError, CreatedTopic, ManualAssignment, NewTopic};
+use metadata::request::{Reply, Request, SubmitError};
+use model::BrokerId;
+use runtime::local;
 
 use crate::api::Head;
 use crate::api::error::{self, Code, KafkaCode};
 use crate::broker::{Broker, timeout};
-use crate::config::topic::describe;
 use crate::limits;
-use crate::local;
-use crate::metadata::controller::{CreateTopicError, CreatedTopic, ManualAssignment, NewTopic};
-use crate::metadata::request::{Reply, Request, SubmitError};
-use crate::model::BrokerId;
 
 /// How long a Metadata request waits for the topics that it creates. Responses leave in request order, so later produce
 /// responses on the same connection wait too. A client whose topic does not exist yet asks again after about 100 ms.

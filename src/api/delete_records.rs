@@ -8,16 +8,16 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use config::topic::is_only_compacted;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult};
 use kafka_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
+use metadata::controller::is_internal_topic;
+use model::PartitionId;
 
 use crate::api::error::{Code, KafkaCode};
 use crate::broker::Broker;
-use crate::config::topic::is_only_compacted;
 use crate::message::{DeleteRecords, DeleteRecordsPart};
-use crate::metadata::controller::is_internal_topic;
-use crate::model::PartitionId;
 
 pub(crate) async fn run(broker: &Rc<Broker>, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
     let image = broker.image();

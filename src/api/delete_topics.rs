@@ -11,13 +11,13 @@ use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
 use kafka_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
+use metadata::controller::{DeleteTopicError, DeletedTopic, TopicRef};
+use metadata::request::{Reply, Request, SubmitError};
+use model::TopicId;
 
 use crate::api::Head;
 use crate::api::error::{Code, KafkaCode};
 use crate::broker::{Broker, timeout};
-use crate::metadata::controller::{DeleteTopicError, DeletedTopic, TopicRef};
-use crate::metadata::request::{Reply, Request, SubmitError};
-use crate::model::TopicId;
 
 pub(crate) async fn run(broker: &Rc<Broker>, head: Head, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
     // Requests up to version 5 have `topic_names`, later ones have `topics`.

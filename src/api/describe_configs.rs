@@ -5,6 +5,7 @@
 //! that clients have changed.
 //! *Versions*: 1 to 4.
 
+use config::topic::describe::{self, Described};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::{
@@ -12,11 +13,10 @@ use kafka_protocol::messages::describe_configs_response::{
 };
 use kafka_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 use kafka_protocol::protocol::StrBytes;
+use metadata::controller::topic_name_fault;
 
 use crate::api::metadata::unknown_topic;
 use crate::broker::Broker;
-use crate::config::topic::describe::{self, Described};
-use crate::metadata::controller::topic_name_fault;
 
 /// Resource type of a topic.
 pub(super) const TOPIC: i8 = 2;

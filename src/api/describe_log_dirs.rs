@@ -12,11 +12,11 @@ use kafka_protocol::messages::describe_log_dirs_response::{
 };
 use kafka_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
+use model::ShardId;
 
 use crate::api::Head;
 use crate::broker::Broker;
 use crate::message::{DescribeLogs, LogSize};
-use crate::model::ShardId;
 
 pub(crate) async fn run(broker: &Rc<Broker>, head: Head, request: DescribeLogDirsRequest) -> DescribeLogDirsResponse {
     let sizes = join_all((0..broker.shards).map(|shard| broker.ask(ShardId(shard), DescribeLogs))).await;

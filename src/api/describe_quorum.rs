@@ -12,15 +12,15 @@ use kafka_protocol::messages::describe_quorum_request::TopicData as AskedTopic;
 use kafka_protocol::messages::describe_quorum_response::{Listener, Node, PartitionData, ReplicaState, TopicData};
 use kafka_protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
+use metadata::controller::CLUSTER_METADATA;
+use metadata::image::Image;
+use metadata::request::{Quorum, QuorumVoter, Reply, Request, SubmitError};
 use uuid::Uuid;
 
 use crate::api::Head;
 use crate::api::error::KafkaCode;
 use crate::api::metadata::wire;
 use crate::broker::{Broker, UNTIMED_WAIT};
-use crate::metadata::controller::CLUSTER_METADATA;
-use crate::metadata::image::Image;
-use crate::metadata::request::{Quorum, QuorumVoter, Reply, Request, SubmitError};
 
 /// First version whose response includes directory ids, node endpoints and error messages.
 const DIRECTORIES_FROM: i16 = 2;

@@ -13,13 +13,13 @@ use kafka_protocol::messages::describe_topic_partitions_response::{
 };
 use kafka_protocol::messages::{DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
+use metadata::controller::is_internal_topic;
+use metadata::image::{Image, Partition, Topic};
 
 use crate::api::authorized_operations::ON_TOPIC;
 use crate::api::metadata::{leader_code, offline_replicas, unknown_topic, wire, wire_all, wire_leader};
 use crate::broker::Broker;
 use crate::limits;
-use crate::metadata::controller::is_internal_topic;
-use crate::metadata::image::{Image, Partition, Topic};
 
 pub(crate) fn run(broker: &Broker, request: &DescribeTopicPartitionsRequest) -> DescribeTopicPartitionsResponse {
     let image = broker.image();

@@ -11,12 +11,12 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use kafka_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
+use metadata::controller::{Election, PartitionName};
+use metadata::request::{Reply, Request, SubmitError};
 
 use crate::api::Head;
 use crate::api::error::{self, Code, KafkaCode};
 use crate::broker::{Broker, timeout};
-use crate::metadata::controller::{Election, PartitionName};
-use crate::metadata::request::{Reply, Request, SubmitError};
 
 /// The result for one partition; `None`: its leader was elected.
 type Outcome = (PartitionName, Option<(Code, String)>);

@@ -36,14 +36,14 @@ mod codes;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;
+use metadata::controller::{
+    AlterConfigsError, CreatePartitionsError, CreateTopicError, DeleteTopicError, ElectLeaderError,
+};
+use metadata::request::SubmitError;
 use storage::batch::{BatchError, ProducedError};
 
 use crate::api::Head;
 use crate::message::{DeleteRecordsError, FetchError, ListOffsetsError, ProduceError};
-use crate::metadata::controller::{
-    AlterConfigsError, CreatePartitionsError, CreateTopicError, DeleteTopicError, ElectLeaderError,
-};
-use crate::metadata::request::SubmitError;
 
 pub(crate) use codes::Codes;
 

@@ -19,6 +19,9 @@ use kafka_protocol::messages::fetch_response::{
     EpochEndOffset, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
 };
 use kafka_protocol::messages::{FetchRequest, FetchResponse};
+use metadata::image::Image;
+use model::{LeaderEpoch, Monotonic, PartitionId, ShardId};
+use runtime::local::Permit;
 
 use crate::api::error::{self, Code};
 use crate::api::frame::LARGE_FIELD_BYTES_MIN;
@@ -26,11 +29,7 @@ use crate::api::leader_hint::LeaderHints;
 use crate::api::{Answer, Close, Ends, Head};
 use crate::broker::{Broker, Stopping};
 use crate::limits;
-use crate::local::Permit;
 use crate::message::{FetchError, FetchOrder, FetchOutcome, FetchPart, Fetched, WatchOrder};
-use crate::metadata::image::Image;
-use crate::model::{LeaderEpoch, PartitionId, ShardId};
-use crate::rt::Monotonic;
 
 /// First version whose responses name the leader if it is another broker.
 const LEADER_HINTS_SINCE: i16 = 16;

@@ -10,17 +10,17 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ::metadata::controller::{CONSUMER_OFFSETS, OffsetsTopic, keeps_offsets, offsets_topic};
+use ::metadata::image::Broker as RegisteredBroker;
+use ::metadata::request::{Reply, Request};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
 use kafka_protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
 use kafka_protocol::protocol::StrBytes;
+use model::level;
 
 use crate::api::{Head, groups, metadata};
 use crate::broker::Broker;
-use crate::metadata::controller::{CONSUMER_OFFSETS, OffsetsTopic, keeps_offsets, offsets_topic};
-use crate::metadata::image::Broker as RegisteredBroker;
-use crate::metadata::request::{Reply, Request};
-use crate::model::level;
 
 /// How long a request waits for the creation of the topic. Then the client must retry, so that its later requests are
 /// not delayed any longer.

@@ -7,13 +7,13 @@ use std::sync::Arc;
 
 use groups::{Effects, Error, Groups, Now, Response, Ticket};
 use kafka_protocol::protocol::StrBytes;
+use metadata::controller::offsets_topic;
+use metadata::image::Image;
+use model::PartitionId;
 
 use crate::api::error::{self, Code, KafkaCode};
 use crate::broker::Broker;
 use crate::message::CoordinateGroup;
-use crate::metadata::controller::offsets_topic;
-use crate::metadata::image::Image;
-use crate::model::PartitionId;
 
 impl KafkaCode for Error {
     fn code(&self) -> Code {

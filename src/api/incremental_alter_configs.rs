@@ -13,13 +13,13 @@ use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsRe
 use kafka_protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
 use kafka_protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
 use kafka_protocol::protocol::StrBytes;
+use metadata::controller::{ConfigAlteration, ConfigOperation, ConfigTarget, ConfigVerb};
+use metadata::request::{Reply, Request, SubmitError};
+use model::BrokerId;
 
 use crate::api::describe_configs::{BROKER, TOPIC};
 use crate::api::error::{self, Code, KafkaCode};
 use crate::broker::{Broker, UNTIMED_WAIT};
-use crate::metadata::controller::{ConfigAlteration, ConfigOperation, ConfigTarget, ConfigVerb};
-use crate::metadata::request::{Reply, Request, SubmitError};
-use crate::model::BrokerId;
 
 pub(crate) async fn run(
     broker: &Rc<Broker>,

@@ -11,10 +11,10 @@ use std::rc::Rc;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
+use model::ProducerId;
 
 use crate::api::error::Code;
 use crate::broker::Broker;
-use crate::model::ProducerId;
 
 pub(crate) async fn run(broker: &Rc<Broker>, request: InitProducerIdRequest) -> InitProducerIdResponse {
     match identity(broker, &request).await {

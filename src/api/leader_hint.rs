@@ -8,9 +8,8 @@ use std::collections::BTreeMap;
 
 use kafka_protocol::messages::{BrokerId as KafkaBrokerId, fetch_response, produce_response};
 use kafka_protocol::protocol::StrBytes;
-
-use crate::metadata::image::{Image, Partition};
-use crate::model::{BrokerId, LeaderEpoch};
+use metadata::image::{Image, Partition};
+use model::{BrokerId, LeaderEpoch};
 
 /// The leaders that a response names, and their addresses.
 pub(super) struct LeaderHints<'a> {

@@ -12,12 +12,12 @@ use groups::Error;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::messages::{ListGroupsRequest, ListGroupsResponse};
 use kafka_protocol::protocol::StrBytes;
+use metadata::controller::offsets_topic;
+use model::PartitionId;
 
 use crate::api::Head;
 use crate::api::groups::{ask_partition, outcome, text};
 use crate::broker::Broker;
-use crate::metadata::controller::offsets_topic;
-use crate::model::PartitionId;
 
 pub(crate) async fn run(broker: &Rc<Broker>, head: Head, request: ListGroupsRequest) -> ListGroupsResponse {
     let image = broker.image();

@@ -15,13 +15,13 @@ use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
 use kafka_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
+use model::{LeaderEpoch, PartitionId};
 
 use crate::api::error::Code;
 use crate::api::fetch::epoch;
 use crate::api::{Answer, Close, Head, decode};
 use crate::broker::Broker;
 use crate::message::{ListOffsets, ListOffsetsOutcome, ListOffsetsPart, OffsetQuery};
-use crate::model::{LeaderEpoch, PartitionId};
 
 type Boxed = Pin<Box<dyn Future<Output = Result<Answer, Close>>>>;
 

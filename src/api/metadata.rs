@@ -17,15 +17,14 @@ use kafka_protocol::messages::metadata_response::{
 };
 use kafka_protocol::messages::{BrokerId as WireBrokerId, MetadataRequest, MetadataResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
+use metadata::controller::{is_internal_topic, topic_name_fault};
+use metadata::image::{Broker as RegisteredBroker, Image, Partition, Topic};
+use model::{BrokerId, TopicId};
 
-use crate::api::Head;
 use crate::api::authorized_operations::{NOT_ASKED, ON_CLUSTER, ON_TOPIC};
-use crate::api::create_topics;
 use crate::api::error::{self, Code};
+use crate::api::{Head, create_topics};
 use crate::broker::Broker;
-use crate::metadata::controller::{is_internal_topic, topic_name_fault};
-use crate::metadata::image::{Broker as RegisteredBroker, Image, Partition, Topic};
-use crate::model::{BrokerId, TopicId};
 
 pub(crate) async fn run(broker: &Rc<Broker>, head: Head, request: MetadataRequest) -> MetadataResponse {
     // In version 0 an empty list means all topics, in later versions null does.

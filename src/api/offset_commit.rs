@@ -12,12 +12,12 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_protocol::messages::offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
 use kafka_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
+use metadata::image::Image;
 
 use crate::api::Head;
 use crate::api::error::{self, Code};
 use crate::api::groups::{ask_with_image, code};
 use crate::broker::Broker;
-use crate::metadata::image::Image;
 
 pub(crate) async fn run(broker: &Rc<Broker>, head: Head, mut request: OffsetCommitRequest) -> OffsetCommitResponse {
     let image = broker.image();

@@ -8,10 +8,10 @@ use std::rc::Rc;
 use groups::{DeleteOffsets, TopicPartitions, TopicResult};
 use kafka_protocol::messages::offset_delete_response::{OffsetDeleteResponsePartition, OffsetDeleteResponseTopic};
 use kafka_protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse, TopicName};
+use metadata::image::Image;
 
 use crate::api::groups::{ask, code, outcome, text};
 use crate::broker::Broker;
-use crate::metadata::image::Image;
 
 pub(crate) async fn run(broker: &Rc<Broker>, request: OffsetDeleteRequest) -> OffsetDeleteResponse {
     let group_id = request.group_id.to_string();

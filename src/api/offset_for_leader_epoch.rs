@@ -9,12 +9,12 @@ use std::rc::Rc;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::offset_for_leader_epoch_response::{EpochEndOffset, OffsetForLeaderTopicResult};
 use kafka_protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
+use model::{LeaderEpoch, PartitionId};
 
 use crate::api::error::KafkaCode;
 use crate::api::fetch::epoch;
 use crate::broker::Broker;
 use crate::message::{EpochEndOutcome, EpochEndPart, EpochEnds};
-use crate::model::{LeaderEpoch, PartitionId};
 
 pub(crate) async fn run(broker: &Rc<Broker>, request: OffsetForLeaderEpochRequest) -> OffsetForLeaderEpochResponse {
     let image = broker.image();

@@ -19,6 +19,10 @@ use kafka_protocol::messages::produce_response::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, PartitionProduceResponse, ProduceResponse, TopicProduceResponse,
 };
 use kafka_protocol::protocol::StrBytes;
+use metadata::controller::is_internal_topic;
+use metadata::image::{Image, Topic};
+use model::{PartitionId, ShardId};
+use replication::Acks;
 use storage::batch::ProducedError;
 
 use crate::api::error::{self, Code, KafkaCode};
@@ -28,10 +32,6 @@ use crate::broker::{Broker, TimeSlice};
 use crate::limits;
 use crate::mesh::ReplyFuture;
 use crate::message::{ProduceOrder, ProduceOutcome, ProducePart};
-use crate::metadata::controller::is_internal_topic;
-use crate::metadata::image::{Image, Topic};
-use crate::model::{PartitionId, ShardId};
-use crate::partition::Acks;
 
 /// First version whose responses name the leader if it is another broker.
 const LEADER_HINTS_SINCE: i16 = 10;

@@ -5,6 +5,7 @@ mod rig;
 
 use std::time::Duration;
 
+use ::metadata::request::SubmitError;
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
@@ -21,7 +22,6 @@ use super::describe_configs::TOPIC;
 use super::error::{Code, NONE};
 use super::{Head, create_topics, fetch, incremental_alter_configs, init_producer_id, metadata};
 use crate::message::{FetchError, ListOffsetsError, ProduceError};
-use crate::metadata::request::SubmitError;
 use rig::Rig;
 
 const UNKNOWN_TOPIC: Code = 3;

@@ -10,12 +10,13 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use bytes::Bytes;
+use model::Monotonic;
+use runtime::Rt;
+use runtime::local::Budget;
 use storage::batch::{self, BatchHeader, Checked, Compression, Produced, ProducedError, ProducedLimits, RecordCheck};
 use storage::compression::{Codec, Decoder};
 
 use crate::limits;
-use crate::local::Budget;
-use crate::rt::{Monotonic, Rt};
 
 const SLICE: Duration = Duration::from_micros(limits::BATCH_CHECK_SLICE_US);
 

@@ -10,10 +10,11 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
+use metadata::request::{Reply, Request};
+use model::ProducerId;
+use runtime::local::Pulse;
+
 use crate::broker::Broker;
-use crate::local::Pulse;
-use crate::metadata::request::{Reply, Request};
-use crate::model::ProducerId;
 
 /// The next block is fetched when fewer than this many ids are left. This is a tenth of a block, as in Kafka.
 const LEFT_MIN: i64 = 100;

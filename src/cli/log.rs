@@ -7,6 +7,8 @@
 //! *Why a thread*: the program that reads the other end of the pipe may stop reading, and a shard must not block on
 //! that.
 
+mod targets;
+
 use std::io::{self, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -14,7 +16,8 @@ use std::sync::mpsc::{self, Receiver, SyncSender, TrySendError};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use tracing_subscriber::EnvFilter;
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::util::SubscriberInitExt;
 
 const LINES_MAX: usize = 8192;
 /// How long an exiting process waits for the last lines to be written.
@@ -47,12 +50,10 @@ enum Message {
 pub fn start(directives: &str) -> io::Result<Log> {
     let log = Log::to(io::stderr())?;
     let lines = log.lines.clone();
-    tracing_subscriber::fmt()
-        .with_env_filter(EnvFilter::new(directives))
-        .with_ansi(false)
-        .with_writer(move || lines.clone())
-        .try_init()
-        .map_err(io::Error::other)?;
+    let format = tracing_subscriber::fmt::layer().with_ansi(false).event_format(targets::Line);
+    let filter = targets::filter(directives).map_err(io::Error::other)?;
+    let subscriber = tracing_subscriber::registry().with(format.with_writer(move || lines.clone())).with(filter);
+    subscriber.try_init().map_err(io::Error::other)?;
     Ok(log)
 }
 

@@ -2,8 +2,9 @@
 
 use std::io::Write;
 
+use config::process::Placement;
+
 use super::*;
-use crate::config::process::Placement;
 
 fn machine() -> Machine {
     Machine { cpus: vec![0, 1], processors: 2 }

@@ -11,11 +11,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_lite::future::or;
 use net::frame::FrameReader;
+use runtime::Rt;
+use runtime::local::{Budget, Permit};
 
 use crate::connection::{Closed, Connection};
 use crate::limits::{self, ShardMemory};
-use crate::local::{Budget, Permit};
-use crate::rt::Rt;
 
 /// The request memory budgets shared by all connections of a shard.
 pub(super) struct RequestMemory {

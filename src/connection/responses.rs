@@ -3,9 +3,10 @@
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 
+use runtime::local::{Notify, Permit};
+
 use crate::api::Pending;
 use crate::limits;
-use crate::local::{Notify, Permit};
 
 /// A response that may not be ready yet, and the memory of its request, which is held until the response is written.
 pub(super) struct InFlight {

@@ -5,6 +5,7 @@ use std::io;
 use bytes::Bytes;
 use futures_lite::future::poll_once;
 use net::stream::WriteHalf;
+use runtime::local::Permit;
 use smallvec::SmallVec;
 
 use crate::api::{Answer, Close};
@@ -12,7 +13,6 @@ use crate::broker::Broker;
 use crate::connection::responses::InFlight;
 use crate::connection::{Closed, Connection};
 use crate::limits;
-use crate::local::Permit;
 
 const RESPONSES_PER_WRITE_MAX: usize = 32;
 

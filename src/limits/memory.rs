@@ -8,9 +8,12 @@
 //! *Why* budgets depend on the machine: a broker has a shard for each processor that it sees, and a container may see
 //! 32 processors but have 1 GiB. With fixed budgets, the OOM killer would end the broker under load.
 
+use config::JournalBounds;
+use metadata::limits::partitions_bytes;
+
 use super::{
     ARRIVING_BYTES_PER_SHARD_MAX, COMPACTION_BYTES_PER_SHARD_MAX, CONNECTIONS_PER_SHARD_MAX,
-    CONTROL_BYTES_PER_SHARD_MAX, JournalBounds, METRICS_PAGE_BYTES_MAX, PRODUCE_BYTES_MIN, PRODUCE_BYTES_PER_SHARD_MAX,
+    CONTROL_BYTES_PER_SHARD_MAX, METRICS_PAGE_BYTES_MAX, PRODUCE_BYTES_MIN, PRODUCE_BYTES_PER_SHARD_MAX,
     READ_CACHE_BYTES_PER_SHARD, READS_AHEAD_MAX, REPLICA_BYTES_PER_SHARD_MAX, REPLICA_WINDOW_BYTES_MAX,
     REPLICA_WINDOW_BYTES_MIN, RESPONSE_BYTES_PER_SHARD_MAX, SMALL_BYTES_PER_SHARD_MAX, TAIL_BYTES_PER_SHARD_MAX,
 };
@@ -23,14 +26,6 @@ const CONNECTION_BYTES: usize = 16 << 10;
 /// The size of a journal file is a multiple of this, and at least [`JOURNAL_FILE_BYTES_MIN`].
 const JOURNAL_PIECE_BYTES: usize = MIB;
 const JOURNAL_FILE_BYTES_MIN: usize = 2 * MIB;
-
-/// The memory that a replica of an idle partition is charged, including its metadata and its metrics.
-pub(crate) const REPLICA_BYTES: usize = 12 << 10;
-
-/// The budget for the replicas on a broker with `memory_bytes`.
-pub(crate) fn partitions_bytes(memory_bytes: u64) -> usize {
-    usize::try_from(memory_bytes / 8).unwrap_or(usize::MAX)
-}
 
 /// The size of the metrics page of a broker with `memory_bytes`. Rendering takes up to three times as much.
 pub(crate) fn metrics_page_bytes(memory_bytes: u64) -> usize {

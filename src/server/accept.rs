@@ -10,13 +10,13 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
+use model::{Monotonic, ShardId};
 use net::stream::Listener;
+use runtime::Rt;
 
 use crate::limits::{self, ShardMemory};
 use crate::mesh::Mesh;
 use crate::message::Core;
-use crate::model::ShardId;
-use crate::rt::{Monotonic, Rt};
 use crate::server::metadata_core::BlockedShards;
 use crate::server::{Setup, World};
 

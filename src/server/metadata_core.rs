@@ -16,8 +16,16 @@ mod watch;
 use std::rc::Rc;
 use std::time::Duration;
 
+use cluster::node::Node;
+use cluster::quorum::Control;
 use futures_lite::future::or;
 use futures_util::future::join_all;
+use metadata::controller::BrokerRegistration;
+use metadata::image::{Endpoint, PeerAddress};
+use metadata::request as metadata_request;
+use metrics::State;
+use model::{BrokerId, ShardId};
+use runtime::Rt;
 use storage::data_dir::DataDir;
 use storage::data_dir::identity::Identity;
 use uuid::Uuid;
@@ -26,18 +34,10 @@ use crate::admin::Images;
 use crate::limits;
 use crate::mesh::{Caller, Mesh, MeshEnds};
 use crate::message::{Core, MetadataRequest, Request, Stop};
-use crate::metadata::controller::BrokerRegistration;
-use crate::metadata::image::{Endpoint, PeerAddress};
-use crate::metadata::node::Node;
-use crate::metadata::quorum::Control;
-use crate::metadata::request as metadata_request;
-use crate::metrics::State;
-use crate::model::{BrokerId, ShardId};
-use crate::rt::Rt;
 use crate::server::{Setup, World, accept, end_with_a_failed_flush};
-
 use group::Group;
 use session::Session;
+
 pub(super) use watch::BlockedShards;
 
 /// If opening the data directory takes longer than this, the broker logs the reason for the delay.

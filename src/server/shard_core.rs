@@ -4,7 +4,10 @@ use std::cell::OnceCell;
 use std::rc::Rc;
 use std::time::Duration;
 
+use model::{BrokerId, ShardId};
 use net::stream::Accepted;
+use runtime::local::{Budget, Notify};
+use runtime::{StopFlag, shortage};
 use storage::checkpoints::Checkpoints;
 use storage::data_dir::DataDir;
 use storage::disk::DiskError;
@@ -14,14 +17,10 @@ use storage::flush_cycle::Barrier;
 use crate::broker::{BatchChecks, Broker, ProducerIds};
 use crate::connection::{self, Connections};
 use crate::limits::{self, ShardMemory};
-use crate::local::{Budget, Notify};
 use crate::mesh::{Caller, Mesh, MeshEnds};
 use crate::message::{Beginning, Request, ShardCoreRequest, Stop};
-use crate::model::{BrokerId, ShardId};
-use crate::rt::StopFlag;
 use crate::server::{Setup, World, end_with_a_failed_flush};
 use crate::shard::{Parts, Shard};
-use crate::shortage;
 
 struct ShardCore {
     world: World,

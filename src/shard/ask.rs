@@ -6,10 +6,10 @@
 use std::time::Duration;
 
 use futures_lite::future::or;
+use metadata::request as metadata_request;
 
 use crate::limits;
 use crate::message::Core;
-use crate::metadata::request as metadata_request;
 use crate::shard::Shard;
 
 impl Shard {

@@ -11,26 +11,25 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster::publish::Publication;
+use config::running::Running;
+use config::topic::TopicConfig;
 use futures_lite::future::or;
 use futures_util::stream::{self, StreamExt};
+use metadata::image::{Delta, Image, Partition, Topic};
+use metrics::PartitionMetrics;
+use model::{LeaderEpoch, Monotonic, PartitionId, level};
+use replication::isr::{AssignedReplica, Assignment};
+use replication::leader::Leadership;
+use replication::replica::LagLimits;
+use replication::{AckError, Effects, Follower, Leader};
 use storage::data_dir::DataDirError;
 use storage::data_dir::partitions::SetAside;
 use storage::disk::{DiskError, DiskErrorReason};
 use storage::epoch_journal::EpochChange;
 use storage::log::{LogConfig, OpenError};
 
-use crate::config::running::Running;
-use crate::config::topic::TopicConfig;
 use crate::limits;
-use crate::metadata::image::{Delta, Image, Partition, Topic};
-use crate::metadata::publish::Publication;
-use crate::metrics::PartitionMetrics;
-use crate::model::{LeaderEpoch, PartitionId, level};
-use crate::partition::isr::{AssignedReplica, Assignment};
-use crate::partition::leader::Leadership;
-use crate::partition::replica::LagLimits;
-use crate::partition::{AckError, Effects, Follower, Leader};
-use crate::rt::Monotonic;
 use crate::shard::replica::{Following, Leading, LocalReplica, Role};
 use crate::shard::{Shard, placement};
 
@@ -106,7 +105,7 @@ impl Shard {
     }
 
     /// Makes `image` the shard's metadata, and applies the configs of `topics`.
-    fn adopt<'a>(&self, image: &Arc<Image>, topics: impl Iterator<Item = &'a crate::model::TopicId>) {
+    fn adopt<'a>(&self, image: &Arc<Image>, topics: impl Iterator<Item = &'a model::TopicId>) {
         let state = &mut *self.state.borrow_mut();
         state.image = image.clone();
         // Computed on demand: most publications change only leaders and replicas.
@@ -119,7 +118,7 @@ impl Shard {
         }
         self.change(state, |state, effects| {
             for topic in topics.filter_map(|id| image.topic(*id)) {
-                let config = Rc::new(crate::config::topic::effective(&topic.configs, &broker));
+                let config = Rc::new(config::topic::effective(&topic.configs, &broker));
                 for (index, _) in topic.partitions.iter() {
                     let id = PartitionId { topic_id: topic.id, partition: *index };
                     if let Some(replica) = state.partitions.get_mut(&id) {
@@ -352,13 +351,13 @@ impl Shard {
     }
 
     /// A topic's settings, as of the last publication.
-    pub(crate) fn topic_config(&self, topic: crate::model::TopicId) -> Option<Rc<TopicConfig>> {
+    pub(crate) fn topic_config(&self, topic: model::TopicId) -> Option<Rc<TopicConfig>> {
         self.state.borrow().topic_configs.get(&topic).cloned()
     }
 
     /// The settings in force.
     pub(crate) fn running<'a>(&'a self, image: &'a Image) -> Running<'a> {
-        image.running(&self.config, self.me)
+        Running::of(&self.config, image, self.me)
     }
 
     fn log_config(&self, topic: &TopicConfig) -> LogConfig {

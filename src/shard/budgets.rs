@@ -8,8 +8,9 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::time::Duration;
 
+use model::Monotonic;
+
 use crate::limits::{self, StoredMemory};
-use crate::rt::Monotonic;
 use crate::shard::Shard;
 
 pub(crate) struct Budgets {
@@ -36,7 +37,7 @@ impl Shard {
 
     pub(super) fn show_budgets(&self) {
         let replicas = self.state.borrow().partitions.len();
-        self.metrics.set_partition_memory(replicas * limits::REPLICA_BYTES, self.budgets.memory.partitions);
+        self.metrics.set_partition_memory(replicas * metadata::limits::REPLICA_BYTES, self.budgets.memory.partitions);
         self.metrics.set_group_memory(self.coordinators.allowance());
     }
 }

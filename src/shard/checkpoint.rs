@@ -7,16 +7,15 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt};
+use model::{LeaderEpoch, Monotonic, PartitionId};
+use runtime::shortage;
 use storage::checkpoints::{Checkpoint, Checkpoints};
 use storage::disk::DiskError;
 use storage::epoch_journal::{EpochChange, EpochChanges, EpochJournal, Mark};
 use storage::log::KnownPoints;
 
 use crate::limits;
-use crate::model::{LeaderEpoch, PartitionId};
-use crate::rt::Monotonic;
 use crate::shard::Shard;
-use crate::shortage;
 
 /// How long a stopping shard may spend on saving the state of its logs. The next start must read the logs that were not
 /// saved. The time is limited because a process that stops too slowly is killed, and the checkpoint is written last:

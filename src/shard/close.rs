@@ -3,11 +3,11 @@
 //! *Invariants*: before a partition's files are set aside, clients that wait for it are answered, and all work on its
 //! log has ended.
 
+use metadata::image::Topic;
+use model::PartitionId;
+use replication::AckError;
 use storage::data_dir::partitions::SetAside;
 
-use crate::metadata::image::Topic;
-use crate::model::PartitionId;
-use crate::partition::AckError;
 use crate::shard::{Shard, placement};
 
 impl Shard {

@@ -22,15 +22,15 @@ use futures_util::FutureExt;
 use groups::{
     Effect, Effects, Groups, Memory, Now, Rebalances, Record, Removal, Response, Ticket, WriteError, WriteId,
 };
+use metadata::controller::offsets_topic;
+use model::{LeaderEpoch, PartitionId};
+use replication::{Acks, Leader};
+use runtime::local::Notify;
 use slab::Slab;
 use storage::batch::{self, BatchBuilder, NewRecord};
 
-use crate::local::Notify;
 use crate::mesh::{Caller, ReplyFuture};
 use crate::message::{CoordinateGroup, GroupRequest, ProduceError, ProduceOrder, ProducePart, WatchOrder};
-use crate::metadata::controller::offsets_topic;
-use crate::model::{LeaderEpoch, PartitionId};
-use crate::partition::{Acks, Leader};
 use crate::shard::{Shard, State};
 
 pub(crate) use show::Shown;

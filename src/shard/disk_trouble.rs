@@ -13,8 +13,9 @@ use std::fmt;
 use std::rc::Rc;
 use std::time::Duration;
 
+use model::Monotonic;
+
 use crate::limits;
-use crate::rt::Monotonic;
 use crate::shard::Shard;
 use crate::shard::replica::Role;
 

@@ -1,7 +1,8 @@
 //! Executes the effects that the pure logic in `partition` returns.
 
+use replication::{Effect, Effects};
+
 use crate::message::ProduceError;
-use crate::partition::{Effect, Effects};
 use crate::shard::{Shard, State};
 
 impl Shard {

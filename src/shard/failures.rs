@@ -15,10 +15,11 @@ use std::fmt::Display;
 use std::rc::Rc;
 use std::time::Duration;
 
+use metadata::controller::FailedLog;
+use metadata::request as metadata_request;
+use model::{LostReplica, PartitionId, StepDown};
+
 use crate::limits;
-use crate::metadata::controller::FailedLog;
-use crate::metadata::request as metadata_request;
-use crate::model::{LostReplica, PartitionId, StepDown};
 use crate::shard::{Shard, State};
 
 /// Reports failed logs, followers that have lost records and leaders that step down, for as long as the shard lives.

@@ -7,13 +7,13 @@
 
 use std::rc::Rc;
 
+use model::LeaderEpoch;
+use model::injected::InjectedFaults;
+use runtime::local::Pass;
 use storage::batch::ForConsumers;
 use storage::log::{ReadError, ReadPlan};
 
-use crate::injected::InjectedFaults;
-use crate::local::Pass;
 use crate::message::{FetchError, FetchOrder, FetchOutcome, FetchPart, Fetched};
-use crate::model::LeaderEpoch;
 use crate::shard::{LocalReplica, Shard};
 
 /// A planned read, or an answer that needs no read.

@@ -10,16 +10,16 @@ use std::cell::Cell;
 use std::rc::Rc;
 
 use futures_util::future::join;
+use model::PartitionId;
+use replication::offsets::FlushedEndOffset;
+use replication::{AckError, Effects};
+use runtime::local::{Notify, Pass};
 use storage::disk::DiskErrorReason;
 use storage::epoch_journal::Mark;
 use storage::flush_cycle::{self, Barrier, CycleOutcome};
 use storage::journal::{EntryPlan, Lease};
 use storage::log::{FlushPlan, JournalShare};
 
-use crate::local::{Notify, Pass};
-use crate::model::PartitionId;
-use crate::partition::offsets::FlushedEndOffset;
-use crate::partition::{AckError, Effects};
 use crate::shard::replica::{LocalReplica, Role};
 use crate::shard::{Shard, State};
 

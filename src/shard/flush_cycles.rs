@@ -15,10 +15,11 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use futures_lite::future::or;
+use model::Monotonic;
+use runtime::Rt;
+use runtime::local::{Notify, Pulse};
 
 use crate::limits;
-use crate::local::{Notify, Pulse};
-use crate::rt::{Monotonic, Rt};
 
 /// The flush cycles of a shard.
 #[derive(Default)]

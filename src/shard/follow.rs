@@ -19,16 +19,16 @@ mod truncate;
 use std::rc::Rc;
 use std::time::Duration;
 
+use cluster::peer::hello::{Hello, PEER_FORMAT, Purpose};
+use cluster::peer::supported::Supported;
+use cluster::peer::{self, Connection};
 use futures_lite::future::or;
+use metadata::image::Image;
+use metrics::PartitionMetrics;
+use model::{BrokerId, PartitionId};
+use runtime::Rt;
 
 use crate::limits;
-use crate::metadata::image::Image;
-use crate::metrics::PartitionMetrics;
-use crate::model::{BrokerId, PartitionId};
-use crate::peer::hello::{Hello, PEER_FORMAT, Purpose};
-use crate::peer::supported::Supported;
-use crate::peer::{self, Connection};
-use crate::rt::Rt;
 use crate::shard::replica::Role;
 use crate::shard::{Shard, placement};
 

@@ -16,13 +16,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_lite::future::or;
+use model::PartitionId;
+use replication::Effects;
+use replication::offsets::LogStartOffset;
+use runtime::local::{self, Pass};
 use storage::log::{MaintenanceDone, MaintenanceError, MaintenancePlan};
 
 use crate::limits;
-use crate::local::{self, Pass};
-use crate::model::PartitionId;
-use crate::partition::Effects;
-use crate::partition::offsets::LogStartOffset;
 use crate::shard::coordinator::Shown;
 use crate::shard::{LocalReplica, Shard};
 use notices::Notices;

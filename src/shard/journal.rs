@@ -13,11 +13,11 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_lite::future::or;
+use model::PartitionId;
 use storage::journal::{Entry, EntryPlan, Journal, Lease};
 use storage::log::Log;
 
 use crate::limits;
-use crate::model::PartitionId;
 use crate::shard::assign::NotOpened;
 use crate::shard::replica::LocalReplica;
 use crate::shard::{Map, Shard};

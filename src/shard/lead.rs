@@ -21,13 +21,13 @@ mod send;
 use std::rc::Rc;
 use std::time::Duration;
 
+use cluster::peer::hello::{Hello, Purpose};
+use cluster::peer::supported::Supported;
+use model::{BrokerEpoch, BrokerId};
 use net::peer_frame::PeerFrameReader;
 use net::stream::Accepted;
 
 use crate::limits;
-use crate::model::{BrokerEpoch, BrokerId};
-use crate::peer::hello::{Hello, Purpose};
-use crate::peer::supported::Supported;
 use crate::shard::Shard;
 use crate::shard::replica::Role;
 

@@ -4,15 +4,14 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_lite::future::or;
+use model::{LeaderEpoch, Monotonic, PartitionId};
+use replication::Leader;
+use replication::offsets::LogStartOffset;
 
 use crate::message::{
     DeleteRecordsError, DeleteRecordsPart, EpochEndOutcome, EpochEndPart, FetchError, FoundOffset, ListOffsetsError,
     ListOffsetsOutcome, ListOffsetsPart, OffsetQuery,
 };
-use crate::model::{LeaderEpoch, PartitionId};
-use crate::partition::Leader;
-use crate::partition::offsets::LogStartOffset;
-use crate::rt::Monotonic;
 use crate::shard::fetch::read_error;
 use crate::shard::replica::Role;
 use crate::shard::{LocalReplica, Shard};

@@ -3,7 +3,7 @@
 //! *Invariants*: a pure function of the partition and the number of shards; no shard number is on disk, so another core
 //! count moves no data.
 
-use crate::model::{PartitionId, ShardId};
+use model::{PartitionId, ShardId};
 
 /// Returns the shard that owns a partition. Consecutive partitions of a topic belong to consecutive shards, and the
 /// shard of the first partition varies by topic.
@@ -17,7 +17,7 @@ pub(crate) fn shard_of(partition: PartitionId, shards: usize) -> ShardId {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::TopicId;
+    use model::TopicId;
 
     #[test]
     fn partitions_of_a_topic_go_round_the_shards() {

@@ -11,11 +11,11 @@ use std::time::Duration;
 
 use futures_lite::future::or;
 use futures_util::FutureExt;
+use model::Monotonic;
+use runtime::local::Budget;
 use storage::log::{Pause, ReadAhead, ReadDone, ReadError, ReadPlan};
 
 use crate::limits;
-use crate::local::Budget;
-use crate::rt::Monotonic;
 use crate::shard::Shard;
 
 const SLICE: Duration = Duration::from_micros(limits::READER_SLICE_US);

@@ -8,21 +8,20 @@ mod skipped;
 
 use std::time::Duration;
 
+use metrics::ShardMetrics;
+use model::injected::InjectedFaults;
+use model::{Monotonic, PartitionId};
+use replication::offsets::LogEndOffset;
+use replication::produce_waiters::Waiter;
+use replication::{AckError, Acks, Effects, ProduceTicket};
 use slab::Slab;
 use smallvec::{SmallVec, smallvec};
 use storage::log::AppendError;
 use storage::producers::{ProducerVerdict, SequenceError};
 
-use crate::injected::InjectedFaults;
 use crate::limits;
 use crate::mesh::Caller;
 use crate::message::{ProduceError, ProduceOrder, ProduceOutcome, ProducePart};
-use crate::metrics::ShardMetrics;
-use crate::model::PartitionId;
-use crate::partition::offsets::LogEndOffset;
-use crate::partition::produce_waiters::Waiter;
-use crate::partition::{AckError, Acks, Effects, ProduceTicket};
-use crate::rt::Monotonic;
 use crate::shard::replica::Role;
 use crate::shard::{Shard, State};
 use early::Early;

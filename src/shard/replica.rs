@@ -8,18 +8,18 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster::peer::supported::TELLS_LOG_START;
+use metrics::PartitionMetrics;
+use model::injected::InjectedFaults;
+use model::replication::SessionRequest;
+use model::{BrokerId, IsrProposal, LeaderEpoch, PartitionId};
+use replication::offsets::{FlushedEndOffset, HighWatermark, LogStartOffset, ReplicaOffsets};
+use replication::{AckError, Effects, Follower, Leader};
+use runtime::local::Gate;
 use smallvec::SmallVec;
 use storage::log::Log;
 
-use crate::injected::InjectedFaults;
 use crate::limits;
-use crate::local::Gate;
-use crate::metrics::PartitionMetrics;
-use crate::model::replication::SessionRequest;
-use crate::model::{BrokerId, IsrProposal, LeaderEpoch, PartitionId};
-use crate::partition::offsets::{FlushedEndOffset, HighWatermark, LogStartOffset, ReplicaOffsets};
-use crate::partition::{AckError, Effects, Follower, Leader};
-use crate::peer::supported::TELLS_LOG_START;
 use crate::shard::follow::LeaderStream;
 use crate::shard::lead::FollowerStream;
 use crate::shard::tombstones::LeaderTombstones;

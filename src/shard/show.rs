@@ -3,10 +3,10 @@
 //! *Invariants*: a value that changes with every record is updated by a single store; housekeeping updates the values
 //! that need a pass over all partitions.
 
+use model::PartitionId;
 use storage::disk::Space;
 
 use crate::message::LogSize;
-use crate::model::PartitionId;
 use crate::shard::{LocalReplica, Shard, State};
 
 impl LocalReplica {

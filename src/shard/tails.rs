@@ -11,7 +11,8 @@
 //! *Why* a smaller budget at times: while the machine is short of memory, data that can be read from the disk again is
 //! dropped first.
 
-use crate::model::PartitionId;
+use model::PartitionId;
+
 use crate::shard::{LocalReplica, Map};
 
 /// The memory that the tails take together, as of each log's last flush cycle.

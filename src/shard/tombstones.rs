@@ -9,11 +9,11 @@
 //! acks -> the leader takes the minimum -> TombstoneOffsets to the followers -> Log::on_replicated_everywhere
 //! ```
 
+use model::replication::{SessionRequest, TombstoneOffsets};
+use model::{BrokerEpoch, BrokerId, PartitionId};
 use smallvec::SmallVec;
 use storage::log::{Log, Replicated};
 
-use crate::model::replication::{SessionRequest, TombstoneOffsets};
-use crate::model::{BrokerEpoch, BrokerId, PartitionId};
 use crate::shard::replica::{Leading, LocalReplica, Role};
 
 /// What a leader remembers for the tombstones of its log.

@@ -3,10 +3,10 @@
 use std::rc::Rc;
 
 use futures_lite::future::or;
+use replication::FetchTicket;
+use runtime::local::Notify;
 
-use crate::local::Notify;
 use crate::message::WatchOrder;
-use crate::partition::FetchTicket;
 use crate::shard::Shard;
 
 /// A watch that is registered with its partitions. Dropping it ends the registration.

@@ -12,11 +12,11 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::{Either, select};
 use futures_util::stream::{FuturesUnordered, StreamExt};
+use model::LeaderEpoch;
 use storage::batch::{self, BatchHeader};
 use storage::data_dir::home::Home;
 use storage::disk::{BLOCK_BYTES, Disk, IoBuffer, OpenMode, ring_block_on};
 use storage::flush_cycle::{self, Barrier};
-use storage::ids::LeaderEpoch;
 use storage::log::{KnownPoints, Log, LogConfig, MaintenanceDone, ReadCache};
 
 const EPOCH: LeaderEpoch = LeaderEpoch(0);

@@ -31,7 +31,7 @@ pub(crate) use produced::correct;
 pub use produced::{Produced, ProducedError, ProducedLimits};
 pub use recompress::recompress;
 
-use crate::ids::{LeaderEpoch, ProducerId};
+use model::{LeaderEpoch, ProducerId};
 
 /// Size of the batch header, which precedes the first record.
 pub const HEADER_BYTES: usize = 61;

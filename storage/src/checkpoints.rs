@@ -14,13 +14,15 @@ mod file;
 #[cfg(test)]
 mod tests;
 
-use crate::data_dir::generations::{self, FileNumber};
-use crate::disk::{Disk, DiskError};
-use crate::ids::PartitionId;
-use futures_util::lock::Mutex;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+
+use futures_util::lock::Mutex;
+use model::PartitionId;
+
+use crate::data_dir::generations::{self, FileNumber};
+use crate::disk::{Disk, DiskError};
 
 /// Maximum number of partitions in a checkpoint file.
 pub const PARTITIONS_MAX: usize = 1 << 20;

@@ -21,14 +21,16 @@ pub mod identity;
 pub mod kafka_id;
 pub mod partitions;
 
-use crate::disk::{DirLock, Disk, DiskError, DiskErrorReason};
-use crate::ids::PartitionId;
-use crate::staged_file::TEMPORARY_SUFFIX;
-use identity::{Identity, Mismatch};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
+
+use model::PartitionId;
+
+use crate::disk::{DirLock, Disk, DiskError, DiskErrorReason};
+use crate::staged_file::TEMPORARY_SUFFIX;
+use identity::{Identity, Mismatch};
 
 const META: &str = "meta.properties";
 

@@ -18,16 +18,18 @@ mod tests;
 
 pub use record::EpochChange;
 
-use crate::append_file::AppendFile;
-use crate::data_dir::generations::{self, FileNumber};
-use crate::disk::{Disk, DiskError, DiskErrorReason, OpenMode};
-use crate::epochs::EpochCache;
-use crate::ids::PartitionId;
-use futures_util::lock::Mutex;
-use record::{RECORD_BYTES, encode};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
 use std::path::{Path, PathBuf};
+
+use futures_util::lock::Mutex;
+use model::PartitionId;
+use model::epochs::EpochCache;
+
+use crate::append_file::AppendFile;
+use crate::data_dir::generations::{self, FileNumber};
+use crate::disk::{Disk, DiskError, DiskErrorReason, OpenMode};
+use record::{RECORD_BYTES, encode};
 
 /// The file is rewritten when its record count exceeds twice the number of needed records plus this allowance, which is
 /// small enough to read quickly.

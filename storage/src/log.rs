@@ -61,7 +61,7 @@ pub use append::{AppendError, Appended, FollowError};
 pub use cache::ReadCache;
 pub use clock::Now;
 pub use compact::{CompactError, Compaction, CompactionConfig, CompactionPlan, Replicated};
-pub use config::{InjectedFaults, LogConfig};
+pub use config::LogConfig;
 pub use deleted::{DeleteReason, Deleted};
 pub(crate) use file::{parse_segment_name, segment_name};
 pub(crate) use flush::FlushWritten;
@@ -80,10 +80,11 @@ use std::collections::VecDeque;
 use std::path::Path;
 use std::rc::Rc;
 
+use model::LeaderEpoch;
+use model::epochs::EpochCache;
+
 use crate::data_dir::home::Home;
 use crate::disk::{Disk, DiskError};
-use crate::epochs::EpochCache;
-use crate::ids::LeaderEpoch;
 use crate::producers::ProducerTable;
 use clock::Moment;
 use compact::Compacted;

@@ -25,9 +25,9 @@ pub use budget::{Usage, usage};
 pub use snapshot::SnapshotError;
 
 use crate::batch::BatchHeader;
-use crate::ids::ProducerId;
 use budget::Budget;
 use clock::Clock;
+use model::ProducerId;
 
 /// Number of batches remembered per producer, which equals the number that a client may have in flight.
 pub(crate) const BATCHES_REMEMBERED: usize = 5;

@@ -9,13 +9,15 @@ use std::hint::black_box;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use model::epochs::EpochCache;
+use model::{LeaderEpoch, ProducerId};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
-use storage::batch::{BatchBuilder, BatchHeader, CRC_START, Compression, HEADER_BYTES, NewRecord};
-use storage::batch::{Produced, ProducedError, ProducedLimits, RecordCheck, batches, recompress, validate};
+use storage::batch::{
+    BatchBuilder, BatchHeader, CRC_START, Compression, HEADER_BYTES, NewRecord, Produced, ProducedError,
+    ProducedLimits, RecordCheck, batches, recompress, validate,
+};
 use storage::compression::{Decoder, compress, decompress};
-use storage::epochs::EpochCache;
-use storage::ids::{LeaderEpoch, ProducerId};
 use storage::index::{IndexBuilder, OffsetIndex, TimeIndex};
 use storage::producers::ProducerTable;
 use storage::records::Records;

@@ -1,14 +1,14 @@
 //! Messages between brokers: hellos, raft messages, metadata requests and their outcomes, replication streams.
 
 use bytes::Bytes;
-use chronik::metadata::controller::NewTopic;
-use chronik::metadata::quorum::message;
-use chronik::metadata::request::{Reply, Request, SubmitError};
-use chronik::model::replication::{ReplicaAck, SessionAnswer, SessionRequest};
-use chronik::model::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionId, TopicId};
-use chronik::peer::hello::{Answer, Hello, PEER_FORMAT, Purpose, Welcome};
-use chronik::peer::replica::{DataHead, Entries, EntryWriter};
-use chronik::peer::supported::Supported;
+use cluster::peer::hello::{Answer, Hello, PEER_FORMAT, Purpose, Welcome};
+use cluster::peer::replica::{DataHead, Entries, EntryWriter};
+use cluster::peer::supported::Supported;
+use cluster::quorum::message;
+use metadata::controller::NewTopic;
+use metadata::request::{Reply, Request, SubmitError};
+use model::replication::{ReplicaAck, SessionAnswer, SessionRequest};
+use model::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionId, TopicId};
 use raft::eraftpb::{Entry, Message, MessageType};
 use uuid::Uuid;
 

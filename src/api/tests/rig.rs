@@ -8,8 +8,22 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster::publish::Publication;
+use config::process::Machine;
+use config::{Config, Given, Origin, Sources};
+use metadata::change::{
+    Action, Change, ChangePartitions, EndpointRecord, PartitionChange, PartitionRecord, RegisterBroker,
+};
+use metadata::controller::{allocate_producer_ids, alter_configs, create_topics};
+use metadata::image::Image;
+use metadata::request::{self as metadata_request, SubmitError};
+use metrics::Metrics;
+use model::{BrokerId, Id, ShardId, TopicId};
 use net::stream::Net;
 use net::stream::sim::{SimNet, SimNetOptions};
+use runtime::Rt;
+use runtime::local::Budget;
+use runtime::sim::SimRuntime;
 use storage::checkpoints::{self, Checkpoints};
 use storage::data_dir::DataDir;
 use storage::data_dir::identity::Identity;
@@ -19,23 +33,9 @@ use storage::flush_cycle::Barrier;
 use uuid::Uuid;
 
 use crate::broker::{BatchChecks, Broker, ProducerIds};
-use crate::config::process::Machine;
-use crate::config::{Config, Given, Origin, Sources};
 use crate::limits;
-use crate::local::Budget;
 use crate::mesh::{self, Mesh};
 use crate::message::{Core, MetadataRequest, Request};
-use crate::metadata::change::{
-    Action, Change, ChangePartitions, EndpointRecord, PartitionChange, PartitionRecord, RegisterBroker,
-};
-use crate::metadata::controller::{allocate_producer_ids, alter_configs, create_topics, rules};
-use crate::metadata::image::Image;
-use crate::metadata::publish::Publication;
-use crate::metadata::request::{self as metadata_request, SubmitError};
-use crate::metrics::Metrics;
-use crate::model::{BrokerId, Id, ShardId, TopicId};
-use crate::rt::Rt;
-use crate::rt::sim::SimRuntime;
 use crate::shard::{Parts, Shard};
 
 const DIR: &str = "/data";
@@ -146,13 +146,15 @@ impl Controller {
             metadata_request::Request::CreateTopics { topics, .. } => {
                 let id = |_| TopicId(Uuid::from_u64_pair(self.rt.random_u64(), self.rt.random_u64()));
                 let ids: Vec<TopicId> = topics.iter().map(id).collect();
-                create_topics(&image, topics, &ids, &rules()).map(metadata_request::Reply::CreateTopics)
+                create_topics(&image, topics, &ids, &config().rules(1, u64::MAX))
+                    .map(metadata_request::Reply::CreateTopics)
             }
             metadata_request::Request::AllocateProducerIds { broker, epoch } => {
                 allocate_producer_ids(&image, *broker, *epoch).map(metadata_request::Reply::AllocateProducerIds)
             }
             metadata_request::Request::AlterConfigs { resources, .. } => {
-                alter_configs(&image, resources, &rules()).map(metadata_request::Reply::AlterConfigs)
+                alter_configs(&image, resources, &config().rules(1, u64::MAX))
+                    .map(metadata_request::Reply::AlterConfigs)
             }
             other => unreachable!("no test leads to {other:?}"),
         };

@@ -7,10 +7,10 @@ use std::rc::Rc;
 use futures_util::future::join;
 use net::stream::WriteHalf;
 use net::stream::sim::{SimNet, SimNetOptions};
+use runtime::sim::SimRuntime;
 
 use super::*;
 use crate::connection::client::Client;
-use crate::rt::sim::SimRuntime;
 
 const SERVER: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 0, 0, 1));
 const CLIENT: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 0, 0, 2));

@@ -9,12 +9,11 @@ use std::rc::Rc;
 use std::thread;
 use std::time::Duration;
 
+use cluster::archive::{Archive, ArchiveError};
+use cluster::node::Node;
+use cluster::raft_log::{Identity, open};
+use runtime::Rt;
 use storage::disk::Disk;
-
-use crate::metadata::archive::{Archive, ArchiveError};
-use crate::metadata::node::Node;
-use crate::metadata::raft_log::{Identity, open};
-use crate::rt::Rt;
 
 /// Pause before the next attempt to store a snapshot.
 const RETRY: Duration = Duration::from_secs(30);

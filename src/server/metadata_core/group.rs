@@ -7,21 +7,17 @@
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
-use std::time::Duration;
 
+use cluster::archive::Archive;
+use cluster::node::{Node, NodeOptions, initial_voter};
+use cluster::peer::Local;
+use cluster::quorum::{Bootstrap, Control, InitialConfig, Peers, Transport};
+use cluster::raft_log::{self, open};
+use model::BrokerId;
 use storage::data_dir::DataDir;
 
 use super::archive;
 use super::peer_listener::PeerListener;
-use crate::config;
-use crate::metadata::archive::Archive;
-use crate::metadata::controller::Rules;
-use crate::metadata::image::Configs;
-use crate::metadata::node::{Node, NodeOptions, initial_voter};
-use crate::metadata::quorum::{Bootstrap, Control, InitialConfig, Peers, Transport};
-use crate::metadata::raft_log::{self, open};
-use crate::model::{BrokerId, level};
-use crate::peer::Local;
 use crate::server::{Setup, World};
 
 pub(super) struct Group {
@@ -134,7 +130,7 @@ async fn open_node(
         snapshot_bytes: setup.config.broker.metadata_log_max_record_bytes_between_snapshots,
         snapshot_entries: setup.config.broker.metadata_log_max_entries_between_snapshots,
         metrics: setup.metrics.metadata.clone(),
-        ..NodeOptions::standalone(raft_identity, rules(world, setup, initial.voters.len()))
+        ..NodeOptions::standalone(raft_identity, setup.config.rules(initial.voters.len(), world.rt.memory_bytes()))
     };
     let dir = data_dir.path().join("metadata");
     let archive = setup.config.process.cluster.as_ref().and_then(|cluster| cluster.metadata_archive.clone());
@@ -149,47 +145,4 @@ async fn open_node(
         world.rt.spawn(archive::keep(world.rt.clone(), node.clone(), archive));
     }
     Ok(node)
-}
-
-/// Checks whether a topic may have these configs at this metadata level. The error says why not.
-fn check_topic_configs(configs: &Configs, metadata_level: u32) -> Result<(), String> {
-    if metadata_level < level::COMPACTION && config::topic::is_compacted(configs) {
-        return Err("cleanup.policy=compact is refused until every broker runs a build that compacts logs".to_owned());
-    }
-    config::topic::validate_all(configs)
-}
-
-fn rules(world: &World, setup: &Setup, voters: usize) -> Rules {
-    let (broker, defaults) = (&setup.config.broker, setup.config.replication_defaults(voters));
-    Rules {
-        partitions_default: broker.num_partitions,
-        replication_factor_default: defaults.replication_factor,
-        min_insync_replicas_default: usize::try_from(defaults.min_insync_replicas).unwrap_or(1),
-        session: Duration::from_millis(broker.broker_session_timeout_ms),
-        balance_interval: broker
-            .auto_leader_rebalance_enable
-            .then(|| Duration::from_secs(broker.leader_imbalance_check_interval_seconds)),
-        memory_bytes: world.rt.memory_bytes(),
-        check_topic_config: config::topic::validate,
-        check_topic_configs,
-        check_broker_config: config::running::check,
-        list_default: config::topic::list_default,
-        injected: setup.config.injected,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn no_topic_is_compacted_while_a_broker_would_delete_its_records() {
-        let configs = |policy: &str| Configs::from([("cleanup.policy".to_owned(), policy.to_owned())]);
-        for policy in ["compact", "compact,delete"] {
-            let refused = check_topic_configs(&configs(policy), level::COMPACTION - 1);
-            assert!(refused.is_err_and(|why| why.contains("every broker")), "{policy}");
-            assert_eq!(check_topic_configs(&configs(policy), level::COMPACTION), Ok(()));
-        }
-        assert_eq!(check_topic_configs(&configs("delete"), level::FIRST), Ok(()));
-    }
 }

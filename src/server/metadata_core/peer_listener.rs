@@ -10,16 +10,16 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
+use cluster::peer::hello::Purpose;
+use cluster::peer::{Incoming, IncomingError, Local, receive};
+use cluster::quorum::{Bootstrap, Control, Transport};
+use model::ShardId;
 use net::stream::{Accepted, Listener};
+use runtime::Rt;
 
 use crate::limits;
 use crate::mesh::Mesh;
 use crate::message::{Core, ReplicaStream};
-use crate::metadata::quorum::{Bootstrap, Control, Transport};
-use crate::model::ShardId;
-use crate::peer::hello::Purpose;
-use crate::peer::{Incoming, IncomingError, Local, receive};
-use crate::rt::Rt;
 use crate::server::{Setup, World};
 
 pub(super) struct PeerListener {

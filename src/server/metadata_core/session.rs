@@ -11,19 +11,19 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster::node::Node;
+use cluster::quorum::Control;
 use futures_lite::future::or;
+use metadata::controller::{BrokerRegistration, Heartbeat};
+use metadata::image::Image;
+use metadata::request::{Reply, Request, SubmitError};
+use metrics::Metrics;
+use model::{BrokerEpoch, BrokerId, Monotonic, ReplicationDefaults, level};
+use runtime::Rt;
+use runtime::local::Pulse;
 
 use super::BlockedShards;
 use crate::limits;
-use crate::metadata::controller::{BrokerRegistration, Heartbeat};
-use crate::metadata::image::Image;
-use crate::metadata::node::Node;
-use crate::metadata::quorum::Control;
-use crate::metadata::request::{Reply, Request, SubmitError};
-use crate::metadata::wait::Signal;
-use crate::metrics::Metrics;
-use crate::model::{BrokerEpoch, BrokerId, ReplicationDefaults, level};
-use crate::rt::{Monotonic, Rt};
 
 pub(super) struct Session {
     rt: Rt,
@@ -35,8 +35,8 @@ pub(super) struct Session {
     wants_to_leave: Cell<bool>,
     /// The controller's last answer to a heartbeat.
     stands: Cell<Option<Heartbeat>>,
-    heard: Signal,
-    stopping: Signal,
+    heard: Pulse,
+    stopping: Pulse,
     metrics: Arc<Metrics>,
 }
 
@@ -63,8 +63,8 @@ impl Session {
             interval,
             wants_to_leave: Cell::new(false),
             stands: Cell::new(None),
-            heard: Signal::default(),
-            stopping: Signal::default(),
+            heard: Pulse::default(),
+            stopping: Pulse::default(),
             metrics,
         }))
     }
@@ -77,7 +77,7 @@ impl Session {
             match or(self.beat(), self.late()).await {
                 Ok(Reply::Heartbeat(Ok(stands))) => {
                     self.stands.set(Some(stands));
-                    self.heard.raise();
+                    self.heard.beat();
                 }
                 Ok(Reply::Heartbeat(Err(error))) => {
                     self.rt.die(&format!("another process has taken this broker's place: {error}"));
@@ -161,7 +161,7 @@ impl Session {
     /// because there may be no controller.
     pub(super) async fn leave(&self) {
         self.wants_to_leave.set(true);
-        self.stopping.raise();
+        self.stopping.beat();
         let gone =
             async { self.heard.until(|| self.stands.get().filter(|stands| stands.may_leave).map(|_| true)).await };
         let late = async {

@@ -6,7 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use cluster::node::Node;
+use cluster::publish::Subscription;
 use futures_util::future::join_all;
+use metadata::image::Image;
+use model::{PartitionId, ShardId};
 use storage::checkpoints::{self, Checkpoint};
 use storage::data_dir::DataDir;
 use storage::data_dir::partitions::SetAside;
@@ -15,10 +19,6 @@ use storage::journal;
 
 use crate::mesh::Mesh;
 use crate::message::{Beginning, Core, TakeOver};
-use crate::metadata::image::Image;
-use crate::metadata::node::Node;
-use crate::metadata::publish::Subscription;
-use crate::model::{PartitionId, ShardId};
 use crate::server::{Setup, World};
 use crate::shard::placement;
 

@@ -10,14 +10,14 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
+use cluster::node::Node;
 use futures_lite::future::or;
+use model::ShardId;
+use runtime::Rt;
 
 use crate::limits;
 use crate::mesh::Mesh;
 use crate::message::{Core, MetadataHealth};
-use crate::metadata::node::Node;
-use crate::model::ShardId;
-use crate::rt::Rt;
 
 const LOOK: Duration = Duration::from_millis(limits::DISK_LOOK_MS);
 

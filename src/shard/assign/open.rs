@@ -5,6 +5,8 @@
 
 use std::time::Duration;
 
+use model::{LeaderEpoch, PartitionId};
+use replication::offsets::{FlushedEndOffset, HighWatermark, LogEndOffset, LogStartOffset, ReplicaOffsets};
 use storage::checkpoints::Checkpoint;
 use storage::data_dir::DataDirError;
 use storage::data_dir::home::Home;
@@ -12,8 +14,6 @@ use storage::epoch_journal::EpochChange;
 use storage::log::Log;
 
 use super::NotOpened;
-use crate::model::{LeaderEpoch, PartitionId};
-use crate::partition::offsets::{FlushedEndOffset, HighWatermark, LogEndOffset, LogStartOffset, ReplicaOffsets};
 use crate::shard::Shard;
 
 /// How long to wait until another shard has given up the directory of a deleted topic's partition, and how often to

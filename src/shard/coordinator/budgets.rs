@@ -5,10 +5,10 @@
 //! other brokers fail.
 
 use groups::{Allowance, Budget, Memory};
+use metadata::controller::offsets_topic;
+use model::PartitionId;
 
 use super::{Coordinators, beginning};
-use crate::metadata::controller::offsets_topic;
-use crate::model::PartitionId;
 use crate::shard::Shard;
 
 impl Coordinators {

@@ -8,11 +8,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use groups::{GroupStatus, Rebalances};
+use model::{LeaderEpoch, Monotonic, PartitionId};
 
 use super::Coordinator;
 use crate::limits;
-use crate::model::{LeaderEpoch, PartitionId};
-use crate::rt::Monotonic;
 use crate::shard::Shard;
 
 /// The status that was shown last.

@@ -3,9 +3,10 @@
 //! *Invariants*: a follower is reported until the metadata shows the loss, or until it has the records again.
 //! *Not here*: sending the report (`failures`), the consequences of a loss (the controller decides).
 
+use metadata::request::Request;
+use model::LostReplica;
+
 use crate::limits;
-use crate::metadata::request::Request;
-use crate::model::LostReplica;
 use crate::shard::{Shard, State};
 
 impl Shard {

@@ -3,9 +3,10 @@
 //! *Invariants*: the request is repeated until the leadership has ended.
 //! *Not here*: when a leader steps down (`partition::probation`), sending the request (`failures`).
 
+use metadata::request::Request;
+use model::StepDown;
+
 use crate::limits;
-use crate::metadata::request::Request;
-use crate::model::StepDown;
 use crate::shard::Shard;
 
 impl Shard {

@@ -8,9 +8,10 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::limits;
-use crate::local::Notify;
-use crate::model::PartitionId;
+use model::PartitionId;
+use runtime::local::Notify;
+use runtime::shortage;
+
 use crate::shard::Shard;
 use crate::shard::replica::Role;
 
@@ -35,7 +36,7 @@ pub(crate) async fn tell(shard: Rc<Shard>) {
         shard.deletions.come.notified().await;
         let ids = std::mem::take(&mut *shard.deletions.partitions.borrow_mut());
         while shard.write_checkpoint().await.is_err() {
-            shard.rt.sleep(Duration::from_millis(limits::NO_SPACE_RETRY_MS)).await;
+            shard.rt.sleep(Duration::from_millis(shortage::NO_SPACE_RETRY_MS)).await;
         }
         let state = shard.state.borrow();
         for id in ids {

@@ -10,12 +10,11 @@
 use std::time::Duration;
 
 use futures_lite::future::or;
+use metadata::image::Image;
+use model::{BrokerId, Monotonic};
 
 use super::LeaderStream;
 use crate::limits;
-use crate::metadata::image::Image;
-use crate::model::BrokerId;
-use crate::rt::Monotonic;
 use crate::shard::Shard;
 
 impl LeaderStream {

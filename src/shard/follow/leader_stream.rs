@@ -10,11 +10,11 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
+use cluster::peer::supported::TELLS_LOG_START;
+use model::{BrokerEpoch, BrokerId, Monotonic, PartitionId};
+use runtime::local::Notify;
+
 use crate::limits;
-use crate::local::Notify;
-use crate::model::{BrokerEpoch, BrokerId, PartitionId};
-use crate::peer::supported::TELLS_LOG_START;
-use crate::rt::Monotonic;
 
 /// Identifies a stream by the leader's broker and shard. There is one stream for each shard of each leader.
 #[derive(Clone, Copy, PartialEq, Eq)]

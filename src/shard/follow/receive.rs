@@ -6,17 +6,17 @@
 
 use std::rc::Rc;
 
+use cluster::peer::replica::{BadEntry, DataEntry, Entries, Entry, Message};
+use model::PartitionId;
+use model::replication::{BatchSpan, Data, SessionAnswer};
 use net::peer_frame::{PeerFrameError, PeerFrameReader};
+use replication::follower::{Effect, LeaderFault, Objection};
+use replication::offsets::LogEndOffset;
 use smallvec::SmallVec;
 use storage::batch::{self, BatchError};
 use storage::epoch_journal::EpochChange;
 use storage::log::{AppendError, FollowError};
 
-use crate::model::PartitionId;
-use crate::model::replication::{BatchSpan, Data, SessionAnswer};
-use crate::partition::follower::{Effect, LeaderFault, Objection};
-use crate::partition::offsets::LogEndOffset;
-use crate::peer::replica::{BadEntry, DataEntry, Entries, Entry, Message};
 use crate::shard::follow::send::follower_on;
 use crate::shard::follow::{LeaderStream, Wanted, name_of};
 use crate::shard::replica::Refused;

@@ -4,15 +4,15 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
+use cluster::peer::replica::EntryWriter;
 use futures_lite::future::or;
+use model::PartitionId;
 use net::peer_frame;
 use net::stream::WriteHalf;
+use replication::follower::Effect;
+use runtime::local;
 
 use crate::limits;
-use crate::local;
-use crate::model::PartitionId;
-use crate::partition::follower::Effect;
-use crate::peer::replica::EntryWriter;
 use crate::shard::Shard;
 use crate::shard::follow::leader_stream::Outbox;
 use crate::shard::follow::{LeaderStream, Wanted};

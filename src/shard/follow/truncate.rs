@@ -11,6 +11,10 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use model::PartitionId;
+use replication::offsets::{LogEndOffset, LogStartOffset};
+use runtime::local::{Budget, Pass, Pulse};
+use runtime::shortage;
 use storage::checkpoints::Checkpoint;
 use storage::data_dir::partitions::SetAside;
 use storage::disk::DiskError;
@@ -18,14 +22,10 @@ use storage::epoch_journal::EpochChange;
 use storage::log::{MaintenanceError, TruncateDone, TruncateError, TruncatePlan};
 
 use crate::limits;
-use crate::local::{Budget, Pass, Pulse};
-use crate::model::PartitionId;
-use crate::partition::offsets::{LogEndOffset, LogStartOffset};
 use crate::shard::Shard;
 use crate::shard::assign::NotOpened;
 use crate::shard::follow::name_of;
 use crate::shard::replica::{LocalReplica, Role};
-use crate::shortage;
 
 /// What to do with a follower's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use crate::rt::Monotonic;
+use model::Monotonic;
 
 /// The time that operators have to notice and correct a wrong clock.
 const JUMP_BELIEVED_AFTER: Duration = Duration::from_secs(3600);

@@ -10,14 +10,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
+use config::broker::BrokerConfig;
 use futures_lite::future::or;
+use model::{Monotonic, PartitionId};
 use storage::log::{CompactError, Compaction, CompactionPlan, Log, Replacement};
 
 use super::age_clock::AgeClock;
-use crate::config::broker::BrokerConfig;
 use crate::limits;
-use crate::model::PartitionId;
-use crate::rt::Monotonic;
 use crate::shard::Shard;
 
 /// The minimum interval between two searches for logs to compact, regardless of the configuration, because each search

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::rt::Monotonic;
+use model::Monotonic;
 
 /// The minimum time between two lines about the same subject.
 const INTERVAL: Duration = Duration::from_secs(600);

@@ -11,13 +11,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt};
+use model::PartitionId;
 use storage::data_dir::partitions::SetAside;
 use storage::log::{DeleteReason, Now};
 
 use super::age_clock::AgeClock;
 use super::notices::{Notices, Sum};
 use crate::limits;
-use crate::model::PartitionId;
 use crate::shard::Shard;
 use crate::shard::replica::Role;
 

@@ -12,10 +12,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_lite::future::or;
+use model::PartitionId;
 use storage::log::{ReadDone, ReadError};
 
 use crate::limits;
-use crate::model::PartitionId;
 use crate::shard::Shard;
 use crate::shard::lead::FollowerStream;
 use crate::shard::lead::follower_stream::Place;

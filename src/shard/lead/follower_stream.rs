@@ -9,13 +9,13 @@ use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::rc::Rc;
 
+use cluster::peer::supported::TELLS_TOMBSTONES;
+use model::replication::{SessionAnswer, TombstoneOffsets};
+use model::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionId};
+use runtime::local::Notify;
 use storage::log::ReadDone;
 
 use crate::limits;
-use crate::local::Notify;
-use crate::model::replication::{SessionAnswer, TombstoneOffsets};
-use crate::model::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionId};
-use crate::peer::supported::TELLS_TOMBSTONES;
 use crate::shard::Map;
 
 pub(crate) struct FollowerStream {

@@ -11,10 +11,11 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
+use metadata::request as metadata_request;
+use model::{IsrAnswer, IsrProposal};
+use runtime::local::Notify;
+
 use crate::limits;
-use crate::local::Notify;
-use crate::metadata::request as metadata_request;
-use crate::model::{IsrAnswer, IsrProposal};
 use crate::shard::replica::Role;
 use crate::shard::{Shard, State};
 

@@ -6,16 +6,16 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use cluster::peer::replica::{BadEntry, Entries, Entry, Message};
+use model::PartitionId;
+use model::replication::{ReplicaAck, ReplicaLogStart, SessionAnswer, SessionRequest, TombstoneOffsets};
 use net::peer_frame::{PeerFrameError, PeerFrameReader};
+use replication::Effects;
+use replication::leader::AckBeyondLogEnd;
 use storage::batch::BatchHeader;
 use storage::log::{Log, ReadError};
 
 use crate::limits;
-use crate::model::PartitionId;
-use crate::model::replication::{ReplicaAck, ReplicaLogStart, SessionAnswer, SessionRequest, TombstoneOffsets};
-use crate::partition::Effects;
-use crate::partition::leader::AckBeyondLogEnd;
-use crate::peer::replica::{BadEntry, Entries, Entry, Message};
 use crate::shard::lead::FollowerStream;
 use crate::shard::lead::follower_stream::Place;
 use crate::shard::replica::{Leading, Role};

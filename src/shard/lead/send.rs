@@ -5,13 +5,13 @@
 
 use std::rc::Rc;
 
+use cluster::peer::replica::{DataHead, EntryWriter};
+use model::PartitionId;
 use net::peer_frame;
 use net::stream::WriteHalf;
 use storage::log::Log;
 
 use crate::limits;
-use crate::model::PartitionId;
-use crate::peer::replica::{DataHead, EntryWriter};
 use crate::shard::lead::FollowerStream;
 use crate::shard::lead::follower_stream::{Answer, Place, State as StreamState};
 use crate::shard::replica::{Leading, LocalReplica, Role};

@@ -9,12 +9,12 @@
 
 use std::time::Duration;
 
+use model::{BrokerId, Monotonic, PartitionId};
+use replication::{Effects, ProduceTicket};
+
 use super::Terms;
 use crate::limits;
 use crate::message::{ProduceError, ProducePart};
-use crate::model::{BrokerId, PartitionId};
-use crate::partition::{Effects, ProduceTicket};
-use crate::rt::Monotonic;
 use crate::shard::{Shard, State};
 
 /// A batch that waits for the leadership.

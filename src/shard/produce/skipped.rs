@@ -14,12 +14,11 @@
 use std::time::Duration;
 
 use hashbrown::HashMap;
+use model::{Monotonic, PartitionId};
 use storage::batch::BatchHeader;
 use storage::producers::sequence_distance;
 
 use crate::message::ProduceError;
-use crate::model::PartitionId;
-use crate::rt::Monotonic;
 
 /// How long a refusal is remembered: long enough for the batches sent after the refused one to arrive.
 const REMEMBERED: Duration = Duration::from_secs(10);

@@ -12,8 +12,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use cluster::peer::{self, Local};
+use cluster::publish::Publication;
+use metadata::change::{Action, EndpointRecord, RegisterBroker};
+use metadata::image::{Delta, Image};
+use metrics::Metrics;
+use model::{BrokerId, Id, LeaderEpoch, ShardId};
 use net::stream::sim::{SimNet, SimNetOptions};
 use net::stream::{Accepted, Listener, Net};
+use replication::Acks;
+use runtime::sim::{SimExecutor, SimRuntime};
+use runtime::{Rt, local};
 use storage::batch::{self, BatchBuilder, NewRecord};
 use storage::checkpoints::{self, Checkpoints};
 use storage::data_dir::DataDir;
@@ -27,20 +36,10 @@ use uuid::Uuid;
 use super::controller::{Controller, publish, serve_metadata};
 use super::rig::{config, id};
 use crate::limits;
-use crate::local;
 use crate::mesh::{self, Caller, Mesh, ReplyFuture};
 use crate::message::{
     Core, DeleteRecordsError, DeleteRecordsPart, ProduceOrder, ProduceOutcome, ProducePart, ReplicaStream, Request,
 };
-use crate::metadata::change::{Action, EndpointRecord, RegisterBroker};
-use crate::metadata::image::{Delta, Image};
-use crate::metadata::publish::Publication;
-use crate::metrics::Metrics;
-use crate::model::{BrokerId, Id, LeaderEpoch, ShardId};
-use crate::partition::Acks;
-use crate::peer::{self, Local};
-use crate::rt::Rt;
-use crate::rt::sim::{SimExecutor, SimRuntime};
 use crate::shard::replica::Role;
 use crate::shard::{Parts, Shard, placement};
 
@@ -417,7 +416,7 @@ async fn parts(spot: Spot, rt: Rt, disk: Disk, net: Net, mesh: Mesh, image: Arc<
     }
     let loaded = checkpoints::load(&disk, dir).await.expect("the disk works");
     let replayed = epoch_journal::replay(&disk, dir).await.expect("the disk works");
-    let mine = |id: &crate::model::PartitionId| placement::shard_of(*id, spot.shards) == ShardId(spot.index);
+    let mine = |id: &model::PartitionId| placement::shard_of(*id, spot.shards) == ShardId(spot.index);
     let known = loaded.checkpoints.into_iter().filter(|(id, _)| mine(id)).collect();
     let epochs: epoch_journal::EpochChanges = replayed.changes.into_iter().filter(|(id, _)| mine(id)).collect();
     let (number, bytes) = (spot.index as u32, limits::EPOCH_JOURNAL_BYTES);

@@ -1,26 +1,27 @@
 //! A fake controller driven by tests, and the part of a broker's metadata core that connects the controller to the
 //! shards.
 
+use super::rig::config;
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster::publish::Publication;
+use metadata::change::{
+    Action, Change, ChangePartitions, CreateTopics, FenceBrokers, PartitionChange, PartitionRecord, TopicRecord,
+};
+use metadata::controller::{FailedLog, report_failed_logs};
+use metadata::image::{Configs, Image, Partition};
+use metadata::request::{self as metadata_request, SubmitError};
+use model::{BrokerEpoch, BrokerId, Id, IsrAnswer, IsrProposal, ShardId};
+use runtime::Rt;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender};
 
 use super::cluster::Cluster;
 use super::rig::id;
 use crate::mesh::{Caller, Mesh};
 use crate::message::{Core, MetadataRequest, Request};
-use crate::metadata::change::{
-    Action, Change, ChangePartitions, CreateTopics, FenceBrokers, PartitionChange, PartitionRecord, TopicRecord,
-};
-use crate::metadata::controller::{FailedLog, report_failed_logs, rules};
-use crate::metadata::image::{Configs, Image, Partition};
-use crate::metadata::publish::Publication;
-use crate::metadata::request::{self as metadata_request, SubmitError};
-use crate::model::{BrokerEpoch, BrokerId, Id, IsrAnswer, IsrProposal, ShardId};
-use crate::rt::Rt;
 
 const TOPIC: Id = Id { high: 1, low: 1 };
 
@@ -142,7 +143,7 @@ impl Controller {
             self.lost_reports -= 1;
             return Err(SubmitError::NotController { controller: None });
         }
-        let decision = report_failed_logs(&self.image, broker, epoch, logs, &rules());
+        let decision = report_failed_logs(&self.image, broker, epoch, logs, &config().rules(1, u64::MAX));
         decision.changes.into_iter().filter_map(|change| change.action).for_each(|action| self.apply(action));
         Ok(metadata_request::Reply::ReportFailedLogs(decision.outcome))
     }

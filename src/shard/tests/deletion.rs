@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use model::{PartitionId, TopicId};
 use storage::data_dir::partitions::SetAside;
 use uuid::Uuid;
 
 use super::cluster::Cluster;
 use super::rig::{Rig, id};
 use crate::message::DeleteRecordsError;
-use crate::model::{PartitionId, TopicId};
 
 #[test]
 fn pending_work_of_a_deleted_log_never_affects_a_new_topic_of_that_name() {

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use model::BrokerId;
+use replication::Acks;
 use storage::disk::{Fault, FaultOn};
 
 use super::cluster::Cluster;
 use super::rig::Rig;
 use crate::message::ProduceError;
-use crate::model::BrokerId;
-use crate::partition::Acks;
 
 #[test]
 fn a_topic_made_on_a_full_disk_is_refused_records_until_there_is_space() {

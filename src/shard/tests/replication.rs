@@ -2,15 +2,16 @@
 
 use std::time::Duration;
 
+use metadata::image::Image;
+use model::BrokerId;
+use replication::Acks;
+use replication::offsets::LogStartOffset;
+use runtime::local;
+
 use super::cluster::Cluster;
 use super::rig::id;
 use crate::limits;
-use crate::local;
 use crate::message::ProduceError;
-use crate::metadata::image::Image;
-use crate::model::BrokerId;
-use crate::partition::Acks;
-use crate::partition::offsets::LogStartOffset;
 use crate::shard::follow::Wanted;
 
 #[test]

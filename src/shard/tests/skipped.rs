@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use model::ProducerId;
 use storage::batch::{BatchBuilder, NewRecord};
-use storage::ids::ProducerId;
 
 use super::rig::Rig;
 use crate::message::ProduceError;

@@ -1,9 +1,9 @@
 //! Builds batches for compaction, and for tools, tests and coordinators.
 
+use model::{LeaderEpoch, ProducerId};
+
 use super::{BatchHeader, CRC_START, Compression, HEADER_BYTES, LENGTH_PREFIX_BYTES};
-use crate::compression;
-use crate::ids::{LeaderEpoch, ProducerId};
-use crate::records;
+use crate::{compression, records};
 
 /// A record to put into a batch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -11,9 +11,9 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use model::{LeaderEpoch, ProducerId};
 
 use super::{BatchHeader, CONTROL, HEADER_BYTES, TRANSACTIONAL};
-use crate::ids::{LeaderEpoch, ProducerId};
 
 impl BatchHeader {
     /// Whether this is a gap batch: a placeholder for offsets whose records compaction has removed.

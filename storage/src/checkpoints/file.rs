@@ -8,10 +8,12 @@
 //! entry: 0 topic id, 16 bytes  16 partition i32  20 recovery point i64  28 high watermark i64  36 log start offset i64
 //! ```
 
-use super::{Checkpoint, PARTITIONS_MAX};
-use crate::ids::{PartitionId, TopicId};
 use std::collections::BTreeMap;
+
+use model::{PartitionId, TopicId};
 use uuid::Uuid;
+
+use super::{Checkpoint, PARTITIONS_MAX};
 
 /// Name of the format; the last character is its version.
 const MAGIC: &[u8; 8] = b"CHRCKPT1";

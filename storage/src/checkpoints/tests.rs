@@ -1,10 +1,12 @@
 //! Tests checkpoints on the simulated disk, and their file format.
 
+use std::task::{Context, Waker};
+
+use model::TopicId;
+use uuid::Uuid;
+
 use super::*;
 use crate::disk::{Fault, FaultOn, SimDisk, SimDiskOptions, sim_block_on};
-use crate::ids::TopicId;
-use std::task::{Context, Waker};
-use uuid::Uuid;
 
 const DIR: &str = "/data";
 

@@ -9,12 +9,14 @@
 //! The clock may have been wrong at the time of the rename, so a stray directory is removed only after two checks, a
 //! day apart, have both found it old enough.
 
+use std::path::{Path, PathBuf};
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+use model::{PartitionId, TopicId};
+
 use super::home::read_topic_id;
 use super::{DataDir, DataDirError};
 use crate::disk::{DiskError, DiskErrorReason};
-use crate::ids::{PartitionId, TopicId};
-use futures_util::{StreamExt, TryStreamExt, stream};
-use std::path::{Path, PathBuf};
 
 /// Maximum number of `partition.metadata` files that are read concurrently.
 const READS_AT_ONCE: usize = 64;

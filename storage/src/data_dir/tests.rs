@@ -1,10 +1,11 @@
 //! Data directories on the simulated disk.
 
+use model::{PartitionId, TopicId};
+use uuid::Uuid;
+
 use super::partitions::SetAside;
 use super::*;
 use crate::disk::{Fault, FaultOn, OpenMode, SimDisk, SimDiskOptions, sim_block_on};
-use crate::ids::{PartitionId, TopicId};
-use uuid::Uuid;
 
 const DIR: &str = "/var/lib/chronik";
 

@@ -7,14 +7,16 @@
 //! 0 "CHREPOCH"  8 format u32  12 number u32  16 generation u64  24 crc32c u32 (of 0..24)  zeros to 4096, then records
 //! ```
 
+use std::path::Path;
+
+use model::PartitionId;
+
 use super::RECORDS_PER_WRITE_MAX;
 use super::record::{EpochChange, RECORD_BYTES, decode, encode};
 use crate::append_file::AppendFile;
 use crate::data_dir::generations::FileNumber;
 use crate::disk::{BLOCK_BYTES, Disk, DiskError, DiskErrorReason, File};
-use crate::ids::PartitionId;
 use crate::staged_file::StagedFile;
-use std::path::Path;
 
 const MAGIC: &[u8; 8] = b"CHREPOCH";
 const FORMAT: u32 = 1;

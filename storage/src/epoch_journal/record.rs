@@ -9,8 +9,8 @@
 //!  5 zeros                                            all big-endian
 //! ```
 
-use crate::epochs::EpochCache;
-use crate::ids::{LeaderEpoch, PartitionId, TopicId};
+use model::epochs::EpochCache;
+use model::{LeaderEpoch, PartitionId, TopicId};
 use uuid::Uuid;
 
 pub(super) const RECORD_BYTES: usize = 40;

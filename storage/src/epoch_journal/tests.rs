@@ -1,12 +1,13 @@
 //! Tests the epoch journal on the simulated disk, and its file format.
 
+use model::epochs::EpochCache;
+use model::{LeaderEpoch, TopicId};
+use proptest::prelude::*;
+use uuid::Uuid;
+
 use super::record::decode;
 use super::*;
 use crate::disk::{BLOCK_BYTES, Fault, FaultOn, SimDisk, SimDiskOptions, sim_block_on};
-use crate::epochs::EpochCache;
-use crate::ids::{LeaderEpoch, TopicId};
-use proptest::prelude::*;
-use uuid::Uuid;
 
 const DIR: &str = "/data";
 const BYTES: u64 = 8 * BLOCK_BYTES as u64;

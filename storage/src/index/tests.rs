@@ -1,10 +1,10 @@
 //! Indexes: building, look-ups and reading back.
 
+use model::LeaderEpoch;
 use proptest::prelude::*;
 
 use super::*;
 use crate::batch::{BatchBuilder, BatchHeader, NewRecord};
-use crate::ids::LeaderEpoch;
 
 /// Batches of some hundred bytes, with five records each. Their timestamps mostly rise, but not always.
 fn segment(base_offset: i64, count: i64) -> (Vec<u8>, Vec<(u64, BatchHeader)>) {

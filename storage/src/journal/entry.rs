@@ -13,11 +13,11 @@
 
 use std::ops::Range;
 
+use model::{PartitionId, TopicId};
 use uuid::Uuid;
 
 use super::{ENTRY_BYTES_MAX, Lease};
 use crate::disk::{BLOCK_BYTES, IoBuffer};
-use crate::ids::{PartitionId, TopicId};
 
 const MAGIC: &[u8; 8] = b"CHRTURN1";
 const HEADER_BYTES: usize = 32;

@@ -13,11 +13,11 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
+use model::PartitionId;
 
 use super::entry::{self, Share};
 use super::{ENTRY_BYTES_MAX, dir_of};
 use crate::disk::{BLOCK_BYTES, Disk, DiskError, DiskErrorReason, File, IoBuffer, OpenMode};
-use crate::ids::PartitionId;
 use crate::log::{parse_segment_name, segment_name};
 
 /// The journal directory is renamed to this before it is removed, so that all files disappear atomically. A journal

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
+use model::{PartitionId, TopicId};
 use uuid::Uuid;
 
 use super::*;
 use crate::disk::{Fault, FaultOn, SimDisk, SimDiskOptions, sim_block_on};
 use crate::flush_cycle::{self, Barrier};
-use crate::ids::{PartitionId, TopicId};
 
 const DATA: &str = "/data";
 const FILE_BYTES: u64 = ENTRY_BYTES_MAX as u64 + (256 << 10);

@@ -5,10 +5,11 @@
 //! *Not here*: checking a producer's batch (`batch::produced`) and its sequence numbers (`producers`): the caller does
 //! that first.
 
+use model::LeaderEpoch;
+
 use super::Log;
 use super::segment::Begun;
 use crate::batch::{self, BatchError, BatchHeader};
-use crate::ids::LeaderEpoch;
 
 /// The offsets that a batch was given.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,6 +5,8 @@
 //! rewritten.
 //! *Not here*: Kafka's names and defaults (the server's config).
 
+use model::injected::LogFaults;
+
 use super::compact::CompactionConfig;
 
 /// The limits of one log.
@@ -29,7 +31,7 @@ pub struct LogConfig {
     /// Flushed batches stay in memory while the tail takes at most this much: see [`super::Log::shrink_tail`].
     pub tail_cache_bytes: usize,
     /// Injected faults; all are off except in the simulator's own tests.
-    pub injected: InjectedFaults,
+    pub injected: LogFaults,
 }
 
 impl Default for LogConfig {
@@ -45,34 +47,7 @@ impl Default for LogConfig {
             max_batch_bytes: 1_048_588,
             producer_expiration_ms: 24 * 3_600_000,
             tail_cache_bytes: 4 << 20,
-            injected: InjectedFaults::default(),
+            injected: LogFaults::default(),
         }
     }
-}
-
-/// Deliberate faults that the simulator must find. A server never turns one on.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct InjectedFaults {
-    /// Truncation leaves the truncated batches on disk.
-    pub keep_tail_on_truncation: bool,
-    /// Recovery leaves the remains of a torn write on disk after the log's end.
-    pub keep_torn_tail: bool,
-    /// A flush is reported as done as soon as its write is done.
-    pub acknowledge_early: bool,
-    /// Recovery begins with an empty producer table.
-    pub forget_producers: bool,
-    /// Records that only the journal holds are not replayed into the log's own files.
-    pub skip_replay: bool,
-    /// Records that were truncated from a log stay in the journal and are replayed.
-    pub replay_what_was_cut: bool,
-    /// Compaction also removes the newest record of a key.
-    pub compact_latest: bool,
-    /// A compaction does not wait for its replacement, and the next one writes to the same temporary file.
-    pub install_unfinished_segment: bool,
-    /// Segments are deleted during a compaction, which goes on although its replacement of them was discarded.
-    pub compact_past_discarded: bool,
-    /// Compacted records stay in memory, and a read from disk returns no gap batch that reaches into them.
-    pub stop_reads_at_memory: bool,
-    /// Tombstones are removed whether the other replicas have them or not.
-    pub expire_tombstones_alone: bool,
 }

@@ -46,7 +46,7 @@ pub struct FlushPlan {
     /// Zeros to write after `buffer` in a new file, so that the next flushes need no commit of the file system's
     /// journal.
     zeros: Option<Rc<IoBuffer>>,
-    /// An injected fault: [`crate::log::InjectedFaults::acknowledge_early`].
+    /// An injected fault: [`model::injected::LogFaults::acknowledge_early`].
     pub(crate) acknowledge_early: bool,
 }
 

@@ -7,10 +7,11 @@
 //! are durable, so that a replay can put them in their place.
 //! *Not here*: the journal's files (`journal`), when the log's own files are written (the shard).
 
+use model::PartitionId;
+
 use super::Log;
 use super::file::Place;
 use crate::disk::{BLOCK_BYTES, IoBuffer};
-use crate::ids::PartitionId;
 use crate::journal::{Entry, Lease};
 
 /// Larger writes go to the log's own file at once: writing them twice would cost more than it saves.

@@ -9,6 +9,8 @@ use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::rc::Rc;
 
+use model::LeaderEpoch;
+
 use super::compact::{COMPACTED_NAME, Compacted};
 use super::deleted::DeletedByReason;
 use super::file::{PREPARED_NAME, parse_segment_name};
@@ -16,16 +18,14 @@ use super::first_seen::FIRST_SEEN_NAME;
 use super::journalled::Journalled;
 use super::prewrite::Ahead;
 use super::recover::Recovery;
-use super::replace;
 use super::retain::Retention;
 use super::save::EPOCHS_NAME;
 use super::segments::Segments;
 use super::tail::Tail;
-use super::{Log, LogConfig, ReadCache};
+use super::{Log, LogConfig, ReadCache, replace};
 use crate::data_dir::home::Home;
 use crate::disk::{DirEntry, Disk, DiskError};
 use crate::epoch_journal::{self, EpochChange};
-use crate::ids::LeaderEpoch;
 use crate::staged_file::TEMPORARY_SUFFIX;
 
 /// What the last checkpoint and the epoch journal say about a log.

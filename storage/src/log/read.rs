@@ -10,6 +10,7 @@ use std::path::PathBuf;
 
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
+use model::LeaderEpoch;
 use smallvec::SmallVec;
 
 use super::Log;
@@ -17,7 +18,6 @@ use super::cache::Source;
 use super::read_disk::{DiskRead, ReadAhead, Start};
 use crate::batch::BatchHeader;
 use crate::disk::DiskError;
-use crate::ids::LeaderEpoch;
 
 /// Maximum number of recent reads whose end positions are remembered, so that sequential readers need no search.
 const CURSORS_MAX: usize = 8;

@@ -9,6 +9,7 @@ use std::cell::Cell;
 use std::ops::Range;
 
 use futures_util::future::{join_all, try_join_all};
+use model::LeaderEpoch;
 use smallvec::SmallVec;
 
 use super::cache::{PAGE_BYTES, Page, ReadCache, Source};
@@ -16,7 +17,6 @@ use super::read::{Cursor, Pause, ReadDone, ReadError};
 use super::sparse::Place;
 use crate::batch::{self, BatchHeader, CRC_START, HEADER_BYTES};
 use crate::disk::DiskErrorReason;
-use crate::ids::LeaderEpoch;
 
 /// Maximum size of a read, unless a single batch is larger.
 const READ_BYTES_MAX: usize = 8 << 20;
@@ -52,7 +52,7 @@ pub(super) struct DiskRead {
     pub(super) epochs: SmallVec<[(LeaderEpoch, i64); 2]>,
     /// Were the index files missing or wrong?
     pub(super) wants_index: Cell<bool>,
-    /// False only with the injected fault [`super::InjectedFaults::stop_reads_at_memory`].
+    /// False only with the injected fault [`model::injected::LogFaults::stop_reads_at_memory`].
     pub(super) cuts_gaps: bool,
 }
 

@@ -10,6 +10,8 @@
 use std::collections::VecDeque;
 use std::rc::Rc;
 
+use model::epochs::EpochCache;
+
 use super::file::{PREPARED_NAME, Place, SegmentFile, segment_name};
 use super::first_seen::{self, FirstSeen};
 use super::index_files::skip_to;
@@ -26,7 +28,6 @@ use crate::append_file::erase;
 use crate::batch::{BatchHeader, HEADER_BYTES};
 use crate::data_dir::home::Home;
 use crate::disk::{BLOCK_BYTES, Disk, DiskError, IoBuffer};
-use crate::epochs::EpochCache;
 use crate::producers::ProducerTable;
 
 /// The state of a running recovery, and its result once it has finished.

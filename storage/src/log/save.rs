@@ -8,6 +8,8 @@
 
 use std::rc::Rc;
 
+use model::epochs::EpochCache;
+
 use super::Log;
 use super::clock::Moment;
 use super::file::{Place, segment_name};
@@ -15,7 +17,6 @@ use super::maintenance::StepError;
 use super::small::{self, Replacement};
 use crate::data_dir::home::Home;
 use crate::disk::Disk;
-use crate::epochs::EpochCache;
 
 /// Producers and epochs are saved after a roll or after `SAVE_BYTES`, but at most once per `SAVE_INTERVAL_MS`.
 const SAVE_BYTES: u64 = 32 << 20;

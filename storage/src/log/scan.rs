@@ -5,9 +5,10 @@
 //! the file is in memory, whatever the file contains.
 //! *Not here*: what the end of the scan means (recover), reads for clients (read).
 
+use model::LeaderEpoch;
+
 use crate::batch::{BatchHeader, CRC_START, HEADER_BYTES};
 use crate::disk::{BLOCK_BYTES, DiskError, File, IoBuffer};
-use crate::ids::LeaderEpoch;
 
 /// Minimum and maximum size of the read window. Each window is twice as large as the previous one, and extends to the
 /// end of the file if little would be left. Most scans need only the first window: a rarely used log holds just a few

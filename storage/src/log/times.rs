@@ -8,13 +8,14 @@
 //! *Why* from disk even if the records are in memory: such searches are rare. The few batches that the log's own files
 //! lack are copied from memory.
 
+use model::LeaderEpoch;
+
 use super::Log;
 use super::read::ReadError;
 use super::read_disk::{DiskRead, Start};
 use super::segment::Segment;
 use super::sparse::SparseIndex;
 use crate::batch::{BatchHeader, DECOMPRESSED_BYTES_MAX, batches, understates_max_timestamp};
-use crate::ids::LeaderEpoch;
 use crate::records::Records;
 
 /// A record that a search by time has found.

@@ -8,6 +8,8 @@
 
 use std::rc::Rc;
 
+use model::epochs::EpochCache;
+
 use super::compact::Progress;
 use super::file::{Place, SegmentFile, segment_name};
 use super::first_seen::FIRST_SEEN_NAME;
@@ -24,7 +26,6 @@ use super::{Log, LogConfig, next_key, small};
 use crate::append_file::erase;
 use crate::data_dir::home::Home;
 use crate::disk::{BLOCK_BYTES, Disk, DiskError};
-use crate::epochs::EpochCache;
 use crate::producers::ProducerTable;
 
 /// Why a log can't be truncated now.

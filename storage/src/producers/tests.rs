@@ -1,9 +1,9 @@
 //! How retries and gaps of a producer are treated.
 
+use model::LeaderEpoch;
 use proptest::prelude::*;
 
 use super::*;
-use crate::ids::LeaderEpoch;
 
 fn of(producer_id: i64, epoch: i16, base_sequence: i32, count: i32, base_offset: i64) -> BatchHeader {
     BatchHeader {

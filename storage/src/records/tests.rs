@@ -1,8 +1,9 @@
 //! Writing records into batches, and reading them.
 
+use model::LeaderEpoch;
+
 use super::*;
 use crate::batch::{BatchBuilder, Compression, assign};
-use crate::ids::LeaderEpoch;
 
 const CODECS: [Compression; 5] =
     [Compression::None, Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd];

@@ -4,9 +4,9 @@
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 
-use chronik::model::BrokerId;
-use chronik::peer::hello::{Answer, HELLO_BYTES_MAX, Hello, PEER_FORMAT, Purpose};
-use chronik::peer::supported::Supported;
+use cluster::peer::hello::{Answer, HELLO_BYTES_MAX, Hello, PEER_FORMAT, Purpose};
+use cluster::peer::supported::Supported;
+use model::BrokerId;
 
 use crate::support::cluster::{Cluster, LIMIT};
 

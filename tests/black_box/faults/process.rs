@@ -1,8 +1,8 @@
 //! Starting a broker twice or with wrong settings, stopping it normally, and the metrics of its process.
 
-use chronik::metrics::table::Metric;
-use chronik::metrics::tables;
 use kafka_protocol::records::Compression;
+use metrics::table::Metric;
+use metrics::tables;
 
 use crate::support::broker::Broker;
 use crate::support::eventually;

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use chronik::metadata::raft_log::record::{HeaderBytes, RECORD_ALIGN, RecordHeader};
+use cluster::raft_log::record::{HeaderBytes, RECORD_ALIGN, RecordHeader};
 
 use super::coordinator;
 use crate::support::broker::Broker;

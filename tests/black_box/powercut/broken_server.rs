@@ -11,7 +11,7 @@ fn main() -> ExitCode {
         Ok(Action::Run(mut config)) => {
             config.injected.log.acknowledge_early = true;
             let _log = cli::log::start(&config.process.log_level);
-            chronik::rt::block_stop_signals();
+            runtime::block_stop_signals();
             chronik::server::run(*config)
         }
         Ok(Action::Print(_)) => ExitCode::FAILURE,

@@ -3,10 +3,10 @@
 use bytes::Bytes;
 use kafka_protocol::messages::produce_response::PartitionProduceResponse;
 use kafka_protocol::records::Compression;
+use model::ProducerId;
 use rdkafka::consumer::Consumer;
 use rdkafka::{Offset, TopicPartitionList};
 use storage::batch::{BatchBuilder, Compression as Codec, NewRecord};
-use storage::ids::ProducerId;
 
 use crate::support::load::{LIMIT, create_topic, offsets, read_all, reader};
 use crate::support::wire::{PRODUCE_VERSION, Wire, batch, produce_request, stored, stored_codecs, with_right_crc};

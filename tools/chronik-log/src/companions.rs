@@ -3,8 +3,8 @@
 //! Invariants: a file may lack entries for parts of the log; it is bad only if it contradicts the log. The broker can
 //! rebuild all of these files from the log.
 
+use model::epochs::EpochCache;
 use storage::batch::BatchHeader;
-use storage::epochs::EpochCache;
 use storage::index::{OffsetEntry, OffsetIndex, TimeEntry, TimeIndex};
 
 /// Name of the file that maps each leader epoch to its first offset.

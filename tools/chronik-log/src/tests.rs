@@ -4,10 +4,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use clap::{CommandFactory, Parser};
+use model::epochs::EpochCache;
+use model::{LeaderEpoch, ProducerId};
 use serde_json::Value;
 use storage::batch::{BatchBuilder, BatchHeader, Compression, NewRecord};
-use storage::epochs::EpochCache;
-use storage::ids::{LeaderEpoch, ProducerId};
 use storage::index::IndexBuilder;
 use storage::producers::ProducerTable;
 

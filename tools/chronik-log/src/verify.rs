@@ -6,9 +6,9 @@ use std::io::Write;
 use std::path::Path;
 
 use anyhow::Result;
+use model::epochs::EpochCache;
 use serde_json::json;
 use storage::batch::BatchHeader;
-use storage::epochs::EpochCache;
 use storage::producers::ProducerTable;
 use storage::records::Records;
 

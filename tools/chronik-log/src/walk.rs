@@ -3,8 +3,8 @@
 //! Invariants: every batch returned is whole, has the right checksum and the expected offset, and its leader epoch is
 //! not below that of the batch before it. Nothing is returned after a bad batch.
 
+use model::LeaderEpoch;
 use storage::batch::{BatchError, BatchHeader, CRC_START, LENGTH_PREFIX_BYTES, batches, validate};
-use storage::ids::LeaderEpoch;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Fault {

@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use chronik::metadata::image::{self, Image};
-use chronik::model::{BrokerId, PartitionId};
+use metadata::image::{self, Image};
+use model::{BrokerId, PartitionId};
 
 use crate::check::availability::Availability;
 use crate::check::history::Topic;

@@ -19,9 +19,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use chronik::rt::Rt;
 use kafka_protocol::messages::{FindCoordinatorRequest, TopicName};
 use net::stream::Net;
+use runtime::Rt;
 
 use crate::check::Checker;
 use crate::check::history::Topic;

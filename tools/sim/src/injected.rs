@@ -37,7 +37,7 @@ pub(crate) fn named(name: &str) -> Result<&'static Bug> {
 /// The injected faults of a broker, its disk and its network.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct InjectedFaults {
-    pub broker: chronik::injected::InjectedFaults,
+    pub broker: model::injected::InjectedFaults,
     skip_flush: bool,
     forget_barrier: bool,
     take_over_early: bool,

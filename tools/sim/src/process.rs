@@ -5,13 +5,13 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use chronik::admin::Images;
-use chronik::config::process::Machine;
-use chronik::config::{Config, Given, Origin, Sources};
 use chronik::mesh;
-use chronik::metrics::Metrics;
-use chronik::model::ShardId;
-use chronik::rt::stop_pair;
 use chronik::server::{self, Setup, metadata_core, shard_core};
+use config::process::Machine;
+use config::{Config, Given, Origin, Sources};
+use metrics::Metrics;
+use model::ShardId;
+use runtime::stop_pair;
 
 use crate::injected::InjectedFaults;
 use crate::replicas::journal;

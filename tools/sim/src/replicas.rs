@@ -11,10 +11,10 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use bytes::Bytes;
-use chronik::metadata::image::Image;
-use chronik::metadata::raft_log::open;
-use chronik::metadata::raft_log::record::{HeaderBytes, LogRecord, RecordHeader};
-use chronik::model::PartitionId;
+use cluster::raft_log::open;
+use cluster::raft_log::record::{HeaderBytes, LogRecord, RecordHeader};
+use metadata::image::Image;
+use model::PartitionId;
 use storage::batch::{BatchHeader, validate};
 use storage::disk::{BLOCK_BYTES, Disk, SimDisk, SimDiskOptions, sim_block_on};
 use storage::epoch_journal::{self, EpochChange, EpochChanges};

@@ -10,12 +10,12 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use bytes::BytesMut;
-use chronik::rt::Rt;
 use futures_lite::future::or;
 use kafka_protocol::messages::{ApiKey, RequestHeader, ResponseHeader};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request};
 use net::frame::FrameReader;
 use net::stream::{Net, WriteHalf};
+use runtime::Rt;
 
 /// A client abandons a connection after waiting this long.
 const ANSWER_TIME: Duration = Duration::from_millis(2_500);

@@ -10,12 +10,12 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
 use std::rc::Rc;
 
-use chronik::rt::Rt;
-use chronik::rt::sim::{Death, SimExecutor, SimRuntime};
 use net::stream::Net;
 use net::stream::sim::{SimNet, SimNetOptions};
 use rand::rngs::SmallRng;
 use rand::{Rng, RngCore, SeedableRng};
+use runtime::Rt;
+use runtime::sim::{Death, SimExecutor, SimRuntime};
 use storage::disk::{Disk, SimDisk, SimDiskOptions};
 
 use crate::trace::Trace;

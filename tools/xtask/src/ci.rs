@@ -117,7 +117,7 @@ fn execute(step: Step, tally: &mut Tally) -> Result<()> {
                 tests
             };
             let is_notable = |line: &str| !line.is_empty() && !line.ends_with(" ... ok");
-            run_tests(|| tests(&["--lib"], &["chronik", "net", "storage"]), is_notable, tally)?;
+            run_tests(|| tests(&["--lib"], &["chronik", "cluster", "net", "storage"]), is_notable, tally)?;
             run_tests(|| tests(&["--bins", "--examples"], &["sim"]), is_notable, tally)?;
             run_tests(|| tests(&["--doc"], &[]), is_notable, tally)
         }

@@ -1,11 +1,10 @@
 //! Checks the house rules that the compiler does not check.
 //!
-//! Owns: walking the tree, and the report. The rules are in `layers` (which module may use which), `words` (names
-//!   that are not allowed in some files) and `skips` (tests that do not run).
+//! Owns: walking the tree, and the report. The rules are in `words` (names that are not allowed in some files) and
+//!   `skips` (tests that do not run).
 //! Invariants: a finding fails the run, a notice does not; both name the file.
 //! Why: a rule that is documented but not enforced is soon broken.
 
-mod layers;
 mod skips;
 mod source;
 mod words;
@@ -53,14 +52,9 @@ pub(crate) fn run() -> Result<()> {
         if file.extension().is_some_and(|extension| extension == "rs") {
             sources.push(Source::new(file, &text));
         }
-        if file.file_name().is_some_and(|name| name == "Cargo.toml") {
-            findings.extend(layers::in_manifest(file, &text));
-        }
     }
-    source::mark_test_files(&mut sources);
     for source in &sources {
         findings.extend(words::in_source(source));
-        findings.extend(layers::in_source(source));
         findings.extend(skips::in_source(source));
         let lines = source.text.lines().count();
         if lines > LINES_NOTICED {

@@ -3,9 +3,9 @@
 //! *Invariants*: each request to the controller causes a bounded number of log lines.
 //! *Not here*: committed changes, which the controller logs once.
 
-use crate::model::{BrokerId, IsrAnswer, IsrProposal};
-use crate::partition::Leader;
-use crate::rt::Monotonic;
+use model::{BrokerId, IsrAnswer, IsrProposal, Monotonic};
+use replication::Leader;
+
 use crate::shard::State;
 
 /// Maximum number of partitions per request that are logged individually.

@@ -9,10 +9,11 @@
 use std::collections::HashMap;
 use std::ops::Range;
 
+use model::LeaderEpoch;
+
 use super::latest::{KeyHasher, LatestOffsets};
 use crate::batch::{BadBatch, BatchHeader, DECOMPRESSED_BYTES_MAX, DELETE_HORIZON, batches};
 use crate::compression::compress;
-use crate::ids::LeaderEpoch;
 use crate::records::{self, Record, Records};
 
 pub(super) struct Filter {
@@ -25,7 +26,7 @@ pub(super) struct Filter {
     pub(super) delete_retention_ms: i64,
     /// The last offset of each active producer.
     pub(super) producers: HashMap<i64, i64>,
-    /// An injected fault: [`crate::log::InjectedFaults::compact_latest`].
+    /// An injected fault: [`model::injected::LogFaults::compact_latest`].
     pub(super) forgets_latest: bool,
 }
 

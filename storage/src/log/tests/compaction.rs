@@ -8,16 +8,17 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 
+use model::ProducerId;
+use model::injected::LogFaults;
 use proptest::prelude::*;
 
 use super::rig::{Rig, Stored};
 use crate::batch::{BatchBuilder, BatchHeader, Compression, NewRecord, batches};
 use crate::disk::{DiskErrorReason, Fault, FaultOn, SimDisk, SimDiskOptions, sim_block_on};
 use crate::epoch_journal::EpochChange;
-use crate::ids::ProducerId;
 use crate::log::{
-    CompactError, Compaction, CompactionConfig, CompactionPlan, InjectedFaults, LogConfig, MaintenanceError, Offsets,
-    Replacement, Replicated,
+    CompactError, Compaction, CompactionConfig, CompactionPlan, LogConfig, MaintenanceError, Offsets, Replacement,
+    Replicated,
 };
 use crate::records::Records;
 
@@ -444,7 +445,7 @@ fn a_reader_goes_on_in_a_segment_that_is_replaced() {
 #[test]
 fn the_model_finds_a_compaction_that_removes_the_newest_record() {
     let mut config = config();
-    config.injected = InjectedFaults { compact_latest: true, ..InjectedFaults::default() };
+    config.injected = LogFaults { compact_latest: true, ..LogFaults::default() };
     let append = |key| Op::Append { keys: vec![(key, false); 5], codec: Compression::None, producer: 0 };
     let ops: Vec<Op> = (0..50).map(append).collect();
     assert!(catch_unwind(AssertUnwindSafe(|| run(ops, config))).is_err());

@@ -289,7 +289,7 @@ fn one_barrier_covers_all_logs_of_a_flush_cycle() {
             for log in &mut logs {
                 let bytes = batch(1, 1000, 5, round);
                 let header = crate::batch::validate(&bytes).expect("valid");
-                log.append(&bytes, &header, crate::ids::LeaderEpoch(0), 0).expect("appended");
+                log.append(&bytes, &header, model::LeaderEpoch(0), 0).expect("appended");
             }
             let plans = logs.iter_mut().map(|log| log.flush_plan(0).expect("dirty")).collect();
             let outcome = sim_block_on(&sim, flush_cycle::flush(&barrier, plans, None));

@@ -1,9 +1,10 @@
 //! Logs with ranges of offsets without records, as a follower gets them from a leader that has compacted its log.
 
+use model::LeaderEpoch;
+
 use super::rig::{Rig, Stored, batch, producer_batch};
 use crate::batch::{self, BatchHeader, ForConsumers};
 use crate::disk::sim_block_on;
-use crate::ids::LeaderEpoch;
 use crate::log::LogConfig;
 use crate::producers::ProducerVerdict;
 

@@ -1,18 +1,21 @@
 //! Random sequences of operations on a log, with power cuts in between: acknowledged records must still be there, byte
 //! for byte.
 
-use super::rig::{CycleDone, Rig, producer_batch};
-use crate::disk::{SimDisk, SimDiskOptions, sim_block_on};
-use crate::flush_cycle::{self, Written};
-use crate::log::{FLUSHES_IN_FLIGHT_MAX, InjectedFaults, LogConfig};
-use futures_util::future::join;
-use proptest::prelude::*;
-use proptest::strategy::ValueTree;
-use proptest::test_runner::TestRunner;
 use std::future::Future;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
+
+use futures_util::future::join;
+use model::injected::LogFaults;
+use proptest::prelude::*;
+use proptest::strategy::ValueTree;
+use proptest::test_runner::TestRunner;
+
+use super::rig::{CycleDone, Rig, producer_batch};
+use crate::disk::{SimDisk, SimDiskOptions, sim_block_on};
+use crate::flush_cycle::{self, Written};
+use crate::log::{FLUSHES_IN_FLIGHT_MAX, LogConfig};
 
 #[derive(Clone, Debug)]
 enum Op {
@@ -364,7 +367,7 @@ fn a_second_recovery_scan_finds_the_segment_without_a_name() {
 }
 
 /// How many runs it takes to find an injected fault; `None` if it was not found.
-fn runs_until_found(options: &SimDiskOptions, injected: InjectedFaults) -> Option<u64> {
+fn runs_until_found(options: &SimDiskOptions, injected: LogFaults) -> Option<u64> {
     let mut runner = TestRunner::deterministic();
     let ops = prop::collection::vec(op(), 1..120);
     (0..500).find(|seed| {
@@ -378,13 +381,13 @@ fn runs_until_found(options: &SimDiskOptions, injected: InjectedFaults) -> Optio
 fn the_model_finds_every_deliberate_fault() {
     let healthy = SimDiskOptions::default();
     let faults = [
-        (healthy.clone(), InjectedFaults { keep_tail_on_truncation: true, ..InjectedFaults::default() }),
-        (healthy.clone(), InjectedFaults { acknowledge_early: true, ..InjectedFaults::default() }),
-        (healthy.clone(), InjectedFaults { forget_producers: true, ..InjectedFaults::default() }),
-        (healthy.clone(), InjectedFaults { skip_replay: true, ..InjectedFaults::default() }),
-        (healthy.clone(), InjectedFaults { replay_what_was_cut: true, ..InjectedFaults::default() }),
-        (SimDiskOptions { bug_skip_flush: true, ..healthy.clone() }, InjectedFaults::default()),
-        (SimDiskOptions { bug_forget_barrier: true, ..healthy.clone() }, InjectedFaults::default()),
+        (healthy.clone(), LogFaults { keep_tail_on_truncation: true, ..LogFaults::default() }),
+        (healthy.clone(), LogFaults { acknowledge_early: true, ..LogFaults::default() }),
+        (healthy.clone(), LogFaults { forget_producers: true, ..LogFaults::default() }),
+        (healthy.clone(), LogFaults { skip_replay: true, ..LogFaults::default() }),
+        (healthy.clone(), LogFaults { replay_what_was_cut: true, ..LogFaults::default() }),
+        (SimDiskOptions { bug_skip_flush: true, ..healthy.clone() }, LogFaults::default()),
+        (SimDiskOptions { bug_forget_barrier: true, ..healthy.clone() }, LogFaults::default()),
     ];
     for (options, injected) in faults {
         let runs = runs_until_found(&options, injected);
@@ -394,5 +397,5 @@ fn the_model_finds_every_deliberate_fault() {
         );
         assert!(runs.is_some(), "{injected:?}, {options:?}");
     }
-    assert_eq!(runs_until_found(&healthy, InjectedFaults::default()), None, "and no other");
+    assert_eq!(runs_until_found(&healthy, LogFaults::default()), None, "and no other");
 }

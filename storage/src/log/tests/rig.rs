@@ -3,19 +3,20 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use model::{LeaderEpoch, PartitionId, TopicId};
+use uuid::Uuid;
+
 use crate::batch::{self, BatchHeader};
 use crate::data_dir::home::Home;
 use crate::disk::{Disk, SimDisk, SimDiskOptions, sim_block_on};
 use crate::epoch_journal::EpochChange;
 use crate::flush_cycle::{self, Barrier, CycleOutcome};
-use crate::ids::{LeaderEpoch, PartitionId, TopicId};
 use crate::journal::{self, ENTRY_BYTES_MAX, EntryPlan, Journal, Lease};
 use crate::log::{
     AppendError, FlushPlan, JournalShare, KnownPoints, Log, LogConfig, Now, OpenError, ReadCache, ReadError,
     RecoveryReport,
 };
 use crate::producers::ProducerVerdict;
-use uuid::Uuid;
 
 /// A batch of `bytes` bytes in all, whose header is valid for `count` records. The records themselves cannot be
 /// decoded.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Result, bail, ensure};
-use chronik::metadata::image::Configs;
+use metadata::image::Configs;
 
 use crate::replicas::ReplicaLog;
 

@@ -5,8 +5,8 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, ensure};
-use chronik::metadata::change::{Action, Change, Reason};
-use chronik::metadata::image::{Image, Partition};
+use metadata::change::{Action, Change, Reason};
+use metadata::image::{Image, Partition};
 
 use crate::replicas::{Committed, Entry};
 

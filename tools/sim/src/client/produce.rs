@@ -8,8 +8,8 @@ use std::collections::VecDeque;
 use anyhow::{Result, anyhow, bail, ensure};
 use bytes::Bytes;
 use kafka_protocol::messages::{InitProducerIdRequest, ProduceRequest};
+use model::ProducerId;
 use storage::batch::{BatchBuilder, NewRecord};
-use storage::ids::ProducerId;
 
 use super::Client;
 use super::requests::{self, PRODUCE_VERSION};

@@ -1,6 +1,6 @@
 //! Disk faults.
 
-use chronik::limits;
+use cluster::limits;
 use rand::Rng;
 use storage::disk::{Fault, FaultOn};
 

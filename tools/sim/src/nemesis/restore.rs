@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use chronik::model::BrokerId;
+use model::BrokerId;
 use rand::Rng;
 
 use super::Nemesis;

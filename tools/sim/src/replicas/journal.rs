@@ -7,8 +7,8 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use chronik::limits::JournalBounds;
-use chronik::model::PartitionId;
+use config::JournalBounds;
+use model::PartitionId;
 use storage::disk::SimDisk;
 
 const DIR: &str = "/data/journal";

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use chronik::metrics::State;
+use metrics::State;
 use rand::Rng;
 use rand::seq::SliceRandom;
 use storage::disk::SimDiskOptions;

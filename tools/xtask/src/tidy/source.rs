@@ -1,7 +1,6 @@
-//! Three views of a Rust file: as written; as code (comments and literals blanked); and as code that ships (tests
-//! blanked too).
+//! Two views of a Rust file: as written, and as code, with comments and literals blanked.
 //!
-//! Invariants: all views have the same length and the same lines, so a position is valid in all of them.
+//! Invariants: both views have the same length and the same lines, so a position is valid in both.
 //! Not here: Rust's grammar. Rules about names only need a scanner that knows comments, strings and braces.
 
 use std::ops::Range;
@@ -15,19 +14,15 @@ pub(crate) struct Source {
     pub text: String,
     /// The text with comments, strings and characters blanked.
     pub code: String,
-    /// `code` with the items under `#[cfg(test)]` blanked. For a test file, it is entirely blank.
-    pub shipped: String,
 }
 
 impl Source {
     /// Creates the views of a file's text.
     pub(crate) fn new(file: &Path, text: &str) -> Self {
-        let code = blank_comments_and_literals(text);
-        let shipped = if is_test_path(file) { blank_all(&code) } else { blank_test_items(&code) };
-        Self { file: file.to_path_buf(), text: text.to_owned(), code, shipped }
+        Self { file: file.to_path_buf(), text: text.to_owned(), code: blank_comments_and_literals(text) }
     }
 
-    /// The byte positions where `word` occurs as a whole word in `view`, which is one of the three views.
+    /// The byte positions where `word` occurs as a whole word in `view`, which is one of the views.
     pub(crate) fn words<'a>(view: &'a str, word: &'a str) -> impl Iterator<Item = usize> + 'a {
         view.match_indices(word).map(|(position, _)| position).filter(move |position| {
             let before = view[..*position].chars().next_back();
@@ -47,61 +42,8 @@ impl Source {
     }
 }
 
-/// Blanks `shipped` in files that another file declares as `#[cfg(test)] mod name;`.
-pub(crate) fn mark_test_files(sources: &mut [Source]) {
-    let declared: Vec<PathBuf> = sources.iter().flat_map(test_modules_declared).collect();
-    for source in sources {
-        if declared.iter().any(|module| source.file.with_extension("").starts_with(module)) {
-            source.shipped = blank_all(&source.code);
-        }
-    }
-}
-
-fn test_modules_declared(source: &Source) -> Vec<PathBuf> {
-    let folder = module_folder(&source.file);
-    test_items(&source.code)
-        .filter_map(|item| {
-            let (_, declaration) = source.code[item].split_once("mod ")?;
-            declaration.strip_suffix(';').map(|name| folder.join(name.trim()))
-        })
-        .collect()
-}
-
-/// The folder of a file's child modules.
-fn module_folder(file: &Path) -> PathBuf {
-    let is_root = file.file_stem().is_some_and(|stem| stem == "lib" || stem == "main");
-    if is_root { file.parent().unwrap_or(Path::new("")).to_path_buf() } else { file.with_extension("") }
-}
-
-fn is_test_path(file: &Path) -> bool {
-    file.components().any(|part| part.as_os_str() == "tests" || part.as_os_str() == "benches")
-        || file.file_name().is_some_and(|name| name == "tests.rs")
-}
-
 fn is_word(character: char) -> bool {
     character.is_alphanumeric() || character == '_'
-}
-
-fn blank_all(text: &str) -> String {
-    let mut bytes = text.as_bytes().to_vec();
-    blank(&mut bytes, 0..text.len());
-    into_text(bytes)
-}
-
-fn blank_test_items(code: &str) -> String {
-    let mut bytes = code.as_bytes().to_vec();
-    for item in test_items(code) {
-        blank(&mut bytes, item);
-    }
-    into_text(bytes)
-}
-
-/// The items under `#[cfg(test)]` and `#[test]`, attribute included.
-fn test_items(code: &str) -> impl Iterator<Item = Range<usize>> + '_ {
-    ["#[cfg(test)]", "#[cfg(all(test", "#[test]"]
-        .into_iter()
-        .flat_map(|attribute| code.match_indices(attribute))
-        .map(|(start, _)| start..item_end(code, start))
 }
 
 /// The end of the item that starts at `start`: its first semicolon, or the brace that closes its first brace.
@@ -247,28 +189,6 @@ mod tests {
             "fn f<'a>(x: &'a str) -> &'static str { r#type }"
         );
         assert_eq!(code("'ä' b"), "b");
-    }
-
-    #[test]
-    fn code_under_cfg_test_does_not_ship() {
-        let source =
-            Source::new(Path::new("src/a.rs"), "fn a() {}\n#[cfg(test)]\nmod tests { fn b() { c() } }\nfn d() {}");
-        assert!(source.shipped.contains("fn a") && source.shipped.contains("fn d"));
-        assert!(!source.shipped.contains("fn b"));
-        assert_eq!(source.line(source.shipped.find("fn d").expect("it is there")), 4);
-    }
-
-    #[test]
-    fn a_file_declared_as_a_test_module_does_not_ship() {
-        let mut sources = vec![
-            Source::new(Path::new("src/a.rs"), "#[cfg(test)]\nmod model;\nfn a() {}"),
-            Source::new(Path::new("src/a/model.rs"), "fn b() {}"),
-            Source::new(Path::new("src/model.rs"), "fn c() {}"),
-        ];
-        mark_test_files(&mut sources);
-        assert!(sources[0].shipped.contains("fn a"));
-        assert!(!sources[1].shipped.contains("fn b"));
-        assert!(sources[2].shipped.contains("fn c"));
     }
 
     #[test]

@@ -8,16 +8,11 @@ use std::path::Path;
 use super::Finding;
 use super::source::Source;
 
-/// The only files that may name glommio, apart from the reactor.
-const GLOMMIO_FILES: [&str; 2] = ["storage/src/disk.rs", "src/rt.rs"];
+/// Crates that must be pure state machines. Their manifests offer no runtime, randomness or logging.
+const PURE: [&str; 4] = ["crates/model/src", "crates/replication/src", "crates/metadata/src", "crates/groups/src"];
 
-/// Modules that must be pure state machines. Each path covers both the `.rs` file and the folder of that name.
-const PURE: [&str; 5] =
-    ["src/partition", "groups/src", "src/metadata/change", "src/metadata/image", "src/metadata/controller"];
-
-/// Names that a pure state machine must not use.
-const IMPURE: [&str; 10] =
-    ["reactor", "async", "await", "Instant", "SystemTime", "tracing", "rand", "glommio", "tokio", "thread"];
+/// What the language and `std` would still offer them.
+const IMPURE: [&str; 5] = ["async", "await", "Instant", "SystemTime", "thread"];
 
 /// Checks a text file for paths outside the project and for markers of unfinished work.
 pub(crate) fn in_any_text(file: &Path, text: &str) -> Vec<Finding> {
@@ -47,32 +42,16 @@ pub(crate) fn in_source(source: &Source) -> Vec<Finding> {
     if file.file_name().is_some_and(|name| name == "mod.rs") {
         findings.push(Finding::new(file, 1, "mod.rs: a module lies in foo.rs, its children in foo/"));
     }
-    let mut find = |view: &str, word: &str, what: &str| {
-        findings
-            .extend(Source::words(view, word).map(|at| Finding::new(file, source.line(at), format!("{word}: {what}"))));
-    };
-    if !is_one_of(file, &GLOMMIO_FILES) && !file.starts_with("reactor") {
-        find(&source.code, "glommio", "only the reactor, disk.rs and rt.rs name it");
-    }
-    if starts_with_one_of(file, &PURE) {
+    if PURE.iter().any(|folder| file.starts_with(folder)) {
         for word in IMPURE {
-            find(&source.shipped, word, "this file is a pure state machine");
+            let uses = Source::words(&source.code, word).map(|at| source.line(at));
+            findings.extend(uses.map(|line| Finding::new(file, line, format!("{word}: this crate is pure"))));
         }
     }
     for (at, _) in source.code.match_indices("allow(dead_code").chain(source.code.match_indices("allow(unused")) {
         findings.push(Finding::new(file, source.line(at), "delete what is not used"));
     }
     findings
-}
-
-fn is_one_of(file: &Path, files: &[&str]) -> bool {
-    files.iter().any(|listed| file == Path::new(listed))
-}
-
-/// Whether the file is one of these modules or belongs to one: `src/group` matches `src/group.rs` and `src/group/x.rs`,
-/// not `src/groups.rs`.
-fn starts_with_one_of(file: &Path, modules: &[&str]) -> bool {
-    modules.iter().any(|module| file.with_extension("").starts_with(module))
 }
 
 #[cfg(test)]
@@ -86,7 +65,7 @@ mod tests {
     #[test]
     fn a_clean_file_has_no_finding() {
         let text = "//! A.\nfn a() { b.expect(\"c\") }\n#[cfg(test)]\nmod tests { fn d() { e.unwrap() } }\n";
-        assert!(findings("src/partition/a.rs", text).is_empty());
+        assert!(findings("crates/replication/src/a.rs", text).is_empty());
     }
 
     #[test]
@@ -95,20 +74,11 @@ mod tests {
     }
 
     #[test]
-    fn only_a_few_files_may_use_glommio_but_comments_may_name_it() {
-        let text = "//! A.\nuse glommio::x;\n";
-        assert!(findings("src/rt.rs", text).is_empty());
-        assert!(findings("src/shard.rs", "//! A.\n// As glommio does.\n").is_empty());
-        assert_eq!(findings("src/rt/ring.rs", text).len(), 1);
-    }
-
-    #[test]
     fn a_pure_file_has_no_clock_and_no_await() {
         let text = "//! A.\nasync fn a() { b.await }\nuse std::time::Instant;\n";
-        assert_eq!(findings("src/partition/a.rs", text).len(), 3);
-        assert_eq!(findings("src/metadata/image.rs", text).len(), 3);
-        assert!(findings("src/partitions.rs", text).is_empty());
-        assert!(findings("src/metadata/node.rs", text).is_empty());
+        assert_eq!(findings("crates/replication/src/a.rs", text).len(), 3);
+        assert_eq!(findings("crates/metadata/src/image.rs", text).len(), 3);
+        assert!(findings("crates/cluster/src/node.rs", text).is_empty());
     }
 
     #[test]

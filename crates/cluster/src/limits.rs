@@ -1,0 +1,39 @@
+//! The bounds of raft and of the connections between brokers, each with its reason.
+
+pub(crate) use metadata::limits::PEER_BACKOFF_MS_MAX;
+
+/// Interval at which a shard checks whether its disk works, ms.
+pub const DISK_LOOK_MS: u64 = 500;
+
+/// How long a disk may stall or fail before this broker's leaderships are moved to other brokers, ms.
+pub const DISK_PATIENCE_MS: u64 = 2_000;
+
+/// First pause before a peer is dialed again, ms; doubled each time. It is short so that this broker notices early when
+/// the peer's process has ended: the peer's port then refuses connections.
+pub(crate) const PEER_BACKOFF_MS_MIN: u64 = 3;
+
+/// Maximum frame size during cluster bootstrap, bytes: enough for several hundred voters.
+pub(crate) const BOOTSTRAP_FRAME_BYTES_MAX: usize = 64 << 10;
+
+/// Maximum size of a metadata request or response between brokers, bytes.
+pub(crate) const CONTROL_FRAME_BYTES_MAX: usize = 8 << 20;
+
+/// Maximum number of metadata requests that one broker may have in flight to another.
+pub(crate) const CONTROL_CALLS_MAX: usize = 1024;
+
+/// Timeout of a metadata request between brokers, ms. It also limits how long the sender then waits for the change to
+/// be applied to its own metadata.
+pub(crate) const CONTROL_WAIT_MS_MAX: u64 = 10_000;
+
+/// Maximum frame size in the metadata Raft group, bytes: enough for a message that contains only the largest command.
+pub(crate) const RAFT_FRAME_BYTES_MAX: usize = 8 << 20;
+
+/// Maximum number of Raft messages queued for one peer. Further messages are dropped, and Raft is notified.
+pub(crate) const RAFT_QUEUE_MESSAGES_MAX: usize = 4096;
+
+/// Maximum total size of the entries in the Raft messages queued for one peer. A larger message is accepted only if the
+/// queue is empty.
+pub(crate) const RAFT_QUEUE_BYTES_MAX: usize = 32 << 20;
+
+/// Longest time for connecting and the handshake between two brokers, ms; then the peer is dialed again.
+pub(crate) const PEER_HELLO_MS_MAX: u64 = 2_000;

@@ -1,0 +1,475 @@
+//! The metadata node: the loop that turns requests into committed changes, and committed changes into images for all
+//! cores.
+//!
+//! *Which core*: metadata.
+//! *Invariants*: a request is proposed when it arrives, not at the next tick; it is answered after its change is
+//! flushed, committed, applied, and acknowledged by every subscriber; answers are sent in the order of the changes. No
+//! borrow lives across an await. After a disk error, nothing is proposed, acknowledged or written any more
+//! ([`Node::failed`] returns the error).
+//! *Not here*: decisions (controller), the log's format (raft_log), the subscribers.
+//! *Why* one state machine and thin tasks: `machine` contains raft and does no I/O; the tasks here carry its outputs to
+//! the disk (`write`), to subscribers and to peers. Everything that arrives during a flush goes into the next write;
+//! there is no other batching.
+//!
+//! ```text
+//! submit, receive, tick -> machine -> records  -> write (one write, one flush) -> machine.on_persisted
+//!                                  -> applied  -> publisher -> acknowledged -> answers
+//!                                  -> messages -> next_message (peers: see `quorum`)
+//! ```
+
+use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
+use std::path::Path;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use metadata::controller::Rules;
+use metadata::image::{Image, Voter};
+use metadata::request::{Reply, Request, SubmitError};
+use metrics::MetadataMetrics;
+use model::{BrokerId, Monotonic, TopicId};
+use raft::SnapshotStatus;
+use raft::eraftpb::Message;
+use runtime::local::Pulse;
+use runtime::{Rt, shortage};
+use storage::disk::{Disk, DiskError};
+
+use super::publish::{Publisher, Subscription};
+use super::raft_log::open::{self, Opened};
+use super::raft_log::tail::SnapshotImage;
+use super::raft_log::{Identity, OpenError};
+use crate::limits;
+
+mod decide;
+mod logger;
+mod machine;
+mod report;
+mod stats;
+mod write;
+
+pub(crate) use machine::DialedVoter;
+
+use machine::{Machine, Output};
+use stats::Stats;
+
+/// Time between two ticks of raft's clock. A group of one voter has no ticks.
+pub(crate) const TICK: Duration = Duration::from_millis(100);
+/// Maximum number of messages queued for peers. When the queue is full, raft is told that the peer is unreachable.
+const OUTBOX_MESSAGES_MAX: usize = 4096;
+
+#[derive(Clone)]
+pub struct NodeOptions {
+    pub identity: Identity,
+    /// The voters, including this node, with which to bootstrap an empty directory. If `None`, the directory must
+    /// already contain raft state.
+    pub initial_voters: Option<Vec<Voter>>,
+    pub rules: Rules,
+    /// A snapshot is due when the log has grown by this many bytes since the last one. This also limits the bytes of
+    /// applied entries that stay in memory; more are kept only for slow followers.
+    pub snapshot_bytes: u64,
+    /// A snapshot is also due after this many entries.
+    pub snapshot_entries: u64,
+    pub metrics: Arc<MetadataMetrics>,
+}
+
+impl NodeOptions {
+    /// Options for a group in which this node is the only voter.
+    pub fn standalone(identity: Identity, rules: Rules) -> NodeOptions {
+        let voter = initial_voter(identity.node_id, Some(identity.directory_id));
+        NodeOptions {
+            identity,
+            initial_voters: Some(vec![voter]),
+            rules,
+            snapshot_bytes: 64 << 20,
+            snapshot_entries: 100_000,
+            metrics: Arc::default(),
+        }
+    }
+}
+
+/// Builds a broker's voter entry for the initial configuration. `directory_id` is `None` if it is not known yet.
+pub fn initial_voter(node_id: BrokerId, directory_id: Option<uuid::Uuid>) -> Voter {
+    let raft_id = u64::from(node_id.0.unsigned_abs()) + 1;
+    Voter { raft_id, node_id, directory_id }
+}
+
+/// Why a node has failed. The process must exit.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum NodeFailure {
+    /// The raft log could not be written or flushed: its content on disk is unknown.
+    #[error("raft log: {0}")]
+    Disk(#[from] DiskError),
+    /// A committed entry cannot be applied, or the leader lacks it.
+    #[error("metadata log: {0}")]
+    Apply(String),
+}
+
+pub struct Node {
+    rt: Rt,
+    disk: Disk,
+    machine: RefCell<Machine>,
+    publisher: Publisher,
+    /// Raised when the machine, the writer or a subscriber has new work for the node.
+    work: Rc<Pulse>,
+    /// Jobs queued for the writer.
+    jobs: RefCell<VecDeque<write::Job>>,
+    /// Raised when a job is added or the node stops.
+    jobs_changed: Pulse,
+    outbox: RefCell<VecDeque<Message>>,
+    state_changed: Pulse,
+    stopping: Cell<bool>,
+    running_tasks: Cell<u32>,
+    /// When the writer began its current jobs; `None` while it has none.
+    writing_since: Cell<Option<Monotonic>>,
+    /// True from the start of a snapshot until the new log, which begins after the snapshot, has replaced the old one.
+    snapshotting: Cell<bool>,
+    failure: RefCell<Option<NodeFailure>>,
+    stats: Stats,
+}
+
+impl Node {
+    /// Opens the node's state in `dir` (an absolute path) and starts its tasks on this executor. If the node is the
+    /// only voter, it leads and has caught up when this returns; otherwise await [`Node::caught_up`] before you rely on
+    /// the image.
+    ///
+    /// # Errors
+    /// See [`OpenError`]: the state is missing, corrupt, inconsistent or another broker's. The node never repairs it.
+    /// A shortage of disk space, file descriptors or memory is not an error: this function waits until it is over.
+    pub async fn open(rt: Rt, disk: Disk, dir: &Path, options: NodeOptions) -> Result<Rc<Node>, OpenError> {
+        let Opened { wal, tail, image, voter } = open_patiently(&rt, &disk, dir, &options).await?;
+        let seed = rt.random_u64();
+        let machine = Machine::new(voter, options.rules, image, tail, seed, options.snapshot_bytes)
+            .map_err(|error| OpenError::Inconsistent { dir: dir.to_owned(), reason: error.to_string() })?;
+        let is_alone = machine.is_alone();
+        let stats = Stats::new(options.metrics.clone());
+        stats.on_image(&machine.image(), machine.am_controller());
+        let work = Rc::new(Pulse::default());
+        let node = Rc::new(Node {
+            rt: rt.clone(),
+            disk,
+            machine: RefCell::new(machine),
+            publisher: Publisher::new(work.clone()),
+            work,
+            jobs: RefCell::default(),
+            jobs_changed: Pulse::default(),
+            outbox: RefCell::default(),
+            state_changed: Pulse::default(),
+            stopping: Cell::new(false),
+            running_tasks: Cell::new(2),
+            writing_since: Cell::new(None),
+            snapshotting: Cell::new(false),
+            failure: RefCell::new(None),
+            stats,
+        });
+        rt.spawn(node.clone().drive());
+        rt.spawn(write::Writer::new(node.clone(), wal, dir, &options).run());
+        if is_alone {
+            // The only voter leads after its first flush. If that fails, `failed` returns the error.
+            node.caught_up().await;
+        } else {
+            rt.spawn(node.clone().tick());
+        }
+        Ok(node)
+    }
+
+    /// The image as of the last applied entry.
+    pub fn image(&self) -> Arc<Image> {
+        self.machine.borrow().image()
+    }
+
+    /// This node's id in raft.
+    pub fn raft_id(&self) -> u64 {
+        self.machine.borrow().voter().raft_id
+    }
+
+    pub(crate) fn am_controller(&self) -> bool {
+        self.machine.borrow().am_controller()
+    }
+
+    /// Submits a request. Resolves when its change has taken effect: it is committed, applied, and acknowledged by
+    /// every subscriber. Dropping the future does not cancel the change.
+    ///
+    /// # Errors
+    /// See [`SubmitError`]: nothing was changed, except that after `Unknown` and `Stopping` the change may still take
+    /// effect.
+    pub(crate) async fn submit(&self, request: Request) -> Result<Reply, SubmitError> {
+        if self.stopping.get() {
+            return Err(SubmitError::Stopping);
+        }
+        let ids = self.fresh_ids(&request);
+        let ticket = self.machine.borrow_mut().submit(&request, &ids, self.rt.now())?;
+        self.work.beat();
+        ticket.await.unwrap_or(Err(SubmitError::Stopping))
+    }
+
+    /// Whether the raft log has waited for the disk for at least `ms`.
+    pub fn disk_stalls_for(&self, ms: u64) -> bool {
+        self.writing_since.get().is_some_and(|since| self.rt.now().since(since) >= Duration::from_millis(ms))
+    }
+
+    /// Resolves once the raft log has been blocked on the disk for so long that other brokers should take over
+    /// leadership.
+    pub(crate) async fn disk_has_stalled(&self) {
+        while !self.disk_stalls_for(limits::DISK_PATIENCE_MS) {
+            self.rt.sleep(Duration::from_millis(limits::DISK_LOOK_MS)).await;
+        }
+    }
+
+    /// Transfers leadership to another voter, if this node is the leader and another voter is available. Call this when
+    /// this node's disk does not work.
+    pub fn step_aside(&self) {
+        self.machine.borrow_mut().step_aside(self.rt.now());
+        self.work.beat();
+    }
+
+    /// Waits until this node has applied `version` and every subscriber has acknowledged it, or until the node stops.
+    pub async fn reached(&self, version: u64) {
+        self.state_changed.until(|| (self.stopping.get() || self.acted_on() >= version).then_some(())).await;
+    }
+
+    /// The newest version that this node has applied and every subscriber has acknowledged.
+    pub fn acted_on(&self) -> u64 {
+        self.image().version().min(self.publisher.acknowledged())
+    }
+
+    /// Adds a subscriber. Its first publication contains everything in the image. From now on requests also wait for
+    /// this subscriber's acknowledgements, so its owner must keep taking and acknowledging publications, or drop it.
+    pub fn subscribe(&self) -> Subscription {
+        self.publisher.subscribe(self.image())
+    }
+
+    /// Waits until this node has applied everything that was committed before the controller's term began. Returns
+    /// false if the node stops first.
+    pub async fn caught_up(&self) -> bool {
+        let reached = || match self.stopping.get() {
+            true => Some(false),
+            false => self.machine.borrow().is_caught_up().then_some(true),
+        };
+        self.state_changed.until(reached).await
+    }
+
+    /// Waits until this node is the controller and has a snapshot with an index greater than `above`. Returns the
+    /// newest snapshot, or `None` if the node is stopping.
+    pub async fn snapshot_to_keep(&self, above: u64) -> Option<SnapshotImage> {
+        let found = || match self.stopping.get() {
+            true => Some(None),
+            false if !self.am_controller() => None,
+            false => self.machine.borrow().snapshot_above(above).map(Some),
+        };
+        self.state_changed.until(found).await
+    }
+
+    /// Waits until the node fails, and returns the error. The process must then exit.
+    pub async fn failed(&self) -> NodeFailure {
+        self.state_changed.until(|| self.failure.borrow().clone()).await
+    }
+
+    #[cfg(test)]
+    pub(crate) fn stats(&self) -> stats::NodeStats {
+        self.stats.read(&self.machine.borrow())
+    }
+
+    /// Stops the node: refuses new requests, writes what is proposed, answers requests whose changes have taken effect
+    /// by then, and the rest with `Stopping`. Then ends all subscriptions and tasks.
+    pub async fn stop(&self) {
+        self.stopping.set(true);
+        self.jobs_changed.beat();
+        self.work.beat();
+        self.state_changed.beat();
+        self.state_changed.until(|| (self.running_tasks.get() == 0).then_some(())).await;
+        self.publisher.close();
+        self.machine.borrow_mut().refuse_all();
+    }
+
+    /// Handles a message from a peer. There may be only one stream per peer, so that messages stay in order.
+    pub fn receive(&self, message: Message) {
+        self.machine.borrow_mut().on_message(message, self.rt.now());
+        self.work.beat();
+    }
+
+    /// Reports that a peer is unreachable, and that the latest messages to it were lost.
+    pub fn unreachable(&self, raft_id: u64) {
+        self.machine.borrow_mut().on_unreachable(raft_id);
+        self.work.beat();
+    }
+
+    /// Captures a voter's current state. Call this before dialing, and pass the result to [`Node::refused`] if the
+    /// connection is refused.
+    pub(crate) fn voter_to_dial(&self, raft_id: u64) -> DialedVoter {
+        self.machine.borrow().voter_to_dial(raft_id, self.rt.now())
+    }
+
+    /// Reports that a voter's port refused a connection, which means that the dialed incarnation has exited.
+    pub fn refused(&self, dialed: &DialedVoter) {
+        self.machine.borrow_mut().on_refused(dialed, self.rt.now());
+        self.work.beat();
+    }
+
+    /// Records the metadata level that a broker supports, and checks that it is high enough for the broker to take
+    /// part.
+    ///
+    /// # Errors
+    /// The broker's build does not support the current level. The error is a message to send to that broker.
+    pub(crate) fn check_level(&self, broker: BrokerId, level: u32) -> Result<(), String> {
+        let mut machine = self.machine.borrow_mut();
+        machine.on_level(broker, level);
+        match machine.image().level() {
+            needed if level < needed => Err(format!(
+                "the metadata is at level {needed}, broker {}'s build supports {level}: upgrade it",
+                broker.0
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether the other voters may be a majority. Those whose ports refuse connections do not run.
+    pub fn others_may_elect(&self) -> bool {
+        self.machine.borrow().others_may_elect(self.rt.now())
+    }
+
+    /// Records how much memory a broker has; `None`: its build does not say.
+    pub(crate) fn on_memory(&self, broker: BrokerId, memory_bytes: Option<u64>) {
+        self.machine.borrow_mut().on_memory(broker, memory_bytes.unwrap_or(u64::MAX));
+    }
+
+    /// A connection to a peer has succeeded.
+    pub(crate) fn reached_peer(&self, raft_id: u64) {
+        self.machine.borrow_mut().on_reached(raft_id);
+    }
+
+    /// Reports whether a snapshot was sent to a peer successfully.
+    pub(crate) fn snapshot_sent(&self, raft_id: u64, status: SnapshotStatus) {
+        self.machine.borrow_mut().on_snapshot_sent(raft_id, status);
+        self.work.beat();
+    }
+
+    /// The next message to a peer; `None` when the node has stopped.
+    pub(crate) async fn next_message(&self) -> Option<Message> {
+        let taken = || match self.outbox.borrow_mut().pop_front() {
+            None if self.stopping.get() => Some(None),
+            None => None,
+            message => Some(message),
+        };
+        self.state_changed.until(taken).await
+    }
+
+    async fn drive(self: Rc<Node>) {
+        loop {
+            let acknowledged = self.publisher.acknowledged();
+            let output = self.machine.borrow_mut().turn(acknowledged, self.rt.now());
+            let idle = output.is_empty();
+            self.carry_out(output);
+            if !idle {
+                // Take another turn: subscribers may have acknowledged the publication, and new requests may have
+                // arrived.
+                self.rt.yield_if_needed().await;
+                continue;
+            }
+            if self.stopping.get() {
+                if self.is_quiet() {
+                    break;
+                }
+                // The writer exits once the machine is idle. Wake the writer so that it checks for that.
+                self.jobs_changed.beat();
+            }
+            self.wait_for_work().await;
+        }
+        self.end_task();
+    }
+
+    /// Waits until the `work` signal is raised, which means that the machine may have new input.
+    async fn wait_for_work(&self) {
+        let raised = Cell::new(false);
+        self.work.until(|| raised.replace(true).then_some(())).await;
+    }
+
+    fn carry_out(&self, output: Output) {
+        if let Some(fault) = output.fault {
+            self.fail(NodeFailure::Apply(fault));
+        }
+        self.stats.on_committed(&output.committed);
+        output.led_term.into_iter().for_each(|term| self.stats.on_leader(term));
+        if let Some(publication) = output.publication {
+            self.stats.on_image(&publication.image, self.am_controller());
+            self.publisher.publish(&publication);
+        }
+        self.send(output.messages);
+        let has_work = !output.jobs.is_empty() || self.needs_snapshot();
+        self.jobs.borrow_mut().extend(output.jobs);
+        if has_work {
+            self.jobs_changed.beat();
+        }
+        self.state_changed.beat();
+    }
+
+    fn send(&self, messages: Vec<Message>) {
+        let mut outbox = self.outbox.borrow_mut();
+        for message in messages {
+            if outbox.len() < OUTBOX_MESSAGES_MAX {
+                outbox.push_back(message);
+            } else {
+                self.machine.borrow_mut().on_unreachable(message.to);
+            }
+        }
+    }
+
+    async fn tick(self: Rc<Node>) {
+        while !self.stopping.get() {
+            self.rt.sleep(TICK).await;
+            self.machine.borrow_mut().on_tick(self.rt.now());
+            self.work.beat();
+        }
+    }
+
+    /// Whether a follower needs a snapshot that neither exists nor is being written.
+    fn needs_snapshot(&self) -> bool {
+        !self.stopping.get() && !self.snapshotting.get() && self.machine.borrow().wants_snapshot()
+    }
+
+    /// Stops the node because of an error that it cannot recover from.
+    fn fail(&self, failure: NodeFailure) {
+        tracing::error!(%failure, "the metadata node failed");
+        self.failure.borrow_mut().get_or_insert(failure);
+        self.stopping.set(true);
+        self.machine.borrow_mut().refuse_all();
+        self.jobs.borrow_mut().clear();
+        self.jobs_changed.beat();
+        self.work.beat();
+        self.state_changed.beat();
+    }
+
+    /// Whether this task can end: the node has failed, or all other tasks have ended.
+    fn is_quiet(&self) -> bool {
+        self.failure.borrow().is_some() || self.running_tasks.get() == 1
+    }
+
+    fn end_task(&self) {
+        self.running_tasks.set(self.running_tasks.get() - 1);
+        self.work.beat();
+        self.state_changed.beat();
+    }
+
+    /// Generates a random id (UUID version 4) for each topic that the request may create. Skips ids whose text form
+    /// begins with a dash, which command-line tools would mistake for an option.
+    fn fresh_ids(&self, request: &Request) -> Vec<TopicId> {
+        let count = match request {
+            Request::CreateTopics { topics, .. } => topics.len(),
+            Request::CreateOffsetsTopic(_) => 1,
+            _ => return Vec::new(),
+        };
+        let dash = |id: &uuid::Uuid| id.as_bytes()[0] >> 2 == 62;
+        let fresh = || std::iter::repeat_with(|| self.rt.random_uuid()).find(|id| !dash(id)).map(TopicId);
+        (0..count).filter_map(|_| fresh()).collect()
+    }
+}
+
+/// Opens the raft log. Retries during a shortage of disk space or another resource.
+async fn open_patiently(rt: &Rt, disk: &Disk, dir: &Path, options: &NodeOptions) -> Result<Opened, OpenError> {
+    let is_shortage = |error: &OpenError| matches!(error, OpenError::Disk(error) if error.is_shortage());
+    let open = async || open::open(disk, dir, &options.identity, options.initial_voters.as_deref()).await;
+    shortage::wait_out(rt, "waiting to open the metadata", is_shortage, open).await
+}
+
+#[cfg(test)]
+mod tests;

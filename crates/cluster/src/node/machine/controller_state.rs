@@ -1,0 +1,197 @@
+//! The controller's background work: fencing brokers that are silent or have exited, and moving leadership back to
+//! preferred leaders.
+//!
+//! *Which core*: metadata.
+//! *Invariants*: what the controller knows about the liveness of brokers and voters is not inherited: it is collected
+//! anew in each term.
+//! *Not here*: how partitions change when a broker is fenced (controller).
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use metadata::change::{Action, Change, SetFeature};
+use metadata::controller::{Liveness, balance, compact_offsets_topic, fence_brokers, recompute_leaders};
+use metadata::image::{Broker, Image, Voter};
+use metadata::request::{Quorum, QuorumVoter, Request};
+use model::{Monotonic, level};
+
+use super::Machine;
+
+/// The leader keeps the entries that a slow voter still needs, until the voter has been silent for this long. After
+/// that, the voter gets a snapshot when it returns.
+const VOTER_SILENCE_MAX: Duration = Duration::from_secs(5);
+
+/// The active controller's in-memory state. Empty before this node's first term as the controller.
+pub(super) struct ControllerState {
+    term: u64,
+    liveness: Liveness,
+    balanced: Monotonic,
+    voters: BTreeMap<u64, VoterHeard>,
+}
+
+#[derive(Clone, Copy)]
+struct VoterHeard {
+    at: Monotonic,
+    caught_up: Option<Monotonic>,
+}
+
+impl Default for ControllerState {
+    fn default() -> ControllerState {
+        ControllerState::new(0, Liveness::new(Duration::MAX, Monotonic(0)), Monotonic(0))
+    }
+}
+
+impl ControllerState {
+    fn new(term: u64, liveness: Liveness, now: Monotonic) -> ControllerState {
+        ControllerState { term, liveness, balanced: now, voters: BTreeMap::new() }
+    }
+
+    pub(super) fn liveness(&self) -> &Liveness {
+        &self.liveness
+    }
+
+    /// Requests that a broker sends about itself show that it is alive.
+    pub(super) fn on_request(&mut self, request: &Request, image: &Image, now: Monotonic) {
+        match request {
+            Request::RegisterBroker(registration) => self.liveness.on_heard(registration.broker, 0, now),
+            Request::Heartbeat { broker, epoch, applied, .. }
+                if image.brokers().get(broker).is_some_and(|registered| registered.epoch == *epoch) =>
+            {
+                self.liveness.on_heard(*broker, *applied, now);
+            }
+            Request::HandOver { broker, .. } => self.liveness.on_hand_over(*broker, now),
+            _ => {}
+        }
+    }
+}
+
+impl Machine {
+    /// Advances `proposed` to `image` if it is behind, and initializes the controller state if a new term has begun.
+    pub(super) fn attend(&mut self, now: Monotonic) {
+        if self.proposed.version() < self.image.version() {
+            self.proposed = Image::clone(&self.image);
+        }
+        if let Some(term) = self.controller_term.filter(|term| *term != self.controller_state.term) {
+            let predecessor = self.leader_heard.filter(|(broker, _)| *broker != self.voter.node_id);
+            self.controller_state =
+                ControllerState::new(term, Liveness::new(self.rules.session, now).after(predecessor), now);
+            let changes = recompute_leaders(&self.proposed, &self.rules());
+            // If raft does not accept these changes now, they are proposed again when a broker is next registered,
+            // fenced or unfenced.
+            let _ = self.propose_all(&changes);
+        }
+    }
+
+    /// Begins the controller's work as soon as this node becomes the controller, without waiting for the next tick.
+    pub(super) fn begin_term(&mut self, now: Monotonic) {
+        if self.controller_term.is_some_and(|term| term != self.controller_state.term) {
+            self.govern(now);
+        }
+    }
+
+    /// If this node is the controller: fences brokers that are silent or have exited, raises the metadata level, and
+    /// moves leaders back to their preferred brokers. Changes that raft does not accept now are proposed again later.
+    pub(super) fn govern(&mut self, now: Monotonic) {
+        // A message may have ended this node's term since the last check, and raft would then forward proposals to the
+        // new leader.
+        self.watch_leadership();
+        if self.controller_term.is_none() {
+            return;
+        }
+        self.attend(now);
+        let gone = self.controller_state.liveness.expired(&self.proposed, &self.refusals, now);
+        if !gone.is_empty() {
+            let fences = fence_brokers(&self.proposed, &gone, &self.rules());
+            let _ = self.propose_all(&fences);
+        }
+        self.raise_level();
+        let _ = self.propose_all(compact_offsets_topic(&self.proposed).as_slice());
+        let is_due = |interval: &Duration| now.since(self.controller_state.balanced) >= *interval;
+        if self.rules.balance_interval.as_ref().is_some_and(is_due) {
+            self.controller_state.balanced = now;
+            let moves = balance(&self.proposed, &self.rules());
+            let _ = self.propose_all(&moves);
+        }
+    }
+
+    /// Raises the metadata level once every broker is running and supports a higher level.
+    pub(super) fn raise_level(&mut self) {
+        let image = &self.proposed;
+        let is_there = |voter: &Voter| image.brokers().contains_key(&voter.node_id);
+        let supported = |broker: &Arc<Broker>| match broker.fenced && image.voters().len() > 1 {
+            true => level::FIRST,
+            false => self.levels.get(&broker.id).copied().unwrap_or(level::FIRST),
+        };
+        let newest = image.brokers().values().map(supported).min().unwrap_or(level::FIRST);
+        // Lower levels did not record unclean elections. A replica that has yet to truncate after one would refuse to.
+        let must_wait = || (image.level() + 1..=newest).contains(&level::RESTORES) && !is_all_in_sync(image);
+        if newest > image.level() && image.voters().values().all(is_there) && !must_wait() {
+            let raise = Action::SetFeature(SetFeature { name: level::FEATURE.to_owned(), level: newest });
+            // If raft does not accept the proposal now, the next tick repeats it.
+            let _ = self.propose(&Change::new(raise));
+        }
+    }
+
+    pub(super) fn on_voter_heard(&mut self, raft_id: u64, now: Monotonic) {
+        let raft = &self.raw.raft;
+        if self.controller_term != Some(self.controller_state.term) {
+            return;
+        }
+        let has_all = raft.prs().get(raft_id).is_some_and(|progress| progress.matched == raft.raft_log.last_index());
+        let before = self.controller_state.voters.get(&raft_id).and_then(|heard| heard.caught_up);
+        let caught_up = if has_all { Some(now) } else { before };
+        self.controller_state.voters.insert(raft_id, VoterHeard { at: now, caught_up });
+    }
+
+    /// The other voters that this node has heard from recently, each with the time of its last message.
+    fn voters_heard(&self, now: Monotonic) -> impl Iterator<Item = (u64, Monotonic)> {
+        let heard = self.controller_state.voters.iter().map(|(raft_id, heard)| (*raft_id, heard.at));
+        heard.filter(move |(_, at)| now.since(*at) <= VOTER_SILENCE_MAX)
+    }
+
+    /// Returns the recently active voter that has replicated the most entries. Ties go to the voter heard from last.
+    pub(super) fn best_successor(&self, now: Monotonic) -> Option<u64> {
+        let matched = |raft_id| self.raw.raft.prs().get(raft_id).map_or(0, |progress| progress.matched);
+        self.voters_heard(now).max_by_key(|(raft_id, at)| (matched(*raft_id), *at)).map(|(raft_id, _)| raft_id)
+    }
+
+    /// Index of the last entry that every active voter has, or will have once it receives its pending snapshot.
+    /// Voters that were silent for longer than [`VOTER_SILENCE_MAX`] do not count.
+    pub(super) fn held_by_all_heard(&self, now: Monotonic) -> u64 {
+        if self.controller_term != Some(self.controller_state.term) {
+            return u64::MAX;
+        }
+        let progress = self.voters_heard(now).filter_map(|(raft_id, _)| self.raw.raft.prs().get(raft_id));
+        progress.map(|progress| progress.matched.max(progress.pending_snapshot)).min().unwrap_or(u64::MAX)
+    }
+
+    /// The state of the group, as its leader sees it.
+    pub(super) fn quorum(&self, now: Monotonic) -> Quorum {
+        let raft = &self.raw.raft;
+        let ms_ago = |at: Monotonic| u64::try_from(now.since(at).as_millis()).unwrap_or(u64::MAX);
+        let voters = self.image.voters().values().map(|voter| {
+            let heard = self.controller_state.voters.get(&voter.raft_id);
+            let is_me = voter.raft_id == self.voter.raft_id;
+            QuorumVoter {
+                node: voter.node_id,
+                directory_id: voter.directory_id,
+                durable_index: raft.prs().get(voter.raft_id).map_or(0, |progress| progress.matched),
+                heard_ms_ago: if is_me { Some(0) } else { heard.map(|heard| ms_ago(heard.at)) },
+                caught_up_ms_ago: if is_me { Some(0) } else { heard.and_then(|heard| heard.caught_up).map(ms_ago) },
+            }
+        });
+        Quorum {
+            leader: self.voter.node_id,
+            term: raft.term,
+            committed_index: raft.raft_log.committed,
+            voters: voters.collect(),
+        }
+    }
+}
+
+/// Whether every replica that is not offline is in sync.
+fn is_all_in_sync(image: &Image) -> bool {
+    let mut partitions = image.topics().flat_map(|topic| topic.partitions.iter());
+    partitions.all(|(_, it)| it.replicas.iter().all(|broker| it.isr.contains(broker) || it.offline.contains(broker)))
+}

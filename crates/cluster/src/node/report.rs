@@ -1,0 +1,144 @@
+//! Logs changes to leaders, in-sync replicas, brokers and topics. Only the controller writes these lines, so that the
+//! cluster logs each change once. Every node logs which broker is the controller.
+//!
+//! *Which core*: metadata. *Invariants*: the number of lines per change is bounded.
+
+use metadata::change::{Action, Change, PartitionChange, Reason};
+use metadata::image::{Image, Partition};
+use model::{BrokerId, Id, PartitionId};
+
+/// Maximum number of partitions or topics that are logged individually for one change; the rest are only counted.
+const LINES_MAX: usize = 200;
+
+/// Logs which broker is the controller, as far as this node knows.
+pub(super) fn report_controller(controller: Option<BrokerId>, term: u64) {
+    match controller {
+        Some(leader) => tracing::info!("metadata: broker {} leads, elected in term {term}", leader.0),
+        None => {
+            tracing::warn!(
+                "metadata: no controller is known (term {term}): an election, or no majority of brokers can be reached. Until there is \
+                 one, topics and leaders cannot change"
+            );
+        }
+    }
+}
+
+/// Logs the effects of a committed change.
+pub(super) fn report(before: &Image, after: &Image, change: &Change) {
+    let Some(action) = &change.action else { return };
+    let grown = |id: Id, what: &str| {
+        after.topic(id.into()).map(|topic| format!("{} {what}, partitions: {}", topic.name, topic.partitions.len()))
+    };
+    let (partitions, why) = match action {
+        Action::ChangePartitions(changes) => (&changes.partitions, because(changes.reason())),
+        Action::RegisterBroker(register) => {
+            let state = if register.fenced { ", fenced until it has caught up" } else { "" };
+            tracing::info!(epoch = after.version(), "broker {} registers{state}", register.broker);
+            (&register.partitions, "a broker was started anew")
+        }
+        Action::FenceBrokers(fence) => {
+            let (what, why) = match fence.fenced {
+                true => ("fenced", "a broker is fenced"),
+                false => ("unfenced", "a broker is unfenced"),
+            };
+            fence.brokers.iter().for_each(|broker| tracing::info!("broker {broker} is {what}"));
+            (&fence.partitions, why)
+        }
+        Action::BeginLeaving(leave) => {
+            tracing::info!("broker {} prepares to stop", leave.broker);
+            (&leave.partitions, "a broker prepares to stop")
+        }
+        Action::SetFeature(feature) => {
+            tracing::info!("feature {} is at level {} from now on", feature.name, feature.level);
+            return;
+        }
+        Action::CreateTopics(create) => {
+            return report_topics(create.topics.iter().filter_map(|topic| grown(topic.id, "is created")));
+        }
+        Action::DeleteTopics(delete) => {
+            let deleted = delete.ids.iter().filter_map(|&id| before.topic(id.into()));
+            return report_topics(deleted.map(|topic| format!("{} is deleted", topic.name)));
+        }
+        Action::CreatePartitions(create) => {
+            return report_topics(create.topics.iter().filter_map(|topic| grown(topic.topic_id, "grows")));
+        }
+        Action::RenameTopic(rename) => {
+            let former = before.topic(rename.id.into()).map_or("", |topic| &topic.name);
+            tracing::warn!(
+                "topic {former} is named {} from now on, with all its records: consumer groups need a topic of the old name",
+                rename.name
+            );
+            return;
+        }
+        Action::DeclareDefaults(declare) => return report_defaults(after, BrokerId(declare.broker)),
+        Action::SetConfigs(_) | Action::AllocateProducerIds(_) | Action::BindVoter(_) => return,
+    };
+    partitions.iter().take(LINES_MAX).for_each(|change| report_partition(before, after, change, why));
+    if partitions.len() > LINES_MAX {
+        tracing::info!("and {} partitions more: {why}", partitions.len() - LINES_MAX);
+    }
+}
+
+/// Warns of the settings in which the broker that has just declared its defaults differs from another one.
+fn report_defaults(image: &Image, broker: BrokerId) {
+    let (Some(own), Some(in_force)) = (image.defaults_of(broker), image.replication_defaults()) else { return };
+    let all = image.brokers().keys().filter_map(|other| image.defaults_of(*other));
+    for ((name, value), (_, highest)) in own.named().into_iter().zip(in_force.named()) {
+        if all.clone().any(|other| !other.named().contains(&(name, value))) {
+            let broker = broker.0;
+            tracing::warn!("broker {broker} has {name}={value}, unlike another broker: all use the highest, {highest}");
+        }
+    }
+}
+
+fn report_topics(mut lines: impl Iterator<Item = String>) {
+    lines.by_ref().take(LINES_MAX).for_each(|line| tracing::info!("topic {line}"));
+    let more = lines.count();
+    if more > 0 {
+        tracing::info!("and {more} topics more");
+    }
+}
+
+fn report_partition(before: &Image, after: &Image, change: &PartitionChange, why: &str) {
+    let id = PartitionId { topic_id: change.topic_id.into(), partition: change.partition.partition };
+    let (Some(topic), Some(old), Some(new)) = (after.topic(id.topic_id), before.partition(id), after.partition(id))
+    else {
+        return;
+    };
+    if Partition::clone(new) != (Partition { partition_epoch: new.partition_epoch, ..old.clone() }) {
+        tracing::info!("{}-{}: {}: {why}", topic.name, id.partition, describe(old, new));
+    }
+}
+
+fn describe(old: &Partition, new: &Partition) -> String {
+    let leader = |leader: Option<BrokerId>| leader.map_or("none".to_owned(), |leader| leader.0.to_string());
+    let mut text = format!("leader {}", leader(old.leader));
+    if old.leader_epoch != new.leader_epoch {
+        text += &format!(" -> {} (epoch {} -> {})", leader(new.leader), old.leader_epoch.0, new.leader_epoch.0);
+    }
+    text += &format!(", isr {}", BrokerId::list(&old.isr));
+    if old.isr != new.isr {
+        text += &format!(" -> {}", BrokerId::list(&new.isr));
+    }
+    if !new.elr.is_empty() {
+        text += &format!(", eligible {}", BrokerId::list(&new.elr));
+    }
+    if !new.offline.is_empty() {
+        text += &format!(", offline {}", BrokerId::list(&new.offline));
+    }
+    text + &format!(" (partition epoch {})", new.partition_epoch.0)
+}
+
+fn because(reason: Reason) -> &'static str {
+    match reason {
+        Reason::Unknown => "for a reason that an older build did not say",
+        Reason::Proposed => "its leader proposed it",
+        Reason::Asked => "an operator asked for it",
+        Reason::Balanced => "leaders go back to where they are preferred",
+        Reason::Reconfigured => "configs have changed",
+        Reason::LogsFailed => "a log has failed",
+        Reason::DiskFails => "a broker's disk does not work",
+        Reason::SteppedDown => "another replica has records that its leader lacks",
+        Reason::Part => "see what follows",
+    }
+}

@@ -1,0 +1,166 @@
+//! Dials a peer: connects, sends a hello, and checks the answer.
+//!
+//! *Which core*: any.
+//! *Invariants*: dialing ends within [`limits::PEER_HELLO_MS_MAX`]; it succeeds only if the intended broker answers
+//! with a welcome, which it sends only to brokers of its own cluster (or to any while a cluster is created).
+//! *Not here*: when to try again (the caller backs off).
+
+use std::io;
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
+use std::time::Duration;
+
+use futures_lite::future::or;
+use model::BrokerId;
+use net::peer_frame::{self, PeerFrameError, PeerFrameReader};
+use net::stream::{Net, WriteHalf};
+use runtime::Rt;
+
+use super::hello::{Answer, HELLO_BYTES_MAX, Hello, NoHello, PEER_FORMAT, Welcome};
+use super::supported::Supported;
+use crate::limits;
+
+/// A connection to a peer that has completed the handshake.
+pub struct Connection {
+    /// Frames from the peer.
+    pub reader: PeerFrameReader,
+    /// Frames to the peer, written with [`peer_frame::write`].
+    pub writer: WriteHalf,
+    pub peer: Welcome,
+    /// The protocol version that both ends use from now on.
+    pub version: u32,
+}
+
+/// Why the peer was not reached.
+#[derive(Debug, thiserror::Error)]
+pub enum DialError {
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    /// The peer's address is known, but no process listens there.
+    #[error("connection refused")]
+    NobodyListens,
+    /// The peer has no configured address.
+    #[error("broker {} has no address", .0.0)]
+    Unknown(BrokerId),
+    #[error("no answer within {} ms", limits::PEER_HELLO_MS_MAX)]
+    TimedOut,
+    /// The process at the peer's address did not answer like a broker.
+    #[error("it does not speak as a broker does: {0}")]
+    Stranger(String),
+    /// The peer has refused the connection, and said why.
+    #[error("refused: {0}")]
+    Refused(String),
+    #[error("broker {found} answered where broker {wanted} was meant", found = found.0, wanted = wanted.0)]
+    OtherBroker { wanted: BrokerId, found: BrokerId },
+}
+
+impl From<PeerFrameError> for DialError {
+    fn from(error: PeerFrameError) -> DialError {
+        match error {
+            PeerFrameError::Io(error) => DialError::Io(error),
+            other => DialError::Stranger(other.to_string()),
+        }
+    }
+}
+
+impl From<NoHello> for DialError {
+    fn from(error: NoHello) -> DialError {
+        DialError::Stranger(error.to_string())
+    }
+}
+
+/// Connects to a host, given by name or address, and sends `hello`. After the welcome, frames from the peer may have up
+/// to `frame_bytes_max` bytes.
+///
+/// # Errors
+/// See [`DialError`]; the connection is closed.
+pub async fn dial(
+    rt: &Rt,
+    net: &Net,
+    (host, port): (&str, u16),
+    hello: &Hello,
+    frame_bytes_max: usize,
+) -> Result<Connection, DialError> {
+    let late = async {
+        rt.sleep(Duration::from_millis(limits::PEER_HELLO_MS_MAX)).await;
+        Err(DialError::TimedOut)
+    };
+    let each_in_turn = async {
+        let mut failed = Vec::new();
+        for address in addresses(rt, host, port).await? {
+            match connect(net, address, hello, frame_bytes_max).await {
+                // A host name may resolve to addresses that the peer does not listen on, such as IPv6 addresses.
+                Err(DialError::Io(error)) => failed.push(error),
+                outcome => return outcome,
+            }
+        }
+        Err(nobody_reached(failed))
+    };
+    or(each_in_turn, late).await
+}
+
+/// Chooses the error to return when connecting has failed for all of a peer's addresses.
+fn nobody_reached(mut failed: Vec<io::Error>) -> DialError {
+    let is = |kind| move |error: &io::Error| error.kind() == kind;
+    let is_refused = is(io::ErrorKind::ConnectionRefused);
+    // Ignore address families that this machine does not support: those failures say nothing about the peer.
+    let counts = |error: &&io::Error| !is(io::ErrorKind::AddrNotAvailable)(error);
+    if failed.iter().any(is_refused) && failed.iter().filter(counts).all(is_refused) {
+        return DialError::NobodyListens;
+    }
+    DialError::Io(failed.pop().unwrap_or_else(|| io::ErrorKind::NotFound.into()))
+}
+
+async fn addresses(rt: &Rt, host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+    if let Ok(ip) = host.parse::<IpAddr>() {
+        return Ok(vec![SocketAddr::new(ip, port)]);
+    }
+    let host = host.to_owned();
+    rt.unblock(move || (host.as_str(), port).to_socket_addrs().map(Iterator::collect)).await
+}
+
+async fn connect(
+    net: &Net,
+    address: SocketAddr,
+    hello: &Hello,
+    frame_bytes_max: usize,
+) -> Result<Connection, DialError> {
+    let (mut reader, mut writer) = net.connect(address).await?;
+    peer_frame::write(&mut writer, &[&hello.to_bytes()]).await?;
+    let answer = peer_frame::read_exactly(&mut reader, HELLO_BYTES_MAX).await?;
+    let answer = answer.ok_or_else(|| io::Error::from(io::ErrorKind::UnexpectedEof))?;
+    match Answer::from_bytes(&answer)? {
+        Answer::Refused { reason } => Err(DialError::Refused(reason)),
+        Answer::Welcome(welcome) if welcome.format != PEER_FORMAT => {
+            Err(DialError::Stranger(format!("its format is {}, ours {PEER_FORMAT}", welcome.format)))
+        }
+        Answer::Welcome(welcome) if welcome.node != hello.to => {
+            Err(DialError::OtherBroker { wanted: hello.to, found: welcome.node })
+        }
+        Answer::Welcome(peer) => match Supported::OURS.version_with(&peer.supports) {
+            None => Err(DialError::Stranger(Supported::OURS.mismatch(&peer.supports))),
+            Some(version) => {
+                Ok(Connection { reader: PeerFrameReader::new(reader, frame_bytes_max), writer, peer, version })
+            }
+        },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::ErrorKind::{AddrNotAvailable, ConnectionRefused, ConnectionReset};
+
+    use super::*;
+
+    #[test]
+    fn a_port_counts_as_closed_only_if_every_available_address_refuses() {
+        let is_refused = |kinds: &[io::ErrorKind]| {
+            let failed = kinds.iter().map(|kind| io::Error::from(*kind)).collect();
+            matches!(nobody_reached(failed), DialError::NobodyListens)
+        };
+        assert!(is_refused(&[ConnectionRefused]));
+        assert!(is_refused(&[AddrNotAvailable, ConnectionRefused]));
+        assert!(!is_refused(&[]));
+        assert!(!is_refused(&[AddrNotAvailable]));
+        assert!(!is_refused(&[ConnectionRefused, ConnectionReset]));
+    }
+}

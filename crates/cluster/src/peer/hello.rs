@@ -1,0 +1,335 @@
+//! The first frame in each direction of a connection between brokers: the sender, its cluster, and the connection's
+//! purpose.
+//!
+//! *Which core*: any. *Invariants*: a hello has at most [`HELLO_BYTES_MAX`] bytes; decoding one gives a complete hello
+//! or an error.
+//! *Why* separate prost messages beside the types: later versions can add fields, and this file shows the format.
+
+use model::{BrokerEpoch, BrokerId, Id};
+use prost::Message;
+use uuid::Uuid;
+
+use crate::peer::supported::Supported;
+
+/// The format of a hello. It stays 1, because the first release refuses all others. The messages after the hello have
+/// separate versions ([`Supported`]).
+pub const PEER_FORMAT: u32 = 1;
+/// Maximum size of a hello or its answer, in bytes.
+pub const HELLO_BYTES_MAX: usize = 4 << 10;
+
+/// What the connecting broker sends first.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Hello {
+    /// [`PEER_FORMAT`] of the sender's build.
+    pub format: u32,
+    /// The sender's cluster; `None` if it does not belong to one yet.
+    pub cluster_id: Option<String>,
+    pub node: BrokerId,
+    pub directory_id: Uuid,
+    /// The sender's broker epoch, if it is registered.
+    pub broker_epoch: Option<BrokerEpoch>,
+    /// The broker that the sender wants to reach.
+    pub to: BrokerId,
+    pub purpose: Purpose,
+    /// What the sender's build supports.
+    pub supports: Supported,
+}
+
+/// What a connection is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Purpose {
+    /// Raft messages of the metadata group, sent only by the connecting broker.
+    Raft,
+    /// Metadata requests, and their answers.
+    Control,
+    /// Questions and answers with which brokers create or join a cluster.
+    Bootstrap,
+    /// Replication from one of the leader's shards to one of the follower's shards.
+    Replication {
+        from_shard: u32,
+        to_shard: u32,
+        /// Maximum number of unflushed bytes that the follower can buffer. Older builds send `None`, which means no
+        /// limit.
+        window_bytes: Option<u32>,
+    },
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Answer {
+    Welcome(Welcome),
+    /// The peer refuses the connection, and closes it.
+    Refused {
+        reason: String,
+    },
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Welcome {
+    /// [`PEER_FORMAT`] of the sender's build.
+    pub format: u32,
+    /// The sender's cluster; `None` if it does not belong to one yet.
+    pub cluster_id: Option<String>,
+    pub node: BrokerId,
+    pub directory_id: Uuid,
+    /// What the sender's build supports.
+    pub supports: Supported,
+}
+
+/// Bytes that are neither a hello nor an answer to one.
+#[derive(Debug, thiserror::Error)]
+#[error("no hello: {0}")]
+pub struct NoHello(String);
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct HelloRecord {
+    #[prost(uint32, tag = "1")]
+    format: u32,
+    /// Encoded right after `format`, at a fixed position, so that tools that monitor or partition the network can tell
+    /// connections apart.
+    #[prost(oneof = "PurposeRecord", tags = "2, 3, 4, 5")]
+    purpose: Option<PurposeRecord>,
+    #[prost(string, optional, tag = "6")]
+    cluster_id: Option<String>,
+    #[prost(int32, tag = "7")]
+    node: i32,
+    #[prost(message, required, tag = "8")]
+    directory_id: Id,
+    #[prost(int64, optional, tag = "9")]
+    broker_epoch: Option<i64>,
+    #[prost(int32, tag = "10")]
+    to: i32,
+    #[prost(message, optional, tag = "11")]
+    supports: Option<SupportedRecord>,
+}
+
+/// The encoding of [`Supported`]. Hellos of the first release do not have it.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+struct SupportedRecord {
+    #[prost(uint32, tag = "1")]
+    oldest_version: u32,
+    #[prost(uint32, tag = "2")]
+    newest_version: u32,
+    #[prost(uint32, tag = "3")]
+    metadata_level: u32,
+    #[prost(uint64, optional, tag = "4")]
+    memory_bytes: Option<u64>,
+}
+
+#[derive(Clone, Copy, PartialEq, prost::Oneof)]
+enum PurposeRecord {
+    #[prost(bool, tag = "2")]
+    Raft(bool),
+    #[prost(bool, tag = "3")]
+    Control(bool),
+    #[prost(bool, tag = "4")]
+    Bootstrap(bool),
+    #[prost(message, tag = "5")]
+    Replication(ReplicationRecord),
+}
+
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+struct ReplicationRecord {
+    #[prost(uint32, tag = "1")]
+    from_shard: u32,
+    #[prost(uint32, tag = "2")]
+    to_shard: u32,
+    #[prost(uint32, optional, tag = "3")]
+    window_bytes: Option<u32>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct AnswerRecord {
+    #[prost(uint32, tag = "1")]
+    format: u32,
+    #[prost(string, optional, tag = "2")]
+    refused: Option<String>,
+    #[prost(string, optional, tag = "3")]
+    cluster_id: Option<String>,
+    #[prost(int32, tag = "4")]
+    node: i32,
+    #[prost(message, optional, tag = "5")]
+    directory_id: Option<Id>,
+    #[prost(message, optional, tag = "6")]
+    supports: Option<SupportedRecord>,
+}
+
+impl SupportedRecord {
+    fn of(supported: &Supported) -> Option<SupportedRecord> {
+        let Supported { oldest_version, newest_version, metadata_level, memory_bytes } = *supported;
+        (*supported != Supported::FIRST).then_some(SupportedRecord {
+            oldest_version,
+            newest_version,
+            metadata_level,
+            memory_bytes,
+        })
+    }
+
+    fn read(record: Option<SupportedRecord>) -> Supported {
+        record.map_or(
+            Supported::FIRST,
+            |SupportedRecord { oldest_version, newest_version, metadata_level, memory_bytes }| Supported {
+                oldest_version,
+                newest_version,
+                metadata_level,
+                memory_bytes,
+            },
+        )
+    }
+}
+
+impl Hello {
+    pub fn to_bytes(&self) -> Vec<u8> {
+        let purpose = match self.purpose {
+            Purpose::Raft => PurposeRecord::Raft(true),
+            Purpose::Control => PurposeRecord::Control(true),
+            Purpose::Bootstrap => PurposeRecord::Bootstrap(true),
+            Purpose::Replication { from_shard, to_shard, window_bytes } => {
+                PurposeRecord::Replication(ReplicationRecord { from_shard, to_shard, window_bytes })
+            }
+        };
+        let record = HelloRecord {
+            format: self.format,
+            cluster_id: self.cluster_id.clone(),
+            node: self.node.0,
+            directory_id: self.directory_id.into(),
+            broker_epoch: self.broker_epoch.map(|epoch| epoch.0),
+            to: self.to.0,
+            purpose: Some(purpose),
+            supports: SupportedRecord::of(&self.supports),
+        };
+        record.encode_to_vec()
+    }
+
+    /// Decodes the body of a frame.
+    ///
+    /// # Errors
+    /// The body is not a hello, or its purpose is unknown to this build.
+    pub fn from_bytes(bytes: &[u8]) -> Result<Hello, NoHello> {
+        let record = HelloRecord::decode(bytes).map_err(|error| NoHello(error.to_string()))?;
+        let purpose = match record.purpose.ok_or_else(|| NoHello("it is for nothing that this build knows".into()))? {
+            PurposeRecord::Raft(_) => Purpose::Raft,
+            PurposeRecord::Control(_) => Purpose::Control,
+            PurposeRecord::Bootstrap(_) => Purpose::Bootstrap,
+            PurposeRecord::Replication(ReplicationRecord { from_shard, to_shard, window_bytes }) => {
+                Purpose::Replication { from_shard, to_shard, window_bytes }
+            }
+        };
+        Ok(Hello {
+            format: record.format,
+            cluster_id: record.cluster_id,
+            node: BrokerId(record.node),
+            directory_id: record.directory_id.into(),
+            broker_epoch: record.broker_epoch.map(BrokerEpoch),
+            to: BrokerId(record.to),
+            purpose,
+            supports: SupportedRecord::read(record.supports),
+        })
+    }
+}
+
+impl Answer {
+    pub fn to_bytes(&self) -> Vec<u8> {
+        let record = match self {
+            Answer::Refused { reason } => {
+                AnswerRecord { format: PEER_FORMAT, refused: Some(reason.clone()), ..AnswerRecord::default() }
+            }
+            Answer::Welcome(welcome) => AnswerRecord {
+                format: welcome.format,
+                refused: None,
+                cluster_id: welcome.cluster_id.clone(),
+                node: welcome.node.0,
+                directory_id: Some(welcome.directory_id.into()),
+                supports: SupportedRecord::of(&welcome.supports),
+            },
+        };
+        record.encode_to_vec()
+    }
+
+    /// Decodes the body of a frame.
+    ///
+    /// # Errors
+    /// The body is not an answer to a hello.
+    pub fn from_bytes(bytes: &[u8]) -> Result<Answer, NoHello> {
+        let record = AnswerRecord::decode(bytes).map_err(|error| NoHello(error.to_string()))?;
+        if let Some(reason) = record.refused {
+            return Ok(Answer::Refused { reason });
+        }
+        let directory_id = record.directory_id.ok_or_else(|| NoHello("it names no data directory".into()))?;
+        Ok(Answer::Welcome(Welcome {
+            format: record.format,
+            cluster_id: record.cluster_id,
+            node: BrokerId(record.node),
+            directory_id: directory_id.into(),
+            supports: SupportedRecord::read(record.supports),
+        }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn hello(purpose: Purpose) -> Hello {
+        Hello {
+            format: PEER_FORMAT,
+            cluster_id: Some("a cluster".into()),
+            node: BrokerId(0),
+            directory_id: Uuid::from_u128(7),
+            broker_epoch: Some(BrokerEpoch(0)),
+            to: BrokerId(3),
+            purpose,
+            supports: Supported::OURS,
+        }
+    }
+
+    #[test]
+    fn encoded_messages_decode_to_the_same() {
+        let replication = |window_bytes| Purpose::Replication { from_shard: 0, to_shard: 3, window_bytes };
+        let streams = [None, Some(1 << 20)].map(replication);
+        for purpose in [Purpose::Raft, Purpose::Control, Purpose::Bootstrap].into_iter().chain(streams) {
+            let said = hello(purpose);
+            assert_eq!(Hello::from_bytes(&said.to_bytes()).unwrap(), said);
+            let said = Hello { cluster_id: None, broker_epoch: None, supports: Supported::FIRST, ..said };
+            assert_eq!(Hello::from_bytes(&said.to_bytes()).unwrap(), said);
+        }
+        let (node, supports) = (BrokerId(0), Supported::OURS);
+        let welcome = Welcome { format: 1, cluster_id: None, node, directory_id: Uuid::nil(), supports };
+        for answer in [Answer::Welcome(welcome), Answer::Refused { reason: "no".into() }] {
+            assert_eq!(Answer::from_bytes(&answer.to_bytes()).unwrap(), answer);
+        }
+    }
+
+    #[test]
+    fn the_purpose_of_a_connection_has_a_fixed_position() {
+        let unknown = Hello { cluster_id: None, broker_epoch: None, ..hello(Purpose::Raft) };
+        assert_eq!(hello(Purpose::Raft).to_bytes()[..4], [0x08, 1, 0x10, 1]);
+        assert_eq!(unknown.to_bytes()[..4], [0x08, 1, 0x10, 1]);
+        assert_eq!(hello(Purpose::Control).to_bytes()[..4], [0x08, 1, 0x18, 1]);
+    }
+
+    /// The first release writes and reads fields 1 to 10 of a hello, and 1 to 5 of an answer.
+    #[test]
+    fn a_hello_without_versions_is_of_the_first_release() {
+        let record =
+            HelloRecord { supports: None, ..HelloRecord::decode(&hello(Purpose::Raft).to_bytes()[..]).unwrap() };
+        let heard = Hello::from_bytes(&record.encode_to_vec()).unwrap();
+        assert_eq!(heard, Hello { supports: Supported::FIRST, ..hello(Purpose::Raft) });
+    }
+
+    #[test]
+    fn a_hello_with_an_unknown_purpose_is_refused() {
+        let mut record = HelloRecord::decode(&hello(Purpose::Raft).to_bytes()[..]).unwrap();
+        record.purpose = None;
+        assert!(Hello::from_bytes(&record.encode_to_vec()).is_err());
+    }
+
+    proptest! {
+        #[test]
+        fn decoding_arbitrary_bytes_never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
+            let _ = Hello::from_bytes(&bytes);
+            let _ = Answer::from_bytes(&bytes);
+        }
+    }
+}

@@ -1,0 +1,139 @@
+//! The listening side: reads the hello of a new connection, and welcomes or refuses the peer.
+//!
+//! *Which core*: metadata. *Invariants*: reading a hello has a size limit and a timeout. Nothing after the hello is
+//! read here, so that another core can take over the connection. If a peer has a different cluster or format, or wants
+//! to reach a different broker, it is told why it is refused and its connection is closed.
+//! *Not here*: accepting connections (server), what they are used for.
+
+use std::io;
+use std::time::Duration;
+
+use futures_lite::future::or;
+use model::BrokerId;
+use net::peer_frame::{self, PeerFrameError};
+use net::stream::{Accepted, ReadHalf, WriteHalf};
+use runtime::Rt;
+use uuid::Uuid;
+
+use super::hello::{Answer, HELLO_BYTES_MAX, Hello, NoHello, PEER_FORMAT, Purpose, Welcome};
+use super::supported::Supported;
+use crate::limits;
+
+#[derive(Clone, Debug)]
+pub struct Local {
+    /// This broker's cluster; `None` if it does not belong to one yet.
+    pub cluster_id: Option<String>,
+    pub node: BrokerId,
+    pub directory_id: Uuid,
+}
+
+/// A peer that has sent its hello and waits for the answer.
+pub struct Incoming {
+    pub hello: Hello,
+    read: ReadHalf,
+    write: WriteHalf,
+}
+
+/// Why a connection was closed without a welcome.
+#[derive(Debug, thiserror::Error)]
+pub enum IncomingError {
+    /// The socket failed, or the peer sent an invalid frame.
+    #[error(transparent)]
+    Frame(#[from] PeerFrameError),
+    /// The peer closed the connection before it sent anything.
+    #[error("it said nothing")]
+    Silent,
+    #[error("no hello within {} ms", limits::PEER_HELLO_MS_MAX)]
+    TimedOut,
+    /// The peer did not send a hello.
+    #[error(transparent)]
+    Stranger(#[from] NoHello),
+    /// The peer was refused, and has been told why.
+    #[error("refused: {0}")]
+    Refused(String),
+}
+
+impl From<io::Error> for IncomingError {
+    fn from(error: io::Error) -> IncomingError {
+        IncomingError::Frame(error.into())
+    }
+}
+
+/// Reads a connection's hello. Refuses a peer that this broker cannot communicate with.
+///
+/// # Errors
+/// See [`IncomingError`]; the connection is closed.
+pub async fn receive(rt: &Rt, accepted: Accepted, local: &Local) -> Result<Incoming, IncomingError> {
+    let late = async {
+        rt.sleep(Duration::from_millis(limits::PEER_HELLO_MS_MAX)).await;
+        Err(IncomingError::TimedOut)
+    };
+    or(hear(accepted, local), late).await
+}
+
+async fn hear(accepted: Accepted, local: &Local) -> Result<Incoming, IncomingError> {
+    accepted.end_when_silent()?;
+    let (mut read, write) = accepted.bind()?;
+    let bytes = peer_frame::read_exactly(&mut read, HELLO_BYTES_MAX).await?.ok_or(IncomingError::Silent)?;
+    let incoming = Incoming { hello: Hello::from_bytes(&bytes)?, read, write };
+    match local.objection(&incoming.hello) {
+        None => Ok(incoming),
+        Some(reason) => Err(incoming.refuse(reason).await),
+    }
+}
+
+impl Local {
+    /// The reason to refuse this peer, if there is one.
+    fn objection(&self, hello: &Hello) -> Option<String> {
+        if hello.format != PEER_FORMAT {
+            return Some(format!("your format is {}, mine {PEER_FORMAT}", hello.format));
+        }
+        if Supported::OURS.version_with(&hello.supports).is_none() {
+            return Some(Supported::OURS.mismatch(&hello.supports));
+        }
+        if hello.to != self.node {
+            return Some(format!("this is broker {}, not broker {}", self.node.0, hello.to.0));
+        }
+        if hello.node == self.node {
+            return Some(format!("this is broker {}, and so are you", self.node.0));
+        }
+        match (&self.cluster_id, &hello.cluster_id) {
+            // Brokers that are creating a cluster have no cluster id yet.
+            _ if hello.purpose == Purpose::Bootstrap => None,
+            (Some(mine), Some(yours)) if mine == yours => None,
+            (Some(mine), Some(yours)) => Some(format!("this is cluster {mine}, not {yours}")),
+            (None, _) => Some("this broker belongs to no cluster yet".into()),
+            (_, None) => Some("you belong to no cluster yet".into()),
+        }
+    }
+
+    fn welcome(&self) -> Answer {
+        Answer::Welcome(Welcome {
+            format: PEER_FORMAT,
+            cluster_id: self.cluster_id.clone(),
+            node: self.node,
+            directory_id: self.directory_id,
+            supports: Supported::OURS,
+        })
+    }
+}
+
+impl Incoming {
+    /// Accepts the connection.
+    ///
+    /// # Errors
+    /// The connection has ended.
+    pub async fn welcome(mut self, local: &Local) -> io::Result<(ReadHalf, WriteHalf)> {
+        peer_frame::write(&mut self.write, &[&local.welcome().to_bytes()]).await?;
+        Ok((self.read, self.write))
+    }
+
+    /// Refuses the connection, and sends the reason to the peer. Returns the reason as an error.
+    pub async fn refuse(mut self, reason: String) -> IncomingError {
+        let answer = Answer::Refused { reason: reason.clone() };
+        match peer_frame::write(&mut self.write, &[&answer.to_bytes()]).await {
+            Ok(()) => IncomingError::Refused(reason),
+            Err(error) => error.into(),
+        }
+    }
+}

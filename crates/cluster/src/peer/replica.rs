@@ -1,0 +1,93 @@
+//! The content of replication streams: each frame has entries for many partitions.
+//!
+//! *Which core*: a shard of the follower at one end, a shard of the leader at the other.
+//! *Invariants*: a frame consists of complete entries. A truncated entry, or one with an invalid number, is refused
+//! with everything after it. The frame's CRC covers everything in it, including the base offsets and leader epochs of
+//! batches, which the batches' own CRCs do not cover.
+//! *Not here*: length and CRC of a frame (`net::peer_frame`), what the entries mean (`model::replication`).
+//! *Why* many entries per frame: one system call and one wake-up cost more than a hundred small entries.
+//! *Why* no messages for flow control: the leader counts the bytes that are sent but unacknowledged, and pauses when
+//! there are too many.
+//!
+//! ```text
+//! entry   kind u8 | topic id, 16 bytes | partition i32 |, and then by kind, integers big-endian:
+//! 1 open    leader epoch i32 | session u32 | log end i64 | epoch of the last record i32, -1: none
+//! 2 ack     leader epoch i32 | session u32 | flushed end i64
+//! 3 leave
+//! 4 answer  session u32 | 0 agreed, 1 diverging, 2 begin at, 3 not yet, 4 fenced, u8 | epoch i32 | offset i64
+//!           or session u32 | 5 shorter, u8 | epoch i32 | log end i64 | log start i64
+//! 5 data    leader epoch i32 | session u32 | high watermark i64 | log start i64 | length u32 | batches
+//! 6 closed  session u32
+//! 7 deleted leader epoch i32 | session u32 | log start i64
+//! 8 tombstones  session u32 | flushed by all replicas i64 | tombstones complete from i64
+//! 9 object  as open
+//! ```
+//! Followers send kinds 1 to 3, 7 and 9, leaders the others. Every change of this format needs a new protocol version:
+//! see [`super::supported`].
+
+mod decode;
+mod encode;
+
+pub use decode::BadEntry;
+pub use decode::Entries;
+pub use encode::{DataHead, EntryWriter};
+
+use bytes::Bytes;
+use model::replication::{ReplicaAck, ReplicaLogStart, SessionAnswer, SessionRequest, TombstoneOffsets};
+use model::{LeaderEpoch, PartitionId};
+
+/// Size of a data entry without its batches, in bytes.
+#[cfg(test)]
+pub(crate) const DATA_HEAD_BYTES: usize = 1 + 20 + 4 + 4 + 8 + 8 + 4;
+
+const OPEN: u8 = 1;
+const ACK: u8 = 2;
+const LEAVE: u8 = 3;
+const ANSWER: u8 = 4;
+const DATA: u8 = 5;
+const CLOSED: u8 = 6;
+const DELETED: u8 = 7;
+const TOMBSTONES: u8 = 8;
+const OBJECT: u8 = 9;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Entry {
+    pub partition: PartitionId,
+    pub message: Message,
+}
+
+/// A message about one partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Message {
+    /// From the follower: asks for a session.
+    Open(SessionRequest),
+    /// From the follower: it has flushed up to this offset.
+    Ack(ReplicaAck),
+    /// From the follower: it has deleted the records below this offset.
+    Deleted(ReplicaLogStart),
+    /// From the follower: stop sending data for this partition.
+    Leave,
+    /// From the leader: answers the request for this session.
+    Answer { session: u32, answer: SessionAnswer },
+    /// From the leader: batches, or none if only the offsets have changed.
+    Data(DataEntry),
+    /// From the leader: this session has ended, and the follower should open another.
+    Closed { session: u32 },
+    /// From the leader of a compacted log.
+    Tombstones { session: u32, offsets: TombstoneOffsets },
+}
+
+/// A part of the leader's log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DataEntry {
+    pub leader_epoch: LeaderEpoch,
+    /// The session that this entry belongs to.
+    pub session: u32,
+    pub high_watermark: i64,
+    pub log_start_offset: i64,
+    /// Complete batches, exactly as in the leader's log.
+    pub records: Bytes,
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,138 @@
+//! Decodes entries one by one. All input is validated.
+
+use bytes::{Buf, Bytes};
+use model::replication::{ReplicaAck, ReplicaLogStart, SessionAnswer, SessionRequest, TombstoneOffsets};
+use model::{LeaderEpoch, PartitionId, TopicId};
+use uuid::Uuid;
+
+use super::{ACK, ANSWER, CLOSED, DATA, DELETED, DataEntry, Entry, LEAVE, Message, OBJECT, OPEN, TOMBSTONES};
+
+/// A frame that does not consist of valid entries. The caller must close the stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum BadEntry {
+    #[error("a frame ends within an entry")]
+    Short,
+    /// An entry of unknown kind.
+    #[error("an entry of kind {0}")]
+    Kind(u8),
+    /// An answer of unknown kind.
+    #[error("an answer of kind {0}")]
+    Answer(u8),
+    /// An offset, an epoch or a partition is negative.
+    #[error("a negative {0}")]
+    Negative(&'static str),
+}
+
+/// An iterator over the entries of a frame's body. It ends after an error.
+#[derive(Clone, Debug)]
+pub struct Entries {
+    body: Bytes,
+}
+
+impl Entries {
+    /// The entries of this body. Their batches are slices of it, not copies.
+    pub fn of(body: Bytes) -> Entries {
+        Entries { body }
+    }
+
+    fn entry(&mut self) -> Result<Entry, BadEntry> {
+        let body = &mut self.body;
+        let kind = body.try_get_u8()?;
+        let topic_id = TopicId(Uuid::from_u128(body.try_get_u128()?));
+        let partition = PartitionId { topic_id, partition: i32_of(body, "partition")? };
+        let message = match kind {
+            OPEN | OBJECT => Message::Open(SessionRequest {
+                leader_epoch: LeaderEpoch(i32_of(body, "leader epoch")?),
+                session: body.try_get_u32()?,
+                end_offset: i64_of(body, "log end offset")?,
+                last_epoch: Some(body.try_get_i32()?).filter(|epoch| *epoch >= 0).map(LeaderEpoch),
+                objects: kind == OBJECT,
+            }),
+            ACK => Message::Ack(ReplicaAck {
+                leader_epoch: LeaderEpoch(i32_of(body, "leader epoch")?),
+                session: body.try_get_u32()?,
+                flushed_end_offset: i64_of(body, "flushed end offset")?,
+            }),
+            DELETED => Message::Deleted(ReplicaLogStart {
+                leader_epoch: LeaderEpoch(i32_of(body, "leader epoch")?),
+                session: body.try_get_u32()?,
+                log_start_offset: i64_of(body, "log start offset")?,
+            }),
+            LEAVE => Message::Leave,
+            ANSWER => Message::Answer { session: body.try_get_u32()?, answer: answer(body)? },
+            DATA => Message::Data(DataEntry {
+                leader_epoch: LeaderEpoch(i32_of(body, "leader epoch")?),
+                session: body.try_get_u32()?,
+                high_watermark: i64_of(body, "high watermark")?,
+                log_start_offset: i64_of(body, "log start offset")?,
+                records: records(body)?,
+            }),
+            CLOSED => Message::Closed { session: body.try_get_u32()? },
+            TOMBSTONES => Message::Tombstones {
+                session: body.try_get_u32()?,
+                offsets: TombstoneOffsets {
+                    everywhere_end: i64_of(body, "offset")?,
+                    complete_from: i64_of(body, "offset")?,
+                },
+            },
+            other => return Err(BadEntry::Kind(other)),
+        };
+        Ok(Entry { partition, message })
+    }
+}
+
+impl Iterator for Entries {
+    type Item = Result<Entry, BadEntry>;
+
+    fn next(&mut self) -> Option<Result<Entry, BadEntry>> {
+        if self.body.is_empty() {
+            return None;
+        }
+        let entry = self.entry();
+        if entry.is_err() {
+            self.body.clear();
+        }
+        Some(entry)
+    }
+}
+
+impl From<bytes::TryGetError> for BadEntry {
+    fn from(_: bytes::TryGetError) -> BadEntry {
+        BadEntry::Short
+    }
+}
+
+fn answer(body: &mut Bytes) -> Result<SessionAnswer, BadEntry> {
+    let (kind, epoch, offset) = (body.try_get_u8()?, body.try_get_i32()?, body.try_get_i64()?);
+    let offset_of = || if offset >= 0 { Ok(offset) } else { Err(BadEntry::Negative("offset")) };
+    match kind {
+        0 => Ok(SessionAnswer::Agreed),
+        1 | 5 if epoch < 0 => Err(BadEntry::Negative("leader epoch")),
+        1 => Ok(SessionAnswer::Diverging { leader_epoch: LeaderEpoch(epoch), end_offset: offset_of()? }),
+        2 => Ok(SessionAnswer::BeginAt(offset_of()?)),
+        3 => Ok(SessionAnswer::NotYet),
+        4 => Ok(SessionAnswer::Fenced),
+        5 => Ok(SessionAnswer::Shorter {
+            leader_epoch: LeaderEpoch(epoch),
+            end_offset: offset_of()?,
+            log_start_offset: i64_of(body, "log start offset")?,
+        }),
+        other => Err(BadEntry::Answer(other)),
+    }
+}
+
+fn records(body: &mut Bytes) -> Result<Bytes, BadEntry> {
+    let length = body.try_get_u32()? as usize;
+    if length > body.len() {
+        return Err(BadEntry::Short);
+    }
+    Ok(body.split_to(length))
+}
+
+fn i32_of(body: &mut Bytes, what: &'static str) -> Result<i32, BadEntry> {
+    Some(body.try_get_i32()?).filter(|number| *number >= 0).ok_or(BadEntry::Negative(what))
+}
+
+fn i64_of(body: &mut Bytes, what: &'static str) -> Result<i64, BadEntry> {
+    Some(body.try_get_i64()?).filter(|number| *number >= 0).ok_or(BadEntry::Negative(what))
+}

@@ -1,0 +1,141 @@
+//! Encodes entries: one buffer holds all entries of a frame, including their batches.
+
+use model::replication::{ReplicaAck, ReplicaLogStart, SessionAnswer, SessionRequest, TombstoneOffsets};
+use model::{LeaderEpoch, PartitionId};
+
+use super::{ACK, ANSWER, CLOSED, DATA, DELETED, LEAVE, OBJECT, OPEN, TOMBSTONES};
+
+/// Collects the entries of a frame. The next frame reuses its memory.
+#[derive(Debug, Default)]
+pub struct EntryWriter {
+    bytes: Vec<u8>,
+}
+
+/// The fields of a data entry before its batches; see [`EntryWriter::data`].
+#[derive(Clone, Copy, Debug)]
+pub struct DataHead {
+    pub leader_epoch: LeaderEpoch,
+    /// The session that this entry belongs to.
+    pub session: u32,
+    pub high_watermark: i64,
+    pub log_start_offset: i64,
+}
+
+impl EntryWriter {
+    /// The frame's body so far.
+    pub fn body(&self) -> &[u8] {
+        &self.bytes
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.bytes.is_empty()
+    }
+
+    /// Clears the buffer for the next frame, and shrinks its capacity to at most `kept_bytes_max`.
+    pub fn clear(&mut self, kept_bytes_max: usize) {
+        self.bytes.clear();
+        if self.bytes.capacity() > kept_bytes_max {
+            self.bytes.shrink_to(kept_bytes_max);
+        }
+    }
+
+    /// The follower asks for a session.
+    pub fn open(&mut self, partition: PartitionId, request: &SessionRequest) {
+        let SessionRequest { leader_epoch, session, end_offset, last_epoch, objects } = *request;
+        self.head(if objects { OBJECT } else { OPEN }, partition);
+        self.i32(leader_epoch.0);
+        self.u32(session);
+        self.i64(end_offset);
+        self.i32(last_epoch.map_or(-1, |epoch| epoch.0));
+    }
+
+    /// The follower reports the offset up to which it has flushed.
+    pub fn ack(&mut self, partition: PartitionId, ack: &ReplicaAck) {
+        let ReplicaAck { leader_epoch, session, flushed_end_offset } = *ack;
+        self.head(ACK, partition);
+        self.i32(leader_epoch.0);
+        self.u32(session);
+        self.i64(flushed_end_offset);
+    }
+
+    /// The follower reports the offset below which it has deleted records. Requires protocol version
+    /// [`crate::peer::supported::TELLS_LOG_START`] or a later one.
+    pub fn deleted(&mut self, partition: PartitionId, start: &ReplicaLogStart) {
+        let ReplicaLogStart { leader_epoch, session, log_start_offset } = *start;
+        self.head(DELETED, partition);
+        self.i32(leader_epoch.0);
+        self.u32(session);
+        self.i64(log_start_offset);
+    }
+
+    /// The follower asks the leader to stop sending data for this partition.
+    pub fn leave(&mut self, partition: PartitionId) {
+        self.head(LEAVE, partition);
+    }
+
+    /// The leader answers a request for a session.
+    pub fn answer(&mut self, partition: PartitionId, session: u32, answer: SessionAnswer) {
+        let (kind, epoch, offset) = match answer {
+            SessionAnswer::Agreed => (0, -1, -1),
+            SessionAnswer::Diverging { leader_epoch, end_offset } => (1, leader_epoch.0, end_offset),
+            SessionAnswer::BeginAt(log_start) => (2, -1, log_start),
+            SessionAnswer::NotYet => (3, -1, -1),
+            SessionAnswer::Fenced => (4, -1, -1),
+            SessionAnswer::Shorter { leader_epoch, end_offset, .. } => (5, leader_epoch.0, end_offset),
+        };
+        self.head(ANSWER, partition);
+        self.u32(session);
+        self.bytes.push(kind);
+        self.i32(epoch);
+        self.i64(offset);
+        if let SessionAnswer::Shorter { log_start_offset, .. } = answer {
+            self.i64(log_start_offset);
+        }
+    }
+
+    /// The leader sends batches. `fill` appends complete batches to the buffer, and nothing else.
+    pub fn data<T>(&mut self, partition: PartitionId, head: &DataHead, fill: impl FnOnce(&mut Vec<u8>) -> T) -> T {
+        self.head(DATA, partition);
+        self.i32(head.leader_epoch.0);
+        self.u32(head.session);
+        self.i64(head.high_watermark);
+        self.i64(head.log_start_offset);
+        let length_at = self.bytes.len();
+        self.u32(0);
+        let filled = fill(&mut self.bytes);
+        let length = self.bytes.len() - length_at - 4;
+        let length = u32::try_from(length).expect("a frame is far below 4 GiB");
+        self.bytes[length_at..length_at + 4].copy_from_slice(&length.to_be_bytes());
+        filled
+    }
+
+    /// The leader has ended this session.
+    pub fn closed(&mut self, partition: PartitionId, session: u32) {
+        self.head(CLOSED, partition);
+        self.u32(session);
+    }
+
+    /// The leader says which tombstones may go. Requires protocol version [`crate::peer::supported::TELLS_TOMBSTONES`] or
+    /// a later one.
+    pub fn tombstones(&mut self, partition: PartitionId, session: u32, offsets: TombstoneOffsets) {
+        self.head(TOMBSTONES, partition);
+        self.u32(session);
+        self.i64(offsets.everywhere_end);
+        self.i64(offsets.complete_from);
+    }
+
+    fn head(&mut self, kind: u8, partition: PartitionId) {
+        self.bytes.push(kind);
+        self.bytes.extend_from_slice(partition.topic_id.0.as_bytes());
+        self.i32(partition.partition);
+    }
+    fn i32(&mut self, number: i32) {
+        self.bytes.extend_from_slice(&number.to_be_bytes());
+    }
+    fn u32(&mut self, number: u32) {
+        self.bytes.extend_from_slice(&number.to_be_bytes());
+    }
+    fn i64(&mut self, number: i64) {
+        self.bytes.extend_from_slice(&number.to_be_bytes());
+    }
+}

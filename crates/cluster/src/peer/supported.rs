@@ -1,0 +1,77 @@
+//! The inter-broker protocol versions and the metadata levels that a build supports. They are announced in the hello.
+//!
+//! *Which core*: any.
+//! *Invariants*: a connection uses the newest protocol version that both ends support, so that the brokers of a cluster
+//! can be upgraded one at a time.
+//!
+//! | protocol version | adds |
+//! |---|---|
+//! | 1 | the first release; its hellos do not say what it supports |
+//! | 2 | followers report what they have deleted; brokers can ask for other leaders while their disk does not work |
+//! | 3 | leaders report followers that have lost records; brokers can request the topic of committed offsets |
+//! | 4 | followers can object to a truncation; leaders can step down, and say which tombstones all replicas have; brokers declare their defaults |
+
+use model::level;
+
+/// The first protocol version in which followers report their log start offset.
+pub const TELLS_LOG_START: u32 = 2;
+/// The first protocol version in which leaders say which tombstones may go.
+pub const TELLS_TOMBSTONES: u32 = 4;
+
+/// The newest version that this build supports.
+const NEWEST_VERSION: u32 = 4;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Supported {
+    /// The oldest protocol version that the build supports.
+    pub oldest_version: u32,
+    pub newest_version: u32,
+    /// The newest metadata level that the build supports.
+    pub metadata_level: u32,
+    /// The broker's memory, which limits the partitions of its cluster. Only the metadata core announces it.
+    pub memory_bytes: Option<u64>,
+}
+
+impl Supported {
+    pub const OURS: Supported = Supported {
+        oldest_version: 1,
+        newest_version: NEWEST_VERSION,
+        metadata_level: level::NEWEST,
+        memory_bytes: None,
+    };
+    /// What the first release supports.
+    pub const FIRST: Supported =
+        Supported { oldest_version: 1, newest_version: 1, metadata_level: level::FIRST, memory_bytes: None };
+
+    /// The version for a connection with this peer; `None`: there is none that both support.
+    pub fn version_with(&self, peer: &Supported) -> Option<u32> {
+        let newest = self.newest_version.min(peer.newest_version);
+        (newest >= self.oldest_version.max(peer.oldest_version)).then_some(newest)
+    }
+
+    /// The error message for a peer that has no protocol version in common with this build.
+    pub(crate) fn mismatch(&self, peer: &Supported) -> String {
+        let Supported { oldest_version: oldest, newest_version: newest, .. } = self;
+        let (peer_oldest, peer_newest) = (peer.oldest_version, peer.newest_version);
+        format!("protocol versions {oldest} to {newest} here, {peer_oldest} to {peer_newest} there: none in common")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn both_ends_choose_the_newest_version_that_both_speak() {
+        let speaks = |oldest_version, newest_version| Supported { oldest_version, newest_version, ..Supported::FIRST };
+        for (one, other, chosen) in [
+            (speaks(1, 2), speaks(1, 1), Some(1)),
+            (speaks(1, 2), speaks(2, 5), Some(2)),
+            (speaks(3, 4), speaks(1, 2), None),
+        ] {
+            assert_eq!(one.version_with(&other), chosen);
+            assert_eq!(other.version_with(&one), chosen);
+        }
+        assert_eq!(Supported::OURS.version_with(&Supported::FIRST), Some(1), "the first release can be upgraded");
+    }
+}

@@ -1,0 +1,358 @@
+//! Bootstrap: how brokers with empty data directories create a cluster, or join the one that their peers belong to.
+//!
+//! *Which core*: metadata; a broker answers its peers' questions for as long as its process runs.
+//! *Invariants*: an initial configuration is chosen once a majority of the named voters, none of which is in a cluster,
+//! has accepted it durably; a second one is never chosen (see `acceptor`). A broker gets no vote if its data directory
+//! is not the one that its cluster knows (KIP-853).
+//! *Not here*: the metadata log, which begins with the voters of the initial configuration (`raft_log`).
+//! *Why* only the reachable broker with the lowest id proposes, after waiting a while for missing brokers: simultaneous
+//! proposals only obstruct each other, and a voter that answers now need not be bound to its directory later.
+
+mod acceptor;
+mod initial_config;
+
+use std::cell::{Cell, OnceCell, RefCell};
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use model::{BrokerId, Monotonic};
+use net::peer_frame::{self, PeerFrameReader};
+use net::stream::{ReadHalf, WriteHalf};
+use runtime::local::Budget;
+use storage::data_dir::kafka_id;
+use storage::disk::{Disk, DiskError};
+use uuid::Uuid;
+
+use super::peers::Peers;
+use crate::limits;
+use crate::node::Node;
+use crate::peer::hello::{Hello, Purpose};
+use acceptor::Acceptor;
+
+pub use initial_config::InitialConfig;
+use initial_config::{Answer, Ballot, Question};
+
+/// Name of the acceptor's file in the metadata directory, unchanged since the first release.
+const FILE: &str = "founding";
+/// Pause between two rounds of questions, in ms; random, so that two brokers do not keep proposing at the same time.
+const PAUSE_MS: std::ops::Range<u64> = 50..150;
+/// How long a broker waits for missing voters once a majority is reachable. It waits this long again for each reachable
+/// broker with a lower id, so that those brokers can propose first.
+const PATIENCE: Duration = Duration::from_secs(3);
+/// How often a waiting broker logs what it waits for.
+const REMINDER: Duration = Duration::from_secs(10);
+
+pub struct Bootstrap {
+    disk: Disk,
+    path: PathBuf,
+    peers: Rc<Peers>,
+    /// The ids of this broker and of the voters listed in `--peers`, in ascending order.
+    named: Vec<BrokerId>,
+    may_create: bool,
+    acceptor: RefCell<Acceptor>,
+    /// The largest ballot that another broker has reported.
+    seen: Cell<Option<Ballot>>,
+    /// Allows one write of the file at a time.
+    writing: Budget,
+    /// The source of the current voters. Set once the node is open.
+    node: OnceCell<Rc<Node>>,
+}
+
+/// Why a broker can neither create nor join a cluster: the process must exit.
+#[derive(Debug, thiserror::Error)]
+pub enum BootstrapError {
+    /// The disk failed, so the broker's promises may not be durable.
+    #[error(transparent)]
+    Disk(#[from] DiskError),
+    /// The acceptor's file is damaged.
+    #[error("{path}: {reason}", path = path.display())]
+    Damaged { path: PathBuf, reason: String },
+    /// The peers' cluster does not accept this broker.
+    #[error("broker {node} cannot join cluster {cluster_id}: {reason}", node = node.0)]
+    NoPlace { node: BrokerId, cluster_id: String, reason: String },
+    /// The peers belong to two different clusters.
+    #[error("the peers belong to two clusters, {0} and {1}: --peers must name brokers of one")]
+    TwoClusters(String, String),
+}
+
+/// A peer's answer, with the peer's id and data directory.
+struct Heard {
+    node: BrokerId,
+    directory_id: Uuid,
+    answer: Answer,
+}
+
+/// When this broker began to wait, and when it last logged that it is waiting.
+#[derive(Default)]
+struct Waiting {
+    for_missing: Option<Monotonic>,
+    told: Option<Monotonic>,
+}
+
+impl Bootstrap {
+    /// Reads this broker's earlier promises from the metadata directory `dir`. `may_create`: whether it may create a
+    /// cluster together with its peers.
+    ///
+    /// # Errors
+    /// [`BootstrapError::Disk`] and [`BootstrapError::Damaged`].
+    pub async fn open(
+        disk: &Disk,
+        dir: &Path,
+        peers: Rc<Peers>,
+        may_create: bool,
+    ) -> Result<Rc<Bootstrap>, BootstrapError> {
+        disk.create_dir_all(dir).await?;
+        let path = dir.join(FILE);
+        let acceptor = match disk.exists(&path).await? {
+            false => Acceptor::default(),
+            true => Acceptor::from_bytes(&disk.read_small(&path).await?)
+                .map_err(|reason| BootstrapError::Damaged { path: path.clone(), reason })?,
+        };
+        let mut named: Vec<BrokerId> = peers.addresses.keys().copied().chain([peers.local.node]).collect();
+        named.sort_unstable();
+        Ok(Rc::new(Bootstrap {
+            disk: disk.clone(),
+            path,
+            peers,
+            named,
+            may_create,
+            acceptor: RefCell::new(acceptor),
+            seen: Cell::new(None),
+            writing: Budget::new(1),
+            node: OnceCell::new(),
+        }))
+    }
+
+    /// The initial configuration of this broker's cluster, if the broker is in one.
+    pub fn initial_config(&self) -> Option<InitialConfig> {
+        self.acceptor.borrow().chosen().cloned()
+    }
+
+    /// Sets the node, which provides the current voters from now on.
+    pub fn set_node(&self, node: Rc<Node>) {
+        assert!(self.node.set(node).is_ok(), "a broker has one node");
+    }
+
+    /// Creates a cluster with the peers, or joins their cluster. Waits without a time limit.
+    ///
+    /// # Errors
+    /// See [`BootstrapError`].
+    pub async fn run(&self) -> Result<InitialConfig, BootstrapError> {
+        let mut waiting = Waiting::default();
+        let peers: Vec<BrokerId> = self.peers.addresses.keys().copied().collect();
+        loop {
+            let heard = self.ask(&peers, &Question::Status(self.named.clone())).await;
+            if let Some(initial) = self.cluster_of_peers(&heard)? {
+                return self.adopt(initial).await;
+            }
+            let is_empty = |heard: &&Heard| heard.answer == Answer::Empty;
+            let empty: Vec<BrokerId> = heard.iter().filter(is_empty).map(|heard| heard.node).collect();
+            if self.may_propose(&empty, &mut waiting)
+                && let Some(initial) = self.propose(&empty).await?
+            {
+                return self.adopt(initial).await;
+            }
+            self.remind(&heard, &mut waiting);
+            let pause_ms = PAUSE_MS.start + self.peers.rt.random_u64() % (PAUSE_MS.end - PAUSE_MS.start);
+            self.peers.rt.sleep(Duration::from_millis(pause_ms)).await;
+        }
+    }
+
+    async fn adopt(&self, initial: InitialConfig) -> Result<InitialConfig, BootstrapError> {
+        self.acceptor.borrow_mut().on_chosen(initial.clone());
+        self.write().await?;
+        Ok(initial)
+    }
+
+    /// The initial configuration of the peers' cluster, if they are in one and this broker is one of its voters.
+    fn cluster_of_peers(&self, heard: &[Heard]) -> Result<Option<InitialConfig>, BootstrapError> {
+        let mut members = heard.iter().filter_map(|heard| match &heard.answer {
+            Answer::Member(initial, voters) => Some((initial, voters)),
+            _ => None,
+        });
+        let Some((initial, voters)) = members.next() else { return Ok(None) };
+        if let Some((other, _)) = members.find(|(other, _)| other.cluster_id != initial.cluster_id) {
+            return Err(BootstrapError::TwoClusters(initial.cluster_id.clone(), other.cluster_id.clone()));
+        }
+        let local = &self.peers.local;
+        let no_place = |reason: String| {
+            let cluster_id = initial.cluster_id.clone();
+            Err(BootstrapError::NoPlace { node: local.node, cluster_id, reason })
+        };
+        match voters.iter().find(|(node, _)| *node == local.node) {
+            None => {
+                no_place("it is none of the brokers that created it, and joining later is not supported yet".into())
+            }
+            Some((_, Some(known))) if *known != local.directory_id => no_place(format!(
+                "it is known there with data directory {}, this one is {}: what the broker had promised is lost with the \
+                 former. Restore that directory: a broker cannot be replaced yet",
+                kafka_id::to_text(*known),
+                kafka_id::to_text(local.directory_id)
+            )),
+            Some(_) => Ok(Some(initial.clone())),
+        }
+    }
+
+    /// Whether this broker may propose now: a majority must be reachable, and it must have waited long enough for
+    /// missing brokers and for those with lower ids.
+    fn may_propose(&self, empty: &[BrokerId], waiting: &mut Waiting) -> bool {
+        if !self.may_create || !self.is_majority(empty.len() + 1) {
+            waiting.for_missing = None;
+            return false;
+        }
+        let now = self.peers.rt.now();
+        let waited = now.since(*waiting.for_missing.get_or_insert(now));
+        let missing = u32::from(empty.len() + 1 < self.named.len());
+        let lower = empty.iter().filter(|node| **node < self.peers.local.node).count();
+        waited >= PATIENCE * (missing + u32::try_from(lower).unwrap_or(u32::MAX))
+    }
+
+    /// Runs one ballot with the brokers that have just answered. Silent brokers are left out, because waiting for them
+    /// would give other brokers time to begin competing ballots. `None`: no configuration was chosen.
+    async fn propose(&self, empty: &[BrokerId]) -> Result<Option<InitialConfig>, BootstrapError> {
+        let local = &self.peers.local;
+        let ballot = self.acceptor.borrow().next_ballot(local.node, self.seen.get());
+        let Ok(mut newest) = self.acceptor.borrow_mut().on_prepare(ballot) else { return Ok(None) };
+        self.write().await?;
+        let mut directories = vec![(local.node, local.directory_id)];
+        for heard in self.ask(empty, &Question::Prepare(ballot, self.named.clone())).await {
+            if let Answer::Promised(accepted) = heard.answer {
+                directories.push((heard.node, heard.directory_id));
+                newest = [newest, accepted].into_iter().flatten().max_by_key(|(ballot, _)| *ballot);
+            }
+        }
+        if !self.is_majority(directories.len()) {
+            return Ok(None);
+        }
+        let initial = newest.map_or_else(|| self.new_config(&directories), |(_, initial)| initial);
+        if self.acceptor.borrow_mut().on_accept(ballot, initial.clone()).is_err() {
+            return Ok(None);
+        }
+        self.write().await?;
+        let heard = self.ask(empty, &Question::Accept(ballot, initial.clone())).await;
+        let accepted = heard.iter().filter(|heard| heard.answer == Answer::Accepted).count();
+        Ok(self.is_majority(accepted + 1).then_some(initial))
+    }
+
+    fn new_config(&self, directories: &[(BrokerId, Uuid)]) -> InitialConfig {
+        let directory = |node: BrokerId| directories.iter().find(|(heard, _)| *heard == node).map(|(_, id)| *id);
+        InitialConfig {
+            cluster_id: kafka_id::to_text(self.peers.rt.random_uuid()),
+            voters: self.named.iter().map(|node| (*node, directory(*node))).collect(),
+        }
+    }
+
+    fn is_majority(&self, count: usize) -> bool {
+        count > self.named.len() / 2
+    }
+
+    /// Asks these peers in parallel; the result omits those that do not answer.
+    async fn ask(&self, nodes: &[BrokerId], question: &Question) -> Vec<Heard> {
+        let asked = nodes.iter().map(|node| self.ask_one(*node, question));
+        let heard: Vec<Heard> = join_all(asked).await.into_iter().flatten().collect();
+        for heard in &heard {
+            if let Answer::Superseded(ballot) = heard.answer {
+                self.seen.set(self.seen.get().max(Some(ballot)));
+            }
+        }
+        heard
+    }
+
+    async fn ask_one(&self, node: BrokerId, question: &Question) -> Option<Heard> {
+        let late = async {
+            self.peers.rt.sleep(Duration::from_millis(limits::PEER_HELLO_MS_MAX)).await;
+            None
+        };
+        let asked = async {
+            let mut connection =
+                self.peers.dial(node, Purpose::Bootstrap, limits::BOOTSTRAP_FRAME_BYTES_MAX).await.ok()?;
+            peer_frame::write(&mut connection.writer, &[&question.to_bytes()]).await.ok()?;
+            let answer = Answer::from_bytes(&connection.reader.next().await.ok()??).ok()?;
+            Some(Heard { node, directory_id: connection.peer.directory_id, answer })
+        };
+        futures_lite::future::or(asked, late).await
+    }
+
+    fn remind(&self, heard: &[Heard], waiting: &mut Waiting) {
+        let now = self.peers.rt.now();
+        if waiting.told.is_some_and(|told| now.since(told) < REMINDER) {
+            return;
+        }
+        waiting.told = Some(now);
+        for heard in heard {
+            if let Answer::Refused(reason) = &heard.answer {
+                tracing::warn!("broker {} cannot join the cluster: {reason}", heard.node.0);
+            }
+        }
+        let (count, named) = (heard.len() + 1, self.named.len());
+        let until = if self.may_create { "a majority can create it" } else { "one of them is in it (or: --bootstrap)" };
+        tracing::info!("waiting for the cluster: {count} of {named} brokers are up; it starts once {until}");
+    }
+
+    /// Answers a peer's questions until the peer closes the connection. The handshake must be complete.
+    ///
+    /// # Errors
+    /// A disk operation failed. The process must then exit.
+    pub async fn serve(&self, hello: &Hello, read: ReadHalf, mut write: WriteHalf) -> Result<(), BootstrapError> {
+        let mut frames = PeerFrameReader::new(read, limits::BOOTSTRAP_FRAME_BYTES_MAX);
+        while let Ok(Some(body)) = frames.next().await {
+            let answer = match Question::from_bytes(&body) {
+                Ok(question) => self.answer(hello, question).await?,
+                Err(reason) => Answer::Refused(reason),
+            };
+            if peer_frame::write(&mut write, &[&answer.to_bytes()]).await.is_err() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    async fn answer(&self, hello: &Hello, question: Question) -> Result<Answer, BootstrapError> {
+        let nodes = match &question {
+            Question::Status(nodes) | Question::Prepare(_, nodes) => nodes.clone(),
+            Question::Accept(_, initial) => initial.nodes(),
+        };
+        if let Some(initial) = self.initial_config() {
+            let voters = self.node.get().map_or_else(|| initial.voters.clone(), |node| voters_of(node));
+            return Ok(Answer::Member(initial, voters));
+        }
+        let refused = |reason: String| Ok(Answer::Refused(reason));
+        if !self.may_create {
+            return refused(format!("broker {} was started without --bootstrap", self.peers.local.node.0));
+        }
+        if nodes != self.named {
+            let (node, named) = (self.peers.local.node.0, &self.named);
+            return refused(format!("broker {node} names the voters {named:?}, broker {} {nodes:?}", hello.node.0));
+        }
+        let answer = match question {
+            Question::Status(_) => return Ok(Answer::Empty),
+            Question::Prepare(ballot, _) => self.acceptor.borrow_mut().on_prepare(ballot).map(Answer::Promised),
+            Question::Accept(ballot, initial) => {
+                let local = &self.peers.local;
+                let mine = initial.voters.iter().find(|(node, _)| *node == local.node).and_then(|(_, known)| *known);
+                if mine.is_some_and(|known| known != local.directory_id) {
+                    return refused(format!("broker {} has another data directory", local.node.0));
+                }
+                self.acceptor.borrow_mut().on_accept(ballot, initial).map(|()| Answer::Accepted)
+            }
+        };
+        self.write().await?;
+        Ok(answer.unwrap_or_else(Answer::Superseded))
+    }
+
+    /// Writes all promises and acceptances to disk, durably.
+    async fn write(&self) -> Result<(), BootstrapError> {
+        let _turn = self.writing.acquire(1).await;
+        let bytes = self.acceptor.borrow().to_bytes();
+        Ok(self.disk.replace_small(&self.path, &bytes).await?)
+    }
+}
+
+fn voters_of(node: &Node) -> Vec<(BrokerId, Option<Uuid>)> {
+    let image = node.image();
+    let mut voters: Vec<_> = image.voters().values().map(|voter| (voter.node_id, voter.directory_id)).collect();
+    voters.sort_unstable();
+    voters
+}

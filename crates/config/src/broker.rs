@@ -1,0 +1,416 @@
+//! Broker settings under Kafka's names, and a few of our own: those that have an effect here, and why the others are
+//! refused.
+//!
+//! *Which core*: any. *Invariants*: defaults are Kafka's, except where a setting's text says otherwise. Each of Kafka's
+//! settings is in the table, fixed to one value, or refused with a reason: none is accepted and ignored.
+//! *Not here*: the process's own settings (`process`), topics' (`topic`).
+//! *Why refuse*: operators rely on a setting that is accepted, and would notice too late that it has no effect.
+
+mod refused;
+
+use model::ReplicationDefaults;
+
+use super::process::Derived;
+use super::setting::{Setting, settings};
+use super::value::{Kind, Value, at_least, between};
+use super::{suggest, topic};
+
+const I32_MAX: i64 = i32::MAX as i64;
+
+settings! {
+    /// Settings that have an effect here. Fields have the names of their settings, with `_` for `.`. Values are as in
+    /// Kafka, also -1 for "no limit".
+    pub struct BrokerConfig {
+        /// Creates a missing topic with the defaults when a client asks for it.
+        auto_create_topics_enable: bool = "auto.create.topics.enable", Kind::Bool, Some("true");
+        /// Moves leaders back to their preferred replicas once more than a tenth of them are elsewhere.
+        auto_leader_rebalance_enable: bool = "auto.leader.rebalance.enable", Kind::Bool, Some("true");
+        /// Time between two heartbeats to the controller, ms. Kafka's default is 2000.
+        broker_heartbeat_interval_ms: u64 = "broker.heartbeat.interval.ms", Kind::Int(at_least(1)), Some("250");
+        /// The broker's rack: replicas are spread over racks.
+        broker_rack: Option<String> = "broker.rack", Kind::Text(check_rack), None;
+        /// How long a broker may be silent before others lead its partitions, ms. Kafka's default is 9000.
+        broker_session_timeout_ms: u64 = "broker.session.timeout.ms", Kind::Int(at_least(1)), Some("2000");
+        /// Level of gzip when the broker compresses batches again for `compression.type`; -1: gzip's default.
+        compression_gzip_level: i32 = "compression.gzip.level", Kind::IntOrMinusOne(between(1, 9)), Some("-1");
+        /// Codec of stored batches; producer: that of the producer. Batches with another codec are compressed again.
+        compression_type: String = "compression.type", Kind::OneOf(topic::COMPRESSIONS), Some("producer");
+        /// Level of zstd when the broker compresses batches again for `compression.type`.
+        compression_zstd_level: i32 = "compression.zstd.level", Kind::Int(between(-131_072, 22)), Some("3");
+        /// Idle time after which a connection is closed, ms; -1: never.
+        connections_max_idle_ms: i64 = "connections.max.idle.ms", Kind::LongOrMinusOne(at_least(1)), Some("600000");
+        /// Replicas of a topic that is created without a replication factor. In a cluster: the number of voters, at
+        /// most 3.
+        default_replication_factor: i16 = "default.replication.factor", Kind::Int(between(1, i16::MAX as i64)), Some("1");
+        /// Lets clients delete topics.
+        delete_topic_enable: bool = "delete.topic.enable", Kind::Bool, Some("true");
+        /// Largest response to a fetch, bytes; the first batch is sent whatever its size.
+        fetch_max_bytes: usize = "fetch.max.bytes", Kind::Int(at_least(1024)), Some("57671680");
+        /// How long an empty group waits for more members after the first has joined, ms.
+        group_initial_rebalance_delay_ms: i32 = "group.initial.rebalance.delay.ms", Kind::Int(at_least(0)), Some("3000");
+        /// Longest `session.timeout.ms` that a member of a group may have.
+        group_max_session_timeout_ms: i32 = "group.max.session.timeout.ms", Kind::Int(at_least(0)), Some("1800000");
+        /// Most members of a group; never more than 5,000.
+        group_max_size: i32 = "group.max.size", Kind::Int(at_least(1)), Some("2147483647");
+        /// Shortest `session.timeout.ms` that a member of a group may have.
+        group_min_session_timeout_ms: i32 = "group.min.session.timeout.ms", Kind::Int(at_least(0)), Some("6000");
+        /// Time between two checks for logs to compact, ms.
+        log_cleaner_backoff_ms: u64 = "log.cleaner.backoff.ms", Kind::Long(at_least(0)), Some("15000");
+        /// Memory for the keys of logs that are being compacted (one log in each shard), bytes; at most 1/16 of the
+        /// memory.
+        log_cleaner_dedupe_buffer_size: usize = "log.cleaner.dedupe.buffer.size", Kind::Long(at_least(0)), Some("134217728");
+        /// How long tombstones are kept after the first compaction that reads them, ms.
+        log_cleaner_delete_retention_ms: i64 = "log.cleaner.delete.retention.ms", Kind::Long(at_least(0)), Some("86400000");
+        /// Bytes per second that compaction reads and writes, in all shards together. Kafka has no limit by default.
+        log_cleaner_io_max_bytes_per_second: f64 =
+            "log.cleaner.io.max.bytes.per.second", Kind::Double(at_least(1.0)), Some("134217728.0");
+        /// Longest time until a record is compacted, ms.
+        log_cleaner_max_compaction_lag_ms: i64 =
+            "log.cleaner.max.compaction.lag.ms", Kind::Long(at_least(1)), Some("9223372036854775807");
+        /// Share of a log that must be new before it is compacted.
+        log_cleaner_min_cleanable_ratio: f64 =
+            "log.cleaner.min.cleanable.ratio", Kind::Double(between(0.0, 1.0)), Some("0.5");
+        /// Shortest time until a record is compacted, ms.
+        log_cleaner_min_compaction_lag_ms: i64 = "log.cleaner.min.compaction.lag.ms", Kind::Long(at_least(0)), Some("0");
+        /// Bytes of a log between two entries of its index.
+        log_index_interval_bytes: usize = "log.index.interval.bytes", Kind::Int(at_least(0)), Some("4096");
+        /// How far a record's timestamp may lie after the broker's clock, ms.
+        log_message_timestamp_after_max_ms: i64 =
+            "log.message.timestamp.after.max.ms", Kind::Long(at_least(0)), Some("3600000");
+        /// How far a record's timestamp may lie before the broker's clock, ms.
+        log_message_timestamp_before_max_ms: i64 =
+            "log.message.timestamp.before.max.ms", Kind::Long(at_least(0)), Some("9223372036854775807");
+        /// Timestamp of stored records. CreateTime: the producer's; LogAppendTime: the time of the append.
+        log_message_timestamp_type: String =
+            "log.message.timestamp.type", Kind::OneOf(topic::TIMESTAMP_TYPES), Some("CreateTime");
+        /// Bytes of a partition beyond which its oldest segments are deleted; -1: no limit.
+        log_retention_bytes: i64 = "log.retention.bytes", Kind::Long(at_least(-1)), Some("-1");
+        /// Time between two checks for segments to delete, ms.
+        log_retention_check_interval_ms: u64 = "log.retention.check.interval.ms", Kind::Long(at_least(1)), Some("300000");
+        /// Age at which segments are deleted, hours; -1: never. `log.retention.minutes` and `log.retention.ms` override
+        /// it.
+        log_retention_hours: i32 = "log.retention.hours", Kind::IntOrMinusOne(at_least(1)), Some("168");
+        /// Age at which segments are deleted, minutes; -1: never.
+        log_retention_minutes: Option<i32> = "log.retention.minutes", Kind::IntOrMinusOne(at_least(1)), None;
+        /// Age at which segments are deleted, ms; -1: never. Overrides minutes and hours.
+        log_retention_ms: Option<i64> = "log.retention.ms", Kind::LongOrMinusOne(at_least(1)), None;
+        /// Age at which the active segment is rolled, hours.
+        log_roll_hours: i32 = "log.roll.hours", Kind::Int(at_least(1)), Some("168");
+        /// Age at which the active segment is rolled, ms. Overrides hours.
+        log_roll_ms: Option<i64> = "log.roll.ms", Kind::Long(at_least(1)), None;
+        /// Size at which the active segment is rolled, bytes.
+        log_segment_bytes: i32 = "log.segment.bytes", Kind::Int(at_least(1 << 20)), Some("1073741824");
+        /// Most client connections at once; never more than 16,384 for each shard.
+        max_connections: usize = "max.connections", Kind::Int(at_least(0)), Some("2147483647");
+        /// Largest record batch, bytes, as sent by the producer and as stored.
+        message_max_bytes: i32 = "message.max.bytes", Kind::Int(at_least(0)), Some("1048588");
+        /// Changes of the metadata after which a snapshot is written and the metadata log truncated.
+        metadata_log_max_entries_between_snapshots: u64 =
+            "metadata.log.max.entries.between.snapshots", Kind::Long(at_least(1)), Some("100000");
+        /// Bytes of the metadata log after which a snapshot is written. Kafka's default is 20971520.
+        metadata_log_max_record_bytes_between_snapshots: u64 =
+            "metadata.log.max.record.bytes.between.snapshots", Kind::Long(at_least(1 << 10)), Some("67108864");
+        /// In-sync replicas that a write with acks=-1 needs; a topic with fewer replicas needs them all. In a cluster
+        /// of 3 voters or more: 2.
+        min_insync_replicas: i32 = "min.insync.replicas", Kind::Int(at_least(1)), Some("1");
+        /// Partitions of a topic that is created without a number of partitions.
+        num_partitions: i32 = "num.partitions", Kind::Int(between(1, I32_MAX)), Some("1");
+        /// Time between two checks whether leaders should move back to their preferred replicas, s. Kafka's default is
+        /// 300.
+        leader_imbalance_check_interval_seconds: u64 =
+            "leader.imbalance.check.interval.seconds", Kind::Long(at_least(1)), Some("10");
+        /// How long the state of an idempotent producer that writes nothing is kept, ms.
+        producer_id_expiration_ms: i64 = "producer.id.expiration.ms", Kind::Int(at_least(1)), Some("86400000");
+        /// Bytes of requests that may be in memory at once, in the whole broker; -1: the broker's own bound.
+        queued_max_request_bytes: i64 = "queued.max.request.bytes", Kind::Long(at_least(-1)), Some("-1");
+        /// Largest text that a client may store with a committed offset, bytes.
+        offset_metadata_max_bytes: i32 = "offset.metadata.max.bytes", Kind::Int(at_least(0)), Some("4096");
+        /// How long a committed offset may take to reach all replicas, ms.
+        offsets_commit_timeout_ms: u64 = "offsets.commit.timeout.ms", Kind::Int(at_least(1)), Some("5000");
+        /// Time between two checks for expired offsets, ms.
+        offsets_retention_check_interval_ms: i64 =
+            "offsets.retention.check.interval.ms", Kind::Long(at_least(1)), Some("600000");
+        /// How long the offsets of a group without members are kept, minutes.
+        offsets_retention_minutes: i32 = "offsets.retention.minutes", Kind::Int(at_least(1)), Some("10080");
+        /// Partitions of the topic of committed offsets, when it is created.
+        offsets_topic_num_partitions: i32 = "offsets.topic.num.partitions", Kind::Int(at_least(1)), Some("50");
+        /// Replicas of the topic of committed offsets, when it is created: as many as there are voters, at most 3.
+        offsets_topic_replication_factor: i16 =
+            "offsets.topic.replication.factor", Kind::Int(between(1, i16::MAX as i64)), Some("3");
+        /// Size at which a segment of the topic of committed offsets is rolled, bytes.
+        offsets_topic_segment_bytes: i32 = "offsets.topic.segment.bytes", Kind::Int(at_least(1 << 20)), Some("104857600");
+        /// Checks the records inside compressed and very large batches. false saves processor time, but a faulty
+        /// producer can then store a batch that stops consumers. Kafka always checks them.
+        record_validation_enable: bool = "record.validation.enable", Kind::Bool, Some("true");
+        /// Most bytes per second that a shard reads from disk for one replication stream whose follower is far behind.
+        replica_catch_up_bytes_per_second_max: u64 =
+            "replica.catch.up.bytes.per.second.max", Kind::Long(at_least(1 << 16)), Some("268435456");
+        /// Records that a follower may lag before it leaves the in-sync replicas; -1: any number. Kafka removed this
+        /// setting, because a burst of records makes healthy followers leave.
+        replica_lag_max_messages: i64 = "replica.lag.max.messages", Kind::LongOrMinusOne(at_least(1)), Some("-1");
+        /// Time after which a follower that has not caught up leaves the in-sync replicas, ms. Kafka's default is
+        /// 30000.
+        replica_lag_time_max_ms: u64 = "replica.lag.time.max.ms", Kind::Long(at_least(1)), Some("10000");
+        /// Largest request, bytes; a connection that sends more is closed.
+        socket_request_max_bytes: usize = "socket.request.max.bytes", Kind::Int(at_least(1)), Some("104857600");
+    }
+}
+
+impl BrokerConfig {
+    /// Derives the settings that depend on the number of initial voters, unless they were given.
+    pub(super) fn derive(&mut self, voters: usize, is_given: impl Fn(&str) -> bool) -> Vec<Derived> {
+        let ReplicationDefaults { min_insync_replicas: in_sync, replication_factor: replicas, .. } =
+            ReplicationDefaults::of_cluster(voters);
+        let mut derived = Vec::new();
+        let mut derive = |name, value: i32| {
+            derived.push(Derived { name, value: value.to_string(), from: format!("voters: {voters}") });
+        };
+        if voters < 3 && !is_given("offsets.topic.replication.factor") {
+            self.offsets_topic_replication_factor = replicas;
+            derive("offsets.topic.replication.factor", replicas.into());
+        }
+        if voters == 1 {
+            return derived;
+        }
+        if !is_given("default.replication.factor") {
+            self.default_replication_factor = replicas;
+            derive("default.replication.factor", replicas.into());
+        }
+        if !is_given("min.insync.replicas") {
+            self.min_insync_replicas = in_sync;
+            derive("min.insync.replicas", in_sync);
+        }
+        derived
+    }
+
+    pub(super) fn replication_defaults(&self) -> ReplicationDefaults {
+        ReplicationDefaults {
+            min_insync_replicas: self.min_insync_replicas,
+            replication_factor: self.default_replication_factor,
+            offsets_replication_factor: self.offsets_topic_replication_factor,
+        }
+    }
+
+    /// The retention time in ms, from the first of `log.retention.ms`, `.minutes` and `.hours` that is set; -1: no
+    /// limit.
+    pub fn retention_ms(&self) -> i64 {
+        let in_ms = |count: i32, unit_ms: i64| if count < 0 { -1 } else { i64::from(count) * unit_ms };
+        self.log_retention_ms
+            .or(self.log_retention_minutes.map(|minutes| in_ms(minutes, 60_000)))
+            .unwrap_or(in_ms(self.log_retention_hours, 3_600_000))
+    }
+
+    /// The settings of the coordinators of consumer groups.
+    pub fn groups(&self) -> groups::Settings {
+        groups::Settings {
+            min_session_timeout_ms: self.group_min_session_timeout_ms,
+            max_session_timeout_ms: self.group_max_session_timeout_ms,
+            initial_rebalance_delay_ms: self.group_initial_rebalance_delay_ms,
+            max_group_size: self.group_max_size,
+            offsets_retention_minutes: self.offsets_retention_minutes,
+            offsets_retention_check_interval_ms: self.offsets_retention_check_interval_ms,
+            offset_metadata_max_bytes: self.offset_metadata_max_bytes,
+            bug_take_any_commit: false,
+        }
+    }
+
+    /// The segment roll time in ms, from `log.roll.ms` if it is set, otherwise from `log.roll.hours`.
+    pub(crate) fn roll_ms(&self) -> i64 {
+        self.log_roll_ms.unwrap_or(i64::from(self.log_roll_hours) * 3_600_000)
+    }
+
+    /// `replica.lag.max.messages`; `None`: no limit.
+    pub fn lag_records_max(&self) -> Option<i64> {
+        (self.replica_lag_max_messages >= 0).then_some(self.replica_lag_max_messages)
+    }
+
+    /// `queued.max.request.bytes`; `None`: the broker's own bound.
+    pub fn queued_request_bytes_max(&self) -> Option<u64> {
+        u64::try_from(self.queued_max_request_bytes).ok()
+    }
+}
+
+fn check_rack(text: &str) -> Result<(), String> {
+    if text.trim().is_empty() { Err("it is empty".into()) } else { Ok(()) }
+}
+
+/// The result of checking a setting that the operator gave.
+pub enum Known {
+    /// A setting that has an effect here, with its parsed value.
+    Acts(Value),
+    /// The setting has only one allowed value and the operator gave that value, so there is nothing to do.
+    Fixed,
+}
+
+/// A Kafka setting that has only one allowed value here.
+#[derive(Clone, Copy, Debug)]
+pub struct Fixed {
+    pub name: &'static str,
+    /// The only allowed value.
+    pub value: &'static str,
+    /// Why no other value is allowed.
+    pub why: &'static str,
+}
+
+/// Settings with only one allowed value, because clients rely on the behaviour that this value promises.
+pub(crate) const FIXED: &[Fixed] = &[
+    Fixed { name: "log.cleanup.policy", value: "delete", why: "only topics that say so themselves are compacted" },
+    Fixed {
+        name: "unclean.leader.election.enable",
+        value: "false",
+        why: "a replica that may lack acknowledged records leads only in topics that say so themselves",
+    },
+];
+
+/// Every Kafka setting that has no effect here, with the reason why it is refused.
+pub fn refused() -> impl Iterator<Item = (&'static str, &'static str)> {
+    refused::GROUPS.iter().flat_map(|(why, names)| names.iter().map(|name| (*name, *why)))
+}
+
+/// The refused settings, grouped by reason.
+pub(crate) fn refused_groups() -> &'static [(&'static str, &'static [&'static str])] {
+    refused::GROUPS
+}
+
+/// The table's row for a setting that has an effect here.
+pub fn setting(name: &str) -> Option<&'static Setting> {
+    BrokerConfig::TABLE.iter().find(|setting| setting.name == name)
+}
+
+/// Every name in Kafka's configuration, for suggestions and environment variables.
+pub fn names() -> impl Iterator<Item = &'static str> {
+    let acting = BrokerConfig::TABLE.iter().map(|setting| setting.name);
+    acting.chain(FIXED.iter().map(|fixed| fixed.name)).chain(refused().map(|(name, _)| name))
+}
+
+/// Checks a name and a value from the operator. The error is a sentence for the operator.
+pub fn check(name: &str, text: &str) -> Result<Known, String> {
+    if let Some(setting) = setting(name) {
+        return setting.kind.parse(name, text).map(Known::Acts);
+    }
+    if let Some(Fixed { value, why, .. }) = FIXED.iter().find(|fixed| fixed.name == name) {
+        if text.trim().eq_ignore_ascii_case(value) {
+            return Ok(Known::Fixed);
+        }
+        return Err(format!("{name} is always {value} here: {why}"));
+    }
+    match refusal(name) {
+        Some(why) => Err(why),
+        None => Err(unknown(name, names())),
+    }
+}
+
+/// Why a Kafka setting is refused; `None` if it is not refused.
+fn refusal(name: &str) -> Option<String> {
+    let (_, why) = refused().find(|(refused, _)| *refused == name)?;
+    Some(format!("{name} is a setting of Kafka's that does nothing here: {why}"))
+}
+
+/// Builds the error message for an unknown setting, suggesting the closest match among `candidates`.
+pub(super) fn unknown(name: &str, candidates: impl Iterator<Item = &'static str>) -> String {
+    let hint = suggest::nearest(name, candidates).map_or_else(String::new, |nearest| suggestion(nearest, nearest));
+    format!("there is no setting {name}{hint}")
+}
+
+/// Suggests the setting `name`, spelled as `written`. If that setting is refused too, gives the reason instead.
+pub(super) fn suggestion(written: &str, name: &str) -> String {
+    refusal(name).map_or_else(|| format!("; did you mean {written}?"), |why| format!("; {why}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    /// Settings that Kafka does not have, or no longer has.
+    const OURS: [&str; 4] = [
+        "metadata.log.max.entries.between.snapshots",
+        "record.validation.enable",
+        "replica.catch.up.bytes.per.second.max",
+        "replica.lag.max.messages",
+    ];
+
+    fn why_not(name: &str, text: &str) -> String {
+        check(name, text).err().unwrap_or_else(|| panic!("{name}={text} was taken"))
+    }
+
+    #[test]
+    fn every_setting_of_kafka_is_known_once() {
+        let kafka: BTreeSet<&str> = include_str!("broker/testdata/kafka-4.3.1-names.txt").lines().collect();
+        let ours: Vec<&str> = names().collect();
+        let once: BTreeSet<&str> = ours.iter().copied().collect();
+        assert_eq!(ours.len(), once.len());
+        assert_eq!(kafka.difference(&once).collect::<Vec<_>>(), Vec::<&&str>::new(), "not known here");
+        assert_eq!(once.difference(&kafka).copied().collect::<Vec<_>>(), OURS, "not Kafka's");
+    }
+
+    #[test]
+    fn every_refused_setting_says_why() {
+        for (name, why) in refused() {
+            assert!(why.split(' ').count() >= 4, "{name}: {why}");
+            assert!(why_not(name, "1").ends_with(why));
+        }
+    }
+
+    #[test]
+    fn a_fixed_setting_accepts_only_its_fixed_value() {
+        for Fixed { name, value, why } in FIXED {
+            assert!(matches!(check(name, value), Ok(Known::Fixed)));
+            assert!(why_not(name, "something else").contains(why));
+        }
+    }
+
+    #[test]
+    fn a_misspelt_setting_gets_a_suggestion() {
+        assert_eq!(why_not("num.partition", "3"), "there is no setting num.partition; did you mean num.partitions?");
+        assert_eq!(why_not("frobnicate", "3"), "there is no setting frobnicate");
+    }
+
+    #[test]
+    fn retention_goes_by_the_finest_unit_given() {
+        let mut config = BrokerConfig::default();
+        assert_eq!(config.retention_ms(), 604_800_000);
+        config.log_retention_hours = i32::MAX;
+        assert_eq!(config.retention_ms(), i64::from(i32::MAX) * 3_600_000);
+        config.log_retention_hours = -1;
+        assert_eq!(config.retention_ms(), -1);
+        config.log_retention_minutes = Some(2);
+        assert_eq!(config.retention_ms(), 120_000);
+        config.log_retention_ms = Some(5);
+        assert_eq!(config.retention_ms(), 5);
+    }
+
+    #[test]
+    fn rolling_goes_by_the_finest_unit_given() {
+        let mut config = BrokerConfig::default();
+        assert_eq!(config.roll_ms(), 604_800_000);
+        config.log_roll_ms = Some(7);
+        assert_eq!(config.roll_ms(), 7);
+    }
+
+    #[test]
+    fn defaults_match_kafka_except_for_the_listed_settings() {
+        const OTHER_DEFAULTS: [&str; 7] = [
+            "broker.heartbeat.interval.ms",
+            "broker.session.timeout.ms",
+            "leader.imbalance.check.interval.seconds",
+            "log.cleaner.io.max.bytes.per.second",
+            "metadata.log.max.record.bytes.between.snapshots",
+            "offsets.topic.replication.factor",
+            "replica.lag.time.max.ms",
+        ];
+        let config = BrokerConfig::default();
+        assert_eq!((config.num_partitions, config.message_max_bytes), (1, 1_048_588));
+        assert_eq!(config.fetch_max_bytes, 55 << 20);
+        assert_eq!(config.replica_lag_time_max_ms, 10_000);
+        for setting in BrokerConfig::TABLE {
+            let kafka = include_str!("broker/testdata/kafka-4.3.1-defaults.txt")
+                .lines()
+                .find_map(|line| line.strip_prefix(&format!("{}=", setting.name)));
+            if !OTHER_DEFAULTS.contains(&setting.name) && !OURS.contains(&setting.name) {
+                assert_eq!(setting.default, kafka.filter(|value| *value != "null"), "{}", setting.name);
+            }
+        }
+    }
+}

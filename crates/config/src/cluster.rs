@@ -1,0 +1,187 @@
+//! Cluster settings: the other brokers, and the address of the peer listener.
+//!
+//! *Which core*: the main thread makes them; any core reads them.
+//! *Invariants*: a broker is not its own peer; no peer is listed twice; a standalone broker has no cluster settings.
+
+use std::net::SocketAddr;
+
+use model::BrokerId;
+use object_store::ObjectStoreScheme;
+use url::Url;
+
+use super::address::Advertised;
+use super::process::{Conflict, ProcessSettings};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mode {
+    Standalone,
+    Cluster,
+}
+
+/// The settings of a broker in a cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClusterConfig {
+    /// The address of the listener for the other brokers.
+    pub raft_bind: SocketAddr,
+    /// The other voters of the metadata group, by id.
+    pub peers: Vec<Peer>,
+    /// Whether to bootstrap a cluster with the peers if none exists yet.
+    pub bootstrap: bool,
+    /// Object storage for snapshots of the metadata.
+    pub metadata_archive: Option<Url>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Peer {
+    pub id: BrokerId,
+    /// A name or an IP address; IPv6 without brackets.
+    pub host: String,
+    /// The port of the peer's listener for brokers.
+    pub port: u16,
+}
+
+impl ClusterConfig {
+    /// Number of voters in the cluster's initial configuration.
+    pub(crate) fn voter_count(&self) -> usize {
+        self.peers.len() + 1
+    }
+}
+
+/// Checks and parses the settings of a cluster. Returns `None` for a standalone broker.
+pub(super) fn resolve(given: &ProcessSettings, mode: Mode) -> Result<Option<ClusterConfig>, Conflict> {
+    let conflict = |name, why: &str| Err(Conflict { name, why: why.into() });
+    let only = "it is for brokers of a cluster; run `raft-cluster`, or leave it out";
+    match (mode, &given.raft_addr) {
+        (Mode::Standalone, Some(_)) => conflict("raft-addr", only),
+        (Mode::Standalone, None) if given.peers.is_some() => conflict("peers", only),
+        (Mode::Standalone, None) if given.bootstrap => conflict("bootstrap", only),
+        (Mode::Standalone, None) if given.metadata_archive.is_some() => conflict("metadata-archive", only),
+        (Mode::Standalone, None) => Ok(None),
+        (Mode::Cluster, None) => conflict("raft-addr", "a broker of a cluster needs it, for the others to reach it"),
+        (Mode::Cluster, Some(raft_addr)) => {
+            let peers = parse_peers(given.peers.as_deref().unwrap_or_default()).expect("checked by its kind");
+            if peers.iter().any(|peer| peer.id.0 == given.node_id) {
+                let why = format!("{} is this broker itself; give the others only", given.node_id);
+                return Err(Conflict { name: "peers", why });
+            }
+            if peers.is_empty() && !given.bootstrap {
+                return conflict("peers", "give the brokers whose cluster this one shall join, or --bootstrap");
+            }
+            let raft_bind: SocketAddr = raft_addr.parse().expect("checked by its kind");
+            let is_elsewhere = |peer: &&Peer| !Advertised { host: peer.host.clone(), port: None }.is_loopback();
+            if let Some(peer) = peers.iter().find(is_elsewhere).filter(|_| raft_bind.ip().is_loopback()) {
+                let why =
+                    format!("{raft_bind} is loopback, where broker {} on {} cannot connect", peer.id.0, peer.host);
+                return Err(Conflict { name: "raft-addr", why });
+            }
+            let archive = given.metadata_archive.as_deref();
+            let metadata_archive = archive.map(|url| parse_archive(url).expect("checked by its kind"));
+            Ok(Some(ClusterConfig { raft_bind, peers, bootstrap: given.bootstrap, metadata_archive }))
+        }
+    }
+}
+
+pub(super) fn check_archive(text: &str) -> Result<(), String> {
+    parse_archive(text).map(|_| ())
+}
+
+fn parse_archive(text: &str) -> Result<Url, String> {
+    let url = Url::parse(text).ok();
+    let is_known = |url: &Url| {
+        matches!(ObjectStoreScheme::parse(url), Ok((ObjectStoreScheme::AmazonS3 | ObjectStoreScheme::Local, _)))
+    };
+    url.filter(is_known).ok_or_else(|| "it is neither s3://BUCKET/PATH nor file:///PATH".into())
+}
+
+pub(super) fn check_peers(text: &str) -> Result<(), String> {
+    parse_peers(text).map(|_| ())
+}
+
+fn parse_peers(text: &str) -> Result<Vec<Peer>, String> {
+    let mut peers: Vec<Peer> = Vec::new();
+    for part in text.split(',').map(str::trim).filter(|part| !part.is_empty()) {
+        let (id, address) = part.split_once('@').ok_or_else(|| format!("{part:?} is not ID@HOST:PORT"))?;
+        let id = match id.parse::<i32>() {
+            Ok(id) if id >= 0 => BrokerId(id),
+            _ => return Err(format!("{id:?} is no broker's number")),
+        };
+        let Advertised { host, port } = address.parse().map_err(|why| format!("{part}: {why}"))?;
+        let port = port.ok_or_else(|| format!("{part}: the port is missing"))?;
+        if peers.iter().any(|peer| peer.id == id) {
+            return Err(format!("broker {} is there twice", id.0));
+        }
+        peers.push(Peer { id, host, port });
+    }
+    peers.sort_by_key(|peer| peer.id);
+    Ok(peers)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn given(change: impl FnOnce(&mut ProcessSettings)) -> ProcessSettings {
+        let mut given = ProcessSettings { raft_addr: Some("0.0.0.0:9192".into()), ..ProcessSettings::default() };
+        change(&mut given);
+        given
+    }
+
+    fn conflict(mode: Mode, change: impl FnOnce(&mut ProcessSettings)) -> Conflict {
+        resolve(&given(change), mode).expect_err("a conflict")
+    }
+
+    #[test]
+    fn peers_are_numbers_and_addresses() {
+        let peer = |id, host: &str, port| Peer { id: BrokerId(id), host: host.into(), port };
+        assert_eq!(
+            parse_peers("3@localhost:9194, 2@[::1]:9193"),
+            Ok(vec![peer(2, "::1", 9193), peer(3, "localhost", 9194)])
+        );
+        assert_eq!(parse_peers(""), Ok(Vec::new()));
+        for (bad, why) in [
+            ("localhost:9193", "is not ID@HOST:PORT"),
+            ("-1@localhost:9193", "no broker's number"),
+            ("2@localhost", "the port is missing"),
+            ("2@::1", "the port is missing"),
+            ("2@0.0.0.0:9193", "no client can connect"),
+            ("2@a:1,2@b:1", "there twice"),
+        ] {
+            assert!(parse_peers(bad).expect_err(bad).contains(why), "{bad}");
+        }
+    }
+
+    #[test]
+    fn an_archive_url_must_name_a_supported_storage() {
+        assert!(parse_archive("s3://bucket/some/where").is_ok() && parse_archive("file:///some/where").is_ok());
+        for text in ["", "bucket", "s4://bucket", "gs://bucket", "memory:///"] {
+            assert!(parse_archive(text).is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn cluster_mode_requires_a_raft_address_and_valid_peers() {
+        let with_peers = |given: &mut ProcessSettings| given.peers = Some("2@localhost:9193,3@localhost:9194".into());
+        let cluster = resolve(&given(with_peers), Mode::Cluster).expect("consistent").expect("a cluster");
+        assert_eq!((cluster.voter_count(), cluster.bootstrap), (3, false));
+        assert_eq!(conflict(Mode::Cluster, |given| given.raft_addr = None).name, "raft-addr");
+        assert_eq!(conflict(Mode::Cluster, |_| {}).name, "peers");
+        assert!(conflict(Mode::Cluster, |given| given.peers = Some("1@a:1".into())).why.contains("itself"));
+        let on_loopback = |given: &mut ProcessSettings| {
+            (given.raft_addr, given.peers) = (Some("127.0.0.1:9192".into()), Some("2@kafka2:9192".into()));
+        };
+        assert!(conflict(Mode::Cluster, on_loopback).why.contains("broker 2 on kafka2 cannot connect"));
+    }
+
+    #[test]
+    fn standalone_mode_refuses_cluster_settings() {
+        assert_eq!(conflict(Mode::Standalone, |_| {}).name, "raft-addr");
+        let of_peers = |given: &mut ProcessSettings| (given.raft_addr, given.peers) = (None, Some("2@a:1".into()));
+        assert_eq!(conflict(Mode::Standalone, of_peers).name, "peers");
+        let of_bootstrap = |given: &mut ProcessSettings| (given.raft_addr, given.bootstrap) = (None, true);
+        assert_eq!(conflict(Mode::Standalone, of_bootstrap).name, "bootstrap");
+        let of_archive =
+            |given: &mut ProcessSettings| (given.raft_addr, given.metadata_archive) = (None, Some("s3://a".into()));
+        assert_eq!(conflict(Mode::Standalone, of_archive).name, "metadata-archive");
+        assert_eq!(resolve(&ProcessSettings::default(), Mode::Standalone), Ok(None));
+    }
+}

@@ -1,0 +1,308 @@
+//! All settings: their names, their allowed values, and the precedence of file, environment and flags.
+//!
+//! *Which core*: the main thread loads; any core reads.
+//! *Invariants*: flags override the environment, the environment overrides the file, the file overrides defaults;
+//! unknown settings and settings without effect are refused; every value knows where it comes from.
+//! *Not here*: the command line (`cli`); reading the environment or the disk: callers pass in the sources, so that all
+//! of this is pure.
+//! *Why one table per kind*: flags, variables, keys, checks, `--print-config` and the reference are all generated from
+//! its rows.
+
+pub mod address;
+pub mod broker;
+pub mod cluster;
+mod file;
+mod journal;
+mod print;
+pub mod process;
+pub mod reference;
+mod rules;
+pub mod running;
+mod setting;
+mod suggest;
+pub mod topic;
+pub mod value;
+mod variables;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::path::PathBuf;
+
+use model::ReplicationDefaults;
+use model::injected::InjectedFaults;
+use runtime::Options;
+
+use broker::{BrokerConfig, Known};
+use cluster::{ClusterConfig, Mode};
+use process::{Derived, Machine, ProcessConfig, ProcessSettings};
+
+pub use journal::JournalBounds;
+pub use setting::Setting;
+pub(crate) use value::ConfigType;
+
+/// All settings of a broker.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Config {
+    /// The process's own settings: addresses, directory, cores, logging.
+    pub process: ProcessConfig,
+    /// The settings that have Kafka's names.
+    pub broker: BrokerConfig,
+    /// Injected faults. No setting enables one: only the simulator does.
+    pub injected: InjectedFaults,
+    /// Bounds of the shards' journals. No setting changes them.
+    pub journal: JournalBounds,
+    lines: Vec<Line>,
+}
+
+/// A setting, its value and where it comes from.
+#[derive(Clone, Debug, PartialEq)]
+struct Line {
+    name: &'static str,
+    value: Option<String>,
+    origin: Origin,
+}
+
+/// Where a value comes from.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Origin {
+    Default,
+    /// Derived from other settings or from the machine; the text says from what.
+    Derived(String),
+    File {
+        /// The file's path, as the operator wrote it.
+        path: PathBuf,
+        /// Line number, counted from 1.
+        line: usize,
+    },
+    Environment(String),
+    /// A flag, as the operator wrote it.
+    Flag(String),
+}
+
+/// A value from the file, the environment or a flag.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Given {
+    /// The setting's name, as the operator wrote it.
+    pub name: String,
+    pub text: String,
+    pub origin: Origin,
+}
+
+/// Where settings come from, in order of increasing precedence.
+#[derive(Clone, Debug, Default)]
+pub struct Sources {
+    /// The file's path and text.
+    pub file: Option<(PathBuf, String)>,
+    /// Environment variables. Those without our prefix and those that Kubernetes makes for a Service are ignored.
+    pub variables: Vec<(String, String)>,
+    /// Flags, by the names of their settings.
+    pub flags: Vec<Given>,
+    /// The mode, if the operator specified one; otherwise it is inferred from the settings.
+    pub mode: Option<Mode>,
+}
+
+/// The variable that names the configuration file. It is not a setting.
+pub const CONFIG_VARIABLE: &str = "CHRONIK_CONFIG";
+pub const VARIABLE_PREFIX: &str = "CHRONIK_";
+
+/// Why settings are not accepted.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ConfigError {
+    /// The file is not TOML.
+    #[error("{}:{line}: {why}", path.display())]
+    Syntax {
+        path: PathBuf,
+        /// Line number, counted from 1.
+        line: usize,
+        why: String,
+    },
+    /// The setting is unknown or refused, or its value is invalid.
+    #[error("{origin}: {why}")]
+    Invalid {
+        /// Where the value was given.
+        origin: Origin,
+        why: String,
+    },
+}
+
+/// All errors in the settings, one line each.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ConfigErrors(pub Vec<ConfigError>);
+
+impl std::error::Error for ConfigErrors {}
+
+impl fmt::Display for ConfigErrors {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let lines: Vec<String> = self.0.iter().map(ConfigError::to_string).collect();
+        f.write_str(&lines.join("\n"))
+    }
+}
+
+impl fmt::Display for Origin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Origin::Default => f.write_str("default"),
+            Origin::Derived(from) => write!(f, "default ({from})"),
+            Origin::File { path, line } => write!(f, "{}:{line}", path.display()),
+            Origin::Environment(variable) => write!(f, "environment {variable}"),
+            Origin::Flag(flag) => write!(f, "flag {flag}"),
+        }
+    }
+}
+
+impl Config {
+    /// Merges the sources. An error lists everything that is wrong, not only the first fault.
+    pub fn load(sources: &Sources, machine: &Machine) -> Result<Config, ConfigErrors> {
+        let mut layers = Layers::default();
+        if let Some((path, text)) = &sources.file {
+            match file::read(path, text) {
+                Ok(given) => layers.put(given),
+                Err(error) => layers.errors.push(error),
+            }
+        }
+        let (variables, unknown) = variables::read(&sources.variables);
+        layers.errors.extend(unknown);
+        layers.put(variables);
+        layers.put(sources.flags.clone());
+        layers.finish(sources.mode, machine)
+    }
+
+    pub fn executor_options(&self) -> Options {
+        Options { spin_before_park: self.process.spin_before_park, ..Options::default() }
+    }
+
+    /// The value of a setting, if the operator gave it or it was derived from other settings; `None` if it has its
+    /// default.
+    pub fn configured(&self, name: &str) -> Option<&str> {
+        let line = self.lines.iter().find(|line| line.name == name)?;
+        line.value.as_deref().filter(|_| line.origin != Origin::Default)
+    }
+
+    /// This broker's replication defaults in a cluster that has this many voters, however many `--peers` names.
+    pub fn replication_defaults(&self, voters: usize) -> ReplicationDefaults {
+        let mut defaults = self.broker.replication_defaults();
+        if self.process.cluster.as_ref().is_none_or(|cluster| cluster.voter_count() >= voters) {
+            return defaults;
+        }
+        let derived = ReplicationDefaults::of_cluster(voters);
+        let is_given = |name| {
+            let line = self.lines.iter().find(|line| line.name == name);
+            line.is_some_and(|line| !matches!(line.origin, Origin::Default | Origin::Derived(_)))
+        };
+        if !is_given("min.insync.replicas") {
+            defaults.min_insync_replicas = derived.min_insync_replicas;
+        }
+        if !is_given("default.replication.factor") {
+            defaults.replication_factor = derived.replication_factor;
+        }
+        if !is_given("offsets.topic.replication.factor") {
+            defaults.offsets_replication_factor = derived.offsets_replication_factor;
+        }
+        defaults
+    }
+
+    /// Prints every setting with its value and origin, as a configuration file that gives the same settings.
+    pub fn print(&self) -> String {
+        print::print(&self.lines)
+    }
+}
+
+/// The defaults on a machine of two processors. For tests and simulations.
+impl Default for Config {
+    fn default() -> Config {
+        let machine = Machine { cpus: vec![0, 1], processors: 2 };
+        Config::load(&Sources::default(), &machine).expect("the defaults are valid")
+    }
+}
+
+#[derive(Default)]
+struct Layers {
+    process: ProcessSettings,
+    broker: BrokerConfig,
+    origins: BTreeMap<&'static str, (String, Origin)>,
+    errors: Vec<ConfigError>,
+}
+
+impl Layers {
+    /// Adds a source, whose values override those of the sources before it.
+    fn put(&mut self, layer: Vec<Given>) {
+        let mut seen: BTreeMap<String, Origin> = BTreeMap::new();
+        for given in layer {
+            if let Some(first) = seen.insert(given.name.clone(), given.origin.clone()) {
+                let why = format!("{} is given twice, first by {first}", given.name);
+                self.errors.push(ConfigError::Invalid { origin: given.origin, why });
+            } else if let Err(why) = self.assign(&given) {
+                self.errors.push(ConfigError::Invalid { origin: given.origin, why });
+            }
+        }
+    }
+
+    fn assign(&mut self, given: &Given) -> Result<(), String> {
+        let own = ProcessSettings::TABLE.iter().find(|setting| setting.name == given.name);
+        let (setting, value) = if let Some(setting) = own {
+            let value = setting.kind.parse(setting.name, &given.text)?;
+            self.process.assign(setting.name, value.clone());
+            (setting, value)
+        } else if let Some(setting) = broker::setting(&given.name) {
+            let Known::Acts(value) = broker::check(&given.name, &given.text)? else { return Ok(()) };
+            self.broker.assign(setting.name, value.clone());
+            (setting, value)
+        } else {
+            // The setting has a fixed value, is refused, or is unknown. Suggestions for an unknown name include our own
+            // settings.
+            return match broker::check(&given.name, &given.text) {
+                Ok(_) => Ok(()),
+                Err(why) if broker::names().any(|name| name == given.name) => Err(why),
+                Err(_) => Err(broker::unknown(&given.name, names())),
+            };
+        };
+        self.origins.insert(setting.name, (value.to_string(), given.origin.clone()));
+        Ok(())
+    }
+
+    fn finish(mut self, mode: Option<Mode>, machine: &Machine) -> Result<Config, ConfigErrors> {
+        let implied = if self.process.raft_addr.is_some() { Mode::Cluster } else { Mode::Standalone };
+        let resolved = process::resolve(&self.process, mode.unwrap_or(implied), machine);
+        let (process, mut derived) = match resolved {
+            Ok(resolved) if self.errors.is_empty() => resolved,
+            Ok(_) => return Err(ConfigErrors(self.errors)),
+            Err(process::Conflict { name, why }) => {
+                let origin = self.origins.get(name).map_or(Origin::Default, |(_, origin)| origin.clone());
+                self.errors.push(ConfigError::Invalid { origin, why: format!("{name}: {why}") });
+                return Err(ConfigErrors(self.errors));
+            }
+        };
+        let voters = process.cluster.as_ref().map_or(1, ClusterConfig::voter_count);
+        derived.extend(self.broker.derive(voters, |name| self.origins.contains_key(name)));
+        let settings = ProcessSettings::TABLE.iter().chain(BrokerConfig::TABLE);
+        let lines = settings.map(|setting| line(setting, &self.origins, &derived)).collect();
+        Ok(Config {
+            process,
+            broker: self.broker,
+            injected: InjectedFaults::default(),
+            journal: JournalBounds::default(),
+            lines,
+        })
+    }
+}
+
+fn line(setting: &'static Setting, origins: &BTreeMap<&str, (String, Origin)>, derived: &[Derived]) -> Line {
+    let name = setting.name;
+    if let Some((value, origin)) = origins.get(name) {
+        return Line { name, value: Some(value.clone()), origin: origin.clone() };
+    }
+    match derived.iter().find(|derived| derived.name == name) {
+        Some(Derived { value, from, .. }) => {
+            Line { name, value: Some(value.clone()), origin: Origin::Derived(from.clone()) }
+        }
+        None => Line { name, value: setting.default.map(str::to_owned), origin: Origin::Default },
+    }
+}
+
+/// Every name that a configuration file may contain.
+fn names() -> impl Iterator<Item = &'static str> {
+    ProcessSettings::TABLE.iter().map(|setting| setting.name).chain(broker::names())
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,161 @@
+//! The settings of a running broker: its startup settings, overridden by dynamic changes from clients (KIP-226).
+//!
+//! *Which core*: any. *Invariants*: clients can change only settings that every shard applies without a restart. A
+//! stored value that is not valid, for instance from another version, is ignored.
+//! *Not here*: where changes are kept (the metadata image).
+
+use metadata::image::Image;
+use model::{BrokerId, ReplicationDefaults};
+
+use super::Config;
+use super::broker::{self, BrokerConfig, Known};
+use super::topic::Overrides;
+use super::topic::describe::{Source, Synonym};
+
+/// The settings that clients may change. They are used only by logs and by batch validation.
+const CHANGEABLE: [&str; 20] = [
+    "compression.gzip.level",
+    "compression.type",
+    "compression.zstd.level",
+    "log.cleaner.backoff.ms",
+    "log.cleaner.dedupe.buffer.size",
+    "log.cleaner.delete.retention.ms",
+    "log.cleaner.io.max.bytes.per.second",
+    "log.cleaner.max.compaction.lag.ms",
+    "log.cleaner.min.cleanable.ratio",
+    "log.cleaner.min.compaction.lag.ms",
+    "log.index.interval.bytes",
+    "log.message.timestamp.after.max.ms",
+    "log.message.timestamp.before.max.ms",
+    "log.message.timestamp.type",
+    "log.retention.bytes",
+    "log.retention.ms",
+    "log.roll.ms",
+    "log.segment.bytes",
+    "message.max.bytes",
+    "producer.id.expiration.ms",
+];
+
+#[derive(Clone, Copy, Debug)]
+pub struct Running<'a> {
+    pub started_with: &'a Config,
+    /// What clients have changed for this broker; overrides `of_all`.
+    pub of_broker: Option<&'a Overrides>,
+    /// What clients have changed for all brokers.
+    pub of_all: Option<&'a Overrides>,
+    /// The cluster's values, which override those that this broker was started with.
+    pub replication: ReplicationDefaults,
+}
+
+impl<'a> Running<'a> {
+    /// The settings in force on the broker `me`.
+    pub fn of(started_with: &'a Config, image: &'a Image, me: BrokerId) -> Running<'a> {
+        let changes = |broker| image.broker_configs(broker).map(|configs| &**configs);
+        let own = || started_with.replication_defaults(image.voters().len());
+        let replication = image.replication_defaults().unwrap_or_else(own);
+        Running { started_with, of_broker: changes(Some(me)), of_all: changes(None), replication }
+    }
+}
+
+/// May clients change the setting while brokers run?
+pub(crate) fn is_changeable(name: &str) -> bool {
+    CHANGEABLE.contains(&name)
+}
+
+/// Checks a change by a client. The error is a sentence that says why it is refused, and what to do instead.
+pub fn check(name: &str, value: &str) -> Result<(), String> {
+    match broker::check(name, value)? {
+        Known::Acts(_) if is_changeable(name) => Ok(()),
+        Known::Acts(_) => Err(format!(
+            "{name} cannot be changed while the broker runs: set it in the configuration file, and restart the broker"
+        )),
+        Known::Fixed => Err(format!("{name} is always {value} here, and need not be set")),
+    }
+}
+
+impl<'a> From<&'a Config> for Running<'a> {
+    fn from(started_with: &'a Config) -> Running<'a> {
+        Running { started_with, of_broker: None, of_all: None, replication: started_with.broker.replication_defaults() }
+    }
+}
+
+impl Running<'_> {
+    /// The broker settings in force.
+    pub fn broker(&self) -> BrokerConfig {
+        let mut config = self.started_with.broker.clone();
+        config.min_insync_replicas = self.replication.min_insync_replicas;
+        config.default_replication_factor = self.replication.replication_factor;
+        config.offsets_topic_replication_factor = self.replication.offsets_replication_factor;
+        for name in CHANGEABLE {
+            if let Some((_, value)) = self.changes(name).next()
+                && let Ok(Known::Acts(value)) = broker::check(name, &value)
+            {
+                config.assign(name, value);
+            }
+        }
+        config
+    }
+
+    /// The values that clients have set, highest precedence first.
+    fn changes(&self, name: &str) -> impl Iterator<Item = (Source, String)> {
+        let layers = [(Source::DynamicBroker, self.of_broker), (Source::DynamicDefaultBroker, self.of_all)];
+        layers.into_iter().filter_map(move |(source, layer)| {
+            let value = layer?.get(name)?;
+            check(name, value).ok().map(|()| (source, value.trim().to_owned()))
+        })
+    }
+
+    /// All values of a setting, highest precedence first: set by clients, configured at startup, default.
+    pub(super) fn values(&self, name: &'static str) -> Vec<Synonym> {
+        let Some(setting) = broker::setting(name) else { return Vec::new() };
+        let own = self.started_with.broker.replication_defaults().named();
+        let of_cluster = self.replication.named().into_iter().find(|named| named.0 == name && !own.contains(named));
+        let configured = of_cluster.map(|(_, value)| value.to_string());
+        let configured = configured.or_else(|| self.started_with.configured(name).map(str::to_owned));
+        let configured = configured.map(|value| (Source::StaticBroker, value));
+        let default = setting.default.map(|value| (Source::Default, value.to_owned()));
+        let all = self.changes(name).chain(configured).chain(default);
+        all.map(|(source, value)| Synonym { name, value, source }).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn changed(pairs: &[(&str, &str)]) -> Overrides {
+        pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
+    }
+
+    #[test]
+    fn per_broker_configs_override_cluster_wide_configs_and_the_file() {
+        let config = Config::default();
+        let (own, all) =
+            (changed(&[("log.retention.ms", "5")]), changed(&[("log.retention.ms", "6"), ("log.roll.ms", " 7 ")]));
+        let running = Running { of_broker: Some(&own), of_all: Some(&all), ..Running::from(&config) };
+        assert_eq!((running.broker().retention_ms(), running.broker().roll_ms()), (5, 7));
+        let values: Vec<_> = running.values("log.retention.ms").into_iter().map(|it| (it.value, it.source)).collect();
+        let expected = [("5", Source::DynamicBroker), ("6", Source::DynamicDefaultBroker)];
+        assert_eq!(values, expected.map(|(value, source)| (value.to_owned(), source)));
+        assert_eq!(Running::from(&config).broker(), config.broker);
+    }
+
+    #[test]
+    fn invalid_dynamic_configs_are_refused_and_ignored() {
+        let config = Config::default();
+        let all = changed(&[("num.partitions", "7"), ("log.segment.bytes", "1"), ("new", "1")]);
+        assert_eq!(Running { of_all: Some(&all), ..Running::from(&config) }.broker(), config.broker);
+        for (name, value, why) in [
+            ("num.partitions", "7", "restart the broker"),
+            ("log.segment.bytes", "1", "at least 1048576"),
+            ("log.cleanup.policy", "delete", "need not be set"),
+            ("num.io.threads", "9", "does nothing here"),
+        ] {
+            let said = check(name, value).expect_err(name);
+            assert!(said.contains(why), "{said}");
+        }
+        for name in CHANGEABLE {
+            assert_eq!(check(name, broker::setting(name).and_then(|it| it.default).unwrap_or("9")), Ok(()), "{name}");
+        }
+    }
+}

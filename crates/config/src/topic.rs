@@ -1,0 +1,321 @@
+//! Topic configs: every config of Kafka 4.3, its allowed values, whether it has an effect, and the values that a log
+//! uses.
+//!
+//! *Which core*: any. *Invariants*: stored configs have passed [`validate`]. A config without effect is refused if
+//! users would rely on it.
+//! *Not here*: where overrides are kept (the metadata image); the answer to DescribeConfigs (`describe`).
+//! *Why store configs without effect*: tools copy a topic's configs from cluster to cluster, and read them back.
+
+pub mod describe;
+
+use std::collections::BTreeMap;
+
+use storage::batch::Compression;
+use storage::compression::Codec;
+use storage::log::CompactionConfig;
+
+use super::broker::BrokerConfig;
+use super::suggest;
+use super::value::{ANY, ConfigType, Kind, Value, at_least, between};
+
+#[derive(Clone, Copy, Debug)]
+pub struct TopicSetting {
+    pub name: &'static str,
+    /// The allowed values, as in Kafka.
+    pub kind: Kind,
+    /// Kafka's default; `None`: not set.
+    pub default: Option<&'static str>,
+    /// The broker settings that give the default, in order of precedence.
+    pub synonyms: &'static [&'static str],
+    pub status: Status,
+    pub doc: &'static str,
+}
+
+/// The effect of a topic config.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Status {
+    /// It has an effect.
+    Acts,
+    /// It is stored and described, but has no effect.
+    Stored,
+    /// Only these values are accepted; the text says why.
+    Only(&'static [&'static str], &'static str),
+    /// It has an effect, but is hidden from DescribeConfigs. Used for tests.
+    Internal,
+}
+
+const LEVEL_OF_TYPE: &str =
+    "How hard the broker compresses where compression.type calls for this codec and the producer used another.";
+const MAX: Option<&str> = Some("9223372036854775807");
+pub(super) const COMPRESSIONS: &[&str] = &["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"];
+pub(super) const TIMESTAMP_TYPES: &[&str] = &["CreateTime", "LogAppendTime"];
+
+const fn row(
+    name: &'static str,
+    kind: Kind,
+    default: Option<&'static str>,
+    synonyms: &'static [&'static str],
+    status: Status,
+    doc: &'static str,
+) -> TopicSetting {
+    TopicSetting { name, kind, default, synonyms, status, doc }
+}
+
+/// Every topic config, ordered by name.
+#[rustfmt::skip]
+pub const TABLE: &[TopicSetting] = &[
+    row("cleanup.policy", Kind::ListOf(&["compact", "delete"]), Some("delete"), &["log.cleanup.policy"],
+        Status::Acts, "delete: old segments are deleted by retention; compact: only the newest record of each key is kept; empty: neither."),
+    row("compression.gzip.level", Kind::IntOrMinusOne(between(1, 9)), Some("-1"), &["compression.gzip.level"],
+        Status::Acts, LEVEL_OF_TYPE),
+    row("compression.lz4.level", Kind::Int(between(1, 17)), Some("9"), &["compression.lz4.level"],
+        Status::Stored, "How hard lz4 compresses. The broker always uses its fastest way."),
+    row("compression.type", Kind::OneOf(COMPRESSIONS), Some("producer"), &["compression.type"],
+        Status::Acts, "Codec of stored batches; producer: the one that the producer used. Batches with another codec are compressed again."),
+    row("compression.zstd.level", Kind::Int(between(-131_072, 22)), Some("3"), &["compression.zstd.level"],
+        Status::Acts, LEVEL_OF_TYPE),
+    row("delete.retention.ms", Kind::Long(at_least(0)), Some("86400000"), &["log.cleaner.delete.retention.ms"],
+        Status::Acts, "How long tombstones are kept after the first compaction that reads them, ms."),
+    row("file.delete.delay.ms", Kind::Long(at_least(0)), Some("60000"), &["log.segment.delete.delay.ms"],
+        Status::Stored, "How long a deleted file stays, ms."),
+    row("flush.messages", Kind::Long(at_least(1)), MAX, &["log.flush.interval.messages"],
+        Status::Stored, "Records between two flushes. Every acknowledged record is flushed here, whatever this says."),
+    row("flush.ms", Kind::Long(at_least(0)), MAX, &["log.flush.interval.ms", "log.flush.scheduler.interval.ms"],
+        Status::Stored, "Time between two flushes, ms. Every acknowledged record is flushed here, whatever this says."),
+    row("follower.replication.throttled.replicas", Kind::ThrottledReplicas, Some(""), &[],
+        Status::Stored, "Replicas whose replication is throttled on the follower's side."),
+    row("index.interval.bytes", Kind::Int(at_least(0)), Some("4096"), &["log.index.interval.bytes"],
+        Status::Acts, "Bytes of a log between two entries of its index."),
+    row("internal.segment.bytes", Kind::Int(at_least(1)), None, &[],
+        Status::Internal, "As segment.bytes, but without its least value: for tests."),
+    row("leader.replication.throttled.replicas", Kind::ThrottledReplicas, Some(""), &[],
+        Status::Stored, "Replicas whose replication is throttled on the leader's side."),
+    row("local.retention.bytes", Kind::Long(at_least(-2)), Some("-2"), &["log.local.retention.bytes"],
+        Status::Stored, "With tiered storage: bytes kept on the broker; -2: as retention.bytes."),
+    row("local.retention.ms", Kind::Long(at_least(-2)), Some("-2"), &["log.local.retention.ms"],
+        Status::Stored, "With tiered storage: age kept on the broker, ms; -2: as retention.ms."),
+    row("max.compaction.lag.ms", Kind::Long(at_least(1)), MAX, &["log.cleaner.max.compaction.lag.ms"],
+        Status::Acts, "Longest time until a record is compacted, ms."),
+    row("max.message.bytes", Kind::Int(at_least(0)), Some("1048588"), &["message.max.bytes"],
+        Status::Acts, "Largest record batch, bytes, as it comes from the producer and as it is stored."),
+    row("message.timestamp.after.max.ms", Kind::Long(at_least(0)), Some("3600000"),
+        &["log.message.timestamp.after.max.ms"],
+        Status::Acts, "How far a record's timestamp may lie after the broker's clock, ms."),
+    row("message.timestamp.before.max.ms", Kind::Long(at_least(0)), MAX, &["log.message.timestamp.before.max.ms"],
+        Status::Acts, "How far a record's timestamp may lie before the broker's clock, ms."),
+    row("message.timestamp.type", Kind::OneOf(TIMESTAMP_TYPES), Some("CreateTime"),
+        &["log.message.timestamp.type"],
+        Status::Acts, "Whose time a record carries: CreateTime, the producer's; LogAppendTime, that of the append."),
+    row("min.cleanable.dirty.ratio", Kind::Double(between(0.0, 1.0)), Some("0.5"), &["log.cleaner.min.cleanable.ratio"],
+        Status::Acts, "Share of a log that must be new before it is compacted."),
+    row("min.compaction.lag.ms", Kind::Long(at_least(0)), Some("0"), &["log.cleaner.min.compaction.lag.ms"],
+        Status::Acts, "Shortest time until a record is compacted, ms."),
+    row("min.insync.replicas", Kind::Int(at_least(1)), Some("1"), &["min.insync.replicas"],
+        Status::Acts, "In-sync replicas that a write with acks=-1 needs; a topic with fewer replicas needs them all."),
+    row("preallocate", Kind::Bool, Some("false"), &["log.preallocate"],
+        Status::Stored, "Whether files are allocated ahead. They always are here, in steps that follow the topic's rate."),
+    row("remote.log.copy.disable", Kind::Bool, Some("false"), &[],
+        Status::Stored, "With tiered storage: nothing more is copied out."),
+    row("remote.log.delete.on.disable", Kind::Bool, Some("false"), &[],
+        Status::Stored, "With tiered storage: what was copied out is deleted when it is switched off."),
+    row("remote.storage.enable", Kind::Bool, Some("false"), &[],
+        Status::Only(&["false"], "tiered storage is not built into this broker"),
+        "Whether segments are copied to remote storage."),
+    row("retention.bytes", Kind::Long(ANY), Some("-1"), &["log.retention.bytes"],
+        Status::Acts, "Bytes of a partition beyond which its oldest segments are deleted; below 0: no limit."),
+    row("retention.ms", Kind::Long(at_least(-1)), Some("604800000"),
+        &["log.retention.ms", "log.retention.minutes", "log.retention.hours"],
+        Status::Acts, "Age at which segments are deleted, ms; -1: never."),
+    row("segment.bytes", Kind::Int(at_least(1 << 20)), Some("1073741824"), &["log.segment.bytes"],
+        Status::Acts, "Size at which the active segment is rolled, bytes."),
+    row("segment.index.bytes", Kind::Int(at_least(4)), Some("10485760"), &["log.index.size.max.bytes"],
+        Status::Stored, "Largest index of a segment, bytes."),
+    row("segment.jitter.ms", Kind::Long(at_least(0)), Some("0"), &["log.roll.jitter.ms", "log.roll.jitter.hours"],
+        Status::Stored, "By how much rolls by age are spread, ms."),
+    row("segment.ms", Kind::Long(at_least(1)), Some("604800000"), &["log.roll.ms", "log.roll.hours"],
+        Status::Acts, "Age at which the active segment is rolled, ms."),
+    row("unclean.leader.election.enable", Kind::Bool, Some("false"), &["unclean.leader.election.enable"],
+        Status::Acts, "Whether a replica that is not in sync may lead if no other can. What only others had is then lost."),
+];
+
+/// The configs that were set on a topic, by name.
+pub(crate) type Overrides = BTreeMap<String, String>;
+
+pub fn setting(name: &str) -> Option<&'static TopicSetting> {
+    TABLE.iter().find(|setting| setting.name == name)
+}
+
+/// The default of a list-valued config, needed when a client adds or removes elements; `None` for other configs.
+pub fn list_default(name: &str) -> Option<&'static str> {
+    setting(name).filter(|setting| setting.kind.config_type() == ConfigType::List)?.default
+}
+
+/// Checks a config that a client sets. The error is a sentence for the client.
+pub fn validate(name: &str, value: &str) -> Result<(), String> {
+    let Some(setting) = setting(name) else {
+        let offered = TABLE.iter().filter(|setting| setting.status != Status::Internal);
+        let hint = suggest::hint(name, offered.map(|setting| setting.name));
+        return Err(format!("Unknown topic config name: {name}{hint}"));
+    };
+    let value = setting.kind.parse(name, value)?.to_string();
+    match setting.status {
+        Status::Only(taken, why) if !taken.contains(&value.as_str()) => {
+            Err(format!("{name}={value} is refused: {why}"))
+        }
+        Status::Only(..) | Status::Acts | Status::Stored | Status::Internal => Ok(()),
+    }
+}
+
+/// Checks a topic's configs individually and for consistency. The error is a sentence for the client.
+pub fn validate_all(overrides: &Overrides) -> Result<(), String> {
+    for (name, value) in overrides {
+        validate(name, value)?;
+    }
+    let (min, max) = (number("min.compaction.lag.ms", overrides), number("max.compaction.lag.ms", overrides));
+    if min > max {
+        return Err(format!(
+            "conflict topic config setting min.compaction.lag.ms ({min}) > max.compaction.lag.ms ({max})"
+        ));
+    }
+    Ok(())
+}
+
+/// A topic's effective configs. Fields have the names of their configs, with `_` for `.`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct TopicConfig {
+    /// The compaction settings; `None` if the topic is not compacted.
+    pub compaction: Option<CompactionConfig>,
+    /// The codec of stored batches, with its level; `None`: the producer's.
+    pub compression_type: Option<Codec>,
+    /// Number of log bytes between two index entries.
+    pub index_interval_bytes: usize,
+    /// Largest record batch, bytes.
+    pub max_message_bytes: usize,
+    /// How far a timestamp may be ahead of the broker's clock, in ms.
+    pub message_timestamp_after_max_ms: i64,
+    /// How far a timestamp may be behind the broker's clock, in ms.
+    pub message_timestamp_before_max_ms: i64,
+    /// Whether records are stamped with the append time (`message.timestamp.type`).
+    pub is_log_append_time: bool,
+    /// How long the state of an idle producer is kept, ms. This is a broker setting: Kafka has none for topics.
+    pub producer_id_expiration_ms: i64,
+    /// Minimum number of in-sync replicas for a write with acks=-1. A topic with fewer replicas needs all of them.
+    pub min_insync_replicas: usize,
+    /// Size of a partition beyond which its oldest segments are deleted, bytes; `None`: no limit.
+    pub retention_bytes: Option<u64>,
+    /// Age at which segments are deleted, ms; `None`: never.
+    pub retention_ms: Option<i64>,
+    /// Size at which the active segment is rolled, bytes.
+    pub segment_bytes: u64,
+    /// Age at which the active segment is rolled, ms.
+    pub segment_ms: i64,
+}
+
+/// Computes a topic's effective configs by applying its overrides to the broker's defaults. An invalid override, for
+/// instance from another version, is ignored.
+pub fn effective(overrides: &Overrides, broker: &BrokerConfig) -> TopicConfig {
+    let given = |name| match given(name, overrides) {
+        Some(Value::Int(number)) => Some(number),
+        _ => None,
+    };
+    let or = |name, default: i32| given(name).unwrap_or(default.into());
+    let is_deleted = has_policy("delete", overrides).unwrap_or(true);
+    let compaction = CompactionConfig {
+        lag_min_ms: given("min.compaction.lag.ms").unwrap_or(broker.log_cleaner_min_compaction_lag_ms),
+        lag_max_ms: given("max.compaction.lag.ms").unwrap_or(broker.log_cleaner_max_compaction_lag_ms),
+        delete_retention_ms: given("delete.retention.ms").unwrap_or(broker.log_cleaner_delete_retention_ms),
+        dirty_ratio_min: match self::given("min.cleanable.dirty.ratio", overrides) {
+            Some(Value::Double(ratio)) => ratio,
+            _ => broker.log_cleaner_min_cleanable_ratio,
+        },
+    };
+    let compaction = is_compacted(overrides).then_some(compaction);
+    // The active segment is not compacted, so it must be rolled before records reach the maximum compaction lag.
+    let segment_ms_max = compaction.map_or(i64::MAX, |compaction| compaction.lag_max_ms);
+    let word = |name, default: &str| match self::given(name, overrides) {
+        Some(Value::Text(word)) => word,
+        _ => default.to_owned(),
+    };
+    let level = |name, default: i32| i32::try_from(or(name, default)).ok();
+    let compression_type = match word("compression.type", &broker.compression_type).as_str() {
+        "uncompressed" => Some(Compression::None.into()),
+        "gzip" => Some(Codec {
+            compression: Compression::Gzip,
+            level: level("compression.gzip.level", broker.compression_gzip_level).filter(|level| *level != -1),
+        }),
+        "snappy" => Some(Compression::Snappy.into()),
+        "lz4" => Some(Compression::Lz4.into()),
+        "zstd" => Some(Codec {
+            compression: Compression::Zstd,
+            level: level("compression.zstd.level", broker.compression_zstd_level),
+        }),
+        _ => None,
+    };
+    TopicConfig {
+        compaction,
+        compression_type,
+        index_interval_bytes: given("index.interval.bytes").map_or(broker.log_index_interval_bytes, size),
+        max_message_bytes: size(or("max.message.bytes", broker.message_max_bytes)),
+        message_timestamp_after_max_ms: given("message.timestamp.after.max.ms")
+            .unwrap_or(broker.log_message_timestamp_after_max_ms),
+        message_timestamp_before_max_ms: given("message.timestamp.before.max.ms")
+            .unwrap_or(broker.log_message_timestamp_before_max_ms),
+        is_log_append_time: word("message.timestamp.type", &broker.log_message_timestamp_type) == "LogAppendTime",
+        producer_id_expiration_ms: broker.producer_id_expiration_ms,
+        min_insync_replicas: size(or("min.insync.replicas", broker.min_insync_replicas)),
+        retention_bytes: u64::try_from(given("retention.bytes").unwrap_or(broker.log_retention_bytes))
+            .ok()
+            .filter(|_| is_deleted),
+        retention_ms: Some(given("retention.ms").unwrap_or(broker.retention_ms()))
+            .filter(|age_ms| *age_ms >= 0 && is_deleted),
+        segment_bytes: given("internal.segment.bytes")
+            .unwrap_or_else(|| or("segment.bytes", broker.log_segment_bytes))
+            .unsigned_abs(),
+        segment_ms: given("segment.ms").unwrap_or(broker.roll_ms()).min(segment_ms_max),
+    }
+}
+
+impl Default for TopicConfig {
+    fn default() -> TopicConfig {
+        effective(&Overrides::new(), &BrokerConfig::default())
+    }
+}
+
+pub fn is_compacted(overrides: &Overrides) -> bool {
+    has_policy("compact", overrides) == Some(true)
+}
+
+/// Whether the topic keeps the newest record of each key for ever.
+pub fn is_only_compacted(overrides: &Overrides) -> bool {
+    is_compacted(overrides) && has_policy("delete", overrides) == Some(false)
+}
+
+/// Does the topic's own `cleanup.policy` include this policy? `None` if the topic does not set it.
+fn has_policy(policy: &str, overrides: &Overrides) -> Option<bool> {
+    match given("cleanup.policy", overrides)? {
+        Value::List(words) => Some(words.iter().any(|word| word == policy)),
+        _ => None,
+    }
+}
+
+/// The override of a config, if there is a valid one.
+fn given(name: &str, overrides: &Overrides) -> Option<Value> {
+    let text = overrides.get(name)?;
+    validate(name, text).and_then(|()| setting(name).map_or(Err(String::new()), |s| s.kind.parse(name, text))).ok()
+}
+
+/// Returns the value of a numeric config: the topic's override, or else Kafka's default.
+fn number(name: &str, overrides: &Overrides) -> i64 {
+    let default = || setting(name).and_then(|setting| setting.default?.parse().ok());
+    match given(name, overrides) {
+        Some(Value::Int(number)) => number,
+        _ => default().expect("asked for numbers with a default only"),
+    }
+}
+
+fn size(number: i64) -> usize {
+    usize::try_from(number).expect("the kind has excluded negative sizes")
+}
+
+#[cfg(test)]
+mod tests;

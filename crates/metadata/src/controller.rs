@@ -1,0 +1,135 @@
+//! The controller's decisions: each takes a client's request and the image, and returns the changes to propose and the
+//! answer for the client.
+//!
+//! *Which core*: metadata. Pure.
+//! *Invariants*: the changes of a decision can be applied, in order, to the image that the decision was based on; a
+//! decision has several changes only if a single `Change` cannot hold everything; an item that fails changes nothing,
+//! and does not affect the other items of its request.
+//! *Not here*: when a decision takes effect (the node answers once it is committed and every subscriber has
+//! acknowledged it), Kafka's error codes (api).
+//! *Why* the order of the checks and the texts of the errors are Kafka's: users' tools and tests match on them.
+//! Source: Kafka 4.1, `ReplicationControlManager`, `ConfigurationControlManager`, `ControllerApis`.
+
+use std::time::Duration;
+
+use model::injected::InjectedFaults;
+
+use crate::change::{Action, Change};
+use crate::image::Configs;
+
+mod brokers;
+mod capacity;
+mod configs;
+mod defaults;
+mod elections;
+mod hand_over;
+mod isr;
+mod liveness;
+mod lost;
+mod names;
+mod offline;
+mod offsets_topic;
+mod partitions;
+mod placement;
+mod refusals;
+mod succession;
+mod topics;
+mod voters;
+
+pub(crate) use brokers::{AllocateProducerIdsError, IncarnationError, RegisterBrokerError};
+pub use brokers::{
+    Beat, BrokerRegistration, ProducerIdBlock, allocate_producer_ids, fence_brokers, recompute_leaders, register_broker,
+};
+pub use brokers::{Heartbeat, heartbeat};
+pub use configs::alter_configs;
+pub use configs::{AlterConfigsError, ConfigAlteration, ConfigOperation, ConfigTarget, ConfigVerb};
+pub use defaults::declare_defaults;
+pub(crate) use elections::ElectLeadersOutcome;
+pub use elections::elect_leaders;
+pub use elections::{ElectLeaderError, Election, PartitionName, balance};
+pub use hand_over::hand_over;
+pub use isr::alter_isr;
+pub use liveness::Liveness;
+pub use lost::{report_lost_replicas, step_down};
+pub use names::{CLUSTER_METADATA, CONSUMER_OFFSETS, is_internal_topic, topic_name_fault};
+pub use offline::{FailedLog, report_failed_logs};
+pub use offsets_topic::{OffsetsTopic, compact_offsets_topic, create_offsets_topic, keeps_offsets, offsets_topic};
+pub use partitions::create_partitions;
+pub use partitions::{CreatePartitionsError, PartitionIncrease};
+pub use refusals::Refusals;
+pub use topics::{CreateTopicError, CreatedTopic, DeleteTopicError, DeletedTopic, ManualAssignment, TopicRef};
+pub use topics::{NewTopic, create_topics, delete_topics};
+pub(crate) use voters::BindVoterError;
+pub use voters::bind_voter;
+
+/// Maximum number of partitions that one request may create (Kafka's `MAX_PARTITIONS_PER_BATCH`).
+pub(crate) const PARTITIONS_PER_REQUEST_MAX: usize = 10_000;
+
+/// The settings that decisions depend on, and the functions that validate configs.
+#[derive(Clone, Copy)]
+pub struct Rules {
+    /// `num.partitions`.
+    pub partitions_default: i32,
+    /// `default.replication.factor`.
+    pub replication_factor_default: i16,
+    /// `min.insync.replicas` for topics that do not set it.
+    pub min_insync_replicas_default: usize,
+    /// A broker that sends nothing for this long is fenced.
+    pub session: Duration,
+    /// How often leadership is moved back to preferred leaders; `None`: never.
+    pub balance_interval: Option<Duration>,
+    /// The memory of the broker that has the least, as far as the controller knows.
+    pub memory_bytes: u64,
+    /// Checks one config of a topic.
+    pub check_topic_config: ConfigCheck,
+    /// Checks all configs of a topic together, for a given metadata level.
+    pub check_topic_configs: fn(&Configs, u32) -> Result<(), String>,
+    /// Checks one dynamic config of a broker.
+    pub check_broker_config: ConfigCheck,
+    /// The default of a config whose type is a list; `None` for other types.
+    pub list_default: fn(&str) -> Option<&'static str>,
+    /// Faults that the simulator injects into decisions.
+    pub injected: InjectedFaults,
+}
+
+/// Checks a config's name and value; the error says why it is refused.
+pub type ConfigCheck = fn(&str, &str) -> Result<(), String>;
+
+impl std::fmt::Debug for Rules {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Rules { partitions_default, replication_factor_default, .. } = self;
+        write!(f, "Rules {{ partitions: {partitions_default}, replication factor: {replication_factor_default} }}")
+    }
+}
+
+/// The changes to propose, and the answer for the client once they take effect.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Decision<T> {
+    pub outcome: T,
+    /// In order; empty if nothing changes.
+    pub changes: Vec<Change>,
+}
+
+impl<T> Decision<T> {
+    fn nothing(outcome: T) -> Decision<T> {
+        Decision { outcome, changes: Vec::new() }
+    }
+
+    fn propose(outcome: T, action: Action) -> Decision<T> {
+        Decision { outcome, changes: vec![Change::new(action)] }
+    }
+
+    /// Converts the outcome with `form`, and keeps the changes.
+    pub fn map<U>(self, form: impl FnOnce(T) -> U) -> Decision<U> {
+        Decision { outcome: form(self.outcome), changes: self.changes }
+    }
+}
+
+/// The items that occur more than once, in order of their second occurrence.
+fn duplicates<'a, T: Ord + 'a>(items: impl Iterator<Item = &'a T>) -> Vec<&'a T> {
+    let (mut seen, mut twice) = (std::collections::BTreeSet::new(), std::collections::BTreeSet::new());
+    items.filter(|item| !seen.insert(*item) && twice.insert(*item)).collect()
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,47 @@
+//! Refuses new partitions that a broker's memory would not hold.
+//!
+//! *Which core*: metadata. Pure.
+//! *Invariants*: every broker has the limit of the one with the least memory, because placement spreads replicas
+//! evenly. Partitions that exist are never affected.
+
+use std::collections::BTreeMap;
+
+use crate::change::PartitionRecord;
+use crate::image::Image;
+use crate::limits;
+
+/// The number of replicas on each broker, including those that this request has already added.
+pub(super) struct Capacity {
+    replicas: BTreeMap<i32, usize>,
+    memory_bytes: u64,
+}
+
+impl Capacity {
+    pub(super) fn new(image: &Image, memory_bytes: u64) -> Capacity {
+        let mut replicas = BTreeMap::new();
+        let partitions = image.topics().flat_map(|topic| topic.partitions.values());
+        for broker in partitions.flat_map(|partition| &partition.replicas) {
+            *replicas.entry(broker.0).or_default() += 1;
+        }
+        Capacity { replicas, memory_bytes }
+    }
+
+    /// Adds the partitions' replicas, unless they exceed the budget. The error is a text for the client.
+    pub(super) fn take(&mut self, partitions: &[PartitionRecord]) -> Result<(), String> {
+        let replicas_max = limits::partitions_bytes(self.memory_bytes) / limits::REPLICA_BYTES;
+        let mut raised = BTreeMap::new();
+        for broker in partitions.iter().flat_map(|partition| &partition.replicas) {
+            *raised.entry(*broker).or_insert_with(|| self.replicas.get(broker).copied().unwrap_or(0)) += 1;
+        }
+        if let Some((broker, count)) = raised.iter().find(|(_, count)| **count > replicas_max) {
+            return Err(format!(
+                "Broker {broker} would have {count} partition replicas, but the memory budget \"partitions\" allows \
+                 {replicas_max} with the {} MiB of the smallest broker. Use fewer partitions, delete topics, or give \
+                 the brokers more memory.",
+                self.memory_bytes >> 20
+            ));
+        }
+        self.replicas.extend(raised);
+        Ok(())
+    }
+}

@@ -1,0 +1,204 @@
+//! Changing configs of topics and brokers, incrementally (KIP-339).
+//!
+//! *Which core*: metadata. Pure.
+//! *Invariants*: the operations on one resource succeed or fail together; a change holds the resulting values, so that
+//! applying it twice, or after other changes, gives the same configs.
+
+use std::collections::BTreeMap;
+
+use model::BrokerId;
+use serde::{Deserialize, Serialize};
+
+use super::names::CONSUMER_OFFSETS;
+use super::offsets_topic::CLEANUP_POLICY;
+use super::succession::{self, Terms};
+use super::{ConfigCheck, Decision, Rules, duplicates};
+use crate::change::{Action, Change, ConfigChange, ConfigOwner, ConfigRecord, PartitionChange, Reason, SetConfigs};
+use crate::image::{Configs, Image};
+
+/// The topic or broker whose configs a client changes.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum ConfigTarget {
+    /// A topic, by name.
+    Topic(String),
+    Broker(BrokerId),
+    /// The defaults for all brokers.
+    AllBrokers,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ConfigVerb {
+    Set,
+    /// Remove the config, so that its default applies again.
+    Delete,
+    /// Add the items of the value to a list.
+    Append,
+    /// Remove the items of the value from a list.
+    Subtract,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ConfigOperation {
+    pub name: String,
+    pub verb: ConfigVerb,
+    /// `None` is valid for a deletion only.
+    pub value: Option<String>,
+}
+
+/// A client's request for one resource.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ConfigAlteration {
+    pub target: ConfigTarget,
+    /// At most one operation per config.
+    pub operations: Vec<ConfigOperation>,
+}
+
+/// Why a resource's configs were not changed. The text is sent to the client.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
+pub enum AlterConfigsError {
+    #[error("The topic '{0}' does not exist.")]
+    UnknownTopic(String),
+    #[error("No broker with id {} found.", .0.0)]
+    BrokerNotRegistered(BrokerId),
+    #[error("{0}")]
+    InvalidConfig(String),
+    /// Duplicate resources or configs, or a missing name or value.
+    #[error("{0}")]
+    InvalidRequest(String),
+}
+
+/// The result for each resource, in the order of the request; duplicates are listed once.
+pub(crate) type AlterConfigsOutcome = Vec<(ConfigTarget, Result<(), AlterConfigsError>)>;
+
+pub fn alter_configs(image: &Image, requests: &[ConfigAlteration], rules: &Rules) -> Decision<AlterConfigsOutcome> {
+    let twice = duplicates(requests.iter().map(|request| &request.target));
+    let (mut answered, mut changes) = (std::collections::BTreeSet::new(), Vec::new());
+    let mut outcome = Vec::with_capacity(requests.len());
+    for request in requests.iter().filter(|request| answered.insert(&request.target)) {
+        let result = if twice.contains(&&request.target) {
+            Err(AlterConfigsError::InvalidRequest("Each resource must appear at most once.".to_owned()))
+        } else {
+            alter(image, request, rules)
+        };
+        let result = result.map(|change| changes.extend((!change.configs.is_empty()).then_some(change)));
+        outcome.push((request.target.clone(), result));
+    }
+    if changes.is_empty() {
+        return Decision::nothing(outcome);
+    }
+    let partitions = changes.iter().flat_map(|change| partitions_under(image, change, rules)).collect();
+    let mut commands = succession::changes(partitions, Reason::Reconfigured);
+    commands.push(Change::new(Action::SetConfigs(SetConfigs { changes })));
+    Decision { outcome, changes: commands }
+}
+
+/// Returns the partition updates that the topic's new configs require. For example, with a lower `min.insync.replicas`
+/// the high watermark may advance again, so replicas that were eligible to lead may soon lack records.
+fn partitions_under(image: &Image, change: &ConfigChange, rules: &Rules) -> Vec<PartitionChange> {
+    let Some(ConfigOwner::Topic(id)) = change.owner else { return Vec::new() };
+    let Some(topic) = image.topic(id.into()) else { return Vec::new() };
+    let mut together = Configs::clone(&topic.configs);
+    change.apply_to(&mut together);
+    succession::recompute_topic(topic, Terms::of(&together, rules), &|broker| image.lives(broker), None).collect()
+}
+
+fn alter(image: &Image, request: &ConfigAlteration, rules: &Rules) -> Result<ConfigChange, AlterConfigsError> {
+    let none = Configs::new();
+    let (owner, present, check) = match &request.target {
+        ConfigTarget::Topic(name) => {
+            let topic = image.topic_by_name(name).ok_or_else(|| AlterConfigsError::UnknownTopic(name.clone()))?;
+            (ConfigOwner::Topic(topic.id.into()), &*topic.configs, rules.check_topic_config)
+        }
+        ConfigTarget::Broker(id) => {
+            image.brokers().get(id).ok_or(AlterConfigsError::BrokerNotRegistered(*id))?;
+            let present = image.broker_configs(Some(*id)).map_or(&none, |configs| configs);
+            (ConfigOwner::from(*id), present, rules.check_broker_config)
+        }
+        ConfigTarget::AllBrokers => {
+            let present = image.broker_configs(None).map_or(&none, |configs| configs);
+            (ConfigOwner::AllBrokers(true), present, rules.check_broker_config)
+        }
+    };
+    let mut configs = results(&request.operations, present, check, rules)?;
+    if request.target == ConfigTarget::Topic(CONSUMER_OFFSETS.to_owned()) {
+        // Other changes of the policy are ignored, not refused: AlterConfigs resets every config that it does not name.
+        let policy = configs.remove(CLEANUP_POLICY).flatten();
+        if policy.is_some_and(|policy| parts(&policy).any(|part| part == "delete")) {
+            let text = format!(
+                "{CLEANUP_POLICY} of {CONSUMER_OFFSETS} cannot include delete: groups would lose their offsets."
+            );
+            return Err(AlterConfigsError::InvalidConfig(text));
+        }
+    }
+    let record = |(name, value)| ConfigRecord { name, value };
+    let change = ConfigChange { owner: Some(owner), configs: configs.into_iter().map(record).collect() };
+    if let ConfigTarget::Topic(_) = request.target {
+        let mut together = present.clone();
+        change.apply_to(&mut together);
+        (rules.check_topic_configs)(&together, image.level()).map_err(AlterConfigsError::InvalidConfig)?;
+    }
+    Ok(change)
+}
+
+/// The configs that change, with their new values; `None`: the config is removed.
+fn results(
+    operations: &[ConfigOperation],
+    present: &Configs,
+    check: ConfigCheck,
+    rules: &Rules,
+) -> Result<BTreeMap<String, Option<String>>, AlterConfigsError> {
+    if !duplicates(operations.iter().map(|operation| &operation.name)).is_empty() {
+        return Err(AlterConfigsError::InvalidRequest("Error due to duplicate config keys".to_owned()));
+    }
+    let mut changed = BTreeMap::new();
+    for operation in operations {
+        let before = present.get(&operation.name);
+        let after = result(operation, before, rules)?;
+        if let Some(value) = &after {
+            check(&operation.name, value).map_err(AlterConfigsError::InvalidConfig)?;
+        }
+        if before != after.as_ref() {
+            changed.insert(operation.name.clone(), after);
+        }
+    }
+    Ok(changed)
+}
+
+/// The config's value after an operation.
+fn result(
+    operation: &ConfigOperation,
+    before: Option<&String>,
+    rules: &Rules,
+) -> Result<Option<String>, AlterConfigsError> {
+    let ConfigOperation { name, verb, value } = operation;
+    if name.is_empty() {
+        return Err(AlterConfigsError::InvalidRequest("A config without a name.".to_owned()));
+    }
+    if *verb == ConfigVerb::Delete {
+        return Ok(None);
+    }
+    let Some(value) = value else {
+        return Err(AlterConfigsError::InvalidRequest(format!("Null value not supported for : {name}")));
+    };
+    if *verb == ConfigVerb::Set {
+        return Ok(Some(value.clone()));
+    }
+    let Some(default) = (rules.list_default)(name) else {
+        let verb = if *verb == ConfigVerb::Append { "APPEND" } else { "SUBTRACT" };
+        let text = format!("Can't {verb} to key {name} because its type is not LIST.");
+        return Err(AlterConfigsError::InvalidConfig(text));
+    };
+    let mut list: Vec<&str> = parts(before.map_or(default, String::as_str)).collect();
+    for part in parts(value) {
+        match verb {
+            ConfigVerb::Subtract => list.retain(|present| *present != part),
+            ConfigVerb::Append if !list.contains(&part) => list.push(part),
+            ConfigVerb::Append | ConfigVerb::Set | ConfigVerb::Delete => {}
+        }
+    }
+    Ok(Some(list.join(",")))
+}
+
+fn parts(list: &str) -> impl Iterator<Item = &str> {
+    list.split(',').map(str::trim).filter(|part| !part.is_empty())
+}

@@ -1,0 +1,46 @@
+//! The replication defaults that each broker was started with. The highest value of each is in force on all brokers, so
+//! a broker with a wrong setting cannot weaken the cluster, and a rolling restart still changes a default.
+//!
+//! *Which core*: metadata. Pure.
+//! *Invariants*: replicas stop being eligible to lead before a lower minimum lets the high watermark pass them.
+
+use model::{BrokerEpoch, BrokerId, ReplicationDefaults, level};
+
+use super::brokers::incarnation;
+use super::{Decision, IncarnationError, Rules, recompute_leaders};
+use crate::change::{Action, Change, DeclareDefaults};
+use crate::image::Image;
+
+/// Records a broker's defaults. Changes nothing while the metadata level does not allow that, or if a value is not
+/// positive.
+pub fn declare_defaults(
+    image: &Image,
+    broker: BrokerId,
+    epoch: BrokerEpoch,
+    defaults: ReplicationDefaults,
+    rules: &Rules,
+) -> Decision<Result<(), IncarnationError>> {
+    if let Err(error) = incarnation(image, broker, epoch) {
+        return Decision::nothing(Err(error));
+    }
+    if image.level() < level::DEFAULTS || image.defaults_of(broker) == Some(defaults) {
+        return Decision::nothing(Ok(()));
+    }
+    let declare = Change::new(Action::DeclareDefaults(DeclareDefaults::of(broker, defaults)));
+    let Ok((after, _)) = image.apply(image.version() + 1, &declare) else { return Decision::nothing(Ok(())) };
+    let mut changes = recompute_leaders(image, &rules.under(&after));
+    changes.push(declare);
+    Decision { outcome: Ok(()), changes }
+}
+
+impl Rules {
+    /// These rules, with the cluster's defaults in place of this broker's once the image has them.
+    pub fn under(&self, image: &Image) -> Rules {
+        let Some(defaults) = image.replication_defaults() else { return *self };
+        Rules {
+            replication_factor_default: defaults.replication_factor,
+            min_insync_replicas_default: usize::try_from(defaults.min_insync_replicas).unwrap_or(1),
+            ..*self
+        }
+    }
+}

@@ -1,0 +1,154 @@
+//! Elections that do not follow from a broker's failure: those that an operator requests (KIP-460), and those that move
+//! leadership back to preferred leaders.
+//!
+//! *Which core*: metadata. Pure.
+//! *Invariants*: a preferred leader is elected only if it is in sync; an unclean election is held only where there is
+//! no leader.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use model::BrokerId;
+use serde::{Deserialize, Serialize};
+
+use super::succession::{self, Terms};
+use super::{Decision, Rules};
+use crate::change::{Change, PartitionChange, Reason};
+use crate::image::{Image, Partition, Topic};
+
+/// Leadership is moved back to a broker once other brokers lead more than this percentage of the partitions for which
+/// it is the preferred leader. Only partitions that the broker could lead right now count towards the imbalance.
+const IMBALANCE_PERCENT_MAX: usize = 10;
+/// Maximum number of elections in one round of balancing.
+const BALANCED_AT_ONCE_MAX: usize = 1000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Election {
+    /// Elects the preferred leader, which is the first of the replicas.
+    Preferred,
+    /// Elects any live replica if the partition has no leader. Records that only other replicas have are lost.
+    Unclean,
+}
+
+/// Why no leader was elected. The text is sent to the client.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
+pub enum ElectLeaderError {
+    /// No such topic or partition.
+    #[error("{0}")]
+    UnknownPartition(String),
+    /// The preferred leader is already the leader or, for an unclean election, the partition already has a leader.
+    #[error("Leader election not needed for topic partition.")]
+    NotNeeded,
+    /// The preferred leader is not in sync, or not live.
+    #[error("The preferred leader was not available.")]
+    PreferredLeaderNotAvailable,
+    #[error("Eligible topic partition leaders are not available.")]
+    EligibleLeadersNotAvailable,
+}
+
+/// Topic name and partition index.
+pub type PartitionName = (String, i32);
+
+/// The result for each partition. If all partitions were requested, those that need no election are left out.
+pub(crate) type ElectLeadersOutcome = Vec<(PartitionName, Result<(), ElectLeaderError>)>;
+
+/// Elects leaders for `partitions`, or for all partitions if it is `None`.
+pub fn elect_leaders(
+    image: &Image,
+    partitions: Option<&[PartitionName]>,
+    election: Election,
+    rules: &Rules,
+) -> Decision<ElectLeadersOutcome> {
+    let mut elected = BTreeMap::new();
+    let mut elect_one = |topic: &Topic, partition: i32, before: &Partition| {
+        let after = elect(image, topic, before, election, rules)?;
+        elected.insert((topic.id, partition), succession::change(topic.id, partition, &after));
+        Ok(())
+    };
+    let mut outcome = Vec::new();
+    if let Some(partitions) = partitions {
+        for (name, partition) in partitions {
+            let result = find(image, name, *partition).and_then(|(topic, before)| elect_one(topic, *partition, before));
+            outcome.push(((name.clone(), *partition), result));
+        }
+    } else {
+        for topic in image.topics() {
+            for (partition, before) in topic.partitions.iter() {
+                let result = elect_one(topic, *partition, before);
+                if result != Err(ElectLeaderError::NotNeeded) {
+                    outcome.push(((topic.name.to_string(), *partition), result));
+                }
+            }
+        }
+    }
+    Decision { outcome, changes: succession::changes(elected.into_values().collect(), Reason::Asked) }
+}
+
+fn find<'a>(image: &'a Image, name: &str, partition: i32) -> Result<(&'a Topic, &'a Partition), ElectLeaderError> {
+    let unknown = |what: String| ElectLeaderError::UnknownPartition(format!("No such {what}"));
+    let topic = image.topic_by_name(name).ok_or_else(|| unknown(format!("topic as {name}")))?;
+    let found = topic.partition(partition).ok_or_else(|| unknown(format!("partition as {name}-{partition}")))?;
+    Ok((topic, found))
+}
+
+fn elect(
+    image: &Image,
+    topic: &Topic,
+    before: &Partition,
+    election: Election,
+    rules: &Rules,
+) -> Result<Partition, ElectLeaderError> {
+    let terms = Terms::of(&topic.configs, rules);
+    match election {
+        Election::Preferred if before.leader == Some(before.replicas[0]) => Err(ElectLeaderError::NotNeeded),
+        Election::Preferred => prefer(image, before, terms).ok_or(ElectLeaderError::PreferredLeaderNotAvailable),
+        Election::Unclean if before.leader.is_some() => Err(ElectLeaderError::NotNeeded),
+        Election::Unclean => succession::recompute_leader(before, |id| image.lives(id), terms.unclean())
+            .ok_or(ElectLeaderError::EligibleLeadersNotAvailable),
+    }
+}
+
+/// Returns the partition's next record, led by its preferred leader. `None` if that broker cannot lead or already does.
+fn prefer(image: &Image, before: &Partition, terms: Terms) -> Option<Partition> {
+    let preferred = before.replicas[0];
+    let lives = image.lives(preferred) && !before.offline.contains(&preferred);
+    let may_lead = before.leader != Some(preferred) && before.isr.contains(&preferred) && lives;
+    may_lead.then(|| succession::successor(before, before.isr.clone(), Some(preferred), terms))
+}
+
+/// Moves leadership back to preferred leaders that lead too few of their partitions. One call moves at most
+/// `BALANCED_AT_ONCE_MAX` partitions, and leaves the rest to later calls.
+pub fn balance(image: &Image, rules: &Rules) -> Vec<Change> {
+    let busy = busy_brokers(image);
+    let mut by_preferred: BTreeMap<BrokerId, (usize, Vec<PartitionChange>)> = Default::default();
+    for topic in image.topics() {
+        let terms = Terms::of(&topic.configs, rules);
+        for (partition, before) in topic.partitions.iter() {
+            let (count, movable) = by_preferred.entry(before.replicas[0]).or_default();
+            *count += 1;
+            movable.extend(prefer(image, before, terms).map(|after| succession::change(topic.id, *partition, &after)));
+        }
+    }
+    by_preferred.retain(|preferred, (count, movable)| {
+        !busy.contains(preferred) && movable.len() * 100 > *count * IMBALANCE_PERCENT_MAX
+    });
+    let moved = by_preferred.into_values().flat_map(|(_, movable)| movable).take(BALANCED_AT_ONCE_MAX).collect();
+    succession::changes(moved, Reason::Balanced)
+}
+
+/// Returns the brokers that balancing skips for now: those with a live replica that is out of sync, and the leaders of
+/// those partitions. Either the replica is catching up, or the two brokers cannot reach each other. Giving such a
+/// broker more partitions to lead might delay the producers of those partitions, too.
+fn busy_brokers(image: &Image) -> BTreeSet<BrokerId> {
+    let partitions = image.topics().flat_map(|topic| topic.partitions.values());
+    let mut busy = BTreeSet::new();
+    for partition in partitions.filter(|partition| partition.isr.len() < partition.replicas.len()) {
+        let is_late = |replica: &&BrokerId| {
+            image.lives(**replica) && !partition.isr.contains(replica) && !partition.offline.contains(replica)
+        };
+        let mut late = partition.replicas.iter().filter(is_late).peekable();
+        if late.peek().is_some() {
+            busy.extend(late.copied().chain(partition.leader));
+        }
+    }
+    busy
+}

@@ -1,0 +1,79 @@
+//! ISR changes proposed by partition leaders (Kafka's AlterPartition).
+//!
+//! *Which core*: metadata. Pure.
+//! *Invariants*: a replica cannot join if its broker is fenced or leaving, if its log is offline, or if its broker has
+//! registered again since the leader last heard from it (KIP-903). Every accepted proposal increments the partition
+//! epoch, even if the members stay the same: so the leader knows that its earlier proposals can no longer be accepted.
+//! *Why* the order of the checks is Kafka's: `ReplicationControlManager.validateAlterPartitionData`.
+
+use std::collections::BTreeMap;
+
+use model::{BrokerEpoch, BrokerId, IsrAnswer, IsrProposal, PartitionId};
+
+use super::brokers::incarnation;
+use super::succession::{self, Terms};
+use super::{Decision, IncarnationError, Rules};
+use crate::change::Reason;
+use crate::image::{BrokerList, Image, Partition};
+
+/// Handles one broker's ISR proposals, and combines the accepted ones into one change. `may_join` returns false for a
+/// broker that must stay out of the ISR for a reason that its registration does not show, such as a failing disk.
+pub fn alter_isr(
+    image: &Image,
+    broker: BrokerId,
+    epoch: BrokerEpoch,
+    proposals: &[IsrProposal],
+    may_join: impl Fn(BrokerId) -> bool,
+    rules: &Rules,
+) -> Decision<Result<Vec<IsrAnswer>, IncarnationError>> {
+    if let Err(error) = incarnation(image, broker, epoch) {
+        return Decision::nothing(Err(error));
+    }
+    let mut accepted: BTreeMap<PartitionId, Partition> = BTreeMap::new();
+    let answers = proposals.iter().map(|proposal| {
+        let id = proposal.partition;
+        let before = accepted.get(&id).or_else(|| image.partition(id));
+        let (Some(topic), Some(before)) = (image.topic(id.topic_id), before) else { return IsrAnswer::Superseded };
+        if let Some(refusal) = refusal(image, broker, before, proposal) {
+            return refusal;
+        }
+        let mut members = proposal.isr.iter().map(|member| member.broker);
+        if !members.all(|member| before.isr.contains(&member) || may_join(member)) {
+            return IsrAnswer::Refused;
+        }
+        let members =
+            before.replicas.iter().copied().filter(|id| proposal.isr.iter().any(|member| member.broker == *id));
+        let terms = Terms::of(&topic.configs, rules);
+        let after = succession::successor(before, members.collect(), before.leader, terms);
+        let answer = IsrAnswer::Committed(after.partition_epoch);
+        accepted.insert(id, after);
+        answer
+    });
+    let answers = answers.collect();
+    let changed = accepted.iter().map(|(id, after)| succession::change(id.topic_id, id.partition, after)).collect();
+    Decision { outcome: Ok(answers), changes: succession::changes(changed, Reason::Proposed) }
+}
+
+/// Returns the reason to reject a proposal, if there is one.
+fn refusal(image: &Image, broker: BrokerId, before: &Partition, proposal: &IsrProposal) -> Option<IsrAnswer> {
+    if proposal.leader_epoch > before.leader_epoch || proposal.partition_epoch > before.partition_epoch {
+        // The leader has newer metadata than this controller: there may be a newer controller.
+        return Some(IsrAnswer::Unknown);
+    }
+    if proposal.leader_epoch < before.leader_epoch || before.leader != Some(broker) {
+        return Some(IsrAnswer::Superseded);
+    }
+    if proposal.partition_epoch < before.partition_epoch {
+        return Some(IsrAnswer::Superseded);
+    }
+    let members: BrokerList = proposal.isr.iter().map(|member| member.broker).collect();
+    let is_one_of_each = members.iter().enumerate().all(|(slot, member)| !members[..slot].contains(member));
+    if !members.contains(&broker) || !is_one_of_each || !members.iter().all(|id| before.replicas.contains(id)) {
+        return Some(IsrAnswer::Refused);
+    }
+    let is_eligible = |member: &model::IsrMember| {
+        let registered = image.brokers().get(&member.broker).filter(|_| !before.offline.contains(&member.broker));
+        registered.is_some_and(|registered| registered.is_live() && member.broker_epoch == Some(registered.epoch))
+    };
+    (!proposal.isr.iter().all(is_eligible)).then_some(IsrAnswer::Refused)
+}

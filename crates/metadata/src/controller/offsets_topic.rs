@@ -1,0 +1,119 @@
+//! The topic in which the coordinators of consumer groups store committed offsets.
+//!
+//! *Which core*: metadata. Pure.
+//! *Invariants*: it is compacted, and nothing else deletes its records: retention would delete offsets that are still
+//! needed. Its cleanup policy distinguishes it from an ordinary topic of the same name, so clients cannot change that
+//! config. Below [`level::COMPACTED_OFFSETS`] the policy is empty, because older brokers would set it back to that.
+//! *Why* there may be an ordinary topic of this name: the first release had no consumer groups, and created any topic
+//! that a client named. That topic is renamed, not deleted, because it may hold users' records. The directories of its
+//! partitions keep their names, so that no broker has to move files; the directories of the new topic get other names.
+
+use std::sync::Arc;
+
+use model::{TopicId, level};
+use serde::{Deserialize, Serialize};
+
+use super::names::CONSUMER_OFFSETS;
+use super::placement::Placer;
+use super::topics::create_topic;
+use super::{CreateTopicError, Decision, NewTopic, Rules};
+use crate::change::{
+    Action, Change, ConfigChange, ConfigOwner, ConfigRecord, CreateTopics, RenameTopic, SetConfigs, TopicRecord,
+};
+use crate::image::{Image, Topic};
+
+pub(super) const CLEANUP_POLICY: &str = "cleanup.policy";
+/// The new name of the ordinary topic; a number is appended if that name is taken.
+const RENAMED: &str = "__consumer_offsets-before-groups";
+/// The prefix of the new topic's partition directories when an ordinary topic already uses the default prefix. The '+'
+/// ensures that it cannot collide with a topic name.
+const OTHER_DIRECTORY: &str = "__consumer_offsets+groups";
+
+/// Settings for the topic of committed offsets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OffsetsTopic {
+    /// Number of partitions. It never changes once the topic exists, because it determines which partition a group
+    /// belongs to.
+    pub partitions: i32,
+    pub replication_factor: i16,
+    /// `segment.bytes`.
+    pub segment_bytes: i32,
+}
+
+/// The topic of committed offsets, if it exists.
+pub fn offsets_topic(image: &Image) -> Option<&Arc<Topic>> {
+    image.topic_by_name(CONSUMER_OFFSETS).filter(|topic| !is_ordinary(topic))
+}
+
+/// Whether the topic has the cleanup policy that it must have. Earlier releases let clients turn retention on.
+pub fn keeps_offsets(image: &Image, topic: &Topic) -> bool {
+    topic.configs.get(CLEANUP_POLICY).is_some_and(|present| present == policy(image))
+}
+
+fn policy(image: &Image) -> &'static str {
+    if image.level() >= level::COMPACTED_OFFSETS { "compact" } else { "" }
+}
+
+/// Turns compaction on for a topic that was created at a lower metadata level.
+pub fn compact_offsets_topic(image: &Image) -> Option<Change> {
+    let topic = offsets_topic(image).filter(|_| image.level() >= level::COMPACTED_OFFSETS)?;
+    (!keeps_offsets(image, topic)).then(|| Change::new(keep_offsets(image, topic)))
+}
+
+/// Whether a client created this topic in the first release, which did not compact topics.
+fn is_ordinary(topic: &Topic) -> bool {
+    topic.configs.get(CLEANUP_POLICY).is_none_or(|policy| !policy.is_empty() && !policy.contains("compact"))
+}
+
+/// Creates the topic unless it exists, and renames an ordinary topic that has its name. The budget for partitions does
+/// not apply: consumers must work however many topics there are.
+pub fn create_offsets_topic(
+    image: &Image,
+    request: &OffsetsTopic,
+    id: TopicId,
+    rules: &Rules,
+) -> Decision<Result<(), CreateTopicError>> {
+    let present = image.topic_by_name(CONSUMER_OFFSETS);
+    match present {
+        Some(topic) if keeps_offsets(image, topic) => return Decision::nothing(Ok(())),
+        Some(topic) if !is_ordinary(topic) => return Decision::propose(Ok(()), keep_offsets(image, topic)),
+        Some(_) if image.level() < level::RENAMING => {
+            let text = "an ordinary topic has this name, and is renamed once every broker runs the new build";
+            return Decision::nothing(Err(CreateTopicError::InvalidRequest(text.to_owned())));
+        }
+        Some(_) | None => {}
+    }
+    let configs = [(CLEANUP_POLICY, policy(image).to_owned()), ("segment.bytes", request.segment_bytes.to_string())];
+    let request = NewTopic {
+        name: CONSUMER_OFFSETS.to_owned(),
+        partitions: request.partitions,
+        replication_factor: request.replication_factor,
+        assignments: Vec::new(),
+        configs: configs.into_iter().map(|(name, value)| (name.to_owned(), Some(value))).collect(),
+    };
+    let record = match create_topic(image, &request, id, rules, &mut Placer::new(image)) {
+        Ok(record) => TopicRecord { directory: other_directory(image), ..record },
+        Err(error) => return Decision::nothing(Err(error)),
+    };
+    let rename = present.map(|topic| Action::RenameTopic(RenameTopic { id: topic.id.into(), name: free_name(image) }));
+    let create = Action::CreateTopics(CreateTopics { topics: vec![record] });
+    Decision { outcome: Ok(()), changes: rename.into_iter().chain([create]).map(Change::new).collect() }
+}
+
+fn keep_offsets(image: &Image, topic: &Topic) -> Action {
+    let policy = ConfigRecord { name: CLEANUP_POLICY.to_owned(), value: Some(policy(image).to_owned()) };
+    let change = ConfigChange { owner: Some(ConfigOwner::Topic(topic.id.into())), configs: vec![policy] };
+    Action::SetConfigs(SetConfigs { changes: vec![change] })
+}
+
+fn free_name(image: &Image) -> String {
+    let numbered = (2..).map(|number| format!("{RENAMED}-{number}"));
+    let mut names = std::iter::once(RENAMED.to_owned()).chain(numbered);
+    names.find(|name| image.topic_like(name).is_none()).expect("there are more numbers than topics")
+}
+
+/// Returns the directory prefix for the new topic, or `None` if the default prefix is available.
+fn other_directory(image: &Image) -> Option<String> {
+    let is_taken = image.topics().any(|topic| *topic.directory == *CONSUMER_OFFSETS);
+    is_taken.then(|| OTHER_DIRECTORY.to_owned())
+}

@@ -1,0 +1,146 @@
+//! Chooses the brokers of new partitions: round robin, or as the client assigned them.
+//!
+//! *Which core*: metadata. Pure.
+//! *Invariants*: the replicas of a partition are on different brokers, and in different racks as far as possible; the
+//! leaders and followers of a topic are spread evenly, starting with the broker that leads the fewest partitions. Only
+//! live brokers become leaders.
+//! *Why* brokers that are not live also get replicas, if there are too few live ones: topics can be created while a
+//! broker restarts.
+//! *Why* the topic's id breaks ties: this code stays free of randomness, and small topics are still spread.
+
+use model::{BrokerId, TopicId};
+
+use crate::change::PartitionRecord;
+use crate::image::Image;
+
+/// The brokers and the number of partitions that each leads, including those that this request has already placed.
+pub(super) struct Placer {
+    /// Live brokers come first.
+    brokers: Vec<Candidate>,
+    live: usize,
+}
+
+struct Candidate {
+    id: BrokerId,
+    rack: Option<String>,
+    leads: usize,
+}
+
+impl Placer {
+    pub(super) fn new(image: &Image) -> Placer {
+        let candidate = |broker: &crate::image::Broker| Candidate {
+            id: broker.id,
+            rack: broker.rack.clone(),
+            leads: image.leader_counts().get(&broker.id).copied().unwrap_or(0),
+        };
+        let (live, others): (Vec<_>, Vec<_>) = image.brokers().values().partition(|broker| broker.is_live());
+        let brokers = live.iter().chain(&others).map(|broker| candidate(broker)).collect();
+        Placer { brokers, live: live.len() }
+    }
+
+    /// Places `count` partitions, from index `first` on, with `replication_factor` replicas each.
+    ///
+    /// # Errors
+    /// There are too few brokers, or none is live. The error message matches Kafka's.
+    pub(super) fn place(
+        &mut self,
+        topic_id: TopicId,
+        first: i32,
+        count: i32,
+        replication_factor: i16,
+    ) -> Result<Vec<PartitionRecord>, String> {
+        let (replicas, registered) = (usize::try_from(replication_factor).unwrap_or(0), self.brokers.len());
+        if self.live == 0 {
+            return Err("All brokers are currently fenced.".to_owned());
+        }
+        if replicas == 0 || replicas > registered {
+            return Err(format!(
+                "The target replication factor of {replication_factor} cannot be reached because only {registered} broker(s) are registered."
+            ));
+        }
+        let start = self.start(topic_id);
+        let placed = (0..usize::try_from(count).unwrap_or(0)).map(|nth| {
+            let brokers = self.replicas(start + nth, replicas);
+            self.brokers[brokers[0]].leads += 1;
+            let ids = |slots: &[usize]| slots.iter().map(|slot| self.brokers[*slot].id.0).collect::<Vec<i32>>();
+            let partition = first.saturating_add(i32::try_from(nth).unwrap_or(i32::MAX));
+            fresh(partition, ids(&brokers), ids(&brokers[..replicas.min(self.live)]))
+        });
+        Ok(placed.collect())
+    }
+
+    fn start(&self, topic_id: TopicId) -> usize {
+        let (high, low) = topic_id.0.as_u64_pair();
+        let live = self.live;
+        let dice = usize::try_from((high ^ low) % live as u64).unwrap_or(0);
+        (dice..dice + live).min_by_key(|slot| self.brokers[slot % live].leads).unwrap_or(dice)
+    }
+
+    /// Chooses the brokers of partition `index`, the leader first. Leaders rotate over the live brokers. Followers
+    /// rotate too, and shift by one more with each full round of leaders, so that all other brokers share the load of a
+    /// leader that fails. Live brokers are chosen before all others; within each of these two groups, brokers in a rack
+    /// that the partition does not use yet are preferred.
+    fn replicas(&self, index: usize, count: usize) -> Vec<usize> {
+        let (live, away) = (self.live, self.brokers.len() - self.live);
+        let leader = index % live;
+        let others = (0..live - 1).map(|nth| (leader + 1 + (index / live + nth) % (live - 1)) % live);
+        let last = (0..away).map(|nth| live + (index + nth) % away);
+        let mut chosen = vec![leader];
+        for mut slots in [others.collect::<Vec<_>>(), last.collect()] {
+            while chosen.len() < count && !slots.is_empty() {
+                let rack = |slot: &usize| self.brokers[*slot].rack.as_ref();
+                let in_other_rack =
+                    |slot: &usize| rack(slot).is_some() && chosen.iter().all(|taken| rack(taken) != rack(slot));
+                let next = slots.iter().position(in_other_rack).unwrap_or(0);
+                chosen.push(slots.remove(next));
+            }
+        }
+        chosen
+    }
+}
+
+fn fresh(partition: i32, replicas: Vec<i32>, isr: Vec<i32>) -> PartitionRecord {
+    let leader = isr[0];
+    PartitionRecord { partition, replicas, isr, leader, ..PartitionRecord::default() }
+}
+
+/// Builds a partition with the replicas that the client assigned. The replicas on live brokers form the ISR.
+///
+/// # Errors
+/// The assignment is invalid. The error message matches Kafka's.
+pub(super) fn assigned(
+    image: &Image,
+    partition: i32,
+    brokers: &[BrokerId],
+    replication_factor: Option<usize>,
+) -> Result<PartitionRecord, String> {
+    if brokers.is_empty() {
+        return Err("The manual partition assignment includes an empty replica list.".to_owned());
+    }
+    for (slot, broker) in brokers.iter().enumerate() {
+        let id = broker.0;
+        if !image.brokers().contains_key(broker) {
+            return Err(format!(
+                "The manual partition assignment includes broker {id}, but no such broker is registered."
+            ));
+        }
+        if brokers[..slot].contains(broker) {
+            return Err(format!("The manual partition assignment includes the broker {id} more than once."));
+        }
+    }
+    if let Some(expected) = replication_factor.filter(|expected| *expected != brokers.len()) {
+        return Err(format!(
+            "The manual partition assignment includes a partition with {} replica(s), but this is not consistent with \
+             previous partitions, which have {expected} replica(s).",
+            brokers.len()
+        ));
+    }
+    let isr: Vec<i32> = brokers.iter().filter(|broker| image.lives(**broker)).map(|broker| broker.0).collect();
+    if isr.is_empty() {
+        return Err(format!(
+            "All brokers specified in the manual partition assignment for partition {partition} are fenced or in \
+             controlled shutdown."
+        ));
+    }
+    Ok(fresh(partition, brokers.iter().map(|broker| broker.0).collect(), isr))
+}

@@ -1,0 +1,241 @@
+//! Computes a partition's leader and in-sync replicas from the set of live brokers: one rule for brokers that start,
+//! stop and fail.
+//!
+//! *Which core*: metadata. Pure.
+//! *Invariants*: the leader is in sync and live; while there is a leader, all in-sync replicas are live; a partition
+//! has no leader only if no live replica may lead; eligible leader replicas (ELR) are not in sync, but have all records
+//! below the high watermark. A replica whose log is offline does not count as live, whatever the state of its broker.
+//! *Why* one rule: fencing, unfencing, leaving and registering differ only in which brokers are live afterwards.
+//! Calling [`recompute_leader`] a second time changes nothing; the property test checks that.
+//!
+//! When the last in-sync replicas fail, they stay recorded as in sync, because they have every acknowledged record.
+//! While fewer than `min.insync.replicas` are in sync, the high watermark cannot advance. So a replica that leaves
+//! during that time still has all records below it, and stays eligible (KIP-966). Kafka moves such replicas from the
+//! in-sync set to the eligible one instead; every election has the same result.
+
+use std::borrow::Cow;
+
+use model::injected::InjectedFaults;
+use model::{BrokerId, LeaderEpoch, PartitionEpoch, TopicId};
+use prost::Message as _;
+
+use super::Rules;
+use crate::change::{Action, CHANGE_BYTES_MAX, Change, ChangePartitions, PartitionChange, PartitionRecord, Reason};
+use crate::image::{BrokerList, Configs, Image, Partition, Topic};
+
+/// Maximum size of the partition updates in one `Change`, in bytes. It leaves room for the other fields.
+const PARTITION_BYTES_MAX: usize = CHANGE_BYTES_MAX - (64 << 10);
+
+/// The configs of a topic that matter for elections.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Terms {
+    min_insync_replicas: usize,
+    /// Whether a replica that is neither in sync nor eligible may become the leader.
+    unclean: bool,
+    injected: InjectedFaults,
+}
+
+impl Terms {
+    pub(super) fn of(configs: &Configs, rules: &Rules) -> Terms {
+        let min = configs.get("min.insync.replicas").and_then(|count| count.parse().ok());
+        Terms {
+            min_insync_replicas: min.unwrap_or(rules.min_insync_replicas_default),
+            unclean: rules.injected.unclean_election
+                || configs.get("unclean.leader.election.enable").is_some_and(|enabled| enabled == "true"),
+            injected: rules.injected,
+        }
+    }
+
+    /// The same configs, but with unclean elections allowed.
+    pub(super) fn unclean(self) -> Terms {
+        Terms { unclean: true, ..self }
+    }
+}
+
+/// A broker that has restarted.
+#[derive(Clone, Copy)]
+pub(super) struct Anew {
+    pub(super) broker: BrokerId,
+    /// Whether the broker came back with another data directory, and so without its records.
+    pub(super) has_lost: bool,
+}
+
+impl Anew {
+    /// The partition after the broker's restart: the broker's log is no longer offline. If the broker has lost its
+    /// records, it is neither in sync nor eligible.
+    fn apply_to(self, partition: &Partition) -> Cow<'_, Partition> {
+        let Anew { broker, has_lost } = self;
+        let mut current = Cow::Borrowed(partition);
+        if partition.offline.contains(&broker) {
+            current.to_mut().offline.retain(|id| *id != broker);
+        }
+        if has_lost && partition.replicas.contains(&broker) {
+            current.to_mut().isr.retain(|id| *id != broker);
+            current.to_mut().elr.retain(|id| *id != broker);
+        }
+        current
+    }
+}
+
+/// The partition's next record, with the leader and in-sync replicas that follow from the live brokers. `None`: nothing
+/// changes.
+pub(super) fn recompute_leader(
+    before: &Partition,
+    lives: impl Fn(BrokerId) -> bool,
+    terms: Terms,
+) -> Option<Partition> {
+    recompute_from(before, before, lives, terms)
+}
+
+/// The partition's next record after the log of its replica on `broker` has failed; `None`: nothing changes.
+pub(super) fn take_offline(
+    before: &Partition,
+    broker: BrokerId,
+    lives: impl Fn(BrokerId) -> bool,
+    terms: Terms,
+) -> Option<Partition> {
+    let mut current = before.clone();
+    let is_offline = |id: &BrokerId| *id == broker || before.offline.contains(id);
+    current.offline = before.replicas.iter().copied().filter(is_offline).collect();
+    recompute_from(before, &current, lives, terms)
+}
+
+/// The partition's next record after the replicas `lost` have lost records; `None`: nothing changes, because none of
+/// them was in sync or eligible.
+pub(super) fn without(
+    before: &Partition,
+    lost: &[BrokerId],
+    lives: impl Fn(BrokerId) -> bool,
+    terms: Terms,
+) -> Option<Partition> {
+    let mut current = before.clone();
+    current.isr.retain(|id| !lost.contains(id));
+    current.elr.retain(|id| !lost.contains(id));
+    recompute_from(before, &current, lives, terms)
+}
+
+/// The partition's next record after its leader has stepped down for `heir`. The other in-sync replicas have no more
+/// than that leader, so they are neither in sync nor eligible any longer.
+pub(super) fn step_down(
+    before: &Partition,
+    heir: BrokerId,
+    lives: impl Fn(BrokerId) -> bool,
+    terms: Terms,
+) -> Option<Partition> {
+    let mut current = before.clone();
+    current.isr = [heir].into_iter().collect();
+    current.elr.retain(|id| *id != heir);
+    // The heir may be fenced because it is still starting, and an unclean election would choose the same leader again.
+    recompute_from(before, &current, lives, Terms { unclean: false, ..terms })
+}
+
+/// Computes the next record. `before` is the committed record; `current` is that record with the latest event applied,
+/// for example without a replica that has lost records.
+fn recompute_from(
+    before: &Partition,
+    current: &Partition,
+    lives: impl Fn(BrokerId) -> bool,
+    terms: Terms,
+) -> Option<Partition> {
+    let lives = |id: &BrokerId| lives(*id) && !current.offline.contains(id);
+    let live: BrokerList = current.isr.iter().copied().filter(lives).collect();
+    let first =
+        |may_lead: &dyn Fn(&BrokerId) -> bool| current.replicas.iter().copied().find(|id| lives(id) && may_lead(id));
+    let leader = before.leader.filter(|leader| live.contains(leader)).or_else(|| first(&|id| live.contains(id)));
+    let outsider = || {
+        let eligible = first(&|id| current.elr.contains(id));
+        eligible.or_else(|| if terms.unclean { first(&|_| true) } else { None })
+    };
+    let after = match leader.or_else(outsider) {
+        Some(leader) if live.contains(&leader) => successor(current, live, Some(leader), terms),
+        Some(outsider) => {
+            let after = successor(current, [outsider].into_iter().collect(), Some(outsider), terms);
+            let is_clean = current.elr.contains(&outsider);
+            Partition { unclean_epoch: if is_clean { after.unclean_epoch } else { after.leader_epoch }, ..after }
+        }
+        None => successor(current, current.isr.clone(), None, terms),
+    };
+    let is_other = (after.leader, &after.isr, &after.elr, &after.offline)
+        != (before.leader, &before.isr, &before.elr, &before.offline);
+    is_other.then_some(after)
+}
+
+/// The partition's next record, with this leader and these in-sync replicas.
+pub(super) fn successor(before: &Partition, isr: BrokerList, leader: Option<BrokerId>, terms: Terms) -> Partition {
+    let is_enough = !terms.injected.stay_eligible && isr.len() >= terms.min_insync_replicas.min(before.replicas.len());
+    let stays_eligible =
+        |id: &BrokerId| (before.elr.contains(id) || before.isr.contains(id)) && !isr.contains(id) && !is_enough;
+    let elr = before.replicas.iter().copied().filter(stays_eligible).collect();
+    let leader_epoch = LeaderEpoch(before.leader_epoch.0 + i32::from(leader != before.leader));
+    Partition {
+        isr,
+        elr,
+        leader,
+        leader_epoch,
+        partition_epoch: PartitionEpoch(before.partition_epoch.0 + 1),
+        ..before.clone()
+    }
+}
+
+/// Returns an update for each partition, in any topic, whose leader or ISR no longer matches the set of live brokers.
+pub(super) fn recompute_all(
+    image: &Image,
+    rules: &Rules,
+    lives: impl Fn(BrokerId) -> bool,
+    anew: Option<Anew>,
+) -> Vec<PartitionChange> {
+    image.topics().flat_map(|topic| recompute_topic(topic, Terms::of(&topic.configs, rules), &lives, anew)).collect()
+}
+
+/// Like `recompute_all`, but for a single topic.
+pub(super) fn recompute_topic(
+    topic: &Topic,
+    terms: Terms,
+    lives: &impl Fn(BrokerId) -> bool,
+    anew: Option<Anew>,
+) -> impl Iterator<Item = PartitionChange> {
+    topic.partitions.iter().filter_map(move |(partition, before)| {
+        let current = anew.map_or(Cow::Borrowed(&**before), |anew| anew.apply_to(before));
+        let after = recompute_from(before, &current, lives, terms)?;
+        Some(change(topic.id, *partition, &after))
+    })
+}
+
+pub(super) fn change(topic_id: TopicId, partition: i32, after: &Partition) -> PartitionChange {
+    PartitionChange { topic_id: topic_id.into(), partition: PartitionRecord::of(partition, after) }
+}
+
+/// Packs partition updates into as few `Change`s as possible. `last` builds the action of the last change; the others
+/// use [`Action::ChangePartitions`].
+pub(super) fn commands(
+    mut partitions: Vec<PartitionChange>,
+    last: impl FnOnce(Vec<PartitionChange>) -> Action,
+) -> Vec<Change> {
+    let mut commands = Vec::new();
+    loop {
+        let mut bytes = 0;
+        let fits = partitions.iter().take_while(|change| {
+            // Each update is preceded by a one-byte tag and a length of at most three bytes.
+            bytes += change.encoded_len() + 4;
+            bytes <= PARTITION_BYTES_MAX
+        });
+        let fits = fits.count();
+        if fits == partitions.len() {
+            commands.push(Change::new(last(partitions)));
+            return commands;
+        }
+        let rest = partitions.split_off(fits);
+        let reason = Reason::Part.into();
+        commands.push(Change::new(Action::ChangePartitions(ChangePartitions { partitions, reason })));
+        partitions = rest;
+    }
+}
+
+/// Packs partition updates into `Change`s that do nothing else. The result is empty if `partitions` is empty.
+pub(super) fn changes(partitions: Vec<PartitionChange>, reason: Reason) -> Vec<Change> {
+    if partitions.is_empty() {
+        return Vec::new();
+    }
+    let reason = reason.into();
+    commands(partitions, |partitions| Action::ChangePartitions(ChangePartitions { partitions, reason }))
+}

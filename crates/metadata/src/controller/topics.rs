@@ -1,0 +1,320 @@
+//! Creating and deleting topics.
+//!
+//! *Which core*: metadata. Pure.
+//! *Invariants*: a request produces one change, however many topics it creates or deletes.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use model::{BrokerId, TopicId, level};
+use serde::{Deserialize, Serialize};
+
+use super::capacity::Capacity;
+use super::placement::Placer;
+use super::{Decision, PARTITIONS_PER_REQUEST_MAX, Rules, duplicates, names, placement};
+use crate::change::{Action, CreateTopics, DeleteTopics, PartitionRecord, TopicRecord};
+use crate::image::{Configs, Image};
+
+/// A client's request for a new topic.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NewTopic {
+    pub name: String,
+    /// Number of partitions; -1: the default, or as many as `assignments` has.
+    pub partitions: i32,
+    /// Replicas per partition; -1: the default, or as many as `assignments` has.
+    pub replication_factor: i16,
+    /// The brokers of each partition; empty: the controller chooses them.
+    pub assignments: Vec<ManualAssignment>,
+    /// A config without a value is refused.
+    pub configs: Vec<(String, Option<String>)>,
+}
+
+/// The brokers for one partition, the preferred leader first.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ManualAssignment {
+    pub partition: i32,
+    pub brokers: Vec<BrokerId>,
+}
+
+/// A created topic; for a request that only validates, the topic that it would create.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CreatedTopic {
+    pub id: TopicId,
+    pub partitions: i32,
+    pub replication_factor: i16,
+    /// The configs from the request.
+    pub configs: Configs,
+}
+
+/// Why a topic is not created. The text is sent to the client.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
+pub enum CreateTopicError {
+    #[error("Topic '{0}' already exists.")]
+    AlreadyExists(String),
+    /// The name is invalid, or differs from another topic's only in '.' and '_'.
+    #[error("{0}")]
+    InvalidName(String),
+    #[error("Number of partitions was set to an invalid non-positive value.")]
+    InvalidPartitions,
+    /// The replication factor is below 1 or above the number of brokers, or no broker is live.
+    #[error("{0}")]
+    InvalidReplicationFactor(String),
+    #[error("{0}")]
+    InvalidReplicaAssignment(String),
+    #[error("{0}")]
+    InvalidConfig(String),
+    /// The request contradicts itself, for example by naming a topic twice.
+    #[error("{0}")]
+    InvalidRequest(String),
+    /// More than [`PARTITIONS_PER_REQUEST_MAX`] partitions in the request.
+    #[error("Excessively large number of partitions per request.")]
+    TooManyPartitions,
+    /// The partitions exceed a broker's memory budget.
+    #[error("{0}")]
+    OverBudget(String),
+}
+
+impl CreateTopicError {
+    fn over_budget(image: &Image, text: String) -> CreateTopicError {
+        if image.level() >= level::BUDGETS { Self::OverBudget(text) } else { Self::InvalidRequest(text) }
+    }
+}
+
+/// The result for each topic, in the order of the request; duplicates are listed once.
+pub(crate) type CreateTopicsOutcome = Vec<(String, Result<CreatedTopic, CreateTopicError>)>;
+
+/// Creates topics. `ids` are new random ids, at least as many as `requests`.
+pub fn create_topics(
+    image: &Image,
+    requests: &[NewTopic],
+    ids: &[TopicId],
+    rules: &Rules,
+) -> Decision<CreateTopicsOutcome> {
+    assert!(ids.len() >= requests.len());
+    let twice = duplicates(requests.iter().map(|request| &request.name));
+    let too_many = total_partitions(requests, rules) > PARTITIONS_PER_REQUEST_MAX;
+    let (mut outcome, mut topics) = (Vec::with_capacity(requests.len()), Vec::new());
+    let (mut answered, mut taken) = (BTreeSet::new(), BTreeSet::new());
+    let (mut placer, mut capacity) = (Placer::new(image), Capacity::new(image, rules.memory_bytes));
+    for (request, id) in requests.iter().zip(ids) {
+        if !answered.insert(&request.name) {
+            continue;
+        }
+        let result = if twice.contains(&&request.name) {
+            Err(CreateTopicError::InvalidRequest("Duplicate topic name.".to_owned()))
+        } else if too_many {
+            Err(CreateTopicError::TooManyPartitions)
+        } else {
+            check_name(image, &request.name, &mut taken)
+                .and_then(|()| create_topic(image, request, *id, rules, &mut placer))
+        };
+        let result = result.and_then(|record| {
+            capacity.take(&record.partitions).map_err(|text| CreateTopicError::over_budget(image, text))?;
+            let created = CreatedTopic::of(&record);
+            topics.push(record);
+            Ok(created)
+        });
+        outcome.push((request.name.clone(), result));
+    }
+    if topics.is_empty() {
+        return Decision::nothing(outcome);
+    }
+    Decision::propose(outcome, Action::CreateTopics(CreateTopics { topics }))
+}
+
+fn total_partitions(requests: &[NewTopic], rules: &Rules) -> usize {
+    let partitions = |request: &NewTopic| match (request.assignments.len(), request.partitions) {
+        (0, -1) => usize::try_from(rules.partitions_default).unwrap_or(0),
+        (0, partitions) => usize::try_from(partitions).unwrap_or(0),
+        (assigned, _) => assigned,
+    };
+    requests.iter().map(partitions).fold(0, usize::saturating_add)
+}
+
+/// `taken` has the names that were accepted so far in this request, with '.' replaced by '_': metric names do not
+/// distinguish the two.
+fn check_name(image: &Image, name: &str, taken: &mut BTreeSet<String>) -> Result<(), CreateTopicError> {
+    if names::is_reserved(name) {
+        return Err(CreateTopicError::InvalidRequest(format!("Creation of internal topic {name} is prohibited.")));
+    }
+    if let Some(fault) = names::topic_name_fault(name) {
+        return Err(CreateTopicError::InvalidName(fault));
+    }
+    if let Some(other) = image.topic_like(name) {
+        let collision = format!("Topic '{name}' collides with existing topic: {}", other.name);
+        let exists = *other.name == *name;
+        return Err(if exists {
+            CreateTopicError::AlreadyExists(name.to_owned())
+        } else {
+            CreateTopicError::InvalidName(collision)
+        });
+    }
+    if !taken.insert(name.replace('.', "_")) {
+        let collision = format!("Topic '{name}' collides with another topic of the same request.");
+        return Err(CreateTopicError::InvalidName(collision));
+    }
+    Ok(())
+}
+
+pub(super) fn create_topic(
+    image: &Image,
+    request: &NewTopic,
+    id: TopicId,
+    rules: &Rules,
+    placer: &mut Placer,
+) -> Result<TopicRecord, CreateTopicError> {
+    let configs = check_configs(image, &request.configs, rules)?;
+    let partitions = if request.assignments.is_empty() {
+        choose_replicas(placer, request, id, rules)?
+    } else {
+        take_assignments(image, request)?
+    };
+    Ok(TopicRecord { id: id.into(), name: request.name.clone(), partitions, configs, directory: None })
+}
+
+fn check_configs(
+    image: &Image,
+    configs: &[(String, Option<String>)],
+    rules: &Rules,
+) -> Result<Configs, CreateTopicError> {
+    let mut accepted = BTreeMap::new();
+    for (name, value) in configs {
+        let Some(value) = value else {
+            let text = format!("Null value not supported for topic configs: {name}");
+            return Err(CreateTopicError::InvalidConfig(text));
+        };
+        (rules.check_topic_config)(name, value).map_err(CreateTopicError::InvalidConfig)?;
+        accepted.insert(name.clone(), value.clone());
+    }
+    (rules.check_topic_configs)(&accepted, image.level()).map_err(CreateTopicError::InvalidConfig)?;
+    Ok(accepted)
+}
+
+fn choose_replicas(
+    placer: &mut Placer,
+    request: &NewTopic,
+    id: TopicId,
+    rules: &Rules,
+) -> Result<Vec<PartitionRecord>, CreateTopicError> {
+    let replication_factor = match request.replication_factor {
+        -1 => rules.replication_factor_default,
+        factor if factor > 0 => factor,
+        _ => {
+            let text = "Replication factor must be larger than 0, or -1 to use the default value.";
+            return Err(CreateTopicError::InvalidReplicationFactor(text.to_owned()));
+        }
+    };
+    let partitions = match request.partitions {
+        -1 => rules.partitions_default,
+        partitions if partitions > 0 => partitions,
+        _ => return Err(CreateTopicError::InvalidPartitions),
+    };
+    placer.place(id, 0, partitions, replication_factor).map_err(|reason| {
+        let text = format!("Unable to replicate the partition {replication_factor} time(s): {reason}");
+        CreateTopicError::InvalidReplicationFactor(text)
+    })
+}
+
+fn take_assignments(image: &Image, request: &NewTopic) -> Result<Vec<PartitionRecord>, CreateTopicError> {
+    let contradiction = |what| {
+        CreateTopicError::InvalidRequest(format!(
+            "A manual partition assignment was specified, but {what} was not set to -1."
+        ))
+    };
+    if request.replication_factor != -1 {
+        return Err(contradiction("replication factor"));
+    }
+    if request.partitions != -1 {
+        return Err(contradiction("numPartitions"));
+    }
+    let invalid = CreateTopicError::InvalidReplicaAssignment;
+    let (mut records, mut replication_factor) = (BTreeMap::new(), None);
+    for ManualAssignment { partition, brokers } in &request.assignments {
+        if records.contains_key(partition) {
+            return Err(invalid(format!("Found multiple manual partition assignments for partition {partition}")));
+        }
+        let record = placement::assigned(image, *partition, brokers, replication_factor).map_err(invalid)?;
+        replication_factor = Some(brokers.len());
+        records.insert(*partition, record);
+    }
+    if (0..).zip(records.keys()).any(|(expected, partition)| expected != *partition) {
+        return Err(invalid("partitions should be a consecutive 0-based integer sequence".to_owned()));
+    }
+    Ok(records.into_values().collect())
+}
+
+impl CreatedTopic {
+    fn of(record: &TopicRecord) -> CreatedTopic {
+        CreatedTopic {
+            id: record.id.into(),
+            partitions: i32::try_from(record.partitions.len()).expect("bounded by the request's limit"),
+            replication_factor: i16::try_from(record.partitions[0].replicas.len()).unwrap_or(i16::MAX),
+            configs: record.configs.clone(),
+        }
+    }
+}
+
+/// A topic by name or id.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum TopicRef {
+    Name(String),
+    Id(TopicId),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeletedTopic {
+    pub id: TopicId,
+    pub name: String,
+}
+
+/// Why a topic is not deleted. The text is sent to the client.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
+pub enum DeleteTopicError {
+    /// No topic has this name.
+    #[error("This server does not host this topic-partition.")]
+    UnknownName,
+    /// No topic has this id.
+    #[error("This server does not host this topic ID.")]
+    UnknownId,
+    /// The request contradicts itself, for example by naming a topic twice.
+    #[error("{0}")]
+    InvalidRequest(String),
+}
+
+/// The result for each topic, in the order of the request; duplicates are listed once.
+pub(crate) type DeleteTopicsOutcome = Vec<(TopicRef, Result<DeletedTopic, DeleteTopicError>)>;
+
+pub fn delete_topics(image: &Image, requests: &[TopicRef]) -> Decision<DeleteTopicsOutcome> {
+    let twice = duplicates(requests.iter());
+    let (mut answered, mut ids) = (BTreeSet::new(), BTreeSet::new());
+    let mut outcome = Vec::with_capacity(requests.len());
+    for request in requests.iter().filter(|request| answered.insert(*request)) {
+        let result = if twice.contains(&request) {
+            let what = if matches!(request, TopicRef::Name(_)) { "name" } else { "id" };
+            Err(DeleteTopicError::InvalidRequest(format!("Duplicate topic {what}.")))
+        } else {
+            delete_topic(image, request, &mut ids)
+        };
+        outcome.push((request.clone(), result));
+    }
+    if ids.is_empty() {
+        return Decision::nothing(outcome);
+    }
+    let ids = ids.into_iter().map(Into::into).collect();
+    Decision::propose(outcome, Action::DeleteTopics(DeleteTopics { ids }))
+}
+
+fn delete_topic(
+    image: &Image,
+    request: &TopicRef,
+    ids: &mut BTreeSet<TopicId>,
+) -> Result<DeletedTopic, DeleteTopicError> {
+    let topic = match request {
+        TopicRef::Name(name) => image.topic_by_name(name).ok_or(DeleteTopicError::UnknownName)?,
+        TopicRef::Id(id) => image.topic(*id).ok_or(DeleteTopicError::UnknownId)?,
+    };
+    if !ids.insert(topic.id) {
+        let text = "The provided topic name maps to an ID that was already supplied.";
+        return Err(DeleteTopicError::InvalidRequest(text.to_owned()));
+    }
+    Ok(DeletedTopic { id: topic.id, name: topic.name.to_string() })
+}

@@ -1,0 +1,300 @@
+//! The image: all metadata that the group has agreed on, as of one entry of its log.
+//!
+//! *Which core*: created on the metadata core, read on all cores (`Arc<Image>`). An image never changes.
+//! *Invariants*: `version` is the index of the last applied entry; every topic can be found both by id and by name; no
+//! two topic names differ only in '.' and '_'; a topic's partitions are 0, 1, 2, ... without a gap.
+//! *Not here*: decisions (controller), logs and sockets.
+//! *Why* images share their parts: a change may touch one topic out of ten thousand, and each shard keeps the version
+//! that it currently uses. So the maps share unchanged chunks (`ordered_map`), and their values are behind an `Arc`.
+
+use std::cmp::Ordering;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use model::{
+    BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch, PartitionId, ProducerId, ReplicationDefaults, TopicId, level,
+};
+use serde::{Deserialize, Serialize};
+use smallvec::SmallVec;
+use uuid::Uuid;
+
+mod apply;
+mod defaults;
+mod delta;
+mod ordered_map;
+mod snapshot;
+
+pub use delta::Delta;
+pub(crate) use ordered_map::OrderedMap;
+pub use snapshot::ImageError;
+
+/// A short list of brokers.
+pub type BrokerList = SmallVec<[BrokerId; 4]>;
+/// Names and values of configs that differ from the defaults.
+pub type Configs = BTreeMap<String, String>;
+
+/// One partition's assignment and leadership.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Partition {
+    /// The brokers that have a replica, the preferred leader first.
+    pub replicas: BrokerList,
+    /// The in-sync replicas.
+    pub isr: BrokerList,
+    /// Eligible leader replicas (KIP-966): not in sync, but they have every record below the high watermark, which
+    /// cannot advance meanwhile. They may lead if no in-sync replica can.
+    pub elr: BrokerList,
+    /// Replicas whose logs have failed since their brokers registered (cf. KIP-858). They count as dead until their
+    /// brokers restart.
+    pub offline: BrokerList,
+    pub leader: Option<BrokerId>,
+    /// Incremented whenever the leader changes.
+    pub leader_epoch: LeaderEpoch,
+    /// The leader epoch that began with the last unclean election, which may have discarded committed records; 0: there
+    /// was none.
+    pub unclean_epoch: LeaderEpoch,
+    /// Incremented by every change of this record.
+    pub partition_epoch: PartitionEpoch,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Topic {
+    /// The topic's id; it never changes.
+    pub id: TopicId,
+    pub name: Arc<str>,
+    /// The prefix of the partition directory names. It is the topic's original name, unless another topic's directories
+    /// already use that prefix.
+    pub directory: Arc<str>,
+    /// Configs that differ from the defaults.
+    pub configs: Arc<Configs>,
+    pub partitions: OrderedMap<i32, Arc<Partition>>,
+}
+
+/// An address of a broker for clients.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Endpoint {
+    pub listener: String,
+    /// Host name or IP address.
+    pub host: String,
+    pub port: u16,
+}
+
+/// A broker's address for other brokers. Clients never see it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PeerAddress {
+    /// Host name or IP address.
+    pub host: String,
+    pub port: u16,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Broker {
+    pub id: BrokerId,
+    pub epoch: BrokerEpoch,
+    pub directory_id: Uuid,
+    /// The broker's addresses for clients.
+    pub endpoints: Vec<Endpoint>,
+    pub rack: Option<String>,
+    /// Its address for other brokers; `None`: there are no other brokers.
+    pub peer: Option<PeerAddress>,
+    /// Number of its shards, at least 1: followers use it to connect to the shard that owns a partition.
+    pub shards: u32,
+    /// A fenced broker leads no partition, is in sync only in partitions without a leader, and gets new replicas only
+    /// if there are too few other brokers.
+    pub fenced: bool,
+    /// During a controlled shutdown, the image version at which the shutdown began. The broker is treated as fenced,
+    /// but still answers requests.
+    pub leaving: Option<u64>,
+}
+
+impl Broker {
+    /// Whether the broker may lead and be in sync. Live brokers also get new replicas first.
+    pub fn is_live(&self) -> bool {
+        !self.fenced && self.leaving.is_none()
+    }
+}
+
+/// A member of the metadata group: a broker with a specific data directory (KIP-853).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Voter {
+    /// The voter's id in raft; never 0, and never reused for another voter.
+    pub raft_id: u64,
+    pub node_id: BrokerId,
+    /// The id of the voter's data directory; `None` until the voter first connects. Its messages are ignored until
+    /// then.
+    pub directory_id: Option<Uuid>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Image {
+    version: u64,
+    cluster_id: Arc<str>,
+    controller: Option<BrokerId>,
+    voters: Arc<BTreeMap<u64, Voter>>,
+    brokers: Arc<BTreeMap<BrokerId, Arc<Broker>>>,
+    topics: OrderedMap<TopicId, Arc<Topic>>,
+    names: OrderedMap<TopicName, TopicId>,
+    broker_configs: Arc<BTreeMap<Option<BrokerId>, Arc<Configs>>>,
+    defaults: Arc<BTreeMap<BrokerId, ReplicationDefaults>>,
+    next_producer_id: i64,
+    features: Arc<BTreeMap<String, i16>>,
+    partition_count: usize,
+    /// Number of partitions that each broker leads. Derived from `topics`, like `partition_count`.
+    leader_counts: Arc<BTreeMap<BrokerId, usize>>,
+}
+
+impl Image {
+    /// The state before the first entry, for a cluster with these voters.
+    pub fn empty(cluster_id: &str, voters: impl IntoIterator<Item = Voter>) -> Image {
+        Image {
+            version: 0,
+            cluster_id: cluster_id.into(),
+            controller: None,
+            voters: Arc::new(voters.into_iter().map(|voter| (voter.raft_id, voter)).collect()),
+            brokers: Arc::default(),
+            topics: OrderedMap::default(),
+            names: OrderedMap::default(),
+            broker_configs: Arc::default(),
+            defaults: Arc::default(),
+            next_producer_id: 0,
+            features: Arc::default(),
+            partition_count: 0,
+            leader_counts: Arc::default(),
+        }
+    }
+
+    /// The index of the last entry that this image includes.
+    pub fn version(&self) -> u64 {
+        self.version
+    }
+
+    pub fn cluster_id(&self) -> &str {
+        &self.cluster_id
+    }
+
+    /// The controller, as far as this node knows. This is the only part of the image that is not agreed on in the log.
+    pub fn controller(&self) -> Option<BrokerId> {
+        self.controller
+    }
+
+    /// Returns a copy of this image with the given controller.
+    #[must_use]
+    pub fn with_controller(&self, controller: Option<BrokerId>) -> Image {
+        Image { controller, ..self.clone() }
+    }
+
+    /// The metadata group's members, by raft id.
+    pub fn voters(&self) -> &BTreeMap<u64, Voter> {
+        &self.voters
+    }
+
+    /// The voter entry of a broker, if it is a voter.
+    pub fn voter(&self, node: BrokerId) -> Option<&Voter> {
+        self.voters.values().find(|voter| voter.node_id == node)
+    }
+
+    /// The registered brokers, by id.
+    pub fn brokers(&self) -> &BTreeMap<BrokerId, Arc<Broker>> {
+        &self.brokers
+    }
+
+    /// Brokers that may lead, be in sync, and get replicas, by id.
+    pub fn live_brokers(&self) -> impl Iterator<Item = &Broker> {
+        self.brokers.values().map(|broker| &**broker).filter(|broker| broker.is_live())
+    }
+
+    pub fn lives(&self, broker: BrokerId) -> bool {
+        self.brokers.get(&broker).is_some_and(|broker| broker.is_live())
+    }
+
+    /// The topics, by name.
+    pub fn topics(&self) -> impl Iterator<Item = &Arc<Topic>> {
+        self.names.values().filter_map(|id| self.topics.get(id))
+    }
+
+    pub fn topic_count(&self) -> usize {
+        self.topics.len()
+    }
+
+    /// Total number of partitions across all topics.
+    pub fn partition_count(&self) -> usize {
+        self.partition_count
+    }
+
+    /// Number of partitions that each broker leads; brokers that lead none are omitted.
+    pub fn leader_counts(&self) -> &BTreeMap<BrokerId, usize> {
+        &self.leader_counts
+    }
+
+    pub fn topic(&self, id: TopicId) -> Option<&Arc<Topic>> {
+        self.topics.get(&id)
+    }
+
+    pub fn topic_by_name(&self, name: &str) -> Option<&Arc<Topic>> {
+        self.topic_like(name).filter(|topic| *topic.name == *name)
+    }
+
+    /// The topic whose name equals `name` if '.' and '_' count as the same, as in metric names. There is at most one.
+    pub(crate) fn topic_like(&self, name: &str) -> Option<&Arc<Topic>> {
+        let (_, id) = self.names.find(|probe| compare_names(&probe.0, name))?;
+        self.topics.get(id)
+    }
+
+    pub fn partition(&self, id: PartitionId) -> Option<&Partition> {
+        self.topic(id.topic_id)?.partition(id.partition)
+    }
+
+    /// Dynamic configs of one broker; `None`: the defaults for all brokers.
+    pub fn broker_configs(&self, broker: Option<BrokerId>) -> Option<&Arc<Configs>> {
+        self.broker_configs.get(&broker)
+    }
+
+    /// The lowest producer id that was never allocated.
+    pub(crate) fn next_producer_id(&self) -> ProducerId {
+        ProducerId(self.next_producer_id)
+    }
+
+    /// The level of the metadata, which limits what changes and snapshots may contain: see [`level`].
+    pub fn level(&self) -> u32 {
+        let named = self.features.get(level::FEATURE).and_then(|level| u32::try_from(*level).ok());
+        named.unwrap_or(level::FIRST)
+    }
+}
+
+impl Topic {
+    pub fn partition(&self, partition: i32) -> Option<&Partition> {
+        self.partitions.get(&partition).map(|partition| &**partition)
+    }
+
+    pub fn partition_count(&self) -> i32 {
+        i32::try_from(self.partitions.len()).expect("partition indexes are i32")
+    }
+}
+
+/// A topic name, compared as if '.' and '_' were the same.
+#[derive(Clone, Debug)]
+struct TopicName(Arc<str>);
+
+impl PartialEq for TopicName {
+    fn eq(&self, other: &TopicName) -> bool {
+        self.cmp(other) == Ordering::Equal
+    }
+}
+impl Eq for TopicName {}
+impl PartialOrd for TopicName {
+    fn partial_cmp(&self, other: &TopicName) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+impl Ord for TopicName {
+    fn cmp(&self, other: &TopicName) -> Ordering {
+        compare_names(&self.0, &other.0)
+    }
+}
+
+fn compare_names(a: &str, b: &str) -> Ordering {
+    let unify = |byte: u8| if byte == b'.' { b'_' } else { byte };
+    a.bytes().map(unify).cmp(b.bytes().map(unify))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,47 @@
+//! The replication defaults that the brokers have declared.
+//!
+//! *Which core*: any. Pure.
+//! *Not here*: why the highest value counts (`controller::defaults`).
+
+use std::sync::Arc;
+
+use model::{BrokerId, ReplicationDefaults};
+
+use super::Image;
+use crate::change::DeclareDefaults;
+
+impl Image {
+    /// The defaults in force on all brokers; `None` until every broker has declared its own.
+    pub fn replication_defaults(&self) -> Option<ReplicationDefaults> {
+        let is_complete = self.brokers.keys().all(|broker| self.defaults.contains_key(broker));
+        self.defaults.values().copied().reduce(ReplicationDefaults::highest).filter(|_| is_complete)
+    }
+
+    /// The defaults that a broker has declared.
+    pub fn defaults_of(&self, broker: BrokerId) -> Option<ReplicationDefaults> {
+        self.defaults.get(&broker).copied()
+    }
+
+    pub(super) fn declare_defaults(&mut self, declare: &DeclareDefaults) -> Result<(), String> {
+        let invalid = || format!("the defaults {declare:?}");
+        let factor = |value| i16::try_from(value).ok().filter(|factor| *factor > 0).ok_or_else(invalid);
+        let defaults = ReplicationDefaults {
+            min_insync_replicas: Some(declare.min_insync_replicas).filter(|min| *min > 0).ok_or_else(invalid)?,
+            replication_factor: factor(declare.replication_factor)?,
+            offsets_replication_factor: factor(declare.offsets_replication_factor)?,
+        };
+        Arc::make_mut(&mut self.defaults).insert(BrokerId(declare.broker), defaults);
+        Ok(())
+    }
+}
+
+impl DeclareDefaults {
+    pub fn of(broker: BrokerId, defaults: ReplicationDefaults) -> DeclareDefaults {
+        DeclareDefaults {
+            broker: broker.0,
+            min_insync_replicas: defaults.min_insync_replicas,
+            replication_factor: defaults.replication_factor.into(),
+            offsets_replication_factor: defaults.offsets_replication_factor.into(),
+        }
+    }
+}

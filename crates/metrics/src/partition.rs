@@ -1,0 +1,124 @@
+//! Metrics of one partition. Per-topic totals are always shown. Per-partition metrics are shown by the partition's
+//! leader, unless the operator turns them off.
+//!
+//! *Which core*: written only by the partition's shard. *Invariants*: closing a partition removes its metrics.
+//! *Why the scrape computes the totals*: a topic's partitions are on many shards, and no shard may wait for another.
+
+use std::sync::Arc;
+
+use model::{BrokerId, Monotonic};
+
+use super::followers::{ByFollower, MsSinceByFollower};
+use super::instrument::{Counter, Gauge, Type};
+use super::table::{Metric, metric_set};
+
+/// Name prefix of the metrics that are summed per topic.
+pub(super) const TOPIC: &str = "chronik_topic_";
+
+metric_set! {
+    /// Counters of one partition.
+    pub struct PartitionCounters {
+        /// Records appended for producers of a topic.
+        records_in: Counter = "chronik_topic_in_records_total";
+        /// Bytes of record batches appended for producers of a topic.
+        bytes_in: Counter = "chronik_topic_in_bytes_total";
+        /// Bytes of record batches read for consumers of a topic.
+        bytes_out: Counter = "chronik_topic_out_bytes_total";
+        /// The first offset that is kept.
+        log_start_offset: Gauge = "chronik_partition_log_start_offset";
+        /// The high watermark: consumers can read the records before this offset.
+        high_watermark: Gauge = "chronik_partition_high_watermark";
+        /// The log end offset: the next record gets this offset.
+        log_end_offset: Gauge = "chronik_partition_log_end_offset";
+    }
+}
+
+metric_set! {
+    /// A leader's view of the partition's replicas.
+    pub struct LeaderMetrics {
+        /// Replicas in sync, including the leader.
+        isr_size: Gauge = "chronik_raft_isr_size";
+        /// Records that a follower has not flushed yet.
+        lag_entries: ByFollower = "chronik_raft_follower_lag_entries";
+        /// Time since the append of the oldest record that a follower has not flushed yet, ms; 0 if it has flushed all.
+        lag_ms: MsSinceByFollower = "chronik_raft_follower_lag_ms";
+    }
+    also {
+        /// Number of replicas; 0 while this broker does not lead the partition.
+        replicas: Gauge;
+        /// 1 while fewer replicas are in sync than acks=-1 needs.
+        is_under_min: Gauge;
+    }
+}
+
+impl LeaderMetrics {
+    /// Updates the metrics of the in-sync replicas. Called only while this broker leads the partition.
+    pub fn set_isr(&self, isr_size: usize, replicas: usize, is_under_min: bool) {
+        self.isr_size.set_size(isr_size);
+        self.is_under_min.set(is_under_min.into());
+        self.replicas.set_size(replicas);
+        self.lag_entries.clear_from(replicas - 1);
+        self.lag_ms.clear_from(replicas - 1);
+    }
+
+    /// Sets the lag of the follower in `slot`. `lacking_since` is the append time of the oldest record that it has not
+    /// flushed.
+    pub fn set_follower(&self, slot: usize, follower: BrokerId, lag_entries: i64, lacking_since: Option<Monotonic>) {
+        self.lag_entries.set(slot, follower.0, lag_entries);
+        self.lag_ms.set(slot, follower.0, lacking_since);
+    }
+
+    /// Hides the leader's metrics. Called when this broker no longer leads the partition.
+    pub fn end_leadership(&self) {
+        self.replicas.set(0);
+    }
+
+    /// Does this broker lead the partition?
+    pub(super) fn leads(&self) -> bool {
+        self.replicas.get() > 0
+    }
+}
+
+/// Computed at each scrape from all partitions that this broker leads.
+pub(super) const OF_LED: [Metric; 6] = [
+    Metric {
+        name: "chronik_raft_follower_lag",
+        kind: Type::Gauge,
+        help: "As chronik_raft_follower_lag_entries, for dashboards that know a partition by one label: `TOPIC-PARTITION`.",
+    },
+    Metric { name: "chronik_led_partitions", kind: Type::Gauge, help: "Partitions that are led here." },
+    Metric {
+        name: "chronik_under_replicated_partitions",
+        kind: Type::Gauge,
+        help: "Partitions led here of which a replica is not in sync.",
+    },
+    Metric {
+        name: "chronik_under_min_isr_partitions",
+        kind: Type::Gauge,
+        help: "Partitions led here of which too few replicas are in sync for acks=-1.",
+    },
+    Metric {
+        name: "chronik_topic_under_replicated_partitions",
+        kind: Type::Gauge,
+        help: "Partitions of a topic, led here, of which a replica is not in sync.",
+    },
+    Metric {
+        name: "chronik_topic_follower_lag_entries",
+        kind: Type::Gauge,
+        help: "Records of a topic, led here, that followers have not flushed yet, over all followers.",
+    },
+];
+
+pub struct PartitionMetrics {
+    pub topic: Arc<str>,
+    pub partition: i32,
+    pub counters: PartitionCounters,
+    /// The leader's metrics. They are shown only while this broker leads the partition.
+    pub leader: LeaderMetrics,
+}
+
+impl PartitionMetrics {
+    pub fn new(topic: Arc<str>, partition: i32) -> PartitionMetrics {
+        PartitionMetrics { topic, partition, counters: PartitionCounters::default(), leader: LeaderMetrics::default() }
+    }
+}

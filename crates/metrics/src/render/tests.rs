@@ -1,0 +1,271 @@
+//! Parses the rendered text with a strict reader of Prometheus' format.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use ::groups::GroupState;
+use model::BrokerId;
+use runtime::Rt;
+
+use super::*;
+use crate::tables;
+
+/// Maps a name and its labels, as written, to the value.
+type Samples = BTreeMap<String, BTreeMap<String, f64>>;
+
+/// Parses a page and checks its format: each family has one help line and one type line, followed by all its samples;
+/// names and labels are valid; no series occurs twice.
+fn parse(text: &str) -> (BTreeMap<String, String>, Samples) {
+    let mut types = BTreeMap::new();
+    let mut samples = Samples::new();
+    let mut helped = BTreeSet::new();
+    let mut family = String::new();
+    assert!(text.ends_with('\n'));
+    for line in text.lines() {
+        if let Some(rest) = line.strip_prefix("# HELP ") {
+            let (name, help) = rest.split_once(' ').expect("a help text");
+            assert!(!help.trim().is_empty() && helped.insert(name.to_owned()), "{line}");
+            family = name.into();
+        } else if let Some(rest) = line.strip_prefix("# TYPE ") {
+            let (name, kind) = rest.split_once(' ').expect("a type");
+            assert_eq!(name, family);
+            assert!(types.insert(name.to_owned(), kind.to_owned()).is_none(), "{line}");
+        } else {
+            let (series, value) = line.rsplit_once(' ').expect("a value");
+            let (name, labels) = series
+                .split_once('{')
+                .map_or((series, ""), |(name, rest)| (name, rest.strip_suffix('}').expect("labels end with a brace")));
+            check_name(name);
+            check_labels(labels);
+            let base = ["_bucket", "_sum", "_count"].iter().find_map(|suffix| name.strip_suffix(suffix));
+            let is_histogram = types[&family] == "histogram";
+            assert_eq!(base.filter(|_| is_histogram).unwrap_or(name), family, "{line}");
+            let value = value.parse().expect("a number");
+            assert!(samples.entry(name.into()).or_default().insert(labels.into(), value).is_none(), "twice: {line}");
+        }
+    }
+    (types, samples)
+}
+
+fn check_name(name: &str) {
+    assert!(name.starts_with("chronik_"), "{name}");
+    assert!(name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'_'), "{name}");
+}
+
+fn check_labels(labels: &str) {
+    let mut rest = labels;
+    while !rest.is_empty() {
+        let (name, after) = rest.split_once("=\"").expect("a label has a value");
+        assert!(name.bytes().all(|b| b.is_ascii_lowercase() || b == b'_'), "{labels}");
+        let mut end = 0;
+        while !after[end..].starts_with('"') {
+            end += if after[end..].starts_with('\\') { 2 } else { 1 };
+        }
+        rest = &after[end + 1..];
+        rest = rest.strip_prefix(',').unwrap_or(rest);
+    }
+}
+
+fn busy() -> Arc<Metrics> {
+    let metrics = Arc::new(Metrics::new(2));
+    for (number, shard) in metrics.shards.iter().enumerate() {
+        shard.requests(0);
+        shard.requests(18);
+        shard.error(3);
+        shard.cycle(Duration::from_micros(300), 2, 70_000, number == 0);
+        shard.stage_queue(Duration::from_micros(5));
+        shard.connection_opened();
+        let partition = PartitionMetrics::new("odd\"topic\\".into(), i32::try_from(number).expect("small"));
+        partition.counters.records_in.add(10);
+        partition.counters.log_end_offset.set(7);
+        partition.counters.high_watermark.set(7);
+        partition.leader.set_isr(2 - number, 3, number == 1);
+        partition.leader.set_follower(0, BrokerId(2), 5, None);
+        partition.leader.set_follower(1, BrokerId(3), 40, Some(Rt::Ring.now()));
+        shard.partitions.put(vec![Arc::new(partition)]);
+        // The group has committed offset 3 in a partition with 7 records, and an offset in a partition on another
+        // broker.
+        let topic: Arc<str> = "odd\"topic\\".into();
+        let offsets = vec![(topic, i32::try_from(number).expect("small"), 3), ("far".into(), 0, 5)];
+        let group_id = format!("g{number}").into();
+        let group = GroupStatus { group_id, state: GroupState::Stable, members: 2, offsets };
+        shard.groups.put(vec![Arc::new(vec![group])]);
+    }
+    metrics.metadata.raft_leader_count.set([(1, 2)]);
+    metrics.metadata.raft_commit_latency.observe(Duration::from_millis(2));
+    metrics.process.set_state(State::Ready);
+    metrics
+}
+
+#[test]
+fn the_text_is_prometheus_own_format() {
+    for with_partitions in [false, true] {
+        let mut renderer = Renderer::new(busy(), with_partitions, usize::MAX);
+        let (types, samples) = parse(&renderer.render());
+        assert_eq!(types["chronik_raft_commit_latency_ms"], "histogram");
+        assert_eq!(types["chronik_requests_total"], "counter");
+        assert_eq!(samples["chronik_ready"][""], 1.0);
+        assert_eq!(samples["chronik_raft_leader_count"]["node_id=\"1\""], 2.0);
+        let again = parse(&renderer.render()).1;
+        assert_eq!(again["chronik_topic_in_records_total"], samples["chronik_topic_in_records_total"]);
+    }
+}
+
+#[test]
+fn counters_are_added_up_and_gauges_are_shown_by_shard() {
+    let (_, samples) = parse(&Renderer::new(busy(), false, usize::MAX).render());
+    assert_eq!(samples["chronik_requests_total"]["api=\"Produce\""], 2.0);
+    assert_eq!(samples["chronik_errors_total"]["code=\"3\",error=\"UNKNOWN_TOPIC_OR_PARTITION\""], 2.0);
+    assert_eq!(samples["chronik_flush_turns_total"]["by=\"files\""], 1.0);
+    assert_eq!(samples["chronik_connections_open"].len(), 2);
+    assert_eq!(samples["chronik_connections_open"]["shard=\"1\""], 1.0);
+}
+
+#[test]
+fn buckets_add_up_to_the_count() {
+    let (types, samples) = parse(&Renderer::new(busy(), false, usize::MAX).render());
+    let histograms = types.iter().filter(|(_, kind)| *kind == "histogram").map(|(name, _)| name);
+    for name in histograms {
+        for (labels, count) in &samples[&format!("{name}_count")] {
+            let is_of = |series: &&String| series.starts_with(labels.as_str());
+            let buckets = &samples[&format!("{name}_bucket")];
+            let infinite = buckets.iter().find(|(series, _)| is_of(series) && series.contains("+Inf"));
+            assert_eq!(infinite.map(|(_, value)| value), Some(count), "{name}");
+        }
+    }
+    let cycles = &samples["chronik_flush_turn_bytes_bucket"];
+    assert_eq!((cycles["le=\"65536\""], cycles["le=\"98304\""]), (0.0, 2.0));
+    assert_eq!(samples["chronik_flush_turn_bytes_sum"][""], 140_000.0);
+    assert!((samples["chronik_flush_turn_ms_sum"][""] - 0.6).abs() < 1e-9);
+}
+
+#[test]
+fn topics_have_totals_and_partitions_are_shown_if_asked() {
+    let (types, samples) = parse(&Renderer::new(busy(), false, usize::MAX).render());
+    assert_eq!(samples["chronik_topic_in_records_total"]["topic=\"odd\\\"topic\\\\\""], 20.0);
+    assert!(!types.contains_key("chronik_partition_log_end_offset"));
+    let (_, samples) = parse(&Renderer::new(busy(), true, usize::MAX).render());
+    assert_eq!(samples["chronik_partition_log_end_offset"].len(), 2);
+}
+
+#[test]
+fn replica_metrics_are_shown_by_the_leader_only() {
+    let metrics = busy();
+    let (types, samples) = parse(&Renderer::new(metrics.clone(), false, usize::MAX).render());
+    assert!(!types.contains_key("chronik_raft_isr_size"));
+    assert_eq!(samples["chronik_led_partitions"][""], 2.0);
+    assert_eq!(samples["chronik_under_replicated_partitions"][""], 2.0);
+    assert_eq!(samples["chronik_under_min_isr_partitions"][""], 1.0);
+    let metrics = busy();
+    let mut renderer = Renderer::new(metrics.clone(), true, usize::MAX);
+    let (_, samples) = parse(&renderer.render());
+    let topic = r#"topic="odd\"topic\\""#;
+    let of = |labels: &str| format!("{topic}{labels}");
+    assert_eq!(samples["chronik_topic_follower_lag_entries"][&of("")], 90.0);
+    assert_eq!(samples["chronik_topic_under_replicated_partitions"][&of("")], 2.0);
+    assert_eq!(samples["chronik_raft_isr_size"][&of(",partition=\"1\"")], 1.0);
+    let third = ",partition=\"0\",follower_id=\"3\"";
+    assert_eq!(samples["chronik_raft_follower_lag_entries"][&of(third)], 40.0);
+    assert_eq!(samples["chronik_raft_follower_lag_ms"].len(), 4);
+    let one_label = r#"partition="odd\"topic\\-0",follower_id="3""#;
+    assert_eq!(samples["chronik_raft_follower_lag"][one_label], 40.0);
+    renderer.partitions[0][0].leader.end_leadership();
+    let (_, samples) = parse(&renderer.render());
+    assert_eq!(samples["chronik_raft_isr_size"].len(), 1);
+    assert_eq!(samples["chronik_partition_log_end_offset"].len(), 1, "what is led elsewhere is shown there");
+    assert_eq!(samples["chronik_topic_in_records_total"][&of("")], 20.0);
+}
+
+#[test]
+fn exactly_the_documented_metrics_are_rendered() {
+    let (types, _) = parse(&Renderer::new(busy(), true, usize::MAX).render());
+    let documented: BTreeSet<String> =
+        tables().iter().flat_map(|(_, _, rows)| rows.iter().map(|metric| metric.family().to_owned())).collect();
+    assert_eq!(types.into_keys().collect::<BTreeSet<_>>(), documented);
+}
+
+#[test]
+fn a_broker_that_has_done_nothing_shows_its_families() {
+    let (types, samples) = parse(&Renderer::new(Arc::new(Metrics::new(1)), false, usize::MAX).render());
+    assert!(types.contains_key("chronik_errors_total"));
+    assert_eq!(samples["chronik_ready"][""], 0.0);
+    assert_eq!(samples["chronik_raft_commit_latency_ms_count"][""], 0.0);
+}
+
+#[test]
+fn a_groups_lag_is_shown_where_the_partitions_are_known() {
+    let (types, samples) = parse(&Renderer::new(busy(), false, usize::MAX).render());
+    assert_eq!(samples["chronik_groups"]["state=\"Stable\""], 2.0);
+    assert_eq!(samples["chronik_group_members"]["group=\"g1\""], 2.0);
+    let topic = r#"group="g1",topic="odd\"topic\\""#;
+    assert_eq!(samples["chronik_group_lag"][topic], 4.0);
+    assert_eq!(samples["chronik_group_lag"].len(), 2, "nothing is said of what is elsewhere");
+    assert!(!types.contains_key("chronik_group_committed_offset"));
+    let (_, samples) = parse(&Renderer::new(busy(), true, usize::MAX).render());
+    assert_eq!(samples["chronik_group_committed_offset"][r#"group="g1",topic="far",partition="0""#], 5.0);
+    assert_eq!(samples["chronik_group_partition_lag"][&format!("{topic},partition=\"1\"")], 4.0);
+    assert_eq!(samples["chronik_group_partition_lag"].len(), 2);
+}
+
+#[test]
+fn deleted_records_are_no_lag() {
+    let metrics = Arc::new(Metrics::new(1));
+    let partition = PartitionMetrics::new("t".into(), 0);
+    partition.counters.log_start_offset.set(90);
+    partition.counters.log_end_offset.set(100);
+    metrics.shards[0].partitions.put(vec![Arc::new(partition)]);
+    let group = |offset: i64| GroupStatus {
+        group_id: offset.to_string().into(),
+        state: GroupState::Empty,
+        members: 0,
+        offsets: vec![("t".into(), 0, offset)],
+    };
+    metrics.shards[0].groups.put(vec![Arc::new([5, 95].map(group).to_vec())]);
+    let (_, samples) = parse(&Renderer::new(metrics, true, usize::MAX).render());
+    for family in ["chronik_group_lag", "chronik_group_partition_lag"] {
+        assert_eq!(samples[family].values().collect::<Vec<_>>(), [&10.0, &5.0]);
+    }
+}
+
+#[test]
+fn the_groups_with_the_most_lag_are_shown_if_there_are_too_many() {
+    let metrics = busy();
+    let group = |number: usize| GroupStatus {
+        group_id: format!("{number:06}").into(),
+        state: GroupState::Empty,
+        members: 0,
+        // Partition 1 is on the other shard; the others are on other brokers.
+        offsets: (0..10).map(|n| ("odd\"topic\\".into(), n, i64::from(number != 9_000) * 7)).collect(),
+    };
+    metrics.shards[0].groups.put(vec![Arc::new((0..10_000).map(group).collect())]);
+    let text = Renderer::new(metrics, true, usize::MAX).render();
+    assert!(text.len() < 2 << 20, "{} bytes", text.len());
+    let (_, samples) = parse(&text);
+    assert_eq!(samples["chronik_groups"]["state=\"Empty\""], 10_000.0);
+    assert_eq!(samples["chronik_group_members"].len(), crate::limits::GROUPS_SHOWN_MAX);
+    assert_eq!(samples["chronik_group_members"]["group=\"009000\""], 0.0);
+}
+
+#[test]
+fn a_page_keeps_to_its_size_and_still_shows_the_lag_of_groups_with_long_ids() {
+    const PAGE_BYTES: usize = 400_000;
+    let metrics = Arc::new(Metrics::new(1));
+    let topic = |number| Arc::<str>::from(format!("{number:0>200}"));
+    metrics.shards[0]
+        .partitions
+        .put((0..1_000).map(|number| Arc::new(PartitionMetrics::new(topic(number), 0))).collect());
+    let group = |number| GroupStatus {
+        group_id: format!("{number:\">15000}").into(),
+        state: GroupState::Empty,
+        members: 0,
+        offsets: (0..50).map(|partition| (topic(usize::from(partition > 0)), partition, 1)).collect(),
+    };
+    metrics.shards[0].groups.put(vec![Arc::new((0..20).map(group).collect())]);
+    let text = Renderer::new(metrics, true, PAGE_BYTES).render();
+    let (_, samples) = parse(&text);
+    let sample_bytes: usize = text.lines().filter(|line| !line.starts_with('#')).map(|line| line.len() + 1).sum();
+    assert!((PAGE_BYTES..PAGE_BYTES + 2_000).contains(&sample_bytes), "{sample_bytes}");
+    assert_eq!(samples["chronik_group_lag"].len(), 20);
+    assert_eq!(samples["chronik_groups"]["state=\"Empty\""], 20.0);
+    assert!(samples["chronik_metrics_omitted_series"][""] > 1_000.0);
+}

@@ -1,0 +1,317 @@
+//! Metrics of one shard.
+//!
+//! *Which core*: written by its shard alone. *Invariants*: two shards' metrics never share a cache line.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use groups::{Allowance, GroupStatus, Rebalances};
+
+use super::instrument::{Amount, ByApi, ByError, Counter, Gauge, LatencyMs, SizeBytes};
+use super::latest::Latest;
+use super::partition::PartitionMetrics;
+use super::table::metric_set;
+
+metric_set! {
+    /// Counters of one shard. Only its executor writes them.
+    #[repr(align(128))]
+    pub struct ShardMetrics {
+        /// Requests of clients, by API.
+        requests: ByApi = "chronik_requests_total";
+        /// Errors sent to clients, by code: one for each partition or request that has one.
+        errors: ByError = "chronik_errors_total";
+        /// Connections closed because of a client's request: it was invalid, too large or too slow.
+        requests_malformed: Counter = "chronik_requests_malformed_total";
+        /// Bytes received from clients.
+        bytes_in: Counter = "chronik_network_in_bytes_total";
+        /// Bytes sent to clients.
+        bytes_out: Counter = "chronik_network_out_bytes_total";
+        /// Records appended for producers.
+        produce_records: Counter = "chronik_produce_records_total";
+        /// Bytes of record batches appended for producers.
+        produce_bytes: Counter = "chronik_produce_bytes_total";
+        /// Records sent to consumers, counted by their offsets.
+        fetch_records: Counter = "chronik_fetch_records_total";
+        /// Bytes of record batches sent to consumers.
+        fetch_bytes: Counter = "chronik_fetch_bytes_total";
+        /// Time of a produce request on the partitions' shard, from its arrival until its answer.
+        produce: LatencyMs = "chronik_produce_ms";
+        /// Time of a produce request by stage. queue: from its last byte until the partitions' shard handles it.
+        stage_queue: LatencyMs = "chronik_produce_stage_ms{stage=\"queue\"}";
+        /// append: checks, assignment of offsets, copy to the log.
+        stage_append: LatencyMs = "chronik_produce_stage_ms{stage=\"append\"}";
+        /// acks: from the append until the records are durable on all replicas that the request's acks require.
+        stage_acks: LatencyMs = "chronik_produce_stage_ms{stage=\"acks\"}";
+        /// Time that a flush cycle takes for its writes and its flush.
+        flush_turn: LatencyMs = "chronik_flush_turn_ms";
+        /// Time that a flush cycle takes for its writes alone.
+        flush_write: LatencyMs = "chronik_flush_write_ms";
+        /// Logs that one flush cycle made durable.
+        flush_turn_logs: Amount = "chronik_flush_turn_logs";
+        /// Bytes that one flush cycle made durable.
+        flush_turn_bytes: SizeBytes = "chronik_flush_turn_bytes";
+        /// Logs that a flush cycle made durable through the shard's journal; they are written to their own files later.
+        flush_journalled: Counter = "chronik_flush_journalled_logs_total";
+        /// Flush cycles, by method. barrier: one flush for all logs.
+        flush_turns_barrier: Counter = "chronik_flush_turns_total{by=\"barrier\"}";
+        /// files: one flush for each file, because a single flush would not make all logs durable.
+        flush_turns_files: Counter = "chronik_flush_turns_total{by=\"files\"}";
+        /// 1 if one flush makes all logs durable on this file system, 0 if each file needs its own.
+        flush_barrier: Gauge = "chronik_flush_barrier";
+        /// Rebalances of consumer groups, by result. started: the members were asked to join again.
+        rebalances_started: Counter = "chronik_group_rebalances_total{result=\"started\"}";
+        /// completed: every member got its partitions, or no member is left.
+        rebalances_completed: Counter = "chronik_group_rebalances_total{result=\"completed\"}";
+        /// failed: a member was missing or the assignment was not stored, so that another rebalance began; or another
+        /// broker became the coordinator.
+        rebalances_failed: Counter = "chronik_group_rebalances_total{result=\"failed\"}";
+        /// Bytes of record batches appended for leaders on other brokers.
+        replicated_in: Counter = "chronik_replication_in_bytes_total";
+        /// Bytes sent to followers on other brokers.
+        replicated_out: Counter = "chronik_replication_out_bytes_total";
+        /// Number of times that this broker refused a leader's data for a partition; it requests the data again.
+        replication_errors: Counter = "chronik_replication_errors_total";
+        /// Time from an append here until another replica has flushed the records. Measured for one append per ms and
+        /// partition.
+        replication_lag: LatencyMs = "chronik_replication_lag_ms";
+        /// Open connections.
+        connections_open: Gauge = "chronik_connections_open";
+        /// Connections closed because they were idle for too long.
+        connections_idle_closed: Counter = "chronik_connections_idle_closed_total";
+        /// Memory that requests hold, bytes.
+        request_memory: Gauge = "chronik_memory_used_bytes{budget=\"requests\"}";
+        /// Memory that holds blocks of logs for readers that are behind, bytes.
+        cache_memory: Gauge = "chronik_memory_used_bytes{budget=\"read_cache\"}";
+        /// Most memory that requests may hold, bytes.
+        request_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"requests\"}";
+        /// Memory that blocks of logs may hold now, bytes. It grows with demand; a full cache is normal.
+        cache_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"read_cache\"}";
+        /// Memory that the state of idempotent producers takes, bytes.
+        producer_memory: Gauge = "chronik_memory_used_bytes{budget=\"producers\"}";
+        /// Most memory that this state may take, bytes.
+        producer_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"producers\"}";
+        /// Idempotent producers whose state was dropped early because it took too much memory. If such a producer
+        /// retries a batch, the batch is stored twice.
+        producers_forgotten: Counter = "chronik_producers_forgotten_total";
+        /// Memory for the keys of the log that is being compacted, bytes.
+        compaction_memory: Gauge = "chronik_memory_used_bytes{budget=\"compaction\"}";
+        /// Most memory that these keys may take, bytes.
+        compaction_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"compaction\"}";
+        /// Memory that the replicas of partitions are charged, bytes.
+        partition_memory: Gauge = "chronik_memory_used_bytes{budget=\"partitions\"}";
+        /// No partitions are created once the sum over a broker's shards would exceed this sum, bytes.
+        partition_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"partitions\"}";
+        /// Memory that consumer groups and their committed offsets are charged, bytes.
+        group_memory: Gauge = "chronik_memory_used_bytes{budget=\"groups\"}";
+        /// New offsets are refused above this, and new groups above three quarters of it, bytes.
+        group_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"groups\"}";
+        /// Memory that the members of groups are charged, bytes.
+        member_memory: Gauge = "chronik_memory_used_bytes{budget=\"group_members\"}";
+        /// New members are refused above this, and those of new groups above three quarters of it, bytes.
+        member_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"group_members\"}";
+        /// Bytes that compaction has removed from logs.
+        compaction_removed: Counter = "chronik_compaction_removed_bytes_total";
+        /// 1 while the disk stalls, is full or cannot be read, so that other brokers should lead.
+        disk_trouble: Gauge = "chronik_disk_trouble";
+        /// Open partitions.
+        partitions_open: Gauge = "chronik_partitions_open";
+        /// Logs that failed and stay offline until the broker is restarted.
+        logs_offline: Gauge = "chronik_logs_offline";
+        /// Logs recovered since the start.
+        logs_recovered: Counter = "chronik_recovery_logs_total";
+        /// Bytes that recovery has scanned.
+        recovery_scanned_bytes: Counter = "chronik_recovery_scanned_bytes_total";
+        /// Logs whose end was incomplete and was truncated.
+        recovery_torn_tails: Counter = "chronik_recovery_torn_tails_total";
+    }
+    also {
+        /// The partitions of this shard. Published after changes, at a limited rate, because thousands of partitions
+        /// may change at once.
+        partitions: Latest<Vec<Arc<PartitionMetrics>>>;
+        /// The groups that this shard coordinates. Published after changes.
+        groups: Latest<Vec<Arc<Vec<GroupStatus>>>>;
+    }
+}
+
+impl ShardMetrics {
+    pub fn requests(&self, key: i16) {
+        self.requests.add(key);
+    }
+
+    /// Counts an error that a client was sent; 0 is ignored.
+    pub fn error(&self, code: i16) {
+        self.errors.add(code);
+    }
+
+    /// Counts a connection that is closed because of an invalid request.
+    pub fn connection_refused_request(&self) {
+        self.requests_malformed.add(1);
+    }
+
+    pub fn bytes_in(&self, bytes: usize) {
+        self.bytes_in.add(bytes as u64);
+    }
+
+    pub fn bytes_out(&self, bytes: usize) {
+        self.bytes_out.add(bytes as u64);
+    }
+
+    /// Counts a batch that was appended for a producer.
+    pub fn produced(&self, records: usize, bytes: usize) {
+        self.produce_records.add(records as u64);
+        self.produce_bytes.add(bytes as u64);
+    }
+
+    /// Counts batches that were read for a consumer.
+    pub fn fetched(&self, records: u64, bytes: usize) {
+        self.fetch_records.add(records);
+        self.fetch_bytes.add(bytes as u64);
+    }
+
+    /// Records the time from the arrival of a produce request until the partitions' shard handled it.
+    pub fn stage_queue(&self, time: Duration) {
+        self.stage_queue.observe(time);
+    }
+
+    /// Records the duration of an append.
+    pub fn stage_append(&self, time: Duration) {
+        self.stage_append.observe(time);
+    }
+
+    /// Records the time from an append until all required replicas acknowledged it.
+    pub fn stage_acks(&self, time: Duration) {
+        self.stage_acks.observe(time);
+    }
+
+    /// Records the time from reading a produce request's last byte until the partitions' shard replied.
+    pub fn stage_total(&self, time: Duration) {
+        self.produce.observe(time);
+    }
+
+    /// Records a flush cycle that made `bytes` bytes in `logs` logs durable. `by_barrier` is true if a single flush
+    /// covered all logs.
+    pub fn cycle(&self, time: Duration, logs: usize, bytes: u64, by_barrier: bool) {
+        self.flush_turn.observe(time);
+        self.flush_turn_logs.observe(logs as u64);
+        self.flush_turn_bytes.observe(bytes);
+        let cycles = if by_barrier { &self.flush_turns_barrier } else { &self.flush_turns_files };
+        cycles.add(1);
+    }
+
+    pub fn cycle_writes(&self, time: Duration) {
+        self.flush_write.observe(time);
+    }
+
+    /// Counts logs that a flush cycle wrote to the journal.
+    pub fn journalled(&self, logs: usize) {
+        self.flush_journalled.add(logs as u64);
+    }
+
+    pub fn rebalances(&self, more: Rebalances) {
+        self.rebalances_started.add(more.started);
+        self.rebalances_completed.add(more.completed);
+        self.rebalances_failed.add(more.failed);
+    }
+
+    /// Counts batches that were received from a leader on another broker.
+    pub fn replicated_in(&self, bytes: usize) {
+        self.replicated_in.add(bytes as u64);
+    }
+
+    /// Sets whether the disk is unusable at the moment.
+    pub fn set_disk_trouble(&self, is_there: bool) {
+        self.disk_trouble.set(is_there.into());
+    }
+
+    /// Counts one occasion on which a follower on this shard refused data from its leader.
+    pub fn replication_error(&self) {
+        self.replication_errors.add(1);
+    }
+
+    /// Counts a frame that was sent to followers on another broker.
+    pub fn replicated_out(&self, bytes: usize) {
+        self.replicated_out.add(bytes as u64);
+    }
+
+    /// Records the time from a local append until another replica has flushed the records.
+    pub fn replicated(&self, time: Duration) {
+        self.replication_lag.observe(time);
+    }
+
+    /// Sets whether one flush makes all logs durable on this file system.
+    pub fn set_barrier(&self, holds: bool) {
+        self.flush_barrier.set(holds.into());
+    }
+
+    pub fn connection_opened(&self) {
+        self.connections_open.add(1);
+    }
+
+    pub fn connection_closed(&self) {
+        self.connections_open.add(-1);
+    }
+
+    /// Counts connections that were closed because they were idle for too long.
+    pub fn connections_idle_ended(&self, count: usize) {
+        self.connections_idle_closed.add(count as u64);
+    }
+
+    /// Counts a log that failed.
+    pub fn log_offline(&self) {
+        self.logs_offline.add(1);
+    }
+
+    /// Counts a recovered log. `cut` is true if recovery truncated an incomplete tail.
+    pub fn recovered(&self, scanned_bytes: u64, cut: bool) {
+        self.logs_recovered.add(1);
+        self.recovery_scanned_bytes.add(scanned_bytes);
+        self.recovery_torn_tails.add(cut.into());
+    }
+
+    pub fn set_partitions_open(&self, count: usize) {
+        self.partitions_open.set_size(count);
+    }
+
+    /// Sets the memory that requests hold, and its limit.
+    pub fn set_request_memory(&self, bytes: usize, bytes_max: usize) {
+        self.request_memory.set_size(bytes);
+        self.request_memory_max.set_size(bytes_max);
+    }
+
+    /// Sets the memory that the read cache holds, and its limit.
+    pub fn set_cache_memory(&self, bytes: usize, bytes_max: usize) {
+        self.cache_memory.set_size(bytes);
+        self.cache_memory_max.set_size(bytes_max);
+    }
+
+    /// Sets the memory that the keys of a compaction hold, and its limit.
+    pub fn set_compaction_memory(&self, bytes: usize, bytes_max: usize) {
+        self.compaction_memory.set_size(bytes);
+        self.compaction_memory_max.set_size(bytes_max);
+    }
+
+    pub fn set_partition_memory(&self, bytes: usize, bytes_max: usize) {
+        self.partition_memory.set_size(bytes);
+        self.partition_memory_max.set_size(bytes_max);
+    }
+
+    pub fn set_group_memory(&self, Allowance { used, limit }: Allowance) {
+        self.group_memory.set_size(used.groups);
+        self.group_memory_max.set_size(limit.groups);
+        self.member_memory.set_size(used.members);
+        self.member_memory_max.set_size(limit.members);
+    }
+
+    /// Counts the bytes that a compaction removed from a log.
+    pub fn compacted(&self, removed_bytes: u64) {
+        self.compaction_removed.add(removed_bytes);
+    }
+
+    /// Sets the memory that the state of idempotent producers holds, its limit, and how many producers were forgotten
+    /// since the start because of that limit.
+    pub fn set_producers(&self, bytes: usize, bytes_max: usize, forgotten: u64) {
+        self.producer_memory.set_size(bytes);
+        self.producer_memory_max.set_size(bytes_max);
+        self.producers_forgotten.add(forgotten.saturating_sub(self.producers_forgotten.get()));
+    }
+}

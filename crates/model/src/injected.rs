@@ -1,0 +1,76 @@
+//! Deliberate faults, for the simulator to find.
+//!
+//! *Which core*: any. *Invariants*: no setting turns them on, so a server never has one.
+//! *Why* in the product itself: only a broker with a real fault shows whether the simulator's checkers notice it.
+
+/// Deliberate faults of a broker; each field turns one on.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct InjectedFaults {
+    pub log: LogFaults,
+    /// Consumers get records that are not replicated yet.
+    pub serve_unreplicated: bool,
+    /// A follower reports records as flushed when it has only appended them.
+    pub acknowledge_unflushed: bool,
+    /// A leader assumes that a follower's log is a prefix of its own, without comparing leader epochs.
+    pub skip_truncation: bool,
+    /// A follower truncates its log to its high watermark before it opens a replication session.
+    pub cut_to_high_watermark: bool,
+    /// The high watermark does not wait for ISR members whose removal is proposed but not committed.
+    pub act_on_unconfirmed_shrink: bool,
+    /// A leader proposes to add replicas to the ISR before they have caught up.
+    pub expand_early: bool,
+    /// A new leader uses its log end as the high watermark.
+    pub lead_from_log_end: bool,
+    /// One replica in sync is enough, whatever `min.insync.replicas` says.
+    pub ignore_min_insync: bool,
+    /// A duplicate batch is answered at once, whether the original batch is replicated or not.
+    pub answer_duplicates_at_once: bool,
+    /// After a crash, leader epochs that the epoch journal lacks are not restored.
+    pub forget_unrecorded_epochs: bool,
+    /// Any replica may lead, whatever the topic's configs say.
+    pub unclean_election: bool,
+    /// A replica that leaves the ISR stays an eligible leader replica, although enough others remain in sync.
+    pub stay_eligible: bool,
+    /// A broker that has restarted leads without comparing its log with the other replicas', and followers truncate
+    /// even records that they know to be committed.
+    pub trust_restored_directory: bool,
+    /// A raft voter forgets its vote.
+    pub vote_twice: bool,
+    /// A raft voter sends messages before the entries or votes that they acknowledge are durable.
+    pub send_before_flush: bool,
+    /// A broker whose disk does not work keeps its leaderships.
+    pub keep_leading_without_disk: bool,
+    /// Group coordinators treat records as replicated as soon as they are appended.
+    pub answer_commits_early: bool,
+    /// Group coordinators accept commits from members that have left the group.
+    pub take_any_commit: bool,
+    /// Lookups by timestamp return records below the log start offset.
+    pub find_deleted_records: bool,
+}
+
+/// Deliberate faults of a log.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LogFaults {
+    /// Truncation leaves the truncated batches on disk.
+    pub keep_tail_on_truncation: bool,
+    /// Recovery leaves the remains of a torn write on disk after the log's end.
+    pub keep_torn_tail: bool,
+    /// A flush is reported as done as soon as its write is done.
+    pub acknowledge_early: bool,
+    /// Recovery begins with an empty producer table.
+    pub forget_producers: bool,
+    /// Records that only the journal holds are not replayed into the log's own files.
+    pub skip_replay: bool,
+    /// Records that were truncated from a log stay in the journal and are replayed.
+    pub replay_what_was_cut: bool,
+    /// Compaction also removes the newest record of a key.
+    pub compact_latest: bool,
+    /// A compaction does not wait for its replacement, and the next one writes to the same temporary file.
+    pub install_unfinished_segment: bool,
+    /// Segments are deleted during a compaction, which goes on although its replacement of them was discarded.
+    pub compact_past_discarded: bool,
+    /// Compacted records stay in memory, and a read from disk returns no gap batch that reaches into them.
+    pub stop_reads_at_memory: bool,
+    /// Tombstones are removed whether the other replicas have them or not.
+    pub expire_tombstones_alone: bool,
+}

@@ -1,0 +1,38 @@
+//! The metadata level determines which commands the metadata log may contain and which fields snapshots may contain.
+//!
+//! *Which core*: metadata.
+//! *Invariants*: the level is a finalised feature of the image. The controller raises it once every registered broker
+//! runs and supports a higher level; it never falls. Nothing is written that the current level does not include, so
+//! until the level rises, every broker can go back to its old build. The other brokers refuse a broker that does not
+//! support the current level.
+//!
+//! | level | adds |
+//! |---|---|
+//! | 1 | the first release, whose images have no level |
+//! | 2 | no commands; no broker of the first release is left |
+//! | 3 | no commands; every broker coordinates consumer groups |
+//! | 4 | no commands; every broker compacts logs, and topics can enable it |
+//! | 5 | topics can be renamed, and their directories can have other names than the topics |
+//! | 6 | `__consumer_offsets` is compacted; unclean elections and brokers' defaults are recorded; leaders step down; partitions have a budget |
+
+pub const FEATURE: &str = "chronik.version";
+/// The level of a cluster whose image has no level.
+pub const FIRST: u32 = 1;
+/// From this level on, every broker coordinates consumer groups.
+pub const GROUPS: u32 = 3;
+/// From this level on, every broker compacts logs. A broker without compaction would delete records of compacted topics
+/// by age.
+pub const COMPACTION: u32 = 4;
+/// From this level on, a topic can be renamed, and another topic can get its old name.
+pub const RENAMING: u32 = 5;
+/// From this level on, `__consumer_offsets` is compacted. Earlier builds rewrite and trim it, and reset its policy.
+pub const COMPACTED_OFFSETS: u32 = 6;
+/// From this level on, every controller records unclean elections, and replaces a leader that steps down. Replicas need
+/// both to defend their records against a broker that was restored from an older copy.
+pub const RESTORES: u32 = 6;
+/// From this level on, the metadata holds the replication defaults of each broker.
+pub const DEFAULTS: u32 = 6;
+/// From this level on, every broker can decode the controller's refusal of partitions that exceed the memory budget.
+pub const BUDGETS: u32 = 6;
+/// The newest level that this build supports.
+pub const NEWEST: u32 = COMPACTED_OFFSETS;

@@ -1,0 +1,363 @@
+//! Which replicas are in sync, which should be, and how far all of them have flushed.
+//!
+//! *Which core*: the leader's shard.
+//! *Invariants*: the leader is a member; until a proposed ISR change is in the metadata, the high watermark waits both
+//! for the members that would leave and for the replicas that would join; at most one proposal is in flight.
+//! *Not here*: whether a change is legal (the controller checks it again), and the requests that wait (`leader`).
+//! *Why* flushed offsets: an acknowledged record is on the disk of every in-sync replica, so a power cut of all brokers
+//! at once loses nothing. Kafka also counts records that are only in the page cache.
+
+use std::time::Duration;
+
+use model::injected::InjectedFaults;
+use model::{BrokerEpoch, BrokerId, IsrAnswer, IsrMember, Monotonic, PartitionEpoch, ProposedIsr};
+use smallvec::SmallVec;
+
+use crate::append_marks::AppendMarks;
+use crate::limits;
+use crate::log_end_marks::LogEndMarks;
+use crate::offsets::{FlushedEndOffset, HighWatermark, ReplicaOffsets};
+use crate::replica::{Lag, LagLimits, Replica, ReplicationSession, View};
+
+/// The part of a partition's metadata that its leader needs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Assignment {
+    pub partition_epoch: PartitionEpoch,
+    /// Includes the leader's replica.
+    pub replicas: SmallVec<[AssignedReplica; 3]>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct AssignedReplica {
+    pub broker: BrokerId,
+    /// Is it in the committed ISR?
+    pub in_sync: bool,
+    /// Is it an eligible leader (ELR)?
+    pub is_eligible_leader: bool,
+    /// The broker's epoch; `None` if it is fenced or not registered, or if its log is offline.
+    pub live_as: Option<BrokerEpoch>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Isr {
+    me: IsrMember,
+    others: SmallVec<[Replica; 2]>,
+    partition_epoch: PartitionEpoch,
+    min_insync_replicas: usize,
+    lag_limits: LagLimits,
+    marks: LogEndMarks,
+    appended: AppendMarks,
+    /// The proposed ISR whose outcome is still pending.
+    in_flight: Option<ProposedIsr>,
+    /// An earlier proposal may still be committed, as long as the partition epoch has not moved.
+    is_in_doubt: bool,
+    not_before: Monotonic,
+    injected: InjectedFaults,
+}
+
+/// The status of a partition's replicas, as its leader knows it.
+#[derive(Clone, Copy)]
+pub struct ReplicaStatus<'a>(&'a Isr);
+
+/// How far another broker's replica has flushed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Progress {
+    pub broker: BrokerId,
+    /// `None`: it has not acknowledged since it last opened a session.
+    pub flushed_end: Option<i64>,
+    /// Append time of the oldest record that the replica lacks. `None` if it has all records, or if nothing was
+    /// appended in this leader epoch.
+    pub lacking_since: Option<Monotonic>,
+}
+
+impl ReplicaStatus<'_> {
+    /// Includes the leader's replica.
+    pub fn replica_count(&self) -> usize {
+        1 + self.0.others.len()
+    }
+
+    /// Size of the committed ISR, which includes the leader.
+    pub fn isr_size(&self) -> usize {
+        self.0.count(|replica| replica.is_member)
+    }
+
+    /// Whether the committed ISR is too small for acks=-1.
+    pub fn is_under_min(&self) -> bool {
+        self.isr_size() < self.0.effective_min()
+    }
+
+    /// Progress of the other replicas; `log_end` is the leader's log end offset.
+    pub fn others(&self, log_end: i64) -> impl Iterator<Item = Progress> {
+        self.0.others.iter().map(move |replica| Progress {
+            broker: replica.broker,
+            flushed_end: replica.flushed_end,
+            lacking_since: self.0.lacking_since(replica, log_end),
+        })
+    }
+
+    pub fn isr(&self) -> impl Iterator<Item = BrokerId> {
+        let others = self.0.others.iter().filter(|replica| replica.is_member).map(|replica| replica.broker);
+        std::iter::once(self.0.me.broker).chain(others)
+    }
+
+    /// The committed ISR, and the replicas whose proposed addition may have been committed by now.
+    pub fn possible_isr(&self) -> impl Iterator<Item = BrokerId> {
+        let others = self.0.others.iter().filter(|replica| replica.is_member || replica.may_be_member);
+        std::iter::once(self.0.me.broker).chain(others.map(|replica| replica.broker))
+    }
+
+    /// Why a replica is not caught up; `None`: it is.
+    pub fn lag(&self, broker: BrokerId, offsets: &ReplicaOffsets, now: Monotonic) -> Option<Lag> {
+        let replica = self.0.others.iter().find(|replica| replica.broker == broker)?;
+        replica.why_not_caught_up(&view(&self.0.marks, self.0.lag_limits, offsets, now))
+    }
+
+    /// Flushed end offset of another broker's replica.
+    pub fn flushed_end(&self, broker: BrokerId) -> Option<i64> {
+        self.0.others.iter().find(|replica| replica.broker == broker)?.flushed_end
+    }
+
+    /// A sample of the append times of records that end in `(flushed_end, up_to]`, without duplicates.
+    pub fn appended_between(&self, flushed_end: i64, up_to: i64) -> impl Iterator<Item = Monotonic> {
+        self.0.appended.between(flushed_end, up_to)
+    }
+}
+
+impl Isr {
+    /// Starts with the committed ISR in `assignment`; `me` is the leader.
+    pub(crate) fn new(
+        me: BrokerId,
+        assignment: &Assignment,
+        min: usize,
+        lag_limits: LagLimits,
+        injected: InjectedFaults,
+        now: Monotonic,
+    ) -> Isr {
+        let mut isr = Isr {
+            me: IsrMember { broker: me, broker_epoch: None },
+            others: SmallVec::new(),
+            partition_epoch: assignment.partition_epoch,
+            min_insync_replicas: min,
+            lag_limits,
+            marks: LogEndMarks::covering(lag_limits.time),
+            appended: AppendMarks::default(),
+            in_flight: None,
+            is_in_doubt: false,
+            not_before: now,
+            injected,
+        };
+        // No replica has acknowledged yet, so there is no high watermark to check members against.
+        isr.adopt(assignment, HighWatermark(0), now);
+        isr
+    }
+
+    /// The newest committed partition epoch that the leader knows.
+    pub(crate) fn partition_epoch(&self) -> PartitionEpoch {
+        self.partition_epoch
+    }
+
+    /// The metadata has changed: the ISR, or which brokers are alive.
+    pub(crate) fn on_assignment(&mut self, assignment: &Assignment, high_watermark: HighWatermark, now: Monotonic) {
+        assert!(assignment.partition_epoch >= self.partition_epoch, "metadata comes in order");
+        if assignment.partition_epoch > self.partition_epoch {
+            self.partition_epoch = assignment.partition_epoch;
+            self.drop_proposal();
+        }
+        self.adopt(assignment, high_watermark, now);
+    }
+
+    fn adopt(&mut self, assignment: &Assignment, high_watermark: HighWatermark, now: Monotonic) {
+        let AssignedReplica { in_sync, live_as, .. } = *assignment
+            .replicas
+            .iter()
+            .find(|assigned| assigned.broker == self.me.broker)
+            .expect("a leader is a replica");
+        assert!(in_sync, "leader {:?} is not in the ISR", self.me.broker);
+        self.me.broker_epoch = live_as;
+        let before = std::mem::take(&mut self.others);
+        for AssignedReplica { broker, in_sync, is_eligible_leader, live_as } in assignment.replicas.iter().copied() {
+            if broker != self.me.broker {
+                let known = before.iter().find(|replica| replica.broker == broker).copied();
+                let mut replica = known.unwrap_or_else(|| Replica::new(broker));
+                replica.set_member(in_sync, high_watermark, now);
+                replica.set_eligible_leader(is_eligible_leader);
+                replica.live_as = live_as;
+                self.others.push(replica);
+            }
+        }
+    }
+
+    /// Forgets the proposal, which can't be committed any more.
+    fn drop_proposal(&mut self) {
+        (self.in_flight, self.is_in_doubt) = (None, false);
+        self.others.iter_mut().for_each(|replica| replica.may_be_member = false);
+    }
+
+    /// `min.insync.replicas` has changed.
+    pub(crate) fn set_min_insync_replicas(&mut self, count: usize) {
+        self.min_insync_replicas = count;
+    }
+
+    /// The log, which ended at `end_offset` until now, is about to grow to `grown_to`.
+    pub(crate) fn on_append(&mut self, end_offset: i64, grown_to: i64, now: Monotonic) {
+        if !self.others.is_empty() {
+            self.marks.note(now, end_offset);
+            // A replica that has not acknowledged yet has `None`, which is less than any offset.
+            let flushed_by_all = self.others.iter().map(|replica| replica.flushed_end).min().flatten();
+            self.appended.note(now, grown_to, flushed_by_all);
+        }
+    }
+
+    /// A follower opens a session. Returns whether it is newer than the last one; `None`: the broker has no replica.
+    pub(crate) fn on_session(
+        &mut self,
+        broker: BrokerId,
+        session: ReplicationSession,
+        logs_agree: bool,
+    ) -> Option<bool> {
+        let replica = self.others.iter_mut().find(|replica| replica.broker == broker);
+        replica.map(|replica| replica.open(session, logs_agree))
+    }
+
+    /// A follower's stream has broken.
+    pub(crate) fn on_closed(&mut self, broker: BrokerId, now: Monotonic) {
+        self.others.iter_mut().filter(|replica| replica.broker == broker).for_each(|replica| replica.close(now));
+    }
+
+    /// A replica has flushed up to `end`. The ack is ignored if its offset is lower than before, or if it belongs to an
+    /// earlier session. Returns whether the ack belongs to the newest session.
+    pub(crate) fn on_flushed(&mut self, broker: BrokerId, session: ReplicationSession, end: FlushedEndOffset) -> bool {
+        let replica = self.others.iter_mut().find(|replica| replica.broker == broker && replica.is_at(session));
+        replica.map(|replica| replica.flushed_end = replica.flushed_end.max(Some(end.0))).is_some()
+    }
+
+    /// The replicas on other brokers.
+    pub(super) fn others(&self) -> &[Replica] {
+        &self.others
+    }
+
+    /// The status of the replicas, for operators.
+    pub(crate) fn status(&self) -> ReplicaStatus<'_> {
+        ReplicaStatus(self)
+    }
+
+    /// Updates which replicas are caught up.
+    pub(crate) fn look(&mut self, offsets: &ReplicaOffsets, now: Monotonic) {
+        let view = view(&self.marks, self.lag_limits, offsets, now);
+        self.others.iter_mut().for_each(|replica| replica.look(&view));
+    }
+
+    /// Returns the replicas that have lost flushed records but could still be elected. Each is returned once per
+    /// session.
+    pub(crate) fn take_lost(&mut self, high_watermark: HighWatermark) -> SmallVec<[BrokerId; 2]> {
+        let lost =
+            self.others.iter_mut().filter_map(|replica| replica.has_lost(high_watermark.0).then_some(replica.broker));
+        lost.collect()
+    }
+
+    /// Whether any member of the committed ISR has been missing a record for longer than `time`.
+    pub(crate) fn lacks_for(&self, time: Duration, log_end: i64, now: Monotonic) -> bool {
+        let mut members = self.others.iter().filter(|replica| replica.is_member);
+        members.any(|replica| self.lacking_since(replica, log_end).is_some_and(|since| now.since(since) > time))
+    }
+
+    fn lacking_since(&self, replica: &Replica, log_end: i64) -> Option<Monotonic> {
+        match replica.flushed_end {
+            Some(end) if end >= log_end => None,
+            end => self.appended.lacking_since(end.unwrap_or(i64::MIN)),
+        }
+    }
+
+    /// Whether enough replicas are in sync for acks=-1, as far as the leader knows. The minimum is capped at the
+    /// replica count.
+    pub(crate) fn is_enough(&self) -> bool {
+        self.count(|replica| replica.is_member && replica.is_caught_up) >= self.effective_min()
+    }
+
+    /// Returns the offset to which the high watermark may advance: the lowest flushed end offset among the replicas
+    /// that it waits for. Returns `None`, which freezes the high watermark, while the committed ISR is too small or one
+    /// of these replicas has not acknowledged yet.
+    pub(crate) fn high_watermark(&self, mine: FlushedEndOffset) -> Option<HighWatermark> {
+        if self.count(|replica| replica.is_member) < self.effective_min() {
+            return None;
+        }
+        let stays = |replica: &Replica| match &self.in_flight {
+            Some(isr) if self.injected.act_on_unconfirmed_shrink => {
+                isr.iter().any(|member| member.broker == replica.broker)
+            }
+            _ => true,
+        };
+        let counting = self.others.iter().filter(|replica| replica.counts() && stays(replica));
+        let mut counting = counting.map(|replica| replica.flushed_end);
+        counting.try_fold(mine.0, |least, end| Some(least.min(end?))).map(HighWatermark)
+    }
+
+    fn count(&self, is: impl Fn(&Replica) -> bool) -> usize {
+        1 + self.others.iter().filter(|replica| is(replica)).count()
+    }
+
+    fn effective_min(&self) -> usize {
+        if self.injected.ignore_min_insync { 1 } else { self.min_insync_replicas.min(1 + self.others.len()) }
+    }
+
+    /// The ISR to propose now; `None` if it would not change anything or a proposal must wait. It leaves out members
+    /// that lag, and adds replicas that have flushed up to the high watermark and to the start of this leadership. The
+    /// returned ISR is recorded as the in-flight proposal.
+    pub(crate) fn propose(
+        &mut self,
+        offsets: &ReplicaOffsets,
+        epoch_start_offset: i64,
+        now: Monotonic,
+    ) -> Option<&ProposedIsr> {
+        if self.in_flight.is_some() || now < self.not_before {
+            return None;
+        }
+        let must_have = if self.injected.expand_early { 0 } else { offsets.high_watermark().0.max(epoch_start_offset) };
+        let joins = |replica: &Replica| {
+            replica.is_eligible() && replica.is_caught_up && replica.flushed_end.is_some_and(|end| end >= must_have)
+        };
+        let is_wanted = |replica: &Replica| if replica.is_member { replica.is_caught_up } else { joins(replica) };
+        // An earlier proposal may still add a replica that should no longer join. Any newer commit prevents that, so
+        // even an unchanged ISR is proposed.
+        if self.others.iter().all(|replica| is_wanted(replica) == replica.is_member && !replica.may_be_member) {
+            return None;
+        }
+        let mut isr = ProposedIsr::from_slice(&[self.me]);
+        for replica in &mut self.others {
+            if is_wanted(replica) {
+                replica.may_be_member |= !replica.is_member;
+                isr.push(IsrMember { broker: replica.broker, broker_epoch: replica.live_as });
+            }
+        }
+        Some(self.in_flight.insert(isr))
+    }
+
+    /// The controller has answered the proposal made at partition epoch `proposed_at`. Returns whether the leader must
+    /// reevaluate.
+    pub(crate) fn on_answer(&mut self, proposed_at: PartitionEpoch, answer: IsrAnswer, now: Monotonic) -> bool {
+        if proposed_at != self.partition_epoch || self.in_flight.is_none() {
+            return false;
+        }
+        match answer {
+            // The new metadata will say what is committed. Nothing is proposed until it arrives.
+            IsrAnswer::Committed(_) | IsrAnswer::Superseded => return false,
+            IsrAnswer::Refused if !self.is_in_doubt => self.drop_proposal(),
+            IsrAnswer::Refused => self.in_flight = None,
+            IsrAnswer::Unknown => (self.in_flight, self.is_in_doubt) = (None, true),
+        }
+        self.not_before = now.after(Duration::from_millis(limits::ISR_PROPOSAL_RETRY_MS));
+        true
+    }
+
+    /// Whether time alone can change the ISR: a member may fall behind, or a replica may join.
+    pub(crate) fn needs_tick(&self, log_end: i64) -> bool {
+        self.others.iter().any(|replica| match replica.is_member {
+            true => replica.flushed_end != Some(log_end),
+            false => replica.may_be_member || replica.is_caught_up,
+        })
+    }
+}
+
+fn view<'a>(marks: &'a LogEndMarks, limits: LagLimits, offsets: &ReplicaOffsets, now: Monotonic) -> View<'a> {
+    View { now, high_watermark: offsets.high_watermark().0, log_end: offsets.log_end().0, marks, limits }
+}

@@ -1,0 +1,391 @@
+//! The leader of a partition: the only replica that acknowledges produces.
+//!
+//! *Which core*: the shard that owns the partition.
+//! *Invariants*: only the high watermark releases an acks=-1 waiter, and only the leader's own flush an acks=1 waiter;
+//! there are no acks=-1 waiters while too few replicas are in sync; while its probation keeps the leader from serving
+//! clients, neither the high watermark nor the ISR changes.
+//! *Not here*: sequence numbers (the append checks and updates the log's producer table), and the bytes. The sender
+//! reads the log from each follower's position on: there is no queue here that could overflow.
+
+use std::time::Duration;
+
+use model::epochs::EpochCache;
+use model::injected::InjectedFaults;
+use model::replication::{ReplicaAck, SessionAnswer, SessionRequest};
+use model::{
+    BrokerEpoch, BrokerId, IsrAnswer, IsrProposal, LeaderEpoch, LostReplica, Monotonic, PartitionEpoch, PartitionId,
+    StepDown,
+};
+
+use crate::fetch_waiters::{FetchTicket, FetchWaiters};
+use crate::isr::{Assignment, Isr, ReplicaStatus};
+use crate::offsets::{FlushedEndOffset, HighWatermark, LogEndOffset, LogStartOffset, ReplicaOffsets};
+use crate::probation::Probation;
+use crate::produce_waiters::{Acks, ProduceWaiters, Waiter};
+use crate::replica::{LagLimits, ReplicationSession};
+use crate::{AckError, Acknowledged, Effect, Effects, divergence};
+
+/// Fewer replicas are in sync than `min.insync.replicas`: nothing was written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("too few replicas are in sync")]
+pub struct NotEnoughReplicas;
+
+/// A replica acknowledged records beyond the leader's log end. The caller must close its stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{broker:?} has flushed up to {flushed_end_offset}, the log ends at {log_end_offset}")]
+pub struct AckBeyondLogEnd {
+    pub broker: BrokerId,
+    pub flushed_end_offset: i64,
+    pub log_end_offset: i64,
+}
+
+/// Properties that stay the same for a whole leadership.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Leadership {
+    pub partition: PartitionId,
+    pub broker: BrokerId,
+    pub leader_epoch: LeaderEpoch,
+    /// How far behind an in-sync replica may be.
+    pub lag_limits: LagLimits,
+    /// How long the leader waits for replicas on fenced brokers before it serves clients; `None`: it is not on
+    /// probation.
+    pub probation: Option<Duration>,
+    /// Deliberate faults, for the simulator.
+    pub injected: InjectedFaults,
+}
+
+#[derive(Debug)]
+pub struct Leader {
+    leadership: Leadership,
+    /// Log end offset when this leadership began: earlier leaders wrote all records below it.
+    epoch_start_offset: i64,
+    offsets: ReplicaOffsets,
+    isr: Isr,
+    /// Boxed, because few leaders have one.
+    probation: Option<Box<Probation>>,
+    flushed_waiters: ProduceWaiters,
+    replicated_waiters: ProduceWaiters,
+    fetches: FetchWaiters,
+    /// How long followers may take to acknowledge while no controller is known; `None`: a controller is known.
+    patience: Option<Duration>,
+    /// A follower has taken longer than `patience`. Another broker may lead by now, so acks=-1 produces are refused.
+    is_deserted: bool,
+}
+
+impl Leader {
+    /// Begins to lead. The leader epoch must be durable already; `offsets` are those of the local log.
+    pub fn new(
+        leadership: Leadership,
+        mut offsets: ReplicaOffsets,
+        assignment: &Assignment,
+        min_insync: usize,
+        now: Monotonic,
+    ) -> Leader {
+        let epoch_start_offset = offsets.log_end().0;
+        if leadership.injected.lead_from_log_end {
+            offsets.raise_high_watermark(HighWatermark(offsets.flushed_end().0));
+        }
+        let probation = leadership.probation.map(|patience| {
+            let times = (patience, leadership.lag_limits.time);
+            Box::new(Probation::new(leadership.leader_epoch, epoch_start_offset, times, now))
+        });
+        let mut leader = Leader {
+            leadership,
+            epoch_start_offset,
+            offsets,
+            isr: Isr::new(leadership.broker, assignment, min_insync, leadership.lag_limits, leadership.injected, now),
+            probation,
+            flushed_waiters: ProduceWaiters::default(),
+            replicated_waiters: ProduceWaiters::default(),
+            fetches: FetchWaiters::default(),
+            patience: None,
+            is_deserted: false,
+        };
+        leader.advance_high_watermark(&mut Vec::new());
+        leader
+    }
+
+    pub fn leader_epoch(&self) -> LeaderEpoch {
+        self.leadership.leader_epoch
+    }
+
+    pub fn broker(&self) -> BrokerId {
+        self.leadership.broker
+    }
+
+    pub fn offsets(&self) -> &ReplicaOffsets {
+        &self.offsets
+    }
+
+    pub fn replica_status(&self) -> ReplicaStatus<'_> {
+        self.isr.status()
+    }
+
+    /// Whether clients may produce and fetch. A leader on probation first compares its log with the other replicas'.
+    pub fn serves(&self) -> bool {
+        self.probation.as_ref().is_none_or(|probation| probation.serves())
+    }
+
+    /// Whether consumers may be told the latest offset. A new leader's high watermark may at first be below its
+    /// predecessor's (KIP-207).
+    pub fn knows_high_watermark(&self) -> bool {
+        self.serves() && self.offsets.high_watermark().0 >= self.epoch_start_offset
+    }
+
+    /// Whether a produce with these acks may be appended.
+    pub fn admit(&self, acks: Acks) -> Result<(), NotEnoughReplicas> {
+        let is_refused = acks == Acks::All && (self.is_deserted || !self.isr.is_enough());
+        if is_refused { Err(NotEnoughReplicas) } else { Ok(()) }
+    }
+
+    /// The log has grown to `end`.
+    pub fn on_appended(&mut self, end: LogEndOffset, now: Monotonic) {
+        self.isr.on_append(self.offsets.log_end().0, end.0, now);
+        self.offsets.append_to(end);
+    }
+
+    /// Registers a produce request that waits for its batch to reach the `acks` level. The batch was appended just now,
+    /// or earlier if it is a duplicate. If it has reached that level already, the request is answered immediately.
+    pub fn on_waiter(&mut self, acks: Acks, waiter: Waiter, fx: &mut Effects) {
+        let (queue, reached) = match acks {
+            Acks::None => return fx.push(acknowledge(&waiter, self.offsets.log_start())),
+            Acks::Leader => (&mut self.flushed_waiters, self.offsets.flushed_end().0),
+            Acks::All => (&mut self.replicated_waiters, self.offsets.high_watermark().0),
+        };
+        if waiter.end_offset <= reached {
+            fx.push(acknowledge(&waiter, self.offsets.log_start()));
+        } else {
+            queue.park(waiter);
+        }
+    }
+
+    /// The leader's own log is durable up to `end`.
+    pub fn on_flushed(&mut self, end: FlushedEndOffset, fx: &mut Effects) {
+        self.offsets.flush_to(end);
+        let log_start = self.offsets.log_start();
+        self.flushed_waiters.release(end.0, |waiter| fx.push(acknowledge(&waiter, log_start)));
+        self.advance_high_watermark(fx);
+    }
+
+    /// The first offset that a follower needs if it has no record of this log; see [`divergence::first_needed`].
+    pub fn first_needed(&self, request: &SessionRequest) -> Option<i64> {
+        divergence::first_needed(self.offsets.log_start().0, self.offsets.log_end().0, request)
+    }
+
+    /// A follower asks for a session. `epochs` are the leader epochs of the local log. `begin_offset` is the base
+    /// offset of the batch that contains [`Leader::first_needed`]; it is ignored if that is `None`.
+    pub fn on_session_request(
+        &mut self,
+        (broker, broker_epoch): (BrokerId, BrokerEpoch),
+        request: &SessionRequest,
+        epochs: &EpochCache,
+        begin_offset: i64,
+        fx: &mut Effects,
+    ) -> SessionAnswer {
+        if request.leader_epoch > self.leadership.leader_epoch {
+            return SessionAnswer::NotYet;
+        }
+        if request.leader_epoch < self.leadership.leader_epoch {
+            return SessionAnswer::Fenced;
+        }
+        let (log_start, log_end) = (self.offsets.log_start().0, self.offsets.log_end().0);
+        let answer = match self.leadership.injected.skip_truncation && request.end_offset <= log_end {
+            true => SessionAnswer::Agreed,
+            false => divergence::answer(epochs, (log_start, log_end), begin_offset, request),
+        };
+        let session = ReplicationSession { broker_epoch, number: request.session };
+        match self.isr.on_session(broker, session, answer == SessionAnswer::Agreed) {
+            None => SessionAnswer::NotYet,
+            Some(false) => SessionAnswer::Fenced,
+            Some(true) => self.answer_on_probation(broker, request, answer, epochs, fx).unwrap_or(answer),
+        }
+    }
+
+    /// The answer that replaces the `usual` one; `None`: the leader is not on probation.
+    fn answer_on_probation(
+        &mut self,
+        broker: BrokerId,
+        request: &SessionRequest,
+        usual: SessionAnswer,
+        epochs: &EpochCache,
+        fx: &mut Effects,
+    ) -> Option<SessionAnswer> {
+        let probation = self.probation.as_mut()?;
+        let follower = self.isr.others().iter().find(|replica| replica.broker == broker)?;
+        let had_successor = probation.successor().is_some();
+        let answer = probation.answer(follower, request, usual, (epochs, &self.offsets));
+        if let Some(successor) = probation.successor().filter(|_| !had_successor) {
+            let Leadership { partition, leader_epoch, .. } = self.leadership;
+            self.on_resigned(AckError::NotLeader, fx);
+            fx.push(Effect::StepDown(StepDown { partition, leader_epoch, successor }));
+        }
+        Some(answer)
+    }
+
+    /// A follower's stream has broken.
+    pub fn on_disconnected(&mut self, broker: BrokerId, now: Monotonic, fx: &mut Effects) {
+        self.isr.on_closed(broker, now);
+        self.reevaluate(now, fx);
+    }
+
+    /// A follower says how far its log is durable. An ack of another leader epoch or session changes nothing.
+    pub fn on_replica_ack(
+        &mut self,
+        broker: BrokerId,
+        broker_epoch: BrokerEpoch,
+        ack: &ReplicaAck,
+        now: Monotonic,
+        fx: &mut Effects,
+    ) -> Result<(), AckBeyondLogEnd> {
+        let ReplicaAck { leader_epoch, session, flushed_end_offset } = *ack;
+        let log_end_offset = self.offsets.log_end().0;
+        if leader_epoch != self.leadership.leader_epoch {
+            return Ok(());
+        }
+        if flushed_end_offset > log_end_offset {
+            return Err(AckBeyondLogEnd { broker, flushed_end_offset, log_end_offset });
+        }
+        let session = ReplicationSession { broker_epoch, number: session };
+        if self.isr.on_flushed(broker, session, FlushedEndOffset(flushed_end_offset)) {
+            self.look_for_replicas(now);
+            self.reevaluate(now, fx);
+        }
+        Ok(())
+    }
+
+    /// The metadata has changed within the same leader epoch: which replicas are in sync, which brokers are alive.
+    pub fn on_assignment(&mut self, assignment: &Assignment, now: Monotonic, fx: &mut Effects) {
+        self.isr.on_assignment(assignment, self.offsets.high_watermark(), now);
+        self.look_for_replicas(now);
+        self.reevaluate(now, fx);
+    }
+
+    /// The controller has answered the proposal that was made at `proposed_at`.
+    pub fn on_isr_answer(&mut self, proposed_at: PartitionEpoch, answer: IsrAnswer, now: Monotonic, fx: &mut Effects) {
+        if self.isr.on_answer(proposed_at, answer, now) {
+            self.reevaluate(now, fx);
+        }
+    }
+
+    /// `min.insync.replicas` has changed.
+    pub fn on_min_insync_replicas(&mut self, count: usize, fx: &mut Effects) {
+        self.isr.set_min_insync_replicas(count);
+        self.refuse_if_too_few(fx);
+        self.advance_high_watermark(fx);
+    }
+
+    /// Records below `to` were deleted. All waiting fetches are woken, since their offsets may be among them.
+    pub fn on_trimmed(&mut self, to: LogStartOffset, fx: &mut Effects) {
+        self.offsets.trim_to(to);
+        self.fetches.wake_all(|ticket| fx.push(Effect::Wake(ticket)));
+    }
+
+    pub fn on_tick(&mut self, now: Monotonic, fx: &mut Effects) {
+        (self.patience, self.is_deserted) = (None, false);
+        self.expire(now, fx);
+    }
+
+    fn expire(&mut self, now: Monotonic, fx: &mut Effects) {
+        let flushed_end = self.offsets.flushed_end().0;
+        self.flushed_waiters.expire(now, flushed_end, |w| fx.push(refuse(&w, AckError::TimedOut)));
+        self.replicated_waiters.expire(now, flushed_end, |w| fx.push(refuse(&w, AckError::TimedOut)));
+        self.reevaluate(now, fx);
+    }
+
+    /// Called instead of [`Leader::on_tick`] while no controller is known. Another broker may have become the leader,
+    /// and its followers will never send acks to this one. Waiting acks=-1 produces therefore get a deadline of at most
+    /// `patience` from now. Once a follower has taken longer than `patience` to acknowledge, new acks=-1 produces are
+    /// refused.
+    pub fn on_tick_without_controller(&mut self, now: Monotonic, patience: Duration, fx: &mut Effects) {
+        let flushed_end = self.offsets.flushed_end().0;
+        let too_few = AckError::NotEnoughReplicasAfterAppend;
+        self.replicated_waiters.expire(now, flushed_end, |w| fx.push(refuse(&w, too_few)));
+        self.replicated_waiters.hurry(now.after(patience));
+        self.patience = Some(patience);
+        self.look_for_replicas(now);
+        self.expire(now, fx);
+    }
+
+    fn look_for_replicas(&mut self, now: Monotonic) {
+        let log_end = self.offsets.log_end().0;
+        self.is_deserted = self.patience.is_some_and(|patience| self.isr.lacks_for(patience, log_end, now));
+    }
+
+    /// The leadership ended, or the disk is full: refuses all waiting produces with `reason`, and wakes all waiting
+    /// fetches.
+    pub fn on_resigned(&mut self, reason: AckError, fx: &mut Effects) {
+        self.flushed_waiters.drain(|w| fx.push(refuse(&w, reason)));
+        self.replicated_waiters.drain(|w| fx.push(refuse(&w, reason)));
+        self.fetches.wake_all(|ticket| fx.push(Effect::Wake(ticket)));
+    }
+
+    /// A fetch waits for the high watermark to pass `offset`.
+    pub fn on_fetch_parked(&mut self, ticket: FetchTicket, offset: i64) {
+        self.fetches.park(ticket, offset);
+    }
+
+    /// Unregisters a fetch that has stopped waiting.
+    pub fn on_fetch_left(&mut self, ticket: FetchTicket) {
+        self.fetches.unpark(ticket);
+    }
+
+    /// Whether ticks are needed: a produce waits, a replica lags or is awaited, or the leader has not noticed yet that
+    /// a controller is known again.
+    pub fn needs_tick(&self) -> bool {
+        self.patience.is_some()
+            || self.probation.as_ref().is_some_and(|probation| probation.is_waiting())
+            || !self.flushed_waiters.is_empty()
+            || !self.replicated_waiters.is_empty()
+            || self.isr.needs_tick(self.offsets.log_end().0)
+    }
+
+    /// Updates which replicas are caught up; then refuses or acknowledges produces, reports replicas that lost records,
+    /// and proposes an ISR.
+    fn reevaluate(&mut self, now: Monotonic, fx: &mut Effects) {
+        self.isr.look(&self.offsets, now);
+        if self.probation.as_mut().is_some_and(|probation| probation.look(self.isr.others(), now)) {
+            fx.push(Effect::Serve(self.leadership.partition));
+            self.fetches.wake_all(|ticket| fx.push(Effect::Wake(ticket)));
+        }
+        if !self.serves() {
+            return;
+        }
+        self.refuse_if_too_few(fx);
+        self.advance_high_watermark(fx);
+        let Leadership { partition, leader_epoch, .. } = self.leadership;
+        let lost = self.isr.take_lost(self.offsets.high_watermark()).into_iter();
+        fx.extend(lost.map(|replica| Effect::ReportLost(LostReplica { partition, leader_epoch, replica })));
+        let partition_epoch = self.isr.partition_epoch();
+        if let Some(isr) = self.isr.propose(&self.offsets, self.epoch_start_offset, now) {
+            let isr = isr.clone();
+            fx.push(Effect::ProposeIsr(Box::new(IsrProposal { partition, leader_epoch, partition_epoch, isr })));
+        }
+    }
+
+    fn refuse_if_too_few(&mut self, fx: &mut Effects) {
+        if !self.isr.is_enough() {
+            self.replicated_waiters.drain(|w| fx.push(refuse(&w, AckError::NotEnoughReplicasAfterAppend)));
+        }
+    }
+
+    fn advance_high_watermark(&mut self, fx: &mut Effects) {
+        let Some(target) = self.isr.high_watermark(self.offsets.flushed_end()).filter(|_| self.serves()) else {
+            return;
+        };
+        if self.offsets.raise_high_watermark(target) {
+            let log_start = self.offsets.log_start();
+            self.replicated_waiters.release(target.0, |waiter| fx.push(acknowledge(&waiter, log_start)));
+            self.fetches.on_high_watermark(target.0, |ticket| fx.push(Effect::Wake(ticket)));
+        }
+    }
+}
+
+fn acknowledge(waiter: &Waiter, log_start: LogStartOffset) -> Effect {
+    let Waiter { base_offset, log_append_time_ms, .. } = *waiter;
+    let acknowledged = Acknowledged { base_offset, log_start_offset: log_start.0, log_append_time_ms };
+    Effect::Answer { ticket: waiter.ticket, outcome: Ok(acknowledged) }
+}
+
+fn refuse(waiter: &Waiter, reason: AckError) -> Effect {
+    Effect::Answer { ticket: waiter.ticket, outcome: Err(reason) }
+}

@@ -1,0 +1,233 @@
+//! Another broker's replica, as its leader sees it: its session, how far it has flushed, and whether it is caught up.
+//!
+//! *Which core*: the leader's shard.
+//! *Invariants*: `flushed_end` comes from an ack of the newest session, never of an earlier one: between two sessions
+//! the replica may have truncated its log. `is_caught_up` is as of the last `look`.
+//! *Not here*: which replicas are in sync (`isr`).
+
+use std::fmt;
+use std::time::Duration;
+
+use model::{BrokerEpoch, BrokerId, Monotonic};
+
+use crate::limits;
+use crate::log_end_marks::LogEndMarks;
+use crate::offsets::HighWatermark;
+
+/// Identifies a session, which a follower opens with a partition's leader on a replication stream. Each ack, and all
+/// data, belongs to one session.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ReplicationSession {
+    /// The epoch of the follower's broker.
+    pub broker_epoch: BrokerEpoch,
+    /// The follower counts its sessions: a newer one has a higher number.
+    pub number: u32,
+}
+
+/// How far behind a replica may be and still be in sync.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LagLimits {
+    /// `replica.lag.time.max.ms`: the maximum time since the replica was last fully caught up.
+    pub time: Duration,
+    /// `replica.lag.max.messages`, if it is set.
+    pub records: Option<i64>,
+}
+
+/// Why a replica is not caught up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Lag {
+    /// The time limit is exceeded. Holds the time since the replica last had all records, or `None` if it never had
+    /// them in this leader epoch.
+    Time(Option<Duration>),
+    /// The record limit is exceeded. Holds the number of records that the replica lacks.
+    Records(i64),
+    /// It lacks records that it had acknowledged as flushed.
+    Lost,
+    /// The replica has no replication stream, or it is outside the ISR and makes no progress.
+    Closed,
+}
+
+impl fmt::Display for Lag {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Lag::Time(Some(late)) => write!(f, "is {} ms late (replica.lag.time.max.ms)", late.as_millis()),
+            Lag::Time(None) => write!(f, "has not caught up under this leader (replica.lag.time.max.ms)"),
+            Lag::Records(behind) => write!(f, "is {behind} records behind (replica.lag.max.messages)"),
+            Lag::Lost => write!(f, "lacks records that it had flushed"),
+            Lag::Closed => write!(f, "has no stream"),
+        }
+    }
+}
+
+/// The leader's state, with which replicas are compared.
+pub(super) struct View<'a> {
+    pub(super) now: Monotonic,
+    pub(super) high_watermark: i64,
+    pub(super) log_end: i64,
+    pub(super) marks: &'a LogEndMarks,
+    pub(super) limits: LagLimits,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Replica {
+    pub(super) broker: BrokerId,
+    /// The broker's epoch; `None` if it is fenced or not registered, or if its log is offline.
+    pub(super) live_as: Option<BrokerEpoch>,
+    /// In the committed ISR.
+    pub(super) is_member: bool,
+    /// Its addition to the ISR was proposed and may still be committed.
+    pub(super) may_be_member: bool,
+    pub(super) flushed_end: Option<i64>,
+    pub(super) is_caught_up: bool,
+    session: Option<ReplicationSession>,
+    is_open: bool,
+    /// When the replica's stream broke. `None` if the stream is open or the replica has not connected yet.
+    closed_at: Option<Monotonic>,
+    /// In the eligible leader replicas (ELR): it may be elected when no ISR member is left.
+    is_eligible_leader: bool,
+    /// The leader has reported in this session that this replica lost records.
+    is_told_lost: bool,
+    caught_up_at: Option<Monotonic>,
+    /// Flushed end offset at the last `look`, and when it last changed.
+    moved: Option<(i64, Monotonic)>,
+}
+
+impl Replica {
+    /// A replica that has not opened a session yet.
+    pub(super) fn new(broker: BrokerId) -> Replica {
+        Replica {
+            broker,
+            live_as: None,
+            is_member: false,
+            may_be_member: false,
+            flushed_end: None,
+            is_caught_up: false,
+            session: None,
+            is_open: false,
+            closed_at: None,
+            is_eligible_leader: false,
+            is_told_lost: false,
+            caught_up_at: None,
+            moved: None,
+        }
+    }
+
+    pub(super) fn set_eligible_leader(&mut self, is_eligible_leader: bool) {
+        self.is_eligible_leader = is_eligible_leader;
+    }
+
+    /// Sets whether the replica is in the committed ISR. A new member counts as caught up until it exceeds the lag
+    /// limit.
+    pub(super) fn set_member(&mut self, is_member: bool, high_watermark: HighWatermark, now: Monotonic) {
+        if is_member && !self.is_member {
+            // A member that lacks committed records could be elected, and they would be lost. Release builds continue
+            // and remove it from the ISR as `Lost`: the leader may have the only copy.
+            debug_assert!(
+                self.flushed_end.is_none_or(|end| end >= high_watermark.0),
+                "{self:?} joins, and lacks records below the {high_watermark:?}"
+            );
+            self.caught_up_at.get_or_insert(now);
+            self.is_caught_up = true;
+        }
+        self.is_member = is_member;
+    }
+
+    /// Begins a session and forgets earlier acks; acks of this session count only if the logs agree. Returns false, and
+    /// changes nothing, for a late request of an older session or an older broker epoch (KIP-903).
+    pub(super) fn open(&mut self, session: ReplicationSession, logs_agree: bool) -> bool {
+        let is_stale = self.session.is_some_and(|newest| session <= newest)
+            || self.live_as.is_some_and(|live_as| session.broker_epoch < live_as);
+        if !is_stale {
+            (self.session, self.is_open, self.flushed_end) = (Some(session), logs_agree, None);
+            (self.closed_at, self.is_told_lost) = (None, false);
+        }
+        !is_stale
+    }
+
+    /// The stream has broken. The flushed end offset stays valid, but no newer acks arrive.
+    pub(super) fn close(&mut self, now: Monotonic) {
+        self.is_open = false;
+        self.closed_at.get_or_insert(now);
+    }
+
+    /// Whether this is the newest session, and open.
+    pub(super) fn is_at(&self, session: ReplicationSession) -> bool {
+        self.is_open && self.session == Some(session)
+    }
+
+    /// Updates `is_caught_up`.
+    pub(super) fn look(&mut self, view: &View<'_>) {
+        if let Some(end) = self.flushed_end {
+            if self.moved.is_none_or(|(before, _)| before != end) {
+                self.moved = Some((end, view.now));
+            }
+            let known = if end >= view.log_end { Some(view.now) } else { view.marks.caught_up_at(end) };
+            self.caught_up_at = self.caught_up_at.max(known);
+        }
+        self.is_caught_up = self.why_not_caught_up(view).is_none();
+    }
+
+    /// Why the replica is not caught up; `None`: it is. An ISR member may be without a stream for a short time; any
+    /// other replica must have one and make progress.
+    pub(super) fn why_not_caught_up(&self, view: &View<'_>) -> Option<Lag> {
+        let behind = self.flushed_end.map(|end| view.log_end - end);
+        let late = self.caught_up_at.map(|at| view.now.since(at));
+        if self.is_member && self.flushed_end.is_some_and(|end| end < view.high_watermark) {
+            Some(Lag::Lost)
+        } else if late.is_none_or(|late| late > view.limits.time) {
+            Some(Lag::Time(late))
+        } else if let (Some(behind), Some(records)) = (behind, view.limits.records)
+            && behind > records
+        {
+            Some(Lag::Records(behind))
+        } else {
+            let is_closed = if self.is_member { self.is_cut_off(view) } else { !self.streams(view) };
+            is_closed.then_some(Lag::Closed)
+        }
+    }
+
+    /// Whether a member lacks records and has had no stream for longer than a follower needs to open a session. This
+    /// limit is separate from the lag limit, which is for slow followers.
+    fn is_cut_off(&self, view: &View<'_>) -> bool {
+        let (closed_at, opens_within_ms) = match self.session {
+            // It has not opened a session with this leader: the time counts from when it became a member here.
+            None => (self.caught_up_at, limits::REPLICA_OPEN_MS),
+            Some(_) => (self.closed_at, limits::REPLICA_REOPEN_MS),
+        };
+        let opens_within = Duration::from_millis(opens_within_ms);
+        self.flushed_end != Some(view.log_end) && closed_at.is_some_and(|at| view.now.since(at) > opens_within)
+    }
+
+    /// Whether the replica has acknowledged in this session, and is either fully caught up or has made progress
+    /// recently. Produces wait for a replica as soon as it is proposed for the ISR, before the controller agrees. So a
+    /// replica whose disk is full or stalls must not be proposed.
+    fn streams(&self, view: &View<'_>) -> bool {
+        let patience = Duration::from_millis(limits::REPLICA_STANDS_STILL_MS);
+        let moves = || self.moved.is_some_and(|(_, at)| view.now.since(at) <= patience);
+        self.is_open && self.flushed_end.is_some_and(|end| end == view.log_end || moves())
+    }
+
+    /// Whether the replica is in the ISR or the ELR, and so has all committed records unless its disk has lost some.
+    pub(super) fn could_lead(&self) -> bool {
+        self.is_member || self.is_eligible_leader
+    }
+
+    /// Whether the replica lacks committed records that it had flushed, and could still be elected. True once per
+    /// session.
+    pub(super) fn has_lost(&mut self, high_watermark: i64) -> bool {
+        let has_lost = self.could_lead() && self.flushed_end.is_some_and(|end| end < high_watermark);
+        has_lost && !std::mem::replace(&mut self.is_told_lost, true)
+    }
+
+    /// Whether the replica may join the ISR: its session is open and its broker epoch matches the broker's live
+    /// registration in the metadata (KIP-903).
+    pub(super) fn is_eligible(&self) -> bool {
+        self.is_open && self.live_as.is_some() && self.live_as == self.session.map(|session| session.broker_epoch)
+    }
+
+    /// Whether the high watermark waits for this replica. It waits for a caught-up replica even before that replica
+    /// joins the ISR; otherwise the replica might never reach the high watermark, which keeps moving.
+    pub(super) fn counts(&self) -> bool {
+        self.is_member || self.may_be_member || self.is_caught_up && self.is_eligible()
+    }
+}

@@ -1,0 +1,80 @@
+//! The targets of log lines, which operators also name in `--log-level`.
+//!
+//! *Invariants*: a target stays the same when its module moves.
+
+use std::borrow::Cow;
+use std::fmt;
+
+use tracing::{Event, Subscriber};
+use tracing_subscriber::filter::{FilterFn, ParseError, Targets, filter_fn};
+use tracing_subscriber::fmt::FmtContext;
+use tracing_subscriber::fmt::format::{FormatEvent, FormatFields, Writer};
+use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
+use tracing_subscriber::registry::LookupSpan;
+
+/// Modules whose target is not their path. The first row that contains a module applies.
+const TARGETS: &[(&str, &str)] = &[
+    ("cluster::peer", "chronik::peer"),
+    ("cluster", "chronik::metadata"),
+    ("metrics", "chronik::metrics"),
+    ("runtime::shortage", "chronik::shortage"),
+    ("runtime", "chronik::rt"),
+];
+
+fn target_of(module: &str) -> Cow<'_, str> {
+    let moved = TARGETS.iter().find_map(|(path, target)| {
+        let inner = module.strip_prefix(path).filter(|inner| inner.is_empty() || inner.starts_with("::"))?;
+        Some(format!("{target}{inner}"))
+    });
+    moved.map_or(Cow::Borrowed(module), Cow::Owned)
+}
+
+/// The filter for `directives`, such as `info,chronik::shard=debug`. It runs once for each place that logs.
+pub(super) fn filter(
+    directives: &str,
+) -> Result<FilterFn<impl Fn(&tracing::Metadata<'_>) -> bool + use<>>, ParseError> {
+    let targets: Targets = directives.parse()?;
+    Ok(filter_fn(move |line| targets.would_enable(&target_of(line.target()), line.level())))
+}
+
+/// Formats a line as `TIME LEVEL TARGET: MESSAGE`.
+pub(super) struct Line;
+
+impl<S, F> FormatEvent<S, F> for Line
+where
+    S: Subscriber + for<'a> LookupSpan<'a>,
+    F: for<'a> FormatFields<'a> + 'static,
+{
+    fn format_event(&self, context: &FmtContext<'_, S, F>, mut out: Writer<'_>, event: &Event<'_>) -> fmt::Result {
+        SystemTime.format_time(&mut out)?;
+        write!(out, " {:>5} {}: ", event.metadata().level(), target_of(event.metadata().target()))?;
+        context.format_fields(out.by_ref(), event)?;
+        writeln!(out)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::*;
+
+    #[test]
+    fn moved_modules_keep_their_targets() {
+        assert_eq!(target_of("cluster::node::report"), "chronik::metadata::node::report");
+        assert_eq!(target_of("cluster::peer::dial"), "chronik::peer::dial");
+        assert_eq!(target_of("runtime"), "chronik::rt");
+        assert_eq!(target_of("runtime_detection"), "runtime_detection");
+        assert_eq!(target_of("storage::log::recover"), "storage::log::recover");
+    }
+
+    #[test]
+    fn every_row_names_a_module() {
+        for (module, _) in TARGETS {
+            let (package, path) = module.split_once("::").unwrap_or((module, "lib"));
+            let folder = if package == "chronik" { "src".to_owned() } else { format!("crates/{package}/src") };
+            let file = format!("{}/{folder}/{}.rs", env!("CARGO_MANIFEST_DIR"), path.replace("::", "/"));
+            assert!(Path::new(&file).exists(), "{module} has moved: update its row");
+        }
+    }
+}
