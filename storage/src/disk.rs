@@ -1,4 +1,4 @@
-//! The disk: io_uring with O_DIRECT, or a simulated one. No other file of this crate names glommio.
+//! The disk: io_uring with O_DIRECT, or a simulated one.
 //!
 //! *Which core*: any executor; a file belongs to the executor that opened it.
 //! *Invariants*: an operation that changes the disk completes even if its future is dropped; positions, lengths and
@@ -31,12 +31,6 @@ pub use sim::{Fault, FaultOn, SimDisk, SimDiskOptions, sim_block_on};
 use std::future::Future;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
-
-/// Re-exports the parts of glommio that the submodules use, so that only this file imports glommio.
-mod runtime {
-    pub(super) use glommio::io::{DmaBuffer, DmaFile, OpenOptions};
-    pub(super) use glommio::{GlommioError, allocate_dma_buffer_global, executor};
-}
 
 /// Alignment, in bytes, of positions, lengths and memory of every read and write.
 pub const BLOCK_BYTES: usize = 4096;

@@ -23,7 +23,7 @@ pub(crate) const LINGER: Duration = Duration::from_millis(5);
 const TURN_INTERVAL: Duration = Duration::from_micros(250);
 
 /// Runs a future that waits for glommio's rings or its blocking pool. Without this, it would see its events late.
-pub async fn on_glommio<T>(future: impl Future<Output = T>) -> T {
+pub(crate) async fn on_glommio<T>(future: impl Future<Output = T>) -> T {
     Reactor::with(|reactor| reactor.on_glommio += 1);
     let _counted = OnDrop(|| Reactor::if_running(|reactor| reactor.on_glommio -= 1).unwrap_or_default());
     future.await

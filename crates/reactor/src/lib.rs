@@ -1,9 +1,11 @@
-//! What an executor waits for on the data path: sockets, reads, writes, flushes, timers and other executors. All of
-//! it goes through one io_uring, so that a single system call submits work and waits for the next event.
+//! The executors, and everything that they wait for. This is the only crate that uses glommio.
 //!
-//! *Which core*: each executor has its own reactor, from the start of [`run`] to its end.
-//! *Not here*: running tasks, opening and closing files, and the blocking pool. Those are glommio's; wrap its I/O in
-//! [`on_glommio`].
+//! glommio runs the tasks, opens and closes files, and has the blocking pool. The data path (sockets, reads, writes,
+//! flushes, timers and other executors) goes through one io_uring of our own, so that a single system call submits work
+//! and waits for the next event.
+//!
+//! *Which core*: each executor has its own reactor.
+//! *Invariants*: every call that waits for glommio is wrapped in `on_glommio`; it would see its events late otherwise.
 //! *Why* not glommio's rings: each time glommio sleeps, it arms and cancels three timers in about ten system calls. A
 //! produce request needs three such sleeps, which took about 40 % of its CPU time.
 
@@ -12,11 +14,15 @@
 pub mod channel;
 mod doorbell;
 mod driver;
+mod file;
 mod operation;
 mod ring;
+mod task;
 #[cfg(test)]
 mod tests;
+mod thread;
 mod timers;
+pub mod watchdog;
 
 use std::cell::RefCell;
 use std::io;
@@ -25,8 +31,10 @@ use std::time::Duration;
 
 use glommio::{LocalExecutor, LocalExecutorBuilder, Placement};
 
-pub use driver::on_glommio;
+pub use file::{AlignedMemory, DirectFile};
 pub use operation::{fdatasync, poll_io, read, readable, writable, write};
+pub use task::{spawn, unblock, yield_if_needed, yield_now};
+pub use thread::{ExecutorOptions, ExecutorThread, prepare_process};
 pub use timers::sleep;
 
 /// Size of the memory that glommio registers with its rings. No I/O uses it, and the kernel locks it three times.
@@ -36,7 +44,7 @@ struct Reactor {
     ring: ring::Ring,
     timers: timers::Timers,
     listeners: doorbell::Listeners,
-    /// Number of futures inside [`on_glommio`].
+    /// Number of futures inside [`driver::on_glommio`].
     on_glommio: usize,
     /// Wakes the driver, while that leaves the waiting to glommio.
     parked: Option<Waker>,
@@ -61,13 +69,13 @@ impl Reactor {
 }
 
 /// The settings that all executors share.
-pub fn builder() -> LocalExecutorBuilder {
+fn builder() -> LocalExecutorBuilder {
     LocalExecutorBuilder::new(Placement::Unbound).io_memory(GLOMMIO_MEMORY_BYTES)
 }
 
 /// Runs `main` on `executor`, beside a new reactor that polls for `spin` before each sleep. Operations that are still
 /// in flight when `main` ends may or may not take effect.
-pub fn run<T>(executor: LocalExecutor, spin: Duration, main: impl Future<Output = T>) -> io::Result<T> {
+fn run<T>(executor: LocalExecutor, spin: Duration, main: impl Future<Output = T>) -> io::Result<T> {
     let (ring, listeners) = (ring::Ring::new()?, doorbell::Listeners::new()?);
     REACTOR.set(Some(Reactor { ring, timers: Default::default(), listeners, on_glommio: 0, parked: None }));
     // Not before glommio has returned, because it polls other tasks once more after `main`.
@@ -84,11 +92,6 @@ pub fn block_on<T>(main: impl Future<Output = T>) -> T {
     let made = builder().preempt_timer(Duration::from_secs(60)).make().map_err(io::Error::from);
     made.and_then(|executor| run(executor, Duration::ZERO, main))
         .expect("io_uring is available (Linux 6.1 or later, not forbidden by seccomp or sysctl)")
-}
-
-/// Starts a task, which is polled once before this returns, and which goes on if the returned future is dropped.
-pub fn spawn<T: 'static>(task: impl Future<Output = T> + 'static) -> impl Future<Output = Option<T>> {
-    glommio::spawn_local(task).detach()
 }
 
 struct OnDrop<F: Fn()>(F);

@@ -74,7 +74,7 @@ fn an_earlier_timer_overtakes_a_later_one_in_every_state() {
             for pause in pauses() {
                 assert!(poll_once(&mut late).await.is_none());
                 // The driver is parked during this, with an alarm for the late timer.
-                on_glommio(glommio::executor().spawn_blocking(move || thread::sleep(pause))).await;
+                unblock(move || thread::sleep(pause)).await;
                 let begun = Instant::now();
                 sleep(pause).await;
                 assert!(begun.elapsed() >= pause);
@@ -163,7 +163,7 @@ fn a_dropped_operation_keeps_what_it_owns_until_it_is_cancelled() {
 #[test]
 fn a_parked_driver_rests_after_a_task_has_woken_it() {
     block_on(async {
-        on_glommio(glommio::executor().spawn_blocking(|| thread::sleep(3 * LINGER))).await;
+        unblock(|| thread::sleep(3 * LINGER)).await;
         sleep(20 * LINGER).await;
         // The driver begins an alarm each time that it parks.
         let begun = Reactor::with(|reactor| reactor.ring.last_id);

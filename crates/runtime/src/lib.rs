@@ -1,10 +1,9 @@
-//! Executors, clock, sleep, randomness and channels between executors, real (glommio and `reactor`) or simulated. This
-//! is the only file in the package that imports glommio by name; its submodules use the alias `ring`.
+//! Executors, clock, sleep, randomness and channels between executors, real (`reactor`) or simulated.
 //!
 //! *Which core*: any executor; an [`Rt`] belongs to the executor that created it.
 //! *Invariants*: every task of a broker is spawned here, so that a panic ends the process and the watchdog sees all
 //! work. Simulated code never uses a real clock, thread or random number.
-//! *Not here*: disks (`storage::disk`), sockets (`net::stream`), what the tasks of one executor share (`local`).
+//! *Not here*: disks (`storage::disk`), sockets (`net::stream`).
 //! *Why*: the same code runs in production and in the simulator, where one seed replays a whole cluster on one thread.
 
 #![allow(clippy::disallowed_methods, reason = "this is the interface to the real system")]
@@ -17,15 +16,13 @@ pub mod shortage;
 pub mod sim;
 mod start;
 mod stop;
-mod thread;
-mod watchdog;
 
 use std::future::Future;
 use std::pin::Pin;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use glommio as ring;
 use model::Monotonic;
+use reactor::watchdog;
 use uuid::Uuid;
 
 pub use channel::Receiver;
@@ -72,12 +69,12 @@ impl Rt {
         let task: Pin<Box<dyn Future<Output = ()>>> = Box::pin(task);
         match self {
             Rt::Ring => {
-                // glommio polls a new task immediately, on the stack of the spawning task.
+                // The reactor polls a new task immediately, on the stack of the spawning task.
                 let later = async move {
                     futures_lite::future::yield_now().await;
                     task.await;
                 };
-                ring::spawn_local(watchdog::observed(later)).detach();
+                drop(reactor::spawn(watchdog::observed(later)));
             }
             Rt::Sim(sim) => sim.spawn(task),
         }
@@ -102,7 +99,7 @@ impl Rt {
     /// Lets every other runnable task of this executor run once.
     pub async fn yield_now(&self) {
         match self {
-            Rt::Ring => ring::executor().yield_now().await,
+            Rt::Ring => reactor::yield_now().await,
             Rt::Sim(sim) => sim.yield_now().await,
         }
     }
@@ -120,7 +117,7 @@ impl Rt {
     /// Lets other tasks run if this task has used up its time slice. Does nothing until the preempt timer has fired.
     pub async fn yield_if_needed(&self) {
         match self {
-            Rt::Ring => ring::executor().yield_if_needed().await,
+            Rt::Ring => reactor::yield_if_needed().await,
             Rt::Sim(sim) => sim.yield_if_needed().await,
         }
     }
@@ -186,8 +183,7 @@ impl Rt {
         match self {
             Rt::Ring => {
                 let name = process::executor_name();
-                reactor::on_glommio(ring::executor().spawn_blocking(move || process::with_executor_name(name, work)))
-                    .await
+                reactor::unblock(move || process::with_executor_name(name, work)).await
             }
             Rt::Sim(sim) => sim.unblock(work).await,
         }

@@ -14,10 +14,10 @@ use std::pin::Pin;
 use std::sync::mpsc;
 use std::time::Duration;
 
+use reactor::watchdog::{self, Registration, Watchdog};
+use reactor::{ExecutorOptions, ExecutorThread};
+
 use super::process::{self, Limits, allowed_cpus};
-use super::ring::{self, PoolPlacement};
-use super::thread::ExecutorThread;
-use super::watchdog::{self, Place, Watchdog};
 use super::{Rt, process_start};
 
 /// Threads per executor, for [`Rt::unblock`] and for file operations that io_uring lacks.
@@ -126,7 +126,7 @@ impl Executors {
 
 /// Starts executors. Returns once all of them run. From then on, a panic on any of them ends the process.
 pub fn start(specs: Vec<ExecutorSpec>, options: &Options) -> Result<Executors, StartError> {
-    ring::early_init();
+    reactor::prepare_process();
     process_start();
     process::refuse_huge_pages();
     let limits = process::raise_limits();
@@ -143,10 +143,10 @@ pub fn start(specs: Vec<ExecutorSpec>, options: &Options) -> Result<Executors, S
         other => other,
     })?;
 
-    let (watchdog, places) = Watchdog::start(specs.len()).map_err(StartError::Thread)?;
+    let (watchdog, registrations) = Watchdog::start(specs.len()).map_err(StartError::Thread)?;
     let mut begun = Vec::with_capacity(specs.len());
-    for (spec, place) in specs.into_iter().zip(places) {
-        begun.push(begin(spec, place, options)?);
+    for (spec, registration) in specs.into_iter().zip(registrations) {
+        begun.push(begin(spec, registration, options)?);
     }
     let mut ready = Vec::with_capacity(begun.len());
     for executor in begun {
@@ -184,7 +184,7 @@ impl Begun {
     }
 }
 
-fn begin(spec: ExecutorSpec, place: Place, options: &Options) -> Result<Begun, StartError> {
+fn begin(spec: ExecutorSpec, registration: Registration, options: &Options) -> Result<Begun, StartError> {
     let ExecutorSpec { name, placement, main } = spec;
     let pinned = placement.filter(|cpu| allowed_cpus().contains(cpu));
     if placement != pinned {
@@ -204,14 +204,13 @@ fn begin(spec: ExecutorSpec, place: Place, options: &Options) -> Result<Begun, S
         // Blocks this executor, which has nothing else to do yet. An error means that another executor failed, so none
         // starts its work.
         if gone.recv().is_ok() {
-            ring::spawn_local(place.take().await).detach();
+            drop(reactor::spawn(registration.take().await));
             watchdog::observed(main(Rt::Ring)).await;
         }
     };
-    let pool = PoolPlacement::Unbound(BLOCKING_THREADS);
-    let builder = reactor::builder().preempt_timer(options.preempt_timer).blocking_thread_pool_placement(pool);
     let spin = if pinned.is_some() { options.spin_before_park } else { Duration::ZERO };
-    let thread = ExecutorThread::start(&name, builder, spin, main).map_err(StartError::Thread)?;
+    let options = ExecutorOptions { preempt_timer: options.preempt_timer, blocking_threads: BLOCKING_THREADS, spin };
+    let thread = ExecutorThread::start(&name, options, main).map_err(StartError::Thread)?;
     Ok(Begun { name, thread, is_ready, go })
 }
 
@@ -225,8 +224,9 @@ fn warm_up() -> Result<(), StartError> {
         let main = move || async move {
             let _ = ran.send(());
         };
-        let thread =
-            ExecutorThread::start("warm-up", reactor::builder(), Duration::ZERO, main).map_err(StartError::Thread)?;
+        let options =
+            ExecutorOptions { preempt_timer: Duration::from_millis(100), blocking_threads: 1, spin: Duration::ZERO };
+        let thread = ExecutorThread::start("warm-up", options, main).map_err(StartError::Thread)?;
         let _ = thread.first_message(&has_run);
         thread.join().map_err(StartError::IoUring)?;
         *done = true;

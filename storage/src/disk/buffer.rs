@@ -8,7 +8,7 @@
 //! limit.
 
 use super::BLOCK_BYTES;
-use super::runtime::{DmaBuffer, allocate_dma_buffer_global};
+use reactor::AlignedMemory;
 use std::cell::RefCell;
 use std::ops::{Deref, DerefMut};
 
@@ -20,7 +20,7 @@ const KEPT_BYTES_MAX: usize = 16 << 20;
 /// Block-aligned memory that the disk can write from and read into.
 pub struct IoBuffer {
     /// `None` only while the buffer is dropped.
-    memory: Option<DmaBuffer>,
+    memory: Option<AlignedMemory>,
     /// The length, which trimming makes less than that of `memory`.
     bytes: usize,
 }
@@ -53,9 +53,7 @@ impl IoBuffer {
         if let Some(memory) = KEPT.with_borrow_mut(|kept| kept.take(bytes)) {
             return (IoBuffer { memory: Some(memory), bytes }, true);
         }
-        let mut memory = allocate_dma_buffer_global(bytes);
-        memory.as_bytes_mut().fill(0);
-        (IoBuffer { memory: Some(memory), bytes }, false)
+        (IoBuffer { memory: Some(AlignedMemory::zeroed(bytes)), bytes }, false)
     }
     fn filled_with(mut self, byte: u8) -> IoBuffer {
         self.fill(byte);
@@ -73,20 +71,20 @@ impl IoBuffer {
     /// Size of the allocation. Trimming shortens the buffer but frees no memory.
     #[cfg(test)]
     pub(crate) fn allocated_bytes(&self) -> usize {
-        self.memory.as_ref().map_or(0, DmaBuffer::len)
+        self.memory.as_ref().map_or(0, |memory| memory.len())
     }
 }
 
 impl Deref for IoBuffer {
     type Target = [u8];
     fn deref(&self) -> &[u8] {
-        self.memory.as_ref().map_or(&[], |memory| &memory.as_bytes()[..self.bytes])
+        self.memory.as_ref().map_or(&[], |memory| &memory[..self.bytes])
     }
 }
 
 impl DerefMut for IoBuffer {
     fn deref_mut(&mut self) -> &mut [u8] {
-        self.memory.as_mut().map_or(&mut [], |memory| &mut memory.as_bytes_mut()[..self.bytes])
+        self.memory.as_mut().map_or(&mut [], |memory| &mut memory[..self.bytes])
     }
 }
 
@@ -104,7 +102,7 @@ thread_local!(static KEPT: RefCell<Kept> = RefCell::new(Kept::default()));
 /// Memory for reuse, grouped by its size in blocks.
 #[derive(Default)]
 struct Kept {
-    by_blocks: Vec<Vec<DmaBuffer>>,
+    by_blocks: Vec<Vec<AlignedMemory>>,
     bytes: usize,
     /// The size that gives up a buffer next when the pool is full. All sizes take turns, so that the buffers of an
     /// earlier load do not stay for ever.
@@ -112,12 +110,12 @@ struct Kept {
 }
 
 impl Kept {
-    fn take(&mut self, bytes: usize) -> Option<DmaBuffer> {
+    fn take(&mut self, bytes: usize) -> Option<AlignedMemory> {
         let memory = self.by_blocks.get_mut(bytes / BLOCK_BYTES)?.pop()?;
         self.bytes -= bytes;
         Some(memory)
     }
-    fn put(&mut self, memory: DmaBuffer) {
+    fn put(&mut self, memory: AlignedMemory) {
         if memory.len() > KEPT_BUFFER_BYTES_MAX {
             return;
         }

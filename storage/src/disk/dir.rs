@@ -119,7 +119,7 @@ pub(super) async fn replace_small(path: PathBuf, contents: Vec<u8>) -> Result<()
         let mut file = fs::File::create(&temporary)?;
         let written = file.write_all(&contents).and_then(|()| {
             let flushed = FsyncCovers::of(&file)?.flush(&file);
-            trust::believed_of_new_file(flushed, path)
+            trust::trusted_of_new_file(flushed, path)
         });
         if let Err(error) = written {
             // Frees the space: if the disk is full, other files need it.
@@ -197,7 +197,7 @@ fn sync(directory: &Path) -> io::Result<()> {
             opened => break opened?,
         }
     };
-    trust::believed(FsyncCovers::of(&file)?.flush(&file), directory)
+    trust::trusted(FsyncCovers::of(&file)?.flush(&file), directory)
 }
 
 fn is_shortage(error: &io::Error) -> bool {

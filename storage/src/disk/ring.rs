@@ -7,11 +7,10 @@
 //! *Not here*: directories (dir.rs), memory (buffer.rs).
 
 use super::fsync::{self, FsyncCovers};
-use super::runtime::{DmaFile, GlommioError, OpenOptions, executor};
 use super::write_cache::WriteCache;
 use super::{BLOCK_BYTES, DiskError, DiskErrorReason, IoBuffer, OpenMode, trust};
 use futures_util::future::LocalBoxFuture;
-use reactor::on_glommio;
+use reactor::DirectFile;
 use std::any::Any;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::future::{Future, poll_fn};
@@ -26,7 +25,7 @@ const NO_DIRECT_IO: &str =
 
 /// An open file on the real disk.
 pub struct RingFile {
-    file: DmaFile,
+    file: DirectFile,
     path: PathBuf,
     fsync_covers: FsyncCovers,
     /// Looked up only for files that serve as a barrier.
@@ -44,10 +43,10 @@ impl RingFile {
         &self.path
     }
     pub(super) fn device(&self) -> (u32, u32) {
-        (self.file.dev_major(), self.file.dev_minor())
+        self.file.device()
     }
-    fn error(&self, operation: &'static str, error: GlommioError<()>) -> DiskError {
-        ring_error(operation, &self.path, error)
+    fn error(&self, operation: &'static str, error: std::io::Error) -> DiskError {
+        DiskError::from_io(operation, &self.path, &error)
     }
     /// Runs a kind of flush that the ring does not support on the blocking pool. `self` keeps the descriptor open.
     async fn flush_on_pool(
@@ -57,13 +56,12 @@ impl RingFile {
         let descriptor = self.file.as_raw_fd();
         blocking(move || flush(descriptor)).await
     }
-    fn believed(&self, flushed: std::io::Result<()>) -> Result<(), DiskError> {
-        trust::believed(flushed, &self.path).map_err(|error| DiskError::from_io("flush", &self.path, &error))
+    fn trusted(&self, flushed: std::io::Result<()>) -> Result<(), DiskError> {
+        trust::trusted(flushed, &self.path).map_err(|error| DiskError::from_io("flush", &self.path, &error))
     }
 }
 
-/// Opens the file by name on the blocking pool, then reopens it for direct I/O through that descriptor. Opening by name
-/// on the ring would look the name up a second time, and panic if the file was renamed or removed meanwhile.
+/// Opens the file by name on the blocking pool, then reopens it for direct I/O through that descriptor.
 pub(super) async fn open(path: PathBuf, mode: OpenMode) -> Result<RingFile, DiskError> {
     detached(async move {
         let named = {
@@ -75,12 +73,11 @@ pub(super) async fn open(path: PathBuf, mode: OpenMode) -> Result<RingFile, Disk
             .await
         };
         let (named, fsync_covers) = named.map_err(|error| DiskError::from_io("open", &path, &error))?;
-        let through = format!("/proc/self/fd/{}", named.as_raw_fd());
-        let opened = on_glommio(OpenOptions::new().read(true).write(mode != OpenMode::Read).dma_open(through)).await;
+        let opened = DirectFile::reopen(&named, mode != OpenMode::Read).await;
         let file = opened.map_err(|error| match error.raw_os_error() {
             // The kernel has just accepted the same flags without O_DIRECT.
             Some(libc::EINVAL) => DiskError::new("open", &path, DiskErrorReason::Io(NO_DIRECT_IO.to_owned())),
-            _ => ring_error("open", &path, error),
+            _ => DiskError::from_io("open", &path, &error),
         })?;
         if file.alignment() > BLOCK_BYTES as u64 {
             let reason = format!("its device has blocks of {} bytes, {BLOCK_BYTES} is the most", file.alignment());
@@ -133,7 +130,7 @@ pub(super) async fn overwrite_durably(
         match write_whole(&file, &buffer, position, libc::RWF_DSYNC).await {
             Err(error) if trust::precedes_device(&error) => Err(DiskError::from_io("write", &file.path, &error)),
             // The kernel adds a flush unless FUA is enough, and does not say which of the two has failed.
-            written => file.believed(written),
+            written => file.trusted(written),
         }
     })
     .await
@@ -179,14 +176,14 @@ pub(super) async fn flush(file: &Rc<RingFile>) -> Result<(), DiskError> {
             FsyncCovers::Everything | FsyncCovers::Itself => reactor::fdatasync(&file).await,
             covers => file.flush_on_pool(move |descriptor| covers.flush(&descriptor)).await,
         };
-        file.believed(flushed)
+        file.trusted(flushed)
     })
     .await
 }
 
 pub(super) async fn flush_overwrites(file: &Rc<RingFile>) -> Result<(), DiskError> {
     if !file.write_cache.get_or_init(|| WriteCache::of(file.device())).is_volatile() {
-        return file.believed(Ok(()));
+        return file.trusted(Ok(()));
     }
     let file = Rc::clone(file);
     detached(async move {
@@ -194,7 +191,7 @@ pub(super) async fn flush_overwrites(file: &Rc<RingFile>) -> Result<(), DiskErro
             FsyncCovers::Nothing => file.flush_on_pool(fsync::syncfs).await,
             _ => reactor::fdatasync(&file).await,
         };
-        file.believed(flushed)
+        file.trusted(flushed)
     })
     .await
 }
@@ -202,7 +199,7 @@ pub(super) async fn flush_overwrites(file: &Rc<RingFile>) -> Result<(), DiskErro
 pub(super) async fn allocate(file: &Rc<RingFile>, bytes: u64) -> Result<(), DiskError> {
     let file = Rc::clone(file);
     detached(async move {
-        let allocated = on_glommio(file.file.pre_allocate(bytes, false)).await;
+        let allocated = file.file.allocate(bytes).await;
         allocated.map_err(|error| file.error("allocate", error))
     })
     .await
@@ -210,26 +207,16 @@ pub(super) async fn allocate(file: &Rc<RingFile>, bytes: u64) -> Result<(), Disk
 
 pub(super) async fn set_size(file: &Rc<RingFile>, bytes: u64) -> Result<(), DiskError> {
     let file = Rc::clone(file);
-    detached(async move { on_glommio(file.file.truncate(bytes)).await.map_err(|error| file.error("set size", error)) })
-        .await
+    detached(async move { file.file.set_size(bytes).await.map_err(|error| file.error("set size", error)) }).await
 }
 
 pub(super) async fn size(file: &Rc<RingFile>) -> Result<u64, DiskError> {
-    on_glommio(file.file.file_size()).await.map_err(|error| file.error("size", error))
+    file.file.size().await.map_err(|error| file.error("size", error))
 }
 
 pub(super) async fn close(file: Rc<RingFile>) -> Result<(), DiskError> {
     let Ok(RingFile { file, path, .. }) = Rc::try_unwrap(file) else { return Ok(()) };
-    detached(async move { on_glommio(file.close()).await.map_err(|error| ring_error("close", &path, error)) }).await
-}
-
-/// Uses the system's message if there is one: glommio's message has the path that it was given, such as
-/// /proc/self/fd/12.
-fn ring_error(operation: &'static str, path: &Path, error: GlommioError<()>) -> DiskError {
-    match error.raw_os_error() {
-        Some(errno) => DiskError::from_io(operation, path, &std::io::Error::from_raw_os_error(errno)),
-        None => DiskError::new(operation, path, DiskErrorReason::from_errno(None, &error)),
-    }
+    detached(async move { file.close().await.map_err(|error| DiskError::from_io("close", &path, &error)) }).await
 }
 
 thread_local! {
@@ -288,5 +275,5 @@ pub(super) async fn flush_failed() -> String {
 pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     // The types are erased for the same reason as in `detached`.
     let work: Box<dyn FnOnce() -> Box<dyn Any + Send> + Send> = Box::new(move || Box::new(work()));
-    *on_glommio(executor().spawn_blocking(work)).await.downcast().expect("the work returns this type")
+    *reactor::unblock(work).await.downcast().expect("the work returns this type")
 }

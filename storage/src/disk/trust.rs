@@ -20,7 +20,7 @@ static FAILURE: OnceLock<String> = OnceLock::new();
 /// Running out of space (ENOSPC, EDQUOT) is as fatal as any other error, because we cannot tell what was dropped: it
 /// could be a directory entry, or an earlier write that is already considered stored. A log hardly ever gets this
 /// error, because direct writes allocate their space before they complete.
-pub(super) fn believed(flushed: io::Result<()>, path: &Path) -> io::Result<()> {
+pub(super) fn trusted(flushed: io::Result<()>, path: &Path) -> io::Result<()> {
     match flushed {
         Ok(()) if failure().is_some() => Err(io::Error::other(LOST)),
         Ok(()) => Ok(()),
@@ -31,13 +31,13 @@ pub(super) fn believed(flushed: io::Result<()>, path: &Path) -> io::Result<()> {
     }
 }
 
-/// Like [`believed`], but for a new file that nothing relies on yet, so running out of space is not fatal. File systems
+/// Like [`trusted`], but for a new file that nothing relies on yet, so running out of space is not fatal. File systems
 /// that allocate late (NFS, btrfs, some quotas) may report a full disk only at the flush. They then drop only this
 /// file's data, and the caller discards the whole file.
-pub(super) fn believed_of_new_file(flushed: io::Result<()>, path: &Path) -> io::Result<()> {
+pub(super) fn trusted_of_new_file(flushed: io::Result<()>, path: &Path) -> io::Result<()> {
     match flushed {
         Err(error) if lacks_space(&error) => Err(error),
-        flushed => believed(flushed, path),
+        flushed => trusted(flushed, path),
     }
 }
 
@@ -70,10 +70,10 @@ mod tests {
     #[test]
     fn a_new_file_without_space_does_not_count_as_a_failed_flush() {
         for errno in [libc::ENOSPC, libc::EDQUOT] {
-            let full = believed_of_new_file(Err(io::Error::from_raw_os_error(errno)), Path::new("/new"));
+            let full = trusted_of_new_file(Err(io::Error::from_raw_os_error(errno)), Path::new("/new"));
             assert_eq!(full.expect_err("it is not stored").raw_os_error(), Some(errno));
         }
         assert_eq!(failure(), None);
-        believed_of_new_file(Ok(()), Path::new("/new")).expect("no flush has failed");
+        trusted_of_new_file(Ok(()), Path::new("/new")).expect("no flush has failed");
     }
 }

@@ -24,27 +24,27 @@ const PERIOD: Duration = Duration::from_millis(3);
 const REST: Duration = Duration::from_millis(250);
 
 thread_local! {
-    static PULSE: Cell<Option<&'static Pulse>> = const { Cell::new(None) };
+    static ACTIVITY: Cell<Option<&'static Activity>> = const { Cell::new(None) };
 }
 
 /// State that one executor shares with the watchdog.
-struct Pulse {
+struct Activity {
     /// Set by the executor on every poll of a task, cleared by the watchdog every [`PERIOD`].
     worked: AtomicBool,
     /// Wakes the executor's heartbeat task.
     waker: Mutex<Option<Waker>>,
-    crew: Arc<Crew>,
+    shared: Arc<Shared>,
 }
 
 /// State that the watchdog shares with all executors.
-struct Crew {
+struct Shared {
     /// Set while the watchdog is parked. The first executor that polls a task must unpark it.
     asleep: AtomicBool,
     ended: AtomicBool,
     watchdog: Mutex<Option<Thread>>,
 }
 
-impl Pulse {
+impl Activity {
     /// Marks this executor as active. Costs one relaxed load, except for the first poll of each period.
     fn mark(&self) {
         if self.worked.load(Ordering::Relaxed) {
@@ -53,8 +53,8 @@ impl Pulse {
         self.worked.store(true, Ordering::Relaxed);
         // Pairs with the fence in `fall_asleep`: either this executor sees `asleep`, or the watchdog sees `worked`.
         fence(Ordering::SeqCst);
-        if self.crew.asleep.load(Ordering::Relaxed) && self.crew.asleep.swap(false, Ordering::AcqRel) {
-            self.crew.unpark();
+        if self.shared.asleep.load(Ordering::Relaxed) && self.shared.asleep.swap(false, Ordering::AcqRel) {
+            self.shared.unpark();
         }
     }
 
@@ -65,7 +65,7 @@ impl Pulse {
     }
 }
 
-impl Crew {
+impl Shared {
     fn unpark(&self) {
         if let Some(thread) = &*self.watchdog.lock().unwrap_or_else(PoisonError::into_inner) {
             thread.unpark();
@@ -73,49 +73,50 @@ impl Crew {
     }
 }
 
-pub(super) struct Watchdog {
-    crew: Arc<Crew>,
+pub struct Watchdog {
+    shared: Arc<Shared>,
     thread: JoinHandle<()>,
 }
 
-/// An executor's registration with the watchdog; see [`Place::take`].
-pub(super) struct Place(&'static Pulse);
+/// An executor's registration with the watchdog; see [`Registration::take`].
+pub struct Registration(&'static Activity);
 
 impl Watchdog {
-    /// Starts the watchdog's thread. Returns one [`Place`] for each executor, which must take it.
-    pub(super) fn start(executors: usize) -> std::io::Result<(Watchdog, Vec<Place>)> {
-        let crew = Arc::new(Crew {
+    /// Starts the watchdog's thread. Returns one [`Registration`] for each executor, which must take it.
+    pub fn start(executors: usize) -> std::io::Result<(Watchdog, Vec<Registration>)> {
+        let shared = Arc::new(Shared {
             asleep: AtomicBool::new(false),
             ended: AtomicBool::new(false),
             watchdog: Mutex::new(None),
         });
         // Leaked: there are only a few, and executors live as long as their process.
-        let pulses: Vec<&'static Pulse> = (0..executors)
+        let activities: Vec<&'static Activity> = (0..executors)
             .map(|_| {
-                let pulse = Pulse { worked: AtomicBool::new(true), waker: Mutex::new(None), crew: crew.clone() };
-                &*Box::leak(Box::new(pulse))
+                let activity =
+                    Activity { worked: AtomicBool::new(true), waker: Mutex::new(None), shared: shared.clone() };
+                &*Box::leak(Box::new(activity))
             })
             .collect();
-        let places = pulses.iter().map(|pulse| Place(pulse)).collect();
-        let watched = crew.clone();
-        let thread = std::thread::Builder::new().name("watchdog".into()).spawn(move || watch(&watched, &pulses))?;
-        *crew.watchdog.lock().unwrap_or_else(PoisonError::into_inner) = Some(thread.thread().clone());
-        Ok((Watchdog { crew, thread }, places))
+        let registrations = activities.iter().map(|activity| Registration(activity)).collect();
+        let watched = shared.clone();
+        let thread = std::thread::Builder::new().name("watchdog".into()).spawn(move || watch(&watched, &activities))?;
+        *shared.watchdog.lock().unwrap_or_else(PoisonError::into_inner) = Some(thread.thread().clone());
+        Ok((Watchdog { shared, thread }, registrations))
     }
 
     /// Ends the thread and waits for it.
-    pub(super) fn end(self) {
-        self.crew.ended.store(true, Ordering::Release);
-        self.crew.unpark();
+    pub fn end(self) {
+        self.shared.ended.store(true, Ordering::Release);
+        self.shared.unpark();
         let _ = self.thread.join();
     }
 }
 
-impl Place {
+impl Registration {
     /// Registers the current executor. Returns the heartbeat task, which never ends and does nothing when woken. Until
     /// that task has been polled, the watchdog wakes the calling task instead.
-    pub(super) async fn take(self) -> impl Future<Output = ()> {
-        PULSE.set(Some(self.0));
+    pub async fn take(self) -> impl Future<Output = ()> {
+        ACTIVITY.set(Some(self.0));
         let stand_in = |cx: &mut Context<'_>| {
             *self.0.waker.lock().unwrap_or_else(PoisonError::into_inner) = Some(cx.waker().clone());
         };
@@ -133,61 +134,62 @@ impl Place {
 
 /// The watchdog's state for one executor.
 struct Watched {
-    pulse: &'static Pulse,
+    activity: &'static Activity,
     /// When the executor was last seen working, or was last woken.
-    stirred_at: Instant,
-    /// Time from `stirred_at` to the next wake-up, unless the executor polls a task first.
+    woken_at: Instant,
+    /// Time from `woken_at` to the next wake-up, unless the executor polls a task first.
     pause: Duration,
 }
 
 impl Watched {
     /// Wakes the executor if a wake-up is due. Returns the time until the next check.
     fn look(&mut self, now: Instant) -> Duration {
-        let rested = now.duration_since(self.stirred_at);
-        if self.pulse.worked.swap(false, Ordering::Relaxed) {
+        let rested = now.duration_since(self.woken_at);
+        if self.activity.worked.swap(false, Ordering::Relaxed) {
             self.pause = PERIOD;
         } else if rested < self.pause {
             return self.pause - rested;
         } else {
             self.pause = (self.pause * 3).min(REST);
-            self.pulse.wake();
+            self.activity.wake();
         }
-        self.stirred_at = now;
+        self.woken_at = now;
         self.pause
     }
 }
 
-fn watch(crew: &Crew, pulses: &[&'static Pulse]) {
-    let stirred_at = Instant::now();
-    let mut watched: Vec<Watched> = pulses.iter().map(|pulse| Watched { pulse, stirred_at, pause: PERIOD }).collect();
-    while !crew.ended.load(Ordering::Acquire) {
+fn watch(shared: &Shared, activities: &[&'static Activity]) {
+    let woken_at = Instant::now();
+    let mut watched: Vec<Watched> =
+        activities.iter().map(|activity| Watched { activity, woken_at, pause: PERIOD }).collect();
+    while !shared.ended.load(Ordering::Acquire) {
         let now = Instant::now();
         let next = watched.iter_mut().map(|watched| watched.look(now)).min().unwrap_or(REST);
         // An executor that starts to work in the meantime is checked one period later.
         if next > PERIOD {
-            fall_asleep(crew, pulses, next - PERIOD);
+            fall_asleep(shared, activities, next - PERIOD);
         }
         std::thread::sleep(PERIOD);
     }
 }
 
 /// Sleeps for `time`, or until an executor polls a task.
-fn fall_asleep(crew: &Crew, pulses: &[&'static Pulse], time: Duration) {
-    crew.asleep.store(true, Ordering::Relaxed);
-    // Pairs with the fence in `Pulse::mark`.
+fn fall_asleep(shared: &Shared, activities: &[&'static Activity], time: Duration) {
+    shared.asleep.store(true, Ordering::Relaxed);
+    // Pairs with the fence in `Activity::mark`.
     fence(Ordering::SeqCst);
-    if !pulses.iter().any(|pulse| pulse.worked.load(Ordering::Relaxed)) {
+    if !activities.iter().any(|activity| activity.worked.load(Ordering::Relaxed)) {
         std::thread::park_timeout(time);
     }
-    crew.asleep.store(false, Ordering::Relaxed);
+    shared.asleep.store(false, Ordering::Relaxed);
 }
 
 /// Runs `task`, and tells the watchdog of each poll.
-pub(super) async fn observed(task: impl Future<Output = ()>) {
+pub async fn observed(task: impl Future<Output = ()>) {
     let mut task = std::pin::pin!(task);
     std::future::poll_fn(|cx| {
-        if let Some(pulse) = PULSE.get() {
-            pulse.mark();
+        if let Some(activity) = ACTIVITY.get() {
+            activity.mark();
         }
         task.as_mut().poll(cx)
     })

@@ -2,7 +2,7 @@
 //! watchdog does not cover the executor.
 //!
 //! *Which core*: the thread that starts the executor.
-//! *Invariants*: an executor gets a signal after every [`PATIENCE`] until it has sent its first message.
+//! *Invariants*: an executor gets a signal after every [`SIGNAL_INTERVAL`] until it has sent its first message.
 //! *Why*: glommio may sleep before it has polled its very first task, if its thread loses the processor at the wrong
 //! moment (see `watchdog`). At that point nothing else could wake it, but a signal interrupts the system call in which
 //! it sleeps.
@@ -14,39 +14,56 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::thread::{Builder, JoinHandle};
 use std::time::Duration;
 
-use super::ring::LocalExecutorBuilder;
+use glommio::PoolPlacement;
 
 /// How long to wait for an executor's first message before signalling it. Setting up its rings takes a few ms.
-const PATIENCE: Duration = Duration::from_millis(20);
+const SIGNAL_INTERVAL: Duration = Duration::from_millis(20);
 /// SIGURG: the broker does not use it otherwise, and without a handler it is ignored.
 const SIGNAL: libc::c_int = libc::SIGURG;
 
-pub(super) struct ExecutorThread(JoinHandle<io::Result<()>>);
+/// How an executor runs.
+#[derive(Clone, Copy, Debug)]
+pub struct ExecutorOptions {
+    /// How often glommio looks at its own rings while the executor is busy; also the time slice of a long task.
+    pub preempt_timer: Duration,
+    /// Number of threads for [`crate::unblock`] and for file operations that io_uring lacks.
+    pub blocking_threads: usize,
+    /// How long the executor polls for work before it sleeps.
+    pub spin: Duration,
+}
+
+/// Registers the process for memory barriers, which takes tens of ms on a large machine and would delay an executor.
+pub fn prepare_process() {
+    glommio::early_init();
+}
+
+pub struct ExecutorThread(JoinHandle<io::Result<()>>);
 
 impl ExecutorThread {
     /// Starts a thread with an executor that runs the future of `main`. Fails if the thread cannot be created.
-    pub(super) fn start<F: Future<Output = ()>>(
+    pub fn start<F: Future<Output = ()>>(
         name: &str,
-        builder: LocalExecutorBuilder,
-        spin: Duration,
+        options: ExecutorOptions,
         main: impl FnOnce() -> F + Send + 'static,
     ) -> io::Result<ExecutorThread> {
-        let run = move || reactor::run(builder.make()?, spin, async move { main().await });
+        let pool = PoolPlacement::Unbound(options.blocking_threads);
+        let builder = crate::builder().preempt_timer(options.preempt_timer).blocking_thread_pool_placement(pool);
+        let run = move || crate::run(builder.make()?, options.spin, async move { main().await });
         Ok(ExecutorThread(Builder::new().name(name.to_owned()).spawn(run)?))
     }
 
     /// Waits for the first message that `main` sends. `None` if the executor ended without one.
-    pub(super) fn first_message<T>(&self, words: &Receiver<T>) -> Option<T> {
+    pub fn first_message<T>(&self, messages: &Receiver<T>) -> Option<T> {
         loop {
-            match words.recv_timeout(PATIENCE) {
-                Ok(word) => return Some(word),
+            match messages.recv_timeout(SIGNAL_INTERVAL) {
+                Ok(message) => return Some(message),
                 Err(RecvTimeoutError::Disconnected) => return None,
-                Err(RecvTimeoutError::Timeout) => self.stir(),
+                Err(RecvTimeoutError::Timeout) => self.interrupt(),
             }
         }
     }
 
-    fn stir(&self) {
+    fn interrupt(&self) {
         extern "C" fn do_nothing(_: libc::c_int) {}
         static ONCE: Once = Once::new();
         ONCE.call_once(|| {
@@ -63,7 +80,7 @@ impl ExecutorThread {
     }
 
     /// Waits until the executor has ended. An error says why it could not be created.
-    pub(super) fn join(self) -> io::Result<()> {
+    pub fn join(self) -> io::Result<()> {
         match self.0.join() {
             Ok(made) => made,
             Err(_) => Err(io::Error::other("its thread panicked")),
