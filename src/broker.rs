@@ -33,7 +33,7 @@ pub(crate) use batch_checks::{BatchChecks, TimeSlice};
 pub(crate) use producer_ids::ProducerIds;
 
 /// How long a change of metadata waits for a controller if the client gives no timeout.
-pub(crate) const UNTIMED_WAIT: Duration = Duration::from_millis(limits::METADATA_WAIT_MS);
+pub(crate) const UNTIMED_WAIT: Duration = limits::METADATA_WAIT;
 
 /// Converts a request's timeout; a negative one becomes zero.
 pub(crate) fn timeout(ms: i32) -> Duration {
@@ -107,7 +107,7 @@ impl Broker {
         // The controller fences this broker after one session timeout. The extra half timeout covers the case where the
         // controller was also cut off and had to be replaced first.
         let time = Duration::from_millis(self.config.broker.broker_session_timeout_ms) * 3 / 2;
-        self.shard.controller_lost_for(time).map(|since| since.after(Duration::from_millis(limits::SENDS_AWAY_MS)))
+        self.shard.controller_lost_for(time).map(|since| since.after(limits::REDIRECT_TIME))
     }
 
     /// Sends each shard one call with the parts whose partitions it owns. Returns the outcomes in the order of `parts`.
@@ -147,13 +147,13 @@ impl Broker {
         request: metadata_request::Request,
         wait: Duration,
     ) -> Result<metadata_request::Reply, metadata_request::SubmitError> {
-        let deadline = self.rt.now().after(wait.min(Duration::from_millis(limits::METADATA_WAIT_MS_MAX)));
+        let deadline = self.rt.now().after(wait.min(limits::METADATA_WAIT_MAX));
         loop {
             let asked = self.mesh.call(Core::Metadata, request.clone());
             match asked.await.unwrap_or(Err(metadata_request::SubmitError::Stopping)) {
                 // Nothing was changed, so it is safe to try again. Another controller is probably being elected.
                 Err(metadata_request::SubmitError::NotController { .. }) if self.rt.now() < deadline => {
-                    self.rt.sleep(Duration::from_millis(limits::METADATA_RETRY_MS)).await;
+                    self.rt.sleep(limits::METADATA_RETRY).await;
                 }
                 outcome => return outcome,
             }

@@ -63,7 +63,7 @@ enum Closed {
     #[error(
         "its request arrived too slowly: {} bytes took longer than {} ms",
         limits::REQUEST_PIECE_BYTES,
-        limits::REQUEST_PIECE_MS_MAX
+        limits::REQUEST_PIECE_MAX.as_millis()
     )]
     TooSlow,
 }

@@ -5,7 +5,9 @@
 
 mod memory;
 
-pub(crate) use cluster::limits::{DISK_LOOK_MS, DISK_PATIENCE_MS};
+use std::time::Duration;
+
+pub(crate) use cluster::limits::{DISK_CHECK_INTERVAL, DISK_TROUBLE_MAX};
 pub(crate) use memory::{ShardMemory, StoredMemory, metrics_page_bytes};
 
 /// Capacity of one ring between two executors, in messages. A capacity below about 1,000 reduces throughput, and each
@@ -24,7 +26,7 @@ pub(crate) const USUAL_BATCH_DECOMPRESSED_BYTES: usize = 8 << 20;
 pub(crate) const USUAL_BATCH_CHECK_STEPS: usize = 1024;
 
 /// How long the check of a request's records runs before the shard's other tasks and its I/O get a turn.
-pub(crate) const BATCH_CHECK_SLICE_US: u64 = 250;
+pub(crate) const BATCH_CHECK_SLICE: Duration = Duration::from_micros(250);
 
 /// Maximum number of in-flight requests per connection. Responses must be sent in order, so they pile up behind a slow
 /// request.
@@ -46,14 +48,14 @@ pub(crate) const REQUEST_BYTES_READ_AHEAD_MAX: usize = 64 << 10;
 /// second budget of the same size.
 pub(crate) const ARRIVING_BYTES_PER_SHARD_MAX: usize = 32 << 20;
 
-/// Time after which a large request that is still arriving counts as slow, ms. It then uses the budget for slow
+/// Time after which a large request that is still arriving counts as slow. It then uses the budget for slow
 /// requests, and delays only other slow requests.
-pub(crate) const REQUEST_ARRIVES_MS_MAX: u64 = 500;
+pub(crate) const REQUEST_ARRIVES_MAX: Duration = Duration::from_millis(500);
 
-/// A connection is closed if the next [`REQUEST_PIECE_BYTES`] of a request take longer than this to arrive, ms. A rate
+/// A connection is closed if the next [`REQUEST_PIECE_BYTES`] of a request take longer than this to arrive. A rate
 /// of 4 KiB/s is enough, even if the data comes in bursts.
-pub(crate) const REQUEST_PIECE_MS_MAX: u64 = 10_000;
-/// Number of bytes of a request that must arrive within [`REQUEST_PIECE_MS_MAX`].
+pub(crate) const REQUEST_PIECE_MAX: Duration = Duration::from_secs(10);
+/// Number of bytes of a request that must arrive within [`REQUEST_PIECE_MAX`].
 pub(crate) const REQUEST_PIECE_BYTES: usize = 32 << 10;
 
 /// Per-shard memory budget for fetched records that have not been written to their sockets yet. When the budget runs
@@ -77,47 +79,47 @@ pub(crate) const DESCRIBED_PARTITIONS_MAX: usize = 2_000;
 pub(crate) const LOGS_IN_MAINTENANCE_MAX: usize = 8;
 
 /// Longest wait of a fetch, ms, even if the client allows more: a waiting fetch holds memory.
-pub(crate) const FETCH_WAIT_MS_MAX: u64 = 300_000;
+pub(crate) const FETCH_WAIT_MAX: Duration = Duration::from_secs(300);
 
 /// Longest wait of a fetch while less than a quarter of the memory for small requests is free, ms: other requests need
 /// the memory.
-pub(crate) const FETCH_WAIT_CROWDED_MS_MAX: u64 = 1_000;
+pub(crate) const FETCH_WAIT_CROWDED_MAX: Duration = Duration::from_secs(1);
 
-/// Maximum delay before a flush cycle, us. The delay lets producers that just got a response send their next batches.
-pub(crate) const GATHER_US_MAX: u64 = 1_000;
+/// Maximum delay before a flush cycle. The delay lets producers that just got a response send their next batches.
+pub(crate) const FLUSH_DELAY_MAX: Duration = Duration::from_millis(1);
 /// Maximum number of flush cycles that a shard has in flight.
 pub(crate) const FLUSH_CYCLES_MAX: usize = 4;
-/// Flush cycles overlap only if they take longer than this, us.
-pub(crate) const FLUSH_CYCLE_SLOW_US: u64 = 1_000;
+/// Flush cycles overlap only if they take longer than this.
+pub(crate) const FLUSH_CYCLE_SLOW: Duration = Duration::from_millis(1);
 
-/// Interval of checks for produce requests that have timed out, ms. There are no checks while no request waits.
-pub(crate) const PRODUCE_TIMEOUT_SWEEP_MS: u64 = 20;
-/// Maximum time that a produce request waits when this shard is about to become the leader, ms. Later requests on the
+/// Interval of checks for produce requests that have timed out. There are no checks while no request waits.
+pub(crate) const PRODUCE_TIMEOUT_SWEEP: Duration = Duration::from_millis(20);
+/// Maximum time that a produce request waits when this shard is about to become the leader. Later requests on the
 /// same connection wait too.
-pub(crate) const LEADERSHIP_AWAITED_MS_MAX: u64 = 500;
+pub(crate) const LEADERSHIP_AWAITED_MAX: Duration = Duration::from_millis(500);
 
 /// Size of a shard's epoch journal: room for about 100,000 changes before it is rewritten.
 pub(crate) const EPOCH_JOURNAL_BYTES: u64 = 4 << 20;
 
-/// Delay before a shard tries again to create its journal after running out of space, ms.
-pub(crate) const JOURNAL_RETRY_MS: u64 = 60_000;
+/// Delay before a shard tries again to create its journal after running out of space.
+pub(crate) const JOURNAL_RETRY: Duration = Duration::from_secs(60);
 
-/// Time for which a broker without a controller sends clients to other brokers, ms. Long enough for clients to find a
+/// Time for which a broker without a controller sends clients to other brokers. Long enough for clients to find a
 /// broker that has a controller.
-pub(crate) const SENDS_AWAY_MS: u64 = 10_000;
+pub(crate) const REDIRECT_TIME: Duration = Duration::from_secs(10);
 
-/// Time for which a disk failure counts as recent, ms. Longer than the interval at which logs retry failed operations.
-pub(crate) const DISK_FAILURE_RECENT_MS: u64 = HOUSEKEEPING_MS + 1_000;
+/// Time for which a disk failure counts as recent. Longer than the interval at which logs retry failed operations.
+pub(crate) const DISK_FAILURE_RECENT: Duration = HOUSEKEEPING_INTERVAL.saturating_add(Duration::from_secs(1));
 
-/// Time for which the disk may stall before a stopping broker closes its connections, ms.
-pub(crate) const DISK_STOPPING_MS: u64 = 1_000;
+/// Time for which the disk may stall before a stopping broker closes its connections.
+pub(crate) const DISK_STALL_WHEN_STOPPING_MAX: Duration = Duration::from_secs(1);
 
-/// Time for which the disk may stall before clients are sent to other brokers, ms. By then, other brokers have taken
+/// Time for which the disk may stall before clients are sent to other brokers. By then, other brokers have taken
 /// over as leaders.
-pub(crate) const DISK_CLIENTS_MS: u64 = 4_000;
+pub(crate) const DISK_STALL_FOR_CLIENTS_MAX: Duration = Duration::from_secs(4);
 
-/// Interval of a shard's housekeeping, ms.
-pub(crate) const HOUSEKEEPING_MS: u64 = 2_000;
+/// Interval of a shard's housekeeping.
+pub(crate) const HOUSEKEEPING_INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum size of the metrics page, however much memory there is.
 pub(crate) const METRICS_PAGE_BYTES_MAX: usize = 32 << 20;
 /// Number of committed offsets that a shard collects for the metrics before it yields to other tasks. Collecting this
@@ -137,22 +139,22 @@ pub(crate) const READ_CACHE_BYTES_PER_SHARD: usize = 64 << 20;
 /// read cache.
 pub(crate) const READS_AHEAD_MAX: usize = 8;
 
-/// A shard counts as having producers for this long after a flush cycle has begun, ms. During that time, its readers
+/// A shard counts as having producers for this long after a flush cycle has begun. During that time, its readers
 /// yield to producers.
-pub(crate) const PRODUCERS_RECENT_MS: u64 = 250;
+pub(crate) const PRODUCERS_RECENT: Duration = Duration::from_millis(250);
 
-/// Minimum time slice that readers get before they yield to producers, us.
-pub(crate) const READER_SLICE_US: u64 = 100;
+/// Minimum time slice that readers get before they yield to producers.
+pub(crate) const READER_SLICE: Duration = Duration::from_micros(100);
 
-/// Longest time for which readers wait for a flush cycle, us.
-pub(crate) const READER_PAUSE_US_MAX: u64 = 1_000;
+/// Longest time for which readers wait for a flush cycle.
+pub(crate) const READER_PAUSE_MAX: Duration = Duration::from_millis(1);
 
 /// While the shard has producers, a large response is sent in chunks of this size.
 pub(crate) const RESPONSE_PIECE_BYTES: usize = 128 << 10;
 
 /// Maximum time that a leader waits for an ack from a follower that is catching up before it reads more records for
-/// that follower, ms.
-pub(crate) const CATCH_UP_ACK_MS_MAX: u64 = 20;
+/// that follower.
+pub(crate) const CATCH_UP_ACK_MAX: Duration = Duration::from_millis(20);
 
 /// Caches shrink to a quarter while less than this fraction (1/16) of the memory is free.
 pub(crate) const SHORT_OF_MEMORY_PART: u64 = 16;
@@ -198,27 +200,27 @@ pub(crate) fn connections_max(open_files_max: u64) -> usize {
 /// The broker warns at startup if the open-file limit allows fewer connections than this.
 pub(crate) const CONNECTIONS_MIN: usize = 1_000;
 
-/// Minimum interval between log messages about connections that are refused or cannot be accepted, ms. Clients retry
+/// Minimum interval between log messages about connections that are refused or cannot be accepted. Clients retry
 /// constantly and would flood the log.
-pub(crate) const REFUSALS_LOGGED_MS: u64 = 300_000;
+pub(crate) const REFUSALS_LOGGED: Duration = Duration::from_secs(300);
 
-/// Minimum interval between a shard's log messages about requests that exceed the same memory budget, ms.
-pub(crate) const OVER_BUDGET_LOGGED_MS: u64 = 60_000;
+/// Minimum interval between a shard's log messages about requests that exceed the same memory budget.
+pub(crate) const OVER_BUDGET_LOGGED: Duration = Duration::from_secs(60);
 
-/// Longest time for which a stopping broker waits for requests in flight, ms.
-pub(crate) const DRAIN_MS_MAX: u64 = 5_000;
+/// Longest time for which a stopping broker waits for requests in flight.
+pub(crate) const DRAIN_MAX: Duration = Duration::from_secs(5);
 
-/// Interval at which a stopping broker checks whether all connections are closed, ms.
-pub(crate) const DRAIN_POLL_MS: u64 = 5;
+/// Interval at which a stopping broker checks whether all connections are closed.
+pub(crate) const DRAIN_POLL: Duration = Duration::from_millis(5);
 
-/// How long a stopped shard keeps running so that its last reply reaches the metadata core, ms.
-pub(crate) const FAREWELL_MS: u64 = 20;
+/// How long a stopped shard keeps running so that its last reply reaches the metadata core.
+pub(crate) const LAST_REPLY_WAIT: Duration = Duration::from_millis(20);
 
-/// First pause after a failed accept, ms; doubled each time.
-pub(crate) const ACCEPT_BACKOFF_MS_MIN: u64 = 10;
+/// First pause after a failed accept; doubled each time.
+pub(crate) const ACCEPT_BACKOFF_MIN: Duration = Duration::from_millis(10);
 
-/// Longest pause after a failed accept, ms.
-pub(crate) const ACCEPT_BACKOFF_MS_MAX: u64 = 1_000;
+/// Longest pause after a failed accept.
+pub(crate) const ACCEPT_BACKOFF_MAX: Duration = Duration::from_secs(1);
 
 /// Maximum number of connections that the kernel queues until the acceptor takes them.
 pub(crate) const LISTEN_BACKLOG: i32 = 1024;
@@ -227,46 +229,46 @@ pub(crate) const LISTEN_BACKLOG: i32 = 1024;
 /// shards to each of this broker's shards.
 pub(crate) const PEER_CONNECTIONS_MAX: usize = 65_536;
 
-/// Pause before a metadata request that found no controller is repeated, ms.
-pub(crate) const METADATA_RETRY_MS: u64 = 50;
+/// Pause before a metadata request that found no controller is repeated.
+pub(crate) const METADATA_RETRY: Duration = Duration::from_millis(50);
 
-/// Interval of heartbeats while a broker stops, ms. It is short because clients wait for the next leaders.
-pub(crate) const LEAVE_HEARTBEAT_MS: u64 = 20;
+/// Interval of heartbeats while a broker stops. It is short because clients wait for the next leaders.
+pub(crate) const LEAVE_HEARTBEAT: Duration = Duration::from_millis(20);
 
-/// Longest time for which a stopping broker waits until others have taken over its leaderships, ms.
-pub(crate) const LEAVE_MS_MAX: u64 = 5_000;
+/// Longest time for which a stopping broker waits until others have taken over its leaderships.
+pub(crate) const LEAVE_MAX: Duration = Duration::from_secs(5);
 
 /// Longest time for which a client's request waits for a controller, ms, even if the client allows more.
-pub(crate) const METADATA_WAIT_MS_MAX: u64 = 60_000;
+pub(crate) const METADATA_WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// Longest time for which a client's request without a timeout waits for a controller, ms: enough for several
 /// elections.
-pub(crate) const METADATA_WAIT_MS: u64 = 5_000;
+pub(crate) const METADATA_WAIT: Duration = Duration::from_secs(5);
 
-/// First pause before a follower dials a leader again, ms; doubled each time.
-pub(crate) const REPLICA_BACKOFF_MS_MIN: u64 = 50;
+/// First pause before a follower dials a leader again; doubled each time.
+pub(crate) const REPLICA_BACKOFF_MIN: Duration = Duration::from_millis(50);
 
-/// Longest pause before a follower dials a leader again, ms.
-pub(crate) const REPLICA_BACKOFF_MS_MAX: u64 = 1_000;
+/// Longest pause before a follower dials a leader again.
+pub(crate) const REPLICA_BACKOFF_MAX: Duration = Duration::from_secs(1);
 
 /// Maximum time that clients' metadata requests wait for a new leader after the replication stream from the old leader
-/// has broken, ms.
-pub(crate) const LEADER_DOUBT_MS: u64 = 500;
+/// has broken.
+pub(crate) const LEADER_SUSPECTED_MAX: Duration = Duration::from_millis(500);
 
-/// First pause before a follower requests a session again from a leader that was not ready, ms; doubled each time.
-pub(crate) const REPLICA_REOPEN_MS_MIN: u64 = 3;
+/// First pause before a follower requests a session again from a leader that was not ready; doubled each time.
+pub(crate) const REPLICA_REOPEN_MIN: Duration = Duration::from_millis(3);
 
-/// Longest pause before a follower requests a session again from a leader that was not ready, ms.
-pub(crate) const REPLICA_REOPEN_MS_MAX: u64 = 100;
+/// Longest pause before a follower requests a session again from a leader that was not ready.
+pub(crate) const REPLICA_REOPEN_MAX: Duration = Duration::from_millis(100);
 
-/// First pause before a follower reopens a partition after its leader has sent invalid data, ms; doubled each time.
-pub(crate) const REPLICA_REFUSED_MS_MIN: u64 = 50;
+/// First pause before a follower reopens a partition after its leader has sent invalid data; doubled each time.
+pub(crate) const REPLICA_REFUSED_MIN: Duration = Duration::from_millis(50);
 
-/// Longest pause before a follower reopens a partition after its leader has sent invalid data, ms.
-pub(crate) const REPLICA_REFUSED_MS_MAX: u64 = 5_000;
+/// Longest pause before a follower reopens a partition after its leader has sent invalid data.
+pub(crate) const REPLICA_REFUSED_MAX: Duration = Duration::from_secs(5);
 
-/// Longest time until followers are told a new high watermark if no data is sent to them, ms.
-pub(crate) const REPLICA_QUIET_MS: u64 = 5;
+/// Longest time until followers are told a new high watermark if no data is sent to them.
+pub(crate) const REPLICA_QUIET: Duration = Duration::from_millis(5);
 
 /// Size at which a frame to followers is complete, bytes. The last batch may exceed it.
 pub(crate) const REPLICA_FRAME_BYTES: usize = 512 << 10;
@@ -293,21 +295,21 @@ pub(crate) const REPLICA_ANSWERS_MAX: usize = 4096;
 /// Largest frame from followers, bytes: room for a million partitions of one shard.
 pub(crate) const FOLLOWER_FRAME_BYTES_MAX: usize = 64 << 20;
 
-/// Longest time for which a shard waits for the controller's answer, ms. Then the result counts as unknown.
-pub(crate) const CONTROLLER_ANSWER_MS_MAX: u64 = 3_000;
+/// Longest time for which a shard waits for the controller's answer. Then the result counts as unknown.
+pub(crate) const CONTROLLER_ANSWER_MAX: Duration = Duration::from_secs(3);
 
-/// First pause before a shard reports failed logs to the controller again, ms.
-pub(crate) const FAILED_LOGS_PAUSE_MS_MIN: u64 = 100;
-/// Longest pause before a shard reports failed logs again, ms.
-pub(crate) const FAILED_LOGS_PAUSE_MS_MAX: u64 = 1_000;
+/// First pause before a shard reports failed logs to the controller again.
+pub(crate) const FAILED_LOGS_PAUSE_MIN: Duration = Duration::from_millis(100);
+/// Longest pause before a shard reports failed logs again.
+pub(crate) const FAILED_LOGS_PAUSE_MAX: Duration = Duration::from_secs(1);
 /// Maximum number of failed logs in one report to the controller.
 pub(crate) const FAILED_LOGS_PER_REPORT_MAX: usize = 1_000;
 
-/// Interval at which leaders check whether followers still lag, ms. There are no checks while none lags.
-pub(crate) const ISR_LOOK_MS: u64 = 500;
+/// Interval at which leaders check whether followers still lag. There are no checks while none lags.
+pub(crate) const ISR_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Longest pause before the next attempt to truncate a busy log, ms.
-pub(crate) const TRUNCATE_RETRY_MS_MAX: u64 = 100;
+/// Longest pause before the next attempt to truncate a busy log.
+pub(crate) const TRUNCATE_RETRY_MAX: Duration = Duration::from_millis(100);
 
 #[cfg(test)]
 mod tests {

@@ -104,7 +104,7 @@ pub(crate) async fn start(broker: &Rc<Broker>, head: Head, request: ProduceReque
     let mut slice = TimeSlice::new(&broker.rt, received);
     // The metadata of a new topic may arrive a moment later, so the request waits for it. If this batch were refused
     // and the next one accepted, their order would be wrong.
-    let patience = received.after(Duration::from_millis(limits::LEADERSHIP_AWAITED_MS_MAX));
+    let patience = received.after(limits::LEADERSHIP_AWAITED_MAX);
     for topic_data in request.topic_data {
         let mut topic_response = TopicProduceResponse::default().with_topic_id(topic_data.topic_id);
         let find = |image: &Image| head.topic(image, topic_data.name.as_str(), topic_data.topic_id).cloned();

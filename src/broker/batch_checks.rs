@@ -18,8 +18,6 @@ use storage::compression::{Codec, Decoder};
 
 use crate::limits;
 
-const SLICE: Duration = Duration::from_micros(limits::BATCH_CHECK_SLICE_US);
-
 pub struct BatchChecks {
     /// `record.validation.enable`.
     checks_all: bool,
@@ -38,13 +36,13 @@ pub(crate) struct TimeSlice<'a> {
 
 impl<'a> TimeSlice<'a> {
     pub(crate) fn new(rt: &'a Rt, begun: Monotonic) -> Self {
-        TimeSlice { rt, end: begun.after(SLICE) }
+        TimeSlice { rt, end: begun.after(limits::BATCH_CHECK_SLICE) }
     }
 
     async fn pause_if_used_up(&mut self) {
         if self.rt.now() >= self.end {
             self.rt.poll_io().await;
-            self.end = self.rt.now().after(SLICE);
+            self.end = self.rt.now().after(limits::BATCH_CHECK_SLICE);
         }
     }
 

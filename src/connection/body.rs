@@ -102,7 +102,7 @@ impl RequestMemory {
         let mut permit = self.arriving.acquire(bytes).await;
         frames.reserve(bytes);
         let is_late = async {
-            rt.sleep(Duration::from_millis(limits::REQUEST_ARRIVES_MS_MAX)).await;
+            rt.sleep(limits::REQUEST_ARRIVES_MAX).await;
             Ok(false)
         };
         if or(async { frames.peek(bytes).await.map(|_| true) }, is_late).await? {
@@ -121,7 +121,7 @@ async fn keep_pace(rt: &Rt, connection: &Connection, frames: &mut FrameReader, b
     while frames.buffered() < bytes {
         let next = bytes.min(frames.buffered() + limits::REQUEST_PIECE_BYTES);
         let is_late = async {
-            rt.sleep(Duration::from_millis(limits::REQUEST_PIECE_MS_MAX)).await;
+            rt.sleep(limits::REQUEST_PIECE_MAX).await;
             Err(Closed::TooSlow)
         };
         or(async { frames.peek(next).await.map(drop).map_err(Closed::from) }, is_late).await?;

@@ -62,7 +62,7 @@ struct Seldom(Option<Monotonic>);
 
 impl Seldom {
     fn is_due(&mut self, now: Monotonic) -> bool {
-        let is_due = self.0.is_none_or(|last| now.since(last) >= Duration::from_millis(limits::REFUSALS_LOGGED_MS));
+        let is_due = self.0.is_none_or(|last| now.since(last) >= limits::REFUSALS_LOGGED);
         if is_due {
             self.0 = Some(now);
         }
@@ -79,7 +79,7 @@ pub(crate) async fn run(world: World, setup: Setup, mesh: Mesh, listener: Listen
         tracing::warn!("at most {connections_max} connections of clients are accepted: {why}");
     }
     let (mut refusal_line, mut failure_line) = (Seldom::default(), Seldom::default());
-    let mut backoff_ms = limits::ACCEPT_BACKOFF_MS_MIN;
+    let mut backoff = limits::ACCEPT_BACKOFF_MIN;
     while !setup.stop.is_raised() {
         let accepted = match listener.accept().await {
             Ok(accepted) => accepted,
@@ -89,12 +89,12 @@ pub(crate) async fn run(world: World, setup: Setup, mesh: Mesh, listener: Listen
                     tracing::warn!("cannot accept connections, retrying: {error}");
                 }
                 setup.metrics.process.accept_failed();
-                world.rt.sleep(Duration::from_millis(backoff_ms)).await;
-                backoff_ms = (backoff_ms * 2).min(limits::ACCEPT_BACKOFF_MS_MAX);
+                world.rt.sleep(backoff).await;
+                backoff = (backoff * 2).min(limits::ACCEPT_BACKOFF_MAX);
                 continue;
             }
         };
-        backoff_ms = limits::ACCEPT_BACKOFF_MS_MIN;
+        backoff = limits::ACCEPT_BACKOFF_MIN;
         let open_count = open.borrow().iter().sum::<usize>();
         let (connections_max, why) = bounds.smallest();
         if open_count >= connections_max {

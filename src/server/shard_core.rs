@@ -57,7 +57,7 @@ pub async fn run(world: World, setup: Setup, id: ShardId, ends: MeshEnds) {
     assert!(core.mesh.set(mesh).is_ok(), "the mesh is started once");
     core.stopped.notified().await;
     // The answer to Stop must reach the metadata core before this executor's tasks are gone.
-    rt.sleep(Duration::from_millis(limits::FAREWELL_MS)).await;
+    rt.sleep(limits::LAST_REPLY_WAIT).await;
 }
 
 impl ShardCore {
@@ -151,11 +151,11 @@ impl ShardCore {
         let rt = &self.world.rt;
         self.connections.stop_reading();
         broker.shard.stop_waiting();
-        let deadline = rt.now().after(Duration::from_millis(limits::DRAIN_MS_MAX));
+        let deadline = rt.now().after(limits::DRAIN_MAX);
         // No request can be answered while the disk does not respond.
-        let is_in_vain = || broker.shard.disk_stalls_for(limits::DISK_STOPPING_MS);
+        let is_in_vain = || broker.shard.disk_stalls_for(limits::DISK_STALL_WHEN_STOPPING_MAX);
         while self.connections.count() > 0 && rt.now() < deadline && !is_in_vain() {
-            rt.sleep(Duration::from_millis(limits::DRAIN_POLL_MS)).await;
+            rt.sleep(limits::DRAIN_POLL).await;
         }
         self.connections.end_all();
         broker.shard.stop().await;
@@ -166,7 +166,7 @@ impl ShardCore {
 /// leadership.
 async fn send_away(broker: Rc<Broker>, connections: Rc<Connections>, stop: StopFlag) {
     loop {
-        broker.rt.sleep(Duration::from_millis(limits::DISK_LOOK_MS)).await;
+        broker.rt.sleep(limits::DISK_CHECK_INTERVAL).await;
         if broker.shard.sends_clients_away(stop.is_raised()) {
             connections.end_all();
         }
@@ -177,7 +177,7 @@ async fn send_away(broker: Rc<Broker>, connections: Rc<Connections>, stop: StopF
 /// stopped reading. Also reports the memory that requests hold, and shrinks caches when the machine is short of memory.
 async fn sweep(broker: Rc<Broker>, connections: Rc<Connections>) {
     let idle_max = u64::try_from(broker.config.broker.connections_max_idle_ms).map(Duration::from_millis);
-    let shown_every = Duration::from_millis(limits::HOUSEKEEPING_MS);
+    let shown_every = limits::HOUSEKEEPING_INTERVAL;
     let pause = idle_max.map_or(shown_every, |idle| (idle / 4).clamp(Duration::from_millis(100), shown_every));
     let memory_bytes = broker.rt.memory_bytes();
     loop {

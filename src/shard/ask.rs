@@ -1,6 +1,6 @@
 //! Requests from a shard to the controller, which may run on any broker.
 //!
-//! *Invariants*: a shard waits for an answer for at most [`limits::CONTROLLER_ANSWER_MS_MAX`].
+//! *Invariants*: a shard waits for an answer for at most [`limits::CONTROLLER_ANSWER_MAX`].
 //! *Not here*: finding and reaching the controller (metadata core).
 
 use std::time::Duration;
@@ -18,7 +18,7 @@ impl Shard {
     pub(super) async fn ask_controller(&self, request: metadata_request::Request) -> Option<metadata_request::Reply> {
         let asked = async { self.mesh.call(Core::Metadata, request).await.ok()?.ok() };
         let given_up = async {
-            self.rt.sleep(Duration::from_millis(limits::CONTROLLER_ANSWER_MS_MAX)).await;
+            self.rt.sleep(limits::CONTROLLER_ANSWER_MAX).await;
             None
         };
         or(asked, given_up).await

@@ -30,7 +30,7 @@ impl Shard {
     pub(crate) fn on_over_budget(&self, budget: &'static str, what: impl Display) {
         let (now, quiet_until) = (self.rt.now(), &mut *self.budgets.quiet_until.borrow_mut());
         if quiet_until.get(budget).is_none_or(|until| *until <= now) {
-            quiet_until.insert(budget, now.after(Duration::from_millis(limits::OVER_BUDGET_LOGGED_MS)));
+            quiet_until.insert(budget, now.after(limits::OVER_BUDGET_LOGGED));
             tracing::warn!("{what}");
         }
     }

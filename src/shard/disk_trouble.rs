@@ -55,11 +55,11 @@ impl Failing {
         self.0.set(Some((since, now)));
     }
     fn recent(&self, now: Monotonic) -> Option<(Monotonic, Monotonic)> {
-        let is_recent = |last: Monotonic| now.since(last) < Duration::from_millis(limits::DISK_FAILURE_RECENT_MS);
+        let is_recent = |last: Monotonic| now.since(last) < limits::DISK_FAILURE_RECENT;
         self.0.get().filter(|(_, last)| is_recent(*last))
     }
     fn lasts(&self, now: Monotonic) -> bool {
-        let patience = Duration::from_millis(limits::DISK_PATIENCE_MS);
+        let patience = limits::DISK_TROUBLE_MAX;
         self.recent(now).is_some_and(|(since, last)| last > since && now.since(since) >= patience)
     }
 }
@@ -69,7 +69,7 @@ impl Failing {
 pub(crate) async fn watch(shard: Rc<Shard>) {
     let mut known = None;
     loop {
-        shard.rt.sleep(Duration::from_millis(limits::DISK_LOOK_MS)).await;
+        shard.rt.sleep(limits::DISK_CHECK_INTERVAL).await;
         if !shard.stopping.get() {
             shard.retry_postponed();
         }
@@ -104,7 +104,7 @@ impl Shard {
             return None;
         }
         let now = self.rt.now();
-        if self.disk_stalls_for(limits::DISK_PATIENCE_MS) {
+        if self.disk_stalls_for(limits::DISK_TROUBLE_MAX) {
             return Some(Trouble::Stalls);
         }
         if self.disk_health.full.lasts(now) {
@@ -113,17 +113,18 @@ impl Shard {
         self.disk_health.unreadable.lasts(now).then_some(Trouble::IsUnreadable)
     }
 
-    /// Has the oldest flush cycle in flight taken at least `ms`?
-    pub(crate) fn disk_stalls_for(&self, ms: u64) -> bool {
-        self.cycles.in_flight_since().is_some_and(|since| self.rt.now().since(since) >= Duration::from_millis(ms))
+    /// Has the oldest flush cycle in flight taken at least `time`?
+    pub(crate) fn disk_stalls_for(&self, time: Duration) -> bool {
+        self.cycles.in_flight_since().is_some_and(|since| self.rt.now().since(since) >= time)
     }
 
     /// Whether clients must be sent to other brokers: the disk has stalled for so long that this broker may have lost
     /// its leaderships without knowing it. If this broker is stopping, a shorter stall is enough, because the
     /// controller elects other leaders at once.
     pub(crate) fn sends_clients_away(&self, is_stopping: bool) -> bool {
-        let patience_ms = if is_stopping { limits::DISK_STOPPING_MS } else { limits::DISK_CLIENTS_MS };
-        if !self.disk_stalls_for(patience_ms) && !self.metadata_health.get().stalls {
+        let patience =
+            if is_stopping { limits::DISK_STALL_WHEN_STOPPING_MAX } else { limits::DISK_STALL_FOR_CLIENTS_MAX };
+        if !self.disk_stalls_for(patience) && !self.metadata_health.get().stalls {
             return false;
         }
         let state = self.state.borrow();
@@ -141,12 +142,12 @@ mod tests {
         let at = |ms: u64| Monotonic(ms * 1_000_000);
         let failing = Failing::default();
         failing.note(at(1_000));
-        assert!(!failing.lasts(at(1_000 + limits::DISK_PATIENCE_MS)), "once is not again and again");
+        assert!(!failing.lasts(at(1_000).after(limits::DISK_TROUBLE_MAX)), "once is not again and again");
         for ms in (2_000..6_000).step_by(1_000) {
             failing.note(at(ms));
         }
         assert!(failing.lasts(at(5_500)));
-        assert!(!failing.lasts(at(5_000 + limits::DISK_FAILURE_RECENT_MS)), "it works again");
+        assert!(!failing.lasts(at(5_000).after(limits::DISK_FAILURE_RECENT)), "it works again");
         failing.note(at(20_000));
         assert!(!failing.lasts(at(20_001)), "another time");
     }

@@ -26,13 +26,13 @@ use crate::shard::{Shard, State};
 pub(crate) async fn report(shard: Rc<Shard>) {
     loop {
         shard.failing.notified().await;
-        let mut pause_ms = limits::FAILED_LOGS_PAUSE_MS_MIN;
+        let mut pause = limits::FAILED_LOGS_PAUSE_MIN;
         while let Some(report) = shard.next_report() {
             let is_heard = shard.is_heard(report).await;
-            shard.rt.sleep(Duration::from_millis(pause_ms)).await;
-            pause_ms = match is_heard {
-                true => limits::FAILED_LOGS_PAUSE_MS_MIN,
-                false => (2 * pause_ms).min(limits::FAILED_LOGS_PAUSE_MS_MAX),
+            shard.rt.sleep(pause).await;
+            pause = match is_heard {
+                true => limits::FAILED_LOGS_PAUSE_MIN,
+                false => (2 * pause).min(limits::FAILED_LOGS_PAUSE_MAX),
             };
         }
     }

@@ -8,7 +8,7 @@
 //! *Why* a cycle waits for produce requests: each cycle answers some of the requests that a producer has in flight, and
 //! the producer sends as many new ones at once. Without the wait, its requests would split into groups, each with the
 //! cost of a flush. (Databases call this commit siblings.) The wait takes at most a third of the last cycle's time, and
-//! at most [`limits::GATHER_US_MAX`]. It ends as soon as the requests have arrived.
+//! at most [`limits::FLUSH_DELAY_MAX`]. It ends as soon as the requests have arrived.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -72,7 +72,7 @@ impl FlushCycles {
         self.last_end.set(Some(now));
         self.times.update(|(_, last)| (last, now.since(begun)));
         self.expected.set(answered);
-        let patience = (now.since(begun) / 3).min(Duration::from_micros(limits::GATHER_US_MAX));
+        let patience = (now.since(begun) / 3).min(limits::FLUSH_DELAY_MAX);
         self.patience_end.set(Some(now.after(patience)));
         self.ending.beat();
     }
@@ -130,7 +130,7 @@ impl FlushCycles {
 
     /// The time from the start of a cycle until the next one may overlap it.
     fn spacing(&self) -> Duration {
-        const SLOW: Duration = Duration::from_micros(limits::FLUSH_CYCLE_SLOW_US);
+        const SLOW: Duration = limits::FLUSH_CYCLE_SLOW;
         // A single slow cycle says little about the disk: it may have waited behind prewritten zeros.
         let (before, last) = self.times.get();
         let usual = before.min(last);

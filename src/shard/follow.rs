@@ -110,26 +110,26 @@ fn name_of(metrics: &PartitionMetrics) -> String {
 
 /// Keeps a stream connected for as long as a partition is followed on it.
 async fn run(shard: Rc<Shard>, stream: Rc<LeaderStream>) {
-    let mut pause_ms = limits::REPLICA_BACKOFF_MS_MIN;
+    let mut pause = limits::REPLICA_BACKOFF_MIN;
     while !stream.is_over() {
         match dial(&shard, &stream).await {
             Ok(connection) => {
-                pause_ms = limits::REPLICA_BACKOFF_MS_MIN;
+                pause = limits::REPLICA_BACKOFF_MIN;
                 run_connection(&shard, &stream, connection).await;
             }
             Err(reason) => tracing::debug!("{}: {reason}", stream.key),
         }
         if !stream.is_over() {
-            rest(&shard.rt, &stream, pause_ms).await;
-            pause_ms = (2 * pause_ms).min(limits::REPLICA_BACKOFF_MS_MAX);
+            rest(&shard.rt, &stream, pause).await;
+            pause = (2 * pause).min(limits::REPLICA_BACKOFF_MAX);
         }
     }
     shard.state.borrow_mut().leader_streams.retain(|other| !Rc::ptr_eq(other, &stream));
 }
 
 /// Waits before the next attempt to connect. The wait ends early if the attempt may succeed now.
-async fn rest(rt: &Rt, stream: &LeaderStream, pause_ms: u64) {
-    or(stream.retry.notified(), rt.sleep(Duration::from_millis(pause_ms))).await;
+async fn rest(rt: &Rt, stream: &LeaderStream, pause: Duration) {
+    or(stream.retry.notified(), rt.sleep(pause)).await;
 }
 
 async fn dial(shard: &Shard, stream: &LeaderStream) -> Result<Connection, String> {

@@ -49,7 +49,7 @@ pub(crate) async fn run(shard: Rc<Shard>) {
 async fn keep_up(shard: &Rc<Shard>) {
     let mut shown_groups = Shown::default();
     while !shard.stopping.get() {
-        shard.rt.sleep(Duration::from_millis(limits::HOUSEKEEPING_MS)).await;
+        shard.rt.sleep(limits::HOUSEKEEPING_INTERVAL).await;
         if shard.checkpoint_is_due() {
             // After an error, the checkpoint is due again.
             let _saved = shard.write_checkpoint().await;

@@ -126,7 +126,7 @@ impl Shard {
             Err(error) => {
                 tracing::warn!("flush cycles of many logs stay slow, the shard has no journal: {error}");
                 if error.is_shortage() {
-                    self.rt.sleep(Duration::from_millis(limits::JOURNAL_RETRY_MS)).await;
+                    self.rt.sleep(limits::JOURNAL_RETRY).await;
                     Stage::Missing
                 } else {
                     Stage::Kept
@@ -186,7 +186,7 @@ impl Shard {
             self.flusher.wake();
             // The last log that needed the journal may be closed meanwhile, and then no flush cycle follows: check
             // again after a while.
-            or(self.cycles.next_end(), self.rt.sleep(Duration::from_millis(limits::TRUNCATE_RETRY_MS_MAX))).await;
+            or(self.cycles.next_end(), self.rt.sleep(limits::TRUNCATE_RETRY_MAX)).await;
             if self.stopping.get() {
                 // The broker is stopping. This never returns, so that the caller truncates nothing.
                 drop(one_at_a_time);

@@ -101,7 +101,7 @@ impl Shard {
 pub(crate) async fn tell_offsets(shard: Rc<Shard>) {
     loop {
         shard.offsets_moved.notified().await;
-        shard.rt.sleep(Duration::from_millis(limits::REPLICA_QUIET_MS)).await;
+        shard.rt.sleep(limits::REPLICA_QUIET).await;
         shard.state.borrow().follower_streams.iter().for_each(|stream| stream.tell_offsets());
     }
 }

@@ -18,8 +18,8 @@ use storage::log::{Pause, ReadAhead, ReadDone, ReadError, ReadPlan};
 use crate::limits;
 use crate::shard::Shard;
 
-const SLICE: Duration = Duration::from_micros(limits::READER_SLICE_US);
-const PAUSE_MAX: Duration = Duration::from_micros(limits::READER_PAUSE_US_MAX);
+const SLICE: Duration = limits::READER_SLICE;
+const PAUSE_MAX: Duration = limits::READER_PAUSE_MAX;
 
 /// State shared by all readers of a shard.
 pub(super) struct Readers {
@@ -53,7 +53,7 @@ impl Readers {
 impl Shard {
     /// Has this shard flushed records recently, as a leader or as a follower?
     pub(crate) fn has_producers(&self) -> bool {
-        let recent = Duration::from_millis(limits::PRODUCERS_RECENT_MS);
+        let recent = limits::PRODUCERS_RECENT;
         self.cycles.any_since(self.rt.now().before(recent))
     }
 

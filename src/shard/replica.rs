@@ -99,9 +99,9 @@ impl Refused {
         if std::mem::replace(&mut self.is_pausing, true) {
             return None;
         }
-        let pause_ms = limits::REPLICA_REFUSED_MS_MIN << self.times.min(16);
+        let pause = limits::REPLICA_REFUSED_MIN * (1 << self.times.min(16));
         self.times = self.times.saturating_add(1);
-        Some(Duration::from_millis(pause_ms.min(limits::REPLICA_REFUSED_MS_MAX)))
+        Some(pause.min(limits::REPLICA_REFUSED_MAX))
     }
     pub(crate) fn end_pause(&mut self) {
         self.is_pausing = false;

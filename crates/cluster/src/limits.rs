@@ -1,16 +1,18 @@
 //! The bounds of raft and of the connections between brokers, each with its reason.
 
-pub(crate) use metadata::limits::PEER_BACKOFF_MS_MAX;
+use std::time::Duration;
 
-/// Interval at which a shard checks whether its disk works, ms.
-pub const DISK_LOOK_MS: u64 = 500;
+pub(crate) use metadata::limits::PEER_BACKOFF_MAX;
 
-/// How long a disk may stall or fail before this broker's leaderships are moved to other brokers, ms.
-pub const DISK_PATIENCE_MS: u64 = 2_000;
+/// Interval at which a shard checks whether its disk works.
+pub const DISK_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// First pause before a peer is dialed again, ms; doubled each time. It is short so that this broker notices early when
+/// How long a disk may stall or fail before this broker's leaderships are moved to other brokers.
+pub const DISK_TROUBLE_MAX: Duration = Duration::from_secs(2);
+
+/// First pause before a peer is dialed again; doubled each time. It is short so that this broker notices early when
 /// the peer's process has ended: the peer's port then refuses connections.
-pub(crate) const PEER_BACKOFF_MS_MIN: u64 = 3;
+pub(crate) const PEER_BACKOFF_MIN: Duration = Duration::from_millis(3);
 
 /// Maximum frame size during cluster bootstrap, bytes: enough for several hundred voters.
 pub(crate) const BOOTSTRAP_FRAME_BYTES_MAX: usize = 64 << 10;
@@ -21,9 +23,9 @@ pub(crate) const CONTROL_FRAME_BYTES_MAX: usize = 8 << 20;
 /// Maximum number of metadata requests that one broker may have in flight to another.
 pub(crate) const CONTROL_CALLS_MAX: usize = 1024;
 
-/// Timeout of a metadata request between brokers, ms. It also limits how long the sender then waits for the change to
+/// Timeout of a metadata request between brokers. It also limits how long the sender then waits for the change to
 /// be applied to its own metadata.
-pub(crate) const CONTROL_WAIT_MS_MAX: u64 = 10_000;
+pub(crate) const CONTROL_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// Maximum frame size in the metadata Raft group, bytes: enough for a message that contains only the largest command.
 pub(crate) const RAFT_FRAME_BYTES_MAX: usize = 8 << 20;
@@ -35,5 +37,5 @@ pub(crate) const RAFT_QUEUE_MESSAGES_MAX: usize = 4096;
 /// queue is empty.
 pub(crate) const RAFT_QUEUE_BYTES_MAX: usize = 32 << 20;
 
-/// Longest time for connecting and the handshake between two brokers, ms; then the peer is dialed again.
-pub(crate) const PEER_HELLO_MS_MAX: u64 = 2_000;
+/// Longest time for connecting and the handshake between two brokers; then the peer is dialed again.
+pub(crate) const PEER_HELLO_MAX: Duration = Duration::from_secs(2);

@@ -203,16 +203,16 @@ impl Node {
         ticket.await.unwrap_or(Err(SubmitError::Stopping))
     }
 
-    /// Whether the raft log has waited for the disk for at least `ms`.
-    pub fn disk_stalls_for(&self, ms: u64) -> bool {
-        self.writing_since.get().is_some_and(|since| self.rt.now().since(since) >= Duration::from_millis(ms))
+    /// Whether the raft log has waited for the disk for at least `time`.
+    pub fn disk_stalls_for(&self, time: Duration) -> bool {
+        self.writing_since.get().is_some_and(|since| self.rt.now().since(since) >= time)
     }
 
     /// Resolves once the raft log has been blocked on the disk for so long that other brokers should take over
     /// leadership.
     pub(crate) async fn disk_has_stalled(&self) {
-        while !self.disk_stalls_for(limits::DISK_PATIENCE_MS) {
-            self.rt.sleep(Duration::from_millis(limits::DISK_LOOK_MS)).await;
+        while !self.disk_stalls_for(limits::DISK_TROUBLE_MAX) {
+            self.rt.sleep(limits::DISK_CHECK_INTERVAL).await;
         }
     }
 

@@ -1,5 +1,7 @@
 //! The bounds that the controller's decisions depend on.
 
+use std::time::Duration;
+
 /// The memory that a replica of an idle partition is charged, including its metadata and its metrics.
 pub const REPLICA_BYTES: usize = 12 << 10;
 
@@ -8,5 +10,5 @@ pub fn partitions_bytes(memory_bytes: u64) -> usize {
     usize::try_from(memory_bytes / 8).unwrap_or(usize::MAX)
 }
 
-/// Longest pause before a peer is dialed again, ms.
-pub const PEER_BACKOFF_MS_MAX: u64 = 1_000;
+/// Longest pause before a peer is dialed again.
+pub const PEER_BACKOFF_MAX: Duration = Duration::from_secs(1);

@@ -345,7 +345,7 @@ impl Isr {
             IsrAnswer::Refused => self.in_flight = None,
             IsrAnswer::Unknown => (self.in_flight, self.is_in_doubt) = (None, true),
         }
-        self.not_before = now.after(Duration::from_millis(limits::ISR_PROPOSAL_RETRY_MS));
+        self.not_before = now.after(limits::ISR_PROPOSAL_RETRY);
         true
     }
 

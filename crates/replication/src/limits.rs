@@ -1,17 +1,19 @@
 //! The time limits of leaders, each with its reason.
 
-/// Pause after a failed ISR change before the next proposal, ms. Metadata that explains the failure is probably on its
+use std::time::Duration;
+
+/// Pause after a failed ISR change before the next proposal. Metadata that explains the failure is probably on its
 /// way.
-pub(crate) const ISR_PROPOSAL_RETRY_MS: u64 = 100;
+pub(crate) const ISR_PROPOSAL_RETRY: Duration = Duration::from_millis(100);
 
-/// A follower that is behind and has flushed nothing for longer than this is not proposed for the ISR, ms. Every write
+/// A follower that is behind and has flushed nothing for longer than this is not proposed for the ISR. Every write
 /// with acks=-1 waits for the follower as soon as it is proposed, even if the controller refuses the proposal.
-pub(crate) const REPLICA_STANDS_STILL_MS: u64 = 1_000;
+pub(crate) const REPLICA_STANDS_STILL: Duration = Duration::from_secs(1);
 
-/// Time for which an in-sync follower may take to open its partitions with a new leader, ms. It must first learn of the
+/// Time for which an in-sync follower may take to open its partitions with a new leader. It must first learn of the
 /// election, and may have to truncate its log. A follower that cannot reach the leader would otherwise delay all
 /// acks=-1 produces for `replica.lag.time.max.ms`.
-pub(crate) const REPLICA_OPEN_MS: u64 = 2_500;
+pub(crate) const REPLICA_OPEN: Duration = Duration::from_millis(2_500);
 
-/// Time for which an in-sync follower may take to reopen its partitions after its stream has broken, ms.
-pub(crate) const REPLICA_REOPEN_MS: u64 = 500;
+/// Time for which an in-sync follower may take to reopen its partitions after its stream has broken.
+pub(crate) const REPLICA_REOPEN: Duration = Duration::from_millis(500);

@@ -189,12 +189,11 @@ impl Replica {
     /// Whether a member lacks records and has had no stream for longer than a follower needs to open a session. This
     /// limit is separate from the lag limit, which is for slow followers.
     fn is_cut_off(&self, view: &View<'_>) -> bool {
-        let (closed_at, opens_within_ms) = match self.session {
+        let (closed_at, opens_within) = match self.session {
             // It has not opened a session with this leader: the time counts from when it became a member here.
-            None => (self.caught_up_at, limits::REPLICA_OPEN_MS),
-            Some(_) => (self.closed_at, limits::REPLICA_REOPEN_MS),
+            None => (self.caught_up_at, limits::REPLICA_OPEN),
+            Some(_) => (self.closed_at, limits::REPLICA_REOPEN),
         };
-        let opens_within = Duration::from_millis(opens_within_ms);
         self.flushed_end != Some(view.log_end) && closed_at.is_some_and(|at| view.now.since(at) > opens_within)
     }
 
@@ -202,7 +201,7 @@ impl Replica {
     /// recently. Produces wait for a replica as soon as it is proposed for the ISR, before the controller agrees. So a
     /// replica whose disk is full or stalls must not be proposed.
     fn streams(&self, view: &View<'_>) -> bool {
-        let patience = Duration::from_millis(limits::REPLICA_STANDS_STILL_MS);
+        let patience = limits::REPLICA_STANDS_STILL;
         let moves = || self.moved.is_some_and(|(_, at)| view.now.since(at) <= patience);
         self.is_open && self.flushed_end.is_some_and(|end| end == view.log_end || moves())
     }

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use crate::Rt;
 
-/// Pause before a necessary write is retried after there was no space, ms.
-pub const NO_SPACE_RETRY_MS: u64 = 500;
+/// Pause before a necessary write is retried after there was no space.
+pub const NO_SPACE_RETRY: Duration = Duration::from_millis(500);
 
 /// Repeats `attempt` until it succeeds, or fails with an error for which `is_waited_out` is false. Logs `notice` the
 /// first time that it has to wait.
@@ -28,6 +28,6 @@ pub async fn wait_out<T, E: Display>(
         if !std::mem::replace(&mut is_told, true) {
             tracing::warn!("{notice}: {error}");
         }
-        rt.sleep(Duration::from_millis(NO_SPACE_RETRY_MS)).await;
+        rt.sleep(NO_SPACE_RETRY).await;
     }
 }

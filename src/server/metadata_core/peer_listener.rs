@@ -70,11 +70,11 @@ impl PeerListener {
     }
 
     async fn accept(self: Rc<Self>, listener: Listener) {
-        let mut backoff_ms = limits::ACCEPT_BACKOFF_MS_MIN;
+        let mut backoff = limits::ACCEPT_BACKOFF_MIN;
         loop {
             match listener.accept().await {
                 Ok(accepted) if self.connections.get() < limits::PEER_CONNECTIONS_MAX => {
-                    backoff_ms = limits::ACCEPT_BACKOFF_MS_MIN;
+                    backoff = limits::ACCEPT_BACKOFF_MIN;
                     self.connections.set(self.connections.get() + 1);
                     let peer_listener = self.clone();
                     self.rt.spawn(async move {
@@ -87,9 +87,9 @@ impl PeerListener {
                 }
                 Ok(_) => tracing::warn!("more than {} connections of peers", limits::PEER_CONNECTIONS_MAX),
                 Err(error) => {
-                    tracing::warn!("accept: {error}; trying again in {backoff_ms} ms");
-                    self.rt.sleep(Duration::from_millis(backoff_ms)).await;
-                    backoff_ms = (backoff_ms * 2).min(limits::ACCEPT_BACKOFF_MS_MAX);
+                    tracing::warn!("accept: {error}; trying again in {} ms", backoff.as_millis());
+                    self.rt.sleep(backoff).await;
+                    backoff = (backoff * 2).min(limits::ACCEPT_BACKOFF_MAX);
                 }
             }
         }

@@ -88,7 +88,7 @@ impl Session {
             }
             self.declare(defaults).await;
             let shards = &self.metrics.shards;
-            if self.node.disk_stalls_for(limits::DISK_PATIENCE_MS)
+            if self.node.disk_stalls_for(limits::DISK_TROUBLE_MAX)
                 || blocked.any()
                 || shards.iter().any(|shard| shard.disk_trouble.get() > 0)
             {
@@ -123,8 +123,7 @@ impl Session {
     }
 
     async fn next_is_due(&self, begun: Monotonic) {
-        let interval =
-            if self.wants_to_leave.get() { Duration::from_millis(limits::LEAVE_HEARTBEAT_MS) } else { self.interval };
+        let interval = if self.wants_to_leave.get() { limits::LEAVE_HEARTBEAT } else { self.interval };
         self.rt.sleep(interval.saturating_sub(self.rt.now().since(begun))).await;
     }
 
@@ -165,11 +164,14 @@ impl Session {
         let gone =
             async { self.heard.until(|| self.stands.get().filter(|stands| stands.may_leave).map(|_| true)).await };
         let late = async {
-            self.rt.sleep(Duration::from_millis(limits::LEAVE_MS_MAX)).await;
+            self.rt.sleep(limits::LEAVE_MAX).await;
             false
         };
         if !or(gone, late).await {
-            tracing::warn!("the controller did not move this broker's leaderships within {} ms", limits::LEAVE_MS_MAX);
+            tracing::warn!(
+                "the controller did not move this broker's leaderships within {} ms",
+                limits::LEAVE_MAX.as_millis()
+            );
         }
     }
 }
@@ -188,7 +190,7 @@ async fn register(rt: &Rt, control: &Control, registration: BrokerRegistration) 
             Ok(Reply::RegisterBroker(Ok(epoch))) => return Ok(epoch),
             Ok(Reply::RegisterBroker(Err(error))) => return Err(error.to_string()),
             Err(SubmitError::NotController { .. } | SubmitError::Busy | SubmitError::Unknown) => {
-                rt.sleep(Duration::from_millis(limits::METADATA_RETRY_MS)).await;
+                rt.sleep(limits::METADATA_RETRY).await;
             }
             Ok(_) => return Err("the broker was not registered".into()),
             Err(error @ (SubmitError::TooLarge(_) | SubmitError::Stopping)) => return Err(error.to_string()),

@@ -19,9 +19,7 @@ use crate::limits;
 use crate::mesh::Mesh;
 use crate::message::{Core, MetadataHealth};
 
-const LOOK: Duration = Duration::from_millis(limits::DISK_LOOK_MS);
-
-/// The shards whose threads have not replied for [`limits::DISK_PATIENCE_MS`].
+/// The shards whose threads have not replied for [`limits::DISK_TROUBLE_MAX`].
 #[derive(Clone)]
 pub(crate) struct BlockedShards(Rc<[Cell<bool>]>);
 
@@ -46,14 +44,14 @@ impl BlockedShards {
     async fn watch_one(self, rt: Rt, node: Rc<Node>, mesh: Mesh, shard: ShardId) {
         let is_blocked = &self.0[shard.0];
         loop {
-            rt.sleep(LOOK).await;
+            rt.sleep(limits::DISK_CHECK_INTERVAL).await;
             let health = MetadataHealth {
-                stalls: node.disk_stalls_for(limits::DISK_CLIENTS_MS),
+                stalls: node.disk_stalls_for(limits::DISK_STALL_FOR_CLIENTS_MAX),
                 others_may_elect: node.others_may_elect(),
             };
             let blocks = async {
-                for _ in 0..limits::DISK_PATIENCE_MS / limits::DISK_LOOK_MS {
-                    rt.sleep(LOOK).await;
+                for _ in 0..limits::DISK_TROUBLE_MAX.as_millis() / limits::DISK_CHECK_INTERVAL.as_millis() {
+                    rt.sleep(limits::DISK_CHECK_INTERVAL).await;
                 }
                 is_blocked.set(true);
                 tracing::warn!(

@@ -36,7 +36,7 @@ pub(crate) async fn tell(shard: Rc<Shard>) {
         shard.deletions.come.notified().await;
         let ids = std::mem::take(&mut *shard.deletions.partitions.borrow_mut());
         while shard.write_checkpoint().await.is_err() {
-            shard.rt.sleep(Duration::from_millis(shortage::NO_SPACE_RETRY_MS)).await;
+            shard.rt.sleep(shortage::NO_SPACE_RETRY).await;
         }
         let state = shard.state.borrow();
         for id in ids {

@@ -1,7 +1,7 @@
 //! Leaders that are suspected to have just failed, because a replication stream from them has broken.
 //!
 //! *Which core*: the followers' shard.
-//! *Invariants*: a leader is suspected for at most [`limits::LEADER_DOUBT_MS`]. The suspicion ends earlier when its
+//! *Invariants*: a leader is suspected for at most [`limits::LEADER_SUSPECTED_MAX`]. The suspicion ends earlier when its
 //! stream is connected again.
 //! *Not here*: the election of the next leader (the controller).
 //! *Why*: a client whose leader fails asks another broker for the new leader at once. If the response still names the
@@ -20,7 +20,7 @@ use crate::shard::Shard;
 impl LeaderStream {
     /// Marks the leader as suspected: the connection to it has ended although it was still needed.
     pub(super) fn doubt(&self, now: Monotonic) {
-        self.in_doubt_until.set(Some(now.after(Duration::from_millis(limits::LEADER_DOUBT_MS))));
+        self.in_doubt_until.set(Some(now.after(limits::LEADER_SUSPECTED_MAX)));
     }
 }
 

@@ -58,7 +58,7 @@ struct State {
     later_due: Option<Monotonic>,
     /// The length of the next delay. It doubles each time, and is reset when a partition is added, because a new leader
     /// may begin to lead a moment after its election.
-    later_pause_ms: u64,
+    later_pause: Duration,
 }
 
 /// The partitions for which a message must be sent, by kind of message. They are sent in this order.
@@ -103,7 +103,7 @@ impl LeaderStream {
         {
             let state = &mut *self.state.borrow_mut();
             state.partitions.insert(id);
-            state.later_pause_ms = 0;
+            state.later_pause = Duration::ZERO;
         }
         self.open(id);
     }
@@ -127,9 +127,9 @@ impl LeaderStream {
     pub(super) fn open_later(&self, id: PartitionId, now: Monotonic) {
         let state = &mut *self.state.borrow_mut();
         if state.later_due.is_none() {
-            let pause_ms = state.later_pause_ms.max(limits::REPLICA_REOPEN_MS_MIN);
-            state.later_due = Some(now.after(Duration::from_millis(pause_ms)));
-            state.later_pause_ms = (2 * pause_ms).min(limits::REPLICA_REOPEN_MS_MAX);
+            let pause = state.later_pause.max(limits::REPLICA_REOPEN_MIN);
+            state.later_due = Some(now.after(pause));
+            state.later_pause = (2 * pause).min(limits::REPLICA_REOPEN_MAX);
         }
         state.later.push(id);
         self.news.notify();

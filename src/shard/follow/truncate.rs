@@ -180,7 +180,7 @@ impl Shard {
         number: u64,
         to: LogEndOffset,
     ) -> Result<Option<(Option<TruncatePlan>, Pass)>, NotOpened> {
-        let mut pause_ms = 1;
+        let mut pause = Duration::from_millis(1);
         loop {
             {
                 let state = &mut *self.state.borrow_mut();
@@ -198,8 +198,8 @@ impl Shard {
                     Err(TruncateError::Busy) => self.write_back_soon(&mut state.journalling, &replica.log),
                 }
             }
-            self.rt.sleep(Duration::from_millis(pause_ms)).await;
-            pause_ms = (2 * pause_ms).min(limits::TRUNCATE_RETRY_MS_MAX);
+            self.rt.sleep(pause).await;
+            pause = (2 * pause).min(limits::TRUNCATE_RETRY_MAX);
         }
     }
 

@@ -42,7 +42,7 @@ struct Cleaner {
 pub(in crate::shard) async fn run(shard: Rc<Shard>) {
     let mut cleaner = Cleaner { shard: shard.clone(), clock: AgeClock::default(), failed: BTreeMap::new() };
     let interval = |broker: &BrokerConfig| Duration::from_millis(broker.log_cleaner_backoff_ms).max(LOOK_INTERVAL_MIN);
-    let piece = Duration::from_millis(limits::HOUSEKEEPING_MS);
+    let piece = limits::HOUSEKEEPING_INTERVAL;
     while shard.rest(piece, interval, || !shard.stopping.get()).await {
         while cleaner.round().await {}
     }

@@ -24,7 +24,6 @@ use crate::shard::replica::Role;
 /// Maximum number of chunks in flight. This many fill the largest stream window, so a higher limit would have no
 /// effect.
 const WINDOW_MAX: usize = limits::REPLICA_WINDOW_BYTES_MAX / limits::REPLICA_READ_BYTES;
-const ACK_WAIT: Duration = Duration::from_millis(limits::CATCH_UP_ACK_MS_MAX);
 
 /// A chunk of records that was read from disk for a follower.
 struct Piece {
@@ -59,14 +58,14 @@ pub(super) async fn run(shard: Rc<Shard>, stream: Rc<FollowerStream>) {
         stream.news.notify();
         window = if is_urgent || !shard.has_producers() { 2 * window } else { window - 1 }.clamp(1, WINDOW_MAX);
         // A follower may ignore one partition for seconds, and the others must not wait for that.
-        let deadline = shard.rt.now().after(ACK_WAIT);
+        let deadline = shard.rt.now().after(limits::CATCH_UP_ACK_MAX);
         for (id, session, end_offset) in under_way.drain(..under_way.len().saturating_sub(window - 1)) {
             or(stream.acknowledged(id, session, end_offset), shard.rt.sleep_until(deadline)).await;
         }
         let due = begun.after(Duration::from_micros(bytes.saturating_mul(1_000_000) / bytes_per_second));
         // Even one chunk at a time keeps the follower's disk busy, so new records get a third of the time to themselves.
         let now = shard.rt.now();
-        let pause = if window == 1 { now.since(begun).min(ACK_WAIT) / 2 } else { Duration::ZERO };
+        let pause = if window == 1 { now.since(begun).min(limits::CATCH_UP_ACK_MAX) / 2 } else { Duration::ZERO };
         shard.rt.sleep_until(due.max(now.after(pause))).await;
     }
 }

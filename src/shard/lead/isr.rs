@@ -44,8 +44,8 @@ pub(crate) async fn keep_time(shard: Rc<Shard>) {
         shard.waiting.notified().await;
         loop {
             let is_produce_waiting = shard.state.borrow().produces.waiting() > 0;
-            let pause_ms = if is_produce_waiting { limits::PRODUCE_TIMEOUT_SWEEP_MS } else { limits::ISR_LOOK_MS };
-            shard.rt.sleep(Duration::from_millis(pause_ms)).await;
+            let pause = if is_produce_waiting { limits::PRODUCE_TIMEOUT_SWEEP } else { limits::ISR_CHECK_INTERVAL };
+            shard.rt.sleep(pause).await;
             if !shard.look_at_replicas(patience) && !is_produce_waiting {
                 break;
             }

@@ -172,7 +172,7 @@ impl Shard {
             Err(error) => {
                 let name = self.state.borrow().name_of(id);
                 tracing::error!("{name}: followers cannot begin, for offset {offset} cannot be read: {error}");
-                self.rt.sleep(Duration::from_millis(limits::REPLICA_REFUSED_MS_MAX)).await;
+                self.rt.sleep(limits::REPLICA_REFUSED_MAX).await;
                 None
             }
         };

@@ -28,7 +28,7 @@ pub(super) struct Early {
 
 impl Early {
     pub(super) fn new(part: ProducePart, ticket: ProduceTicket, terms: Terms) -> Early {
-        let until = terms.now.after(Duration::from_millis(limits::LEADERSHIP_AWAITED_MS_MAX));
+        let until = terms.now.after(limits::LEADERSHIP_AWAITED_MAX);
         Early { part, ticket, terms, until }
     }
 }

@@ -12,7 +12,7 @@ fn a_consumer_of_a_backlog_waits_for_the_disk_only_at_the_start() {
     for _ in 0..BATCHES {
         rig.produce(0, 100_000);
     }
-    rig.pass(Duration::from_millis(limits::PRODUCERS_RECENT_MS));
+    rig.pass(limits::PRODUCERS_RECENT);
     let (mut at, mut fetches, mut waited) = (0, 0, Vec::new());
     while at < BATCHES {
         let before_ns = rig.now_ns();
@@ -41,10 +41,10 @@ fn readers_pause_for_a_flush_cycle_but_not_for_a_stalled_disk() {
         (rig.now_ns() - before_ns) / 1_000
     };
     assert_eq!([pause_us(), pause_us()], [1, 0], "one poll for I/O opens a time slice");
-    rig.pass(Duration::from_micros(limits::READER_SLICE_US));
+    rig.pass(limits::READER_SLICE);
     rig.disk.stall_until(rig.now_ns() + 1_000_000_000);
     let _waiting = rig.begin_produce(0, 100);
-    assert_eq!(pause_us(), 1 + limits::READER_PAUSE_US_MAX);
-    rig.pass(Duration::from_micros(limits::READER_PAUSE_US_MAX - 1));
+    assert_eq!(pause_us(), 1 + limits::READER_PAUSE_MAX.as_micros() as u64);
+    rig.pass(limits::READER_PAUSE_MAX - Duration::from_micros(1));
     assert_eq!(pause_us(), 0, "readers may work for as long as they have paused");
 }

@@ -72,7 +72,7 @@ fn a_request_to_a_lost_leader_gets_the_next_one_or_times_out() {
     let begun_ns = cluster.now_ns();
     assert_eq!(cluster.run(leader_told_by(&cluster, 3)), Some(Some(BrokerId(2))), "nobody else was elected");
     let waited = Duration::from_nanos(cluster.now_ns() - begun_ns);
-    assert!(!waited.is_zero() && waited <= Duration::from_millis(limits::LEADER_DOUBT_MS), "{waited:?}");
+    assert!(!waited.is_zero() && waited <= limits::LEADER_SUSPECTED_MAX, "{waited:?}");
 }
 
 /// An old leader restarts with records at its log's end that no other replica has.

@@ -1,7 +1,7 @@
 //! Dials a peer: connects, sends a hello, and checks the answer.
 //!
 //! *Which core*: any.
-//! *Invariants*: dialing ends within [`limits::PEER_HELLO_MS_MAX`]; it succeeds only if the intended broker answers
+//! *Invariants*: dialing ends within [`limits::PEER_HELLO_MAX`]; it succeeds only if the intended broker answers
 //! with a welcome, which it sends only to brokers of its own cluster (or to any while a cluster is created).
 //! *Not here*: when to try again (the caller backs off).
 
@@ -41,7 +41,7 @@ pub enum DialError {
     /// The peer has no configured address.
     #[error("broker {} has no address", .0.0)]
     Unknown(BrokerId),
-    #[error("no answer within {} ms", limits::PEER_HELLO_MS_MAX)]
+    #[error("no answer within {} ms", limits::PEER_HELLO_MAX.as_millis())]
     TimedOut,
     /// The process at the peer's address did not answer like a broker.
     #[error("it does not speak as a broker does: {0}")]
@@ -81,7 +81,7 @@ pub async fn dial(
     frame_bytes_max: usize,
 ) -> Result<Connection, DialError> {
     let late = async {
-        rt.sleep(Duration::from_millis(limits::PEER_HELLO_MS_MAX)).await;
+        rt.sleep(limits::PEER_HELLO_MAX).await;
         Err(DialError::TimedOut)
     };
     let each_in_turn = async {

@@ -43,7 +43,7 @@ pub enum IncomingError {
     /// The peer closed the connection before it sent anything.
     #[error("it said nothing")]
     Silent,
-    #[error("no hello within {} ms", limits::PEER_HELLO_MS_MAX)]
+    #[error("no hello within {} ms", limits::PEER_HELLO_MAX.as_millis())]
     TimedOut,
     /// The peer did not send a hello.
     #[error(transparent)]
@@ -65,7 +65,7 @@ impl From<io::Error> for IncomingError {
 /// See [`IncomingError`]; the connection is closed.
 pub async fn receive(rt: &Rt, accepted: Accepted, local: &Local) -> Result<Incoming, IncomingError> {
     let late = async {
-        rt.sleep(Duration::from_millis(limits::PEER_HELLO_MS_MAX)).await;
+        rt.sleep(limits::PEER_HELLO_MAX).await;
         Err(IncomingError::TimedOut)
     };
     or(hear(accepted, local), late).await

@@ -262,7 +262,7 @@ impl Bootstrap {
 
     async fn ask_one(&self, node: BrokerId, question: &Question) -> Option<Heard> {
         let late = async {
-            self.peers.rt.sleep(Duration::from_millis(limits::PEER_HELLO_MS_MAX)).await;
+            self.peers.rt.sleep(limits::PEER_HELLO_MAX).await;
             None
         };
         let asked = async {

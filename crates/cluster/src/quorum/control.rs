@@ -2,7 +2,7 @@
 //!
 //! *Which core*: metadata.
 //! *Invariants*: a caller gets one answer, after this node and all its shards have applied the change. The caller waits
-//! at most [`limits::CONTROL_WAIT_MS_MAX`] for the controller's answer, and at most that long again for this node to
+//! at most [`limits::CONTROL_WAIT_MAX`] for the controller's answer, and at most that long again for this node to
 //! apply the change. A request that was sent but not answered may have taken effect, so this module never resends it.
 //! The number of calls in flight is bounded on both sides.
 //! *Not here*: retrying a request after an election (the caller decides, because it knows its client's timeout).
@@ -62,14 +62,14 @@ impl Control {
             return Err(SubmitError::Busy);
         }
         let late = async {
-            self.peers.rt.sleep(Duration::from_millis(limits::CONTROL_WAIT_MS_MAX)).await;
+            self.peers.rt.sleep(limits::CONTROL_WAIT_MAX).await;
             Err(SubmitError::Unknown)
         };
         let AnswerFrame { outcome, version, .. } = or(client.call(bytes), late).await?;
         if outcome.is_ok() {
             // The change has taken effect even if this node does not apply it in time. Stop waiting if the local disk
             // stalls, because the node cannot apply the change during a stall.
-            let late = self.peers.rt.sleep(Duration::from_millis(limits::CONTROL_WAIT_MS_MAX));
+            let late = self.peers.rt.sleep(limits::CONTROL_WAIT_MAX);
             or(self.node.reached(version), or(late, self.node.disk_has_stalled())).await;
         }
         outcome

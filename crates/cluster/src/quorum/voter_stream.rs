@@ -134,13 +134,13 @@ impl VoterStream {
 
     /// Keeps the voter connected until the stream is closed.
     pub(super) async fn run(self: Rc<Self>) {
-        let (mut backoff_ms, mut told) = (limits::PEER_BACKOFF_MS_MIN, String::new());
+        let (mut backoff, mut told) = (limits::PEER_BACKOFF_MIN, String::new());
         let peer = self.voter.node_id.0;
         while !self.state.borrow().is_closed {
             match self.connect().await {
                 Ok(connection) => {
                     tracing::info!("metadata: connected to broker {peer}");
-                    (backoff_ms, told) = (limits::PEER_BACKOFF_MS_MIN, String::new());
+                    (backoff, told) = (limits::PEER_BACKOFF_MIN, String::new());
                     self.send_over(connection).await;
                 }
                 // Each error is logged once, because there are several attempts a second.
@@ -150,8 +150,8 @@ impl VoterStream {
                 }
                 Err(_) => {}
             }
-            or(self.retry.notified(), self.peers.rt.sleep(Duration::from_millis(backoff_ms))).await;
-            backoff_ms = (backoff_ms * 2).min(limits::PEER_BACKOFF_MS_MAX);
+            or(self.retry.notified(), self.peers.rt.sleep(backoff)).await;
+            backoff = (backoff * 2).min(limits::PEER_BACKOFF_MAX);
         }
     }
 

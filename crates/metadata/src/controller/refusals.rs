@@ -23,7 +23,7 @@ const LAST_WORDS: Duration = Duration::from_millis(200);
 
 /// How long a refusal says that a port is closed. The port is dialed again sooner, so an older refusal means that later
 /// attempts got no answer at all.
-const CLOSED_FOR: Duration = Duration::from_millis(3 * limits::PEER_BACKOFF_MS_MAX);
+const CLOSED_FOR: Duration = limits::PEER_BACKOFF_MAX.saturating_mul(3);
 
 /// The refused connections of each broker; see the module.
 #[derive(Clone, Debug, Default)]

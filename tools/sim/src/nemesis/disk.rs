@@ -20,7 +20,8 @@ const REFUSALS: [FaultOn; 8] = [
     FaultOn::SyncDir,
 ];
 /// How long a disk stalls, in ms: 0.5 to 8 times the disk timeout after which a broker gives up its leaderships.
-const STALL_MS: std::ops::RangeInclusive<u64> = limits::DISK_PATIENCE_MS / 2..=8 * limits::DISK_PATIENCE_MS;
+const STALL_MS: std::ops::RangeInclusive<u64> = TROUBLE_MS / 2..=8 * TROUBLE_MS;
+const TROUBLE_MS: u64 = limits::DISK_TROUBLE_MAX.as_millis() as u64;
 
 impl Nemesis {
     /// Makes one upcoming disk operation fail, or all operations of one kind.
