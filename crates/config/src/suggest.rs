@@ -6,10 +6,10 @@
 /// The candidate most similar to `word`; `None` if no candidate is similar enough.
 pub(crate) fn nearest<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let word = normal(word);
-    let edits_max = (word.len() / 3).max(2);
+    let edits_max = (word.chars().count() / 3).max(2);
     candidates
         .into_iter()
-        .map(|candidate| (distance(&word, &normal(candidate)), candidate))
+        .map(|candidate| (strsim::osa_distance(&word, &normal(candidate)), candidate))
         .filter(|(edits, _)| *edits <= edits_max)
         .min_by_key(|(edits, _)| *edits)
         .map(|(_, candidate)| candidate)
@@ -21,27 +21,8 @@ pub(crate) fn hint<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str>
 }
 
 /// Normalises a name so that comparisons ignore case and the choice of separator.
-fn normal(word: &str) -> Vec<char> {
+fn normal(word: &str) -> String {
     word.chars().map(|c| if c == '_' || c == '-' { '.' } else { c.to_ascii_lowercase() }).collect()
-}
-
-/// Number of edits between two words: insertions, deletions, replacements, and swaps of neighbours.
-fn distance(from: &[char], to: &[char]) -> usize {
-    // Only three rows of the usual edit-distance matrix are kept, because a swap looks back two rows.
-    let mut before: Vec<usize> = vec![0; to.len() + 1];
-    let mut above: Vec<usize> = (0..=to.len()).collect();
-    for i in 1..=from.len() {
-        let mut row = vec![i; to.len() + 1];
-        for j in 1..=to.len() {
-            let replaced = above[j - 1] + usize::from(from[i - 1] != to[j - 1]);
-            row[j] = replaced.min(above[j] + 1).min(row[j - 1] + 1);
-            if i > 1 && j > 1 && from[i - 1] == to[j - 2] && from[i - 2] == to[j - 1] {
-                row[j] = row[j].min(before[j - 2] + 1);
-            }
-        }
-        before = std::mem::replace(&mut above, row);
-    }
-    above[to.len()]
 }
 
 #[cfg(test)]
@@ -49,17 +30,6 @@ mod tests {
     use super::*;
 
     const NAMES: [&str; 4] = ["num.partitions", "log.retention.ms", "log.retention.minutes", "kafka-port"];
-
-    #[test]
-    fn edits_are_counted() {
-        for (from, to, edits) in
-            [("", "abc", 3), ("abc", "abc", 0), ("abc", "acb", 1), ("kitten", "sitting", 3), ("ca", "abc", 3)]
-        {
-            let (from, to): (Vec<char>, Vec<char>) = (from.chars().collect(), to.chars().collect());
-            assert_eq!(distance(&from, &to), edits);
-            assert_eq!(distance(&to, &from), edits);
-        }
-    }
 
     #[test]
     fn a_misspelt_name_finds_the_intended_one() {
