@@ -7,7 +7,6 @@
 //! of the blocking pool.
 
 use std::cell::Cell;
-use std::time::Duration;
 
 use bytes::Bytes;
 use model::Monotonic;

@@ -6,8 +6,6 @@
 //! *Why* two budgets for produce requests that are still arriving: a request of 1 MiB takes minutes on a slow link.
 //! After half a second it moves to the second budget, where only other slow requests wait for it.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use futures_lite::future::or;
 use net::frame::FrameReader;

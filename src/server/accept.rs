@@ -8,7 +8,6 @@
 
 use std::cell::RefCell;
 use std::rc::Rc;
-use std::time::Duration;
 
 use model::{Monotonic, ShardId};
 use net::stream::Listener;

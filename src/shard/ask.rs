@@ -3,8 +3,6 @@
 //! *Invariants*: a shard waits for an answer for at most [`limits::CONTROLLER_ANSWER_MAX`].
 //! *Not here*: finding and reaching the controller (metadata core).
 
-use std::time::Duration;
-
 use futures_lite::future::or;
 use metadata::request as metadata_request;
 

@@ -13,7 +13,6 @@ mod step_down;
 use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::rc::Rc;
-use std::time::Duration;
 
 use metadata::controller::FailedLog;
 use metadata::request as metadata_request;

@@ -13,7 +13,6 @@ mod retention;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_lite::future::or;
 use model::PartitionId;

@@ -10,7 +10,6 @@
 
 use std::collections::VecDeque;
 use std::rc::Rc;
-use std::time::Duration;
 
 use futures_lite::future::or;
 use model::PartitionId;

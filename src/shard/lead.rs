@@ -19,7 +19,6 @@ mod receive;
 mod send;
 
 use std::rc::Rc;
-use std::time::Duration;
 
 use cluster::peer::hello::{Hello, Purpose};
 use cluster::peer::supported::Supported;

@@ -8,7 +8,6 @@
 use std::cell::{Cell, OnceCell, RefCell};
 use std::net::SocketAddr;
 use std::rc::Rc;
-use std::time::Duration;
 
 use cluster::peer::hello::Purpose;
 use cluster::peer::{Incoming, IncomingError, Local, receive};

@@ -7,8 +7,6 @@
 //! *Why*: a client whose leader fails asks another broker for the new leader at once. If the response still names the
 //! failed one, librdkafka asks again only after a second, although the next leader is elected within some tens of ms.
 
-use std::time::Duration;
-
 use futures_lite::future::or;
 use metadata::image::Image;
 use model::{BrokerId, Monotonic};

@@ -4,7 +4,6 @@
 //! after that.
 
 use std::rc::Rc;
-use std::time::Duration;
 
 use cluster::peer::replica::{BadEntry, Entries, Entry, Message};
 use model::PartitionId;

@@ -7,8 +7,6 @@
 //! *Why*: a client that creates a topic learns its leader from one broker, and may reach that leader a few ms before it
 //! is ready to lead.
 
-use std::time::Duration;
-
 use model::{BrokerId, Monotonic, PartitionId};
 use replication::{Effects, ProduceTicket};
 

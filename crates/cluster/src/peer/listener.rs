@@ -6,7 +6,6 @@
 //! *Not here*: accepting connections (server), what they are used for.
 
 use std::io;
-use std::time::Duration;
 
 use futures_lite::future::or;
 use model::BrokerId;

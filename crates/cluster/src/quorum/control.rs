@@ -13,7 +13,6 @@ mod frame;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
-use std::time::Duration;
 
 use futures_lite::future::or;
 use metadata::request::{Reply, Request, SubmitError};
