@@ -6,6 +6,8 @@
 //! postcard's encoding, so new variants are only added at the end.
 //! *Not here*: decisions (controller), Kafka's error codes (api).
 
+pub mod wire;
+
 use model::{BrokerEpoch, BrokerId, IsrAnswer, IsrProposal, LostReplica, ReplicationDefaults, StepDown};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -188,3 +190,6 @@ pub enum SubmitError {
     #[error("the metadata node is stopping")]
     Stopping,
 }
+
+#[cfg(test)]
+mod tests;
