@@ -17,7 +17,7 @@ use config::running::Running;
 use futures_lite::future::or;
 use futures_util::future::join_all;
 use metadata::image::Image;
-use metadata::request as metadata_request;
+use metadata::request::{ControllerCall, SubmitError};
 use metrics::ShardMetrics;
 use model::{Monotonic, PartitionId, ShardId};
 use runtime::Rt;
@@ -142,31 +142,31 @@ impl Broker {
 
     /// Changes the metadata. Resolves once the change is committed and every shard of this broker has applied it. While
     /// there is no controller, the request is retried for up to `wait`.
-    pub(crate) async fn change_metadata(
+    pub(crate) async fn change_metadata<C: ControllerCall>(
         &self,
-        request: metadata_request::Request,
+        request: C,
         wait: Duration,
-    ) -> Result<metadata_request::Reply, metadata_request::SubmitError> {
+    ) -> Result<C::Reply, SubmitError> {
         let deadline = self.rt.now().after(wait.min(limits::METADATA_WAIT_MAX));
         loop {
-            let asked = self.mesh.call(Core::Metadata, request.clone());
-            match asked.await.unwrap_or(Err(metadata_request::SubmitError::Stopping)) {
+            let asked = self.mesh.call(Core::Metadata, request.clone().into());
+            match asked.await.unwrap_or(Err(SubmitError::Stopping)) {
                 // Nothing was changed, so it is safe to try again. Another controller is probably being elected.
-                Err(metadata_request::SubmitError::NotController { .. }) if self.rt.now() < deadline => {
+                Err(SubmitError::NotController { .. }) if self.rt.now() < deadline => {
                     self.rt.sleep(limits::METADATA_RETRY).await;
                 }
-                outcome => return outcome,
+                outcome => return C::from_reply(outcome?),
             }
         }
     }
 
     /// As [`Broker::change_metadata`], but returns `None` after `time`, even if the controller's disk stalls. The
     /// change may still be committed later, so this is only for requests that are repeated anyway.
-    pub(crate) async fn change_metadata_within(
+    pub(crate) async fn change_metadata_within<C: ControllerCall>(
         &self,
-        request: metadata_request::Request,
+        request: C,
         time: Duration,
-    ) -> Option<Result<metadata_request::Reply, metadata_request::SubmitError>> {
+    ) -> Option<Result<C::Reply, SubmitError>> {
         let late = async {
             self.rt.sleep(time).await;
             None

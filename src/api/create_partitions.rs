@@ -10,7 +10,7 @@ use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicR
 use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use metadata::controller::{CreatePartitionsError, PartitionIncrease};
-use metadata::request::{Reply, Request, SubmitError};
+use metadata::request::CreatePartitions;
 use model::BrokerId;
 
 use crate::api::error::{Code, KafkaCode};
@@ -19,11 +19,8 @@ use crate::broker::{Broker, timeout};
 pub(crate) async fn run(broker: &Rc<Broker>, request: CreatePartitionsRequest) -> CreatePartitionsResponse {
     let names: Vec<String> = request.topics.iter().map(|topic| topic.name.to_string()).collect();
     let topics = request.topics.into_iter().map(change).collect();
-    let change = Request::CreatePartitions { topics, validate_only: request.validate_only };
-    let outcomes = broker.change_metadata(change, timeout(request.timeout_ms)).await.and_then(|reply| match reply {
-        Reply::CreatePartitions(outcomes) => Ok(outcomes),
-        _ => Err(SubmitError::Unknown),
-    });
+    let change = CreatePartitions { topics, validate_only: request.validate_only };
+    let outcomes = broker.change_metadata(change, timeout(request.timeout_ms)).await;
     for (name, outcome) in outcomes.iter().flatten() {
         if let Err(CreatePartitionsError::OverBudget(why)) = outcome {
             broker.shard.on_over_budget("partitions", format_args!("refused to add partitions to topic {name}: {why}"));

@@ -14,7 +14,7 @@ use kafka_protocol::messages::create_topics_response::{CreatableTopicConfigs, Cr
 use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use metadata::controller::{CreateTopicError, CreatedTopic, ManualAssignment, NewTopic};
-use metadata::request::{Reply, Request, SubmitError};
+use metadata::request::{CreateTopics, SubmitError};
 use model::BrokerId;
 use runtime::local;
 
@@ -82,8 +82,7 @@ async fn create(
     validate_only: bool,
     wait: Duration,
 ) -> Result<Vec<Outcome>, SubmitError> {
-    let reply = broker.change_metadata(Request::CreateTopics { topics, validate_only }, wait).await?;
-    let Reply::CreateTopics(outcomes) = reply else { return Err(SubmitError::Unknown) };
+    let outcomes = broker.change_metadata(CreateTopics { topics, validate_only }, wait).await?;
     for (name, outcome) in &outcomes {
         if let Err(CreateTopicError::OverBudget(why)) = outcome {
             broker.shard.on_over_budget("partitions", format_args!("refused to create topic {name}: {why}"));

@@ -12,7 +12,7 @@ use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
 use kafka_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use metadata::controller::{DeleteTopicError, DeletedTopic, TopicRef};
-use metadata::request::{Reply, Request, SubmitError};
+use metadata::request::DeleteTopics;
 use model::TopicId;
 
 use crate::api::Head;
@@ -35,11 +35,8 @@ pub(crate) async fn run(broker: &Rc<Broker>, head: Head, request: DeleteTopicsRe
         results.extend(refused);
         return DeleteTopicsResponse::default().with_responses(results);
     }
-    let change = Request::DeleteTopics { topics: topics.clone() };
-    let outcomes = broker.change_metadata(change, timeout(request.timeout_ms)).await.and_then(|reply| match reply {
-        Reply::DeleteTopics(outcomes) => Ok(outcomes),
-        _ => Err(SubmitError::Unknown),
-    });
+    let change = DeleteTopics { topics: topics.clone() };
+    let outcomes = broker.change_metadata(change, timeout(request.timeout_ms)).await;
     match outcomes {
         Ok(outcomes) => results.extend(outcomes.into_iter().map(|(topic, outcome)| result(topic, outcome))),
         Err(error) => {

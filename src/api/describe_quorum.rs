@@ -14,7 +14,7 @@ use kafka_protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse, To
 use kafka_protocol::protocol::StrBytes;
 use metadata::controller::CLUSTER_METADATA;
 use metadata::image::Image;
-use metadata::request::{Quorum, QuorumVoter, Reply, Request, SubmitError};
+use metadata::request::{DescribeQuorum, Quorum, QuorumVoter};
 use uuid::Uuid;
 
 use crate::api::Head;
@@ -32,9 +32,8 @@ pub(crate) async fn run(broker: &Rc<Broker>, head: Head, request: DescribeQuorum
     if !is_known(&request.topics) {
         return DescribeQuorumResponse::default().with_topics(request.topics.into_iter().map(unknown).collect());
     }
-    let error = match broker.change_metadata(Request::DescribeQuorum, UNTIMED_WAIT).await {
-        Ok(Reply::DescribeQuorum(quorum)) => return describe(head, &quorum, &broker.image(), broker.rt.wall_ms()),
-        Ok(_) => SubmitError::Unknown,
+    let error = match broker.change_metadata(DescribeQuorum {}, UNTIMED_WAIT).await {
+        Ok(quorum) => return describe(head, &quorum, &broker.image(), broker.rt.wall_ms()),
         Err(error) => error,
     };
     let response = DescribeQuorumResponse::default().with_error_code(error.code());

@@ -12,7 +12,7 @@ use kafka_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaE
 use kafka_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use metadata::controller::{Election, PartitionName};
-use metadata::request::{Reply, Request, SubmitError};
+use metadata::request::ElectLeaders;
 
 use crate::api::Head;
 use crate::api::error::{self, Code, KafkaCode};
@@ -37,15 +37,14 @@ pub(crate) async fn run(broker: &Rc<Broker>, head: Head, request: ElectLeadersRe
             return refuse(head, partitions, code, &format!("there is no election of type {other}"));
         }
     };
-    let change = Request::ElectLeaders { partitions: partitions.clone(), election };
+    let change = ElectLeaders { partitions: partitions.clone(), election };
     match broker.change_metadata(change, timeout(request.timeout_ms)).await {
-        Ok(Reply::ElectLeaders(outcomes)) => {
+        Ok(outcomes) => {
             let refusals = outcomes
                 .into_iter()
                 .map(|(name, outcome)| (name, outcome.err().map(|error| (error.code(), error.to_string()))));
             respond(head, error::NONE, &refusals.collect::<Vec<_>>())
         }
-        Ok(_) => refuse(head, partitions, SubmitError::Unknown.code(), &SubmitError::Unknown.to_string()),
         Err(error) => refuse(head, partitions, error.code(), &error.to_string()),
     }
 }

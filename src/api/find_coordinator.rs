@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use ::metadata::controller::{CONSUMER_OFFSETS, OffsetsTopic, keeps_offsets, offsets_topic};
 use ::metadata::image::Broker as RegisteredBroker;
-use ::metadata::request::{Reply, Request};
+use ::metadata::request::CreateOffsetsTopic;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
 use kafka_protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
@@ -71,13 +71,13 @@ async fn offsets_topic_is_there(broker: &Rc<Broker>) -> Result<(), ResponseError
         replication_factor: broker.running(&image).replication.offsets_replication_factor,
         segment_bytes: config.offsets_topic_segment_bytes,
     };
-    match broker.change_metadata_within(Request::CreateOffsetsTopic(topic), CREATION_WAIT).await {
-        Some(Ok(Reply::CreateOffsetsTopic(Ok(())))) => Ok(()),
-        Some(Ok(Reply::CreateOffsetsTopic(Err(error)))) => {
+    match broker.change_metadata_within(CreateOffsetsTopic { topic }, CREATION_WAIT).await {
+        Some(Ok(Ok(()))) => Ok(()),
+        Some(Ok(Err(error))) => {
             tracing::warn!("consumer groups are unavailable: {CONSUMER_OFFSETS} cannot be created yet: {error}");
             Err(ResponseError::CoordinatorNotAvailable)
         }
-        Some(_) | None => Err(ResponseError::CoordinatorNotAvailable),
+        Some(Err(_)) | None => Err(ResponseError::CoordinatorNotAvailable),
     }
 }
 

@@ -14,7 +14,7 @@ use kafka_protocol::messages::incremental_alter_configs_response::AlterConfigsRe
 use kafka_protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
 use kafka_protocol::protocol::StrBytes;
 use metadata::controller::{ConfigAlteration, ConfigOperation, ConfigTarget, ConfigVerb};
-use metadata::request::{Reply, Request, SubmitError};
+use metadata::request::{AlterConfigs, SubmitError};
 use model::BrokerId;
 
 use crate::api::describe_configs::{BROKER, TOPIC};
@@ -47,11 +47,10 @@ pub(super) async fn alter(
     let resources: Vec<ConfigAlteration> = changes.iter().flatten().cloned().collect();
     let outcomes: Result<BTreeMap<_, _>, SubmitError> = match resources.is_empty() {
         true => Ok(BTreeMap::new()),
-        false => match broker.change_metadata(Request::AlterConfigs { resources, validate_only }, UNTIMED_WAIT).await {
-            Ok(Reply::AlterConfigs(outcomes)) => Ok(outcomes.into_iter().collect()),
-            Ok(_) => Err(SubmitError::Unknown),
-            Err(error) => Err(error),
-        },
+        false => broker
+            .change_metadata(AlterConfigs { resources, validate_only }, UNTIMED_WAIT)
+            .await
+            .map(BTreeMap::from_iter),
     };
     // The controller gives one outcome per resource, however often the request names it.
     let outcome = |change: Result<ConfigAlteration, String>| {

@@ -10,7 +10,7 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
-use metadata::request::{Reply, Request};
+use metadata::request::AllocateProducerIds;
 use model::ProducerId;
 use runtime::local::Pulse;
 
@@ -82,11 +82,8 @@ async fn allocate(broker: &Broker) -> Result<Range<i64>, String> {
     let me = broker.shard.me();
     let registered = broker.image().brokers().get(&me).map(|registered| registered.epoch);
     let epoch = registered.ok_or("this broker is not registered")?;
-    let asked = broker.change_metadata_within(Request::AllocateProducerIds { broker: me, epoch }, BLOCK_WAIT);
-    match asked.await.ok_or("it does not answer")? {
-        Ok(Reply::AllocateProducerIds(Ok(block))) => Ok(block.first.0..block.first.0 + block.count),
-        Ok(Reply::AllocateProducerIds(Err(error))) => Err(error.to_string()),
-        Ok(_) => Err("the answer is to another request".to_owned()),
-        Err(error) => Err(error.to_string()),
-    }
+    let asked = broker.change_metadata_within(AllocateProducerIds { broker: me, epoch }, BLOCK_WAIT);
+    let reply = asked.await.ok_or("it does not answer")?.map_err(|error| error.to_string())?;
+    let block = reply.map_err(|error| error.to_string())?;
+    Ok(block.first.0..block.first.0 + block.count)
 }

@@ -125,7 +125,7 @@ impl Shard {
             is_due.then_some(FailedLog { partition: *id, leader_epoch: partition.leader_epoch })
         });
         let logs: Vec<FailedLog> = unknown.take(limits::FAILED_LOGS_PER_REPORT_MAX).collect();
-        (!logs.is_empty()).then_some(metadata_request::Request::ReportFailedLogs { broker: self.me, epoch, logs })
+        (!logs.is_empty()).then_some(metadata_request::ReportFailedLogs { broker: self.me, epoch, logs }.into())
     }
 
     /// Sends a report. Returns whether the controller has accepted it.

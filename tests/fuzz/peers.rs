@@ -6,7 +6,7 @@ use cluster::peer::replica::{DataHead, Entries, EntryWriter};
 use cluster::peer::supported::Supported;
 use cluster::quorum::message;
 use metadata::controller::NewTopic;
-use metadata::request::{Reply, Request, SubmitError};
+use metadata::request::{CreateTopics, Heartbeat, Reply, Request, SubmitError, wire};
 use model::replication::{ReplicaAck, SessionAnswer, SessionRequest};
 use model::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionId, TopicId};
 use raft::eraftpb::{Entry, Message, MessageType};
@@ -63,18 +63,17 @@ fn fuzz_a_message_of_the_metadata_group_is_read_or_refused() {
 
 #[test]
 fn fuzz_a_metadata_request_and_its_outcome_are_read_or_refused() {
+    const VERSION: u32 = cluster::peer::supported::Supported::OURS.newest_version;
     let topic = NewTopic { name: "t".into(), configs: vec![("a".into(), Some("b".into()))], ..NewTopic::default() };
-    let create = Request::CreateTopics { topics: vec![topic; 3], validate_only: false };
-    let heartbeat =
-        Request::Heartbeat { broker: BrokerId(1), epoch: BrokerEpoch(2), wants_to_leave: false, applied: 7 };
+    let create: Request = CreateTopics { topics: vec![topic; 3], validate_only: false }.into();
+    let heartbeat = Heartbeat { broker: BrokerId(1), epoch: BrokerEpoch(2), wants_to_leave: false, applied: 7 }.into();
     let outcomes: [Result<Reply, SubmitError>; 2] =
         [Ok(Reply::CreateTopics(Vec::new())), Err(SubmitError::TooLarge("a sentence".into()))];
-    let mut samples: Vec<Vec<u8>> =
-        [create, heartbeat].iter().map(|request| postcard::to_stdvec(request).expect("plain data")).collect();
-    samples.extend(outcomes.iter().map(|outcome| postcard::to_stdvec(outcome).expect("plain data")));
+    let mut samples: Vec<Vec<u8>> = [create, heartbeat].iter().map(|request| wire::encode(request, VERSION)).collect();
+    samples.extend(outcomes.iter().map(|outcome| wire::encode(outcome, VERSION)));
     crate::run(&samples, |input| {
-        let _refused = postcard::from_bytes::<Request>(input);
-        let _refused = postcard::from_bytes::<Result<Reply, SubmitError>>(input);
+        let _refused = wire::decode::<Request>(input, VERSION);
+        let _refused = wire::decode::<Result<Reply, SubmitError>>(input, VERSION);
     });
 }
 

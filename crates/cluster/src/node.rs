@@ -26,7 +26,7 @@ use std::time::Duration;
 
 use metadata::controller::Rules;
 use metadata::image::{Image, Voter};
-use metadata::request::{Reply, Request, SubmitError};
+use metadata::request::{CreateTopics, Reply, Request, SubmitError};
 use metrics::MetadataMetrics;
 use model::{BrokerId, Monotonic, TopicId};
 use raft::SnapshotStatus;
@@ -454,7 +454,7 @@ impl Node {
     /// begins with a dash, which command-line tools would mistake for an option.
     fn fresh_ids(&self, request: &Request) -> Vec<TopicId> {
         let count = match request {
-            Request::CreateTopics { topics, .. } => topics.len(),
+            Request::CreateTopics(CreateTopics { topics, .. }) => topics.len(),
             Request::CreateOffsetsTopic(_) => 1,
             _ => return Vec::new(),
         };

@@ -38,9 +38,9 @@ mod voters;
 
 pub(crate) use brokers::{AllocateProducerIdsError, IncarnationError, RegisterBrokerError};
 pub use brokers::{
-    Beat, BrokerRegistration, ProducerIdBlock, allocate_producer_ids, fence_brokers, recompute_leaders, register_broker,
+    BrokerRegistration, ProducerIdBlock, allocate_producer_ids, fence_brokers, recompute_leaders, register_broker,
 };
-pub use brokers::{Heartbeat, heartbeat};
+pub use brokers::{HeartbeatReply, heartbeat};
 pub use configs::alter_configs;
 pub use configs::{AlterConfigsError, ConfigAlteration, ConfigOperation, ConfigTarget, ConfigVerb};
 pub use defaults::declare_defaults;

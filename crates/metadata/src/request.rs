@@ -2,145 +2,131 @@
 //!
 //! *Which core*: any.
 //! *Invariants*: a reply is sent once its change is committed, applied, and acknowledged by every subscriber. This also
-//! holds for a refusal that is based on a change which was not committed yet. Brokers send both types to each other in
-//! postcard's encoding, so new variants are only added at the end.
-//! *Not here*: decisions (controller), Kafka's error codes (api).
+//! holds for a refusal that is based on a change which was not committed yet.
+//! *Not here*: how they are encoded and gain fields ([`wire`]), decisions (controller), Kafka's error codes (api).
 
 pub mod wire;
 
-use model::{BrokerEpoch, BrokerId, IsrAnswer, IsrProposal, LostReplica, ReplicationDefaults, StepDown};
+use model::{BrokerEpoch, BrokerId, IsrAnswer, IsrProposal, LostReplica, ReplicationDefaults};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use crate::controller::{
     AllocateProducerIdsError, AlterConfigsError, BindVoterError, BrokerRegistration, ConfigAlteration, ConfigTarget,
     CreatePartitionsError, CreateTopicError, CreatedTopic, DeleteTopicError, DeletedTopic, ElectLeadersOutcome,
-    Election, FailedLog, Heartbeat, IncarnationError, NewTopic, OffsetsTopic, PartitionIncrease, PartitionName,
+    Election, FailedLog, HeartbeatReply, IncarnationError, NewTopic, OffsetsTopic, PartitionIncrease, PartitionName,
     ProducerIdBlock, RegisterBrokerError, TopicRef,
 };
 
-/// A request to the metadata core.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Request {
-    CreateTopics {
-        topics: Vec<NewTopic>,
-        /// If true, nothing changes: the reply says what would happen.
-        validate_only: bool,
-    },
-    DeleteTopics {
-        /// By name or id.
-        topics: Vec<TopicRef>,
-    },
-    CreatePartitions {
-        topics: Vec<PartitionIncrease>,
-        /// If true, nothing changes: the reply says what would happen.
-        validate_only: bool,
-    },
-    AlterConfigs {
-        resources: Vec<ConfigAlteration>,
-        /// If true, nothing changes: the reply says what would happen.
-        validate_only: bool,
-    },
+/// A request whose type determines the type of its reply.
+pub trait ControllerCall: Into<Request> + Clone {
+    type Reply;
+    /// Unwraps a reply. One that belongs to another request says nothing about this one: [`SubmitError::Unknown`].
+    fn from_reply(reply: Reply) -> Result<Self::Reply, SubmitError>;
+}
+
+/// For callers that pass on any request.
+impl ControllerCall for Request {
+    type Reply = Reply;
+    fn from_reply(reply: Reply) -> Result<Reply, SubmitError> {
+        Ok(reply)
+    }
+}
+
+/// Declares a struct for each request, its reply, and the protocol version that introduced it.
+macro_rules! requests {
+    ($($(#[$doc:meta])* since $version:literal: $name:ident {
+        $($(#[$attribute:meta])* $field:ident: $type:ty),* $(,)?
+    } -> $reply:ty;)*) => {
+        /// A request to the controller.
+        #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+        pub enum Request {
+            $($name($name),)*
+        }
+
+        /// The reply to the [`Request`] of the same name.
+        #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+        pub enum Reply {
+            $($name($reply),)*
+        }
+
+        impl Request {
+            /// The first protocol version that has this request.
+            pub fn since_version(&self) -> u32 {
+                match self {
+                    $(Request::$name(_) => $version,)*
+                }
+            }
+        }
+
+        $(
+            $(#[$doc])*
+            #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+            pub struct $name {
+                $($(#[$attribute])* pub $field: $type,)*
+            }
+
+            impl From<$name> for Request {
+                fn from(request: $name) -> Request {
+                    Request::$name(request)
+                }
+            }
+
+            impl ControllerCall for $name {
+                type Reply = $reply;
+                fn from_reply(reply: Reply) -> Result<$reply, SubmitError> {
+                    if let Reply::$name(reply) = reply { Ok(reply) } else { Err(SubmitError::Unknown) }
+                }
+            }
+        )*
+    };
+}
+
+// A row's position is its number on the wire: append new rows. `broker` and `epoch` name the sender. A list in a reply
+// has one result for each item of the request. With `validate_only` nothing changes: the reply says what would happen.
+requests! {
+    since 1: CreateTopics { topics: Vec<NewTopic>, validate_only: bool }
+        -> Vec<(String, Result<CreatedTopic, CreateTopicError>)>;
+    since 1: DeleteTopics { topics: Vec<TopicRef> } -> Vec<(TopicRef, Result<DeletedTopic, DeleteTopicError>)>;
+    since 1: CreatePartitions { topics: Vec<PartitionIncrease>, validate_only: bool }
+        -> Vec<(String, Result<(), CreatePartitionsError>)>;
+    since 1: AlterConfigs { resources: Vec<ConfigAlteration>, validate_only: bool }
+        -> Vec<(ConfigTarget, Result<(), AlterConfigsError>)>;
     /// Registers a broker that has started.
-    RegisterBroker(BrokerRegistration),
-    /// Allocates a block of producer ids.
-    AllocateProducerIds { broker: BrokerId, epoch: BrokerEpoch },
-    /// Binds a voter to its data directory when it connects for the first time.
-    BindVoter { node: BrokerId, directory_id: Uuid },
-    Heartbeat {
+    since 1: RegisterBroker { registration: BrokerRegistration } -> Result<BrokerEpoch, RegisterBrokerError>;
+    since 1: AllocateProducerIds { broker: BrokerId, epoch: BrokerEpoch }
+        -> Result<ProducerIdBlock, AllocateProducerIdsError>;
+    /// Binds a voter to its data directory when it first connects. From then on its raft messages are accepted.
+    since 1: BindVoter { node: BrokerId, directory_id: Uuid } -> Result<(), BindVoterError>;
+    since 1: Heartbeat {
         broker: BrokerId,
         epoch: BrokerEpoch,
         /// Whether the broker wants to stop and is waiting for its leaderships to be moved away.
         wants_to_leave: bool,
         /// The version of the image that all shards of the broker have applied.
         applied: u64,
-    },
-    AlterIsr {
-        /// The leader of the partitions.
-        broker: BrokerId,
-        epoch: BrokerEpoch,
-        proposals: Vec<IsrProposal>,
-    },
-    /// Elects leaders at an operator's request.
-    ElectLeaders {
-        /// `None`: all partitions.
-        partitions: Option<Vec<PartitionName>>,
-        election: Election,
-    },
-    /// Asks for the state of the metadata group.
-    DescribeQuorum,
-    ReportFailedLogs {
-        /// The broker whose logs have failed.
-        broker: BrokerId,
-        epoch: BrokerEpoch,
-        logs: Vec<FailedLog>,
-    },
-    /// Asks the controller to move leaderships away from a broker whose disk is currently failing.
-    HandOver {
-        /// The broker whose disk does not work.
-        broker: BrokerId,
-        epoch: BrokerEpoch,
-    },
-    /// Reports followers that lack records which they had acknowledged.
-    ReportLostReplicas {
-        /// The leader of the affected partitions.
-        broker: BrokerId,
-        epoch: BrokerEpoch,
-        replicas: Vec<LostReplica>,
-    },
+    } -> Result<HeartbeatReply, IncarnationError>;
+    /// A leader proposes in-sync replicas. The answers are in the order of the proposals.
+    since 1: AlterIsr { broker: BrokerId, epoch: BrokerEpoch, proposals: Vec<IsrProposal> }
+        -> Result<Vec<IsrAnswer>, IncarnationError>;
+    /// Elects leaders at an operator's request; for all partitions if `partitions` is `None`.
+    since 1: ElectLeaders { partitions: Option<Vec<PartitionName>>, election: Election } -> ElectLeadersOutcome;
+    since 1: DescribeQuorum {} -> Quorum;
+    since 1: ReportFailedLogs { broker: BrokerId, epoch: BrokerEpoch, logs: Vec<FailedLog> } -> Accepted;
+    /// Moves the leaderships of a broker whose disk is failing to other in-sync replicas, where there are any.
+    since 2: HandOver { broker: BrokerId, epoch: BrokerEpoch } -> Accepted;
+    /// A leader reports followers that lack records which they had acknowledged.
+    since 3: ReportLostReplicas { broker: BrokerId, epoch: BrokerEpoch, replicas: Vec<LostReplica> } -> Accepted;
     /// Creates the topic of committed offsets, unless it exists.
-    CreateOffsetsTopic(OffsetsTopic),
-    /// Asks the controller to replace leaders by replicas that have more records.
-    StepDown {
-        /// The leader of the partitions.
-        broker: BrokerId,
-        epoch: BrokerEpoch,
-        partitions: Vec<StepDown>,
-    },
+    since 3: CreateOffsetsTopic { topic: OffsetsTopic } -> Result<(), CreateTopicError>;
+    /// A leader asks to be replaced by replicas that have more records.
+    since 4: StepDown { broker: BrokerId, epoch: BrokerEpoch, partitions: Vec<model::StepDown> } -> Accepted;
     /// Records the replication defaults that a broker was started with.
-    DeclareDefaults { broker: BrokerId, epoch: BrokerEpoch, defaults: ReplicationDefaults },
+    since 4: DeclareDefaults { broker: BrokerId, epoch: BrokerEpoch, defaults: ReplicationDefaults } -> Accepted;
 }
 
-impl Request {
-    /// The first protocol version that has this request.
-    pub fn since_version(&self) -> u32 {
-        match self {
-            Request::HandOver { .. } => 2,
-            Request::ReportLostReplicas { .. } | Request::CreateOffsetsTopic(_) => 3,
-            Request::StepDown { .. } | Request::DeclareDefaults { .. } => 4,
-            _ => 1,
-        }
-    }
-}
-
-/// The answer to the [`Request`] of the same name, with one result for each item of the request.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Reply {
-    CreateTopics(Vec<(String, Result<CreatedTopic, CreateTopicError>)>),
-    DeleteTopics(Vec<(TopicRef, Result<DeletedTopic, DeleteTopicError>)>),
-    CreatePartitions(Vec<(String, Result<(), CreatePartitionsError>)>),
-    AlterConfigs(Vec<(ConfigTarget, Result<(), AlterConfigsError>)>),
-    RegisterBroker(Result<BrokerEpoch, RegisterBrokerError>),
-    AllocateProducerIds(Result<ProducerIdBlock, AllocateProducerIdsError>),
-    /// On success, the voter's raft messages are accepted from now on.
-    BindVoter(Result<(), BindVoterError>),
-    Heartbeat(Result<Heartbeat, IncarnationError>),
-    /// The result of each proposal, in the request's order.
-    AlterIsr(Result<Vec<IsrAnswer>, IncarnationError>),
-    ElectLeaders(ElectLeadersOutcome),
-    DescribeQuorum(Quorum),
-    /// The report was accepted; the metadata shows what has changed.
-    ReportFailedLogs(Result<(), IncarnationError>),
-    /// On success, leadership has moved for each of the broker's partitions that has another in-sync replica.
-    HandOver(Result<(), IncarnationError>),
-    /// The report was accepted; the metadata shows what has changed.
-    ReportLostReplicas(Result<(), IncarnationError>),
-    CreateOffsetsTopic(Result<(), CreateTopicError>),
-    /// The request was accepted; the metadata shows what has changed.
-    StepDown(Result<(), IncarnationError>),
-    /// The request was accepted; the metadata shows what has changed.
-    DeclareDefaults(Result<(), IncarnationError>),
-}
+/// Whether a broker's request was accepted; the metadata shows what has changed.
+pub type Accepted = Result<(), IncarnationError>;
 
 /// The metadata group, as its leader sees it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

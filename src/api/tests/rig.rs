@@ -143,16 +143,16 @@ impl Controller {
         }
         let image = self.image.borrow().clone();
         let decision = match &request {
-            metadata_request::Request::CreateTopics { topics, .. } => {
+            metadata_request::Request::CreateTopics(metadata_request::CreateTopics { topics, .. }) => {
                 let id = |_| TopicId(Uuid::from_u64_pair(self.rt.random_u64(), self.rt.random_u64()));
                 let ids: Vec<TopicId> = topics.iter().map(id).collect();
                 create_topics(&image, topics, &ids, &config().rules(1, u64::MAX))
                     .map(metadata_request::Reply::CreateTopics)
             }
-            metadata_request::Request::AllocateProducerIds { broker, epoch } => {
+            metadata_request::Request::AllocateProducerIds(metadata_request::AllocateProducerIds { broker, epoch }) => {
                 allocate_producer_ids(&image, *broker, *epoch).map(metadata_request::Reply::AllocateProducerIds)
             }
-            metadata_request::Request::AlterConfigs { resources, .. } => {
+            metadata_request::Request::AlterConfigs(metadata_request::AlterConfigs { resources, .. }) => {
                 alter_configs(&image, resources, &config().rules(1, u64::MAX))
                     .map(metadata_request::Reply::AlterConfigs)
             }

@@ -102,8 +102,9 @@ impl PeerListener {
             Purpose::Raft => self.serve_raft(incoming, &local).await,
             Purpose::Control => {
                 let Some((_, control)) = self.group.get() else { return Err(too_early(incoming).await) };
+                let version = incoming.version();
                 let (read, write) = incoming.welcome(&local).await?;
-                control.clone().serve(read, write).await;
+                control.clone().serve(read, write, version).await;
                 Ok(())
             }
             Purpose::Replication { to_shard, .. } => self.hand_on(incoming, &local, to_shard as usize).await,

@@ -14,9 +14,9 @@ use std::time::Duration;
 use cluster::node::Node;
 use cluster::quorum::Control;
 use futures_lite::future::or;
-use metadata::controller::{BrokerRegistration, Heartbeat};
+use metadata::controller::{BrokerRegistration, HeartbeatReply};
 use metadata::image::Image;
-use metadata::request::{Reply, Request, SubmitError};
+use metadata::request::{ControllerCall, DeclareDefaults, HandOver, Heartbeat, RegisterBroker, SubmitError};
 use metrics::Metrics;
 use model::{BrokerEpoch, BrokerId, Monotonic, ReplicationDefaults, level};
 use runtime::Rt;
@@ -34,7 +34,7 @@ pub(super) struct Session {
     interval: Duration,
     wants_to_leave: Cell<bool>,
     /// The controller's last answer to a heartbeat.
-    stands: Cell<Option<Heartbeat>>,
+    stands: Cell<Option<HeartbeatReply>>,
     heard: Pulse,
     stopping: Pulse,
     metrics: Arc<Metrics>,
@@ -74,15 +74,14 @@ impl Session {
     pub(super) async fn keep(self: Rc<Self>, defaults: ReplicationDefaults, blocked: BlockedShards) {
         loop {
             let begun = self.rt.now();
-            match or(self.beat(), self.late()).await {
-                Ok(Reply::Heartbeat(Ok(stands))) => {
+            match self.ask(self.heartbeat()).await {
+                Ok(Ok(stands)) => {
                     self.stands.set(Some(stands));
                     self.heard.beat();
                 }
-                Ok(Reply::Heartbeat(Err(error))) => {
+                Ok(Err(error)) => {
                     self.rt.die(&format!("another process has taken this broker's place: {error}"));
                 }
-                Ok(_) => unreachable!("a heartbeat is answered by another"),
                 Err(SubmitError::Stopping) => return,
                 Err(error) => tracing::debug!(%error, "a heartbeat was not answered"),
             }
@@ -103,8 +102,7 @@ impl Session {
         let (image, broker, epoch) = (self.node.image(), self.broker, self.epoch);
         if image.level() >= level::DEFAULTS
             && image.defaults_of(broker) != Some(defaults)
-            && let Err(error) =
-                or(self.control.ask(Request::DeclareDefaults { broker, epoch, defaults }), self.late()).await
+            && let Err(error) = self.ask(DeclareDefaults { broker, epoch, defaults }).await
         {
             tracing::debug!(%error, "the defaults are declared again after the next heartbeat");
         }
@@ -115,7 +113,7 @@ impl Session {
     async fn hand_over(&self) {
         self.node.step_aside();
         let (broker, epoch) = (self.broker, self.epoch);
-        if let Err(error) = or(self.control.ask(Request::HandOver { broker, epoch }), self.late()).await {
+        if let Err(error) = self.ask(HandOver { broker, epoch }).await {
             // This broker does not need the result, and its failing disk may prevent it from applying the change
             // anyway.
             tracing::debug!(%error, "a hand-over was not answered");
@@ -133,15 +131,18 @@ impl Session {
         self.stopping.until(|| (self.wants_to_leave.get() != said).then_some(())).await;
     }
 
-    async fn beat(&self) -> Result<Reply, SubmitError> {
+    fn heartbeat(&self) -> Heartbeat {
         let wants_to_leave = self.wants_to_leave.get();
-        let (broker, epoch, applied) = (self.broker, self.epoch, self.node.acted_on());
-        self.control.ask(Request::Heartbeat { broker, epoch, wants_to_leave, applied }).await
+        Heartbeat { broker: self.broker, epoch: self.epoch, wants_to_leave, applied: self.node.acted_on() }
     }
 
-    async fn late(&self) -> Result<Reply, SubmitError> {
-        self.rt.sleep(self.interval * 2).await;
-        Err(SubmitError::Unknown)
+    /// Sends a request, and waits for its reply for at most two intervals.
+    async fn ask<C: ControllerCall>(&self, request: C) -> Result<C::Reply, SubmitError> {
+        let late = async {
+            self.rt.sleep(self.interval * 2).await;
+            Err(SubmitError::Unknown)
+        };
+        or(self.control.ask(request), late).await
     }
 
     /// Waits until the controller has unfenced this broker.
@@ -186,13 +187,11 @@ fn is_in_sync(image: &Image, broker: BrokerId) -> bool {
 
 async fn register(rt: &Rt, control: &Control, registration: BrokerRegistration) -> Result<BrokerEpoch, String> {
     loop {
-        match control.ask(Request::RegisterBroker(registration.clone())).await {
-            Ok(Reply::RegisterBroker(Ok(epoch))) => return Ok(epoch),
-            Ok(Reply::RegisterBroker(Err(error))) => return Err(error.to_string()),
+        match control.ask(RegisterBroker { registration: registration.clone() }).await {
+            Ok(reply) => return reply.map_err(|error| error.to_string()),
             Err(SubmitError::NotController { .. } | SubmitError::Busy | SubmitError::Unknown) => {
                 rt.sleep(limits::METADATA_RETRY).await;
             }
-            Ok(_) => return Err("the broker was not registered".into()),
             Err(error @ (SubmitError::TooLarge(_) | SubmitError::Stopping)) => return Err(error.to_string()),
         }
     }

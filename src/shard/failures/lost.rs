@@ -3,7 +3,7 @@
 //! *Invariants*: a follower is reported until the metadata shows the loss, or until it has the records again.
 //! *Not here*: sending the report (`failures`), the consequences of a loss (the controller decides).
 
-use metadata::request::Request;
+use metadata::request::{ReportLostReplicas, Request};
 use model::LostReplica;
 
 use crate::limits;
@@ -20,7 +20,7 @@ impl Shard {
         let epoch = state.image.brokers().get(&self.me)?.epoch;
         let lost = state.failures.lost.iter();
         let replicas: Vec<LostReplica> = lost.take(limits::FAILED_LOGS_PER_REPORT_MAX).copied().collect();
-        (!replicas.is_empty()).then_some(Request::ReportLostReplicas { broker: self.me, epoch, replicas })
+        (!replicas.is_empty()).then_some(ReportLostReplicas { broker: self.me, epoch, replicas }.into())
     }
 }
 

@@ -21,6 +21,6 @@ impl Shard {
         let epoch = image.brokers().get(&self.me)?.epoch;
         let steps = state.failures.stepping_down.iter();
         let partitions: Vec<StepDown> = steps.take(limits::FAILED_LOGS_PER_REPORT_MAX).copied().collect();
-        (!partitions.is_empty()).then_some(Request::StepDown { broker: self.me, epoch, partitions })
+        (!partitions.is_empty()).then_some(metadata::request::StepDown { broker: self.me, epoch, partitions }.into())
     }
 }

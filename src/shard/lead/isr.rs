@@ -109,13 +109,8 @@ impl Shard {
     /// The controller's answers, in the order of the proposals; `None`: it is unknown whether the changes were made.
     async fn ask_for(&self, proposals: &[IsrProposal]) -> Option<Vec<IsrAnswer>> {
         let epoch = self.image().brokers().get(&self.me)?.epoch;
-        let request = metadata_request::Request::AlterIsr { broker: self.me, epoch, proposals: proposals.to_vec() };
-        match self.ask_controller(request).await {
-            Some(metadata_request::Reply::AlterIsr(Ok(answers))) => {
-                Some(answers).filter(|answers| answers.len() == proposals.len())
-            }
-            _ => None,
-        }
+        let request = metadata_request::AlterIsr { broker: self.me, epoch, proposals: proposals.to_vec() };
+        self.ask_controller(request).await?.ok().filter(|answers| answers.len() == proposals.len())
     }
 
     fn on_isr_answers(&self, proposals: &[IsrProposal], answers: Option<&[IsrAnswer]>) {

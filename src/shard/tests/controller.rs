@@ -197,11 +197,11 @@ pub(super) fn serve_metadata(
             rt.sleep(Duration::from_millis(10)).await;
         }
         let answer = match request {
-            metadata_request::Request::AlterIsr { proposals, .. } => {
+            metadata_request::Request::AlterIsr(metadata_request::AlterIsr { proposals, .. }) => {
                 let decide = |proposal| controller.borrow_mut().decide(broker, proposal);
                 Ok(metadata_request::Reply::AlterIsr(Ok(proposals.iter().map(decide).collect())))
             }
-            metadata_request::Request::ReportFailedLogs { broker, epoch, logs } => {
+            metadata_request::Request::ReportFailedLogs(metadata_request::ReportFailedLogs { broker, epoch, logs }) => {
                 controller.borrow_mut().hear_of_failed_logs(broker, epoch, &logs)
             }
             _ => unreachable!("shards ask for nothing else"),

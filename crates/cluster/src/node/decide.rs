@@ -3,12 +3,16 @@
 //! *Which core*: metadata. *Invariants*: a request that only validates changes nothing.
 
 use metadata::controller::{
-    Beat, Decision, Liveness, Rules, allocate_producer_ids, alter_configs, alter_isr, bind_voter, create_offsets_topic,
+    Decision, Liveness, Rules, allocate_producer_ids, alter_configs, alter_isr, bind_voter, create_offsets_topic,
     create_partitions, create_topics, declare_defaults, delete_topics, elect_leaders, hand_over, heartbeat,
     register_broker, report_failed_logs, report_lost_replicas, step_down,
 };
 use metadata::image::Image;
-use metadata::request::{Quorum, Reply, Request};
+use metadata::request::{
+    AllocateProducerIds, AlterConfigs, AlterIsr, BindVoter, CreateOffsetsTopic, CreatePartitions, CreateTopics,
+    DeclareDefaults, DeleteTopics, ElectLeaders, HandOver, Quorum, RegisterBroker, Reply, ReportFailedLogs,
+    ReportLostReplicas, Request, StepDown,
+};
 use model::{BrokerEpoch, Monotonic, TopicId};
 
 /// What a decision depends on besides the request.
@@ -28,55 +32,55 @@ pub(super) struct Grounds<'a> {
 pub(super) fn decide(request: &Request, grounds: &Grounds<'_>) -> Decision<Reply> {
     let Grounds { image, rules, liveness, now, ids, index, quorum } = *grounds;
     match request {
-        Request::CreateTopics { topics, validate_only } => {
+        Request::CreateTopics(CreateTopics { topics, validate_only }) => {
             unless(*validate_only, create_topics(image, topics, ids, rules).map(Reply::CreateTopics))
         }
-        Request::CreateOffsetsTopic(topic) => {
+        Request::CreateOffsetsTopic(CreateOffsetsTopic { topic }) => {
             create_offsets_topic(image, topic, ids[0], rules).map(Reply::CreateOffsetsTopic)
         }
-        Request::DeleteTopics { topics } => delete_topics(image, topics).map(Reply::DeleteTopics),
-        Request::CreatePartitions { topics, validate_only } => {
+        Request::DeleteTopics(DeleteTopics { topics }) => delete_topics(image, topics).map(Reply::DeleteTopics),
+        Request::CreatePartitions(CreatePartitions { topics, validate_only }) => {
             unless(*validate_only, create_partitions(image, topics, rules).map(Reply::CreatePartitions))
         }
-        Request::AlterConfigs { resources, validate_only } => {
+        Request::AlterConfigs(AlterConfigs { resources, validate_only }) => {
             unless(*validate_only, alter_configs(image, resources, rules).map(Reply::AlterConfigs))
         }
-        Request::RegisterBroker(registration) => {
+        Request::RegisterBroker(RegisterBroker { registration }) => {
             let decision = register_broker(image, registration, rules);
             let last = (index + decision.changes.len() as u64).saturating_sub(1);
             let epoch = BrokerEpoch(i64::try_from(last).unwrap_or(i64::MAX));
             decision.map(|result| Reply::RegisterBroker(result.map(|()| epoch)))
         }
-        Request::AllocateProducerIds { broker, epoch } => {
+        Request::AllocateProducerIds(AllocateProducerIds { broker, epoch }) => {
             allocate_producer_ids(image, *broker, *epoch).map(Reply::AllocateProducerIds)
         }
-        Request::BindVoter { node, directory_id } => bind_voter(image, *node, *directory_id).map(Reply::BindVoter),
-        Request::Heartbeat { broker, epoch, wants_to_leave, applied } => {
-            let (broker, epoch, wants_to_leave, applied) = (*broker, *epoch, *wants_to_leave, *applied);
-            let beat = Beat { broker, epoch, wants_to_leave, applied };
+        Request::BindVoter(BindVoter { node, directory_id }) => {
+            bind_voter(image, *node, *directory_id).map(Reply::BindVoter)
+        }
+        Request::Heartbeat(beat) => {
             heartbeat(image, beat, liveness.known_everywhere(image), rules).map(Reply::Heartbeat)
         }
-        Request::AlterIsr { broker, epoch, proposals } => {
+        Request::AlterIsr(AlterIsr { broker, epoch, proposals }) => {
             let may_join = |member| liveness.has_disk(member, now);
             alter_isr(image, *broker, *epoch, proposals, may_join, rules).map(Reply::AlterIsr)
         }
-        Request::ReportFailedLogs { broker, epoch, logs } => {
+        Request::ReportFailedLogs(ReportFailedLogs { broker, epoch, logs }) => {
             report_failed_logs(image, *broker, *epoch, logs, rules).map(Reply::ReportFailedLogs)
         }
-        Request::ReportLostReplicas { broker, epoch, replicas } => {
+        Request::ReportLostReplicas(ReportLostReplicas { broker, epoch, replicas }) => {
             report_lost_replicas(image, *broker, *epoch, replicas, rules).map(Reply::ReportLostReplicas)
         }
-        Request::StepDown { broker, epoch, partitions } => {
+        Request::StepDown(StepDown { broker, epoch, partitions }) => {
             step_down(image, *broker, *epoch, partitions, rules).map(Reply::StepDown)
         }
-        Request::DeclareDefaults { broker, epoch, defaults } => {
+        Request::DeclareDefaults(DeclareDefaults { broker, epoch, defaults }) => {
             declare_defaults(image, *broker, *epoch, *defaults, rules).map(Reply::DeclareDefaults)
         }
-        Request::HandOver { broker, epoch } => hand_over(image, *broker, *epoch, rules).map(Reply::HandOver),
-        Request::ElectLeaders { partitions, election } => {
+        Request::HandOver(HandOver { broker, epoch }) => hand_over(image, *broker, *epoch, rules).map(Reply::HandOver),
+        Request::ElectLeaders(ElectLeaders { partitions, election }) => {
             elect_leaders(image, partitions.as_deref(), *election, rules).map(Reply::ElectLeaders)
         }
-        Request::DescribeQuorum => Decision { outcome: Reply::DescribeQuorum(quorum()), changes: Vec::new() },
+        Request::DescribeQuorum(_) => Decision { outcome: Reply::DescribeQuorum(quorum()), changes: Vec::new() },
     }
 }
 

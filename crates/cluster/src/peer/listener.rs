@@ -118,6 +118,11 @@ impl Local {
 }
 
 impl Incoming {
+    /// The protocol version that both ends speak.
+    pub fn version(&self) -> u32 {
+        Supported::OURS.version_with(&self.hello.supports).expect("a peer without a common version is refused")
+    }
+
     /// Accepts the connection.
     ///
     /// # Errors

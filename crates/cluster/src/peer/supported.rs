@@ -2,7 +2,7 @@
 //!
 //! *Which core*: any.
 //! *Invariants*: a connection uses the newest protocol version that both ends support, so that the brokers of a cluster
-//! can be upgraded one at a time.
+//! can be upgraded one at a time. [`metadata::request::wire`] says how controller requests change.
 //!
 //! | protocol version | adds |
 //! |---|---|

@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use futures_lite::future::or;
-use metadata::request::{Reply, Request, SubmitError};
+use metadata::request::{ControllerCall, Reply, Request, SubmitError};
 use model::BrokerId;
 use net::peer_frame::PeerFrameReader;
 use net::stream::{ReadHalf, WriteHalf};
@@ -48,18 +48,22 @@ impl Control {
     /// # Errors
     /// See [`SubmitError`]: nothing was changed, except that after `Unknown` and `Stopping` the change may still take
     /// effect.
-    pub async fn ask(&self, request: Request) -> Result<Reply, SubmitError> {
+    pub async fn ask<C: ControllerCall>(&self, request: C) -> Result<C::Reply, SubmitError> {
+        C::from_reply(self.submit(request.into()).await?)
+    }
+
+    async fn submit(&self, request: Request) -> Result<Reply, SubmitError> {
         if self.node.am_controller() {
             return self.node.submit(request).await;
         }
         let controller = self.node.image().controller().filter(|controller| *controller != self.peers.local.node);
         let Some(controller) = controller else { return Err(SubmitError::NotController { controller: None }) };
-        let bytes = frame::request_to_bytes(&request)?;
         let client = self.client_of(controller).await?;
         if client.version() < request.since_version() {
             // An older controller would not recognize the request, and would close the connection.
             return Err(SubmitError::Busy);
         }
+        let bytes = frame::request_to_bytes(&request, client.version())?;
         let late = async {
             self.peers.rt.sleep(limits::CONTROL_WAIT_MAX).await;
             Err(SubmitError::Unknown)
@@ -93,12 +97,13 @@ impl Control {
         }
     }
 
-    /// Answers a peer's requests until the peer closes the connection. The handshake must be complete.
-    pub async fn serve(self: Rc<Self>, read: ReadHalf, write: WriteHalf) {
+    /// Answers a peer's requests until the peer closes the connection. The handshake must be complete, and have
+    /// agreed on `protocol_version`.
+    pub async fn serve(self: Rc<Self>, read: ReadHalf, write: WriteHalf, protocol_version: u32) {
         let mut frames = PeerFrameReader::new(read, limits::CONTROL_FRAME_BYTES_MAX);
         let answers = Answers::start(&self.peers.rt, write);
         while let Ok(Some(body)) = frames.next().await {
-            let Ok(CallFrame { number, request }) = CallFrame::from_bytes(&body) else { break };
+            let Ok(CallFrame { number, request }) = CallFrame::from_bytes(&body, protocol_version) else { break };
             if !answers.begin() {
                 // A well-behaved peer never exceeds the limit on calls in flight, so close the connection.
                 break;
@@ -107,7 +112,7 @@ impl Control {
             self.peers.rt.spawn(async move {
                 let outcome = control.node.submit(request).await;
                 let version = control.node.image().version();
-                answers.end(AnswerFrame { number, version, outcome });
+                answers.end(AnswerFrame { number, version, outcome }.to_bytes(protocol_version));
             });
         }
         answers.close();

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use metadata::controller::{BrokerRegistration, NewTopic, Rules};
 use metadata::image::Endpoint;
-use metadata::request::{Reply, Request, SubmitError};
+use metadata::request::{CreateTopics, Heartbeat, RegisterBroker, Reply, Request, SubmitError};
 use model::BrokerId;
 use model::injected::InjectedFaults;
 use net::stream::sim::{SimNet, SimNetOptions};
@@ -191,11 +191,11 @@ impl Group {
             shards: 1,
         };
         let broker = BrokerId(member);
-        let Ok(Reply::RegisterBroker(Ok(epoch))) = self.ask(member, Request::RegisterBroker(registration)) else {
+        let Ok(Reply::RegisterBroker(Ok(epoch))) = self.ask(member, RegisterBroker { registration }.into()) else {
             panic!("it is registered")
         };
         let applied = u64::MAX >> 1;
-        self.ask(member, Request::Heartbeat { broker, epoch, wants_to_leave: false, applied }).unwrap();
+        self.ask(member, Heartbeat { broker, epoch, wants_to_leave: false, applied }.into()).unwrap();
     }
 
     /// Creates a topic with a config of `bytes` bytes that do not compress.
@@ -208,7 +208,7 @@ impl Group {
             configs: vec![("c".into(), Some(noise.take(bytes).collect()))],
             ..NewTopic::default()
         };
-        match self.ask(member, Request::CreateTopics { topics: vec![topic], validate_only: false }) {
+        match self.ask(member, CreateTopics { topics: vec![topic], validate_only: false }.into()) {
             Ok(Reply::CreateTopics(outcomes)) => assert!(outcomes[0].1.is_ok(), "{outcomes:?}"),
             other => panic!("{other:?}"),
         }
@@ -230,8 +230,9 @@ async fn listen(rt: Rt, net: net::stream::Net, local: Local, transport: Rc<Trans
             let Ok(incoming) = receive(&on, accepted, &local).await else { return };
             match (incoming.hello.purpose, transport.admit(&incoming.hello)) {
                 (Purpose::Control, _) => {
+                    let version = incoming.version();
                     if let Ok((read, write)) = incoming.welcome(&local).await {
-                        control.serve(read, write).await;
+                        control.serve(read, write, version).await;
                     }
                 }
                 (_, Ok(raft_id)) => {

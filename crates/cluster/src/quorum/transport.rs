@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use bytes::{Bytes, BytesMut};
-use metadata::request::Request;
+use metadata::request::BindVoter;
 use model::BrokerId;
 use net::peer_frame::{PeerFrameError, PeerFrameReader};
 use net::stream::ReadHalf;
@@ -114,8 +114,7 @@ impl Transport {
         if !self.node.am_controller() {
             return;
         }
-        let (node, bind) =
-            (self.node.clone(), Request::BindVoter { node: hello.node, directory_id: hello.directory_id });
+        let (node, bind) = (self.node.clone(), BindVoter { node: hello.node, directory_id: hello.directory_id }.into());
         self.peers.rt.spawn(async move {
             // If the request fails, it is submitted again when the voter next connects.
             if let Err(error) = node.submit(bind).await {

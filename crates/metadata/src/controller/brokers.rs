@@ -12,6 +12,7 @@ use crate::change::{
     self, Action, BeginLeaving, Change, FenceBrokers, PRODUCER_ID_BLOCK, PartitionChange, Reason, RegisterBroker,
 };
 use crate::image::{Broker, Endpoint, Image, PeerAddress};
+use crate::request::Heartbeat;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BrokerRegistration {
@@ -92,7 +93,7 @@ pub fn recompute_leaders(image: &Image, rules: &Rules) -> Vec<Change> {
 
 /// The answer to a broker's heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Heartbeat {
+pub struct HeartbeatReply {
     /// Whether the broker is fenced, and so may not lead.
     pub fenced: bool,
     /// Whether the broker may stop: it leads no partition, and all live brokers know that.
@@ -123,31 +124,20 @@ pub(super) fn incarnation(image: &Image, broker: BrokerId, epoch: BrokerEpoch) -
     Ok(registered)
 }
 
-/// A broker's heartbeat.
-#[derive(Clone, Copy, Debug)]
-pub struct Beat {
-    pub broker: BrokerId,
-    pub epoch: BrokerEpoch,
-    /// Whether the broker wants to stop and is waiting for its leaderships to be moved away.
-    pub wants_to_leave: bool,
-    /// The version of the image that all shards of the broker have applied.
-    pub applied: u64,
-}
-
 /// Handles a heartbeat. `known_everywhere` is the image version that every live broker has reached. A broker may stop
 /// only once all live brokers know the new leaders of its partitions.
 pub fn heartbeat(
     image: &Image,
-    beat: Beat,
+    beat: &Heartbeat,
     known_everywhere: u64,
     rules: &Rules,
-) -> Decision<Result<Heartbeat, IncarnationError>> {
+) -> Decision<Result<HeartbeatReply, IncarnationError>> {
     let id = beat.broker;
     let broker = match incarnation(image, id, beat.epoch) {
         Ok(broker) => broker,
         Err(error) => return Decision::nothing(Err(error)),
     };
-    let stands = |fenced, may_leave| Ok(Heartbeat { fenced, may_leave });
+    let stands = |fenced, may_leave| Ok(HeartbeatReply { fenced, may_leave });
     match broker.leaving {
         _ if broker.fenced && (beat.wants_to_leave || broker.leaving.is_some()) => {
             Decision::nothing(stands(true, true))

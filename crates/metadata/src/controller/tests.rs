@@ -46,11 +46,11 @@ fn after(image: &Image, changes: Vec<Change>) -> Image {
     changes.iter().fold(image.clone(), apply)
 }
 
-fn beat(image: &Image, broker: i32, wants_to_leave: bool) -> Decision<Result<Heartbeat, IncarnationError>> {
+fn beat(image: &Image, broker: i32, wants_to_leave: bool) -> Decision<Result<HeartbeatReply, IncarnationError>> {
     let broker = BrokerId(broker);
     let epoch = image.brokers().get(&broker).map_or(BrokerEpoch(0), |broker| broker.epoch);
-    let beat = Beat { broker, epoch, wants_to_leave, applied: image.version() };
-    heartbeat(image, beat, image.version(), &rules())
+    let beat = crate::request::Heartbeat { broker, epoch, wants_to_leave, applied: image.version() };
+    heartbeat(image, &beat, image.version(), &rules())
 }
 
 /// The cluster, and for each partition the replicas that have every acknowledged record.

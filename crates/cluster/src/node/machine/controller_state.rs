@@ -13,7 +13,7 @@ use std::time::Duration;
 use metadata::change::{Action, Change, SetFeature};
 use metadata::controller::{Liveness, balance, compact_offsets_topic, fence_brokers, recompute_leaders};
 use metadata::image::{Broker, Image, Voter};
-use metadata::request::{Quorum, QuorumVoter, Request};
+use metadata::request::{HandOver, Heartbeat, Quorum, QuorumVoter, RegisterBroker, Request};
 use model::{Monotonic, level};
 
 use super::Machine;
@@ -54,13 +54,15 @@ impl ControllerState {
     /// Requests that a broker sends about itself show that it is alive.
     pub(super) fn on_request(&mut self, request: &Request, image: &Image, now: Monotonic) {
         match request {
-            Request::RegisterBroker(registration) => self.liveness.on_heard(registration.broker, 0, now),
-            Request::Heartbeat { broker, epoch, applied, .. }
+            Request::RegisterBroker(RegisterBroker { registration }) => {
+                self.liveness.on_heard(registration.broker, 0, now)
+            }
+            Request::Heartbeat(Heartbeat { broker, epoch, applied, .. })
                 if image.brokers().get(broker).is_some_and(|registered| registered.epoch == *epoch) =>
             {
                 self.liveness.on_heard(*broker, *applied, now);
             }
-            Request::HandOver { broker, .. } => self.liveness.on_hand_over(*broker, now),
+            Request::HandOver(HandOver { broker, .. }) => self.liveness.on_hand_over(*broker, now),
             _ => {}
         }
     }

@@ -4,7 +4,7 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use metadata::request::{Reply, Request};
+use metadata::request::{AllocateProducerIds, Reply};
 use model::BrokerId;
 use storage::disk::{SimDisk, SimDiskOptions};
 
@@ -52,7 +52,7 @@ fn run(seed: u64, lives: u64, disk: SimDisk) -> Vec<String> {
                         Err(_) => return,
                     }
                     told.borrow_mut().topics.push(name);
-                    let request = Request::AllocateProducerIds { broker: BrokerId(client), epoch };
+                    let request = AllocateProducerIds { broker: BrokerId(client), epoch }.into();
                     if let Ok(Reply::AllocateProducerIds(Ok(block))) = node.submit(request).await {
                         told.borrow_mut().producer_ids.push(block.first.0);
                     }

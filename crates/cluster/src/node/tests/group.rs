@@ -5,9 +5,9 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 use std::time::Duration;
 
-use metadata::controller::{Heartbeat, NewTopic, Rules};
+use metadata::controller::{HeartbeatReply, NewTopic, Rules};
 use metadata::image::{Image, Voter};
-use metadata::request::{Reply, Request, SubmitError};
+use metadata::request::{CreateTopics, DescribeQuorum, Reply, Request, SubmitError};
 use model::{BrokerEpoch, BrokerId};
 use raft::SnapshotStatus;
 use raft::eraftpb::{Message, MessageType};
@@ -156,7 +156,7 @@ impl Group {
                 configs: vec![("c".into(), Some("v".repeat(200_000)))],
                 ..NewTopic::default()
             };
-            let request = Request::CreateTopics { topics: vec![large], validate_only: false };
+            let request = CreateTopics { topics: vec![large], validate_only: false }.into();
             assert_eq!(created(&self.submit(member, request).unwrap()), Ok(()));
         }
     }
@@ -191,7 +191,7 @@ impl Group {
     fn join(&self, member: usize, broker: i32) -> BrokerEpoch {
         let Reply::RegisterBroker(Ok(epoch)) = self.submit(member, registration(broker)).unwrap() else { panic!() };
         let heard = self.submit(member, heartbeat(broker, epoch)).unwrap();
-        assert_eq!(heard, Reply::Heartbeat(Ok(Heartbeat { fenced: false, may_leave: false })));
+        assert_eq!(heard, Reply::Heartbeat(Ok(HeartbeatReply { fenced: false, may_leave: false })));
         epoch
     }
 
@@ -412,7 +412,7 @@ fn a_silent_broker_is_fenced_after_a_session_and_loses_its_leaderships() {
     let epochs: Vec<BrokerEpoch> = (0..3).map(|broker| group.join(leader, broker)).collect();
     let request =
         metadata::controller::NewTopic { name: "t".into(), partitions: 6, replication_factor: 3, ..Default::default() };
-    group.submit(leader, Request::CreateTopics { topics: vec![request], validate_only: false }).unwrap();
+    group.submit(leader, CreateTopics { topics: vec![request], validate_only: false }.into()).unwrap();
     let beat = |group: &Group, member: usize, broker: i32| {
         let _ = group.submit(member, heartbeat(broker, epochs[broker as usize]));
     };
@@ -454,7 +454,7 @@ fn describe_quorum_returns_the_leaders_view_of_each_voter() {
     group.run_until(|group| group.runtime.now_ns() > until_ns);
     group.submit(leader, create(["t".to_owned()])).unwrap();
     group.run_until(|group| group.image((leader + 2) % 3).topic_count() == 1);
-    let Reply::DescribeQuorum(quorum) = group.submit(leader, Request::DescribeQuorum).unwrap() else { panic!() };
+    let Reply::DescribeQuorum(quorum) = group.submit(leader, DescribeQuorum {}.into()).unwrap() else { panic!() };
     assert_eq!(quorum.leader, BrokerId(leader as i32));
     assert_eq!(quorum.voters.len(), 3);
     for (member, voter) in quorum.voters.iter().enumerate() {

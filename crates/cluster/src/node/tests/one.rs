@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use metadata::controller::{ConfigAlteration, ConfigOperation, ConfigTarget, ConfigVerb, NewTopic, TopicRef};
-use metadata::request::{Reply, Request, SubmitError};
+use metadata::request::{
+    AllocateProducerIds, AlterConfigs, CreatePartitions, CreateTopics, DeleteTopics, Reply, SubmitError,
+};
 use metrics::MetadataMetrics;
 use metrics::instrument::{Instrument, Reading};
 use metrics::table::MetricSet;
@@ -157,14 +159,14 @@ fn configs_deletions_and_partitions_survive_a_restart() {
             value: value.map(str::to_owned),
         }],
     };
-    let alter = |target, value| Request::AlterConfigs { resources: vec![set(target, value)], validate_only: false };
+    let alter = |target, value| AlterConfigs { resources: vec![set(target, value)], validate_only: false }.into();
     world.submit(&node, alter(ConfigTarget::Topic("t0".into()), Some("5"))).unwrap();
     world.submit(&node, alter(ConfigTarget::AllBrokers, Some("6"))).unwrap();
     world.submit(&node, alter(ConfigTarget::Broker(BrokerId(0)), Some("7"))).unwrap();
     world.submit(&node, alter(ConfigTarget::Topic("t0".into()), None)).unwrap();
-    world.submit(&node, Request::DeleteTopics { topics: vec![TopicRef::Name("t1".into())] }).unwrap();
+    world.submit(&node, DeleteTopics { topics: vec![TopicRef::Name("t1".into())] }.into()).unwrap();
     let more = metadata::controller::PartitionIncrease { name: "t2".into(), count: 4, assignments: None };
-    world.submit(&node, Request::CreatePartitions { topics: vec![more], validate_only: false }).unwrap();
+    world.submit(&node, CreatePartitions { topics: vec![more], validate_only: false }.into()).unwrap();
     let before = content(&node.image());
     world.end(true, 7);
     let node = world.open(options());
@@ -191,7 +193,7 @@ fn no_producer_id_is_allocated_twice_across_restarts() {
         // One more request is in flight when the node ends. Its outcome is unknown, but its ids must not be allocated
         // again.
         let asking = node.clone();
-        let request = Request::AllocateProducerIds { broker: BrokerId(0), epoch };
+        let request = AllocateProducerIds { broker: BrokerId(0), epoch }.into();
         let call = world.spawn(async move { asking.submit(request).await });
         for _ in 0..restart {
             world.step();
@@ -252,7 +254,7 @@ fn what_is_applied_while_a_snapshot_is_taken_goes_into_the_next_log() {
         let configs = vec![("c".to_owned(), Some("v".repeat(1_500_000)))];
         let name = format!("t{n}");
         let topic = NewTopic { name, partitions: -1, replication_factor: -1, configs, ..NewTopic::default() };
-        world.submit(&node, Request::CreateTopics { topics: vec![topic], validate_only: false }).unwrap();
+        world.submit(&node, CreateTopics { topics: vec![topic], validate_only: false }.into()).unwrap();
     }
     let log_bytes = node.stats().log_bytes;
     while node.stats().log_bytes >= log_bytes {
@@ -323,7 +325,7 @@ fn validating_changes_nothing() {
     world.register(&node);
     let before = node.stats();
     let topic = NewTopic { name: "t".into(), partitions: 3, replication_factor: -1, ..NewTopic::default() };
-    let request = Request::CreateTopics { topics: vec![topic], validate_only: true };
+    let request = CreateTopics { topics: vec![topic], validate_only: true }.into();
     match world.submit(&node, request).unwrap() {
         Reply::CreateTopics(topics) => assert_eq!(topics[0].1.as_ref().unwrap().partitions, 3),
         other => panic!("{other:?}"),
@@ -452,7 +454,7 @@ fn a_request_too_large_for_a_command_is_refused_and_others_succeed() {
     world.register(&node);
     let configs = (0..50).map(|n| (format!("c{n}"), Some("v".repeat(100_000)))).collect();
     let topic = NewTopic { name: "t".into(), partitions: -1, replication_factor: -1, configs, ..NewTopic::default() };
-    let refused = world.submit(&node, Request::CreateTopics { topics: vec![topic], validate_only: false });
+    let refused = world.submit(&node, CreateTopics { topics: vec![topic], validate_only: false }.into());
     assert!(matches!(refused, Err(SubmitError::TooLarge(_))), "{refused:?}");
     world.create(&node, names("t", 0..1));
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use metadata::controller::{BrokerRegistration, NewTopic, ProducerIdBlock, Rules};
 use metadata::image::{Endpoint, Image};
-use metadata::request::{Reply, Request, SubmitError};
+use metadata::request::{AllocateProducerIds, CreateTopics, Heartbeat, RegisterBroker, Reply, Request, SubmitError};
 use model::injected::InjectedFaults;
 use model::{BrokerEpoch, BrokerId};
 use runtime::Rt;
@@ -140,7 +140,7 @@ impl World {
     }
 
     pub(super) fn producer_ids(&self, node: &Rc<Node>, epoch: BrokerEpoch) -> ProducerIdBlock {
-        match self.submit(node, Request::AllocateProducerIds { broker: BrokerId(0), epoch }).unwrap() {
+        match self.submit(node, AllocateProducerIds { broker: BrokerId(0), epoch }.into()).unwrap() {
             Reply::AllocateProducerIds(Ok(block)) => block,
             other => panic!("{other:?}"),
         }
@@ -148,24 +148,25 @@ impl World {
 }
 
 pub(super) fn registration(broker: i32) -> Request {
-    Request::RegisterBroker(BrokerRegistration {
+    let registration = BrokerRegistration {
         broker: BrokerId(broker),
         directory_id: identity().directory_id,
         endpoints: vec![Endpoint { listener: "PLAINTEXT".into(), host: "localhost".into(), port: 9092 }],
         rack: None,
         peer: None,
         shards: 1,
-    })
+    };
+    RegisterBroker { registration }.into()
 }
 
 /// A heartbeat of a broker that has seen its registration.
 pub(super) fn heartbeat(broker: i32, epoch: BrokerEpoch) -> Request {
-    Request::Heartbeat { broker: BrokerId(broker), epoch, wants_to_leave: false, applied: u64::MAX >> 1 }
+    Heartbeat { broker: BrokerId(broker), epoch, wants_to_leave: false, applied: u64::MAX >> 1 }.into()
 }
 
 pub(super) fn create(names: impl IntoIterator<Item = String>) -> Request {
     let topic = |name| NewTopic { name, partitions: -1, replication_factor: -1, ..NewTopic::default() };
-    Request::CreateTopics { topics: names.into_iter().map(topic).collect(), validate_only: false }
+    CreateTopics { topics: names.into_iter().map(topic).collect(), validate_only: false }.into()
 }
 
 /// Whether all topics were created; if not, the first error.

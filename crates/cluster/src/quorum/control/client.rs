@@ -69,7 +69,7 @@ impl ControlClient {
         rt.spawn(async move { sending.outbox.send_all(writer).await });
         rt.spawn(async move {
             while let Ok(Some(body)) = reader.next().await {
-                let Ok(answer) = AnswerFrame::from_bytes(&body) else { break };
+                let Ok(answer) = AnswerFrame::from_bytes(&body, version) else { break };
                 let call = hearing.calls.borrow_mut().remove(&answer.number);
                 if let Some(call) = call {
                     call.send(answer);
@@ -144,10 +144,10 @@ impl Answers {
         begins
     }
 
-    pub(super) fn end(&self, answer: AnswerFrame) {
+    pub(super) fn end(&self, frame: Vec<u8>) {
         self.0.in_flight.set(self.0.in_flight.get() - 1);
         if !self.0.outbox.is_closed.get() {
-            self.0.outbox.push(answer.to_bytes());
+            self.0.outbox.push(frame);
         }
     }
 

@@ -1,11 +1,9 @@
 //! Encoding of calls and answers.
 //!
-//! *Which core*: metadata. *Why* postcard within prost: postcard can encode the existing request and reply types. New
-//! variants are only added at the end of these types, and a request is only sent to a peer whose protocol version has
-//! it.
+//! *Which core*: metadata. *Not here*: the requests and replies within the frames ([`wire`]).
 
 use bytes::Bytes;
-use metadata::request::{Reply, Request, SubmitError};
+use metadata::request::{Reply, Request, SubmitError, wire};
 use prost::Message;
 
 use crate::limits;
@@ -45,8 +43,8 @@ struct AnswerRecord {
 ///
 /// # Errors
 /// The request is too large for a frame.
-pub(super) fn request_to_bytes(request: &Request) -> Result<Bytes, SubmitError> {
-    let bytes = postcard::to_stdvec(request).map_err(|error| SubmitError::TooLarge(error.to_string()))?;
+pub(super) fn request_to_bytes(request: &Request, protocol_version: u32) -> Result<Bytes, SubmitError> {
+    let bytes = wire::encode(request, protocol_version);
     match bytes.len() {
         // 64 bytes are enough for the rest of the frame.
         length if length + 64 > limits::CONTROL_FRAME_BYTES_MAX => {
@@ -62,30 +60,30 @@ pub(super) fn call_to_bytes(number: u64, request: Bytes) -> Vec<u8> {
 }
 
 impl CallFrame {
-    pub(super) fn from_bytes(bytes: &[u8]) -> Result<CallFrame, String> {
+    pub(super) fn from_bytes(bytes: &[u8], protocol_version: u32) -> Result<CallFrame, String> {
         let CallRecord { number, request } = CallRecord::decode(bytes).map_err(|error| error.to_string())?;
-        let request = postcard::from_bytes(&request).map_err(|error| error.to_string())?;
+        let request = wire::decode(&request, protocol_version)?;
         Ok(CallFrame { number, request })
     }
 }
 
 impl AnswerFrame {
-    pub(super) fn to_bytes(&self) -> Vec<u8> {
-        let outcome = postcard::to_stdvec(&self.outcome).expect("writing plain data to memory does not fail");
+    pub(super) fn to_bytes(&self, protocol_version: u32) -> Vec<u8> {
+        let outcome = wire::encode(&self.outcome, protocol_version);
         let record = AnswerRecord { number: self.number, version: self.version, outcome: outcome.into() };
         match record.encoded_len() {
             length if length > limits::CONTROL_FRAME_BYTES_MAX => {
                 // The change has taken effect, but its result is too large for a frame.
-                AnswerFrame { outcome: Err(SubmitError::Unknown), ..*self }.to_bytes()
+                AnswerFrame { outcome: Err(SubmitError::Unknown), ..*self }.to_bytes(protocol_version)
             }
             _ => record.encode_to_vec(),
         }
     }
 
-    pub(super) fn from_bytes(bytes: &[u8]) -> Result<AnswerFrame, String> {
+    pub(super) fn from_bytes(bytes: &[u8], protocol_version: u32) -> Result<AnswerFrame, String> {
         let AnswerRecord { number, version, outcome } =
             AnswerRecord::decode(bytes).map_err(|error| error.to_string())?;
-        let outcome = postcard::from_bytes(&outcome).map_err(|error| error.to_string())?;
+        let outcome = wire::decode(&outcome, protocol_version)?;
         Ok(AnswerFrame { number, version, outcome })
     }
 }
@@ -104,11 +102,11 @@ mod tests {
             NewTopic { name: "t".into(), partitions: -1, configs: vec![("a".into(), None)], ..Default::default() };
         let id = TopicId(uuid::Uuid::from_u128(7));
         for request in [
-            Request::CreateTopics { topics: vec![topic], validate_only: true },
-            Request::DeleteTopics { topics: vec![TopicRef::Name("t".into()), TopicRef::Id(id)] },
+            CreateTopics { topics: vec![topic], validate_only: true }.into(),
+            DeleteTopics { topics: vec![TopicRef::Name("t".into()), TopicRef::Id(id)] }.into(),
         ] {
-            let bytes = call_to_bytes(9, request_to_bytes(&request).unwrap());
-            let heard = CallFrame::from_bytes(&bytes).unwrap();
+            let bytes = call_to_bytes(9, request_to_bytes(&request, 1).unwrap());
+            let heard = CallFrame::from_bytes(&bytes, 1).unwrap();
             assert_eq!((heard.number, heard.request), (9, request));
         }
         let created = CreatedTopic { id, partitions: 3, replication_factor: 1, configs: Default::default() };
@@ -116,8 +114,8 @@ mod tests {
             Ok(Reply::CreateTopics(vec![("t".into(), Ok(created))])),
             Err(SubmitError::NotController { controller: Some(BrokerId(2)) }),
         ] {
-            let heard = AnswerFrame { number: 9, version: 4, outcome: outcome.clone() }.to_bytes();
-            let heard = AnswerFrame::from_bytes(&heard).unwrap();
+            let heard = AnswerFrame { number: 9, version: 4, outcome: outcome.clone() }.to_bytes(1);
+            let heard = AnswerFrame::from_bytes(&heard, 1).unwrap();
             assert_eq!((heard.number, heard.version, heard.outcome), (9, 4, outcome));
         }
     }
@@ -125,11 +123,11 @@ mod tests {
     proptest! {
         #[test]
         fn decoding_arbitrary_bytes_never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
-            let _ = CallFrame::from_bytes(&bytes);
-            let _ = AnswerFrame::from_bytes(&bytes);
+            let _ = CallFrame::from_bytes(&bytes, 1);
+            let _ = AnswerFrame::from_bytes(&bytes, 1);
             let inner = AnswerRecord { number: 1, version: 1, outcome: bytes.clone().into() }.encode_to_vec();
-            let _ = AnswerFrame::from_bytes(&inner);
-            let _ = CallFrame::from_bytes(&call_to_bytes(1, bytes.into()));
+            let _ = AnswerFrame::from_bytes(&inner, 1);
+            let _ = CallFrame::from_bytes(&call_to_bytes(1, bytes.into()), 1);
         }
     }
 }

@@ -120,7 +120,8 @@ impl Stage {
         let mut words = rest.split(' ');
         let broker = BrokerId(words.next().unwrap().parse().unwrap());
         let epoch = self.image.brokers().get(&broker).map_or(BrokerEpoch(0), |broker| broker.epoch);
-        let mut beat = Beat { broker, epoch, wants_to_leave: false, applied: self.image.version() };
+        let mut beat =
+            crate::request::Heartbeat { broker, epoch, wants_to_leave: false, applied: self.image.version() };
         let mut known_everywhere = self.image.version();
         while let Some(word) = words.next() {
             let mut number = || words.next().unwrap().parse::<u64>().unwrap();
@@ -132,7 +133,7 @@ impl Stage {
                 _ => panic!("what is {word}?"),
             }
         }
-        let decision = heartbeat(&self.image, beat, known_everywhere, &rules());
+        let decision = heartbeat(&self.image, &beat, known_everywhere, &rules());
         self.conclude(decision.map(|result| match result {
             Ok(heard) => format!("{heard:?}\n"),
             Err(error) => format!("{error:?}: {error}\n"),
