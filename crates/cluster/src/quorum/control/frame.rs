@@ -94,6 +94,7 @@ mod tests {
 
     use super::*;
     use metadata::controller::{CreatedTopic, NewTopic, TopicRef};
+    use metadata::request::{CreateTopics, DeleteTopics};
     use model::{BrokerId, TopicId};
 
     #[test]
