@@ -44,7 +44,7 @@ pub(crate) fn timeout(ms: i32) -> Duration {
 pub struct Broker {
     /// The runtime of this shard.
     pub rt: Rt,
-    pub shard: Rc<Shard>,
+    pub(crate) shard: Rc<Shard>,
     /// Sends messages to the other cores.
     pub mesh: Mesh,
     pub config: Arc<Config>,
@@ -63,12 +63,12 @@ pub struct Broker {
 impl Broker {
     /// The cluster as this shard knows it.
     pub fn image(&self) -> SharedImage {
-        self.shard.image()
+        self.shard.cx.image()
     }
 
     /// The settings in force: those that the broker was started with, and the changes that clients have made to them.
     pub fn running<'a>(&'a self, image: &'a Image) -> Running<'a> {
-        self.shard.running(image)
+        self.shard.cx.running(image)
     }
 
     /// The shard that owns a partition.
@@ -78,8 +78,8 @@ impl Broker {
 
     /// Reads partitions of one shard.
     pub async fn fetch(&self, shard: ShardId, order: FetchOrder) -> Result<Vec<FetchOutcome>, Stopping> {
-        if shard == self.shard.id() {
-            return Ok(self.shard.fetch(order).await);
+        if shard == self.shard.cx.id {
+            return Ok(self.shard.reads.fetch(order).await);
         }
         self.mesh.call(Core::Shard(shard), order).await
     }
@@ -87,7 +87,7 @@ impl Broker {
     /// Calls a shard, which may be this one. Calls keep their order: when this returns, the call has begun here, or is
     /// queued for the other shard.
     pub fn ask<C: Call<To = ShardRequest>>(&self, shard: ShardId, call: C) -> ReplyFuture<C> {
-        if shard == self.shard.id() {
+        if shard == self.shard.cx.id {
             let (caller, reply) = Caller::here();
             self.shard.serve(call.into_request(), caller);
             return reply;
@@ -101,13 +101,13 @@ impl Broker {
     /// have found no better broker. Returns `None` if a controller is known or was lost only recently, or if too few
     /// other brokers run to have one.
     pub(crate) fn sends_away_until(&self) -> Option<Monotonic> {
-        if !self.shard.others_may_elect() {
+        if !self.shard.cx.view.health.get().others_may_elect {
             return None;
         }
         // The controller fences this broker after one session timeout. The extra half timeout covers the case where the
         // controller was also cut off and had to be replaced first.
         let time = Duration::from_millis(self.config.broker.broker_session_timeout_ms) * 3 / 2;
-        self.shard.controller_lost_for(time).map(|since| since.after(limits::REDIRECT_TIME))
+        self.shard.cx.view.controller_lost_for(time).map(|since| since.after(limits::REDIRECT_TIME))
     }
 
     /// Sends each shard one call with the parts whose partitions it owns. Returns the outcomes in the order of `parts`.

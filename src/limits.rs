@@ -85,13 +85,6 @@ pub(crate) const FETCH_WAIT_MAX: Duration = Duration::from_secs(300);
 /// the memory.
 pub(crate) const FETCH_WAIT_CROWDED_MAX: Duration = Duration::from_secs(1);
 
-/// Maximum delay before a flush cycle. The delay lets producers that just got a response send their next batches.
-pub(crate) const FLUSH_DELAY_MAX: Duration = Duration::from_millis(1);
-/// Maximum number of flush cycles that a shard has in flight.
-pub(crate) const FLUSH_CYCLES_MAX: usize = 4;
-/// Flush cycles overlap only if they take longer than this.
-pub(crate) const FLUSH_CYCLE_SLOW: Duration = Duration::from_millis(1);
-
 /// Interval of checks for produce requests that have timed out. There are no checks while no request waits.
 pub(crate) const PRODUCE_TIMEOUT_SWEEP: Duration = Duration::from_millis(20);
 /// Maximum time that a produce request waits when this shard is about to become the leader. Later requests on the
@@ -138,19 +131,6 @@ pub(crate) const READ_CACHE_BYTES_PER_SHARD: usize = 64 << 20;
 /// Maximum number of in-flight read-aheads per shard. Each reads up to 4 MiB, so together they fill at most half of the
 /// read cache.
 pub(crate) const READS_AHEAD_MAX: usize = 8;
-
-/// A shard counts as having producers for this long after a flush cycle has begun. During that time, its readers
-/// yield to producers.
-pub(crate) const PRODUCERS_RECENT: Duration = Duration::from_millis(250);
-
-/// Minimum time slice that readers get before they yield to producers.
-pub(crate) const READER_SLICE: Duration = Duration::from_micros(100);
-
-/// Longest time for which readers wait for a flush cycle.
-pub(crate) const READER_PAUSE_MAX: Duration = Duration::from_millis(1);
-
-/// While the shard has producers, a large response is sent in chunks of this size.
-pub(crate) const RESPONSE_PIECE_BYTES: usize = 128 << 10;
 
 /// Maximum time that a leader waits for an ack from a follower that is catching up before it reads more records for
 /// that follower.

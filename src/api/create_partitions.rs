@@ -23,7 +23,11 @@ pub(crate) async fn run(broker: &Rc<Broker>, request: CreatePartitionsRequest) -
     let outcomes = broker.change_metadata(change, timeout(request.timeout_ms)).await;
     for (name, outcome) in outcomes.iter().flatten() {
         if let Err(CreatePartitionsError::OverBudget(why)) = outcome {
-            broker.shard.on_over_budget("partitions", format_args!("refused to add partitions to topic {name}: {why}"));
+            broker
+                .shard
+                .cx
+                .budgets
+                .on_refused("partitions", format_args!("refused to add partitions to topic {name}: {why}"));
         }
     }
     let results = match outcomes {

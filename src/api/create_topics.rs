@@ -85,7 +85,7 @@ async fn create(
     let outcomes = broker.change_metadata(CreateTopics { topics, validate_only }, wait).await?;
     for (name, outcome) in &outcomes {
         if let Err(CreateTopicError::OverBudget(why)) = outcome {
-            broker.shard.on_over_budget("partitions", format_args!("refused to create topic {name}: {why}"));
+            broker.shard.cx.budgets.on_refused("partitions", format_args!("refused to create topic {name}: {why}"));
         }
     }
     Ok(outcomes)

@@ -58,8 +58,10 @@ fn describe(broker: &Broker, resource: &DescribeConfigsResource) -> Result<Vec<D
             Ok(describe::topic(&topic.configs, &broker.running(&image)))
         }
         BROKER if name.is_empty() => Ok(describe::all_brokers(&broker.running(&image))),
-        BROKER if name.parse() == Ok(broker.shard.me().0) => Ok(describe::broker(&broker.running(&image))),
-        BROKER => Err((ResponseError::InvalidRequest, format!("this is broker {}, not '{name}'", broker.shard.me().0))),
+        BROKER if name.parse() == Ok(broker.shard.cx.me.0) => Ok(describe::broker(&broker.running(&image))),
+        BROKER => {
+            Err((ResponseError::InvalidRequest, format!("this is broker {}, not '{name}'", broker.shard.cx.me.0)))
+        }
         other => Err((ResponseError::InvalidRequest, format!("resource type {other} has no configs here"))),
     }
 }

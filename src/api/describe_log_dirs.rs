@@ -47,7 +47,7 @@ pub(crate) async fn run(broker: &Rc<Broker>, head: Head, request: DescribeLogDir
     let mut dir =
         DescribeLogDirsResult::default().with_log_dir(StrBytes::from_string(path)).with_topics(topics.collect());
     if head.version >= 4
-        && let Some(space) = broker.shard.disk_space().await
+        && let Some(space) = broker.shard.dir.space().await
     {
         let bytes = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
         (dir.total_bytes, dir.usable_bytes) = (bytes(space.total_bytes), bytes(space.free_bytes));

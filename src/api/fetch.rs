@@ -237,7 +237,7 @@ fn leaders(broker: &Broker, head: Head, targets: &[Target], outcomes: &[Option<F
         return Leaders::default();
     }
     let image = broker.image();
-    let mut hints = LeaderHints::new(&image, broker.shard.me());
+    let mut hints = LeaderHints::new(&image, broker.shard.cx.me);
     let each = targets.iter().zip(outcomes).map(|(target, outcome)| {
         let hint = target.ok().and_then(|part| match error(outcome)? {
             FetchError::NotLeader => hints.elsewhere(image.partition(part.partition)?),

@@ -21,7 +21,7 @@ use crate::broker::Broker;
 
 pub(crate) async fn run(broker: &Rc<Broker>, head: Head, request: ListGroupsRequest) -> ListGroupsResponse {
     let image = broker.image();
-    let me = Some(broker.shard.me());
+    let me = Some(broker.shard.cx.me);
     let led = offsets_topic(&image).into_iter().flat_map(|topic| {
         let led = topic.partitions.iter().filter(|(_, partition)| partition.leader == me);
         led.map(|(index, _)| PartitionId { topic_id: topic.id, partition: *index })

@@ -39,7 +39,7 @@ pub(crate) async fn run(broker: &Rc<Broker>, head: Head, request: MetadataReques
         None => image.topics().any(|topic| leads(topic, leader)),
         Some(topics) => topics.iter().filter_map(|topic| named(image, topic)).any(|topic| leads(topic, leader)),
     };
-    broker.shard.await_successors(leads_any).await;
+    broker.shard.followers.await_successors(leads_any).await;
     let image = broker.image();
     let mut topics: Vec<MetadataResponseTopic> = match wanted {
         None => image.topics().map(|topic| describe(&image, topic)).collect(),

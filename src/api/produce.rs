@@ -108,7 +108,7 @@ pub(crate) async fn start(broker: &Rc<Broker>, head: Head, request: ProduceReque
     for topic_data in request.topic_data {
         let mut topic_response = TopicProduceResponse::default().with_topic_id(topic_data.topic_id);
         let find = |image: &Image| head.topic(image, topic_data.name.as_str(), topic_data.topic_id).cloned();
-        let topic = broker.shard.await_metadata(patience, find).await;
+        let topic = broker.shard.cx.view.await_metadata(patience, find).await;
         for partition_data in topic_data.partition_data.iter() {
             let slot = (response.responses.len(), topic_response.partition_responses.len());
             let mut partition_response = PartitionProduceResponse::default()
@@ -195,10 +195,10 @@ async fn check(
     }
     let batch = data.records.clone().unwrap_or_default();
     let gone = || Refusal::new(ResponseError::UnknownTopicOrPartition, "the topic is being deleted");
-    let (allowed, codec) = broker.shard.batch_limits(topic.id, broker.rt.wall_ms()).ok_or_else(gone)?;
+    let (allowed, codec) = broker.shard.cx.view.batch_limits(topic.id, broker.rt.wall_ms()).ok_or_else(gone)?;
     let refuse = |error: ProducedError| {
         if let ProducedError::Timestamp { .. } = error {
-            broker.shard.on_timestamps_refused(&topic.name, &batch);
+            broker.shard.housekeeping.on_timestamps_refused(&topic.name, &batch);
         }
         Refusal { code: error.code(), message: error.to_string(), records: error.records().to_vec() }
     };
@@ -240,7 +240,7 @@ impl Pending {
     /// Names the leader of each partition that this broker does not lead (KIP-951).
     fn hint_at_leaders(&mut self) {
         let image = self.broker.image();
-        let mut hints = LeaderHints::new(&image, self.broker.shard.me());
+        let mut hints = LeaderHints::new(&image, self.broker.shard.cx.me);
         for topic in &mut self.response.responses {
             for response in &mut topic.partition_responses {
                 if response.error_code != ResponseError::NotLeaderOrFollower.code() {

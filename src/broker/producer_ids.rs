@@ -79,7 +79,7 @@ impl ProducerIds {
 
 /// Gets a new block of ids from the controller.
 async fn allocate(broker: &Broker) -> Result<Range<i64>, String> {
-    let me = broker.shard.me();
+    let me = broker.shard.cx.me;
     let registered = broker.image().brokers().get(&me).map(|registered| registered.epoch);
     let epoch = registered.ok_or("this broker is not registered")?;
     let asked = broker.change_metadata_within(AllocateProducerIds { broker: me, epoch }, BLOCK_WAIT);

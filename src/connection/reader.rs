@@ -56,7 +56,7 @@ async fn read_one(
     // If none of the next request is buffered yet, wait until earlier responses are written or a flush cycle may begin.
     // Reading sooner would not get the request answered sooner, because responses are sent in order.
     if frames.would_wait_for(1) {
-        or(connection.responses.all_written(), broker.shard.until_cycle_may_begin()).await;
+        or(connection.responses.all_written(), broker.shard.dir.cycles.until_open()).await;
     }
     let Some(bytes) = frames.next_length().await? else {
         connection.client_left.set(true);
@@ -73,7 +73,7 @@ async fn read_one(
     let weight = if is_produce { 1 } else { limits::CONTROL_BYTES_WEIGHT };
     let of_connection = connection.request_bytes.acquire(bytes * weight).await;
     if is_produce && frames.would_wait_for(bytes) {
-        broker.shard.until_cycle_may_begin().await;
+        broker.shard.dir.cycles.until_open().await;
     }
     let read = connections.request_memory.read(&broker.rt, connection, frames, (is_produce, bytes));
     let (frame, of_shard) = read.await?;

@@ -90,14 +90,14 @@ impl Batch {
     /// Writes the responses and releases their memory. Sending megabytes takes milliseconds, so if the shard has
     /// producers, a large write is split into pieces and yields between them.
     async fn write(&mut self, broker: &Broker, connection: &Connection, write: &mut WriteHalf) -> io::Result<()> {
-        let is_gentle = std::mem::take(&mut self.has_backlog) && broker.shard.has_producers();
-        let piece_bytes = if is_gentle { limits::RESPONSE_PIECE_BYTES } else { usize::MAX };
+        let has_backlog = std::mem::take(&mut self.has_backlog);
+        let piece_bytes = if has_backlog { broker.shard.dir.response_piece_bytes() } else { usize::MAX };
         let (mut piece, mut bytes) = (SmallVec::<[&[u8]; 8]>::new(), 0);
         for slice in self.frames.iter().flat_map(|frame| frame.chunks(piece_bytes)) {
             if bytes >= piece_bytes {
                 write.write_all_vectored(&std::mem::take(&mut piece)).await?;
                 bytes = 0;
-                broker.shard.give_way().await;
+                broker.shard.dir.give_way().await;
             }
             piece.push(slice);
             bytes += slice.len();

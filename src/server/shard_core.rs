@@ -4,15 +4,10 @@ use std::cell::OnceCell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use model::{BrokerId, ShardId};
+use model::ShardId;
 use net::stream::Accepted;
+use runtime::StopFlag;
 use runtime::local::{Budget, Notify};
-use runtime::{StopFlag, shortage};
-use storage::checkpoints::Checkpoints;
-use storage::data_dir::DataDir;
-use storage::disk::DiskError;
-use storage::epoch_journal::EpochJournal;
-use storage::flush_cycle::Barrier;
 
 use crate::broker::{BatchChecks, Broker, ProducerIds};
 use crate::connection::{self, Connections};
@@ -20,7 +15,7 @@ use crate::limits::{self, ShardMemory};
 use crate::mesh::{Caller, Mesh, MeshEnds};
 use crate::message::{Beginning, Request, ShardCoreRequest, Stop};
 use crate::server::{Setup, World, end_with_a_failed_flush};
-use crate::shard::{Parts, Shard};
+use crate::shard::{Host, Shard};
 
 struct ShardCore {
     world: World,
@@ -92,37 +87,17 @@ impl ShardCore {
     async fn begin(&self, beginning: Beginning) {
         let World { rt, disk, net } = self.world.clone();
         let Setup { config, metrics, shards, .. } = self.setup.clone();
-        let data_dir = DataDir::attach(&disk, &config.process.data_dir, &beginning.identity, beginning.found);
-        let dir = &config.process.data_dir;
-        let open = async || Barrier::open(&disk, dir).await;
-        let barrier = shortage::wait_out(&rt, "waiting to start", DiskError::is_shortage, open).await;
-        let barrier = barrier.unwrap_or_else(|error| rt.die(&error.to_string()));
-        let number = self.id.0 as u32;
-        let (generation, known) = beginning.checkpoints;
-        let checkpoints = Checkpoints::new(&disk, dir, generation, number, known);
-        let (generation, changes) = beginning.epochs;
-        let bytes = limits::EPOCH_JOURNAL_BYTES;
-        let epoch_journal = EpochJournal::new(&disk, dir, generation, number, bytes, changes.clone());
         let metrics = metrics.shard(self.id.0).clone();
-        metrics.set_barrier(beginning.facts.barrier_holds);
         let mesh = self.mesh.get().expect("calls arrive only over the mesh").clone();
-        let shard = Shard::start(Parts {
+        let host = Host {
             id: self.id,
             shards,
-            me: BrokerId(beginning.identity.node_id),
             rt: rt.clone(),
-            disk,
-            net,
             mesh: mesh.clone(),
-            data_dir,
-            barrier,
-            checkpoints,
-            epoch_journal,
-            epochs: changes,
             config: config.clone(),
             metrics: metrics.clone(),
-            image: beginning.image,
-        });
+        };
+        let shard = Shard::start(host, disk, net, beginning).await;
         let producer_ids = ProducerIds::default();
         let batch_checks = BatchChecks::new(config.broker.record_validation_enable);
         let small_bytes = self.connections.small_request_bytes();
@@ -153,7 +128,7 @@ impl ShardCore {
         broker.shard.stop_waiting();
         let deadline = rt.now().after(limits::DRAIN_MAX);
         // No request can be answered while the disk does not respond.
-        let is_in_vain = || broker.shard.disk_stalls_for(limits::DISK_STALL_WHEN_STOPPING_MAX);
+        let is_in_vain = || broker.shard.dir.disk_stalls_for(limits::DISK_STALL_WHEN_STOPPING_MAX);
         while self.connections.count() > 0 && rt.now() < deadline && !is_in_vain() {
             rt.sleep(limits::DRAIN_POLL).await;
         }
@@ -182,7 +157,7 @@ async fn sweep(broker: Rc<Broker>, connections: Rc<Connections>) {
     let memory_bytes = broker.rt.memory_bytes();
     loop {
         broker.rt.sleep(pause).await;
-        broker.shard.on_memory_left(broker.rt.memory_left_bytes().await, memory_bytes);
+        broker.shard.replicas.on_memory_left(broker.rt.memory_left_bytes().await, memory_bytes);
         let (bytes, bytes_max) = connections.request_bytes();
         broker.metrics.set_request_memory(bytes, bytes_max);
         let Ok(idle_max) = idle_max else { continue };

@@ -29,18 +29,18 @@ use runtime::local::Notify;
 use slab::Slab;
 use storage::batch::{self, BatchBuilder, NewRecord};
 
+use super::context::Context;
+use super::replicas::Replicas;
 use crate::mesh::{Caller, ReplyFuture};
 use crate::message::{CoordinateGroup, GroupRequest, ProduceError, ProduceOrder, ProducePart, WatchOrder};
-use crate::shard::{Shard, State};
 
-pub(crate) use show::Shown;
+pub(super) use show::Shown;
 
 /// The coordinators of a shard.
-#[derive(Default)]
-pub(crate) struct Coordinators {
+pub(super) struct Coordinators {
+    cx: Rc<Context>,
+    replicas: Rc<Replicas>,
     by_partition: RefCell<BTreeMap<PartitionId, Rc<Coordinator>>>,
-    /// This shard may have begun or stopped leading partitions.
-    leaders_changed: Notify,
     /// When the timer fires next, in monotonic ms.
     timer_at: Cell<u64>,
     /// Wakes the timer: a deadline is earlier than `timer_at`.
@@ -70,67 +70,90 @@ struct CoordinatorState {
     early: Option<Vec<(GroupRequest, Caller)>>,
 }
 
-/// Starts a coordinator when this shard begins to lead a partition of `__consumer_offsets`, and ends it with that
-/// leadership. Runs for as long as the shard lives.
-pub(crate) async fn follow_leaders(shard: Rc<Shard>) {
-    loop {
-        shard.coordinators.leaders_changed.notified().await;
-        let led = shard.state.borrow().led_offsets_partitions();
-        shard.limit_groups(led.len());
-        let of_led = |coordinator: &Coordinator| led.get(&coordinator.partition) == Some(&coordinator.leader_epoch);
-        let ended: Vec<Rc<Coordinator>> = {
-            let mut by_partition = shard.coordinators.by_partition.borrow_mut();
-            by_partition.extract_if(.., |_, coordinator| !of_led(coordinator)).map(|(_, ended)| ended).collect()
-        };
-        for coordinator in ended {
-            coordinator.refuse_early(groups::Error::NotCoordinator);
-            coordinator.act(&shard, |groups, _, effects| groups.unload(effects));
-        }
-        for (partition, leader_epoch) in led {
-            if !shard.coordinators.by_partition.borrow().contains_key(&partition) {
-                let coordinator = Rc::new(Coordinator::new(partition, leader_epoch, shard.new_groups()));
-                shard.coordinators.by_partition.borrow_mut().insert(partition, coordinator.clone());
-                shard.rt.spawn(load::run(shard.clone(), coordinator));
+impl Coordinators {
+    pub(super) fn new(cx: Rc<Context>, replicas: Rc<Replicas>) -> Coordinators {
+        let (by_partition, timer_at, timer_changed, memory_used, memory_limit) = Default::default();
+        Coordinators { cx, replicas, by_partition, timer_at, timer_changed, memory_used, memory_limit }
+    }
+
+    fn all(&self) -> Vec<Rc<Coordinator>> {
+        self.by_partition.borrow().values().cloned().collect()
+    }
+
+    /// Starts a coordinator when this shard begins to lead a partition of `__consumer_offsets`, and ends it with that
+    /// leadership. Runs for as long as the shard lives.
+    pub(crate) async fn follow_leaders(self: Rc<Self>) {
+        loop {
+            self.replicas.leaderships_changed.notified().await;
+            let led = self.led_offsets_partitions();
+            self.limit_groups(led.len());
+            let of_led = |coordinator: &Coordinator| led.get(&coordinator.partition) == Some(&coordinator.leader_epoch);
+            let ended: Vec<Rc<Coordinator>> = {
+                let mut by_partition = self.by_partition.borrow_mut();
+                by_partition.extract_if(.., |_, coordinator| !of_led(coordinator)).map(|(_, ended)| ended).collect()
+            };
+            for coordinator in ended {
+                coordinator.refuse_early(groups::Error::NotCoordinator);
+                coordinator.act(&self, |groups, _, effects| groups.unload(effects));
+            }
+            for (partition, leader_epoch) in led {
+                if !self.by_partition.borrow().contains_key(&partition) {
+                    let coordinator = Rc::new(Coordinator::new(partition, leader_epoch, self.new_groups()));
+                    self.by_partition.borrow_mut().insert(partition, coordinator.clone());
+                    self.cx.rt.spawn(load::run(self.clone(), coordinator));
+                }
             }
         }
     }
-}
 
-/// Runs the groups' timers for as long as the shard lives.
-pub(crate) async fn keep_time(shard: Rc<Shard>) {
-    loop {
-        let coordinators: Vec<Rc<Coordinator>> = shard.coordinators.by_partition.borrow().values().cloned().collect();
-        let now = shard.groups_now().monotonic_ms;
-        let (due, later): (Vec<_>, Vec<_>) =
-            coordinators.into_iter().partition(|coordinator| coordinator.next_deadline() <= now);
-        let next = later.iter().map(|coordinator| coordinator.next_deadline()).min().unwrap_or(u64::MAX);
-        if due.is_empty() {
-            shard.coordinators.timer_at.set(next);
-            let comes = async {
-                match next {
-                    u64::MAX => pending().await,
-                    next => shard.rt.sleep(Duration::from_millis(next - now)).await,
-                }
-            };
-            or(comes, shard.coordinators.timer_changed.notified()).await;
-        }
-        for coordinator in due {
-            coordinator.act(&shard, |groups, now, effects| groups.on_timer(now, effects));
+    /// Runs the groups' timers for as long as the shard lives.
+    pub(crate) async fn keep_time(self: Rc<Self>) {
+        loop {
+            let coordinators = self.all();
+            let now = self.groups_now().monotonic_ms;
+            let (due, later): (Vec<_>, Vec<_>) =
+                coordinators.into_iter().partition(|coordinator| coordinator.next_deadline() <= now);
+            let next = later.iter().map(|coordinator| coordinator.next_deadline()).min().unwrap_or(u64::MAX);
+            if due.is_empty() {
+                self.timer_at.set(next);
+                let comes = async {
+                    match next {
+                        u64::MAX => pending().await,
+                        next => self.cx.rt.sleep(Duration::from_millis(next - now)).await,
+                    }
+                };
+                or(comes, self.timer_changed.notified()).await;
+            }
+            for coordinator in due {
+                coordinator.act(&self, |groups, now, effects| groups.on_timer(now, effects));
+            }
         }
     }
-}
 
-impl Shard {
-    /// This shard may have begun or stopped leading partitions.
-    pub(crate) fn on_leaders_changed(&self) {
-        self.coordinators.leaders_changed.notify();
+    /// The partitions of `__consumer_offsets` that this shard leads, with their leader epochs.
+    fn led_offsets_partitions(&self) -> BTreeMap<PartitionId, LeaderEpoch> {
+        let image = self.cx.image();
+        let Some(topic) = offsets_topic(&image) else { return BTreeMap::new() };
+        let ids = topic.partitions.iter().map(|(index, _)| PartitionId { topic_id: topic.id, partition: *index });
+        ids.filter_map(|id| Some((id, self.leads_in(id)?))).collect()
+    }
+
+    fn leads_in(&self, id: PartitionId) -> Option<LeaderEpoch> {
+        self.replicas.table().leader(id).filter(|leader| leader.serves()).map(Leader::leader_epoch)
+    }
+
+    fn log_end_in(&self, id: PartitionId, leader_epoch: LeaderEpoch) -> Option<i64> {
+        self.replicas.table().leader_in(id, leader_epoch).map(|leader| leader.offsets().log_end().0)
+    }
+
+    fn high_watermark_in(&self, id: PartitionId, leader_epoch: LeaderEpoch) -> Option<i64> {
+        self.replicas.table().leader_in(id, leader_epoch).map(|leader| leader.offsets().high_watermark().0)
     }
 
     /// A topic was deleted: removes the offsets that were committed for it. The shard must have adopted the image
     /// without the topic, so that no further commit for it is accepted.
     pub(crate) fn on_topic_deleted(self: &Rc<Self>, topic: &str) {
-        let coordinators: Vec<Rc<Coordinator>> = self.coordinators.by_partition.borrow().values().cloned().collect();
-        for coordinator in coordinators {
+        for coordinator in self.all() {
             coordinator.act(self, |groups, now, effects| groups.on_topic_deleted(now, topic, effects));
         }
     }
@@ -138,8 +161,8 @@ impl Shard {
     /// Passes a request on to the coordinator of its group.
     pub(crate) fn coordinate(self: &Rc<Self>, call: CoordinateGroup, caller: Caller) {
         let CoordinateGroup { partition, ask } = call;
-        let leader_epoch = self.state.borrow().leads_in(partition);
-        let coordinator = self.coordinators.by_partition.borrow().get(&partition).cloned();
+        let leader_epoch = self.leads_in(partition);
+        let coordinator = self.by_partition.borrow().get(&partition).cloned();
         match (leader_epoch, coordinator) {
             (Some(leader_epoch), Some(coordinator)) if coordinator.leader_epoch == leader_epoch => {
                 if let Some(early) = &mut coordinator.state.borrow_mut().early {
@@ -153,12 +176,12 @@ impl Shard {
     }
 
     fn new_groups(&self) -> Groups {
-        let bug_take_any_commit = self.config.injected.take_any_commit;
-        Groups::new(groups::Settings { bug_take_any_commit, ..self.config.broker.groups() })
+        let bug_take_any_commit = self.cx.config.injected.take_any_commit;
+        Groups::new(groups::Settings { bug_take_any_commit, ..self.cx.config.broker.groups() })
     }
 
     fn groups_now(&self) -> Now {
-        Now { monotonic_ms: self.rt.now().0 / 1_000_000, wall_ms: self.rt.wall_ms() }
+        Now { monotonic_ms: self.cx.rt.now().0 / 1_000_000, wall_ms: self.cx.rt.wall_ms() }
     }
 
     /// Appends records to a partition, if this shard leads it in `leader_epoch`. Returns the offset of the first
@@ -169,22 +192,23 @@ impl Shard {
         leader_epoch: LeaderEpoch,
         records: &[Record],
     ) -> Result<(i64, ReplyFuture<ProduceOrder>), WriteError> {
-        let log_end = || self.state.borrow().log_end_in(id, leader_epoch).ok_or(WriteError::NotLeader);
+        let log_end = || self.log_end_in(id, leader_epoch).ok_or(WriteError::NotLeader);
         let base_offset = log_end()?;
         let new = |record: &Record| (record.key.clone(), record.value.clone());
-        let bytes = records.iter().map(new).fold(BatchBuilder::new(self.rt.wall_ms()), |batch, (key, value)| {
+        let bytes = records.iter().map(new).fold(BatchBuilder::new(self.cx.rt.wall_ms()), |batch, (key, value)| {
             batch.with(NewRecord { key: Some(&key), value: value.as_deref(), ..NewRecord::default() })
         });
         let batch = Bytes::from(bytes.build());
-        if self.topic_config(id.topic_id).is_some_and(|config| batch.len() > config.max_message_bytes) {
+        if self.cx.view.topic_config(id.topic_id).is_some_and(|config| batch.len() > config.max_message_bytes) {
             return Err(WriteError::TooLarge);
         }
         let header = batch::validate(&batch).expect("it was built just now");
-        let received = self.rt.now();
-        let timeout = Duration::from_millis(self.config.broker.offsets_commit_timeout_ms);
+        let received = self.cx.rt.now();
+        let timeout = Duration::from_millis(self.cx.config.broker.offsets_commit_timeout_ms);
         let parts = vec![ProducePart { partition: id, batch, header }];
         let (caller, reply) = Caller::here();
-        self.produce(ProduceOrder { acks: Acks::All, deadline: received.after(timeout), received, parts }, caller);
+        self.replicas
+            .produce(ProduceOrder { acks: Acks::All, deadline: received.after(timeout), received, parts }, caller);
         if log_end()? > base_offset {
             return Ok((base_offset, reply));
         }
@@ -204,45 +228,19 @@ impl Shard {
         leader_epoch: LeaderEpoch,
         offset: i64,
     ) -> Result<(), groups::Error> {
-        let given_up = self.rt.now().after(Duration::from_millis(self.config.broker.offsets_commit_timeout_ms));
+        let given_up = self.cx.rt.now().after(Duration::from_millis(self.cx.config.broker.offsets_commit_timeout_ms));
         loop {
-            match self.state.borrow().high_watermark_in(id, leader_epoch) {
+            match self.high_watermark_in(id, leader_epoch) {
                 None => return Err(groups::Error::NotCoordinator),
                 Some(high_watermark) if high_watermark >= offset => return Ok(()),
-                Some(_) if self.rt.now() >= given_up => return Err(groups::Error::CoordinatorNotAvailable),
+                Some(_) if self.cx.rt.now() >= given_up => return Err(groups::Error::CoordinatorNotAvailable),
                 Some(_) => {}
             }
-            let deadline = self.rt.now().after(Duration::from_secs(1)).min(given_up);
-            self.watch(WatchOrder { parts: vec![(id, offset - 1)], bytes_min: 1, deadline }).await;
+            let deadline = self.cx.rt.now().after(Duration::from_secs(1)).min(given_up);
+            self.replicas.watch(WatchOrder { parts: vec![(id, offset - 1)], bytes_min: 1, deadline }).await;
             // The watch of a log that has gone offline ends at once.
-            self.rt.yield_now().await;
+            self.cx.rt.yield_now().await;
         }
-    }
-}
-
-impl State {
-    /// The partitions of `__consumer_offsets` that this shard leads, with their leader epochs.
-    fn led_offsets_partitions(&self) -> BTreeMap<PartitionId, LeaderEpoch> {
-        let Some(topic) = offsets_topic(&self.image) else { return BTreeMap::new() };
-        let ids = topic.partitions.iter().map(|(index, _)| PartitionId { topic_id: topic.id, partition: *index });
-        ids.filter_map(|id| Some((id, self.leads_in(id)?))).collect()
-    }
-
-    fn leads_in(&self, id: PartitionId) -> Option<LeaderEpoch> {
-        self.partitions.get(&id)?.role.leader().filter(|leader| leader.serves()).map(Leader::leader_epoch)
-    }
-
-    /// The partition's leader, if this shard leads it in `leader_epoch`.
-    fn leader_in(&self, id: PartitionId, leader_epoch: LeaderEpoch) -> Option<&Leader> {
-        self.partitions.get(&id)?.role.leader().filter(|leader| leader.leader_epoch() == leader_epoch)
-    }
-
-    fn log_end_in(&self, id: PartitionId, leader_epoch: LeaderEpoch) -> Option<i64> {
-        self.leader_in(id, leader_epoch).map(|leader| leader.offsets().log_end().0)
-    }
-
-    fn high_watermark_in(&self, id: PartitionId, leader_epoch: LeaderEpoch) -> Option<i64> {
-        self.leader_in(id, leader_epoch).map(|leader| leader.offsets().high_watermark().0)
     }
 }
 
@@ -262,10 +260,10 @@ impl Coordinator {
         self.state.borrow().groups.next_deadline().unwrap_or(u64::MAX)
     }
 
-    fn ask(self: &Rc<Self>, shard: &Rc<Shard>, ask: GroupRequest, caller: Caller) {
+    fn ask(self: &Rc<Self>, all: &Rc<Coordinators>, ask: GroupRequest, caller: Caller) {
         let ticket = Ticket(self.state.borrow_mut().callers.insert(caller) as u64);
-        let image = shard.image();
-        self.act(shard, |groups, now, effects| ask(groups, &image, now, ticket, effects));
+        let image = all.cx.image();
+        self.act(all, |groups, now, effects| ask(groups, &image, now, ticket, effects));
     }
 
     /// Ends the wait of requests for the load.
@@ -277,63 +275,63 @@ impl Coordinator {
     }
 
     /// Runs `act` on the groups, and executes the effects.
-    fn act(self: &Rc<Self>, shard: &Rc<Shard>, act: impl FnOnce(&mut Groups, Now, &mut Effects)) {
+    fn act(self: &Rc<Self>, all: &Rc<Coordinators>, act: impl FnOnce(&mut Groups, Now, &mut Effects)) {
         {
             let CoordinatorState { groups, effects, .. } = &mut *self.state.borrow_mut();
-            if let Some(high_watermark) = shard.state.borrow().high_watermark_in(self.partition, self.leader_epoch) {
+            if let Some(high_watermark) = all.high_watermark_in(self.partition, self.leader_epoch) {
                 groups.on_high_watermark(high_watermark);
             }
-            groups.allow(shard.coordinators.allowance());
-            act(groups, shard.groups_now(), effects);
+            groups.allow(all.allowance());
+            act(groups, all.groups_now(), effects);
         }
         let mut removals = Vec::new();
         loop {
             let Some(effect) = self.state.borrow_mut().effects.pop() else { break };
             match effect {
-                Effect::Answer { ticket, response, after } => self.answer(shard, ticket, response, after),
-                Effect::Write { id, records } => self.write(shard, id, &records),
+                Effect::Answer { ticket, response, after } => self.answer(all, ticket, response, after),
+                Effect::Write { id, records } => self.write(all, id, &records),
                 Effect::Report(removal) => removals.push(removal),
-                Effect::OverBudget { group_id, budget } => shard.on_group_refused(&group_id, budget),
+                Effect::OverBudget { group_id, budget } => all.on_group_refused(&group_id, budget),
             }
         }
         report(&removals);
         let memory = self.state.borrow().groups.memory();
-        shard.coordinators.memory_used.update(|used| used + memory - self.memory.replace(memory));
+        all.memory_used.update(|used| used + memory - self.memory.replace(memory));
         // The records that were written may have ended a rebalance.
         let rebalances = self.state.borrow().groups.rebalances();
-        shard.metrics.rebalances(rebalances.since(self.rebalances.replace(rebalances)));
-        if self.next_deadline() < shard.coordinators.timer_at.get() {
-            shard.coordinators.timer_changed.notify();
+        all.cx.metrics.rebalances(rebalances.since(self.rebalances.replace(rebalances)));
+        if self.next_deadline() < all.timer_at.get() {
+            all.timer_changed.notify();
         }
     }
 
-    fn answer(&self, shard: &Rc<Shard>, ticket: Ticket, response: Response, after: i64) {
+    fn answer(&self, all: &Rc<Coordinators>, ticket: Ticket, response: Response, after: i64) {
         let caller = self.state.borrow_mut().callers.remove(ticket.0 as usize);
         let (id, leader_epoch) = (self.partition, self.leader_epoch);
-        let high_watermark = shard.state.borrow().high_watermark_in(id, leader_epoch);
+        let high_watermark = all.high_watermark_in(id, leader_epoch);
         if after == 0 || high_watermark.is_some_and(|high_watermark| high_watermark >= after) {
             return caller.reply::<CoordinateGroup>(Ok(response));
         }
-        let waiting = shard.clone();
-        shard.rt.spawn(async move {
+        let waiting = all.clone();
+        all.cx.rt.spawn(async move {
             let replicated = waiting.until_replicated(id, leader_epoch, after).await;
             caller.reply::<CoordinateGroup>(replicated.map(|()| response));
         });
     }
 
-    fn write(self: &Rc<Self>, shard: &Rc<Shard>, id: WriteId, records: &[Record]) {
-        match self.append(shard, records) {
-            Ok(replicated) => shard.rt.spawn(self.clone().await_replicas(shard.clone(), id, replicated)),
+    fn write(self: &Rc<Self>, all: &Rc<Coordinators>, id: WriteId, records: &[Record]) {
+        match self.append(all, records) {
+            Ok(replicated) => all.cx.rt.spawn(self.clone().await_replicas(all.clone(), id, replicated)),
             Err(error) => {
                 let CoordinatorState { groups, effects, .. } = &mut *self.state.borrow_mut();
-                groups.on_refused(id, error, shard.groups_now(), effects);
+                groups.on_refused(id, error, all.groups_now(), effects);
             }
         }
     }
 
     /// Appends records, and applies them to the groups. Returns the reply that comes once they are replicated.
-    fn append(&self, shard: &Rc<Shard>, records: &[Record]) -> Result<ReplyFuture<ProduceOrder>, WriteError> {
-        let (base_offset, replicated) = shard.append_records(self.partition, self.leader_epoch, records)?;
+    fn append(&self, all: &Rc<Coordinators>, records: &[Record]) -> Result<ReplyFuture<ProduceOrder>, WriteError> {
+        let (base_offset, replicated) = all.append_records(self.partition, self.leader_epoch, records)?;
         let groups = &mut self.state.borrow_mut().groups;
         for (offset, record) in (base_offset..).zip(records) {
             let replayed = groups.replay(offset, &record.key, record.value.as_deref());
@@ -342,15 +340,15 @@ impl Coordinator {
         Ok(replicated)
     }
 
-    async fn await_replicas(self: Rc<Self>, shard: Rc<Shard>, id: WriteId, replicated: ReplyFuture<ProduceOrder>) {
-        let error = if shard.config.injected.answer_commits_early {
+    async fn await_replicas(self: Rc<Self>, all: Rc<Coordinators>, id: WriteId, replicated: ReplyFuture<ProduceOrder>) {
+        let error = if all.cx.config.injected.answer_commits_early {
             None
         } else {
             // The shard is stopping, and the coordinator with it.
             let Ok(outcomes) = replicated.await else { return };
             outcomes.into_iter().find_map(Result::err)
         };
-        self.act(&shard, |groups, now, effects| match error {
+        self.act(&all, |groups, now, effects| match error {
             None => groups.on_replicated(id, now, effects),
             Some(error) => groups.on_not_replicated(id, write_error(error), now, effects),
         });

@@ -2,20 +2,20 @@
 //!
 //! *Invariants*: one stream for each pair of shards, for all partitions that they share; a batch is acknowledged only
 //! after it is flushed here and its leader epoch is durable.
-//! *Not here*: checking what a leader sends (`partition::Follower`), the format of frames (`peer::replica`).
+//! *Not here*: checking what a leader sends (`replication::Follower`), the format of frames (`peer::replica`).
 //!
 //! ```text
 //! dial -> request a session for each shared partition -> agreed, or truncate and request again
 //! data -> Follower::on_data -> Log::append_as_follower -> dirty -> flush cycle -> one frame of acks for all partitions
 //! ```
 
-pub(crate) mod deleted;
+mod deleted;
 mod doubt;
-mod leader_stream;
 mod receive;
 mod send;
 mod truncate;
 
+use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -26,30 +26,47 @@ use futures_lite::future::or;
 use metadata::image::Image;
 use metrics::PartitionMetrics;
 use model::{BrokerId, PartitionId};
+use net::stream::Net;
 use runtime::Rt;
 
+use super::context::Context;
+use super::logs::Logs;
+use super::placement;
+use super::replicas::Replicas;
+use super::streams::LeaderStream;
+use super::streams::leader_stream::LeaderStreamKey;
 use crate::limits;
-use crate::shard::replica::Role;
-use crate::shard::{Shard, placement};
 
-pub(crate) use leader_stream::LeaderStream;
-use leader_stream::LeaderStreamKey;
-pub(crate) use truncate::{Truncations, Wanted};
+pub(crate) use truncate::Wanted;
 
-impl Shard {
+pub(crate) struct Followers {
+    cx: Rc<Context>,
+    net: Net,
+    replicas: Rc<Replicas>,
+    logs: Rc<Logs>,
+    /// Replication streams from leaders on other brokers to followers on this shard.
+    streams: RefCell<Vec<Rc<LeaderStream>>>,
+    truncations: truncate::Truncations,
+}
+
+impl Followers {
+    pub(super) fn new(cx: Rc<Context>, net: Net, replicas: Rc<Replicas>, logs: Rc<Logs>) -> Followers {
+        Followers { cx, net, replicas, logs, streams: RefCell::default(), truncations: Default::default() }
+    }
+
     /// The stream on which `leader` replicates a partition; `None`: the address of its broker is not known.
     fn stream_to(self: &Rc<Self>, image: &Image, leader: BrokerId, id: PartitionId) -> Option<Rc<LeaderStream>> {
         let broker = image.brokers().get(&leader)?;
         broker.peer.as_ref()?;
         let leader_shard = placement::shard_of(id, broker.shards as usize);
         let key = LeaderStreamKey { leader, leader_shard: leader_shard.0 as u32 };
-        let mut state = self.state.borrow_mut();
-        if let Some(stream) = state.leader_streams.iter().find(|stream| stream.key == key) {
+        let mut streams = self.streams.borrow_mut();
+        if let Some(stream) = streams.iter().find(|stream| stream.key == key) {
             return Some(stream.clone());
         }
         let stream = Rc::new(LeaderStream::new(key));
-        state.leader_streams.push(stream.clone());
-        self.rt.spawn(run(self.clone(), stream.clone()));
+        streams.push(stream.clone());
+        self.cx.rt.spawn(run(self.clone(), stream.clone()));
         Some(stream)
     }
 
@@ -57,9 +74,8 @@ impl Shard {
     /// leader changes or moves.
     pub(crate) fn follow_on_stream(self: &Rc<Self>, image: &Image, leader: Option<BrokerId>, id: PartitionId) {
         let stream = leader.and_then(|leader| self.stream_to(image, leader, id));
-        let state = &mut *self.state.borrow_mut();
-        let Some(replica) = state.partitions.get_mut(&id) else { return };
-        let Role::Follower(following) = &mut replica.role else { return };
+        let table = &mut *self.replicas.table_mut();
+        let Some(following) = table.following(id) else { return };
         let is_same = match (&following.stream, &stream) {
             (Some(before), Some(after)) => Rc::ptr_eq(before, after),
             (None, None) => true,
@@ -69,7 +85,7 @@ impl Shard {
             return;
         }
         following.leave(id);
-        if let Some(stream) = stream.filter(|_| !state.failures.has_failed(id)) {
+        if let Some(stream) = stream.filter(|_| !self.replicas.has_failed(id)) {
             stream.add(id);
             following.stream = Some(stream);
         }
@@ -77,29 +93,27 @@ impl Shard {
 
     /// Brokers have joined, moved or restarted: reconnects the streams that are affected.
     pub(crate) fn on_brokers(self: &Rc<Self>, image: &Image, is_changed: impl Fn(BrokerId) -> bool) {
-        let streams = self.state.borrow().leader_streams.clone();
-        for stream in streams.iter().filter(|stream| is_changed(stream.key.leader) || is_changed(self.me)) {
-            let epochs = [stream.key.leader, self.me].map(|id| image.brokers().get(&id).map(|broker| broker.epoch));
+        let streams = self.streams.borrow().clone();
+        for stream in streams.iter().filter(|stream| is_changed(stream.key.leader) || is_changed(self.cx.me)) {
+            let epochs = [stream.key.leader, self.cx.me].map(|id| image.brokers().get(&id).map(|broker| broker.epoch));
             stream.on_brokers(epochs);
         }
         let followed: Vec<(PartitionId, BrokerId)> = {
-            let state = self.state.borrow();
-            let followers = state.partitions.iter().filter(|(_, replica)| replica.role.leader().is_none());
-            let leaders = followers.filter_map(|(id, _)| Some((*id, image.partition(*id)?.leader?)));
-            leaders.filter(|(_, leader)| *leader != self.me && is_changed(*leader)).collect()
+            let table = self.replicas.table();
+            let following = table.iter().filter(|replica| replica.role.leader().is_none());
+            let leaders = following.filter_map(|replica| Some((replica.id, image.partition(replica.id)?.leader?)));
+            leaders.filter(|(_, leader)| *leader != self.cx.me && is_changed(*leader)).collect()
         };
         for (id, leader) in followed {
             self.follow_on_stream(image, Some(leader), id);
         }
     }
-}
 
-impl Shard {
     /// Maximum number of bytes in flight to this shard on one stream: an equal share of the shard's memory for
     /// replication. The shares allow for a stream from every other broker, since each may become a leader.
     fn window_bytes(&self, image: &Image) -> u32 {
-        let streams = self.state.borrow().leader_streams.len().max(image.brokers().len() - 1);
-        self.memory.replication_window(streams)
+        let streams = self.streams.borrow().len().max(image.brokers().len() - 1);
+        self.cx.memory.replication_window(streams)
     }
 }
 
@@ -109,22 +123,22 @@ fn name_of(metrics: &PartitionMetrics) -> String {
 }
 
 /// Keeps a stream connected for as long as a partition is followed on it.
-async fn run(shard: Rc<Shard>, stream: Rc<LeaderStream>) {
+async fn run(followers: Rc<Followers>, stream: Rc<LeaderStream>) {
     let mut pause = limits::REPLICA_BACKOFF_MIN;
     while !stream.is_over() {
-        match dial(&shard, &stream).await {
+        match dial(&followers, &stream).await {
             Ok(connection) => {
                 pause = limits::REPLICA_BACKOFF_MIN;
-                run_connection(&shard, &stream, connection).await;
+                run_connection(&followers, &stream, connection).await;
             }
             Err(reason) => tracing::debug!("{}: {reason}", stream.key),
         }
         if !stream.is_over() {
-            rest(&shard.rt, &stream, pause).await;
+            rest(&followers.cx.rt, &stream, pause).await;
             pause = (2 * pause).min(limits::REPLICA_BACKOFF_MAX);
         }
     }
-    shard.state.borrow_mut().leader_streams.retain(|other| !Rc::ptr_eq(other, &stream));
+    followers.streams.borrow_mut().retain(|other| !Rc::ptr_eq(other, &stream));
 }
 
 /// Waits before the next attempt to connect. The wait ends early if the attempt may succeed now.
@@ -132,50 +146,51 @@ async fn rest(rt: &Rt, stream: &LeaderStream, pause: Duration) {
     or(stream.retry.notified(), rt.sleep(pause)).await;
 }
 
-async fn dial(shard: &Shard, stream: &LeaderStream) -> Result<Connection, String> {
+async fn dial(followers: &Followers, stream: &LeaderStream) -> Result<Connection, String> {
     let LeaderStreamKey { leader, leader_shard } = stream.key;
-    let image = shard.image();
-    let me = image.brokers().get(&shard.me).ok_or("this broker is not registered")?;
+    let image = followers.cx.image();
+    let me = image.brokers().get(&followers.cx.me).ok_or("this broker is not registered")?;
     let peer = image.brokers().get(&leader).ok_or("its broker is not registered")?;
     let address = peer.peer.as_ref().ok_or("its broker has no address for peers")?;
     stream.begin([Some(peer.epoch), Some(me.epoch)]);
     let hello = Hello {
         format: PEER_FORMAT,
         cluster_id: Some(image.cluster_id().to_owned()),
-        node: shard.me,
+        node: followers.cx.me,
         directory_id: me.directory_id,
         broker_epoch: Some(me.epoch),
         to: leader,
         purpose: Purpose::Replication {
-            from_shard: shard.id.0 as u32,
+            from_shard: followers.cx.id.0 as u32,
             to_shard: leader_shard,
-            window_bytes: Some(shard.window_bytes(&image)),
+            window_bytes: Some(followers.window_bytes(&image)),
         },
         supports: Supported::OURS,
     };
-    let frame_bytes_max = limits::REPLICA_FRAME_BYTES + shard.config.broker.socket_request_max_bytes;
-    let dialed = peer::dial(&shard.rt, &shard.net, (&address.host, address.port), &hello, frame_bytes_max).await;
+    let frame_bytes_max = limits::REPLICA_FRAME_BYTES + followers.cx.config.broker.socket_request_max_bytes;
+    let dialed =
+        peer::dial(&followers.cx.rt, &followers.net, (&address.host, address.port), &hello, frame_bytes_max).await;
     dialed.map_err(|error| error.to_string())
 }
 
 /// Sends and receives on one connection until it ends.
-async fn run_connection(shard: &Rc<Shard>, stream: &Rc<LeaderStream>, connection: Connection) {
+async fn run_connection(followers: &Rc<Followers>, stream: &Rc<LeaderStream>, connection: Connection) {
     let Connection { reader, writer, version, .. } = connection;
     stream.on_connected(version);
-    shard.leaders_changed.beat();
+    followers.cx.view.changed.beat();
     tracing::debug!("{}: connected", stream.key);
-    let sending = send::spawn(shard.clone(), stream.clone(), writer);
-    if let Err(reason) = receive::run(shard, stream, reader).await {
+    let sending = send::spawn(followers.clone(), stream.clone(), writer);
+    if let Err(reason) = receive::run(followers, stream, reader).await {
         tracing::info!("{}: {reason}", stream.key);
     }
     if stream.is_connected() {
-        stream.doubt(shard.rt.now());
+        stream.doubt(followers.cx.rt.now());
     }
     stream.on_disconnected();
     sending.await;
-    let state = &mut *shard.state.borrow_mut();
+    let table = &mut *followers.replicas.table_mut();
     for id in stream.partitions() {
-        if let Some(Role::Follower(following)) = state.partitions.get_mut(&id).map(|replica| &mut replica.role) {
+        if let Some(following) = table.following(id) {
             following.follower.on_disconnected();
             following.ack_is_due = false;
         }

@@ -4,7 +4,7 @@
 //! follower costs only an entry in a list. The number of bytes sent but not yet acknowledged as flushed is limited per
 //! stream and per partition. For followers that are far behind, a separate task reads from the disk, and delays no
 //! other follower.
-//! *Not here*: what a session request or an ack means (`partition::Leader`), the format of frames (`peer::replica`).
+//! *Not here*: what a session request or an ack means (`replication::Leader`), the format of frames (`peer::replica`).
 //!
 //! ```text
 //! append -> FollowerStream::on_grown -> send: batches from memory, many partitions in a frame
@@ -13,11 +13,12 @@
 //! ```
 
 mod catch_up;
-mod follower_stream;
+mod delete_records;
 mod isr;
 mod receive;
 mod send;
 
+use std::cell::RefCell;
 use std::rc::Rc;
 
 use cluster::peer::hello::{Hello, Purpose};
@@ -25,16 +26,33 @@ use cluster::peer::supported::Supported;
 use model::{BrokerEpoch, BrokerId};
 use net::peer_frame::PeerFrameReader;
 use net::stream::Accepted;
+use runtime::local::{Notify, Pulse};
 
+use super::context::Context;
+use super::logs::Logs;
+use super::replicas::Replicas;
+use super::streams::FollowerStream;
+use super::streams::follower_stream::Window;
 use crate::limits;
-use crate::shard::Shard;
-use crate::shard::replica::Role;
 
-pub(crate) use follower_stream::FollowerStream;
-use follower_stream::Window;
-pub(crate) use isr::{Proposals, keep_time, propose};
+pub(super) struct Leaders {
+    cx: Rc<Context>,
+    replicas: Rc<Replicas>,
+    logs: Rc<Logs>,
+    /// Replication streams from leaders on this shard to followers on other brokers.
+    streams: RefCell<Vec<Rc<FollowerStream>>>,
+    /// Notified when offsets have moved that some follower does not know yet.
+    offsets_moved: Rc<Notify>,
+    /// Beats when a follower has deleted records.
+    log_starts_moved: Pulse,
+}
 
-impl Shard {
+impl Leaders {
+    pub(super) fn new(cx: Rc<Context>, replicas: Rc<Replicas>, logs: Rc<Logs>) -> Leaders {
+        let (streams, offsets_moved, log_starts_moved) = Default::default();
+        Leaders { cx, replicas, logs, streams, offsets_moved, log_starts_moved }
+    }
+
     /// Replicates to a follower's shard until its stream ends.
     pub(crate) async fn serve_follower(self: &Rc<Self>, connection: Accepted, hello: Hello) {
         let (Some(broker_epoch), Purpose::Replication { to_shard, window_bytes, .. }) =
@@ -42,11 +60,11 @@ impl Shard {
         else {
             return tracing::warn!("broker {} opened a stream without saying what for", hello.node.0);
         };
-        if to_shard as usize != self.id.0 {
+        if to_shard as usize != self.cx.id.0 {
             return tracing::warn!(
                 "broker {} opened a stream to shard {to_shard}, this is {:?}",
                 hello.node.0,
-                self.id
+                self.cx.id
             );
         }
         let (read, write) = match connection.bind() {
@@ -57,9 +75,9 @@ impl Shard {
         let window = Window::new(window_bytes);
         let moved = self.offsets_moved.clone();
         let stream = Rc::new(FollowerStream::new(hello.node, broker_epoch, version, window, moved));
-        self.state.borrow_mut().follower_streams.push(stream.clone());
-        self.rt.spawn(send::run(self.clone(), stream.clone(), write));
-        self.rt.spawn(catch_up::run(self.clone(), stream.clone()));
+        self.streams.borrow_mut().push(stream.clone());
+        self.cx.rt.spawn(send::run(self.clone(), stream.clone(), write));
+        self.cx.rt.spawn(catch_up::run(self.clone(), stream.clone()));
         let reader = PeerFrameReader::new(read, limits::FOLLOWER_FRAME_BYTES_MAX);
         if let Err(reason) = receive::run(self, &stream, reader).await {
             tracing::info!("replication to broker {} ended: {reason}", hello.node.0);
@@ -69,38 +87,29 @@ impl Shard {
 
     fn on_follower_stream_ended(&self, stream: &Rc<FollowerStream>) {
         stream.end();
-        let now = self.rt.now();
-        self.update(|state, effects| {
-            state.follower_streams.retain(|other| !Rc::ptr_eq(other, stream));
-            for id in stream.open_partitions() {
-                if let Some(Role::Leader(leading)) = state.partitions.get_mut(&id).map(|replica| &mut replica.role)
-                    && let Some(index) = leading.streams.iter().position(|other| Rc::ptr_eq(other, stream))
-                {
-                    leading.streams.remove(index);
-                    leading.leader.on_disconnected(stream.broker, now, effects);
-                    leading.on_moved(id);
-                }
-            }
+        self.streams.borrow_mut().retain(|other| !Rc::ptr_eq(other, stream));
+        self.replicas.update(|table, effects| {
+            stream.open_partitions().into_iter().for_each(|id| self.leave(table, stream, id, effects))
         });
-        self.waiting.notify();
+        self.replicas.wake_timer();
     }
 
     /// Ends the streams that a broker has opened with an earlier broker epoch.
-    pub(crate) fn end_follower_streams_before(&self, broker: BrokerId, broker_epoch: BrokerEpoch) {
-        for stream in &self.state.borrow().follower_streams {
+    pub(crate) fn end_streams_before(&self, broker: BrokerId, broker_epoch: BrokerEpoch) {
+        for stream in self.streams.borrow().iter() {
             if stream.broker == broker && stream.broker_epoch < broker_epoch {
                 stream.end();
             }
         }
     }
-}
 
-/// Sends changed high watermarks and log start offsets to followers after a short delay, unless they have gone out with
-/// data by then. Sleeps while no offsets change.
-pub(crate) async fn tell_offsets(shard: Rc<Shard>) {
-    loop {
-        shard.offsets_moved.notified().await;
-        shard.rt.sleep(limits::REPLICA_QUIET).await;
-        shard.state.borrow().follower_streams.iter().for_each(|stream| stream.tell_offsets());
+    /// Sends changed high watermarks and log start offsets to followers after a short delay, unless they have gone out with
+    /// data by then. Sleeps while no offsets change.
+    pub(crate) async fn tell_offsets(self: Rc<Self>) {
+        loop {
+            self.offsets_moved.notified().await;
+            self.cx.rt.sleep(limits::REPLICA_QUIET).await;
+            self.streams.borrow().iter().for_each(|stream| stream.tell_offsets());
+        }
     }
 }

@@ -6,6 +6,7 @@ mod deletion;
 mod early;
 mod failures;
 mod flush_cycles;
+pub(crate) mod machine;
 mod memory;
 mod reading;
 mod replication;

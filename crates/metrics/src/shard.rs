@@ -58,6 +58,13 @@ metric_set! {
         flush_turns_files: Counter = "chronik_flush_turns_total{by=\"files\"}";
         /// 1 if one flush makes all logs durable on this file system, 0 if each file needs its own.
         flush_barrier: Gauge = "chronik_flush_barrier";
+        /// Time for which background work has paused to leave the disk to producers, or to keep to a limit, us, by class.
+        /// backlog: reading and sending old records.
+        paused_backlog: Counter = "chronik_background_paused_us_total{class=\"backlog\"}";
+        /// catch_up: copying records to followers that are far behind.
+        paused_catch_up: Counter = "chronik_background_paused_us_total{class=\"catch_up\"}";
+        /// compaction: rewriting compacted logs.
+        paused_compaction: Counter = "chronik_background_paused_us_total{class=\"compaction\"}";
         /// Rebalances of consumer groups, by result. started: the members were asked to join again.
         rebalances_started: Counter = "chronik_group_rebalances_total{result=\"started\"}";
         /// completed: every member got its partitions, or no member is left.

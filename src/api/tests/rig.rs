@@ -3,42 +3,31 @@
 use std::cell::{Cell, OnceCell, RefCell};
 use std::future::Future;
 use std::net::Ipv4Addr;
-use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use cluster::publish::Publication;
-use config::process::Machine;
-use config::{Config, Given, Origin, Sources};
 use metadata::change::{
     Action, Change, ChangePartitions, EndpointRecord, PartitionChange, PartitionRecord, RegisterBroker,
 };
 use metadata::controller::{allocate_producer_ids, alter_configs, create_topics};
 use metadata::image::Image;
 use metadata::request::{self as metadata_request, SubmitError};
-use metrics::Metrics;
 use model::{BrokerId, Id, ShardId, TopicId};
-use net::stream::Net;
 use net::stream::sim::{SimNet, SimNetOptions};
 use runtime::Rt;
 use runtime::local::Budget;
 use runtime::sim::SimRuntime;
-use storage::checkpoints::{self, Checkpoints};
-use storage::data_dir::DataDir;
-use storage::data_dir::identity::Identity;
 use storage::disk::{Disk, SimDisk, SimDiskOptions};
-use storage::epoch_journal::{self, EpochJournal};
-use storage::flush_cycle::Barrier;
 use uuid::Uuid;
 
 use crate::broker::{BatchChecks, Broker, ProducerIds};
 use crate::limits;
 use crate::mesh::{self, Mesh};
 use crate::message::{Core, MetadataRequest, Request};
-use crate::shard::{Parts, Shard};
-
-const DIR: &str = "/data";
+use crate::shard::Shard;
+use crate::shard::tests::machine::{config, host, run, start_shard};
 
 pub(super) struct Rig {
     runtime: SimRuntime,
@@ -93,9 +82,9 @@ impl Rig {
         let disk = SimDisk::new(1, SimDiskOptions::default());
         let net = SimNet::new(1, SimNetOptions::default()).host(Ipv4Addr::LOCALHOST.into());
         let image = controller.image.borrow().clone();
-        let parts = run(&runtime, &rt, &disk, parts(rt.clone(), Disk::Sim(disk.clone()), net, mesh.clone(), image));
-        let (config, metrics) = (parts.config.clone(), parts.metrics.clone());
-        let shard = Shard::start(parts);
+        let shard = start_shard(host(rt.clone(), mesh.clone()), 1, Disk::Sim(disk.clone()), net, image);
+        let shard = run(&runtime, &rt, &disk, shard);
+        let (config, metrics) = (shard.cx.config.clone(), shard.cx.metrics.clone());
         assert!(served.set(shard.clone()).is_ok());
         let broker = Rc::new(Broker {
             batch_checks: BatchChecks::new(true),
@@ -196,57 +185,5 @@ fn registration() -> RegisterBroker {
         peer: None,
         shards: 1,
         partitions: Vec::new(),
-    }
-}
-
-async fn parts(rt: Rt, disk: Disk, net: Net, mesh: Mesh, image: Arc<Image>) -> Parts {
-    let dir = Path::new(DIR);
-    let identity = Identity { cluster_id: None, node_id: 1, directory_id: Uuid::from_u64_pair(2, 2) };
-    let data_dir = DataDir::open(&disk, dir, &identity).await.expect("a new directory opens");
-    let loaded = checkpoints::load(&disk, dir).await.expect("the disk works");
-    let replayed = epoch_journal::replay(&disk, dir).await.expect("the disk works");
-    let (generation, bytes) = (replayed.generation, limits::EPOCH_JOURNAL_BYTES);
-    Parts {
-        id: ShardId(0),
-        shards: 1,
-        me: BrokerId(1),
-        rt,
-        barrier: Barrier::open(&disk, dir).await.expect("the disk works"),
-        checkpoints: Checkpoints::new(&disk, dir, loaded.generation, 0, loaded.checkpoints),
-        epoch_journal: EpochJournal::new(&disk, dir, generation, 0, bytes, replayed.changes.clone()),
-        epochs: replayed.changes,
-        disk,
-        net,
-        mesh,
-        data_dir,
-        config: Arc::new(config()),
-        metrics: Metrics::new(1).shard(0).clone(),
-        image,
-    }
-}
-
-fn config() -> Config {
-    let flag = |name: &str, text: &str| Given { name: name.into(), text: text.into(), origin: Origin::Default };
-    let flags = vec![flag("data-dir", DIR), flag("pin", "false"), flag("shards", "1")];
-    let machine = Machine { cpus: vec![0], processors: 1 };
-    Config::load(&Sources { flags, ..Sources::default() }, &machine).unwrap_or_else(|errors| panic!("{errors}"))
-}
-
-fn run<T: 'static>(runtime: &SimRuntime, rt: &Rt, disk: &SimDisk, future: impl Future<Output = T> + 'static) -> T {
-    let result = Rc::new(RefCell::new(None));
-    let place = result.clone();
-    rt.spawn(async move {
-        let value = future.await;
-        place.borrow_mut().replace(value);
-    });
-    loop {
-        runtime.run_ready();
-        if let Some(value) = result.borrow_mut().take() {
-            return value;
-        }
-        let due = [runtime.next_due(), disk.next_due()].into_iter().flatten().min();
-        let due_ns = due.expect("the future waits for something that never comes");
-        disk.run_due(due_ns);
-        runtime.run_due(due_ns);
     }
 }

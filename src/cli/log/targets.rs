@@ -14,6 +14,14 @@ use tracing_subscriber::registry::LookupSpan;
 
 /// Modules whose target is not their path. The first row that contains a module applies.
 const TARGETS: &[(&str, &str)] = &[
+    ("chronik::shard::assign::close", "chronik::shard::close"),
+    ("chronik::shard::log_dir::recovery", "chronik::shard::checkpoint"),
+    ("chronik::shard::log_dir", "chronik::shard"),
+    ("chronik::shard::logs::maintenance", "chronik::shard::housekeeping"),
+    ("chronik::shard::logs::open", "chronik::shard::assign::open"),
+    ("chronik::shard::logs", "chronik::shard"),
+    ("chronik::shard::reads", "chronik::shard"),
+    ("chronik::shard::replicas", "chronik::shard"),
     ("cluster::peer", "chronik::peer"),
     ("cluster", "chronik::metadata"),
     ("metrics", "chronik::metrics"),

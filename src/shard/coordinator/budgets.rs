@@ -9,26 +9,21 @@ use metadata::controller::offsets_topic;
 use model::PartitionId;
 
 use super::{Coordinators, beginning};
-use crate::shard::Shard;
 
 impl Coordinators {
-    pub(in crate::shard) fn allowance(&self) -> Allowance {
+    pub(super) fn allowance(&self) -> Allowance {
         Allowance { used: self.memory_used.get(), limit: self.memory_limit.get() }
     }
-}
 
-impl Shard {
     /// Sets the limits for a shard that leads `led` partitions of `__consumer_offsets`.
     pub(super) fn limit_groups(&self, led: usize) {
-        let state = self.state.borrow();
-        let ids = offsets_topic(&state.image).into_iter().flat_map(|topic| {
+        let (image, table) = (self.cx.image(), self.replicas.table());
+        let ids = offsets_topic(&image).into_iter().flat_map(|topic| {
             topic.partitions.iter().map(|(index, _)| PartitionId { topic_id: topic.id, partition: *index })
         });
-        let replicas = ids.filter(|id| state.partitions.contains_key(id)).count().max(1);
-        let Memory { groups, members } = self.budgets.memory.groups;
-        self.coordinators
-            .memory_limit
-            .set(Memory { groups: groups / replicas * led, members: members / replicas * led });
+        let replicas = ids.filter(|id| table.get(*id).is_some()).count().max(1);
+        let Memory { groups, members } = self.cx.budgets.memory.groups;
+        self.memory_limit.set(Memory { groups: groups / replicas * led, members: members / replicas * led });
     }
 
     pub(super) fn on_group_refused(&self, group_id: &str, budget: Budget) {
@@ -36,9 +31,9 @@ impl Shard {
             Budget::Groups => ("groups", "Delete unused groups, lower offsets.retention.minutes,"),
             Budget::Members => ("group_members", "Stop consumers that are not needed,"),
         };
-        let Allowance { used, limit } = self.coordinators.allowance();
+        let Allowance { used, limit } = self.allowance();
         let (group_id, used, limit) = (beginning(group_id), used.of(budget), limit.of(budget));
-        self.on_over_budget(
+        self.cx.budgets.on_refused(
             name,
             format_args!(
                 "refused a request of group {group_id:?}: {used} of the {limit} bytes of this shard's memory budget \

@@ -15,8 +15,7 @@ use groups::record::TopicId;
 use storage::batch::batches;
 use storage::records::Records;
 
-use super::Coordinator;
-use crate::shard::Shard;
+use super::{Coordinator, Coordinators};
 
 /// Number of bytes to read at a time; a batch may be larger.
 const READ_BYTES: usize = 1 << 20;
@@ -33,31 +32,31 @@ const REQUESTS_WAIT: Duration = Duration::from_secs(1);
 const SLOW_LOAD: Duration = Duration::from_secs(10);
 
 /// Loads the groups, and then serves the requests that have waited for that.
-pub(super) async fn run(shard: Rc<Shard>, coordinator: Rc<Coordinator>) {
+pub(super) async fn run(all: Rc<Coordinators>, coordinator: Rc<Coordinator>) {
     let if_slow = async {
-        shard.rt.sleep(REQUESTS_WAIT).await;
+        all.cx.rt.sleep(REQUESTS_WAIT).await;
         coordinator.refuse_early(groups::Error::CoordinatorLoadInProgress);
-        shard.rt.sleep(SLOW_LOAD).await;
-        let name = shard.state.borrow().name_of(coordinator.partition);
+        all.cx.rt.sleep(SLOW_LOAD).await;
+        let name = all.cx.name_of(coordinator.partition);
         tracing::warn!(
             "the consumer groups of {name} are still loading, and are unavailable: the log is large or cannot be read, or \
              fewer than min.insync.replicas replicas are in sync"
         );
         pending().await
     };
-    or(load_with_retries(&shard, &coordinator), if_slow).await;
+    or(load_with_retries(&all, &coordinator), if_slow).await;
     for (ask, caller) in coordinator.take_early() {
-        coordinator.ask(&shard, ask, caller);
+        coordinator.ask(&all, ask, caller);
     }
 }
 
 /// Tries to load the groups until that succeeds or the leadership ends.
-async fn load_with_retries(shard: &Rc<Shard>, coordinator: &Rc<Coordinator>) {
-    let begun = shard.rt.now();
-    let name = shard.state.borrow().name_of(coordinator.partition);
+async fn load_with_retries(all: &Rc<Coordinators>, coordinator: &Rc<Coordinator>) {
+    let begun = all.cx.rt.now();
+    let name = all.cx.name_of(coordinator.partition);
     let mut pause = RETRY_PAUSE_MIN;
     let Replayed { records, foreign } = loop {
-        match coordinator.load(shard).await {
+        match coordinator.load(all).await {
             Ok(Some(replayed)) => break replayed,
             // Another broker leads the partition by now.
             Ok(None) => return,
@@ -65,11 +64,11 @@ async fn load_with_retries(shard: &Rc<Shard>, coordinator: &Rc<Coordinator>) {
                 "cannot load the consumer groups of {name}, which are unavailable; the next attempt is in {pause:?}: {reason}"
             ),
         }
-        coordinator.state.borrow_mut().groups = shard.new_groups();
-        shard.rt.sleep(pause).await;
+        coordinator.state.borrow_mut().groups = all.new_groups();
+        all.cx.rt.sleep(pause).await;
         pause = (pause * 2).min(RETRY_PAUSE_MAX);
     };
-    let took_ms = shard.rt.now().since(begun).as_millis();
+    let took_ms = all.cx.rt.now().since(begun).as_millis();
     if pause > RETRY_PAUSE_MIN {
         tracing::info!("the consumer groups of {name} are available again after {took_ms} ms");
     }
@@ -89,42 +88,39 @@ struct Replayed {
 
 impl Coordinator {
     /// Reads and applies all records of the partition. Returns `None` if the leadership ends first.
-    async fn load(self: &Rc<Self>, shard: &Rc<Shard>) -> Result<Option<Replayed>, String> {
+    async fn load(self: &Rc<Self>, all: &Rc<Coordinators>) -> Result<Option<Replayed>, String> {
         let (mut offset, mut replayed) = (0, Replayed::default());
         loop {
-            let plan = {
-                let state = &mut *shard.state.borrow_mut();
-                let Some(log_end) = state.log_end_in(self.partition, self.leader_epoch) else { return Ok(None) };
-                let replica = state.partitions.get_mut(&self.partition).expect("it is led here");
+            let Some(log_end) = all.log_end_in(self.partition, self.leader_epoch) else { return Ok(None) };
+            let planned = {
+                let table = &mut *all.replicas.table_mut();
+                let replica = table.get_mut(self.partition).expect("it is led here");
                 offset = offset.max(replica.log.offsets().log_start_offset);
                 if offset >= log_end {
                     break;
                 }
-                let plan =
-                    replica.log.read_plan(offset, log_end, READ_BYTES, true).map_err(|error| error.to_string())?;
-                (plan, replica.at_work.enter())
+                replica.plan_read(offset..log_end, READ_BYTES, true).map_err(|error| error.to_string())?
             };
-            let (plan, _at_work) = plan;
-            let read = plan.execute().await.map_err(|error| error.to_string())?;
+            let read = planned.execute().await.map_err(|error| error.to_string())?;
             if read.next_offset <= offset {
                 return Err(format!("the log has no batch at offset {offset}"));
             }
             self.replay(offset, &read.records, &mut replayed)?;
             offset = read.next_offset;
-            shard.rt.yield_now().await;
+            all.cx.rt.yield_now().await;
         }
         loop {
-            match shard.state.borrow().leader_in(self.partition, self.leader_epoch) {
+            match all.replicas.table().leader_in(self.partition, self.leader_epoch) {
                 None => return Ok(None),
                 Some(leader) if leader.knows_high_watermark() => break,
                 Some(_) => {}
             }
-            shard.rt.sleep(HIGH_WATERMARK_LOOK).await;
+            all.cx.rt.sleep(HIGH_WATERMARK_LOOK).await;
         }
-        let image = shard.image();
+        let image = all.cx.image();
         let id_of = |name: &str| image.topic_by_name(name).map(|topic| TopicId(topic.id.0.into_bytes()));
-        self.act(shard, |groups, now, effects| groups.on_loaded(now, effects));
-        self.act(shard, |groups, now, effects| groups.forget_deleted_topics(now, id_of, effects));
+        self.act(all, |groups, now, effects| groups.on_loaded(now, effects));
+        self.act(all, |groups, now, effects| groups.forget_deleted_topics(now, id_of, effects));
         Ok(Some(replayed))
     }
 

@@ -4,15 +4,13 @@
 //! Computing it takes at most a hundredth of the shard's time, in slices of about 100 us.
 
 use std::collections::BTreeMap;
-use std::rc::Rc;
 use std::sync::Arc;
 
 use groups::{GroupStatus, Rebalances};
 use model::{LeaderEpoch, Monotonic, PartitionId};
 
-use super::Coordinator;
+use super::{Coordinator, Coordinators};
 use crate::limits;
-use crate::shard::Shard;
 
 /// The status that was shown last.
 pub(crate) struct Shown {
@@ -35,11 +33,12 @@ struct Mark {
     rebalances: Rebalances,
 }
 
-impl Shard {
+impl Coordinators {
     /// Publishes the groups' status to the metrics, if it has changed.
-    pub(crate) async fn show_groups(&self, shown: &mut Shown) {
-        let coordinators: Vec<Rc<Coordinator>> = self.coordinators.by_partition.borrow().values().cloned().collect();
-        let begun = self.rt.now();
+    pub(crate) async fn update_metrics(&self, shown: &mut Shown) {
+        self.cx.metrics.set_group_memory(self.allowance());
+        let coordinators = self.all();
+        let begun = self.cx.rt.now();
         if begun < shown.next || (coordinators.is_empty() && shown.by_partition.is_empty()) {
             return;
         }
@@ -59,9 +58,9 @@ impl Shard {
             shown.by_partition.insert(coordinator.partition, now);
         }
         if has_changed {
-            self.metrics.groups.put(shown.by_partition.values().map(|(_, groups)| groups.clone()).collect());
+            self.cx.metrics.groups.put(shown.by_partition.values().map(|(_, groups)| groups.clone()).collect());
         }
-        let now = self.rt.now();
+        let now = self.cx.rt.now();
         shown.next = now.after(now.since(begun) * limits::GROUPS_SHOWN_PAUSE);
     }
 
@@ -74,7 +73,7 @@ impl Shard {
                 return all;
             }
             all.extend(some);
-            self.rt.yield_now().await;
+            self.cx.rt.yield_now().await;
         }
     }
 }

@@ -9,35 +9,24 @@
 
 use futures_lite::future::or;
 use metadata::image::Image;
-use model::{BrokerId, Monotonic};
+use model::BrokerId;
 
-use super::LeaderStream;
-use crate::limits;
-use crate::shard::Shard;
+use super::Followers;
 
-impl LeaderStream {
-    /// Marks the leader as suspected: the connection to it has ended although it was still needed.
-    pub(super) fn doubt(&self, now: Monotonic) {
-        self.in_doubt_until.set(Some(now.after(limits::LEADER_SUSPECTED_MAX)));
-    }
-}
-
-impl Shard {
+impl Followers {
     /// Waits until `concerned` is false for every suspected leader, or no leader is suspected any more.
     pub(crate) async fn await_successors(&self, concerned: impl Fn(&Image, BrokerId) -> bool) {
         loop {
-            let (now, image) = (self.rt.now(), self.image());
+            let (now, image) = (self.cx.rt.now(), self.cx.image());
             let until = {
-                let state = self.state.borrow();
-                let doubts = state
-                    .leader_streams
-                    .iter()
-                    .filter_map(|stream| Some((stream.key.leader, stream.in_doubt_until.get()?)));
+                let streams = self.streams.borrow();
+                let doubts =
+                    streams.iter().filter_map(|stream| Some((stream.key.leader, stream.in_doubt_until.get()?)));
                 let open = doubts.filter(|(leader, until)| *until > now && concerned(&image, *leader));
                 open.map(|(_, until)| until).max()
             };
             let Some(until) = until else { return };
-            or(self.leaders_changed.next(), self.rt.sleep(until.since(now))).await;
+            or(self.cx.view.changed.next(), self.cx.rt.sleep(until.since(now))).await;
         }
     }
 }

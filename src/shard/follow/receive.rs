@@ -18,9 +18,9 @@ use storage::epoch_journal::EpochChange;
 use storage::log::{AppendError, FollowError};
 
 use crate::shard::follow::send::follower_on;
-use crate::shard::follow::{LeaderStream, Wanted, name_of};
-use crate::shard::replica::Refused;
-use crate::shard::{Shard, State};
+use crate::shard::follow::{Followers, Wanted, name_of};
+use crate::shard::replicas::{Refused, Table};
+use crate::shard::streams::LeaderStream;
 
 type Spans = SmallVec<[BatchSpan; 8]>;
 /// Truncations that a frame requires.
@@ -50,28 +50,28 @@ enum PartitionFault {
 
 /// Receives for as long as the connection is needed.
 pub(super) async fn run(
-    shard: &Rc<Shard>,
+    followers: &Rc<Followers>,
     stream: &Rc<LeaderStream>,
     mut reader: PeerFrameReader,
 ) -> Result<(), Fault> {
     loop {
         if reader.needs_more() {
-            shard.until_cycle_may_begin().await;
+            followers.logs.dir.cycles.until_open().await;
         }
         let Some(body) = reader.next().await? else { return Ok(()) };
         if !stream.is_connected() {
             return Ok(());
         }
-        shard.on_leader_frame(stream, Entries::of(body))?;
+        followers.on_leader_frame(stream, Entries::of(body))?;
     }
 }
 
-impl Shard {
+impl Followers {
     fn on_leader_frame(self: &Rc<Self>, stream: &Rc<LeaderStream>, mut entries: Entries) -> Result<(), Fault> {
         let mut truncations = Required::new();
         let heard = {
-            let state = &mut *self.state.borrow_mut();
-            entries.try_for_each(|entry| self.on_leader_entry(state, stream, entry?, &mut truncations))
+            let table = &mut *self.replicas.table_mut();
+            entries.try_for_each(|entry| self.on_leader_entry(table, stream, entry?, &mut truncations))
         };
         truncations.into_iter().for_each(|(id, wanted)| self.truncate(id, wanted));
         heard
@@ -79,27 +79,27 @@ impl Shard {
 
     fn on_leader_entry(
         self: &Rc<Self>,
-        state: &mut State,
+        table: &mut Table,
         stream: &Rc<LeaderStream>,
         entry: Entry,
         truncations: &mut Required,
     ) -> Result<(), Fault> {
         let Entry { partition: id, message } = entry;
         let heard = match message {
-            Message::Answer { session, answer } => self.on_answer(state, stream, id, (session, answer), truncations),
-            Message::Data(data) => self.on_data(state, stream, id, &data),
+            Message::Answer { session, answer } => self.on_answer(table, stream, id, (session, answer), truncations),
+            Message::Data(data) => self.on_data(table, stream, id, &data),
             Message::Closed { session } => {
-                let replica = state.partitions.get_mut(&id);
+                let replica = table.get_mut(id);
                 if let Some(following) = replica.and_then(|replica| follower_on(&mut replica.role, stream))
                     && following.follower.ack().is_some_and(|ack| ack.session == session)
                 {
                     following.follower.on_disconnected();
-                    stream.open_later(id, self.rt.now());
+                    stream.open_later(id, self.cx.rt.now());
                 }
                 Ok(())
             }
             Message::Tombstones { session, offsets } => {
-                if let Some(replica) = state.partitions.get_mut(&id)
+                if let Some(replica) = table.get_mut(id)
                     && follower_on(&mut replica.role, stream).is_some()
                 {
                     replica.on_tombstone_offsets(session, offsets);
@@ -109,27 +109,27 @@ impl Shard {
             Message::Open(_) | Message::Ack(_) | Message::Deleted(_) | Message::Leave => return Err(Fault::NoLeader),
         };
         if let Err(fault) = heard {
-            self.refuse(state, stream, id, &fault);
+            self.refuse(table, stream, id, &fault);
         }
         Ok(())
     }
 
     /// Ignores the leader's messages for a partition for a while, longer each time, and then requests a new session.
-    fn refuse(self: &Rc<Self>, state: &mut State, stream: &Rc<LeaderStream>, id: PartitionId, fault: &PartitionFault) {
-        let Some(replica) = state.partitions.get_mut(&id) else { return };
+    fn refuse(self: &Rc<Self>, table: &mut Table, stream: &Rc<LeaderStream>, id: PartitionId, fault: &PartitionFault) {
+        let Some(replica) = table.get_mut(id) else { return };
         let Some(following) = follower_on(&mut replica.role, stream) else { return };
-        self.metrics.replication_error();
+        self.cx.metrics.replication_error();
         following.follower.on_disconnected();
         let Some(pause) = following.refused.begin_pause() else { return };
         if following.refused.is_first() {
             let (name, leader) = (name_of(&replica.metrics), stream.key.leader.0);
             tracing::warn!("{name}: broker {leader}, its leader, sent invalid data, which is fetched again: {fault}");
         }
-        let (shard, stream) = (self.clone(), stream.clone());
-        self.rt.spawn(async move {
-            shard.rt.sleep(pause).await;
-            let state = &mut *shard.state.borrow_mut();
-            let role = state.partitions.get_mut(&id).map(|replica| &mut replica.role);
+        let (followers, stream) = (self.clone(), stream.clone());
+        self.cx.rt.spawn(async move {
+            followers.cx.rt.sleep(pause).await;
+            let table = &mut *followers.replicas.table_mut();
+            let role = table.get_mut(id).map(|replica| &mut replica.role);
             if let Some(following) = role.and_then(|role| follower_on(role, &stream)) {
                 following.refused.end_pause();
                 stream.open(id);
@@ -139,37 +139,38 @@ impl Shard {
 
     fn on_answer(
         &self,
-        state: &mut State,
+        table: &mut Table,
         stream: &Rc<LeaderStream>,
         id: PartitionId,
         (session, answer): (u32, SessionAnswer),
         truncations: &mut Required,
     ) -> Result<(), PartitionFault> {
-        let partition = state.image.partition(id).filter(|_| self.expects_restores(&state.image));
+        let image = self.cx.image();
+        let partition = image.partition(id).filter(|_| self.cx.expects_restores(&image));
         let clean_since = partition.map(|partition| partition.unclean_epoch);
-        let Some(replica) = state.partitions.get_mut(&id) else { return Ok(()) };
+        let Some(replica) = table.get_mut(id) else { return Ok(()) };
         let Some(following) = follower_on(&mut replica.role, stream) else { return Ok(()) };
         match following.follower.on_answer(session, answer, replica.log.epochs(), clean_since)? {
             Some(Effect::Follow) => {
                 following.tell_flushed(id);
                 if following.follower.offsets().log_start().0 > 0 {
-                    self.tell_deleted_later(id);
+                    self.replicas.trimmed.push(id);
                 }
             }
             Some(Effect::Truncate(to)) => truncations.push((id, Wanted::Truncate(to))),
             Some(Effect::BeginAt(at)) => truncations.push((id, Wanted::BeginAt(at))),
-            Some(Effect::TryLater | Effect::Object(Objection::HasMore)) => stream.open_later(id, self.rt.now()),
+            Some(Effect::TryLater | Effect::Object(Objection::HasMore)) => stream.open_later(id, self.cx.rt.now()),
             Some(Effect::Object(Objection::Committed { from_offset })) => {
                 if !std::mem::replace(&mut following.has_warned, true) {
                     let (name, leader) = (name_of(&replica.metrics), stream.key.leader.0);
-                    self.metrics.replication_error();
+                    self.cx.metrics.replication_error();
                     tracing::error!(
                         "{name}: broker {leader}, its leader, lacks the acknowledged records from offset {from_offset} \
                          on. This replica keeps them, and stays out of sync unless the leader steps down; see \
                          docs/backup.md"
                     );
                 }
-                stream.open_later(id, self.rt.now());
+                stream.open_later(id, self.cx.rt.now());
             }
             Some(Effect::Ask(_)) | None => {}
         }
@@ -178,12 +179,12 @@ impl Shard {
 
     fn on_data(
         &self,
-        state: &mut State,
+        table: &mut Table,
         stream: &Rc<LeaderStream>,
         id: PartitionId,
         entry: &DataEntry,
     ) -> Result<(), PartitionFault> {
-        let Some(replica) = state.partitions.get_mut(&id) else { return Ok(()) };
+        let Some(replica) = table.get_mut(id) else { return Ok(()) };
         let Some(following) = follower_on(&mut replica.role, stream) else { return Ok(()) };
         let batches = spans(&entry.records)?;
         let DataEntry { leader_epoch, session, high_watermark, log_start_offset, .. } = *entry;
@@ -193,26 +194,27 @@ impl Shard {
             let mut latest = replica.log.epochs().latest();
             for span in batches.iter().filter(|span| Some(span.leader_epoch) > latest.replace(span.leader_epoch)) {
                 let begin = EpochChange::Begin { epoch: span.leader_epoch, start_offset: span.base_offset };
-                self.flusher.flush_epochs(self.recovery.note_epoch(id, begin));
+                replica.dir.cycles.add_epochs(replica.dir.recovery.note_epoch(id, begin));
             }
-            let appended = replica.log.append_as_follower(&entry.records, self.rt.wall_ms());
+            let appended = replica.log.append_as_follower(&entry.records, self.cx.rt.wall_ms());
             following.follower.on_appended(LogEndOffset(replica.log.offsets().log_end_offset));
-            if self.config.injected.acknowledge_unflushed {
+            if self.cx.config.injected.acknowledge_unflushed {
                 following.tell_flushed(id);
             }
-            state.dirty.add(id, &mut replica.is_dirty);
+            replica.mark_dirty();
+            let following = follower_on(&mut replica.role, stream).expect("it followed just now");
             match appended {
-                Ok(_) => self.metrics.replicated_in(entry.records.len()),
+                Ok(_) => self.cx.metrics.replicated_in(entry.records.len()),
                 Err(FollowError::Append(AppendError::Offline)) => following.leave(id),
                 Err(FollowError::Append(AppendError::NoSpace)) => {
                     following.follower.on_disconnected();
-                    stream.open_later(id, self.rt.now());
+                    stream.open_later(id, self.cx.rt.now());
                 }
                 Err(error) => return Err(error.into()),
             }
         }
         if replica.follow_log_start() {
-            self.tell_deleted_later(id);
+            self.replicas.trimmed.push(id);
         }
         Ok(())
     }

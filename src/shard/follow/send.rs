@@ -13,26 +13,26 @@ use replication::follower::Effect;
 use runtime::local;
 
 use crate::limits;
-use crate::shard::Shard;
-use crate::shard::follow::leader_stream::Outbox;
-use crate::shard::follow::{LeaderStream, Wanted};
-use crate::shard::replica::{Following, Role};
+use crate::shard::follow::{Followers, Wanted};
+use crate::shard::replicas::{Following, Role};
+use crate::shard::streams::LeaderStream;
+use crate::shard::streams::leader_stream::Outbox;
 
 /// Spawns the sender task, which runs for as long as the connection is needed. The returned future resolves when the
 /// task ends.
-pub(super) fn spawn(shard: Rc<Shard>, stream: Rc<LeaderStream>, writer: WriteHalf) -> impl Future<Output = ()> {
+pub(super) fn spawn(followers: Rc<Followers>, stream: Rc<LeaderStream>, writer: WriteHalf) -> impl Future<Output = ()> {
     let (ended, end) = local::oneshot();
-    shard.rt.clone().spawn(async move {
-        run(&shard, &stream, writer).await;
+    followers.cx.rt.clone().spawn(async move {
+        run(&followers, &stream, writer).await;
         ended.send(());
     });
     async move { end.await.unwrap_or_default() }
 }
 
-async fn run(shard: &Rc<Shard>, stream: &Rc<LeaderStream>, mut writer: WriteHalf) {
+async fn run(followers: &Rc<Followers>, stream: &Rc<LeaderStream>, mut writer: WriteHalf) {
     let mut frame = EntryWriter::default();
     while stream.is_connected() {
-        shard.fill_from_outbox(stream, stream.take_outbox(), &mut frame);
+        followers.fill_from_outbox(stream, stream.take_outbox(), &mut frame);
         if !frame.is_empty() {
             if let Err(error) = peer_frame::write(&mut writer, &[frame.body()]).await {
                 tracing::info!("{}: {error}", stream.key);
@@ -40,33 +40,33 @@ async fn run(shard: &Rc<Shard>, stream: &Rc<LeaderStream>, mut writer: WriteHalf
             }
             frame.clear(limits::REPLICA_FRAME_BYTES);
         }
-        wait(shard, stream).await;
+        wait(followers, stream).await;
     }
     // This also ends the reader.
     writer.shutdown();
 }
 
 /// Waits until there is a message to send.
-async fn wait(shard: &Shard, stream: &LeaderStream) {
+async fn wait(followers: &Followers, stream: &LeaderStream) {
     match stream.later_due() {
         None => stream.news.notified().await,
-        Some(due) => or(stream.news.notified(), shard.rt.sleep_until(due)).await,
+        Some(due) => or(stream.news.notified(), followers.cx.rt.sleep_until(due)).await,
     }
-    stream.open_those_due(shard.rt.now());
+    stream.open_those_due(followers.cx.rt.now());
 }
 
-impl Shard {
+impl Followers {
     fn fill_from_outbox(self: &Rc<Self>, stream: &Rc<LeaderStream>, outbox: Outbox, frame: &mut EntryWriter) {
         let mut to_truncate = Vec::new();
         {
-            let state = &mut *self.state.borrow_mut();
+            let table = &mut *self.replicas.table_mut();
             outbox.to_leave.into_iter().for_each(|id| frame.leave(id));
             // A partition may be listed twice, but is opened only once: if its log must be truncated first, a second
             // request would not wait for that.
             let to_open: BTreeSet<PartitionId> = outbox.to_open.into_iter().collect();
             for id in to_open {
-                let Some(replica) = state.partitions.get_mut(&id) else { continue };
-                let is_ours = !self.truncations.is_under_way(id) && replica.log.is_offline().is_none();
+                let Some(replica) = table.get_mut(id) else { continue };
+                let is_ours = !replica.is_truncating && replica.log.is_offline().is_none();
                 if let Some(following) = follower_on(&mut replica.role, stream).filter(|_| is_ours) {
                     match following.follower.open(replica.log.epochs()) {
                         Effect::Ask(request) => frame.open(id, &request),
@@ -76,14 +76,14 @@ impl Shard {
                 }
             }
             for id in outbox.flushed {
-                let Some(replica) = state.partitions.get_mut(&id) else { continue };
+                let Some(replica) = table.get_mut(id) else { continue };
                 if let Some(following) = follower_on(&mut replica.role, stream) {
                     following.ack_is_due = false;
                     following.follower.ack().into_iter().for_each(|ack| frame.ack(id, &ack));
                 }
             }
             for id in outbox.deleted {
-                let Some(replica) = state.partitions.get_mut(&id) else { continue };
+                let Some(replica) = table.get_mut(id) else { continue };
                 if let Some(following) = follower_on(&mut replica.role, stream) {
                     following.follower.log_start().into_iter().for_each(|start| frame.deleted(id, &start));
                 }

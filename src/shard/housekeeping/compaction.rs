@@ -3,9 +3,10 @@
 //! *Invariants*: a compaction keeps to the operator's limit of bytes per second, and pauses at least as long as it
 //! works, so that producers and consumers hardly notice it. It does not delay the closing of a partition. In a round,
 //! each log that is due is compacted once, the most urgent first, so a busy log starves no other.
-//! *Not here*: what a compaction does (`storage::log`), how far the replicas have a log's tombstones (`tombstones`).
+//! *Not here*: what a compaction does (`storage::log`), how far the replicas have a log's tombstones
+//! (`replicas::tombstones`).
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
@@ -17,7 +18,10 @@ use storage::log::{CompactError, Compaction, CompactionPlan, Log, Replacement};
 
 use super::age_clock::AgeClock;
 use crate::limits;
-use crate::shard::Shard;
+use crate::shard::context::Context;
+use crate::shard::log_dir::Class;
+use crate::shard::logs::Logs;
+use crate::shard::replicas::Replicas;
 
 /// The minimum interval between two searches for logs to compact, regardless of the configuration, because each search
 /// visits every log.
@@ -31,36 +35,41 @@ const FAILED_PAUSE_MIN: Duration = Duration::from_secs(1);
 const FAILED_PAUSE_MAX: Duration = Duration::from_secs(600);
 
 /// The state of the task that compacts a shard's logs.
-struct Cleaner {
-    shard: Rc<Shard>,
-    clock: AgeClock,
+pub(in crate::shard) struct Cleaner {
+    cx: Rc<Context>,
+    replicas: Rc<Replicas>,
+    logs: Rc<Logs>,
+    clock: RefCell<AgeClock>,
     /// The logs whose last compaction failed: the length of the pause, and its end.
     failed: BTreeMap<PartitionId, (Duration, Monotonic)>,
 }
 
-/// Runs for as long as the shard lives.
-pub(in crate::shard) async fn run(shard: Rc<Shard>) {
-    let mut cleaner = Cleaner { shard: shard.clone(), clock: AgeClock::default(), failed: BTreeMap::new() };
-    let interval = |broker: &BrokerConfig| Duration::from_millis(broker.log_cleaner_backoff_ms).max(LOOK_INTERVAL_MIN);
-    let piece = limits::HOUSEKEEPING_INTERVAL;
-    while shard.rest(piece, interval, || !shard.stopping.get()).await {
-        while cleaner.round().await {}
-    }
-}
-
 impl Cleaner {
-    fn wall_ms(&mut self) -> i64 {
-        self.clock.read(self.shard.rt.now(), self.shard.rt.wall_ms())
+    pub(in crate::shard) fn new(cx: Rc<Context>, replicas: Rc<Replicas>, logs: Rc<Logs>) -> Cleaner {
+        Cleaner { cx, replicas, logs, clock: RefCell::default(), failed: BTreeMap::new() }
+    }
+
+    /// Runs for as long as the shard lives.
+    pub(in crate::shard) async fn run(mut self) {
+        let interval =
+            |broker: &BrokerConfig| Duration::from_millis(broker.log_cleaner_backoff_ms).max(LOOK_INTERVAL_MIN);
+        while self.rest(limits::HOUSEKEEPING_INTERVAL, interval, || !self.cx.is_stopping()).await {
+            while self.round().await {}
+        }
+    }
+
+    fn wall_ms(&self) -> i64 {
+        self.clock.borrow_mut().read(self.cx.rt.now(), self.cx.rt.wall_ms())
     }
 
     /// Compacts each log that is due. Returns whether any compaction was completed.
     async fn round(&mut self) -> bool {
-        let (shard, wall_ms) = (self.shard.clone(), self.wall_ms());
-        shard.roll_overdue(wall_ms).await;
-        self.failed.retain(|id, _| shard.state.borrow().partitions.contains_key(id));
-        let pausing = self.failed.iter().filter(|(_, (_, until))| *until > shard.rt.now());
+        let wall_ms = self.wall_ms();
+        self.roll_overdue(wall_ms).await;
+        self.failed.retain(|id, _| self.replicas.table().get(*id).is_some());
+        let pausing = self.failed.iter().filter(|(_, (_, until))| *until > self.cx.rt.now());
         let (mut skipped, mut has_compacted) = (pausing.map(|(id, _)| *id).collect(), false);
-        while let Some(id) = shard.next_to_compact(self.wall_ms(), &skipped) {
+        while let Some(id) = self.next_to_compact(self.wall_ms(), &skipped) {
             skipped.insert(id);
             match self.compact(id).await {
                 Ok(()) => {
@@ -68,7 +77,7 @@ impl Cleaner {
                     has_compacted = true;
                 }
                 Err(CompactError::Stopped) => {}
-                Err(error @ CompactError::Flush(_)) => shard.rt.die(&error.to_string()),
+                Err(error @ CompactError::Flush(_)) => self.logs.dir.fail(error),
                 Err(error @ (CompactError::Disk(_) | CompactError::Corrupt { .. })) => self.on_failed(id, &error),
             }
         }
@@ -77,55 +86,53 @@ impl Cleaner {
 
     fn on_failed(&mut self, id: PartitionId, error: &CompactError) {
         let pause = self.failed.get(&id).map_or(FAILED_PAUSE_MIN, |(pause, _)| FAILED_PAUSE_MAX.min(2 * *pause));
-        self.failed.insert(id, (pause, self.shard.rt.now().after(pause)));
-        let (name, seconds) = (self.shard.state.borrow().name_of(id), pause.as_secs());
+        self.failed.insert(id, (pause, self.cx.rt.now().after(pause)));
+        let (name, seconds) = (self.cx.name_of(id), pause.as_secs());
         tracing::warn!("{name}: compaction failed, no record is lost; the next attempt is in {seconds} s: {error}");
     }
 
-    async fn compact(&mut self, id: PartitionId) -> Result<(), CompactError> {
-        let (shard, wall_ms) = (self.shard.clone(), self.wall_ms());
-        let broker = shard.running(&shard.image()).broker();
-        let keys_bytes_max = shard.memory.compaction.min(broker.log_cleaner_dedupe_buffer_size / shard.shards);
-        let secret = shard.rt.random_u128();
-        let planned = shard.state.borrow_mut().partitions.get_mut(&id).and_then(|replica| {
+    async fn compact(&self, id: PartitionId) -> Result<(), CompactError> {
+        let wall_ms = self.wall_ms();
+        let broker = self.cx.running(&self.cx.image()).broker();
+        let keys_bytes_max = self.cx.memory.compaction.min(broker.log_cleaner_dedupe_buffer_size / self.cx.shards);
+        let secret = self.cx.rt.random_u128();
+        let planned = self.replicas.table_mut().get_mut(id).and_then(|replica| {
             let plan = replica.log.compaction_plan(wall_ms, replica.role.replicated(), keys_bytes_max, secret)?;
             Some((plan, replica.at_work.enter()))
         });
         let (plan, _at_work) = planned.ok_or(CompactError::Stopped)?;
-        shard.metrics.set_compaction_memory(plan.memory_bytes(), keys_bytes_max);
+        self.cx.metrics.set_compaction_memory(plan.memory_bytes(), keys_bytes_max);
         let outcome = self.execute(id, plan).await;
-        shard.metrics.set_compaction_memory(0, keys_bytes_max);
+        self.cx.metrics.set_compaction_memory(0, keys_bytes_max);
         outcome
     }
 
-    async fn execute(&mut self, id: PartitionId, plan: CompactionPlan) -> Result<(), CompactError> {
-        let shard = self.shard.clone();
-        let rested = Cell::new(shard.rt.now());
+    async fn execute(&self, id: PartitionId, plan: CompactionPlan) -> Result<(), CompactError> {
+        let rested = Cell::new(self.cx.rt.now());
         let pace = async |bytes: usize| {
-            let worked = shard.rt.now().since(rested.get());
+            let time = self.cx.rt.now().since(rested.get());
             let pause = |broker: &BrokerConfig| {
-                let bytes_per_second = broker.log_cleaner_io_max_bytes_per_second / shard.shards as f64;
-                worked.max(Duration::from_secs_f64(bytes as f64 / bytes_per_second))
+                let bytes_per_second = broker.log_cleaner_io_max_bytes_per_second / self.cx.shards as f64;
+                time.max(Duration::from_secs_f64(bytes as f64 / bytes_per_second))
             };
-            let goes_on = shard.rest(REST_MAX, pause, || shard.runs_with(id, Log::wants_compaction)).await;
-            if shard.has_producers() {
-                shard.give_way().await;
+            let goes_on = self.rest(REST_MAX, pause, || self.runs_with(id, Log::wants_compaction)).await;
+            self.logs.dir.count_pause(Class::Compaction, self.cx.rt.now().since(rested.get()) - time);
+            if self.logs.dir.has_producers() {
+                self.logs.dir.give_way().await;
             }
-            rested.set(shard.rt.now());
+            rested.set(self.cx.rt.now());
             goes_on
         };
         let mut rest = Some(plan.read_keys(&pace).await?);
         while let Some(compaction) = rest {
             let replacement = compaction.write_next(self.wall_ms(), &pace).await?;
             let removed_bytes = replacement.deleted().bytes;
-            rest = shard.install(id, replacement).await?;
-            shard.metrics.compacted(removed_bytes);
+            rest = self.install(id, replacement).await?;
+            self.cx.metrics.compacted(removed_bytes);
         }
         Ok(())
     }
-}
 
-impl Shard {
     /// Sleeps for the configured `pause`, in steps of at most `piece` because operators may change the setting
     /// meanwhile. Returns false as soon as `goes_on` returns false.
     async fn rest(
@@ -134,63 +141,59 @@ impl Shard {
         pause: impl Fn(&BrokerConfig) -> Duration,
         goes_on: impl Fn() -> bool,
     ) -> bool {
-        let begun = self.rt.now();
+        let begun = self.cx.rt.now();
         while goes_on() {
-            let left = begun.after(pause(&self.running(&self.image()).broker())).since(self.rt.now());
+            let left = begun.after(pause(&self.cx.running(&self.cx.image()).broker())).since(self.cx.rt.now());
             if left.is_zero() {
                 return true;
             }
-            self.rt.sleep(left.min(piece)).await;
+            self.cx.rt.sleep(left.min(piece)).await;
         }
         false
     }
 
     /// Rolls and seals the active segments whose records have waited for `max.compaction.lag.ms`.
-    async fn roll_overdue(self: &Rc<Self>, wall_ms: i64) {
+    async fn roll_overdue(&self, wall_ms: i64) {
         let rolled: Vec<PartitionId> = {
-            let partitions = &mut self.state.borrow_mut().partitions;
-            let overdue = partitions.iter_mut().filter(|_| !self.stopping.get());
-            overdue.filter_map(|(id, replica)| replica.log.roll_for_compaction(wall_ms).then_some(*id)).collect()
+            let table = &mut *self.replicas.table_mut();
+            let overdue = table.iter_mut().filter(|_| !self.cx.is_stopping());
+            overdue.filter_map(|replica| replica.log.roll_for_compaction(wall_ms).then_some(replica.id)).collect()
         };
         for id in rolled {
-            or(self.maintain_at_once(id), self.rt.sleep(SEAL_WAIT)).await;
+            or(self.logs.maintain_at_once(id), self.cx.rt.sleep(SEAL_WAIT)).await;
         }
     }
 
     /// The log that needs a compaction most, if any does.
-    fn next_to_compact(self: &Rc<Self>, wall_ms: i64, skipped: &BTreeSet<PartitionId>) -> Option<PartitionId> {
-        self.update(|state, effects| {
+    fn next_to_compact(&self, wall_ms: i64, skipped: &BTreeSet<PartitionId>) -> Option<PartitionId> {
+        self.replicas.update(|table, effects| {
             let mut next: Option<(f64, PartitionId)> = None;
-            for (id, replica) in &mut state.partitions {
-                if replica.log.config().compaction.is_none() || self.stopping.get() {
+            for replica in table.iter_mut() {
+                if replica.log.config().compaction.is_none() || self.cx.is_stopping() {
                     continue;
                 }
-                replica.release_tombstones(*id);
+                replica.release_tombstones(replica.id);
                 let high_watermark = replica.role.offsets().high_watermark().0;
-                if !skipped.contains(id)
+                if !skipped.contains(&replica.id)
                     && let Some(urgency) = replica.log.compaction_due(wall_ms, high_watermark)
                     && next.is_none_or(|(most, _)| urgency > most)
                 {
-                    next = Some((urgency, *id));
+                    next = Some((urgency, replica.id));
                 }
                 // Maintenance may first have to find out how old the log's segments are.
-                self.maintain_if_due(*id, replica, effects);
+                self.logs.maintain_if_due(replica, effects);
             }
             next.map(|(_, id)| id)
         })
     }
 
     /// Waits until maintenance has put a replacement into place, and returns the rest of its compaction.
-    async fn install(
-        self: &Rc<Self>,
-        id: PartitionId,
-        replacement: Replacement,
-    ) -> Result<Option<Compaction>, CompactError> {
-        let queued = self.state.borrow_mut().partitions.get_mut(&id).map(|replica| replica.log.replace(replacement));
+    async fn install(&self, id: PartitionId, replacement: Replacement) -> Result<Option<Compaction>, CompactError> {
+        let queued = self.replicas.table_mut().get_mut(id).map(|replica| replica.log.replace(replacement));
         let keep_maintaining = async {
             while self.runs_with(id, |log| log.is_offline().is_none()) {
-                or(self.maintain_at_once(id), self.rt.sleep(REST_MAX)).await;
-                self.rt.sleep(REST_MAX).await;
+                or(self.logs.maintain_at_once(id), self.cx.rt.sleep(REST_MAX)).await;
+                self.cx.rt.sleep(REST_MAX).await;
             }
             Err(CompactError::Stopped)
         };
@@ -199,6 +202,6 @@ impl Shard {
 
     /// Is the shard not stopping, the partition still here, and does `holds` hold for its log?
     fn runs_with(&self, id: PartitionId, holds: impl Fn(&Log) -> bool) -> bool {
-        !self.stopping.get() && self.state.borrow().partitions.get(&id).is_some_and(|replica| holds(&replica.log))
+        !self.cx.is_stopping() && self.replicas.table().get(id).is_some_and(|replica| holds(&replica.log))
     }
 }

@@ -9,23 +9,19 @@ use std::sync::Arc;
 
 use storage::batch::BatchHeader;
 
+use super::Housekeeping;
 use super::notices::Sum;
-use crate::shard::Shard;
 
-impl Shard {
+impl Housekeeping {
     /// A producer's batch for `topic` was refused.
     pub(crate) fn on_timestamps_refused(&self, topic: &Arc<str>, batch: &[u8]) {
         let records = BatchHeader::parse(batch).map_or(0, |header| u64::try_from(header.record_count).unwrap_or(0));
-        self.housekeeping
-            .timestamps_refused
-            .borrow_mut()
-            .count(topic.clone(), Sum { records, bytes: batch.len() as u64 });
+        self.timestamps_refused.borrow_mut().count(topic.clone(), Sum { records, bytes: batch.len() as u64 });
     }
 
     /// Logs the lines that are due.
     pub(super) fn tell_refused(&self) {
-        for (topic, Sum { records, bytes }) in self.housekeeping.timestamps_refused.borrow_mut().take_due(self.rt.now())
-        {
+        for (topic, Sum { records, bytes }) in self.timestamps_refused.borrow_mut().take_due(self.cx.rt.now()) {
             tracing::warn!(
                 "refused {records} records ({bytes} bytes) for topic {topic}: their timestamps are outside what \
                  message.timestamp.before.max.ms and message.timestamp.after.max.ms allow"

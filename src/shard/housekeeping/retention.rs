@@ -6,7 +6,6 @@
 //! with thousands of logs causes no burst.
 //! *Why* the first check comes soon: a broker that is restarted every few minutes must delete records, too.
 
-use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,11 +14,11 @@ use model::PartitionId;
 use storage::data_dir::partitions::SetAside;
 use storage::log::{DeleteReason, Now};
 
+use super::Housekeeping;
 use super::age_clock::AgeClock;
 use super::notices::{Notices, Sum};
 use crate::limits;
-use crate::shard::Shard;
-use crate::shard::replica::Role;
+use crate::shard::replicas::Role;
 
 /// Delay between startup and the first check, as in Kafka. It is also the check interval while a log lacks space or
 /// another resource.
@@ -34,78 +33,79 @@ const LOGS_PER_TURN: usize = 64;
 /// A topic, and why its records were deleted.
 type DeletedOf = (Arc<str>, DeleteReason);
 
-/// Runs for as long as the shard lives.
-pub(super) async fn run(shard: &Rc<Shard>) {
-    let interval = Duration::from_millis(shard.config.broker.log_retention_check_interval_ms).max(LOOK_INTERVAL_MIN);
-    let pause = interval.min(FIRST_LOOK);
-    let (mut clock, mut notices) = (AgeClock::default(), Notices::default());
-    let mut next_look = shard.rt.now().after(pause);
-    loop {
-        shard.rt.sleep(pause).await;
-        let wall_ms = clock.read(shard.rt.now(), shard.rt.wall_ms());
-        shard.remove_set_aside(SetAside::Delete, i64::MAX).await;
-        if shard.rt.now() < next_look && !shard.lacks_anything() {
-            continue;
+impl Housekeeping {
+    /// Runs for as long as the shard lives.
+    pub(super) async fn apply_retention(&self) {
+        let interval =
+            Duration::from_millis(self.cx.config.broker.log_retention_check_interval_ms).max(LOOK_INTERVAL_MIN);
+        let pause = interval.min(FIRST_LOOK);
+        let (mut clock, mut notices) = (AgeClock::default(), Notices::default());
+        let mut next_look = self.cx.rt.now().after(pause);
+        loop {
+            self.cx.rt.sleep(pause).await;
+            let wall_ms = clock.read(self.cx.rt.now(), self.cx.rt.wall_ms());
+            self.remove_set_aside(SetAside::Delete, i64::MAX).await;
+            if self.cx.rt.now() < next_look && !self.lacks_anything() {
+                continue;
+            }
+            next_look = self.cx.rt.now().after(interval);
+            self.remove_set_aside(SetAside::Stray, wall_ms - limits::STRAY_KEPT_MS).await;
+            self.look_over_all(wall_ms).await;
+            self.tell_deleted(&mut notices);
         }
-        next_look = shard.rt.now().after(interval);
-        shard.remove_set_aside(SetAside::Stray, wall_ms - limits::STRAY_KEPT_MS).await;
-        shard.look_over_all(wall_ms).await;
-        shard.tell_deleted(&mut notices);
     }
-}
 
-impl Shard {
     /// Does a log wait for space, descriptors or memory?
     fn lacks_anything(&self) -> bool {
-        let state = self.state.borrow();
-        state.failures.lacks_space() || state.partitions.values().any(|replica| replica.log.shortage().is_some())
+        let table = self.replicas.table();
+        !self.replicas.unopened().is_empty() || table.iter().any(|replica| replica.log.shortage().is_some())
     }
 
     /// Removes the directories that were set aside up to `until_ms` for the reason `why`. Shard 0 does so for all
     /// shards.
     async fn remove_set_aside(&self, why: SetAside, until_ms: i64) {
-        if self.id.0 == 0
-            && let Err(error) = self.data_dir.remove_set_aside(why, until_ms).await
+        if self.cx.id.0 == 0
+            && let Err(error) = self.logs.dir.remove_set_aside(why, until_ms).await
         {
             tracing::warn!("cannot remove the directories of deleted topics and moved replicas yet: {error}");
         }
     }
 
-    async fn look_over_all(self: &Rc<Self>, wall_ms: i64) {
-        let ids: Vec<PartitionId> = self.state.borrow().partitions.keys().copied().collect();
+    async fn look_over_all(&self, wall_ms: i64) {
+        let ids: Vec<PartitionId> = self.replicas.table().ids();
         for some in ids.chunks(LOGS_PER_TURN) {
             let looks = stream::iter(some).map(|id| self.look_over(*id, wall_ms));
             looks.buffer_unordered(LOGS_AT_ONCE).collect::<Vec<()>>().await;
-            self.rt.yield_now().await;
+            self.cx.rt.yield_now().await;
         }
     }
 
     /// Checks one log, and waits for the maintenance that is due.
-    async fn look_over(self: &Rc<Self>, id: PartitionId, wall_ms: i64) {
+    async fn look_over(&self, id: PartitionId, wall_ms: i64) {
         {
-            let state = &mut *self.state.borrow_mut();
-            let Some(replica) = state.partitions.get_mut(&id) else { return };
+            let table = &mut *self.replicas.table_mut();
+            let Some(replica) = table.get_mut(id) else { return };
             // Only the leader decides what is deleted, and its followers take over its log start: if each replica
             // decided, clocks that differ would lead to different log starts.
             let deletable_below = match &replica.role {
                 Role::Leader(leading) => leading.leader.offsets().high_watermark().0,
                 Role::Follower(following) => following.follower.offsets().log_start().0,
             };
-            replica.log.look_over(Now { monotonic_ms: self.monotonic_ms(), wall_ms }, deletable_below);
-            state.tails.count(replica);
+            replica.log.look_over(Now { monotonic_ms: self.cx.monotonic_ms(), wall_ms }, deletable_below);
+            self.replicas.count_tail(replica);
         }
-        self.maintain_at_once(id).await;
+        self.logs.maintain_at_once(id).await;
     }
 
     /// Logs what was deleted, and why.
     fn tell_deleted(&self, notices: &mut Notices<DeletedOf>) {
-        for replica in self.state.borrow_mut().partitions.values_mut() {
+        for replica in self.replicas.table_mut().iter_mut() {
             for (reason, deleted) in replica.log.take_deleted() {
                 let sum = Sum { records: deleted.records, bytes: deleted.bytes };
                 notices.count((replica.metrics.topic.clone(), reason), sum);
             }
         }
-        for ((topic, reason), Sum { records, bytes }) in notices.take_due(self.rt.now()) {
+        for ((topic, reason), Sum { records, bytes }) in notices.take_due(self.cx.rt.now()) {
             let why = match reason {
                 DeleteReason::Size => "its partitions were larger than retention.bytes",
                 DeleteReason::Time => "they were older than retention.ms",

@@ -14,11 +14,11 @@ use replication::leader::AckBeyondLogEnd;
 use storage::batch::BatchHeader;
 use storage::log::{Log, ReadError};
 
+use super::Leaders;
 use crate::limits;
-use crate::shard::lead::FollowerStream;
-use crate::shard::lead::follower_stream::Place;
-use crate::shard::replica::{Leading, Role};
-use crate::shard::{Shard, State};
+use crate::shard::replicas::{Leading, Role, Table};
+use crate::shard::streams::FollowerStream;
+use crate::shard::streams::follower_stream::Place;
 
 /// Why a stream is closed.
 #[derive(Debug, thiserror::Error)]
@@ -33,7 +33,7 @@ pub(super) enum Fault {
 
 /// Receives for as long as the stream lives.
 pub(super) async fn run(
-    shard: &Rc<Shard>,
+    leaders: &Rc<Leaders>,
     stream: &Rc<FollowerStream>,
     mut reader: PeerFrameReader,
 ) -> Result<(), Fault> {
@@ -41,7 +41,7 @@ pub(super) async fn run(
         if stream.is_over.get() {
             return Ok(());
         }
-        shard.on_follower_frame(stream, Entries::of(body))?;
+        leaders.on_follower_frame(stream, Entries::of(body))?;
         while stream.has_many_answers() {
             stream.answered.notified().await;
         }
@@ -49,34 +49,34 @@ pub(super) async fn run(
     Ok(())
 }
 
-impl Shard {
+impl Leaders {
     fn on_follower_frame(self: &Rc<Self>, stream: &Rc<FollowerStream>, mut entries: Entries) -> Result<(), Fault> {
-        self.update(|state, effects| {
-            entries.try_for_each(|entry| self.on_follower_entry(state, stream, entry?, effects))
+        self.replicas.update(|table, effects| {
+            entries.try_for_each(|entry| self.on_follower_entry(table, stream, entry?, effects))
         })
     }
 
     fn on_follower_entry(
         self: &Rc<Self>,
-        state: &mut State,
+        table: &mut Table,
         stream: &Rc<FollowerStream>,
         entry: Entry,
         effects: &mut Effects,
     ) -> Result<(), Fault> {
         let Entry { partition: id, message } = entry;
         match message {
-            Message::Open(request) => self.on_open(state, stream, id, &request, effects),
-            Message::Deleted(start) => self.on_deleted(state, stream, id, &start),
+            Message::Open(request) => self.on_open(table, stream, id, &request, effects),
+            Message::Deleted(start) => self.on_deleted(table, stream, id, &start),
             Message::Ack(ack) => {
-                if let Err(fault) = self.on_ack(state, stream, id, &ack, effects) {
-                    tracing::warn!("{}: an acknowledgement is refused: {fault}", state.name_of(id));
+                if let Err(fault) = self.on_ack(table, stream, id, &ack, effects) {
+                    tracing::warn!("{}: an acknowledgement is refused: {fault}", self.cx.name_of(id));
                     stream.close(id);
-                    self.leave(state, stream, id, effects);
+                    self.leave(table, stream, id, effects);
                 }
             }
             Message::Leave => {
                 stream.forget(id);
-                self.leave(state, stream, id, effects);
+                self.leave(table, stream, id, effects);
             }
             Message::Answer { .. } | Message::Data(_) | Message::Closed { .. } | Message::Tombstones { .. } => {
                 return Err(Fault::NoFollower);
@@ -87,20 +87,20 @@ impl Shard {
 
     fn on_ack(
         &self,
-        state: &mut State,
+        table: &mut Table,
         stream: &FollowerStream,
         id: PartitionId,
         ack: &ReplicaAck,
         effects: &mut Effects,
     ) -> Result<(), AckBeyondLogEnd> {
-        let Some(replica) = state.partitions.get_mut(&id) else { return Ok(()) };
+        let Some(replica) = table.get_mut(id) else { return Ok(()) };
         let Role::Leader(leading) = &mut replica.role else { return Ok(()) };
-        let (leader, now) = (&mut leading.leader, self.rt.now());
+        let (leader, now) = (&mut leading.leader, self.cx.rt.now());
         let had = leader.replica_status().flushed_end(stream.broker);
         leader.on_replica_ack(stream.broker, stream.broker_epoch, ack, now, effects)?;
         // The first ack of a session is not measured: it covers what the follower had flushed before.
         if let (Some(had), Some(has)) = (had, leader.replica_status().flushed_end(stream.broker)) {
-            leader.replica_status().appended_between(had, has).for_each(|at| self.metrics.replicated(now.since(at)));
+            leader.replica_status().appended_between(had, has).for_each(|at| self.cx.metrics.replicated(now.since(at)));
         }
         stream.on_ack(id, ack.session, ack.flushed_end_offset, leader.offsets().log_end().0);
         leading.on_moved(id);
@@ -109,32 +109,25 @@ impl Shard {
     }
 
     /// A partition's session on this stream has ended.
-    fn leave(&self, state: &mut State, stream: &FollowerStream, id: PartitionId, effects: &mut Effects) {
-        let Some(Role::Leader(leading)) = state.partitions.get_mut(&id).map(|replica| &mut replica.role) else {
-            return;
-        };
+    pub(super) fn leave(&self, table: &mut Table, stream: &FollowerStream, id: PartitionId, effects: &mut Effects) {
+        let Some(leading) = table.leading(id) else { return };
         if let Some(index) = leading.streams.iter().position(|other| std::ptr::eq(&**other, stream)) {
             leading.streams.remove(index);
-            leading.leader.on_disconnected(stream.broker, self.rt.now(), effects);
+            leading.leader.on_disconnected(stream.broker, self.cx.rt.now(), effects);
             leading.on_moved(id);
-            self.waiting.notify();
+            self.replicas.wake_timer();
         }
-    }
-
-    /// A partition's session on this stream has ended.
-    pub(super) fn on_session_ended(&self, stream: &FollowerStream, id: PartitionId) {
-        self.update(|state, effects| self.leave(state, stream, id, effects));
     }
 
     fn on_open(
         self: &Rc<Self>,
-        state: &mut State,
+        table: &mut Table,
         stream: &Rc<FollowerStream>,
         id: PartitionId,
         request: &SessionRequest,
         effects: &mut Effects,
     ) {
-        let replica = state.partitions.get_mut(&id).filter(|replica| replica.log.is_offline().is_none());
+        let replica = table.get_mut(id).filter(|replica| replica.log.is_offline().is_none());
         let Some((Role::Leader(leading), log)) = replica.map(|replica| (&mut replica.role, &replica.log)) else {
             return stream.on_answer(id, None, request.session, SessionAnswer::NotYet);
         };
@@ -143,7 +136,7 @@ impl Shard {
             Ok(begin_offset) => answer_session_request(leading, log, stream, id, request, begin_offset, effects),
             Err(offset) => {
                 if leading.begin_search(offset) {
-                    self.rt.spawn(self.clone().find_batch(id, offset));
+                    self.cx.rt.spawn(self.clone().find_batch(id, offset));
                 }
                 stream.on_answer(id, None, request.session, SessionAnswer::NotYet);
             }
@@ -154,14 +147,13 @@ impl Shard {
     /// its session again meanwhile.
     async fn find_batch(self: Rc<Self>, id: PartitionId, offset: i64) {
         let planned = {
-            let state = &mut *self.state.borrow_mut();
-            let Some(replica) = state.partitions.get_mut(&id) else { return };
+            let table = &mut *self.replicas.table_mut();
+            let Some(replica) = table.get_mut(id) else { return };
             let log_end = replica.role.offsets().log_end().0;
-            let plan = replica.log.read_plan(offset, log_end, 1, true);
-            plan.map(|plan| (plan, replica.at_work.enter()))
+            replica.plan_read(offset..log_end, 1, true)
         };
         let found = match planned {
-            Ok((plan, _pass)) => plan.execute().await,
+            Ok(read) => read.execute().await,
             Err(error) => Err(error),
         };
         let begin = match found {
@@ -169,23 +161,21 @@ impl Shard {
             // Retention has deleted the batch meanwhile. The follower will ask for another one.
             Err(ReadError::OutOfRange) => None,
             Err(error) => {
-                let name = self.state.borrow().name_of(id);
+                let name = self.cx.name_of(id);
                 tracing::error!("{name}: followers cannot begin, for offset {offset} cannot be read: {error}");
-                self.rt.sleep(limits::REPLICA_REFUSED_MAX).await;
+                self.cx.rt.sleep(limits::REPLICA_REFUSED_MAX).await;
                 None
             }
         };
-        if let Some(Role::Leader(leading)) =
-            self.state.borrow_mut().partitions.get_mut(&id).map(|replica| &mut replica.role)
-        {
+        if let Some(leading) = self.replicas.table_mut().leading(id) {
             leading.end_search(offset, begin);
         }
     }
 
     /// A follower's log start offset has risen.
-    fn on_deleted(&self, state: &mut State, stream: &FollowerStream, id: PartitionId, start: &ReplicaLogStart) {
+    fn on_deleted(&self, table: &mut Table, stream: &FollowerStream, id: PartitionId, start: &ReplicaLogStart) {
         let ReplicaLogStart { leader_epoch, session, log_start_offset } = *start;
-        if let Some(Role::Leader(leading)) = state.partitions.get_mut(&id).map(|replica| &mut replica.role)
+        if let Some(leading) = table.leading(id)
             && leading.leader.leader_epoch() == leader_epoch
             && stream.is_open(id, session)
         {

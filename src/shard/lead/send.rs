@@ -11,21 +11,21 @@ use net::peer_frame;
 use net::stream::WriteHalf;
 use storage::log::Log;
 
+use super::Leaders;
 use crate::limits;
-use crate::shard::lead::FollowerStream;
-use crate::shard::lead::follower_stream::{Answer, Place, State as StreamState};
-use crate::shard::replica::{Leading, LocalReplica, Role};
-use crate::shard::{Map, Shard};
+use crate::shard::replicas::{Leading, LocalReplica, Role, Table};
+use crate::shard::streams::FollowerStream;
+use crate::shard::streams::follower_stream::{Answer, Place, State as StreamState};
 
 /// Sends for as long as the stream lives.
-pub(super) async fn run(shard: Rc<Shard>, stream: Rc<FollowerStream>, mut writer: WriteHalf) {
+pub(super) async fn run(leaders: Rc<Leaders>, stream: Rc<FollowerStream>, mut writer: WriteHalf) {
     let mut frame = EntryWriter::default();
     while !stream.is_over.get() {
         stream.news.notified().await;
         // Yield, so that batches that other tasks are about to append go into the same write.
-        shard.rt.yield_now().await;
+        leaders.cx.rt.yield_now().await;
         while !stream.is_over.get() {
-            shard.fill_frame(&stream, &mut frame);
+            leaders.fill_frame(&stream, &mut frame);
             if frame.is_empty() {
                 break;
             }
@@ -33,28 +33,28 @@ pub(super) async fn run(shard: Rc<Shard>, stream: Rc<FollowerStream>, mut writer
                 tracing::info!("replication to broker {} ended: {error}", stream.broker.0);
                 stream.end();
             }
-            shard.metrics.replicated_out(frame.body().len());
+            leaders.cx.metrics.replicated_out(frame.body().len());
             frame.clear(limits::REPLICA_FRAME_BYTES);
         }
     }
     writer.shutdown();
 }
 
-impl Shard {
+impl Leaders {
     /// Fills `frame` with what can be sent now, up to its size limit.
     fn fill_frame(&self, stream: &FollowerStream, frame: &mut EntryWriter) {
-        let partitions = &mut self.state.borrow_mut().partitions;
+        let table = &*self.replicas.table();
         let state = &mut *stream.state.borrow_mut();
         answers(state, frame);
         if state.answers.is_empty() {
             stream.answered.notify();
         }
-        caught(stream, state, partitions, frame);
+        caught(stream, state, table, frame);
         while frame.body().len() < limits::REPLICA_FRAME_BYTES
             && state.under_way < stream.window.stream_bytes
             && let Some((id, place)) = state.next_ready()
         {
-            match led(partitions, id, &place).map(|(log, leading)| batches(id, &place, leading, log, stream, frame)) {
+            match led(table, id, &place).map(|(log, leading)| batches(id, &place, leading, log, stream, frame)) {
                 Some(Added::Batches { next_offset, bytes, is_all }) => {
                     state.on_sent(id, next_offset, bytes);
                     if !is_all {
@@ -71,7 +71,7 @@ impl Shard {
         while frame.body().len() < limits::REPLICA_FRAME_BYTES
             && let Some((id, place)) = state.next_quiet()
         {
-            if let Some((_, leading)) = led(partitions, id, &place) {
+            if let Some((_, leading)) = led(table, id, &place) {
                 frame.data(id, &head(&place, leading), |_| {});
             }
         }
@@ -105,12 +105,7 @@ fn answers(state: &mut StreamState, frame: &mut EntryWriter) {
 }
 
 /// Adds the records that were read from the disk for a follower that is far behind.
-fn caught(
-    stream: &FollowerStream,
-    state: &mut StreamState,
-    partitions: &mut Map<PartitionId, LocalReplica>,
-    frame: &mut EntryWriter,
-) {
+fn caught(stream: &FollowerStream, state: &mut StreamState, table: &Table, frame: &mut EntryWriter) {
     let Some((id, session, done)) = state.caught.take() else { return };
     stream.behind.notify();
     // If the follower has opened another session meanwhile, these records are dropped: the new session begins at
@@ -118,7 +113,7 @@ fn caught(
     let Some(position) = state.at(id, session) else { return };
     position.is_reading = false;
     let place = position.place;
-    let Some((_, leading)) = led(partitions, id, &place) else { return };
+    let Some((_, leading)) = led(table, id, &place) else { return };
     let is_all = done.next_offset == leading.leader.offsets().log_end().0;
     frame.data(id, &head(&place, leading), |out| out.extend_from_slice(&done.records));
     state.on_sent(id, done.next_offset, done.records.len());
@@ -128,12 +123,8 @@ fn caught(
 }
 
 /// The partition's log and leader, if this shard leads it in the leader epoch of `place`.
-fn led<'a>(
-    partitions: &'a mut Map<PartitionId, LocalReplica>,
-    id: PartitionId,
-    place: &Place,
-) -> Option<(&'a Log, &'a Leading)> {
-    let LocalReplica { role, log, .. } = partitions.get_mut(&id)?;
+fn led<'a>(table: &'a Table, id: PartitionId, place: &Place) -> Option<(&'a Log, &'a Leading)> {
+    let LocalReplica { role, log, .. } = table.get(id)?;
     match role {
         Role::Leader(leading) if leading.leader.leader_epoch() == place.leader_epoch => Some((log, leading)),
         Role::Leader(_) | Role::Follower(_) => None,

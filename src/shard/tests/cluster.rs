@@ -6,7 +6,6 @@
 use std::cell::{OnceCell, RefCell};
 use std::future::Future;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,38 +15,27 @@ use cluster::peer::{self, Local};
 use cluster::publish::Publication;
 use metadata::change::{Action, EndpointRecord, RegisterBroker};
 use metadata::image::{Delta, Image};
-use metrics::Metrics;
 use model::{BrokerId, Id, LeaderEpoch, ShardId};
 use net::stream::sim::{SimNet, SimNetOptions};
-use net::stream::{Accepted, Listener, Net};
+use net::stream::{Accepted, Listener};
 use replication::Acks;
 use runtime::sim::{SimExecutor, SimRuntime};
 use runtime::{Rt, local};
 use storage::batch::{self, BatchBuilder, NewRecord};
-use storage::checkpoints::{self, Checkpoints};
-use storage::data_dir::DataDir;
-use storage::data_dir::identity::Identity;
 use storage::disk::{Disk, SimDisk, SimDiskOptions};
-use storage::epoch_journal::{self, EpochJournal};
-use storage::flush_cycle::Barrier;
-use storage::journal;
 use uuid::Uuid;
 
 use super::controller::{Controller, publish, serve_metadata};
-use super::rig::{config, id};
-use crate::limits;
+use super::machine::{CLUSTER, config, host, start_shard};
+use super::rig::id;
 use crate::mesh::{self, Caller, Mesh, ReplyFuture};
 use crate::message::{
     Core, DeleteRecordsError, DeleteRecordsPart, ProduceOrder, ProduceOutcome, ProducePart, ReplicaStream, Request,
 };
-use crate::shard::replica::Role;
-use crate::shard::{Parts, Shard, placement};
+use crate::shard::replicas::Role;
+use crate::shard::{Host, Shard, placement};
 
-const DIR: &str = "/data";
 const PEER_PORT: u16 = 9192;
-const CLUSTER: &str = "cluster";
-/// No test has a topic with more partitions.
-const PARTITIONS_MAX: i32 = 64;
 
 pub(super) struct Cluster {
     runtime: SimRuntime,
@@ -146,9 +134,11 @@ impl Cluster {
                 cell.get().expect("nobody calls before it has begun").serve(request, caller);
             });
             let image = Arc::new(Image::empty(CLUSTER, []));
-            let spot = Spot { broker, index, shards };
-            let parts = self.run_on(&rt, parts(spot, rt.clone(), disk.clone(), net.clone(), mesh, image));
-            let shard = Shard::start(parts);
+            let mut config = config();
+            // Every flush cycle that can use the journal does so.
+            config.journal.logs_min = 1;
+            let host = Host { id: ShardId(index), shards, config: Arc::new(config), ..host(rt.clone(), mesh) };
+            let shard = self.run_on(&rt, start_shard(host, broker, disk.clone(), net.clone(), image));
             assert!(served.set(shard.clone()).is_ok());
             process.shards.push(shard);
         }
@@ -222,7 +212,7 @@ impl Cluster {
         let (received, deadline) = (self.driver.now(), self.driver.now().after(Duration::from_secs(30)));
         let (caller, reply) = Caller::here();
         let order = ProduceOrder { acks, deadline, received, parts: vec![part] };
-        self.shard(broker, partition).produce(order, caller);
+        self.shard(broker, partition).replicas.produce(order, caller);
         reply
     }
 
@@ -250,7 +240,7 @@ impl Cluster {
     ) -> Result<i64, DeleteRecordsError> {
         let shard = self.shard(broker, partition).clone();
         let part = DeleteRecordsPart { partition: id(partition), before_offset: Some(before_offset) };
-        self.run(async move { shard.delete_records(vec![part], timeout).await.remove(0) })
+        self.run(async move { shard.leaders.delete_records(vec![part], timeout).await.remove(0) })
     }
 
     // Simulated time.
@@ -319,16 +309,16 @@ impl Cluster {
 
     /// Log start, high watermark, flushed end and log end of a replica; `None`: it is not open.
     pub(super) fn offsets(&self, broker: i32, partition: i32) -> Option<[i64; 4]> {
-        let state = self.shard(broker, partition).state.borrow();
-        let offsets = state.partitions.get(&id(partition))?.role.offsets();
+        let table = self.shard(broker, partition).replicas.table();
+        let offsets = table.get(id(partition))?.role.offsets();
         let all = [offsets.log_start().0, offsets.high_watermark().0, offsets.flushed_end().0, offsets.log_end().0];
         Some(all)
     }
 
     /// Does this broker believe that it leads the partition?
     pub(super) fn leads(&self, broker: i32, partition: i32) -> bool {
-        let state = self.shard(broker, partition).state.borrow();
-        state.partitions.get(&id(partition)).is_some_and(|replica| matches!(replica.role, Role::Leader(_)))
+        let table = self.shard(broker, partition).replicas.table();
+        table.get(id(partition)).is_some_and(|replica| matches!(replica.role, Role::Leader(_)))
     }
 
     /// Waits until this broker believes that it leads the partition.
@@ -338,8 +328,8 @@ impl Cluster {
 
     /// The leader epochs of a replica's log, with their start offsets.
     pub(super) fn epochs(&self, broker: i32, partition: i32) -> Vec<(LeaderEpoch, i64)> {
-        let state = self.shard(broker, partition).state.borrow();
-        state.partitions[&id(partition)].log.epochs().entries().to_vec()
+        let table = self.shard(broker, partition).replicas.table();
+        table.get(id(partition)).expect("it is open").log.epochs().entries().to_vec()
     }
 
     /// Every byte of a replica's log, from its start to its end.
@@ -349,8 +339,8 @@ impl Cluster {
             let (mut bytes, mut at) = (Vec::new(), None);
             loop {
                 let plan = {
-                    let state = &mut *shard.state.borrow_mut();
-                    let replica = state.partitions.get_mut(&id(partition)).expect("it is open");
+                    let table = &mut *shard.replicas.table_mut();
+                    let replica = table.get_mut(id(partition)).expect("it is open");
                     let offsets = replica.log.offsets();
                     let from = at.unwrap_or(offsets.log_start_offset);
                     if from == offsets.log_end_offset {
@@ -394,52 +384,6 @@ async fn accept(rt: Rt, listener: Listener, mesh: Mesh, broker: i32) {
             let to = Core::Shard(ShardId(to_shard as usize));
             let _ended = mesh.call(to, ReplicaStream { connection, hello }).await;
         });
-    }
-}
-
-#[derive(Clone, Copy)]
-struct Spot {
-    broker: i32,
-    index: usize,
-    shards: usize,
-}
-
-async fn parts(spot: Spot, rt: Rt, disk: Disk, net: Net, mesh: Mesh, image: Arc<Image>) -> Parts {
-    let dir = Path::new(DIR);
-    let directory_id = Uuid::from_u64_pair(2, spot.broker as u64);
-    let identity = Identity { cluster_id: Some(CLUSTER.into()), node_id: spot.broker, directory_id };
-    let data_dir = DataDir::attach(&disk, dir, &identity, Default::default());
-    if spot.index == 0 {
-        drop(DataDir::open(&disk, dir, &identity).await.expect("it opens"));
-        let homes = (0..PARTITIONS_MAX).map(|index| (id(index), data_dir.partition_path("topic", index))).collect();
-        journal::replay(&disk, dir, &homes).await.expect("it is whole");
-    }
-    let loaded = checkpoints::load(&disk, dir).await.expect("the disk works");
-    let replayed = epoch_journal::replay(&disk, dir).await.expect("the disk works");
-    let mine = |id: &model::PartitionId| placement::shard_of(*id, spot.shards) == ShardId(spot.index);
-    let known = loaded.checkpoints.into_iter().filter(|(id, _)| mine(id)).collect();
-    let epochs: epoch_journal::EpochChanges = replayed.changes.into_iter().filter(|(id, _)| mine(id)).collect();
-    let (number, bytes) = (spot.index as u32, limits::EPOCH_JOURNAL_BYTES);
-    let (generation, of_epochs) = (loaded.generation, replayed.generation);
-    let mut config = config();
-    // Every flush cycle that can use the journal does so.
-    config.journal.logs_min = 1;
-    Parts {
-        id: ShardId(spot.index),
-        shards: spot.shards,
-        me: BrokerId(spot.broker),
-        rt,
-        barrier: Barrier::open(&disk, dir).await.expect("the disk works"),
-        checkpoints: Checkpoints::new(&disk, dir, generation, number, known),
-        epoch_journal: EpochJournal::new(&disk, dir, of_epochs, number, bytes, epochs.clone()),
-        epochs,
-        disk,
-        net,
-        mesh,
-        data_dir,
-        config: Arc::new(config),
-        metrics: Metrics::new(1).shard(0).clone(),
-        image,
     }
 }
 

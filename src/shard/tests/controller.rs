@@ -1,7 +1,7 @@
 //! A fake controller driven by tests, and the part of a broker's metadata core that connects the controller to the
 //! shards.
 
-use super::rig::config;
+use super::machine::config;
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;

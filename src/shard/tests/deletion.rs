@@ -26,13 +26,13 @@ fn pending_work_of_a_deleted_log_never_affects_a_new_topic_of_that_name() {
         let _abandoned = rig.run(abandoned);
         rig.pass(Duration::from_millis(100));
         assert!(!rig.has_directory(0), "seed {seed}");
-        assert!(!rig.shard.state.borrow().failures.has_any(), "seed {seed}");
+        assert!(rig.shard.cx.metrics.logs_offline.get() == 0, "seed {seed}");
     }
 }
 
 /// Creates the directory of partition 0 of a topic with the same name, as if another shard owned it.
 fn make_directory(rig: &Rig, low: u64) -> PartitionId {
-    let (data_dir, disk) = (rig.shard.data_dir.clone(), rig.shard.disk.clone());
+    let (data_dir, disk) = (rig.shard.dir.data_dir().clone(), rig.shard.dir.disk.clone());
     let id = PartitionId { topic_id: TopicId(Uuid::from_u64_pair(1, low)), partition: 0 };
     rig.run(async move { data_dir.partition("topic", id).await.expect("it is free").make(&disk).await })
         .expect("the disk works");
@@ -54,7 +54,7 @@ fn an_early_creation_waits_for_the_directory_of_a_deleted_topic() {
     let deleted = make_directory(&rig, 2);
     let created = rig.begin_create_topic(1, 1, 1 << 20);
     rig.pass(SECOND);
-    let data_dir = rig.shard.data_dir.clone();
+    let data_dir = rig.shard.dir.data_dir().clone();
     let aside = async move { data_dir.set_partition_aside("topic", deleted, SetAside::Delete, 0, 1).await };
     assert!(rig.run(aside).expect("the disk works").is_some());
     rig.run(created).expect("it is not given up");
@@ -83,8 +83,8 @@ fn a_follower_starts_at_the_batch_that_contains_the_log_start() {
         let mut cluster = without_broker_3(seed);
         assert_eq!(cluster.delete_records(1, 0, 7, SECOND), Ok(7));
         if !is_in_memory {
-            let state = &mut *cluster.shard(1, 0).state.borrow_mut();
-            state.partitions.get_mut(&id(0)).expect("it leads it").log.shrink_tail(0);
+            let table = &mut *cluster.shard(1, 0).replicas.table_mut();
+            table.get_mut(id(0)).expect("it leads it").log.shrink_tail(0);
         }
         cluster.start(3);
         (0..2).for_each(|partition| cluster.wait_for_replicas(partition));

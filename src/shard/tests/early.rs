@@ -12,17 +12,17 @@ fn produces_before_the_leadership_begins_are_appended_in_order() {
         let rig = Rig::empty(us);
         let created = rig.begin_create_topic(1, 1, 1 << 20);
         rig.pass(Duration::from_micros(us));
-        if rig.shard.image().topic_count() == 0 {
+        if rig.shard.cx.image().topic_count() == 0 {
             continue;
         }
         let answers = [10, 20, 30].map(|value_bytes| rig.begin_produce(0, value_bytes));
-        early += rig.shard.state.borrow().produces.early();
+        early += rig.shard.replicas.early_batches();
         for (offset, answer) in (0..).zip(answers) {
             let outcomes = rig.run(answer).expect("it is answered");
             assert_eq!(outcomes[0].map(|acknowledged| acknowledged.base_offset), Ok(offset), "after {us} us");
         }
         rig.run(created).expect("it is not given up");
-        assert_eq!(rig.shard.state.borrow().produces.early(), 0);
+        assert_eq!(rig.shard.replicas.early_batches(), 0);
     }
     assert!(early > 0, "nothing came early");
 }
@@ -35,9 +35,9 @@ fn a_shard_waits_for_new_metadata_for_a_limited_time() {
     let wait = || {
         let shard = rig.shard.clone();
         rig.run(async move {
-            let begun = shard.rt.now();
-            shard.await_metadata(begun.after(PATIENCE), |image| (image.topic_count() == 1).then_some(())).await;
-            shard.rt.now().since(begun)
+            let begun = shard.cx.rt.now();
+            shard.cx.view.await_metadata(begun.after(PATIENCE), |image| (image.topic_count() == 1).then_some(())).await;
+            shard.cx.rt.now().since(begun)
         })
     };
     assert_eq!(wait(), PATIENCE);

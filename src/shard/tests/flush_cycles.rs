@@ -7,8 +7,7 @@ use std::time::Duration;
 use storage::disk::SimDiskOptions;
 
 use super::rig::Rig;
-use crate::limits;
-use crate::shard::flush_cycles::FlushCycles;
+use crate::shard::log_dir::FlushCycles;
 
 const CYCLE_TIME: Duration = Duration::from_micros(300);
 const PATIENCE: Duration = Duration::from_micros(100);
@@ -20,19 +19,20 @@ fn waited(answered: usize, coming: &[Duration]) -> Duration {
     let shard = rig.shard.clone();
     let coming = coming.to_vec();
     rig.run(async move {
-        shard.rt.sleep(CYCLE_TIME).await;
-        let (begun, cycles) = (shard.rt.now(), Rc::new(FlushCycles::default()));
-        cycles.begin(begun.before(CYCLE_TIME), false);
-        cycles.end(begun, answered);
+        let cycles = Rc::new(FlushCycles::new(shard.cx.rt.clone()));
+        cycles.begin(false);
+        shard.cx.rt.sleep(CYCLE_TIME).await;
+        cycles.end(answered);
+        let begun = shard.cx.rt.now();
         for time in coming {
             let (shard, cycles) = (shard.clone(), cycles.clone());
-            shard.rt.clone().spawn(async move {
-                shard.rt.sleep(time).await;
+            shard.cx.rt.clone().spawn(async move {
+                shard.cx.rt.sleep(time).await;
                 cycles.on_produce();
             });
         }
-        cycles.until_next_may_begin(&shard.rt).await;
-        shard.rt.now().since(begun)
+        cycles.until_next_may_begin().await;
+        shard.cx.rt.now().since(begun)
     })
 }
 
@@ -62,14 +62,14 @@ fn steady(partitions: i32, interval: Duration, flush_us: (u64, u64)) -> (Duratio
     rig.pass(Duration::from_secs(2));
     let (latencies, mut in_flight) = (Rc::new(RefCell::new(Vec::new())), 0);
     for _ in 0..ROUNDS {
-        let (reply, rt, latencies) = (round().remove(0), rig.shard.rt.clone(), latencies.clone());
-        rig.shard.rt.spawn(async move {
+        let (reply, rt, latencies) = (round().remove(0), rig.shard.cx.rt.clone(), latencies.clone());
+        rig.shard.cx.rt.spawn(async move {
             let begun = rt.now();
             assert!(reply.await.expect("it runs")[0].is_ok());
             latencies.borrow_mut().push(rt.now().since(begun));
         });
         rig.pass(interval);
-        in_flight = in_flight.max(rig.shard.cycles.in_flight());
+        in_flight = in_flight.max(rig.shard.dir.cycles.in_flight());
     }
     rig.pass(Duration::from_secs(1));
     assert_eq!(latencies.borrow().len(), ROUNDS as usize);
@@ -81,12 +81,12 @@ fn on_a_slow_disk_a_record_waits_for_little_more_than_its_own_flush() {
     let (latency, in_flight) = steady(1, Duration::from_millis(1), (10_000, 10_000));
     // One cycle at a time would give 15 ms.
     assert!(latency < Duration::from_millis(12), "{latency:?}");
-    assert_eq!(in_flight, limits::FLUSH_CYCLES_MAX);
+    assert_eq!(in_flight, 4);
 }
 
 #[test]
 fn flushes_may_complete_in_any_order() {
-    assert_eq!(steady(3, Duration::from_millis(1), (100, 20_000)).1, limits::FLUSH_CYCLES_MAX);
+    assert_eq!(steady(3, Duration::from_millis(1), (100, 20_000)).1, 4);
 }
 
 #[test]

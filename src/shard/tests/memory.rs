@@ -31,7 +31,7 @@ fn log_tails_share_one_memory_budget_and_idle_logs_hold_almost_none() {
     rig.pass(Duration::from_secs(700));
     let memory = rig.memory_bytes();
     assert!(memory.iter().all(|bytes| *bytes <= 32 << 10), "{:?}", memory.iter().max());
-    assert_eq!(rig.shard.state.borrow().tails.bytes(), 0, "nothing beyond a block each");
+    assert_eq!(rig.shard.replicas.tail_bytes(), 0, "nothing beyond a block each");
     rig.produce(0, 20_000);
 }
 
@@ -40,11 +40,11 @@ fn tails_shrink_while_the_machine_is_short_of_memory() {
     const GIB: u64 = 1 << 30;
     let rig = Rig::new(16);
     (0..10).for_each(|_| (0..16).for_each(|partition| rig.produce(partition, 300_000)));
-    let tails = || rig.shard.state.borrow().tails.bytes();
+    let tails = || rig.shard.replicas.tail_bytes();
     assert!(tails() > TAIL_BYTES_PER_SHARD_MAX / 2, "{}", tails());
-    rig.shard.on_memory_left(GIB, 8 * GIB);
+    rig.shard.replicas.on_memory_left(GIB, 8 * GIB);
     assert!(tails() > TAIL_BYTES_PER_SHARD_MAX / 2, "there is enough");
-    rig.shard.on_memory_left(GIB / 4, 8 * GIB);
+    rig.shard.replicas.on_memory_left(GIB / 4, 8 * GIB);
     assert!(tails() <= TAIL_BYTES_PER_SHARD_MAX / 4, "{}", tails());
     (0..16).for_each(|partition| rig.produce(partition, 300_000));
     assert!(tails() <= TAIL_BYTES_PER_SHARD_MAX / 4 + 16 * 16_384, "{}", tails());

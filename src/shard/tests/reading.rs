@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use super::rig::Rig;
-use crate::limits;
 
 #[test]
 fn a_consumer_of_a_backlog_waits_for_the_disk_only_at_the_start() {
@@ -12,7 +11,7 @@ fn a_consumer_of_a_backlog_waits_for_the_disk_only_at_the_start() {
     for _ in 0..BATCHES {
         rig.produce(0, 100_000);
     }
-    rig.pass(limits::PRODUCERS_RECENT);
+    rig.pass(Duration::from_millis(250));
     let (mut at, mut fetches, mut waited) = (0, 0, Vec::new());
     while at < BATCHES {
         let before_ns = rig.now_ns();
@@ -27,7 +26,7 @@ fn a_consumer_of_a_backlog_waits_for_the_disk_only_at_the_start() {
     let before_ns = rig.now_ns();
     rig.fetch(0, BATCHES - 20, 1 << 20);
     assert_eq!(rig.now_ns(), before_ns, "the tail is in memory");
-    assert_eq!(rig.shard.readers.ahead(), 0);
+    assert_eq!(rig.shard.dir.reads_ahead(), 0);
 }
 
 #[test]
@@ -37,14 +36,14 @@ fn readers_pause_for_a_flush_cycle_but_not_for_a_stalled_disk() {
     rig.pass(Duration::from_millis(20));
     let pause_us = || {
         let (shard, before_ns) = (rig.shard.clone(), rig.now_ns());
-        rig.run(async move { shard.give_way().await });
+        rig.run(async move { shard.dir.give_way().await });
         (rig.now_ns() - before_ns) / 1_000
     };
     assert_eq!([pause_us(), pause_us()], [1, 0], "one poll for I/O opens a time slice");
-    rig.pass(limits::READER_SLICE);
+    rig.pass(Duration::from_micros(100));
     rig.disk.stall_until(rig.now_ns() + 1_000_000_000);
     let _waiting = rig.begin_produce(0, 100);
-    assert_eq!(pause_us(), 1 + limits::READER_PAUSE_MAX.as_micros() as u64);
-    rig.pass(limits::READER_PAUSE_MAX - Duration::from_micros(1));
+    assert_eq!(pause_us(), 1_001);
+    rig.pass(Duration::from_micros(999));
     assert_eq!(pause_us(), 0, "readers may work for as long as they have paused");
 }

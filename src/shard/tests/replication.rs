@@ -41,8 +41,8 @@ fn leader_told_by(cluster: &Cluster, broker: i32) -> local::OneshotReceiver<Opti
     let shard = cluster.shard(broker, 0).clone();
     let leader = |image: &Image| image.partition(id(0)).expect("it is there").leader;
     cluster.begin(async move {
-        shard.await_successors(|image, doubted| leader(image) == Some(doubted)).await;
-        leader(&shard.image())
+        shard.followers.await_successors(|image, doubted| leader(image) == Some(doubted)).await;
+        leader(&shard.cx.image())
     })
 }
 
@@ -303,7 +303,7 @@ fn a_waiting_truncation_is_not_lost_when_other_replicas_change() {
     (0..PARTITIONS).for_each(|partition| cluster.until_led(3, partition));
     // Broker 3 wrote nothing during its leadership, so it first removes that leader epoch from its logs.
     (0..PARTITIONS).for_each(|partition| cluster.elect(partition, 1));
-    let is_cutting = || (0..PARTITIONS).any(|partition| cluster.shard(3, 0).truncations.is_under_way(id(partition)));
+    let is_cutting = || cluster.shard(3, 0).replicas.table().iter().any(|replica| replica.is_truncating);
     cluster.until("broker 3 cuts", is_cutting);
     cluster.fence(2, PARTITIONS);
     for partition in 0..PARTITIONS {
@@ -321,8 +321,8 @@ fn a_follower_keeps_its_log_if_starting_over_is_cancelled_at_once() {
     cluster.produce_all(1, 0, 3);
     let shard = cluster.shard(2, 0).clone();
     cluster.run(async move {
-        shard.truncate(id(0), Wanted::BeginAt(LogStartOffset(100)));
-        shard.cancel_truncation(id(0)).await;
+        shard.followers.truncate(id(0), Wanted::BeginAt(LogStartOffset(100)));
+        shard.followers.cancel_truncation(id(0)).await;
     });
     cluster.pass(Duration::from_secs(1));
     assert_eq!(cluster.offsets(2, 0), Some([0, 3, 3, 3]));

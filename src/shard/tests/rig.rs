@@ -1,41 +1,28 @@
 //! A shard with one topic on a simulated machine. Tests call it as its own connections would.
 
-use std::cell::RefCell;
 use std::future::Future;
 use std::net::Ipv4Addr;
-use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use cluster::publish::Publication;
-use config::process::Machine;
-use config::{Config, Given, Origin, Sources};
 use metadata::change::{Action, Change, CreateTopics, DeleteTopics, PartitionRecord, TopicRecord};
 use metadata::image::{Configs, Image};
-use metrics::Metrics;
-use model::{BrokerId, Id, PartitionId, ShardId, TopicId};
-use net::stream::Net;
+use model::{Id, PartitionId, TopicId};
 use net::stream::sim::{SimNet, SimNetOptions};
 use replication::Acks;
 use runtime::sim::SimRuntime;
 use runtime::{Rt, local};
 use storage::batch::{self, BatchBuilder, NewRecord};
-use storage::checkpoints::{self, Checkpoints};
-use storage::data_dir::DataDir;
-use storage::data_dir::identity::Identity;
 use storage::disk::{Disk, SimDisk, SimDiskOptions};
-use storage::epoch_journal::{self, EpochJournal};
-use storage::flush_cycle::Barrier;
 use uuid::Uuid;
 
-use crate::limits;
+use super::machine::{host, run, start_shard};
 use crate::mesh::{self, Caller, Mesh, ReplyFuture};
 use crate::message::{FetchOrder, FetchPart, Fetched, ProduceOrder, ProducePart};
-use crate::shard::{Parts, Shard};
-
-const DIR: &str = "/data";
+use crate::shard::Shard;
 
 /// The simulated machine, and the shard on it.
 pub(super) struct Rig {
@@ -61,8 +48,10 @@ impl Rig {
         let (_, rt) = runtime.new_executor("shard");
         let sim = SimDisk::new(seed, disk);
         let net = SimNet::new(seed, SimNetOptions::default()).host(Ipv4Addr::LOCALHOST.into());
-        let parts = run(&runtime, &rt, &sim, parts(rt.clone(), Disk::Sim(sim.clone()), net));
-        let shard = Shard::start(parts);
+        // No other core calls the shard, or answers its calls.
+        let mesh = Mesh::start(&rt, mesh::full_mesh(1).pop().expect("the shard's"), |_, _| {});
+        let (host, image) = (host(rt.clone(), mesh), Arc::new(Image::empty("cluster", [])));
+        let shard = run(&runtime, &rt, &sim, start_shard(host, 1, Disk::Sim(sim.clone()), net, image));
         Rig { runtime, rt, disk: sim, shard }
     }
     /// Creates the topic, with `low` as the lower half of its id.
@@ -99,13 +88,13 @@ impl Rig {
         self.run(deleted).expect("it is not given up");
     }
     fn change(&self, action: Action) -> local::OneshotReceiver<()> {
-        let before = self.shard.image();
+        let before = self.shard.cx.image();
         let (image, delta) = before.apply(before.version() + 1, &Change::new(action)).expect("it fits");
         let publication = Publication { image: Arc::new(image), delta: Arc::new(delta) };
         let shard = self.shard.clone();
         let (done, receiver) = local::oneshot();
         self.rt.spawn(async move {
-            shard.on_publication(publication).await;
+            shard.assigner.on_publication(publication).await;
             done.send(());
         });
         receiver
@@ -141,18 +130,18 @@ impl Rig {
         let (received, deadline) = (self.rt.now(), self.rt.now().after(Duration::from_secs(60)));
         let (caller, reply) = Caller::here();
         let order = ProduceOrder { acks: Acks::All, deadline, received, parts: vec![part] };
-        self.shard.produce(order, caller);
+        self.shard.replicas.produce(order, caller);
         reply
     }
     /// Does the partition have a directory?
     pub(super) fn has_directory(&self, partition: i32) -> bool {
-        let path = self.shard.data_dir.partition_path("topic", partition);
-        let disk = self.shard.disk.clone();
+        let path = self.shard.dir.data_dir().partition_path("topic", partition);
+        let disk = self.shard.dir.disk.clone();
         self.run(async move { disk.exists(&path).await }).expect("an answer")
     }
     /// The memory of each log, in bytes.
     pub(super) fn memory_bytes(&self) -> Vec<usize> {
-        self.shard.state.borrow().partitions.values().map(|replica| replica.log.memory_bytes()).collect()
+        self.shard.replicas.table().iter().map(|replica| replica.log.memory_bytes()).collect()
     }
     /// Reads a partition, as a consumer would.
     pub(super) fn fetch(&self, partition: i32, offset: i64, bytes_max: usize) -> Fetched {
@@ -165,66 +154,11 @@ impl Rig {
         };
         let order = FetchOrder { parts: vec![part], bytes_max, first_batch_always: true };
         let shard = self.shard.clone();
-        let outcome = self.run(async move { shard.fetch(order).await }).pop().expect("one part, one outcome");
+        let outcome = self.run(async move { shard.reads.fetch(order).await }).pop().expect("one part, one outcome");
         outcome.expect("it can be read")
     }
 }
 
 pub(super) fn id(partition: i32) -> PartitionId {
     PartitionId { topic_id: TopicId(Uuid::from_u64_pair(1, 1)), partition }
-}
-
-async fn parts(rt: Rt, disk: Disk, net: Net) -> Parts {
-    let dir = Path::new(DIR);
-    let identity = Identity { cluster_id: None, node_id: 1, directory_id: Uuid::from_u64_pair(2, 2) };
-    let data_dir = DataDir::open(&disk, dir, &identity).await.expect("a new directory opens");
-    let bytes = limits::EPOCH_JOURNAL_BYTES;
-    let loaded = checkpoints::load(&disk, dir).await.expect("the disk works");
-    let replayed = epoch_journal::replay(&disk, dir).await.expect("the disk works");
-    // No other core calls the shard, or answers its calls.
-    let ends = mesh::full_mesh(1).pop().expect("the shard's");
-    let mesh = Mesh::start(&rt, ends, |_, _| {});
-    Parts {
-        id: ShardId(0),
-        shards: 1,
-        me: BrokerId(1),
-        rt,
-        barrier: Barrier::open(&disk, dir).await.expect("the disk works"),
-        checkpoints: Checkpoints::new(&disk, dir, loaded.generation, 0, loaded.checkpoints),
-        epoch_journal: EpochJournal::new(&disk, dir, replayed.generation, 0, bytes, replayed.changes.clone()),
-        epochs: replayed.changes,
-        disk,
-        net,
-        mesh,
-        data_dir,
-        config: Arc::new(config()),
-        metrics: Metrics::new(1).shard(0).clone(),
-        image: Arc::new(Image::empty("cluster", [])),
-    }
-}
-
-pub(super) fn config() -> Config {
-    let flag = |name: &str, text: &str| Given { name: name.into(), text: text.into(), origin: Origin::Default };
-    let flags = vec![flag("data-dir", DIR), flag("pin", "false"), flag("shards", "1")];
-    let machine = Machine { cpus: vec![0], processors: 1 };
-    Config::load(&Sources { flags, ..Sources::default() }, &machine).unwrap_or_else(|errors| panic!("{errors}"))
-}
-
-fn run<T: 'static>(runtime: &SimRuntime, rt: &Rt, disk: &SimDisk, future: impl Future<Output = T> + 'static) -> T {
-    let result = Rc::new(RefCell::new(None));
-    let place = result.clone();
-    rt.spawn(async move {
-        let value = future.await;
-        place.borrow_mut().replace(value);
-    });
-    loop {
-        runtime.run_ready();
-        if let Some(value) = result.borrow_mut().take() {
-            return value;
-        }
-        let due = [runtime.next_due(), disk.next_due()].into_iter().flatten().min();
-        let due_ns = due.expect("the future waits for something that never comes");
-        disk.run_due(due_ns);
-        runtime.run_due(due_ns);
-    }
 }

@@ -6,15 +6,15 @@
 use model::{BrokerId, IsrAnswer, IsrProposal, Monotonic};
 use replication::Leader;
 
-use crate::shard::State;
+use crate::shard::replicas::Table;
 
 /// Maximum number of partitions per request that are logged individually.
 const LINES_MAX: usize = 200;
 
 /// Logs the proposals of a request that is about to be sent.
-pub(super) fn proposed(state: &State, proposals: &[IsrProposal], now: Monotonic) {
+pub(super) fn proposed(table: &Table, proposals: &[IsrProposal], now: Monotonic) {
     for proposal in proposals.iter().take(LINES_MAX) {
-        let Some(replica) = state.partitions.get(&proposal.partition) else { continue };
+        let Some(replica) = table.get(proposal.partition) else { continue };
         let Some(leader) = replica.role.leader() else { continue };
         let (topic, partition) = (&replica.metrics.topic, proposal.partition.partition);
         tracing::info!("{topic}-{partition}: {}", describe(leader, proposal, now));

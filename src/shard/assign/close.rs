@@ -1,0 +1,53 @@
+//! Closes partitions that this shard does not hold any more: the topic was deleted, or the replica has moved.
+//!
+//! *Invariants*: before a partition's files are set aside, clients that wait for it are answered, and all work on its
+//! log has ended.
+
+use metadata::image::Topic;
+use model::PartitionId;
+use replication::AckError;
+use storage::data_dir::partitions::SetAside;
+
+use super::Assigner;
+use crate::shard::replicas::LocalReplica;
+
+impl Assigner {
+    /// Closes this shard's partitions of a deleted topic.
+    pub(super) async fn close_topic(&self, topic: &Topic) {
+        for (index, _) in topic.partitions.iter() {
+            let id = PartitionId { topic_id: topic.id, partition: *index };
+            if self.cx.owns(id) {
+                self.close(topic, id, SetAside::Delete).await;
+            }
+        }
+        self.cx.view.forget_topic(topic.id);
+    }
+
+    /// Closes a partition, and sets its files aside.
+    pub(super) async fn close(&self, topic: &Topic, id: PartitionId, why: SetAside) {
+        self.followers.cancel_truncation(id).await;
+        self.replicas.forget_failure(id);
+        let dir = &self.logs.dir;
+        dir.recovery.forget(id);
+        if let Some(LocalReplica { mut role, log, at_work, .. }) = self.replicas.remove(id) {
+            self.replicas.update(|_, effects| role.resign(id, AckError::NotLeader, effects));
+            at_work.emptied().await;
+            let journalled = log.last_journalled();
+            drop(log);
+            // The partition may be assigned to this broker again, and must not find its old batches in the journal. A
+            // deleted topic's id is never used again.
+            if why == SetAside::Stray
+                && let Err(error) = dir.forget_journalled(journalled).await
+            {
+                self.replicas.on_not_opened(id, &error);
+            }
+        }
+        if let Err(error) = dir.set_partition_aside(&topic.directory, id, why).await {
+            tracing::warn!(
+                "cannot remove the files of {}-{}, which has no replica here any more: {error}",
+                topic.name,
+                id.partition
+            );
+        }
+    }
+}

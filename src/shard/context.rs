@@ -1,0 +1,115 @@
+//! What every part of a shard may use: who the shard is, its runtime, settings and metrics, its view of the cluster,
+//! and the way to the controller.
+
+use std::cell::Cell;
+use std::sync::Arc;
+
+use config::Config;
+use config::running::Running;
+use futures_lite::future::or;
+use metadata::image::Image;
+use metadata::request::ControllerCall;
+use metrics::ShardMetrics;
+use model::{BrokerEpoch, BrokerId, PartitionId, ShardId, level};
+use runtime::Rt;
+
+use super::budgets::Budgets;
+use super::placement;
+use super::view::View;
+use crate::limits::{self, ShardMemory, StoredMemory};
+use crate::mesh::Mesh;
+use crate::message::{Core, SharedImage};
+
+/// What a shard gets from the executor that runs it.
+pub(crate) struct Host {
+    pub(crate) id: ShardId,
+    /// The number of shards.
+    pub(crate) shards: usize,
+    pub(crate) rt: Rt,
+    /// Sends messages to the other cores.
+    pub(crate) mesh: Mesh,
+    pub(crate) config: Arc<Config>,
+    pub(crate) metrics: Arc<ShardMetrics>,
+}
+
+pub(crate) struct Context {
+    pub(crate) id: ShardId,
+    pub(crate) shards: usize,
+    pub(crate) me: BrokerId,
+    pub(crate) rt: Rt,
+    pub(crate) config: Arc<Config>,
+    pub(crate) metrics: Arc<ShardMetrics>,
+    /// The shard's share of the memory, by purpose.
+    pub(crate) memory: ShardMemory,
+    pub(crate) budgets: Budgets,
+    pub(crate) view: View,
+    mesh: Mesh,
+    is_stopping: Cell<bool>,
+}
+
+impl Context {
+    pub(super) fn new(host: Host, me: BrokerId, image: SharedImage) -> Context {
+        let Host { id, shards, rt, mesh, config, metrics } = host;
+        let memory = ShardMemory::new(rt.memory_bytes(), shards);
+        let budgets = Budgets::new(rt.clone(), StoredMemory::new(rt.memory_bytes(), shards));
+        let view = View::new(rt.clone(), image);
+        Context { id, shards, me, rt, config, metrics, memory, budgets, view, mesh, is_stopping: Cell::new(false) }
+    }
+
+    /// Whether a replica of the partition on this broker would belong to this shard.
+    pub(crate) fn owns(&self, id: PartitionId) -> bool {
+        placement::shard_of(id, self.shards) == self.id
+    }
+
+    /// The metadata that the shard acts on.
+    pub(crate) fn image(&self) -> SharedImage {
+        self.view.image()
+    }
+
+    /// The name of a partition in log lines: `TOPIC-N`.
+    pub(crate) fn name_of(&self, id: PartitionId) -> String {
+        match self.image().topic(id.topic_id) {
+            Some(topic) => format!("{}-{}", topic.name, id.partition),
+            None => format!("{id:?}"),
+        }
+    }
+
+    /// This broker's epoch; `None`: it is not registered.
+    pub(crate) fn broker_epoch(&self) -> Option<BrokerEpoch> {
+        Some(self.image().brokers().get(&self.me)?.epoch)
+    }
+
+    /// The settings in force.
+    pub(crate) fn running<'a>(&'a self, image: &'a Image) -> Running<'a> {
+        Running::of(&self.config, image, self.me)
+    }
+
+    /// Whether replicas defend their records against a leader that was restored from an older copy.
+    pub(crate) fn expects_restores(&self, image: &Image) -> bool {
+        image.level() >= level::RESTORES && !self.config.injected.trust_restored_directory
+    }
+
+    /// Monotonic time in ms, for intervals.
+    pub(crate) fn monotonic_ms(&self) -> i64 {
+        i64::try_from(self.rt.now().0 / 1_000_000).unwrap_or(i64::MAX)
+    }
+
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.is_stopping.get()
+    }
+
+    pub(super) fn begin_stop(&self) {
+        self.is_stopping.set(true);
+    }
+
+    /// Returns the controller's answer, or `None` if none came within [`limits::CONTROLLER_ANSWER_MAX`]. The controller
+    /// may have carried out the request even then.
+    pub(crate) async fn ask_controller<C: ControllerCall>(&self, request: C) -> Option<C::Reply> {
+        let asked = async { C::from_reply(self.mesh.call(Core::Metadata, request.into()).await.ok()?.ok()?).ok() };
+        let given_up = async {
+            self.rt.sleep(limits::CONTROLLER_ANSWER_MAX).await;
+            None
+        };
+        or(asked, given_up).await
+    }
+}

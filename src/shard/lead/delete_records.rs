@@ -1,0 +1,83 @@
+//! Deletes records for clients, on the leader and on all in-sync replicas.
+
+use std::time::Duration;
+
+use futures_lite::future::or;
+use model::{Monotonic, PartitionId};
+use replication::offsets::LogStartOffset;
+
+use super::Leaders;
+use crate::message::{DeleteRecordsError, DeleteRecordsPart, FetchError};
+use crate::shard::replicas::Role;
+
+/// How often a deletion that waits for replicas checks which of them are in sync.
+const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+
+impl Leaders {
+    /// Raises log start offsets, durably: after the reply, neither a restart nor another leader brings the records
+    /// back.
+    pub(crate) async fn delete_records(
+        &self,
+        parts: Vec<DeleteRecordsPart>,
+        timeout: Duration,
+    ) -> Vec<Result<i64, DeleteRecordsError>> {
+        let answer_by = self.cx.rt.now().after(timeout);
+        let outcomes: Vec<_> = parts.iter().map(|part| self.trim(part)).collect();
+        if outcomes.iter().any(Result::is_ok) && self.logs.write_checkpoint().await.is_err() {
+            // The records are not served any more, but a restart may bring them back: the client must repeat the
+            // request.
+            return outcomes.into_iter().map(|outcome| outcome.and(Err(FetchError::Storage.into()))).collect();
+        }
+        let mut final_outcomes = Vec::with_capacity(outcomes.len());
+        for (part, outcome) in parts.iter().zip(outcomes) {
+            final_outcomes.push(match outcome {
+                Ok(to) => self.deleted_everywhere(part.partition, to, answer_by).await.map(|()| to),
+                Err(error) => Err(error),
+            });
+        }
+        final_outcomes
+    }
+
+    /// Waits until every in-sync replica has deleted the records below `offset`.
+    async fn deleted_everywhere(
+        &self,
+        id: PartitionId,
+        offset: i64,
+        answer_by: Monotonic,
+    ) -> Result<(), DeleteRecordsError> {
+        loop {
+            let is_done = match &self.replicas.led(id, None)?.role {
+                Role::Leader(leading) => leading.is_deleted_everywhere(offset),
+                Role::Follower(_) => return Err(FetchError::NotLeader.into()),
+            };
+            let now = self.cx.rt.now();
+            if is_done {
+                return Ok(());
+            }
+            if now >= answer_by {
+                return Err(DeleteRecordsError::TimedOut);
+            }
+            // A replica that fails leaves the in-sync replicas without sending anything, so check again after a while.
+            let look_again = self.cx.rt.sleep(LOOK_INTERVAL.min(answer_by.since(now)));
+            or(self.log_starts_moved.next(), look_again).await;
+        }
+    }
+
+    fn trim(&self, part: &DeleteRecordsPart) -> Result<i64, DeleteRecordsError> {
+        let offsets = *self.replicas.led(part.partition, None)?.role.offsets();
+        let (log_start_offset, high_watermark) = (offsets.log_start().0, offsets.high_watermark().0);
+        let to = part.before_offset.unwrap_or(high_watermark);
+        if to > high_watermark {
+            return Err(FetchError::OffsetOutOfRange { log_start_offset, high_watermark }.into());
+        }
+        if to > log_start_offset {
+            self.replicas.update(|table, effects| {
+                let replica = table.get_mut(part.partition).expect("it is led here");
+                replica.log.trim(to);
+                replica.role.on_trimmed(part.partition, LogStartOffset(to), effects);
+                replica.show();
+            });
+        }
+        Ok(to.max(log_start_offset))
+    }
+}

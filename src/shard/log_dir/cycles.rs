@@ -1,0 +1,163 @@
+//! The logs that wait for a flush cycle, and the cycles in flight.
+//!
+//! *Invariants*: cycles end in the order in which they began.
+//! *Not here*: when a cycle may begin (`pacer`), what it does (`logs::flush`).
+
+use std::cell::{Cell, RefCell};
+use std::time::Duration;
+
+use futures_lite::future::or;
+use model::{Monotonic, PartitionId};
+use runtime::Rt;
+use runtime::local::{Notify, Pulse};
+use storage::epoch_journal::Mark;
+
+use super::pacer::{NextCycle, Pacer};
+
+pub(crate) struct FlushCycles {
+    rt: Rt,
+    pub(super) pacer: RefCell<Pacer>,
+    /// The logs that have unflushed data, in the order in which they got it; each at most once.
+    dirty: RefCell<Vec<PartitionId>>,
+    /// The mark up to which the next cycle must make the epoch journal durable. It is set when replicated batches
+    /// introduce a new leader epoch.
+    epochs: Cell<Option<Mark>>,
+    /// Wakes the flush loop: there may be something to flush.
+    work: Notify,
+    /// Number of cycles that have ended, which is also the number of the oldest one in flight.
+    ended: Cell<u64>,
+    ending: Pulse,
+    /// Whether no cycle may begin now.
+    is_closed: Cell<bool>,
+    opening: Pulse,
+    all_arrived: Notify,
+}
+
+impl FlushCycles {
+    pub(crate) fn new(rt: Rt) -> FlushCycles {
+        FlushCycles {
+            rt,
+            pacer: RefCell::default(),
+            dirty: RefCell::default(),
+            epochs: Cell::new(None),
+            work: Notify::default(),
+            ended: Cell::new(0),
+            ending: Pulse::default(),
+            is_closed: Cell::new(false),
+            opening: Pulse::default(),
+            all_arrived: Notify::default(),
+        }
+    }
+
+    /// Adds a log to the next cycle.
+    pub(crate) fn add_dirty(&self, id: PartitionId) {
+        self.dirty.borrow_mut().push(id);
+        self.wake();
+    }
+
+    pub(crate) fn dirty_logs(&self) -> usize {
+        self.dirty.borrow().len()
+    }
+
+    pub(crate) fn take_dirty(&self) -> Vec<PartitionId> {
+        self.dirty.take()
+    }
+
+    /// The next cycle makes the epoch journal durable up to `mark`.
+    pub(crate) fn add_epochs(&self, mark: Mark) {
+        self.epochs.set(Some(mark));
+    }
+
+    pub(crate) fn take_epochs(&self) -> Option<Mark> {
+        self.epochs.take()
+    }
+
+    /// Wakes the flush loop.
+    pub(crate) fn wake(&self) {
+        self.work.notify();
+    }
+
+    /// Called only by the flush loop.
+    pub(crate) async fn until_woken(&self) {
+        self.work.notified().await;
+    }
+
+    /// Returns the number of the new cycle.
+    pub(crate) fn begin(&self, is_exclusive: bool) -> u64 {
+        let number = self.ended.get() + self.in_flight() as u64;
+        self.pacer.borrow_mut().on_cycle_begun(self.rt.now(), is_exclusive);
+        number
+    }
+
+    /// Makes the next cycle wait until none is in flight.
+    pub(crate) fn drain(&self) {
+        self.pacer.borrow_mut().drain();
+    }
+
+    /// Waits until all cycles before this one have ended.
+    pub(crate) async fn until_oldest(&self, number: u64) {
+        while self.ended.get() < number {
+            self.next_end().await;
+        }
+    }
+
+    /// The oldest cycle has ended, and has answered this many produce requests.
+    pub(crate) fn end(&self, answered: usize) {
+        self.pacer.borrow_mut().on_cycle_ended(self.rt.now(), answered);
+        self.ended.update(|count| count + 1);
+        self.ending.beat();
+        self.wake();
+    }
+
+    pub(crate) fn on_produce(&self) {
+        if self.pacer.borrow_mut().on_produce() {
+            self.all_arrived.notify();
+        }
+    }
+
+    pub(crate) fn in_flight(&self) -> usize {
+        self.pacer.borrow().in_flight().len()
+    }
+
+    /// Has the oldest cycle in flight taken at least `time` by `now`?
+    pub(crate) fn have_stalled(&self, now: Monotonic, time: Duration) -> bool {
+        self.pacer.borrow().in_flight().front().is_some_and(|begun| now.since(*begun) >= time)
+    }
+
+    /// Waits until the oldest cycle in flight ends or, if there is none, until the next one does.
+    pub(super) async fn next_end(&self) {
+        self.ending.next().await;
+    }
+
+    /// Waits while no cycle may begin. Tasks call this before they wait for a socket: records that arrive now could not
+    /// be flushed any sooner, and waking a task for each request costs more than reading it.
+    pub(crate) async fn until_open(&self) {
+        if self.is_closed.get() {
+            self.opening.next().await;
+        }
+    }
+
+    /// Called only by the flush loop.
+    pub(crate) async fn until_next_may_begin(&self) {
+        self.is_closed.set(true);
+        loop {
+            let next = self.pacer.borrow().next_cycle(self.rt.now());
+            match next {
+                NextCycle::Now => break,
+                NextCycle::At(due) => or(self.next_end(), self.rt.sleep_until(due)).await,
+                NextCycle::AfterOldest => self.next_end().await,
+            }
+        }
+        self.is_closed.set(false);
+        self.opening.beat();
+        // Lets connections append the requests that they have read already.
+        self.rt.yield_now().await;
+        let Some(delay_end) = self.pacer.borrow_mut().take_delay_end() else { return };
+        let all_arrived = async {
+            while self.pacer.borrow().expects_produces() {
+                self.all_arrived.notified().await;
+            }
+        };
+        or(all_arrived, self.rt.sleep_until(delay_end)).await;
+    }
+}

@@ -1,0 +1,43 @@
+//! Tells a shortage, which is waited out, from a failure.
+
+use storage::data_dir::DataDirError;
+use storage::disk::{DiskError, DiskErrorReason};
+use storage::log::OpenError;
+
+/// Why a replica could not be opened, made the leader or truncated.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum NotOpened {
+    /// Space, or another resource, has run out. The operation will be retried.
+    #[error("no space left")]
+    NoSpace,
+    /// The log is damaged, or the disk has failed.
+    #[error("{0}")]
+    Failed(String),
+}
+
+impl From<DiskError> for NotOpened {
+    fn from(error: DiskError) -> NotOpened {
+        match error.reason {
+            DiskErrorReason::NoSpace | DiskErrorReason::Exhausted(_) => NotOpened::NoSpace,
+            DiskErrorReason::NotFound | DiskErrorReason::Io(_) => NotOpened::Failed(error.to_string()),
+        }
+    }
+}
+
+impl From<DataDirError> for NotOpened {
+    fn from(error: DataDirError) -> NotOpened {
+        match error {
+            DataDirError::Disk(error) => error.into(),
+            error => NotOpened::Failed(error.to_string()),
+        }
+    }
+}
+
+impl From<OpenError> for NotOpened {
+    fn from(error: OpenError) -> NotOpened {
+        match error {
+            OpenError::Disk(error) => error.into(),
+            error @ OpenError::Corrupt { .. } => NotOpened::Failed(error.to_string()),
+        }
+    }
+}

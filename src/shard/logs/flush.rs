@@ -1,0 +1,220 @@
+//! The flush cycle: everything that was appended since the last one is made durable together, then acknowledged.
+//!
+//! *Invariants*: a log's flushed end moves only after its cycle and all earlier cycles are durable. A cycle with an entry
+//! in the journal overlaps no other: an entry is valid only if all earlier ones are.
+//! *Not here*: when a cycle begins (`log_dir::pacer`), and whether a log can be in two cycles (`storage::log`).
+//! *Why* two ways to write: flushing many files is slow. So many small writes go into one entry of the shard's journal
+//! (`log_dir::journal`). Otherwise each log writes to its own file.
+
+use std::rc::Rc;
+
+use futures_util::future::join;
+use model::PartitionId;
+use replication::offsets::FlushedEndOffset;
+use replication::{AckError, Effects};
+use runtime::local::Pass;
+use storage::disk::DiskErrorReason;
+use storage::epoch_journal::Mark;
+use storage::flush_cycle::{self, CycleOutcome};
+use storage::journal::{EntryPlan, Lease};
+use storage::log::{FlushPlan, JournalShare};
+
+use super::Logs;
+use crate::shard::replicas::{LocalReplica, Role};
+
+/// The logs that a flush cycle makes durable.
+#[derive(Default)]
+struct FlushCycle {
+    /// The logs that write to their own files, in the same order as their flush plans.
+    written: Vec<(PartitionId, Pass)>,
+    /// The logs whose new data goes into this cycle's journal entry.
+    journalled: Vec<(PartitionId, Pass, JournalShare)>,
+    entry: Option<Lease>,
+}
+
+impl FlushCycle {
+    fn logs(&self) -> usize {
+        self.written.len() + self.journalled.len()
+    }
+}
+
+impl Logs {
+    /// Begins flush cycles for as long as the shard lives.
+    pub(crate) async fn flush(self: Rc<Self>) {
+        let cycles = &self.dir.cycles;
+        loop {
+            cycles.until_next_may_begin().await;
+            let wants_journal = cycles.dirty_logs() >= self.cx.config.journal.logs_min;
+            if wants_journal && cycles.in_flight() > 0 {
+                cycles.drain();
+                continue;
+            }
+            let (cycle, plans, entry) = self.plan_cycle();
+            if cycle.logs() > 0 {
+                let number = cycles.begin(entry.is_some());
+                self.cx.rt.spawn(self.clone().run_cycle(number, cycle, plans, entry, cycles.take_epochs()));
+            } else if self.cx.is_stopping() && cycles.in_flight() == 0 && cycles.dirty_logs() == 0 {
+                return self.all_flushed.notify();
+            } else {
+                cycles.until_woken().await;
+            }
+        }
+    }
+
+    async fn run_cycle(
+        self: Rc<Self>,
+        number: u64,
+        cycle: FlushCycle,
+        plans: Vec<FlushPlan>,
+        entry: Option<EntryPlan>,
+        epochs: Option<Mark>,
+    ) {
+        let begun = self.cx.rt.now();
+        let durable = async {
+            let written = flush_cycle::write(&self.dir.barrier, plans, entry).await;
+            self.cx.metrics.cycle_writes(self.cx.rt.now().since(begun));
+            self.after_writes(&cycle);
+            written.flush(&self.dir.barrier).await
+        };
+        let outcome = match epochs {
+            None => durable.await,
+            // A new leader epoch must be durable before its batches are acknowledged.
+            Some(mark) => join(durable, self.dir.make_epochs_durable(mark)).await.0,
+        };
+        let by_barrier = outcome.own_flushes == 0 && self.dir.barrier.holds();
+        self.cx.metrics.cycle(self.cx.rt.now().since(begun), cycle.logs(), outcome.bytes, by_barrier);
+        if let Some(error) = &outcome.flush_error {
+            self.dir.fail(format_args!("a flush failed, so later flushes cannot be trusted: {error}"));
+        }
+        self.dir.cycles.until_oldest(number).await;
+        self.dir.recovery.on_moved();
+        let waiting = self.replicas.produces_waiting();
+        self.apply_cycle(cycle, outcome);
+        self.dir.cycles.end(waiting - self.replicas.produces_waiting());
+    }
+
+    /// A log that has grown during its write may take part in the next cycle now, before this one is flushed.
+    fn after_writes(&self, cycle: &FlushCycle) {
+        let table = &mut *self.replicas.table_mut();
+        for (id, _) in &cycle.written {
+            if let Some(replica) = table.get_mut(*id).filter(|replica| replica.log.needs_flush()) {
+                replica.mark_dirty();
+            }
+        }
+    }
+
+    fn plan_cycle(&self) -> (FlushCycle, Vec<FlushPlan>, Option<EntryPlan>) {
+        let table = &mut *self.replicas.table_mut();
+        let now_ms = self.cx.monotonic_ms();
+        let (mut cycle, mut plans) = (FlushCycle::default(), Vec::new());
+        let dirty = self.dir.cycles.take_dirty();
+        let mut entry = self.dir.begin_entry(dirty.len());
+        let mut write = |id: PartitionId, replica: &mut LocalReplica| {
+            if let Some(plan) = replica.log.flush_plan(now_ms) {
+                cycle.written.push((id, replica.at_work.enter()));
+                plans.push(plan);
+            }
+        };
+        for id in self.dir.due_for_write_back(table.iter().map(|replica| (replica.id, &replica.log)), entry.is_some()) {
+            if let Some(replica) = table.get_mut(id) {
+                write(id, replica);
+            }
+        }
+        for id in dirty {
+            let Some(replica) = table.get_mut(id) else { continue };
+            replica.is_dirty = false;
+            match entry.as_mut().and_then(|entry| replica.log.journal(id, entry)) {
+                Some(share) => cycle.journalled.push((id, replica.at_work.enter(), share)),
+                None => write(id, replica),
+            }
+        }
+        let (entry, lease) = self.dir.end_entry(entry).unzip();
+        cycle.entry = lease;
+        (cycle, plans, entry)
+    }
+
+    fn apply_cycle(self: &Rc<Self>, cycle: FlushCycle, outcome: CycleOutcome) {
+        let mut failures = Vec::new();
+        self.replicas.update(|table, effects| {
+            // A partition that is missing was closed while the flush cycle was in flight, and its clients were answered
+            // then.
+            for ((id, _pass), log_outcome) in cycle.written.into_iter().zip(outcome.logs) {
+                let Some(replica) = table.get_mut(id) else { continue };
+                let was_short = replica.log.shortage().is_some();
+                match replica.log.apply_flush(log_outcome) {
+                    Ok(flushed_end) if replica.log.shortage().is_none() => replica.on_flushed(flushed_end, effects),
+                    Ok(_) => {
+                        // The log keeps the appended batches, and writes them again later. Producers that wait get an
+                        // error now.
+                        if replica.tell_shortage(was_short) {
+                            self.dir.on_disk_full();
+                        }
+                        if let Some(leader) = replica.role.leader_mut() {
+                            leader.on_resigned(AckError::Offline, effects);
+                        }
+                        self.dir.postpone(id);
+                    }
+                    Err(error) => failures.push((id, error)),
+                }
+                self.after_cycle(replica, effects);
+            }
+            self.cx.metrics.journalled(cycle.journalled.len());
+            if let Err(error) = &outcome.entry {
+                tracing::error!("the shard's journal cannot be written: {error}");
+                self.dir.keep_journal();
+            }
+            for (id, _pass, share) in cycle.journalled {
+                let Some(replica) = table.get_mut(id) else { continue };
+                if let Some(lease) = cycle.entry.as_ref().filter(|_| outcome.entry.is_ok()) {
+                    let flushed_end = replica.log.apply_journalled(share, lease);
+                    replica.on_flushed(flushed_end, effects);
+                }
+                self.after_cycle(replica, effects);
+            }
+            self.replicas.limit_tails(table);
+        });
+        for (id, error) in failures {
+            self.replicas.on_log_failed(id, &error);
+        }
+    }
+
+    /// Follows up on a log's flush: adds the log to the next flush cycle if it has grown meanwhile, and starts
+    /// maintenance that is due.
+    fn after_cycle(self: &Rc<Self>, replica: &mut LocalReplica, effects: &mut Effects) {
+        if replica.follow_log_start() {
+            self.replicas.trimmed.push(replica.id);
+        }
+        if replica.log.needs_flush() {
+            replica.mark_dirty();
+        }
+        replica.show();
+        self.replicas.limit_tail(replica);
+        self.maintain_if_due(replica, effects);
+    }
+}
+
+impl LocalReplica {
+    /// Reports in the server's log why this partition accepts no records for now, once per shortage. Returns whether
+    /// the disk is full.
+    fn tell_shortage(&self, was_short: bool) -> bool {
+        let is_full = self.log.shortage().is_some_and(|error| error.reason == DiskErrorReason::NoSpace);
+        let Some(error) = self.log.shortage().filter(|_| !was_short) else { return is_full };
+        let (topic, index) = (&self.metrics.topic, self.id.partition);
+        if is_full {
+            tracing::warn!("{topic}-{index} takes no records until there is space: the disk is full");
+        } else {
+            tracing::warn!("{topic}-{index} takes no records for now, retrying: {error}");
+        }
+        is_full
+    }
+    fn on_flushed(&mut self, flushed_end: i64, effects: &mut Effects) {
+        let id = self.id;
+        match &mut self.role {
+            Role::Leader(leading) => {
+                leading.leader.on_flushed(FlushedEndOffset(flushed_end), effects);
+                leading.on_moved(id);
+            }
+            Role::Follower(following) => following.on_flushed(id, FlushedEndOffset(flushed_end)),
+        }
+    }
+}

@@ -1,0 +1,137 @@
+//! Runs the maintenance of logs: writes zeros ahead of a log's end, seals and deletes segments. Also retries what has
+//! failed for lack of space.
+//!
+//! *Invariants*: at most one maintenance step is in flight per log, and few per directory.
+
+use std::rc::Rc;
+
+use model::PartitionId;
+use replication::Effects;
+use replication::offsets::LogStartOffset;
+use runtime::local::{self, Pass};
+use storage::log::{MaintenanceDone, MaintenanceError, MaintenancePlan};
+
+use super::Logs;
+use crate::limits;
+use crate::shard::replicas::LocalReplica;
+
+/// A planned step of a log's maintenance.
+struct Step {
+    plan: MaintenancePlan,
+    at_work: Pass,
+}
+
+impl Logs {
+    /// Starts the maintenance of a log if some is due and not too many other logs are in maintenance. Called after
+    /// every flush of the log.
+    pub(crate) fn maintain_if_due(self: &Rc<Self>, replica: &mut LocalReplica, effects: &mut Effects) {
+        if self.maintained.get() >= limits::LOGS_IN_MAINTENANCE_MAX {
+            return;
+        }
+        let Some(step) = self.begin_step(replica, effects) else { return };
+        self.maintained.update(|count| count + 1);
+        let (logs, id) = (self.clone(), replica.id);
+        self.cx.rt.spawn(async move {
+            logs.maintain(id, step).await;
+            logs.maintained.update(|count| count - 1);
+        });
+    }
+
+    /// Returns the next step of a log's maintenance, unless one is in flight or none is due. The caller must pass the
+    /// step to [`Logs::maintain`].
+    fn begin_step(&self, replica: &mut LocalReplica, effects: &mut Effects) -> Option<Step> {
+        if replica.in_maintenance {
+            return None;
+        }
+        let plan = replica.log.maintenance_plan(self.cx.monotonic_ms());
+        // Retention raises the log start when it plans a deletion. Clients must see that at once: otherwise a consumer
+        // that asks for the earliest offset would get one whose record is not served any more.
+        let log_start = replica.log.offsets().log_start_offset;
+        if log_start > replica.role.offsets().log_start().0 {
+            replica.role.on_trimmed(replica.id, LogStartOffset(log_start), effects);
+            replica.show();
+            self.dir.recovery.on_moved();
+        }
+        let plan = plan?;
+        replica.in_maintenance = true;
+        Some(Step { plan, at_work: replica.at_work.enter() })
+    }
+
+    /// Executes a step, and then all further steps that are due.
+    async fn maintain(self: &Rc<Self>, id: PartitionId, first: Step) {
+        let mut next = Some(first);
+        while let Some(Step { plan, at_work }) = next.take() {
+            let done = plan.execute().await;
+            if let Some(error) = done.flush_error() {
+                self.dir.fail(format_args!("a flush failed, so later flushes cannot be trusted: {error}"));
+            }
+            drop(at_work);
+            next = self.end_step(id, done);
+        }
+    }
+
+    /// Executes the steps that are due and waits for them, unless the log is in maintenance already. The log does not
+    /// count towards the limit of logs in maintenance.
+    pub(crate) async fn maintain_at_once(self: &Rc<Self>, id: PartitionId) {
+        let step = self.replicas.update(|table, effects| self.begin_step(table.get_mut(id)?, effects));
+        let Some(step) = step else { return };
+        // In a separate task, so that a step that has begun is completed even if the caller stops waiting.
+        let (logs, (done, ended)) = (self.clone(), local::oneshot());
+        self.cx.rt.spawn(async move {
+            logs.maintain(id, step).await;
+            done.send(());
+        });
+        // No result arrives if the broker stops first.
+        let _done_or_gone = ended.await;
+    }
+
+    /// Applies the result of a maintenance step. Returns the next step, if one is due.
+    fn end_step(&self, id: PartitionId, done: MaintenanceDone) -> Option<Step> {
+        let (applied, next) = self.replicas.update(|table, effects| {
+            let replica = table.get_mut(id)?;
+            replica.in_maintenance = false;
+            let applied = replica.log.apply_maintenance(done);
+            self.dir.recovery.on_moved();
+            // An append may have been waiting for this step to finish.
+            if replica.log.needs_flush() {
+                replica.mark_dirty();
+            }
+            Some((applied, self.begin_step(replica, effects)))
+        })?;
+        match applied {
+            Ok(()) => {}
+            Err(MaintenanceError::Postponed { error, is_first }) => {
+                if is_first {
+                    tracing::warn!("the maintenance of {} waits: {error}", self.cx.name_of(id));
+                }
+                self.dir.postpone(id);
+            }
+            Err(error @ (MaintenanceError::Offline(_) | MaintenanceError::Flush(_))) => {
+                self.replicas.on_log_failed(id, &error);
+            }
+        }
+        next
+    }
+
+    /// Checks the disk for as long as the shard lives. Each check retries the logs whose operations have failed, and so
+    /// soon shows whether the disk works again.
+    pub(crate) async fn watch_disk(self: Rc<Self>) {
+        loop {
+            self.cx.rt.sleep(limits::DISK_CHECK_INTERVAL).await;
+            if !self.cx.is_stopping() {
+                self.retry_postponed();
+            }
+            self.dir.check_disk();
+        }
+    }
+
+    fn retry_postponed(self: &Rc<Self>) {
+        self.replicas.update(|table, effects| {
+            for id in self.dir.take_postponed() {
+                let Some(replica) = table.get_mut(id) else { continue };
+                replica.mark_dirty();
+                self.maintain_if_due(replica, effects);
+            }
+        });
+    }
+}

@@ -1,0 +1,84 @@
+//! Opens a partition's log in its directory.
+
+use config::topic::TopicConfig;
+use model::{LeaderEpoch, PartitionId};
+use replication::offsets::{FlushedEndOffset, HighWatermark, LogEndOffset, LogStartOffset, ReplicaOffsets};
+use storage::checkpoints::Checkpoint;
+use storage::epoch_journal::EpochChange;
+use storage::log::{Log, LogConfig};
+
+use super::Logs;
+use crate::shard::log_dir::NotOpened;
+
+impl Logs {
+    /// Opens a log, using the state recorded for it in the last checkpoint and the epoch journal.
+    pub(crate) async fn open_log(
+        &self,
+        id: PartitionId,
+        leader_epoch: LeaderEpoch,
+    ) -> Result<(Log, ReplicaOffsets), NotOpened> {
+        let (topic, config) = (self.cx.image().topic(id.topic_id).cloned(), self.cx.view.topic_config(id.topic_id));
+        let (Some(topic), Some(config)) = (topic, config) else {
+            return Err(NotOpened::Failed("its topic is gone".into()));
+        };
+        let home = self.dir.home(&topic.directory, id).await?;
+        if !home.is_made() {
+            self.forget_if_removed(id, leader_epoch).await?;
+        }
+        let config = self.log_config(&config);
+        let known = self.dir.recovery.known_of(id, leader_epoch);
+        let high_watermark = known.high_watermark;
+        let opened =
+            Log::open(&self.dir.disk, &self.replicas.read_cache, home, config, known, self.cx.rt.wall_ms()).await?;
+        self.cx.metrics.recovered(opened.report.scanned_bytes, opened.report.torn.is_some());
+        if let Some(torn) = &opened.report.torn {
+            let name = &topic.name;
+            tracing::info!("{name}-{}: truncated an incomplete write at the end of the log: {torn}", id.partition);
+        }
+        if !self.cx.config.injected.forget_unrecorded_epochs {
+            self.dir.recovery.record(id, &opened.unrecorded_epochs, opened.log.recovery_point()).await?;
+        }
+        self.dir.recovery.on_opened(id);
+        let offsets = opened.log.offsets();
+        let offsets = ReplicaOffsets::new(
+            LogStartOffset(offsets.log_start_offset),
+            HighWatermark(high_watermark),
+            FlushedEndOffset(offsets.flushed_end_offset),
+            LogEndOffset(offsets.log_end_offset),
+        );
+        Ok((opened.log, offsets))
+    }
+
+    /// Forgets the records of a log whose directory was removed, so that they are copied from the leader again. Without
+    /// a leader on another broker, the checkpoint stays and keeps the log offline: it must not lead without records.
+    async fn forget_if_removed(&self, id: PartitionId, leader_epoch: LeaderEpoch) -> Result<(), NotOpened> {
+        let (image, known) = (self.cx.image(), self.dir.recovery.known_of(id, leader_epoch));
+        let had_records = known.recovery_point.max(known.high_watermark) > known.log_start_offset;
+        let leader = image.partition(id).and_then(|partition| partition.leader);
+        if !had_records || !self.cx.expects_restores(&image) || leader.is_none_or(|leader| leader == self.cx.me) {
+            return Ok(());
+        }
+        let name = self.cx.name_of(id);
+        tracing::warn!("{name}: its directory is missing, so its records are copied from the leader again");
+        let mark = self.dir.recovery.note_epoch(id, EpochChange::Truncate { end_offset: 0 });
+        self.dir.recovery.durable(mark).await?;
+        self.dir.recovery.on_opened(id);
+        self.dir.recovery.note(id, Checkpoint::default());
+        Ok(self.dir.recovery.save().await?)
+    }
+
+    pub(crate) fn log_config(&self, topic: &TopicConfig) -> LogConfig {
+        LogConfig {
+            segment_bytes: topic.segment_bytes,
+            segment_ms: topic.segment_ms,
+            index_interval_bytes: topic.index_interval_bytes as u64,
+            retention_ms: topic.retention_ms,
+            retention_bytes: topic.retention_bytes,
+            compaction: topic.compaction,
+            producer_expiration_ms: topic.producer_id_expiration_ms,
+            max_batch_bytes: topic.max_message_bytes,
+            injected: self.cx.config.injected.log,
+            ..LogConfig::default()
+        }
+    }
+}

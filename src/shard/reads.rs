@@ -1,0 +1,22 @@
+//! Answers what consumers ask of the leaders on this shard: records, and offsets.
+//!
+//! *Not here*: waiting for more records (`replicas::watch`).
+
+mod fetch;
+mod offsets;
+
+use std::rc::Rc;
+
+use super::context::Context;
+use super::replicas::Replicas;
+
+pub(crate) struct Reads {
+    cx: Rc<Context>,
+    replicas: Rc<Replicas>,
+}
+
+impl Reads {
+    pub(super) fn new(cx: Rc<Context>, replicas: Rc<Replicas>) -> Reads {
+        Reads { cx, replicas }
+    }
+}

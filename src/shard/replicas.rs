@@ -1,0 +1,164 @@
+//! The replicas of a shard, and the requests that wait for them.
+//!
+//! *Invariants*: the table is borrowed briefly, and never across an await. Offsets are assigned only in `produce`. Only
+//! the crate `replication` decides when a record is acknowledged: every input to a leader goes through
+//! [`Replicas::update`], which executes the effects.
+//! *Not here*: waiting for a disk or a socket. What needs that is queued for the parts above: dirty logs in their
+//! `LogDir`, frames in `streams`, and the outboxes below.
+
+mod effects;
+mod failures;
+mod metrics;
+mod outbox;
+mod produce;
+mod replica;
+mod table;
+mod tails;
+mod tombstones;
+mod watch;
+
+use std::cell::{Cell, Ref, RefCell, RefMut};
+use std::rc::Rc;
+
+use model::{IsrProposal, LeaderEpoch, PartitionId};
+use replication::Effects;
+use runtime::local::Notify;
+use slab::Slab;
+use storage::log::ReadCache;
+
+use super::context::Context;
+use crate::limits;
+use crate::message::FetchError;
+use outbox::Outbox;
+
+pub(super) use replica::{Following, Leading, LocalReplica, Read, Refused, Role};
+pub(super) use table::Table;
+
+pub(crate) struct Replicas {
+    cx: Rc<Context>,
+    table: RefCell<Table>,
+    failures: RefCell<failures::Failures>,
+    /// Wakes the task that reports failures: a log has failed, a follower has lost records, or the metadata has
+    /// changed.
+    failing: Notify,
+    produces: RefCell<produce::Produces>,
+    watches: RefCell<Slab<Rc<Notify>>>,
+    /// The memory for the tails of all logs.
+    tails: RefCell<tails::Tails>,
+    /// Data that was read from disk, for all logs.
+    pub(super) read_cache: ReadCache,
+    /// Reused for every update, so that a produce need not allocate a list of effects.
+    effects: Cell<Effects>,
+    /// The list of partitions in the metrics is outdated.
+    is_list_outdated: Cell<bool>,
+    timer: Notify,
+    /// ISR changes for the controller.
+    pub(super) proposals: Outbox<IsrProposal>,
+    /// Followers that have deleted records, and whose leaders must be told.
+    pub(super) trimmed: Outbox<PartitionId>,
+    /// Notified when this shard may have begun or stopped leading partitions.
+    pub(super) leaderships_changed: Notify,
+}
+
+impl Replicas {
+    pub(super) fn new(cx: Rc<Context>) -> Replicas {
+        Replicas {
+            table: RefCell::default(),
+            failures: RefCell::default(),
+            failing: Notify::default(),
+            produces: RefCell::default(),
+            watches: RefCell::default(),
+            tails: RefCell::new(tails::Tails::new(cx.memory.tails)),
+            read_cache: ReadCache::new(cx.memory.read_cache),
+            effects: Cell::default(),
+            is_list_outdated: Cell::new(false),
+            timer: Notify::default(),
+            proposals: Outbox::default(),
+            trimmed: Outbox::default(),
+            leaderships_changed: Notify::default(),
+            cx,
+        }
+    }
+
+    pub(super) fn table(&self) -> Ref<'_, Table> {
+        self.table.borrow()
+    }
+
+    /// For changes without effects; see [`Replicas::update`].
+    pub(super) fn table_mut(&self) -> RefMut<'_, Table> {
+        self.table.borrow_mut()
+    }
+
+    pub(super) fn insert(&self, replica: LocalReplica) {
+        self.table_mut().insert(replica);
+        self.on_list_changed();
+    }
+
+    /// Takes a replica out of the table. The caller ends its role.
+    pub(super) fn remove(&self, id: PartitionId) -> Option<LocalReplica> {
+        let replica = self.table_mut().remove(id)?;
+        self.tails.borrow_mut().forget(&replica);
+        self.on_list_changed();
+        Some(replica)
+    }
+
+    /// Returns the partition if this shard leads it. `client_epoch` is the leader epoch that the client sent, if any; it
+    /// must be the current one (KIP-320).
+    pub(super) fn led(
+        &self,
+        id: PartitionId,
+        client_epoch: Option<LeaderEpoch>,
+    ) -> Result<RefMut<'_, LocalReplica>, FetchError> {
+        let not_led = || if self.is_down(id) { FetchError::Storage } else { FetchError::NotLeader };
+        let Ok(replica) = RefMut::filter_map(self.table_mut(), |table| table.get_mut(id)) else {
+            return Err(self.cx.image().partition(id).map_or(FetchError::UnknownPartition, |_| not_led()));
+        };
+        match client_epoch {
+            Some(epoch) if epoch < replica.role.leader_epoch() => Err(FetchError::FencedLeaderEpoch),
+            Some(epoch) if epoch > replica.role.leader_epoch() => Err(FetchError::UnknownLeaderEpoch),
+            Some(_) | None if replica.role.serves() => Ok(replica),
+            Some(_) | None => Err(not_led()),
+        }
+    }
+
+    /// Wakes the leaders' timer: a produce has begun to wait, or a replica may lag.
+    pub(super) fn wake_timer(&self) {
+        self.timer.notify();
+    }
+
+    pub(super) async fn until_timer_is_wanted(&self) {
+        self.timer.notified().await;
+    }
+
+    /// A log's tail may have grown or shrunk.
+    pub(super) fn count_tail(&self, replica: &mut LocalReplica) {
+        self.tails.borrow_mut().count(replica);
+    }
+
+    /// A log's flush cycle has ended.
+    pub(super) fn limit_tail(&self, replica: &mut LocalReplica) {
+        self.tails.borrow_mut().on_cycle(replica);
+    }
+
+    /// A flush cycle has ended for all its logs.
+    pub(super) fn limit_tails(&self, table: &mut Table) {
+        self.tails.borrow_mut().keep_within_budget(table);
+    }
+
+    /// Shrinks the caches while the process is short of memory, and lets them grow again afterwards. `left_bytes` is
+    /// how much of `total_bytes` the process can still allocate.
+    pub(crate) fn on_memory_left(&self, left_bytes: u64, total_bytes: u64) {
+        let is_short = left_bytes < total_bytes / limits::SHORT_OF_MEMORY_PART;
+        // Requests and responses may need half of the total memory at any moment, so that half is subtracted from the
+        // free memory before the cache may grow.
+        let spare_bytes = left_bytes.checked_signed_diff(total_bytes / 2).unwrap_or(i64::MAX) / self.cx.shards as i64;
+        let bytes_max = if is_short { self.cx.memory.read_cache / 4 } else { self.cx.memory.read_cache };
+        self.read_cache.resize(bytes_max, spare_bytes as isize);
+        self.tails.borrow_mut().shrink_if(is_short, &mut self.table_mut());
+    }
+
+    #[cfg(test)]
+    pub(super) fn tail_bytes(&self) -> usize {
+        self.tails.borrow().bytes()
+    }
+}

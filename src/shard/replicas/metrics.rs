@@ -1,0 +1,69 @@
+//! Updates the metrics of a shard's partitions and memory.
+//!
+//! *Invariants*: a value that changes with every record is updated by a single store; housekeeping updates the values
+//! that need a pass over all partitions.
+
+use std::sync::Arc;
+
+use metadata::limits::REPLICA_BYTES;
+use metrics::PartitionMetrics;
+
+use super::{LocalReplica, Replicas};
+use crate::message::LogSize;
+
+impl LocalReplica {
+    /// Updates the metrics of the replica's offsets and, if it leads, of its followers.
+    pub(crate) fn show(&self) {
+        let (offsets, counters) = (self.role.offsets(), &self.metrics.counters);
+        counters.log_start_offset.set(offsets.log_start().0);
+        counters.high_watermark.set(offsets.high_watermark().0);
+        counters.log_end_offset.set(offsets.log_end().0);
+        let replicas = &self.metrics.leader;
+        let Some(leader) = self.role.leader() else { return replicas.end_leadership() };
+        let status = leader.replica_status();
+        replicas.set_isr(status.isr_size(), status.replica_count(), status.is_under_min());
+        let log_end = offsets.log_end().0;
+        for (slot, other) in status.others(log_end).enumerate() {
+            let lag_entries = log_end - other.flushed_end.unwrap_or(offsets.log_start().0);
+            replicas.set_follower(slot, other.broker, lag_entries, other.lacking_since);
+        }
+    }
+}
+
+impl Replicas {
+    /// A partition was opened or closed.
+    pub(super) fn on_list_changed(&self) {
+        self.cx.metrics.set_partitions_open(self.table().len());
+        self.is_list_outdated.set(true);
+    }
+
+    /// Gives a replica new metrics if its topic was renamed.
+    pub(crate) fn set_topic_name(&self, replica: &mut LocalReplica, name: &Arc<str>) {
+        if replica.metrics.topic != *name {
+            replica.metrics = Arc::new(PartitionMetrics::new(name.clone(), replica.id.partition));
+            self.is_list_outdated.set(true);
+        }
+    }
+
+    pub(crate) fn log_sizes(&self) -> Vec<LogSize> {
+        let size = |replica: &LocalReplica| {
+            let offsets = replica.role.offsets();
+            let (start, end) = (offsets.log_start().0, offsets.log_end().0);
+            let bytes = replica.log.readable_bytes(start, end) as u64;
+            LogSize { partition: replica.id, bytes, offset_lag: (offsets.high_watermark().0 - end).max(0) }
+        };
+        self.table().iter().map(size).collect()
+    }
+
+    /// Updates the metrics that housekeeping refreshes now and then.
+    pub(crate) fn update_metrics(&self) {
+        let (metrics, cache, table) = (&self.cx.metrics, &self.read_cache, self.table());
+        metrics.set_cache_memory(cache.bytes(), self.cx.memory.read_cache + cache.grown_bytes());
+        metrics.set_partition_memory(table.len() * REPLICA_BYTES, self.cx.budgets.memory.partitions);
+        let producers = storage::producers::usage();
+        metrics.set_producers(producers.bytes, producers.bytes_max, producers.forgotten);
+        if self.is_list_outdated.replace(false) {
+            metrics.partitions.put(table.iter().map(|replica| replica.metrics.clone()).collect());
+        }
+    }
+}

@@ -1,0 +1,78 @@
+//! Lets fetches wait for more records, without polling: the high watermark wakes them, or their deadline ends the wait.
+
+use std::rc::Rc;
+
+use futures_lite::future::or;
+use replication::FetchTicket;
+use runtime::local::Notify;
+
+use super::Replicas;
+use crate::message::WatchOrder;
+
+/// A watch that is registered with its partitions. Dropping it ends the registration.
+struct Parked<'a> {
+    replicas: &'a Replicas,
+    order: &'a WatchOrder,
+    ticket: FetchTicket,
+    moved: Rc<Notify>,
+}
+
+impl Replicas {
+    /// Resolves once the requested minimum number of bytes can be read, a partition cannot be read any more from the
+    /// requested offset, or the deadline has come.
+    pub(crate) async fn watch(&self, order: WatchOrder) {
+        let parked = self.park(&order);
+        loop {
+            if parked.is_ready() {
+                return;
+            }
+            let now = self.cx.rt.now();
+            if now >= order.deadline {
+                return;
+            }
+            or(parked.moved.notified(), self.cx.rt.sleep(order.deadline.since(now))).await;
+        }
+    }
+
+    fn park<'a>(&'a self, order: &'a WatchOrder) -> Parked<'a> {
+        let table = &mut *self.table_mut();
+        let moved = Rc::new(Notify::default());
+        let ticket = FetchTicket(self.watches.borrow_mut().insert(moved.clone()) as u64);
+        for (partition, offset) in &order.parts {
+            if let Some(leader) = table.get_mut(*partition).and_then(|replica| replica.role.leader_mut()) {
+                leader.on_fetch_parked(ticket, *offset);
+            }
+        }
+        Parked { replicas: self, order, ticket, moved }
+    }
+}
+
+impl Parked<'_> {
+    fn is_ready(&self) -> bool {
+        let table = &mut *self.replicas.table_mut();
+        let mut bytes = 0;
+        for (partition, offset) in &self.order.parts {
+            let led = table.get(*partition).and_then(|replica| Some((replica, replica.role.leader()?.offsets())));
+            let Some((replica, offsets)) = led else { return true };
+            if *offset < offsets.log_start().0 || replica.log.is_offline().is_some() {
+                return true;
+            }
+            if *offset < offsets.high_watermark().0 {
+                bytes += replica.log.readable_bytes(*offset, offsets.high_watermark().0);
+            }
+        }
+        bytes >= self.order.bytes_min.max(1)
+    }
+}
+
+impl Drop for Parked<'_> {
+    fn drop(&mut self) {
+        let table = &mut *self.replicas.table_mut();
+        self.replicas.watches.borrow_mut().remove(self.ticket.0 as usize);
+        for (partition, _) in &self.order.parts {
+            if let Some(leader) = table.get_mut(*partition).and_then(|replica| replica.role.leader_mut()) {
+                leader.on_fetch_left(self.ticket);
+            }
+        }
+    }
+}

@@ -1,0 +1,344 @@
+//! A replication stream to a follower's shard, as the leaders' shard sees it: how far it has sent each partition.
+//!
+//! *Which core*: the leaders' shard.
+//! *Invariants*: a partition is in each list at most once for each of its sessions. Bytes are under way if they were
+//! sent in a partition's current session and are not acknowledged yet. Every list is bounded by the number of open
+//! partitions, except for the answer queue: while that queue is too long, no more session requests are read.
+
+use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
+use std::rc::Rc;
+
+use cluster::peer::supported::TELLS_TOMBSTONES;
+use model::replication::{SessionAnswer, TombstoneOffsets};
+use model::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionId};
+use runtime::local::Notify;
+use storage::log::ReadDone;
+
+use crate::limits;
+use crate::shard::Map;
+
+pub(crate) struct FollowerStream {
+    pub(crate) broker: BrokerId,
+    /// The broker epoch of the follower's broker, from the stream's hello.
+    pub(crate) broker_epoch: BrokerEpoch,
+    /// The protocol version of the connection.
+    pub(crate) version: u32,
+    pub(crate) window: Window,
+    pub(crate) state: RefCell<State>,
+    /// Wakes the sender: there is something to send, or the stream has ended.
+    pub(crate) news: Notify,
+    /// Wakes the task that reads from the disk: a follower needs records, the previous chunk was sent, or the stream
+    /// has ended.
+    pub(crate) behind: Notify,
+    /// Wakes the reader of session requests: the waiting answers were sent, or the stream has ended.
+    pub(crate) answered: Notify,
+    /// Wakes the task that reads from the disk, while it waits in [`FollowerStream::acknowledged`].
+    acked: Notify,
+    pub(crate) is_over: Cell<bool>,
+    /// The shard's notification that offsets have moved. They are sent with the next data, or alone a little later.
+    offsets_moved: Rc<Notify>,
+}
+
+/// The limits on bytes sent but not yet acknowledged. A follower with little memory sends a lower limit in its hello.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Window {
+    pub(crate) stream_bytes: usize,
+    /// Less than `stream_bytes`, so that one partition does not keep the others waiting.
+    pub(crate) partition_bytes: usize,
+}
+
+impl Window {
+    pub(crate) fn new(follower_holds: Option<u32>) -> Window {
+        let bytes = follower_holds.map_or(limits::REPLICA_WINDOW_BYTES_MAX, |bytes| bytes as usize);
+        let stream_bytes = bytes.clamp(limits::REPLICA_WINDOW_BYTES_MIN, limits::REPLICA_WINDOW_BYTES_MAX);
+        Window { stream_bytes, partition_bytes: stream_bytes / 2 }
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct State {
+    pub(crate) open: Map<PartitionId, Position>,
+    pub(crate) answers: VecDeque<(PartitionId, Answer)>,
+    /// The partitions that have unsent records.
+    pub(crate) ready: VecDeque<PartitionId>,
+    /// The partitions whose high watermark or log start offset has changed since it was last sent.
+    pub(crate) quiet: Vec<PartitionId>,
+    /// Partitions whose followers need records that are only on the disk.
+    pub(crate) to_read: VecDeque<PartitionId>,
+    /// The same for in-sync followers. They come first, because producers wait for them.
+    pub(crate) to_read_first: VecDeque<PartitionId>,
+    /// The records that were read from the disk for a partition from `to_read`, and the session that they are for.
+    pub(crate) caught: Option<(PartitionId, u32, ReadDone)>,
+    pub(crate) under_way: usize,
+}
+
+/// An answer to a session request, or a notice about a session.
+pub(crate) enum Answer {
+    To(u32, SessionAnswer),
+    Closed(u32),
+    Tombstones(u32, TombstoneOffsets),
+}
+
+/// How far a partition has been sent.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Place {
+    pub(crate) session: u32,
+    pub(crate) leader_epoch: LeaderEpoch,
+    /// The next offset to send.
+    pub(crate) next_offset: i64,
+    pub(crate) under_way: usize,
+}
+
+/// A partition with a session on the stream.
+#[derive(Debug)]
+pub(crate) struct Position {
+    pub(crate) place: Place,
+    /// End offset and size of each unacknowledged chunk, oldest first.
+    sent: VecDeque<(i64, usize)>,
+    is_ready: bool,
+    is_quiet: bool,
+    pub(crate) is_reading: bool,
+    /// The leader's log end offset at the last read from the disk.
+    pub(crate) log_end_at_read: Option<i64>,
+}
+
+impl FollowerStream {
+    pub(crate) fn new(
+        broker: BrokerId,
+        broker_epoch: BrokerEpoch,
+        version: u32,
+        window: Window,
+        offsets_moved: Rc<Notify>,
+    ) -> FollowerStream {
+        FollowerStream {
+            broker,
+            broker_epoch,
+            version,
+            window,
+            state: RefCell::default(),
+            news: Notify::default(),
+            behind: Notify::default(),
+            answered: Notify::default(),
+            acked: Notify::default(),
+            is_over: Cell::new(false),
+            offsets_moved,
+        }
+    }
+
+    /// A partition's log has grown.
+    pub(crate) fn on_grown(&self, id: PartitionId) {
+        if self.state.borrow_mut().make_ready(id) {
+            self.news.notify();
+        }
+    }
+
+    /// A partition's high watermark or log start has moved.
+    pub(crate) fn on_moved(&self, id: PartitionId) {
+        let state = &mut *self.state.borrow_mut();
+        if let Some(position) = state.open.get_mut(&id)
+            && !std::mem::replace(&mut position.is_quiet, true)
+        {
+            state.quiet.push(id);
+            self.offsets_moved.notify();
+        }
+    }
+
+    /// Wakes the sender if there are offset changes that have not been sent yet.
+    pub(crate) fn tell_offsets(&self) {
+        if !self.state.borrow().quiet.is_empty() {
+            self.news.notify();
+        }
+    }
+
+    /// Ends the partition's session, and tells the follower.
+    pub(crate) fn close(&self, id: PartitionId) {
+        let state = &mut *self.state.borrow_mut();
+        if let Some(position) = state.forget(id) {
+            state.answers.push_back((id, Answer::Closed(position.place.session)));
+            self.news.notify();
+        }
+    }
+
+    /// Queues `offsets` for the partition's follower, if it has a session and its protocol version knows them.
+    pub(crate) fn tell_tombstones(&self, id: PartitionId, offsets: TombstoneOffsets) {
+        let state = &mut *self.state.borrow_mut();
+        if let Some(position) = state.open.get(&id).filter(|_| self.version >= TELLS_TOMBSTONES) {
+            state.answers.push_back((id, Answer::Tombstones(position.place.session, offsets)));
+            self.news.notify();
+        }
+    }
+
+    /// Forgets a partition: its follower has left, or uses another stream.
+    pub(crate) fn forget(&self, id: PartitionId) {
+        self.state.borrow_mut().forget(id);
+        self.news.notify();
+    }
+
+    /// Queues the leader's answer to a session request. If the session can begin, the partition is sent from `begin`
+    /// on.
+    pub(crate) fn on_answer(&self, id: PartitionId, begin: Option<Place>, session: u32, answer: SessionAnswer) {
+        let state = &mut *self.state.borrow_mut();
+        state.forget(id);
+        state.answers.push_back((id, Answer::To(session, answer)));
+        if let Some(place) = begin {
+            // The follower must get the high watermark, even if there is nothing else to send.
+            let (is_ready, is_quiet, is_reading) = (true, true, false);
+            state.open.insert(
+                id,
+                Position { place, sent: VecDeque::new(), is_ready, is_quiet, is_reading, log_end_at_read: None },
+            );
+            state.ready.push_back(id);
+            state.quiet.push(id);
+        }
+        self.news.notify();
+    }
+
+    /// The follower has flushed the log up to `flushed_end_offset`; the leader's log ends at `log_end`.
+    pub(crate) fn on_ack(&self, id: PartitionId, session: u32, flushed_end_offset: i64, log_end: i64) {
+        let state = &mut *self.state.borrow_mut();
+        let Some(position) = state.at(id, session) else { return };
+        let is_behind = position.place.next_offset < log_end;
+        let bytes = position.on_ack(flushed_end_offset);
+        let was_full = state.under_way >= self.window.stream_bytes;
+        state.under_way -= bytes;
+        self.acked.notify();
+        if is_behind && state.make_ready(id) || was_full {
+            self.news.notify();
+        }
+    }
+
+    /// Waits until the follower has acknowledged the records below `end_offset`. If the session ends meanwhile, this
+    /// may not return.
+    pub(crate) async fn acknowledged(&self, id: PartitionId, session: u32, end_offset: i64) {
+        let is_under_way = |position: &mut Position| {
+            position.place.next_offset < end_offset || position.sent.front().is_some_and(|(end, _)| *end <= end_offset)
+        };
+        while self.state.borrow_mut().at(id, session).is_some_and(is_under_way) {
+            self.acked.notified().await;
+        }
+    }
+
+    /// Is this the newest session of the partition on this stream?
+    pub(crate) fn is_open(&self, id: PartitionId, session: u32) -> bool {
+        self.state.borrow_mut().at(id, session).is_some()
+    }
+
+    /// Partitions with a session on this stream.
+    pub(crate) fn open_partitions(&self) -> Vec<PartitionId> {
+        self.state.borrow().open.keys().copied().collect()
+    }
+
+    /// Are so many answers waiting that the reader of session requests must wait?
+    pub(crate) fn has_many_answers(&self) -> bool {
+        self.state.borrow().answers.len() > limits::REPLICA_ANSWERS_MAX && !self.is_over.get()
+    }
+
+    pub(crate) fn end(&self) {
+        self.is_over.set(true);
+        self.news.notify();
+        self.behind.notify();
+        self.answered.notify();
+    }
+}
+
+impl State {
+    /// Adds a partition to the `ready` list. Returns false if it is in the list already, waits for the disk, or has no
+    /// session.
+    pub(crate) fn make_ready(&mut self, id: PartitionId) -> bool {
+        let Some(position) = self.open.get_mut(&id) else { return false };
+        if position.is_reading || std::mem::replace(&mut position.is_ready, true) {
+            return false;
+        }
+        self.ready.push_back(id);
+        true
+    }
+
+    /// Returns the partition's send state if `session` is its current session.
+    pub(crate) fn at(&mut self, id: PartitionId, session: u32) -> Option<&mut Position> {
+        self.open.get_mut(&id).filter(|position| position.place.session == session)
+    }
+
+    /// Removes the next partition that may have data to send from the `ready` list, and returns it.
+    pub(crate) fn next_ready(&mut self) -> Option<(PartitionId, Place)> {
+        while let Some(id) = self.ready.pop_front() {
+            // The entry may be stale: its session may have ended, and a new session adds its own entry.
+            if let Some(position) = self.open.get_mut(&id)
+                && std::mem::replace(&mut position.is_ready, false)
+            {
+                return Some((id, position.place));
+            }
+        }
+        None
+    }
+
+    /// Removes the next partition with moved offsets from the `quiet` list, and returns it.
+    pub(crate) fn next_quiet(&mut self) -> Option<(PartitionId, Place)> {
+        while let Some(id) = self.quiet.pop() {
+            if let Some(position) = self.open.get_mut(&id)
+                && std::mem::replace(&mut position.is_quiet, false)
+            {
+                return Some((id, position.place));
+            }
+        }
+        None
+    }
+
+    /// Queues a partition to be read from the disk: its follower needs records that are not in memory.
+    pub(crate) fn read_from_disk(&mut self, id: PartitionId, is_in_sync: bool) {
+        if let Some(position) = self.open.get_mut(&id)
+            && !std::mem::replace(&mut position.is_reading, true)
+        {
+            let queue = if is_in_sync { &mut self.to_read_first } else { &mut self.to_read };
+            queue.push_back(id);
+        }
+    }
+
+    /// Notes that the partition's records up to `next_offset` are being sent, along with its high watermark and log
+    /// start offset.
+    pub(crate) fn on_sent(&mut self, id: PartitionId, next_offset: i64, bytes: usize) {
+        let Some(position) = self.open.get_mut(&id) else { return };
+        position.place.next_offset = next_offset;
+        position.place.under_way += bytes;
+        position.is_quiet = false;
+        position.sent.push_back((next_offset, bytes));
+        self.under_way += bytes;
+    }
+
+    fn forget(&mut self, id: PartitionId) -> Option<Position> {
+        let position = self.open.remove(&id)?;
+        self.under_way -= position.place.under_way;
+        Some(position)
+    }
+}
+
+impl Position {
+    /// Removes the data that this ack covers, and returns its size in bytes.
+    fn on_ack(&mut self, flushed_end_offset: i64) -> usize {
+        let mut bytes = 0;
+        while let Some((_, sent)) = self.sent.front().filter(|(end, _)| *end <= flushed_end_offset) {
+            bytes += sent;
+            self.sent.pop_front();
+        }
+        self.place.under_way -= bytes;
+        bytes
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_window_that_a_follower_requests_is_bounded() {
+        let window = |follower_holds| {
+            let Window { stream_bytes, partition_bytes } = Window::new(follower_holds);
+            (stream_bytes >> 10, partition_bytes >> 10)
+        };
+        assert_eq!(window(None), (16 << 10, 8 << 10), "an earlier release does not say it");
+        assert_eq!(
+            [0, 2 << 20, u32::MAX].map(|bytes| window(Some(bytes))),
+            [(512, 256), (2048, 1024), (16 << 10, 8 << 10)]
+        );
+    }
+}

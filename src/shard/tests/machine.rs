@@ -1,0 +1,91 @@
+//! Starts a shard on a simulated machine, as the server would.
+
+use std::cell::RefCell;
+use std::path::Path;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use config::process::Machine;
+use config::{Config, Given, Origin, Sources};
+use metadata::image::Image;
+use metrics::Metrics;
+use model::{PartitionId, ShardId};
+use net::stream::Net;
+use runtime::Rt;
+use runtime::sim::SimRuntime;
+use storage::data_dir::DataDir;
+use storage::data_dir::identity::Identity;
+use storage::disk::{Disk, SimDisk};
+use storage::{checkpoints, epoch_journal, journal};
+use uuid::Uuid;
+
+use super::rig::id;
+use crate::mesh::Mesh;
+use crate::message::Beginning;
+use crate::shard::{Host, Shard, placement};
+
+const DIR: &str = "/data";
+pub(super) const CLUSTER: &str = "cluster";
+/// No test has a topic with more partitions.
+const PARTITIONS_MAX: i32 = 64;
+
+pub(crate) fn config() -> Config {
+    let flag = |name: &str, text: &str| Given { name: name.into(), text: text.into(), origin: Origin::Default };
+    let flags = vec![flag("data-dir", DIR), flag("pin", "false"), flag("shards", "1")];
+    let machine = Machine { cpus: vec![0], processors: 1 };
+    Config::load(&Sources { flags, ..Sources::default() }, &machine).unwrap_or_else(|errors| panic!("{errors}"))
+}
+
+/// The executor of a broker's only shard.
+pub(crate) fn host(rt: Rt, mesh: Mesh) -> Host {
+    Host { id: ShardId(0), shards: 1, rt, mesh, config: Arc::new(config()), metrics: Metrics::new(1).shard(0).clone() }
+}
+
+/// Starts a shard with what the disk holds. Shard 0 must be the first.
+pub(crate) async fn start_shard(host: Host, broker: i32, disk: Disk, net: Net, image: Arc<Image>) -> Rc<Shard> {
+    let dir = Path::new(DIR);
+    let directory_id = Uuid::from_u64_pair(2, broker as u64);
+    let identity = Identity { cluster_id: Some(CLUSTER.into()), node_id: broker, directory_id };
+    if host.id == ShardId(0) {
+        let data_dir = DataDir::open(&disk, dir, &identity).await.expect("it opens");
+        let homes = (0..PARTITIONS_MAX).map(|index| (id(index), data_dir.partition_path("topic", index))).collect();
+        journal::replay(&disk, dir, &homes).await.expect("it is whole");
+    }
+    let loaded = checkpoints::load(&disk, dir).await.expect("the disk works");
+    let replayed = epoch_journal::replay(&disk, dir).await.expect("the disk works");
+    let is_mine = |id: &PartitionId| placement::shard_of(*id, host.shards) == host.id;
+    let start = Beginning {
+        identity,
+        facts: disk.fs_facts(dir).await.expect("the disk works"),
+        found: Default::default(),
+        checkpoints: (loaded.generation, loaded.checkpoints.into_iter().filter(|(id, _)| is_mine(id)).collect()),
+        epochs: (replayed.generation, replayed.changes.into_iter().filter(|(id, _)| is_mine(id)).collect()),
+        image,
+    };
+    Shard::start(host, disk, net, start).await
+}
+
+/// Spawns a future on an executor, and runs the simulation until the future completes.
+pub(crate) fn run<T: 'static>(
+    runtime: &SimRuntime,
+    rt: &Rt,
+    disk: &SimDisk,
+    future: impl Future<Output = T> + 'static,
+) -> T {
+    let result = Rc::new(RefCell::new(None));
+    let place = result.clone();
+    rt.spawn(async move {
+        let value = future.await;
+        place.borrow_mut().replace(value);
+    });
+    loop {
+        runtime.run_ready();
+        if let Some(value) = result.borrow_mut().take() {
+            return value;
+        }
+        let due = [runtime.next_due(), disk.next_due()].into_iter().flatten().min();
+        let due_ns = due.expect("the future waits for something that never comes");
+        disk.run_due(due_ns);
+        runtime.run_due(due_ns);
+    }
+}
