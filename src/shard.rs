@@ -104,7 +104,7 @@ impl Shard {
         cx.rt.spawn(Cleaner::new(cx.clone(), replicas.clone(), logs.clone()).run());
         cx.rt.spawn(leaders.clone().propose());
         cx.rt.spawn(replicas.clone().report_failures());
-        cx.rt.spawn(leaders.clone().tell_offsets());
+        cx.rt.spawn(leaders.clone().send_offsets());
         cx.rt.spawn(followers.clone().send_log_starts());
         cx.rt.spawn(logs.clone().watch_disk());
         cx.rt.spawn(coordinators.clone().follow_leaders());

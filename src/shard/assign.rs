@@ -107,7 +107,7 @@ impl Assigner {
                             leading.leader.on_min_insync_replicas(config.min_insync_replicas, effects);
                             leading.on_moved(id);
                         }
-                        replica.show();
+                        replica.update_metrics();
                     }
                 }
                 self.cx.view.set_topic_config(topic.id, config);
@@ -207,21 +207,21 @@ impl Assigner {
         }
         // A restart ends a leadership, so the first leader of a partition has not restarted.
         replica.is_proven |= partition.leader_epoch == LeaderEpoch(0);
-        let patience = Duration::from_millis(self.cx.config.broker.broker_session_timeout_ms);
+        let probation = Duration::from_millis(self.cx.config.broker.broker_session_timeout_ms);
         let time = Duration::from_millis(self.cx.config.broker.replica_lag_time_max_ms);
         let leadership = Leadership {
             partition: id,
             broker: self.cx.me,
             leader_epoch: partition.leader_epoch,
             lag_limits: LagLimits { time, records: self.cx.config.broker.lag_records_max() },
-            probation: (may_lack_records && !replica.is_proven).then_some(patience),
+            probation: (may_lack_records && !replica.is_proven).then_some(probation),
             injected: self.cx.config.injected,
         };
         let offsets = *replica.role.offsets();
         let leader = Leader::new(leadership, offsets, &assignment, config.min_insync_replicas, self.cx.rt.now());
         replica.role = Role::Leader(Leading::new(leader));
         self.replicas.on_open(id);
-        replica.show();
+        replica.update_metrics();
         let serves = replica.role.serves();
         drop(table);
         match serves {
@@ -267,7 +267,7 @@ impl Assigner {
         self.replicas.update(|table, effects| {
             let replica = table.get_mut(id)?;
             let done = act(&mut replica.role, effects);
-            replica.show();
+            replica.update_metrics();
             Some(done)
         })
     }

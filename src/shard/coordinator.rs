@@ -8,7 +8,7 @@
 
 mod budgets;
 mod load;
-mod show;
+mod metrics;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -34,7 +34,7 @@ use super::replicas::Replicas;
 use crate::mesh::{Caller, ReplyFuture};
 use crate::message::{CoordinateGroup, GroupRequest, ProduceError, ProduceOrder, ProducePart, WatchOrder};
 
-pub(super) use show::Shown;
+pub(super) use self::metrics::Published;
 
 /// The coordinators of a shard.
 pub(super) struct Coordinators {

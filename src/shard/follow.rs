@@ -10,14 +10,13 @@
 //! ```
 
 mod deleted;
-mod doubt;
 mod receive;
 mod send;
+mod suspects;
 mod truncate;
 
 use std::cell::RefCell;
 use std::rc::Rc;
-use std::time::Duration;
 
 use cluster::peer::hello::{Hello, PEER_FORMAT, Purpose};
 use cluster::peer::supported::Supported;
@@ -27,7 +26,6 @@ use metadata::image::Image;
 use metrics::PartitionMetrics;
 use model::{BrokerId, PartitionId};
 use net::stream::Net;
-use runtime::Rt;
 
 use super::context::Context;
 use super::logs::Logs;
@@ -37,7 +35,7 @@ use super::streams::LeaderStream;
 use super::streams::leader_stream::LeaderStreamKey;
 use crate::limits;
 
-pub(crate) use truncate::Wanted;
+pub(crate) use truncate::Truncation;
 
 pub(crate) struct Followers {
     cx: Rc<Context>,
@@ -134,16 +132,12 @@ async fn run(followers: Rc<Followers>, stream: Rc<LeaderStream>) {
             Err(reason) => tracing::debug!("{}: {reason}", stream.key),
         }
         if !stream.is_over() {
-            rest(&followers.cx.rt, &stream, pause).await;
+            // The pause ends early if the next attempt may succeed now.
+            or(stream.retry.notified(), followers.cx.rt.sleep(pause)).await;
             pause = (2 * pause).min(limits::REPLICA_BACKOFF_MAX);
         }
     }
     followers.streams.borrow_mut().retain(|other| !Rc::ptr_eq(other, &stream));
-}
-
-/// Waits before the next attempt to connect. The wait ends early if the attempt may succeed now.
-async fn rest(rt: &Rt, stream: &LeaderStream, pause: Duration) {
-    or(stream.retry.notified(), rt.sleep(pause)).await;
 }
 
 async fn dial(followers: &Followers, stream: &LeaderStream) -> Result<Connection, String> {
@@ -184,7 +178,7 @@ async fn run_connection(followers: &Rc<Followers>, stream: &Rc<LeaderStream>, co
         tracing::info!("{}: {reason}", stream.key);
     }
     if stream.is_connected() {
-        stream.doubt(followers.cx.rt.now());
+        stream.suspect(followers.cx.rt.now());
     }
     stream.on_disconnected();
     sending.await;

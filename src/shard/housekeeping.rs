@@ -16,7 +16,7 @@ use futures_lite::future::or;
 
 use super::assign::Assigner;
 use super::context::Context;
-use super::coordinator::{Coordinators, Shown};
+use super::coordinator::{Coordinators, Published};
 use super::logs::Logs;
 use super::replicas::Replicas;
 use crate::limits;
@@ -42,7 +42,7 @@ impl Housekeeping {
     }
 
     async fn keep_up(&self, assigner: &Assigner, coordinators: &Coordinators) {
-        let mut shown_groups = Shown::default();
+        let mut published = Published::default();
         while !self.cx.is_stopping() {
             self.cx.rt.sleep(limits::HOUSEKEEPING_INTERVAL).await;
             if self.logs.dir.recovery.is_checkpoint_due() {
@@ -52,10 +52,10 @@ impl Housekeeping {
             if !self.replicas.unopened().is_empty() {
                 assigner.assign_again().await;
             }
-            self.logs.dir.rest_journal();
-            self.tell_refused();
+            self.logs.dir.write_back_if_idle();
+            self.log_refused();
             self.replicas.update_metrics();
-            coordinators.update_metrics(&mut shown_groups).await;
+            coordinators.update_metrics(&mut published).await;
         }
     }
 }

@@ -58,18 +58,26 @@ impl Leaders {
         let (Some(broker_epoch), Purpose::Replication { to_shard, window_bytes, .. }) =
             (hello.broker_epoch, hello.purpose)
         else {
-            return tracing::warn!("broker {} opened a stream without saying what for", hello.node.0);
+            return tracing::warn!(
+                "closing a stream from broker {}: its hello is not that of a follower",
+                hello.node.0
+            );
         };
         if to_shard as usize != self.cx.id.0 {
             return tracing::warn!(
-                "broker {} opened a stream to shard {to_shard}, this is {:?}",
+                "closing a stream from broker {}: it is for shard {to_shard}, but reached shard {}",
                 hello.node.0,
-                self.cx.id
+                self.cx.id.0
             );
         }
         let (read, write) = match connection.bind() {
             Ok(halves) => halves,
-            Err(error) => return tracing::warn!("no replication to broker {}: {error}", hello.node.0),
+            Err(error) => {
+                return tracing::warn!(
+                    "cannot use the stream from follower {}; it must connect again: {error}",
+                    hello.node.0
+                );
+            }
         };
         let version = Supported::OURS.version_with(&hello.supports).unwrap_or(0);
         let window = Window::new(window_bytes);
@@ -105,11 +113,11 @@ impl Leaders {
 
     /// Sends changed high watermarks and log start offsets to followers after a short delay, unless they have gone out with
     /// data by then. Sleeps while no offsets change.
-    pub(crate) async fn tell_offsets(self: Rc<Self>) {
+    pub(crate) async fn send_offsets(self: Rc<Self>) {
         loop {
             self.offsets_moved.notified().await;
             self.cx.rt.sleep(limits::REPLICA_QUIET).await;
-            self.streams.borrow().iter().for_each(|stream| stream.tell_offsets());
+            self.streams.borrow().iter().for_each(|stream| stream.send_offsets());
         }
     }
 }

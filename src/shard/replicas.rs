@@ -31,7 +31,7 @@ use crate::limits;
 use crate::message::FetchError;
 use outbox::Outbox;
 
-pub(super) use replica::{Following, Leading, LocalReplica, Read, Refused, Role};
+pub(super) use replica::{BeginOffset, Following, Leading, LocalReplica, Read, Refused, Role};
 pub(super) use table::Table;
 
 pub(crate) struct Replicas {

@@ -22,7 +22,7 @@ const READ_BYTES: usize = 1 << 20;
 /// The limit for one decompressed batch. Coordinators write their batches uncompressed.
 const BATCH_BYTES_MAX: usize = 64 << 20;
 /// Interval for polling whether the high watermark is known: a new leader knows it once its followers have answered.
-const HIGH_WATERMARK_LOOK: Duration = Duration::from_millis(5);
+const HIGH_WATERMARK_POLL: Duration = Duration::from_millis(5);
 /// The first and the longest pause after a failed load; it doubles each time.
 const RETRY_PAUSE_MIN: Duration = Duration::from_millis(100);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(30);
@@ -115,7 +115,7 @@ impl Coordinator {
                 Some(leader) if leader.knows_high_watermark() => break,
                 Some(_) => {}
             }
-            all.cx.rt.sleep(HIGH_WATERMARK_LOOK).await;
+            all.cx.rt.sleep(HIGH_WATERMARK_POLL).await;
         }
         let image = all.cx.image();
         let id_of = |name: &str| image.topic_by_name(name).map(|topic| TopicId(topic.id.0.into_bytes()));

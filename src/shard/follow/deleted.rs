@@ -22,7 +22,7 @@ impl Followers {
             let table = &mut *self.replicas.table_mut();
             for id in ids {
                 if let Some(stream) = table.following(id).and_then(|following| following.stream.as_ref()) {
-                    stream.tell_log_start(id);
+                    stream.queue_log_start(id);
                 }
             }
         }

@@ -18,13 +18,13 @@ use storage::epoch_journal::EpochChange;
 use storage::log::{AppendError, FollowError};
 
 use crate::shard::follow::send::follower_on;
-use crate::shard::follow::{Followers, Wanted, name_of};
+use crate::shard::follow::{Followers, Truncation, name_of};
 use crate::shard::replicas::{Refused, Table};
 use crate::shard::streams::LeaderStream;
 
 type Spans = SmallVec<[BatchSpan; 8]>;
 /// Truncations that a frame requires.
-type Required = Vec<(PartitionId, Wanted)>;
+type Required = Vec<(PartitionId, Truncation)>;
 
 /// Why a connection is closed.
 #[derive(Debug, thiserror::Error)]
@@ -69,12 +69,12 @@ pub(super) async fn run(
 impl Followers {
     fn on_leader_frame(self: &Rc<Self>, stream: &Rc<LeaderStream>, mut entries: Entries) -> Result<(), Fault> {
         let mut truncations = Required::new();
-        let heard = {
+        let outcome = {
             let table = &mut *self.replicas.table_mut();
             entries.try_for_each(|entry| self.on_leader_entry(table, stream, entry?, &mut truncations))
         };
-        truncations.into_iter().for_each(|(id, wanted)| self.truncate(id, wanted));
-        heard
+        truncations.into_iter().for_each(|(id, truncation)| self.truncate(id, truncation));
+        outcome
     }
 
     fn on_leader_entry(
@@ -85,7 +85,7 @@ impl Followers {
         truncations: &mut Required,
     ) -> Result<(), Fault> {
         let Entry { partition: id, message } = entry;
-        let heard = match message {
+        let outcome = match message {
             Message::Answer { session, answer } => self.on_answer(table, stream, id, (session, answer), truncations),
             Message::Data(data) => self.on_data(table, stream, id, &data),
             Message::Closed { session } => {
@@ -108,7 +108,7 @@ impl Followers {
             }
             Message::Open(_) | Message::Ack(_) | Message::Deleted(_) | Message::Leave => return Err(Fault::NoLeader),
         };
-        if let Err(fault) = heard {
+        if let Err(fault) = outcome {
             self.refuse(table, stream, id, &fault);
         }
         Ok(())
@@ -152,13 +152,13 @@ impl Followers {
         let Some(following) = follower_on(&mut replica.role, stream) else { return Ok(()) };
         match following.follower.on_answer(session, answer, replica.log.epochs(), clean_since)? {
             Some(Effect::Follow) => {
-                following.tell_flushed(id);
+                following.queue_ack(id);
                 if following.follower.offsets().log_start().0 > 0 {
                     self.replicas.trimmed.push(id);
                 }
             }
-            Some(Effect::Truncate(to)) => truncations.push((id, Wanted::Truncate(to))),
-            Some(Effect::BeginAt(at)) => truncations.push((id, Wanted::BeginAt(at))),
+            Some(Effect::Truncate(to)) => truncations.push((id, Truncation::To(to))),
+            Some(Effect::BeginAt(at)) => truncations.push((id, Truncation::BeginAt(at))),
             Some(Effect::TryLater | Effect::Object(Objection::HasMore)) => stream.open_later(id, self.cx.rt.now()),
             Some(Effect::Object(Objection::Committed { from_offset })) => {
                 if !std::mem::replace(&mut following.has_warned, true) {
@@ -199,7 +199,7 @@ impl Followers {
             let appended = replica.log.append_as_follower(&entry.records, self.cx.rt.wall_ms());
             following.follower.on_appended(LogEndOffset(replica.log.offsets().log_end_offset));
             if self.cx.config.injected.acknowledge_unflushed {
-                following.tell_flushed(id);
+                following.queue_ack(id);
             }
             replica.mark_dirty();
             let following = follower_on(&mut replica.role, stream).expect("it followed just now");

@@ -13,7 +13,7 @@ use replication::follower::Effect;
 use runtime::local;
 
 use crate::limits;
-use crate::shard::follow::{Followers, Wanted};
+use crate::shard::follow::{Followers, Truncation};
 use crate::shard::replicas::{Following, Role};
 use crate::shard::streams::LeaderStream;
 use crate::shard::streams::leader_stream::Outbox;
@@ -49,8 +49,8 @@ async fn run(followers: &Rc<Followers>, stream: &Rc<LeaderStream>, mut writer: W
 /// Waits until there is a message to send.
 async fn wait(followers: &Followers, stream: &LeaderStream) {
     match stream.later_due() {
-        None => stream.news.notified().await,
-        Some(due) => or(stream.news.notified(), followers.cx.rt.sleep_until(due)).await,
+        None => stream.wake_sender.notified().await,
+        Some(due) => or(stream.wake_sender.notified(), followers.cx.rt.sleep_until(due)).await,
     }
     stream.open_those_due(followers.cx.rt.now());
 }
@@ -70,7 +70,7 @@ impl Followers {
                 if let Some(following) = follower_on(&mut replica.role, stream).filter(|_| is_ours) {
                     match following.follower.open(replica.log.epochs()) {
                         Effect::Ask(request) => frame.open(id, &request),
-                        Effect::Truncate(to) => to_truncate.push((id, Wanted::Truncate(to))),
+                        Effect::Truncate(to) => to_truncate.push((id, Truncation::To(to))),
                         effect => unreachable!("opening a session asks or truncates, but gave {effect:?}"),
                     }
                 }
@@ -89,7 +89,7 @@ impl Followers {
                 }
             }
         }
-        to_truncate.into_iter().for_each(|(id, wanted)| self.truncate(id, wanted));
+        to_truncate.into_iter().for_each(|(id, truncation)| self.truncate(id, truncation));
     }
 }
 

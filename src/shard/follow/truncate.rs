@@ -27,8 +27,8 @@ use crate::shard::replicas::{LocalReplica, Role};
 
 /// What to do with a follower's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Wanted {
-    Truncate(LogEndOffset),
+pub(crate) enum Truncation {
+    To(LogEndOffset),
     /// Replace the log by an empty one that starts at this offset.
     BeginAt(LogStartOffset),
 }
@@ -76,18 +76,18 @@ impl Truncations {
 
 impl Followers {
     /// Starts a truncation. When it ends, the follower requests the next replication session.
-    pub(in crate::shard) fn truncate(self: &Rc<Self>, id: PartitionId, wanted: Wanted) {
+    pub(in crate::shard) fn truncate(self: &Rc<Self>, id: PartitionId, truncation: Truncation) {
         let number = self.truncations.next_number.replace(self.truncations.next_number.get() + 1);
         let before = self.truncations.set(id, Progress::Waits(number));
         assert_eq!(before, None, "{id:?} is being truncated already");
         self.replicas.table_mut().get_mut(id).expect("only an open log is truncated").is_truncating = true;
         let followers = self.clone();
         self.cx.rt.spawn(async move {
-            let outcome = match wanted {
-                Wanted::Truncate(to) => followers.truncate_to(id, number, to).await,
+            let outcome = match truncation {
+                Truncation::To(to) => followers.truncate_to(id, number, to).await,
                 // It was cancelled before this task first ran.
-                Wanted::BeginAt(_) if followers.truncations.get(id) != Some(Progress::Waits(number)) => Ok(None),
-                Wanted::BeginAt(at) => followers.begin_at(id, at).await.map(Some),
+                Truncation::BeginAt(_) if followers.truncations.get(id) != Some(Progress::Waits(number)) => Ok(None),
+                Truncation::BeginAt(at) => followers.begin_at(id, at).await.map(Some),
             };
             match outcome {
                 Ok(None) => return,
@@ -137,7 +137,7 @@ impl Followers {
         let mark = self.logs.dir.recovery.note_epoch(id, EpochChange::Truncate { end_offset: to.0 });
         self.logs.dir.make_epochs_durable(mark).await;
         let done = match plan {
-            Some(plan) => match self.execute_cut(id, plan).await {
+            Some(plan) => match self.execute_truncation(id, plan).await {
                 Some(done) => Some(done),
                 None => {
                     drop(pass);
@@ -153,7 +153,7 @@ impl Followers {
 
     /// Executes a truncation, and repeats it after disk errors such as a full disk. Returns `None` if it gave up
     /// because another task waits for the truncation to end: that task may delete the topic, which frees space.
-    async fn execute_cut(&self, id: PartitionId, mut plan: TruncatePlan) -> Option<TruncateDone> {
+    async fn execute_truncation(&self, id: PartitionId, mut plan: TruncatePlan) -> Option<TruncateDone> {
         let name = self.cx.name_of(id);
         let goes_on = |_: &DiskError| self.truncations.get(id) != Some(Progress::IsAwaited);
         let notice = format_args!("the truncation of {name} waits");
@@ -220,7 +220,7 @@ impl Followers {
         if let Role::Follower(following) = &mut replica.role {
             following.follower.on_truncated(LogEndOffset(end));
         }
-        replica.show();
+        replica.update_metrics();
         self.replicas.count_tail(replica);
         self.logs.dir.recovery.on_moved();
         Ok(())

@@ -1,7 +1,7 @@
 //! The clock that decides how old records are: the wall clock, protected against wrong jumps forward.
 //!
 //! *Invariants*: this clock is never ahead of the wall clock. It follows a jump forward only after
-//! [`JUMP_BELIEVED_AFTER`]: if the wall clock is corrected within that time, no record is deleted too early. It follows
+//! [`JUMP_TRUSTED_AFTER`]: if the wall clock is corrected within that time, no record is deleted too early. It follows
 //! a jump back at once, because that only makes records younger.
 //! *Not here*: a clock that is wrong from the start, which cannot be detected.
 
@@ -10,7 +10,7 @@ use std::time::Duration;
 use model::Monotonic;
 
 /// The time that operators have to notice and correct a wrong clock.
-const JUMP_BELIEVED_AFTER: Duration = Duration::from_secs(3600);
+const JUMP_TRUSTED_AFTER: Duration = Duration::from_secs(3600);
 /// How much the wall clock may gain between two readings without counting as a jump.
 const GAIN_MS_MAX: i64 = 60_000;
 
@@ -24,21 +24,21 @@ pub(super) struct AgeClock {
 #[derive(Clone, Copy)]
 struct Reading {
     at: Monotonic,
-    believed_ms: i64,
+    trusted_ms: i64,
 }
 
 impl AgeClock {
     /// Returns the time by which ages are measured, given the readings of both clocks. Must be called regularly.
     pub(super) fn read(&mut self, now: Monotonic, wall_ms: i64) -> i64 {
         let expected_ms = self.last.map_or(wall_ms, |last| {
-            last.believed_ms.saturating_add(i64::try_from(now.since(last.at).as_millis()).unwrap_or(i64::MAX))
+            last.trusted_ms.saturating_add(i64::try_from(now.since(last.at).as_millis()).unwrap_or(i64::MAX))
         });
         let has_jumped = wall_ms > expected_ms.saturating_add(GAIN_MS_MAX);
         self.jumped_at = has_jumped.then(|| self.jumped_at.unwrap_or(now));
-        let is_doubted = self.jumped_at.is_some_and(|at| now.since(at) < JUMP_BELIEVED_AFTER);
-        let believed_ms = if is_doubted { expected_ms } else { wall_ms };
-        self.last = Some(Reading { at: now, believed_ms });
-        believed_ms
+        let is_suspect = self.jumped_at.is_some_and(|at| now.since(at) < JUMP_TRUSTED_AFTER);
+        let trusted_ms = if is_suspect { expected_ms } else { wall_ms };
+        self.last = Some(Reading { at: now, trusted_ms });
+        trusted_ms
     }
 }
 

@@ -25,9 +25,9 @@ use crate::shard::replicas::Replicas;
 
 /// The minimum interval between two searches for logs to compact, regardless of the configuration, because each search
 /// visits every log.
-const LOOK_INTERVAL_MIN: Duration = Duration::from_millis(100);
+const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(100);
 /// How often a compaction that pauses checks whether it is still wanted.
-const REST_MAX: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a round waits for the maintenance of a log that it has rolled. A log that takes longer waits a round.
 const SEAL_WAIT: Duration = Duration::from_secs(1);
 /// How long to wait after a failed compaction before the same log is tried again. The pause doubles with each failure.
@@ -52,8 +52,8 @@ impl Cleaner {
     /// Runs for as long as the shard lives.
     pub(in crate::shard) async fn run(mut self) {
         let interval =
-            |broker: &BrokerConfig| Duration::from_millis(broker.log_cleaner_backoff_ms).max(LOOK_INTERVAL_MIN);
-        while self.rest(limits::HOUSEKEEPING_INTERVAL, interval, || !self.cx.is_stopping()).await {
+            |broker: &BrokerConfig| Duration::from_millis(broker.log_cleaner_backoff_ms).max(CHECK_INTERVAL_MIN);
+        while self.pause(limits::HOUSEKEEPING_INTERVAL, interval, || !self.cx.is_stopping()).await {
             while self.round().await {}
         }
     }
@@ -108,19 +108,19 @@ impl Cleaner {
     }
 
     async fn execute(&self, id: PartitionId, plan: CompactionPlan) -> Result<(), CompactError> {
-        let rested = Cell::new(self.cx.rt.now());
+        let resumed = Cell::new(self.cx.rt.now());
         let pace = async |bytes: usize| {
-            let time = self.cx.rt.now().since(rested.get());
+            let time = self.cx.rt.now().since(resumed.get());
             let pause = |broker: &BrokerConfig| {
                 let bytes_per_second = broker.log_cleaner_io_max_bytes_per_second / self.cx.shards as f64;
                 time.max(Duration::from_secs_f64(bytes as f64 / bytes_per_second))
             };
-            let goes_on = self.rest(REST_MAX, pause, || self.runs_with(id, Log::wants_compaction)).await;
-            self.logs.dir.count_pause(Class::Compaction, self.cx.rt.now().since(rested.get()) - time);
+            let goes_on = self.pause(POLL_INTERVAL, pause, || self.runs_with(id, Log::wants_compaction)).await;
+            self.logs.dir.count_pause(Class::Compaction, self.cx.rt.now().since(resumed.get()) - time);
             if self.logs.dir.has_producers() {
                 self.logs.dir.give_way().await;
             }
-            rested.set(self.cx.rt.now());
+            resumed.set(self.cx.rt.now());
             goes_on
         };
         let mut rest = Some(plan.read_keys(&pace).await?);
@@ -135,7 +135,7 @@ impl Cleaner {
 
     /// Sleeps for the configured `pause`, in steps of at most `piece` because operators may change the setting
     /// meanwhile. Returns false as soon as `goes_on` returns false.
-    async fn rest(
+    async fn pause(
         &self,
         piece: Duration,
         pause: impl Fn(&BrokerConfig) -> Duration,
@@ -192,8 +192,8 @@ impl Cleaner {
         let queued = self.replicas.table_mut().get_mut(id).map(|replica| replica.log.replace(replacement));
         let keep_maintaining = async {
             while self.runs_with(id, |log| log.is_offline().is_none()) {
-                or(self.logs.maintain_at_once(id), self.cx.rt.sleep(REST_MAX)).await;
-                self.cx.rt.sleep(REST_MAX).await;
+                or(self.logs.maintain_at_once(id), self.cx.rt.sleep(POLL_INTERVAL)).await;
+                self.cx.rt.sleep(POLL_INTERVAL).await;
             }
             Err(CompactError::Stopped)
         };

@@ -27,8 +27,8 @@ pub(crate) struct Notices<Subject> {
 
 #[derive(Default)]
 struct Noticed {
-    untold: Sum,
-    told_at: Option<Monotonic>,
+    unlogged: Sum,
+    logged_at: Option<Monotonic>,
 }
 
 impl<Subject> Default for Notices<Subject> {
@@ -40,24 +40,24 @@ impl<Subject> Default for Notices<Subject> {
 impl<Subject: Ord + Clone> Notices<Subject> {
     /// Adds records to the sum of a subject.
     pub(crate) fn count(&mut self, subject: Subject, more: Sum) {
-        let untold = &mut self.subjects.entry(subject).or_default().untold;
-        untold.records += more.records;
-        untold.bytes += more.bytes;
+        let unlogged = &mut self.subjects.entry(subject).or_default().unlogged;
+        unlogged.records += more.records;
+        unlogged.bytes += more.bytes;
     }
     /// Takes the sums that must be logged now.
     pub(crate) fn take_due(&mut self, now: Monotonic) -> Vec<(Subject, Sum)> {
         let mut due = Vec::new();
         self.subjects.retain(|subject, noticed| {
-            let is_recent = noticed.told_at.is_some_and(|at| now.since(at) < INTERVAL);
+            let is_recent = noticed.logged_at.is_some_and(|at| now.since(at) < INTERVAL);
             if is_recent {
                 return true;
             }
-            let untold = std::mem::take(&mut noticed.untold);
-            if untold == Sum::default() {
+            let unlogged = std::mem::take(&mut noticed.unlogged);
+            if unlogged == Sum::default() {
                 return false;
             }
-            noticed.told_at = Some(now);
-            due.push((subject.clone(), untold));
+            noticed.logged_at = Some(now);
+            due.push((subject.clone(), unlogged));
             true
         });
         due

@@ -20,7 +20,7 @@ impl Housekeeping {
     }
 
     /// Logs the lines that are due.
-    pub(super) fn tell_refused(&self) {
+    pub(super) fn log_refused(&self) {
         for (topic, Sum { records, bytes }) in self.timestamps_refused.borrow_mut().take_due(self.cx.rt.now()) {
             tracing::warn!(
                 "refused {records} records ({bytes} bytes) for topic {topic}: their timestamps are outside what \

@@ -22,9 +22,9 @@ use crate::shard::replicas::Role;
 
 /// Delay between startup and the first check, as in Kafka. It is also the check interval while a log lacks space or
 /// another resource.
-const FIRST_LOOK: Duration = Duration::from_secs(30);
+const FIRST_CHECK: Duration = Duration::from_secs(30);
 /// The minimum interval between two checks, regardless of the configuration, because each check visits every log.
-const LOOK_INTERVAL_MIN: Duration = Duration::from_millis(500);
+const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(500);
 /// The number of logs that are checked at the same time.
 const LOGS_AT_ONCE: usize = 4;
 /// The number of logs that are checked before yielding to other tasks.
@@ -37,21 +37,21 @@ impl Housekeeping {
     /// Runs for as long as the shard lives.
     pub(super) async fn apply_retention(&self) {
         let interval =
-            Duration::from_millis(self.cx.config.broker.log_retention_check_interval_ms).max(LOOK_INTERVAL_MIN);
-        let pause = interval.min(FIRST_LOOK);
+            Duration::from_millis(self.cx.config.broker.log_retention_check_interval_ms).max(CHECK_INTERVAL_MIN);
+        let pause = interval.min(FIRST_CHECK);
         let (mut clock, mut notices) = (AgeClock::default(), Notices::default());
-        let mut next_look = self.cx.rt.now().after(pause);
+        let mut next_check = self.cx.rt.now().after(pause);
         loop {
             self.cx.rt.sleep(pause).await;
             let wall_ms = clock.read(self.cx.rt.now(), self.cx.rt.wall_ms());
             self.remove_set_aside(SetAside::Delete, i64::MAX).await;
-            if self.cx.rt.now() < next_look && !self.lacks_anything() {
+            if self.cx.rt.now() < next_check && !self.lacks_anything() {
                 continue;
             }
-            next_look = self.cx.rt.now().after(interval);
+            next_check = self.cx.rt.now().after(interval);
             self.remove_set_aside(SetAside::Stray, wall_ms - limits::STRAY_KEPT_MS).await;
-            self.look_over_all(wall_ms).await;
-            self.tell_deleted(&mut notices);
+            self.check_all(wall_ms).await;
+            self.log_deleted(&mut notices);
         }
     }
 
@@ -71,17 +71,17 @@ impl Housekeeping {
         }
     }
 
-    async fn look_over_all(&self, wall_ms: i64) {
+    async fn check_all(&self, wall_ms: i64) {
         let ids: Vec<PartitionId> = self.replicas.table().ids();
         for some in ids.chunks(LOGS_PER_TURN) {
-            let looks = stream::iter(some).map(|id| self.look_over(*id, wall_ms));
-            looks.buffer_unordered(LOGS_AT_ONCE).collect::<Vec<()>>().await;
+            let checks = stream::iter(some).map(|id| self.check(*id, wall_ms));
+            checks.buffer_unordered(LOGS_AT_ONCE).collect::<Vec<()>>().await;
             self.cx.rt.yield_now().await;
         }
     }
 
     /// Checks one log, and waits for the maintenance that is due.
-    async fn look_over(&self, id: PartitionId, wall_ms: i64) {
+    async fn check(&self, id: PartitionId, wall_ms: i64) {
         {
             let table = &mut *self.replicas.table_mut();
             let Some(replica) = table.get_mut(id) else { return };
@@ -98,7 +98,7 @@ impl Housekeeping {
     }
 
     /// Logs what was deleted, and why.
-    fn tell_deleted(&self, notices: &mut Notices<DeletedOf>) {
+    fn log_deleted(&self, notices: &mut Notices<DeletedOf>) {
         for replica in self.replicas.table_mut().iter_mut() {
             for (reason, deleted) in replica.log.take_deleted() {
                 let sum = Sum { records: deleted.records, bytes: deleted.bytes };

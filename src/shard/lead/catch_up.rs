@@ -17,10 +17,10 @@ use crate::limits;
 use crate::shard::log_dir::{Class, LogDir, Step};
 use crate::shard::replicas::Role;
 use crate::shard::streams::FollowerStream;
-use crate::shard::streams::follower_stream::Place;
+use crate::shard::streams::follower_stream::Cursor;
 
 /// A chunk of records that was read from disk for a follower.
-struct Piece {
+struct Chunk {
     session: u32,
     done: ReadDone,
     dir: Rc<LogDir>,
@@ -31,30 +31,30 @@ struct Piece {
 /// Reads for as long as the stream lives.
 pub(super) async fn run(leaders: Rc<Leaders>, stream: Rc<FollowerStream>) {
     let bytes_per_second = leaders.cx.config.broker.replica_catch_up_bytes_per_second_max as f64;
-    let (mut under_way, mut window) = (VecDeque::new(), 1);
+    let (mut in_flight, mut window) = (VecDeque::new(), 1);
     while !stream.is_over.get() {
         let next = {
             let state = &mut *stream.state.borrow_mut();
-            if state.caught.is_none() {
+            if state.disk_chunk.is_none() {
                 state.to_read_first.pop_front().or_else(|| state.to_read.pop_front())
             } else {
                 None
             }
         };
         let Some(id) = next else {
-            stream.behind.notified().await;
+            stream.wake_disk_reader.notified().await;
             continue;
         };
         let begun = leaders.cx.rt.now();
-        let Some(Piece { session, done, dir, is_urgent }) = leaders.read_for(&stream, id).await else { continue };
+        let Some(Chunk { session, done, dir, is_urgent }) = leaders.read_for(&stream, id).await else { continue };
         let bytes = done.records.len();
-        under_way.push_back((id, session, done.next_offset));
-        stream.state.borrow_mut().caught = Some((id, session, done));
-        stream.news.notify();
+        in_flight.push_back((id, session, done.next_offset));
+        stream.state.borrow_mut().disk_chunk = Some((id, session, done));
+        stream.wake_sender.notify();
         window = dir.catch_up_chunks(window, is_urgent);
         // A follower may ignore one partition for seconds, and the others must not wait for that.
         let deadline = leaders.cx.rt.now().after(limits::CATCH_UP_ACK_MAX);
-        for (id, session, end_offset) in under_way.drain(..under_way.len().saturating_sub(window - 1)) {
+        for (id, session, end_offset) in in_flight.drain(..in_flight.len().saturating_sub(window - 1)) {
             or(stream.acknowledged(id, session, end_offset), leaders.cx.rt.sleep_until(deadline)).await;
         }
         // Even one chunk at a time keeps the follower's disk busy.
@@ -68,11 +68,11 @@ pub(super) async fn run(leaders: Rc<Leaders>, stream: Rc<FollowerStream>) {
 impl Leaders {
     /// Reads the records that a partition's follower needs next. `None`: the follower needs none, or the log
     /// does not have them.
-    async fn read_for(&self, stream: &FollowerStream, id: PartitionId) -> Option<Piece> {
+    async fn read_for(&self, stream: &FollowerStream, id: PartitionId) -> Option<Chunk> {
         let (session, offset, leader_epoch) = {
             let state = stream.state.borrow();
-            let Place { session, next_offset, leader_epoch, .. } =
-                state.open.get(&id).filter(|position| position.is_reading)?.place;
+            let Cursor { session, next_offset, leader_epoch, .. } =
+                state.open.get(&id).filter(|progress| progress.is_reading)?.cursor;
             (session, next_offset, leader_epoch)
         };
         let (planned, dir, log_end, is_in_sync) = {
@@ -107,14 +107,17 @@ impl Leaders {
                 }
                 let before = stream.state.borrow_mut().at(id, session)?.log_end_at_read.replace(log_end);
                 let appended = log_end - before.unwrap_or(log_end);
-                Some(Piece { session, is_urgent: is_in_sync || 2 * appended > done.next_offset - offset, done, dir })
+                Some(Chunk { session, is_urgent: is_in_sync || 2 * appended > done.next_offset - offset, done, dir })
             }
             Err(error) => {
                 // Retention has deleted the records meanwhile. The follower requests a new session, and is told where
                 // the log begins.
                 if error != ReadError::OutOfRange {
                     let name = self.cx.name_of(id);
-                    tracing::error!("{name}: broker {} cannot be sent what follows {offset}: {error}", stream.broker.0);
+                    tracing::error!(
+                        "{name}: cannot read offset {offset} for follower {}; closing its session: {error}",
+                        stream.broker.0
+                    );
                 }
                 stream.close(id);
                 self.replicas.update(|table, effects| self.leave(table, stream, id, effects));

@@ -11,7 +11,7 @@ use crate::message::{DeleteRecordsError, DeleteRecordsPart, FetchError};
 use crate::shard::replicas::Role;
 
 /// How often a deletion that waits for replicas checks which of them are in sync.
-const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Leaders {
     /// Raises log start offsets, durably: after the reply, neither a restart nor another leader brings the records
@@ -58,7 +58,7 @@ impl Leaders {
                 return Err(DeleteRecordsError::TimedOut);
             }
             // A replica that fails leaves the in-sync replicas without sending anything, so check again after a while.
-            let look_again = self.cx.rt.sleep(LOOK_INTERVAL.min(answer_by.since(now)));
+            let look_again = self.cx.rt.sleep(CHECK_INTERVAL.min(answer_by.since(now)));
             or(self.log_starts_moved.next(), look_again).await;
         }
     }
@@ -75,7 +75,7 @@ impl Leaders {
                 let replica = table.get_mut(part.partition).expect("it is led here");
                 replica.log.trim(to);
                 replica.role.on_trimmed(part.partition, LogStartOffset(to), effects);
-                replica.show();
+                replica.update_metrics();
             });
         }
         Ok(to.max(log_start_offset))

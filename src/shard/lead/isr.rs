@@ -23,14 +23,14 @@ impl Leaders {
     pub(crate) async fn keep_time(self: Rc<Self>) {
         // The controller replaces a leader that it has not heard from for one session timeout. A leader needs about half of
         // that time to notice that it has lost the controller, so only the other half is left.
-        let patience = Duration::from_millis(self.cx.config.broker.broker_session_timeout_ms / 2);
+        let controller_timeout = Duration::from_millis(self.cx.config.broker.broker_session_timeout_ms / 2);
         while !self.cx.is_stopping() {
             self.replicas.until_timer_is_wanted().await;
             loop {
                 let is_produce_waiting = self.replicas.produces_waiting() > 0;
                 let pause = if is_produce_waiting { limits::PRODUCE_TIMEOUT_SWEEP } else { limits::ISR_CHECK_INTERVAL };
                 self.cx.rt.sleep(pause).await;
-                if !self.look_at_replicas(patience) && !is_produce_waiting {
+                if !self.tick(controller_timeout) && !is_produce_waiting {
                     break;
                 }
             }
@@ -46,27 +46,27 @@ impl Leaders {
             let proposals = self.replicas.proposals.take();
             if !proposals.is_empty() {
                 // Without a controller, the same changes are proposed twice a second. They are logged once.
-                let news = self.take_news(&proposals);
-                report::proposed(&self.replicas.table(), &news, self.cx.rt.now());
+                let unlogged = self.take_unlogged(&proposals);
+                report::proposed(&self.replicas.table(), &unlogged, self.cx.rt.now());
                 let answers = self.ask_for(&proposals).await;
-                report::answered(answers.as_deref(), news.len());
+                report::answered(answers.as_deref(), unlogged.len());
                 self.on_isr_answers(&proposals, answers.as_deref());
             }
         }
     }
 
     /// Returns the proposals that differ from the previous proposal for the same partition, and remembers them.
-    fn take_news(&self, proposals: &[IsrProposal]) -> Vec<IsrProposal> {
+    fn take_unlogged(&self, proposals: &[IsrProposal]) -> Vec<IsrProposal> {
         let table = &mut *self.replicas.table_mut();
-        let mut is_news = |proposal: &&IsrProposal| {
+        let mut is_new = |proposal: &&IsrProposal| {
             let Some(leading) = table.leading(proposal.partition) else { return true };
-            leading.told_proposal.replace((*proposal).clone()).as_ref() != Some(*proposal)
+            leading.logged_proposal.replace((*proposal).clone()).as_ref() != Some(*proposal)
         };
-        proposals.iter().filter(|proposal| is_news(proposal)).cloned().collect()
+        proposals.iter().filter(|proposal| is_new(proposal)).cloned().collect()
     }
 
     /// Runs the leaders' timers. Returns whether some leader still needs its timer.
-    fn look_at_replicas(&self, patience: Duration) -> bool {
+    fn tick(&self, controller_timeout: Duration) -> bool {
         let now = self.cx.rt.now();
         let has_controller = self.cx.image().controller().is_some();
         self.replicas.refuse_early(now);
@@ -79,7 +79,7 @@ impl Leaders {
                     has_more = true;
                     match has_controller {
                         true => leading.leader.on_tick(now, effects),
-                        false => leading.leader.on_tick_without_controller(now, patience, effects),
+                        false => leading.leader.on_tick_without_controller(now, controller_timeout, effects),
                     }
                     leading.on_moved(replica.id);
                 }
@@ -107,7 +107,7 @@ impl Leaders {
                 {
                     leading.leader.on_isr_answer(partition_epoch, answer, now, effects);
                     leading.on_moved(id);
-                    replica.show();
+                    replica.update_metrics();
                 }
             }
         });

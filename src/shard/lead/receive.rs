@@ -16,9 +16,9 @@ use storage::log::{Log, ReadError};
 
 use super::Leaders;
 use crate::limits;
-use crate::shard::replicas::{Leading, Role, Table};
+use crate::shard::replicas::{BeginOffset, Leading, Role, Table};
 use crate::shard::streams::FollowerStream;
-use crate::shard::streams::follower_stream::Place;
+use crate::shard::streams::follower_stream::Cursor;
 
 /// Why a stream is closed.
 #[derive(Debug, thiserror::Error)]
@@ -43,7 +43,7 @@ pub(super) async fn run(
         }
         leaders.on_follower_frame(stream, Entries::of(body))?;
         while stream.has_many_answers() {
-            stream.answered.notified().await;
+            stream.wake_receiver.notified().await;
         }
     }
     Ok(())
@@ -69,7 +69,8 @@ impl Leaders {
             Message::Deleted(start) => self.on_deleted(table, stream, id, &start),
             Message::Ack(ack) => {
                 if let Err(fault) = self.on_ack(table, stream, id, &ack, effects) {
-                    tracing::warn!("{}: an acknowledgement is refused: {fault}", self.cx.name_of(id));
+                    let (name, follower) = (self.cx.name_of(id), stream.broker.0);
+                    tracing::warn!("{name}: follower {follower} sent an invalid ack; closing its session: {fault}");
                     stream.close(id);
                     self.leave(table, stream, id, effects);
                 }
@@ -104,7 +105,7 @@ impl Leaders {
         }
         stream.on_ack(id, ack.session, ack.flushed_end_offset, leader.offsets().log_end().0);
         leading.on_moved(id);
-        replica.show();
+        replica.update_metrics();
         Ok(())
     }
 
@@ -133,8 +134,10 @@ impl Leaders {
         };
         let request = &leading.vet_session(log, (stream.broker, stream.broker_epoch), *request);
         match leading.begin_offset(log, request) {
-            Ok(begin_offset) => answer_session_request(leading, log, stream, id, request, begin_offset, effects),
-            Err(offset) => {
+            BeginOffset::Known(begin_offset) => {
+                answer_session_request(leading, log, stream, id, request, begin_offset, effects)
+            }
+            BeginOffset::OnDisk { offset } => {
                 if leading.begin_search(offset) {
                     self.cx.rt.spawn(self.clone().find_batch(id, offset));
                 }
@@ -162,7 +165,9 @@ impl Leaders {
             Err(ReadError::OutOfRange) => None,
             Err(error) => {
                 let name = self.cx.name_of(id);
-                tracing::error!("{name}: followers cannot begin, for offset {offset} cannot be read: {error}");
+                tracing::error!(
+                    "{name}: cannot read offset {offset}; followers that need it stay out of sync: {error}"
+                );
                 self.cx.rt.sleep(limits::REPLICA_REFUSED_MAX).await;
                 None
             }
@@ -213,11 +218,11 @@ fn answer_session_request(
         // If the log start lies inside a batch, a new follower's log begins at that batch's base offset, which is below
         // the log start and cannot be read. A read from the log start returns the whole batch.
         let next_offset = end_offset.max(leading.leader.offsets().log_start().0);
-        Place { session, leader_epoch, next_offset, under_way: 0 }
+        Cursor { session, leader_epoch, next_offset, in_flight_bytes: 0 }
     });
     stream.on_answer(id, begin, request.session, answer);
-    let offsets = TombstoneOffsets { complete_from: log.tombstones_complete_from(), ..leading.tombstones.told };
+    let offsets = TombstoneOffsets { complete_from: log.tombstones_complete_from(), ..leading.tombstones.sent };
     if offsets != TombstoneOffsets::default() {
-        stream.tell_tombstones(id, offsets);
+        stream.queue_tombstones(id, offsets);
     }
 }

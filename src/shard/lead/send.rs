@@ -15,13 +15,13 @@ use super::Leaders;
 use crate::limits;
 use crate::shard::replicas::{Leading, LocalReplica, Role, Table};
 use crate::shard::streams::FollowerStream;
-use crate::shard::streams::follower_stream::{Answer, Place, State as StreamState};
+use crate::shard::streams::follower_stream::{Cursor, Notice, State as StreamState};
 
 /// Sends for as long as the stream lives.
 pub(super) async fn run(leaders: Rc<Leaders>, stream: Rc<FollowerStream>, mut writer: WriteHalf) {
     let mut frame = EntryWriter::default();
     while !stream.is_over.get() {
-        stream.news.notified().await;
+        stream.wake_sender.notified().await;
         // Yield, so that batches that other tasks are about to append go into the same write.
         leaders.cx.rt.yield_now().await;
         while !stream.is_over.get() {
@@ -45,16 +45,16 @@ impl Leaders {
     fn fill_frame(&self, stream: &FollowerStream, frame: &mut EntryWriter) {
         let table = &*self.replicas.table();
         let state = &mut *stream.state.borrow_mut();
-        answers(state, frame);
-        if state.answers.is_empty() {
-            stream.answered.notify();
+        add_notices(state, frame);
+        if state.notices.is_empty() {
+            stream.wake_receiver.notify();
         }
-        caught(stream, state, table, frame);
+        add_disk_chunk(stream, state, table, frame);
         while frame.body().len() < limits::REPLICA_FRAME_BYTES
-            && state.under_way < stream.window.stream_bytes
-            && let Some((id, place)) = state.next_ready()
+            && state.in_flight_bytes < stream.window.stream_bytes
+            && let Some((id, cursor)) = state.next_ready()
         {
-            match led(table, id, &place).map(|(log, leading)| batches(id, &place, leading, log, stream, frame)) {
+            match led(table, id, &cursor).map(|(log, leading)| add_batches(id, &cursor, leading, log, stream, frame)) {
                 Some(Added::Batches { next_offset, bytes, is_all }) => {
                     state.on_sent(id, next_offset, bytes);
                     if !is_all {
@@ -64,15 +64,15 @@ impl Leaders {
                 Some(Added::Nothing) | None => {}
                 Some(Added::OnDisk { is_in_sync }) => {
                     state.read_from_disk(id, is_in_sync);
-                    stream.behind.notify();
+                    stream.wake_disk_reader.notify();
                 }
             }
         }
         while frame.body().len() < limits::REPLICA_FRAME_BYTES
-            && let Some((id, place)) = state.next_quiet()
+            && let Some((id, cursor)) = state.next_moved()
         {
-            if let Some((_, leading)) = led(table, id, &place) {
-                frame.data(id, &head(&place, leading), |_| {});
+            if let Some((_, leading)) = led(table, id, &cursor) {
+                frame.data(id, &header(&cursor, leading), |_| {});
             }
         }
     }
@@ -92,74 +92,75 @@ enum Added {
     OnDisk { is_in_sync: bool },
 }
 
-fn answers(state: &mut StreamState, frame: &mut EntryWriter) {
+fn add_notices(state: &mut StreamState, frame: &mut EntryWriter) {
     while frame.body().len() < limits::REPLICA_FRAME_BYTES
-        && let Some((id, answer)) = state.answers.pop_front()
+        && let Some((id, notice)) = state.notices.pop_front()
     {
-        match answer {
-            Answer::To(session, answer) => frame.answer(id, session, answer),
-            Answer::Closed(session) => frame.closed(id, session),
-            Answer::Tombstones(session, offsets) => frame.tombstones(id, session, offsets),
+        match notice {
+            Notice::Answer(session, answer) => frame.answer(id, session, answer),
+            Notice::Closed(session) => frame.closed(id, session),
+            Notice::Tombstones(session, offsets) => frame.tombstones(id, session, offsets),
         }
     }
 }
 
 /// Adds the records that were read from the disk for a follower that is far behind.
-fn caught(stream: &FollowerStream, state: &mut StreamState, table: &Table, frame: &mut EntryWriter) {
-    let Some((id, session, done)) = state.caught.take() else { return };
-    stream.behind.notify();
+fn add_disk_chunk(stream: &FollowerStream, state: &mut StreamState, table: &Table, frame: &mut EntryWriter) {
+    let Some((id, session, done)) = state.disk_chunk.take() else { return };
+    stream.wake_disk_reader.notify();
     // If the follower has opened another session meanwhile, these records are dropped: the new session begins at
     // another offset.
-    let Some(position) = state.at(id, session) else { return };
-    position.is_reading = false;
-    let place = position.place;
-    let Some((_, leading)) = led(table, id, &place) else { return };
+    let Some(progress) = state.at(id, session) else { return };
+    progress.is_reading = false;
+    let cursor = progress.cursor;
+    let Some((_, leading)) = led(table, id, &cursor) else { return };
     let is_all = done.next_offset == leading.leader.offsets().log_end().0;
-    frame.data(id, &head(&place, leading), |out| out.extend_from_slice(&done.records));
+    frame.data(id, &header(&cursor, leading), |out| out.extend_from_slice(&done.records));
     state.on_sent(id, done.next_offset, done.records.len());
     if !is_all {
         state.make_ready(id);
     }
 }
 
-/// The partition's log and leader, if this shard leads it in the leader epoch of `place`.
-fn led<'a>(table: &'a Table, id: PartitionId, place: &Place) -> Option<(&'a Log, &'a Leading)> {
+/// The partition's log and leader, if this shard leads it in the leader epoch of `cursor`.
+fn led<'a>(table: &'a Table, id: PartitionId, cursor: &Cursor) -> Option<(&'a Log, &'a Leading)> {
     let LocalReplica { role, log, .. } = table.get(id)?;
     match role {
-        Role::Leader(leading) if leading.leader.leader_epoch() == place.leader_epoch => Some((log, leading)),
+        Role::Leader(leading) if leading.leader.leader_epoch() == cursor.leader_epoch => Some((log, leading)),
         Role::Leader(_) | Role::Follower(_) => None,
     }
 }
 
-fn head(place: &Place, leading: &Leading) -> DataHead {
+fn header(cursor: &Cursor, leading: &Leading) -> DataHead {
     let offsets = leading.leader.offsets();
     DataHead {
-        leader_epoch: place.leader_epoch,
-        session: place.session,
+        leader_epoch: cursor.leader_epoch,
+        session: cursor.session,
         high_watermark: offsets.high_watermark().0,
         log_start_offset: offsets.log_start().0,
     }
 }
 
-fn batches(
+fn add_batches(
     id: PartitionId,
-    place: &Place,
+    cursor: &Cursor,
     leading: &Leading,
     log: &Log,
     stream: &FollowerStream,
     frame: &mut EntryWriter,
 ) -> Added {
     let log_end = leading.leader.offsets().log_end().0;
-    if place.next_offset >= log_end || place.under_way >= stream.window.partition_bytes {
+    if cursor.next_offset >= log_end || cursor.in_flight_bytes >= stream.window.partition_bytes {
         return Added::Nothing;
     }
-    if !log.holds_in_memory(place.next_offset) {
+    if !log.holds_in_memory(cursor.next_offset) {
         return Added::OnDisk { is_in_sync: leading.waits_for(stream.broker) };
     }
     let before = frame.body().len();
     let room = limits::REPLICA_FRAME_BYTES - before;
     let bytes_max = room.min(limits::REPLICA_READ_BYTES);
-    let next_offset = frame.data(id, &head(place, leading), |out| log.read_memory(place.next_offset, bytes_max, out));
+    let next_offset =
+        frame.data(id, &header(cursor, leading), |out| log.read_memory(cursor.next_offset, bytes_max, out));
     let bytes = frame.body().len() - before;
     Added::Batches { next_offset, bytes, is_all: next_offset == log_end }
 }

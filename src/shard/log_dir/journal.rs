@@ -21,7 +21,7 @@ use crate::limits;
 
 /// Maximum number of logs that one flush cycle writes back while the journal is being emptied: enough to finish soon,
 /// few enough not to delay the produces that arrive meanwhile.
-const HURRIED_LOGS: usize = 64;
+const URGENT_LOGS: usize = 64;
 
 /// The state of the shard's journal.
 #[derive(Default)]
@@ -32,7 +32,7 @@ pub(super) struct Journalling {
     /// Nothing new goes into the journal: it is being emptied.
     is_closed: bool,
     /// Everything must be written back soon, even if there is no other traffic.
-    in_haste: bool,
+    is_urgent: bool,
     /// Entries with a lower number than this are never replayed.
     first_number: u64,
     /// The next entry's number when housekeeping last checked.
@@ -63,9 +63,9 @@ impl Journalling {
     fn due<'a>(&mut self, logs: impl Iterator<Item = (PartitionId, &'a Log)>, has_entry: bool) -> Vec<PartitionId> {
         let owed_of =
             |lease| logs.filter(move |(_, log)| log.is_owed(lease) && log.is_offline().is_none()).map(|(id, _)| id);
-        if self.in_haste {
-            let due: Vec<PartitionId> = owed_of(None).take(HURRIED_LOGS).collect();
-            self.in_haste = !due.is_empty();
+        if self.is_urgent {
+            let due: Vec<PartitionId> = owed_of(None).take(URGENT_LOGS).collect();
+            self.is_urgent = !due.is_empty();
             return due;
         }
         // The journal has two files. While new entries fill the current file, logs that still have data in the other
@@ -89,7 +89,7 @@ impl LogDir {
         let journalling = &mut *self.journal.borrow_mut();
         let bounds = self.cx.config.journal;
         // A stopping shard writes everything back, because there is no later flush cycle to do it.
-        journalling.in_haste |= self.cx.is_stopping();
+        journalling.is_urgent |= self.cx.is_stopping();
         if logs >= bounds.logs_min && matches!(journalling.stage, Stage::Missing) && !self.cx.is_stopping() {
             journalling.stage = Stage::Making;
             self.cx.rt.spawn(self.clone().make_journal());
@@ -119,9 +119,11 @@ impl LogDir {
     pub(crate) fn keep_journal(&self) {
         let journalling = &mut *self.journal.borrow_mut();
         if let Stage::Made(_) = journalling.stage {
-            tracing::warn!("the shard's journal is not used any more: the next start needs what it holds");
+            tracing::warn!(
+                "the shard writes no more to its journal, which the next start must replay; flushing many logs is slower until then"
+            );
             journalling.stage = Stage::Kept;
-            journalling.in_haste = true;
+            journalling.is_urgent = true;
         }
     }
 
@@ -130,7 +132,7 @@ impl LogDir {
         let stage = match Journal::create(&self.disk, dir, self.cx.id.0 as u32, bytes, secret).await {
             Ok(journal) => Stage::Made(journal),
             Err(error) => {
-                tracing::warn!("flush cycles of many logs stay slow, the shard has no journal: {error}");
+                tracing::warn!("cannot create the shard's journal, so flushing many logs stays slow: {error}");
                 if error.is_shortage() {
                     self.cx.rt.sleep(limits::JOURNAL_RETRY).await;
                     Stage::Missing
@@ -144,12 +146,12 @@ impl LogDir {
 
     /// If no entry was written since the last call, requests that everything in the journal is written back to the
     /// logs' own files.
-    pub(crate) fn rest_journal(&self) {
+    pub(crate) fn write_back_if_idle(&self) {
         let journalling = &mut *self.journal.borrow_mut();
         let Stage::Made(journal) = &journalling.stage else { return };
         let seen = std::mem::replace(&mut journalling.seen_number, journal.next_number());
         if seen == journalling.seen_number && !journal.is_free() {
-            journalling.in_haste = true;
+            journalling.is_urgent = true;
             self.cycles.wake();
         }
     }
@@ -157,7 +159,7 @@ impl LogDir {
     /// Requests that a log's batches are written back soon, because a task waits for that.
     pub(crate) fn write_back_soon(&self, log: &Log) {
         if log.is_owed(None) {
-            self.journal.borrow_mut().in_haste = true;
+            self.journal.borrow_mut().is_urgent = true;
             self.cycles.wake();
         }
     }
@@ -182,7 +184,7 @@ impl LogDir {
                         return Err(NotOpened::Failed(why.into()));
                     }
                 }
-                journalling.in_haste = true;
+                journalling.is_urgent = true;
             }
             self.cycles.wake();
             // The last log that needed the journal may be closed meanwhile, and then no flush cycle follows: check

@@ -146,7 +146,7 @@ impl Logs {
                     Ok(_) => {
                         // The log keeps the appended batches, and writes them again later. Producers that wait get an
                         // error now.
-                        if replica.tell_shortage(was_short) {
+                        if replica.log_shortage(was_short) {
                             self.dir.on_disk_full();
                         }
                         if let Some(leader) = replica.role.leader_mut() {
@@ -160,7 +160,7 @@ impl Logs {
             }
             self.cx.metrics.journalled(cycle.journalled.len());
             if let Err(error) = &outcome.entry {
-                tracing::error!("the shard's journal cannot be written: {error}");
+                tracing::error!("cannot write the shard's journal; each log writes to its own file instead: {error}");
                 self.dir.keep_journal();
             }
             for (id, _pass, share) in cycle.journalled {
@@ -187,7 +187,7 @@ impl Logs {
         if replica.log.needs_flush() {
             replica.mark_dirty();
         }
-        replica.show();
+        replica.update_metrics();
         self.replicas.limit_tail(replica);
         self.maintain_if_due(replica, effects);
     }
@@ -196,7 +196,7 @@ impl Logs {
 impl LocalReplica {
     /// Reports in the server's log why this partition accepts no records for now, once per shortage. Returns whether
     /// the disk is full.
-    fn tell_shortage(&self, was_short: bool) -> bool {
+    fn log_shortage(&self, was_short: bool) -> bool {
         let is_full = self.log.shortage().is_some_and(|error| error.reason == DiskErrorReason::NoSpace);
         let Some(error) = self.log.shortage().filter(|_| !was_short) else { return is_full };
         let (topic, index) = (&self.metrics.topic, self.id.partition);

@@ -49,7 +49,7 @@ impl Logs {
         let log_start = replica.log.offsets().log_start_offset;
         if log_start > replica.role.offsets().log_start().0 {
             replica.role.on_trimmed(replica.id, LogStartOffset(log_start), effects);
-            replica.show();
+            replica.update_metrics();
             self.dir.recovery.on_moved();
         }
         let plan = plan?;
@@ -102,7 +102,10 @@ impl Logs {
             Ok(()) => {}
             Err(MaintenanceError::Postponed { error, is_first }) => {
                 if is_first {
-                    tracing::warn!("the maintenance of {} waits: {error}", self.cx.name_of(id));
+                    tracing::warn!(
+                        "{}: cannot roll, seal or delete segments for now, retrying: {error}",
+                        self.cx.name_of(id)
+                    );
                 }
                 self.dir.postpone(id);
             }

@@ -74,7 +74,10 @@ impl Reads {
                         dir.on_disk_unreadable();
                     }
                     let name = self.cx.name_of(part.partition);
-                    tracing::error!("{name} cannot be read at offset {}: {error}", part.offset);
+                    tracing::error!(
+                        "{name} cannot be read at offset {}; the consumer gets an error: {error}",
+                        part.offset
+                    );
                     read_error(error, log_start_offset, high_watermark)
                 })?;
                 if let Some(replica) = self.replicas.table_mut().get_mut(part.partition) {

@@ -13,7 +13,7 @@ use crate::message::LogSize;
 
 impl LocalReplica {
     /// Updates the metrics of the replica's offsets and, if it leads, of its followers.
-    pub(crate) fn show(&self) {
+    pub(crate) fn update_metrics(&self) {
         let (offsets, counters) = (self.role.offsets(), &self.metrics.counters);
         counters.log_start_offset.set(offsets.log_start().0);
         counters.high_watermark.set(offsets.high_watermark().0);

@@ -35,7 +35,7 @@ const FLUSH_WAIT: Duration = Duration::from_secs(30);
 
 /// The parameters shared by all parts of a produce order, and the time at which they are appended.
 #[derive(Clone, Copy)]
-struct Terms {
+struct AppendOptions {
     acks: Acks,
     deadline: Monotonic,
     now: Monotonic,
@@ -74,15 +74,16 @@ impl Replicas {
         assert!(parts > 0 && parts <= limits::PRODUCE_PARTS_MAX, "an order of {parts} parts");
         let pending =
             PendingProduce { open: parts, outcomes: smallvec![None; parts], caller, received: order.received, begun };
-        let terms = Terms { acks: order.acks, deadline: order.deadline, now: begun, now_ms: self.cx.rt.wall_ms() };
+        let options =
+            AppendOptions { acks: order.acks, deadline: order.deadline, now: begun, now_ms: self.cx.rt.wall_ms() };
         let (key, first) = (self.produces.borrow_mut().pending.insert(pending), order.parts[0].partition);
         self.update(|table, effects| {
             for (index, part) in order.parts.into_iter().enumerate() {
                 let ticket = ProduceTicket((key << PART_BITS | index) as u64);
-                match self.take_part(table, &part, ticket, terms, effects) {
+                match self.append_batch(table, &part, ticket, options, effects) {
                     Ok(()) => {}
                     Err(ProduceError::NotLeader) if self.is_about_to_lead(table, part.partition) => {
-                        self.produces.borrow_mut().early.push(Early::new(part, ticket, terms));
+                        self.produces.borrow_mut().early.push(Early::new(part, ticket, options));
                     }
                     Err(error) => self.refuse_part(&part, ticket, error),
                 }
@@ -98,21 +99,21 @@ impl Replicas {
     }
 
     /// Appends one part, which is finished when its `acks` are met.
-    fn take_part(
+    fn append_batch(
         &self,
         table: &mut Table,
         part: &ProducePart,
         ticket: ProduceTicket,
-        terms: Terms,
+        options: AppendOptions,
         effects: &mut Effects,
     ) -> Result<(), ProduceError> {
-        let Terms { acks, deadline, now, .. } = terms;
+        let AppendOptions { acks, deadline, now, .. } = options;
         let replica = table.get_mut(part.partition).ok_or_else(|| self.not_led(part.partition))?;
         // Requests that time out release their memory budget, but their batches stay in memory until they are written.
         if replica.dir.cycles.have_stalled(now, FLUSH_WAIT) {
             return Err(ProduceError::Storage);
         }
-        let Appended { base_offset, end_offset, log_append_time_ms } = self.append(replica, part, terms)?;
+        let Appended { base_offset, end_offset, log_append_time_ms } = self.append(replica, part, options)?;
         let leader = replica.role.leader_mut().expect("only a leader's log is appended to here");
         let flush_deadline = now.after(FLUSH_WAIT).max(deadline);
         let waiter = Waiter { ticket, base_offset, end_offset, log_append_time_ms, deadline, flush_deadline };
@@ -121,8 +122,13 @@ impl Replicas {
     }
 
     /// Appends one batch. For a duplicate, returns where the original batch is.
-    fn append(&self, replica: &mut LocalReplica, part: &ProducePart, terms: Terms) -> Result<Appended, ProduceError> {
-        let (Terms { acks, now, now_ms, .. }, skipped) = (terms, &mut self.produces.borrow_mut().skipped);
+    fn append(
+        &self,
+        replica: &mut LocalReplica,
+        part: &ProducePart,
+        options: AppendOptions,
+    ) -> Result<Appended, ProduceError> {
+        let (AppendOptions { acks, now, now_ms, .. }, skipped) = (options, &mut self.produces.borrow_mut().skipped);
         let Role::Leader(leading) = &mut replica.role else { return Err(self.not_led(part.partition)) };
         if !leading.leader.serves() {
             return Err(ProduceError::NotLeader);

@@ -64,15 +64,24 @@ pub(crate) struct Leading {
     /// Streams on which a follower has a session with this leader.
     pub(crate) streams: SmallVec<[Rc<FollowerStream>; 2]>,
     /// The high watermark and log start that the streams were last told.
-    told: (HighWatermark, LogStartOffset),
+    sent: (HighWatermark, LogStartOffset),
     /// The last proposed change of in-sync replicas, to log each change once.
-    pub(crate) told_proposal: Option<IsrProposal>,
+    pub(crate) logged_proposal: Option<IsrProposal>,
     pub(crate) tombstones: LeaderTombstones,
     /// The log start offsets that followers have reported.
     log_starts: SmallVec<[(BrokerId, i64); 2]>,
     /// The first offsets that followers need, each paired with the base offset of the batch that contains it (`None`
     /// while the search is running).
     begins: SmallVec<[(i64, Option<i64>); 1]>,
+}
+
+/// The base offset of the first batch that a follower needs.
+pub(crate) enum BeginOffset {
+    Known(i64),
+    /// The batch that contains `offset` must first be looked up on disk.
+    OnDisk {
+        offset: i64,
+    },
 }
 
 /// The maximum length of `begins`: followers of one partition mostly need the same offset.
@@ -208,30 +217,30 @@ impl Leading {
         self.leader.replica_status().possible_isr().any(|member| member == follower)
     }
     pub(crate) fn new(leader: Leader) -> Leading {
-        let told = (leader.offsets().high_watermark(), leader.offsets().log_start());
+        let sent = (leader.offsets().high_watermark(), leader.offsets().log_start());
         let (streams, log_starts, begins) = (SmallVec::new(), SmallVec::new(), SmallVec::new());
         Leading {
             leader,
             streams,
-            told,
-            told_proposal: None,
+            sent,
+            logged_proposal: None,
             tombstones: LeaderTombstones::default(),
             log_starts,
             begins,
         }
     }
 
-    /// Returns the offset at which a follower's log must begin if it has nothing in common with this one. That is the
-    /// base offset of a batch. `Err(offset)` means that the batch that contains `offset` must first be looked up on
-    /// disk.
-    pub(crate) fn begin_offset(&self, log: &Log, request: &SessionRequest) -> Result<i64, i64> {
+    /// Where a follower's log must begin if it has nothing in common with this one.
+    pub(crate) fn begin_offset(&self, log: &Log, request: &SessionRequest) -> BeginOffset {
         let is_current = request.leader_epoch == self.leader.leader_epoch();
-        let Some(offset) = self.leader.first_needed(request).filter(|_| is_current) else { return Ok(0) };
+        let Some(offset) = self.leader.first_needed(request).filter(|_| is_current) else {
+            return BeginOffset::Known(0);
+        };
         if offset >= self.leader.offsets().log_end().0 {
-            return Ok(offset);
+            return BeginOffset::Known(offset);
         }
         let found = self.begins.iter().find(|(wanted, _)| *wanted == offset).and_then(|(_, begin)| *begin);
-        found.or_else(|| log.batch_start(offset)).ok_or(offset)
+        found.or_else(|| log.batch_start(offset)).map_or(BeginOffset::OnDisk { offset }, BeginOffset::Known)
     }
     /// Begins a search for the batch that holds `offset`. Returns false if there was one already.
     pub(crate) fn begin_search(&mut self, offset: i64) -> bool {
@@ -281,8 +290,8 @@ impl Leading {
             return;
         }
         let is = (self.leader.offsets().high_watermark(), self.leader.offsets().log_start());
-        if self.told != is {
-            self.told = is;
+        if self.sent != is {
+            self.sent = is;
             self.streams.iter().for_each(|stream| stream.on_moved(id));
         }
     }
@@ -368,15 +377,15 @@ impl Following {
     /// The follower's log is durable up to `end`.
     pub(crate) fn on_flushed(&mut self, id: PartitionId, end: FlushedEndOffset) {
         self.follower.on_flushed(end);
-        self.tell_flushed(id);
+        self.queue_ack(id);
     }
 
     /// Queues an ack for the leader, to be sent with the next frame.
-    pub(crate) fn tell_flushed(&mut self, id: PartitionId) {
+    pub(crate) fn queue_ack(&mut self, id: PartitionId) {
         if let Some(stream) = &self.stream
             && !std::mem::replace(&mut self.ack_is_due, true)
         {
-            stream.tell_flushed(id);
+            stream.queue_ack(id);
         }
     }
 

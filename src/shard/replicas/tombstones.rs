@@ -20,7 +20,7 @@ use super::{Leading, LocalReplica, Role};
 #[derive(Default)]
 pub(crate) struct LeaderTombstones {
     /// What the followers were last told.
-    pub(crate) told: TombstoneOffsets,
+    pub(crate) sent: TombstoneOffsets,
     /// The followers whose whole log comes from this leader.
     begun_empty: SmallVec<[(BrokerId, BrokerEpoch); 2]>,
 }
@@ -70,9 +70,9 @@ impl LocalReplica {
         self.log.on_replicated_everywhere(everywhere_end);
         let offsets = TombstoneOffsets { everywhere_end, complete_from: self.log.tombstones_complete_from() };
         if let Role::Leader(leading) = &mut self.role
-            && std::mem::replace(&mut leading.tombstones.told, offsets) != offsets
+            && std::mem::replace(&mut leading.tombstones.sent, offsets) != offsets
         {
-            leading.streams.iter().for_each(|stream| stream.tell_tombstones(id, offsets));
+            leading.streams.iter().for_each(|stream| stream.queue_tombstones(id, offsets));
         }
     }
 

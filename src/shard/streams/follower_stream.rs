@@ -27,12 +27,12 @@ pub(crate) struct FollowerStream {
     pub(crate) window: Window,
     pub(crate) state: RefCell<State>,
     /// Wakes the sender: there is something to send, or the stream has ended.
-    pub(crate) news: Notify,
+    pub(crate) wake_sender: Notify,
     /// Wakes the task that reads from the disk: a follower needs records, the previous chunk was sent, or the stream
     /// has ended.
-    pub(crate) behind: Notify,
+    pub(crate) wake_disk_reader: Notify,
     /// Wakes the reader of session requests: the waiting answers were sent, or the stream has ended.
-    pub(crate) answered: Notify,
+    pub(crate) wake_receiver: Notify,
     /// Wakes the task that reads from the disk, while it waits in [`FollowerStream::acknowledged`].
     acked: Notify,
     pub(crate) is_over: Cell<bool>,
@@ -58,46 +58,46 @@ impl Window {
 
 #[derive(Default)]
 pub(crate) struct State {
-    pub(crate) open: Map<PartitionId, Position>,
-    pub(crate) answers: VecDeque<(PartitionId, Answer)>,
+    pub(crate) open: Map<PartitionId, Progress>,
+    pub(crate) notices: VecDeque<(PartitionId, Notice)>,
     /// The partitions that have unsent records.
     pub(crate) ready: VecDeque<PartitionId>,
     /// The partitions whose high watermark or log start offset has changed since it was last sent.
-    pub(crate) quiet: Vec<PartitionId>,
+    pub(crate) moved: Vec<PartitionId>,
     /// Partitions whose followers need records that are only on the disk.
     pub(crate) to_read: VecDeque<PartitionId>,
     /// The same for in-sync followers. They come first, because producers wait for them.
     pub(crate) to_read_first: VecDeque<PartitionId>,
     /// The records that were read from the disk for a partition from `to_read`, and the session that they are for.
-    pub(crate) caught: Option<(PartitionId, u32, ReadDone)>,
-    pub(crate) under_way: usize,
+    pub(crate) disk_chunk: Option<(PartitionId, u32, ReadDone)>,
+    pub(crate) in_flight_bytes: usize,
 }
 
 /// An answer to a session request, or a notice about a session.
-pub(crate) enum Answer {
-    To(u32, SessionAnswer),
+pub(crate) enum Notice {
+    Answer(u32, SessionAnswer),
     Closed(u32),
     Tombstones(u32, TombstoneOffsets),
 }
 
 /// How far a partition has been sent.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Place {
+pub(crate) struct Cursor {
     pub(crate) session: u32,
     pub(crate) leader_epoch: LeaderEpoch,
     /// The next offset to send.
     pub(crate) next_offset: i64,
-    pub(crate) under_way: usize,
+    pub(crate) in_flight_bytes: usize,
 }
 
 /// A partition with a session on the stream.
 #[derive(Debug)]
-pub(crate) struct Position {
-    pub(crate) place: Place,
+pub(crate) struct Progress {
+    pub(crate) cursor: Cursor,
     /// End offset and size of each unacknowledged chunk, oldest first.
     sent: VecDeque<(i64, usize)>,
     is_ready: bool,
-    is_quiet: bool,
+    has_moved: bool,
     pub(crate) is_reading: bool,
     /// The leader's log end offset at the last read from the disk.
     pub(crate) log_end_at_read: Option<i64>,
@@ -117,9 +117,9 @@ impl FollowerStream {
             version,
             window,
             state: RefCell::default(),
-            news: Notify::default(),
-            behind: Notify::default(),
-            answered: Notify::default(),
+            wake_sender: Notify::default(),
+            wake_disk_reader: Notify::default(),
+            wake_receiver: Notify::default(),
             acked: Notify::default(),
             is_over: Cell::new(false),
             offsets_moved,
@@ -129,92 +129,92 @@ impl FollowerStream {
     /// A partition's log has grown.
     pub(crate) fn on_grown(&self, id: PartitionId) {
         if self.state.borrow_mut().make_ready(id) {
-            self.news.notify();
+            self.wake_sender.notify();
         }
     }
 
     /// A partition's high watermark or log start has moved.
     pub(crate) fn on_moved(&self, id: PartitionId) {
         let state = &mut *self.state.borrow_mut();
-        if let Some(position) = state.open.get_mut(&id)
-            && !std::mem::replace(&mut position.is_quiet, true)
+        if let Some(progress) = state.open.get_mut(&id)
+            && !std::mem::replace(&mut progress.has_moved, true)
         {
-            state.quiet.push(id);
+            state.moved.push(id);
             self.offsets_moved.notify();
         }
     }
 
     /// Wakes the sender if there are offset changes that have not been sent yet.
-    pub(crate) fn tell_offsets(&self) {
-        if !self.state.borrow().quiet.is_empty() {
-            self.news.notify();
+    pub(crate) fn send_offsets(&self) {
+        if !self.state.borrow().moved.is_empty() {
+            self.wake_sender.notify();
         }
     }
 
     /// Ends the partition's session, and tells the follower.
     pub(crate) fn close(&self, id: PartitionId) {
         let state = &mut *self.state.borrow_mut();
-        if let Some(position) = state.forget(id) {
-            state.answers.push_back((id, Answer::Closed(position.place.session)));
-            self.news.notify();
+        if let Some(progress) = state.forget(id) {
+            state.notices.push_back((id, Notice::Closed(progress.cursor.session)));
+            self.wake_sender.notify();
         }
     }
 
     /// Queues `offsets` for the partition's follower, if it has a session and its protocol version knows them.
-    pub(crate) fn tell_tombstones(&self, id: PartitionId, offsets: TombstoneOffsets) {
+    pub(crate) fn queue_tombstones(&self, id: PartitionId, offsets: TombstoneOffsets) {
         let state = &mut *self.state.borrow_mut();
-        if let Some(position) = state.open.get(&id).filter(|_| self.version >= TELLS_TOMBSTONES) {
-            state.answers.push_back((id, Answer::Tombstones(position.place.session, offsets)));
-            self.news.notify();
+        if let Some(progress) = state.open.get(&id).filter(|_| self.version >= TELLS_TOMBSTONES) {
+            state.notices.push_back((id, Notice::Tombstones(progress.cursor.session, offsets)));
+            self.wake_sender.notify();
         }
     }
 
     /// Forgets a partition: its follower has left, or uses another stream.
     pub(crate) fn forget(&self, id: PartitionId) {
         self.state.borrow_mut().forget(id);
-        self.news.notify();
+        self.wake_sender.notify();
     }
 
     /// Queues the leader's answer to a session request. If the session can begin, the partition is sent from `begin`
     /// on.
-    pub(crate) fn on_answer(&self, id: PartitionId, begin: Option<Place>, session: u32, answer: SessionAnswer) {
+    pub(crate) fn on_answer(&self, id: PartitionId, begin: Option<Cursor>, session: u32, answer: SessionAnswer) {
         let state = &mut *self.state.borrow_mut();
         state.forget(id);
-        state.answers.push_back((id, Answer::To(session, answer)));
-        if let Some(place) = begin {
+        state.notices.push_back((id, Notice::Answer(session, answer)));
+        if let Some(cursor) = begin {
             // The follower must get the high watermark, even if there is nothing else to send.
-            let (is_ready, is_quiet, is_reading) = (true, true, false);
+            let (is_ready, has_moved, is_reading) = (true, true, false);
             state.open.insert(
                 id,
-                Position { place, sent: VecDeque::new(), is_ready, is_quiet, is_reading, log_end_at_read: None },
+                Progress { cursor, sent: VecDeque::new(), is_ready, has_moved, is_reading, log_end_at_read: None },
             );
             state.ready.push_back(id);
-            state.quiet.push(id);
+            state.moved.push(id);
         }
-        self.news.notify();
+        self.wake_sender.notify();
     }
 
     /// The follower has flushed the log up to `flushed_end_offset`; the leader's log ends at `log_end`.
     pub(crate) fn on_ack(&self, id: PartitionId, session: u32, flushed_end_offset: i64, log_end: i64) {
         let state = &mut *self.state.borrow_mut();
-        let Some(position) = state.at(id, session) else { return };
-        let is_behind = position.place.next_offset < log_end;
-        let bytes = position.on_ack(flushed_end_offset);
-        let was_full = state.under_way >= self.window.stream_bytes;
-        state.under_way -= bytes;
+        let Some(progress) = state.at(id, session) else { return };
+        let is_behind = progress.cursor.next_offset < log_end;
+        let bytes = progress.on_ack(flushed_end_offset);
+        let was_full = state.in_flight_bytes >= self.window.stream_bytes;
+        state.in_flight_bytes -= bytes;
         self.acked.notify();
         if is_behind && state.make_ready(id) || was_full {
-            self.news.notify();
+            self.wake_sender.notify();
         }
     }
 
     /// Waits until the follower has acknowledged the records below `end_offset`. If the session ends meanwhile, this
     /// may not return.
     pub(crate) async fn acknowledged(&self, id: PartitionId, session: u32, end_offset: i64) {
-        let is_under_way = |position: &mut Position| {
-            position.place.next_offset < end_offset || position.sent.front().is_some_and(|(end, _)| *end <= end_offset)
+        let is_in_flight = |progress: &mut Progress| {
+            progress.cursor.next_offset < end_offset || progress.sent.front().is_some_and(|(end, _)| *end <= end_offset)
         };
-        while self.state.borrow_mut().at(id, session).is_some_and(is_under_way) {
+        while self.state.borrow_mut().at(id, session).is_some_and(is_in_flight) {
             self.acked.notified().await;
         }
     }
@@ -231,14 +231,14 @@ impl FollowerStream {
 
     /// Are so many answers waiting that the reader of session requests must wait?
     pub(crate) fn has_many_answers(&self) -> bool {
-        self.state.borrow().answers.len() > limits::REPLICA_ANSWERS_MAX && !self.is_over.get()
+        self.state.borrow().notices.len() > limits::REPLICA_ANSWERS_MAX && !self.is_over.get()
     }
 
     pub(crate) fn end(&self) {
         self.is_over.set(true);
-        self.news.notify();
-        self.behind.notify();
-        self.answered.notify();
+        self.wake_sender.notify();
+        self.wake_disk_reader.notify();
+        self.wake_receiver.notify();
     }
 }
 
@@ -246,8 +246,8 @@ impl State {
     /// Adds a partition to the `ready` list. Returns false if it is in the list already, waits for the disk, or has no
     /// session.
     pub(crate) fn make_ready(&mut self, id: PartitionId) -> bool {
-        let Some(position) = self.open.get_mut(&id) else { return false };
-        if position.is_reading || std::mem::replace(&mut position.is_ready, true) {
+        let Some(progress) = self.open.get_mut(&id) else { return false };
+        if progress.is_reading || std::mem::replace(&mut progress.is_ready, true) {
             return false;
         }
         self.ready.push_back(id);
@@ -255,30 +255,30 @@ impl State {
     }
 
     /// Returns the partition's send state if `session` is its current session.
-    pub(crate) fn at(&mut self, id: PartitionId, session: u32) -> Option<&mut Position> {
-        self.open.get_mut(&id).filter(|position| position.place.session == session)
+    pub(crate) fn at(&mut self, id: PartitionId, session: u32) -> Option<&mut Progress> {
+        self.open.get_mut(&id).filter(|progress| progress.cursor.session == session)
     }
 
     /// Removes the next partition that may have data to send from the `ready` list, and returns it.
-    pub(crate) fn next_ready(&mut self) -> Option<(PartitionId, Place)> {
+    pub(crate) fn next_ready(&mut self) -> Option<(PartitionId, Cursor)> {
         while let Some(id) = self.ready.pop_front() {
             // The entry may be stale: its session may have ended, and a new session adds its own entry.
-            if let Some(position) = self.open.get_mut(&id)
-                && std::mem::replace(&mut position.is_ready, false)
+            if let Some(progress) = self.open.get_mut(&id)
+                && std::mem::replace(&mut progress.is_ready, false)
             {
-                return Some((id, position.place));
+                return Some((id, progress.cursor));
             }
         }
         None
     }
 
-    /// Removes the next partition with moved offsets from the `quiet` list, and returns it.
-    pub(crate) fn next_quiet(&mut self) -> Option<(PartitionId, Place)> {
-        while let Some(id) = self.quiet.pop() {
-            if let Some(position) = self.open.get_mut(&id)
-                && std::mem::replace(&mut position.is_quiet, false)
+    /// Removes the next partition with moved offsets from the `moved` list, and returns it.
+    pub(crate) fn next_moved(&mut self) -> Option<(PartitionId, Cursor)> {
+        while let Some(id) = self.moved.pop() {
+            if let Some(progress) = self.open.get_mut(&id)
+                && std::mem::replace(&mut progress.has_moved, false)
             {
-                return Some((id, position.place));
+                return Some((id, progress.cursor));
             }
         }
         None
@@ -286,8 +286,8 @@ impl State {
 
     /// Queues a partition to be read from the disk: its follower needs records that are not in memory.
     pub(crate) fn read_from_disk(&mut self, id: PartitionId, is_in_sync: bool) {
-        if let Some(position) = self.open.get_mut(&id)
-            && !std::mem::replace(&mut position.is_reading, true)
+        if let Some(progress) = self.open.get_mut(&id)
+            && !std::mem::replace(&mut progress.is_reading, true)
         {
             let queue = if is_in_sync { &mut self.to_read_first } else { &mut self.to_read };
             queue.push_back(id);
@@ -297,22 +297,22 @@ impl State {
     /// Notes that the partition's records up to `next_offset` are being sent, along with its high watermark and log
     /// start offset.
     pub(crate) fn on_sent(&mut self, id: PartitionId, next_offset: i64, bytes: usize) {
-        let Some(position) = self.open.get_mut(&id) else { return };
-        position.place.next_offset = next_offset;
-        position.place.under_way += bytes;
-        position.is_quiet = false;
-        position.sent.push_back((next_offset, bytes));
-        self.under_way += bytes;
+        let Some(progress) = self.open.get_mut(&id) else { return };
+        progress.cursor.next_offset = next_offset;
+        progress.cursor.in_flight_bytes += bytes;
+        progress.has_moved = false;
+        progress.sent.push_back((next_offset, bytes));
+        self.in_flight_bytes += bytes;
     }
 
-    fn forget(&mut self, id: PartitionId) -> Option<Position> {
-        let position = self.open.remove(&id)?;
-        self.under_way -= position.place.under_way;
-        Some(position)
+    fn forget(&mut self, id: PartitionId) -> Option<Progress> {
+        let progress = self.open.remove(&id)?;
+        self.in_flight_bytes -= progress.cursor.in_flight_bytes;
+        Some(progress)
     }
 }
 
-impl Position {
+impl Progress {
     /// Removes the data that this ack covers, and returns its size in bytes.
     fn on_ack(&mut self, flushed_end_offset: i64) -> usize {
         let mut bytes = 0;
@@ -320,7 +320,7 @@ impl Position {
             bytes += sent;
             self.sent.pop_front();
         }
-        self.place.under_way -= bytes;
+        self.cursor.in_flight_bytes -= bytes;
         bytes
     }
 }

@@ -39,11 +39,11 @@ pub(crate) struct LeaderStream {
     /// The protocol version of the current connection.
     version: Cell<u32>,
     /// Until this time, the leader is suspected to be down.
-    pub(crate) in_doubt_until: Cell<Option<Monotonic>>,
+    pub(crate) suspected_until: Cell<Option<Monotonic>>,
     /// The broker epochs at the time when the current connection, or attempt to connect, began.
     begun_with: Cell<Incarnations>,
     /// Wakes the sender: there is a message to send, or the connection must end.
-    pub(crate) news: Notify,
+    pub(crate) wake_sender: Notify,
     /// Ends the pause before the next attempt to connect: it may succeed now.
     pub(crate) retry: Notify,
 }
@@ -78,9 +78,9 @@ impl LeaderStream {
             state: RefCell::default(),
             is_connected: Cell::new(false),
             version: Cell::new(0),
-            in_doubt_until: Cell::new(None),
+            suspected_until: Cell::new(None),
             begun_with: Cell::new([None, None]),
-            news: Notify::default(),
+            wake_sender: Notify::default(),
             retry: Notify::default(),
         }
     }
@@ -113,14 +113,14 @@ impl LeaderStream {
         let state = &mut *self.state.borrow_mut();
         if state.partitions.remove(&id) {
             state.outbox.to_leave.push(id);
-            self.news.notify();
+            self.wake_sender.notify();
             self.retry.notify();
         }
     }
 
     pub(crate) fn open(&self, id: PartitionId) {
         self.state.borrow_mut().outbox.to_open.push(id);
-        self.news.notify();
+        self.wake_sender.notify();
     }
 
     /// Requests a session for a partition after a delay, together with others that are delayed already.
@@ -132,7 +132,7 @@ impl LeaderStream {
             state.later_pause = (2 * pause).min(limits::REPLICA_REOPEN_MAX);
         }
         state.later.push(id);
-        self.news.notify();
+        self.wake_sender.notify();
     }
 
     /// When the delayed session requests are due.
@@ -150,17 +150,17 @@ impl LeaderStream {
     }
 
     /// Queues a message that tells the partition's leader the follower's flushed end offset.
-    pub(crate) fn tell_flushed(&self, id: PartitionId) {
+    pub(crate) fn queue_ack(&self, id: PartitionId) {
         self.state.borrow_mut().outbox.flushed.push(id);
-        self.news.notify();
+        self.wake_sender.notify();
     }
 
     /// Queues a message that tells the partition's leader the follower's log start offset, if the connection's protocol
     /// version supports this message.
-    pub(crate) fn tell_log_start(&self, id: PartitionId) {
+    pub(crate) fn queue_log_start(&self, id: PartitionId) {
         if self.version.get() >= TELLS_LOG_START {
             self.state.borrow_mut().outbox.deleted.push(id);
-            self.news.notify();
+            self.wake_sender.notify();
         }
     }
 
@@ -179,25 +179,25 @@ impl LeaderStream {
     pub(crate) fn on_connected(&self, version: u32) {
         self.is_connected.set(true);
         self.version.set(version);
-        self.in_doubt_until.set(None);
+        self.suspected_until.set(None);
         let state = &mut *self.state.borrow_mut();
         state.outbox.to_leave.clear();
         state.outbox.deleted.clear();
         state.outbox.to_open = state.partitions.iter().copied().collect();
         state.later.clear();
         state.later_due = None;
-        self.news.notify();
+        self.wake_sender.notify();
     }
 
     /// Marks the leader as suspected: the connection to it has ended although it was still needed.
-    pub(crate) fn doubt(&self, now: Monotonic) {
-        self.in_doubt_until.set(Some(now.after(limits::LEADER_SUSPECTED_MAX)));
+    pub(crate) fn suspect(&self, now: Monotonic) {
+        self.suspected_until.set(Some(now.after(limits::LEADER_SUSPECTED_MAX)));
     }
 
     /// The connection must end, or has ended.
     pub(crate) fn on_disconnected(&self) {
         self.is_connected.set(false);
-        self.news.notify();
+        self.wake_sender.notify();
     }
 
     /// The metadata of the two brokers may have changed. Ends the connection if either broker epoch has changed since

@@ -12,7 +12,7 @@ use super::cluster::Cluster;
 use super::rig::id;
 use crate::limits;
 use crate::message::ProduceError;
-use crate::shard::follow::Wanted;
+use crate::shard::follow::Truncation;
 
 #[test]
 fn acknowledged_records_are_flushed_by_every_in_sync_replica() {
@@ -41,7 +41,7 @@ fn leader_told_by(cluster: &Cluster, broker: i32) -> local::OneshotReceiver<Opti
     let shard = cluster.shard(broker, 0).clone();
     let leader = |image: &Image| image.partition(id(0)).expect("it is there").leader;
     cluster.begin(async move {
-        shard.followers.await_successors(|image, doubted| leader(image) == Some(doubted)).await;
+        shard.followers.await_successors(|image, suspect| leader(image) == Some(suspect)).await;
         leader(&shard.cx.image())
     })
 }
@@ -59,11 +59,11 @@ fn a_request_to_a_lost_leader_gets_the_next_one_or_times_out() {
 
     cluster.crash(1, false, 1);
     cluster.pass(Duration::from_millis(10));
-    let told = leader_told_by(&cluster, 3);
+    let sent = leader_told_by(&cluster, 3);
     cluster.pass(Duration::from_millis(10));
     cluster.fence(1, 1);
     cluster.elect(0, 2);
-    assert_eq!(cluster.run(told), Some(Some(BrokerId(2))));
+    assert_eq!(cluster.run(sent), Some(Some(BrokerId(2))));
 
     cluster.until_led(2, 0);
     cluster.produce(2, 0, b"both", Acks::All).expect("two are there");
@@ -303,8 +303,8 @@ fn a_waiting_truncation_is_not_lost_when_other_replicas_change() {
     (0..PARTITIONS).for_each(|partition| cluster.until_led(3, partition));
     // Broker 3 wrote nothing during its leadership, so it first removes that leader epoch from its logs.
     (0..PARTITIONS).for_each(|partition| cluster.elect(partition, 1));
-    let is_cutting = || cluster.shard(3, 0).replicas.table().iter().any(|replica| replica.is_truncating);
-    cluster.until("broker 3 cuts", is_cutting);
+    let is_truncating = || cluster.shard(3, 0).replicas.table().iter().any(|replica| replica.is_truncating);
+    cluster.until("broker 3 cuts", is_truncating);
     cluster.fence(2, PARTITIONS);
     for partition in 0..PARTITIONS {
         cluster.until_led(1, partition);
@@ -321,7 +321,7 @@ fn a_follower_keeps_its_log_if_starting_over_is_cancelled_at_once() {
     cluster.produce_all(1, 0, 3);
     let shard = cluster.shard(2, 0).clone();
     cluster.run(async move {
-        shard.followers.truncate(id(0), Wanted::BeginAt(LogStartOffset(100)));
+        shard.followers.truncate(id(0), Truncation::BeginAt(LogStartOffset(100)));
         shard.followers.cancel_truncation(id(0)).await;
     });
     cluster.pass(Duration::from_secs(1));

@@ -10,7 +10,7 @@
 use model::{Monotonic, PartitionId};
 use replication::ProduceTicket;
 
-use super::Terms;
+use super::AppendOptions;
 use crate::limits;
 use crate::message::{ProduceError, ProducePart};
 use crate::shard::replicas::{Replicas, Table};
@@ -19,15 +19,15 @@ use crate::shard::replicas::{Replicas, Table};
 pub(super) struct Early {
     part: ProducePart,
     ticket: ProduceTicket,
-    terms: Terms,
+    options: AppendOptions,
     /// When the batch is refused, if the leadership has not begun by then.
     until: Monotonic,
 }
 
 impl Early {
-    pub(super) fn new(part: ProducePart, ticket: ProduceTicket, terms: Terms) -> Early {
-        let until = terms.now.after(limits::LEADERSHIP_AWAITED_MAX);
-        Early { part, ticket, terms, until }
+    pub(super) fn new(part: ProducePart, ticket: ProduceTicket, options: AppendOptions) -> Early {
+        let until = options.now.after(limits::LEADERSHIP_AWAITED_MAX);
+        Early { part, ticket, options, until }
     }
 }
 
@@ -45,8 +45,10 @@ impl Replicas {
             self.produces.borrow_mut().early.extract_if(.., |early| early.part.partition == id).collect();
         let (now, now_ms) = (self.cx.rt.now(), self.cx.rt.wall_ms());
         self.update(|table, effects| {
-            for Early { part, ticket, terms, .. } in waiting {
-                if let Err(error) = self.take_part(table, &part, ticket, Terms { now, now_ms, ..terms }, effects) {
+            for Early { part, ticket, options, .. } in waiting {
+                if let Err(error) =
+                    self.append_batch(table, &part, ticket, AppendOptions { now, now_ms, ..options }, effects)
+                {
                     self.refuse_part(&part, ticket, error);
                 }
             }

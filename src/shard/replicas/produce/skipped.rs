@@ -23,7 +23,7 @@ use crate::message::ProduceError;
 /// How long a refusal is remembered: long enough for the batches sent after the refused one to arrive.
 const REMEMBERED: Duration = Duration::from_secs(10);
 /// Minimum interval between purges of expired refusals. A purge runs only when a new refusal is recorded.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum number of refusals that are remembered: about 700 KiB.
 const REFUSED_MAX: usize = 8_192;
 
@@ -40,7 +40,7 @@ struct Refused {
 pub(super) struct Skipped {
     refused: HashMap<(PartitionId, i64), Refused, foldhash::fast::FixedState>,
     /// The earliest time for the next purge of expired refusals.
-    next_look: Option<Monotonic>,
+    next_check: Option<Monotonic>,
 }
 
 impl Skipped {
@@ -59,10 +59,10 @@ impl Skipped {
         if batch.producer_id.0 < 0 || !passes || self.error_of_skipped(id, batch, now).is_some() {
             return;
         }
-        if self.next_look.is_none_or(|next| now >= next) {
+        if self.next_check.is_none_or(|next| now >= next) {
             self.refused.retain(|_, refused| now < refused.until);
             self.refused.shrink_to_fit();
-            self.next_look = Some(now.after(LOOK_INTERVAL));
+            self.next_check = Some(now.after(CHECK_INTERVAL));
         }
         if self.refused.len() >= REFUSED_MAX {
             return;

@@ -20,9 +20,9 @@ impl Followers {
             let (now, image) = (self.cx.rt.now(), self.cx.image());
             let until = {
                 let streams = self.streams.borrow();
-                let doubts =
-                    streams.iter().filter_map(|stream| Some((stream.key.leader, stream.in_doubt_until.get()?)));
-                let open = doubts.filter(|(leader, until)| *until > now && concerned(&image, *leader));
+                let suspects =
+                    streams.iter().filter_map(|stream| Some((stream.key.leader, stream.suspected_until.get()?)));
+                let open = suspects.filter(|(leader, until)| *until > now && concerned(&image, *leader));
                 open.map(|(_, until)| until).max()
             };
             let Some(until) = until else { return };

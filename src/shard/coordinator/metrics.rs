@@ -13,15 +13,15 @@ use super::{Coordinator, Coordinators};
 use crate::limits;
 
 /// The status that was shown last.
-pub(crate) struct Shown {
+pub(crate) struct Published {
     by_partition: BTreeMap<PartitionId, (Mark, Arc<Vec<GroupStatus>>)>,
     /// The earliest time for the next update.
     next: Monotonic,
 }
 
-impl Default for Shown {
-    fn default() -> Shown {
-        Shown { by_partition: BTreeMap::new(), next: Monotonic(0) }
+impl Default for Published {
+    fn default() -> Published {
+        Published { by_partition: BTreeMap::new(), next: Monotonic(0) }
     }
 }
 
@@ -35,14 +35,14 @@ struct Mark {
 
 impl Coordinators {
     /// Publishes the groups' status to the metrics, if it has changed.
-    pub(crate) async fn update_metrics(&self, shown: &mut Shown) {
+    pub(crate) async fn update_metrics(&self, published: &mut Published) {
         self.cx.metrics.set_group_memory(self.allowance());
         let coordinators = self.all();
         let begun = self.cx.rt.now();
-        if begun < shown.next || (coordinators.is_empty() && shown.by_partition.is_empty()) {
+        if begun < published.next || (coordinators.is_empty() && published.by_partition.is_empty()) {
             return;
         }
-        let mut before = std::mem::take(&mut shown.by_partition);
+        let mut before = std::mem::take(&mut published.by_partition);
         let mut has_changed = before.len() != coordinators.len();
         for coordinator in coordinators {
             let mark = coordinator.mark();
@@ -55,13 +55,13 @@ impl Coordinators {
                     (mark, Arc::new(self.group_statuses(&coordinator).await))
                 }
             };
-            shown.by_partition.insert(coordinator.partition, now);
+            published.by_partition.insert(coordinator.partition, now);
         }
         if has_changed {
-            self.cx.metrics.groups.put(shown.by_partition.values().map(|(_, groups)| groups.clone()).collect());
+            self.cx.metrics.groups.put(published.by_partition.values().map(|(_, groups)| groups.clone()).collect());
         }
         let now = self.cx.rt.now();
-        shown.next = now.after(now.since(begun) * limits::GROUPS_SHOWN_PAUSE);
+        published.next = now.after(now.since(begun) * limits::GROUPS_SHOWN_PAUSE);
     }
 
     async fn group_statuses(&self, coordinator: &Coordinator) -> Vec<GroupStatus> {
