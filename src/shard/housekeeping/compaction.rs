@@ -19,7 +19,7 @@ use storage::log::{CompactError, Compaction, CompactionPlan, Log, Replacement};
 use super::age_clock::AgeClock;
 use crate::limits;
 use crate::shard::context::Context;
-use crate::shard::log_dir::Class;
+use crate::shard::log_dir::{Class, Step};
 use crate::shard::logs::Logs;
 use crate::shard::replicas::Replicas;
 
@@ -113,7 +113,7 @@ impl Cleaner {
             let time = self.cx.rt.now().since(resumed.get());
             let pause = |broker: &BrokerConfig| {
                 let bytes_per_second = broker.log_cleaner_io_max_bytes_per_second / self.cx.shards as f64;
-                time.max(Duration::from_secs_f64(bytes as f64 / bytes_per_second))
+                Step { time, bytes, bytes_per_second, is_urgent: false }.pause(Class::Compaction)
             };
             let goes_on = self.pause(POLL_INTERVAL, pause, || self.runs_with(id, Log::wants_compaction)).await;
             self.logs.dir.count_pause(Class::Compaction, self.cx.rt.now().since(resumed.get()) - time);
