@@ -63,7 +63,7 @@ pub(crate) async fn drive(spin: Duration) {
 /// Yields until no other task is runnable. Returns `false` if that takes too long.
 async fn let_others_run() -> bool {
     // glommio looks at its rings when the tasks run out of work, so they get no new work while one of them needs that.
-    let patience = if is_glommio_awaited() { LINGER } else { TURN_INTERVAL };
+    let time_max = if is_glommio_awaited() { LINGER } else { TURN_INTERVAL };
     // glommio does not show its run queue, but it counts polls, and adds to `total_runtime` before it collects its own
     // events. The counts lag by one yield, so it takes two quiet yields in a row to be sure.
     let (begun, executor, mut quiet_yields) = (Instant::now(), glommio::executor(), 0);
@@ -72,7 +72,7 @@ async fn let_others_run() -> bool {
         let counts = executor.executor_stats();
         if counts.tasks_executed() == 1 && counts.total_runtime().is_zero() {
             quiet_yields += 1;
-        } else if begun.elapsed() < patience {
+        } else if begun.elapsed() < time_max {
             quiet_yields = 0;
         } else {
             return false;

@@ -67,8 +67,8 @@ pub struct Leader {
     replicated_waiters: ProduceWaiters,
     fetches: FetchWaiters,
     /// How long followers may take to acknowledge while no controller is known; `None`: a controller is known.
-    patience: Option<Duration>,
-    /// A follower has taken longer than `patience`. Another broker may lead by now, so acks=-1 produces are refused.
+    ack_timeout: Option<Duration>,
+    /// A follower has taken longer than `ack_timeout`. Another broker may lead by now, so acks=-1 produces are refused.
     is_deserted: bool,
 }
 
@@ -85,8 +85,8 @@ impl Leader {
         if leadership.injected.lead_from_log_end {
             offsets.raise_high_watermark(HighWatermark(offsets.flushed_end().0));
         }
-        let probation = leadership.probation.map(|patience| {
-            let times = (patience, leadership.lag_limits.time);
+        let probation = leadership.probation.map(|fenced_wait| {
+            let times = (fenced_wait, leadership.lag_limits.time);
             Box::new(Probation::new(leadership.leader_epoch, epoch_start_offset, times, now))
         });
         let mut leader = Leader {
@@ -98,7 +98,7 @@ impl Leader {
             flushed_waiters: ProduceWaiters::default(),
             replicated_waiters: ProduceWaiters::default(),
             fetches: FetchWaiters::default(),
-            patience: None,
+            ack_timeout: None,
             is_deserted: false,
         };
         leader.advance_high_watermark(&mut Vec::new());
@@ -281,7 +281,7 @@ impl Leader {
     }
 
     pub fn on_tick(&mut self, now: Monotonic, fx: &mut Effects) {
-        (self.patience, self.is_deserted) = (None, false);
+        (self.ack_timeout, self.is_deserted) = (None, false);
         self.expire(now, fx);
     }
 
@@ -294,21 +294,21 @@ impl Leader {
 
     /// Called instead of [`Leader::on_tick`] while no controller is known. Another broker may have become the leader,
     /// and its followers will never send acks to this one. Waiting acks=-1 produces therefore get a deadline of at most
-    /// `patience` from now. Once a follower has taken longer than `patience` to acknowledge, new acks=-1 produces are
+    /// `ack_timeout` from now. Once a follower has taken longer than `ack_timeout` to acknowledge, new acks=-1 produces are
     /// refused.
-    pub fn on_tick_without_controller(&mut self, now: Monotonic, patience: Duration, fx: &mut Effects) {
+    pub fn on_tick_without_controller(&mut self, now: Monotonic, ack_timeout: Duration, fx: &mut Effects) {
         let flushed_end = self.offsets.flushed_end().0;
         let too_few = AckError::NotEnoughReplicasAfterAppend;
         self.replicated_waiters.expire(now, flushed_end, |w| fx.push(refuse(&w, too_few)));
-        self.replicated_waiters.hurry(now.after(patience));
-        self.patience = Some(patience);
+        self.replicated_waiters.hurry(now.after(ack_timeout));
+        self.ack_timeout = Some(ack_timeout);
         self.look_for_replicas(now);
         self.expire(now, fx);
     }
 
     fn look_for_replicas(&mut self, now: Monotonic) {
         let log_end = self.offsets.log_end().0;
-        self.is_deserted = self.patience.is_some_and(|patience| self.isr.lacks_for(patience, log_end, now));
+        self.is_deserted = self.ack_timeout.is_some_and(|ack_timeout| self.isr.lacks_for(ack_timeout, log_end, now));
     }
 
     /// The leadership ended, or the disk is full: refuses all waiting produces with `reason`, and wakes all waiting
@@ -332,7 +332,7 @@ impl Leader {
     /// Whether ticks are needed: a produce waits, a replica lags or is awaited, or the leader has not noticed yet that
     /// a controller is known again.
     pub fn needs_tick(&self) -> bool {
-        self.patience.is_some()
+        self.ack_timeout.is_some()
             || self.probation.as_ref().is_some_and(|probation| probation.is_waiting())
             || !self.flushed_waiters.is_empty()
             || !self.replicated_waiters.is_empty()

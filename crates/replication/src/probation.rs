@@ -46,14 +46,14 @@ pub(super) struct Probation {
 }
 
 impl Probation {
-    /// The leader waits for `patience` for fenced brokers, and for `lag_time` for live ones.
+    /// The leader waits for `fenced_wait` for fenced brokers, and for `lag_time` for live ones.
     pub(super) fn new(
         leader_epoch: LeaderEpoch,
         inherited_end: i64,
-        (patience, lag_time): (Duration, Duration),
+        (fenced_wait, lag_time): (Duration, Duration),
         now: Monotonic,
     ) -> Probation {
-        let (fenced_until, live_until) = (now.after(patience), now.after(patience.max(lag_time)));
+        let (fenced_until, live_until) = (now.after(fenced_wait), now.after(fenced_wait.max(lag_time)));
         let (stage, compared) = (Stage::Waiting, SmallVec::new());
         Probation { stage, leader_epoch, inherited_end, fenced_until, live_until, compared }
     }

@@ -201,8 +201,7 @@ impl Replica {
     /// recently. Produces wait for a replica as soon as it is proposed for the ISR, before the controller agrees. So a
     /// replica whose disk is full or stalls must not be proposed.
     fn streams(&self, view: &View<'_>) -> bool {
-        let patience = limits::REPLICA_STANDS_STILL;
-        let moves = || self.moved.is_some_and(|(_, at)| view.now.since(at) <= patience);
+        let moves = || self.moved.is_some_and(|(_, at)| view.now.since(at) <= limits::REPLICA_STANDS_STILL);
         self.is_open && self.flushed_end.is_some_and(|end| end == view.log_end || moves())
     }
 

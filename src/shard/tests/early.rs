@@ -30,18 +30,18 @@ fn produces_before_the_leadership_begins_are_appended_in_order() {
 /// A client may know the topic from another broker.
 #[test]
 fn a_shard_waits_for_new_metadata_for_a_limited_time() {
-    const PATIENCE: Duration = Duration::from_millis(500);
+    const WAIT_MAX: Duration = Duration::from_millis(500);
     let rig = Rig::empty(1);
     let wait = || {
         let shard = rig.shard.clone();
         rig.run(async move {
             let begun = shard.cx.rt.now();
-            shard.cx.view.await_metadata(begun.after(PATIENCE), |image| (image.topic_count() == 1).then_some(())).await;
+            shard.cx.view.await_metadata(begun.after(WAIT_MAX), |image| (image.topic_count() == 1).then_some(())).await;
             shard.cx.rt.now().since(begun)
         })
     };
-    assert_eq!(wait(), PATIENCE);
+    assert_eq!(wait(), WAIT_MAX);
     let created = rig.begin_create_topic(1, 1, 1 << 20);
-    assert!(wait() < PATIENCE);
+    assert!(wait() < WAIT_MAX);
     rig.run(created).expect("it is not given up");
 }

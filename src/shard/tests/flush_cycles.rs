@@ -10,7 +10,7 @@ use super::rig::Rig;
 use crate::shard::log_dir::FlushCycles;
 
 const CYCLE_TIME: Duration = Duration::from_micros(300);
-const PATIENCE: Duration = Duration::from_micros(100);
+const WAIT_MAX: Duration = Duration::from_micros(100);
 
 /// How long the next flush cycle waits after one that answered `answered` produces, if new ones arrive at the times in
 /// `coming`.
@@ -46,7 +46,7 @@ fn the_next_flush_cycle_waits_for_as_many_produces_as_were_answered() {
 
 #[test]
 fn the_next_flush_cycle_waits_only_briefly_for_missing_producers() {
-    assert_eq!(waited(3, &[Duration::from_micros(20)]), PATIENCE);
+    assert_eq!(waited(3, &[Duration::from_micros(20)]), WAIT_MAX);
 }
 
 /// Produces a record to each of `partitions` at this interval, on a disk with this range of flush times. Returns the

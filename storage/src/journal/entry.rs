@@ -44,7 +44,7 @@ pub(super) struct Share {
 
 /// An entry's sequence number and its location in the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Head {
+pub(super) struct EntryHeader {
     pub(super) number: u64,
     /// Position just past the entry, excluding padding. The following entry begins at `next`.
     pub(super) end: usize,
@@ -114,7 +114,7 @@ fn array<const N: usize>(bytes: &[u8], at: usize) -> Option<[u8; N]> {
 }
 
 /// Reads the header of the entry at position `at`. Returns `None` if no complete entry begins there.
-pub(super) fn read_head(file: &[u8], at: usize, secret: u64) -> Option<Head> {
+pub(super) fn read_head(file: &[u8], at: usize, secret: u64) -> Option<EntryHeader> {
     let header: [u8; HEADER_BYTES] = array(file, at)?;
     if !header.starts_with(MAGIC) || header[8..16] != secret.to_be_bytes() {
         return None;
@@ -126,7 +126,7 @@ pub(super) fn read_head(file: &[u8], at: usize, secret: u64) -> Option<Head> {
     let entry = file.get(at..at + length)?;
     let is_whole = u32::from_be_bytes(array(&header, 28)?) == crc(entry);
     let number = u64::from_be_bytes(array(&header, 16)?);
-    is_whole.then_some(Head { number, end: at + length, next: at + padded(length) })
+    is_whole.then_some(EntryHeader { number, end: at + length, next: at + padded(length) })
 }
 
 /// Parses the per-segment parts of the entry at `at..end`. Returns `None` if they do not fill the entry exactly, which

@@ -28,7 +28,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use super::deleted::Deleted;
-use super::file::{Place, SegmentFile, segment_name};
+use super::file::{FileState, SegmentFile, segment_name};
 use super::maintenance::StepError;
 use super::replace::Replacement;
 use super::segment::Segment;
@@ -157,7 +157,7 @@ impl Compaction {
         pace: &impl AsyncFn(usize) -> bool,
     ) -> Result<Replacement, CompactError> {
         let (disk, base_offset) = (self.disk.clone(), self.sources[0].file.base_offset.get());
-        let file = SegmentFile::new(&disk, &self.dir, next_key(), base_offset, Place::Named);
+        let file = SegmentFile::new(&disk, &self.dir, next_key(), base_offset, FileState::Named);
         let number = if self.config.injected.install_unfinished_segment { 0 } else { file.key.get() };
         let temporary = self.dir.join(format!("{}.{number}{TEMPORARY_SUFFIX}", segment_name(base_offset, "log")));
         let written = self.write_segment(file, &temporary, now_ms, pace).await;

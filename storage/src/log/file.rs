@@ -22,7 +22,7 @@ pub(super) const PREPARED_NAME: &str = "prepared.log";
 
 /// Under which name a segment is on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Place {
+pub(super) enum FileState {
     /// Not on disk yet: the first flush creates it under its own name.
     Missing,
     /// Under [`PREPARED_NAME`].
@@ -38,7 +38,7 @@ pub(super) struct SegmentFile {
     pub(super) base_offset: Cell<i64>,
     pub(super) disk: Disk,
     pub(super) dir: Rc<Home>,
-    pub(super) place: Cell<Place>,
+    pub(super) place: Cell<FileState>,
     /// Was the file created or renamed since its directory was last flushed?
     pub(super) dir_dirty: Cell<bool>,
     pub(super) ready_end: Cell<u64>,
@@ -60,7 +60,7 @@ pub(super) struct SegmentFile {
 }
 
 impl SegmentFile {
-    pub(super) fn new(disk: &Disk, dir: &Rc<Home>, key: u64, base_offset: i64, place: Place) -> Rc<SegmentFile> {
+    pub(super) fn new(disk: &Disk, dir: &Rc<Home>, key: u64, base_offset: i64, place: FileState) -> Rc<SegmentFile> {
         Rc::new(SegmentFile {
             key: Cell::new(key),
             base_offset: Cell::new(base_offset),
@@ -84,8 +84,8 @@ impl SegmentFile {
     /// The current path, or the one under which the file will be created.
     pub(super) fn path(&self) -> PathBuf {
         match self.place.get() {
-            Place::Prepared => self.dir.join(PREPARED_NAME),
-            Place::Missing | Place::Named => self.dir.join(segment_name(self.base_offset.get(), "log")),
+            FileState::Prepared => self.dir.join(PREPARED_NAME),
+            FileState::Missing | FileState::Named => self.dir.join(segment_name(self.base_offset.get(), "log")),
         }
     }
     /// Opens a file that an earlier process may have written to. Waits first until the kernel has finished that
@@ -107,7 +107,7 @@ impl SegmentFile {
                 continue;
             }
             let place = self.place.get();
-            let mode = if place == Place::Missing {
+            let mode = if place == FileState::Missing {
                 self.dir.make(&self.disk).await?;
                 OpenMode::CreateNew
             } else {
@@ -115,8 +115,8 @@ impl SegmentFile {
             };
             match self.disk.open(&self.path(), mode).await {
                 Ok(file) => {
-                    if place == Place::Missing {
-                        self.place.set(Place::Named);
+                    if place == FileState::Missing {
+                        self.place.set(FileState::Named);
                         self.dir_dirty.set(true);
                     }
                     *self.handle.borrow_mut() = Some(file.clone());
@@ -124,7 +124,7 @@ impl SegmentFile {
                 }
                 Err(error) if error.reason == DiskErrorReason::NotFound && self.place.get() != place => {}
                 Err(error) => {
-                    if place == Place::Missing && error.is_shortage() {
+                    if place == FileState::Missing && error.is_shortage() {
                         // The file may have been created before the shortage, and the next attempt must be able to
                         // create it.
                         self.disk.remove_if_there(&self.path()).await?;

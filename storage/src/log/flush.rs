@@ -12,7 +12,7 @@ use std::rc::Rc;
 
 use super::Log;
 use super::clock::Moment;
-use super::file::{Place, SegmentFile};
+use super::file::{FileState, SegmentFile};
 use super::prewrite::first_zeros;
 use super::tail::FLUSH_BYTES_MAX;
 use crate::disk::{DiskError, File, IoBuffer};
@@ -190,7 +190,7 @@ impl Log {
             (end_offset, used_end) = (upto.end_offset, upto.end_position);
         }
         let needs_own_flush = position + buffer.len() as u64 > file.ready_end.get() || file.dir_dirty.get();
-        let zeros = (file.place.get() == Place::Missing).then(first_zeros);
+        let zeros = (file.place.get() == FileState::Missing).then(first_zeros);
         self.ahead.on_flush(buffer.len() as u64, needs_own_flush, now);
         self.in_flight = InFlight { count: self.in_flight.count + 1, end_offset };
         file.takes_next_write.set(false);

@@ -9,7 +9,7 @@ use super::file::{SegmentFile, segment_name};
 use super::scan::Scanner;
 use super::segment::Segment;
 use super::small;
-use super::sparse::{Place, SparseIndex};
+use super::sparse::{IndexEntry, SparseIndex};
 use crate::batch::{BatchHeader, HEADER_BYTES};
 use crate::disk::DiskError;
 use crate::index::{OffsetIndex, TimeIndex};
@@ -39,7 +39,7 @@ pub(super) async fn skip_to(
     segment: &mut Segment,
     scanner: &mut Scanner,
     index: SparseIndex,
-    place: Place,
+    place: IndexEntry,
 ) -> Result<(), DiskError> {
     if scanner.file_bytes() < place.position + HEADER_BYTES as u64 {
         return Ok(());

@@ -10,7 +10,7 @@
 use model::PartitionId;
 
 use super::Log;
-use super::file::Place;
+use super::file::FileState;
 use crate::disk::{BLOCK_BYTES, IoBuffer};
 use crate::journal::{Entry, Lease};
 
@@ -54,7 +54,7 @@ impl Log {
     pub fn journal(&mut self, id: PartitionId, entry: &mut Entry) -> Option<JournalShare> {
         let active = self.active();
         let file = &active.file;
-        let has_place = file.place.get() == Place::Named && !file.dir_dirty.get();
+        let has_place = file.place.get() == FileState::Named && !file.dir_dirty.get();
         let has_blocks = active.bytes.next_multiple_of(BLOCK_BYTES as u64) <= file.ready_end.get();
         let is_alone = self.flushed_end_offset >= active.base_offset && self.in_flight.is_empty();
         let lacks_little = active.bytes - active.flushed_bytes <= LACKING_BYTES_MAX;

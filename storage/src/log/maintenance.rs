@@ -9,7 +9,7 @@ use super::Log;
 use super::clock::Moment;
 use super::compact::StoreProgress;
 use super::date::{Date, Timestamps};
-use super::file::Place;
+use super::file::FileState;
 use super::first_seen::NoteFirstSeen;
 use super::name::Name;
 use super::prewrite::Prewrite;
@@ -217,7 +217,7 @@ impl Log {
         let mut closed = self.segments.iter().take(self.segments.len() - 1);
         // `has_chores` stays true while a step waits for a flush or for saved state.
         self.has_chores = !closed.all(|segment| segment.has_files)
-            || self.active().file.place.get() == Place::Prepared
+            || self.active().file.place.get() == FileState::Prepared
             || !self.compacted.is_stored()
             || self.why_delete_oldest().is_some();
         None

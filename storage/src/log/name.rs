@@ -8,7 +8,7 @@
 use std::rc::Rc;
 
 use super::Log;
-use super::file::{PREPARED_NAME, Place, SegmentFile, segment_name};
+use super::file::{FileState, PREPARED_NAME, SegmentFile, segment_name};
 use super::maintenance::StepError;
 
 /// Renames the file and flushes its directory.
@@ -24,7 +24,7 @@ impl Name {
             // The lock keeps other tasks from opening the file between the rename and the update of `place`.
             let _nobody_opens = self.file.opening.lock().await;
             disk.rename(&dir.join(PREPARED_NAME), &dir.join(name)).await?;
-            self.file.place.set(Place::Named);
+            self.file.place.set(FileState::Named);
             self.file.dir_dirty.set(true);
         }
         disk.sync_dir(dir).await.map_err(StepError::Flush)?;
@@ -36,7 +36,7 @@ impl Name {
 impl Log {
     pub(super) fn name_due(&self) -> Option<Name> {
         let mut segments = self.segments.iter().rev();
-        let segment = segments.find(|segment| segment.file.place.get() == Place::Prepared)?;
+        let segment = segments.find(|segment| segment.file.place.get() == FileState::Prepared)?;
         let is_due = segment.base_offset <= self.flushed_end_offset;
         is_due.then(|| Name { file: Rc::clone(&segment.file) })
     }

@@ -18,7 +18,7 @@ use std::rc::Rc;
 
 use super::Log;
 use super::clock::Moment;
-use super::file::{Place, SegmentFile};
+use super::file::{FileState, SegmentFile};
 use super::maintenance::StepError;
 use crate::append_file::{ZEROS_BYTES, write_zeros};
 use crate::disk::{BLOCK_BYTES, IoBuffer};
@@ -152,7 +152,7 @@ impl Log {
     pub(super) fn prewrite_due(&mut self, now: Moment) -> Option<Prewrite> {
         let active = self.active();
         // Nothing was appended since the log was opened, or the file does not exist yet.
-        if !active.in_use || active.file.place.get() == Place::Missing || self.ahead.grows {
+        if !active.in_use || active.file.place.get() == FileState::Missing || self.ahead.grows {
             return None;
         }
         let (file, end) = (Rc::clone(&active.file), active.bytes.next_multiple_of(BLOCK_BYTES as u64));

@@ -14,7 +14,7 @@ use smallvec::SmallVec;
 
 use super::cache::{PAGE_BYTES, Page, ReadCache, Source};
 use super::read::{Cursor, Pause, ReadDone, ReadError};
-use super::sparse::Place;
+use super::sparse::IndexEntry;
 use crate::batch::{self, BatchHeader, CRC_START, HEADER_BYTES};
 use crate::disk::DiskErrorReason;
 
@@ -33,7 +33,7 @@ pub(super) enum Start {
         base_offset: i64,
         position: u64,
     },
-    Indexed(Place),
+    Indexed(IndexEntry),
     /// At the position that the segment's index files give.
     IndexFile,
 }

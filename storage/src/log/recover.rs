@@ -12,7 +12,7 @@ use std::rc::Rc;
 
 use model::epochs::EpochCache;
 
-use super::file::{PREPARED_NAME, Place, SegmentFile, segment_name};
+use super::file::{FileState, PREPARED_NAME, SegmentFile, segment_name};
 use super::first_seen::{self, FirstSeen};
 use super::index_files::skip_to;
 use super::maintenance::StepError;
@@ -149,7 +149,7 @@ impl<'a> Recovery<'a> {
         let first = listed.partition_point(|(base, _)| *base <= from_offset).saturating_sub(1);
         for (base_offset, bytes) in &listed[..first.min(listed.len())] {
             let has_files = self.found.indexes.binary_search(base_offset).is_ok();
-            let file = self.file(*base_offset, Place::Named);
+            let file = self.file(*base_offset, FileState::Named);
             file.is_sealed.set(true);
             let empty = Segment::empty(file, 0, self.seen_ms(*base_offset));
             let has_no_timestamp = has_files && self.found.without_timestamps.binary_search(base_offset).is_ok();
@@ -170,10 +170,10 @@ impl<'a> Recovery<'a> {
         let mut stop = None;
         loop {
             if let Some((base_offset, _)) = rest.next_if(|(base_offset, _)| *base_offset == self.end_offset) {
-                stop = Some(self.scan_segment(self.file(base_offset, Place::Named), from_offset).await?);
+                stop = Some(self.scan_segment(self.file(base_offset, FileState::Named), from_offset).await?);
             } else if std::mem::take(&mut has_prepared) && self.prepared_continues().await? {
                 self.report.took_prepared = true;
-                stop = Some(self.scan_segment(self.file(self.end_offset, Place::Prepared), from_offset).await?);
+                stop = Some(self.scan_segment(self.file(self.end_offset, FileState::Prepared), from_offset).await?);
             } else {
                 break;
             }
@@ -237,7 +237,7 @@ impl<'a> Recovery<'a> {
     /// Does `prepared.log` begin with the next batch of the log? If not, it may only hold zeros or the remains of a
     /// torn write.
     async fn prepared_continues(&mut self) -> Result<bool, OpenError> {
-        let file = self.file(self.end_offset, Place::Prepared);
+        let file = self.file(self.end_offset, FileState::Prepared);
         let handle = file.take_over().await?;
         let bytes = handle.size().await?;
         let mut scanner = Scanner::new(handle, bytes, 0, self.end_offset);
@@ -292,7 +292,7 @@ impl<'a> Recovery<'a> {
             self.remove(&name).await?;
         }
         let (Some(last), Some(mut scanner)) = (self.segments.back(), self.scanner.take()) else {
-            let file = self.file(self.end_offset, Place::Missing);
+            let file = self.file(self.end_offset, FileState::Missing);
             self.segments.push_back(Segment::empty(file, self.config.index_interval_bytes, self.now_ms));
             return Ok(());
         };
@@ -387,7 +387,7 @@ impl<'a> Recovery<'a> {
     fn seen_ms(&self, base_offset: i64) -> i64 {
         self.first_seen.get(&base_offset).copied().unwrap_or(self.now_ms)
     }
-    fn file(&self, base_offset: i64, place: Place) -> Rc<SegmentFile> {
+    fn file(&self, base_offset: i64, place: FileState) -> Rc<SegmentFile> {
         SegmentFile::new(self.disk, self.dir, next_key(), base_offset, place)
     }
     async fn remove(&self, name: &str) -> Result<(), DiskError> {

@@ -12,7 +12,7 @@ use std::rc::Rc;
 use super::Log;
 use super::clock::{Moment, Now};
 use super::deleted::DeleteReason;
-use super::file::{Place, SegmentFile, segment_name};
+use super::file::{FileState, SegmentFile, segment_name};
 use super::maintenance::StepError;
 use super::segment::Segment;
 
@@ -113,9 +113,9 @@ impl Log {
                 // The state of the producers in the oldest segment is not saved yet.
                 return;
             }
-            if next.file.place.get() != Place::Named || next.file.dir_dirty.get() {
+            if next.file.place.get() != FileState::Named || next.file.dir_dirty.get() {
                 // Without this file, a restart could not tell the log's next offset.
-                self.retention.wants_plant = self.segments.len() == 2 && next.file.place.get() == Place::Missing;
+                self.retention.wants_plant = self.segments.len() == 2 && next.file.place.get() == FileState::Missing;
                 return;
             }
             let next_base_offset = next.base_offset;
@@ -157,7 +157,7 @@ impl Log {
     }
     pub(super) fn plant_due(&self) -> Option<Plant> {
         let active = self.active();
-        let is_due = self.retention.wants_plant && active.file.place.get() == Place::Missing;
+        let is_due = self.retention.wants_plant && active.file.place.get() == FileState::Missing;
         is_due.then(|| Plant { file: Rc::clone(&active.file) })
     }
     pub(super) fn on_planted(&mut self) {

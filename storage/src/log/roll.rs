@@ -7,7 +7,7 @@
 
 use std::rc::Rc;
 
-use super::file::{Place, SegmentFile};
+use super::file::{FileState, SegmentFile};
 use super::maintenance::StepError;
 use super::prewrite::Prewrite;
 use super::segment::Segment;
@@ -55,7 +55,7 @@ impl Log {
                 file.base_offset.set(self.log_end_offset);
                 file
             }
-            None => SegmentFile::new(&self.disk, &self.dir, next_key(), self.log_end_offset, Place::Missing),
+            None => SegmentFile::new(&self.disk, &self.dir, next_key(), self.log_end_offset, FileState::Missing),
         };
         self.segments.push(Segment::empty(file, self.config.index_interval_bytes, now_ms));
         self.has_chores = true;
@@ -97,10 +97,10 @@ impl Log {
         if !is_near || self.prepared.is_some() || !self.dir.is_made() {
             return None;
         }
-        if self.segments.iter().any(|segment| segment.file.place.get() == Place::Prepared) {
+        if self.segments.iter().any(|segment| segment.file.place.get() == FileState::Prepared) {
             return None;
         }
-        let file = SegmentFile::new(&self.disk, &self.dir, next_key(), NO_OFFSET, Place::Prepared);
+        let file = SegmentFile::new(&self.disk, &self.dir, next_key(), NO_OFFSET, FileState::Prepared);
         let bytes = self.ahead.step_bytes().min(self.config.segment_bytes).next_multiple_of(BLOCK_BYTES as u64);
         Some(Prepare { file, bytes })
     }

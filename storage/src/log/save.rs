@@ -12,7 +12,7 @@ use model::epochs::EpochCache;
 
 use super::Log;
 use super::clock::Moment;
-use super::file::{Place, segment_name};
+use super::file::{FileState, segment_name};
 use super::maintenance::StepError;
 use super::small::{self, Replacement};
 use crate::data_dir::home::Home;
@@ -116,7 +116,7 @@ impl Log {
         let is_idle = self.is_idle(now);
         let mut closed = self.segments.iter().take(self.segments.len() - 1);
         (is_due || is_idle || self.saved.is_closing)
-            && self.active().file.place.get() != Place::Prepared
+            && self.active().file.place.get() != FileState::Prepared
             && closed.all(|segment| segment.has_files)
     }
 

@@ -8,7 +8,7 @@
 use std::rc::Rc;
 
 use super::Log;
-use super::file::{Place, SegmentFile, segment_name};
+use super::file::{FileState, SegmentFile, segment_name};
 use super::maintenance::StepError;
 use super::scan::{Scanned, Scanner};
 use super::small;
@@ -81,7 +81,7 @@ impl Log {
         let index = self.segments.iter().take(closed).position(|segment| !segment.has_files)?;
         let end_offset = self.segment_end_offset(index);
         let segment = &self.segments[index];
-        if end_offset > self.flushed_end_offset || segment.file.place.get() != Place::Named {
+        if end_offset > self.flushed_end_offset || segment.file.place.get() != FileState::Named {
             return None;
         }
         Some(Seal {

@@ -14,7 +14,7 @@ const ENTRIES_MAX: usize = 8192;
 
 /// An entry of the offset index: the last offset and the position of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct IndexEntry {
     pub(super) last_offset: i64,
     pub(super) position: u64,
 }
@@ -22,7 +22,7 @@ pub(super) struct Place {
 /// The index of one segment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct SparseIndex {
-    places: Vec<Place>,
+    places: Vec<IndexEntry>,
     /// (largest timestamp so far, last offset of the first batch that has it).
     times: Vec<(i64, i64)>,
     interval_bytes: u64,
@@ -44,7 +44,7 @@ impl SparseIndex {
         if position < self.next_position {
             return;
         }
-        self.places.push(Place { last_offset, position });
+        self.places.push(IndexEntry { last_offset, position });
         self.note_time();
         if self.places.len() > ENTRIES_MAX {
             self.thin();
@@ -83,11 +83,11 @@ impl SparseIndex {
     }
     /// Memory that the index takes.
     pub(super) fn bytes(&self) -> usize {
-        self.places.capacity() * size_of::<Place>() + self.times.capacity() * size_of::<(i64, i64)>()
+        self.places.capacity() * size_of::<IndexEntry>() + self.times.capacity() * size_of::<(i64, i64)>()
     }
 
     /// Returns the last indexed batch whose last offset is at most `offset`. A search for `offset` can start there.
-    pub(super) fn lookup(&self, offset: i64) -> Option<Place> {
+    pub(super) fn lookup(&self, offset: i64) -> Option<IndexEntry> {
         let after = self.places.partition_point(|place| place.last_offset <= offset);
         after.checked_sub(1).map(|index| self.places[index])
     }
@@ -102,13 +102,13 @@ impl SparseIndex {
     }
     /// Removes the offset entries after `place`, because the caller rescans the segment from there. Keeps all time
     /// entries.
-    pub(super) fn restart_at(&mut self, place: Place) {
+    pub(super) fn restart_at(&mut self, place: IndexEntry) {
         self.places.retain(|known| known.position <= place.position);
         self.next_position = place.position + self.interval_bytes;
     }
     /// Removes all entries after `place`, for a truncation of the segment somewhere after it. The caller must re-add
     /// the batches between `place` and the truncation point.
-    pub(super) fn truncate(&mut self, place: Place) {
+    pub(super) fn truncate(&mut self, place: IndexEntry) {
         self.restart_at(place);
         self.times.retain(|(_, offset)| *offset <= place.last_offset);
         self.newest = self.times.last().copied();
@@ -129,7 +129,8 @@ impl SparseIndex {
     /// Builds the index from the contents of its files, and thins it if it is too large.
     pub(super) fn from_files(offsets: &OffsetIndex, times: &TimeIndex, interval_bytes: u64) -> SparseIndex {
         let mut read = SparseIndex::new(interval_bytes);
-        read.places.extend(offsets.iter().map(|entry| Place { last_offset: entry.offset, position: entry.position }));
+        read.places
+            .extend(offsets.iter().map(|entry| IndexEntry { last_offset: entry.offset, position: entry.position }));
         read.times.extend(times.iter().map(|entry| (entry.timestamp, entry.offset)));
         while read.places.len().max(read.times.len()) > ENTRIES_MAX {
             read.thin();

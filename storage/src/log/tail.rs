@@ -385,7 +385,7 @@ mod tests {
     use super::*;
     use crate::data_dir::home::Home;
     use crate::disk::{Disk, SimDisk, SimDiskOptions};
-    use crate::log::file::Place;
+    use crate::log::file::FileState;
     use crate::log::tests::rig::batch;
     use std::path::Path;
 
@@ -400,7 +400,7 @@ mod tests {
     impl Rig {
         fn new() -> Rig {
             let disk = Disk::Sim(SimDisk::new(1, SimDiskOptions::default()));
-            let file = SegmentFile::new(&disk, &Rc::new(Home::at(Path::new("/log"))), 1, 0, Place::Missing);
+            let file = SegmentFile::new(&disk, &Rc::new(Home::at(Path::new("/log"))), 1, 0, FileState::Missing);
             Rig { tail: Tail::new(None), file, end_position: 0, end_offset: 0 }
         }
         fn push(&mut self, bytes: usize) {

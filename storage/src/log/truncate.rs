@@ -11,7 +11,7 @@ use std::rc::Rc;
 use model::epochs::EpochCache;
 
 use super::compact::Progress;
-use super::file::{Place, SegmentFile, segment_name};
+use super::file::{FileState, SegmentFile, segment_name};
 use super::first_seen::FIRST_SEEN_NAME;
 use super::index_files::skip_to;
 use super::journalled::Journalled;
@@ -140,7 +140,7 @@ impl TruncatePlan {
     async fn remove_segments(&self) -> Result<(), StepError> {
         for file in self.removed.iter().rev() {
             file.close();
-            if file.place.get() == Place::Missing {
+            if file.place.get() == FileState::Missing {
                 continue;
             }
             self.disk.remove_if_there(&file.path()).await?;
@@ -156,7 +156,7 @@ impl TruncatePlan {
     /// next one.
     async fn zero_rest(&self, ended: &mut Ended) -> Result<(), StepError> {
         let (file, end) = (&ended.segment.file, ended.segment.bytes);
-        if file.place.get() == Place::Missing {
+        if file.place.get() == FileState::Missing {
             return Ok(());
         }
         let handle = file.open().await?;

@@ -12,7 +12,7 @@ pub(crate) const EPOCHS_NAME: &str = "leader-epoch-checkpoint";
 
 /// The fields of a batch that index entries refer to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Place {
+struct IndexedBatch {
     position: u64,
     last_offset: i64,
     max_timestamp: i64,
@@ -22,7 +22,7 @@ struct Place {
 #[derive(Clone, Debug)]
 pub(crate) struct Places {
     base_offset: i64,
-    places: Vec<Place>,
+    places: Vec<IndexedBatch>,
     end_offset: i64,
     bytes: u64,
 }
@@ -36,7 +36,7 @@ impl Places {
     /// Adds the segment's next batch.
     pub(crate) fn add(&mut self, position: usize, header: &BatchHeader) {
         let (position, last_offset, max_timestamp) = (position as u64, header.last_offset(), header.max_timestamp);
-        self.places.push(Place { position, last_offset, max_timestamp });
+        self.places.push(IndexedBatch { position, last_offset, max_timestamp });
         self.end_offset = header.end_offset();
         self.bytes = position + header.batch_bytes as u64;
     }

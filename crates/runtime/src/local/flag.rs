@@ -22,15 +22,15 @@ impl Flag {
 
     /// Waits until it is raised.
     pub async fn raised(&self) {
-        let mut place = Place { flag: self, key: None };
+        let mut waiter = Waiter { flag: self, key: None };
         poll_fn(|context| {
             if self.is_raised.get() {
                 return Poll::Ready(());
             }
             let mut waiting = self.waiting.borrow_mut();
-            match place.key {
+            match waiter.key {
                 Some(key) => waiting[key].clone_from(context.waker()),
-                None => place.key = Some(waiting.insert(context.waker().clone())),
+                None => waiter.key = Some(waiting.insert(context.waker().clone())),
             }
             Poll::Pending
         })
@@ -39,12 +39,12 @@ impl Flag {
 }
 
 /// A waiting task's entry, removed when the task stops waiting.
-struct Place<'a> {
+struct Waiter<'a> {
     flag: &'a Flag,
     key: Option<usize>,
 }
 
-impl Drop for Place<'_> {
+impl Drop for Waiter<'_> {
     fn drop(&mut self) {
         if let Some(key) = self.key {
             self.flag.waiting.borrow_mut().remove(key);

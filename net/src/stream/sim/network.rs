@@ -64,13 +64,13 @@ enum Event {
     /// An attempt to connect reaches the other host.
     Knock(AttemptId),
     /// The answer reaches the host that wants to connect.
-    Answer(AttemptId, Answer),
+    Answer(AttemptId, ConnectReply),
     /// Checks whether this endpoint has timed out.
     Silence(ConnectionId, Side),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Answer {
+enum ConnectReply {
     Welcome(ConnectionId),
     Refused,
 }
@@ -259,7 +259,7 @@ impl Network {
         }
         let refused_one_in = self.options.refused_one_in;
         let answer = if !self.listeners.contains_key(&to) || self.chance(refused_one_in) {
-            Answer::Refused
+            ConnectReply::Refused
         } else {
             let id = self.number();
             self.connections.insert(id, Connection::new(from, to));
@@ -267,16 +267,16 @@ impl Network {
             let listener = self.listeners.get_mut(&to).expect("it was there just now");
             listener.waiting.push_back((id, from));
             wake(&mut listener.waker);
-            Answer::Welcome(id)
+            ConnectReply::Welcome(id)
         };
         let due_ns = self.now_ns + self.travel_ns(to.ip(), from.ip());
         self.schedule(due_ns, Event::Answer(attempt, answer));
     }
 
-    fn answer(&mut self, attempt: AttemptId, answer: Answer) {
+    fn answer(&mut self, attempt: AttemptId, answer: ConnectReply) {
         let outcome = match answer {
-            Answer::Refused => Err(io::ErrorKind::ConnectionRefused.into()),
-            Answer::Welcome(id) => Ok(id),
+            ConnectReply::Refused => Err(io::ErrorKind::ConnectionRefused.into()),
+            ConnectReply::Welcome(id) => Ok(id),
         };
         match (self.attempts.get_mut(&attempt), outcome) {
             (Some(attempt), outcome) => {

@@ -4,7 +4,7 @@ use super::*;
 use crate::data_dir::home::Home;
 use crate::disk::{Disk, Fault, FaultOn, SimDisk, SimDiskOptions, sim_block_on};
 use crate::log::LogConfig;
-use crate::log::file::Place;
+use crate::log::file::FileState;
 use crate::log::tests::rig::{Rig, batch};
 use futures_util::FutureExt;
 use std::path::Path;
@@ -16,7 +16,7 @@ fn rig() -> (SimDisk, ReadCache, [Source; 2]) {
     let sim = SimDisk::new(1, SimDiskOptions::default());
     let (disk, dir) = (Disk::Sim(sim.clone()), Rc::new(Home::at(Path::new("/log"))));
     let file = |number: i64| {
-        let file = SegmentFile::new(&disk, &dir, number as u64, number, Place::Named);
+        let file = SegmentFile::new(&disk, &dir, number as u64, number, FileState::Named);
         sim.set_file_bytes(&file.path(), &vec![number as u8; (PAGES * PAGE_BYTES) as usize]);
         Source::new(&file, PAGES * PAGE_BYTES)
     };

@@ -6,7 +6,7 @@ use super::filter::Filter;
 use super::latest::{KeyHasher, LatestOffsets};
 use super::{Compaction, CompactionConfig, CompactionPlan, Source};
 use crate::log::Log;
-use crate::log::file::Place;
+use crate::log::file::FileState;
 use crate::log::segment::Segment;
 
 /// What a compaction must know about the partition's other replicas.
@@ -126,7 +126,8 @@ impl Log {
         self.has_chores |= self.undated_for_compaction().is_some();
         // Recovery may replay journal entries into the last segment that has a file, so this segment is not compacted
         // before a later one has a file.
-        let is_there = |segment: &Segment| segment.file.place.get() == Place::Named && !segment.file.dir_dirty.get();
+        let is_there =
+            |segment: &Segment| segment.file.place.get() == FileState::Named && !segment.file.dir_dirty.get();
         if count == 0 || self.segments.range(count..).any(is_there) {
             return count;
         }

@@ -33,7 +33,7 @@ pub(super) struct Member {
 }
 
 /// A member's connection to the coordinator, and its id in one generation.
-struct Place {
+struct Membership {
     wire: Wire,
     id: StrBytes,
     generation: i32,
@@ -61,21 +61,22 @@ impl Member {
     async fn take_part(&self, id: &mut StrBytes) -> Result<()> {
         let mut wire = self.client.connect_to_coordinator(GROUP).await?;
         let joined = self.join(&mut wire, id).await?;
-        let mut place = Place { wire, id: joined.member_id.clone(), generation: joined.generation_id };
-        let partitions = self.sync(&mut place, &joined, id).await?;
-        self.client.log(format_args!("is {:?} in generation {}, with {partitions:?}", place.id, place.generation));
+        let mut membership = Membership { wire, id: joined.member_id.clone(), generation: joined.generation_id };
+        let partitions = self.sync(&mut membership, &joined, id).await?;
+        self.client
+            .log(format_args!("is {:?} in generation {}, with {partitions:?}", membership.id, membership.generation));
         // A coordinator that was replaced may return outdated offsets, but then it also rejects commits.
         let mut positions =
-            requests::committed(&mut place.wire, GROUP, self.client.topic.mix.name, &partitions).await?;
+            requests::committed(&mut membership.wire, GROUP, self.client.topic.mix.name, &partitions).await?;
         while !self.is_done() {
             // Some pauses are longer than the session timeout: then the group rebalances without this member.
             self.client.pause(if self.client.random(30) == 0 { 4_000 } else { 400 }).await;
             positions.iter_mut().for_each(|(_, offset)| *offset += 1 + self.client.random(7) as i64);
-            self.commit(&mut place, &positions, id).await?;
-            self.heartbeat(&mut place, id).await?;
+            self.commit(&mut membership, &positions, id).await?;
+            self.heartbeat(&mut membership, id).await?;
             match self.client.random(40) {
                 0 => break,
-                1 => return self.leave(&mut place).await,
+                1 => return self.leave(&mut membership).await,
                 _ => {}
             }
         }
@@ -105,14 +106,19 @@ impl Member {
 
     /// Sends SyncGroup, with the assignments of all members if this one is the group's leader. Returns this member's
     /// partitions.
-    async fn sync(&self, place: &mut Place, joined: &JoinGroupResponse, id: &mut StrBytes) -> Result<Vec<i32>> {
+    async fn sync(
+        &self,
+        membership: &mut Membership,
+        joined: &JoinGroupResponse,
+        id: &mut StrBytes,
+    ) -> Result<Vec<i32>> {
         let mut assignments = Vec::new();
         if joined.leader == joined.member_id {
             for (index, member) in (0..).zip(&joined.members) {
                 let count = joined.members.len() as i32;
                 let partitions: Vec<i32> =
                     (0..self.client.topic.mix.partitions).filter(|partition| partition % count == index).collect();
-                self.ledger.borrow_mut().on_named(place.generation, &member.member_id, &partitions);
+                self.ledger.borrow_mut().on_named(membership.generation, &member.member_id, &partitions);
                 let bytes: Vec<u8> = partitions.iter().map(|partition| *partition as u8).collect();
                 let assignment = SyncGroupRequestAssignment::default().with_member_id(member.member_id.clone());
                 assignments.push(assignment.with_assignment(bytes.into()));
@@ -120,24 +126,24 @@ impl Member {
         }
         let request = SyncGroupRequest::default()
             .with_group_id(group())
-            .with_generation_id(place.generation)
-            .with_member_id(place.id.clone())
+            .with_generation_id(membership.generation)
+            .with_member_id(membership.id.clone())
             .with_assignments(assignments);
-        let synced = place.wire.ask(&request, 3).await?;
+        let synced = membership.wire.ask(&request, 3).await?;
         check("SyncGroup", synced.error_code, id)?;
         let partitions: Vec<i32> = synced.assignment.iter().map(|partition| i32::from(*partition)).collect();
-        let given = self.ledger.borrow_mut().on_given(place.generation, &place.id, &partitions);
+        let given = self.ledger.borrow_mut().on_given(membership.generation, &membership.id, &partitions);
         self.client.status.note(Checker::OneOwner.of(GROUP, given));
         Ok(partitions)
     }
 
     /// Commits an offset for each partition in `positions`.
-    async fn commit(&self, place: &mut Place, positions: &[(i32, i64)], id: &mut StrBytes) -> Result<()> {
+    async fn commit(&self, membership: &mut Membership, positions: &[(i32, i64)], id: &mut StrBytes) -> Result<()> {
         let before: Vec<i64> = positions.iter().map(|(index, _)| self.ledger.borrow().committed(*index)).collect();
         let request = requests::commit(GROUP, self.client.topic.mix.name, positions)
-            .with_generation_id_or_member_epoch(place.generation)
-            .with_member_id(place.id.clone());
-        let answer = place.wire.ask(&request, OFFSET_COMMIT_VERSION).await?;
+            .with_generation_id_or_member_epoch(membership.generation)
+            .with_member_id(membership.id.clone());
+        let answer = membership.wire.ask(&request, OFFSET_COMMIT_VERSION).await?;
         let codes = answer.topics.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.error_code);
         for (((partition, offset), before), code) in positions.iter().zip(before).zip(codes) {
             check("OffsetCommit", code, id)?;
@@ -152,19 +158,19 @@ impl Member {
         Ok(())
     }
 
-    async fn heartbeat(&self, place: &mut Place, id: &mut StrBytes) -> Result<()> {
+    async fn heartbeat(&self, membership: &mut Membership, id: &mut StrBytes) -> Result<()> {
         let request = HeartbeatRequest::default()
             .with_group_id(group())
-            .with_generation_id(place.generation)
-            .with_member_id(place.id.clone());
-        check("Heartbeat", place.wire.ask(&request, 3).await?.error_code, id)
+            .with_generation_id(membership.generation)
+            .with_member_id(membership.id.clone());
+        check("Heartbeat", membership.wire.ask(&request, 3).await?.error_code, id)
     }
 
-    async fn leave(&self, place: &mut Place) -> Result<()> {
+    async fn leave(&self, membership: &mut Membership) -> Result<()> {
         self.client.log(format_args!("leaves"));
-        let member = MemberIdentity::default().with_member_id(place.id.clone());
+        let member = MemberIdentity::default().with_member_id(membership.id.clone());
         let request = LeaveGroupRequest::default().with_group_id(group()).with_members(vec![member]);
-        place.wire.ask(&request, 3).await?;
+        membership.wire.ask(&request, 3).await?;
         Ok(())
     }
 }
