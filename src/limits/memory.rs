@@ -4,7 +4,7 @@
 //! *Invariants*: memory that cannot be released at once (requests, responses, journals) takes at most half of the
 //! total, and caches at most a quarter. What clients store (partitions, groups) has budgets of its own; the caches
 //! shrink if all are used at once.
-//! *Not here*: reading how much memory there is (`rt`).
+//! *Not here*: reading how much memory there is (`runtime`).
 //! *Why* budgets depend on the machine: a broker has a shard for each processor that it sees, and a container may see
 //! 32 processors but have 1 GiB. With fixed budgets, the OOM killer would end the broker under load.
 

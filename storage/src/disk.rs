@@ -329,7 +329,7 @@ impl File {
 }
 
 /// Runs a future that uses the real disk on a new executor on this thread, and returns its output. Meant for tests and
-/// offline tools; the server's executors are in `rt`. Blocks the thread, and must not be called on an executor.
+/// offline tools; the server's executors are in `runtime`. Blocks the thread, and must not be called on an executor.
 pub fn ring_block_on<T>(future: impl Future<Output = T>) -> T {
     // The kernel limits the worker pool of a process's first executor to one or two threads for its whole life, so the
     // first executor is a throwaway.

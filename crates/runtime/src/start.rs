@@ -38,6 +38,7 @@ pub struct ExecutorSpec {
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
     /// How often glommio looks at its own rings while the executor is busy; also the time slice of a long task.
+    /// A slice of 100 us gains no rate, and costs up to a quarter more CPU time.
     pub preempt_timer: Duration,
     /// How long a pinned executor polls for work before it sleeps; zero: not at all.
     pub spin_before_park: Duration,

@@ -20,7 +20,7 @@ use crate::limits;
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Class {
     /// Reading and sending records that are not in memory, in time slices between flush cycles. While the shard has
-    /// producers, the other classes also work only within these slices, so this share bounds their sum.
+    /// producers, the other classes also wait for these slices.
     Backlog,
     /// Copying records to a follower that is far behind, and that no producer waits for.
     CatchUp,
@@ -46,7 +46,7 @@ impl Class {
 
 /// Maximum number of flush cycles in flight.
 const CYCLES_MAX: usize = 4;
-/// Flush cycles overlap only if they take longer than this.
+/// Flush cycles overlap only if they take longer than this. Overlapping faster ones costs up to a tenth of the rate.
 const CYCLE_SLOW: Duration = Duration::from_millis(1);
 /// A flush cycle waits for produce requests for a third of the last cycle's time, but at most this long.
 const CYCLE_DELAY_MAX: Duration = Duration::from_millis(1);

@@ -5,6 +5,7 @@
 //! *Not here*: when a cycle begins (`log_dir::pacer`), and whether a log can be in two cycles (`storage::log`).
 //! *Why* two ways to write: flushing many files is slow. So many small writes go into one entry of the shard's journal
 //! (`log_dir::journal`). Otherwise each log writes to its own file.
+//! *Why* the flush is not linked to its writes in the ring: that is no faster.
 
 use std::rc::Rc;
 

@@ -27,7 +27,8 @@ pub struct FsFacts {
     /// Does one fdatasync of a clean file make completed writes to prewritten blocks of other files durable?
     pub barrier_holds: bool,
     /// Is a synchronous overwrite reliable, and cheaper than a write and a flush of its file? It is if the device has FUA
-    /// (force unit access), and on XFS with reflinks, where each file's flush would take a kernel thread.
+    /// (force unit access), and on XFS with reflinks, where each file's flush would take a kernel thread. On
+    /// ext4 without FUA it is no faster.
     pub sync_writes: bool,
     /// Why the barrier holds, or why not, as a sentence for the log.
     pub reason: String,

@@ -4,7 +4,7 @@
 //! *Which core*: metadata.
 //! *Invariants*: a follower commits only entries that it knows to be the leader's; the leader sends again what a
 //! follower has lost; a node never follows a leader whose log contradicts the entries that the node knows as committed.
-//! *Not here*: the restored logs of partitions (`partition::probation`).
+//! *Not here*: the restored logs of partitions (`replication::probation`).
 
 use raft::StateRole;
 use raft::eraftpb::{Message, MessageType};
