@@ -12,6 +12,8 @@
 //! *Why*: a separate write costs 20 us of CPU time per log, and about the same on the device. With 1,000 logs, a flush
 //! cycle takes 28 ms without the journal and 1 ms with it. Each log's data is written twice, but the second write
 //! combines many flush cycles.
+//! *Why* not for every cycle: that would save the zeros ahead of each log (up to a quarter more throughput), but a
+//! replay would then have to write to blocks that were never written.
 //!
 //! ```text
 //! <data-dir>/journal/<shard>-<0|1>-<secret>   entries, each at the start of a block; then older entries, or zeros

@@ -7,6 +7,7 @@
 //! *Not here*: when to do it (maintenance); a new file's first zeros, which go with its first flush.
 //! *Why* the size of a step follows the write rate: an idle partition should take almost no space, a busy one should
 //! never reach the end of its zeros, and each step costs a commit of the file system's journal.
+//! *Why* not fallocate: the first write to each allocated block still needs a commit, which costs a fifth of the rate.
 //! *Why* old segment files are not reused, although zeros over written blocks need no commit: nothing stale may follow
 //! the tail, so such a file would have to be zeroed to its end before its first batch, and recovery would read all of
 //! that. Measured on ext4 without other load: a step of 64 KiB takes 0.6 ms in a new file and 0.2 ms in an old one; a
@@ -26,7 +27,7 @@ use crate::disk::{BLOCK_BYTES, IoBuffer};
 /// Initial and minimum number of zero bytes to prewrite in one step.
 const STEP_BYTES_MIN: u64 = 64 << 10;
 /// Maximum step size: a few milliseconds at the device's full speed. Other flushes have to wait while a step is
-/// flushed.
+/// flushed: steps of 32 MiB raise the p99 of the replication lag fivefold, and steps below 4 MiB gain nothing.
 const STEP_BYTES_MAX: u64 = 4 << 20;
 /// Steps smaller than this are cheap: their cost is the commit, not the bytes. They grow sooner than larger steps,
 /// because thousands of logs may need them.
@@ -40,6 +41,7 @@ const STEP_LONG_MS: i64 = 60_000;
 /// Prewriting stops for a log that reaches both this flush size and this write rate: the zeros would double the bytes
 /// written to the device, which costs more than a file system commit. Measured without prewriting, throughput is a fifth
 /// lower at 20 KiB per flush, and half as high again at 400 KiB. The rate is low because many logs share the device.
+/// The gain depends on the device: with writes delayed by 2 ms, a log that stops prewriting loses a seventh of its rate.
 const GROWS_FLUSH_BYTES: u64 = 192 << 10;
 const GROWS_BYTES_PER_MS: u64 = 20_000;
 /// The write rate is measured over at least this time.
