@@ -4,36 +4,16 @@
 //! *Invariants*: the parser accepts exactly the strings that the encoder produces.
 //! Source: org.apache.kafka.common.Uuid.
 
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use uuid::Uuid;
 
-const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-const TEXT_CHARS: usize = 22;
-
 pub fn to_text(id: Uuid) -> String {
-    // 22 digits of 6 bits make 132 bits, so the last digit is padded with 4 zero bits.
-    let bits = id.as_u128();
-    let digit = |index: usize| match 122_usize.checked_sub(index * 6) {
-        Some(shift) => (bits >> shift) as usize & 63,
-        None => (bits as usize & 3) << 4,
-    };
-    (0..TEXT_CHARS).map(|index| char::from(ALPHABET[digit(index)])).collect()
+    BASE64_URL_SAFE_NO_PAD.encode(id.as_bytes())
 }
 
 /// Parses an id that [`to_text`] wrote.
 pub fn from_text(text: &str) -> Option<Uuid> {
-    if text.len() != TEXT_CHARS {
-        return None;
-    }
-    let mut bits: u128 = 0;
-    for (index, character) in text.bytes().enumerate() {
-        let digit = ALPHABET.iter().position(|&known| known == character)? as u128;
-        match 122_usize.checked_sub(index * 6) {
-            Some(shift) => bits |= digit << shift,
-            None if digit & 15 == 0 => bits |= digit >> 4,
-            None => return None,
-        }
-    }
-    Some(Uuid::from_u128(bits))
+    Uuid::from_slice(&BASE64_URL_SAFE_NO_PAD.decode(text).ok()?).ok()
 }
 
 #[cfg(test)]
