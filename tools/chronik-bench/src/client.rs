@@ -9,6 +9,7 @@ pub(crate) mod raw;
 use std::sync::Arc;
 
 use anyhow::Result;
+use harness::wire::Wire;
 
 use crate::audit::Ledger;
 use crate::figures::SharedRecorder;
@@ -16,6 +17,14 @@ use crate::load::{Load, Window};
 use crate::options::{ClientKind, Options};
 use crate::payload::{BODIES_DEFAULT, Payloads};
 use crate::topic::Topic;
+
+/// The client id that this program sends to brokers.
+pub(crate) const CLIENT_ID: &str = "chronik-bench";
+
+/// Connects to the first of `host:port,...` that answers, for occasional requests.
+pub(crate) fn connect(addresses: &str) -> Result<Wire> {
+    Wire::greet(addresses, CLIENT_ID)
+}
 
 /// The data that all threads of a run share.
 pub(crate) struct Plan {

@@ -1,7 +1,7 @@
 //! chronik-bench: a benchmark that measures every Kafka-compatible broker in the same way.
 //!
 //! Owns: starting a run or a sweep from the command line, and the exit status.
-//! Map: `options` -> `run` (or `sweep`, many runs) -> `topic` (over `wire`) -> `client` (librdkafka or raw), which asks
+//! Map: `options` -> `run` (or `sweep`, many runs) -> `topic` -> `client` (librdkafka or raw), which asks
 //!   `load` when to send and reports answers to `figures` -> `audit` -> `report`, `plot`. Modes for consumer groups use
 //!   `member` instead of `client`.
 //! Not here: anything specific to our own broker. This tool knows only Kafka's protocol.
@@ -20,7 +20,6 @@ mod run;
 mod sweep;
 mod sys;
 mod topic;
-mod wire;
 
 use std::process::ExitCode;
 

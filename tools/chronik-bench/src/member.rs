@@ -6,10 +6,13 @@
 //! Why sending and receiving are separate functions: the response to a join comes only when the other members have
 //! joined, and one thread serves all members.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
 use bytes::{BufMut, Bytes, BytesMut};
+use harness::requests::{text, topic_name};
+use harness::wire::{Wire, error_name};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::consumer_protocol_assignment::TopicPartition;
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
@@ -17,13 +20,13 @@ use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartiti
 use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use kafka_protocol::messages::{
     ConsumerProtocolAssignment, ConsumerProtocolSubscription, FindCoordinatorRequest, GroupId, HeartbeatRequest,
-    JoinGroupRequest, OffsetCommitRequest, OffsetFetchRequest, SyncGroupRequest, TopicName,
+    JoinGroupRequest, OffsetCommitRequest, OffsetFetchRequest, SyncGroupRequest,
 };
 use kafka_protocol::protocol::{Encodable, StrBytes};
 
+use crate::client::connect;
 use crate::options::Options;
 use crate::topic::Topic;
-use crate::wire::{Connections, Wire, error_name};
 
 /// The longest session timeout that brokers allow by default.
 const SESSION_TIMEOUT_MS: i32 = 1_800_000;
@@ -43,6 +46,25 @@ const PROTOCOL: StrBytes = StrBytes::from_static_str("range");
 /// Pause between two attempts to find an available coordinator.
 const RETRY: Duration = Duration::from_millis(5);
 
+/// Open connections, by their address or comma-separated list of addresses.
+#[derive(Default)]
+pub(crate) struct Connections(BTreeMap<String, Wire>);
+
+impl Connections {
+    /// Returns the connection to this address; connects if there is none.
+    pub(crate) fn to(&mut self, address: &str) -> Result<&mut Wire> {
+        if !self.0.contains_key(address) {
+            self.0.insert(address.to_owned(), connect(address)?);
+        }
+        Ok(self.0.get_mut(address).expect("it was just made"))
+    }
+
+    /// Closes the connection to this address, because it is broken.
+    pub(crate) fn close(&mut self, address: &str) {
+        self.0.remove(address);
+    }
+}
+
 pub(crate) struct Member {
     group_id: GroupId,
     /// Empty until the member has joined.
@@ -53,7 +75,7 @@ pub(crate) struct Member {
 impl Member {
     /// A member that has not joined yet.
     pub(crate) fn new(group_id: &str) -> Self {
-        let group_id = GroupId(StrBytes::from_string(group_id.to_owned()));
+        let group_id = GroupId(text(group_id));
         Self { group_id, member_id: StrBytes::default(), generation: -1 }
     }
 
@@ -68,13 +90,13 @@ impl Member {
             .with_rebalance_timeout_ms(REBALANCE_TIMEOUT_MS)
             .with_protocol_type(StrBytes::from_static_str("consumer"))
             .with_protocols(vec![protocol]);
-        wire.send(&request, JOIN_VERSION_MAX)
+        wire.send_agreed(&request, JOIN_VERSION_MAX)
     }
 
     /// Receives the JoinGroup response. If this member leads the group, returns the ids of all members, which wait for
     /// its assignments.
     pub(crate) fn receive_join(&mut self, wire: &mut Wire) -> Result<Vec<StrBytes>> {
-        let joined = wire.receive::<JoinGroupRequest>()?;
+        let joined = wire.receive_last::<JoinGroupRequest>()?;
         ensure!(joined.error_code == 0, "JoinGroup: {}", error_name(joined.error_code));
         (self.member_id, self.generation) = (joined.member_id, joined.generation_id);
         Ok(joined.members.into_iter().map(|member| member.member_id).collect())
@@ -85,7 +107,7 @@ impl Member {
     pub(crate) fn send_sync(&self, wire: &mut Wire, topic: &Topic, members: Vec<StrBytes>) -> Result<()> {
         let (partitions, count) = (topic.partitions() as i32, members.len());
         let assignment = |(number, member_id): (i32, StrBytes)| {
-            let share = TopicPartition::default().with_topic(name(topic));
+            let share = TopicPartition::default().with_topic(topic_name(&topic.name));
             let share = share.with_partitions((number..partitions).step_by(count).collect());
             let assignment = encoded(&ConsumerProtocolAssignment::default().with_assigned_partitions(vec![share]))?;
             Ok(SyncGroupRequestAssignment::default().with_member_id(member_id).with_assignment(assignment))
@@ -95,12 +117,12 @@ impl Member {
             .with_member_id(self.member_id.clone())
             .with_generation_id(self.generation)
             .with_assignments((0..).zip(members).map(assignment).collect::<Result<_>>()?);
-        wire.send(&request, SYNC_VERSION_MAX)
+        wire.send_agreed(&request, SYNC_VERSION_MAX)
     }
 
     /// Receives the SyncGroup response.
     pub(crate) fn receive_sync(&self, wire: &mut Wire) -> Result<()> {
-        let synced = wire.receive::<SyncGroupRequest>()?;
+        let synced = wire.receive_last::<SyncGroupRequest>()?;
         ensure!(synced.error_code == 0, "SyncGroup: {}", error_name(synced.error_code));
         Ok(())
     }
@@ -132,13 +154,15 @@ impl Member {
             .with_group_id(self.group_id.clone())
             .with_member_id(self.member_id.clone())
             .with_generation_id_or_member_epoch(self.generation)
-            .with_topics(vec![OffsetCommitRequestTopic::default().with_name(name(topic)).with_partitions(partitions)]);
-        wire.send(&request, COMMIT_VERSION_MAX)
+            .with_topics(vec![
+                OffsetCommitRequestTopic::default().with_name(topic_name(&topic.name)).with_partitions(partitions),
+            ]);
+        wire.send_agreed(&request, COMMIT_VERSION_MAX)
     }
 
     /// Receives the OffsetCommit response, and returns the first partition error in it, if any.
     pub(crate) fn receive_commit(wire: &mut Wire) -> Result<Option<ResponseError>> {
-        let response = wire.receive::<OffsetCommitRequest>()?;
+        let response = wire.receive_last::<OffsetCommitRequest>()?;
         let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
         Ok(partitions.find_map(|partition| ResponseError::try_from_code(partition.error_code)))
     }
@@ -178,12 +202,4 @@ fn encoded(message: &impl Encodable) -> Result<Bytes> {
     bytes.put_i16(CONSUMER_PROTOCOL_VERSION);
     message.encode(&mut bytes, CONSUMER_PROTOCOL_VERSION)?;
     Ok(bytes.freeze())
-}
-
-fn text(text: &str) -> StrBytes {
-    StrBytes::from_string(text.to_owned())
-}
-
-fn name(topic: &Topic) -> TopicName {
-    TopicName(text(&topic.name))
 }

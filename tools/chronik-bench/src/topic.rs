@@ -11,17 +11,14 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
+use harness::requests;
+use harness::wire::{Wire, error_name};
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
-use kafka_protocol::messages::{
-    ApiKey, CreateTopicsRequest, DeleteTopicsRequest, MetadataRequest, MetadataResponse, TopicName,
-};
-use kafka_protocol::protocol::StrBytes;
+use kafka_protocol::messages::{ApiKey, MetadataRequest, MetadataResponse};
 pub(crate) use offsets::{At, offsets};
 
+use crate::client::connect;
 use crate::options::{Mode, Options, PARTITIONS_DEFAULT};
-use crate::wire::{Wire, error_name};
 
 /// Later versions identify topics by id as well; this one has all fields that are needed here.
 const METADATA_VERSION_MAX: i16 = 9;
@@ -49,14 +46,9 @@ impl Topic {
     }
 }
 
-/// The addresses in `--bootstrap-servers`.
-pub(crate) fn bootstrap(options: &Options) -> Vec<String> {
-    options.bootstrap_servers.split(',').map(|server| server.trim().to_owned()).filter(|s| !s.is_empty()).collect()
-}
-
 /// Looks up the topic, creates it if it is missing, and waits until every partition has a leader that answers for it.
 pub(crate) fn prepare(options: &Options) -> Result<Topic> {
-    let mut wire = Wire::connect(&bootstrap(options))?;
+    let mut wire = connect(&options.bootstrap_servers)?;
     let mut auto_create = false;
     if lookup(&mut wire, &options.topic, false)?.is_none() {
         ensure!(options.mode != Mode::Consume, "topic {} does not exist: nothing to consume", options.topic);
@@ -83,9 +75,7 @@ pub(crate) fn prepare(options: &Options) -> Result<Topic> {
 
 /// Looks up the topic. Returns `None` if it is missing or a partition has no leader.
 pub(crate) fn lookup(wire: &mut Wire, name: &str, auto_create: bool) -> Result<Option<Topic>> {
-    let topic = MetadataRequestTopic::default().with_name(Some(topic_name(name)));
-    let request = MetadataRequest::default().with_topics(Some(vec![topic])).with_allow_auto_topic_creation(auto_create);
-    from_metadata(&wire.call(&request, METADATA_VERSION_MAX)?, name)
+    from_metadata(&wire.call(&requests::metadata(name, auto_create), METADATA_VERSION_MAX)?, name)
 }
 
 fn from_metadata(response: &MetadataResponse, name: &str) -> Result<Option<Topic>> {
@@ -112,20 +102,13 @@ fn from_metadata(response: &MetadataResponse, name: &str) -> Result<Option<Topic
 
 /// Creates the topic. Returns false if the broker does not offer CreateTopics.
 fn create(wire: &mut Wire, options: &Options) -> Result<bool> {
-    if !wire.offers(ApiKey::CreateTopics) {
+    if !wire.versions().contains_key(&(ApiKey::CreateTopics as i16)) {
         eprintln!("chronik-bench: this broker does not create topics by request; relying on auto-creation");
         return Ok(false);
     }
-    let configs = options.topic_config.iter().map(|pair| {
-        let (name, value) = (StrBytes::from_string(pair.name.clone()), StrBytes::from_string(pair.value.clone()));
-        CreatableTopicConfig::default().with_name(name).with_value(Some(value))
-    });
-    let topic = CreatableTopic::default()
-        .with_name(topic_name(&options.topic))
-        .with_num_partitions(options.partitions.unwrap_or(PARTITIONS_DEFAULT))
-        .with_replication_factor(options.replication_factor)
-        .with_configs(configs.collect());
-    let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(20_000);
+    let configs: Vec<_> = options.topic_config.iter().map(|pair| (&*pair.name, &*pair.value)).collect();
+    let partitions = options.partitions.unwrap_or(PARTITIONS_DEFAULT);
+    let request = requests::create_topic(&options.topic, partitions, options.replication_factor, &configs);
     let until = Instant::now() + LEADERS_TIMEOUT;
     let response = loop {
         let response = at_controller(wire, options)?.call(&request, CREATE_VERSION_MAX)?;
@@ -149,9 +132,8 @@ fn create(wire: &mut Wire, options: &Options) -> Result<bool> {
 
 /// Deletes the topic, and waits until it is gone.
 pub(crate) fn delete(options: &Options) -> Result<()> {
-    let mut wire = Wire::connect(&bootstrap(options))?;
-    let names = vec![topic_name(&options.topic)];
-    let request = DeleteTopicsRequest::default().with_topic_names(names).with_timeout_ms(20_000);
+    let mut wire = connect(&options.bootstrap_servers)?;
+    let request = requests::delete_topic(&options.topic);
     let response = at_controller(&mut wire, options)?.call(&request, DELETE_VERSION_MAX)?;
     for result in &response.responses {
         ensure!(result.error_code == 0, "cannot delete topic {}: {}", options.topic, error_name(result.error_code));
@@ -169,13 +151,9 @@ fn at_controller(wire: &mut Wire, options: &Options) -> Result<Wire> {
     let metadata = wire.call(&MetadataRequest::default().with_topics(Some(Vec::new())), METADATA_VERSION_MAX)?;
     let controller = metadata.brokers.iter().find(|broker| broker.node_id == metadata.controller_id);
     match controller {
-        Some(broker) => Wire::connect(&[format!("{}:{}", broker.host.as_str(), broker.port)]),
-        None => Wire::connect(&bootstrap(options)),
+        Some(broker) => connect(&format!("{}:{}", broker.host.as_str(), broker.port)),
+        None => connect(&options.bootstrap_servers),
     }
-}
-
-fn topic_name(name: &str) -> TopicName {
-    TopicName(StrBytes::from_string(name.to_owned()))
 }
 
 #[cfg(test)]
@@ -194,10 +172,8 @@ mod tests {
         let topic = MetadataResponseTopic::default()
             .with_error_code(error_code)
             .with_partitions(partitions.iter().map(partition).collect());
-        let broker = MetadataResponseBroker::default()
-            .with_node_id(BrokerId(4))
-            .with_host(StrBytes::from_static_str("here"))
-            .with_port(9092);
+        let broker =
+            MetadataResponseBroker::default().with_node_id(BrokerId(4)).with_host("here".into()).with_port(9092);
         MetadataResponse::default().with_brokers(vec![broker]).with_topics(vec![topic])
     }
 

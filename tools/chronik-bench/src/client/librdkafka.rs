@@ -15,8 +15,8 @@ use rdkafka::ClientConfig;
 use rdkafka::config::RDKafkaLogLevel;
 use rdkafka::error::KafkaError;
 
+use crate::client::CLIENT_ID;
 use crate::options::Options;
-use crate::wire::CLIENT_ID;
 
 /// Maximum number of librdkafka's log messages that are printed.
 const COMPLAINTS_MAX: u32 = 20;

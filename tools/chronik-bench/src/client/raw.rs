@@ -22,6 +22,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use bytes::BytesMut;
+use harness::wire;
 use kafka_protocol::messages::{ApiKey, ApiVersionsRequest};
 
 use self::batch::Batch;
@@ -30,13 +31,13 @@ use self::request::Produce;
 use self::routes::Routes;
 use super::{Finished, Plan};
 use crate::audit::Ledger;
+use crate::client::{CLIENT_ID, connect};
 use crate::clock::{nanoseconds, now_ns, unix_ms};
 use crate::figures::SharedRecorder;
 use crate::load::{Load, Step};
 use crate::options::{Acks, Options};
 use crate::sys;
 use crate::topic::{self, Topic};
-use crate::wire::{self, Wire};
 
 /// Maximum number of distinct batches.
 const BATCHES: u64 = 16;
@@ -88,7 +89,7 @@ impl Client {
     /// Encodes the batches and connects to every broker that leads a partition.
     pub(crate) fn connect(plan: &Arc<Plan>, thread: u32) -> Result<Self> {
         let options = &plan.options;
-        let wire = Wire::connect(&topic::bootstrap(options))?;
+        let wire = connect(&options.bootstrap_servers)?;
         let (min, max) = (request::VERSION_MIN, request::VERSION_MAX);
         let produce = Produce {
             version: wire::agreed_version(wire.versions(), ApiKey::Produce as i16, min, max)?,
@@ -99,7 +100,7 @@ impl Client {
         let mut client = Self {
             plan: plan.clone(),
             produce,
-            probe: wire::encode(&ApiVersionsRequest::default(), 0, 0)?,
+            probe: wire::encode(&ApiVersionsRequest::default(), 0, 0, CLIENT_ID)?,
             batches: encode_batches(plan),
             routes: Routes::new(&plan.topic.leaders, options.partitions_per_request),
             connections: Vec::new(),
@@ -217,7 +218,7 @@ impl Client {
     /// Looks up the leaders and opens any missing connections. Blocks, with a timeout. If it fails, the main loop
     /// retries after a pause.
     fn refresh(&mut self) {
-        let found = Wire::connect(&topic::bootstrap(&self.plan.options))
+        let found = connect(&self.plan.options.bootstrap_servers)
             .and_then(|mut wire| topic::lookup(&mut wire, &self.plan.topic.name, false))
             .ok()
             .flatten()

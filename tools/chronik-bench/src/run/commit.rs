@@ -11,6 +11,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use harness::wire::Wire;
 use kafka_protocol::ResponseError;
 
 use super::elapsed_s;
@@ -19,10 +20,9 @@ use crate::client::Plan;
 use crate::clock::now_ns;
 use crate::figures::{Counts, Figures, SharedRecorder, merged};
 use crate::load::{Load, Step, Window};
-use crate::member::Member;
+use crate::member::{Connections, Member};
 use crate::sys;
 use crate::topic::Topic;
-use crate::wire::{Connections, Wire};
 
 /// Maximum time to wait for responses before checking again whether a commit is due.
 const WAIT_NS_MAX: u64 = 20_000_000;

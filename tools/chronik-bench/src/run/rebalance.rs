@@ -7,25 +7,26 @@
 use std::thread;
 
 use anyhow::{Context, Result};
+use harness::wire::Wire;
 
 use super::elapsed_s;
 use super::progress::Progress;
 use crate::client::Plan;
+use crate::client::connect;
 use crate::clock::now_ns;
 use crate::figures::{Counts, Figures, SharedRecorder, merged};
 use crate::load::{Load, Step, Window};
-use crate::member::Member;
+use crate::member::{Connections, Member};
 use crate::topic::Topic;
-use crate::wire::{Connections, Wire};
 
 /// Triggers rebalances until the configured duration or number of rebalances is reached.
 pub(crate) fn run(plan: &Plan) -> Result<Figures> {
     let options = &plan.options;
     let group_id = format!("{}-{:x}", plan.topic.name, plan.run);
-    let coordinator = [Member::new(&group_id).find_coordinator(options, &mut Connections::default())?];
+    let coordinator = Member::new(&group_id).find_coordinator(options, &mut Connections::default())?;
     let mut members = Vec::new();
     for _ in 0..options.concurrency() {
-        members.push((Member::new(&group_id), Wire::connect(&coordinator)?));
+        members.push((Member::new(&group_id), connect(&coordinator)?));
         let newest = members.len() - 1;
         rebalance(&mut members, newest, &plan.topic)?;
     }

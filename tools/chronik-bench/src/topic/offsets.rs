@@ -9,13 +9,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use anyhow::{Context, Result, bail, ensure};
+use harness::requests::topic_name;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{BrokerId, ListOffsetsRequest, ListOffsetsResponse};
 
-use super::{LEADERS_TIMEOUT, RETRY, Topic, bootstrap, lookup, topic_name};
+use super::{LEADERS_TIMEOUT, RETRY, Topic, lookup};
+use crate::client::connect;
 use crate::options::Options;
-use crate::wire::Wire;
 
 const VERSION_MAX: i16 = 6;
 
@@ -47,7 +48,7 @@ pub(crate) fn offsets(options: &Options, topic: &Topic, at: At) -> Result<Vec<i6
         }
         ensure!(Instant::now() < until, "topic {} has partitions whose leaders do not answer for them", topic.name);
         std::thread::sleep(RETRY);
-        let mut wire = Wire::connect(&bootstrap(options))?;
+        let mut wire = connect(&options.bootstrap_servers)?;
         if let Some(found) = lookup(&mut wire, &topic.name, false)? {
             topic = found;
         }
@@ -61,7 +62,7 @@ fn ask_leaders(topic: &Topic, at: At) -> Result<Option<Vec<i64>>> {
     for broker in topic.leaders.iter().collect::<BTreeSet<_>>() {
         let address = topic.brokers.get(broker).context("a leader without an address")?;
         // The leader may have been killed. The next lookup then names another one.
-        let Ok(mut wire) = Wire::connect(std::slice::from_ref(address)) else { return Ok(None) };
+        let Ok(mut wire) = connect(address) else { return Ok(None) };
         let response = wire.call(&request(topic, *broker, at), VERSION_MAX)?;
         if !collect(&response, &mut offsets)? {
             return Ok(None);

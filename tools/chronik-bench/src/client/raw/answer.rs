@@ -5,6 +5,7 @@
 
 use anyhow::{Context, Result};
 use bytes::Bytes;
+use harness::wire;
 use kafka_protocol::messages::produce_response::PartitionProduceResponse;
 use kafka_protocol::messages::{ProduceResponse, ResponseHeader};
 use kafka_protocol::protocol::{Decodable, HeaderVersion};
@@ -13,7 +14,6 @@ use super::Client;
 use super::connection::{InFlight, Kind, Part};
 use crate::clock::now_ns;
 use crate::figures::{Counts, SharedRecorder};
-use crate::wire;
 
 impl Client {
     /// Reads from a connection and handles all complete answers.

@@ -10,9 +10,9 @@ use std::os::fd::AsRawFd;
 
 use anyhow::{Result, bail, ensure};
 use bytes::{Buf, Bytes, BytesMut};
+use harness::wire;
 
 use crate::sys;
-use crate::wire;
 
 const SLICES_MAX: usize = 64;
 
@@ -84,7 +84,7 @@ pub(crate) struct Connection {
 impl Connection {
     /// Connects to the broker, with a timeout.
     pub(crate) fn connect(address: &str, broker: i32, lane: u32, partitions: u32) -> Result<Self> {
-        let stream = wire::connect(address)?;
+        let stream = wire::connect(address, wire::CONNECT_TIMEOUT)?;
         stream.set_nonblocking(true)?;
         Ok(Self {
             stream,

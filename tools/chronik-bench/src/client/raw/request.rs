@@ -7,7 +7,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::ApiKey;
 
 use super::batch::put_unsigned_varint;
-use crate::wire::CLIENT_ID;
+use crate::client::CLIENT_ID;
 
 /// Lowest version that takes batches with magic 2.
 pub(crate) const VERSION_MIN: i16 = 3;

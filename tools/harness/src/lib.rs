@@ -1,0 +1,36 @@
+//! Starts broker processes and sends them requests, for the black-box tests and the tools.
+//!
+//! Map: `wire` is a blocking Kafka client, and `requests` builds common requests. `process` runs a program in the
+//! background, `broker` adds a broker's command line and admin listener, and `cluster` starts several on fixed ports.
+//! Invariants: every wait has a time limit; no process outlives the one that started it.
+//! Not here: the broker's own crates, and librdkafka. chronik-bench, which is shipped, uses `wire` and `requests`.
+
+pub mod broker;
+pub mod cluster;
+pub mod process;
+pub mod requests;
+pub mod wire;
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+
+/// The usual pause between two looks at a condition.
+pub const PAUSE: Duration = Duration::from_millis(20);
+
+/// Waits until `condition` returns a value or an error. After `limit`, fails with `what`.
+pub fn poll<T>(
+    limit: Duration,
+    pause: Duration,
+    what: &str,
+    mut condition: impl FnMut() -> Result<Option<T>>,
+) -> Result<T> {
+    let deadline = Instant::now() + limit;
+    loop {
+        if let Some(value) = condition()? {
+            return Ok(value);
+        }
+        ensure!(Instant::now() < deadline, "not within {limit:?}: {what}");
+        std::thread::sleep(pause);
+    }
+}
