@@ -8,7 +8,6 @@ mod replicas;
 mod topic;
 
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, Instant};
@@ -19,6 +18,7 @@ use rdkafka::consumer::Consumer;
 use crate::support::broker::{Broker, Options};
 use crate::support::eventually;
 use crate::support::load::{LIMIT, Record, create_topic, offsets, produce, reader};
+use crate::support::replicas::{file_bytes, log_files};
 
 const UPDATES: Updates = Updates { keys: 100, value_bytes: 1_000 };
 /// Compaction looks for work every 100 ms.
@@ -71,17 +71,9 @@ fn read_to(bootstrap: &str, end: &AtomicI64) -> (Values, usize) {
     (values, records)
 }
 
-fn log_bytes(dir: &Path) -> u64 {
-    let files = std::fs::read_dir(dir).expect("the partition has a folder").flatten();
-    // Compaction may remove a file meanwhile.
-    let logs = files.filter(|file| file.path().extension().is_some_and(|extension| extension == "log"));
-    logs.filter_map(|file| file.metadata().ok()).map(|metadata| metadata.len()).sum()
-}
-
 #[test]
 fn a_topic_of_updates_shrinks_and_its_readers_miss_no_newest_value() {
-    let mut broker =
-        Broker::start_with(Options { settings: SETTINGS.map(str::to_owned).to_vec(), ..Options::default() });
+    let mut broker = Broker::start_with(Options::with(&SETTINGS));
     create_topic(&broker.bootstrap(), "updates", 1, &CONFIGS);
     let end = Arc::new(AtomicI64::new(i64::MAX));
     let reading = std::thread::spawn({
@@ -103,7 +95,7 @@ fn a_topic_of_updates_shrinks_and_its_readers_miss_no_newest_value() {
 
     // The newest records of all keys take 100 KB; 12 MB were written.
     let dir = broker.partition_dir("updates", 0);
-    eventually(2 * LIMIT, "the log shrinks", || (log_bytes(&dir) < 3 << 20).then_some(()));
+    eventually(2 * LIMIT, "the log shrinks", || (file_bytes(&log_files(&dir)) < 3 << 20).then_some(()));
     broker.kill();
     broker.launch();
     let (seen, records) = read_to(&broker.bootstrap(), &end);

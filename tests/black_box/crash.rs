@@ -3,17 +3,15 @@
 //! `CHRONIK_CRASH_ROUNDS` sets the number of kills (`cargo xtask crash --rounds 100`); `CHRONIK_CRASH_SEED` reproduces
 //! a run's load and its pauses.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use kafka_protocol::messages::ProduceRequest;
-use kafka_protocol::records::Compression;
 use rand::Rng;
 
 use crate::support::broker::Broker;
 use crate::support::load::{create_topic, read_all};
 use crate::support::pump::Pump;
-use crate::support::wire::{PRODUCE_VERSION, Wire, batch, encode, frame, produce_to_all, read_answer};
-use crate::support::{number_from_environment, random_from_environment};
+use crate::support::wire::{Wire, batch};
+use crate::support::{eventually, number_from_environment, random_from_environment};
 
 const PARTITIONS: usize = 4;
 const GATE_ROUNDS: u32 = 5;
@@ -57,13 +55,11 @@ fn acknowledged_records_in_the_shard_journal_survive_every_kill() {
     for round in 1..=rounds {
         let topic = format!("wide-{round}");
         create_topic(&broker.bootstrap(), &topic, PARTITIONS, &[]);
-        let (wire, of_thread) = (Wire::connect(&broker.bootstrap()), topic.clone());
+        let (wire, of_thread) = (broker.connect(), topic.clone());
         let pumping = std::thread::spawn(move || pump_until_closed(wire, &of_thread, PARTITIONS));
-        let begun = Instant::now();
-        while broker.scrape()["chronik_flush_journalled_logs_total"] == 0.0 {
-            assert!(begun.elapsed() < JOURNAL_TIME_MAX, "the journal is not used");
-            std::thread::sleep(Duration::from_millis(20));
-        }
+        eventually(JOURNAL_TIME_MAX, "the journal is used", || {
+            (broker.scrape()["chronik_flush_journalled_logs_total"] > 0.0).then_some(())
+        });
         std::thread::sleep(Duration::from_millis(random.random_range(0..1000)));
         broker.kill();
         let acknowledged = pumping.join().expect("no answer has an error");
@@ -83,14 +79,9 @@ fn acknowledged_records_in_the_shard_journal_survive_every_kill() {
 /// each.
 fn pump_until_closed(mut wire: Wire, topic: &str, partitions: i32) -> usize {
     for number in 0.. {
-        let request = produce_to_all(topic, partitions, &batch(&[format!("{number}").as_bytes()], Compression::None));
-        if wire.send_raw(&frame(&encode(&request, PRODUCE_VERSION, number))).is_err() {
-            return number as usize;
-        }
-        let Ok(answer) = wire.receive_raw() else { return number as usize };
-        let answer = read_answer::<ProduceRequest>(answer, PRODUCE_VERSION, number);
-        let parts = answer.responses.iter().flat_map(|topic| &topic.partition_responses);
-        assert!(parts.into_iter().all(|part| part.error_code == 0), "{number}: an error");
+        let values = batch(&[format!("{number}").as_bytes()]);
+        let Some(taken) = wire.produce_to_all(topic, partitions, &values) else { return number };
+        assert_eq!(taken, partitions, "{number}: an error");
     }
     unreachable!("the broker is killed first")
 }

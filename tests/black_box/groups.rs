@@ -21,7 +21,6 @@ use crate::support::cluster::Cluster;
 use crate::support::load::{LIMIT, Record, create_topic, offsets, produce};
 use crate::support::members::{Group, Member};
 use crate::support::pump::Pump;
-use crate::support::wire::Wire;
 use crate::support::{eventually, fresh_name, number_from_environment, random_from_environment, shared};
 
 const PARTITIONS: usize = 5;
@@ -34,7 +33,7 @@ const QUICK: &str = "group.initial.rebalance.delay.ms=0";
 
 #[test]
 fn every_record_is_processed_while_members_come_and_go() {
-    let mut broker = Broker::start_with(Options { settings: vec![QUICK.to_owned()], ..Options::default() });
+    let mut broker = Broker::start_with(Options::with(&[QUICK]));
     let bootstrap = broker.bootstrap();
     let mut random = random_from_environment("CHRONIK_CAMPAIGN_SEED");
     let topic = fresh_name("shared-out");
@@ -137,7 +136,6 @@ fn a_group_continues_after_its_coordinator_dies() {
         println!("{round}: every partition went on {:.1?} after a death at {moment:?}", killed.elapsed());
         group.check_committed();
         cluster.launch(&[coordinator]);
-        cluster.await_ready(&[coordinator]);
         // If only the coordinator had the newest records, no other broker could take over when it is killed.
         cluster.await_in_sync(&[1, 2, 3]);
     }
@@ -165,7 +163,7 @@ fn await_moment(moment: Moment, cluster: &Cluster, group: &Group, mut come_or_go
     eventually(LIMIT * 4, "the group rebalances", || {
         // Another broker may have become the coordinator since the last attempt.
         let coordinator = coordinator(cluster, group.name());
-        let mut wire = Wire::connect(&cluster[coordinator].bootstrap());
+        let mut wire = cluster[coordinator].connect();
         let mut state = || Some(wire.try_ask(&request, 5)?.groups[0].group_state.to_string());
         if state()? == "Stable" {
             come_or_go();
@@ -185,7 +183,7 @@ fn coordinator(cluster: &Cluster, group: &str) -> i32 {
     let key = StrBytes::from_string(group.to_owned());
     let request = FindCoordinatorRequest::default().with_coordinator_keys(vec![key]);
     eventually(LIMIT, "the group has a coordinator", || {
-        let found = Wire::connect(&cluster[1].bootstrap()).try_ask(&request, 4)?;
+        let found = cluster[1].connect().try_ask(&request, 4)?;
         let node = found.coordinators[0].node_id.0;
         (node > 0).then_some(node)
     })

@@ -18,13 +18,12 @@ use rand::seq::IndexedRandom;
 use rdkafka::admin::{AlterConfig, ResourceSpecifier};
 use rdkafka::{Offset, TopicPartitionList};
 
-use crate::support::cluster::{Cluster, LIMIT};
+use crate::support::cluster::{Cluster, LIMIT, NODES};
 use crate::support::load::{admin, admin_options, create_topic};
 use crate::support::{eventually, number_from_environment, random_from_environment};
 use group::Member;
 use writer::Writer;
 
-const NODES: [i32; 3] = [1, 2, 3];
 const PARTITIONS: usize = 2;
 /// Names and `cleanup.policy` of the topics. Records are deleted from the last one.
 const TOPICS: [(&str, &str); 2] = [("compact", "compact"), ("both", "compact,delete")];
@@ -107,7 +106,6 @@ fn run(time: Duration) {
             topics[1].delete_records(&bootstrap, &mut random);
         }
         cluster.launch(&victims);
-        cluster.await_ready(&victims);
         topics[1].delete_records(&bootstrap, &mut random);
         let topic = topics.choose(&mut random).expect("there are some");
         topic.alter(&bootstrap, &configs(topic.policy, |values| values.choose(&mut random).expect("there are some")));
@@ -133,7 +131,7 @@ fn finish(cluster: &mut Cluster, topics: &mut [Topic]) {
         topic.member.finish(&topic.starts);
     }
     for node in NODES {
-        audit::make_leader(cluster, node);
+        cluster.make_leader(node);
         for topic in &mut *topics {
             let history = topic.writer.history();
             for (partition, start) in topic.starts.into_iter().enumerate() {

@@ -12,19 +12,14 @@ mod device;
 mod mark;
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::{Duration, Instant};
 
-use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
-use kafka_protocol::messages::{DeleteRecordsRequest, TopicName};
-use kafka_protocol::protocol::StrBytes;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 
 use crate::support::broker::{Broker, Options};
 use crate::support::clients;
 use crate::support::load::{LIMIT, config, create_topic, offsets};
 use crate::support::pump::{Pump, audit};
-use crate::support::wire::Wire;
 use mark::Marker;
 
 const TOPIC: &str = "powercut";
@@ -38,9 +33,6 @@ const MARK_INTERVAL_MAX: Duration = Duration::from_millis(5);
 /// How many records of each partition are kept.
 const KEPT: i64 = 1000;
 const TRIM_INTERVAL: Duration = Duration::from_millis(300);
-const DELETE_RECORDS_VERSION: i16 = 2;
-
-const COPY_LIMIT: Duration = Duration::from_secs(60);
 
 /// The records of a partition that must be found after the cut: at least those from `trimmed` to `acknowledged`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -91,8 +83,7 @@ fn acknowledged_records_survive_the_power_cut() {
     if std::env::var_os("CHRONIK_POWERCUT_COPIED").is_some() {
         ledger.copy = copy_data(Path::new(&disk), ledger.copy);
     }
-    let data_dir = Some(data_dir(Path::new(&disk), ledger.copy));
-    let mut broker = Broker::start_with(Options { data_dir, ..Options::default() });
+    let mut broker = Broker::start_with(Options::default().data_dir(data_dir(Path::new(&disk), ledger.copy)));
     find(&broker, &mut ledger);
     println!("everything is there");
     if seconds > 0 {
@@ -115,10 +106,7 @@ fn copy_data(disk: &Path, copy: u32) -> u32 {
         }
     }
     if from.exists() {
-        let mut copying = Command::new("cp");
-        copying.arg("-a").args([from, to]);
-        let copied = clients::run(copying, b"", COPY_LIMIT);
-        assert!(copied.status.success(), "{}", copied.stderr);
+        clients::copy_folder(&from, &to, "auto");
     }
     copy + 1
 }
@@ -181,7 +169,8 @@ fn produce(broker: &mut Broker, mut ledger: Ledger, time: Duration) {
         }
         if trims {
             // The mark must come first, because the power may be cut right after the deletion.
-            trim(&broker.bootstrap(), &ledger.partitions);
+            let starts: Vec<i64> = ledger.partitions.iter().map(|known| known.trimmed).collect();
+            assert_eq!(broker.connect().delete_records(TOPIC, &starts), 0);
             next_trim = Instant::now() + TRIM_INTERVAL;
         }
         if to_kill && Instant::now() + time / 2 > deadline {
@@ -191,17 +180,4 @@ fn produce(broker: &mut Broker, mut ledger: Ledger, time: Duration) {
         }
         pump.wait_for_news(MARK_INTERVAL_MAX);
     }
-}
-
-fn trim(bootstrap: &str, known: &[Known]) {
-    let partition = |(partition, known): (i32, &Known)| {
-        DeleteRecordsPartition::default().with_partition_index(partition).with_offset(known.trimmed)
-    };
-    let topic = DeleteRecordsTopic::default()
-        .with_name(TopicName(StrBytes::from_static_str(TOPIC)))
-        .with_partitions((0..).zip(known).map(partition).collect());
-    let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(25_000);
-    let response = Wire::connect(bootstrap).ask(&request, DELETE_RECORDS_VERSION);
-    let refused = response.topics[0].partitions.iter().find(|partition| partition.error_code != 0);
-    assert_eq!(refused, None);
 }

@@ -12,17 +12,15 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use futures_lite::future::block_on;
-use kafka_protocol::records::Compression;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::{Offset, TopicPartitionList};
 
 use crate::support::broker::{Broker, Options};
-use crate::support::cluster::{Cluster, LIMIT};
+use crate::support::cluster::{Cluster, LIMIT, NODES};
 use crate::support::eventually;
 use crate::support::load::{Record, admin, admin_options, config, create_topic, delete_topic, offsets, produce, read};
-use crate::support::wire::{PRODUCE_VERSION, Wire, batch, produce_to_all};
+use crate::support::wire::batch;
 
-const NODES: [i32; 3] = [1, 2, 3];
 const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
 /// Enough partitions for their records to go to a shard's journal first.
 const WIDE: i32 = 32;
@@ -54,9 +52,7 @@ fn the_current_broker_reads_all_data_of_released_brokers() {
 fn the_current_cluster_reads_all_data_of_released_clusters() {
     if let Ok(release) = std::env::var("CHRONIK_TEST_RELEASE") {
         write_archive(&release, "three", |folder| {
-            let mut cluster = three(folder);
-            cluster.launch(&NODES);
-            cluster.await_ready(&NODES);
+            let mut cluster = three(folder).started();
             fill(&cluster.bootstrap(), &NODES.map(|node| &cluster[node]));
             cluster.kill(&NODES);
         });
@@ -66,7 +62,6 @@ fn the_current_cluster_reads_all_data_of_released_clusters() {
         let mut cluster = three(folder.path());
         for _ in 0..2 {
             cluster.launch(&NODES);
-            cluster.await_ready(&NODES);
             check(&cluster.bootstrap());
             cluster.kill(&NODES);
         }
@@ -75,13 +70,12 @@ fn the_current_cluster_reads_all_data_of_released_clusters() {
 
 /// Turns retention off: the records are years old, and would be deleted half a minute after the start.
 fn options() -> Options {
-    Options { settings: vec!["log.retention.ms=-1".to_owned()], ..Options::default() }
+    Options::with(&["log.retention.ms=-1"])
 }
 
 /// A broker with its data in `folder`.
 fn alone(folder: &Path) -> Broker {
-    let command = ["standalone", "--shards", "2"].map(str::to_owned).to_vec();
-    Broker::new(Options { data_dir: Some(folder.join("data")), command, ..options() })
+    Broker::new(options().shards(2).data_dir(folder.join("data")))
 }
 
 /// A cluster of three brokers with their data in `folder`.
@@ -119,8 +113,8 @@ fn fill(bootstrap: &str, brokers: &[&Broker]) {
 
 /// Sends one record for each partition to every broker. Only the partition's leader accepts it.
 fn produce_wide(brokers: &[&Broker], topic: &str, value: &str) {
-    let request = produce_to_all(topic, WIDE, &batch(&[value.as_bytes()], Compression::None));
-    brokers.iter().for_each(|broker| _ = Wire::connect(&broker.bootstrap()).ask(&request, PRODUCE_VERSION));
+    let records = batch(&[value.as_bytes()]);
+    brokers.iter().for_each(|broker| _ = broker.connect().produce_to_all(topic, WIDE, &records).expect("a response"));
 }
 
 fn check(bootstrap: &str) {
@@ -182,7 +176,7 @@ fn archives(kind: &str) -> Vec<PathBuf> {
 }
 
 fn unpack(archive: &Path) -> tempfile::TempDir {
-    let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a folder");
+    let folder = crate::support::temporary_folder("test-");
     let mut tar = Command::new("tar").arg("-xC").arg(folder.path()).stdin(Stdio::piped()).spawn().expect("tar runs");
     let input = tar.stdin.take().expect("it is piped");
     zstd::stream::copy_decode(File::open(archive).expect("it was listed"), input).expect("tar reads the archive");
@@ -192,7 +186,7 @@ fn unpack(archive: &Path) -> tempfile::TempDir {
 
 /// Calls `fill` with a new folder, and packs the folder into an archive.
 fn write_archive(release: &str, kind: &str, fill: impl FnOnce(&Path)) {
-    let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a folder");
+    let folder = crate::support::temporary_folder("test-");
     fill(folder.path());
     // `-S` leaves out the holes of files: most of the preallocated space was never written.
     let mut tar = Command::new("tar");

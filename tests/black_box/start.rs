@@ -39,12 +39,8 @@ fn an_unprivileged_service_keeps_its_records_on_its_own_file_system() {
     let (state, locked_kib) = (image.path().display().to_string(), LOCKED_KIB.to_string());
     let launcher =
         ["unshare", "--mount", "--propagation", "private", "sh", "-c", AS_A_SERVICE, "sh", &state, &locked_kib];
-    let mut broker = Broker::start_with(Options {
-        launcher: launcher.map(str::to_owned).to_vec(),
-        data_dir: Some("/mnt".into()),
-        ..Options::default()
-    });
-    let owner = std::fs::metadata(format!("/proc/{}", broker.pid())).expect("it runs");
+    let mut broker = Broker::start_with(Options::default().launcher(&launcher).data_dir("/mnt"));
+    let owner = std::fs::metadata(format!("/proc/{}", broker.pid().expect("it runs"))).expect("it runs");
     assert_eq!(std::os::unix::fs::MetadataExt::uid(&owner), USER);
     create_topic(&broker.bootstrap(), "t", 1, &[]);
     produce(&broker.bootstrap(), "t", 0, &[], &[Record::of("kept")]);
@@ -59,7 +55,7 @@ fn an_unprivileged_service_keeps_its_records_on_its_own_file_system() {
 #[ignore = "needs IPv6"]
 fn a_listener_on_all_addresses_serves_ipv4_and_ipv6() {
     let arguments = ["--bind-addr", "[::]", "--admin-bind-addr", "[::]", "--advertised-addr", "[::1]"];
-    let broker = Broker::start_with(Options { arguments: arguments.map(str::to_owned).to_vec(), ..Options::default() });
+    let broker = Broker::start_with(Options::default().arguments(&arguments));
     let by_ipv6 = format!("[::1]:{}", broker.port());
     create_topic(&by_ipv6, "t", 1, &[]);
     produce(&by_ipv6, "t", 0, &[], &[Record::of("x")]);
@@ -72,8 +68,8 @@ fn a_listener_on_all_addresses_serves_ipv4_and_ipv6() {
 #[test]
 fn clients_are_sent_to_the_port_that_is_advertised() {
     let arguments = ["--advertised-addr", "127.0.0.1:1234"];
-    let broker = Broker::start_with(Options { arguments: arguments.map(str::to_owned).to_vec(), ..Options::default() });
-    let told = &Wire::connect(&broker.bootstrap()).ask(&MetadataRequest::default(), 9).brokers[0];
+    let broker = Broker::start_with(Options::default().arguments(&arguments));
+    let told = &broker.connect().ask(&MetadataRequest::default(), 9).brokers[0];
     assert_eq!((told.host.as_str(), told.port), ("127.0.0.1", 1234));
 }
 

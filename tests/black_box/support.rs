@@ -8,7 +8,6 @@ pub(crate) mod cgroup;
 pub(crate) mod clients;
 pub(crate) mod cluster;
 pub(crate) mod commits;
-pub(crate) mod guard;
 pub(crate) mod image;
 pub(crate) mod load;
 pub(crate) mod members;
@@ -20,20 +19,13 @@ pub(crate) mod shared;
 pub(crate) mod trimmer;
 pub(crate) mod wire;
 
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 
 use rand::{SeedableRng, rngs::SmallRng};
 
 /// Waits until `condition` returns a value, and panics with `what` after `limit`.
 pub(crate) fn eventually<T>(limit: Duration, what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + limit;
-    loop {
-        if let Some(value) = condition() {
-            return value;
-        }
-        assert!(Instant::now() < deadline, "not within {limit:?}: {what}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    harness::poll(limit, harness::PAUSE, what, || Ok(condition())).unwrap_or_else(|error| panic!("{error}"))
 }
 
 /// A topic name that no other test uses.
@@ -41,6 +33,11 @@ pub(crate) fn fresh_name(prefix: &str) -> String {
     use std::sync::atomic::{AtomicU32, Ordering};
     static NEXT: AtomicU32 = AtomicU32::new(0);
     format!("{prefix}-{}-{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed))
+}
+
+/// A folder that is deleted when it is dropped. It lies in the build folder, because `/tmp` may be a tmpfs.
+pub(crate) fn temporary_folder(prefix: &str) -> tempfile::TempDir {
+    tempfile::Builder::new().prefix(prefix).tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a folder")
 }
 
 /// Parses an environment variable as a number. Returns `None` if it is not set.

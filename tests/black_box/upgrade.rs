@@ -10,13 +10,12 @@
 use std::time::Duration;
 
 use crate::support::broker::{Broker, Options};
-use crate::support::cluster::{Cluster, LIMIT};
+use crate::support::cluster::{Cluster, LIMIT, NODES};
 use crate::support::load::create_topic;
 use crate::support::members::{Group, Member};
 use crate::support::pump::Pump;
 use crate::support::{eventually, number_from_environment};
 
-const NODES: [i32; 3] = [1, 2, 3];
 const PARTITIONS: usize = 6;
 /// One phase before the upgrade, one after each broker, and one at the new metadata level.
 const PHASES: u32 = 5;
@@ -26,9 +25,7 @@ const PHASES: u32 = 5;
 fn a_rolling_upgrade_loses_nothing_and_no_client_gets_an_error() {
     let old = std::env::var_os("CHRONIK_UPGRADE_FROM").expect("`cargo xtask upgrade` names the earlier server");
     let phase = Duration::from_secs(number_from_environment("CHRONIK_UPGRADE_SECONDS").unwrap_or(0).into()) / PHASES;
-    let mut cluster = Cluster::new(3, &Options { server: Some(old.into()), ..Options::default() });
-    cluster.launch(&NODES);
-    cluster.await_ready(&NODES);
+    let mut cluster = Cluster::new(3, &Options { server: Some(old.into()), ..Options::default() }).started();
     let bootstrap = cluster.bootstrap();
     let pump = load(&bootstrap, "upgraded");
     let has_groups = std::env::var_os("CHRONIK_UPGRADE_WITHOUT_GROUPS").is_none();
@@ -48,7 +45,7 @@ fn a_rolling_upgrade_loses_nothing_and_no_client_gets_an_error() {
     go_on("before the upgrade", &mut groups);
     for node in NODES {
         assert!(cluster[node].stop(LIMIT).success(), "{}", cluster[node].log_tail());
-        cluster[node].upgrade();
+        cluster[node].options.server = None;
         cluster[node].launch();
         println!("broker {node} runs today's build");
         // A cluster with mixed builds must also accept new topics.

@@ -4,15 +4,14 @@ use futures_lite::future::block_on;
 use rdkafka::admin::{AlterConfig, ResourceSpecifier};
 
 use crate::support::clients::kafka_tools;
-use crate::support::load::{Record, admin, admin_options, create_topic, offsets, produce, read_all};
+use crate::support::load::{Record, admin, admin_options, offsets, produce, read_all};
+use crate::support::shared;
 use crate::support::wire::stored_codecs;
-use crate::support::{fresh_name, shared};
 
 #[test]
 fn the_console_consumer_reads_what_the_console_producer_wrote_with_every_codec() {
     let tools = kafka_tools();
-    let (bootstrap, topic) = (shared::bootstrap(), fresh_name("console"));
-    create_topic(&bootstrap, &topic, 1, &[]);
+    let (bootstrap, topic) = shared::new_topic("console", 1, &[]);
     for codec in ["none", "gzip", "snappy", "lz4", "zstd"] {
         let lines: String = (0..200).map(|n| format!("h1:{codec},h2:\tk{n}\t{codec} {n}\n")).collect();
         tools.run_with_input(
@@ -72,8 +71,7 @@ fn the_console_consumer_reads_what_the_console_producer_wrote_with_every_codec()
 #[test]
 fn the_console_consumer_reads_recompressed_batches_and_their_append_time() {
     let tools = kafka_tools();
-    let (bootstrap, topic) = (shared::bootstrap(), fresh_name("recompressed"));
-    create_topic(&bootstrap, &topic, 1, &[("message.timestamp.type", "LogAppendTime")]);
+    let (bootstrap, topic) = shared::new_topic("recompressed", 1, &[("message.timestamp.type", "LogAppendTime")]);
     let codecs = ["uncompressed", "gzip", "snappy", "lz4", "zstd"];
     for codec in codecs {
         let change = AlterConfig::new(ResourceSpecifier::Topic(&topic)).set("compression.type", codec);
@@ -101,8 +99,7 @@ fn the_console_consumer_reads_recompressed_batches_and_their_append_time() {
 #[test]
 fn the_producer_performance_tool_has_every_record_acknowledged() {
     let tools = kafka_tools();
-    let (bootstrap, topic) = (shared::bootstrap(), fresh_name("perf"));
-    create_topic(&bootstrap, &topic, 4, &[]);
+    let (bootstrap, topic) = shared::new_topic("perf", 4, &[]);
     let said = tools.run(
         "ProducerPerformance",
         &[
@@ -132,8 +129,7 @@ fn the_producer_performance_tool_has_every_record_acknowledged() {
 #[test]
 fn the_verifiable_producer_sees_its_offsets_in_order() {
     let tools = kafka_tools();
-    let (bootstrap, topic) = (shared::bootstrap(), fresh_name("verifiable"));
-    create_topic(&bootstrap, &topic, 1, &[]);
+    let (bootstrap, topic) = shared::new_topic("verifiable", 1, &[]);
     let said = tools.run(
         "VerifiableProducer",
         &["--bootstrap-server", &bootstrap, "--topic", &topic, "--max-messages", "500", "--acks", "-1"],

@@ -1,13 +1,11 @@
 //! kcat, the most common command-line client besides Kafka's own.
 
 use crate::support::clients::kcat;
-use crate::support::load::create_topic;
-use crate::support::{fresh_name, shared};
+use crate::support::shared;
 
 #[test]
 fn kcat_produces_lists_reads_and_queries() {
-    let (bootstrap, topic) = (shared::bootstrap(), fresh_name("kcat"));
-    create_topic(&bootstrap, &topic, 2, &[]);
+    let (bootstrap, topic) = shared::new_topic("kcat", 2, &[]);
     let broker = ["-b", &bootstrap, "-t", &topic];
     let run = |arguments: &[&str], input: &str| kcat(&[&broker, arguments].concat(), input.as_bytes());
     for codec in ["none", "gzip", "snappy", "lz4"] {
@@ -26,8 +24,7 @@ fn kcat_produces_lists_reads_and_queries() {
 
 #[test]
 fn kcat_produces_idempotently_what_it_reads_from_a_pipe() {
-    let (bootstrap, topic) = (shared::bootstrap(), fresh_name("kcat-pipe"));
-    create_topic(&bootstrap, &topic, 1, &[]);
+    let (bootstrap, topic) = shared::new_topic("kcat-pipe", 1, &[]);
     let lines: String = (0..20_000).map(|n| format!("{n}\n")).collect();
     let idempotent = ["-b", &bootstrap, "-t", &topic, "-P", "-p", "0", "-X", "enable.idempotence=true"];
     kcat(&idempotent, lines.as_bytes());

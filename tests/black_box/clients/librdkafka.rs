@@ -18,8 +18,7 @@ const PAST_MS: i64 = 1_690_000_000_000;
 
 #[test]
 fn records_of_every_shape_are_read_unchanged_with_every_codec() {
-    let (bootstrap, topic) = (shared::bootstrap(), fresh_name("shapes"));
-    create_topic(&bootstrap, &topic, 5, &[]);
+    let (bootstrap, topic) = shared::new_topic("shapes", 5, &[]);
     let records = shapes();
     for (partition, codec) in ["none", "gzip", "snappy", "lz4", "zstd"].into_iter().enumerate() {
         let partition = i32::try_from(partition).expect("few");
@@ -60,8 +59,7 @@ fn shapes() -> Vec<Record> {
 
 #[test]
 fn a_record_of_a_megabyte_goes_through_and_one_above_the_limit_is_refused() {
-    let (bootstrap, topic) = (shared::bootstrap(), fresh_name("large"));
-    create_topic(&bootstrap, &topic, 1, &[]);
+    let (bootstrap, topic) = shared::new_topic("large", 1, &[]);
     let settings = [("message.max.bytes", "4000000")];
     // Bytes that no codec can compress.
     let value = |bytes: u32| (0..bytes).map(|n| (n.wrapping_mul(2_654_435_761) >> 24) as u8).collect::<Vec<u8>>();
@@ -92,8 +90,7 @@ fn a_topic_is_created_by_the_first_produce() {
 
 #[test]
 fn every_level_of_acks_stores_the_record() {
-    let (bootstrap, topic) = (shared::bootstrap(), fresh_name("acks"));
-    create_topic(&bootstrap, &topic, 3, &[]);
+    let (bootstrap, topic) = shared::new_topic("acks", 3, &[]);
     for (partition, acks) in ["0", "1", "-1"].into_iter().enumerate() {
         let partition = i32::try_from(partition).expect("few");
         produce(&bootstrap, &topic, partition, &[("acks", acks)], &[Record::of(acks)]);
@@ -106,8 +103,7 @@ fn every_level_of_acks_stores_the_record() {
 
 #[test]
 fn offsets_are_found_by_time() {
-    let (bootstrap, topic) = (shared::bootstrap(), fresh_name("times"));
-    create_topic(&bootstrap, &topic, 1, &[]);
+    let (bootstrap, topic) = shared::new_topic("times", 1, &[]);
     let records: Vec<Record> =
         (0..100).map(|n| Record { timestamp_ms: Some(PAST_MS + n * 1000), ..Record::of("x") }).collect();
     produce(&bootstrap, &topic, 0, &[("batch.num.messages", "7")], &records);
@@ -129,8 +125,7 @@ fn offsets_are_found_by_time() {
 
 #[test]
 fn reading_after_the_last_offset_returns_an_error() {
-    let (bootstrap, topic) = (shared::bootstrap(), fresh_name("range"));
-    create_topic(&bootstrap, &topic, 1, &[]);
+    let (bootstrap, topic) = shared::new_topic("range", 1, &[]);
     produce(&bootstrap, &topic, 0, &[], &[Record::of("x")]);
     let consumer = load::reader(&bootstrap, &topic, 0, 7);
     let answer = consumer.poll(LIMIT).expect("an answer").map(|message| message.offset());
@@ -140,8 +135,7 @@ fn reading_after_the_last_offset_returns_an_error() {
 
 #[test]
 fn a_record_ends_the_wait_of_a_fetch() {
-    let (bootstrap, topic) = (shared::bootstrap(), fresh_name("wake"));
-    create_topic(&bootstrap, &topic, 1, &[]);
+    let (bootstrap, topic) = shared::new_topic("wake", 1, &[]);
     produce(&bootstrap, &topic, 0, &[], &[Record::of("0")]);
     let patient = [("fetch.wait.max.ms", "240000"), ("socket.timeout.ms", "300000")];
     let consumer = load::reader_with(&bootstrap, &topic, 0, 0, &patient);
@@ -155,8 +149,7 @@ fn a_record_ends_the_wait_of_a_fetch() {
 
 #[test]
 fn partitions_are_added_and_topics_deleted() {
-    let (bootstrap, topic) = (shared::bootstrap(), fresh_name("grow"));
-    create_topic(&bootstrap, &topic, 1, &[]);
+    let (bootstrap, topic) = shared::new_topic("grow", 1, &[]);
     produce(&bootstrap, &topic, 0, &[], &[Record::of("old")]);
     let (admin, options) = (load::admin(&bootstrap), load::admin_options());
     let grown = block_on(admin.create_partitions([&NewPartitions::new(&topic, 3)], &options)).expect("an answer");
@@ -179,8 +172,7 @@ fn partitions_are_added_and_topics_deleted() {
 
 #[test]
 fn configs_are_described_with_where_they_come_from() {
-    let (bootstrap, topic) = (shared::bootstrap(), fresh_name("described"));
-    create_topic(&bootstrap, &topic, 1, &[("retention.ms", "1234567")]);
+    let (bootstrap, topic) = shared::new_topic("described", 1, &[("retention.ms", "1234567")]);
     let resource = ResourceSpecifier::Topic(&topic);
     let described =
         block_on(load::admin(&bootstrap).describe_configs([&resource], &load::admin_options())).expect("an answer");
@@ -194,8 +186,7 @@ fn configs_are_described_with_where_they_come_from() {
 
 #[test]
 fn many_producers_at_once_leave_no_gap_and_no_duplicate() {
-    let (bootstrap, topic) = (shared::bootstrap(), fresh_name("crowd"));
-    create_topic(&bootstrap, &topic, 1, &[]);
+    let (bootstrap, topic) = shared::new_topic("crowd", 1, &[]);
     let mut offsets: Vec<i64> = std::thread::scope(|scope| {
         let producers: Vec<_> = (0..32)
             .map(|n| {

@@ -1,9 +1,8 @@
 //! Checks our sealed segments with Kafka's own reader, which is independent of our code.
 
-use std::path::PathBuf;
-
 use crate::support::clients::kafka_tools;
 use crate::support::load::{Record, create_topic, produce};
+use crate::support::replicas::segment_files;
 use crate::support::{eventually, fresh_name, shared};
 
 #[test]
@@ -26,7 +25,7 @@ fn kafka_dumps_our_sealed_segments_and_finds_every_batch_valid() {
     }
     let plain = produce(&bootstrap, &topic, 0, &[("batch.num.messages", "50")], &records);
     let sealed = eventually(std::time::Duration::from_secs(20), "four segments are sealed", || {
-        let mut sealed = log_files(&folder);
+        let mut sealed = segment_files(&folder);
         sealed.pop();
         (sealed.len() >= 4 && sealed.iter().all(|file| ends_with_a_batch(file))).then_some(sealed)
     });
@@ -75,17 +74,4 @@ fn ends_with_a_batch(file: &std::path::Path) -> bool {
         }
     }
     rest.is_empty()
-}
-
-/// The `.log` files of a partition, sorted by base offset.
-fn log_files(folder: &std::path::Path) -> Vec<PathBuf> {
-    let entries = std::fs::read_dir(folder).unwrap_or_else(|error| panic!("{}: {error}", folder.display()));
-    let mut files: Vec<PathBuf> = entries.map(|entry| entry.expect("readable").path()).collect();
-    let is_segment = |file: &PathBuf| {
-        let stem = file.file_stem().and_then(|stem| stem.to_str()).unwrap_or_default();
-        file.extension().is_some_and(|extension| extension == "log") && stem.bytes().all(|byte| byte.is_ascii_digit())
-    };
-    files.retain(is_segment);
-    files.sort();
-    files
 }

@@ -1,7 +1,7 @@
 //! Kafka's admin tools: topics, configs, offsets, deletion of records, and information about the broker.
 
 use crate::support::clients::kafka_tools;
-use crate::support::load::{Record, create_topic, offsets, produce};
+use crate::support::load::{Record, offsets, produce};
 use crate::support::{fresh_name, shared};
 
 #[test]
@@ -30,8 +30,7 @@ fn kafka_topics_creates_describes_grows_and_deletes() {
 #[test]
 fn kafka_topics_shows_why_a_request_was_refused() {
     let tools = kafka_tools();
-    let (bootstrap, topic) = (shared::bootstrap(), fresh_name("wrong"));
-    create_topic(&bootstrap, &topic, 1, &[]);
+    let (bootstrap, topic) = shared::new_topic("wrong", 1, &[]);
     let refused = |arguments: &[&str]| {
         let outcome = tools.try_run("TopicCommand", &[&["--bootstrap-server", &bootstrap], arguments].concat(), b"");
         assert!(!outcome.status.success(), "{}", outcome.stdout);
@@ -44,8 +43,7 @@ fn kafka_topics_shows_why_a_request_was_refused() {
 #[test]
 fn kafka_configs_alters_and_describes_a_topic() {
     let tools = kafka_tools();
-    let (bootstrap, topic) = (shared::bootstrap(), fresh_name("configs"));
-    create_topic(&bootstrap, &topic, 1, &[]);
+    let (bootstrap, topic) = shared::new_topic("configs", 1, &[]);
     let entity = ["--bootstrap-server", &bootstrap, "--entity-type", "topics", "--entity-name", &topic];
     let run = |arguments: &[&str]| tools.run("kafka.admin.ConfigCommand", &[&entity, arguments].concat());
     run(&["--alter", "--add-config", "retention.ms=7200000,max.message.bytes=2097152"]);
@@ -79,8 +77,7 @@ fn kafka_configs_describes_the_broker() {
 #[test]
 fn kafka_get_offsets_and_kafka_delete_records_agree() {
     let tools = kafka_tools();
-    let (bootstrap, topic) = (shared::bootstrap(), fresh_name("offsets"));
-    create_topic(&bootstrap, &topic, 2, &[]);
+    let (bootstrap, topic) = shared::new_topic("offsets", 2, &[]);
     let record = |timestamp_ms| Record { timestamp_ms: Some(timestamp_ms), ..Record::of("x") };
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).expect("after 1970").as_millis();
     let now = i64::try_from(now).expect("before the year 292 million");

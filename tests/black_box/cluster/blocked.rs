@@ -2,21 +2,17 @@
 //! a thread depends on the file system's journal, so these tests halt the thread itself.
 
 use kafka_protocol::messages::MetadataRequest;
-use kafka_protocol::records::Compression;
 
 use crate::support::broker::Broker;
-use crate::support::cluster::{Cluster, LIMIT};
+use crate::support::cluster::{Cluster, LIMIT, NODES};
 use crate::support::eventually;
-use crate::support::wire::{Wire, batch, produce_request};
-
-const NODES: [i32; 3] = [1, 2, 3];
 
 /// A thread of a broker that does not run until this is dropped.
 struct Halted(libc::pid_t);
 
 impl Halted {
     fn new(broker: &Broker, name: &str) -> Halted {
-        let tasks = std::fs::read_dir(format!("/proc/{}/task", broker.pid())).expect("it runs");
+        let tasks = std::fs::read_dir(format!("/proc/{}/task", broker.pid().expect("it runs"))).expect("it runs");
         let named = tasks.filter_map(|task| {
             let task = task.ok()?;
             let is_it = std::fs::read_to_string(task.path().join("comm")).ok()?.starts_with(name);
@@ -48,14 +44,7 @@ fn await_replaced(cluster: &Cluster, victim: i32) {
     let other = 1 + victim % 3;
     let is_led = |partition| cluster.leader(other, "t", partition).is_some_and(|leader| leader != victim);
     eventually(LIMIT, "other brokers lead", || (0..3).all(is_led).then_some(()));
-    for partition in 0..3 {
-        let request = produce_request("t", partition, -1, batch(&[b"value"], Compression::None));
-        eventually(LIMIT, "a record is acknowledged", || {
-            let leader = cluster.leader(other, "t", partition).filter(|leader| *leader != victim)?;
-            let response = Wire::connect(&cluster[leader].bootstrap()).try_ask(&request, 9)?;
-            (response.responses[0].partition_responses[0].error_code == 0).then_some(())
-        });
-    }
+    (0..3).for_each(|partition| cluster.produce(other, "t", partition, -1, b"value"));
 }
 
 /// The partitions are idle, so no follower and no flush shows that the shard has stopped.
@@ -69,11 +58,11 @@ fn other_brokers_lead_while_a_shard_is_blocked() {
         let victim = if is_controller { controller } else { 1 + controller % 3 };
         let halted = Halted::new(&cluster[victim], "shard-0");
         await_replaced(&cluster, victim);
-        eventually(LIMIT, "it is noticed", || cluster[victim].log().contains("shard 0 is blocked").then_some(()));
-        assert!(Wire::connect(&cluster[victim].bootstrap()).is_closed(), "new clients do not wait for it");
+        cluster[victim].await_logged("shard 0 is blocked");
+        assert!(cluster[victim].connect().is_closed(), "new clients do not wait for it");
         drop(halted);
         cluster.await_in_sync(&NODES);
-        assert!(Wire::connect(&cluster[victim].bootstrap()).try_ask(&MetadataRequest::default(), 12).is_some());
+        assert!(cluster[victim].connect().try_ask(&MetadataRequest::default(), 12).is_some());
     }
 }
 

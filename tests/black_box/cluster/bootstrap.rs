@@ -23,12 +23,10 @@ fn brokers_that_start_at_once_create_one_cluster() {
 fn brokers_create_a_cluster_in_any_order_one_after_the_other() {
     for order in [[1, 2, 3], [3, 2, 1], [2, 3, 1]] {
         let mut cluster = Cluster::new(3, &Options::default());
-        cluster.launch(&order[..1]);
-        eventually(LIMIT, "the first waits", || {
-            cluster[order[0]].log().contains("waiting for the cluster").then_some(())
-        });
+        cluster.launch_only(&order[..1]);
+        cluster[order[0]].await_logged("waiting for the cluster");
         assert!(!cluster[order[0]].is_ready());
-        cluster.launch(&order[1..]);
+        cluster.launch_only(&order[1..]);
         cluster.await_ready(&order);
         cluster.controller(&order);
     }
@@ -40,10 +38,8 @@ fn two_of_three_create_a_cluster_and_the_third_joins_later() {
         let mut cluster = Cluster::new(3, &Options::default());
         let early: Vec<i32> = (1..=3).filter(|node| *node != late).collect();
         cluster.launch(&early);
-        cluster.await_ready(&early);
         assert_eq!(cluster.create_topic_of(early[0], "early", 2), 0);
         cluster.launch(&[late]);
-        cluster.await_ready(&[late]);
         assert_eq!(cluster.metadata(late).cluster_id, cluster.metadata(early[0]).cluster_id);
         assert_eq!(cluster.topics(late), ["early"]);
         // The broker that joined late can vote: it forms a majority with one of the others.
@@ -58,7 +54,7 @@ fn a_broker_that_lost_its_disk_gets_no_vote() {
     let mut cluster = Cluster::start();
     cluster.kill(&[2]);
     std::fs::remove_dir_all(cluster[2].data_dir()).expect("it was there");
-    cluster.launch(&[2]);
+    cluster.launch_only(&[2]);
     assert!(!cluster[2].wait(LIMIT).success());
     assert!(cluster[2].log().contains("is lost with the former"), "{}", cluster[2].log());
 }
@@ -66,19 +62,8 @@ fn a_broker_that_lost_its_disk_gets_no_vote() {
 #[test]
 fn a_broker_outside_the_initial_configuration_exits_with_a_reason() {
     let cluster = Cluster::start();
-    let stranger = Options {
-        command: ["--node-id", "4", "raft-cluster", "--raft-addr"]
-            .into_iter()
-            .map(str::to_owned)
-            .chain([
-                format!("127.0.0.1:{}", free_port()),
-                "--peers".into(),
-                format!("1@localhost:{}", cluster.raft_port(1)),
-            ])
-            .collect(),
-        ..Options::default()
-    };
-    let mut stranger = Broker::new(stranger);
+    let listeners = [(4, None, free_port()), (1, None, cluster.raft_port(1))];
+    let mut stranger = Broker::new(Options::default().in_cluster(4, &listeners));
     stranger.launch_only();
     assert!(!stranger.wait(Duration::from_secs(20)).success());
     assert!(stranger.log().contains("joining later is not supported yet"));

@@ -11,14 +11,13 @@ use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{Rng, rngs::SmallRng};
 
 use crate::support::broker::Options;
-use crate::support::cluster::Cluster;
+use crate::support::cluster::{Cluster, NODES};
 use crate::support::load::create_topic;
 use crate::support::pump::Pump;
 use crate::support::reader::Reader;
 use crate::support::trimmer::Trimmer;
 use crate::support::{eventually, number_from_environment, random_from_environment};
 
-const NODES: [i32; 3] = [1, 2, 3];
 /// Each topic has its own producer and consumer. "one" accepts records with a single in-sync replica, the others need
 /// two. The records of "trimmed" are deleted as soon as they are read.
 const TOPICS: [(&str, &[(&str, &str)]); 4] = [
@@ -87,9 +86,7 @@ struct Campaign {
 impl Campaign {
     fn start(random: &mut SmallRng) -> Self {
         // Brokers may differ in their number of shards.
-        let mut cluster = Cluster::of_shards(&[1, 2, 1], &Options::default());
-        cluster.launch(&NODES);
-        cluster.await_ready(&NODES);
+        let cluster = Cluster::build(&[1, 2, 1], |_| Options::default()).started();
         let bootstrap = cluster.bootstrap();
         // With a short timeout, producers switch to the new leader while the old leader is still frozen.
         let settings = [("request.timeout.ms", "3000")];
@@ -114,14 +111,14 @@ impl Campaign {
                 let killed = Instant::now();
                 self.pumps.iter().for_each(|pump| pump.advance_each(1));
                 let without = killed.elapsed();
-                self.come_back(&[victim]);
+                self.cluster.launch(&[victim]);
                 format!("{victim}, who led, died; the others took over within {without:.1?}")
             }
             Fault::OneDies => {
                 let victim = *NODES.choose(random).expect("three");
                 self.cluster.kill(&[victim]);
                 std::thread::sleep(Duration::from_millis(random.random_range(0..3000)));
-                self.come_back(&[victim]);
+                self.cluster.launch(&[victim]);
                 format!("{victim} died")
             }
             Fault::AllDie => {
@@ -129,7 +126,7 @@ impl Campaign {
                 let mut order = NODES;
                 order.shuffle(random);
                 self.cluster.kill(&NODES);
-                self.come_back(&order);
+                self.cluster.launch(&order);
                 format!("all died and came back as {order:?}")
             }
             Fault::Freeze => {
@@ -146,16 +143,11 @@ impl Campaign {
                 for node in order {
                     let status = self.cluster[node].stop(STOP);
                     assert_eq!(status.code(), Some(0), "broker {node} ended with {status}");
-                    self.come_back(&[node]);
+                    self.cluster.launch(&[node]);
                 }
                 format!("{order:?} were restarted")
             }
         }
-    }
-
-    fn come_back(&mut self, nodes: &[i32]) {
-        self.cluster.launch(nodes);
-        self.cluster.await_ready(nodes);
     }
 
     fn any_leader(&self, random: &mut SmallRng) -> i32 {

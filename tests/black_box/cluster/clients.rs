@@ -19,7 +19,7 @@ fn while_the_leader_dies<T: Send>(cluster: &mut Cluster, client: impl FnOnce(&st
         let said = scope.spawn(|| client(&bootstrap));
         let has_begun = || said.is_finished() || offsets(&bootstrap, "t", 0).1 > RECORDS / 6;
         eventually(LIMIT * 2, "the client is at work", || has_begun().then_some(()));
-        let leader = eventually(LIMIT, "somebody leads", || cluster.leader(1, "t", 0));
+        let leader = cluster.await_leader("t", 0);
         cluster.kill(&[leader]);
         said.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
     })
@@ -81,7 +81,6 @@ fn kafkas_tools_show_the_current_isr_through_every_broker() {
         eventually(LIMIT, "it tells that broker 3 is out", || (in_sync(&cluster, node) == [1, 2]).then_some(()));
     }
     cluster.launch(&[3]);
-    cluster.await_ready(&[3]);
     for node in [1, 2, 3] {
         eventually(LIMIT, "it tells that broker 3 is back", || (in_sync(&cluster, node) == [1, 2, 3]).then_some(()));
     }

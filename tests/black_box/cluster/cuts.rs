@@ -6,22 +6,19 @@
 
 use std::time::{Duration, Instant};
 
-use kafka_protocol::messages::ProduceRequest;
-use kafka_protocol::records::Compression;
 use rand::Rng;
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
 
 use crate::support::broker::Options;
-use crate::support::cluster::{Cluster, LIMIT};
+use crate::support::cluster::{Cluster, NODES};
 use crate::support::load::create_topic;
 use crate::support::network::Network;
 use crate::support::pump::Pump;
 use crate::support::reader::Reader;
-use crate::support::wire::{PRODUCE_VERSION, Wire, batch, produce_request};
-use crate::support::{eventually, number_from_environment, random_from_environment};
+use crate::support::wire::batch;
+use crate::support::{number_from_environment, random_from_environment};
 
-const NODES: [i32; 3] = [1, 2, 3];
 const TOPIC: &str = "t";
 const PARTITIONS: usize = 4;
 
@@ -57,10 +54,8 @@ fn network_cuts_lose_no_acknowledged_record_and_expose_no_uncommitted_one() {
     let mut random = random_from_environment("CHRONIK_CAMPAIGN_SEED");
     // With this setting, a slow follower stays in sync for ten minutes. An unreachable follower must be removed from
     // the in-sync replicas sooner.
-    let patient = Options { settings: vec!["replica.lag.time.max.ms=600000".to_owned()], ..Options::default() };
-    let mut cluster = Cluster::on(&network, &patient);
-    cluster.launch(&NODES);
-    cluster.await_ready(&NODES);
+    let patient = Options::with(&["replica.lag.time.max.ms=600000"]);
+    let mut cluster = Cluster::on(&network, &patient).started();
     let bootstrap = cluster.bootstrap();
     create_topic(&bootstrap, TOPIC, i32::try_from(PARTITIONS).expect("few"), &[]);
     let settings = [("request.timeout.ms", "3000")];
@@ -70,7 +65,7 @@ fn network_cuts_lose_no_acknowledged_record_and_expose_no_uncommitted_one() {
         pump.advance_each(50);
         cluster.await_in_sync(&NODES);
         let partition = random.random_range(0..PARTITIONS as i32);
-        let leader = eventually(LIMIT, "somebody leads", || cluster.leader(1, TOPIC, partition));
+        let leader = cluster.await_leader(TOPIC, partition);
         let mut followers = NODES.to_vec();
         followers.retain(|node| *node != leader);
         followers.shuffle(&mut random);
@@ -121,10 +116,9 @@ fn make(network: &Network, cut: Cut, leader: i32, followers: &[i32]) {
 /// Sends records with acks=1 to a leader that is cut off. No consumer may ever see them, and the leader truncates them
 /// when it learns of its successor.
 fn write_to_nobody(cluster: &Cluster, leader: i32, partition: i32) {
-    let request = produce_request(TOPIC, partition, 1, batch(&[&[0xff; 100][..]; 20], Compression::None));
-    let mut wire = Wire::connect(&cluster[leader].bootstrap());
+    let mut wire = cluster[leader].connect();
     for _ in 0..10 {
-        let response = wire.ask::<ProduceRequest>(&request, PRODUCE_VERSION);
-        assert_eq!(response.responses[0].partition_responses[0].error_code, 0, "it believes that it leads");
+        let response = wire.produce(TOPIC, partition, 1, batch(&[&[0xff; 100][..]; 20]));
+        assert_eq!(response.error_code, 0, "it believes that it leads");
     }
 }

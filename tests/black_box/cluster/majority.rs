@@ -4,18 +4,15 @@ use std::time::{Duration, Instant};
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::MetadataRequest;
-use kafka_protocol::records::Compression;
 
 use crate::support::broker::Options;
 use crate::support::cluster::{Cluster, LIMIT};
 use crate::support::eventually;
-use crate::support::wire::{Wire, batch, produce_request, stored};
+use crate::support::wire::{Wire, batch, stored};
 
 #[test]
 fn a_broker_is_not_stoppable_while_the_majority_needs_it() {
-    let mut cluster = Cluster::new(5, &Options::default());
-    cluster.launch(&[1, 2, 3, 4, 5]);
-    cluster.await_ready(&[1, 2, 3, 4, 5]);
+    let mut cluster = Cluster::new(5, &Options::default()).started();
     assert!(cluster[5].stop(LIMIT).success());
     eventually(LIMIT, "three of five would be left", || cluster[4].is_stoppable().then_some(()));
     assert!(cluster[4].stop(LIMIT).success());
@@ -36,10 +33,7 @@ fn the_last_broker_of_three_keeps_answering_new_clients() {
     cluster.await_alike(&[1, 2, 3], 1);
     let last = cluster.leader(1, "t", 0).expect("all are in sync");
     let address = cluster[last].bootstrap();
-    let produce = |acks| {
-        let request = produce_request("t", 0, acks, batch(&[b"value"], Compression::None));
-        Wire::connect(&address).ask(&request, 9).responses[0].partition_responses[0].error_code
-    };
+    let produce = |acks| Wire::connect(&address).produce("t", 0, acks, batch(&[b"value"])).error_code;
     eventually(LIMIT, "it leads", || (produce(-1) == 0).then_some(()));
     cluster.kill(&[1 + last % 3, 1 + (last + 1) % 3]);
     eventually(LIMIT, "it has no controller", || (!cluster[last].is_ready()).then_some(()));

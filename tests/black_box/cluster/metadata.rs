@@ -35,7 +35,6 @@ fn when_the_controller_dies_another_takes_over_and_requests_wait_for_it() {
     let second = cluster.controller(&left);
     assert_ne!(second, first);
     cluster.launch(&[first]);
-    cluster.await_ready(&[first]);
     assert_eq!(cluster.topics(first), ["meanwhile"]);
     assert_eq!(cluster.create_topic(first, "after"), 0);
 }
@@ -50,7 +49,6 @@ fn killed_brokers_restart_in_any_order_with_the_same_topics() {
     for order in [[3, 1, 2], [2, 3, 1]] {
         cluster.kill(&[1, 2, 3]);
         cluster.launch(&order);
-        cluster.await_ready(&order);
         for node in order {
             assert_eq!(cluster.metadata(node).cluster_id, id);
             eventually(LIMIT, "all is there", || (cluster.topics(node) == ["by-1", "by-2", "by-3"]).then_some(()));
@@ -67,12 +65,11 @@ fn a_broker_without_a_majority_is_not_ready_until_the_majority_is_back() {
     eventually(LIMIT, "who has no majority is not ready", || (!cluster[1].is_ready()).then_some(()));
     cluster.kill(&[1]);
     let said_before = cluster[1].log().len();
-    cluster.launch(&[1]);
+    cluster.launch_only(&[1]);
     let looks_for_others = || cluster[1].log()[said_before..].contains("is not reached").then_some(());
     eventually(LIMIT, "it looks for the others", looks_for_others);
     assert!(!cluster[1].is_ready());
     assert!(cluster[1].stop(LIMIT).success(), "one that waits can be stopped");
     cluster.launch(&[1, 2]);
-    cluster.await_ready(&[1, 2]);
     assert_eq!(cluster.topics(2), ["before"]);
 }

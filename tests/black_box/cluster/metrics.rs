@@ -33,8 +33,8 @@ fn the_cluster_metrics_match_the_state_of_the_cluster() {
     pump.advance(1000);
     cluster.await_in_sync(&[1, 2, 3]);
     let controller = cluster.controller(&[1, 2, 3]);
-    let leader = eventually(LIMIT, "somebody leads", || cluster.leader(1, "t", 0));
-    let strict_leader = eventually(LIMIT, "somebody leads", || cluster.leader(1, "strict", 0));
+    let leader = cluster.await_leader("t", 0);
+    let strict_leader = cluster.await_leader("strict", 0);
     for node in 1..=3 {
         let scraped = cluster[node].scrape();
         assert_eq!(leads(&scraped).iter().sum::<f64>(), 2.0);

@@ -12,11 +12,10 @@ mod network;
 
 use std::time::{Duration, Instant};
 
-use crate::support::cluster::Cluster;
+use crate::support::cluster::{Cluster, NODES};
 use crate::support::load::create_topic;
 use crate::support::pump::Pump;
 
-const NODES: [i32; 3] = [1, 2, 3];
 const TOPIC: &str = "t";
 const PARTITIONS: usize = 6;
 /// Pauses between two records of a partition, for two load levels: about 1,000 records per second in total, and nearly
@@ -50,7 +49,6 @@ fn pass(time: Duration) -> Duration {
 impl Outages {
     fn start(mut cluster: Cluster) -> Self {
         cluster.launch(&NODES);
-        cluster.await_ready(&NODES);
         let bootstrap = cluster.bootstrap();
         create_topic(&bootstrap, TOPIC, i32::try_from(PARTITIONS).expect("few"), &[]);
         let pump = Pump::start(&bootstrap, TOPIC, PARTITIONS, 1);
@@ -97,7 +95,8 @@ impl Outages {
     }
 
     fn sockets(&self) -> usize {
-        NODES.iter().map(|node| self.cluster[*node].open_sockets()).sum()
+        let open = NODES.iter().flat_map(|node| self.cluster[*node].descriptors().expect("it runs"));
+        open.filter(|name| name.to_string_lossy().starts_with("socket:")).count()
     }
 
     /// Reads everything back, compares all replicas, and fails if an outage exceeded a limit.

@@ -1,29 +1,25 @@
 //! Replication across three brokers: records are acknowledged once all in-sync replicas have flushed them.
 
+use harness::requests::topic_name;
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::produce_response::PartitionProduceResponse;
-use kafka_protocol::messages::{FetchRequest, ListOffsetsRequest, ProduceRequest, TopicName};
-use kafka_protocol::protocol::StrBytes;
-use kafka_protocol::records::Compression;
+use kafka_protocol::messages::{FetchRequest, ListOffsetsRequest, ProduceRequest};
 
-use crate::support::broker::Options;
 use crate::support::cluster::{Cluster, LIMIT};
 use crate::support::eventually;
 use crate::support::load::create_topic;
 use crate::support::pump::Pump;
+use crate::support::replicas::log_files;
 use crate::support::trimmer::Trimmer;
-use crate::support::wire::{Wire, batch, produce_request};
+use crate::support::wire::{batch, fetch_request, produce_request};
 
 /// The special timestamp with which ListOffsets requests the latest offset.
 const LATEST: i64 = -1;
 
 /// Produces one record to partition 0 through one broker.
-fn produce(cluster: &Cluster, node: i32, topic: &str, acks: i16, version: i16) -> PartitionProduceResponse {
-    let request = produce_request(topic, 0, acks, batch(&[b"value"], Compression::None));
-    let response = Wire::connect(&cluster[node].bootstrap()).ask::<ProduceRequest>(&request, version);
-    response.responses[0].partition_responses[0].clone()
+fn produce(cluster: &Cluster, node: i32, topic: &str, acks: i16) -> PartitionProduceResponse {
+    cluster[node].connect().produce(topic, 0, acks, batch(&[b"value"]))
 }
 
 /// Waits until the leader of partition 0 knows that it is the leader, and returns its node id. Brokers learn of a new
@@ -32,10 +28,9 @@ fn leader(cluster: &Cluster, node: i32, topic: &str) -> i32 {
     eventually(LIMIT, "the leader of a partition leads it", || {
         let leads = cluster.leader(node, topic, 0)?;
         let partition = ListOffsetsPartition::default().with_timestamp(LATEST);
-        let name = TopicName(StrBytes::from_string(topic.to_owned()));
-        let asked = ListOffsetsTopic::default().with_name(name).with_partitions(vec![partition]);
+        let asked = ListOffsetsTopic::default().with_name(topic_name(topic)).with_partitions(vec![partition]);
         let request = ListOffsetsRequest::default().with_topics(vec![asked]);
-        let response = Wire::connect(&cluster[leads].bootstrap()).ask::<ListOffsetsRequest>(&request, 7);
+        let response = cluster[leads].connect().ask::<ListOffsetsRequest>(&request, 7);
         (response.topics[0].partitions[0].error_code == 0).then_some(leads)
     })
 }
@@ -48,7 +43,7 @@ fn a_new_topic_accepts_acks_all_at_once_and_other_brokers_name_its_leader() {
     assert_eq!(cluster.create_topic_of(1, "t", 3), 0);
     let leads = leader(&cluster, 1, "t");
     for offset in 0..20 {
-        let response = produce(&cluster, leads, "t", -1, 9);
+        let response = produce(&cluster, leads, "t", -1);
         assert_eq!((response.error_code, response.base_offset), (0, offset));
     }
     assert!(cluster[leads].scrape()["chronik_replication_out_bytes_total"] > 0.0);
@@ -58,25 +53,20 @@ fn a_new_topic_accepts_acks_all_at_once_and_other_brokers_name_its_leader() {
     });
     eventually(LIMIT, "it knows the topic", || cluster.topics(other).contains(&"t".to_owned()).then_some(()));
     let not_leader = ResponseError::NotLeaderOrFollower.code();
-    let request = produce_request("t", 0, -1, batch(&[b"value"], Compression::None));
-    let response = Wire::connect(&cluster[other].bootstrap()).ask::<ProduceRequest>(&request, 10);
+    let request = produce_request("t", 0, -1, batch(&[b"value"]));
+    let response = cluster[other].connect().ask::<ProduceRequest>(&request, 10);
     let partition = &response.responses[0].partition_responses[0];
     assert_eq!((partition.error_code, partition.current_leader.leader_id.0), (not_leader, leads));
     assert_eq!(response.node_endpoints.iter().map(|node| node.node_id.0).collect::<Vec<_>>(), [leads]);
-    assert_eq!(produce(&cluster, other, "t", -1, 9).error_code, not_leader, "an older version has no place for it");
+    assert_eq!(produce(&cluster, other, "t", -1).error_code, not_leader, "an older version has no place for it");
 
-    let partition = FetchPartition::default().with_partition(0).with_partition_max_bytes(1 << 20);
-    let id = cluster.metadata(leads).topics[0].topic_id;
-    let topic = FetchTopic::default()
-        .with_topic(TopicName(StrBytes::from_static_str("")))
-        .with_topic_id(id)
-        .with_partitions(vec![partition]);
-    let fetch = FetchRequest::default().with_max_bytes(1 << 20).with_topics(vec![topic]);
-    let response = Wire::connect(&cluster[other].bootstrap()).ask::<FetchRequest>(&fetch, 16);
+    let mut fetch = fetch_request("", [0], 0, 1 << 20);
+    fetch.topics[0].topic_id = cluster.metadata(leads).topics[0].topic_id;
+    let response = cluster[other].connect().ask::<FetchRequest>(&fetch, 16);
     let partition = &response.responses[0].partitions[0];
     assert_eq!((partition.error_code, partition.current_leader.leader_id.0), (not_leader, leads));
     assert_eq!(response.node_endpoints.len(), 1);
-    let response = Wire::connect(&cluster[leads].bootstrap()).ask::<FetchRequest>(&fetch, 16);
+    let response = cluster[leads].connect().ask::<FetchRequest>(&fetch, 16);
     let partition = &response.responses[0].partitions[0];
     assert_eq!((partition.error_code, partition.high_watermark), (0, 20));
 }
@@ -91,9 +81,7 @@ fn the_first_produce_to_a_new_topic_succeeds_through_every_broker() {
             assert_eq!(cluster.create_topic_of(node, &topic, 3), 0);
             for partition in 0..3 {
                 let leads = cluster.leader(node, &topic, partition).expect("whoever creates it knows who leads");
-                let request = produce_request(&topic, partition, -1, batch(&[b"value"], Compression::None));
-                let response = Wire::connect(&cluster[leads].bootstrap()).ask::<ProduceRequest>(&request, 9);
-                let answer = &response.responses[0].partition_responses[0];
+                let answer = cluster[leads].connect().produce(&topic, partition, -1, batch(&[b"value"]));
                 assert_eq!((answer.error_code, answer.base_offset), (0, 0), "{topic}-{partition}, led by {leads}");
             }
         }
@@ -103,24 +91,18 @@ fn the_first_produce_to_a_new_topic_succeeds_through_every_broker() {
 /// Without a majority no controller can shrink the ISR, but the leader still notices that its followers are gone.
 #[test]
 fn a_leader_that_lost_its_followers_refuses_acks_all_and_accepts_acks_1() {
-    let settings = ["replica.lag.time.max.ms=1000", "min.insync.replicas=2"].map(str::to_owned).to_vec();
-    let mut cluster = Cluster::new(3, &Options { settings, ..Options::default() });
-    cluster.launch(&[1, 2, 3]);
-    cluster.await_ready(&[1, 2, 3]);
+    let mut cluster = Cluster::with(&["replica.lag.time.max.ms=1000", "min.insync.replicas=2"]);
     assert_eq!(cluster.create_topic_of(1, "t", 3), 0);
     let leads = leader(&cluster, 1, "t");
-    assert_eq!(produce(&cluster, leads, "t", -1, 9).error_code, 0);
+    assert_eq!(produce(&cluster, leads, "t", -1).error_code, 0);
     let others: Vec<i32> = (1..=3).filter(|node| *node != leads).collect();
     cluster.kill(&others);
     let after_append = ResponseError::NotEnoughReplicasAfterAppend.code();
-    assert_eq!(produce(&cluster, leads, "t", -1, 9).error_code, after_append);
-    assert_eq!(produce(&cluster, leads, "t", -1, 9).error_code, ResponseError::NotEnoughReplicas.code());
-    assert_eq!(produce(&cluster, leads, "t", 1, 9).error_code, 0);
+    assert_eq!(produce(&cluster, leads, "t", -1).error_code, after_append);
+    assert_eq!(produce(&cluster, leads, "t", -1).error_code, ResponseError::NotEnoughReplicas.code());
+    assert_eq!(produce(&cluster, leads, "t", 1).error_code, 0);
     cluster.launch(&others[..1]);
-    cluster.await_ready(&others[..1]);
-    eventually(LIMIT, "acks=-1 is taken again", || {
-        (produce(&cluster, leads, "t", -1, 9).error_code == 0).then_some(())
-    });
+    eventually(LIMIT, "acks=-1 is taken again", || (produce(&cluster, leads, "t", -1).error_code == 0).then_some(()));
 }
 
 /// The records that the follower missed are no longer in the leader's memory.
@@ -135,16 +117,10 @@ fn a_follower_that_missed_many_segments_rejoins_the_isr_with_the_same_bytes() {
     let leads = leader(&cluster, 1, "t");
     let away = 1 + leads % 3;
     cluster.kill(&[away]);
-    let segments = |node: i32| {
-        let files = std::fs::read_dir(cluster[node].partition_dir("t", 0)).expect("it is there");
-        files
-            .filter(|file| file.as_ref().is_ok_and(|file| file.path().extension().is_some_and(|it| it == "log")))
-            .count()
-    };
+    let segments = |node: i32| log_files(&cluster[node].partition_dir("t", 0)).len();
     let before = segments(leads);
     eventually(LIMIT * 2, "the leader has rolled ten segments", || (segments(leads) >= before + 10).then_some(()));
     cluster.launch(&[away]);
-    cluster.await_ready(&[away]);
     cluster.finish_alike(&[("t", pump.finish())]);
 }
 

@@ -1,42 +1,15 @@
 //! Brokers restart, all at once or one after the other and in any order, and keep their topics, configs and records.
 
-use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
-use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
-use kafka_protocol::messages::{DeleteRecordsRequest, DescribeConfigsRequest, TopicName};
-use kafka_protocol::protocol::StrBytes;
-
-use crate::support::cluster::{Cluster, LIMIT};
+use crate::support::cluster::{Cluster, LIMIT, NODES};
 use crate::support::eventually;
 use crate::support::load::{self, Record, create_topic};
 use crate::support::pump::Pump;
-use crate::support::wire::Wire;
-
-const NODES: [i32; 3] = [1, 2, 3];
-/// Kafka's resource type for topics.
-const TOPIC: i8 = 2;
+use crate::support::wire::TOPIC;
 
 /// Names and values of a topic's configs, according to one broker.
 fn configs(cluster: &Cluster, node: i32, topic: &str) -> Vec<(String, Option<String>)> {
-    let resource = DescribeConfigsResource::default()
-        .with_resource_type(TOPIC)
-        .with_resource_name(StrBytes::from_string(topic.to_owned()))
-        .with_configuration_keys(None);
-    let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
-    let response = Wire::connect(&cluster[node].bootstrap()).ask(&request, 4);
-    let configs = response.results[0].configs.iter();
+    let configs = cluster[node].connect().describe_configs((TOPIC, topic), None).configs.into_iter();
     configs.map(|config| (config.name.to_string(), config.value.as_ref().map(ToString::to_string))).collect()
-}
-
-/// Raises the log start of partition 0.
-fn trim(cluster: &Cluster, topic: &str, to: i64) {
-    let leader = eventually(LIMIT, "somebody leads", || cluster.leader(1, topic, 0));
-    let partition = DeleteRecordsPartition::default().with_offset(to);
-    let topic = DeleteRecordsTopic::default()
-        .with_name(TopicName(StrBytes::from_string(topic.to_owned())))
-        .with_partitions(vec![partition]);
-    let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(25_000);
-    let response = Wire::connect(&cluster[leader].bootstrap()).ask(&request, 2);
-    assert_eq!(response.topics[0].partitions[0].error_code, 0);
 }
 
 #[test]
@@ -47,7 +20,7 @@ fn brokers_killed_under_load_restart_in_any_order_with_all_their_data() {
     create_topic(&bootstrap, "t", 4, &[("segment.bytes", "1048576")]);
     let records: Vec<Record> = (0..100).map(|number: i32| Record::of(number.to_string())).collect();
     load::produce(&bootstrap, "kept", 0, &[], &records);
-    trim(&cluster, "kept", 40);
+    assert_eq!(cluster[cluster.await_leader("kept", 0)].connect().delete_records("kept", &[40]), 0);
     let pump = Pump::start(&bootstrap, "t", 4, 1);
     pump.advance_each(200);
     cluster.await_in_sync(&NODES);
@@ -61,7 +34,7 @@ fn brokers_killed_under_load_restart_in_any_order_with_all_their_data() {
     for order in [[3, 1, 2], [2, 3, 1], [1, 3, 2]] {
         cluster.kill(&NODES);
         for (place, node) in order.iter().enumerate() {
-            cluster.launch(&[*node]);
+            cluster.launch_only(&[*node]);
             if place == 1 {
                 // Two of three brokers are a majority, and become ready without the third.
                 cluster.await_ready(&order[..2]);
@@ -100,7 +73,6 @@ fn brokers_restart_one_after_the_other_while_clients_go_on() {
         assert!(!cluster[other].is_stoppable(), "one of three is missing, and two must be in sync");
         pump.advance_each(100);
         cluster.launch(&[node]);
-        cluster.await_ready(&[node]);
         let topics = cluster.metadata(node).topics;
         for found in topics.iter().flat_map(|topic| &topic.partitions) {
             assert!(found.isr_nodes.contains(&node.into()), "{node} says that it is ready: {found:?}");

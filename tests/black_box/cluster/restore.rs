@@ -1,90 +1,36 @@
 //! Brokers whose data directories were restored from older copies, or have lost a partition's directory.
 
 use std::ops::Range;
-use std::process::Command;
 
-use kafka_protocol::messages::create_topics_request::{
-    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
-};
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use kafka_protocol::messages::{BrokerId, ElectLeadersRequest, FetchRequest, TopicName};
-use kafka_protocol::protocol::StrBytes;
-use kafka_protocol::records::{Compression, RecordBatchDecoder};
+use kafka_protocol::messages::ElectLeadersRequest;
+use kafka_protocol::records::RecordBatchDecoder;
 
-use crate::support::cluster::{Cluster, LIMIT};
+use crate::support::cluster::{Backup, Cluster, LIMIT, NODES};
 use crate::support::eventually;
-use crate::support::wire::{Wire, batch, produce_request};
+use crate::support::wire::{FETCH_VERSION, fetch_request};
 
-const NODES: [i32; 3] = [1, 2, 3];
 const TOPIC: &str = "t";
 /// What the broker that has lost records logs when it gives up its leadership.
 const STEPS_DOWN: &str = "has records that this broker lacks";
 
-/// A copy of a broker's data directory.
-struct Backup {
-    node: i32,
-    folder: tempfile::TempDir,
-}
-
-impl Backup {
-    /// Copies the directory of a running broker as a snapshot of its disk would.
-    fn of_running(cluster: &Cluster, node: i32) -> Backup {
-        cluster[node].signal(libc::SIGSTOP);
-        let backup = Backup::of(cluster, node);
-        cluster[node].signal(libc::SIGCONT);
-        backup
-    }
-
-    fn of_stopped(cluster: &mut Cluster, node: i32) -> Backup {
-        assert!(cluster[node].stop(LIMIT).success());
-        let backup = Backup::of(cluster, node);
-        cluster[node].launch();
-        backup
-    }
-
-    fn of(cluster: &Cluster, node: i32) -> Backup {
-        let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a folder");
-        let mut copy = Command::new("cp");
-        copy.args(["-a", "--sparse=always"]).arg(cluster[node].data_dir()).arg(folder.path().join("data"));
-        assert!(copy.status().expect("cp runs").success());
-        Backup { node, folder }
-    }
-
-    fn restore(self, cluster: &Cluster) {
-        let data_dir = cluster[self.node].data_dir();
-        std::fs::remove_dir_all(&data_dir).expect("the broker is down");
-        std::fs::rename(self.folder.path().join("data"), data_dir).expect("the same file system");
-    }
+/// Copies the directory of a running broker as a snapshot of its disk would.
+fn snapshot(cluster: &Cluster, node: i32) -> Backup {
+    cluster[node].signal(libc::SIGSTOP);
+    let backup = Backup::of(cluster, node);
+    cluster[node].signal(libc::SIGCONT);
+    backup
 }
 
 /// A cluster with a topic of one partition, which has these replicas and the records `0..5`.
 fn cluster_with(replicas: &[i32], min_insync: &'static str) -> Cluster {
     let cluster = Cluster::start();
-    let brokers = replicas.iter().map(|node| BrokerId(*node)).collect();
-    let min =
-        CreatableTopicConfig::default().with_name("min.insync.replicas".into()).with_value(Some(min_insync.into()));
-    let topic = CreatableTopic::default()
-        .with_name(TopicName(StrBytes::from_static_str(TOPIC)))
-        .with_num_partitions(-1)
-        .with_replication_factor(-1)
-        .with_assignments(vec![CreatableReplicaAssignment::default().with_broker_ids(brokers)])
-        .with_configs(vec![min]);
-    let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(10_000);
-    assert_eq!(Wire::connect(&cluster[3].bootstrap()).ask(&request, 7).topics[0].error_code, 0);
+    cluster[3].connect().create_topic_on(TOPIC, replicas, &[("min.insync.replicas", min_insync)]);
     produce(&cluster, 3, -1, 0..5);
     cluster
 }
 
-/// Produces the numbers to the leader that the broker `via` names, and repeats each until it is acknowledged.
 fn produce(cluster: &Cluster, via: i32, acks: i16, numbers: Range<u8>) {
-    for number in numbers {
-        let request = produce_request(TOPIC, 0, acks, batch(&[&[number]], Compression::None));
-        eventually(LIMIT, "a record is acknowledged", || {
-            let leader = cluster.leader(via, TOPIC, 0)?;
-            let response = Wire::connect(&cluster[leader].bootstrap()).try_ask(&request, 9)?;
-            (response.responses[0].partition_responses[0].error_code == 0).then_some(())
-        });
-    }
+    numbers.for_each(|number| cluster.produce(via, TOPIC, 0, acks, &[number]));
 }
 
 /// Asserts that the partition takes another record, and holds exactly these numbers before it.
@@ -94,11 +40,9 @@ fn assert_holds(cluster: &Cluster, numbers: impl Iterator<Item = u8>) {
     let mut found: Vec<u8> = Vec::new();
     eventually(LIMIT, "the last record is read", || {
         let offset = i64::try_from(found.len()).expect("few");
-        let partition = FetchPartition::default().with_fetch_offset(offset).with_partition_max_bytes(1 << 20);
-        let topic = FetchTopic::default().with_topic(TopicName(TOPIC.into())).with_partitions(vec![partition]);
-        let request = FetchRequest::default().with_max_bytes(1 << 20).with_topics(vec![topic]);
+        let request = fetch_request(TOPIC, [0], offset, 1 << 20);
         let leader = cluster.leader(3, TOPIC, 0)?;
-        let response = Wire::connect(&cluster[leader].bootstrap()).try_ask(&request, 12)?;
+        let response = cluster[leader].connect().try_ask(&request, FETCH_VERSION)?;
         let batches = RecordBatchDecoder::decode_all(&mut response.responses[0].partitions[0].records.clone()?);
         let records = batches.expect("batches").into_iter().flat_map(|batch| batch.records);
         found.extend(records.map(|record| record.value.expect("a number")[0]));
@@ -121,7 +65,7 @@ fn await_isr(cluster: &Cluster, via: i32, isr: &[i32]) {
 /// Broker 1 is the last in-sync replica, and has only the records `0..5` of `0..10`. Brokers 1 and 2 are down.
 fn with_the_last_leader_restored(min_insync: &'static str, end_second: fn(&mut Cluster)) -> Cluster {
     let mut cluster = cluster_with(&[1, 2], min_insync);
-    let backup = Backup::of_running(&cluster, 1);
+    let backup = snapshot(&cluster, 1);
     await_isr(&cluster, 3, &[1, 2]);
     produce(&cluster, 3, -1, 5..10);
     await_isr(&cluster, 3, &[1, 2]);
@@ -136,13 +80,14 @@ fn with_the_last_leader_restored(min_insync: &'static str, end_second: fn(&mut C
 fn nothing_is_lost_if_one_broker_is_restored_while_all_are_down() {
     let mut cluster = cluster_with(&NODES, "2");
     for (node, first) in NODES.into_iter().zip([5, 10, 15]) {
-        let backup = Backup::of_stopped(&mut cluster, node);
+        assert!(cluster[node].stop(LIMIT).success());
+        let backup = Backup::of(&cluster, node);
+        cluster[node].launch();
         cluster.await_in_sync(&NODES);
         produce(&cluster, node, -1, first..first + 5);
         cluster.kill(&NODES);
         backup.restore(&cluster);
         cluster.launch(&NODES);
-        cluster.await_ready(&NODES);
     }
     assert_holds(&cluster, 0..20);
 }
@@ -151,7 +96,7 @@ fn nothing_is_lost_if_one_broker_is_restored_while_all_are_down() {
 fn a_broker_that_is_restored_while_the_others_run_catches_up() {
     let mut cluster = cluster_with(&NODES, "2");
     let node = 1 + cluster.controller(&NODES) % 3;
-    let backup = Backup::of_running(&cluster, node);
+    let backup = snapshot(&cluster, node);
     assert_eq!(cluster.create_topic(node, "u"), 0);
     produce(&cluster, node, -1, 5..10);
     assert!(cluster[node].stop(LIMIT).success());
@@ -187,8 +132,7 @@ fn with_two_histories() -> Cluster {
     cluster[1].launch();
     produce(&cluster, 3, -1, 100..102);
     cluster[2].launch_only();
-    let warning = "lacks the acknowledged records from offset 5";
-    eventually(LIMIT, "broker 2 objects", || cluster[2].log().contains(warning).then_some(()));
+    cluster[2].await_logged("lacks the acknowledged records from offset 5");
     cluster
 }
 
@@ -200,7 +144,7 @@ fn a_follower_keeps_committed_records_until_an_unclean_election_makes_it_the_lea
     let request =
         ElectLeadersRequest::default().with_election_type(1).with_topic_partitions(None).with_timeout_ms(10_000);
     eventually(LIMIT, "broker 2 leads", || {
-        Wire::connect(&cluster[3].bootstrap()).try_ask(&request, 2)?;
+        cluster[3].connect().try_ask(&request, 2)?;
         (cluster.leader(3, TOPIC, 0) == Some(2)).then_some(())
     });
     cluster[1].launch();
@@ -225,7 +169,7 @@ fn a_broker_stops_rather_than_follow_a_controller_that_has_lost_metadata() {
     let mut cluster = Cluster::start();
     let intact = cluster.controller(&NODES);
     let (absent, restored) = (1 + intact % 3, 1 + (intact + 1) % 3);
-    let backup = Backup::of_running(&cluster, restored);
+    let backup = snapshot(&cluster, restored);
     cluster.kill(&[absent]);
     // That an entry is committed is written to the disk only with the next one.
     for topic in [TOPIC, "u"] {
@@ -234,7 +178,6 @@ fn a_broker_stops_rather_than_follow_a_controller_that_has_lost_metadata() {
     cluster.kill(&[restored, intact]);
     backup.restore(&cluster);
     cluster.launch(&[absent, restored]);
-    cluster.await_ready(&[absent, restored]);
     cluster[intact].launch_only();
     assert!(!cluster[intact].wait(LIMIT).success());
     assert!(cluster[intact].log().contains("the controller lacks entry"), "{}", cluster[intact].log_tail());
@@ -246,11 +189,9 @@ fn a_whole_cluster_is_restored_from_copies_of_its_stopped_brokers() {
     cluster.kill(&NODES);
     let backups = NODES.map(|node| Backup::of(&cluster, node));
     cluster.launch(&NODES);
-    cluster.await_ready(&NODES);
     produce(&cluster, 1, -1, 5..10);
     cluster.kill(&NODES);
     backups.into_iter().for_each(|backup| backup.restore(&cluster));
     cluster.launch(&NODES);
-    cluster.await_ready(&NODES);
     assert_holds(&cluster, 0..5);
 }

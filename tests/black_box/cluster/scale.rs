@@ -8,7 +8,6 @@ use std::time::Instant;
 
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 
-use crate::support::broker::Options;
 use crate::support::cluster::{Cluster, LIMIT};
 
 const PARTITIONS: i32 = 5;
@@ -16,9 +15,7 @@ const PARTITIONS: i32 = 5;
 #[test]
 fn all_brokers_know_the_same_topics_after_restarts_in_every_order() {
     let topics: usize = std::env::var("CHRONIK_SCALE_TOPICS").map_or(60, |count| count.parse().expect("a number"));
-    let mut cluster = Cluster::new(3, &Options::default());
-    cluster.launch(&[1, 2, 3]);
-    cluster.await_ready(&[1, 2, 3]);
+    let mut cluster = Cluster::start();
     let begun = Instant::now();
     for n in 0..topics {
         let node = i32::try_from(n % 3).expect("below 3") + 1;
@@ -41,7 +38,6 @@ fn all_brokers_know_the_same_topics_after_restarts_in_every_order() {
         let stopped = begun.elapsed();
         let begun = Instant::now();
         cluster.launch(&order);
-        cluster.await_ready(&order);
         let ready = begun.elapsed();
         assert_eq!(ids(&cluster.await_alike(&order, topics)), before, "{order:?}");
         println!("{order:?} stopped in {stopped:?}, ready in {ready:?}, alike and in sync in {:?}", begun.elapsed());

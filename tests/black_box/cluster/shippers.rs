@@ -9,10 +9,10 @@ use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use crate::support::clients::{program, run};
+use crate::support::clients::{program, succeed};
 use crate::support::cluster::{Cluster, LIMIT};
 use crate::support::load::{create_topic, read_all};
-use crate::support::{eventually, guard, number_from_environment};
+use crate::support::{eventually, number_from_environment};
 
 const PARTITIONS: i32 = 3;
 /// The pause between two bursts of lines.
@@ -43,7 +43,7 @@ fn every_line_arrives(programs: &[(&str, Start)]) {
     let (lines, bursts) = number_from_environment("CHRONIK_SHIPPED_LINES").map_or((800, 40), |lines| (lines, 200));
     let mut cluster = Cluster::start();
     let bootstrap = cluster.bootstrap();
-    let home = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a folder");
+    let home = crate::support::temporary_folder("test-");
     let start = |(topic, start): &(&str, Start)| {
         create_topic(&bootstrap, topic, PARTITIONS, &[]);
         start(&bootstrap, home.path())
@@ -125,10 +125,7 @@ ruleset(name="ship" queue.type="LinkedList") {{
     );
     std::fs::write(&config, text).expect("a file");
     // This check names a missing module, such as omkafka.
-    let mut check = program("rsyslogd");
-    check.arg("-N1").arg("-f").arg(&config);
-    let checked = run(check, b"", LIMIT);
-    assert!(checked.status.success(), "{}", checked.stderr);
+    succeed(program("rsyslogd").arg("-N1").arg("-f").arg(&config));
     let mut command = program("rsyslogd");
     command.arg("-n").arg("-f").arg(&config).arg("-i").arg(home.join("rsyslog.pid"));
     Shipper { name: "rsyslog", sink: Box::new(sink), process: start(command) }
@@ -165,6 +162,5 @@ data_format = "influx"
 }
 
 fn start(mut command: Command) -> Child {
-    command.stdout(Stdio::null()).stderr(Stdio::null());
-    guard::spawn(command).expect("it is installed")
+    harness::process::spawn(command.stdout(Stdio::null()).stderr(Stdio::null())).expect("it is installed")
 }

@@ -1,13 +1,10 @@
 //! A follower that is too slow leaves the in-sync replicas, and returns once it has caught up. Its lag is the only
 //! reason: the controller does not fence it.
 
-use kafka_protocol::messages::ProduceRequest;
-use kafka_protocol::records::Compression;
-
 use crate::support::cluster::{Cluster, LIMIT};
 use crate::support::eventually;
 use crate::support::load::create_topic;
-use crate::support::wire::{PRODUCE_VERSION, Wire, batch, produce_request};
+use crate::support::wire::batch;
 
 /// A session timeout that is longer than the test, so that no silent broker is fenced.
 const SESSION: &str = "broker.session.timeout.ms=600000";
@@ -27,15 +24,12 @@ fn lags(settings: &[&str], reason: &str) {
     let mut cluster = Cluster::with(&[settings, &[SESSION]].concat());
     create_topic(&cluster.bootstrap(), "t", 1, &[]);
     cluster.await_in_sync(&[1, 2, 3]);
-    let leader = eventually(LIMIT, "somebody leads", || cluster.leader(1, "t", 0));
+    let leader = cluster.await_leader("t", 0);
     let controller = cluster.controller(&[1, 2, 3]);
     let slow = (1..=3).find(|node| ![leader, controller].contains(node)).expect("three");
-    let mut wire = Wire::connect(&cluster[leader].bootstrap());
+    let mut wire = cluster[leader].connect();
     let mut produce = |acks: i16| {
-        let values = [b"value".as_slice(); 20];
-        let request = produce_request("t", 0, acks, batch(&values, Compression::None));
-        let response = wire.ask::<ProduceRequest>(&request, PRODUCE_VERSION);
-        let answer = &response.responses[0].partition_responses[0];
+        let answer = wire.produce("t", 0, acks, batch(&[b"value".as_slice(); 20]));
         assert_eq!(answer.error_code, 0);
         answer.base_offset + 20
     };

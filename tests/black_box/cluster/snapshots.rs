@@ -11,6 +11,7 @@ use crate::support::{eventually, load};
 /// How long the broker stays down. This exceeds the time for which the other brokers keep metadata log entries in
 /// memory for an unresponsive broker.
 const AWAY: Duration = Duration::from_secs(6);
+const FREQUENT_SNAPSHOTS: &str = "metadata.log.max.record.bytes.between.snapshots=8192";
 
 /// Reads the image in the newest metadata snapshot. Returns its zstd-compressed length and its uncompressed bytes.
 fn newest_snapshot(data_dir: &Path) -> (usize, Vec<u8>) {
@@ -31,10 +32,7 @@ fn newest_snapshot(data_dir: &Path) -> (usize, Vec<u8>) {
 
 #[test]
 fn a_restarted_broker_catches_up_though_the_metadata_log_was_compacted() {
-    let settings = vec!["metadata.log.max.record.bytes.between.snapshots=8192".to_owned()];
-    let mut cluster = Cluster::new(3, &Options { settings, ..Options::default() });
-    cluster.launch(&[1, 2, 3]);
-    cluster.await_ready(&[1, 2, 3]);
+    let mut cluster = Cluster::with(&[FREQUENT_SNAPSHOTS]);
     for topic in ["kept", "deleted"] {
         assert_eq!(cluster.create_topic_of(1, topic, 3), 0);
     }
@@ -56,7 +54,6 @@ fn a_restarted_broker_catches_up_though_the_metadata_log_was_compacted() {
     }
     load::produce(&bootstrap, "kept", 0, &[], &["meanwhile"].map(load::Record::of));
     cluster.launch(&[away]);
-    cluster.await_ready(&[away]);
     assert!(cluster[away].log().contains("the controller's snapshot at"), "it was sent one");
     // The snapshot is compressed, and contains the topics whose entries the log no longer has.
     let (compressed, plain) = newest_snapshot(&cluster[away].data_dir());
@@ -81,14 +78,8 @@ fn a_restarted_broker_catches_up_though_the_metadata_log_was_compacted() {
 fn a_restarted_broker_reads_the_newest_snapshot_from_the_archive() {
     let folder = tempfile::tempdir().expect("a folder");
     let archive = format!("file://{}", folder.path().display());
-    let options = Options {
-        settings: vec!["metadata.log.max.record.bytes.between.snapshots=8192".to_owned()],
-        arguments: vec!["--metadata-archive".to_owned(), archive],
-        ..Options::default()
-    };
-    let mut cluster = Cluster::new(3, &options);
-    cluster.launch(&[1, 2, 3]);
-    cluster.await_ready(&[1, 2, 3]);
+    let options = Options::with(&[FREQUENT_SNAPSHOTS]).arguments(&["--metadata-archive", &archive]);
+    let mut cluster = Cluster::new(3, &options).started();
     let controller = cluster.controller(&[1, 2, 3]);
     let away = 1 + controller % 3;
     cluster.kill(&[away]);
@@ -100,7 +91,6 @@ fn a_restarted_broker_reads_the_newest_snapshot_from_the_archive() {
         (std::fs::read_dir(of_cluster).ok()?.count() >= 2).then_some(())
     });
     cluster.launch(&[away]);
-    cluster.await_ready(&[away]);
     assert!(cluster[away].log().contains("is taken from the archive"), "{}", cluster[away].log_tail());
     cluster.await_alike(&[1, 2, 3], topics);
 }

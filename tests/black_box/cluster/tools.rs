@@ -46,7 +46,6 @@ fn kafkas_tools_show_the_isr_and_elect_preferred_leaders() {
     assert_eq!(out_of_sync.lines().filter(|line| line.contains("Partition: ")).count(), 3, "{out_of_sync}");
     assert_eq!(topics(&at_1, &["--describe", "--unavailable-partitions"]).trim(), "");
     cluster.launch(&[3]);
-    cluster.await_ready(&[3]);
     let at_3 = bootstrap(&cluster, 3);
     eventually(LIMIT, "broker 3 is in sync again", || {
         (rows(&at_3) == [(1, all.clone()), (1, all.clone()), (2, all.clone())]).then_some(())
@@ -91,7 +90,6 @@ fn preferred_replicas_lead_again_once_they_are_back_in_the_isr() {
     let offline = |cluster: &Cluster| cluster.metadata(left).topics[0].partitions[0].offline_replicas.clone();
     assert_eq!(offline(&cluster), [gone]);
     cluster.launch(&[gone]);
-    cluster.await_ready(&[gone]);
     eventually(LIMIT, "they lead again where they are preferred", || at_home(&cluster, left));
     assert!(offline(&cluster).is_empty());
 }

@@ -5,7 +5,7 @@ use std::time::SystemTime;
 
 use super::topic::{Topic, await_rewrite, compacted_to, options, segments};
 use crate::support::broker::{Broker, Options};
-use crate::support::clients::{program, run};
+use crate::support::clients::{program, succeed};
 use crate::support::eventually;
 use crate::support::load::{LIMIT, Record};
 use crate::support::trimmer::Trimmer;
@@ -14,23 +14,16 @@ use crate::support::trimmer::Trimmer;
 const LARGE: Option<usize> = Some(600_000);
 const SMALL: Option<usize> = Some(1);
 
-fn words(words: &[&str]) -> Vec<String> {
-    words.iter().map(|word| (*word).to_owned()).collect()
-}
-
 #[test]
 fn no_key_is_lost_while_directories_flush_slowly() {
     let folder = tempfile::tempdir().expect("a folder");
     let library = folder.path().join("slow_fsync.so");
     let mut compiler = program("cc");
     compiler.args(["-Wall", "-Wextra", "-Werror", "-shared", "-fPIC", "-o"]).arg(&library);
-    compiler.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/black_box/compaction/slow_fsync.c"));
-    let compiled = run(compiler, b"", LIMIT);
-    assert!(compiled.status.success(), "{}", compiled.stderr);
+    succeed(compiler.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/black_box/compaction/slow_fsync.c")));
 
-    let launcher = words(&["env", &format!("LD_PRELOAD={}", library.display())]);
-    let mut broker =
-        Broker::start_with(Options { launcher, ..options(&["log.cleaner.io.max.bytes.per.second=2000000"]) });
+    let launcher = ["env", &format!("LD_PRELOAD={}", library.display())];
+    let mut broker = Broker::start_with(options(&["log.cleaner.io.max.bytes.per.second=2000000"]).launcher(&launcher));
     let mut topic = Topic::create(&broker.bootstrap(), "kept", &[]);
     let keys: Vec<String> = (0..100).map(|key| format!("key{key}")).collect();
     topic.write_segment(&keys.iter().map(|key| (key.as_str(), Some(9_000))).collect::<Vec<_>>());
@@ -75,10 +68,7 @@ fn a_key_stays_deleted_if_records_are_deleted_during_a_compaction() {
 
 #[test]
 fn a_log_with_more_segments_than_descriptors_is_compacted() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let data_dir = Some(folder.path().join("data"));
-    let settings = words(&["log.cleaner.backoff.ms=600000"]);
-    let mut broker = Broker::start_with(Options { data_dir: data_dir.clone(), settings, ..options(&[]) });
+    let mut broker = Broker::start_with(Options::with(&["log.cleaner.backoff.ms=600000"]).shards(1));
     let mut topic = Topic::create(&broker.bootstrap(), "many", &[]);
     let dir = broker.partition_dir(topic.name, 0);
     while segments(&dir).len() < 350 {
@@ -91,8 +81,7 @@ fn a_log_with_more_segments_than_descriptors_is_compacted() {
     }
     assert!(broker.stop(LIMIT).success());
 
-    let broker =
-        Broker::start_with(Options { data_dir, launcher: words(&["prlimit", "--nofile=300"]), ..options(&[]) });
+    let broker = Broker::start_with(options(&[]).data_dir(broker.data_dir()).launcher(&["prlimit", "--nofile=300"]));
     eventually(2 * LIMIT, "the log is compacted", || (segments(&dir).len() < 50).then_some(()));
     assert!(!broker.log().contains("compaction failed"), "{}", broker.log_tail());
     Topic::create(&broker.bootstrap(), "another", &[]).write_segment(&[("key", SMALL)]);

@@ -9,11 +9,8 @@ use crate::support::load::LIMIT;
 
 /// Runs `go` in the reader's folder, and returns what it prints.
 fn go(arguments: &[&str]) -> String {
-    let mut command = program("go");
-    command
-        .args(arguments)
-        .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/black_box/compaction/kafka_go"));
-    let output = run(command, b"", 10 * LIMIT);
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/black_box/compaction/kafka_go");
+    let output = run(program("go").args(arguments).current_dir(folder), b"", 10 * LIMIT);
     assert!(output.status.success(), "go {arguments:?}: {}", output.stderr);
     output.stdout
 }

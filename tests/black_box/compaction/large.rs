@@ -20,6 +20,7 @@ use serde_json::json;
 use super::{SETTINGS, Updates, Values, read_to};
 use crate::support::broker::{Broker, Options};
 use crate::support::load::{LIMIT, admin, admin_options, config, create_topic, offsets};
+use crate::support::replicas::{file_bytes, segment_files};
 use crate::support::{eventually, number_from_environment};
 
 const UPDATES: Updates = Updates { keys: 1_000, value_bytes: 10_000 };
@@ -36,8 +37,7 @@ const RUNNING: &str = "134217728";
 #[ignore = "measures for minutes: cargo xtask compaction"]
 fn a_large_topic_shrinks_under_load_and_keeps_its_newest_values() {
     let gigabytes = number_from_environment("CHRONIK_COMPACTION_GIGABYTES").unwrap_or(10);
-    let mut broker =
-        Broker::start_with(Options { settings: SETTINGS.map(str::to_owned).to_vec(), ..Options::default() });
+    let mut broker = Broker::start_with(Options::with(&SETTINGS));
     create_topic(&broker.bootstrap(), "updates", 1, &[("cleanup.policy", "compact")]);
     set_pace(&broker, HALTED);
     let live_bytes = (UPDATES.keys * UPDATES.value_bytes) as u64;
@@ -82,17 +82,7 @@ fn set_pace(broker: &Broker, bytes_per_second: &str) {
 
 /// The size of all segments except the active one.
 fn sealed_bytes(dir: &Path) -> u64 {
-    let files = std::fs::read_dir(dir).expect("the partition has a folder").flatten();
-    let segment = |file: std::fs::DirEntry| {
-        let name = file.file_name().into_string().ok()?;
-        let base_offset: u64 = name.strip_suffix(".log")?.parse().ok()?;
-        // Compaction may remove a file meanwhile.
-        Some((base_offset, file.metadata().ok()?.len()))
-    };
-    let mut segments: Vec<(u64, u64)> = files.filter_map(segment).collect();
-    segments.sort_unstable();
-    segments.pop();
-    segments.into_iter().map(|(_, bytes)| bytes).sum()
+    segment_files(dir).split_last().map_or(0, |(_, sealed)| file_bytes(sealed))
 }
 
 /// The latencies of the records that were acknowledged in the current phase.

@@ -1,12 +1,8 @@
 //! A deleted key stays deleted on a replica that was away, however long that was.
 
-use kafka_protocol::messages::ElectLeadersRequest;
-
 use super::topic::Topic;
-use crate::support::clients::{program, run};
-use crate::support::cluster::{Cluster, LIMIT};
+use crate::support::cluster::{Backup, Cluster, LIMIT};
 use crate::support::eventually;
-use crate::support::wire::Wire;
 
 /// A cluster whose topic has a value of the key "victim", and the topic's preferred leader, which is stopped.
 fn with_a_stopped_replica() -> (Cluster, Topic, i32) {
@@ -16,16 +12,6 @@ fn with_a_stopped_replica() -> (Cluster, Topic, i32) {
     let node = cluster.metadata(1).topics[0].partitions[0].replica_nodes[0].0;
     assert!(cluster[node].stop(LIMIT).success());
     (cluster, topic, node)
-}
-
-/// Starts a broker, and makes it the leader. It must be the preferred one.
-fn return_and_lead(cluster: &mut Cluster, topic: &Topic, node: i32) {
-    cluster[node].launch();
-    eventually(2 * LIMIT, "the preferred replica leads", || {
-        let all = ElectLeadersRequest::default().with_topic_partitions(None).with_timeout_ms(25_000);
-        Wire::connect(&cluster[node].bootstrap()).ask(&all, 2);
-        (1..=3).all(|other| cluster.leader(other, topic.name, 0) == Some(node)).then_some(())
-    });
 }
 
 fn compact(cluster: &mut Cluster, topic: &mut Topic) {
@@ -47,7 +33,8 @@ fn a_tombstone_waits_for_a_replica_that_is_away() {
     topic.write_segment(&[("victim", None)]);
     (0..3).for_each(|_| compact(&mut cluster, &mut topic));
     assert_eq!(topic.records_of("victim"), [true]);
-    return_and_lead(&mut cluster, &topic, node);
+    cluster[node].launch();
+    cluster.elect_preferred(node, topic.name);
     assert_eq!(topic.records_of("victim").last(), Some(&true));
     compact_until_the_tombstone_is_gone(&mut cluster, &mut topic);
 }
@@ -55,14 +42,7 @@ fn a_tombstone_waits_for_a_replica_that_is_away() {
 #[test]
 fn a_replica_that_is_restored_after_a_tombstone_has_gone_copies_the_log_anew() {
     let (mut cluster, mut topic, node) = with_a_stopped_replica();
-    let backup = tempfile::tempdir().expect("a folder");
-    let (data, copy) = (cluster[node].data_dir(), backup.path().join("data"));
-    let copy_over = |from, to| {
-        let mut command = program("cp");
-        command.arg("-a").args([from, to]);
-        assert!(run(command, b"", LIMIT).status.success());
-    };
-    copy_over(&data, &copy);
+    let backup = Backup::of(&cluster, node);
     cluster[node].launch();
     topic.write_segment(&[("victim", None)]);
     compact_until_the_tombstone_is_gone(&mut cluster, &mut topic);
@@ -70,8 +50,8 @@ fn a_replica_that_is_restored_after_a_tombstone_has_gone_copies_the_log_anew() {
     compact(&mut cluster, &mut topic);
 
     assert!(cluster[node].stop(LIMIT).success());
-    std::fs::remove_dir_all(&data).expect("it can be removed");
-    copy_over(&copy, &data);
-    return_and_lead(&mut cluster, &topic, node);
+    backup.restore(&cluster);
+    cluster[node].launch();
+    cluster.elect_preferred(node, topic.name);
     assert_eq!(topic.records_of("victim").len(), 0, "the old value is back");
 }

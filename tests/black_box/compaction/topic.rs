@@ -20,8 +20,7 @@ const CONFIGS: [(&str, &str); 5] = [
 
 /// A broker with one shard that looks for work every 100 ms.
 pub(super) fn options(settings: &[&str]) -> Options {
-    let settings = ["log.cleaner.backoff.ms=100"].iter().chain(settings).map(|setting| (*setting).to_owned());
-    Options { settings: settings.collect(), arguments: vec!["--shards".into(), "1".into()], ..Options::default() }
+    Options::with(&[&["log.cleaner.backoff.ms=100"], settings].concat()).shards(1)
 }
 
 pub(super) struct Topic {

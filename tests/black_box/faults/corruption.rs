@@ -5,19 +5,15 @@ use std::fs::{self, File, OpenOptions};
 use std::os::unix::fs::FileExt;
 
 use bytes::Bytes;
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
-use kafka_protocol::messages::{ProduceRequest, ProduceResponse, TopicName};
-use kafka_protocol::protocol::StrBytes;
-use kafka_protocol::records::Compression;
+use kafka_protocol::messages::{ProduceRequest, ProduceResponse};
 
 use crate::support::broker::Broker;
 use crate::support::eventually;
 use crate::support::load::{LIMIT, create_topic};
-use crate::support::wire::{PRODUCE_VERSION, Wire, batch, produce_request};
+use crate::support::wire::{FETCH_VERSION, PRODUCE_VERSION, Wire, batch, fetch_request, produce_request};
 
 const TOPIC: &str = "t";
 const NOT_LEADER_OR_FOLLOWER: i16 = 6;
-const FETCH_VERSION: i16 = 12;
 
 /// The values that every partition gets, each in its own batch.
 const VALUES: [&[u8]; 5] = [b"zero", b"one", b"two", b"three", b"four"];
@@ -35,8 +31,8 @@ fn index(partition: usize) -> i32 {
 /// Produces the values to each partition of a new topic. Returns the length of each batch on disk.
 fn fill(broker: &Broker, partitions: usize) -> Vec<usize> {
     create_topic(&broker.bootstrap(), TOPIC, index(partitions), &[]);
-    let mut wire = Wire::connect(&broker.bootstrap());
-    let batches: Vec<Bytes> = VALUES.iter().map(|value| batch(&[value], Compression::None)).collect();
+    let mut wire = broker.connect();
+    let batches: Vec<Bytes> = VALUES.iter().map(|value| batch(&[value])).collect();
     for (number, batch) in batches.iter().enumerate() {
         let requests = (0..partitions).map(|partition| produce_request(TOPIC, index(partition), -1, batch.clone()));
         let requests: Vec<ProduceRequest> = requests.collect();
@@ -59,11 +55,7 @@ fn code(response: &ProduceResponse) -> i16 {
 
 /// Fetches a whole partition: its bytes, or the error code.
 fn fetch(wire: &mut Wire, partition: usize) -> Result<Bytes, i16> {
-    let partition = FetchPartition::default().with_partition(index(partition)).with_partition_max_bytes(1 << 20);
-    let topic =
-        FetchTopic::default().with_topic(TopicName(StrBytes::from_static_str(TOPIC))).with_partitions(vec![partition]);
-    let request = FetchRequest::default().with_max_bytes(1 << 20).with_max_wait_ms(0).with_topics(vec![topic]);
-    let response = wire.ask(&request, FETCH_VERSION);
+    let response = wire.ask(&fetch_request(TOPIC, [index(partition)], 0, 1 << 20), FETCH_VERSION);
     assert_eq!(response.error_code, 0);
     let partition = &response.responses[0].partitions[0];
     match partition.error_code {
@@ -74,12 +66,12 @@ fn fetch(wire: &mut Wire, partition: usize) -> Result<Bytes, i16> {
 
 #[test]
 fn a_tail_torn_at_any_byte_of_the_last_three_batches_costs_only_the_torn_batches() {
-    let torn: usize = VALUES[2..].iter().map(|value| batch(&[value], Compression::None).len()).sum();
+    let torn: usize = VALUES[2..].iter().map(|value| batch(&[value]).len()).sum();
     let mut broker = Broker::start();
     let lengths = fill(&broker, torn);
     let whole: usize = lengths.iter().sum();
     let before: Vec<Bytes> = {
-        let mut wire = Wire::connect(&broker.bootstrap());
+        let mut wire = broker.connect();
         (0..torn).map(|partition| fetch(&mut wire, partition).expect("just written")).collect()
     };
     // The broker is stopped, not killed: otherwise its journal could still contain the torn batches, and none would be
@@ -100,7 +92,7 @@ fn a_tail_torn_at_any_byte_of_the_last_three_batches_costs_only_the_torn_batches
     // This removes the checkpoints, because the broker would report a torn batch below a checkpoint as corruption.
     fs::remove_dir_all(broker.data_dir().join("checkpoints")).expect("a broker that was stopped left some");
     broker.launch();
-    let mut wire = Wire::connect(&broker.bootstrap());
+    let mut wire = broker.connect();
     for cut in 1..=torn {
         let mut ends = lengths.iter().scan(0, |end, length| {
             *end += length;
@@ -110,19 +102,17 @@ fn a_tail_torn_at_any_byte_of_the_last_three_batches_costs_only_the_torn_batches
         let bytes_left = ends.nth(batches_left - 1).expect("two batches are never torn");
         let found = fetch(&mut wire, cut - 1).unwrap_or_else(|code| panic!("cut {cut}: error {code}"));
         assert_eq!(found, before[cut - 1].slice(..bytes_left), "cut {cut}");
-        let again = produce_request(TOPIC, index(cut - 1), -1, batch(&[b"again"], Compression::None));
-        let response = wire.ask(&again, PRODUCE_VERSION);
-        let partition = &response.responses[0].partition_responses[0];
+        let partition = wire.produce(TOPIC, index(cut - 1), -1, batch(&[b"again"]));
         assert_eq!((partition.error_code, partition.base_offset), (0, batches_left as i64), "cut {cut}");
     }
 }
 
 #[test]
 fn a_bit_flipped_at_any_byte_is_an_error_or_harmless_and_never_wrong_data() {
-    let whole: usize = VALUES.iter().map(|value| batch(&[value], Compression::None).len()).sum();
+    let whole: usize = VALUES.iter().map(|value| batch(&[value]).len()).sum();
     let mut broker = Broker::start();
     fill(&broker, whole);
-    let good = fetch(&mut Wire::connect(&broker.bootstrap()), 0).expect("just written");
+    let good = fetch(&mut broker.connect(), 0).expect("just written");
     assert_eq!(good.len(), whole);
     assert!(broker.stop(LIMIT).success());
     for at in 0..whole {
@@ -135,7 +125,7 @@ fn a_bit_flipped_at_any_byte_is_an_error_or_harmless_and_never_wrong_data() {
         file.sync_all().expect("ours");
     }
     broker.launch();
-    let mut wire = Wire::connect(&broker.bootstrap());
+    let mut wire = broker.connect();
     let mut outcomes: BTreeMap<String, usize> = BTreeMap::new();
     let mut wrong = Vec::new();
     for at in 0..whole {

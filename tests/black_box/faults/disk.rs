@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use kafka_protocol::messages::{ApiVersionsRequest, MetadataRequest, ProduceRequest};
-use kafka_protocol::records::Compression;
 
 use crate::support::broker::{Broker, Options};
 use crate::support::eventually;
@@ -21,7 +20,7 @@ const MIB: u64 = 1 << 20;
 fn a_full_disk_refuses_writes_serves_reads_and_goes_on_when_there_is_space() {
     let image = Image::mounted(192 * MIB);
     let ballast = image.path().join("ballast");
-    let mut broker = Broker::start_with(Options { data_dir: Some(image.path().join("data")), ..Options::default() });
+    let mut broker = Broker::start_with(image.hold(Options::default()));
     create_topic(&broker.bootstrap(), "t", 1, &[("segment.bytes", "4194304")]);
     let fill = std::fs::File::create(&ballast).expect("a file");
     use std::os::unix::fs::FileExt;
@@ -58,9 +57,7 @@ fn a_full_disk_refuses_writes_serves_reads_and_goes_on_when_there_is_space() {
 #[ignore = "needs mounts"]
 fn a_broker_killed_on_a_full_disk_serves_reads_and_appends_after_a_topic_deletion() {
     let image = Image::mounted(192 * MIB);
-    let settings = vec!["log.retention.check.interval.ms=1000".into()];
-    let data_dir = Some(image.path().join("data"));
-    let mut broker = Broker::start_with(Options { data_dir, settings, ..Options::default() });
+    let mut broker = Broker::start_with(image.hold(Options::with(&["log.retention.check.interval.ms=1000"])));
     create_topic(&broker.bootstrap(), "t", 1, &[]);
     create_topic(&broker.bootstrap(), "unwanted", 1, &[]);
     let megabyte: Vec<Record> = (0..10).map(|n| Record::of(vec![n; 100_000])).collect();
@@ -118,7 +115,7 @@ fn assert_holds(broker: &Broker, kept: &[Vec<u8>]) {
 #[ignore = "needs mounts"]
 fn a_failed_disk_is_logged_and_loses_no_acknowledged_record() {
     let image = Image::mounted(256 * MIB);
-    let mut broker = Broker::start_with(Options { data_dir: Some(image.path().join("data")), ..Options::default() });
+    let mut broker = Broker::start_with(image.hold(Options::default()));
     create_topic(&broker.bootstrap(), "t", 1, &[]);
     let small: Vec<Record> = (0..500).map(|n| Record::of(format!("{n}"))).collect();
     let mut kept = Vec::new();
@@ -145,7 +142,7 @@ fn a_failed_disk_is_logged_and_loses_no_acknowledged_record() {
 #[ignore = "needs mounts"]
 fn a_stalled_disk_delays_only_produce_requests() {
     let image = Image::mounted(256 * MIB);
-    let mut broker = Broker::start_with(Options { data_dir: Some(image.path().join("data")), ..Options::default() });
+    let mut broker = Broker::start_with(image.hold(Options::default()));
     let bootstrap = broker.bootstrap();
     create_topic(&bootstrap, "t", 2, &[]);
     // A file system writes everything before it is frozen, which takes long on a busy machine. The client's requests
@@ -175,10 +172,10 @@ fn a_stalled_disk_delays_only_produce_requests() {
 #[ignore = "needs mounts"]
 fn a_broker_stopped_during_a_disk_stall_closes_its_connections_without_the_disk() {
     let image = Image::mounted(256 * MIB);
-    let mut broker = Broker::start_with(Options { data_dir: Some(image.path().join("data")), ..Options::default() });
+    let mut broker = Broker::start_with(image.hold(Options::default()));
     create_topic(&broker.bootstrap(), "t", 1, &[]);
-    let mut wire = Wire::connect(&broker.bootstrap());
-    let produce = produce_request("t", 0, -1, batch(&[b"x"], Compression::None));
+    let mut wire = broker.connect();
+    let produce = produce_request("t", 0, -1, batch(&[b"x"]));
     assert_eq!(wire.ask(&produce, PRODUCE_VERSION).responses[0].partition_responses[0].error_code, 0);
     let stall = image.stall();
     wire.set_limit(Duration::from_millis(300));
@@ -201,12 +198,10 @@ fn a_broker_stopped_during_a_disk_stall_closes_its_connections_without_the_disk(
 #[ignore = "needs mounts"]
 fn produce_requests_that_fill_the_memory_do_not_block_metadata_requests() {
     let image = Image::mounted(1024 * MIB);
-    let data_dir = Some(image.path().join("data"));
-    let arguments = vec!["--shards=1".into()];
-    let mut broker = Broker::start_with(Options { data_dir, arguments, ..Options::default() });
+    let mut broker = Broker::start_with(image.hold(Options::default().shards(1)));
     let bootstrap = broker.bootstrap();
     create_topic(&bootstrap, "t", 1, &[]);
-    let produce = produce_request("t", 0, -1, batch(&[&[7; 1_000_000]], Compression::None));
+    let produce = produce_request("t", 0, -1, batch(&[&[7; 1_000_000]]));
     std::thread::scope(|scope| {
         let stall = image.stall();
         for _ in 0..12 {
@@ -237,11 +232,8 @@ fn produce_requests_that_fill_the_memory_do_not_block_metadata_requests() {
 #[ignore = "needs mounts"]
 fn an_unreadable_log_is_logged_and_the_broker_continues() {
     let image = Image::mounted(256 * MIB);
-    let mut broker = Broker::start_with(Options {
-        data_dir: Some(image.path().join("data")),
-        arguments: vec!["--log-level".to_owned(), "info,chronik::server=debug".to_owned()],
-        ..Options::default()
-    });
+    let options = Options::default().arguments(&["--log-level", "info,chronik::server=debug"]);
+    let mut broker = Broker::start_with(image.hold(options));
     let bootstrap = broker.bootstrap();
     create_topic(&bootstrap, "t", 1, &[]);
     let records: Vec<Record> = (0..20).map(|n| Record::of(vec![n; 1000])).collect();

@@ -2,12 +2,10 @@
 
 mod budgets;
 
-use kafka_protocol::records::Compression;
-
 use crate::support::broker::{Broker, Options};
 use crate::support::cgroup::Cgroup;
 use crate::support::load::{create_topic, read};
-use crate::support::wire::{PRODUCE_VERSION, Wire, batch, produce_to_all};
+use crate::support::wire::batch;
 use crate::support::{eventually, load::LIMIT};
 
 const MIB: usize = 1 << 20;
@@ -17,18 +15,15 @@ const MIB: usize = 1 << 20;
 fn eight_shards_with_512_mib_accept_more_records_than_fit_in_memory() {
     const PARTITIONS: i32 = 128;
     let cgroup = Cgroup::with_mib(512);
-    let mut broker =
-        Broker::start_with(cgroup.confine(Options { arguments: vec!["--shards=8".into()], ..Options::default() }));
+    let mut broker = Broker::start_with(cgroup.confine(Options::default().shards(8)));
     // The records have old timestamps, and a slow run lasts until retention looks at them.
     create_topic(&broker.bootstrap(), "t", PARTITIONS, &[("retention.ms", "-1")]);
-    let (value, mut wire) = (vec![7; 50_000], Wire::connect(&broker.bootstrap()));
+    let (value, mut wire) = (vec![7; 50_000], broker.connect());
     wire.set_limit(LIMIT);
     // Write 4 MiB to each partition, which is how much each log would cache on a machine with plenty of memory.
-    let request = produce_to_all("t", PARTITIONS, &batch(&[&value], Compression::None));
+    let records = batch(&[&value]);
     for _ in 0..84 {
-        let answer = wire.ask(&request, PRODUCE_VERSION);
-        let codes = answer.responses.iter().flat_map(|topic| &topic.partition_responses).map(|part| part.error_code);
-        assert_eq!(codes.filter(|code| *code != 0).count(), 0);
+        assert_eq!(wire.produce_to_all("t", PARTITIONS, &records), Some(PARTITIONS));
     }
     for partition in [0, 77] {
         assert_eq!(read(&broker.bootstrap(), "t", partition, 0, 84).len(), 84);
@@ -39,8 +34,7 @@ fn eight_shards_with_512_mib_accept_more_records_than_fit_in_memory() {
 #[test]
 fn the_request_memory_limit_follows_queued_max_request_bytes() {
     const SMALL_REQUESTS: f64 = (2 * 32 * MIB) as f64;
-    let settings = vec!["queued.max.request.bytes=20000000".into()];
-    let broker = Broker::start_with(Options { settings, arguments: vec!["--shards=2".into()], ..Options::default() });
+    let broker = Broker::start_with(Options::with(&["queued.max.request.bytes=20000000"]).shards(2));
     let is_limit = |series: &str| series.starts_with("chronik_memory_limit_bytes") && series.contains("requests");
     let limit = eventually(LIMIT, "both shards have shown it", || {
         let limit: f64 =

@@ -1,6 +1,5 @@
 //! Starting a broker twice or with wrong settings, stopping it normally, and the metrics of its process.
 
-use kafka_protocol::records::Compression;
 use metrics::table::Metric;
 use metrics::tables;
 
@@ -8,7 +7,7 @@ use crate::support::broker::Broker;
 use crate::support::eventually;
 use crate::support::load::{LIMIT, create_topic, read};
 use crate::support::pump::Pump;
-use crate::support::wire::{PRODUCE_VERSION, Wire, batch, frame, produce_request, produce_to_all};
+use crate::support::wire::{Wire, batch, frame};
 
 #[test]
 fn a_second_process_on_the_same_data_is_refused() {
@@ -24,7 +23,7 @@ fn a_second_process_on_the_same_data_is_refused() {
 #[test]
 fn a_second_broker_on_the_same_port_is_refused() {
     let broker = Broker::start();
-    let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a folder");
+    let folder = crate::support::temporary_folder("test-");
     let (port, data) = (broker.port().to_string(), folder.path().display().to_string());
     let (status, said) =
         Broker::run_to_end(&["standalone", "--kafka-port", &port, "--admin-port", "0", "--data-dir", &data], LIMIT);
@@ -50,7 +49,7 @@ fn sigterm_under_load_ends_with_0_and_the_producer_goes_on_after_the_restart() {
 
 #[test]
 fn wrong_settings_are_refused_with_a_helpful_error() {
-    let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a folder");
+    let folder = crate::support::temporary_folder("test-");
     let data = folder.path().display().to_string();
     for (arguments, expected) in [
         (["--advertised-addr", "0.0.0.0"], "0.0.0.0"),
@@ -120,10 +119,10 @@ fn the_metrics_move_under_load() {
     create_topic(&bootstrap, "wide", 100, &[]);
     let mut wire = Wire::connect(&bootstrap);
     eventually(LIMIT, "the journal is used", || {
-        wire.ask(&produce_to_all("wide", 100, &batch(&[b"a"], Compression::None)), PRODUCE_VERSION);
+        wire.produce_to_all("wide", 100, &batch(&[b"a"])).expect("a response");
         (broker.scrape()["chronik_flush_journalled_logs_total"] > 0.0).then_some(())
     });
-    wire.ask(&produce_request("nowhere", 0, -1, batch(&[b"a"], Compression::None)), PRODUCE_VERSION);
+    wire.produce("nowhere", 0, -1, batch(&[b"a"]));
     wire.send_raw(&frame(b"no request")).expect("open");
     assert!(wire.is_closed());
     let documented = || tables().into_iter().flat_map(|(_, _, rows)| rows).map(Metric::family);

@@ -2,15 +2,11 @@
 
 use std::time::Duration;
 
-use kafka_protocol::messages::IncrementalAlterConfigsRequest;
-use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use kafka_protocol::protocol::StrBytes;
-
 use crate::support::broker::{Broker, Options};
 use crate::support::eventually;
 use crate::support::image::Image;
 use crate::support::load::{LIMIT, Record, create_topic, delete_topic, offsets, produce, try_produce};
-use crate::support::wire::Wire;
+use crate::support::wire::{SET, TOPIC};
 
 const MIB: u64 = 1 << 20;
 
@@ -18,27 +14,11 @@ fn megabyte() -> Vec<Record> {
     (0..10).map(|n| Record::of(vec![n; 100_000])).collect()
 }
 
-/// Sets `retention.bytes` of a topic.
-fn keep_only(broker: &Broker, topic: &str, bytes: &str) {
-    let config = AlterableConfig::default()
-        .with_name(StrBytes::from_static_str("retention.bytes"))
-        .with_value(Some(StrBytes::from_string(bytes.to_owned())));
-    let resource = AlterConfigsResource::default()
-        .with_resource_type(2)
-        .with_resource_name(StrBytes::from_string(topic.to_owned()))
-        .with_configs(vec![config]);
-    let altered = Wire::connect(&broker.bootstrap())
-        .ask(&IncrementalAlterConfigsRequest::default().with_resources(vec![resource]), 1);
-    assert_eq!(altered.responses[0].error_code, 0);
-}
-
 #[test]
 #[ignore = "needs mounts"]
 fn a_full_disk_accepts_records_again_after_retention_deletes_segments() {
     let image = Image::mounted(192 * MIB);
-    let settings = vec!["log.retention.check.interval.ms=1000".into()];
-    let data_dir = Some(image.path().join("data"));
-    let mut broker = Broker::start_with(Options { data_dir, settings, ..Options::default() });
+    let mut broker = Broker::start_with(image.hold(Options::with(&["log.retention.check.interval.ms=1000"])));
     create_topic(&broker.bootstrap(), "t", 1, &[("segment.bytes", "4194304")]);
     std::fs::write(image.path().join("ballast"), vec![1; 96 * MIB as usize]).expect("there is space");
     let quick = [("message.timeout.ms", "3000"), ("batch.num.messages", "1")];
@@ -49,7 +29,7 @@ fn a_full_disk_accepts_records_again_after_retention_deletes_segments() {
     });
     let (start, end) = offsets(&broker.bootstrap(), "t", 0);
     assert_eq!(start, 0);
-    keep_only(&broker, "t", "8388608");
+    assert_eq!(broker.connect().alter_config((TOPIC, "t"), SET, "retention.bytes", "8388608").0, 0);
     eventually(LIMIT * 2, "records are taken again", || is_taken().then_some(()));
     let (start, _) = offsets(&broker.bootstrap(), "t", 0);
     assert!(start > 0 && start <= end, "{start}: what was deleted had been there when the disk was full, {end}");
@@ -80,8 +60,6 @@ fn a_broker_deletes_old_data_soon_after_its_start_and_logs_it() {
         let is_left = names.map(|entry| entry.file_name()).any(|name| name.to_string_lossy().starts_with("deleted"));
         (!is_left && offsets(&bootstrap, "large", 0).0 > 0).then_some(())
     });
-    eventually(LIMIT, "it says so", || {
-        broker.log().contains("of topic large: its partitions were larger").then_some(())
-    });
+    broker.await_logged("of topic large: its partitions were larger");
     broker.stop(LIMIT);
 }

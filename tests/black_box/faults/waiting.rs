@@ -1,31 +1,20 @@
 //! Clients that wait for records while the broker stops.
 
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
-use kafka_protocol::messages::{ApiVersionsRequest, TopicName};
-use kafka_protocol::protocol::StrBytes;
+use kafka_protocol::messages::ApiVersionsRequest;
+use kafka_protocol::messages::fetch_request::FetchRequest;
 
 use crate::support::broker::{Broker, Options};
 use crate::support::load::{LIMIT, create_topic};
-use crate::support::wire::Wire;
-
-const FETCH_VERSION: i16 = 12;
+use crate::support::wire::{FETCH_VERSION, Wire, long_poll};
 
 #[test]
 fn a_stop_answers_consumers_that_wait_for_records() {
-    let mut broker = Broker::start_with(Options { arguments: vec!["--shards=2".into()], ..Options::default() });
+    let mut broker = Broker::start_with(Options::default().shards(2));
     create_topic(&broker.bootstrap(), "t", 4, &[]);
-    let partitions = (0..4).map(|index| FetchPartition::default().with_partition(index).with_partition_max_bytes(1000));
-    let topic = FetchTopic::default()
-        .with_topic(TopicName(StrBytes::from_static_str("t")))
-        .with_partitions(partitions.collect());
-    let fetch = FetchRequest::default()
-        .with_max_wait_ms(600_000)
-        .with_min_bytes(1)
-        .with_max_bytes(1000)
-        .with_topics(vec![topic]);
+    let fetch = long_poll("t", 0..4, 600_000);
     let mut waiting: Vec<(Wire, i32)> = (0..4)
         .map(|_| {
-            let mut wire = Wire::connect(&broker.bootstrap());
+            let mut wire = broker.connect();
             // The response shows that the broker serves this connection, so it will read the fetch that follows.
             wire.ask(&ApiVersionsRequest::default(), 0);
             let id = wire.send(&fetch, FETCH_VERSION);

@@ -10,7 +10,6 @@ use crate::support::cluster::{Cluster, LIMIT};
 use crate::support::commits::{OFFSETS, commit, fetch};
 use crate::support::eventually;
 use crate::support::load::{Record, create_topic, produce, read_all};
-use crate::support::wire::Wire;
 
 /// Clients can no longer create a topic named `__consumer_offsets`. So the test creates one whose name has the same
 /// length, and renames it in the brokers' files.
@@ -30,9 +29,8 @@ fn a_user_topic_named_consumer_offsets_is_renamed_and_keeps_its_records() {
 
     // Broker 3 is down while the topic gets its new name.
     cluster.launch(&[1, 2]);
-    cluster.await_ready(&[1, 2]);
     eventually(LIMIT, "an offset is committed", || {
-        let mut wire = Wire::connect(&cluster[coordinator(&cluster, "g")].bootstrap());
+        let mut wire = cluster[coordinator(&cluster, "g")].connect();
         (wire.try_ask(&commit("g", KEPT, 0..1, 42, ""), 8)?.topics[0].partitions[0].error_code == 0).then_some(())
     });
     let said = format!("topic {OFFSETS} is named {KEPT} from now on");
@@ -49,17 +47,15 @@ fn a_user_topic_named_consumer_offsets_is_renamed_and_keeps_its_records() {
             assert!(read == records, "partition {partition} is whole");
         }
         let found = eventually(LIMIT, "the group is loaded", || {
-            let found = Wire::connect(&cluster[coordinator(cluster, "g")].bootstrap()).try_ask(&fetch("g", KEPT), 5)?;
+            let found = cluster[coordinator(cluster, "g")].connect().try_ask(&fetch("g", KEPT), 5)?;
             (found.error_code == 0).then(|| found.topics[0].partitions[0].committed_offset)
         });
         assert_eq!(found, 42);
     };
     cluster.launch(&[3]);
-    cluster.await_ready(&[3]);
     check(&cluster);
     cluster.kill(&[1, 2, 3]);
     cluster.launch(&[1, 2, 3]);
-    cluster.await_ready(&[1, 2, 3]);
     check(&cluster);
 }
 

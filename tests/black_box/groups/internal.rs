@@ -1,113 +1,51 @@
 //! What each API that names a topic does to `__consumer_offsets` and to compacted topics.
 
+use harness::requests::{delete_topic, metadata, text, topic_name};
 use kafka_protocol::ResponseError::{
     InvalidConfig, InvalidRecord, InvalidRequest, InvalidTopicException, PolicyViolation, UnknownTopicOrPartition,
 };
-use kafka_protocol::messages::alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
-use kafka_protocol::messages::create_topics_request::CreatableTopic;
-use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
-use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
-use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
-use kafka_protocol::messages::{
-    AlterConfigsRequest, CreatePartitionsRequest, CreateTopicsRequest, DeleteRecordsRequest, DeleteTopicsRequest,
-    DescribeConfigsRequest, GroupId, IncrementalAlterConfigsRequest, MetadataRequest, OffsetDeleteRequest, TopicName,
-    incremental_alter_configs_request as incremental,
-};
-use kafka_protocol::records::Compression;
+use kafka_protocol::messages::{GroupId, OffsetDeleteRequest};
 
 use crate::support::broker::{Broker, Options};
-use crate::support::commits::{OFFSETS, commit, text};
+use crate::support::commits::{OFFSETS, commit};
 use crate::support::load::{LIMIT, Record, create_topic, offsets, produce, read_all};
-use crate::support::wire::{PRODUCE_VERSION, Wire, batch, produce_request};
-
-const TIMEOUT_MS: i32 = 20_000;
-/// The resource type of topics, and the operations of IncrementalAlterConfigs.
-const TOPIC: i8 = 2;
-const SET: i8 = 0;
-const DELETE: i8 = 1;
-const APPEND: i8 = 2;
-const SUBTRACT: i8 = 3;
-
-fn name(topic: &str) -> TopicName {
-    TopicName(text(topic))
-}
+use crate::support::wire::{APPEND, DELETE, SET, SUBTRACT, TOPIC, Wire, batch, grow_request, replace_configs_request};
 
 /// A broker on which group `g` has committed offset 7 for topic `t`.
 fn start() -> (Broker, Wire) {
     let settings = ["offsets.topic.num.partitions=1", "offsets.topic.segment.bytes=2000000"];
-    let broker = Broker::start_with(Options { settings: settings.map(str::to_owned).to_vec(), ..Options::default() });
+    let broker = Broker::start_with(Options::with(&settings));
     create_topic(&broker.bootstrap(), "t", 1, &[]);
     let mut wire = Wire::to_coordinator(&broker.bootstrap(), "g");
     assert_eq!(wire.commit(&commit("g", "t", 0..1, 7, "")), 0);
     (broker, wire)
 }
 
-fn delete_records(wire: &mut Wire, topic: &str) -> i16 {
-    let all = DeleteRecordsPartition::default().with_offset(-1);
-    let topic = DeleteRecordsTopic::default().with_name(name(topic)).with_partitions(vec![all]);
-    let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
-    wire.ask(&request, 2).topics[0].partitions[0].error_code
-}
-
 fn produce_without_key(wire: &mut Wire, topic: &str) -> i16 {
-    let request = produce_request(topic, 0, -1, batch(&[b"value"], Compression::None));
-    wire.ask(&request, PRODUCE_VERSION).responses[0].partition_responses[0].error_code
-}
-
-fn create(wire: &mut Wire, topic: &str) -> i16 {
-    let topic = CreatableTopic::default().with_name(name(topic)).with_num_partitions(1).with_replication_factor(1);
-    wire.ask(&CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS), 7).topics[0]
-        .error_code
+    wire.produce(topic, 0, -1, batch(&[b"value"])).error_code
 }
 
 fn grow(wire: &mut Wire, topic: &str) -> i16 {
-    let topic = CreatePartitionsTopic::default().with_name(name(topic)).with_count(2).with_assignments(None);
-    let request = CreatePartitionsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
-    wire.ask(&request, 3).results[0].error_code
+    wire.ask(&grow_request(topic), 3).results[0].error_code
 }
 
 fn delete(wire: &mut Wire, topic: &str) -> i16 {
-    let request = DeleteTopicsRequest::default().with_topic_names(vec![name(topic)]).with_timeout_ms(TIMEOUT_MS);
-    wire.ask(&request, 5).responses[0].error_code
+    wire.ask(&delete_topic(topic), 5).responses[0].error_code
 }
 
 /// The error code of a Metadata request that may create the topic, and whether the topic is internal.
 fn look_up(wire: &mut Wire, topic: &str) -> (i16, bool) {
-    let topic = MetadataRequestTopic::default().with_name(Some(name(topic)));
-    let response = wire.ask(&MetadataRequest::default().with_topics(Some(vec![topic])), 12);
+    let response = wire.ask(&metadata(topic, true), 12);
     (response.topics[0].error_code, response.topics[0].is_internal)
 }
 
-fn config(wire: &mut Wire, config: &str) -> String {
-    let resource = DescribeConfigsResource::default()
-        .with_resource_type(TOPIC)
-        .with_resource_name(text(OFFSETS))
-        .with_configuration_keys(Some(vec![text(config)]));
-    let response = wire.ask(&DescribeConfigsRequest::default().with_resources(vec![resource]), 4);
-    response.results[0].configs[0].value.as_ref().expect("a value").to_string()
-}
-
-fn alter_policy(wire: &mut Wire, operation: i8, value: &str) -> i16 {
-    let config = incremental::AlterableConfig::default()
-        .with_name(text("cleanup.policy"))
-        .with_config_operation(operation)
-        .with_value(Some(text(value)));
-    let resource = incremental::AlterConfigsResource::default()
-        .with_resource_type(TOPIC)
-        .with_resource_name(text(OFFSETS))
-        .with_configs(vec![config]);
-    wire.ask(&IncrementalAlterConfigsRequest::default().with_resources(vec![resource]), 1).responses[0].error_code
+fn config(wire: &mut Wire, name: &str) -> String {
+    wire.config((TOPIC, OFFSETS), name)
 }
 
 fn replace_configs(wire: &mut Wire, config: &str, value: &str) -> i16 {
-    let config = AlterableConfig::default().with_name(text(config)).with_value(Some(text(value)));
-    let resource = AlterConfigsResource::default()
-        .with_resource_type(TOPIC)
-        .with_resource_name(text(OFFSETS))
-        .with_configs(vec![config]);
-    wire.ask(&AlterConfigsRequest::default().with_resources(vec![resource]), 2).responses[0].error_code
+    wire.ask(&replace_configs_request(OFFSETS, config, value), 2).responses[0].error_code
 }
 
 #[test]
@@ -116,15 +54,19 @@ fn no_request_damages_the_topic_of_committed_offsets() {
     let wire = &mut wire;
     assert_eq!(look_up(wire, OFFSETS), (0, true));
     assert_eq!([config(wire, "cleanup.policy"), config(wire, "segment.bytes")], ["compact", "2000000"]);
-    assert_eq!(delete_records(wire, OFFSETS), InvalidTopicException.code());
+    assert_eq!(wire.delete_records(OFFSETS, &[-1]), InvalidTopicException.code());
     assert_eq!(produce_without_key(wire, OFFSETS), InvalidTopicException.code());
-    assert_eq!([create(wire, OFFSETS), grow(wire, OFFSETS)], [InvalidRequest.code(); 2]);
+    assert_eq!([wire.create_topic(OFFSETS, 1, 1).error_code, grow(wire, OFFSETS)], [InvalidRequest.code(); 2]);
     for (operation, value) in [(SET, "delete"), (SET, "compact, delete"), (APPEND, "delete")] {
-        assert_eq!(alter_policy(wire, operation, value), InvalidConfig.code(), "{operation} {value}");
+        assert_eq!(
+            wire.alter_config((TOPIC, OFFSETS), operation, "cleanup.policy", value).0,
+            InvalidConfig.code(),
+            "{operation} {value}"
+        );
     }
     assert_eq!(replace_configs(wire, "cleanup.policy", "delete"), InvalidConfig.code());
     for (operation, value) in [(SET, "compact"), (SET, ""), (DELETE, ""), (SUBTRACT, "compact")] {
-        assert_eq!(alter_policy(wire, operation, value), 0, "{operation} {value}");
+        assert_eq!(wire.alter_config((TOPIC, OFFSETS), operation, "cleanup.policy", value).0, 0, "{operation} {value}");
         assert_eq!(config(wire, "cleanup.policy"), "compact", "{operation} {value}");
     }
     assert_eq!(replace_configs(wire, "retention.ms", "1"), 0);
@@ -141,7 +83,7 @@ fn clients_cannot_create_internal_topics_but_an_operator_can_start_the_groups_an
     let (broker, mut wire) = start();
     assert_eq!(delete(&mut wire, OFFSETS), 0);
     for topic in [OFFSETS, "__transaction_state", "__share_group_state"] {
-        assert_eq!(create(&mut wire, topic), InvalidRequest.code(), "{topic}");
+        assert_eq!(wire.create_topic(topic, 1, 1).error_code, InvalidRequest.code(), "{topic}");
         assert_eq!(look_up(&mut wire, topic), (UnknownTopicOrPartition.code(), true), "{topic}");
     }
     let mut wire = Wire::to_coordinator(&broker.bootstrap(), "g");
@@ -162,7 +104,7 @@ fn records_are_deleted_unless_the_topic_is_only_compacted() {
     ] {
         create_topic(&bootstrap, topic, 1, &[("cleanup.policy", policy)]);
         produce(&bootstrap, topic, 0, &[], std::slice::from_ref(&keyed));
-        assert_eq!(delete_records(&mut wire, topic), deletion, "{policy}");
+        assert_eq!(wire.delete_records(topic, &[-1]), deletion, "{policy}");
         assert_eq!(offsets(&bootstrap, topic, 0), (log_start, 1), "{policy}");
         assert_eq!(produce_without_key(&mut wire, topic), without_key, "{policy}");
         assert_eq!([grow(&mut wire, topic), delete(&mut wire, topic)], [0, 0], "{policy}");
@@ -174,7 +116,7 @@ fn offsets_are_checked_as_kafka_checks_them() {
     let (_broker, mut wire) = start();
     let of_topic = |topic| {
         let partitions = vec![OffsetDeleteRequestPartition::default()];
-        OffsetDeleteRequestTopic::default().with_name(name(topic)).with_partitions(partitions)
+        OffsetDeleteRequestTopic::default().with_name(topic_name(topic)).with_partitions(partitions)
     };
     let request = OffsetDeleteRequest::default().with_group_id(GroupId(text("g")));
     let response = wire.ask(&request.with_topics(vec![of_topic("unknown"), of_topic("t")]), 0);

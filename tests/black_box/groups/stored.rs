@@ -5,6 +5,7 @@ use std::os::unix::fs::FileExt;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use ::groups::record::Key;
+use harness::requests::text;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use kafka_protocol::messages::{
@@ -16,7 +17,7 @@ use rdkafka::message::{Message, OwnedMessage};
 use super::coordinator;
 use crate::support::broker::{Broker, Options};
 use crate::support::cluster::Cluster;
-use crate::support::commits::{OFFSETS, commit, fetch, text};
+use crate::support::commits::{OFFSETS, commit, fetch};
 use crate::support::eventually;
 use crate::support::load::{LIMIT, create_topic, offsets, reader};
 use crate::support::wire::Wire;
@@ -32,8 +33,8 @@ fn note() -> String {
 /// A broker with a topic `t`, whose groups share one log with segments of 1 MiB.
 fn start(cleaner_backoff_ms: u32) -> (Broker, Wire) {
     let backoff = format!("log.cleaner.backoff.ms={cleaner_backoff_ms}");
-    let settings = [ONE_PARTITION, "offsets.topic.segment.bytes=1048576", &backoff].map(str::to_owned).to_vec();
-    let broker = Broker::start_with(Options { settings, arguments: vec!["--shards=2".into()], ..Options::default() });
+    let settings = [ONE_PARTITION, "offsets.topic.segment.bytes=1048576", &backoff];
+    let broker = Broker::start_with(Options::with(&settings).shards(2));
     create_topic(&broker.bootstrap(), "t", 3 * HUNDRED, &[]);
     let wire = Wire::to_coordinator(&broker.bootstrap(), "g");
     (broker, wire)
@@ -146,8 +147,8 @@ fn a_load_that_fails_is_repeated_until_the_log_can_be_read() {
     };
     flip();
     broker.launch();
-    eventually(LIMIT, "the load fails", || broker.log().contains("cannot load the consumer groups").then_some(()));
-    let mut wire = Wire::connect(&broker.bootstrap());
+    broker.await_logged("cannot load the consumer groups");
+    let mut wire = broker.connect();
     assert_eq!(wire.committed("g", "t"), Err(ResponseError::CoordinatorLoadInProgress.code()));
     flip();
     assert_eq!(eventually(LIMIT * 2, "the group is loaded", || wire.committed("g", "t").ok()), 7);

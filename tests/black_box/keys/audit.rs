@@ -1,40 +1,19 @@
-//! Makes a broker the leader of everything, and compares what it serves with the model.
+//! Compares what a leader serves with the model.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use kafka_protocol::messages::TopicName;
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
-use kafka_protocol::protocol::StrBytes;
 use storage::batch::batches;
 use storage::records::Records;
 
-use super::NODES;
 use super::writer::{Update, newest_values};
 use crate::support::cluster::{Cluster, LIMIT};
 use crate::support::eventually;
-use crate::support::wire::Wire;
+use crate::support::wire::{FETCH_VERSION, Wire, fetch_request};
 
-const FETCH_VERSION: i16 = 12;
 const FETCH_BYTES: i32 = 4 << 20;
 const REREAD_PAUSE: Duration = Duration::from_millis(300);
-
-/// Stops the two other brokers one after the other, so that each hands its partitions over, and starts them again.
-pub(super) fn make_leader(cluster: &mut Cluster, node: i32) {
-    let others: Vec<i32> = NODES.into_iter().filter(|other| *other != node).collect();
-    eventually(LIMIT * 4, "the broker leads every partition", || {
-        cluster.await_in_sync(&NODES);
-        let topics = cluster.metadata(node).topics;
-        if topics.iter().flat_map(|topic| &topic.partitions).all(|partition| partition.leader_id.0 == node) {
-            return Some(());
-        }
-        others.iter().for_each(|other| _ = cluster[*other].stop(LIMIT));
-        cluster.launch(&others);
-        cluster.await_ready(&others);
-        None
-    });
-}
 
 /// Reads a partition from broker `node` until compaction has left one record of each key. Asserts each time that its log
 /// begins at `start`, ends with the history, and gives the model's value for every key.
@@ -94,13 +73,7 @@ fn assert_same_values(name: &str, read: &[(usize, Update)], start: usize, histor
 
 /// `None`: the broker has returned no records, as it may for a moment after it became the leader.
 fn fetch(address: &str, (topic, partition): (&str, usize), offset: i64) -> Option<PartitionData> {
-    let partition = FetchPartition::default()
-        .with_partition(partition as i32)
-        .with_fetch_offset(offset)
-        .with_partition_max_bytes(FETCH_BYTES);
-    let name = TopicName(StrBytes::from_string(topic.to_owned()));
-    let topic = FetchTopic::default().with_topic(name).with_partitions(vec![partition]);
-    let request = FetchRequest::default().with_max_bytes(FETCH_BYTES).with_topics(vec![topic]);
+    let request = fetch_request(topic, [partition as i32], offset, FETCH_BYTES);
     let fetched = Wire::connect(address).try_ask(&request, FETCH_VERSION)?.responses.pop()?.partitions.pop()?;
     fetched.records.as_ref().is_some_and(|records| !records.is_empty()).then_some(fetched)
 }

@@ -6,8 +6,6 @@
 use std::fs::File;
 use std::os::fd::AsRawFd;
 use std::path::Path;
-use std::process::Command;
-use std::time::Duration;
 
 use crate::support::broker::{Broker, Options};
 use crate::support::clients;
@@ -16,7 +14,6 @@ use crate::support::load::{LIMIT, create_topic};
 use crate::support::pump::Pump;
 
 const IMAGE_BYTES: u64 = 400 << 20;
-const COPY_LIMIT: Duration = Duration::from_secs(60);
 
 #[test]
 #[ignore = "needs mounts"]
@@ -40,17 +37,14 @@ fn records_of_a_copied_data_directory_survive_a_power_cut_on_xfs() {
 /// the power.
 fn survives_with_its_copy(kind: FileSystem) {
     let image = Image::mounted_with(kind, IMAGE_BYTES);
-    let start =
-        |name: &str| Broker::start_with(Options { data_dir: Some(image.path().join(name)), ..Options::default() });
+    let start = |name: &str| Broker::start_with(Options::default().data_dir(image.path().join(name)));
     let mut broker = start("original");
     create_topic(&broker.bootstrap(), "old", 2, &[]);
     let pump = Pump::start(&broker.bootstrap(), "old", 2, 1);
     pump.advance_each(1000);
     let stored = pump.finish();
     broker.stop(LIMIT);
-    let mut copy = Command::new("cp");
-    copy.arg("-a").arg(image.path().join("original")).arg(image.path().join("copy"));
-    assert!(clients::run(copy, b"", COPY_LIMIT).status.success());
+    clients::copy_folder(&image.path().join("original"), &image.path().join("copy"), "auto");
 
     let mut broker = start("copy");
     assert_eq!(broker.log().contains("has no journal"), kind == FileSystem::Ext4WithoutJournal, "{}", broker.log());

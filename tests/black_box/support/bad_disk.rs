@@ -7,11 +7,13 @@
 
 use std::fs::{self, File};
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use harness::process::Process;
+
 use super::image::Image;
-use super::{clients, eventually, guard};
+use super::{clients, eventually, temporary_folder};
 
 const LIMIT: Duration = Duration::from_secs(60);
 const PROGRAM: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/black_box/support/bad_disk.c");
@@ -29,27 +31,25 @@ pub(crate) enum Behaviour {
 
 pub(crate) struct BadDisk {
     image: Option<Image>,
-    server: Child,
+    server: Process,
     folder: tempfile::TempDir,
 }
 
 impl BadDisk {
     /// Makes and mounts a disk of this size.
     pub(crate) fn mounted(bytes: u64) -> Self {
-        let folder =
-            tempfile::Builder::new().prefix("bad-disk-").tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a folder");
+        let folder = temporary_folder("bad-disk-");
         let at = |name: &str| folder.path().join(name);
         File::create(at("backing")).and_then(|file| file.set_len(bytes)).expect("a file");
         fs::write(at("control"), "w").expect("a file");
         fs::create_dir(at("served")).expect("a folder");
         let mut compiler = Command::new("cc");
         compiler.args(["-O1", "-Wall", "-D_FILE_OFFSET_BITS=64", "-I/usr/include/fuse3", PROGRAM, "-lfuse3", "-o"]);
-        compiler.arg(at("program"));
-        let compiled = clients::run(compiler, b"", LIMIT);
-        assert!(compiled.status.success(), "{}", compiled.stderr);
+        clients::succeed(compiler.arg(at("program")));
         let mut server = Command::new(at("program"));
-        server.args([at("served"), at("backing"), at("control")]).stdin(Stdio::null());
-        let server = guard::spawn(server).expect("it was just compiled");
+        server.args([at("served"), at("backing"), at("control")]);
+        let mut server = Process::new(server, at("log")).expect("a file");
+        server.start().expect("it was just compiled");
         let disk = at("served").join("disk");
         eventually(LIMIT, "the disk is served", || disk.exists().then_some(()));
         Self { image: Some(Image::on(&disk)), server, folder }
@@ -83,8 +83,6 @@ impl Drop for BadDisk {
         if !is_unmounted {
             eprintln!("{} stays mounted", served.display());
         }
-        // The program ends when its file system is unmounted, so `kill` may return an error.
-        let _ended = self.server.kill();
-        let _status = self.server.wait();
+        self.server.kill_if_running();
     }
 }

@@ -26,8 +26,7 @@ impl Cgroup {
     /// Options for a broker that is confined to the cgroup from the moment it starts.
     pub(crate) fn confine(&self, options: Options) -> Options {
         let processes = self.0.join("cgroup.procs").display().to_string();
-        let launcher = ["sh", "-c", "echo $$ > \"$0\" && exec \"$@\"", &processes];
-        Options { launcher: launcher.map(str::to_owned).to_vec(), ..options }
+        options.launcher(&["sh", "-c", "echo $$ > \"$0\" && exec \"$@\"", &processes])
     }
 }
 

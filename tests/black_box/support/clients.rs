@@ -8,9 +8,7 @@ use std::ffi::OsStr;
 use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
-use std::time::{Duration, Instant};
-
-use super::guard;
+use std::time::Duration;
 
 /// A third-party client that runs longer than this is considered stuck.
 const LIMIT: Duration = Duration::from_secs(90);
@@ -55,14 +53,7 @@ impl KafkaTools {
         } else {
             format!("org.apache.kafka.tools.{class}")
         });
-        run(
-            {
-                java.args(arguments);
-                java
-            },
-            input,
-            LIMIT,
-        )
+        run(java.args(arguments), input, LIMIT)
     }
 }
 
@@ -70,14 +61,22 @@ impl KafkaTools {
 pub(crate) fn python(script: &str, arguments: &[&str]) -> String {
     let mut command = Command::new(installed("clients").join("bin/python"));
     command.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/black_box/python").join(script)).args(arguments);
-    expect_success(script, run(command, b"", LIMIT))
+    expect_success(script, run(&mut command, b"", LIMIT))
 }
 
 /// Runs kcat, and returns its standard output.
 pub(crate) fn kcat(arguments: &[&str], input: &[u8]) -> String {
-    let mut command = program("kcat");
-    command.args(arguments);
-    expect_success("kcat", run(command, input, LIMIT))
+    expect_success("kcat", run(program("kcat").args(arguments), input, LIMIT))
+}
+
+/// Runs a program, and returns its standard output. Panics if it fails.
+pub(crate) fn succeed(command: &mut Command) -> String {
+    expect_success(&format!("{command:?}"), run(command, b"", LIMIT))
+}
+
+/// Copies a data directory as an operator would, without any flush. `sparse` is `cp`'s option for holes.
+pub(crate) fn copy_folder(from: &Path, to: &Path, sparse: &str) {
+    succeed(program("cp").args(["-a", &format!("--sparse={sparse}")]).args([from, to]));
 }
 
 /// The command for an installed program. Panics if the program is missing.
@@ -91,30 +90,22 @@ pub(crate) fn program(name: &str) -> Command {
 }
 
 /// Runs a program with this input. Panics if it takes longer than `limit`.
-pub(crate) fn run(mut command: Command, input: &[u8], limit: Duration) -> Output {
+pub(crate) fn run(command: &mut Command, input: &[u8], limit: Duration) -> Output {
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let line = format!("{command:?}");
-    let mut child = guard::spawn(command).unwrap_or_else(|error| panic!("{line}: {error}"));
+    let mut child = harness::process::spawn(command).unwrap_or_else(|error| panic!("{line}: {error}"));
     let mut stdin = child.stdin.take().expect("asked for");
     let stdout = read_aside(child.stdout.take().expect("asked for"));
     let stderr = read_aside(child.stderr.take().expect("asked for"));
     let input = input.to_vec();
     // A program may close its input without reading all of it. That is not an error.
     std::thread::spawn(move || stdin.write_all(&input));
-    let deadline = Instant::now() + limit;
-    let status = loop {
-        if let Some(status) = child.try_wait().expect("our own child") {
-            break status;
-        }
-        if Instant::now() > deadline {
-            child.kill().expect("our own child");
-            child.wait().expect("our own child");
-            let said = (stdout.join().expect("a reader"), stderr.join().expect("a reader"));
-            panic!("not ended after {limit:?}: {line}\n{}\n{}", said.0, said.1);
-        }
-        std::thread::sleep(Duration::from_millis(5));
-    };
-    Output { status, stdout: stdout.join().expect("a reader"), stderr: stderr.join().expect("a reader") }
+    let ended = harness::poll(limit, Duration::from_millis(5), &line, || Ok(child.try_wait()?));
+    if ended.is_err() {
+        child.kill().and_then(|()| child.wait()).expect("our own child");
+    }
+    let (stdout, stderr) = (stdout.join().expect("a reader"), stderr.join().expect("a reader"));
+    Output { status: ended.unwrap_or_else(|error| panic!("{error}\n{stdout}\n{stderr}")), stdout, stderr }
 }
 
 fn read_aside(mut stream: impl Read + Send + 'static) -> std::thread::JoinHandle<String> {

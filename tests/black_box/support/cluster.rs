@@ -8,18 +8,20 @@ use std::ops::{Index, IndexMut, Range};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use kafka_protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
-use kafka_protocol::messages::{MetadataRequest, MetadataResponse, TopicName};
-use kafka_protocol::protocol::StrBytes;
+use kafka_protocol::messages::{ElectLeadersRequest, MetadataRequest, MetadataResponse, TopicName};
 
 use super::broker::{Broker, Options, free_port};
+use super::clients::copy_folder;
 use super::network::Network;
-use super::wire::Wire;
-use super::{eventually, replicas};
+use super::wire::batch;
+use super::{eventually, replicas, temporary_folder};
 
 /// How long a cluster may take to reach the state that a test waits for.
 pub(crate) const LIMIT: Duration = Duration::from_secs(30);
+
+/// The brokers of most clusters.
+pub(crate) const NODES: [i32; 3] = [1, 2, 3];
 
 pub(crate) struct Cluster {
     brokers: BTreeMap<i32, Broker>,
@@ -34,57 +36,48 @@ impl Cluster {
 
     /// Starts a cluster of three brokers with these settings, and waits until they are ready.
     pub(crate) fn with(settings: &[&str]) -> Self {
-        let settings = settings.iter().map(|setting| (*setting).to_owned()).collect();
-        let mut cluster = Self::new(3, &Options { settings, ..Options::default() });
-        cluster.launch(&[1, 2, 3]);
-        cluster.await_ready(&[1, 2, 3]);
-        cluster
+        Self::new(3, &Options::with(settings)).started()
+    }
+
+    /// Starts all brokers, and waits until they are ready.
+    pub(crate) fn started(mut self) -> Self {
+        self.launch(&self.nodes());
+        self
+    }
+
+    fn nodes(&self) -> Vec<i32> {
+        self.brokers.keys().copied().collect()
     }
 
     /// Brokers 1 to `count`, not started yet. Their settings make them bootstrap one cluster.
     pub(crate) fn new(count: usize, options: &Options) -> Self {
-        Self::of_shards(&vec![1; count], options)
-    }
-
-    /// As [`Self::new`], with a number of shards for each broker.
-    pub(crate) fn of_shards(shards: &[u32], options: &Options) -> Self {
-        Self::build(shards, |_| options.clone())
+        Self::build(&vec![1; count], |_| options.clone())
     }
 
     /// Three brokers, each on its own machine of `network`.
     pub(crate) fn on(network: &Network, options: &Options) -> Self {
-        Self::build(&[1; 3], |node| Options { machine: Some(network.machine(node).clone()), ..options.clone() })
+        Self::build(&[1; 3], |node| network.place(node, options.clone()))
     }
 
     /// Creates one broker per folder. Each broker keeps its data in its folder.
     pub(crate) fn in_folders(folders: &[PathBuf], options: &Options) -> Self {
         let folder = |node: i32| folders[usize::try_from(node).expect("not negative") - 1].join("data");
-        Self::build(&vec![1; folders.len()], |node| Options { data_dir: Some(folder(node)), ..options.clone() })
+        Self::build(&vec![1; folders.len()], |node| options.clone().data_dir(folder(node)))
     }
 
     /// Creates a broker for each number of shards, with the options for its node id.
     pub(crate) fn build(shards: &[u32], options: impl Fn(i32) -> Options) -> Self {
         let ports: BTreeMap<i32, u16> = (1..).zip(shards).map(|(node, _)| (node, free_port())).collect();
+        let listeners: Vec<_> = ports.iter().map(|(node, port)| (*node, options(*node).host, *port)).collect();
         let broker = |(node, shards): (i32, &u32)| {
-            let others = ports.iter().filter(|(other, _)| **other != node);
-            let host =
-                |node, beside: &str| options(node).machine.map_or(beside.to_owned(), |it| it.address.to_string());
-            let peer = |(other, port): (&i32, &u16)| format!("{other}@{}:{port}", host(*other, "localhost"));
-            let peers: Vec<String> = others.map(peer).collect();
-            let raft_addr = format!("{}:{}", host(node, "127.0.0.1"), ports[&node]);
-            let command = ["--node-id", &node.to_string(), "raft-cluster", "--raft-addr", &raft_addr]
-                .into_iter()
-                .chain(["--peers", &peers.join(","), "--bootstrap", "--shards", &shards.to_string()])
-                .map(str::to_owned)
-                .collect();
-            (node, Broker::new(Options { command, ..options(node) }))
+            (node, Broker::new(options(node).in_cluster(node, &listeners).shards(*shards).arguments(&["--bootstrap"])))
         };
         Self { brokers: (1..).zip(shards).map(broker).collect(), raft_ports: ports }
     }
 
     /// All brokers' `host:port` for clients.
     pub(crate) fn bootstrap(&self) -> String {
-        let addresses: Vec<String> = self.brokers.values().map(Broker::bootstrap).collect();
+        let addresses: Vec<String> = self.brokers.values().map(|broker| broker.bootstrap()).collect();
         addresses.join(",")
     }
 
@@ -93,8 +86,13 @@ impl Cluster {
         self.raft_ports[&node]
     }
 
-    /// Starts these processes in this order, without waiting until they are ready.
+    /// Starts these brokers in this order, and waits until they are ready.
     pub(crate) fn launch(&mut self, nodes: &[i32]) {
+        self.launch_only(nodes);
+        self.await_ready(nodes);
+    }
+
+    pub(crate) fn launch_only(&mut self, nodes: &[i32]) {
         nodes.iter().for_each(|node| self[*node].launch_only());
     }
 
@@ -117,7 +115,7 @@ impl Cluster {
     /// As [`Self::finish_alike`], for partitions whose first records may have been deleted. `left` holds each
     /// partition's remaining offset range.
     pub(crate) fn finish_alike_in(&mut self, left: &[(&str, Vec<Range<i64>>)]) -> i64 {
-        let nodes: Vec<i32> = self.brokers.keys().copied().collect();
+        let nodes = self.nodes();
         self.await_in_sync(&nodes);
         nodes.iter().for_each(|node| self[*node].signal(libc::SIGTERM));
         nodes.iter().for_each(|node| assert!(self[*node].wait(LIMIT).success(), "{}", self[*node].log_tail()));
@@ -139,9 +137,7 @@ impl Cluster {
     pub(crate) fn metadata(&self, node: i32) -> MetadataResponse {
         let request = MetadataRequest::default().with_topics(None).with_allow_auto_topic_creation(false);
         // A broker that has had no controller for some seconds closes the connection instead of answering.
-        eventually(LIMIT, "the broker says what it knows", || {
-            Wire::connect(&self[node].bootstrap()).try_ask(&request, 12)
-        })
+        eventually(LIMIT, "the broker says what it knows", || self[node].connect().try_ask(&request, 12))
     }
 
     /// The names of all topics that one broker knows, sorted.
@@ -172,7 +168,7 @@ impl Cluster {
     /// Restarts the brokers one after the other, as operators do: stops each once `/stoppable` allows it, and continues
     /// when it is ready again.
     pub(crate) fn restart_each(&mut self) {
-        for node in self.brokers.keys().copied().collect::<Vec<_>>() {
+        for node in self.nodes() {
             eventually(LIMIT, "it may be stopped", || self[node].is_stoppable().then_some(()));
             assert!(self[node].stop(LIMIT).success(), "{}", self[node].log_tail());
             self[node].launch();
@@ -196,6 +192,45 @@ impl Cluster {
         let found = metadata.topics.iter().find(|found| is_it(&found.name))?;
         let found = found.partitions.iter().find(|found| found.partition_index == partition)?;
         (found.leader_id.0 >= 0).then_some(found.leader_id.0)
+    }
+
+    /// Waits until broker 1 names a leader of the partition.
+    pub(crate) fn await_leader(&self, topic: &str, partition: i32) -> i32 {
+        eventually(LIMIT, "the partition has a leader", || self.leader(1, topic, partition))
+    }
+
+    /// Makes `node` the leader of each partition whose preferred replica it is, and waits until all brokers name it for
+    /// partition 0 of `topic`.
+    pub(crate) fn elect_preferred(&self, node: i32, topic: &str) {
+        let all = ElectLeadersRequest::default().with_topic_partitions(None).with_timeout_ms(25_000);
+        eventually(2 * LIMIT, "the preferred replica leads", || {
+            self[node].connect().ask(&all, 2);
+            self.brokers.keys().all(|asked| self.leader(*asked, topic, 0) == Some(node)).then_some(())
+        });
+    }
+
+    /// Makes any broker the leader of every partition: stops the others one after the other, so that each hands its
+    /// partitions over, and starts them again.
+    pub(crate) fn make_leader(&mut self, node: i32) {
+        let others: Vec<i32> = self.nodes().into_iter().filter(|other| *other != node).collect();
+        eventually(LIMIT * 4, "the broker leads every partition", || {
+            self.await_in_sync(&self.nodes());
+            let topics = self.metadata(node).topics;
+            if topics.iter().flat_map(|topic| &topic.partitions).all(|partition| partition.leader_id.0 == node) {
+                return Some(());
+            }
+            others.iter().for_each(|other| _ = self[*other].stop(LIMIT));
+            self.launch(&others);
+            None
+        });
+    }
+
+    /// Produces a record to the leader that the broker `via` names, and repeats it until it is acknowledged.
+    pub(crate) fn produce(&self, via: i32, topic: &str, partition: i32, acks: i16, value: &[u8]) {
+        eventually(LIMIT, "a record is acknowledged", || {
+            let mut leader = self[self.leader(via, topic, partition)?].connect();
+            leader.try_produce(topic, partition, acks, batch(&[value])).filter(|response| response.error_code == 0)
+        });
     }
 
     /// Waits until each of these brokers reports every replica of every partition as in sync.
@@ -222,12 +257,28 @@ impl Cluster {
 
     /// As [`Self::create_topic_of`], with this many partitions.
     pub(crate) fn create_topic_with(&self, node: i32, name: &str, partitions: i32, replicas: i16) -> i16 {
-        let topic = CreatableTopic::default()
-            .with_name(TopicName(StrBytes::from_string(name.to_owned())))
-            .with_num_partitions(partitions)
-            .with_replication_factor(replicas);
-        let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(25_000);
-        Wire::connect(&self[node].bootstrap()).ask(&request, 7).topics[0].error_code
+        self[node].connect().create_topic(name, partitions, replicas).error_code
+    }
+}
+
+/// A copy of a broker's data directory.
+pub(crate) struct Backup {
+    node: i32,
+    folder: tempfile::TempDir,
+}
+
+impl Backup {
+    /// The broker must not write meanwhile.
+    pub(crate) fn of(cluster: &Cluster, node: i32) -> Backup {
+        let folder = temporary_folder("backup-");
+        copy_folder(&cluster[node].data_dir(), &folder.path().join("data"), "always");
+        Backup { node, folder }
+    }
+
+    pub(crate) fn restore(self, cluster: &Cluster) {
+        let data_dir = cluster[self.node].data_dir();
+        std::fs::remove_dir_all(&data_dir).expect("the broker is down");
+        std::fs::rename(self.folder.path().join("data"), data_dir).expect("the same file system");
     }
 }
 

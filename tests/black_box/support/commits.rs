@@ -2,10 +2,10 @@
 
 use std::ops::Range;
 
+use harness::requests::{text, topic_name};
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
-use kafka_protocol::messages::{FindCoordinatorRequest, GroupId, OffsetCommitRequest, OffsetFetchRequest, TopicName};
-use kafka_protocol::protocol::StrBytes;
+use kafka_protocol::messages::{FindCoordinatorRequest, GroupId, OffsetCommitRequest, OffsetFetchRequest};
 
 use super::eventually;
 use super::load::LIMIT;
@@ -13,16 +13,12 @@ use super::wire::Wire;
 
 pub(crate) const OFFSETS: &str = "__consumer_offsets";
 
-pub(crate) fn text(text: &str) -> StrBytes {
-    StrBytes::from_string(text.to_owned())
-}
-
 /// A commit of the same offset for several partitions, by a client that is no member.
 pub(crate) fn commit(group: &str, topic: &str, partitions: Range<i32>, offset: i64, note: &str) -> OffsetCommitRequest {
     let partition =
         OffsetCommitRequestPartition::default().with_committed_offset(offset).with_committed_metadata(Some(text(note)));
     let partitions = partitions.map(|index| partition.clone().with_partition_index(index)).collect();
-    let topic = OffsetCommitRequestTopic::default().with_name(TopicName(text(topic))).with_partitions(partitions);
+    let topic = OffsetCommitRequestTopic::default().with_name(topic_name(topic)).with_partitions(partitions);
     OffsetCommitRequest::default()
         .with_group_id(GroupId(text(group)))
         .with_generation_id_or_member_epoch(-1)
@@ -31,7 +27,7 @@ pub(crate) fn commit(group: &str, topic: &str, partitions: Range<i32>, offset: i
 
 /// Asks for the offset of partition 0.
 pub(crate) fn fetch(group: &str, topic: &str) -> OffsetFetchRequest {
-    let topic = OffsetFetchRequestTopic::default().with_name(TopicName(text(topic))).with_partition_indexes(vec![0]);
+    let topic = OffsetFetchRequestTopic::default().with_name(topic_name(topic)).with_partition_indexes(vec![0]);
     OffsetFetchRequest::default().with_group_id(GroupId(text(group))).with_topics(Some(vec![topic]))
 }
 

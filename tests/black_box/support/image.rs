@@ -10,7 +10,8 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::clients;
+use super::broker::Options;
+use super::{clients, temporary_folder};
 
 const LIMIT: Duration = Duration::from_secs(30);
 
@@ -58,7 +59,7 @@ impl Image {
 
     /// As [`Self::mounted`], with any file system.
     pub(crate) fn mounted_with(kind: FileSystem, bytes: u64) -> Self {
-        let folder = folder();
+        let folder = temporary_folder("image-");
         let file = folder.path().join("image");
         File::create(&file).and_then(|file| file.set_len(bytes)).expect("an image file");
         Self { folder, file, kind }.made()
@@ -66,7 +67,7 @@ impl Image {
 
     /// Formats an existing file with ext4, and mounts it.
     pub(crate) fn on(file: &Path) -> Self {
-        Self { folder: folder(), file: file.to_owned(), kind: FileSystem::Ext4 }.made()
+        Self { folder: temporary_folder("image-"), file: file.to_owned(), kind: FileSystem::Ext4 }.made()
     }
 
     fn made(self) -> Self {
@@ -79,6 +80,11 @@ impl Image {
     /// Where the image is mounted.
     pub(crate) fn path(&self) -> PathBuf {
         self.folder.path().join("mounted")
+    }
+
+    /// Options for a broker that keeps its data here.
+    pub(crate) fn hold(&self, options: Options) -> Options {
+        options.data_dir(self.path().join("data"))
     }
 
     /// Makes every read and write on the file system fail from now on, as if the device had gone.
@@ -167,10 +173,6 @@ impl Drop for Image {
     }
 }
 
-fn folder() -> tempfile::TempDir {
-    tempfile::Builder::new().prefix("image-").tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a folder")
-}
-
 /// Fills the disk to the last block with a file.
 pub(crate) fn fill_up(path: &Path) {
     let mut file = File::create(path).expect("a name takes no block here");
@@ -187,7 +189,5 @@ fn run(program: &str, arguments: &[&Path]) -> Result<(), String> {
 }
 
 fn output(program: &str, arguments: &[&Path]) -> clients::Output {
-    let mut command = clients::program(program);
-    command.args(arguments);
-    clients::run(command, b"", LIMIT)
+    clients::run(clients::program(program).args(arguments), b"", LIMIT)
 }

@@ -6,11 +6,10 @@
 //! A test that uses it is marked `#[ignore = "needs network namespaces"]`.
 
 use std::net::Ipv4Addr;
-use std::path::Path;
-use std::process::Command;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
+use super::broker::Options;
 use super::clients;
 
 const LIMIT: Duration = Duration::from_secs(30);
@@ -20,21 +19,10 @@ const TEST: u8 = 254;
 const RAFT_HELLO: &str = "@ih,64,32 0x08011001";
 
 /// A network namespace for one broker.
-#[derive(Clone, Debug)]
-pub(crate) struct Machine {
-    pub namespace: String,
+struct Machine {
+    namespace: String,
     /// The only address besides loopback.
-    pub address: Ipv4Addr,
-}
-
-impl Machine {
-    /// The command that runs a program in the namespace. `ip` replaces itself with the program, which keeps the process
-    /// id.
-    pub(crate) fn command(&self, program: &Path) -> Command {
-        let mut command = clients::program("ip");
-        command.args(["netns", "exec", &self.namespace]).arg(program);
-        command
-    }
+    address: Ipv4Addr,
 }
 
 pub(crate) struct Network {
@@ -53,32 +41,37 @@ impl Network {
         let machine =
             |node| Machine { namespace: format!("chronik-{process}-{number}-{node}"), address: address(node) };
         let network = Self { bridge: format!("ch{process}-{number}"), machines: (1..=count).map(machine).collect() };
-        network.build(address(TEST)).expect("this process may make network namespaces");
+        network.build(address(TEST));
         network
     }
 
-    fn build(&self, test: Ipv4Addr) -> Result<(), String> {
+    fn build(&self, test: Ipv4Addr) {
         let bridge = &self.bridge;
-        ip(&format!("link add {bridge} type bridge"))?;
-        ip(&format!("address add {test}/24 dev {bridge}"))?;
-        ip(&format!("link set {bridge} up"))?;
+        ip(&format!("link add {bridge} type bridge"));
+        ip(&format!("address add {test}/24 dev {bridge}"));
+        ip(&format!("link set {bridge} up"));
         for (index, Machine { namespace, address }) in self.machines.iter().enumerate() {
             let cable = format!("{bridge}-{index}");
-            ip(&format!("netns add {namespace}"))?;
-            ip(&format!("link add {cable} type veth peer name eth0 netns {namespace}"))?;
-            ip(&format!("link set {cable} master {bridge} up"))?;
-            ip(&format!("-n {namespace} link set lo up"))?;
-            ip(&format!("-n {namespace} address add {address}/24 dev eth0"))?;
-            ip(&format!("-n {namespace} link set eth0 up"))?;
-            nft(namespace, "add table ip cuts")?;
-            nft(namespace, "add chain ip cuts input { type filter hook input priority 0 ; }")?;
-            nft(namespace, "add chain ip cuts marks { type filter hook input priority -10 ; }")?;
-            nft(namespace, &format!("add rule ip cuts marks {RAFT_HELLO} ct mark set 1"))?;
+            ip(&format!("netns add {namespace}"));
+            ip(&format!("link add {cable} type veth peer name eth0 netns {namespace}"));
+            ip(&format!("link set {cable} master {bridge} up"));
+            ip(&format!("-n {namespace} link set lo up"));
+            ip(&format!("-n {namespace} address add {address}/24 dev eth0"));
+            ip(&format!("-n {namespace} link set eth0 up"));
+            nft(namespace, "add table ip cuts");
+            nft(namespace, "add chain ip cuts input { type filter hook input priority 0 ; }");
+            nft(namespace, "add chain ip cuts marks { type filter hook input priority -10 ; }");
+            nft(namespace, &format!("add rule ip cuts marks {RAFT_HELLO} ct mark set 1"));
         }
-        Ok(())
     }
 
-    pub(crate) fn machine(&self, node: i32) -> &Machine {
+    /// Options for the broker on this machine. `ip` replaces itself with the broker, which keeps the process id.
+    pub(crate) fn place(&self, node: i32, options: Options) -> Options {
+        let Machine { namespace, address } = self.machine(node);
+        Options { host: Some(*address), ..options }.launcher(&["/sbin/ip", "netns", "exec", namespace])
+    }
+
+    fn machine(&self, node: i32) -> &Machine {
         &self.machines[usize::try_from(node).expect("not negative") - 1]
     }
 
@@ -86,14 +79,14 @@ impl Network {
     pub(crate) fn cut(&self, from: i32, to: i32) {
         // Packets are dropped on arrival, so that the sender gets no error.
         let rule = format!("add rule ip cuts input ip saddr {} drop", self.machine(from).address);
-        nft(&self.machine(to).namespace, &rule).expect("a rule");
+        nft(&self.machine(to).namespace, &rule);
     }
 
     /// Drops all raft messages that one broker sends to the other from now on. Replication, heartbeats and requests to
     /// the controller still arrive.
     pub(crate) fn cut_raft(&self, from: i32, to: i32) {
         let rule = format!("add rule ip cuts input ip saddr {} ct mark 1 drop", self.machine(from).address);
-        nft(&self.machine(to).namespace, &rule).expect("a rule");
+        nft(&self.machine(to).namespace, &rule);
     }
 
     /// Drops this percentage of all packets between brokers from now on.
@@ -101,8 +94,7 @@ impl Network {
         for to in &self.machines {
             for from in self.machines.iter().filter(|from| from.address != to.address) {
                 let lost = format!("numgen random mod 100 < {percent} drop");
-                nft(&to.namespace, &format!("add rule ip cuts input ip saddr {} {lost}", from.address))
-                    .expect("a rule");
+                nft(&to.namespace, &format!("add rule ip cuts input ip saddr {} {lost}", from.address));
             }
         }
     }
@@ -110,7 +102,7 @@ impl Network {
     /// Restores all links and stops the packet loss.
     pub(crate) fn heal(&self) {
         for machine in &self.machines {
-            nft(&machine.namespace, "flush chain ip cuts input").expect("it is there");
+            nft(&machine.namespace, "flush chain ip cuts input");
         }
     }
 }
@@ -119,24 +111,16 @@ impl Drop for Network {
     fn drop(&mut self) {
         // Errors are ignored: some parts may never have been created. Deleting a namespace also removes both ends of
         // its veth pair.
-        for machine in &self.machines {
-            let _removed = ip(&format!("netns del {}", machine.namespace));
-        }
-        let _removed = ip(&format!("link del {}", self.bridge));
+        let delete = |what, name| clients::run(clients::program("ip").args([what, "del", name]), b"", LIMIT);
+        self.machines.iter().for_each(|machine| _ = delete("netns", machine.namespace.as_str()));
+        delete("link", &self.bridge);
     }
 }
 
-fn ip(arguments: &str) -> Result<(), String> {
-    run("ip", arguments)
+fn ip(arguments: &str) {
+    clients::succeed(clients::program("ip").args(arguments.split(' ')));
 }
 
-fn nft(namespace: &str, arguments: &str) -> Result<(), String> {
-    run("ip", &format!("netns exec {namespace} nft {arguments}"))
-}
-
-fn run(program: &str, arguments: &str) -> Result<(), String> {
-    let mut command = clients::program(program);
-    command.args(arguments.split(' '));
-    let output = clients::run(command, b"", LIMIT);
-    if output.status.success() { Ok(()) } else { Err(format!("{program} {arguments}: {}", output.stderr.trim())) }
+fn nft(namespace: &str, arguments: &str) {
+    ip(&format!("netns exec {namespace} nft {arguments}"));
 }

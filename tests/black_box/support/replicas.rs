@@ -19,15 +19,27 @@ struct Batches {
     open: Option<BufReader<File>>,
 }
 
-impl Batches {
-    fn of(folder: &Path) -> Self {
-        let entries = std::fs::read_dir(folder).unwrap_or_else(|error| panic!("{}: {error}", folder.display()));
-        let paths = entries.map(|entry| entry.expect("it can be listed").path());
-        let mut files: Vec<PathBuf> = paths.filter(|path| path.extension().is_some_and(|name| name == "log")).collect();
-        files.sort();
-        Self { files: files.into_iter(), open: None }
-    }
+/// The `.log` files of a partition, in order of their base offsets. The file that is prepared for the next segment
+/// comes last.
+pub(crate) fn log_files(folder: &Path) -> Vec<PathBuf> {
+    let entries = std::fs::read_dir(folder).unwrap_or_else(|error| panic!("{}: {error}", folder.display()));
+    let paths = entries.map(|entry| entry.expect("it can be listed").path());
+    let mut files: Vec<PathBuf> = paths.filter(|path| path.extension().is_some_and(|name| name == "log")).collect();
+    files.sort();
+    files
+}
 
+/// As [`log_files`], without the prepared file.
+pub(crate) fn segment_files(folder: &Path) -> Vec<PathBuf> {
+    log_files(folder).into_iter().filter(|file| !file.ends_with("prepared.log")).collect()
+}
+
+/// The size of these files. Compaction may remove a file meanwhile.
+pub(crate) fn file_bytes(files: &[PathBuf]) -> u64 {
+    files.iter().filter_map(|file| file.metadata().ok()).map(|metadata| metadata.len()).sum()
+}
+
+impl Batches {
     /// Reads the next complete batch. The batches of a file end at the end of the file, or where its preallocated zeros
     /// begin.
     fn read(&mut self) -> Option<Vec<u8>> {
@@ -58,7 +70,7 @@ pub(crate) fn assert_same(folders: &[PathBuf], records: Range<i64>) {
     let mut replicas: Vec<_> = folders
         .iter()
         .map(|folder| {
-            let mut batches = Batches::of(folder);
+            let mut batches = Batches { files: log_files(folder).into_iter(), open: None };
             let batches = std::iter::from_fn(move || batches.read());
             batches.skip_while(|batch| offsets(batch).end <= records.start)
         })

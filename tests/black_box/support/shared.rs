@@ -18,6 +18,13 @@ pub(crate) fn bootstrap() -> String {
     }
 }
 
+/// Creates a topic on the shared broker. Returns the broker's address and the topic's name.
+pub(crate) fn new_topic(prefix: &str, partitions: i32, configs: &[(&str, &str)]) -> (String, String) {
+    let (bootstrap, topic) = (bootstrap(), super::fresh_name(prefix));
+    super::load::create_topic(&bootstrap, &topic, partitions, configs);
+    (bootstrap, topic)
+}
+
 /// The address of the broker that is already running, if the environment names one.
 pub(crate) fn foreign() -> Option<String> {
     std::env::var("CHRONIK_TEST_BOOTSTRAP").ok()
@@ -39,8 +46,7 @@ pub(crate) fn with_ours<T>(look: impl FnOnce(&Broker) -> T) -> T {
         // SAFETY: the handler touches only what lives as long as the process.
         unsafe { libc::atexit(stop) };
         // The first member of a group must not wait for others.
-        let settings = vec!["group.initial.rebalance.delay.ms=0".to_owned()];
-        Mutex::new(Some(Broker::start_with(Options { settings, ..Options::default() })))
+        Mutex::new(Some(Broker::start_with(Options::with(&["group.initial.rebalance.delay.ms=0"]))))
     });
     let ours = ours.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
     look(ours.as_ref().expect("it is stopped only at the end"))

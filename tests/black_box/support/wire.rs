@@ -1,76 +1,44 @@
-//! A minimal Kafka protocol client. It exposes frames and requests as bytes, so that tests can corrupt them.
-//!
-//! Invariants: a read waits no longer than its limit.
-//! Not here: the behaviour of a real client. Nothing is retried, and no error is hidden.
+//! The harness's Kafka client for tests: an unexpected error panics. Frames and requests are available as bytes, so
+//! that tests can corrupt them.
 
-use std::io::{self, Read, Write};
-use std::net::{SocketAddr, TcpStream};
-use std::ops::Range;
-use std::time::Duration;
+mod build;
+
+use std::io::ErrorKind;
+use std::ops::{Deref, DerefMut};
 
 use bytes::{BufMut, Bytes, BytesMut};
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use kafka_protocol::messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
-use kafka_protocol::messages::{ApiKey, FetchRequest, RequestHeader, ResponseHeader, TopicName};
-use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
-use kafka_protocol::records::{Compression, Record, RecordBatchEncoder, RecordEncodeOptions, TimestampType};
+use harness::requests::{self, TIMEOUT_MS, topic_name};
+use kafka_protocol::messages::create_topics_request::CreatableReplicaAssignment;
+use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
+use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use kafka_protocol::messages::describe_configs_response::DescribeConfigsResult;
+use kafka_protocol::messages::produce_response::PartitionProduceResponse;
+use kafka_protocol::messages::{BrokerId, DeleteRecordsRequest};
+use kafka_protocol::protocol::Request;
 
-/// How long a connect, a read or a write may take before it fails.
-const LIMIT: Duration = Duration::from_secs(30);
+pub(crate) use self::build::*;
 
-/// The first version with the flexible encoding. It identifies topics by name.
+const CLIENT_ID: &str = "black-box";
+
+/// The first versions with the flexible encoding. They identify topics by name.
 pub(crate) const PRODUCE_VERSION: i16 = 9;
+pub(crate) const FETCH_VERSION: i16 = 12;
 
-pub(crate) struct Wire {
-    stream: TcpStream,
-    next_correlation_id: i32,
-}
+pub(crate) struct Wire(harness::wire::Wire);
 
 impl Wire {
     pub(crate) fn connect(bootstrap: &str) -> Self {
-        let address: SocketAddr = bootstrap.parse().expect("an address and a port");
-        let stream = TcpStream::connect_timeout(&address, LIMIT).expect("the broker listens");
-        stream.set_nodelay(true).expect("a socket option");
-        stream.set_read_timeout(Some(LIMIT)).expect("a socket option");
-        stream.set_write_timeout(Some(LIMIT)).expect("a socket option");
-        Self { stream, next_correlation_id: 1 }
-    }
-
-    /// Changes how long a read may wait.
-    pub(crate) fn set_limit(&self, limit: Duration) {
-        self.stream.set_read_timeout(Some(limit)).expect("a socket option");
-    }
-
-    /// Sends bytes unchanged. The broker may close the connection at any time, which the next read shows.
-    pub(crate) fn send_raw(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.stream.write_all(bytes)
+        Self(harness::wire::Wire::open(bootstrap, CLIENT_ID).expect("the broker listens"))
     }
 
     /// Sends a request; returns its correlation id.
     pub(crate) fn send<R: Request>(&mut self, request: &R, version: i16) -> i32 {
-        self.try_send(request, version).expect("the connection is open")
-    }
-
-    fn try_send<R: Request>(&mut self, request: &R, version: i16) -> io::Result<i32> {
-        let id = self.next_correlation_id;
-        self.next_correlation_id += 1;
-        self.send_raw(&frame(&encode(request, version, id)))?;
-        Ok(id)
-    }
-
-    /// Reads the next response and strips its size prefix. Fails if the connection was closed, or no response came in
-    /// time.
-    pub(crate) fn receive_raw(&mut self) -> io::Result<Bytes> {
-        let mut size = [0; 4];
-        self.stream.read_exact(&mut size)?;
-        let mut body = vec![0; usize::try_from(i32::from_be_bytes(size)).expect("a size that is not negative")];
-        self.stream.read_exact(&mut body)?;
-        Ok(body.into())
+        self.0.send(request, version).expect("the connection is open")
     }
 
     /// The next response, which must be the answer to an `R` with this correlation id.
     pub(crate) fn receive<R: Request>(&mut self, version: i16, correlation_id: i32) -> R::Response {
-        read_answer::<R>(self.receive_raw().expect("a response"), version, correlation_id)
+        decode::<R>(self.receive_raw().expect("a response"), version, correlation_id)
     }
 
     /// Sends a request and returns its response.
@@ -82,49 +50,109 @@ impl Wire {
     /// Sends a request and returns its response. `None`: the broker closed the connection, as it does while its disk
     /// stalls or it knows no controller.
     pub(crate) fn try_ask<R: Request>(&mut self, request: &R, version: i16) -> Option<R::Response> {
-        let id = self.try_send(request, version).ok()?;
-        Some(read_answer::<R>(self.receive_raw().ok()?, version, id))
+        let id = self.0.send(request, version).ok()?;
+        Some(decode::<R>(self.receive_raw().ok()?, version, id))
     }
 
     /// Whether the broker has closed this connection, or closes it within the read timeout. Discards any responses that
     /// arrive first.
     pub(crate) fn is_closed(&mut self) -> bool {
         loop {
-            match self.receive_raw() {
-                Ok(_) => {}
-                Err(error) => return !matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut),
+            if let Err(error) = self.receive_raw() {
+                return !matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut | ErrorKind::InvalidData);
             }
         }
     }
+
+    /// Produces one batch. `None`: as for [`Self::try_ask`].
+    pub(crate) fn try_produce(
+        &mut self,
+        topic: &str,
+        partition: i32,
+        acks: i16,
+        batch: Bytes,
+    ) -> Option<PartitionProduceResponse> {
+        let mut response = self.try_ask(&produce_request(topic, partition, acks, batch), PRODUCE_VERSION)?;
+        Some(response.responses.remove(0).partition_responses.remove(0))
+    }
+
+    pub(crate) fn produce(&mut self, topic: &str, partition: i32, acks: i16, batch: Bytes) -> PartitionProduceResponse {
+        self.try_produce(topic, partition, acks, batch).expect("a response")
+    }
+
+    /// Produces the same batch to the first `partitions` partitions with acks=-1. Returns how many have taken it.
+    /// `None`: as for [`Self::try_ask`].
+    pub(crate) fn produce_to_all(&mut self, topic: &str, partitions: i32, batch: &Bytes) -> Option<i32> {
+        let response = self.try_ask(&produce(topic, 0..partitions, -1, batch), PRODUCE_VERSION)?;
+        Some(response.responses[0].partition_responses.iter().map(|part| i32::from(part.error_code == 0)).sum())
+    }
+
+    /// For `replicas`, -1 means the broker's default.
+    pub(crate) fn create_topic(&mut self, name: &str, partitions: i32, replicas: i16) -> CreatableTopicResult {
+        self.ask(&requests::create_topic(name, partitions, replicas, &[]), 7).topics.remove(0)
+    }
+
+    /// Creates a topic of one partition on these brokers.
+    pub(crate) fn create_topic_on(&mut self, name: &str, replicas: &[i32], configs: &[(&str, &str)]) {
+        let mut request = requests::create_topic(name, -1, -1, configs);
+        let brokers = replicas.iter().copied().map(BrokerId).collect();
+        request.topics[0].assignments.push(CreatableReplicaAssignment::default().with_broker_ids(brokers));
+        assert_eq!(self.ask(&request, 7).topics[0].error_code, 0);
+    }
+
+    /// Deletes the records below these offsets, one for each of the first partitions. Returns the first error code, or 0.
+    pub(crate) fn delete_records(&mut self, topic: &str, offsets: &[i64]) -> i16 {
+        let partition = |(index, offset): (i32, &i64)| {
+            DeleteRecordsPartition::default().with_partition_index(index).with_offset(*offset)
+        };
+        let partitions = (0..).zip(offsets).map(partition).collect();
+        let topic = DeleteRecordsTopic::default().with_name(topic_name(topic)).with_partitions(partitions);
+        let response =
+            self.ask(&DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS), 2);
+        response.topics[0].partitions.iter().map(|partition| partition.error_code).find(|code| *code != 0).unwrap_or(0)
+    }
+
+    /// Changes one config. Returns the error code and the error message.
+    pub(crate) fn alter_config(&mut self, of: Resource, operation: i8, name: &str, value: &str) -> (i16, String) {
+        let response = self.ask(&alter_config_request(of, operation, name, value), 1).responses.remove(0);
+        (response.error_code, response.error_message.unwrap_or_default().to_string())
+    }
+
+    /// These configs, or all of them, with their synonyms.
+    pub(crate) fn describe_configs(&mut self, of: Resource, names: Option<&[&str]>) -> DescribeConfigsResult {
+        self.ask(&describe_configs_request(of, names), 4).results.remove(0)
+    }
+
+    /// The value of one config.
+    pub(crate) fn config(&mut self, of: Resource, name: &str) -> String {
+        self.describe_configs(of, Some(&[name])).configs[0].value.as_ref().expect("a value").to_string()
+    }
 }
 
-/// Decodes a response whose size prefix has been removed.
-pub(crate) fn read_answer<R: Request>(mut body: Bytes, version: i16, correlation_id: i32) -> R::Response {
-    let header = ResponseHeader::decode(&mut body, R::Response::header_version(version)).expect("a header");
-    assert_eq!(header.correlation_id, correlation_id, "responses leave in request order");
-    let response = R::Response::decode(&mut body, codec_version::<R>(version)).expect("a body");
+impl Deref for Wire {
+    type Target = harness::wire::Wire;
+
+    fn deref(&self) -> &Self::Target {
+        &self.0
+    }
+}
+
+impl DerefMut for Wire {
+    fn deref_mut(&mut self) -> &mut Self::Target {
+        &mut self.0
+    }
+}
+
+fn decode<R: Request>(mut body: Bytes, version: i16, correlation_id: i32) -> R::Response {
+    let response = harness::wire::decode::<R>(&mut body, version, correlation_id).expect("the response to the request");
     assert!(body.is_empty(), "{} bytes too many", body.len());
     response
 }
 
 /// Encodes a request with its header but without the size prefix.
 pub(crate) fn encode<R: Request>(request: &R, version: i16, correlation_id: i32) -> Bytes {
-    let api = ApiKey::try_from(R::KEY).expect("a key of Kafka's");
-    let header = RequestHeader::default()
-        .with_request_api_key(R::KEY)
-        .with_request_api_version(version)
-        .with_correlation_id(correlation_id)
-        .with_client_id(Some(StrBytes::from_static_str("black-box")));
-    let mut bytes = BytesMut::new();
-    header.encode(&mut bytes, api.request_header_version(version)).expect("a header");
-    request.encode(&mut bytes, codec_version::<R>(version)).expect("a request of that version");
-    bytes.freeze()
-}
-
-/// The version with which the codec encodes a request. The codec lacks the newest versions of some requests, which have
-/// the same fields as the version before.
-fn codec_version<R: Request>(version: i16) -> i16 {
-    version.min(R::VERSIONS.max)
+    let frame = harness::wire::encode(request, version, correlation_id, CLIENT_ID);
+    frame.expect("a request of that version").freeze().split_off(4)
 }
 
 /// Adds the size prefix to a request.
@@ -135,49 +163,9 @@ pub(crate) fn frame(body: &[u8]) -> Bytes {
     bytes.freeze()
 }
 
-/// A batch with these values and without a producer id.
-pub(crate) fn batch(values: &[&[u8]], compression: Compression) -> Bytes {
-    let records: Vec<Record> = (0..).zip(values).map(|(offset, value)| record(offset, value)).collect();
-    let mut bytes = BytesMut::new();
-    let options = RecordEncodeOptions { version: 2, compression };
-    RecordBatchEncoder::encode(&mut bytes, &records, &options).expect("a batch");
-    bytes.freeze()
-}
-
-fn record(offset: i64, value: &[u8]) -> Record {
-    Record {
-        transactional: false,
-        control: false,
-        delete_horizon: false,
-        partition_leader_epoch: -1,
-        producer_id: -1,
-        producer_epoch: -1,
-        timestamp_type: TimestampType::Creation,
-        offset,
-        sequence: i32::try_from(offset).expect("few records") - 1,
-        timestamp: 1_690_000_000_000 + offset,
-        key: None,
-        value: Some(Bytes::copy_from_slice(value)),
-        // The header makes the record end with a non-zero byte. Otherwise, a test that zeroes only the last byte of a
-        // batch would change nothing.
-        headers: [(StrBytes::from_static_str("h"), Some(Bytes::from_static(b"h")))].into_iter().collect(),
-    }
-}
-
-/// Corrects the checksum of a batch that was changed.
-pub(crate) fn with_right_crc(mut batch: Vec<u8>) -> Vec<u8> {
-    let crc = crc32c::crc32c(&batch[21..]);
-    batch[17..21].copy_from_slice(&crc.to_be_bytes());
-    batch
-}
-
 /// The first MiB of a partition's batches, as they are stored.
 pub(crate) fn stored(bootstrap: &str, topic: &str, partition: i32) -> Bytes {
-    let partition = FetchPartition::default().with_partition(partition).with_partition_max_bytes(1 << 20);
-    let name = TopicName(StrBytes::from_string(topic.to_owned()));
-    let wanted = FetchTopic::default().with_topic(name).with_partitions(vec![partition]);
-    let fetch = FetchRequest::default().with_max_bytes(1 << 20).with_topics(vec![wanted]);
-    let response = Wire::connect(bootstrap).ask(&fetch, 12);
+    let response = Wire::connect(bootstrap).ask(&fetch_request(topic, [partition], 0, 1 << 20), FETCH_VERSION);
     response.responses[0].partitions[0].records.clone().expect("records")
 }
 
@@ -191,21 +179,4 @@ pub(crate) fn stored_codecs(bootstrap: &str, topic: &str, partition: i32) -> Vec
         rest = rest.get(12 + length..).unwrap_or_default();
     }
     codecs
-}
-
-/// A produce request with one batch for one partition.
-pub(crate) fn produce_request(topic: &str, partition: i32, acks: i16, batch: Bytes) -> ProduceRequest {
-    produce(topic, partition..partition + 1, acks, &batch)
-}
-
-/// A produce request with acks=-1 that has the same batch for each of the first `partitions` partitions.
-pub(crate) fn produce_to_all(topic: &str, partitions: i32, batch: &Bytes) -> ProduceRequest {
-    produce(topic, 0..partitions, -1, batch)
-}
-
-fn produce(topic: &str, partitions: Range<i32>, acks: i16, batch: &Bytes) -> ProduceRequest {
-    let part = |index| PartitionProduceData::default().with_index(index).with_records(Some(batch.clone()));
-    let name = TopicName(StrBytes::from_string(topic.to_owned()));
-    let topic = TopicProduceData::default().with_name(name).with_partition_data(partitions.map(part).collect());
-    ProduceRequest::default().with_acks(acks).with_timeout_ms(25_000).with_topic_data(vec![topic])
 }

@@ -2,14 +2,13 @@
 
 use bytes::Bytes;
 use kafka_protocol::messages::produce_response::PartitionProduceResponse;
-use kafka_protocol::records::Compression;
 use model::ProducerId;
 use rdkafka::consumer::Consumer;
 use rdkafka::{Offset, TopicPartitionList};
 use storage::batch::{BatchBuilder, Compression as Codec, NewRecord};
 
 use crate::support::load::{LIMIT, create_topic, offsets, read_all, reader};
-use crate::support::wire::{PRODUCE_VERSION, Wire, batch, produce_request, stored, stored_codecs, with_right_crc};
+use crate::support::wire::{Wire, batch, stored, stored_codecs, with_right_crc};
 use crate::support::{fresh_name, shared};
 
 /// The length of a record batch without its records.
@@ -26,21 +25,13 @@ fn outcome(bootstrap: &str, topic: &str, batch: Vec<u8>) -> Option<i16> {
 }
 
 fn response(bootstrap: &str, topic: &str, batch: Vec<u8>) -> Option<PartitionProduceResponse> {
-    let mut wire = Wire::connect(bootstrap);
-    wire.send(&produce_request(topic, 0, -1, Bytes::from(batch)), PRODUCE_VERSION);
-    let mut body = wire.receive_raw().ok()?;
-    use kafka_protocol::messages::{ProduceResponse, ResponseHeader};
-    use kafka_protocol::protocol::{Decodable, HeaderVersion};
-    ResponseHeader::decode(&mut body, ProduceResponse::header_version(PRODUCE_VERSION)).expect("a header");
-    let mut response = ProduceResponse::decode(&mut body, PRODUCE_VERSION).expect("a body");
-    response.responses.pop()?.partition_responses.pop()
+    Wire::connect(bootstrap).try_produce(topic, 0, -1, Bytes::from(batch))
 }
 
 #[test]
 fn a_batch_with_any_bit_flipped_is_refused() {
-    let (bootstrap, topic) = (shared::bootstrap(), fresh_name("flip"));
-    create_topic(&bootstrap, &topic, 1, &[]);
-    let good = batch(&[b"first", b"second"], Compression::None);
+    let (bootstrap, topic) = shared::new_topic("flip", 1, &[]);
+    let good = batch(&[b"first", b"second"]);
     for at in 0..good.len() {
         let mut spoiled = good.to_vec();
         spoiled[at] ^= 1 << (at % 8);
@@ -59,9 +50,8 @@ fn a_batch_with_any_bit_flipped_is_refused() {
 
 #[test]
 fn a_batch_whose_fields_disagree_is_refused_though_its_checksum_is_right() {
-    let (bootstrap, topic) = (shared::bootstrap(), fresh_name("lies"));
-    create_topic(&bootstrap, &topic, 1, &[]);
-    let good = batch(&[b"first", b"second"], Compression::None).to_vec();
+    let (bootstrap, topic) = shared::new_topic("lies", 1, &[]);
+    let good = batch(&[b"first", b"second"]).to_vec();
     let spoil = |at: usize, bytes: &[u8]| {
         let mut spoiled = good.clone();
         spoiled[at..at + bytes.len()].copy_from_slice(bytes);
@@ -101,9 +91,8 @@ fn shortened(batch: &[u8], by: usize) -> Vec<u8> {
 /// The response names the refused records (KIP-467), so that the producer fails only these.
 #[test]
 fn a_refusal_names_the_records_that_are_too_old() {
-    let (bootstrap, topic) = (shared::bootstrap(), fresh_name("old"));
-    create_topic(&bootstrap, &topic, 1, &[("message.timestamp.before.max.ms", "1000")]);
-    let old = batch(&[b"first", b"second"], Compression::None).to_vec();
+    let (bootstrap, topic) = shared::new_topic("old", 1, &[("message.timestamp.before.max.ms", "1000")]);
+    let old = batch(&[b"first", b"second"]).to_vec();
     let refusal = response(&bootstrap, &topic, old).expect("a response");
     let records: Vec<i32> = refusal.record_errors.iter().map(|error| error.batch_index).collect();
     assert_eq!((refusal.error_code, &records[..]), (INVALID_TIMESTAMP, &[0, 1][..]));
@@ -122,9 +111,8 @@ fn assert_only_whole_batches(bootstrap: &str, topic: &str) {
 /// that field.
 #[test]
 fn the_broker_adds_a_missing_max_timestamp_to_a_batch() {
-    let (bootstrap, topic) = (shared::bootstrap(), fresh_name("untimed"));
-    create_topic(&bootstrap, &topic, 1, &[]);
-    let good = batch(&[b"first", b"second"], Compression::None);
+    let (bootstrap, topic) = shared::new_topic("untimed", 1, &[]);
+    let good = batch(&[b"first", b"second"]);
     let mut untimed = good.to_vec();
     untimed[35..43].copy_from_slice(&(-1_i64).to_be_bytes());
     assert_eq!(outcome(&bootstrap, &topic, with_right_crc(untimed)), Some(0));

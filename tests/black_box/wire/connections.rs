@@ -3,14 +3,12 @@
 use std::time::Duration;
 
 use bytes::{BufMut, BytesMut};
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
-use kafka_protocol::messages::{ApiVersionsRequest, TopicName};
-use kafka_protocol::protocol::StrBytes;
+use kafka_protocol::messages::ApiVersionsRequest;
 
 use crate::support::broker::{Broker, Options};
 use crate::support::eventually;
 use crate::support::load::{LIMIT, Record, create_topic, produce, read_all};
-use crate::support::wire::{Wire, encode, frame};
+use crate::support::wire::{Wire, encode, fetch_request, frame, long_poll};
 
 const MIB: u64 = 1 << 20;
 
@@ -40,20 +38,12 @@ fn two_thousand_incomplete_requests_use_little_memory_and_block_no_client() {
 
 #[test]
 fn waiting_small_requests_stay_within_their_memory_limit_and_block_no_client() {
-    let broker = Broker::start_with(Options { arguments: vec!["--shards=1".into()], ..Options::default() });
+    let broker = Broker::start_with(Options::default().shards(1));
     let bootstrap = broker.bootstrap();
     create_topic(&bootstrap, "t", 1, &[]);
     let before = broker.resident_bytes();
-    let topic = FetchTopic::default()
-        .with_topic(TopicName(StrBytes::from_static_str("t")))
-        .with_partitions(vec![FetchPartition::default().with_partition_max_bytes(1 << 20)]);
-    let long_poll = FetchRequest::default()
-        .with_max_wait_ms(5_000)
-        .with_min_bytes(1)
-        .with_max_bytes(1 << 20)
-        .with_rack_id(StrBytes::from_string("r".repeat(30_000)))
-        .with_topics(vec![topic]);
-    let request = frame(&encode(&long_poll, 11, 1));
+    let fetch = long_poll("t", [0], 5_000).with_rack_id("r".repeat(30_000).into());
+    let request = frame(&encode(&fetch, 11, 1));
     let mut connections: Vec<Wire> = (0..300).map(|_| Wire::connect(&bootstrap)).collect();
     for wire in &mut connections {
         for _ in 0..30 {
@@ -77,10 +67,7 @@ fn clients_that_read_no_responses_use_little_memory_and_block_no_client() {
     let records: Vec<Record> = (0..100).map(|_| Record::of(vec![7; 100_000])).collect();
     produce(&bootstrap, "t", 0, &[], &records);
     let before = broker.resident_bytes();
-    let partition = FetchPartition::default().with_partition_max_bytes(10 << 20);
-    let topic =
-        FetchTopic::default().with_topic(TopicName(StrBytes::from_static_str("t"))).with_partitions(vec![partition]);
-    let fetch = FetchRequest::default().with_max_bytes(50 << 20).with_max_wait_ms(500).with_topics(vec![topic]);
+    let fetch = fetch_request("t", [0], 0, 10 << 20).with_max_bytes(50 << 20).with_max_wait_ms(500);
     let request = frame(&encode(&fetch, 12, 1));
     let connections: Vec<Wire> = (0..100)
         .map(|_| {
@@ -102,7 +89,7 @@ fn clients_that_read_no_responses_use_little_memory_and_block_no_client() {
 fn closed_connections_use_no_descriptors_and_no_cpu() {
     let broker = Broker::start();
     let bootstrap = broker.bootstrap();
-    let descriptors = || std::fs::read_dir(format!("/proc/{}/fd", broker.pid())).expect("it runs").count();
+    let descriptors = || broker.descriptors().expect("it runs").len();
     Wire::connect(&bootstrap).ask(&ApiVersionsRequest::default(), 0);
     let before = descriptors();
     for n in 0..2000 {
@@ -114,8 +101,6 @@ fn closed_connections_use_no_descriptors_and_no_cpu() {
         }
     }
     eventually(LIMIT, "all are closed", || (descriptors() <= before + 2).then_some(()));
-    let used = broker.cpu_seconds();
-    std::thread::sleep(Duration::from_secs(1));
-    let used = broker.cpu_seconds() - used;
+    let ((), used) = broker.cpu_seconds_during(|| std::thread::sleep(Duration::from_secs(1)));
     assert!(used < 0.2, "{used} s of CPU in an idle second");
 }

@@ -3,32 +3,20 @@
 
 use std::time::{Duration, Instant};
 
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use kafka_protocol::messages::{FetchRequest, FetchResponse, ProduceRequest, TopicName};
-use kafka_protocol::protocol::StrBytes;
-use kafka_protocol::records::Compression;
+use kafka_protocol::messages::{FetchRequest, FetchResponse};
 
 use crate::support::broker::{Broker, Options};
 use crate::support::load::create_topic;
-use crate::support::wire::{PRODUCE_VERSION, Wire, batch, produce_request};
-use crate::support::{fresh_name, shared};
+use crate::support::shared;
+use crate::support::wire::{FETCH_VERSION, Wire, batch, fetch_request};
 
-const FETCH_VERSION: i16 = 12;
 /// Enough partitions for both shards to have some.
 const PARTITIONS: i32 = 8;
 
 /// A fetch of all partitions, from the first offset.
 fn fetch(topic: &str, bytes_min: i32, partition_bytes_max: i32, wait_ms: i32) -> FetchRequest {
-    let partitions = (0..PARTITIONS)
-        .map(|index| FetchPartition::default().with_partition(index).with_partition_max_bytes(partition_bytes_max));
-    let topic = FetchTopic::default()
-        .with_topic(TopicName(StrBytes::from_string(topic.to_owned())))
-        .with_partitions(partitions.collect());
-    FetchRequest::default()
-        .with_max_wait_ms(wait_ms)
-        .with_min_bytes(bytes_min)
-        .with_max_bytes(1 << 20)
-        .with_topics(vec![topic])
+    let fetch = fetch_request(topic, 0..PARTITIONS, 0, partition_bytes_max).with_max_bytes(1 << 20);
+    fetch.with_max_wait_ms(wait_ms).with_min_bytes(bytes_min)
 }
 
 fn bytes_of(response: &FetchResponse) -> usize {
@@ -40,25 +28,21 @@ fn bytes_of(response: &FetchResponse) -> usize {
 fn produce_to_all(bootstrap: &str, topic: &str) {
     let mut wire = Wire::connect(bootstrap);
     for partition in 0..PARTITIONS {
-        let request = produce_request(topic, partition, -1, batch(&[b"value"], Compression::None));
-        let response = wire.ask::<ProduceRequest>(&request, PRODUCE_VERSION);
-        assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
+        assert_eq!(wire.produce(topic, partition, -1, batch(&[b"value"])).error_code, 0);
     }
 }
 
 #[test]
 fn a_fetch_below_min_bytes_waits_without_using_cpu() {
-    let arguments = ["--shards", "2"].map(str::to_owned).to_vec();
-    let broker = Broker::start_with(Options { arguments, ..Options::default() });
+    let broker = Broker::start_with(Options::default().shards(2));
     let bootstrap = broker.bootstrap();
     create_topic(&bootstrap, "t", PARTITIONS, &[]);
     produce_to_all(&bootstrap, "t");
     let mut wire = Wire::connect(&bootstrap);
     let there = i32::try_from(bytes_of(&wire.ask(&fetch("t", 1, 1 << 20, 0), FETCH_VERSION))).expect("small");
     // The fetch asks for one byte more than there is. It must wait: the broker must not count existing records twice.
-    let (begun, used) = (Instant::now(), broker.cpu_seconds());
-    let found = wire.ask(&fetch("t", there + 1, 1 << 20, 2000), FETCH_VERSION);
-    let used = broker.cpu_seconds() - used;
+    let begun = Instant::now();
+    let (found, used) = broker.cpu_seconds_during(|| wire.ask(&fetch("t", there + 1, 1 << 20, 2000), FETCH_VERSION));
     assert!(begun.elapsed() >= Duration::from_secs(2));
     assert!(bytes_of(&found) > 0);
     assert!(used < 0.5, "{used} s of CPU in two seconds of waiting");
@@ -72,8 +56,7 @@ fn a_fetch_below_min_bytes_waits_without_using_cpu() {
 
 #[test]
 fn a_fetch_that_reaches_its_partition_max_bytes_is_answered_at_once() {
-    let (bootstrap, topic) = (shared::bootstrap(), fresh_name("bound"));
-    create_topic(&bootstrap, &topic, PARTITIONS, &[]);
+    let (bootstrap, topic) = shared::new_topic("bound", PARTITIONS, &[]);
     for _ in 0..3 {
         produce_to_all(&bootstrap, &topic);
     }

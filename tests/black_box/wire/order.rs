@@ -1,16 +1,11 @@
 //! Responses come in request order, whatever the requests are.
 
 use bytes::Buf;
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
-use kafka_protocol::messages::{ApiVersionsRequest, MetadataRequest, ProduceRequest, TopicName};
-use kafka_protocol::protocol::StrBytes;
-use kafka_protocol::records::Compression;
+use kafka_protocol::messages::fetch_request::FetchRequest;
+use kafka_protocol::messages::{ApiVersionsRequest, MetadataRequest, ProduceRequest};
 
-use crate::support::load::create_topic;
-use crate::support::wire::{PRODUCE_VERSION, Wire, batch, encode, frame, produce_request};
-use crate::support::{fresh_name, shared};
-
-const FETCH_VERSION: i16 = 12;
+use crate::support::shared;
+use crate::support::wire::{FETCH_VERSION, PRODUCE_VERSION, Wire, batch, encode, frame, long_poll, produce_request};
 
 #[test]
 fn an_unknown_version_of_api_versions_is_answered_as_version_0_with_the_list() {
@@ -31,11 +26,10 @@ fn an_unknown_version_of_api_versions_is_answered_as_version_0_with_the_list() {
 
 #[test]
 fn requests_behind_a_long_poll_are_answered_in_order() {
-    let (bootstrap, topic) = (shared::bootstrap(), fresh_name("poll"));
-    create_topic(&bootstrap, &topic, 1, &[]);
+    let (bootstrap, topic) = shared::new_topic("poll", 1, &[]);
     for behind in [3, 10, 100] {
         let mut wire = Wire::connect(&bootstrap);
-        let poll = wire.send(&long_poll(&topic, 300), FETCH_VERSION);
+        let poll = wire.send(&long_poll(&topic, [0], 300), FETCH_VERSION);
         let ids: Vec<i32> = (0..behind)
             .map(|n| {
                 if n % 2 == 0 {
@@ -56,21 +50,11 @@ fn requests_behind_a_long_poll_are_answered_in_order() {
     }
 }
 
-/// A fetch of an empty partition, which waits.
-fn long_poll(topic: &str, wait_ms: i32) -> FetchRequest {
-    let partition = FetchPartition::default().with_partition_max_bytes(1 << 20);
-    let topic = FetchTopic::default()
-        .with_topic(TopicName(StrBytes::from_string(topic.to_owned())))
-        .with_partitions(vec![partition]);
-    FetchRequest::default().with_max_wait_ms(wait_ms).with_min_bytes(1).with_max_bytes(1 << 20).with_topics(vec![topic])
-}
-
 #[test]
 fn produces_sent_at_once_get_their_offsets_in_order() {
-    let (bootstrap, topic) = (shared::bootstrap(), fresh_name("pipeline"));
-    create_topic(&bootstrap, &topic, 1, &[]);
+    let (bootstrap, topic) = shared::new_topic("pipeline", 1, &[]);
     let mut wire = Wire::connect(&bootstrap);
-    let two = batch(&[b"a", b"b"], Compression::None);
+    let two = batch(&[b"a", b"b"]);
     let ids: Vec<i32> =
         (0..200).map(|_| wire.send(&produce_request(&topic, 0, -1, two.clone()), PRODUCE_VERSION)).collect();
     for (n, id) in (0..).zip(ids) {
@@ -82,14 +66,13 @@ fn produces_sent_at_once_get_their_offsets_in_order() {
 
 #[test]
 fn requests_before_a_malformed_one_are_still_answered() {
-    let (bootstrap, topic) = (shared::bootstrap(), fresh_name("before"));
-    create_topic(&bootstrap, &topic, 1, &[]);
+    let (bootstrap, topic) = shared::new_topic("before", 1, &[]);
     // The lengths in this request are right, but the name is not valid UTF-8. So the broker notices only when it
     // decodes the request, which happens after it has decoded the preceding requests.
-    let mut bad = encode(&long_poll("name", 0), FETCH_VERSION, 99).to_vec();
+    let mut bad = encode(&long_poll("name", [0], 0), FETCH_VERSION, 99).to_vec();
     let at = bad.windows(4).position(|window| window == b"name").expect("it is there");
     bad[at..at + 4].fill(0xff);
-    let one = batch(&[b"a"], Compression::None);
+    let one = batch(&[b"a"]);
     let good = |id| frame(&encode(&produce_request(&topic, 0, -1, one.clone()), PRODUCE_VERSION, id));
     let mut wire = Wire::connect(&bootstrap);
     wire.send_raw(&[&good(1)[..], &good(2), &good(3), &frame(&bad)].concat()).expect("open");
@@ -101,13 +84,11 @@ fn requests_before_a_malformed_one_are_still_answered() {
 
 #[test]
 fn acks_0_gets_no_response() {
-    let (bootstrap, topic) = (shared::bootstrap(), fresh_name("silent"));
-    create_topic(&bootstrap, &topic, 1, &[]);
+    let (bootstrap, topic) = shared::new_topic("silent", 1, &[]);
     let mut wire = Wire::connect(&bootstrap);
-    let one = batch(&[b"a"], Compression::None);
+    let one = batch(&[b"a"]);
     wire.send(&produce_request(&topic, 0, 0, one.clone()), PRODUCE_VERSION);
     let id = wire.send(&ApiVersionsRequest::default(), 0);
     wire.receive::<ApiVersionsRequest>(0, id);
-    let response = wire.ask(&produce_request(&topic, 0, -1, one), PRODUCE_VERSION);
-    assert_eq!(response.responses[0].partition_responses[0].base_offset, 1);
+    assert_eq!(wire.produce(&topic, 0, -1, one).base_offset, 1);
 }

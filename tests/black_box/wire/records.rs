@@ -8,8 +8,8 @@ use storage::compression::compress;
 
 use crate::support::broker::{Broker, Options};
 use crate::support::load::{Record, create_topic, offsets, read_all};
+use crate::support::shared;
 use crate::support::wire::{PRODUCE_VERSION, Wire, produce_request, stored, with_right_crc};
-use crate::support::{fresh_name, shared};
 
 const MESSAGE_TOO_LARGE: i16 = 10;
 const INVALID_TIMESTAMP: i16 = 32;
@@ -41,19 +41,12 @@ fn request(topic: &str, batch: Vec<u8>) -> ProduceRequest {
 }
 
 fn send(bootstrap: &str, topic: &str, batch: Vec<u8>) -> PartitionProduceResponse {
-    let mut response = Wire::connect(bootstrap).ask(&request(topic, batch), PRODUCE_VERSION);
-    response.responses.remove(0).partition_responses.remove(0)
-}
-
-fn new_topic(configs: &[(&str, &str)]) -> (String, String) {
-    let (bootstrap, topic) = (shared::bootstrap(), fresh_name("records"));
-    create_topic(&bootstrap, &topic, 1, configs);
-    (bootstrap, topic)
+    Wire::connect(bootstrap).produce(topic, 0, -1, Bytes::from(batch))
 }
 
 #[test]
 fn unreadable_records_are_refused_and_consumers_reach_the_records_after_them() {
-    let (bootstrap, topic) = new_topic(&[]);
+    let (bootstrap, topic) = shared::new_topic("records", 1, &[]);
     let mut accepted = 0;
     for (codec, count) in CODECS.into_iter().flat_map(|codec| [(codec, 5), (codec, 10_000)]) {
         let good = records(count);
@@ -79,7 +72,7 @@ fn unreadable_records_are_refused_and_consumers_reach_the_records_after_them() {
 
 #[test]
 fn a_compressed_record_without_a_key_or_from_the_future_is_named() {
-    let (bootstrap, topic) = new_topic(&[("cleanup.policy", "compact")]);
+    let (bootstrap, topic) = shared::new_topic("records", 1, &[("cleanup.policy", "compact")]);
     let future = NewRecord { timestamp_delta: TIMESTAMP, ..RECORD };
     for codec in CODECS {
         for (record, code) in [(NewRecord::value(b"no key"), INVALID_RECORD), (future, INVALID_TIMESTAMP)] {
@@ -95,7 +88,7 @@ fn a_compressed_record_without_a_key_or_from_the_future_is_named() {
 
 #[test]
 fn librdkafka_reads_a_batch_that_was_sent_as_several_gzip_members() {
-    let (bootstrap, topic) = new_topic(&[]);
+    let (bootstrap, topic) = shared::new_topic("records", 1, &[]);
     let members: Vec<u8> = records(5).chunks(20).flat_map(|part| compress(Compression::Gzip, part)).collect();
     assert_eq!(send(&bootstrap, &topic, batch_of(Compression::Gzip, 5, &members)).error_code, 0);
     let expected = Record { key: Some(b"k".to_vec()), timestamp_ms: Some(TIMESTAMP), ..Record::of("value") };
@@ -118,14 +111,14 @@ fn zeros(mebibytes: usize) -> Vec<u8> {
 #[test]
 fn batches_that_compress_very_well_use_little_memory_keep_their_order_and_block_no_other_client() {
     const PIPELINED: i64 = 12;
-    let broker = Broker::start_with(Options { arguments: vec!["--shards=1".into()], ..Options::default() });
+    let broker = Broker::start_with(Options::default().shards(1));
     let bootstrap = broker.bootstrap();
     for topic in ["large", "other"] {
         create_topic(&bootstrap, topic, 1, &[]);
     }
     let (large, small) = (zeros(250), builder(1).compression(Compression::Zstd).build());
     assert_eq!(send(&bootstrap, "other", small.clone()).error_code, 0);
-    let before = broker.peak_resident_bytes();
+    let before = broker.peak_resident_mib().expect("it runs");
 
     let (mut wire, mut other) = (Wire::connect(&bootstrap), Wire::connect(&bootstrap));
     let batches = [&large, &small].into_iter().cycle().take(PIPELINED as usize);
@@ -140,11 +133,8 @@ fn batches_that_compress_very_well_use_little_memory_keep_their_order_and_block_
         let mut answered = 0;
         while !producer.is_finished() {
             // A refused batch is decompressed, too, but does not wait for the disk.
-            let refused = request("other", batch_of(Compression::Zstd, 2, &small[HEADER_BYTES..]));
-            assert_eq!(
-                other.ask(&refused, PRODUCE_VERSION).responses[0].partition_responses[0].error_code,
-                INVALID_RECORD
-            );
+            let refused = batch_of(Compression::Zstd, 2, &small[HEADER_BYTES..]);
+            assert_eq!(other.produce("other", 0, -1, refused.into()).error_code, INVALID_RECORD);
             assert_eq!(other.ask(&ApiVersionsRequest::default(), 0).error_code, 0);
             answered += 1;
         }
@@ -154,14 +144,13 @@ fn batches_that_compress_very_well_use_little_memory_keep_their_order_and_block_
     assert!(answered_meanwhile > PIPELINED, "{answered_meanwhile}");
     assert_eq!(send(&bootstrap, "large", zeros(256)).error_code, MESSAGE_TOO_LARGE);
     assert_eq!(stored(&bootstrap, "large", 0)[16..large.len()], large[16..]);
-    let grown = broker.peak_resident_bytes() - before;
-    assert!(grown < 64 << 20, "{grown} bytes");
+    let grown = broker.peak_resident_mib().expect("it runs") - before;
+    assert!(grown < 64.0, "{grown} MiB");
 }
 
 #[test]
 fn a_broker_that_trusts_its_producers_reads_only_the_records_that_it_needs() {
-    let broker =
-        Broker::start_with(Options { settings: vec!["record.validation.enable=false".into()], ..Options::default() });
+    let broker = Broker::start_with(Options::with(&["record.validation.enable=false"]));
     let bootstrap = broker.bootstrap();
     let topics = [
         ("cleanup.policy", "delete", 0),

@@ -3,20 +3,15 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
+use harness::requests::{self, topic_name};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
-use kafka_protocol::messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
 use kafka_protocol::messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
-use kafka_protocol::messages::{ApiVersionsRequest, BrokerId, InitProducerIdRequest, TopicName};
-use kafka_protocol::protocol::StrBytes;
-use kafka_protocol::records::Compression;
+use kafka_protocol::messages::{ApiVersionsRequest, BrokerId, InitProducerIdRequest};
 use rand::{Rng, RngCore, SeedableRng, rngs::SmallRng};
 
 use crate::support::broker::Broker;
-use crate::support::load::create_topic;
-use crate::support::wire::{PRODUCE_VERSION, Wire, batch, encode, frame, produce_request};
-use crate::support::{fresh_name, shared};
+use crate::support::shared;
+use crate::support::wire::{PRODUCE_VERSION, Wire, batch, encode, fetch_request, frame, produce_request};
 
 /// How long a test waits for a connection to be answered or closed.
 const PATIENCE: Duration = Duration::from_millis(300);
@@ -91,8 +86,7 @@ fn the_broker_survives_requests_with_random_bytes() {
 
 #[test]
 fn the_broker_survives_requests_truncated_at_any_byte() {
-    let (bootstrap, topic) = (shared::bootstrap(), fresh_name("cut"));
-    create_topic(&bootstrap, &topic, 1, &[]);
+    let (bootstrap, topic) = shared::new_topic("cut", 1, &[]);
     for request in requests(&topic) {
         for end in 8..request.len() {
             spoil(&bootstrap, &request[..end]);
@@ -103,8 +97,7 @@ fn the_broker_survives_requests_truncated_at_any_byte() {
 
 #[test]
 fn a_request_with_a_false_length_allocates_little_memory() {
-    let (bootstrap, topic) = (shared::bootstrap(), fresh_name("inflated"));
-    create_topic(&bootstrap, &topic, 1, &[]);
+    let (bootstrap, topic) = shared::new_topic("inflated", 1, &[]);
     let resident = || if shared::foreign().is_none() { shared::with_ours(Broker::resident_bytes) } else { 0 };
     let before = resident();
     for request in requests(&topic) {
@@ -156,17 +149,13 @@ fn spoil(bootstrap: &str, body: &[u8]) {
 
 /// Returns one valid request of each kind that has length fields.
 fn requests(topic: &str) -> Vec<Bytes> {
-    let name = || TopicName(StrBytes::from_string(topic.to_owned()));
-    let fetch_topic = FetchTopic::default().with_topic(name()).with_partitions(vec![FetchPartition::default()]);
-    let list_topic =
-        ListOffsetsTopic::default().with_name(name()).with_partitions(vec![ListOffsetsPartition::default()]);
-    let new_topic = CreatableTopic::default().with_name(name()).with_num_partitions(1).with_replication_factor(1);
-    let fetch = FetchRequest::default().with_topics(vec![fetch_topic]);
-    let list = ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![list_topic]);
-    let metadata =
-        MetadataRequest::default().with_topics(Some(vec![MetadataRequestTopic::default().with_name(Some(name()))]));
-    let create = CreateTopicsRequest::default().with_topics(vec![new_topic]).with_validate_only(true);
-    let produce = produce_request(topic, 0, -1, batch(&[b"value"], Compression::None));
+    let listed = ListOffsetsTopic::default().with_partitions(vec![ListOffsetsPartition::default()]);
+    let list = ListOffsetsRequest::default()
+        .with_replica_id(BrokerId(-1))
+        .with_topics(vec![listed.with_name(topic_name(topic))]);
+    let (fetch, metadata) = (fetch_request(topic, [0], 0, 0), requests::metadata(topic, true));
+    let create = requests::create_topic(topic, 1, 1, &[]).with_validate_only(true);
+    let produce = produce_request(topic, 0, -1, batch(&[b"value"]));
     vec![
         encode(&produce, PRODUCE_VERSION, 1),
         encode(&produce, 3, 1),

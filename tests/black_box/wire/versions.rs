@@ -7,7 +7,7 @@ mod admin;
 mod groups;
 
 use bytes::Bytes;
-use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use harness::requests::{self, text, topic_name};
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::describe_topic_partitions_request::{Cursor, TopicRequest};
@@ -19,8 +19,7 @@ use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use kafka_protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::*;
-use kafka_protocol::protocol::{Request, StrBytes};
-use kafka_protocol::records::Compression;
+use kafka_protocol::protocol::Request;
 use uuid::Uuid;
 
 use crate::support::load::create_topic;
@@ -54,8 +53,6 @@ const NO_OPERATIONS: i32 = i32::MIN;
 const NO_PARTITION: i32 = 99;
 /// No topic has this id.
 const NO_ID: Uuid = Uuid::from_u128(7);
-const TOPIC: i8 = 2;
-const BROKER: i8 = 4;
 
 #[test]
 fn every_advertised_version_is_answered_in_that_version() {
@@ -103,21 +100,12 @@ struct Client {
     producer_id: i64,
 }
 
-fn text(text: &str) -> StrBytes {
-    StrBytes::from_string(text.to_owned())
-}
-
-fn topic_name(name: &str) -> TopicName {
-    TopicName(text(name))
-}
-
 impl Client {
     fn connect(bootstrap: &str) -> Client {
         let name = fresh_name("versions");
         create_topic(bootstrap, &name, 1, &[]);
         let mut wire = Wire::connect(bootstrap);
-        let wanted = MetadataRequestTopic::default().with_name(Some(topic_name(&name)));
-        let found = wire.ask(&MetadataRequest::default().with_topics(Some(vec![wanted])), 12);
+        let found = wire.ask(&requests::metadata(&name, true), 12);
         let (id, broker) = (found.topics[0].topic_id, found.brokers[0].node_id);
         Client { wire, bootstrap: bootstrap.to_owned(), name, id, broker, version: 0, end_offset: 0, producer_id: -1 }
     }
@@ -166,7 +154,7 @@ impl Client {
 
     /// Returns the error code and the base offset.
     fn try_produce(&mut self, acks: i16, partition: i32) -> (i16, i64) {
-        let records = batch(&[b"value"], Compression::None);
+        let records = batch(&[b"value"]);
         let data = PartitionProduceData::default().with_index(partition).with_records(Some(records));
         let topic = TopicProduceData::default().with_partition_data(vec![data]);
         let topic = if self.version < 13 { topic.with_name(self.name()) } else { topic.with_topic_id(self.id) };
@@ -330,13 +318,7 @@ impl Client {
 
     fn create_topics(&mut self) {
         let name = fresh_name("created");
-        let config = CreatableTopicConfig::default().with_name(text("retention.ms")).with_value(Some(text("1000000")));
-        let topic = CreatableTopic::default()
-            .with_name(topic_name(&name))
-            .with_num_partitions(2)
-            .with_replication_factor(1)
-            .with_configs(vec![config]);
-        let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(25_000);
+        let request = requests::create_topic(&name, 2, 1, &[("retention.ms", "1000000")]);
         for (validate_only, error) in [(true, 0), (false, 0), (false, TOPIC_ALREADY_EXISTS)] {
             let response = self.ask(&request.clone().with_validate_only(validate_only));
             let created = &response.topics[0];

@@ -1,37 +1,31 @@
 //! Clients that ask a broker with little memory for more partitions, groups, members and metrics than it holds.
 
 use bytes::Bytes;
+use harness::requests::{metadata, text};
 use kafka_protocol::ResponseError::{GroupMaxSizeReached, PolicyViolation};
-use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
-use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
-use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
-use kafka_protocol::messages::{
-    CreatePartitionsRequest, CreateTopicsRequest, DeleteGroupsRequest, GroupId, JoinGroupRequest, MetadataRequest,
-    TopicName,
-};
+use kafka_protocol::messages::{DeleteGroupsRequest, GroupId, JoinGroupRequest};
 
 use crate::support::broker::{Broker, Options};
 use crate::support::cgroup::Cgroup;
 use crate::support::cluster::Cluster;
-use crate::support::commits::{commit, text};
+use crate::support::commits::commit;
 use crate::support::eventually;
 use crate::support::load::{LIMIT, Record, create_topic, delete_topic, produce};
-use crate::support::wire::Wire;
+use crate::support::wire::{Wire, grow_request};
 
-const TIMEOUT_MS: i32 = 25_000;
 /// The number of replicas that a broker with 256 MiB takes.
 const REPLICAS_MAX: i32 = 2_730;
 
 fn start(cgroup: &Cgroup) -> Broker {
-    let settings = ["offsets.topic.num.partitions=2", "group.initial.rebalance.delay.ms=0"].map(str::to_owned).to_vec();
-    Broker::start_with(cgroup.confine(Options { settings, arguments: vec!["--shards=2".into()], ..Options::default() }))
+    let settings = ["offsets.topic.num.partitions=2", "group.initial.rebalance.delay.ms=0"];
+    Broker::start_with(cgroup.confine(Options::with(&settings).shards(2)))
 }
 
 /// Starts the broker again with less memory than its data was accepted for.
 fn restart_in(broker: &mut Broker, smaller: &Cgroup) {
     broker.kill();
-    broker.reconfigure(|options| smaller.confine(options));
+    broker.options = smaller.confine(broker.options.clone());
     broker.launch();
 }
 
@@ -55,9 +49,7 @@ fn assert_logged(broker: &Broker, budget: &str) {
 
 /// The error code and the message.
 fn create(wire: &mut Wire, name: &str, partitions: i32) -> (i16, String) {
-    let topic = CreatableTopic::default().with_name(TopicName(text(name))).with_replication_factor(-1);
-    let request = CreateTopicsRequest::default().with_topics(vec![topic.with_num_partitions(partitions)]);
-    let result = wire.ask(&request.with_timeout_ms(TIMEOUT_MS), 7).topics.remove(0);
+    let result = wire.create_topic(name, partitions, -1);
     (result.error_code, result.error_message.unwrap_or_default().to_string())
 }
 
@@ -78,7 +70,7 @@ fn join(wire: &mut Wire, group: &str, subscription_bytes: usize) -> i16 {
 fn partitions_beyond_the_budget_are_refused_and_those_that_exist_always_open() {
     let (cgroup, smaller) = (Cgroup::with_mib(256), Cgroup::with_mib(160));
     let mut broker = start(&cgroup);
-    let mut wire = Wire::connect(&broker.bootstrap());
+    let mut wire = broker.connect();
     for number in 0..30 {
         let (code, message) = create(&mut wire, &format!("huge-{number}"), 10_000);
         assert_eq!(code, PolicyViolation.code());
@@ -86,13 +78,9 @@ fn partitions_beyond_the_budget_are_refused_and_those_that_exist_always_open() {
     }
     assert_eq!([create(&mut wire, "large", REPLICAS_MAX - 1).0, create(&mut wire, "t", 1).0], [0, 0]);
     await_share(&broker, "partitions", 0.99..1.0);
-    let more = CreatePartitionsTopic::default().with_name(TopicName(text("t"))).with_count(2).with_assignments(None);
-    let grown = wire.ask(&CreatePartitionsRequest::default().with_topics(vec![more]).with_timeout_ms(TIMEOUT_MS), 3);
-    assert_eq!(grown.results[0].error_code, PolicyViolation.code());
-    let unknown = MetadataRequestTopic::default().with_name(Some(TopicName(text("automatic"))));
-    let look_up = MetadataRequest::default().with_topics(Some(vec![unknown]));
+    assert_eq!(wire.ask(&grow_request("t"), 3).results[0].error_code, PolicyViolation.code());
     eventually(LIMIT, "the automatic creation is refused", || {
-        (wire.ask(&look_up, 12).topics[0].error_code == PolicyViolation.code()).then_some(())
+        (wire.ask(&metadata("automatic", true), 12).topics[0].error_code == PolicyViolation.code()).then_some(())
     });
     assert_logged(&broker, "partitions");
     assert_eq!(Wire::to_coordinator(&broker.bootstrap(), "g").commit(&commit("g", "t", 0..1, 7, "")), 0);
@@ -100,7 +88,7 @@ fn partitions_beyond_the_budget_are_refused_and_those_that_exist_always_open() {
     restart_in(&mut broker, &smaller);
     await_share(&broker, "partitions", 1.5..1.7);
     produce(&broker.bootstrap(), "large", REPLICAS_MAX - 2, &[], &[Record::of("value")]);
-    let mut wire = Wire::connect(&broker.bootstrap());
+    let mut wire = broker.connect();
     assert_eq!(create(&mut wire, "next", 1).0, PolicyViolation.code());
     delete_topic(&broker.bootstrap(), "large");
     assert_eq!(create(&mut wire, "next", 1).0, 0);
@@ -115,9 +103,8 @@ fn the_broker_with_the_least_memory_limits_the_partitions_of_a_cluster() {
     // One of the large brokers becomes the controller.
     for nodes in [&[1, 2][..], &[3]] {
         cluster.launch(nodes);
-        cluster.await_ready(nodes);
     }
-    let mut wire = Wire::connect(&cluster[1].bootstrap());
+    let mut wire = cluster[1].connect();
     eventually(LIMIT, "every broker is known", || (cluster[1].scrape()["chronik_metadata_level"] >= 6.0).then_some(()));
     let (code, message) = create(&mut wire, "large", REPLICAS_MAX + 1);
     assert_eq!(code, PolicyViolation.code(), "{message}");

@@ -1,15 +1,12 @@
 //! The APIs that only administration tools use, in every version.
 
-use kafka_protocol::messages::alter_configs_request;
-use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
-use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResult;
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
-use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::*;
 
 use super::*;
+use crate::support::wire::*;
 
 impl Client {
     /// AlterConfigs resets all configs that the request does not name to their defaults.
@@ -20,24 +17,11 @@ impl Client {
             ("retention.ms", "soon", INVALID_CONFIG),
             ("max.message.bytes", "2000000", 0),
         ] {
-            let config =
-                alter_configs_request::AlterableConfig::default().with_name(text(config)).with_value(Some(text(value)));
-            let resource = alter_configs_request::AlterConfigsResource::default()
-                .with_resource_type(TOPIC)
-                .with_resource_name(text(&name))
-                .with_configs(vec![config]);
-            let altered = self.ask(&AlterConfigsRequest::default().with_resources(vec![resource])).responses;
+            let altered = self.ask(&replace_configs_request(&name, config, value)).responses;
             assert_eq!((altered[0].error_code, altered[0].resource_name.as_str()), (error, name.as_str()));
         }
-        let version = std::mem::replace(&mut self.version, 4);
-        let found = self.configs(TOPIC, &name, Some(&["retention.ms", "max.message.bytes"]));
-        let value_of = |name: &str| {
-            let config = found.configs.iter().find(|config| config.name.as_str() == name);
-            config.and_then(|config| config.value.as_deref()).map(str::to_owned)
-        };
-        assert_eq!(value_of("retention.ms").as_deref(), Some("604800000"));
-        assert_eq!(value_of("max.message.bytes").as_deref(), Some("2000000"));
-        self.version = version;
+        let values = ["retention.ms", "max.message.bytes"].map(|config| self.wire.config((TOPIC, &name), config));
+        assert_eq!(values, ["604800000", "2000000"]);
     }
 
     pub(super) fn describe_log_dirs(&mut self) {
@@ -98,14 +82,8 @@ impl Client {
     }
 
     pub(super) fn configs(&mut self, resource_type: i8, name: &str, keys: Option<&[&str]>) -> DescribeConfigsResult {
-        let resource = DescribeConfigsResource::default()
-            .with_resource_type(resource_type)
-            .with_resource_name(text(name))
-            .with_configuration_keys(keys.map(|keys| keys.iter().map(|key| text(key)).collect()));
-        let request = DescribeConfigsRequest::default()
-            .with_resources(vec![resource])
-            .with_include_synonyms(true)
-            .with_include_documentation(self.version >= 3);
+        let request =
+            describe_configs_request((resource_type, name), keys).with_include_documentation(self.version >= 3);
         let result = self.ask(&request).results.remove(0);
         assert_eq!(result.resource_name.as_str(), name);
         result
@@ -115,22 +93,14 @@ impl Client {
         let name = fresh_name("more");
         create_topic(&self.bootstrap, &name, 1, &[]);
         for error in [0, INVALID_PARTITIONS] {
-            let topic =
-                CreatePartitionsTopic::default().with_name(topic_name(&name)).with_count(2).with_assignments(None);
-            let request = CreatePartitionsRequest::default().with_topics(vec![topic]).with_timeout_ms(25_000);
-            let grown = self.ask(&request).results;
+            let grown = self.ask(&grow_request(&name)).results;
             assert_eq!((grown[0].error_code, grown[0].name.as_str()), (error, name.as_str()));
         }
     }
 
     pub(super) fn incremental_alter_configs(&mut self) {
         for (value, error) in [("1000000", 0), ("soon", INVALID_CONFIG)] {
-            let config = AlterableConfig::default().with_name(text("retention.ms")).with_value(Some(text(value)));
-            let resource = AlterConfigsResource::default()
-                .with_resource_type(TOPIC)
-                .with_resource_name(text(&self.name))
-                .with_configs(vec![config]);
-            let altered = self.ask(&IncrementalAlterConfigsRequest::default().with_resources(vec![resource])).responses;
+            let altered = self.ask(&alter_config_request((TOPIC, &self.name), SET, "retention.ms", value)).responses;
             assert_eq!((altered[0].error_code, altered[0].resource_name.as_str()), (error, self.name.as_str()));
         }
     }

@@ -3,7 +3,6 @@
 use bytes::Bytes;
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::messages::leave_group_request::MemberIdentity;
-use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_protocol::messages::offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
 use kafka_protocol::messages::offset_fetch_request::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
@@ -13,7 +12,7 @@ use kafka_protocol::messages::*;
 use kafka_protocol::protocol::StrBytes;
 
 use super::{Client, INVALID_REQUEST, NO_OPERATIONS, NO_PARTITION, UNKNOWN_TOPIC_OR_PARTITION, text};
-use crate::support::fresh_name;
+use crate::support::{commits, fresh_name};
 
 const UNKNOWN_MEMBER_ID: i16 = 25;
 const INVALID_SESSION_TIMEOUT: i16 = 26;
@@ -161,15 +160,7 @@ impl Client {
     }
 
     fn commit(&mut self, group: &GroupId, partition: i32, version: i16) -> i16 {
-        let partition = OffsetCommitRequestPartition::default()
-            .with_partition_index(partition)
-            .with_committed_offset(5)
-            .with_committed_metadata(Some(text("note")));
-        let topic = OffsetCommitRequestTopic::default().with_name(self.name()).with_partitions(vec![partition]);
-        let request = OffsetCommitRequest::default()
-            .with_group_id(group.clone())
-            .with_generation_id_or_member_epoch(-1)
-            .with_topics(vec![topic]);
+        let request = commits::commit(group, &self.name, partition..partition + 1, 5, "note");
         self.wire.ask(&request, version).topics[0].partitions[0].error_code
     }
 
