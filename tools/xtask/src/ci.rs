@@ -2,7 +2,7 @@
 //!
 //! Invariants: a failing step ends the gate; every test of the workspace belongs to exactly one step; a test that did
 //!   not run is counted and printed as skipped, with the reason.
-//! Not here: what a step does beyond calling cargo (see `tidy`, `tools`, `search`).
+//! Not here: what a step does beyond calling cargo (see `tidy`, `project::install`, `search`).
 //! Why one list: the gate is the same on a developer's machine and in CI. Black-box tests are a separate step because
 //!   they need third-party clients; the gate prints their count last.
 
@@ -15,11 +15,12 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use clap::{Args, ValueEnum};
 pub(crate) use needs::Need;
+use project::command::{cargo, command, gate_cargo, run as run_command, watched_for};
+use project::{install, workspace};
 use tally::Skip;
 pub(crate) use tally::Tally;
 
-use crate::command::{cargo, command, gate_cargo, run as run_command, watched_for};
-use crate::{search, tidy, tools, workspace};
+use crate::{search, tidy};
 
 /// Arguments of `cargo xtask ci`.
 #[derive(Args)]
@@ -108,7 +109,7 @@ fn execute(step: Step, tally: &mut Tally) -> Result<()> {
     match step {
         Step::Fmt => run_command(&mut cargo(["fmt", "--all", "--check"])),
         Step::Tidy => tidy::run(),
-        Step::Tools => tools::install_all(),
+        Step::Tools => install::all(),
         Step::Clippy => run_command(gate_cargo("clippy").args(["--quiet", "--all-targets", "--", "-D", "warnings"])),
         Step::Test => {
             let tests = |targets: &[&str], packages: &[&str]| {
@@ -127,7 +128,7 @@ fn execute(step: Step, tally: &mut Tally) -> Result<()> {
             run_command(doc.env("RUSTDOCFLAGS", "-D warnings"))
         }
         Step::BlackBox => {
-            tools::install_all()?;
+            install::all()?;
             let tests = || {
                 let mut tests = gate_cargo("test");
                 tests.args(["--test", "*"]).env("RUST_TEST_THREADS", TESTS_AT_ONCE.to_string());
@@ -176,7 +177,7 @@ fn run_tests(cargo_test: impl Fn() -> Command, of_interest: fn(&str) -> bool, ta
 }
 
 fn run_librdkafka(tally: &mut Tally) -> Result<()> {
-    tools::install_all()?;
+    install::all()?;
     // The tests use fixed ports.
     if let Err(error) = needs::probe_private_loopback() {
         let reason = format!("needs a network namespace ({error:#})");
@@ -185,8 +186,7 @@ fn run_librdkafka(tally: &mut Tally) -> Result<()> {
     }
     // Makes sure that cargo has compiled librdkafka, which these tests are linked with.
     run_command(gate_cargo("test").args(["--quiet", "--test", "*", "--no-run"]))?;
-    // Runs in a separate process, because that process moves into a network namespace.
-    let mut tests = command(&std::env::current_exe()?.display().to_string(), ["clients", "--quick"]);
+    let mut tests = command(search::build_with_tests("clients")?, ["--quick"]);
     tests.env("CHRONIK_TEST_SERVER", workspace::gate_binary("chronik-server"));
     let (succeeded, lines) = watched_for(&mut tests, |_| true)?;
     tally.add(Tally::read(&lines)?);

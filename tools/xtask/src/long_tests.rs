@@ -6,12 +6,11 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
-use serde_json::Value;
+use project::command::{build_server, gate_cargo, watched};
+use project::install::{Need, ensure_packages};
+use project::{results, workspace};
 
 use crate::ci::Tally;
-use crate::command::{cargo, gate_cargo, run, watched};
-use crate::tools::{Need, ensure_packages};
-use crate::{results, workspace};
 
 /// The goal for the ratio of p99 produce latency with compaction to p99 produce latency without it.
 const COMPACTION_P99_RATIO_MAX: f64 = 1.2;
@@ -99,8 +98,7 @@ pub(crate) fn groups(options: &GroupsOptions) -> Result<()> {
 pub(crate) fn compaction(options: &CompactionOptions) -> Result<()> {
     let mut test = black_box("compaction::large")?;
     let lines = pass(test.env("CHRONIK_COMPACTION_GIGABYTES", options.gigabytes.to_string()))?;
-    let figures = lines.iter().rfind(|line| line.starts_with('{')).context("the test printed no figures")?;
-    let figures: Value = serde_json::from_str(figures)?;
+    let figures = results::last_json(&lines.join("\n"))?;
     let ratio = figures["result"]["p99_ratio"].as_f64().context("the figures have no p99_ratio")?;
     results::store_if_clean("bench", figures)?;
     ensure!(
@@ -134,9 +132,7 @@ pub(crate) fn black_box(tests: &str) -> Result<Command> {
     // The gate's profile, in which the tests are usually built already.
     let mut command = gate_cargo("test");
     command.args(["--test", "black_box", tests, "--", "--include-ignored", "--nocapture"]);
-    if std::env::var_os("CHRONIK_TEST_SERVER").is_none() {
-        run(&mut cargo(["build", "--quiet", "--release", "--bin", "chronik-server"]))?;
-        command.env("CHRONIK_TEST_SERVER", workspace::release_binary("chronik-server"));
-    }
+    build_server()?;
+    command.env("CHRONIK_TEST_SERVER", workspace::server());
     Ok(command)
 }

@@ -1,31 +1,26 @@
 //! Chronik's development tasks. `cargo xtask ci` is the whole gate; the other commands are parts of it, or take too
 //! long for it.
 //!
-//! Owns: the command line. Each command has a module.
+//! Owns: the command line. Each command has a module, or is forwarded to tools/measure or tools/clients.
 //! Not here: anything that the broker needs. The product depends on nothing in this package.
 //! Why this package must build in seconds and without C libraries: it installs the prerequisites of everything else.
 
-mod bench;
-mod chronik_bench;
 mod ci;
-mod clients;
-mod command;
-mod failover;
 mod long_tests;
-mod peer;
 mod powercut;
-mod results;
 mod search;
-mod soak;
-mod statistics;
 mod tidy;
-mod tools;
 mod upgrade;
-mod versus;
-mod wire;
-mod workspace;
 
-use clap::{Parser, Subcommand};
+use std::ffi::OsString;
+use std::os::unix::process::CommandExt;
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Context, Result};
+use clap::{Args, Parser, Subcommand};
+use project::command::{build_release, gate_cargo, run};
+use project::{install, workspace};
 
 /// Chronik's development tasks.
 #[derive(Parser)]
@@ -44,7 +39,7 @@ enum Task {
     /// Installs the foreign clients and tools that the tests use (Debian packages, Kafka's jars, Python clients).
     Tools,
     /// Runs the clients' own test suites, and updates the table in docs/compatibility.md.
-    Clients(clients::Options),
+    Clients(Forwarded),
     /// Simulates a broker and its clients on one thread from a seed. The arguments are passed to tools/sim.
     Sim(search::SimOptions),
     /// Runs every fuzz target for an equal share of the time.
@@ -65,14 +60,14 @@ enum Task {
     /// the newest value of every key.
     Keys(long_tests::KeysOptions),
     /// Compares this broker with Apache Kafka under the same load, in turns.
-    Versus(versus::Options),
+    Versus(Forwarded),
     /// Runs a named benchmark of this broker, and stores the result in bench-results/.
-    Bench(bench::Options),
+    Bench(Forwarded),
     /// Kills or stops the leader of a loaded cluster again and again: measures how long clients wait.
-    Failover(failover::Options),
+    Failover(Forwarded),
     /// Loads a broker for an hour while clients and topics come and go: memory, open files and disk space must not
     /// grow.
-    Soak(soak::Options),
+    Soak(Forwarded),
     /// Upgrades a loaded cluster from an earlier commit, one broker at a time: no record and no committed offset is
     /// lost, and no client gets an error.
     Upgrade(upgrade::Options),
@@ -82,12 +77,20 @@ enum Task {
     PowercutGuest(powercut::GuestOptions),
 }
 
+#[derive(Args)]
+#[command(disable_help_flag = true)]
+struct Forwarded {
+    /// The command's options; `--help` lists them.
+    #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+    options: Vec<OsString>,
+}
+
 fn main() -> std::process::ExitCode {
     let outcome = match Arguments::parse().task {
         Task::Ci(options) => ci::run(&options),
         Task::Tidy => tidy::run(),
-        Task::Tools => tools::install_all(),
-        Task::Clients(options) => clients::run(&options),
+        Task::Tools => install::all(),
+        Task::Clients(_) => clients(),
         Task::Sim(options) => search::sim(&options),
         Task::Fuzz(options) => search::fuzz(&options),
         Task::Crash(options) => long_tests::crash(&options),
@@ -96,10 +99,7 @@ fn main() -> std::process::ExitCode {
         Task::Groups(options) => long_tests::groups(&options),
         Task::Compaction(options) => long_tests::compaction(&options),
         Task::Keys(options) => long_tests::keys(&options),
-        Task::Versus(options) => versus::run(&options),
-        Task::Bench(options) => bench::run(&options),
-        Task::Failover(options) => failover::run(&options),
-        Task::Soak(options) => soak::run(&options),
+        Task::Versus(_) | Task::Bench(_) | Task::Failover(_) | Task::Soak(_) => measure(),
         Task::Upgrade(options) => upgrade::run(&options),
         Task::Powercut(options) => powercut::run(&options),
         Task::PowercutGuest(options) => powercut::run_guest(&options),
@@ -111,4 +111,19 @@ fn main() -> std::process::ExitCode {
             std::process::ExitCode::FAILURE
         }
     }
+}
+
+/// The tool is built as a release, because it times requests of its own.
+fn measure() -> Result<()> {
+    forward(&build_release("measure")?, 1)
+}
+
+fn clients() -> Result<()> {
+    run(gate_cargo("build").args(["--quiet", "--bin", "clients"]))?;
+    forward(&workspace::gate_binary("clients"), 2)
+}
+
+/// Replaces this process with a tool, which gets all but the first `skipped` words of the command line.
+fn forward(tool: &Path, skipped: usize) -> Result<()> {
+    Err(Command::new(tool).args(std::env::args_os().skip(skipped)).exec()).context(tool.display().to_string())
 }

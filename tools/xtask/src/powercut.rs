@@ -21,12 +21,12 @@ use std::time::Instant;
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::{Args, ValueEnum};
+use project::command::{cargo, command, gate_cargo, output, quietly, run as run_command};
+use project::install::{Need, ensure_packages};
+use project::workspace;
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
-use crate::command::{cargo, command, gate_cargo, output, quietly, run as run_command};
-use crate::tools::{Need, ensure_packages};
-use crate::workspace;
 pub(crate) use guest::{GuestOptions, run as run_guest};
 use machine::{Boot, Life};
 use write_log::WriteLog;
@@ -141,11 +141,7 @@ fn prepare(options: &Options) -> Result<Boot> {
         Some(server) => server.clone(),
         None => build_server(options.broken)?,
     };
-    let home = workspace::target().join("powercut").join(options.fs.name());
-    if home.exists() {
-        fs::remove_dir_all(&home).with_context(|| home.display().to_string())?;
-    }
-    fs::create_dir_all(&home).with_context(|| home.display().to_string())?;
+    let home = workspace::empty_folder(workspace::target().join("powercut").join(options.fs.name()))?;
     // Run copies of the binaries, so that a rebuild during the run does not affect it.
     let copy = |from: &Path, name: &str| {
         let to = home.join(name);

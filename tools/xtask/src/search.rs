@@ -5,14 +5,14 @@
 //! Why fuzz targets are tests: they run on stable Rust, compile with everything else, and run briefly with all other
 //!   tests.
 
+use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
-
-use crate::command::{cargo, command, gate_cargo, output, run};
-use crate::workspace;
+use project::command::{cargo, command, gate_cargo, output, run};
+use project::workspace;
 
 /// Simulation seeds that the gate runs, each with its own mix.
 const GATE_SEEDS: &str = "1..201";
@@ -38,10 +38,14 @@ pub(crate) struct FuzzOptions {
 
 /// Runs the simulator with these arguments.
 pub(crate) fn sim(options: &SimOptions) -> Result<()> {
-    // Builds the simulator together with an example, as the gate's other steps do. Otherwise its dependencies would get
-    // other features, and cargo would build them again.
-    run(gate_cargo("build").args(["--quiet", "--bin", "sim", "--example", "broken-server"]))?;
-    run(&mut command(&workspace::gate_binary("sim").display().to_string(), &options.arguments))
+    run(&mut command(build_with_tests("sim")?, &options.arguments))
+}
+
+/// Builds a program together with an example, as the gate's other steps do. Otherwise its dependencies would get other
+/// features, and cargo would build them again.
+pub(crate) fn build_with_tests(name: &str) -> Result<PathBuf> {
+    run(gate_cargo("build").args(["--quiet", "--bin", name, "--example", "broken-server"]))?;
+    Ok(workspace::gate_binary(name))
 }
 
 /// Runs the seeds that every change must pass, and checks that the simulator finds every injected bug.

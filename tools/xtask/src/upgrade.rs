@@ -8,10 +8,10 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result};
 use clap::Args;
+use project::command::{cargo, command, run as run_command};
+use project::workspace;
 
-use crate::command::{cargo, command, run as run_command};
 use crate::long_tests::{black_box, pass};
-use crate::workspace;
 
 /// Arguments of `cargo xtask upgrade`.
 #[derive(Args)]

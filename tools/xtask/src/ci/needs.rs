@@ -11,10 +11,10 @@ use std::net::{Ipv6Addr, TcpListener};
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
+use project::command::{command, quietly};
+use project::workspace;
 
 use super::tally::Skip;
-use crate::command::{command, quietly};
-use crate::workspace;
 
 /// A privilege, or a feature of the kernel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -12,10 +12,10 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use anyhow::{Context, Result};
+use project::command::{command, quietly};
 use rand::{Rng, rngs::SmallRng};
 
 use super::write_log::{Entry, WriteLog};
-use crate::command::{command, quietly};
 
 /// The block size passed to mkfs for every file system.
 const FILE_SYSTEM_BLOCK_BYTES: usize = 4096;

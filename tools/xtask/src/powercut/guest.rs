@@ -14,9 +14,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
+use project::command::{command, quietly, watched};
 
 use super::machine::Boot;
-use crate::command::{command, quietly, watched};
 
 const MODULES: [&str; 3] = ["dm-mod", "dm-bufio", "dm-log-writes"];
 const RESULTS: &str = "/mnt";

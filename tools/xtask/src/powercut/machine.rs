@@ -10,9 +10,8 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
+use project::command::{command, quietly};
 use serde::{Deserialize, Serialize};
-
-use crate::command::{command, quietly};
 
 /// Time limit for one boot, including mount, recovery, audit and load.
 const LIMIT: Duration = Duration::from_secs(240);

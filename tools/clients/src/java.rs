@@ -1,0 +1,72 @@
+//! Java applications: fetches the jars listed in `tests/clients/NAME/pom.xml`, and runs the programs in that folder.
+//!
+//! Invariants: if the pom has changed since the jars were fetched, they are fetched again.
+
+use std::fs;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use anyhow::Result;
+use harness::process::Process;
+use project::command::{command, quietly};
+use project::install::{Need, ensure_packages, kafka, once};
+use project::workspace;
+
+use super::logs;
+
+/// Folder for the programs' data. `TEMPORARY` is for their temporary files, which remain when a program is killed.
+const STORED: &str = "stored";
+const TEMPORARY: &str = "temporary";
+
+/// Fetches the jars if necessary, and compiles the programs. Returns the version of Kafka's jars.
+pub(crate) fn install(client: &str) -> Result<String> {
+    ensure_packages(Need::Clients)?;
+    ensure_packages(Need::Suites)?;
+    kafka::install()?;
+    let (sources, home) = (workspace::root().join("tests/clients").join(client), home(client));
+    let pom = workspace::read(sources.join("pom.xml"))?.replace("${kafka.version}", &kafka::version()?);
+    once(&home, &pom, || {
+        fs::write(home.join("pom.xml"), &pom)?;
+        kafka::fetch_jars(&home.join("pom.xml"), &home)
+    })?;
+    workspace::empty_folder(home.join(TEMPORARY))?;
+    for entry in fs::read_dir(&sources)? {
+        let program = entry?.path();
+        if program.extension().is_some_and(|extension| extension == "java") {
+            let mut compiler = command("javac", ["-proc:none", "-cp"]);
+            quietly(
+                compiler
+                    .arg(format!("{}{}/*", class_path(client), kafka::jars().display()))
+                    .arg("-d")
+                    .arg(&home)
+                    .arg(program),
+            )?;
+        }
+    }
+    kafka::version()
+}
+
+/// The folder with a client's jars and compiled programs.
+pub(crate) fn home(client: &str) -> PathBuf {
+    workspace::target().join("java-clients").join(client)
+}
+
+/// Returns an empty folder for the data of a client's programs.
+pub(crate) fn empty_folder(client: &str) -> Result<PathBuf> {
+    workspace::empty_folder(home(client).join(STORED))
+}
+
+pub(crate) fn start(client: &str, class: &str, arguments: &[&str]) -> Result<Process> {
+    static STARTED: AtomicUsize = AtomicUsize::new(0);
+    let mut java = kafka::java(&["-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"], &class_path(client))?;
+    java.arg(format!("-Djava.io.tmpdir={}", home(client).join(TEMPORARY).display())).arg(class).args(arguments);
+    let number = STARTED.fetch_add(1, Ordering::Relaxed) + 1;
+    let mut process = Process::new(java, logs(client)?.join(format!("program-{number}.log")))?;
+    process.start()?;
+    Ok(process)
+}
+
+/// What comes before Kafka's jars on the class path, because a client may need another release of them.
+fn class_path(client: &str) -> String {
+    format!("{home}:{home}/*:", home = home(client).display())
+}

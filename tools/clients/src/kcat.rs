@@ -1,0 +1,51 @@
+//! Writes and reads topics with kcat, independently of the application under test.
+
+use std::io::{self, Write};
+use std::process::{Child, Command, Stdio};
+
+use anyhow::{Context, Result, ensure};
+use project::command::{capture, command};
+
+/// A producer that sends each line as a record.
+pub(crate) struct Producer(Child);
+
+impl Producer {
+    pub(crate) fn start(bootstrap: &str, topic: &str) -> Result<Self> {
+        let mut kcat = kcat(bootstrap, &["-P", "-t", topic, "-X", "enable.idempotence=true"]);
+        Ok(Self(kcat.stdin(Stdio::piped()).spawn().context("kcat")?))
+    }
+
+    /// Closes the producer's input, and waits until all records are acknowledged and the producer exits.
+    pub(crate) fn finish(mut self) -> Result<()> {
+        drop(self.0.stdin.take());
+        let status = self.0.wait()?;
+        ensure!(status.success(), "the producer ended with {status}");
+        Ok(())
+    }
+
+    fn input(&mut self) -> io::Result<&mut impl Write> {
+        self.0.stdin.as_mut().ok_or_else(|| io::ErrorKind::BrokenPipe.into())
+    }
+}
+
+impl Write for Producer {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.input()?.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.input()?.flush()
+    }
+}
+
+/// Reads all records currently in a topic, one per line. In `format`, `%k` is the key and `%s` the value.
+pub(crate) fn read(bootstrap: &str, topic: &str, format: &str) -> Result<String> {
+    let format = format!("{format}\n");
+    capture(&mut kcat(bootstrap, &["-C", "-t", topic, "-o", "beginning", "-e", "-q", "-f", &format]))
+}
+
+fn kcat(bootstrap: &str, arguments: &[&str]) -> Command {
+    let mut kcat = command("kcat", ["-b", bootstrap]);
+    kcat.args(arguments);
+    kcat
+}

@@ -1,0 +1,282 @@
+//! librdkafka's own tests, built from the sources in the crate that our tests use.
+//!
+//! Invariants: each test runs in a separate process, because the test program ends at the first failure. Tests against
+//! librdkafka's mock broker are left out: they do not test our broker.
+
+pub(crate) mod quick;
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::Mutex;
+
+use anyhow::{Context, Result, ensure};
+use project::command::{cargo, command, output, quietly};
+use project::install::{Need, ensure_packages, kafka, once};
+use project::workspace;
+use serde_json::Value;
+
+use super::{Outcome, Skip, Test, brokers, logs};
+
+const NAME: &str = "librdkafka";
+const CRATE: &str = "rdkafka-sys";
+/// Number of tests that run in parallel. It may exceed the number of cores, because the tests mostly wait.
+const AT_ONCE: usize = 4;
+const SECONDS_MAX: &str = "600";
+/// The tests expect these settings. The delay lets both members of a new group join its first generation.
+const SETTINGS: [&str; 2] = ["num.partitions=4", "group.initial.rebalance.delay.ms=500"];
+/// Tests that depend on timing. They also fail now and then against Apache Kafka, so they get a second attempt.
+const TRIED_TWICE: [&str; 8] = ["0026", "0030", "0041", "0084", "0086", "0091", "0093", "0102"];
+
+/// Subtests that share one function, and must therefore be selected by the description that the test prints.
+const NAMED_PARTS: [(&str, &[&str]); 2] = [
+    (
+        "0055",
+        &[
+            "standard settings",
+            "low linger.ms",
+            "microsecond linger.ms",
+            "high linger.ms",
+            "linger.ms < 1000",
+            "no acks (0ms)",
+            "idempotence (10ms)",
+            "transactions (35ms)",
+        ],
+    ),
+    ("0061", &["lag without transactions", "lag with transactions"]),
+];
+
+/// One invocation of the test program. It runs either all tests with a given number, or a single subtest.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Job {
+    number: String,
+    part: Option<String>,
+}
+
+/// Builds the library and its tests; returns the version.
+pub(crate) fn install(_client: &str) -> Result<String> {
+    ensure_packages(Need::Build)?;
+    ensure_packages(Need::Clients)?;
+    ensure_packages(Need::Suites)?;
+    kafka::install()?;
+    let (version, sources) = sources()?;
+    once(&home(), &version, || {
+        quietly(command("cp", ["-rT"]).arg(sources).arg(home()))?;
+        // Cargo unpacks scripts without execute permission.
+        quietly(command("sh", ["-c", "chmod +x configure mklove/* && ./configure"]).current_dir(home()))?;
+        let jobs = format!("-j{}", std::thread::available_parallelism()?);
+        quietly(command("make", [&jobs, "libs"]).current_dir(home()))?;
+        quietly(command("make", [&jobs, "-C", "tests", "build"]).current_dir(home()))
+    })?;
+    Ok(version)
+}
+
+/// Runs every test that needs a broker and is not skipped.
+pub(crate) fn run(_client: &str, skips: &[Skip]) -> Result<Vec<Test>> {
+    let tests = home().join("tests");
+    let listed = fs::read_to_string(tests.join("test.c")).context("the list of tests")?;
+    let mut results = Vec::new();
+    for scenario in ["default", "noautocreate"] {
+        let creates = format!("auto.create.topics.enable={}", scenario == "default");
+        let cluster = brokers(3, &[SETTINGS[0], SETTINGS[1], &creates])?;
+        let jobs = jobs(&numbers(&listed, scenario), skips, |number| parts(&tests, number))?;
+        results.extend(run_all(jobs, &home(), scenario, &cluster.bootstrap())?);
+    }
+    Ok(results)
+}
+
+fn home() -> PathBuf {
+    workspace::target().join(NAME)
+}
+
+/// librdkafka's version, and the folder that cargo has unpacked its sources into.
+fn sources() -> Result<(String, PathBuf)> {
+    let platform = format!("{}-unknown-linux-gnu", std::env::consts::ARCH);
+    let metadata = output(&mut cargo(["metadata", "--format-version", "1", "--filter-platform", &platform]))?;
+    let metadata: Value = serde_json::from_str(&metadata)?;
+    let packages = metadata["packages"].as_array().context("no packages")?;
+    let package = packages.iter().find(|package| package["name"] == CRATE).context(CRATE)?;
+    let (version, manifest) = package["version"].as_str().zip(package["manifest_path"].as_str()).context(CRATE)?;
+    let (_, version) = version.split_once('+').context("the crate does not name librdkafka's version")?;
+    Ok((version.to_owned(), Path::new(manifest).with_file_name(NAME)))
+}
+
+/// The numbers of the tests in `test.c` that need a broker and belong to a scenario, in order.
+fn numbers(listed: &str, scenario: &str) -> Vec<String> {
+    let table = listed.split("struct test tests[]").nth(1).unwrap_or_default();
+    let is_for_a_broker =
+        |row: &&str| !["TEST_F_LOCAL", "TEST_F_MANUAL", "_mock,"].iter().any(|word| row.contains(word));
+    let rows = table.split("_TEST(").skip(1).filter(is_for_a_broker);
+    let rows = rows.filter(|row| match row.split_once(".scenario = \"") {
+        Some((_, scenarios)) => scenarios.starts_with(scenario),
+        None => scenario == "default",
+    });
+    let mut numbers: Vec<String> = rows.filter_map(|row| row.get(..4)).map(str::to_owned).collect();
+    numbers.dedup();
+    numbers
+}
+
+/// Returns one job per test number. If some subtests of a test are skipped, each remaining subtest gets its own job.
+fn jobs(numbers: &[String], skips: &[Skip], parts: impl Fn(&str) -> Result<Vec<String>>) -> Result<Vec<Job>> {
+    let skipped = |test: &str| skips.iter().any(|skip| skip.test == test);
+    let mut jobs = Vec::new();
+    for number in numbers.iter().filter(|number| !skipped(number)) {
+        if !skips.iter().any(|skip| skip.test.starts_with(&format!("{number}/"))) {
+            jobs.push(Job { number: number.clone(), part: None });
+            continue;
+        }
+        let left = parts(number)?.into_iter().filter(|part| !skipped(&format!("{number}/{part}")));
+        jobs.extend(left.map(|part| Job { number: number.clone(), part: Some(part) }));
+    }
+    Ok(jobs)
+}
+
+/// Returns the names of a test's subtests, from `NAMED_PARTS` or else from the functions in its source file.
+fn parts(tests: &Path, number: &str) -> Result<Vec<String>> {
+    if let Some((_, parts)) = NAMED_PARTS.iter().find(|(named, _)| *named == number) {
+        return Ok(parts.iter().copied().map(str::to_owned).collect());
+    }
+    for entry in fs::read_dir(tests)? {
+        let path = entry?.path();
+        let is_source = path.extension().is_some_and(|extension| extension == "c" || extension == "cpp");
+        if is_source && path.file_name().is_some_and(|name| name.to_string_lossy().starts_with(number)) {
+            return Ok(parts_in(&fs::read_to_string(&path)?));
+        }
+    }
+    anyhow::bail!("{number} has no source")
+}
+
+fn parts_in(source: &str) -> Vec<String> {
+    let mut parts = Vec::new();
+    let mut function = "";
+    for line in source.lines() {
+        if line.starts_with(|c: char| c.is_ascii_alphabetic()) && line.contains('(') {
+            function = line.split('(').next().and_then(|head| head.rsplit([' ', '*']).next()).unwrap_or(function);
+        } else if line.trim_start().starts_with("SUB_TEST") && !parts.iter().any(|part| part == function) {
+            parts.push(function.to_owned());
+        }
+    }
+    parts
+}
+
+/// Runs the test program of this build, with a process for each job.
+fn run_all(jobs: Vec<Job>, build: &Path, scenario: &str, bootstrap: &str) -> Result<Vec<Test>> {
+    let configuration = logs(NAME)?.join("test.conf");
+    fs::write(
+        &configuration,
+        format!("bootstrap.servers={bootstrap}\ntest.topic.random=true\ntest.timeout.multiplier=3\n"),
+    )?;
+    let scripts = kafka::scripts()?;
+    let run_one = |job: &Job, attempt: &str| -> Result<Test> {
+        let mut name = job.part.as_ref().map_or_else(|| job.number.clone(), |part| format!("{}/{part}", job.number));
+        if scenario != "default" {
+            name = format!("{name} {scenario}");
+        }
+        let log = logs(NAME)?.join(format!("{}{attempt}.log", name.replace(['/', ' '], "-")));
+        let mut test = command("timeout", ["-k", "2", SECONDS_MAX, "./test-runner", "-L", "-p1", "-s", scenario]);
+        test.current_dir(build.join("tests")).env("LD_LIBRARY_PATH", "../src:../src-cpp");
+        test.env("RDKAFKA_TEST_CONF", &configuration).env("TEST_KAFKA_VERSION", "4.0.0");
+        test.env("KAFKA_PATH", &scripts).env("BROKERS", bootstrap).env("TESTS", &job.number);
+        if let Some(part) = &job.part {
+            // The text printed for a part begins with `function:line`.
+            let is_function = !part.contains(' ');
+            test.env("SUBTESTS", if is_function { format!("{part}:") } else { part.clone() });
+        }
+        let output = fs::File::create(&log)?;
+        let status = test.stdout(output.try_clone()?).stderr(output).status()?;
+        let printed = fs::read(&log)?;
+        Ok(Test { name, outcome: outcome(status.success(), &String::from_utf8_lossy(&printed)), log })
+    };
+    let (left, done) = (Mutex::new(jobs.into_iter()), Mutex::new(Vec::new()));
+    let work = || -> Result<()> {
+        while let Some(job) = { left.lock().expect("no test panics").next() } {
+            let mut test = run_one(&job, "")?;
+            if test.outcome == Outcome::Failed && TRIED_TWICE.contains(&job.number.as_str()) {
+                println!("librdkafka {}: failed, once more", test.name);
+                test = run_one(&job, "-again")?;
+            }
+            println!("{NAME} {test}");
+            done.lock().expect("no test panics").push(test);
+        }
+        Ok(())
+    };
+    std::thread::scope(|scope| {
+        let workers: Vec<_> = (0..AT_ONCE).map(|_| scope.spawn(work)).collect();
+        workers.into_iter().try_for_each(|worker| worker.join().expect("no test panics"))
+    })?;
+    let mut done = done.into_inner().expect("no test panics");
+    ensure!(!done.is_empty(), "no test ran");
+    done.sort_by(|one, other| one.name.cmp(&other.name));
+    Ok(done)
+}
+
+/// Reads a job's outcome from the test program's summary, which has a row for each test. Two kinds of skipped tests are
+/// ignored, because they share the job's number but were not meant to run: mock tests (reason "Filtered") and tests of
+/// another scenario (no reason).
+fn outcome(succeeded: bool, printed: &str) -> Outcome {
+    if !succeeded {
+        return Outcome::Failed;
+    }
+    let tests = printed.lines().filter(|line| line.starts_with('|') && line.contains("SKIPPED"));
+    let parts = printed.lines().filter_map(|line| Some(line.split_once(": SKIP: ")?.1));
+    let mut reasons = tests.filter_map(|line| line.split('|').nth(4)).chain(parts).map(without_colours);
+    match reasons.find(|reason| !reason.is_empty() && !reason.starts_with("Filtered")) {
+        Some(reason) => Outcome::SkippedItself(reason),
+        None => Outcome::Passed,
+    }
+}
+
+/// Removes escape sequences, which end with an `m`.
+fn without_colours(text: &str) -> String {
+    let mut pieces = text.split('\u{1b}');
+    let first = pieces.next().unwrap_or_default();
+    let others = pieces.filter_map(|piece| Some(piece.split_once('m')?.1));
+    std::iter::once(first).chain(others).collect::<String>().trim().to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TABLE: &str = r#"
+_TEST_DECL(0001_multiobj);
+struct test tests[] = {
+    _TEST(0001_multiobj, 0),
+    _TEST(0004_conf, TEST_F_LOCAL),
+    _TEST(0045_subscribe_update, 0, TEST_BRKVER(0, 9, 0, 0)),
+    _TEST(0045_subscribe_update_topic_remove,
+          0),
+    _TEST(0107_topic_recreate, 0, .scenario = "noautocreate"),
+    _TEST(0139_offset_validation_mock, 0),
+    _TEST(8000_idle, TEST_F_MANUAL),
+"#;
+
+    #[test]
+    fn tests_are_listed_by_number_and_scenario() {
+        assert_eq!(numbers(TABLE, "default"), ["0001", "0045"]);
+        assert_eq!(numbers(TABLE, "noautocreate"), ["0107"]);
+    }
+
+    #[test]
+    fn a_partly_skipped_test_runs_its_other_parts() {
+        let skip = |test: &str| Skip { client: NAME.into(), test: test.into(), reason: "no ACLs".into() };
+        let source = "static void do_acls(int n) {\n        SUB_TEST(\"%d\", n);\nstatic void do_topics(\n        int n) {\n  SUB_TEST_QUICK();\n";
+        let job = |number: &str, part: Option<&str>| Job { number: number.into(), part: part.map(str::to_owned) };
+        let numbers = ["0001", "0081", "0103"].map(str::to_owned);
+        let jobs = jobs(&numbers, &[skip("0081/do_acls"), skip("0103")], |_| Ok(parts_in(source))).expect("a source");
+        assert_eq!(jobs, [job("0001", None), job("0081", Some("do_topics"))]);
+    }
+
+    #[test]
+    fn a_test_that_skips_itself_has_not_passed() {
+        let elsewhere = "| 0107_topic_recreate |    SKIPPED |   0.000s | \u{1b}[0m\n";
+        let filtered = "| 0102_rebalance_mock |    SKIPPED |   0.000s | Filtered due to negative test flags\n";
+        let skipped = "| 0098_consumer_txn   |    SKIPPED |   0.000s | RapidJSON not available\n";
+        assert_eq!(outcome(true, filtered), Outcome::Passed);
+        assert_eq!(outcome(false, filtered), Outcome::Failed);
+        assert_eq!(outcome(true, "[ java_interop:2089: SKIP: no Java ]"), Outcome::SkippedItself("no Java ]".into()));
+        assert_eq!(
+            outcome(true, &[filtered, elsewhere, skipped].concat()),
+            Outcome::SkippedItself("RapidJSON not available".into())
+        );
+    }
+}

@@ -1,0 +1,218 @@
+//! Runs the clients' own test suites and our tests with other clients against this broker, and updates the table in
+//! docs/compatibility.md. `cargo xtask clients` forwards to this program.
+//!
+//! Owns: the list of suites, and the verdict. Each suite has a module, which installs and runs it.
+//! Invariants: every test must pass, unless `tests/clients/skips.txt` says why it is left out; only a suite that passed
+//!   is written into the table.
+//! Why the gate runs only a few of these tests: running all suites takes half an hour.
+
+mod checks;
+mod connect;
+mod flink;
+mod go;
+mod java;
+mod kafka_tools;
+mod kcat;
+mod librdkafka;
+mod lines;
+mod network;
+mod node;
+mod python;
+mod skips;
+mod streams;
+mod table;
+
+use std::fmt;
+use std::fs::{self, File};
+use std::path::PathBuf;
+use std::process::{Command, ExitCode};
+use std::time::Instant;
+
+use anyhow::{Context, Result, ensure};
+use clap::Parser;
+use clap::builder::PossibleValuesParser;
+use harness::broker;
+use harness::cluster::Cluster;
+use project::command::build_server;
+use project::workspace;
+
+use skips::Skip;
+
+/// Port of the first broker. It is free, because the tests run in a separate network namespace.
+const PORT: u16 = 9092;
+
+/// Raises the broker session timeout to Kafka's default. The tests keep a small machine busy, and a slow broker must
+/// not lose its leaderships.
+const LONG_SESSIONS: &str = "broker.session.timeout.ms=9000";
+
+/// Runs the clients' own test suites, and updates the table in docs/compatibility.md.
+#[derive(Parser)]
+#[command(name = "cargo xtask clients", bin_name = "cargo xtask clients")]
+struct Options {
+    /// Run only this client's suite (may be repeated).
+    #[arg(long, value_name = "NAME", value_parser = PossibleValuesParser::new(SUITES.map(|suite| suite.client)))]
+    only: Vec<String>,
+    /// Run only those tests of librdkafka that take seconds, as the gate does. The table is not changed.
+    #[arg(long, conflicts_with = "only")]
+    quick: bool,
+}
+
+/// A client and its tests.
+struct Suite {
+    client: &'static str,
+    /// Description of the tests, for the table.
+    about: &'static str,
+    /// Installs everything that the tests need, since they run without network access. Returns the client's version.
+    /// Both functions get the client's name.
+    install: fn(&str) -> Result<String>,
+    /// Starts brokers, and runs every test that is not in the list of skips.
+    run: fn(&str, &[Skip]) -> Result<Vec<Test>>,
+}
+
+const OWN: &str = "own tests";
+const OURS: &str = "what applications do";
+
+const SUITES: [Suite; 12] = [
+    Suite { client: "librdkafka", about: OWN, install: librdkafka::install, run: librdkafka::run },
+    Suite { client: "kafka-tools", about: OURS, install: kafka_tools::install, run: kafka_tools::run },
+    Suite { client: "kafka-streams", about: OURS, install: java::install, run: streams::run },
+    Suite { client: "kafka-connect", about: OURS, install: java::install, run: connect::run },
+    Suite { client: "flink", about: OURS, install: flink::install, run: flink::run },
+    Suite { client: "confluent-kafka", about: OURS, install: python::install, run: python::run_ours },
+    Suite { client: "kafka-python", about: OWN, install: python::install_kafka_python, run: python::run_kafka_python },
+    Suite { client: "aiokafka", about: OURS, install: python::install, run: python::run_ours },
+    Suite { client: "kafkajs", about: OURS, install: node::install, run: node::run },
+    Suite { client: "platformatic", about: OURS, install: node::install, run: node::run },
+    Suite { client: "sarama", about: OWN, install: go::install_sarama, run: go::run_sarama },
+    Suite { client: "franz-go", about: OWN, install: |_| go::FRANZ.install(), run: go::run_franz },
+];
+
+/// A test that has run.
+struct Test {
+    name: String,
+    outcome: Outcome,
+    /// File with the test's output.
+    log: PathBuf,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Outcome {
+    Passed,
+    Failed,
+    /// The test skipped itself, for this reason.
+    SkippedItself(String),
+}
+
+impl fmt::Display for Test {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.outcome {
+            Outcome::Passed => write!(f, "{}: passed", self.name),
+            Outcome::Failed => write!(f, "{}: FAILED, see {}", self.name, self.log.display()),
+            Outcome::SkippedItself(reason) => write!(f, "{}: SKIPPED ITSELF ({reason})", self.name),
+        }
+    }
+}
+
+fn main() -> ExitCode {
+    let outcome = run(&Options::parse());
+    outcome.inspect_err(|error| eprintln!("xtask: {error:#}")).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
+}
+
+/// Runs the suites, and updates the table in the docs for each suite that passed.
+fn run(options: &Options) -> Result<()> {
+    build_server()?;
+    if options.quick {
+        return run_quick();
+    }
+    let chosen =
+        SUITES.iter().filter(|suite| options.only.is_empty() || options.only.iter().any(|name| name == suite.client));
+    let installed: Vec<(&Suite, String)> = chosen
+        .map(|suite| {
+            Ok((suite, (suite.install)(suite.client).with_context(|| format!("installing {}", suite.client))?))
+        })
+        .collect::<Result<_>>()?;
+    network::leave()?;
+    let mut failures = Vec::new();
+    for (suite, version) in installed {
+        println!("\n== {} {version}", suite.client);
+        let started = Instant::now();
+        let skips = skips::of(suite.client)?;
+        let tests = match (suite.run)(suite.client, &skips) {
+            Ok(tests) => tests,
+            Err(error) => {
+                println!("== {}: {error:#}", suite.client);
+                failures.push(format!("{}: {error:#}", suite.client));
+                continue;
+            }
+        };
+        let bad: Vec<&Test> = tests.iter().filter(|test| test.outcome != Outcome::Passed).collect();
+        let (passed, seconds) = (tests.len() - bad.len(), started.elapsed().as_secs());
+        println!(
+            "== {}: {passed} passed, {} failed, {} left out, in {seconds} s",
+            suite.client,
+            bad.len(),
+            skips.len()
+        );
+        if bad.is_empty() {
+            table::write(&table::Row {
+                client: suite.client,
+                about: suite.about,
+                version: &version,
+                passed,
+                skips: &skips,
+            })?;
+        }
+        failures.extend(bad.into_iter().map(|test| format!("{} {test}", suite.client)));
+    }
+    ensure!(failures.is_empty(), "{} tests failed:\n{}", failures.len(), failures.join("\n"));
+    Ok(())
+}
+
+fn run_quick() -> Result<()> {
+    librdkafka::quick::install()?;
+    network::leave()?;
+    let tests = librdkafka::quick::run()?;
+    let failures: Vec<String> =
+        tests.iter().filter(|test| test.outcome != Outcome::Passed).map(ToString::to_string).collect();
+    // The gate reads this line, which has the form of cargo's.
+    println!("test result: {} passed; {} failed", tests.len() - failures.len(), failures.len());
+    ensure!(failures.is_empty(), "{} of {} tests failed:\n{}", failures.len(), tests.len(), failures.join("\n"));
+    Ok(())
+}
+
+/// Runs a suite's test program, and parses the test results from its output.
+fn run_suite(
+    client: &str,
+    program: &mut Command,
+    verdicts: impl Fn(&str) -> Vec<(String, Outcome)>,
+) -> Result<Vec<Test>> {
+    let log = logs(client)?.join("tests.log");
+    let output = File::create(&log)?;
+    let status = program.stdout(output.try_clone()?).stderr(output).status().with_context(|| client.to_owned())?;
+    let printed = fs::read(&log)?;
+    let verdicts = verdicts(&String::from_utf8_lossy(&printed)).into_iter();
+    let tests: Vec<Test> = verdicts.map(|(name, outcome)| Test { name, outcome, log: log.clone() }).collect();
+    tests.iter().for_each(|test| println!("{client} {test}"));
+    let explained = status.success() || tests.iter().any(|test| test.outcome == Outcome::Failed);
+    ensure!(explained && !tests.is_empty(), "the tests ended with {status}, see {}", log.display());
+    Ok(tests)
+}
+
+/// Starts brokers with these settings; several brokers form a cluster.
+fn brokers(nodes: u16, settings: &[&str]) -> Result<Cluster> {
+    brokers_with(nodes, settings, |_, options| options)
+}
+
+/// As [`brokers`], with the options that `adapt` returns for each node id.
+fn brokers_with(nodes: u16, settings: &[&str], adapt: fn(i32, broker::Options) -> broker::Options) -> Result<Cluster> {
+    let folder = workspace::empty_folder(workspace::target().join("client-brokers"))?;
+    let options = broker::Options::with(&[settings, &[LONG_SESSIONS]].concat());
+    Cluster::chronik(&workspace::server(), &folder, PORT, nodes, |node| adapt(node, options.clone()))
+}
+
+/// The folder for the output of a suite's tests.
+fn logs(client: &str) -> Result<PathBuf> {
+    let folder = workspace::target().join("client-logs").join(client);
+    fs::create_dir_all(&folder).with_context(|| folder.display().to_string())?;
+    Ok(folder)
+}

@@ -1,0 +1,28 @@
+//! Moves this process into a network namespace that has only the loopback interface.
+//!
+//! Why: test suites use default addresses (`localhost:9092`), and ports where nothing should listen. In a namespace of
+//! its own, a suite reaches only the brokers of this run, and fixed ports are free.
+
+use std::fs;
+use std::io::Error;
+
+use anyhow::{Context, Result, ensure};
+use project::command::{command, run};
+
+/// Moves this process and its future children into a new network namespace. All downloads must finish before this call.
+pub(crate) fn leave() -> Result<()> {
+    // SAFETY: plain system calls.
+    let (user, group) = unsafe { (libc::geteuid(), libc::getegid()) };
+    let flags = if user == 0 { libc::CLONE_NEWNET } else { libc::CLONE_NEWUSER | libc::CLONE_NEWNET };
+    // SAFETY: plain system call; this process has no other threads, as a new user namespace demands.
+    let outcome = unsafe { libc::unshare(flags) };
+    ensure!(outcome == 0, "a network namespace cannot be made here: {}", Error::last_os_error());
+    if user != 0 {
+        // Without this mapping to root, the process would lose the right to configure the network when it executes
+        // another program.
+        fs::write("/proc/self/setgroups", "deny").context("setgroups")?;
+        fs::write("/proc/self/uid_map", format!("0 {user} 1")).context("uid_map")?;
+        fs::write("/proc/self/gid_map", format!("0 {group} 1")).context("gid_map")?;
+    }
+    run(&mut command("ip", ["link", "set", "lo", "up"]))
+}

@@ -1,0 +1,118 @@
+//! Python clients: runs kafka-python's own tests, and our application tests for the other clients, all with pytest.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result};
+use project::command::{command, quietly};
+use project::install::python::{environment, pip};
+use project::install::{Need, ensure_packages};
+use project::workspace;
+
+use super::{Outcome, Skip, Test, brokers, run_suite};
+
+const REQUIREMENTS: &str = "tests/clients/requirements.txt";
+const ENVIRONMENT: &str = "python-clients";
+
+/// Installs kafka-python, and unpacks the sources of its tests.
+pub(crate) fn install_kafka_python(client: &str) -> Result<String> {
+    let version = install(client)?;
+    let sources = sources(&version);
+    if sources.join("test/service.py").exists() {
+        return Ok(version);
+    }
+    let downloads = workspace::target().join("kafka-python");
+    fs::create_dir_all(&downloads)?;
+    let mut download = pip(&python(), "download");
+    download.args(["--no-deps", "--no-binary", ":all:", &format!("kafka-python=={version}"), "-d"]);
+    quietly(download.arg(&downloads))?;
+    let archive = downloads.join(format!("kafka_python-{version}.tar.gz"));
+    quietly(command("tar", ["xzf"]).arg(archive).arg("-C").arg(&downloads))?;
+    // Without this file Python would import its own package `test` instead.
+    fs::write(sources.join("test/__init__.py"), "")?;
+    fs::copy(workspace::root().join("tests/clients/service.py"), sources.join("test/service.py"))?;
+    Ok(version)
+}
+
+/// Runs kafka-python's own tests.
+pub(crate) fn run_kafka_python(client: &str, skips: &[Skip]) -> Result<Vec<Test>> {
+    // Some members in these tests have a session timeout of 3 s, which is less than the default minimum.
+    let settings = ["num.partitions=4", "group.initial.rebalance.delay.ms=0", "group.min.session.timeout.ms=1000"];
+    let cluster = brokers(1, &settings)?;
+    let version = install(client)?;
+    let folder = sources(&version);
+    let mut pytest = pytest(&folder);
+    pytest.env("KAFKA_URI", format!("kafka://{}", cluster.bootstrap())).env("KAFKA_VERSION", "4.2.0");
+    // The tests require KAFKA_ROOT, but do not start a broker from it.
+    pytest.env("KAFKA_ROOT", &folder).env("PYTHONPATH", &folder);
+    run(pytest.arg("test/integration"), client, skips)
+}
+
+/// Creates the environment for all Python clients. Returns the version of this client.
+pub(crate) fn install(client: &str) -> Result<String> {
+    ensure_packages(Need::Clients)?;
+    environment(ENVIRONMENT, REQUIREMENTS)?;
+    let requirements = workspace::read(REQUIREMENTS)?;
+    let version = requirements.lines().find_map(|line| line.strip_prefix(client)?.strip_prefix("=="));
+    version.map(str::to_owned).with_context(|| format!("{REQUIREMENTS} names no version of {client}"))
+}
+
+fn python() -> PathBuf {
+    workspace::target().join(ENVIRONMENT).join("bin/python")
+}
+
+fn sources(version: &str) -> PathBuf {
+    workspace::target().join("kafka-python").join(format!("kafka_python-{version}"))
+}
+
+pub(crate) fn run_ours(client: &str, skips: &[Skip]) -> Result<Vec<Test>> {
+    let cluster = brokers(3, &["group.initial.rebalance.delay.ms=0"])?;
+    let mut pytest = pytest(&workspace::root().join("tests/clients"));
+    run(
+        pytest.arg(format!("test_{}.py", client.replace('-', "_"))).env("BOOTSTRAP", cluster.bootstrap()),
+        client,
+        skips,
+    )
+}
+
+fn pytest(folder: &Path) -> Command {
+    let mut pytest = command(python(), ["-B", "-m", "pytest", "-v", "--timeout=120", "--tb=short"]);
+    pytest.args(["-p", "no:cacheprovider"]).current_dir(folder);
+    pytest
+}
+
+fn run(pytest: &mut Command, client: &str, skips: &[Skip]) -> Result<Vec<Test>> {
+    for skip in skips {
+        pytest.args(["--deselect", &skip.test]);
+    }
+    run_suite(client, pytest, |printed| printed.lines().filter_map(outcome).collect())
+}
+
+/// Parses a line such as `file.py::test PASSED   [ 10%]`.
+fn outcome(line: &str) -> Option<(String, Outcome)> {
+    let (name, rest) = line.split_once(' ').filter(|(name, _)| name.contains("::"))?;
+    let outcome = match rest.split_whitespace().next()? {
+        "PASSED" => Outcome::Passed,
+        "SKIPPED" => Outcome::SkippedItself(rest.trim_start_matches("SKIPPED").split('[').next()?.trim().to_owned()),
+        "FAILED" | "ERROR" => Outcome::Failed,
+        _ => return None,
+    };
+    Some((name.to_owned(), outcome))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn verdicts_are_read_from_lines() {
+        assert_eq!(outcome("a.py::test_b[x] PASSED     [  7%]"), Some(("a.py::test_b[x]".into(), Outcome::Passed)));
+        assert_eq!(
+            outcome("a.py::b SKIPPED (old) [ 7%]"),
+            Some(("a.py::b".into(), Outcome::SkippedItself("(old)".into())))
+        );
+        assert_eq!(outcome("a.py::b ERROR [ 7%]"), Some(("a.py::b".into(), Outcome::Failed)));
+        assert_eq!(outcome("collected 14 items"), None);
+    }
+}

@@ -1,0 +1,58 @@
+//! Runs chronik-bench (release build) and reads its line of JSON.
+//!
+//! Invariants: a run with failed records is an error, and yields no figures.
+
+use anyhow::{Context, Result, ensure};
+use project::command::{command, output};
+use project::{results, workspace};
+use serde_json::Value;
+
+pub(crate) struct Figures(Value);
+
+impl Figures {
+    /// Returns the named number, or an error if the output lacks it.
+    pub(crate) fn number(&self, name: &str) -> Result<f64> {
+        self.maybe(name).with_context(|| format!("no {name} in {}", self.0))
+    }
+
+    /// Returns the named list, or an error if the output lacks it.
+    pub(crate) fn list(&self, name: &str) -> Result<&[Value]> {
+        let found = self.0.get(name).and_then(Value::as_array);
+        found.map(Vec::as_slice).with_context(|| format!("no list {name} in {}", self.0))
+    }
+
+    /// Returns the named number, or `None` if the output lacks it.
+    pub(crate) fn maybe(&self, name: &str) -> Option<f64> {
+        // Figures are either at the top level of the JSON, or in an object beside the configuration.
+        let inner = || self.0.as_object()?.values().find_map(|inner| inner.get(name));
+        self.0.get(name).or_else(inner)?.as_f64()
+    }
+}
+
+/// Runs chronik-bench once, with arguments that are separated by spaces.
+pub(crate) fn run(bootstrap: &str, arguments: &str) -> Result<Figures> {
+    let mut bench = command(workspace::release_binary("chronik-bench"), arguments.split_whitespace());
+    bench.args(["--bootstrap-servers", bootstrap, "--quiet", "--json", "-"]);
+    let figures = parse(&output(&mut bench)?)?;
+    ensure!(figures.number("failed")? == 0.0, "records failed: {}", figures.0);
+    Ok(figures)
+}
+
+fn parse(output: &str) -> Result<Figures> {
+    results::last_json(output).map(Figures)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_figure_is_found_at_the_top_or_one_below() {
+        let figures = parse("progress\n{\"a\": 1, \"figures\": {\"b\": 2, \"c\": null}}\n").expect("a line of JSON");
+        assert_eq!(figures.maybe("a"), Some(1.0));
+        assert_eq!(figures.maybe("b"), Some(2.0));
+        assert_eq!(figures.maybe("c"), None);
+        assert!(figures.number("d").is_err());
+        assert!(parse("nothing").is_err());
+    }
+}

@@ -1,0 +1,53 @@
+//! Measures brokers under load. `cargo xtask` forwards `versus`, `bench`, `failover` and `soak` to this program.
+//!
+//! Owns: the command line, and how a measured cluster is started. Each command has a module.
+//! Not here: the load (chronik-bench).
+
+mod bench;
+mod chronik_bench;
+mod failover;
+mod soak;
+mod statistics;
+mod topics;
+mod versus;
+
+use std::process::ExitCode;
+
+use anyhow::Result;
+use clap::Parser;
+use harness::broker::Options;
+use harness::cluster::Cluster;
+use project::command::{build_release, build_server};
+use project::workspace;
+
+#[derive(Parser)]
+#[command(name = "cargo xtask", bin_name = "cargo xtask")]
+enum Task {
+    /// Compares this broker with Apache Kafka under the same load, in turns.
+    Versus(versus::Options),
+    /// Runs a named benchmark of this broker, and stores the result in bench-results/.
+    Bench(bench::Options),
+    /// Kills or stops the leader of a loaded cluster again and again: measures how long clients wait.
+    Failover(failover::Options),
+    /// Loads a broker while clients and topics come and go: memory, open files and disk space must not grow.
+    Soak(soak::Options),
+}
+
+fn main() -> ExitCode {
+    let outcome = match Task::parse() {
+        Task::Versus(options) => versus::run(&options),
+        Task::Bench(options) => bench::run(&options),
+        Task::Failover(options) => failover::run(&options),
+        Task::Soak(options) => soak::run(&options),
+    };
+    outcome.inspect_err(|error| eprintln!("xtask: {error:#}")).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
+}
+
+fn build() -> Result<()> {
+    build_server().and_then(|()| build_release("chronik-bench")).map(drop)
+}
+
+/// Starts the server under test, with these `name=value` settings.
+fn start(port: u16, nodes: u16, settings: &[&str]) -> Result<Cluster> {
+    Cluster::chronik(&workspace::server(), &versus::disk::folder("chronik")?, port, nodes, |_| Options::with(settings))
+}

@@ -1,0 +1,215 @@
+//! Compares this broker with Apache Kafka, or with another build, under the same load. The brokers take turns, so that
+//! the ratios hold even on a noisy machine.
+//!
+//! Owns: the order of turns, the measurements around a turn, and the ratios.
+//! Invariants: both brokers run all the time, but only one has load; the turns go A B, B A, A B and so on. Turns at the
+//!   beginning are not measured, because a JVM more than doubles its speed in its first minute. Each ratio is taken
+//!   within a round; the result is the median over the rounds.
+//! Not here: the loads (`load`), the start of Apache Kafka (`kafka`), file systems (`disk`).
+//! Why ratios: absolute figures do not carry over to other machines, especially when measured on a shared one.
+
+mod cores;
+pub(crate) mod disk;
+mod kafka;
+mod load;
+mod ratio;
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use clap::Args;
+use harness::broker;
+use harness::cluster::Cluster;
+use harness::process::Process;
+use project::{results, workspace};
+use serde::Serialize;
+use serde_json::json;
+
+use crate::topics::Topics;
+use disk::{Disk, Mounted};
+use load::{Load, Outcome};
+use ratio::{Ratio, Row};
+
+const BASELINE_PORT: u16 = 27_192;
+const CHRONIK_PORT: u16 = 27_392;
+
+/// Arguments of `cargo xtask versus`.
+#[derive(Args, Clone, Serialize)]
+pub(crate) struct Options {
+    /// Load for both brokers.
+    #[arg(long, value_enum, default_value = "closed")]
+    load: Load,
+    /// Measured rounds; each broker has one turn in each.
+    #[arg(long, default_value_t = 4)]
+    rounds: u32,
+    /// Unmeasured rounds before the measured ones.
+    #[arg(long, default_value_t = 3)]
+    warm: u32,
+    /// Bytes of each value.
+    #[arg(long, default_value_t = 256)]
+    size: u64,
+    /// Records in a turn, for loads with a fixed number of records.
+    #[arg(long, default_value_t = 500_000)]
+    records: u64,
+    /// Seconds of a turn, for loads with a fixed duration.
+    #[arg(long, default_value_t = 10)]
+    seconds: u64,
+    /// Records outstanding, for `closed`; groups that commit, for `commit`; members of the group, for `rebalance`.
+    #[arg(long, default_value_t = 128)]
+    outstanding: u64,
+    /// Records per second, for `rdkafka` and `java` [default: as many as possible].
+    #[arg(long)]
+    rate: Option<u64>,
+    /// Brokers on each side. With more than one, each partition has up to 3 replicas, and 2 must be in sync.
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=5))]
+    nodes: u16,
+    /// Run all brokers on the first core, and the load on the others.
+    #[arg(long)]
+    one_core: bool,
+    /// Partitions of the topic.
+    #[arg(long, default_value_t = 4)]
+    partitions: u32,
+    /// Milliseconds to wait for a batch to fill, for `rdkafka` and `java`.
+    #[arg(long, default_value_t = 1)]
+    linger: u32,
+    /// Largest batch in bytes, for `rdkafka` and `java`.
+    #[arg(long, default_value_t = 16_384)]
+    batch: u32,
+    /// Codec of the batches, for `rdkafka`. The values are text that compresses as well as logs do.
+    #[arg(long, value_name = "CODEC", value_parser = ["gzip", "snappy", "lz4", "zstd"])]
+    compression: Option<String>,
+    /// Requests in flight from a client to each broker, for `rdkafka` and `java` [default: the client's own].
+    #[arg(long, value_name = "REQUESTS")]
+    in_flight: Option<u32>,
+    /// File system for each side's data, made for this run in an image of 10 GiB [default: that of the build folder].
+    /// Images on the disk stay in target/peers for the next run.
+    #[arg(long, value_enum)]
+    disk: Option<Disk>,
+    /// Compare with this server, another build of ours, instead of Apache Kafka. It runs with its defaults.
+    #[arg(long, value_name = "PATH", conflicts_with = "flush")]
+    baseline: Option<PathBuf>,
+    /// Make Kafka sync every append (`log.flush.interval.messages=1`), for the same durability as ours.
+    #[arg(long)]
+    flush: bool,
+    /// A setting of our broker (may be repeated).
+    #[arg(long = "set", value_name = "NAME=VALUE")]
+    settings: Vec<String>,
+    /// Do not store the result.
+    #[arg(long)]
+    no_store: bool,
+}
+
+/// One of the two clusters that are compared.
+struct Side {
+    name: &'static str,
+    cluster: Cluster,
+    /// Dropped after the cluster.
+    _disk: Option<Mounted>,
+}
+
+/// Runs all rounds, prints the ratios, and stores the result.
+pub(crate) fn run(options: &Options) -> Result<()> {
+    ensure!(options.rounds > 0, "at least one round");
+    let paced = matches!(options.load, Load::Rdkafka | Load::Java);
+    ensure!(
+        paced || options.rate.is_none(),
+        "--rate is for --load rdkafka and java: the others go as fast as they are answered"
+    );
+    ensure!(paced || options.in_flight.is_none(), "--in-flight is for --load rdkafka and java");
+    ensure!(options.load == Load::Rdkafka || options.compression.is_none(), "--compression is for --load rdkafka");
+    crate::build()?;
+    let sides = start(options)?;
+    let mut rows: [Vec<Row>; 2] = [Vec::new(), Vec::new()];
+    for round in 0..options.warm + options.rounds {
+        let order = if round % 2 == 0 { [0, 1] } else { [1, 0] };
+        for side in order {
+            let row = turn(options, &sides[side].cluster, round)?;
+            let measured = round.checked_sub(options.warm).map(|round| round + 1);
+            let label = measured.map_or_else(|| "warm-up".to_owned(), |round| format!("round {round}"));
+            println!("{label:<8} {:<12} {}", sides[side].name, row.line());
+            if measured.is_some() {
+                rows[side].push(row);
+            }
+        }
+    }
+    let [baseline, chronik] = sides.each_ref().map(|side| side.name);
+    let ratios = ratio::of(&rows[0], &rows[1]);
+    print_ratios(baseline, chronik, options.rounds, &ratios);
+    let result = json!({ "bench": "versus", "peer": baseline, "options": options, "ratios": ratios, "rounds": rows });
+    if options.no_store { Ok(()) } else { results::store_if_clean("versus", result) }
+}
+
+/// Starts the brokers of both sides.
+fn start(options: &Options) -> Result<[Side; 2]> {
+    let cores = cores::allowed()?;
+    if options.one_core {
+        ensure!(cores.len() > 1, "--one-core needs another core for the load");
+        cores::allow(&cores[..1])?;
+    }
+    // Disable the initial rebalance delay, as on the Kafka brokers. Only group loads set this, because builds without
+    // consumer groups reject the setting.
+    let no_delay = "group.initial.rebalance.delay.ms=0".to_owned();
+    let common = Vec::from_iter(options.load.is_of_groups().then_some(no_delay));
+    let side = |name, start: &dyn Fn(&Path) -> Result<Cluster>| {
+        let folder = disk::folder(name)?;
+        let _disk = options.disk.map(|disk| disk.mount(&folder)).transpose()?;
+        anyhow::Ok(Side { name, cluster: start(&folder)?, _disk })
+    };
+    let ours = |name, server: &Path, port, settings: &[String]| {
+        side(name, &|folder| Cluster::chronik(server, folder, port, options.nodes, |_| broker::Options::with(settings)))
+    };
+    let baseline = match &options.baseline {
+        Some(server) => ours("baseline", server, BASELINE_PORT, &common)?,
+        None => {
+            let name = if options.flush { "kafka-flush" } else { "kafka" };
+            side(name, &|folder| kafka::start(folder, BASELINE_PORT, options.nodes, options.flush))?
+        }
+    };
+    let chronik = ours("chronik", &workspace::server(), CHRONIK_PORT, &[&options.settings[..], &common].concat())?;
+    if options.one_core {
+        cores::allow(&cores[1..])?;
+    }
+    Ok([baseline, chronik])
+}
+
+/// Runs the load once against one side, on a new topic.
+fn turn(options: &Options, cluster: &Cluster, round: u32) -> Result<Row> {
+    let (bootstrap, topic) = (cluster.bootstrap(), format!("versus-{round}"));
+    let (replicas, partitions) = (options.nodes.min(3), i32::try_from(options.partitions)?);
+    let mut topics = Topics::at(&cluster.brokers[0])?;
+    topics.create(&topic, partitions, replicas)?;
+    Topics::at_each(cluster)?.iter_mut().try_for_each(|each| each.await_leaders(&topic, partitions, harness::PAUSE))?;
+    // Lets the leaders open their logs, and the other side remove its last topic.
+    std::thread::sleep(Duration::from_secs(1));
+    load::prepare(options, &bootstrap, &topic)?;
+    let (before, written_before) = (cluster.sum(Process::cpu_seconds)?, cluster.sum(Process::written_bytes)?);
+    let Outcome { msgs_per_s, p50_ms, p99_ms, records } = load::run(options, &bootstrap, &topic)?;
+    let cpu_seconds = cluster.sum(Process::cpu_seconds)? - before;
+    let written = (cluster.sum(Process::written_bytes)? - written_before) / f64::from(replicas);
+    let is_of_groups = options.load.is_of_groups();
+    // Commits and rebalances carry no values.
+    let size = (!is_of_groups).then_some(options.size as f64);
+    let row = Row {
+        msgs_per_s: Some(msgs_per_s),
+        mb_per_s: size.map(|size| msgs_per_s * size / 1e6),
+        p50_ms,
+        p99_ms,
+        cpu_s_per_gb: size.map(|size| cpu_seconds / (records * size / 1e9)),
+        cpu_us_each: is_of_groups.then_some(cpu_seconds / records * 1e6),
+        write_amplification: size.filter(|_| options.load.only_produces()).map(|size| written / (records * size)),
+        rss_mib: Some(cluster.sum(Process::resident_mib)?),
+    };
+    topics.delete(&topic)?;
+    Ok(row)
+}
+
+fn print_ratios(first: &str, second: &str, rounds: u32, ratios: &[Ratio]) {
+    println!("\n{second} over {first}, median of {rounds} paired rounds (min to max)");
+    for ratio in ratios {
+        println!(
+            "  {:<20} {:>12.2} {:>12.2}   x {:.2}  ({:.2} to {:.2})",
+            ratio.what, ratio.first, ratio.second, ratio.ratio, ratio.min, ratio.max
+        );
+    }
+}

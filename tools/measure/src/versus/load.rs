@@ -1,0 +1,173 @@
+//! The loads: the programs that run against a broker, and how their figures are read.
+//!
+//! Not here: figures of the broker's processes.
+
+use anyhow::{Context, Result, ensure};
+use clap::ValueEnum;
+use project::command::output;
+use project::install::kafka;
+use serde::Serialize;
+
+use super::Options;
+use crate::chronik_bench;
+
+/// Warm-up time at the start of a fixed-duration run. It is not measured.
+const RAMP_SECONDS: u64 = 2;
+
+/// The load of a turn.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Load {
+    /// A fixed number of records outstanding, each acknowledgement triggers the next; librdkafka, linger 0.
+    Closed,
+    /// librdkafka with batches, as fast as possible or at `--rate`.
+    Rdkafka,
+    /// Kafka's own ProducerPerformance.
+    Java,
+    /// Reading a backlog; librdkafka.
+    Consume,
+    /// 1,000 records a second to another topic, while a consumer reads a backlog of `--records` again and again.
+    Behind,
+    /// Groups of one member each, which commit an offset for each partition again and again. A message is a commit.
+    Commit,
+    /// A group whose members all join again and again; latency from the last join to the last assignment. A message is
+    /// a rebalance.
+    Rebalance,
+}
+
+impl Load {
+    pub(crate) fn only_produces(self) -> bool {
+        matches!(self, Load::Closed | Load::Rdkafka | Load::Java)
+    }
+
+    /// Whether the load measures consumer groups instead of records.
+    pub(crate) fn is_of_groups(self) -> bool {
+        matches!(self, Load::Commit | Load::Rebalance)
+    }
+}
+
+/// Figures that the load reports.
+pub(crate) struct Outcome {
+    /// Records per second.
+    pub msgs_per_s: f64,
+    /// Median latency, if the load reports it.
+    pub p50_ms: Option<f64>,
+    /// 99th percentile of the latency.
+    pub p99_ms: Option<f64>,
+    /// Number of records that the broker handled, including the warm-up.
+    pub records: f64,
+}
+
+/// Writes the backlog that a consume load will read; other loads need nothing.
+pub(crate) fn prepare(options: &Options, bootstrap: &str, topic: &str) -> Result<()> {
+    if matches!(options.load, Load::Consume | Load::Behind) {
+        let backlog = format!("--records {} --warm-up 0s --linger-ms 5 --concurrency 100000", options.records);
+        bench(options, bootstrap, topic, &backlog)?;
+    }
+    Ok(())
+}
+
+/// Runs the load of one turn.
+pub(crate) fn run(options: &Options, bootstrap: &str, topic: &str) -> Result<Outcome> {
+    match options.load {
+        Load::Closed => closed(options, bootstrap, topic, ""),
+        Load::Commit => closed(options, bootstrap, topic, "--client raw --mode commit"),
+        Load::Rebalance => closed(options, bootstrap, topic, "--client raw --mode rebalance"),
+        Load::Rdkafka => rdkafka(options, bootstrap, topic),
+        Load::Java => java(options, bootstrap, topic),
+        Load::Behind => behind(options, bootstrap, topic),
+        Load::Consume => consume(options, bootstrap, topic),
+    }
+}
+
+fn closed(options: &Options, bootstrap: &str, topic: &str, mode: &str) -> Result<Outcome> {
+    let Options { outstanding, seconds, .. } = options;
+    let arguments = format!("--concurrency {outstanding} --duration {seconds}s --warm-up {RAMP_SECONDS}s {mode}");
+    let mut figures = bench(options, bootstrap, topic, &arguments)?;
+    // The broker's CPU time includes the warm-up, so scale the record count to include it too.
+    figures.records *= (options.seconds + RAMP_SECONDS) as f64 / options.seconds as f64;
+    Ok(figures)
+}
+
+fn rdkafka(options: &Options, bootstrap: &str, topic: &str) -> Result<Outcome> {
+    let Options { records, linger, batch, .. } = options;
+    let mut arguments = format!("--records {records} --warm-up 0s --linger-ms {linger} --batch-bytes {batch}");
+    arguments += &options.rate.map_or(" --concurrency 100000".into(), |rate| format!(" --rate {rate}"));
+    arguments.extend(options.in_flight.map(|requests| format!(" --in-flight {requests}")));
+    arguments.extend(options.compression.as_ref().map(|codec| format!(" --compression {codec}")));
+    bench(options, bootstrap, topic, &arguments)
+}
+
+fn consume(options: &Options, bootstrap: &str, topic: &str) -> Result<Outcome> {
+    let mut figures = bench(options, bootstrap, topic, &format!("--mode consume --records {}", options.records))?;
+    (figures.p50_ms, figures.p99_ms) = (None, None);
+    Ok(figures)
+}
+
+fn behind(options: &Options, bootstrap: &str, topic: &str) -> Result<Outcome> {
+    let steady = format!("--rate 1000 --duration {}s --warm-up {RAMP_SECONDS}s --delete-topic", options.seconds);
+    std::thread::scope(|scope| {
+        let producer = scope.spawn(|| bench(options, bootstrap, &format!("{topic}-new"), &steady));
+        let (mut records, mut seconds) = (0.0, 0.0);
+        while !producer.is_finished() {
+            let pass = consume(options, bootstrap, topic)?;
+            (records, seconds) = (records + pass.records, seconds + pass.records / pass.msgs_per_s);
+        }
+        // The latency is the producer's, and the rate is the consumer's: what one gains, the other may lose.
+        let produced = producer.join().ok().context("the producer's thread panicked")??;
+        Ok(Outcome { msgs_per_s: records / seconds, records, ..produced })
+    })
+}
+
+fn java(options: &Options, bootstrap: &str, topic: &str) -> Result<Outcome> {
+    let Options { records, size, linger, batch, .. } = options;
+    let rate = options.rate.map_or_else(|| "-1".to_owned(), |rate| rate.to_string());
+    let mut arguments = format!("--topic {topic} --num-records {records} --record-size {size} --throughput {rate}");
+    arguments += &format!(" --command-property acks=all linger.ms={linger} batch.size={batch}");
+    arguments.extend(options.in_flight.map(|requests| format!(" max.in.flight.requests.per.connection={requests}")));
+    let printed = output(kafka::tool("ProducerPerformance", bootstrap)?.args(arguments.split(' ')))?;
+    let last =
+        printed.lines().rfind(|line| line.contains("99.9th")).with_context(|| format!("no summary in\n{printed}"))?;
+    let outcome = summary(last).with_context(|| last.to_owned())?;
+    ensure!(outcome.records == options.records as f64, "not every record was sent:\n{printed}");
+    Ok(outcome)
+}
+
+/// Parses the summary: `500000 records sent, 77000.5 records/sec (...), ..., 5 ms 50th, ..., 99 ms 99th, ...`
+fn summary(line: &str) -> Option<Outcome> {
+    let before =
+        |words: &str| line.split(words).next()?.rsplit([' ', ',']).find(|word| !word.is_empty())?.parse::<f64>().ok();
+    Some(Outcome {
+        records: before(" records sent")?,
+        msgs_per_s: before(" records/sec")?,
+        p50_ms: before(" ms 50th"),
+        p99_ms: before(" ms 99th"),
+    })
+}
+
+/// Runs chronik-bench with these arguments.
+fn bench(options: &Options, bootstrap: &str, topic: &str, arguments: &str) -> Result<Outcome> {
+    let common = format!("--topic {topic} --partitions {} --message-size {}", options.partitions, options.size);
+    let figures = chronik_bench::run(bootstrap, &format!("{common} {arguments}"))?;
+    Ok(Outcome {
+        msgs_per_s: figures.number("msgs_per_s")?,
+        p50_ms: figures.maybe("p50_ms"),
+        p99_ms: figures.maybe("p99_ms"),
+        records: figures.number("messages")?,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_summary_of_kafkas_producer_is_read() {
+        let line = "500000 records sent, 77041.6 records/sec (18.81 MB/sec), 10.12 ms avg latency, 310.00 ms max latency, 5 ms 50th, \
+                    30 ms 95th, 99 ms 99th, 150 ms 99.9th.";
+        let outcome = summary(line).expect("a summary");
+        assert_eq!((outcome.records, outcome.msgs_per_s), (500_000.0, 77_041.6));
+        assert_eq!((outcome.p50_ms, outcome.p99_ms), (Some(5.0), Some(99.0)));
+        assert!(summary("nothing").is_none());
+    }
+}

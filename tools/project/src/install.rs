@@ -1,0 +1,41 @@
+//! Installs the third-party programs that the tests use.
+//!
+//! Owns: `target/kafka-tools` (Kafka's jars), `target/clients` (a Python environment), and Debian packages, if we may
+//!   install them.
+//! Invariants: installation is idempotent. If something cannot be installed, the error gives the command to run by
+//!   hand.
+//! Not here: the use of these programs (tests/black_box, tools/clients, tools/measure).
+//! Why: to pass the gate, a clone of the repository and a Rust toolchain with a C compiler must be enough.
+
+mod debian;
+pub mod kafka;
+pub mod python;
+
+use std::fs;
+use std::path::Path;
+
+use anyhow::{Context, Result};
+pub use debian::{Need, ensure_packages};
+
+use crate::workspace;
+
+/// Installs everything that the gate needs.
+pub fn all() -> Result<()> {
+    ensure_packages(Need::Build)?;
+    ensure_packages(Need::Clients)?;
+    ensure_packages(Need::FileSystems)?;
+    kafka::install()?;
+    python::environment("clients", "tests/requirements.txt")
+}
+
+/// Empties `folder` and calls `install` to fill it, unless that was already done for the same `recipe`.
+pub fn once(folder: &Path, recipe: &str, install: impl FnOnce() -> Result<()>) -> Result<()> {
+    let stamp = folder.join(".installed");
+    if fs::read_to_string(&stamp).is_ok_and(|installed| installed == recipe) {
+        return Ok(());
+    }
+    println!("installing {}", folder.display());
+    workspace::empty_folder(folder.to_owned())?;
+    install()?;
+    fs::write(&stamp, recipe).with_context(|| stamp.display().to_string())
+}

@@ -1,0 +1,110 @@
+//! Debian packages: what each is needed for, how to detect that it is missing, and its installation.
+//!
+//! Invariants: apt is not called if nothing is missing.
+//! Not here: other distributions. On those, the error lists the missing packages by their Debian names.
+
+use std::path::Path;
+
+use anyhow::{Context, Result, bail};
+
+use crate::command::{command, exists, quietly};
+
+/// What a package is needed for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Need {
+    /// To compile the workspace (librdkafka's C sources come inside a crate).
+    Build,
+    /// To run the third-party clients and the fault tests.
+    Clients,
+    /// To build the clients' own test suites.
+    Suites,
+    /// To run a virtual machine whose power can be cut.
+    PowerCut,
+    /// To make file systems in images.
+    FileSystems,
+}
+
+/// How to detect that a package is installed.
+#[derive(Clone, Copy)]
+enum Probe {
+    Program(&'static str),
+    File(&'static str),
+    PythonModule(&'static str),
+    /// For a package whose files have different paths on different processors.
+    Package(&'static str),
+}
+
+const PACKAGES: [(Need, &str, Probe); 22] = [
+    (Need::Build, "git", Probe::Program("git")),
+    (Need::Build, "make", Probe::Program("make")),
+    (Need::Build, "gcc", Probe::Program("gcc")),
+    (Need::Build, "g++", Probe::Program("g++")),
+    (Need::Build, "zlib1g-dev", Probe::File("/usr/include/zlib.h")),
+    (Need::Clients, "kcat", Probe::Program("kcat")),
+    (Need::Clients, "default-jre-headless", Probe::Program("java")),
+    (Need::Clients, "maven", Probe::Program("mvn")),
+    (Need::Clients, "python3-venv", Probe::PythonModule("ensurepip")),
+    (Need::Clients, "e2fsprogs", Probe::File("/sbin/mkfs.ext4")),
+    (Need::Clients, "rsyslog-kafka", Probe::Package("rsyslog-kafka")),
+    (Need::Clients, "util-linux", Probe::Program("unshare")),
+    (Need::Clients, "iproute2", Probe::File("/sbin/ip")),
+    (Need::Clients, "nftables", Probe::File("/usr/sbin/nft")),
+    (Need::Clients, "libfuse3-dev", Probe::File("/usr/include/fuse3/fuse.h")),
+    (Need::Suites, "rapidjson-dev", Probe::File("/usr/include/rapidjson/rapidjson.h")),
+    (Need::Suites, "default-jdk-headless", Probe::Program("javac")),
+    (Need::Clients, "golang-go", Probe::Program("go")),
+    (Need::Suites, "npm", Probe::Program("npm")),
+    (Need::PowerCut, "user-mode-linux", Probe::Program("linux.uml")),
+    (Need::PowerCut, "dmsetup", Probe::File("/sbin/dmsetup")),
+    (Need::FileSystems, "xfsprogs", Probe::File("/sbin/mkfs.xfs")),
+];
+
+/// Installs the missing packages. If that is not possible, the error gives the command to run by hand.
+pub fn ensure_packages(need: Need) -> Result<()> {
+    let missing: Vec<&str> = PACKAGES
+        .iter()
+        .filter(|(for_what, _, probe)| *for_what == need && !is_there(*probe))
+        .map(|row| row.1)
+        .collect();
+    install(&missing)
+}
+
+fn install(missing: &[&str]) -> Result<()> {
+    if missing.is_empty() {
+        return Ok(());
+    }
+    let by_hand = format!("apt-get install -y --no-install-recommends {}", missing.join(" "));
+    let Some(prefix) = exists("apt-get").then(may_install).flatten() else {
+        bail!("missing: {}. As root: {by_hand}", missing.join(" "));
+    };
+    println!("installing {}", missing.join(" "));
+    let apt = |arguments: &[&str]| {
+        let words: Vec<&str> = prefix.iter().chain(&["apt-get"]).chain(arguments).copied().collect();
+        let mut apt = command(words[0], &words[1..]);
+        quietly(apt.env("DEBIAN_FRONTEND", "noninteractive"))
+    };
+    let arguments = [&["install", "-y", "-q", "--no-install-recommends"][..], missing].concat();
+    // If this fails, the package lists may be missing or old, as on a fresh machine.
+    apt(&arguments).or_else(|_| apt(&["update", "-q"]).and_then(|()| apt(&arguments))).with_context(|| by_hand.clone())
+}
+
+/// Returns the command prefix that `apt-get` needs: `sudo`, or an empty prefix for root. Returns `None` if this user
+/// cannot install packages.
+fn may_install() -> Option<&'static [&'static str]> {
+    if quietly(&mut command("test", ["-w", "/var/lib/dpkg/lock"])).is_ok() {
+        Some(&[])
+    } else if exists("sudo") && quietly(&mut command("sudo", ["-n", "true"])).is_ok() {
+        Some(&["sudo", "-n"])
+    } else {
+        None
+    }
+}
+
+fn is_there(probe: Probe) -> bool {
+    match probe {
+        Probe::Program(name) => exists(name),
+        Probe::File(path) => Path::new(path).exists(),
+        Probe::Package(name) => Path::new(&format!("/var/lib/dpkg/info/{name}.md5sums")).exists(),
+        Probe::PythonModule(module) => quietly(&mut command("python3", ["-c", &format!("import {module}")])).is_ok(),
+    }
+}

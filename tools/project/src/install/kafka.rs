@@ -1,0 +1,88 @@
+//! Downloads Apache Kafka's jars from Maven Central, as listed in tests/kafka-tools/pom.xml, and runs its programs.
+//!
+//! Invariants: if the pom has changed since the jars were downloaded, the folder is emptied and filled again.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+
+use crate::command::{command, exists, quietly};
+use crate::workspace;
+
+const POM: &str = "tests/kafka-tools/pom.xml";
+const COPY: &str = "org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy-dependencies";
+
+/// Kafka's tools log only warnings and errors, to standard error.
+const LOGGING: &str = "rootLogger.level=warn
+rootLogger.appenderRef.s.ref=S
+appender.s.type=Console
+appender.s.name=S
+appender.s.target=SYSTEM_ERR
+appender.s.layout.type=PatternLayout
+appender.s.layout.pattern=%d %p %c{1} %m%n
+";
+
+/// The folder with the jars and `log4j2.properties`.
+pub fn jars() -> PathBuf {
+    workspace::target().join("kafka-tools")
+}
+
+/// Downloads the jars, unless they are up to date.
+pub fn install() -> Result<()> {
+    super::once(&jars(), &workspace::read(POM)?, || {
+        fetch_jars(&workspace::root().join(POM), &jars())?;
+        Ok(fs::write(jars().join("log4j2.properties"), LOGGING)?)
+    })
+}
+
+/// Downloads the jars that a pom lists, and their dependencies, into a folder.
+pub fn fetch_jars(pom: &Path, folder: &Path) -> Result<()> {
+    let mut maven = command("mvn", ["-q", "-B", "-f"]);
+    maven.arg(pom).arg(COPY).arg(format!("-DoutputDirectory={}", folder.display()));
+    quietly(maven.arg("-DincludeScope=runtime"))
+}
+
+/// The Kafka release of the jars.
+pub fn version() -> Result<String> {
+    pom_property(&workspace::read(POM)?, "kafka.version")
+}
+
+pub fn pom_property(pom: &str, name: &str) -> Result<String> {
+    let value = pom.split_once(&format!("<{name}>")).and_then(|(_, rest)| rest.split_once('<'));
+    value.map(|(value, _)| value.to_owned()).with_context(|| format!("the pom has no {name}"))
+}
+
+/// The command for a JVM with these flags. Its class path is `first`, which is empty or ends with a colon, and Kafka's
+/// jars.
+pub fn java(flags: &[&str], first: &str) -> Result<Command> {
+    ensure!(exists("java"), "java is not installed: cargo xtask tools");
+    let (mut java, jars) = (command("java", flags), jars().display().to_string());
+    java.arg(format!("-Dlog4j2.configurationFile={jars}/log4j2.properties")).args(["-cp", &format!("{first}{jars}/*")]);
+    Ok(java)
+}
+
+/// The command for one of Kafka's tools, with the JVM flags of `kafka-run-class.sh`. `class` is relative to
+/// `org.apache.kafka.tools`.
+pub fn tool(class: &str, bootstrap: &str) -> Result<Command> {
+    let flags = ["-Xmx512m", "-server", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:MaxInlineLevel=15"];
+    let mut java = java(&flags, "")?;
+    java.arg(format!("org.apache.kafka.tools.{class}")).args(["--bootstrap-server", bootstrap]);
+    Ok(java)
+}
+
+/// Creates a folder with `bin/kafka-topics.sh`, as in Kafka's own distribution: other projects' tests call that script.
+pub fn scripts() -> Result<PathBuf> {
+    let home = jars().join("scripts");
+    let script = home.join("bin/kafka-topics.sh");
+    fs::create_dir_all(script.parent().expect("it lies in bin"))?;
+    let (jars, class) = (jars().display().to_string(), "org.apache.kafka.tools.TopicCommand");
+    let java = format!(
+        "java -Xmx256m -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Dlog4j2.configurationFile={jars}/log4j2.properties"
+    );
+    fs::write(&script, format!("#!/bin/sh\nexec {java} -cp '{jars}/*' {class} \"$@\"\n"))?;
+    fs::set_permissions(&script, fs::Permissions::from_mode(0o755))?;
+    Ok(home)
+}

@@ -1,0 +1,24 @@
+//! Installs Python clients in environments below the build folder.
+//!
+//! Invariants: if the requirements have changed since an environment was created, it is created again.
+
+use std::path::Path;
+
+use anyhow::Result;
+
+use crate::command::{command, quietly};
+use crate::workspace;
+
+/// Creates a virtual environment from a requirements file, unless it is up to date.
+pub fn environment(name: &str, requirements: &str) -> Result<()> {
+    let folder = workspace::target().join(name);
+    super::once(&folder, &workspace::read(requirements)?, || {
+        quietly(command("python3", ["-m", "venv"]).arg(&folder))?;
+        quietly(pip(&folder.join("bin/python"), "install").args(["-r", requirements]))
+    })
+}
+
+/// The command for one of pip's subcommands.
+pub fn pip(python: &Path, subcommand: &str) -> std::process::Command {
+    command(python, ["-m", "pip", subcommand, "-q", "--disable-pip-version-check"])
+}

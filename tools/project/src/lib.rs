@@ -1,0 +1,9 @@
+//! What xtask and the tools that it starts share: the paths of this checkout, running cargo and other programs,
+//! installing third-party programs, and storing results.
+//!
+//! Invariants: this package builds in seconds and without C libraries, as xtask must.
+
+pub mod command;
+pub mod install;
+pub mod results;
+pub mod workspace;

@@ -1,0 +1,108 @@
+//! Stores results of benchmarks: one line of JSON for each command, in bench-results/.
+//!
+//! Invariants: each line names the commit that was measured. Nothing is stored from a tree with uncommitted changes.
+//! Not here: measuring.
+
+use std::fs;
+
+use anyhow::{Context, Result, ensure};
+use serde_json::{Value, json};
+
+use crate::command::{command, output};
+use crate::workspace;
+
+/// The last line of a program's output that is a JSON object.
+pub fn last_json(output: &str) -> Result<Value> {
+    let line = output.lines().rfind(|line| line.starts_with('{'));
+    Ok(serde_json::from_str(line.with_context(|| format!("no line of JSON in\n{output}"))?)?)
+}
+
+/// Whether the tree has no uncommitted changes. Results in bench-results/ do not count.
+fn tree_is_clean() -> Result<bool> {
+    let changed = output(&mut command("git", ["status", "--porcelain", "--", ".", ":!bench-results"]))?;
+    Ok(changed.trim().is_empty())
+}
+
+/// Returns an error if the tree has uncommitted changes.
+pub fn require_clean_tree() -> Result<()> {
+    ensure!(tree_is_clean()?, "the tree has changes: a result must name the commit that it measured");
+    Ok(())
+}
+
+/// Stores a result as [`store`] does. If the tree has uncommitted changes, prints that the result is not stored.
+pub fn store_if_clean(file: &str, what: Value) -> Result<()> {
+    if tree_is_clean()? {
+        return store(file, what);
+    }
+    println!("not stored: the tree has changes");
+    Ok(())
+}
+
+/// Stores a result in `bench-results/<file>.jsonl`, replacing the previous result of the same command.
+pub fn store(file: &str, what: Value) -> Result<()> {
+    require_clean_tree()?;
+    let mut line = json!({
+        "commit": output(&mut command("git", ["rev-parse", "HEAD"]))?.trim(),
+        "date": output(&mut command("date", ["-u", "+%FT%TZ"]))?.trim(),
+        "machine": machine()?,
+    });
+    let fields = line.as_object_mut().expect("an object was just made");
+    fields.extend(what.as_object().context("a run is an object")?.clone());
+    let folder = workspace::root().join("bench-results");
+    fs::create_dir_all(&folder)?;
+    let path = folder.join(format!("{file}.jsonl"));
+    let stored = if path.exists() { fs::read_to_string(&path)? } else { String::new() };
+    fs::write(&path, replace(&stored, &line)?).with_context(|| path.display().to_string())?;
+    println!("stored in bench-results/{file}.jsonl");
+    Ok(())
+}
+
+/// Removes the lines of `stored` that came from the same command as `new`, and appends `new`.
+fn replace(stored: &str, new: &Value) -> Result<String> {
+    let mut lines = String::new();
+    for line in stored.lines() {
+        if command_of(serde_json::from_str(line)?) != command_of(new.clone()) {
+            lines += &format!("{line}\n");
+        }
+    }
+    Ok(format!("{lines}{new}\n"))
+}
+
+/// Reduces a result to the fields that identify its command. Drops the commit, date and machine, the measurements, the
+/// number and length of rounds, and unset options.
+fn command_of(result: Value) -> Value {
+    const IGNORED: [&str; 9] = ["commit", "date", "machine", "result", "ratios", "gaps", "rounds", "warm", "seconds"];
+    let Value::Object(fields) = result else { return result };
+    let counts = |(name, value): &(String, Value)| !IGNORED.contains(&&**name) && !value.is_null() && *value != false;
+    fields.into_iter().filter(counts).map(|(name, value)| (name, command_of(value))).collect()
+}
+
+/// Describes the machine, so that results can be compared: processor, cores, memory, kernel, file system.
+fn machine() -> Result<Value> {
+    let cpu_info = fs::read_to_string("/proc/cpuinfo")?;
+    let model = cpu_info.lines().find_map(|line| line.strip_prefix("model name")).unwrap_or_default();
+    let memory_info = fs::read_to_string("/proc/meminfo")?;
+    let memory = memory_info.lines().find_map(|line| line.strip_prefix("MemTotal:")).unwrap_or_default();
+    let kib: u64 = memory.trim().trim_end_matches(" kB").parse().unwrap_or(0);
+    let file_system = output(command("stat", ["-f", "-c", "%T"]).arg(workspace::target()))?;
+    Ok(json!({
+        "cpu": model.trim_start_matches([' ', '\t', ':']),
+        "cores": std::thread::available_parallelism()?.get(),
+        "memory_gib": kib >> 20,
+        "kernel": output(&mut command("uname", ["-r"]))?.trim(),
+        "file_system": file_system.trim(),
+    }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_result_replaces_only_that_of_the_same_command() {
+        let old = json!({ "commit": "a", "options": { "load": "closed", "rounds": 3 }, "ratios": [1] });
+        let other = json!({ "commit": "a", "options": { "load": "java", "rounds": 3 }, "ratios": [2] });
+        let new = json!({ "commit": "b", "options": { "load": "closed", "rounds": 4, "disk": null }, "ratios": [3] });
+        assert_eq!(replace(&format!("{old}\n{other}\n"), &new).unwrap(), format!("{other}\n{new}\n"));
+    }
+}

@@ -1,0 +1,58 @@
+//! Paths of the repository root and the build folder, and the files that git tracks.
+//!
+//! Invariants: every path is absolute; nothing here depends on the current folder.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+
+use crate::command::{capture, command};
+
+/// The repository root.
+pub fn root() -> PathBuf {
+    let package = Path::new(env!("CARGO_MANIFEST_DIR"));
+    package.ancestors().nth(2).expect("this package lies two folders below the root").to_path_buf()
+}
+
+/// Cargo's build folder. Tasks also put their downloads and builds there.
+pub fn target() -> PathBuf {
+    std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root().join("target"), |dir| root().join(dir))
+}
+
+/// Path of a workspace binary built by `cargo build --release`.
+pub fn release_binary(name: &str) -> PathBuf {
+    target().join("release").join(name)
+}
+
+/// Path of a workspace binary built by `cargo build --profile gate`.
+pub fn gate_binary(name: &str) -> PathBuf {
+    target().join("gate").join(name)
+}
+
+/// The server under test: the release build, unless `CHRONIK_TEST_SERVER` names another one.
+pub fn server() -> PathBuf {
+    std::env::var_os("CHRONIK_TEST_SERVER").map_or_else(|| release_binary("chronik-server"), Into::into)
+}
+
+/// Reads a text file. A relative path begins at the repository root.
+pub fn read(path: impl AsRef<Path>) -> Result<String> {
+    fs::read_to_string(root().join(&path)).with_context(|| path.as_ref().display().to_string())
+}
+
+/// Creates a folder, or empties it if it exists.
+pub fn empty_folder(folder: PathBuf) -> Result<PathBuf> {
+    let emptied = if folder.exists() { fs::remove_dir_all(&folder) } else { Ok(()) };
+    emptied.and_then(|()| fs::create_dir_all(&folder)).with_context(|| folder.display().to_string())?;
+    Ok(folder)
+}
+
+/// Every file of the working tree that git tracks or would track, relative to the root, in order.
+pub fn files() -> Result<Vec<PathBuf>> {
+    let names = capture(&mut command("git", ["ls-files", "--cached", "--others", "--exclude-standard", "-z"]))?;
+    let mut files: Vec<PathBuf> = names.split('\0').filter(|name| !name.is_empty()).map(PathBuf::from).collect();
+    files.retain(|file| root().join(file).is_file());
+    files.sort();
+    files.dedup();
+    Ok(files)
+}
