@@ -1,8 +1,8 @@
 //! Kills, freezes and restarts brokers under load, one fault at a time. No acknowledged record is lost, duplicated or
 //! reordered, no deleted record comes back, and all replicas are equal, byte for byte.
 //!
-//! By default, each kind of fault happens once. With `CHRONIK_CAMPAIGN_HANDS=10` (`cargo xtask campaign --hands 10`),
-//! there are ten rounds ("hands"), each with the fourteen faults in `HAND`. `CHRONIK_CAMPAIGN_SEED` reproduces the
+//! By default, each kind of fault happens once. With `CHRONIK_CAMPAIGN_ROUNDS=10` (`cargo xtask campaign --rounds 10`),
+//! there are ten rounds, each with the fourteen faults in `ROUND`. `CHRONIK_CAMPAIGN_SEED` reproduces the
 //! order, the victims and the pauses.
 
 use std::time::{Duration, Instant};
@@ -43,35 +43,35 @@ enum Fault {
     Roll,
 }
 
-/// Number of times that each fault occurs in one round ("hand").
-const HAND: [(Fault, usize); 5] =
+/// Number of times that each fault occurs in one round.
+const ROUND: [(Fault, usize); 5] =
     [(Fault::LeaderDies, 5), (Fault::OneDies, 5), (Fault::AllDie, 1), (Fault::Freeze, 2), (Fault::Roll, 1)];
 
 #[test]
 fn acknowledged_records_keep_their_offsets_on_every_replica_after_broker_faults() {
-    let hands = number_from_environment("CHRONIK_CAMPAIGN_HANDS");
+    let rounds = number_from_environment("CHRONIK_CAMPAIGN_ROUNDS");
     let mut random = random_from_environment("CHRONIK_CAMPAIGN_SEED");
     let mut campaign = Campaign::start(&mut random);
-    for fault in deal(hands, &mut random) {
+    for fault in draw(rounds, &mut random) {
         campaign.pumps.iter().for_each(|pump| pump.advance(200));
         std::thread::sleep(Duration::from_millis(random.random_range(0..700)));
         let started = Instant::now();
-        let what = campaign.suffer(fault, hands.is_some(), &mut random);
+        let what = campaign.suffer(fault, rounds.is_some(), &mut random);
         campaign.pumps.iter().for_each(|pump| pump.advance_each(1));
         let acknowledged: i64 = campaign.pumps.iter().map(Pump::acknowledged).sum();
-        println!("{what}; all goes on after {:.1?}, {acknowledged} acknowledged", started.elapsed());
+        println!("{what}; all producers resumed after {:.1?}, {acknowledged} acknowledged", started.elapsed());
     }
     campaign.finish();
 }
 
-/// Returns the faults for all rounds ("hands"), shuffled within each round.
-fn deal(hands: Option<u32>, random: &mut SmallRng) -> Vec<Fault> {
+/// Returns the faults for all rounds, shuffled within each round.
+fn draw(rounds: Option<u32>, random: &mut SmallRng) -> Vec<Fault> {
     let mut faults = Vec::new();
-    for _ in 0..hands.unwrap_or(1) {
-        let each = HAND.iter().map(|(fault, count)| vec![*fault; if hands.is_some() { *count } else { 1 }]);
-        let mut hand: Vec<Fault> = each.flatten().collect();
-        hand.shuffle(random);
-        faults.extend(hand);
+    for _ in 0..rounds.unwrap_or(1) {
+        let each = ROUND.iter().map(|(fault, count)| vec![*fault; if rounds.is_some() { *count } else { 1 }]);
+        let mut round: Vec<Fault> = each.flatten().collect();
+        round.shuffle(random);
+        faults.extend(round);
     }
     faults
 }
@@ -112,7 +112,7 @@ impl Campaign {
                 self.pumps.iter().for_each(|pump| pump.advance_each(1));
                 let without = killed.elapsed();
                 self.cluster.launch(&[victim]);
-                format!("{victim}, who led, died; the others took over within {without:.1?}")
+                format!("leader {victim} died; the others took over within {without:.1?}")
             }
             Fault::OneDies => {
                 let victim = *NODES.choose(random).expect("three");
@@ -135,7 +135,7 @@ impl Campaign {
                 self.cluster[victim].signal(libc::SIGSTOP);
                 std::thread::sleep(time);
                 self.cluster[victim].signal(libc::SIGCONT);
-                format!("{victim}, who led, stood still for {time:.1?}")
+                format!("leader {victim} was frozen for {time:.1?}")
             }
             Fault::Roll => {
                 let mut order = NODES;

@@ -1,7 +1,7 @@
 //! Cuts the network between brokers, in one direction or both, and then heals it. A leader that is cut off must not
 //! show its unreplicated records to consumers.
 //!
-//! By default, the cuts in `ALWAYS` and one of `OTHERS` happen. `CHRONIK_CAMPAIGN_HANDS` (`cargo xtask campaign`) makes
+//! By default, the cuts in `ALWAYS` and one of `OTHERS` happen. `CHRONIK_CAMPAIGN_ROUNDS` (`cargo xtask campaign`) makes
 //! all cuts happen that many times.
 
 use std::time::{Duration, Instant};
@@ -61,7 +61,7 @@ fn network_cuts_lose_no_acknowledged_record_and_expose_no_uncommitted_one() {
     let settings = [("request.timeout.ms", "3000")];
     let pump = Pump::start_with(&bootstrap, TOPIC, &[0; PARTITIONS], random.random(), &settings);
     let reader = Reader::start(&bootstrap, TOPIC, PARTITIONS);
-    for cut in deal(&mut random) {
+    for cut in draw(&mut random) {
         pump.advance_each(50);
         cluster.await_in_sync(&NODES);
         let partition = random.random_range(0..PARTITIONS as i32);
@@ -89,12 +89,12 @@ fn network_cuts_lose_no_acknowledged_record_and_expose_no_uncommitted_one() {
     println!("{} records, the same on all replicas", cluster.finish_alike(&[(TOPIC, ends)]));
 }
 
-fn deal(random: &mut SmallRng) -> Vec<Cut> {
+fn draw(random: &mut SmallRng) -> Vec<Cut> {
     let mut others = OTHERS.to_vec();
     others.shuffle(random);
-    match number_from_environment("CHRONIK_CAMPAIGN_HANDS") {
+    match number_from_environment("CHRONIK_CAMPAIGN_ROUNDS") {
         None => [&ALWAYS[..], &others[..1]].concat(),
-        Some(hands) => [&ALWAYS[..], &others[..]].concat().repeat(hands as usize),
+        Some(rounds) => [&ALWAYS[..], &others[..]].concat().repeat(rounds as usize),
     }
 }
 

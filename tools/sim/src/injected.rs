@@ -1,6 +1,6 @@
 //! Bugs that can be injected into a broker, its disk or its network, to show that the simulator finds them.
 //!
-//! *Invariants*: a row of [`BUGS`] is the only way to inject a bug, and it is also the bug's test (`--find-planted`).
+//! *Invariants*: a row of [`BUGS`] is the only way to inject a bug, and it is also the bug's test (`--find-injected`).
 
 mod table;
 

@@ -46,10 +46,10 @@ struct Cli {
     /// Searches the seeds from A up to, but not including, B.
     #[arg(long, group = "which", value_name = "A..B", value_parser = range)]
     seeds: Option<Range<u64>>,
-    /// Injects each bug, or only that of --bug, into the mix that aims at it. One of the bug's checkers must fail
-    /// within this many seeds, and that seed must pass without the bug.
-    #[arg(long, group = "which", value_name = "SEEDS", conflicts_with = "aim")]
-    find_planted: Option<u64>,
+    /// Injects each fault, or only that of --inject, into the mix that aims at it. One of the fault's checkers must
+    /// fail within this many seeds, and that seed must pass without the fault.
+    #[arg(long, group = "which", value_name = "SEEDS", conflicts_with = "aim", alias = "find-planted")]
+    find_injected: Option<u64>,
     /// Forces features into the mix.
     #[arg(long, value_name = "FEATURE", value_delimiter = ',')]
     with: Vec<Feature>,
@@ -65,10 +65,10 @@ struct Cli {
     /// Short for `--with groups`.
     #[arg(long)]
     groups: bool,
-    /// Injects a bug, which the run should find.
-    #[arg(long, value_name = "NAME", value_parser = injected::named)]
+    /// Injects a deliberate fault, which the run should find.
+    #[arg(long = "inject", alias = "bug", value_name = "NAME", value_parser = injected::named)]
     bug: Option<&'static Bug>,
-    /// Uses the mix that aims at this bug, without injecting it.
+    /// Uses the mix that aims at this fault, without injecting it.
     #[arg(long, value_name = "NAME", value_parser = injected::named)]
     aim: Option<&'static Bug>,
     /// Ends a run after this many steps of virtual time.
@@ -110,7 +110,7 @@ impl Options {
     fn command(&self, seed: u64) -> String {
         let features = [("with", &self.with), ("without", &self.without)];
         let features = features.into_iter().flat_map(|(flag, all)| all.iter().map(move |it| format!("--{flag} {it} ")));
-        let bugs = [("aim", self.aim), ("bug", self.bug)];
+        let bugs = [("aim", self.aim), ("inject", self.bug)];
         let bugs = bugs.into_iter().filter_map(|(flag, bug)| Some(format!("--{flag} {} ", bug?.name)));
         format!("cargo xtask sim {}--seed {seed}", features.chain(bugs).collect::<String>())
     }
@@ -121,7 +121,7 @@ impl Options {
 }
 
 fn main() -> ExitCode {
-    let Cli { seed, seeds, find_planted, mut with, without, cluster, compacted, groups, bug, aim, steps, log } =
+    let Cli { seed, seeds, find_injected, mut with, without, cluster, compacted, groups, bug, aim, steps, log } =
         Cli::parse();
     let short = [(cluster, Feature::Cluster), (compacted, Feature::Compaction), (groups, Feature::Groups)];
     with.extend(short.into_iter().filter_map(|(is_given, feature)| is_given.then_some(feature)));
@@ -133,7 +133,7 @@ fn main() -> ExitCode {
         // A panic is reported as the failure of its seed.
         std::panic::set_hook(Box::new(|_| {}));
     }
-    let has_passed = match (seed, seeds, find_planted) {
+    let has_passed = match (seed, seeds, find_injected) {
         (Some(seed), _, _) => replay(&options, seed),
         (None, Some(seeds), _) => search_for_failures(&options, seeds),
         (None, None, Some(seeds_max)) => find_bugs(&options, seeds_max),
@@ -168,7 +168,7 @@ fn find_bugs(options: &Options, seeds_max: u64) -> bool {
     let found = search::in_parallel(bugs, |bug| {
         find_bug(options, bug, seeds_max).map(|how| println!("{how}")).map_err(|why| eprintln!("{why}")).is_ok()
     });
-    println!("{} injected bugs, {} found", found.len(), found.iter().filter(|is_found| **is_found).count());
+    println!("{} injected faults, {} found", found.len(), found.iter().filter(|is_found| **is_found).count());
     !found.contains(&false)
 }
 

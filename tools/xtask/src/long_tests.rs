@@ -27,13 +27,13 @@ pub(crate) struct CrashOptions {
 #[derive(Args)]
 pub(crate) struct CampaignOptions {
     /// Number of rounds, with fourteen faults each.
-    #[arg(long, default_value_t = 10)]
-    hands: u32,
+    #[arg(long, alias = "hands", default_value_t = 10)]
+    rounds: u32,
 }
 
-/// Arguments of `cargo xtask cuts`.
+/// Arguments of `cargo xtask outages`.
 #[derive(Args)]
-pub(crate) struct CutsOptions {
+pub(crate) struct OutagesOptions {
     /// Number of rounds, with 4 outages of 20 s each.
     #[arg(long, default_value_t = 20)]
     rounds: u32,
@@ -73,17 +73,17 @@ pub(crate) fn crash(options: &CrashOptions) -> Result<()> {
 
 /// Kills and freezes the brokers of a loaded cluster, and disturbs the network between them.
 pub(crate) fn campaign(options: &CampaignOptions) -> Result<()> {
-    rounds("campaign::", "CHRONIK_CAMPAIGN_HANDS", options.hands)?;
-    rounds("cuts::", "CHRONIK_CAMPAIGN_HANDS", options.hands)
+    rounds("campaign::", "CHRONIK_CAMPAIGN_ROUNDS", options.rounds)?;
+    rounds("cuts::", "CHRONIK_CAMPAIGN_ROUNDS", options.rounds)
 }
 
 /// Causes longer outages of a loaded cluster: cut networks, lost packets, failing disks.
-pub(crate) fn cuts(options: &CutsOptions) -> Result<()> {
+pub(crate) fn outages(options: &OutagesOptions) -> Result<()> {
     ensure_packages(Need::Clients)?;
     let mut outages = black_box("outages::")?;
     // Run the tests serially, because they measure timing.
     outages.arg("--test-threads=1");
-    pass(outages.env("CHRONIK_CUT_ROUNDS", options.rounds.to_string())).map(drop)
+    pass(outages.env("CHRONIK_OUTAGE_ROUNDS", options.rounds.to_string())).map(drop)
 }
 
 /// Tests consumer groups whose members come and go, and whose coordinators are killed.

@@ -49,7 +49,8 @@ enum Task {
     /// Kills, freezes and restarts the brokers of a loaded cluster, and compares all replicas.
     Campaign(long_tests::CampaignOptions),
     /// Cuts the network between loaded brokers, loses packets, and makes disks fail: measures how long clients wait.
-    Cuts(long_tests::CutsOptions),
+    #[command(alias = "cuts")]
+    Outages(long_tests::OutagesOptions),
     /// Lets members of consumer groups come and go, and kills coordinators: every record is processed, and no committed
     /// offset is lost.
     Groups(long_tests::GroupsOptions),
@@ -95,7 +96,7 @@ fn main() -> std::process::ExitCode {
         Task::Fuzz(options) => search::fuzz(&options),
         Task::Crash(options) => long_tests::crash(&options),
         Task::Campaign(options) => long_tests::campaign(&options),
-        Task::Cuts(options) => long_tests::cuts(&options),
+        Task::Outages(options) => long_tests::outages(&options),
         Task::Groups(options) => long_tests::groups(&options),
         Task::Compaction(options) => long_tests::compaction(&options),
         Task::Keys(options) => long_tests::keys(&options),

@@ -116,7 +116,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     if let Life::Lost(said) = boot.run(LOG_BYTES)? {
         return options.judge(&boot, options.cuts, &said);
     }
-    ensure!(!options.broken, "{} cuts, and no one showed that it acknowledges before the flush", options.cuts);
+    ensure!(!options.broken, "none of {} cuts revealed that the broker acknowledges before the flush", options.cuts);
     let copied = if options.copied { ", each start on a copy" } else { "" };
     println!("{} cuts on {}{copied}: nothing acknowledged was lost", options.cuts, options.fs.name());
     Ok(())
@@ -126,7 +126,7 @@ impl Options {
     /// Handles lost records: returns an error, unless the broker was built to lose them (`--broken`).
     fn judge(&self, boot: &Boot, cut: u32, said: &str) -> Result<()> {
         if self.broken {
-            println!("cut {cut} shows what is broken:\n{said}");
+            println!("cut {cut} revealed the injected fault:\n{said}");
             return Ok(());
         }
         bail!("after cut {cut} of seed {}; everything is in {}\n{said}", self.seed, boot.home.display())

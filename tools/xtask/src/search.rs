@@ -17,7 +17,7 @@ use project::workspace;
 /// Simulation seeds that the gate runs, each with its own mix.
 const GATE_SEEDS: &str = "1..201";
 
-/// The simulator must find each injected bug within this many seeds of the mix that aims at it.
+/// The simulator must find each injected fault within this many seeds of the mix that aims at it.
 const GATE_SEEDS_TO_FIND: &str = "200";
 
 /// Arguments of `cargo xtask sim`.
@@ -48,9 +48,9 @@ pub(crate) fn build_with_tests(name: &str) -> Result<PathBuf> {
     Ok(workspace::gate_binary(name))
 }
 
-/// Runs the seeds that every change must pass, and checks that the simulator finds every injected bug.
+/// Runs the seeds that every change must pass, and checks that the simulator finds every injected fault.
 pub(crate) fn sim_in_the_gate() -> Result<()> {
-    for arguments in [["--seeds", GATE_SEEDS], ["--find-planted", GATE_SEEDS_TO_FIND]] {
+    for arguments in [["--seeds", GATE_SEEDS], ["--find-injected", GATE_SEEDS_TO_FIND]] {
         sim(&SimOptions { arguments: arguments.map(Into::into).to_vec() })?;
     }
     Ok(())

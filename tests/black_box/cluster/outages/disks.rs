@@ -25,7 +25,7 @@ enum Fault {
 }
 
 #[test]
-#[ignore = "measures for minutes: cargo xtask cuts"]
+#[ignore = "measures for minutes: cargo xtask outages"]
 fn clients_go_on_within_seconds_while_a_disk_does_not_work() {
     let disks = NODES.map(|_| BadDisk::mounted(DISK_BYTES));
     let folders: Vec<PathBuf> = disks.iter().map(BadDisk::path).collect();

@@ -43,9 +43,9 @@ enum Cut {
 }
 
 #[test]
-#[ignore = "measures for minutes: cargo xtask cuts"]
+#[ignore = "measures for minutes: cargo xtask outages"]
 fn clients_go_on_within_seconds_while_brokers_do_not_reach_each_other() {
-    let rounds = number_from_environment("CHRONIK_CUT_ROUNDS").unwrap_or(1);
+    let rounds = number_from_environment("CHRONIK_OUTAGE_ROUNDS").unwrap_or(1);
     let network = Network::new(3);
     let mut random = random_from_environment("CHRONIK_CAMPAIGN_SEED");
     let mut outages = Outages::start(Cluster::on(&network, &Options::default()));
@@ -73,7 +73,7 @@ fn clients_go_on_within_seconds_while_brokers_do_not_reach_each_other() {
 }
 
 #[test]
-#[ignore = "measures for minutes: cargo xtask cuts"]
+#[ignore = "measures for minutes: cargo xtask outages"]
 fn lost_packets_delay_acknowledgements_and_cause_no_election() {
     let network = Network::new(3);
     let mut outages = Outages::start(Cluster::on(&network, &Options::default()));

@@ -119,7 +119,7 @@ mod tests {
     #[test]
     fn a_test_runs_only_if_all_its_needs_are_met() {
         let skip = |test: &str, reason: &str| Skip { test: test.into(), reason: reason.into() };
-        let long = skip("c", "takes minutes: cargo xtask cuts");
+        let long = skip("c", "takes minutes: cargo xtask outages");
         let mut skips = vec![skip("a", "needs mounts"), skip("b", "needs mounts, FUSE"), long.clone()];
         let possible = take_possible(&mut skips, |need| {
             ensure!(need == Need::Mounts, "no device");
