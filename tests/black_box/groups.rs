@@ -16,7 +16,7 @@ use rand::Rng;
 use rand::rngs::SmallRng;
 
 use crate::support::broker::{Broker, Options};
-use crate::support::clients::kafka_tools;
+use crate::support::clients::run_tool;
 use crate::support::cluster::Cluster;
 use crate::support::load::{LIMIT, Record, create_topic, offsets, produce};
 use crate::support::members::{Group, Member};
@@ -191,28 +191,26 @@ fn coordinator(cluster: &Cluster, group: &str) -> i32 {
 
 #[test]
 fn kafkas_tools_consume_describe_reset_and_delete_a_group() {
-    let tools = kafka_tools();
     let (bootstrap, topic, group) = (shared::bootstrap(), fresh_name("grouped"), fresh_name("tools"));
     create_topic(&bootstrap, &topic, 2, &[]);
     let records: Vec<Record> = (0..100).map(|n| Record::of(format!("{n}"))).collect();
     (0..2).for_each(|partition| _ = produce(&bootstrap, &topic, partition, &[], &records));
-    let consume = |count: &str| {
-        let arguments = ["--bootstrap-server", &bootstrap, "--topic", &topic, "--group", &group];
-        let more = ["--from-beginning", "--max-messages", count, "--timeout-ms", "30000"];
-        tools.run("consumer.ConsoleConsumer", &[&arguments[..], &more].concat()).lines().count()
+    let consume = |count: u32| {
+        let arguments =
+            format!("--topic {topic} --group {group} --from-beginning --max-messages {count} --timeout-ms 30000");
+        run_tool("consumer.ConsoleConsumer", &bootstrap, &arguments).lines().count()
     };
-    let groups = |arguments: &[&str]| {
-        let command = "consumer.group.ConsumerGroupCommand";
-        tools.run(command, &[&["--bootstrap-server", &bootstrap, "--group", &group], arguments].concat())
+    let groups = |arguments: &str| {
+        run_tool("consumer.group.ConsumerGroupCommand", &bootstrap, &format!("--group {group} {arguments}"))
     };
-    assert_eq!(consume("200"), 200);
-    let described = groups(&["--describe"]);
+    assert_eq!(consume(200), 200);
+    let described = groups("--describe");
     let rows: Vec<Vec<&str>> = described.lines().map(|line| line.split_whitespace().collect()).collect();
     let found: Vec<&[&str]> = rows.iter().filter(|row| row.first() == Some(&&*group)).map(|row| &row[2..6]).collect();
     assert_eq!(found, [["0", "100", "100", "0"], ["1", "100", "100", "0"]], "{described}");
-    groups(&["--topic", &topic, "--reset-offsets", "--shift-by", "-10", "--execute"]);
-    assert_eq!(consume("20"), 20);
-    let deleted = groups(&["--delete"]);
+    groups(&format!("--topic {topic} --reset-offsets --shift-by -10 --execute"));
+    assert_eq!(consume(20), 20);
+    let deleted = groups("--delete");
     assert!(deleted.contains("successful"), "{deleted}");
-    assert_eq!(consume("200"), 200, "it begins anew");
+    assert_eq!(consume(200), 200, "it begins anew");
 }

@@ -16,10 +16,9 @@ use rand::Rng;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
 use rdkafka::admin::{AlterConfig, ResourceSpecifier};
-use rdkafka::{Offset, TopicPartitionList};
 
 use crate::support::cluster::{Cluster, LIMIT, NODES};
-use crate::support::load::{admin, admin_options, create_topic};
+use crate::support::load::{admin, admin_options, at_offset, create_topic};
 use crate::support::{eventually, number_from_environment, random_from_environment};
 use group::Member;
 use writer::Writer;
@@ -162,8 +161,7 @@ impl Topic {
         let partition = random.random_range(0..PARTITIONS);
         let start = self.starts[partition];
         let start = start + random.random_range(0..=(self.writer.acknowledged()[partition] - start) / 4);
-        let mut offsets = TopicPartitionList::new();
-        offsets.add_partition_offset(self.name, partition as i32, Offset::Offset(start as i64)).expect("an offset");
+        let offsets = at_offset(self.name, partition as i32, start as i64);
         eventually(LIMIT * 3, "records are deleted", || {
             let answer = block_on(admin(bootstrap).delete_records(&offsets, &admin_options())).ok()?;
             answer.elements()[0].error().ok()

@@ -13,12 +13,14 @@ use std::process::{Command, Stdio};
 
 use futures_lite::future::block_on;
 use rdkafka::consumer::{BaseConsumer, Consumer};
-use rdkafka::{Offset, TopicPartitionList};
 
 use crate::support::broker::{Broker, Options};
 use crate::support::cluster::{Cluster, LIMIT, NODES};
 use crate::support::eventually;
-use crate::support::load::{Record, admin, admin_options, config, create_topic, delete_topic, offsets, produce, read};
+use crate::support::load::{
+    Record, admin, admin_options, at_offset, config, create_topic, delete_topic, offsets, produce, read,
+};
+use crate::support::temporary_folder;
 use crate::support::wire::batch;
 
 const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
@@ -96,8 +98,7 @@ fn fill(bootstrap: &str, brokers: &[&Broker]) {
 
     create_topic(bootstrap, "trimmed", 1, &[]);
     produce(bootstrap, "trimmed", 0, &[], &numbered(100));
-    let mut until = TopicPartitionList::new();
-    until.add_partition_offset("trimmed", 0, Offset::Offset(TRIMMED)).expect("an offset that is not negative");
+    let until = at_offset("trimmed", 0, TRIMMED);
     block_on(admin(bootstrap).delete_records(&until, &admin_options())).expect("an answer");
 
     create_topic(bootstrap, "wide", WIDE, &[]);
@@ -176,7 +177,7 @@ fn archives(kind: &str) -> Vec<PathBuf> {
 }
 
 fn unpack(archive: &Path) -> tempfile::TempDir {
-    let folder = crate::support::temporary_folder("test-");
+    let folder = temporary_folder("test-");
     let mut tar = Command::new("tar").arg("-xC").arg(folder.path()).stdin(Stdio::piped()).spawn().expect("tar runs");
     let input = tar.stdin.take().expect("it is piped");
     zstd::stream::copy_decode(File::open(archive).expect("it was listed"), input).expect("tar reads the archive");
@@ -186,7 +187,7 @@ fn unpack(archive: &Path) -> tempfile::TempDir {
 
 /// Calls `fill` with a new folder, and packs the folder into an archive.
 fn write_archive(release: &str, kind: &str, fill: impl FnOnce(&Path)) {
-    let folder = crate::support::temporary_folder("test-");
+    let folder = temporary_folder("test-");
     fill(folder.path());
     // `-S` leaves out the holes of files: most of the preallocated space was never written.
     let mut tar = Command::new("tar");

@@ -3,61 +3,33 @@
 use futures_lite::future::block_on;
 use rdkafka::admin::{AlterConfig, ResourceSpecifier};
 
-use crate::support::clients::kafka_tools;
+use crate::support::clients::{kafka_tool, run_tool, succeed_with_input};
 use crate::support::load::{Record, admin, admin_options, offsets, produce, read_all};
 use crate::support::shared;
 use crate::support::wire::stored_codecs;
 
+/// Reads the first records of partition 0, and prints these fields before each value.
+fn consume(bootstrap: &str, topic: &str, records: usize, fields: &[&str]) -> String {
+    let mut arguments =
+        format!("--topic {topic} --partition 0 --offset earliest --max-messages {records} --timeout-ms 30000");
+    arguments.extend(fields.iter().map(|field| format!(" --formatter-property print.{field}=true")));
+    run_tool("consumer.ConsoleConsumer", bootstrap, &arguments)
+}
+
 #[test]
 fn the_console_consumer_reads_what_the_console_producer_wrote_with_every_codec() {
-    let tools = kafka_tools();
     let (bootstrap, topic) = shared::new_topic("console", 1, &[]);
     for codec in ["none", "gzip", "snappy", "lz4", "zstd"] {
         let lines: String = (0..200).map(|n| format!("h1:{codec},h2:\tk{n}\t{codec} {n}\n")).collect();
-        tools.run_with_input(
-            "ConsoleProducer",
-            &[
-                "--bootstrap-server",
-                &bootstrap,
-                "--topic",
-                &topic,
-                "--compression-codec",
-                codec,
-                "--reader-property",
-                "parse.key=true",
-                "--reader-property",
-                "parse.headers=true",
-                "--command-property",
-                "acks=all",
-                "--command-property",
-                "linger.ms=20",
-            ],
+        let target = format!("--bootstrap-server {bootstrap} --topic {topic} --compression-codec {codec}");
+        let reader = "--reader-property parse.key=true --reader-property parse.headers=true";
+        let producer = "--command-property acks=all --command-property linger.ms=20";
+        succeed_with_input(
+            &mut kafka_tool("ConsoleProducer", &format!("{target} {reader} {producer}")),
             lines.as_bytes(),
         );
     }
-    let read = tools.run(
-        "consumer.ConsoleConsumer",
-        &[
-            "--bootstrap-server",
-            &bootstrap,
-            "--topic",
-            &topic,
-            "--partition",
-            "0",
-            "--offset",
-            "earliest",
-            "--max-messages",
-            "1000",
-            "--timeout-ms",
-            "30000",
-            "--formatter-property",
-            "print.key=true",
-            "--formatter-property",
-            "print.headers=true",
-            "--formatter-property",
-            "print.offset=true",
-        ],
-    );
+    let read = consume(&bootstrap, &topic, 1000, &["key", "headers", "offset"]);
     let lines: Vec<&str> = read.lines().collect();
     assert_eq!(lines.len(), 1000);
     for (offset, line) in lines.iter().enumerate() {
@@ -70,7 +42,6 @@ fn the_console_consumer_reads_what_the_console_producer_wrote_with_every_codec()
 /// The topic's `compression.type` changes, so that the broker recompresses batches with each codec.
 #[test]
 fn the_console_consumer_reads_recompressed_batches_and_their_append_time() {
-    let tools = kafka_tools();
     let (bootstrap, topic) = shared::new_topic("recompressed", 1, &[("message.timestamp.type", "LogAppendTime")]);
     let codecs = ["uncompressed", "gzip", "snappy", "lz4", "zstd"];
     for codec in codecs {
@@ -85,9 +56,7 @@ fn the_console_consumer_reads_recompressed_batches_and_their_append_time() {
     }
     let stored = stored_codecs(&bootstrap, &topic, 0);
     assert!((0..5).all(|codec| stored.contains(&codec)) && stored.is_sorted(), "{stored:?}");
-    let of_topic = ["--bootstrap-server", &bootstrap, "--topic", &topic, "--partition", "0", "--offset", "earliest"];
-    let ends = ["--max-messages", "500", "--timeout-ms", "30000", "--formatter-property", "print.timestamp=true"];
-    let read = tools.run("consumer.ConsoleConsumer", &[&of_topic[..], &ends].concat());
+    let read = consume(&bootstrap, &topic, 500, &["timestamp"]);
     assert_eq!(read.lines().count(), 500);
     for (n, line) in read.lines().enumerate() {
         let (time, value) = line.split_once('\t').expect("a timestamp");
@@ -98,27 +67,10 @@ fn the_console_consumer_reads_recompressed_batches_and_their_append_time() {
 
 #[test]
 fn the_producer_performance_tool_has_every_record_acknowledged() {
-    let tools = kafka_tools();
     let (bootstrap, topic) = shared::new_topic("perf", 4, &[]);
-    let said = tools.run(
-        "ProducerPerformance",
-        &[
-            "--bootstrap-server",
-            &bootstrap,
-            "--topic",
-            &topic,
-            "--num-records",
-            "50000",
-            "--record-size",
-            "1024",
-            "--throughput",
-            "-1",
-            "--command-property",
-            "acks=all",
-            "linger.ms=1",
-            "enable.idempotence=true",
-        ],
-    );
+    let load = format!("--topic {topic} --num-records 50000 --record-size 1024 --throughput -1");
+    let producer = "--command-property acks=all linger.ms=1 enable.idempotence=true";
+    let said = run_tool("ProducerPerformance", &bootstrap, &format!("{load} {producer}"));
     assert!(said.contains("50000 records sent"), "{said}");
     let ends: i64 = (0..4).map(|partition| offsets(&bootstrap, &topic, partition).1).sum();
     assert_eq!(ends, 50_000);
@@ -128,12 +80,8 @@ fn the_producer_performance_tool_has_every_record_acknowledged() {
 
 #[test]
 fn the_verifiable_producer_sees_its_offsets_in_order() {
-    let tools = kafka_tools();
     let (bootstrap, topic) = shared::new_topic("verifiable", 1, &[]);
-    let said = tools.run(
-        "VerifiableProducer",
-        &["--bootstrap-server", &bootstrap, "--topic", &topic, "--max-messages", "500", "--acks", "-1"],
-    );
+    let said = run_tool("VerifiableProducer", &bootstrap, &format!("--topic {topic} --max-messages 500 --acks -1"));
     let acknowledged: Vec<serde_json::Value> = said
         .lines()
         .filter_map(|line| serde_json::from_str::<serde_json::Value>(line).ok())

@@ -7,11 +7,11 @@ use rdkafka::admin::{NewPartitions, ResourceSpecifier};
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::KafkaError;
 use rdkafka::types::RDKafkaErrorCode;
-use rdkafka::{Message, Offset, TopicPartitionList};
+use rdkafka::{Message, Offset};
 
-use crate::support::load::{self, LIMIT, Record, create_topic, produce, read, read_all};
+use crate::support::load::{self, LIMIT, Record, at_offset, create_topic, produce, read, read_all};
 use crate::support::wire::stored_codecs;
-use crate::support::{fresh_name, shared};
+use crate::support::{eventually, fresh_name, shared};
 
 /// A time in July 2023.
 const PAST_MS: i64 = 1_690_000_000_000;
@@ -94,7 +94,7 @@ fn every_level_of_acks_stores_the_record() {
     for (partition, acks) in ["0", "1", "-1"].into_iter().enumerate() {
         let partition = i32::try_from(partition).expect("few");
         produce(&bootstrap, &topic, partition, &[("acks", acks)], &[Record::of(acks)]);
-        crate::support::eventually(LIMIT, "the record is there", || {
+        eventually(LIMIT, "the record is there", || {
             (load::offsets(&bootstrap, &topic, partition) == (0, 1)).then_some(())
         });
         assert_eq!(values(&read(&bootstrap, &topic, partition, 0, 1)), [acks.as_bytes().to_vec()]);
@@ -116,8 +116,7 @@ fn offsets_are_found_by_time() {
         (PAST_MS + 99_000, Offset::Offset(99)),
         (PAST_MS + 99_001, Offset::End),
     ] {
-        let mut asked = TopicPartitionList::new();
-        asked.add_partition_offset(&topic, 0, Offset::Offset(timestamp_ms)).expect("not negative");
+        let asked = at_offset(&topic, 0, timestamp_ms);
         let found = consumer.offsets_for_times(asked, LIMIT).expect("an answer");
         assert_eq!(found.elements()[0].offset(), expected, "{timestamp_ms}");
     }
@@ -154,7 +153,7 @@ fn partitions_are_added_and_topics_deleted() {
     let (admin, options) = (load::admin(&bootstrap), load::admin_options());
     let grown = block_on(admin.create_partitions([&NewPartitions::new(&topic, 3)], &options)).expect("an answer");
     grown[0].as_ref().expect("three partitions");
-    crate::support::eventually(LIMIT, "the third partition takes a record", || {
+    eventually(LIMIT, "the third partition takes a record", || {
         load::try_produce(&bootstrap, &topic, 2, &[("message.timeout.ms", "2000")], &[Record::of("new")])[0]
             .is_ok()
             .then_some(())
@@ -163,11 +162,11 @@ fn partitions_are_added_and_topics_deleted() {
     let deleted = block_on(admin.delete_topics(&[&topic], &options)).expect("an answer");
     deleted[0].as_ref().expect("deleted");
     // A new topic can use the name of the deleted one, and does not contain its records.
-    crate::support::eventually(LIMIT, "the name is free", || {
+    eventually(LIMIT, "the name is free", || {
         let again = rdkafka::admin::NewTopic::new(&topic, 1, rdkafka::admin::TopicReplication::Fixed(1));
         block_on(admin.create_topics([&again], &options)).expect("an answer")[0].is_ok().then_some(())
     });
-    crate::support::eventually(LIMIT, "it is empty", || (load::offsets(&bootstrap, &topic, 0) == (0, 0)).then_some(()));
+    eventually(LIMIT, "it is empty", || (load::offsets(&bootstrap, &topic, 0) == (0, 0)).then_some(()));
 }
 
 #[test]

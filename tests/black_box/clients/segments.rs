@@ -1,13 +1,12 @@
 //! Checks our sealed segments with Kafka's own reader, which is independent of our code.
 
-use crate::support::clients::kafka_tools;
+use crate::support::clients::{kafka_tool, succeed};
 use crate::support::load::{Record, create_topic, produce};
 use crate::support::replicas::segment_files;
 use crate::support::{eventually, fresh_name, shared};
 
 #[test]
 fn kafka_dumps_our_sealed_segments_and_finds_every_batch_valid() {
-    let tools = kafka_tools();
     let (bootstrap, topic) = (shared::bootstrap(), fresh_name("segments"));
     let folder = shared::partition_dir(&topic, 0);
     create_topic(&bootstrap, &topic, 1, &[("segment.bytes", "1048576")]);
@@ -31,7 +30,7 @@ fn kafka_dumps_our_sealed_segments_and_finds_every_batch_valid() {
     });
     assert_eq!(sealed[0].file_name().expect("a name"), "00000000000000000000.log");
     let list = sealed.iter().map(|file| file.display().to_string()).collect::<Vec<_>>().join(",");
-    let dump = tools.run("DumpLogSegments", &["--files", &list, "--deep-iteration"]);
+    let dump = succeed(kafka_tool("DumpLogSegments", "--deep-iteration --files").arg(list));
     let next = check_dump(&dump);
     assert!(next > 2000 && next <= plain.last().expect("sent") + 1, "{next}");
 }

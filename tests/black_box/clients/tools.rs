@@ -1,17 +1,24 @@
 //! Kafka's admin tools: topics, configs, offsets, deletion of records, and information about the broker.
 
-use crate::support::clients::kafka_tools;
-use crate::support::load::{Record, offsets, produce};
+use crate::support::clients::{Output, kafka_tool, run, run_tool, succeed};
+use crate::support::load::{LIMIT, Record, offsets, produce};
 use crate::support::{fresh_name, shared};
+
+const CONFIGS: &str = "kafka.admin.ConfigCommand";
+
+/// Runs a tool that must fail.
+fn refusal(class: &str, bootstrap: &str, arguments: &str) -> Output {
+    let output = run(&mut kafka_tool(class, &format!("--bootstrap-server {bootstrap} {arguments}")), b"", 3 * LIMIT);
+    assert!(!output.status.success(), "{}", output.stdout);
+    output
+}
 
 #[test]
 fn kafka_topics_creates_describes_grows_and_deletes() {
-    let tools = kafka_tools();
     let (bootstrap, topic) = (shared::bootstrap(), fresh_name("topics"));
-    let run =
-        |arguments: &[&str]| tools.run("TopicCommand", &[&["--bootstrap-server", &bootstrap], arguments].concat());
-    run(&["--create", "--topic", &topic, "--partitions", "3", "--config", "retention.ms=3600000"]);
-    let described = run(&["--describe", "--topic", &topic]);
+    let run = |arguments: &str| run_tool("TopicCommand", &bootstrap, arguments);
+    run(&format!("--create --topic {topic} --partitions 3 --config retention.ms=3600000"));
+    let described = run(&format!("--describe --topic {topic}"));
     assert!(described.contains("PartitionCount: 3") && described.contains("retention.ms=3600000"), "{described}");
     let rows: Vec<&str> = described.lines().filter(|line| line.contains("Partition: ")).collect();
     assert_eq!(rows.len(), 3);
@@ -21,62 +28,54 @@ fn kafka_topics_creates_describes_grows_and_deletes() {
         assert_eq!(after("Leader:"), after("Isr:"), "{row}");
         assert_eq!(after("Replicas:"), after("Isr:"), "{row}");
     }
-    run(&["--alter", "--topic", &topic, "--partitions", "5"]);
-    assert!(run(&["--describe", "--topic", &topic]).contains("PartitionCount: 5"));
-    run(&["--delete", "--topic", &topic]);
-    assert!(!run(&["--list"]).lines().any(|name| name == topic));
+    run(&format!("--alter --topic {topic} --partitions 5"));
+    assert!(run(&format!("--describe --topic {topic}")).contains("PartitionCount: 5"));
+    run(&format!("--delete --topic {topic}"));
+    assert!(!run("--list").lines().any(|name| name == topic));
 }
 
 #[test]
 fn kafka_topics_shows_why_a_request_was_refused() {
-    let tools = kafka_tools();
     let (bootstrap, topic) = shared::new_topic("wrong", 1, &[]);
-    let refused = |arguments: &[&str]| {
-        let outcome = tools.try_run("TopicCommand", &[&["--bootstrap-server", &bootstrap], arguments].concat(), b"");
-        assert!(!outcome.status.success(), "{}", outcome.stdout);
-        format!("{}{}", outcome.stdout, outcome.stderr)
+    let refused = |arguments: &str| {
+        let Output { stdout, stderr, .. } = refusal("TopicCommand", &bootstrap, arguments);
+        stdout + &stderr
     };
-    assert!(refused(&["--create", "--topic", &topic]).contains("already exists"));
-    assert!(refused(&["--create", "--topic", "b", "--replication-factor", "7"]).contains("InvalidReplicationFactor"));
+    assert!(refused(&format!("--create --topic {topic}")).contains("already exists"));
+    assert!(refused("--create --topic b --replication-factor 7").contains("InvalidReplicationFactor"));
 }
 
 #[test]
 fn kafka_configs_alters_and_describes_a_topic() {
-    let tools = kafka_tools();
     let (bootstrap, topic) = shared::new_topic("configs", 1, &[]);
-    let entity = ["--bootstrap-server", &bootstrap, "--entity-type", "topics", "--entity-name", &topic];
-    let run = |arguments: &[&str]| tools.run("kafka.admin.ConfigCommand", &[&entity, arguments].concat());
-    run(&["--alter", "--add-config", "retention.ms=7200000,max.message.bytes=2097152"]);
-    let described = run(&["--describe"]);
+    let entity = format!("--entity-type topics --entity-name {topic}");
+    let run = |arguments: &str| run_tool(CONFIGS, &bootstrap, &format!("{entity} {arguments}"));
+    run("--alter --add-config retention.ms=7200000,max.message.bytes=2097152");
+    let described = run("--describe");
     assert!(
         described.contains("retention.ms=7200000") && described.contains("max.message.bytes=2097152"),
         "{described}"
     );
-    run(&["--alter", "--delete-config", "retention.ms"]);
-    let described = run(&["--describe"]);
+    run("--alter --delete-config retention.ms");
+    let described = run("--describe");
     assert!(
         !described.contains("retention.ms=7200000") && described.contains("max.message.bytes=2097152"),
         "{described}"
     );
-    let wrong = [&entity[..], &["--alter", "--add-config", "retention.ms=soon"]].concat();
-    let refused = tools.try_run("kafka.admin.ConfigCommand", &wrong, b"");
+    let refused = refusal(CONFIGS, &bootstrap, &format!("{entity} --alter --add-config retention.ms=soon"));
     assert!(refused.stderr.contains("retention.ms"), "{}{}", refused.stdout, refused.stderr);
 }
 
 #[test]
 fn kafka_configs_describes_the_broker() {
-    let tools = kafka_tools();
     let bootstrap = shared::bootstrap();
-    let brokers =
-        ["--bootstrap-server", &bootstrap, "--entity-type", "brokers", "--entity-name", "1", "--describe", "--all"];
-    let described = tools.run("kafka.admin.ConfigCommand", &brokers);
+    let described = run_tool(CONFIGS, &bootstrap, "--entity-type brokers --entity-name 1 --describe --all");
     assert!(described.contains("auto.create.topics.enable=true"), "{described}");
     assert!(described.contains("log.segment.bytes=1073741824"), "{described}");
 }
 
 #[test]
 fn kafka_get_offsets_and_kafka_delete_records_agree() {
-    let tools = kafka_tools();
     let (bootstrap, topic) = shared::new_topic("offsets", 2, &[]);
     let record = |timestamp_ms| Record { timestamp_ms: Some(timestamp_ms), ..Record::of("x") };
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).expect("after 1970").as_millis();
@@ -84,8 +83,8 @@ fn kafka_get_offsets_and_kafka_delete_records_agree() {
     let records: Vec<Record> = [3000, 1000, 2000].map(|ago| record(now - ago)).to_vec();
     produce(&bootstrap, &topic, 0, &[("linger.ms", "0")], &records);
     let run = |time: &str| {
-        let arguments = ["--bootstrap-server", &bootstrap, "--topic", &topic, "--time", time];
-        let mut lines: Vec<String> = tools.run("GetOffsetShell", &arguments).lines().map(str::to_owned).collect();
+        let found = run_tool("GetOffsetShell", &bootstrap, &format!("--topic {topic} --time {time}"));
+        let mut lines: Vec<String> = found.lines().map(str::to_owned).collect();
         lines.sort();
         lines
     };
@@ -95,17 +94,16 @@ fn kafka_get_offsets_and_kafka_delete_records_agree() {
     let plan = tempfile::NamedTempFile::new().expect("a file");
     let wanted = format!(r#"{{"version":1,"partitions":[{{"topic":"{topic}","partition":0,"offset":2}}]}}"#);
     std::fs::write(plan.path(), wanted).expect("written");
-    let path = plan.path().display().to_string();
-    tools.run("DeleteRecordsCommand", &["--bootstrap-server", &bootstrap, "--offset-json-file", &path]);
+    let arguments = format!("--bootstrap-server {bootstrap} --offset-json-file");
+    succeed(kafka_tool("DeleteRecordsCommand", &arguments).arg(plan.path()));
     assert_eq!(run("earliest"), [format!("{topic}:0:2"), format!("{topic}:1:0")]);
     assert_eq!(offsets(&bootstrap, &topic, 0), (2, 3));
 }
 
 #[test]
 fn kafkas_tools_show_api_versions_cluster_id_and_endpoints() {
-    let tools = kafka_tools();
     let bootstrap = shared::bootstrap();
-    let versions = tools.run("BrokerApiVersionsCommand", &["--bootstrap-server", &bootstrap]);
+    let versions = run_tool("BrokerApiVersionsCommand", &bootstrap, "");
     for api in
         ["Produce(0):", "Fetch(1):", "ListOffsets(2):", "Metadata(3):", "ApiVersions(18):", "InitProducerId(22):"]
     {
@@ -115,8 +113,8 @@ fn kafkas_tools_show_api_versions_cluster_id_and_endpoints() {
             .unwrap_or_else(|| panic!("{api}\n{versions}"));
         assert!(!line.contains("UNSUPPORTED") && line.contains("usable"), "{line}");
     }
-    let id = tools.run("ClusterTool", &["cluster-id", "--bootstrap-server", &bootstrap]);
+    let id = succeed(kafka_tool("ClusterTool", "cluster-id").args(["--bootstrap-server", &bootstrap]));
     assert!(id.contains("Cluster ID: "), "{id}");
-    let endpoints = tools.run("ClusterTool", &["list-endpoints", "--bootstrap-server", &bootstrap]);
+    let endpoints = succeed(kafka_tool("ClusterTool", "list-endpoints").args(["--bootstrap-server", &bootstrap]));
     assert!(endpoints.contains("127.0.0.1") || endpoints.contains("localhost"), "{endpoints}");
 }

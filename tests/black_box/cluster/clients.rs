@@ -1,7 +1,7 @@
 //! Tests third-party clients while brokers die: producers continue, consumers read everything in order, and tools show
 //! the current state.
 
-use crate::support::clients::{kafka_tools, python};
+use crate::support::clients::{kafka_tool, python, run_tool, succeed};
 use crate::support::cluster::{Cluster, LIMIT};
 use crate::support::eventually;
 use crate::support::load::{create_topic, offsets};
@@ -27,23 +27,20 @@ fn while_the_leader_dies<T: Send>(cluster: &mut Cluster, client: impl FnOnce(&st
 
 #[test]
 fn a_java_producer_keeps_every_record_in_order_when_the_leader_dies() {
-    let tools = kafka_tools();
     let mut cluster = Cluster::start();
-    let (records, pace) = (RECORDS.to_string(), PER_SECOND.to_string());
     // The tool disables retries and idempotence, which producers enable by default. This config re-enables them.
     let config = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(config.path(), "retries=2147483647\nenable.idempotence=true\n").expect("written");
-    let path = config.path().display().to_string();
     let said = while_the_leader_dies(&mut cluster, |bootstrap| {
-        let arguments = ["--bootstrap-server", bootstrap, "--topic", "t", "--acks", "-1", "--command-config", &path];
-        let arguments = [&arguments[..], &["--max-messages", &records, "--throughput", &pace]].concat();
-        tools.run("VerifiableProducer", &arguments)
+        let load = format!(
+            "--bootstrap-server {bootstrap} --topic t --acks -1 --max-messages {RECORDS} --throughput {PER_SECOND}"
+        );
+        succeed(kafka_tool("VerifiableProducer", &load).arg("--command-config").arg(config.path()))
     });
     assert_eq!(said.matches("producer_send_success").count() as i64, RECORDS, "{said}");
     let bootstrap = cluster.bootstrap();
-    let from = ["--bootstrap-server", &bootstrap, "--topic", "t", "--partition", "0", "--offset", "earliest"];
-    let read = [&from[..], &["--max-messages", &records, "--timeout-ms", "30000"]].concat();
-    let values = tools.run("consumer.ConsoleConsumer", &read);
+    let read = format!("--topic t --partition 0 --offset earliest --max-messages {RECORDS} --timeout-ms 30000");
+    let values = run_tool("consumer.ConsoleConsumer", &bootstrap, &read);
     let values: Vec<i64> = values.lines().map(|line| line.parse().expect("a number")).collect();
     assert!(values == (0..RECORDS).collect::<Vec<_>>(), "all, once, in order");
     assert_eq!(offsets(&bootstrap, "t", 0), (0, RECORDS));
@@ -64,13 +61,11 @@ fn python_clients_go_on_when_their_leader_dies() {
 /// The in-sync replicas shrink and grow again, as Kafka's tools show them to an operator.
 #[test]
 fn kafkas_tools_show_the_current_isr_through_every_broker() {
-    let tools = kafka_tools();
     let mut cluster = Cluster::start();
     create_topic(&cluster.bootstrap(), "t", 1, &[]);
     cluster.await_in_sync(&[1, 2, 3]);
     let in_sync = |cluster: &Cluster, node: i32| {
-        let described = tools
-            .run("TopicCommand", &["--bootstrap-server", &cluster[node].bootstrap(), "--describe", "--topic", "t"]);
+        let described = run_tool("TopicCommand", &cluster[node].bootstrap(), "--describe --topic t");
         let listed = described.split("Isr: ").nth(1).expect("a partition").split_whitespace().next().expect("a list");
         let mut ids: Vec<i32> = listed.split(',').map(|id| id.parse().expect("a number")).collect();
         ids.sort_unstable();

@@ -12,6 +12,7 @@ use std::time::Duration;
 use crate::support::clients::{program, succeed};
 use crate::support::cluster::{Cluster, LIMIT};
 use crate::support::load::{create_topic, read_all};
+use crate::support::temporary_folder;
 use crate::support::{eventually, number_from_environment};
 
 const PARTITIONS: i32 = 3;
@@ -43,7 +44,7 @@ fn every_line_arrives(programs: &[(&str, Start)]) {
     let (lines, bursts) = number_from_environment("CHRONIK_SHIPPED_LINES").map_or((800, 40), |lines| (lines, 200));
     let mut cluster = Cluster::start();
     let bootstrap = cluster.bootstrap();
-    let home = crate::support::temporary_folder("test-");
+    let home = temporary_folder("test-");
     let start = |(topic, start): &(&str, Start)| {
         create_topic(&bootstrap, topic, PARTITIONS, &[]);
         start(&bootstrap, home.path())

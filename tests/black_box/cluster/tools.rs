@@ -1,6 +1,6 @@
 //! Kafka's own tools show and change a cluster of three brokers.
 
-use crate::support::clients::kafka_tools;
+use crate::support::clients::run_tool;
 use crate::support::cluster::{Cluster, LIMIT};
 use crate::support::eventually;
 
@@ -20,15 +20,13 @@ fn brokers(list: &str) -> Vec<i32> {
 /// leadership back to the preferred leaders.
 #[test]
 fn kafkas_tools_show_the_isr_and_elect_preferred_leaders() {
-    let tools = kafka_tools();
     let mut cluster = Cluster::with(&["auto.leader.rebalance.enable=false"]);
     let bootstrap = |cluster: &Cluster, node: i32| cluster[node].bootstrap();
-    let topics =
-        |at: &str, arguments: &[&str]| tools.run("TopicCommand", &[&["--bootstrap-server", at], arguments].concat());
+    let topics = |at: &str, arguments: &str| run_tool("TopicCommand", at, arguments);
     let at_1 = bootstrap(&cluster, 1);
-    topics(&at_1, &["--create", "--topic", "t", "--replica-assignment", "3:1:2,1:2:3,3:2:1"]);
+    topics(&at_1, "--create --topic t --replica-assignment 3:1:2,1:2:3,3:2:1");
     let rows = |at: &str| -> Vec<(i32, Vec<i32>)> {
-        let described = topics(at, &["--describe", "--topic", "t"]);
+        let described = topics(at, "--describe --topic t");
         let row = |line: &str| {
             assert_eq!((field(line, "Elr"), field(line, "LastKnownElr")), (Some(""), Some("")), "{line}");
             Some((field(line, "Leader")?.parse().ok()?, brokers(field(line, "Isr")?)))
@@ -42,23 +40,21 @@ fn kafkas_tools_show_the_isr_and_elect_preferred_leaders() {
     eventually(LIMIT, "broker 3 leads nothing", || {
         (rows(&at_2) == [(1, vec![1, 2]), (1, vec![1, 2]), (2, vec![1, 2])]).then_some(())
     });
-    let out_of_sync = topics(&at_1, &["--describe", "--under-replicated-partitions"]);
+    let out_of_sync = topics(&at_1, "--describe --under-replicated-partitions");
     assert_eq!(out_of_sync.lines().filter(|line| line.contains("Partition: ")).count(), 3, "{out_of_sync}");
-    assert_eq!(topics(&at_1, &["--describe", "--unavailable-partitions"]).trim(), "");
+    assert_eq!(topics(&at_1, "--describe --unavailable-partitions").trim(), "");
     cluster.launch(&[3]);
     let at_3 = bootstrap(&cluster, 3);
     eventually(LIMIT, "broker 3 is in sync again", || {
         (rows(&at_3) == [(1, all.clone()), (1, all.clone()), (2, all.clone())]).then_some(())
     });
-    let elect = |arguments: &[&str]| {
-        tools.run("LeaderElectionCommand", &[&["--bootstrap-server", &at_2, "--election-type"], arguments].concat())
-    };
-    let elected = elect(&["preferred", "--topic", "t", "--partition", "0"]);
+    let elect = |arguments: &str| run_tool("LeaderElectionCommand", &at_2, &format!("--election-type {arguments}"));
+    let elected = elect("preferred --topic t --partition 0");
     assert!(elected.contains("Successfully completed leader election (PREFERRED) for partitions t-0"), "{elected}");
-    let elected = elect(&["preferred", "--all-topic-partitions"]);
+    let elected = elect("preferred --all-topic-partitions");
     assert!(elected.contains("(PREFERRED) for partitions t-2"), "{elected}");
     assert_eq!(rows(&at_2), [(3, all.clone()), (1, all.clone()), (3, all)]);
-    let refused = elect(&["unclean", "--topic", "t", "--partition", "1"]);
+    let refused = elect("unclean --topic t --partition 1");
     assert!(refused.contains("Valid replica already elected"), "{refused}");
 }
 
@@ -96,12 +92,11 @@ fn preferred_replicas_lead_again_once_they_are_back_in_the_isr() {
 
 #[test]
 fn kafka_metadata_quorum_describes_the_group_from_any_broker() {
-    let tools = kafka_tools();
     let mut cluster = Cluster::start();
     let controller = cluster.controller(&[1, 2, 3]);
     for node in 1..=3 {
         let at = cluster[node].bootstrap();
-        let quorum = |what: &str| tools.run("MetadataQuorumCommand", &["--bootstrap-server", &at, "describe", what]);
+        let quorum = |what: &str| run_tool("MetadataQuorumCommand", &at, &format!("describe {what}"));
         let status = quorum("--status");
         let value = |name: &str| {
             let line = status.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));

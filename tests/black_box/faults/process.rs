@@ -7,6 +7,7 @@ use crate::support::broker::Broker;
 use crate::support::eventually;
 use crate::support::load::{LIMIT, create_topic, read};
 use crate::support::pump::Pump;
+use crate::support::temporary_folder;
 use crate::support::wire::{Wire, batch, frame};
 
 #[test]
@@ -23,7 +24,7 @@ fn a_second_process_on_the_same_data_is_refused() {
 #[test]
 fn a_second_broker_on_the_same_port_is_refused() {
     let broker = Broker::start();
-    let folder = crate::support::temporary_folder("test-");
+    let folder = temporary_folder("test-");
     let (port, data) = (broker.port().to_string(), folder.path().display().to_string());
     let (status, said) =
         Broker::run_to_end(&["standalone", "--kafka-port", &port, "--admin-port", "0", "--data-dir", &data], LIMIT);
@@ -49,7 +50,7 @@ fn sigterm_under_load_ends_with_0_and_the_producer_goes_on_after_the_restart() {
 
 #[test]
 fn wrong_settings_are_refused_with_a_helpful_error() {
-    let folder = crate::support::temporary_folder("test-");
+    let folder = temporary_folder("test-");
     let data = folder.path().display().to_string();
     for (arguments, expected) in [
         (["--advertised-addr", "0.0.0.0"], "0.0.0.0"),

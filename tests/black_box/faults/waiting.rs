@@ -4,6 +4,7 @@ use kafka_protocol::messages::ApiVersionsRequest;
 use kafka_protocol::messages::fetch_request::FetchRequest;
 
 use crate::support::broker::{Broker, Options};
+use crate::support::eventually;
 use crate::support::load::{LIMIT, create_topic};
 use crate::support::wire::{FETCH_VERSION, Wire, long_poll};
 
@@ -22,7 +23,7 @@ fn a_stop_answers_consumers_that_wait_for_records() {
         })
         .collect();
     // The broker counts a request as soon as it has read it, so this metric shows when all fetches have arrived.
-    crate::support::eventually(LIMIT, "all of them wait", || {
+    eventually(LIMIT, "all of them wait", || {
         let fetches = broker.scrape().into_iter().find(|(series, _)| is_fetches(series));
         fetches.filter(|(_, count)| *count >= 4.0)
     });

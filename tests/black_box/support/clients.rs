@@ -4,7 +4,6 @@
 //! A missing program fails the test.
 //! Not here: installing them (`cargo xtask tools`).
 
-use std::ffi::OsStr;
 use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
@@ -21,57 +20,44 @@ pub(crate) struct Output {
     pub stderr: String,
 }
 
-pub(crate) struct KafkaTools {
-    jars: PathBuf,
+/// The command for `org.apache.kafka.tools.<class>`, or for a class of `kafka.` with its full name. The arguments are
+/// separated by spaces.
+pub(crate) fn kafka_tool(class: &str, arguments: &str) -> Command {
+    let (jars, mut java) = (installed("kafka-tools"), program("java"));
+    // A tool runs for about a second: the simple compiler and garbage collector start fastest.
+    java.args(["-Xmx256m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]);
+    java.arg(format!("-Dlog4j2.configurationFile={}", jars.join("log4j2.properties").display()));
+    let package = if class.starts_with("kafka.") { "" } else { "org.apache.kafka.tools." };
+    java.arg("-cp").arg(jars.join("*")).arg(format!("{package}{class}")).args(arguments.split_whitespace());
+    java
 }
 
-pub(crate) fn kafka_tools() -> KafkaTools {
-    KafkaTools { jars: installed("kafka-tools") }
-}
-
-impl KafkaTools {
-    /// Runs `org.apache.kafka.tools.<class>` (or a class of `kafka.`, with its full name) and returns its standard
-    /// output. Panics if the tool fails.
-    pub(crate) fn run<S: AsRef<OsStr>>(&self, class: &str, arguments: &[S]) -> String {
-        self.run_with_input(class, arguments, b"")
-    }
-
-    /// As [`Self::run`], with `input` on standard input.
-    pub(crate) fn run_with_input<S: AsRef<OsStr>>(&self, class: &str, arguments: &[S], input: &[u8]) -> String {
-        expect_success(class, self.try_run(class, arguments, input))
-    }
-
-    /// As [`Self::run_with_input`], for tools that may fail.
-    pub(crate) fn try_run<S: AsRef<OsStr>>(&self, class: &str, arguments: &[S], input: &[u8]) -> Output {
-        let mut java = program("java");
-        // A tool runs for about a second: the simple compiler and garbage collector start fastest.
-        java.args(["-Xmx256m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]);
-        java.arg(format!("-Dlog4j2.configurationFile={}", self.jars.join("log4j2.properties").display()));
-        java.arg("-cp").arg(self.jars.join("*"));
-        java.arg(if class.starts_with("kafka.") {
-            class.to_owned()
-        } else {
-            format!("org.apache.kafka.tools.{class}")
-        });
-        run(java.args(arguments), input, LIMIT)
-    }
+/// Runs one of Kafka's tools against a broker, and returns its standard output. Panics if the tool fails.
+pub(crate) fn run_tool(class: &str, bootstrap: &str, arguments: &str) -> String {
+    succeed(&mut kafka_tool(class, &format!("--bootstrap-server {bootstrap} {arguments}")))
 }
 
 /// Runs a script of tests/black_box/python with these arguments, and returns its standard output.
 pub(crate) fn python(script: &str, arguments: &[&str]) -> String {
     let mut command = Command::new(installed("clients").join("bin/python"));
     command.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/black_box/python").join(script)).args(arguments);
-    expect_success(script, run(&mut command, b"", LIMIT))
+    succeed(&mut command)
 }
 
 /// Runs kcat, and returns its standard output.
 pub(crate) fn kcat(arguments: &[&str], input: &[u8]) -> String {
-    expect_success("kcat", run(program("kcat").args(arguments), input, LIMIT))
+    succeed_with_input(program("kcat").args(arguments), input)
 }
 
 /// Runs a program, and returns its standard output. Panics if it fails.
 pub(crate) fn succeed(command: &mut Command) -> String {
-    expect_success(&format!("{command:?}"), run(command, b"", LIMIT))
+    succeed_with_input(command, b"")
+}
+
+pub(crate) fn succeed_with_input(command: &mut Command, input: &[u8]) -> String {
+    let Output { status, stdout, stderr } = run(command, input, LIMIT);
+    assert!(status.success(), "{command:?} ended with {status}\n{stdout}\n{stderr}");
+    stdout
 }
 
 /// Copies a data directory as an operator would, without any flush. `sparse` is `cp`'s option for holes.
@@ -115,11 +101,6 @@ fn read_aside(mut stream: impl Read + Send + 'static) -> std::thread::JoinHandle
         let _end = stream.read_to_end(&mut bytes);
         String::from_utf8_lossy(&bytes).into_owned()
     })
-}
-
-fn expect_success(name: &str, output: Output) -> String {
-    assert!(output.status.success(), "{name} ended with {}\n{}\n{}", output.status, output.stdout, output.stderr);
-    output.stdout
 }
 
 /// The folder in which `cargo xtask tools` has installed some clients. Panics if they are missing.

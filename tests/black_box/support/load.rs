@@ -186,6 +186,13 @@ pub(crate) fn try_offsets(bootstrap: &str, topic: &str, partition: i32) -> Resul
     client.fetch_watermarks(topic, partition, LIMIT)
 }
 
+/// A list of one partition, with an offset or a timestamp.
+pub(crate) fn at_offset(topic: &str, partition: i32, offset: i64) -> TopicPartitionList {
+    let mut list = TopicPartitionList::new();
+    list.add_partition_offset(topic, partition, Offset::Offset(offset)).expect("an offset that is not negative");
+    list
+}
+
 /// A consumer that reads from `offset` of one partition, without a group.
 pub(crate) fn reader(bootstrap: &str, topic: &str, partition: i32, offset: i64) -> BaseConsumer {
     reader_with(bootstrap, topic, partition, offset, &[])
@@ -207,9 +214,7 @@ pub(crate) fn reader_with(
     config.set("group.id", "unused").set("enable.auto.commit", "false");
     config.set("check.crcs", "true").set("auto.offset.reset", "error");
     let consumer: BaseConsumer = config.create().expect("the settings are valid");
-    let mut assignment = TopicPartitionList::new();
-    assignment.add_partition_offset(topic, partition, Offset::Offset(offset)).expect("an offset that is not negative");
-    consumer.assign(&assignment).expect("an assignment of one partition");
+    consumer.assign(&at_offset(topic, partition, offset)).expect("an assignment of one partition");
     consumer
 }
 

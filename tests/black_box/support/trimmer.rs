@@ -10,10 +10,10 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use futures_lite::future::block_on;
-use rdkafka::{Offset, TopicPartitionList};
+use rdkafka::Offset;
 
 use super::eventually;
-use super::load::{LIMIT, admin, admin_options, try_offsets};
+use super::load::{LIMIT, admin, admin_options, at_offset, try_offsets};
 
 /// The pause between two rounds of deletions.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -68,9 +68,8 @@ impl Trimmer {
 impl Deletions {
     /// Deletes the records below `end`. Returns whether a broker confirmed that; while leaders change, it may fail.
     fn try_delete(&mut self, partition: usize, end: i64) -> bool {
-        let mut offsets = TopicPartitionList::new();
         let index = i32::try_from(partition).expect("few");
-        offsets.add_partition_offset(&self.topic, index, Offset::Offset(end)).expect("an offset that is not negative");
+        let offsets = at_offset(&self.topic, index, end);
         let admin = admin(&self.bootstrap);
         let Ok(answer) = block_on(admin.delete_records(&offsets, &admin_options())) else { return false };
         let answer = &answer.elements()[0];

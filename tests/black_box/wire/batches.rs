@@ -3,11 +3,11 @@
 use bytes::Bytes;
 use kafka_protocol::messages::produce_response::PartitionProduceResponse;
 use model::ProducerId;
+use rdkafka::Offset;
 use rdkafka::consumer::Consumer;
-use rdkafka::{Offset, TopicPartitionList};
 use storage::batch::{BatchBuilder, Compression as Codec, NewRecord};
 
-use crate::support::load::{LIMIT, create_topic, offsets, read_all, reader};
+use crate::support::load::{LIMIT, at_offset, create_topic, offsets, read_all, reader};
 use crate::support::wire::{Wire, batch, stored, stored_codecs, with_right_crc};
 use crate::support::{fresh_name, shared};
 
@@ -142,8 +142,7 @@ fn records_of_a_log_append_time_topic_get_their_append_time() {
     assert_eq!(times, [Some(time); 2]);
     let client = reader(&bootstrap, &topic, 0, 0);
     let found = |time: i64| {
-        let mut wanted = TopicPartitionList::new();
-        wanted.add_partition_offset(&topic, 0, Offset::Offset(time)).expect("an offset");
+        let wanted = at_offset(&topic, 0, time);
         client.offsets_for_times(wanted, LIMIT).expect("an answer").elements()[0].offset()
     };
     assert_eq!((found(time), found(time + 1)), (Offset::Offset(0), Offset::End));
