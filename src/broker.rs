@@ -41,7 +41,7 @@ pub(crate) fn timeout(ms: i32) -> Duration {
 }
 
 /// The broker, seen from one shard.
-pub struct Broker {
+pub(crate) struct Broker {
     /// The runtime of this shard.
     pub rt: Rt,
     pub(crate) shard: Rc<Shard>,
@@ -62,12 +62,12 @@ pub struct Broker {
 
 impl Broker {
     /// The cluster as this shard knows it.
-    pub fn image(&self) -> SharedImage {
+    pub(crate) fn image(&self) -> SharedImage {
         self.shard.cx.image()
     }
 
     /// The settings in force: those that the broker was started with, and the changes that clients have made to them.
-    pub fn running<'a>(&'a self, image: &'a Image) -> Running<'a> {
+    pub(crate) fn running<'a>(&'a self, image: &'a Image) -> Running<'a> {
         self.shard.cx.running(image)
     }
 
@@ -77,7 +77,7 @@ impl Broker {
     }
 
     /// Reads partitions of one shard.
-    pub async fn fetch(&self, shard: ShardId, order: FetchOrder) -> Result<Vec<FetchOutcome>, Stopping> {
+    pub(crate) async fn fetch(&self, shard: ShardId, order: FetchOrder) -> Result<Vec<FetchOutcome>, Stopping> {
         if shard == self.shard.cx.id {
             return Ok(self.shard.reads.fetch(order).await);
         }
@@ -86,7 +86,7 @@ impl Broker {
 
     /// Calls a shard, which may be this one. Calls keep their order: when this returns, the call has begun here, or is
     /// queued for the other shard.
-    pub fn ask<C: Call<To = ShardRequest>>(&self, shard: ShardId, call: C) -> ReplyFuture<C> {
+    pub(crate) fn ask<C: Call<To = ShardRequest>>(&self, shard: ShardId, call: C) -> ReplyFuture<C> {
         if shard == self.shard.cx.id {
             let (caller, reply) = Caller::here();
             self.shard.serve(call.into_request(), caller);
@@ -100,7 +100,7 @@ impl Broker {
     /// have a controller, have taken over its leaderships. It is limited in time because clients that keep coming back
     /// have found no better broker. Returns `None` if a controller is known or was lost only recently, or if too few
     /// other brokers run to have one.
-    pub(crate) fn sends_away_until(&self) -> Option<Monotonic> {
+    pub(crate) fn redirects_until(&self) -> Option<Monotonic> {
         if !self.shard.cx.view.health.get().others_may_elect {
             return None;
         }

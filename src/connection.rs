@@ -8,7 +8,6 @@
 //! one request at a time per connection.
 
 mod body;
-mod client;
 mod reader;
 mod responses;
 mod writer;
@@ -24,11 +23,10 @@ use runtime::Rt;
 use runtime::local::{Budget, Notify};
 use slab::Slab;
 
-use crate::api::Close;
+use crate::api::{Close, Session};
 use crate::broker::Broker;
 use crate::limits::{self, ShardMemory};
 use body::RequestMemory;
-use client::Client;
 use responses::Responses;
 
 /// The open connections of one shard, and the memory budgets that they share.
@@ -40,7 +38,7 @@ pub(crate) struct Connections {
 
 /// State shared by a connection's reader, its writer and the shard's sweep for idle connections.
 struct Connection {
-    client: Client,
+    session: Rc<Session>,
     /// Memory budget for this connection's unanswered requests.
     request_bytes: Budget,
     responses: Responses,
@@ -101,7 +99,7 @@ impl Connections {
         let end = |connection: &Connection| {
             tracing::debug!(
                 "the connection of {} is closed: it was idle for connections.max.idle.ms",
-                connection.client
+                connection.session
             );
             connection.end();
         };
@@ -115,9 +113,9 @@ impl Connections {
 }
 
 impl Connection {
-    fn new(client: Client, now: Monotonic) -> Connection {
+    fn new(session: Rc<Session>, now: Monotonic) -> Connection {
         Connection {
-            client,
+            session,
             request_bytes: Budget::new(limits::REQUEST_BYTES_PER_CONNECTION_MAX),
             responses: Responses::default(),
             end: Notify::default(),
@@ -139,14 +137,14 @@ impl Connection {
     fn on_closed(&self, broker: &Broker, why: &Closed) {
         match why {
             Closed::Frame(FrameError::Io(_)) | Closed::Request(Close::Stopping | Close::Stale) => {
-                tracing::debug!("closed the connection of {}: {why}", self.client);
+                tracing::debug!("closed the connection of {}: {why}", self.session);
             }
             Closed::Request(Close::Encode(_)) => {
-                tracing::error!("closed the connection of {}: {why}", self.client);
+                tracing::error!("closed the connection of {}: {why}", self.session);
             }
             Closed::Frame(_) | Closed::Request(_) | Closed::TooSlow => {
                 broker.metrics.connection_refused_request();
-                tracing::info!("closed the connection of {}: {why}", self.client);
+                tracing::info!("closed the connection of {}: {why}", self.session);
             }
         }
     }
@@ -154,15 +152,15 @@ impl Connection {
 
 /// Serves a connection until the client disconnects, violates the protocol or is idle for too long.
 pub(crate) async fn serve(broker: Rc<Broker>, connections: Rc<Connections>, accepted: Accepted) {
-    let client = Client::new(accepted.peer_address());
+    let session = Rc::new(Session::new(accepted.peer_address()));
     let (read, mut write) = match accepted.bind() {
         Ok(halves) => halves,
         Err(error) => {
-            tracing::debug!("the connection of {client} was lost before it was served: {error}");
+            tracing::debug!("the connection of {session} was lost before it was served: {error}");
             return;
         }
     };
-    let connection = Rc::new(Connection::new(client, broker.rt.now()));
+    let connection = Rc::new(Connection::new(session, broker.rt.now()));
     let key = connections.open.borrow_mut().insert(connection.clone());
     broker.metrics.connection_opened();
     if connections.closing.get() {

@@ -3,18 +3,17 @@
 //! *Behaviour*: replaces all configs of a resource: those that the request does not name return to their defaults.
 //! *Versions*: 0 to 2.
 
-use std::rc::Rc;
-
 use kafka_protocol::messages::alter_configs_request::AlterConfigsResource;
 use kafka_protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
 use kafka_protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
 use metadata::controller::{ConfigAlteration, ConfigOperation, ConfigTarget, ConfigVerb};
 use metadata::image::{Configs, Image};
 
+use crate::api::RequestContext;
 use crate::api::incremental_alter_configs::{alter, target};
-use crate::broker::Broker;
 
-pub(crate) async fn run(broker: &Rc<Broker>, request: AlterConfigsRequest) -> AlterConfigsResponse {
+pub(super) async fn run(context: &RequestContext, request: AlterConfigsRequest) -> AlterConfigsResponse {
+    let broker = &context.broker;
     let image = broker.image();
     let changes = request.resources.iter().map(|resource| replacement(&image, resource)).collect();
     let outcomes = alter(broker, changes, request.validate_only).await;

@@ -13,13 +13,18 @@ use kafka_protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatu
 use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse};
 use kafka_protocol::protocol::StrBytes;
 
+use crate::api::RequestContext;
 use crate::api::TABLE;
 
 const METADATA_VERSION: StrBytes = StrBytes::from_static_str("metadata.version");
 /// `metadata.version` of Kafka 4.2.
 const KAFKA_4_2: i16 = 29;
 
-pub(crate) fn run(_request: &ApiVersionsRequest) -> ApiVersionsResponse {
+pub(super) async fn run(_: &RequestContext, _: ApiVersionsRequest) -> ApiVersionsResponse {
+    versions()
+}
+
+fn versions() -> ApiVersionsResponse {
     let api_keys = TABLE
         .iter()
         .map(|api| {
@@ -46,5 +51,5 @@ pub(crate) fn run(_request: &ApiVersionsRequest) -> ApiVersionsResponse {
 
 /// The response to a request of a version that is not served.
 pub(crate) fn unsupported_version() -> ApiVersionsResponse {
-    run(&ApiVersionsRequest::default()).with_error_code(ResponseError::UnsupportedVersion.code())
+    versions().with_error_code(ResponseError::UnsupportedVersion.code())
 }

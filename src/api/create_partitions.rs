@@ -3,8 +3,6 @@
 //! *Behaviour*: raises a topic's number of partitions to the given count; never lowers it.
 //! *Versions*: 0 to 3.
 
-use std::rc::Rc;
-
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse, TopicName};
@@ -13,10 +11,12 @@ use metadata::controller::{CreatePartitionsError, PartitionIncrease};
 use metadata::request::CreatePartitions;
 use model::BrokerId;
 
+use crate::api::RequestContext;
 use crate::api::error::{Code, KafkaCode};
-use crate::broker::{Broker, timeout};
+use crate::broker::timeout;
 
-pub(crate) async fn run(broker: &Rc<Broker>, request: CreatePartitionsRequest) -> CreatePartitionsResponse {
+pub(super) async fn run(context: &RequestContext, request: CreatePartitionsRequest) -> CreatePartitionsResponse {
+    let broker = &context.broker;
     let names: Vec<String> = request.topics.iter().map(|topic| topic.name.to_string()).collect();
     let topics = request.topics.into_iter().map(change).collect();
     let change = CreatePartitions { topics, validate_only: request.validate_only };

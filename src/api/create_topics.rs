@@ -18,8 +18,8 @@ use metadata::request::{CreateTopics, SubmitError};
 use model::BrokerId;
 use runtime::local;
 
-use crate::api::Head;
 use crate::api::error::{self, Code, KafkaCode};
+use crate::api::{Header, RequestContext};
 use crate::broker::{Broker, timeout};
 use crate::limits;
 
@@ -30,11 +30,14 @@ const AUTO_CREATION_WAIT: Duration = Duration::from_millis(100);
 /// The name of a topic, and whether it was created.
 type Outcome = (String, Result<CreatedTopic, CreateTopicError>);
 
-pub(crate) async fn run(broker: &Rc<Broker>, head: Head, request: CreateTopicsRequest) -> CreateTopicsResponse {
+pub(super) async fn run(context: &RequestContext, request: CreateTopicsRequest) -> CreateTopicsResponse {
+    let broker = &context.broker;
     let names: Vec<TopicName> = request.topics.iter().map(|topic| topic.name.clone()).collect();
     let topics = request.topics.into_iter().map(change).collect();
     let results = match create(broker, topics, request.validate_only, timeout(request.timeout_ms)).await {
-        Ok(outcomes) => outcomes.into_iter().map(|(name, outcome)| result(broker, head, name, outcome)).collect(),
+        Ok(outcomes) => {
+            outcomes.into_iter().map(|(name, outcome)| result(broker, context.header, name, outcome)).collect()
+        }
         Err(error) => names.into_iter().map(|name| refusal(name, error.code(), error.to_string())).collect(),
     };
     CreateTopicsResponse::default().with_topics(results)
@@ -107,7 +110,7 @@ fn change(topic: CreatableTopic) -> NewTopic {
 
 fn result(
     broker: &Broker,
-    head: Head,
+    header: Header,
     name: String,
     outcome: Result<CreatedTopic, CreateTopicError>,
 ) -> CreatableTopicResult {
@@ -120,7 +123,7 @@ fn result(
             .with_num_partitions(created.partitions)
             .with_replication_factor(created.replication_factor)
             // Versions before 5 do not have these fields (KIP-525).
-            .with_configs((head.version >= 5).then(|| configs(broker, &created))),
+            .with_configs((header.version >= 5).then(|| configs(broker, &created))),
         Err(error) => refusal(name, error.code(), error.to_string()),
     }
 }

@@ -2,21 +2,20 @@
 //!
 //! *Versions*: 0 to 2.
 
-use std::rc::Rc;
-
 use futures_util::future::join_all;
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 use kafka_protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse, GroupId};
 
+use crate::api::RequestContext;
 use crate::api::groups::{ask, code, outcome};
 use crate::broker::Broker;
 
-pub(crate) async fn run(broker: &Rc<Broker>, request: DeleteGroupsRequest) -> DeleteGroupsResponse {
-    let deleted = request.groups_names.into_iter().map(|group_id| delete(broker, group_id));
+pub(super) async fn run(context: &RequestContext, request: DeleteGroupsRequest) -> DeleteGroupsResponse {
+    let deleted = request.groups_names.into_iter().map(|group_id| delete(&context.broker, group_id));
     DeleteGroupsResponse::default().with_results(join_all(deleted).await)
 }
 
-async fn delete(broker: &Rc<Broker>, group_id: GroupId) -> DeletableGroupResult {
+async fn delete(broker: &Broker, group_id: GroupId) -> DeletableGroupResult {
     let id = group_id.to_string();
     let deleted = ask(broker, &group_id, move |groups, _, ticket, effects| groups.delete_group(ticket, &id, effects));
     let code = code(&outcome!(deleted.await, DeleteGroup));

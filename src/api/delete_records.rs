@@ -5,7 +5,6 @@
 //! that are only compacted are refused: their old records are state that applications still need.
 //! *Versions*: 0 to 2.
 
-use std::rc::Rc;
 use std::time::Duration;
 
 use config::topic::is_only_compacted;
@@ -15,11 +14,12 @@ use kafka_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 use metadata::controller::is_internal_topic;
 use model::PartitionId;
 
+use crate::api::RequestContext;
 use crate::api::error::{Code, KafkaCode};
-use crate::broker::Broker;
 use crate::message::{DeleteRecords, DeleteRecordsPart};
 
-pub(crate) async fn run(broker: &Rc<Broker>, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
+pub(super) async fn run(context: &RequestContext, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
+    let broker = &context.broker;
     let image = broker.image();
     let mut refusals: Vec<Option<Code>> = Vec::new();
     let mut parts = Vec::new();

@@ -4,8 +4,6 @@
 //! every shard of this broker has stopped serving the topic. Its files are set aside and removed later.
 //! *Versions*: 1 to 6.
 
-use std::rc::Rc;
-
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
@@ -15,11 +13,12 @@ use metadata::controller::{DeleteTopicError, DeletedTopic, TopicRef};
 use metadata::request::DeleteTopics;
 use model::TopicId;
 
-use crate::api::Head;
+use crate::api::RequestContext;
 use crate::api::error::{Code, KafkaCode};
-use crate::broker::{Broker, timeout};
+use crate::broker::timeout;
 
-pub(crate) async fn run(broker: &Rc<Broker>, head: Head, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
+pub(super) async fn run(context: &RequestContext, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
+    let broker = &context.broker;
     // Requests up to version 5 have `topic_names`, later ones have `topics`.
     let mut topics: Vec<TopicRef> = request.topic_names.iter().map(|name| TopicRef::Name(name.to_string())).collect();
     let mut results = Vec::new();
@@ -30,7 +29,7 @@ pub(crate) async fn run(broker: &Rc<Broker>, head: Head, request: DeleteTopicsRe
         }
     }
     if !broker.config.broker.delete_topic_enable {
-        let code = head.code(&ResponseError::TopicDeletionDisabled);
+        let code = context.header.code(&ResponseError::TopicDeletionDisabled);
         let refused = topics.into_iter().map(|topic| refusal(topic, code, "Topic deletion is disabled.".into()));
         results.extend(refused);
         return DeleteTopicsResponse::default().with_responses(results);

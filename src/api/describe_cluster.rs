@@ -9,12 +9,11 @@ use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
 use kafka_protocol::protocol::StrBytes;
 
-use crate::api::Head;
+use crate::api::RequestContext;
 use crate::api::authorized_operations::{NOT_ASKED, ON_CLUSTER};
 use crate::api::metadata::{host, port};
-use crate::broker::Broker;
 
-pub(crate) fn run(broker: &Broker, head: Head, request: &DescribeClusterRequest) -> DescribeClusterResponse {
+pub(super) async fn run(context: &RequestContext, request: DescribeClusterRequest) -> DescribeClusterResponse {
     const BROKERS: i8 = 1;
     const CONTROLLERS: i8 = 2;
     let refused = match request.endpoint_type {
@@ -27,13 +26,13 @@ pub(crate) fn run(broker: &Broker, head: Head, request: &DescribeClusterRequest)
             .with_error_code(error.code())
             .with_error_message(Some(StrBytes::from_static_str("this is an endpoint of brokers")));
     }
-    let image = broker.image();
+    let image = context.broker.image();
     let brokers = image.brokers().values().filter(|b| !b.fenced || request.include_fenced_brokers).map(|registered| {
         DescribeClusterBroker::default()
             .with_broker_id(registered.id.0.into())
             .with_host(StrBytes::from_string(host(registered)))
             .with_port(port(registered))
-            .with_is_fenced(registered.fenced && head.version >= 2)
+            .with_is_fenced(registered.fenced && context.header.version >= 2)
             .with_rack(registered.rack.clone().map(StrBytes::from_string))
     });
     let authorized = if request.include_cluster_authorized_operations { ON_CLUSTER } else { NOT_ASKED };

@@ -15,6 +15,7 @@ use kafka_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 use kafka_protocol::protocol::StrBytes;
 use metadata::controller::topic_name_fault;
 
+use crate::api::RequestContext;
 use crate::api::metadata::unknown_topic;
 use crate::broker::Broker;
 
@@ -23,13 +24,13 @@ pub(super) const TOPIC: i8 = 2;
 /// Resource type of a broker.
 pub(super) const BROKER: i8 = 4;
 
-pub(crate) fn run(broker: &Broker, request: DescribeConfigsRequest) -> DescribeConfigsResponse {
+pub(super) async fn run(context: &RequestContext, request: DescribeConfigsRequest) -> DescribeConfigsResponse {
     let (synonyms, documentation) = (request.include_synonyms, request.include_documentation);
     let results = request.resources.into_iter().map(|resource| {
         let result = DescribeConfigsResult::default()
             .with_resource_type(resource.resource_type)
             .with_resource_name(resource.resource_name.clone());
-        match describe(broker, &resource) {
+        match describe(&context.broker, &resource) {
             Ok(configs) => {
                 let wanted = |config: &Described| {
                     // Null and an empty list both mean all configs, as in Kafka.

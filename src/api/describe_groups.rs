@@ -3,27 +3,26 @@
 //! *Behaviour*: a group that does not exist has the state "Dead"; from version 6 on it has an error code, too.
 //! *Versions*: 0 to 6.
 
-use std::rc::Rc;
-
 use futures_util::future::join_all;
 use groups::DescribedMember;
 use kafka_protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
 use kafka_protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse, GroupId};
 use kafka_protocol::protocol::StrBytes;
 
-use crate::api::Head;
 use crate::api::authorized_operations::{NOT_ASKED, ON_GROUP};
 use crate::api::groups::{ask, maybe_text, outcome, text};
+use crate::api::{Header, RequestContext};
 use crate::broker::Broker;
 
-pub(crate) async fn run(broker: &Rc<Broker>, head: Head, request: DescribeGroupsRequest) -> DescribeGroupsResponse {
+pub(super) async fn run(context: &RequestContext, request: DescribeGroupsRequest) -> DescribeGroupsResponse {
     let operations = if request.include_authorized_operations { ON_GROUP } else { NOT_ASKED };
-    let groups = join_all(request.groups.into_iter().map(|group_id| describe(broker, head, group_id))).await;
+    let groups =
+        join_all(request.groups.into_iter().map(|group_id| describe(&context.broker, context.header, group_id))).await;
     let groups = groups.into_iter().map(|group| group.with_authorized_operations(operations));
     DescribeGroupsResponse::default().with_groups(groups.collect())
 }
 
-async fn describe(broker: &Rc<Broker>, head: Head, group_id: GroupId) -> DescribedGroup {
+async fn describe(broker: &Broker, header: Header, group_id: GroupId) -> DescribedGroup {
     let id = group_id.to_string();
     let described =
         ask(broker, &group_id, move |groups, _, ticket, effects| groups.describe_group(ticket, &id, effects));
@@ -33,10 +32,10 @@ async fn describe(broker: &Rc<Broker>, head: Head, group_id: GroupId) -> Describ
             .with_group_state(StrBytes::from_static_str(group.state.name()))
             .with_protocol_type(text(&group.protocol_type))
             .with_protocol_data(text(&group.protocol))
-            .with_members(group.members.iter().map(|member| describe_member(head, member)).collect()),
+            .with_members(group.members.iter().map(|member| describe_member(header, member)).collect()),
         Err(error @ groups::Error::GroupIdNotFound) => {
             let dead = DescribedGroup::default().with_group_state(StrBytes::from_static_str("Dead"));
-            match head.version {
+            match header.version {
                 ..6 => dead,
                 6.. => dead
                     .with_error_code(error.code())
@@ -48,10 +47,10 @@ async fn describe(broker: &Rc<Broker>, head: Head, group_id: GroupId) -> Describ
     described.with_group_id(group_id)
 }
 
-fn describe_member(head: Head, member: &DescribedMember) -> DescribedGroupMember {
+fn describe_member(header: Header, member: &DescribedMember) -> DescribedGroupMember {
     DescribedGroupMember::default()
         .with_member_id(text(&member.member_id))
-        .with_group_instance_id(maybe_text(&member.instance_id).filter(|_| head.version >= 4))
+        .with_group_instance_id(maybe_text(&member.instance_id).filter(|_| header.version >= 4))
         .with_client_id(text(&member.client_id))
         .with_client_host(text(&member.client_host))
         .with_member_metadata(member.metadata.clone())

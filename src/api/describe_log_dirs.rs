@@ -4,7 +4,6 @@
 //! *Versions*: 1 to 4. From 4 on the response has the file system's total and free space.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::rc::Rc;
 
 use futures_util::future::join_all;
 use kafka_protocol::messages::describe_log_dirs_response::{
@@ -14,11 +13,11 @@ use kafka_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse, 
 use kafka_protocol::protocol::StrBytes;
 use model::ShardId;
 
-use crate::api::Head;
-use crate::broker::Broker;
+use crate::api::RequestContext;
 use crate::message::{DescribeLogs, LogSize};
 
-pub(crate) async fn run(broker: &Rc<Broker>, head: Head, request: DescribeLogDirsRequest) -> DescribeLogDirsResponse {
+pub(super) async fn run(context: &RequestContext, request: DescribeLogDirsRequest) -> DescribeLogDirsResponse {
+    let broker = &context.broker;
     let sizes = join_all((0..broker.shards).map(|shard| broker.ask(ShardId(shard), DescribeLogs))).await;
     let image = broker.image();
     // `None` means all partitions.
@@ -46,7 +45,7 @@ pub(crate) async fn run(broker: &Rc<Broker>, head: Head, request: DescribeLogDir
     let path = broker.config.process.data_dir.display().to_string();
     let mut dir =
         DescribeLogDirsResult::default().with_log_dir(StrBytes::from_string(path)).with_topics(topics.collect());
-    if head.version >= 4
+    if context.header.version >= 4
         && let Some(space) = broker.shard.dir.space().await
     {
         let bytes = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);

@@ -5,8 +5,6 @@
 //! broker with metadata is a voter, so there are no observers.
 //! *Versions*: 0 to 2.
 
-use std::rc::Rc;
-
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_quorum_request::TopicData as AskedTopic;
 use kafka_protocol::messages::describe_quorum_response::{Listener, Node, PartitionData, ReplicaState, TopicData};
@@ -17,10 +15,10 @@ use metadata::image::Image;
 use metadata::request::{DescribeQuorum, Quorum, QuorumVoter};
 use uuid::Uuid;
 
-use crate::api::Head;
 use crate::api::error::KafkaCode;
 use crate::api::metadata::wire;
-use crate::broker::{Broker, UNTIMED_WAIT};
+use crate::api::{Header, RequestContext};
+use crate::broker::UNTIMED_WAIT;
 
 /// First version whose response includes directory ids, node endpoints and error messages.
 const DIRECTORIES_FROM: i16 = 2;
@@ -28,16 +26,17 @@ const DIRECTORIES_FROM: i16 = 2;
 const TIMES_FROM: i16 = 1;
 const UNKNOWN_TIME: i64 = -1;
 
-pub(crate) async fn run(broker: &Rc<Broker>, head: Head, request: DescribeQuorumRequest) -> DescribeQuorumResponse {
+pub(super) async fn run(context: &RequestContext, request: DescribeQuorumRequest) -> DescribeQuorumResponse {
+    let (broker, header) = (&context.broker, context.header);
     if !is_known(&request.topics) {
         return DescribeQuorumResponse::default().with_topics(request.topics.into_iter().map(unknown).collect());
     }
     let error = match broker.change_metadata(DescribeQuorum {}, UNTIMED_WAIT).await {
-        Ok(quorum) => return describe(head, &quorum, &broker.image(), broker.rt.wall_ms()),
+        Ok(quorum) => return describe(header, &quorum, &broker.image(), broker.rt.wall_ms()),
         Err(error) => error,
     };
     let response = DescribeQuorumResponse::default().with_error_code(error.code());
-    if head.version < DIRECTORIES_FROM {
+    if header.version < DIRECTORIES_FROM {
         return response;
     }
     response.with_error_message(Some(StrBytes::from_string(error.to_string())))
@@ -57,8 +56,8 @@ fn unknown(topic: AskedTopic) -> TopicData {
     TopicData::default().with_topic_name(topic.topic_name).with_partitions(partitions.collect())
 }
 
-fn describe(head: Head, quorum: &Quorum, image: &Image, now_ms: i64) -> DescribeQuorumResponse {
-    let voters = quorum.voters.iter().map(|voter| state(head, voter, now_ms));
+fn describe(header: Header, quorum: &Quorum, image: &Image, now_ms: i64) -> DescribeQuorumResponse {
+    let voters = quorum.voters.iter().map(|voter| state(header, voter, now_ms));
     let partition = PartitionData::default()
         .with_leader_id(wire(quorum.leader))
         .with_leader_epoch(i32::try_from(quorum.term).unwrap_or(i32::MAX))
@@ -68,18 +67,18 @@ fn describe(head: Head, quorum: &Quorum, image: &Image, now_ms: i64) -> Describe
         .with_topic_name(TopicName(StrBytes::from_static_str(CLUSTER_METADATA)))
         .with_partitions(vec![partition]);
     let response = DescribeQuorumResponse::default().with_topics(vec![topic]);
-    if head.version < DIRECTORIES_FROM {
+    if header.version < DIRECTORIES_FROM {
         return response;
     }
     response.with_nodes(quorum.voters.iter().filter_map(|voter| node(voter, image)).collect())
 }
 
-fn state(head: Head, voter: &QuorumVoter, now_ms: i64) -> ReplicaState {
+fn state(header: Header, voter: &QuorumVoter, now_ms: i64) -> ReplicaState {
     let time = |ms_ago: Option<u64>| match ms_ago.and_then(|ms| i64::try_from(ms).ok()) {
-        Some(ms_ago) if head.version >= TIMES_FROM => now_ms - ms_ago,
+        Some(ms_ago) if header.version >= TIMES_FROM => now_ms - ms_ago,
         _ => UNKNOWN_TIME,
     };
-    let directory_id = voter.directory_id.filter(|_| head.version >= DIRECTORIES_FROM);
+    let directory_id = voter.directory_id.filter(|_| header.version >= DIRECTORIES_FROM);
     ReplicaState::default()
         .with_replica_id(wire(voter.node))
         .with_replica_directory_id(directory_id.unwrap_or(Uuid::nil()))

@@ -16,13 +16,16 @@ use kafka_protocol::protocol::StrBytes;
 use metadata::controller::is_internal_topic;
 use metadata::image::{Image, Partition, Topic};
 
+use crate::api::RequestContext;
 use crate::api::authorized_operations::ON_TOPIC;
 use crate::api::metadata::{leader_code, offline_replicas, unknown_topic, wire, wire_all, wire_leader};
-use crate::broker::Broker;
 use crate::limits;
 
-pub(crate) fn run(broker: &Broker, request: &DescribeTopicPartitionsRequest) -> DescribeTopicPartitionsResponse {
-    let image = broker.image();
+pub(super) async fn run(
+    context: &RequestContext,
+    request: DescribeTopicPartitionsRequest,
+) -> DescribeTopicPartitionsResponse {
+    let image = context.broker.image();
     let named: BTreeSet<&str> = request.topics.iter().map(|topic| topic.name.as_str()).collect();
     let (from, first) =
         request.cursor.as_ref().map_or(("", 0), |cursor| (cursor.topic_name.as_str(), cursor.partition_index));

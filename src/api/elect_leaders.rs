@@ -5,8 +5,6 @@
 //! (KIP-460). The response is sent once this broker has applied the change.
 //! *Versions*: 0 to 2. Version 0 has only preferred elections.
 
-use std::rc::Rc;
-
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use kafka_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, TopicName};
@@ -14,14 +12,15 @@ use kafka_protocol::protocol::StrBytes;
 use metadata::controller::{Election, PartitionName};
 use metadata::request::ElectLeaders;
 
-use crate::api::Head;
 use crate::api::error::{self, Code, KafkaCode};
-use crate::broker::{Broker, timeout};
+use crate::api::{Header, RequestContext};
+use crate::broker::timeout;
 
 /// The result for one partition; `None`: its leader was elected.
 type Outcome = (PartitionName, Option<(Code, String)>);
 
-pub(crate) async fn run(broker: &Rc<Broker>, head: Head, request: ElectLeadersRequest) -> ElectLeadersResponse {
+pub(super) async fn run(context: &RequestContext, request: ElectLeadersRequest) -> ElectLeadersResponse {
+    let header = context.header;
     let partitions: Option<Vec<PartitionName>> = request.topic_partitions.map(|topics| {
         let named = topics.into_iter().flat_map(|of| {
             let topic = of.topic.to_string();
@@ -34,34 +33,34 @@ pub(crate) async fn run(broker: &Rc<Broker>, head: Head, request: ElectLeadersRe
         1 => Election::Unclean,
         other => {
             let code = ResponseError::InvalidRequest.code();
-            return refuse(head, partitions, code, &format!("there is no election of type {other}"));
+            return refuse(header, partitions, code, &format!("there is no election of type {other}"));
         }
     };
     let change = ElectLeaders { partitions: partitions.clone(), election };
-    match broker.change_metadata(change, timeout(request.timeout_ms)).await {
+    match context.broker.change_metadata(change, timeout(request.timeout_ms)).await {
         Ok(outcomes) => {
             let refusals = outcomes
                 .into_iter()
                 .map(|(name, outcome)| (name, outcome.err().map(|error| (error.code(), error.to_string()))));
-            respond(head, error::NONE, &refusals.collect::<Vec<_>>())
+            respond(header, error::NONE, &refusals.collect::<Vec<_>>())
         }
-        Err(error) => refuse(head, partitions, error.code(), &error.to_string()),
+        Err(error) => refuse(header, partitions, error.code(), &error.to_string()),
     }
 }
 
-fn refuse(head: Head, partitions: Option<Vec<PartitionName>>, code: Code, reason: &str) -> ElectLeadersResponse {
+fn refuse(header: Header, partitions: Option<Vec<PartitionName>>, code: Code, reason: &str) -> ElectLeadersResponse {
     let refused = partitions.into_iter().flatten().map(|name| (name, Some((code, reason.to_owned()))));
-    respond(head, code, &refused.collect::<Vec<_>>())
+    respond(header, code, &refused.collect::<Vec<_>>())
 }
 
 /// `code` is the error of the whole request; version 0 has no field for it.
-fn respond(head: Head, code: Code, outcomes: &[Outcome]) -> ElectLeadersResponse {
+fn respond(header: Header, code: Code, outcomes: &[Outcome]) -> ElectLeadersResponse {
     let topics = outcomes.chunk_by(|(a, _), (b, _)| a.0 == b.0).map(|of_topic| {
         let topic = TopicName(StrBytes::from_string(of_topic[0].0.0.clone()));
         ReplicaElectionResult::default().with_topic(topic).with_partition_result(of_topic.iter().map(result).collect())
     });
     ElectLeadersResponse::default()
-        .with_error_code(if head.version >= 1 { code } else { error::NONE })
+        .with_error_code(if header.version >= 1 { code } else { error::NONE })
         .with_replica_election_results(topics.collect())
 }
 

@@ -32,8 +32,6 @@
 //! | **CreateTopics, DeleteTopics, CreatePartitions**: 41 | retry | fail | retry |
 //! | any other | fail | fail | fail |
 
-mod codes;
-
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;
 use metadata::controller::{
@@ -42,15 +40,35 @@ use metadata::controller::{
 use metadata::request::SubmitError;
 use storage::batch::{BatchError, ProducedError};
 
-use crate::api::Head;
+use crate::api::Header;
 use crate::message::{DeleteRecordsError, FetchError, ListOffsetsError, ProduceError};
-
-pub(crate) use codes::Codes;
 
 /// A Kafka error code; 0 means no error.
 pub(crate) type Code = i16;
 
 pub(crate) const NONE: Code = 0;
+
+/// A response whose error codes the metrics count.
+pub(super) trait ErrorCodes {
+    /// Every code in the response, zeros included.
+    fn error_codes(&self) -> impl Iterator<Item = Code>;
+}
+
+/// Implements [`ErrorCodes`] in `schemas`. Each path leads through nested lists to a field that holds a code.
+macro_rules! responses {
+    ($($response:ident: $($($field:ident).+),+;)+) => {
+        $(impl super::error::ErrorCodes for kafka_protocol::messages::$response {
+            fn error_codes(&self) -> impl Iterator<Item = super::error::Code> {
+                std::iter::empty()$(.chain(super::error::responses!(@ self, $($field)+)))+
+            }
+        })+
+    };
+    (@ $from:expr, $code:ident) => { [$from.$code] };
+    (@ $from:expr, $list:ident $($rest:ident)+) => {
+        $from.$list.iter().flat_map(|each| super::error::responses!(@ each, $($rest)+))
+    };
+}
+pub(super) use responses;
 
 /// An error that has a Kafka code.
 pub(crate) trait KafkaCode {
@@ -73,7 +91,7 @@ const NEWER_CODES: [(ApiKey, i16, ResponseError, ResponseError); 4] = [
     (ApiKey::DeleteTopics, 3, ResponseError::TopicDeletionDisabled, ResponseError::InvalidRequest),
 ];
 
-impl Head {
+impl Header {
     /// The error's code, or its replacement if the request's version does not have that code.
     pub(super) fn code(&self, error: &impl KafkaCode) -> Code {
         let code = error.code();

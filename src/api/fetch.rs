@@ -7,7 +7,6 @@
 //! partitions each time, and a session epoch above 0, which continues a session, is refused.
 //! *Not here*: what may be read (`partition`), reading it (`shard::fetch`).
 
-use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -26,7 +25,8 @@ use runtime::local::Permit;
 use crate::api::error::{self, Code};
 use crate::api::frame::LARGE_FIELD_BYTES_MIN;
 use crate::api::leader_hint::LeaderHints;
-use crate::api::{Answer, Close, Ends, Head};
+use crate::api::response::{CloseAfter, EncodedResponse, Response};
+use crate::api::{Close, Header, RequestContext};
 use crate::broker::{Broker, Stopping};
 use crate::limits;
 use crate::message::{FetchError, FetchOrder, FetchOutcome, FetchPart, Fetched, WatchOrder};
@@ -37,10 +37,11 @@ const LEADER_HINTS_SINCE: i16 = 16;
 /// A partition of the request, or the code with which it is refused before any shard is asked.
 type Target = Result<FetchPart, Code>;
 
-pub(crate) async fn run(broker: &Rc<Broker>, head: Head, request: FetchRequest) -> Result<Answer, Close> {
+pub(super) async fn run(context: &RequestContext, request: FetchRequest) -> Result<EncodedResponse, Close> {
+    let (broker, header) = (&context.broker, context.header);
     if request.session_epoch > 0 {
-        return head
-            .answer(broker, &FetchResponse::default().with_error_code(ResponseError::FetchSessionIdNotFound.code()));
+        let refusal = FetchResponse::default().with_error_code(ResponseError::FetchSessionIdNotFound.code());
+        return refusal.into_encoded(broker, header);
     }
     let is_crowded = broker.small_bytes.left() < broker.small_bytes.total() / 4;
     let wait_max = if is_crowded { limits::FETCH_WAIT_CROWDED_MAX } else { limits::FETCH_WAIT_MAX };
@@ -52,7 +53,7 @@ pub(crate) async fn run(broker: &Rc<Broker>, head: Head, request: FetchRequest) 
     let targets: Vec<Target> = request
         .topics
         .iter()
-        .flat_map(|topic| topic.partitions.iter().map(|partition| target(&image, head, topic, partition)))
+        .flat_map(|topic| topic.partitions.iter().map(|partition| target(&image, header, topic, partition)))
         .collect();
     drop(image);
     let (outcomes, held) = match wait_and_read(broker, &targets, bytes_min, bytes_max, deadline).await {
@@ -65,13 +66,13 @@ pub(crate) async fn run(broker: &Rc<Broker>, head: Head, request: FetchRequest) 
         records += u64::try_from(fetched.next_offset - part.offset).unwrap_or(0);
     }
     broker.metrics.fetched(records, bytes);
-    let ends = sends_away(broker, &targets);
-    let leaders = leaders(broker, head, &targets, &outcomes);
+    let close_after = redirects(broker, &targets);
+    let leaders = leaders(broker, header, &targets, &outcomes);
     let all_records = read_parts(&targets, &outcomes).map(|(_, fetched)| &fetched.records);
     let large: Vec<Bytes> = all_records.filter(|records| records.len() >= LARGE_FIELD_BYTES_MIN).cloned().collect();
     let is_backlog = read_parts(&targets, &outcomes).any(|(_, fetched)| fetched.is_backlog);
-    let response = respond(head, request.topics, targets, outcomes, leaders);
-    Ok(Answer { held, ends, is_backlog, ..head.answer_with(broker, &response, &large)? })
+    let response = respond(header, request.topics, targets, outcomes, leaders);
+    Ok(EncodedResponse { held, close_after, is_backlog, ..EncodedResponse::new(broker, header, &response, &large)? })
 }
 
 /// Minimum time that a connection stays open before the broker closes it to redirect the consumer.
@@ -80,19 +81,19 @@ const STAY_MIN: Duration = Duration::from_secs(1);
 /// Decides whether to close the connection after the response, so that the consumer looks for another leader. This is
 /// done when the broker has probably been replaced as leader and so gets no new records. The broker keeps closing
 /// connections for a while, because a client that knows no other broker yet reconnects immediately.
-fn sends_away(broker: &Broker, targets: &[Target]) -> Ends {
-    let Some(until) = broker.sends_away_until() else { return Ends::No };
+fn redirects(broker: &Broker, targets: &[Target]) -> CloseAfter {
+    let Some(until) = broker.redirects_until() else { return CloseAfter::No };
     let image = broker.image();
     let mut partitions = targets.iter().flatten().filter_map(|part| image.partition(part.partition));
     let could_be_led_elsewhere = partitions.any(|partition| partition.replicas.len() > 1);
     let stayed = broker.rt.now().before(STAY_MIN);
-    if could_be_led_elsewhere { Ends::IfOpenedBefore(until.min(stayed)) } else { Ends::No }
+    if could_be_led_elsewhere { CloseAfter::IfOpenedBefore(until.min(stayed)) } else { CloseAfter::No }
 }
 
 /// Reads until there is enough data or the deadline has passed. Returns the outcomes and the memory permit for their
 /// records.
 async fn wait_and_read(
-    broker: &Rc<Broker>,
+    broker: &Broker,
     targets: &[Target],
     bytes_min: usize,
     bytes_max: usize,
@@ -108,7 +109,7 @@ async fn wait_and_read(
         let outcomes = read(broker, targets, bytes_max).await?;
         let found: usize = outcomes.iter().flatten().flatten().map(|fetched| fetched.records.len()).sum();
         held.iter_mut().for_each(|held| held.shrink_to(found));
-        let failed = targets.iter().any(Result::is_err) || outcomes.iter().flatten().any(must_hear);
+        let failed = targets.iter().any(Result::is_err) || outcomes.iter().flatten().any(is_urgent);
         let has_enough = targets.is_empty() || found >= bytes_min.min(bytes_max);
         // A client that lags does not wait: the read stopped at a size limit or at a segment's end, not at the end of
         // the log.
@@ -137,17 +138,13 @@ fn read_parts<'a>(
 }
 
 /// Must the client get this outcome without waiting for more records?
-fn must_hear(outcome: &FetchOutcome) -> bool {
+fn is_urgent(outcome: &FetchOutcome) -> bool {
     outcome.as_ref().map_or(true, |fetched| fetched.diverging.is_some())
 }
 
 /// Reads all targets, up to `bytes_max` in total. The shards are called one at a time, starting with the owner of the
 /// request's first partition. Clients rotate the partitions between fetches, so none is starved (KIP-74).
-async fn read(
-    broker: &Rc<Broker>,
-    targets: &[Target],
-    bytes_max: usize,
-) -> Result<Vec<Option<FetchOutcome>>, Stopping> {
+async fn read(broker: &Broker, targets: &[Target], bytes_max: usize) -> Result<Vec<Option<FetchOutcome>>, Stopping> {
     let mut outcomes: Vec<Option<FetchOutcome>> = targets.iter().map(|_| None).collect();
     let mut bytes_left = bytes_max;
     let mut found_any = false;
@@ -180,7 +177,7 @@ async fn read(
 /// is available. By the time the total is available, at least one shard has reached its fraction, so this never wakes
 /// too late. It may wake too early, but only a few times: the caller reads and then waits for fewer bytes.
 async fn watch(
-    broker: &Rc<Broker>,
+    broker: &Broker,
     ends: Vec<(PartitionId, i64)>,
     missing: usize,
     deadline: Monotonic,
@@ -201,9 +198,9 @@ async fn watch(
     .await
 }
 
-fn target(image: &Image, head: Head, topic: &FetchTopic, partition: &FetchPartition) -> Target {
-    let found = head.topic(image, topic.topic.as_str(), topic.topic_id).ok_or_else(|| {
-        if head.version >= 13 {
+fn target(image: &Image, header: Header, topic: &FetchTopic, partition: &FetchPartition) -> Target {
+    let found = header.topic(image, topic.topic.as_str(), topic.topic_id).ok_or_else(|| {
+        if header.version >= 13 {
             ResponseError::UnknownTopicId.code()
         } else {
             ResponseError::UnknownTopicOrPartition.code()
@@ -230,10 +227,10 @@ pub(super) fn epoch(number: i32) -> Option<LeaderEpoch> {
 /// asked the wrong broker or sent an outdated leader epoch. The second list has the addresses of those leaders.
 type Leaders = (Vec<LeaderIdAndEpoch>, Vec<NodeEndpoint>);
 
-fn leaders(broker: &Broker, head: Head, targets: &[Target], outcomes: &[Option<FetchOutcome>]) -> Leaders {
+fn leaders(broker: &Broker, header: Header, targets: &[Target], outcomes: &[Option<FetchOutcome>]) -> Leaders {
     let error = |outcome: &Option<FetchOutcome>| outcome.as_ref().and_then(|outcome| outcome.as_ref().err().copied());
     let wants_one = |error| matches!(error, Some(FetchError::NotLeader | FetchError::FencedLeaderEpoch));
-    if head.version < LEADER_HINTS_SINCE || !outcomes.iter().any(|outcome| wants_one(error(outcome))) {
+    if header.version < LEADER_HINTS_SINCE || !outcomes.iter().any(|outcome| wants_one(error(outcome))) {
         return Leaders::default();
     }
     let image = broker.image();
@@ -253,7 +250,7 @@ fn leaders(broker: &Broker, head: Head, targets: &[Target], outcomes: &[Option<F
 }
 
 fn respond(
-    head: Head,
+    header: Header,
     topics: Vec<FetchTopic>,
     targets: Vec<Target>,
     outcomes: Vec<Option<FetchOutcome>>,
@@ -267,7 +264,7 @@ fn respond(
             let partitions = topic.partitions.iter().zip(results.by_ref());
             let partitions = partitions.map(|(partition, (target, outcome))| {
                 let leader = leaders.next().unwrap_or_default();
-                partition_data(head, partition.partition, target, outcome).with_current_leader(leader)
+                partition_data(header, partition.partition, target, outcome).with_current_leader(leader)
             });
             FetchableTopicResponse::default()
                 .with_partitions(partitions.collect())
@@ -278,7 +275,7 @@ fn respond(
     FetchResponse::default().with_responses(responses).with_node_endpoints(endpoints)
 }
 
-fn partition_data(head: Head, index: i32, target: Target, outcome: Option<FetchOutcome>) -> PartitionData {
+fn partition_data(header: Header, index: i32, target: Target, outcome: Option<FetchOutcome>) -> PartitionData {
     // "No records" is sent as an empty field, because librdkafka and other clients do not accept null.
     let data = PartitionData::default()
         .with_partition_index(index)
@@ -290,7 +287,7 @@ fn partition_data(head: Head, index: i32, target: Target, outcome: Option<FetchO
     match (target, outcome) {
         (Err(code), _) => data.with_error_code(code),
         (Ok(_), None) => data.with_error_code(ResponseError::UnknownServerError.code()),
-        (Ok(_), Some(Err(error))) => data.with_error_code(head.code(&error)),
+        (Ok(_), Some(Err(error))) => data.with_error_code(header.code(&error)),
         (Ok(_), Some(Ok(fetched))) => with_fetched(data.with_error_code(error::NONE), fetched),
     }
 }

@@ -6,7 +6,6 @@
 //! Transactional ids are refused with the same code as in InitProducerId.
 //! *Versions*: 0 to 6. From 4 on a request has several keys.
 
-use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,7 +18,7 @@ use kafka_protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
 use kafka_protocol::protocol::StrBytes;
 use model::level;
 
-use crate::api::{Head, groups, metadata};
+use crate::api::{RequestContext, groups, metadata};
 use crate::broker::Broker;
 
 /// How long a request waits for the creation of the topic. Then the client must retry, so that its later requests are
@@ -29,7 +28,8 @@ const CREATION_WAIT: Duration = Duration::from_secs(1);
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 
-pub(crate) async fn run(broker: &Rc<Broker>, head: Head, request: FindCoordinatorRequest) -> FindCoordinatorResponse {
+pub(super) async fn run(context: &RequestContext, request: FindCoordinatorRequest) -> FindCoordinatorResponse {
+    let broker = &context.broker;
     let ready = match request.key_type {
         GROUP => offsets_topic_is_there(broker).await,
         TRANSACTION => Err(ResponseError::TransactionalIdAuthorizationFailed),
@@ -39,7 +39,7 @@ pub(crate) async fn run(broker: &Rc<Broker>, head: Head, request: FindCoordinato
         let found = ready.and_then(|()| leader_of(broker, &key).ok_or(ResponseError::CoordinatorNotAvailable));
         describe(key, found)
     };
-    if head.version >= 4 {
+    if context.header.version >= 4 {
         return FindCoordinatorResponse::default()
             .with_coordinators(request.coordinator_keys.into_iter().map(find).collect());
     }
@@ -52,7 +52,7 @@ pub(crate) async fn run(broker: &Rc<Broker>, head: Head, request: FindCoordinato
         .with_error_message(error_message)
 }
 
-async fn offsets_topic_is_there(broker: &Rc<Broker>) -> Result<(), ResponseError> {
+async fn offsets_topic_is_there(broker: &Broker) -> Result<(), ResponseError> {
     let image = broker.image();
     if image.level() < level::GROUPS {
         return Err(ResponseError::CoordinatorNotAvailable);

@@ -2,6 +2,14 @@
 //!
 //! *Behaviour*: the coordinator of a group is the leader of one partition of `__consumer_offsets`, chosen by Kafka's
 //! hash of the group id. Any other broker answers NOT_COORDINATOR, and clients send FindCoordinator again.
+//!
+//! ```text
+//! join_group::run      puts the request into a closure; `groups::Join` only borrows its strings
+//! groups::ask          sends the closure to the shard of the group's partition (`CoordinateGroup`)
+//! shard::coordinator   calls it with that partition's `Groups` and a ticket: `Groups::join`
+//!                      replies when an effect answers the ticket, which may be at the end of the rebalance
+//! join_group::run      takes the outcome out of `Response::Join`, and builds Kafka's response
+//! ```
 
 use std::sync::Arc;
 

@@ -2,16 +2,14 @@
 //!
 //! *Versions*: 0 to 4.
 
-use std::rc::Rc;
-
 use kafka_protocol::messages::{HeartbeatRequest, HeartbeatResponse};
 
+use crate::api::RequestContext;
 use crate::api::groups::{ask, code, outcome};
-use crate::broker::Broker;
 
-pub(crate) async fn run(broker: &Rc<Broker>, request: HeartbeatRequest) -> HeartbeatResponse {
+pub(super) async fn run(context: &RequestContext, request: HeartbeatRequest) -> HeartbeatResponse {
     let group_id = request.group_id.to_string();
-    let heard = ask(broker, &group_id, move |groups, now, ticket, effects| {
+    let heard = ask(&context.broker, &group_id, move |groups, now, ticket, effects| {
         let heartbeat = groups::Heartbeat {
             group_id: &request.group_id,
             member_id: &request.member_id,

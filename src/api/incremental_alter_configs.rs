@@ -6,7 +6,6 @@
 //! *Versions*: 0 and 1.
 
 use std::collections::BTreeMap;
-use std::rc::Rc;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
@@ -17,16 +16,17 @@ use metadata::controller::{ConfigAlteration, ConfigOperation, ConfigTarget, Conf
 use metadata::request::{AlterConfigs, SubmitError};
 use model::BrokerId;
 
+use crate::api::RequestContext;
 use crate::api::describe_configs::{BROKER, TOPIC};
 use crate::api::error::{self, Code, KafkaCode};
 use crate::broker::{Broker, UNTIMED_WAIT};
 
-pub(crate) async fn run(
-    broker: &Rc<Broker>,
+pub(super) async fn run(
+    context: &RequestContext,
     request: IncrementalAlterConfigsRequest,
 ) -> IncrementalAlterConfigsResponse {
     let changes = request.resources.iter().map(alteration).collect();
-    let outcomes = alter(broker, changes, request.validate_only).await;
+    let outcomes = alter(&context.broker, changes, request.validate_only).await;
     let responses = request.resources.into_iter().zip(outcomes).map(|(resource, (code, message))| {
         AlterConfigsResourceResponse::default()
             .with_resource_type(resource.resource_type)
@@ -40,7 +40,7 @@ pub(crate) async fn run(
 /// Asks the controller to alter the configs. Returns the error code and message of each alteration, in order. An
 /// alteration that could not be parsed keeps its own error.
 pub(super) async fn alter(
-    broker: &Rc<Broker>,
+    broker: &Broker,
     changes: Vec<Result<ConfigAlteration, String>>,
     validate_only: bool,
 ) -> Vec<(Code, Option<StrBytes>)> {

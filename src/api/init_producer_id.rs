@@ -13,11 +13,12 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
 use model::ProducerId;
 
+use crate::api::RequestContext;
 use crate::api::error::Code;
 use crate::broker::Broker;
 
-pub(crate) async fn run(broker: &Rc<Broker>, request: InitProducerIdRequest) -> InitProducerIdResponse {
-    match identity(broker, &request).await {
+pub(super) async fn run(context: &RequestContext, request: InitProducerIdRequest) -> InitProducerIdResponse {
+    match identity(&context.broker, &request).await {
         Ok((ProducerId(id), epoch)) => {
             InitProducerIdResponse::default().with_producer_id(id.into()).with_producer_epoch(epoch)
         }

@@ -4,34 +4,19 @@
 //! behind it.
 //! *Versions*: 0 to 9.
 
-use std::net::IpAddr;
-use std::rc::Rc;
-
 use groups::{Join, JoinRefused, Joined, Protocol};
 use kafka_protocol::messages::join_group_response::JoinGroupResponseMember;
 use kafka_protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 use kafka_protocol::protocol::StrBytes;
 
-use crate::api::Head;
+use crate::api::RequestContext;
 use crate::api::groups::{ask, maybe_text, outcome, text};
-use crate::broker::Broker;
 
-/// Data about a joining client that its JoinGroup request does not contain.
-pub(crate) struct Joiner {
-    /// From the request's header.
-    pub client_id: Option<StrBytes>,
-    /// The client's IP address.
-    pub address: IpAddr,
-}
-
-pub(crate) async fn run(
-    broker: &Rc<Broker>,
-    head: Head,
-    joiner: Joiner,
-    request: JoinGroupRequest,
-) -> JoinGroupResponse {
-    let version = head.version;
-    let (client_id, client_host) = (joiner.client_id.unwrap_or_default(), format!("/{}", joiner.address));
+pub(super) async fn run(context: &RequestContext, request: JoinGroupRequest) -> JoinGroupResponse {
+    let broker = &context.broker;
+    let version = context.header.version;
+    let (client_id, client_host) =
+        (context.client_id.clone().unwrap_or_default(), format!("/{}", context.session.ip()));
     let fresh_uuid = broker.rt.random_uuid().to_string();
     let group_id = request.group_id.to_string();
     let joined = ask(broker, &group_id, move |groups, now, ticket, effects| {

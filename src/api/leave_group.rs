@@ -2,20 +2,17 @@
 //!
 //! *Versions*: 0 to 5. Before version 3, a request names one member and the response has one error code.
 
-use std::rc::Rc;
-
 use groups::{Leave, LeavingMember};
 use kafka_protocol::messages::leave_group_response::MemberResponse;
 use kafka_protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
 
-use crate::api::Head;
+use crate::api::RequestContext;
 use crate::api::groups::{ask, code, maybe_text, outcome, text};
-use crate::broker::Broker;
 
-pub(crate) async fn run(broker: &Rc<Broker>, head: Head, request: LeaveGroupRequest) -> LeaveGroupResponse {
-    let version = head.version;
+pub(super) async fn run(context: &RequestContext, request: LeaveGroupRequest) -> LeaveGroupResponse {
+    let version = context.header.version;
     let group_id = request.group_id.to_string();
-    let left = ask(broker, &group_id, move |groups, now, ticket, effects| {
+    let left = ask(&context.broker, &group_id, move |groups, now, ticket, effects| {
         let members = match version {
             ..3 => vec![LeavingMember { member_id: &request.member_id, instance_id: None }],
             3.. => request.members.iter().map(leaving).collect(),

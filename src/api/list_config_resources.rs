@@ -8,15 +8,14 @@ use kafka_protocol::messages::list_config_resources_response::ConfigResource;
 use kafka_protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesResponse};
 use kafka_protocol::protocol::StrBytes;
 
-use crate::api::Head;
+use crate::api::RequestContext;
 use crate::api::describe_configs::{BROKER, TOPIC};
-use crate::broker::Broker;
 
-pub(crate) fn run(broker: &Broker, head: Head, request: &ListConfigResourcesRequest) -> ListConfigResourcesResponse {
-    if head.version == 0 {
+pub(super) async fn run(context: &RequestContext, request: ListConfigResourcesRequest) -> ListConfigResourcesResponse {
+    if context.header.version == 0 {
         return ListConfigResourcesResponse::default();
     }
-    let image = broker.image();
+    let image = context.broker.image();
     let is_wanted = |kind: i8| request.resource_types.is_empty() || request.resource_types.contains(&kind);
     let resource = |kind: i8, name: String| {
         ConfigResource::default().with_resource_type(kind).with_resource_name(StrBytes::from_string(name))

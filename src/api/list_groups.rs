@@ -4,7 +4,6 @@
 //! loaded, the whole response is COORDINATOR_LOAD_IN_PROGRESS.
 //! *Versions*: 0 to 5.
 
-use std::rc::Rc;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
@@ -15,11 +14,12 @@ use kafka_protocol::protocol::StrBytes;
 use metadata::controller::offsets_topic;
 use model::PartitionId;
 
-use crate::api::Head;
 use crate::api::groups::{ask_partition, outcome, text};
+use crate::api::{Header, RequestContext};
 use crate::broker::Broker;
 
-pub(crate) async fn run(broker: &Rc<Broker>, head: Head, request: ListGroupsRequest) -> ListGroupsResponse {
+pub(super) async fn run(context: &RequestContext, request: ListGroupsRequest) -> ListGroupsResponse {
+    let broker = &context.broker;
     let image = broker.image();
     let me = Some(broker.shard.cx.me);
     let led = offsets_topic(&image).into_iter().flat_map(|topic| {
@@ -37,12 +37,12 @@ pub(crate) async fn run(broker: &Rc<Broker>, head: Head, request: ListGroupsRequ
             Err(error) => return ListGroupsResponse::default().with_error_code(error.code()),
         }
     }
-    let groups = groups.iter().map(|group| describe(head, group));
+    let groups = groups.iter().map(|group| describe(context.header, group));
     ListGroupsResponse::default().with_groups(groups.collect())
 }
 
 async fn list(
-    broker: &Rc<Broker>,
+    broker: &Broker,
     partition: PartitionId,
     request: Arc<ListGroupsRequest>,
 ) -> Result<Vec<groups::ListedGroup>, Error> {
@@ -54,11 +54,11 @@ async fn list(
     outcome!(listed.await, ListGroups)
 }
 
-fn describe(head: Head, group: &groups::ListedGroup) -> ListedGroup {
-    let state = if head.version >= 4 { group.state.name() } else { "" };
+fn describe(header: Header, group: &groups::ListedGroup) -> ListedGroup {
+    let state = if header.version >= 4 { group.state.name() } else { "" };
     ListedGroup::default()
         .with_group_id(text(&group.group_id).into())
         .with_protocol_type(text(&group.protocol_type))
         .with_group_state(StrBytes::from_static_str(state))
-        .with_group_type(StrBytes::from_static_str(if head.version >= 5 { "classic" } else { "" }))
+        .with_group_type(StrBytes::from_static_str(if header.version >= 5 { "classic" } else { "" }))
 }

@@ -7,11 +7,7 @@
 //! INVALID_REQUEST.
 
 use std::collections::BTreeSet;
-use std::future::Future;
-use std::pin::Pin;
-use std::rc::Rc;
 
-use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
 use kafka_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
@@ -19,15 +15,8 @@ use model::{LeaderEpoch, PartitionId};
 
 use crate::api::error::Code;
 use crate::api::fetch::epoch;
-use crate::api::{Answer, Close, Head, decode};
-use crate::broker::Broker;
+use crate::api::{Header, RequestContext};
 use crate::message::{ListOffsets, ListOffsetsOutcome, ListOffsetsPart, OffsetQuery};
-
-type Boxed = Pin<Box<dyn Future<Output = Result<Answer, Close>>>>;
-
-pub(super) fn handle(broker: Rc<Broker>, head: Head, body: Bytes) -> Boxed {
-    Box::pin(async move { head.answer(&broker, &run(&broker, head, decode(head, body)?).await) })
-}
 
 enum Slot {
     Refused(Code),
@@ -36,7 +25,8 @@ enum Slot {
     Asked,
 }
 
-async fn run(broker: &Rc<Broker>, head: Head, request: ListOffsetsRequest) -> ListOffsetsResponse {
+pub(super) async fn run(context: &RequestContext, request: ListOffsetsRequest) -> ListOffsetsResponse {
+    let (broker, header) = (&context.broker, context.header);
     let mut slots = Vec::new();
     let mut parts = Vec::new();
     let image = broker.image();
@@ -46,7 +36,7 @@ async fn run(broker: &Rc<Broker>, head: Head, request: ListOffsetsRequest) -> Li
         for partition in &topic.partitions {
             let index = partition.partition_index;
             let known = found.filter(|found| found.partition(index).is_some());
-            let slot = match (known, query(partition.timestamp, head.version)) {
+            let slot = match (known, query(partition.timestamp, header.version)) {
                 _ if twice.contains(&(topic.name.as_str(), index)) => {
                     Slot::Refused(ResponseError::InvalidRequest.code())
                 }
@@ -70,7 +60,7 @@ async fn run(broker: &Rc<Broker>, head: Head, request: ListOffsetsRequest) -> Li
         Ok(outcomes) => outcomes.into_iter().map(Some).collect(),
         Err(_) => vec![None; asked],
     };
-    respond(head, request, slots, outcomes)
+    respond(header, request, slots, outcomes)
 }
 
 /// Converts a request's timestamp to a query. Fails if this version does not support the value. Returns `None` for
@@ -100,7 +90,7 @@ fn named_twice(request: &ListOffsetsRequest) -> BTreeSet<(&str, i32)> {
 }
 
 fn respond(
-    head: Head,
+    header: Header,
     request: ListOffsetsRequest,
     slots: Vec<Slot>,
     outcomes: Vec<Option<ListOffsetsOutcome>>,
@@ -116,7 +106,7 @@ fn respond(
                 .with_leader_epoch(-1);
             match slots.next() {
                 Some(Slot::Refused(code)) => response.with_error_code(code),
-                Some(Slot::Asked) => fill(head, response, outcomes.next().flatten()),
+                Some(Slot::Asked) => fill(header, response, outcomes.next().flatten()),
                 Some(Slot::Nothing) | None => response,
             }
         });
@@ -126,18 +116,20 @@ fn respond(
 }
 
 fn fill(
-    head: Head,
+    header: Header,
     response: ListOffsetsPartitionResponse,
     outcome: Option<ListOffsetsOutcome>,
 ) -> ListOffsetsPartitionResponse {
     match outcome {
         None => response.with_error_code(ResponseError::NotLeaderOrFollower.code()),
-        Some(Err(error)) => response.with_error_code(head.code(&error)),
+        Some(Err(error)) => response.with_error_code(header.code(&error)),
         Some(Ok(None)) => response,
         Some(Ok(Some(found))) => response
             .with_offset(found.offset)
             .with_timestamp(found.timestamp)
             // Versions before 4 do not have this field (KIP-320).
-            .with_leader_epoch(found.leader_epoch.filter(|_| head.version >= 4).map_or(-1, |LeaderEpoch(epoch)| epoch)),
+            .with_leader_epoch(
+                found.leader_epoch.filter(|_| header.version >= 4).map_or(-1, |LeaderEpoch(epoch)| epoch),
+            ),
     }
 }

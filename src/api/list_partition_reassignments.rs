@@ -5,6 +5,11 @@
 
 use kafka_protocol::messages::{ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse};
 
-pub(crate) fn run(_request: &ListPartitionReassignmentsRequest) -> ListPartitionReassignmentsResponse {
+use crate::api::RequestContext;
+
+pub(super) async fn run(
+    _: &RequestContext,
+    _: ListPartitionReassignmentsRequest,
+) -> ListPartitionReassignmentsResponse {
     ListPartitionReassignmentsResponse::default().with_error_message(None)
 }

@@ -7,7 +7,6 @@
 //! new leader.
 //! *Versions*: 0 to 13. From 10 on topics may be named by id; 13 may answer with a top-level error.
 
-use std::rc::Rc;
 use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
@@ -23,14 +22,15 @@ use model::{BrokerId, TopicId};
 
 use crate::api::authorized_operations::{NOT_ASKED, ON_CLUSTER, ON_TOPIC};
 use crate::api::error::{self, Code};
-use crate::api::{Head, create_topics};
+use crate::api::{Close, Header, RequestContext, create_topics};
 use crate::broker::Broker;
 
-pub(crate) async fn run(broker: &Rc<Broker>, head: Head, request: MetadataRequest) -> MetadataResponse {
+pub(super) async fn run(context: &RequestContext, request: MetadataRequest) -> Result<MetadataResponse, Close> {
+    let (broker, header) = (&context.broker, context.header);
     // In version 0 an empty list means all topics, in later versions null does.
-    let wanted = request.topics.filter(|topics| head.version > 0 || !topics.is_empty());
+    let wanted = request.topics.filter(|topics| header.version > 0 || !topics.is_empty());
     // Versions before 4 always allow the creation of topics.
-    let is_allowed = request.allow_auto_topic_creation || head.version < 4;
+    let is_allowed = request.allow_auto_topic_creation || header.version < 4;
     let may_create = is_allowed && broker.config.broker.auto_create_topics_enable;
     let missing = wanted.as_ref().filter(|_| may_create).map_or(Vec::new(), |topics| missing(&broker.image(), topics));
     let refused = if missing.is_empty() { Vec::new() } else { create_topics::automatically(broker, missing).await };
@@ -40,22 +40,25 @@ pub(crate) async fn run(broker: &Rc<Broker>, head: Head, request: MetadataReques
         Some(topics) => topics.iter().filter_map(|topic| named(image, topic)).any(|topic| leads(topic, leader)),
     };
     broker.shard.followers.await_successors(leads_any).await;
+    if is_stale(broker) {
+        return Err(Close::Stale);
+    }
     let image = broker.image();
     let mut topics: Vec<MetadataResponseTopic> = match wanted {
         None => image.topics().map(|topic| describe(&image, topic)).collect(),
-        Some(topics) => topics.into_iter().map(|topic| find(&image, head, topic, &refused)).collect(),
+        Some(topics) => topics.into_iter().map(|topic| find(&image, header, topic, &refused)).collect(),
     };
     if request.include_topic_authorized_operations {
         topics.iter_mut().for_each(|topic| topic.topic_authorized_operations = ON_TOPIC);
     }
     let on_cluster = if request.include_cluster_authorized_operations { ON_CLUSTER } else { NOT_ASKED };
-    respond(&image, topics).with_cluster_authorized_operations(on_cluster)
+    Ok(respond(&image, topics).with_cluster_authorized_operations(on_cluster))
 }
 
 /// Whether this broker has probably lost its leaderships without learning of it. Its outdated Metadata response would
 /// then keep clients here, whereas clients that get no response ask another broker.
-pub(super) fn is_stale(broker: &Broker) -> bool {
-    broker.sends_away_until().is_some_and(|until| broker.rt.now() < until)
+fn is_stale(broker: &Broker) -> bool {
+    broker.redirects_until().is_some_and(|until| broker.rt.now() < until)
 }
 
 /// The topics that do not exist and that may be created automatically.
@@ -90,7 +93,12 @@ fn named<'a>(image: &'a Image, wanted: &MetadataRequestTopic) -> Option<&'a Arc<
 }
 
 /// Builds the response for one topic. `refused`: names that the controller did not accept.
-fn find(image: &Image, head: Head, wanted: MetadataRequestTopic, refused: &[(String, Code)]) -> MetadataResponseTopic {
+fn find(
+    image: &Image,
+    header: Header,
+    wanted: MetadataRequestTopic,
+    refused: &[(String, Code)],
+) -> MetadataResponseTopic {
     if let Some(topic) = named(image, &wanted) {
         return describe(image, topic);
     }
@@ -107,7 +115,7 @@ fn find(image: &Image, head: Head, wanted: MetadataRequestTopic, refused: &[(Str
         .with_topic_id(id)
         .with_is_internal(name.as_ref().is_some_and(|name| is_internal_topic(name)))
         // In versions before 12 the name cannot be null.
-        .with_name(name.or_else(|| (head.version < 12).then(TopicName::default)))
+        .with_name(name.or_else(|| (header.version < 12).then(TopicName::default)))
 }
 
 /// Chooses the error for a topic name that was not found. Clients give up on an invalid name, but retry for a topic

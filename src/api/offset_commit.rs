@@ -4,8 +4,6 @@
 //! error code, regardless of the result for the group.
 //! *Versions*: 2 to 9. The codec does not have version 10, which names topics by id.
 
-use std::rc::Rc;
-
 use groups::record::TopicId;
 use groups::{CommitOffsets, OffsetToCommit, TopicOffsets};
 use kafka_protocol::ResponseError;
@@ -14,12 +12,13 @@ use kafka_protocol::messages::offset_commit_response::{OffsetCommitResponseParti
 use kafka_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 use metadata::image::Image;
 
-use crate::api::Head;
+use crate::api::RequestContext;
 use crate::api::error::{self, Code};
 use crate::api::groups::{ask_with_image, code};
 use crate::broker::Broker;
 
-pub(crate) async fn run(broker: &Rc<Broker>, head: Head, mut request: OffsetCommitRequest) -> OffsetCommitResponse {
+pub(super) async fn run(context: &RequestContext, mut request: OffsetCommitRequest) -> OffsetCommitResponse {
+    let broker = &context.broker;
     let image = broker.image();
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in &mut request.topics {
@@ -36,7 +35,7 @@ pub(crate) async fn run(broker: &Rc<Broker>, head: Head, mut request: OffsetComm
         topic.partitions.retain(is_there);
     }
     request.topics.retain(|topic| !topic.partitions.is_empty());
-    let mut committed = commit(broker, head.version, request).await.into_iter();
+    let mut committed = commit(broker, context.header.version, request).await.into_iter();
     let partitions = topics.iter_mut().flat_map(|topic| &mut topic.partitions);
     for partition in partitions.filter(|partition| partition.error_code == error::NONE) {
         partition.error_code = committed.next().unwrap_or(ResponseError::NotCoordinator.code());
@@ -45,7 +44,7 @@ pub(crate) async fn run(broker: &Rc<Broker>, head: Head, mut request: OffsetComm
 }
 
 /// Commits the offsets and returns the error code of each partition, in request order.
-async fn commit(broker: &Rc<Broker>, version: i16, request: OffsetCommitRequest) -> Vec<Code> {
+async fn commit(broker: &Broker, version: i16, request: OffsetCommitRequest) -> Vec<Code> {
     let count = request.topics.iter().map(|topic| topic.partitions.len()).sum();
     if count == 0 {
         return Vec::new();

@@ -3,17 +3,16 @@
 //! *Behaviour*: a partition that does not exist gets UNKNOWN_TOPIC_OR_PARTITION.
 //! *Versions*: 0.
 
-use std::rc::Rc;
-
 use groups::{DeleteOffsets, TopicPartitions, TopicResult};
 use kafka_protocol::messages::offset_delete_response::{OffsetDeleteResponsePartition, OffsetDeleteResponseTopic};
 use kafka_protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse, TopicName};
 use metadata::image::Image;
 
+use crate::api::RequestContext;
 use crate::api::groups::{ask, code, outcome, text};
-use crate::broker::Broker;
 
-pub(crate) async fn run(broker: &Rc<Broker>, request: OffsetDeleteRequest) -> OffsetDeleteResponse {
+pub(super) async fn run(context: &RequestContext, request: OffsetDeleteRequest) -> OffsetDeleteResponse {
+    let broker = &context.broker;
     let group_id = request.group_id.to_string();
     let deleted = ask(broker, &group_id, move |groups, _, ticket, effects| {
         let topics = request.topics.iter().map(|topic| TopicPartitions {

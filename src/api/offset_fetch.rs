@@ -4,8 +4,6 @@
 //! *Versions*: 1 to 9. From 8 on a request has several groups. The codec does not have version 10, which names topics
 //! by id.
 
-use std::rc::Rc;
-
 use futures_util::future::join_all;
 use groups::{FetchOffsets, FetchedOffset, FetchedTopic, TopicPartitions};
 use kafka_protocol::messages::offset_fetch_response::{
@@ -14,15 +12,16 @@ use kafka_protocol::messages::offset_fetch_response::{
 };
 use kafka_protocol::messages::{GroupId, OffsetFetchRequest, OffsetFetchResponse, TopicName};
 
-use crate::api::Head;
 use crate::api::groups::{ask, outcome, text};
+use crate::api::{Header, RequestContext};
 use crate::broker::Broker;
 
 /// Topics by name, with their partitions; `None`: all partitions that have offsets.
 type Wanted = Option<Vec<(TopicName, Vec<i32>)>>;
 
-pub(crate) async fn run(broker: &Rc<Broker>, head: Head, request: OffsetFetchRequest) -> OffsetFetchResponse {
-    if head.version >= 8 {
+pub(super) async fn run(context: &RequestContext, request: OffsetFetchRequest) -> OffsetFetchResponse {
+    let (broker, header) = (&context.broker, context.header);
+    if header.version >= 8 {
         let groups = request.groups.into_iter().map(|group| {
             let topics =
                 group.topics.map(|topics| topics.into_iter().map(|one| (one.name, one.partition_indexes)).collect());
@@ -34,14 +33,14 @@ pub(crate) async fn run(broker: &Rc<Broker>, head: Head, request: OffsetFetchReq
     let topics = request.topics.map(|topics| topics.into_iter().map(|one| (one.name, one.partition_indexes)).collect());
     match fetch(broker, &request.group_id, topics.clone()).await {
         Ok(found) => {
-            OffsetFetchResponse::default().with_topics(found.iter().map(|topic| old_topic(head, topic)).collect())
+            OffsetFetchResponse::default().with_topics(found.iter().map(|topic| old_topic(header, topic)).collect())
         }
-        Err(error) if head.version >= 2 => OffsetFetchResponse::default().with_error_code(error.code()),
+        Err(error) if header.version >= 2 => OffsetFetchResponse::default().with_error_code(error.code()),
         Err(error) => OffsetFetchResponse::default().with_topics(refused(topics, error)),
     }
 }
 
-async fn of_group(broker: &Rc<Broker>, group_id: GroupId, topics: Wanted) -> OffsetFetchResponseGroup {
+async fn of_group(broker: &Broker, group_id: GroupId, topics: Wanted) -> OffsetFetchResponseGroup {
     let response = match fetch(broker, &group_id, topics).await {
         Ok(found) => OffsetFetchResponseGroup::default().with_topics(found.iter().map(topic).collect()),
         Err(error) => OffsetFetchResponseGroup::default().with_error_code(error.code()),
@@ -49,7 +48,7 @@ async fn of_group(broker: &Rc<Broker>, group_id: GroupId, topics: Wanted) -> Off
     response.with_group_id(group_id)
 }
 
-async fn fetch(broker: &Rc<Broker>, group_id: &str, topics: Wanted) -> Result<Vec<FetchedTopic>, groups::Error> {
+async fn fetch(broker: &Broker, group_id: &str, topics: Wanted) -> Result<Vec<FetchedTopic>, groups::Error> {
     let id = group_id.to_owned();
     let found = ask(broker, group_id, move |groups, _, ticket, effects| {
         let topics = topics.as_ref().map(|topics| {
@@ -71,16 +70,16 @@ fn topic(found: &FetchedTopic) -> OffsetFetchResponseTopics {
     OffsetFetchResponseTopics::default().with_partitions(partitions.collect()).with_name(TopicName(text(&found.topic)))
 }
 
-fn old_topic(head: Head, found: &FetchedTopic) -> OffsetFetchResponseTopic {
-    let partitions = found.partitions.iter().map(|partition| old_partition(head, partition));
+fn old_topic(header: Header, found: &FetchedTopic) -> OffsetFetchResponseTopic {
+    let partitions = found.partitions.iter().map(|partition| old_partition(header, partition));
     OffsetFetchResponseTopic::default().with_partitions(partitions.collect()).with_name(TopicName(text(&found.topic)))
 }
 
-fn old_partition(head: Head, found: &FetchedOffset) -> OffsetFetchResponsePartition {
+fn old_partition(header: Header, found: &FetchedOffset) -> OffsetFetchResponsePartition {
     OffsetFetchResponsePartition::default()
         .with_partition_index(found.partition)
         .with_committed_offset(found.offset)
-        .with_committed_leader_epoch(if head.version >= 5 { found.leader_epoch } else { -1 })
+        .with_committed_leader_epoch(if header.version >= 5 { found.leader_epoch } else { -1 })
         .with_metadata(Some(text(&found.metadata)))
 }
 

@@ -4,19 +4,21 @@
 //! can find where its log diverged (KIP-320).
 //! *Versions*: 2 to 4.
 
-use std::rc::Rc;
-
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::offset_for_leader_epoch_response::{EpochEndOffset, OffsetForLeaderTopicResult};
 use kafka_protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
 use model::{LeaderEpoch, PartitionId};
 
+use crate::api::RequestContext;
 use crate::api::error::KafkaCode;
 use crate::api::fetch::epoch;
-use crate::broker::Broker;
 use crate::message::{EpochEndOutcome, EpochEndPart, EpochEnds};
 
-pub(crate) async fn run(broker: &Rc<Broker>, request: OffsetForLeaderEpochRequest) -> OffsetForLeaderEpochResponse {
+pub(super) async fn run(
+    context: &RequestContext,
+    request: OffsetForLeaderEpochRequest,
+) -> OffsetForLeaderEpochResponse {
+    let broker = &context.broker;
     let image = broker.image();
     let mut known = Vec::new();
     let mut parts = Vec::new();

@@ -27,7 +27,8 @@ use storage::batch::ProducedError;
 
 use crate::api::error::{self, Code, KafkaCode};
 use crate::api::leader_hint::LeaderHints;
-use crate::api::{Answer, Close, Ends, Head};
+use crate::api::response::{CloseAfter, EncodedResponse};
+use crate::api::{Close, Header, RequestContext};
 use crate::broker::{Broker, TimeSlice};
 use crate::limits;
 use crate::mesh::ReplyFuture;
@@ -37,9 +38,9 @@ use crate::message::{ProduceOrder, ProduceOutcome, ProducePart};
 const LEADER_HINTS_SINCE: i16 = 10;
 
 /// A produce request that has handed its batches to their shards and is waiting for the acknowledgements.
-pub struct Pending {
+pub(crate) struct Pending {
     broker: Rc<Broker>,
-    head: Head,
+    header: Header,
     response: ProduceResponse,
     calls: Vec<ShardCall>,
 }
@@ -85,11 +86,12 @@ impl Refusal {
 }
 
 /// Checks the batches and hands them to their shards.
-pub(crate) async fn start(broker: &Rc<Broker>, head: Head, request: ProduceRequest) -> Result<super::Pending, Close> {
+pub(super) async fn start(context: RequestContext, request: ProduceRequest) -> Result<super::Pending, Close> {
+    let RequestContext { broker, header, .. } = context;
     let received = broker.rt.now();
     let parts: usize = request.topic_data.iter().map(|topic| topic.partition_data.len()).sum();
     if parts > limits::PRODUCE_PARTS_MAX {
-        return Err(super::malformed(head, format!("{parts} partitions")));
+        return Err(header.malformed(format!("{parts} partitions exceed the limit of {}", limits::PRODUCE_PARTS_MAX)));
     }
     let acks = match request.acks {
         0 => Some(Acks::None),
@@ -104,11 +106,11 @@ pub(crate) async fn start(broker: &Rc<Broker>, head: Head, request: ProduceReque
     let mut slice = TimeSlice::new(&broker.rt, received);
     // The metadata of a new topic may arrive a moment later, so the request waits for it. If this batch were refused
     // and the next one accepted, their order would be wrong.
-    let patience = received.after(limits::LEADERSHIP_AWAITED_MAX);
+    let metadata_deadline = received.after(limits::LEADERSHIP_AWAITED_MAX);
     for topic_data in request.topic_data {
         let mut topic_response = TopicProduceResponse::default().with_topic_id(topic_data.topic_id);
-        let find = |image: &Image| head.topic(image, topic_data.name.as_str(), topic_data.topic_id).cloned();
-        let topic = broker.shard.cx.view.await_metadata(patience, find).await;
+        let find = |image: &Image| header.topic(image, topic_data.name.as_str(), topic_data.topic_id).cloned();
+        let topic = broker.shard.cx.view.await_metadata(metadata_deadline, find).await;
         for partition_data in topic_data.partition_data.iter() {
             let slot = (response.responses.len(), topic_response.partition_responses.len());
             let mut partition_response = PartitionProduceResponse::default()
@@ -117,10 +119,10 @@ pub(crate) async fn start(broker: &Rc<Broker>, head: Head, request: ProduceReque
                 .with_log_append_time_ms(-1);
             let located = acks
                 .ok_or_else(|| Refusal::new(ResponseError::InvalidRequiredAcks, "acks must be -1, 0 or 1"))
-                .and_then(|_| locate(topic.as_deref(), &topic_data, partition_data, head.version));
+                .and_then(|_| locate(topic.as_deref(), &topic_data, partition_data, header.version));
             let checked = match located {
                 Ok((topic, id)) => {
-                    check(broker, &mut slice, topic, id, partition_data, &request.transactional_id).await
+                    check(&broker, &mut slice, topic, id, partition_data, &request.transactional_id).await
                 }
                 Err(refusal) => Err(refusal),
             };
@@ -150,9 +152,13 @@ pub(crate) async fn start(broker: &Rc<Broker>, head: Head, request: ProduceReque
         }
     }
     if acks == Acks::None {
-        return if refused { Err(Close::RefusedWithoutAcks) } else { Ok(super::Pending::Ready(Answer::default())) };
+        return if refused {
+            Err(Close::RefusedWithoutAcks)
+        } else {
+            Ok(super::Pending::Ready(EncodedResponse::default()))
+        };
     }
-    Ok(super::Pending::Produce(Pending { broker: broker.clone(), head, response, calls }))
+    Ok(super::Pending::Produce(Pending { broker, header, response, calls }))
 }
 
 fn locate<'a>(
@@ -208,27 +214,26 @@ async fn check(
 
 impl Pending {
     /// Waits for the acknowledgements of all parts, then builds the response.
-    pub(super) fn poll_answer(&mut self, context: &mut Context<'_>) -> Poll<Result<Answer, Close>> {
+    pub(super) fn poll_response(&mut self, context: &mut Context<'_>) -> Poll<Result<EncodedResponse, Close>> {
         while let Some(ShardCall { slots, call }) = self.calls.last_mut() {
             let outcomes = ready!(Pin::new(call).poll(context)).map_err(|_| Close::Stopping)?;
             for ((topic, partition), outcome) in slots.iter().zip(outcomes) {
-                fill(self.head, &mut self.response.responses[*topic].partition_responses[*partition], outcome);
+                fill(self.header, &mut self.response.responses[*topic].partition_responses[*partition], outcome);
             }
             self.calls.pop();
         }
-        if self.head.version >= LEADER_HINTS_SINCE {
+        if self.header.version >= LEADER_HINTS_SINCE {
             self.hint_at_leaders();
         }
-        let ends = if self.sends_away() { Ends::Yes } else { Ends::No };
-        Poll::Ready(self.head.answer(&self.broker, &self.response).map(|answer| Answer { ends, ..answer }))
+        let close_after = if self.redirects() { CloseAfter::Yes } else { CloseAfter::No };
+        let response = EncodedResponse::new(&self.broker, self.header, &self.response, &[])?;
+        Poll::Ready(Ok(EncodedResponse { close_after, ..response }))
     }
-}
 
-impl Pending {
     /// Whether to close the connection after the response. True if a batch failed for lack of replicas and no
     /// controller is known, because another broker may then have become the leader. An error code alone would make
     /// clients retry here; closing the connection makes them ask another broker for the leader.
-    fn sends_away(&self) -> bool {
+    fn redirects(&self) -> bool {
         let mut responses = self.response.responses.iter().flat_map(|topic| &topic.partition_responses);
         let lacks_replicas = responses.any(|response| {
             let error = ResponseError::try_from_code(response.error_code);
@@ -246,7 +251,7 @@ impl Pending {
                 if response.error_code != ResponseError::NotLeaderOrFollower.code() {
                     continue;
                 }
-                let found = self.head.topic(&image, topic.name.as_str(), topic.topic_id);
+                let found = self.header.topic(&image, topic.name.as_str(), topic.topic_id);
                 let partition = found.and_then(|found| found.partition(response.index));
                 if let Some((leader, epoch)) = partition.and_then(|partition| hints.elsewhere(partition)) {
                     response.current_leader =
@@ -258,7 +263,7 @@ impl Pending {
     }
 }
 
-fn fill(head: Head, response: &mut PartitionProduceResponse, outcome: ProduceOutcome) {
+fn fill(header: Header, response: &mut PartitionProduceResponse, outcome: ProduceOutcome) {
     match outcome {
         Ok(acknowledged) => {
             response.error_code = error::NONE;
@@ -267,7 +272,7 @@ fn fill(head: Head, response: &mut PartitionProduceResponse, outcome: ProduceOut
             response.log_append_time_ms = acknowledged.log_append_time_ms.unwrap_or(-1);
         }
         Err(error) => {
-            response.error_code = head.code(&error);
+            response.error_code = header.code(&error);
             response.error_message = Some(StrBytes::from_string(error.to_string()));
         }
     }

@@ -5,17 +5,28 @@
 //! every string and bytes field ends within the request. The check allocates nothing, and reads each field at the
 //! position where the decoder will.
 //! *Why*: the generated decoder trusts array lengths and allocates memory for them; 15 bytes could make it allocate 100
-//! GB.
+//! GB. A wrapper of its buffer cannot prevent that, because the decoder reads a length like any other integer.
 //! *Not here*: what a request means. Extra bytes after a request are ignored, as in Kafka.
-
-mod tables;
 
 use kafka_protocol::messages::ApiKey;
 
-/// A field's form, and the first and last version that have it.
-struct Field(i16, i16, Form);
+use super::schemas;
 
-enum Form {
+pub(super) struct Field {
+    /// The first and last version that have the field.
+    pub(super) versions: (i16, i16),
+    /// The number of a tagged field. It is encoded after the struct's other fields (KIP-482).
+    pub(super) tag: Option<u64>,
+    pub(super) form: Form,
+}
+
+impl Field {
+    fn exists_in(&self, version: i16) -> bool {
+        (self.versions.0..=self.versions.1).contains(&version)
+    }
+}
+
+pub(super) enum Form {
     /// A field of this many bytes.
     Fixed(usize),
     /// A string, maybe null.
@@ -31,11 +42,32 @@ enum Form {
     Struct(&'static [Field]),
     /// A nullable struct, preceded by a byte that says whether it is present.
     MaybeStruct(&'static [Field]),
-    /// A tagged field with this number. It is encoded after the struct's other fields (KIP-482).
-    Tagged(u64, &'static Form),
 }
 
-const LAST: i16 = i16::MAX;
+/// Defines `fields_of` in `schemas`. A field is `name [versions] [tag N]: form`; without versions, all have it.
+macro_rules! requests {
+    ($($key:ident $fields:tt)+) => {
+        use kafka_protocol::messages::ApiKey;
+
+        use super::shape::{Field, Form, requests};
+
+        pub(super) fn fields_of(key: ApiKey) -> Option<&'static [Field]> {
+            match key {
+                $(ApiKey::$key => Some(const { requests!($fields) }),)+
+                _ => None,
+            }
+        }
+    };
+    ({ $($name:ident $($first:literal..=$last:literal)? $(tag $tag:literal)?:
+        $form:ident $(($bytes:literal))? $({ $($inner:tt)* })?),* $(,)? }) => {
+        &[$(Field {
+            versions: ($(($first, $last),)? (0, i16::MAX),).0,
+            tag: ($(Some($tag),)? None::<u64>,).0,
+            form: Form::$form $(($bytes))? $((requests!({ $($inner)* })))?,
+        }),*]
+    };
+}
+pub(super) use requests;
 
 /// What is wrong with a request's shape.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -132,11 +164,9 @@ impl Walk<'_> {
             let number = self.varint()?;
             let bytes = self.varint()? as usize;
             let before = self.rest.len();
-            match fields.iter().find(|field| matches!(field.2, Form::Tagged(known, _) if known == number)) {
+            match fields.iter().find(|field| field.tag == Some(number)) {
                 None => self.skip(bytes)?,
-                Some(Field(from, to, Form::Tagged(_, form))) if (*from..=*to).contains(&self.version) => {
-                    self.field(form)?;
-                }
+                Some(field) if field.exists_in(self.version) => self.field(&field.form)?,
                 Some(_) => return Err(ShapeError::Tag(number)),
             }
             if before - self.rest.len() != bytes {
@@ -147,9 +177,9 @@ impl Walk<'_> {
     }
 
     fn fields(&mut self, fields: &[Field]) -> Result<(), ShapeError> {
-        for Field(from, to, form) in fields {
-            if (*from..=*to).contains(&self.version) {
-                self.field(form)?;
+        for field in fields {
+            if field.tag.is_none() && field.exists_in(self.version) {
+                self.field(&field.form)?;
             }
         }
         self.tags(fields)
@@ -170,15 +200,16 @@ impl Walk<'_> {
             // Any value other than 1 is treated as null here. The decoder refuses values other than 1 and -1.
             Form::MaybeStruct(fields) if self.byte()? == 1 => self.fields(fields),
             Form::MaybeStruct(_) => Ok(()),
-            Form::Tagged(..) => Ok(()),
         }
     }
 }
 
 /// Checks the body of a request of a served API and version. Returns how many bytes the request takes.
 pub fn check(key: ApiKey, version: i16, body: &[u8]) -> Result<usize, ShapeError> {
-    let (flexible_from, fields) = tables::of(key).ok_or(ShapeError::Unserved)?;
-    let mut walk = Walk { whole: body.len(), rest: body, version, flexible: version >= flexible_from };
+    let fields = schemas::fields_of(key).ok_or(ShapeError::Unserved)?;
+    // Exactly the flexible versions (KIP-482) have header version 2.
+    let flexible = key.request_header_version(version) >= 2;
+    let mut walk = Walk { whole: body.len(), rest: body, version, flexible };
     walk.fields(fields)?;
     Ok(body.len() - walk.rest.len())
 }

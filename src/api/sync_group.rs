@@ -4,19 +4,16 @@
 //! replicated.
 //! *Versions*: 0 to 5.
 
-use std::rc::Rc;
-
 use groups::{MemberAssignment, Sync};
 use kafka_protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 
-use crate::api::Head;
+use crate::api::RequestContext;
 use crate::api::groups::{ask, outcome, text};
-use crate::broker::Broker;
 
-pub(crate) async fn run(broker: &Rc<Broker>, head: Head, request: SyncGroupRequest) -> SyncGroupResponse {
-    let version = head.version;
+pub(super) async fn run(context: &RequestContext, request: SyncGroupRequest) -> SyncGroupResponse {
+    let version = context.header.version;
     let group_id = request.group_id.to_string();
-    let synced = ask(broker, &group_id, move |groups, now, ticket, effects| {
+    let synced = ask(&context.broker, &group_id, move |groups, now, ticket, effects| {
         let assignments = request.assignments.iter();
         let sync = Sync {
             group_id: &request.group_id,

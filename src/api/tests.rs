@@ -3,6 +3,7 @@
 mod page;
 mod rig;
 
+use std::rc::Rc;
 use std::time::Duration;
 
 use ::metadata::request::SubmitError;
@@ -20,7 +21,9 @@ use kafka_protocol::protocol::{Decodable, HeaderVersion, StrBytes};
 
 use super::describe_configs::TOPIC;
 use super::error::{Code, NONE};
-use super::{Head, create_topics, fetch, incremental_alter_configs, init_producer_id, metadata};
+use super::{
+    Header, RequestContext, Session, create_topics, fetch, incremental_alter_configs, init_producer_id, metadata,
+};
 use crate::message::{FetchError, ListOffsetsError, ProduceError};
 use rig::Rig;
 
@@ -42,21 +45,29 @@ fn text(text: &str) -> StrBytes {
 }
 
 impl Rig {
+    fn context(&self, key: ApiKey, version: i16) -> RequestContext {
+        let session = Rc::new(Session::new(([127, 0, 0, 1], 1).into()));
+        let header = Header { key, version, correlation_id: 1 };
+        RequestContext { broker: self.broker.clone(), session, header, client_id: None }
+    }
+
     /// Sends a Metadata request. Returns each topic's error code and the response time.
     fn metadata(&self, names: &[&str], may_create: bool) -> (Vec<Code>, Duration) {
         let wanted = |name: &&str| MetadataRequestTopic::default().with_name(Some(TopicName(text(name))));
         let request = MetadataRequest::default()
             .with_topics(Some(names.iter().map(wanted).collect()))
             .with_allow_auto_topic_creation(may_create);
-        let (broker, head) = (self.broker.clone(), Head { key: ApiKey::Metadata, version: 8, correlation_id: 1 });
-        let (response, took) = self.time(async move { metadata::run(&broker, head, request).await });
+        let context = self.context(ApiKey::Metadata, 8);
+        let (response, took) =
+            self.time(async move { metadata::run(&context, request).await.expect("it is answered") });
         (response.topics.iter().map(|topic| topic.error_code).collect(), took)
     }
 
     /// Sends an InitProducerId request. Returns the producer id or the error code, and the response time.
     fn init_producer_id(&self) -> (Result<i64, Code>, Duration) {
-        let (broker, request) = (self.broker.clone(), InitProducerIdRequest::default().with_transactional_id(None));
-        let (response, took) = self.time(async move { init_producer_id::run(&broker, request).await });
+        let (context, request) =
+            (self.context(ApiKey::InitProducerId, 5), InitProducerIdRequest::default().with_transactional_id(None));
+        let (response, took) = self.time(async move { init_producer_id::run(&context, request).await });
         (if response.error_code == NONE { Ok(response.producer_id.0) } else { Err(response.error_code) }, took)
     }
 }
@@ -151,9 +162,8 @@ fn create_topics_returns_not_controller_while_the_controller_is_unavailable() {
     let topic = CreatableTopic::default().with_name(TopicName(text("t"))).with_num_partitions(1);
     let request = CreateTopicsRequest::default().with_topics(vec![topic.with_replication_factor(1)]);
     let create = || {
-        let (broker, request) = (rig.broker.clone(), request.clone().with_timeout_ms(1000));
-        let head = Head { key: ApiKey::CreateTopics, version: 7, correlation_id: 1 };
-        rig.run(async move { create_topics::run(&broker, head, request).await }).topics[0].error_code
+        let (context, request) = (rig.context(ApiKey::CreateTopics, 7), request.clone().with_timeout_ms(1000));
+        rig.run(async move { create_topics::run(&context, request).await }).topics[0].error_code
     };
     for error in [SubmitError::Unknown, SubmitError::Busy, SubmitError::Stopping] {
         rig.controller.refuses.replace(Some(error.clone()));
@@ -174,8 +184,8 @@ fn a_duplicate_config_resource_fails_without_affecting_other_resources() {
     };
     let resources = [("t", "1"), ("t", "1"), ("u", "soon"), ("v", "1")].map(resource);
     let request = IncrementalAlterConfigsRequest::default().with_resources(resources.to_vec());
-    let broker = rig.broker.clone();
-    let response = rig.run(async move { incremental_alter_configs::run(&broker, request).await });
+    let context = rig.context(ApiKey::IncrementalAlterConfigs, 1);
+    let response = rig.run(async move { incremental_alter_configs::run(&context, request).await });
     let codes: Vec<Code> = response.responses.iter().map(|response| response.error_code).collect();
     assert_eq!(codes, [INVALID_REQUEST, INVALID_REQUEST, INVALID_CONFIG, NONE]);
 }
@@ -192,8 +202,8 @@ fn a_fetch_with_an_old_leader_epoch_gets_the_current_leader_and_epoch() {
     let partition = FetchPartition::default().with_current_leader_epoch(0).with_partition_max_bytes(1 << 20);
     let topic = FetchTopic::default().with_topic_id(topic.0).with_partitions(vec![partition]);
     let request = FetchRequest::default().with_max_bytes(1 << 20).with_topics(vec![topic]);
-    let (broker, head) = (rig.broker.clone(), Head { key: ApiKey::Fetch, version: VERSION, correlation_id: 1 });
-    let answer = rig.run(async move { fetch::run(&broker, head, request).await }).expect("it is answered");
+    let context = rig.context(ApiKey::Fetch, VERSION);
+    let answer = rig.run(async move { fetch::run(&context, request).await }).expect("it is answered");
     let mut frame = Bytes::from(answer.frame.concat()).split_off(4);
     ResponseHeader::decode(&mut frame, FetchResponse::header_version(VERSION)).expect("a header");
     let response = FetchResponse::decode(&mut frame, VERSION).expect("a response");
@@ -205,14 +215,14 @@ fn a_fetch_with_an_old_leader_epoch_gets_the_current_leader_and_epoch() {
 
 #[test]
 fn error_codes_newer_than_the_request_version_are_replaced() {
-    let head = |key, version| Head { key, version, correlation_id: 1 };
+    let header = |key, version| Header { key, version, correlation_id: 1 };
     let (storage, leader) = (ResponseError::KafkaStorageError.code(), ResponseError::NotLeaderOrFollower.code());
-    assert_eq!(head(ApiKey::Produce, 3).code(&ProduceError::Storage), leader);
-    assert_eq!(head(ApiKey::Produce, 4).code(&ProduceError::Storage), storage);
-    assert_eq!(head(ApiKey::Fetch, 5).code(&FetchError::Storage), leader);
-    assert_eq!(head(ApiKey::Fetch, 6).code(&FetchError::Storage), storage);
+    assert_eq!(header(ApiKey::Produce, 3).code(&ProduceError::Storage), leader);
+    assert_eq!(header(ApiKey::Produce, 4).code(&ProduceError::Storage), storage);
+    assert_eq!(header(ApiKey::Fetch, 5).code(&FetchError::Storage), leader);
+    assert_eq!(header(ApiKey::Fetch, 6).code(&FetchError::Storage), storage);
     let not_available = ListOffsetsError::OffsetNotAvailable;
-    assert_eq!(head(ApiKey::ListOffsets, 4).code(&not_available), ResponseError::LeaderNotAvailable.code());
-    assert_eq!(head(ApiKey::ListOffsets, 5).code(&not_available), ResponseError::OffsetNotAvailable.code());
-    assert_eq!(head(ApiKey::ListOffsets, 4).code(&FetchError::NotLeader), leader);
+    assert_eq!(header(ApiKey::ListOffsets, 4).code(&not_available), ResponseError::LeaderNotAvailable.code());
+    assert_eq!(header(ApiKey::ListOffsets, 5).code(&not_available), ResponseError::OffsetNotAvailable.code());
+    assert_eq!(header(ApiKey::ListOffsets, 4).code(&FetchError::NotLeader), leader);
 }

@@ -17,7 +17,7 @@ use storage::compression::{Codec, Decoder};
 
 use crate::limits;
 
-pub struct BatchChecks {
+pub(crate) struct BatchChecks {
     /// `record.validation.enable`.
     checks_all: bool,
     /// The permit to use `decoder`.
@@ -58,7 +58,7 @@ impl<'a> TimeSlice<'a> {
 }
 
 impl BatchChecks {
-    pub fn new(checks_all: bool) -> Self {
+    pub(crate) fn new(checks_all: bool) -> Self {
         BatchChecks { checks_all, usual: Budget::new(1), decoder: Cell::default(), large: Budget::new(1) }
     }
 

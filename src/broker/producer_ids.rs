@@ -25,7 +25,7 @@ const LEFT_MIN: i64 = 100;
 const BLOCK_WAIT: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
-pub struct ProducerIds {
+pub(crate) struct ProducerIds {
     current: RefCell<Range<i64>>,
     reserve: RefCell<Range<i64>>,
     is_fetching: Cell<bool>,
@@ -35,7 +35,7 @@ pub struct ProducerIds {
 
 impl ProducerIds {
     /// Returns an id that was never given out before. `None`: no id is left, and the controller does not answer.
-    pub async fn next(&self, broker: &Rc<Broker>) -> Option<ProducerId> {
+    pub(crate) async fn next(&self, broker: &Rc<Broker>) -> Option<ProducerId> {
         let id = self.take();
         if self.left() < LEFT_MIN && !self.is_fetching.replace(true) {
             let broker = broker.clone();

@@ -77,10 +77,10 @@ async fn read_one(
     }
     let read = connections.request_memory.read(&broker.rt, connection, frames, (is_produce, bytes));
     let (frame, of_shard) = read.await?;
-    connection.client.on_request(&frame);
+    connection.session.on_request(&frame);
     connection.on_progress(&broker.rt);
     broker.metrics.bytes_in(bytes + 4);
-    let pending = api::dispatch(broker, connection.client.ip(), frame).await?;
+    let pending = api::dispatch(broker, &connection.session, frame).await?;
     connection.responses.push(InFlight { pending, held: (of_connection, of_shard) });
     Ok(true)
 }

@@ -8,7 +8,7 @@ use net::stream::WriteHalf;
 use runtime::local::Permit;
 use smallvec::SmallVec;
 
-use crate::api::{Answer, Close};
+use crate::api::{Close, EncodedResponse};
 use crate::broker::Broker;
 use crate::connection::responses::InFlight;
 use crate::connection::{Closed, Connection};
@@ -31,9 +31,9 @@ pub(super) async fn run(broker: &Broker, connection: &Connection, write: &mut Wr
             return connection.on_closed(broker, &Closed::Frame(error.into()));
         }
         match next {
-            Next::Go(rest) => waiting = rest,
+            Next::Continue(rest) => waiting = rest,
             Next::Close(close) => return connection.on_closed(broker, &close.into()),
-            Next::Leave => return,
+            Next::Redirect => return,
         }
     }
 }
@@ -41,11 +41,11 @@ pub(super) async fn run(broker: &Broker, connection: &Connection, write: &mut Wr
 /// What the writer does after a write.
 enum Next {
     /// Continues. Holds the next response if it was already taken from the queue but was not ready yet.
-    Go(Option<InFlight>),
+    Continue(Option<InFlight>),
     /// Closes the connection, because the next request cannot be answered.
     Close(Close),
     /// Closes the connection after a response, so that the client looks for another broker.
-    Leave,
+    Redirect,
 }
 
 /// Responses that are sent in one write.
@@ -63,8 +63,8 @@ impl Batch {
     async fn collect(&mut self, connection: &Connection, mut in_flight: InFlight) -> Next {
         let mut outcome = (&mut in_flight.pending).await;
         loop {
-            let Answer { frame, held, ends, is_backlog } = match outcome {
-                Ok(answer) => answer,
+            let EncodedResponse { frame, held, close_after, is_backlog } = match outcome {
+                Ok(response) => response,
                 // The responses collected so far are still written.
                 Err(close) => return Next::Close(close),
             };
@@ -72,17 +72,17 @@ impl Batch {
             self.has_backlog |= is_backlog;
             self.frames.extend(frame);
             self.held.push((in_flight.held, held));
-            if ends.applies(connection.opened) {
-                return Next::Leave;
+            if close_after.applies(connection.opened) {
+                return Next::Redirect;
             }
             if self.held.len() >= RESPONSES_PER_WRITE_MAX || self.bytes >= limits::RESPONSE_BYTES_PER_WRITE {
-                return Next::Go(None);
+                return Next::Continue(None);
             }
-            let Some(behind) = connection.responses.take() else { return Next::Go(None) };
+            let Some(behind) = connection.responses.take() else { return Next::Continue(None) };
             in_flight = behind;
             match poll_once(&mut in_flight.pending).await {
                 Some(ready) => outcome = ready,
-                None => return Next::Go(Some(in_flight)),
+                None => return Next::Continue(Some(in_flight)),
             }
         }
     }

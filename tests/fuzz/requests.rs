@@ -2,6 +2,8 @@
 
 mod groups;
 
+use std::collections::BTreeMap;
+
 use bytes::{Bytes, BytesMut};
 use chronik::api::{TABLE, shape};
 use kafka_protocol::messages::create_partitions_request::{CreatePartitionsAssignment, CreatePartitionsTopic};
@@ -26,10 +28,11 @@ use kafka_protocol::protocol::{Decodable, Encodable, Request, StrBytes};
 
 #[test]
 fn fuzz_a_request_is_decoded_or_refused() {
-    crate::run(&samples(), decode_or_refuse);
+    let Samples { requests, decoders } = samples();
+    crate::run(&requests, |input| decode_or_refuse(input, &decoders));
 }
 
-fn decode_or_refuse(input: &[u8]) {
+fn decode_or_refuse(input: &[u8], decoders: &BTreeMap<i16, Decoder>) {
     let [key, key_low, version, version_low, ..] = input else { return };
     let Ok(key) = ApiKey::try_from(i16::from_be_bytes([*key, *key_low])) else { return };
     let version = i16::from_be_bytes([*version, *version_low]);
@@ -44,7 +47,7 @@ fn decode_or_refuse(input: &[u8]) {
     }
     if let Ok(taken) = shape::check(key, version, &body) {
         let behind = body.len() - taken;
-        if let Some(left) = decode(key, version, body) {
+        if let Some(left) = decoders[&(key as i16)](version, body) {
             assert_eq!(left, behind, "the decoder ends where the check did");
         }
     }
@@ -52,7 +55,7 @@ fn decode_or_refuse(input: &[u8]) {
 
 #[test]
 fn every_served_version_has_a_valid_sample_request() {
-    let samples = samples();
+    let samples = samples().requests;
     for api in TABLE {
         for version in api.min..=api.max {
             let head = [(api.key as i16).to_be_bytes(), version.to_be_bytes()].concat();
@@ -68,52 +71,7 @@ fn every_served_version_has_a_valid_sample_request() {
 }
 
 /// Decodes a request. Returns how many bytes are left over; `None`: the decoder returned an error, which is allowed.
-fn decode(key: ApiKey, version: i16, mut body: Bytes) -> Option<usize> {
-    macro_rules! decode_as {
-        ($($name:ident => $request:ident),+ $(,)?) => {
-            match key {
-                $(ApiKey::$name => $request::decode(&mut body, codec_version::<$request>(version)).map(drop),)+
-                _ => panic!("{key:?} is served and not fuzzed"),
-            }
-        };
-    }
-    decode_as! {
-        Produce => ProduceRequest,
-        Fetch => FetchRequest,
-        ListOffsets => ListOffsetsRequest,
-        Metadata => MetadataRequest,
-        ApiVersions => ApiVersionsRequest,
-        CreateTopics => CreateTopicsRequest,
-        DeleteTopics => DeleteTopicsRequest,
-        DeleteRecords => DeleteRecordsRequest,
-        InitProducerId => InitProducerIdRequest,
-        OffsetForLeaderEpoch => OffsetForLeaderEpochRequest,
-        DescribeConfigs => DescribeConfigsRequest,
-        CreatePartitions => CreatePartitionsRequest,
-        IncrementalAlterConfigs => IncrementalAlterConfigsRequest,
-        DescribeCluster => DescribeClusterRequest,
-        ElectLeaders => ElectLeadersRequest,
-        DescribeQuorum => DescribeQuorumRequest,
-        DescribeTopicPartitions => DescribeTopicPartitionsRequest,
-        AlterConfigs => AlterConfigsRequest,
-        DescribeLogDirs => DescribeLogDirsRequest,
-        ListConfigResources => ListConfigResourcesRequest,
-        ListPartitionReassignments => ListPartitionReassignmentsRequest,
-        FindCoordinator => FindCoordinatorRequest,
-        JoinGroup => JoinGroupRequest,
-        SyncGroup => SyncGroupRequest,
-        Heartbeat => HeartbeatRequest,
-        LeaveGroup => LeaveGroupRequest,
-        OffsetCommit => OffsetCommitRequest,
-        OffsetFetch => OffsetFetchRequest,
-        OffsetDelete => OffsetDeleteRequest,
-        DescribeGroups => DescribeGroupsRequest,
-        ListGroups => ListGroupsRequest,
-        DeleteGroups => DeleteGroupsRequest,
-    }
-    .ok()
-    .map(|()| body.len())
-}
+type Decoder = fn(i16, Bytes) -> Option<usize>;
 
 /// The version with which the codec encodes a request. The codec lacks the newest versions of some requests, which have
 /// the same fields as the version before.
@@ -121,7 +79,7 @@ fn codec_version<R: Request>(version: i16) -> i16 {
     version.min(R::VERSIONS.max)
 }
 
-fn samples() -> Vec<Vec<u8>> {
+fn samples() -> Samples {
     let text = StrBytes::from_static_str;
     let topic = || TopicName(text("topic"));
     let id = || uuid::Uuid::from_u128(7);
@@ -223,7 +181,7 @@ fn samples() -> Vec<Vec<u8>> {
     });
     add_for_tools(&mut samples);
     groups::add(&mut samples);
-    samples.0
+    samples
 }
 
 fn add_for_tools(samples: &mut Samples) {
@@ -248,12 +206,18 @@ fn add_for_tools(samples: &mut Samples) {
 }
 
 #[derive(Default)]
-struct Samples(Vec<Vec<u8>>);
+struct Samples {
+    requests: Vec<Vec<u8>>,
+    decoders: BTreeMap<i16, Decoder>,
+}
 
 impl Samples {
     /// Adds one sample for each supported version of the request.
     fn add<R: Request>(&mut self, request: impl Fn(i16) -> R) {
         let api = TABLE.iter().find(|api| api.key as i16 == R::KEY).expect("it is served");
+        let decoder: Decoder =
+            |version, mut body| R::decode(&mut body, codec_version::<R>(version)).ok().map(|_| body.len());
+        self.decoders.insert(R::KEY, decoder);
         for version in api.min..=api.max {
             let header = RequestHeader::default()
                 .with_request_api_key(R::KEY)
@@ -262,7 +226,7 @@ impl Samples {
             let mut bytes = BytesMut::new();
             header.encode(&mut bytes, api.key.request_header_version(version)).expect("a header");
             request(version).encode(&mut bytes, codec_version::<R>(version)).expect("a request of that version");
-            self.0.push(bytes.to_vec());
+            self.requests.push(bytes.to_vec());
         }
     }
 }

@@ -11,7 +11,7 @@ use net::stream::sim::{SimNet, SimNetOptions};
 use runtime::sim::SimRuntime;
 
 use super::*;
-use crate::connection::client::Client;
+use crate::api::Session;
 
 const SERVER: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 0, 0, 1));
 const CLIENT: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 0, 0, 2));
@@ -53,7 +53,7 @@ impl Rig {
             let (_client_read, write) = accepted.expect("it connects").bind().expect("it is ours");
             rt.spawn(send(rt.clone(), write, bytes, piece));
             let begun = rt.now();
-            let connection = Connection::new(Client::new(address), begun);
+            let connection = Connection::new(Rc::new(Session::new(address)), begun);
             let mut frames = FrameReader::new(read, usize::MAX);
             let read = memory.read(&rt, &connection, &mut frames, (true, bytes)).await;
             let read = read.map(|(body, _permit)| assert_eq!(body.len(), bytes));

@@ -8,6 +8,7 @@
 mod ci;
 mod long_tests;
 mod powercut;
+mod schemas;
 mod search;
 mod tidy;
 mod upgrade;
@@ -36,6 +37,8 @@ enum Task {
     Ci(ci::Options),
     /// Checks the house rules that no compiler checks: layers, file headers, allow-lists.
     Tidy,
+    /// Generates src/api/schemas.rs from Kafka's message schemas.
+    Schemas,
     /// Installs the foreign clients and tools that the tests use (Debian packages, Kafka's jars, Python clients).
     Tools,
     /// Runs the clients' own test suites, and updates the table in docs/compatibility.md.
@@ -90,6 +93,7 @@ fn main() -> std::process::ExitCode {
     let outcome = match Arguments::parse().task {
         Task::Ci(options) => ci::run(&options),
         Task::Tidy => tidy::run(),
+        Task::Schemas => schemas::run(),
         Task::Tools => install::all(),
         Task::Clients(_) => clients(),
         Task::Sim(options) => search::sim(&options),

@@ -1,4 +1,4 @@
-//! The identity of a connection's client, for log lines.
+//! What is known about the client of a connection, for its requests and for log lines.
 
 use std::cell::OnceCell;
 use std::fmt;
@@ -8,24 +8,24 @@ use std::net::{IpAddr, SocketAddr};
 const ID_CHARS_MAX: usize = 100;
 
 /// Displayed as the client's address and, after its first request, its client id.
-pub(super) struct Client {
+pub(crate) struct Session {
     address: SocketAddr,
     id: OnceCell<Box<str>>,
 }
 
-impl Client {
-    pub(super) fn new(address: SocketAddr) -> Client {
-        Client { address, id: OnceCell::new() }
+impl Session {
+    pub(crate) fn new(address: SocketAddr) -> Session {
+        Session { address, id: OnceCell::new() }
     }
 
-    pub(super) fn ip(&self) -> IpAddr {
+    pub(crate) fn ip(&self) -> IpAddr {
         self.address.ip()
     }
 
     /// Takes the client id from the first request. `request` excludes the length prefix. Every supported header starts
     /// with the API key, version and correlation id (8 bytes), followed by the length of the client id (-1 for none)
     /// and its text.
-    pub(super) fn on_request(&self, request: &[u8]) {
+    pub(crate) fn on_request(&self, request: &[u8]) {
         self.id.get_or_init(|| client_id(request).unwrap_or_default());
     }
 }
@@ -36,7 +36,7 @@ fn client_id(request: &[u8]) -> Option<Box<str>> {
     Some(String::from_utf8_lossy(text).chars().take(ID_CHARS_MAX).collect())
 }
 
-impl fmt::Display for Client {
+impl fmt::Display for Session {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.address)?;
         match self.id.get() {
@@ -53,9 +53,9 @@ mod tests {
     use super::*;
 
     fn shown(requests: &[&[u8]]) -> String {
-        let client = Client::new(SocketAddr::from(([10, 0, 0, 7], 4711)));
-        requests.iter().for_each(|request| client.on_request(request));
-        client.to_string()
+        let session = Session::new(SocketAddr::from(([10, 0, 0, 7], 4711)));
+        requests.iter().for_each(|request| session.on_request(request));
+        session.to_string()
     }
 
     #[test]

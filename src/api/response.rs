@@ -1,0 +1,87 @@
+//! Encodes what a handler returns, and counts the errors in it.
+
+use bytes::{BufMut, Bytes};
+use kafka_protocol::messages::ResponseHeader;
+use kafka_protocol::protocol::{Encodable, HeaderVersion};
+use model::Monotonic;
+use runtime::local::Permit;
+
+use crate::api::error::ErrorCodes;
+use crate::api::frame::{Frame, FrameWriter};
+use crate::api::{Close, Header};
+use crate::broker::Broker;
+
+/// What a handler may return: Kafka's response, one that it has encoded itself, or either in a `Result`.
+pub(super) trait Response {
+    fn into_encoded(self, broker: &Broker, header: Header) -> Result<EncodedResponse, Close>;
+}
+
+impl<R: Encodable + HeaderVersion + ErrorCodes> Response for R {
+    fn into_encoded(self, broker: &Broker, header: Header) -> Result<EncodedResponse, Close> {
+        EncodedResponse::new(broker, header, &self, &[])
+    }
+}
+
+impl Response for EncodedResponse {
+    fn into_encoded(self, _: &Broker, _: Header) -> Result<EncodedResponse, Close> {
+        Ok(self)
+    }
+}
+
+impl<R: Response> Response for Result<R, Close> {
+    fn into_encoded(self, broker: &Broker, header: Header) -> Result<EncodedResponse, Close> {
+        self?.into_encoded(broker, header)
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct EncodedResponse {
+    /// The frame, length included; empty if the client wants no response (acks=0).
+    pub(crate) frame: Frame,
+    /// The part of the shard's memory budget that the frame holds until it is written.
+    pub(crate) held: Option<Permit>,
+    pub(crate) close_after: CloseAfter,
+    /// Whether the response is for a consumer that is behind. Sending it then gives way to producers.
+    pub(crate) is_backlog: bool,
+}
+
+impl EncodedResponse {
+    /// Does not copy the `large_fields` of the response. They must be in the order in which they are encoded.
+    pub(super) fn new<R: Encodable + HeaderVersion + ErrorCodes>(
+        broker: &Broker,
+        header: Header,
+        response: &R,
+        large_fields: &[Bytes],
+    ) -> Result<EncodedResponse, Close> {
+        response.error_codes().for_each(|code| broker.metrics.error(code));
+        let version = header.codec_version();
+        let size = response.compute_size(version).map_err(|error| Close::Encode(error.to_string()))?;
+        let mut out = FrameWriter::new(size + 16, large_fields);
+        out.put_i32(0);
+        let header = ResponseHeader::default().with_correlation_id(header.correlation_id);
+        // KIP-511: an ApiVersions response has header version 0 in every version, so that any client can read it.
+        header.encode(&mut out, R::header_version(version)).map_err(|error| Close::Encode(error.to_string()))?;
+        response.encode(&mut out, version).map_err(|error| Close::Encode(error.to_string()))?;
+        let length = i32::try_from(out.len() - 4).map_err(|_| Close::Encode(format!("{} bytes", out.len())))?;
+        Ok(EncodedResponse { frame: out.finish(length), ..EncodedResponse::default() })
+    }
+}
+
+/// Whether to close the connection after a response, which makes the client look for another broker.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum CloseAfter {
+    #[default]
+    No,
+    Yes,
+    IfOpenedBefore(Monotonic),
+}
+
+impl CloseAfter {
+    pub(crate) fn applies(self, opened: Monotonic) -> bool {
+        match self {
+            CloseAfter::No => false,
+            CloseAfter::Yes => true,
+            CloseAfter::IfOpenedBefore(time) => opened < time,
+        }
+    }
+}
