@@ -84,7 +84,7 @@ fn with_arguments(command: Command) -> Command {
                 .help("Sets one of Kafka's broker settings, such as num.partitions=3; may be given many times"),
         )
         .arg(flag("print-config", "Prints every setting, its value and where it comes from, and ends"))
-        .arg(flag("print-reference", "Prints the reference of flags, variables, settings and metrics").hide(true))
+        .arg(flag("print-reference", "Prints the reference of flags, variables, settings and metrics"))
 }
 
 /// A setting's flags: one with a value, or `--name` and `--no-name` for a boolean.
@@ -92,7 +92,13 @@ fn arguments(setting: &'static Setting) -> Vec<Arg> {
     let help = setting.doc.trim();
     if matches!(setting.kind, Kind::Bool) {
         let on = flag(setting.name, help).overrides_with(setting.off);
-        return vec![on, flag(setting.off, "The opposite").overrides_with(setting.name)];
+        let off = match setting.name {
+            "pin" => "Does not pin executors to processors",
+            "partition-metrics" => "Does not show metrics for each partition",
+            "bootstrap" => "Does not create a cluster, but waits until the peers have created one",
+            name => unreachable!("--no-{name} has no help"),
+        };
+        return vec![on, flag(setting.off, off).overrides_with(setting.name)];
     }
     let help = setting.default.map_or_else(|| help.to_owned(), |default| format!("{help} [default: {default}]"));
     let name = match setting.kind {

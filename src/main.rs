@@ -38,7 +38,7 @@ fn run(config: Config) -> ExitCode {
     let _log = match cli::log::start(&config.process.log_level) {
         Ok(log) => log,
         Err(error) => {
-            eprintln!("chronik-server: the log cannot be started: {error}");
+            eprintln!("chronik-server: cannot start logging: {error}");
             return ExitCode::FAILURE;
         }
     };

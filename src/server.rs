@@ -106,8 +106,8 @@ fn warn_of_replicas(config: &Config) {
     let replicas = config.broker.default_replication_factor;
     if config.process.cluster.is_none() && replicas > 1 {
         tracing::warn!(
-            "default.replication.factor is {replicas}, and this broker is alone: topics are created only where a request asks for one \
-             replica"
+            "default.replication.factor is {replicas}, but this broker runs standalone: creating a topic fails \
+             unless the request asks for one replica"
         );
     }
 }

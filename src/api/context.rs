@@ -39,8 +39,8 @@ impl Header {
         Close::Malformed { api: self.key, version: self.version, reason: reason.to_string() }
     }
 
-    /// The version that the codec is given. ListOffsets 11 (KIP-1023) is encoded like version 10: it only adds a special
-    /// value of a field.
+    /// The version that the codec is given. ListOffsets 11 (KIP-1023) is encoded like version 10: it only adds a
+    /// special value of a field.
     pub(super) fn codec_version(self) -> i16 {
         if self.key == ApiKey::ListOffsets { self.version.min(10) } else { self.version }
     }

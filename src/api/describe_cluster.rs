@@ -24,7 +24,7 @@ pub(super) async fn run(context: &RequestContext, request: DescribeClusterReques
     if let Some(error) = refused {
         return DescribeClusterResponse::default()
             .with_error_code(error.code())
-            .with_error_message(Some(StrBytes::from_static_str("this is an endpoint of brokers")));
+            .with_error_message(Some(StrBytes::from_static_str("only brokers can be described here")));
     }
     let image = context.broker.image();
     let brokers = image.brokers().values().filter(|b| !b.fenced || request.include_fenced_brokers).map(|registered| {

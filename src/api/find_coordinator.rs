@@ -31,7 +31,7 @@ const TRANSACTION: i8 = 1;
 pub(super) async fn run(context: &RequestContext, request: FindCoordinatorRequest) -> FindCoordinatorResponse {
     let broker = &context.broker;
     let ready = match request.key_type {
-        GROUP => offsets_topic_is_there(broker).await,
+        GROUP => ensure_offsets_topic(broker).await,
         TRANSACTION => Err(ResponseError::TransactionalIdAuthorizationFailed),
         _ => Err(ResponseError::InvalidRequest),
     };
@@ -52,7 +52,7 @@ pub(super) async fn run(context: &RequestContext, request: FindCoordinatorReques
         .with_error_message(error_message)
 }
 
-async fn offsets_topic_is_there(broker: &Broker) -> Result<(), ResponseError> {
+async fn ensure_offsets_topic(broker: &Broker) -> Result<(), ResponseError> {
     let image = broker.image();
     if image.level() < level::GROUPS {
         return Err(ResponseError::CoordinatorNotAvailable);

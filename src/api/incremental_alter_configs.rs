@@ -74,7 +74,7 @@ pub(super) fn target(resource_type: i8, name: &str) -> Result<ConfigTarget, Stri
         TOPIC => Ok(ConfigTarget::Topic(name.to_owned())),
         BROKER if name.is_empty() => Ok(ConfigTarget::AllBrokers),
         BROKER => {
-            let id = name.parse().map_err(|_| format!("'{name}' is no broker id"))?;
+            let id = name.parse().map_err(|_| format!("'{name}' is not a broker id"))?;
             Ok(ConfigTarget::Broker(BrokerId(id)))
         }
         other => Err(format!("resource type {other} has no configs here")),

@@ -15,8 +15,8 @@ use crate::api::groups::{ask, maybe_text, outcome, text};
 pub(super) async fn run(context: &RequestContext, request: JoinGroupRequest) -> JoinGroupResponse {
     let broker = &context.broker;
     let version = context.header.version;
-    let (client_id, client_host) =
-        (context.client_id.clone().unwrap_or_default(), format!("/{}", context.session.ip()));
+    let client_id = context.client_id.clone().unwrap_or_default();
+    let client_host = format!("/{}", context.session.ip());
     let fresh_uuid = broker.rt.random_uuid().to_string();
     let group_id = request.group_id.to_string();
     let joined = ask(broker, &group_id, move |groups, now, ticket, effects| {
@@ -38,7 +38,7 @@ pub(super) async fn run(context: &RequestContext, request: JoinGroupRequest) -> 
         groups.join(now, ticket, &join, effects);
     });
     match outcome!(joined.await, Join) {
-        Ok(joined) => welcome(version, joined),
+        Ok(joined) => respond(version, joined),
         Err(JoinRefused { error, member_id }) => JoinGroupResponse::default()
             .with_error_code(error.code())
             .with_generation_id(-1)
@@ -48,7 +48,7 @@ pub(super) async fn run(context: &RequestContext, request: JoinGroupRequest) -> 
     }
 }
 
-fn welcome(version: i16, joined: Joined) -> JoinGroupResponse {
+fn respond(version: i16, joined: Joined) -> JoinGroupResponse {
     let members = joined.members.into_iter().map(|member| {
         let instance_id = maybe_text(&member.instance_id).filter(|_| version >= 5);
         JoinGroupResponseMember::default()

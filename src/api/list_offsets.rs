@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
 use kafka_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
-use model::{LeaderEpoch, PartitionId};
+use model::PartitionId;
 
 use crate::api::error::Code;
 use crate::api::fetch::epoch;
@@ -128,8 +128,6 @@ fn fill(
             .with_offset(found.offset)
             .with_timestamp(found.timestamp)
             // Versions before 4 do not have this field (KIP-320).
-            .with_leader_epoch(
-                found.leader_epoch.filter(|_| header.version >= 4).map_or(-1, |LeaderEpoch(epoch)| epoch),
-            ),
+            .with_leader_epoch(found.leader_epoch.filter(|_| header.version >= 4).map_or(-1, |epoch| epoch.0)),
     }
 }

@@ -76,7 +76,7 @@ pub enum ShapeError {
     #[error("a field ends beyond the request's {0} bytes")]
     Truncated(usize),
     /// An array claims more elements than there are bytes for.
-    #[error("an array of {count} elements in {left} bytes")]
+    #[error("an array claims {count} elements, but only {left} bytes are left")]
     Array { count: u64, left: usize },
     /// A variable-length integer of more than five bytes.
     #[error("a malformed varint")]
@@ -85,7 +85,7 @@ pub enum ShapeError {
     #[error("a negative length")]
     Negative,
     /// A tagged field whose value does not have the stated size, or that this version does not have.
-    #[error("tagged field {0} is not what it claims")]
+    #[error("tagged field {0} has a wrong size, or is not in this version")]
     Tag(u64),
     /// The API has no table, because it is not served.
     #[error("no such API")]

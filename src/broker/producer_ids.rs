@@ -67,9 +67,7 @@ impl ProducerIds {
                 self.reserve.replace(block);
             }
             Err(reason) => {
-                tracing::warn!(
-                    "the controller gave no producer ids, and is asked again for the next producer: {reason}"
-                )
+                tracing::warn!("cannot get producer ids from the controller; retrying for the next producer: {reason}")
             }
         }
         self.is_fetching.set(false);

@@ -148,6 +148,6 @@ fn help_names_every_flag_on_both_levels() {
         for setting in ProcessSettings::TABLE {
             assert!(help.contains(&format!("--{}", setting.name)), "{line}: {}", setting.name);
         }
-        assert!(!help.contains("--print-reference"));
+        assert!(help.contains("--print-reference"));
     }
 }

@@ -61,11 +61,11 @@ impl RequestMemory {
     ) -> Result<(Bytes, Permit), Closed> {
         let is_large = bytes > limits::REQUEST_BYTES_READ_AHEAD_MAX;
         if is_large {
-            keep_pace(rt, connection, frames, limits::REQUEST_BYTES_READ_AHEAD_MAX).await?;
+            receive_in_time(rt, connection, frames, limits::REQUEST_BYTES_READ_AHEAD_MAX).await?;
         }
         let permit = match (is_produce, is_large) {
             (true, true) => {
-                let arrived = self.arrive(rt, connection, frames, bytes).await?;
+                let arrived = self.receive_large(rt, connection, frames, bytes).await?;
                 let permit = self.produces.acquire(bytes).await;
                 drop(arrived);
                 permit
@@ -73,7 +73,7 @@ impl RequestMemory {
             (false, true) => {
                 let permit = self.control.acquire(bytes).await;
                 frames.reserve(bytes);
-                keep_pace(rt, connection, frames, bytes).await?;
+                receive_in_time(rt, connection, frames, bytes).await?;
                 permit
             }
             (true, false) => {
@@ -90,7 +90,7 @@ impl RequestMemory {
 
     /// Waits until a large produce request has been fully received. Returns its permit from one of the budgets for
     /// arriving requests; the caller releases the permit.
-    async fn arrive(
+    async fn receive_large(
         &self,
         rt: &Rt,
         connection: &Connection,
@@ -109,13 +109,18 @@ impl RequestMemory {
         permit.shrink_to(frames.buffered());
         let slow = self.arriving_slowly.acquire(bytes).await;
         drop(permit);
-        keep_pace(rt, connection, frames, bytes).await?;
+        receive_in_time(rt, connection, frames, bytes).await?;
         Ok(slow)
     }
 }
 
 /// Waits until `bytes` of the body have arrived. Fails if they arrive too slowly.
-async fn keep_pace(rt: &Rt, connection: &Connection, frames: &mut FrameReader, bytes: usize) -> Result<(), Closed> {
+async fn receive_in_time(
+    rt: &Rt,
+    connection: &Connection,
+    frames: &mut FrameReader,
+    bytes: usize,
+) -> Result<(), Closed> {
     while frames.buffered() < bytes {
         let next = bytes.min(frames.buffered() + limits::REQUEST_PIECE_BYTES);
         let is_late = async {

@@ -47,7 +47,7 @@ impl Bounds {
 /// Where the smallest bound comes from.
 #[derive(Debug, thiserror::Error)]
 enum Bound {
-    #[error("max.connections allows no more")]
+    #[error("max.connections sets this limit")]
     Configured,
     #[error("RLIMIT_NOFILE is {0}, and the broker needs the rest for files; raise it (LimitNOFILE=, ulimit -n)")]
     OpenFiles(u64),
@@ -57,9 +57,9 @@ enum Bound {
 
 /// Limits how often a log line is written.
 #[derive(Default)]
-struct Seldom(Option<Monotonic>);
+struct LogThrottle(Option<Monotonic>);
 
-impl Seldom {
+impl LogThrottle {
     fn is_due(&mut self, now: Monotonic) -> bool {
         let is_due = self.0.is_none_or(|last| now.since(last) >= limits::REFUSALS_LOGGED);
         if is_due {
@@ -77,7 +77,7 @@ pub(crate) async fn run(world: World, setup: Setup, mesh: Mesh, listener: Listen
     if connections_max < limits::CONNECTIONS_MIN.min(bounds.configured) {
         tracing::warn!("at most {connections_max} connections of clients are accepted: {why}");
     }
-    let (mut refusal_line, mut failure_line) = (Seldom::default(), Seldom::default());
+    let (mut refusal_line, mut failure_line) = (LogThrottle::default(), LogThrottle::default());
     let mut backoff = limits::ACCEPT_BACKOFF_MIN;
     while !setup.stop.is_raised() {
         let accepted = match listener.accept().await {

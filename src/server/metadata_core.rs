@@ -105,7 +105,7 @@ async fn start(
         .map_err(|error| format!("cannot listen on {address}: {error} (--kafka-port, --bind-addr)"))?;
     let mut data_dir = open_data_dir(world, setup).await?;
     let Group { node, control: forwarding, peer_listener } = group::form(world, setup, &mut data_dir).await?;
-    world.rt.spawn(end_with(node.clone(), world.rt.clone()));
+    world.rt.spawn(exit_on_failure(node.clone(), world.rt.clone()));
     let identity = data_dir.identity().clone();
     setup.metrics.process.health.set_cluster_id(identity.cluster_id.clone().unwrap_or_default());
     if !node.caught_up().await {
@@ -117,7 +117,7 @@ async fn start(
         Session::begin(&world.rt, node.clone(), forwarding.clone(), me, interval, setup.metrics.clone()).await?;
     assert!(control.set(forwarding).is_ok(), "the core starts once");
     let image = shards::begin(world, setup, mesh, &data_dir, &node).await?;
-    world.rt.spawn(show_images(node.clone(), setup.images.clone()));
+    world.rt.spawn(send_images_to_admin(node.clone(), setup.images.clone()));
     let session = peer_listener.map(|peer_listener| {
         peer_listener.open_shards(mesh.clone());
         session
@@ -140,7 +140,7 @@ async fn start(
 }
 
 /// Passes each newly published image to the admin listener.
-async fn show_images(node: Rc<Node>, images: Images) {
+async fn send_images_to_admin(node: Rc<Node>, images: Images) {
     let subscription = node.subscribe();
     while let Some(publication) = subscription.next().await {
         let version = publication.image.version();
@@ -158,9 +158,7 @@ async fn open_data_dir(world: &World, setup: &Setup) -> Result<DataDir, String> 
     let explained = async {
         world.rt.sleep(SYNC_PATIENCE).await;
         let path = process.data_dir.display();
-        tracing::info!(
-            "the kernel still writes earlier data to the file system of {path}: the broker starts when all of it is durable"
-        );
+        tracing::info!("waiting until the kernel has flushed the file system of {path}; the broker starts after that");
         std::future::pending().await
     };
     let opened = or(opened, explained).await?;
@@ -182,7 +180,7 @@ fn serve(rt: &Rt, control: &std::cell::OnceCell<Rc<Control>>, request: Request, 
 }
 
 /// Exits the process if the metadata node fails.
-async fn end_with(node: Rc<Node>, rt: Rt) {
+async fn exit_on_failure(node: Rc<Node>, rt: Rt) {
     let failure = node.failed().await;
     rt.die(&failure.to_string());
 }

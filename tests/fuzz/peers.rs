@@ -1,7 +1,7 @@
 //! Messages between brokers: hellos, raft messages, metadata requests and their outcomes, replication streams.
 
 use bytes::Bytes;
-use cluster::peer::hello::{Answer, Hello, PEER_FORMAT, Purpose, Welcome};
+use cluster::peer::hello::{Hello, HelloReply, PEER_FORMAT, Purpose, Welcome};
 use cluster::peer::replica::{DataHead, Entries, EntryWriter};
 use cluster::peer::supported::Supported;
 use cluster::quorum::message;
@@ -35,12 +35,12 @@ fn fuzz_a_hello_and_its_answer_are_read_or_refused() {
     let samples = [
         hello(Purpose::Raft).to_bytes(),
         hello(replication).to_bytes(),
-        Answer::Welcome(welcome).to_bytes(),
-        Answer::Refused { reason: "a sentence".into() }.to_bytes(),
+        HelloReply::Welcome(welcome).to_bytes(),
+        HelloReply::Refused { reason: "a sentence".into() }.to_bytes(),
     ];
     crate::run(&samples, |input| {
         let _refused = Hello::from_bytes(input);
-        let _refused = Answer::from_bytes(input);
+        let _refused = HelloReply::from_bytes(input);
     });
 }
 

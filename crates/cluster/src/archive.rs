@@ -52,7 +52,7 @@ pub enum ArchiveError {
     #[error(transparent)]
     Storage(#[from] object_store::Error),
     /// The call did not end within its time limit.
-    #[error("it took longer than {0:?}")]
+    #[error("the archive did not answer within {0:?}")]
     Late(Duration),
     /// The tokio runtime could not be created, for example because file descriptors ran out.
     #[error(transparent)]
@@ -111,7 +111,7 @@ impl Archive {
                 // Another controller may have removed it already, or the credentials may not allow deletion. An old
                 // snapshot does no harm.
                 if let Err(error) = store.delete(outdated).await {
-                    tracing::info!("metadata: an old snapshot stays in the archive: {error}");
+                    tracing::info!("metadata: cannot remove an old snapshot from the archive: {error}");
                 }
             }
             Ok(())
@@ -152,11 +152,11 @@ impl Archive {
         let held = snapshot::from_bytes(bytes)?;
         let image = Image::from_bytes(&held.image).map_err(|error| error.to_string())?;
         if (held.index, image.version()) != (index, index) {
-            return Err(format!("it says that it is the snapshot at {}", held.index));
+            return Err(format!("its content is the snapshot at {}", held.index));
         }
         match image.cluster_id() {
             id if id == self.cluster_id => Ok(held),
-            other => Err(format!("it is of cluster {other}")),
+            other => Err(format!("it belongs to cluster {other}")),
         }
     }
 
@@ -251,7 +251,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let ours = archive(folder.path(), "ours");
         ours.put(&held("theirs", 5)).unwrap();
-        assert!(ours.newest_above(0).unwrap_err().to_string().contains("of cluster theirs"));
+        assert!(ours.newest_above(0).unwrap_err().to_string().contains("belongs to cluster theirs"));
         let path = folder.path().join("of/clusters/ours").join(snapshot::file_name(6));
         let mut bytes = snapshot::to_bytes(&held("ours", 6));
         std::fs::write(&path, &bytes).unwrap();

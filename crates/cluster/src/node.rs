@@ -137,13 +137,13 @@ impl Node {
     /// See [`OpenError`]: the state is missing, corrupt, inconsistent or another broker's. The node never repairs it.
     /// A shortage of disk space, file descriptors or memory is not an error: this function waits until it is over.
     pub async fn open(rt: Rt, disk: Disk, dir: &Path, options: NodeOptions) -> Result<Rc<Node>, OpenError> {
-        let Opened { wal, tail, image, voter } = open_patiently(&rt, &disk, dir, &options).await?;
+        let Opened { wal, tail, image, voter } = open_despite_shortage(&rt, &disk, dir, &options).await?;
         let seed = rt.random_u64();
         let machine = Machine::new(voter, options.rules, image, tail, seed, options.snapshot_bytes)
             .map_err(|error| OpenError::Inconsistent { dir: dir.to_owned(), reason: error.to_string() })?;
         let is_alone = machine.is_alone();
         let stats = Stats::new(options.metrics.clone());
-        stats.on_image(&machine.image(), machine.am_controller());
+        stats.on_image(&machine.image(), machine.is_controller());
         let work = Rc::new(Pulse::default());
         let node = Rc::new(Node {
             rt: rt.clone(),
@@ -183,8 +183,8 @@ impl Node {
         self.machine.borrow().voter().raft_id
     }
 
-    pub(crate) fn am_controller(&self) -> bool {
-        self.machine.borrow().am_controller()
+    pub(crate) fn is_controller(&self) -> bool {
+        self.machine.borrow().is_controller()
     }
 
     /// Submits a request. Resolves when its change has taken effect: it is committed, applied, and acknowledged by
@@ -218,8 +218,8 @@ impl Node {
 
     /// Transfers leadership to another voter, if this node is the leader and another voter is available. Call this when
     /// this node's disk does not work.
-    pub fn step_aside(&self) {
-        self.machine.borrow_mut().step_aside(self.rt.now());
+    pub fn transfer_leadership(&self) {
+        self.machine.borrow_mut().transfer_leadership(self.rt.now());
         self.work.beat();
     }
 
@@ -254,7 +254,7 @@ impl Node {
     pub async fn snapshot_to_keep(&self, above: u64) -> Option<SnapshotImage> {
         let found = || match self.stopping.get() {
             true => Some(None),
-            false if !self.am_controller() => None,
+            false if !self.is_controller() => None,
             false => self.machine.borrow().snapshot_above(above).map(Some),
         };
         self.state_changed.until(found).await
@@ -391,7 +391,7 @@ impl Node {
         self.stats.on_committed(&output.committed);
         output.led_term.into_iter().for_each(|term| self.stats.on_leader(term));
         if let Some(publication) = output.publication {
-            self.stats.on_image(&publication.image, self.am_controller());
+            self.stats.on_image(&publication.image, self.is_controller());
             self.publisher.publish(&publication);
         }
         self.send(output.messages);
@@ -465,7 +465,7 @@ impl Node {
 }
 
 /// Opens the raft log. Retries during a shortage of disk space or another resource.
-async fn open_patiently(rt: &Rt, disk: &Disk, dir: &Path, options: &NodeOptions) -> Result<Opened, OpenError> {
+async fn open_despite_shortage(rt: &Rt, disk: &Disk, dir: &Path, options: &NodeOptions) -> Result<Opened, OpenError> {
     let is_shortage = |error: &OpenError| matches!(error, OpenError::Disk(error) if error.is_shortage());
     let open = async || open::open(disk, dir, &options.identity, options.initial_voters.as_deref()).await;
     shortage::wait_out(rt, "waiting to open the metadata", is_shortage, open).await

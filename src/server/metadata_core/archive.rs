@@ -28,7 +28,7 @@ pub(super) async fn take_newer(rt: &Rt, disk: &Disk, dir: &Path, identity: &Iden
             return Ok(None);
         }
         let last = open::last_index(disk, dir).await.map_err(|error| error.to_string())?;
-        let Some(newer) = aside(rt, move || archive.newest_above(last)).await? else { return Ok(None) };
+        let Some(newer) = on_own_thread(rt, move || archive.newest_above(last)).await? else { return Ok(None) };
         open::install(disk, dir, identity, &newer).await.map_err(|error| error.to_string())?;
         Ok::<_, String>(Some(newer.index))
     };
@@ -44,7 +44,7 @@ pub(super) async fn keep(rt: Rt, node: Rc<Node>, archive: Archive) {
     let mut kept = open::BOOTSTRAP.0;
     while let Some(held) = node.snapshot_to_keep(kept).await {
         let (archive, index) = (archive.clone(), held.index);
-        match aside(&rt, move || archive.put(&held)).await {
+        match on_own_thread(&rt, move || archive.put(&held)).await {
             Ok(()) => {
                 tracing::info!("metadata: the archive has the snapshot at {index}, or a newer one");
                 kept = index;
@@ -59,7 +59,7 @@ pub(super) async fn keep(rt: Rt, node: Rc<Node>, archive: Archive) {
 
 /// Runs `work` on a new thread instead of with [`Rt::unblock`], because the disk needs the executor's few blocking
 /// threads, and a panic in `work` must not end the broker.
-async fn aside<T: Send + 'static>(
+async fn on_own_thread<T: Send + 'static>(
     rt: &Rt,
     work: impl FnOnce() -> Result<T, ArchiveError> + Send + 'static,
 ) -> Result<T, String> {

@@ -81,7 +81,7 @@ async fn initial_config(
             voters: vec![(BrokerId(identity.node_id), Some(identity.directory_id))],
         }),
         (true, None, _) => {
-            Err(format!("{path} was made by a broker by itself, and cannot become part of a cluster yet"))
+            Err(format!("{path} belongs to a standalone broker, and cannot become part of a cluster yet"))
         }
         (false, _, Some(cluster_id)) => Err(format!(
             "{path} belongs to cluster {cluster_id}, but its metadata is missing: restore it, or begin with an empty directory"
@@ -105,7 +105,7 @@ fn check_peers(
     }
     match peers.keys().find(|id| !is_voter(id)) {
         Some(id) => Err(format!(
-            "{path} belongs to a cluster of {count} that broker {} is none of: brokers cannot be added yet",
+            "{path} belongs to a cluster of {count} brokers without broker {}: brokers cannot be added yet",
             id.0
         )),
         None => Ok(()),

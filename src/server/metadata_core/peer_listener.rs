@@ -79,14 +79,19 @@ impl PeerListener {
                     self.rt.spawn(async move {
                         let from = accepted.peer_address();
                         if let Err(error) = peer_listener.serve(accepted).await {
-                            tracing::debug!("peer {from}: {error}");
+                            tracing::debug!("closed the connection of peer {from}: {error}");
                         }
                         peer_listener.connections.set(peer_listener.connections.get() - 1);
                     });
                 }
-                Ok(_) => tracing::warn!("more than {} connections of peers", limits::PEER_CONNECTIONS_MAX),
+                Ok(_) => {
+                    tracing::warn!("refused a peer's connection: {} are already open", limits::PEER_CONNECTIONS_MAX)
+                }
                 Err(error) => {
-                    tracing::warn!("accept: {error}; trying again in {} ms", backoff.as_millis());
+                    tracing::warn!(
+                        "cannot accept connections of peers, retrying in {} ms: {error}",
+                        backoff.as_millis()
+                    );
                     self.rt.sleep(backoff).await;
                     backoff = (backoff * 2).min(limits::ACCEPT_BACKOFF_MAX);
                 }
@@ -101,13 +106,13 @@ impl PeerListener {
             Purpose::Bootstrap => self.serve_bootstrap(incoming, &local).await,
             Purpose::Raft => self.serve_raft(incoming, &local).await,
             Purpose::Control => {
-                let Some((_, control)) = self.group.get() else { return Err(too_early(incoming).await) };
+                let Some((_, control)) = self.group.get() else { return Err(refuse_while_starting(incoming).await) };
                 let version = incoming.version();
                 let (read, write) = incoming.welcome(&local).await?;
                 control.clone().serve(read, write, version).await;
                 Ok(())
             }
-            Purpose::Replication { to_shard, .. } => self.hand_on(incoming, &local, to_shard as usize).await,
+            Purpose::Replication { to_shard, .. } => self.pass_to_shard(incoming, &local, to_shard as usize).await,
         }
     }
 
@@ -121,7 +126,7 @@ impl PeerListener {
     }
 
     async fn serve_raft(&self, incoming: Incoming, local: &Local) -> Result<(), IncomingError> {
-        let Some((transport, _)) = self.group.get() else { return Err(too_early(incoming).await) };
+        let Some((transport, _)) = self.group.get() else { return Err(refuse_while_starting(incoming).await) };
         let node = incoming.hello.node.0;
         let raft_id = match transport.admit(&incoming.hello) {
             Ok(raft_id) => raft_id,
@@ -135,10 +140,10 @@ impl PeerListener {
         Ok(())
     }
 
-    async fn hand_on(&self, incoming: Incoming, local: &Local, shard: usize) -> Result<(), IncomingError> {
-        let Some(mesh) = self.mesh.get() else { return Err(too_early(incoming).await) };
+    async fn pass_to_shard(&self, incoming: Incoming, local: &Local, shard: usize) -> Result<(), IncomingError> {
+        let Some(mesh) = self.mesh.get() else { return Err(refuse_while_starting(incoming).await) };
         if shard >= self.shards {
-            let reason = format!("this broker has {} shards, none of number {shard}", self.shards);
+            let reason = format!("shard {shard} does not exist: this broker has {} shards", self.shards);
             return Err(incoming.refuse(reason).await);
         }
         let hello = incoming.hello.clone();
@@ -150,6 +155,6 @@ impl PeerListener {
     }
 }
 
-async fn too_early(incoming: Incoming) -> IncomingError {
+async fn refuse_while_starting(incoming: Incoming) -> IncomingError {
     incoming.refuse("this broker is still starting".into()).await
 }

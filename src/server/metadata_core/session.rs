@@ -34,8 +34,8 @@ pub(super) struct Session {
     interval: Duration,
     wants_to_leave: Cell<bool>,
     /// The controller's last answer to a heartbeat.
-    stands: Cell<Option<HeartbeatReply>>,
-    heard: Pulse,
+    last_reply: Cell<Option<HeartbeatReply>>,
+    replied: Pulse,
     stopping: Pulse,
     metrics: Arc<Metrics>,
 }
@@ -62,8 +62,8 @@ impl Session {
             epoch,
             interval,
             wants_to_leave: Cell::new(false),
-            stands: Cell::new(None),
-            heard: Pulse::default(),
+            last_reply: Cell::new(None),
+            replied: Pulse::default(),
             stopping: Pulse::default(),
             metrics,
         }))
@@ -75,9 +75,9 @@ impl Session {
         loop {
             let begun = self.rt.now();
             match self.ask(self.heartbeat()).await {
-                Ok(Ok(stands)) => {
-                    self.stands.set(Some(stands));
-                    self.heard.beat();
+                Ok(Ok(last_reply)) => {
+                    self.last_reply.set(Some(last_reply));
+                    self.replied.beat();
                 }
                 Ok(Err(error)) => {
                     self.rt.die(&format!("another process has taken this broker's place: {error}"));
@@ -104,14 +104,14 @@ impl Session {
             && image.defaults_of(broker) != Some(defaults)
             && let Err(error) = self.ask(DeclareDefaults { broker, epoch, defaults }).await
         {
-            tracing::debug!(%error, "the defaults are declared again after the next heartbeat");
+            tracing::debug!(%error, "cannot declare the replication defaults; retrying after the next heartbeat");
         }
     }
 
     /// Asks the controller to move leaderships away while the local disk is failing. Repeated with each heartbeat,
     /// because the controller may have changed.
     async fn hand_over(&self) {
-        self.node.step_aside();
+        self.node.transfer_leadership();
         let (broker, epoch) = (self.broker, self.epoch);
         if let Err(error) = self.ask(HandOver { broker, epoch }).await {
             // This broker does not need the result, and its failing disk may prevent it from applying the change
@@ -147,14 +147,16 @@ impl Session {
 
     /// Waits until the controller has unfenced this broker.
     pub(super) async fn unfenced(&self) {
-        self.heard.until(|| self.stands.get().filter(|stands| !stands.fenced).map(|_| ())).await;
+        self.replied.until(|| self.last_reply.get().filter(|last_reply| !last_reply.fenced).map(|_| ())).await;
     }
 
     /// Waits until the controller has unfenced this broker and it is in sync in every partition that it follows.
     pub(super) async fn caught_up(&self) {
-        let is_caught_up =
-            || self.stands.get().is_some_and(|stands| !stands.fenced) && is_in_sync(&self.node.image(), self.broker);
-        self.heard.until(|| is_caught_up().then_some(())).await;
+        let is_caught_up = || {
+            self.last_reply.get().is_some_and(|last_reply| !last_reply.fenced)
+                && is_in_sync(&self.node.image(), self.broker)
+        };
+        self.replied.until(|| is_caught_up().then_some(())).await;
     }
 
     /// Asks the controller to move this broker's leaderships away, and waits until that is done. The wait is bounded,
@@ -162,15 +164,16 @@ impl Session {
     pub(super) async fn leave(&self) {
         self.wants_to_leave.set(true);
         self.stopping.beat();
-        let gone =
-            async { self.heard.until(|| self.stands.get().filter(|stands| stands.may_leave).map(|_| true)).await };
+        let gone = async {
+            self.replied.until(|| self.last_reply.get().filter(|last_reply| last_reply.may_leave).map(|_| true)).await
+        };
         let late = async {
             self.rt.sleep(limits::LEAVE_MAX).await;
             false
         };
         if !or(gone, late).await {
             tracing::warn!(
-                "the controller did not move this broker's leaderships within {} ms",
+                "the controller did not move this broker's leaderships within {} ms; stopping anyway",
                 limits::LEAVE_MAX.as_millis()
             );
         }

@@ -36,7 +36,7 @@ pub(super) async fn begin(
     if !setup.config.injected.log.skip_replay {
         let replayed = journal::replay(&world.disk, data_dir.path(), &homes).await;
         let bytes = replayed.map_err(|error| error.to_string())?;
-        tracing::debug!("{bytes} bytes of journals were put into their places");
+        tracing::debug!("replayed {bytes} bytes from the journals into their logs");
     }
     begin_shards(world, setup, mesh, data_dir, &image, homes.into_keys()).await?;
     let first = (0..setup.shards).map(|shard| publish_to(node.subscribe(), mesh.clone(), ShardId(shard)));
@@ -120,7 +120,7 @@ async fn begin_shards(
         mesh.call(Core::Shard(ShardId(shard)), Box::new(beginning))
     });
     if !join_all(begins).await.into_iter().all(|reply| reply.is_ok()) {
-        return Err("a shard did not begin".into());
+        return Err("a shard failed to start".into());
     }
     let generations = (loaded.generation, replayed.generation);
     world.rt.spawn(take_over(world.clone(), data_dir.path().to_owned(), mesh.clone(), setup.shards, generations));
@@ -139,7 +139,7 @@ async fn take_over(world: World, data_dir: PathBuf, mesh: Mesh, shards: usize, g
         epoch_journal::remove_replayed(&world.disk, &data_dir, generations.1).await
     };
     match removed.await {
-        Ok(()) => tracing::debug!("this start's files have taken the place of earlier ones"),
+        Ok(()) => tracing::debug!("removed the checkpoint files and epoch journals of earlier runs"),
         Err(error) => world.rt.die(&error.to_string()),
     }
 }

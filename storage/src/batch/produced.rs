@@ -37,7 +37,7 @@ pub enum ProducedError {
     /// The batch has no records, or gaps between their offsets.
     #[error("{record_count} records do not fill offsets 0 to {last_offset_delta}")]
     Gaps { record_count: i32, last_offset_delta: i32 },
-    #[error("a batch of {bytes} bytes, the topic takes {max} (max.message.bytes)")]
+    #[error("batch of {bytes} bytes exceeds max.message.bytes ({max})")]
     TooLarge { bytes: usize, max: usize },
     /// The records with these indexes have no key, and the topic is compacted.
     #[error("a record has no key, and the topic is compacted")]

@@ -56,7 +56,7 @@ fn a_broker_that_lost_its_disk_gets_no_vote() {
     std::fs::remove_dir_all(cluster[2].data_dir()).expect("it was there");
     cluster.launch_only(&[2]);
     assert!(!cluster[2].wait(LIMIT).success());
-    assert!(cluster[2].log().contains("is lost with the former"), "{}", cluster[2].log());
+    assert!(cluster[2].log().contains("lacks its votes and records"), "{}", cluster[2].log());
 }
 
 #[test]

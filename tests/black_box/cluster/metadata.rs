@@ -66,7 +66,7 @@ fn a_broker_without_a_majority_is_not_ready_until_the_majority_is_back() {
     cluster.kill(&[1]);
     let said_before = cluster[1].log().len();
     cluster.launch_only(&[1]);
-    let looks_for_others = || cluster[1].log()[said_before..].contains("is not reached").then_some(());
+    let looks_for_others = || cluster[1].log()[said_before..].contains("cannot reach broker").then_some(());
     eventually(LIMIT, "it looks for the others", looks_for_others);
     assert!(!cluster[1].is_ready());
     assert!(cluster[1].stop(LIMIT).success(), "one that waits can be stopped");

@@ -4,7 +4,7 @@
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 
-use cluster::peer::hello::{Answer, HELLO_BYTES_MAX, Hello, PEER_FORMAT, Purpose};
+use cluster::peer::hello::{HELLO_BYTES_MAX, Hello, HelloReply, PEER_FORMAT, Purpose};
 use cluster::peer::supported::Supported;
 use model::BrokerId;
 
@@ -24,13 +24,13 @@ impl Peer {
         let _cut_off = self.0.write_all(bytes);
     }
 
-    fn say(&mut self, hello: &Hello) -> Answer {
+    fn say(&mut self, hello: &Hello) -> HelloReply {
         self.send(&frame(&hello.to_bytes()));
         let mut head = [0; 8];
         self.0.read_exact(&mut head).expect("an answer");
         let mut body = vec![0; u32::from_be_bytes([head[0], head[1], head[2], head[3]]) as usize];
         self.0.read_exact(&mut body).expect("all of it");
-        Answer::from_bytes(&body).expect("an answer to a hello")
+        HelloReply::from_bytes(&body).expect("an answer to a hello")
     }
 
     /// Whether the broker closes the connection without sending anything.
@@ -76,11 +76,11 @@ fn a_refused_peer_gets_the_reason() {
         (Hello { cluster_id: None, ..good.clone() }, "no cluster yet"),
         (Hello { node: BrokerId(9), ..good.clone() }, "no vote"),
         (good.clone(), "has lost what it knew"),
-        (Hello { purpose: replication, ..good }, "none of number 7"),
+        (Hello { purpose: replication, ..good }, "shard 7 does not exist"),
     ] {
         match Peer::connect(&cluster, 1).say(&bad) {
-            Answer::Refused { reason } => assert!(reason.contains(why), "{bad:?}: {reason}"),
-            Answer::Welcome(welcome) => panic!("{bad:?} is welcome to {welcome:?}"),
+            HelloReply::Refused { reason } => assert!(reason.contains(why), "{bad:?}: {reason}"),
+            HelloReply::Welcome(welcome) => panic!("{bad:?} is welcome to {welcome:?}"),
         }
     }
 }
@@ -100,7 +100,7 @@ fn an_invalid_peer_frame_closes_the_connection_and_causes_no_election() {
     }
     for purpose in [Purpose::Control, Purpose::Bootstrap] {
         let mut peer = Peer::connect(&cluster, controller);
-        assert!(matches!(peer.say(&hello(&cluster, controller, purpose)), Answer::Welcome(_)));
+        assert!(matches!(peer.say(&hello(&cluster, controller, purpose)), HelloReply::Welcome(_)));
         peer.send(&[0xff; 5000]);
         assert!(peer.is_cut_off(), "{purpose:?}");
     }

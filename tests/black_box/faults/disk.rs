@@ -249,7 +249,7 @@ fn an_unreadable_log_is_logged_and_the_broker_continues() {
     // The restart removes the records from memory, so that a consumer's fetch must read the disk. Once startup is
     // complete, the broker has nothing left to write, so only reads fail.
     assert!(broker.stop(LIMIT).success());
-    let starts = |broker: &Broker| broker.log().matches("have taken the place of earlier ones").count();
+    let starts = |broker: &Broker| broker.log().matches("epoch journals of earlier runs").count();
     let before = starts(&broker);
     broker.launch();
     eventually(LIMIT, "its start is over", || (starts(&broker) > before).then_some(()));

@@ -16,7 +16,7 @@ use metadata::request::{
 use model::{BrokerEpoch, Monotonic, TopicId};
 
 /// What a decision depends on besides the request.
-pub(super) struct Grounds<'a> {
+pub(super) struct DecisionInputs<'a> {
     pub(super) image: &'a Image,
     pub(super) rules: &'a Rules,
     pub(super) liveness: &'a Liveness,
@@ -29,8 +29,8 @@ pub(super) struct Grounds<'a> {
     pub(super) quorum: &'a dyn Fn() -> Quorum,
 }
 
-pub(super) fn decide(request: &Request, grounds: &Grounds<'_>) -> Decision<Reply> {
-    let Grounds { image, rules, liveness, now, ids, index, quorum } = *grounds;
+pub(super) fn decide(request: &Request, inputs: &DecisionInputs<'_>) -> Decision<Reply> {
+    let DecisionInputs { image, rules, liveness, now, ids, index, quorum } = *inputs;
     match request {
         Request::CreateTopics(CreateTopics { topics, validate_only }) => {
             unless(*validate_only, create_topics(image, topics, ids, rules).map(Reply::CreateTopics))

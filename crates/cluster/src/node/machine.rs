@@ -22,7 +22,7 @@ use raft::{Config, INVALID_ID, RawNode, SnapshotStatus, StateRole};
 use runtime::local::{OneshotReceiver, OneshotSender, oneshot};
 
 use self::controller_state::ControllerState;
-use super::decide::{Grounds, decide};
+use super::decide::{DecisionInputs, decide};
 use super::logger;
 use super::write::Job;
 use crate::publish::Publication;
@@ -208,7 +208,7 @@ impl Machine {
         self.raw.raft.raft_log.term(self.image.version()).is_ok_and(|term| term == self.raw.raft.term)
     }
 
-    pub(super) fn am_controller(&self) -> bool {
+    pub(super) fn is_controller(&self) -> bool {
         self.controller_term.is_some()
     }
 
@@ -220,7 +220,7 @@ impl Machine {
             committed_index: raft.raft_log.committed,
             applied_index: self.image.version(),
             elections: self.elections,
-            am_controller: self.controller_term.is_some(),
+            is_controller: self.controller_term.is_some(),
             waiting: self.waiting.len(),
         }
     }
@@ -239,9 +239,9 @@ impl Machine {
         if self.waiting.len() >= WAITING_REQUESTS_MAX {
             return Err(SubmitError::Busy);
         }
-        self.attend(now);
+        self.sync_controller_state(now);
         self.controller_state.on_request(request, &self.proposed, now);
-        let grounds = Grounds {
+        let inputs = DecisionInputs {
             image: &self.proposed,
             rules: &self.rules(),
             liveness: self.controller_state.liveness(),
@@ -250,7 +250,7 @@ impl Machine {
             index: self.raw.raft.raft_log.last_index() + 1,
             quorum: &|| self.quorum(now),
         };
-        let Decision { outcome, changes } = decide(request, &grounds);
+        let Decision { outcome, changes } = decide(request, &inputs);
         let in_flight = !changes.is_empty();
         self.propose_all(&changes)?;
         // At once, so that a client finds the new level as soon as the last broker is ready.
@@ -312,7 +312,7 @@ impl Machine {
             self.raw.tick();
         }
         self.set_election_timeout();
-        self.govern(now);
+        self.run_controller_duties(now);
     }
 
     pub(super) fn on_unreachable(&mut self, peer: u64) {
@@ -437,6 +437,6 @@ pub(super) struct RaftState {
     pub(super) committed_index: u64,
     pub(super) applied_index: u64,
     pub(super) elections: u64,
-    pub(super) am_controller: bool,
+    pub(super) is_controller: bool,
     pub(super) waiting: usize,
 }

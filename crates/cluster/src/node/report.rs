@@ -75,7 +75,7 @@ pub(super) fn report(before: &Image, after: &Image, change: &Change) {
     };
     partitions.iter().take(LINES_MAX).for_each(|change| report_partition(before, after, change, why));
     if partitions.len() > LINES_MAX {
-        tracing::info!("and {} partitions more: {why}", partitions.len() - LINES_MAX);
+        tracing::info!("{} more partitions have changed: {why}", partitions.len() - LINES_MAX);
     }
 }
 
@@ -95,7 +95,7 @@ fn report_topics(mut lines: impl Iterator<Item = String>) {
     lines.by_ref().take(LINES_MAX).for_each(|line| tracing::info!("topic {line}"));
     let more = lines.count();
     if more > 0 {
-        tracing::info!("and {more} topics more");
+        tracing::info!("{more} more topics have changed");
     }
 }
 

@@ -28,7 +28,7 @@ pub(crate) struct NodeStats {
     pub committed_index: u64,
     /// Index of the last applied entry.
     pub applied_index: u64,
-    pub am_controller: bool,
+    pub is_controller: bool,
     pub waiting_requests: usize,
 }
 
@@ -70,8 +70,8 @@ impl Stats {
     }
 
     /// The image or the controller has changed.
-    pub(super) fn on_image(&self, image: &Image, am_controller: bool) {
-        self.metrics.raft_active_controller.set(i64::from(am_controller));
+    pub(super) fn on_image(&self, image: &Image, is_controller: bool) {
+        self.metrics.raft_active_controller.set(i64::from(is_controller));
         self.metrics.raft_applied_index.set(signed(image.version()));
         self.metrics.metadata_level.set(image.level().into());
         self.metrics.topics.set_size(image.topic_count());
@@ -98,7 +98,7 @@ impl Stats {
             term: state.term,
             committed_index: state.committed_index,
             applied_index: state.applied_index,
-            am_controller: state.am_controller,
+            is_controller: state.is_controller,
             waiting_requests: state.waiting,
         }
     }

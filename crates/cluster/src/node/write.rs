@@ -134,7 +134,7 @@ impl Writer {
         }
         if !payloads.is_empty() {
             let bytes = payloads.iter().map(|payload| record_bytes(payload.len())).sum();
-            if patiently(&self.node, async || self.wal.reserve(bytes).await).await?.is_none() {
+            if retry_during_shortage(&self.node, async || self.wal.reserve(bytes).await).await?.is_none() {
                 return Ok(());
             }
             self.wal.append(&payloads).await?;
@@ -148,7 +148,7 @@ impl Writer {
         self.snapshot_if_due();
         if self.node.jobs.borrow().is_empty() {
             // This space is not needed yet, so a shortage is not an error here.
-            unless_short(self.wal.prewrite().await)?;
+            none_on_shortage(self.wal.prewrite().await)?;
         }
         Ok(())
     }
@@ -179,8 +179,8 @@ impl Writer {
     /// Begins a new log after a snapshot. Keeps the old log if disk space or another resource has run out.
     async fn restart(&mut self, truncated: (u64, u64), record: LogRecord) -> Result<(), NodeFailure> {
         let first = self.first(truncated, record);
-        if let Some(wal) = unless_short(Wal::create(&self.node.disk, &self.dir, &first).await)? {
-            self.go_on_in(wal, truncated.0).await?;
+        if let Some(wal) = none_on_shortage(Wal::create(&self.node.disk, &self.dir, &first).await)? {
+            self.switch_log(wal, truncated.0).await?;
         }
         self.node.snapshotting.set(false);
         Ok(())
@@ -188,14 +188,14 @@ impl Writer {
 
     /// Replaces the old log with a new one that begins after the snapshot at `index`. Returns false if the node stops
     /// first.
-    async fn go_on_in(&mut self, mut wal: Wal, index: u64) -> Result<bool, NodeFailure> {
-        if patiently(&self.node, async || wal.take_place().await).await?.is_none() {
+    async fn switch_log(&mut self, mut wal: Wal, index: u64) -> Result<bool, NodeFailure> {
+        if retry_during_shortage(&self.node, async || wal.replace_old_log().await).await?.is_none() {
             return Ok(false);
         }
         self.wal = wal;
         self.snapshot_due_bytes = self.wal.bytes() + self.snapshot_bytes;
         // Snapshots that cannot be removed now are removed after the next snapshot.
-        unless_short(snapshot::remove_older(&self.node.disk, &self.dir, index).await)?;
+        none_on_shortage(snapshot::remove_older(&self.node.disk, &self.dir, index).await)?;
         Ok(true)
     }
 
@@ -212,15 +212,19 @@ impl Writer {
         let image = self.node.rt.unblock(move || Image::from_bytes(&bytes)).await;
         let image = image.map_err(|error| NodeFailure::Apply(format!("snapshot at {}: {error}", held.index)))?;
         if image.version() != held.index {
-            return Err(NodeFailure::Apply(format!("snapshot at {} of an image at {}", held.index, image.version())));
+            return Err(NodeFailure::Apply(format!(
+                "the snapshot at {} holds an image at {}",
+                held.index,
+                image.version()
+            )));
         }
         let (disk, first) = (&self.node.disk, self.first((held.index, held.term), record));
-        let writing = patiently(&self.node, async || {
+        let writing = retry_during_shortage(&self.node, async || {
             snapshot::write(disk, &self.dir, &held).await?;
             Wal::create(disk, &self.dir, &first).await
         });
         let Some(wal) = writing.await? else { return Ok(false) };
-        if !self.go_on_in(wal, held.index).await? {
+        if !self.switch_log(wal, held.index).await? {
             return Ok(false);
         }
         self.snapshot_index = held.index;
@@ -230,7 +234,7 @@ impl Writer {
             machine.on_installed(image)
         };
         tracing::info!("metadata: installed the controller's snapshot at {}", held.index);
-        self.node.stats.on_image(&publication.image, self.node.am_controller());
+        self.node.stats.on_image(&publication.image, self.node.is_controller());
         self.node.publisher.publish(&publication);
         self.node.send(messages);
         self.node.work.beat();
@@ -271,7 +275,7 @@ async fn take_snapshot(node: Rc<Node>, dir: PathBuf, image: std::sync::Arc<Image
         );
         Ok(None)
     } else {
-        unless_short(snapshot::write(&node.disk, &dir, &held).await)
+        none_on_shortage(snapshot::write(&node.disk, &dir, &held).await)
     };
     match written {
         Ok(written) => {
@@ -291,10 +295,13 @@ async fn take_snapshot(node: Rc<Node>, dir: PathBuf, image: std::sync::Arc<Image
 
 /// Runs `work`, and retries it during a resource shortage. Returns `None` if the node stops first, after which nothing
 /// more may be written.
-async fn patiently<T>(node: &Node, work: impl AsyncFnMut() -> Result<T, DiskError>) -> Result<Option<T>, DiskError> {
+async fn retry_during_shortage<T>(
+    node: &Node,
+    work: impl AsyncFnMut() -> Result<T, DiskError>,
+) -> Result<Option<T>, DiskError> {
     let goes_on = |error: &DiskError| error.is_shortage() && !node.stopping.get();
     let done = shortage::wait_out(&node.rt, "metadata changes wait until this succeeds", goes_on, work).await;
-    let done = unless_short(done)?;
+    let done = none_on_shortage(done)?;
     if done.is_none() {
         node.machine.borrow_mut().refuse_all();
         node.jobs.borrow_mut().clear();
@@ -303,7 +310,7 @@ async fn patiently<T>(node: &Node, work: impl AsyncFnMut() -> Result<T, DiskErro
 }
 
 /// Maps an error caused by a resource shortage to `Ok(None)`.
-fn unless_short<T>(result: Result<T, DiskError>) -> Result<Option<T>, DiskError> {
+fn none_on_shortage<T>(result: Result<T, DiskError>) -> Result<Option<T>, DiskError> {
     match result {
         Ok(value) => Ok(Some(value)),
         Err(error) if error.is_shortage() => Ok(None),

@@ -14,7 +14,7 @@ use net::peer_frame::{self, PeerFrameError, PeerFrameReader};
 use net::stream::{Net, WriteHalf};
 use runtime::Rt;
 
-use super::hello::{Answer, HELLO_BYTES_MAX, Hello, NoHello, PEER_FORMAT, Welcome};
+use super::hello::{HELLO_BYTES_MAX, Hello, HelloReply, InvalidHello, PEER_FORMAT, Welcome};
 use super::supported::Supported;
 use crate::limits;
 
@@ -43,12 +43,12 @@ pub enum DialError {
     #[error("no answer within {} ms", limits::PEER_HELLO_MAX.as_millis())]
     TimedOut,
     /// The process at the peer's address did not answer like a broker.
-    #[error("it does not speak as a broker does: {0}")]
+    #[error("the peer's reply is not a broker's: {0}")]
     Stranger(String),
     /// The peer has refused the connection, and said why.
     #[error("refused: {0}")]
     Refused(String),
-    #[error("broker {found} answered where broker {wanted} was meant", found = found.0, wanted = wanted.0)]
+    #[error("the address of broker {wanted} belongs to broker {found}", found = found.0, wanted = wanted.0)]
     OtherBroker { wanted: BrokerId, found: BrokerId },
 }
 
@@ -61,8 +61,8 @@ impl From<PeerFrameError> for DialError {
     }
 }
 
-impl From<NoHello> for DialError {
-    fn from(error: NoHello) -> DialError {
+impl From<InvalidHello> for DialError {
+    fn from(error: InvalidHello) -> DialError {
         DialError::Stranger(error.to_string())
     }
 }
@@ -92,13 +92,13 @@ pub async fn dial(
                 outcome => return outcome,
             }
         }
-        Err(nobody_reached(failed))
+        Err(most_telling_error(failed))
     };
     or(each_in_turn, late).await
 }
 
 /// Chooses the error to return when connecting has failed for all of a peer's addresses.
-fn nobody_reached(mut failed: Vec<io::Error>) -> DialError {
+fn most_telling_error(mut failed: Vec<io::Error>) -> DialError {
     let is = |kind| move |error: &io::Error| error.kind() == kind;
     let is_refused = is(io::ErrorKind::ConnectionRefused);
     // Ignore address families that this machine does not support: those failures say nothing about the peer.
@@ -127,15 +127,16 @@ async fn connect(
     peer_frame::write(&mut writer, &[&hello.to_bytes()]).await?;
     let answer = peer_frame::read_exactly(&mut reader, HELLO_BYTES_MAX).await?;
     let answer = answer.ok_or_else(|| io::Error::from(io::ErrorKind::UnexpectedEof))?;
-    match Answer::from_bytes(&answer)? {
-        Answer::Refused { reason } => Err(DialError::Refused(reason)),
-        Answer::Welcome(welcome) if welcome.format != PEER_FORMAT => {
-            Err(DialError::Stranger(format!("its format is {}, ours {PEER_FORMAT}", welcome.format)))
-        }
-        Answer::Welcome(welcome) if welcome.node != hello.to => {
+    match HelloReply::from_bytes(&answer)? {
+        HelloReply::Refused { reason } => Err(DialError::Refused(reason)),
+        HelloReply::Welcome(welcome) if welcome.format != PEER_FORMAT => Err(DialError::Stranger(format!(
+            "the peer uses format {}, this broker format {PEER_FORMAT}",
+            welcome.format
+        ))),
+        HelloReply::Welcome(welcome) if welcome.node != hello.to => {
             Err(DialError::OtherBroker { wanted: hello.to, found: welcome.node })
         }
-        Answer::Welcome(peer) => match Supported::OURS.version_with(&peer.supports) {
+        HelloReply::Welcome(peer) => match Supported::OURS.version_with(&peer.supports) {
             None => Err(DialError::Stranger(Supported::OURS.mismatch(&peer.supports))),
             Some(version) => {
                 Ok(Connection { reader: PeerFrameReader::new(reader, frame_bytes_max), writer, peer, version })
@@ -154,7 +155,7 @@ mod tests {
     fn a_port_counts_as_closed_only_if_every_available_address_refuses() {
         let is_refused = |kinds: &[io::ErrorKind]| {
             let failed = kinds.iter().map(|kind| io::Error::from(*kind)).collect();
-            matches!(nobody_reached(failed), DialError::NobodyListens)
+            matches!(most_telling_error(failed), DialError::NobodyListens)
         };
         assert!(is_refused(&[ConnectionRefused]));
         assert!(is_refused(&[AddrNotAvailable, ConnectionRefused]));

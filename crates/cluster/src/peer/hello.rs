@@ -55,7 +55,7 @@ pub enum Purpose {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum HelloReply {
     Welcome(Welcome),
     /// The peer refuses the connection, and closes it.
     Refused {
@@ -78,7 +78,7 @@ pub struct Welcome {
 /// Bytes that are neither a hello nor an answer to one.
 #[derive(Debug, thiserror::Error)]
 #[error("no hello: {0}")]
-pub struct NoHello(String);
+pub struct InvalidHello(String);
 
 #[derive(Clone, PartialEq, prost::Message)]
 struct HelloRecord {
@@ -138,7 +138,7 @@ struct ReplicationRecord {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-struct AnswerRecord {
+struct HelloReplyRecord {
     #[prost(uint32, tag = "1")]
     format: u32,
     #[prost(string, optional, tag = "2")]
@@ -204,16 +204,17 @@ impl Hello {
     ///
     /// # Errors
     /// The body is not a hello, or its purpose is unknown to this build.
-    pub fn from_bytes(bytes: &[u8]) -> Result<Hello, NoHello> {
-        let record = HelloRecord::decode(bytes).map_err(|error| NoHello(error.to_string()))?;
-        let purpose = match record.purpose.ok_or_else(|| NoHello("it is for nothing that this build knows".into()))? {
-            PurposeRecord::Raft(_) => Purpose::Raft,
-            PurposeRecord::Control(_) => Purpose::Control,
-            PurposeRecord::Bootstrap(_) => Purpose::Bootstrap,
-            PurposeRecord::Replication(ReplicationRecord { from_shard, to_shard, window_bytes }) => {
-                Purpose::Replication { from_shard, to_shard, window_bytes }
-            }
-        };
+    pub fn from_bytes(bytes: &[u8]) -> Result<Hello, InvalidHello> {
+        let record = HelloRecord::decode(bytes).map_err(|error| InvalidHello(error.to_string()))?;
+        let purpose =
+            match record.purpose.ok_or_else(|| InvalidHello("it is for nothing that this build knows".into()))? {
+                PurposeRecord::Raft(_) => Purpose::Raft,
+                PurposeRecord::Control(_) => Purpose::Control,
+                PurposeRecord::Bootstrap(_) => Purpose::Bootstrap,
+                PurposeRecord::Replication(ReplicationRecord { from_shard, to_shard, window_bytes }) => {
+                    Purpose::Replication { from_shard, to_shard, window_bytes }
+                }
+            };
         Ok(Hello {
             format: record.format,
             cluster_id: record.cluster_id,
@@ -227,13 +228,13 @@ impl Hello {
     }
 }
 
-impl Answer {
+impl HelloReply {
     pub fn to_bytes(&self) -> Vec<u8> {
         let record = match self {
-            Answer::Refused { reason } => {
-                AnswerRecord { format: PEER_FORMAT, refused: Some(reason.clone()), ..AnswerRecord::default() }
+            HelloReply::Refused { reason } => {
+                HelloReplyRecord { format: PEER_FORMAT, refused: Some(reason.clone()), ..HelloReplyRecord::default() }
             }
-            Answer::Welcome(welcome) => AnswerRecord {
+            HelloReply::Welcome(welcome) => HelloReplyRecord {
                 format: welcome.format,
                 refused: None,
                 cluster_id: welcome.cluster_id.clone(),
@@ -249,13 +250,13 @@ impl Answer {
     ///
     /// # Errors
     /// The body is not an answer to a hello.
-    pub fn from_bytes(bytes: &[u8]) -> Result<Answer, NoHello> {
-        let record = AnswerRecord::decode(bytes).map_err(|error| NoHello(error.to_string()))?;
+    pub fn from_bytes(bytes: &[u8]) -> Result<HelloReply, InvalidHello> {
+        let record = HelloReplyRecord::decode(bytes).map_err(|error| InvalidHello(error.to_string()))?;
         if let Some(reason) = record.refused {
-            return Ok(Answer::Refused { reason });
+            return Ok(HelloReply::Refused { reason });
         }
-        let directory_id = record.directory_id.ok_or_else(|| NoHello("it names no data directory".into()))?;
-        Ok(Answer::Welcome(Welcome {
+        let directory_id = record.directory_id.ok_or_else(|| InvalidHello("it names no data directory".into()))?;
+        Ok(HelloReply::Welcome(Welcome {
             format: record.format,
             cluster_id: record.cluster_id,
             node: BrokerId(record.node),
@@ -296,8 +297,8 @@ mod tests {
         }
         let (node, supports) = (BrokerId(0), Supported::OURS);
         let welcome = Welcome { format: 1, cluster_id: None, node, directory_id: Uuid::nil(), supports };
-        for answer in [Answer::Welcome(welcome), Answer::Refused { reason: "no".into() }] {
-            assert_eq!(Answer::from_bytes(&answer.to_bytes()).unwrap(), answer);
+        for answer in [HelloReply::Welcome(welcome), HelloReply::Refused { reason: "no".into() }] {
+            assert_eq!(HelloReply::from_bytes(&answer.to_bytes()).unwrap(), answer);
         }
     }
 
@@ -329,7 +330,7 @@ mod tests {
         #[test]
         fn decoding_arbitrary_bytes_never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
             let _ = Hello::from_bytes(&bytes);
-            let _ = Answer::from_bytes(&bytes);
+            let _ = HelloReply::from_bytes(&bytes);
         }
     }
 }

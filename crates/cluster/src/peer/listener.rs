@@ -14,7 +14,7 @@ use net::stream::{Accepted, ReadHalf, WriteHalf};
 use runtime::Rt;
 use uuid::Uuid;
 
-use super::hello::{Answer, HELLO_BYTES_MAX, Hello, NoHello, PEER_FORMAT, Purpose, Welcome};
+use super::hello::{HELLO_BYTES_MAX, Hello, HelloReply, InvalidHello, PEER_FORMAT, Purpose, Welcome};
 use super::supported::Supported;
 use crate::limits;
 
@@ -40,13 +40,13 @@ pub enum IncomingError {
     #[error(transparent)]
     Frame(#[from] PeerFrameError),
     /// The peer closed the connection before it sent anything.
-    #[error("it said nothing")]
+    #[error("the peer closed the connection without a hello")]
     Silent,
     #[error("no hello within {} ms", limits::PEER_HELLO_MAX.as_millis())]
     TimedOut,
     /// The peer did not send a hello.
     #[error(transparent)]
-    Stranger(#[from] NoHello),
+    NotABroker(#[from] InvalidHello),
     /// The peer was refused, and has been told why.
     #[error("refused: {0}")]
     Refused(String),
@@ -67,15 +67,15 @@ pub async fn receive(rt: &Rt, accepted: Accepted, local: &Local) -> Result<Incom
         rt.sleep(limits::PEER_HELLO_MAX).await;
         Err(IncomingError::TimedOut)
     };
-    or(hear(accepted, local), late).await
+    or(read_hello(accepted, local), late).await
 }
 
-async fn hear(accepted: Accepted, local: &Local) -> Result<Incoming, IncomingError> {
+async fn read_hello(accepted: Accepted, local: &Local) -> Result<Incoming, IncomingError> {
     accepted.end_when_silent()?;
     let (mut read, write) = accepted.bind()?;
     let bytes = peer_frame::read_exactly(&mut read, HELLO_BYTES_MAX).await?.ok_or(IncomingError::Silent)?;
     let incoming = Incoming { hello: Hello::from_bytes(&bytes)?, read, write };
-    match local.objection(&incoming.hello) {
+    match local.refusal_reason(&incoming.hello) {
         None => Ok(incoming),
         Some(reason) => Err(incoming.refuse(reason).await),
     }
@@ -83,7 +83,7 @@ async fn hear(accepted: Accepted, local: &Local) -> Result<Incoming, IncomingErr
 
 impl Local {
     /// The reason to refuse this peer, if there is one.
-    fn objection(&self, hello: &Hello) -> Option<String> {
+    fn refusal_reason(&self, hello: &Hello) -> Option<String> {
         if hello.format != PEER_FORMAT {
             return Some(format!("your format is {}, mine {PEER_FORMAT}", hello.format));
         }
@@ -106,8 +106,8 @@ impl Local {
         }
     }
 
-    fn welcome(&self) -> Answer {
-        Answer::Welcome(Welcome {
+    fn welcome(&self) -> HelloReply {
+        HelloReply::Welcome(Welcome {
             format: PEER_FORMAT,
             cluster_id: self.cluster_id.clone(),
             node: self.node,
@@ -134,7 +134,7 @@ impl Incoming {
 
     /// Refuses the connection, and sends the reason to the peer. Returns the reason as an error.
     pub async fn refuse(mut self, reason: String) -> IncomingError {
-        let answer = Answer::Refused { reason: reason.clone() };
+        let answer = HelloReply::Refused { reason: reason.clone() };
         match peer_frame::write(&mut self.write, &[&answer.to_bytes()]).await {
             Ok(()) => IncomingError::Refused(reason),
             Err(error) => error.into(),

@@ -32,7 +32,7 @@ use crate::peer::hello::{Hello, Purpose};
 use acceptor::Acceptor;
 
 pub use initial_config::InitialConfig;
-use initial_config::{Answer, Ballot, Question};
+use initial_config::{Ballot, BootstrapReply, BootstrapRequest};
 
 /// Name of the acceptor's file in the metadata directory, unchanged since the first release.
 const FILE: &str = "founding";
@@ -78,10 +78,10 @@ pub enum BootstrapError {
 }
 
 /// A peer's answer, with the peer's id and data directory.
-struct Heard {
+struct PeerReply {
     node: BrokerId,
     directory_id: Uuid,
-    answer: Answer,
+    answer: BootstrapReply,
 }
 
 /// When this broker began to wait, and when it last logged that it is waiting.
@@ -143,18 +143,18 @@ impl Bootstrap {
         let mut waiting = Waiting::default();
         let peers: Vec<BrokerId> = self.peers.addresses.keys().copied().collect();
         loop {
-            let heard = self.ask(&peers, &Question::Status(self.named.clone())).await;
+            let heard = self.ask(&peers, &BootstrapRequest::Status(self.named.clone())).await;
             if let Some(initial) = self.cluster_of_peers(&heard)? {
                 return self.adopt(initial).await;
             }
-            let is_empty = |heard: &&Heard| heard.answer == Answer::Empty;
+            let is_empty = |heard: &&PeerReply| heard.answer == BootstrapReply::Empty;
             let empty: Vec<BrokerId> = heard.iter().filter(is_empty).map(|heard| heard.node).collect();
             if self.may_propose(&empty, &mut waiting)
                 && let Some(initial) = self.propose(&empty).await?
             {
                 return self.adopt(initial).await;
             }
-            self.remind(&heard, &mut waiting);
+            self.log_waiting(&heard, &mut waiting);
             let pause_ms = PAUSE_MS.start + self.peers.rt.random_u64() % (PAUSE_MS.end - PAUSE_MS.start);
             self.peers.rt.sleep(Duration::from_millis(pause_ms)).await;
         }
@@ -167,9 +167,9 @@ impl Bootstrap {
     }
 
     /// The initial configuration of the peers' cluster, if they are in one and this broker is one of its voters.
-    fn cluster_of_peers(&self, heard: &[Heard]) -> Result<Option<InitialConfig>, BootstrapError> {
+    fn cluster_of_peers(&self, heard: &[PeerReply]) -> Result<Option<InitialConfig>, BootstrapError> {
         let mut members = heard.iter().filter_map(|heard| match &heard.answer {
-            Answer::Member(initial, voters) => Some((initial, voters)),
+            BootstrapReply::Member(initial, voters) => Some((initial, voters)),
             _ => None,
         });
         let Some((initial, voters)) = members.next() else { return Ok(None) };
@@ -182,12 +182,12 @@ impl Bootstrap {
             Err(BootstrapError::NoPlace { node: local.node, cluster_id, reason })
         };
         match voters.iter().find(|(node, _)| *node == local.node) {
-            None => {
-                no_place("it is none of the brokers that created it, and joining later is not supported yet".into())
-            }
+            None => no_place(
+                "it is not one of the brokers that created the cluster, and joining later is not supported yet".into(),
+            ),
             Some((_, Some(known))) if *known != local.directory_id => no_place(format!(
-                "it is known there with data directory {}, this one is {}: what the broker had promised is lost with the \
-                 former. Restore that directory: a broker cannot be replaced yet",
+                "the cluster knows it with data directory {}, but it has {}, which lacks its votes and records. \
+                 Restore the first directory: a broker cannot be replaced yet",
                 kafka_id::to_text(*known),
                 kafka_id::to_text(local.directory_id)
             )),
@@ -217,8 +217,8 @@ impl Bootstrap {
         let Ok(mut newest) = self.acceptor.borrow_mut().on_prepare(ballot) else { return Ok(None) };
         self.write().await?;
         let mut directories = vec![(local.node, local.directory_id)];
-        for heard in self.ask(empty, &Question::Prepare(ballot, self.named.clone())).await {
-            if let Answer::Promised(accepted) = heard.answer {
+        for heard in self.ask(empty, &BootstrapRequest::Prepare(ballot, self.named.clone())).await {
+            if let BootstrapReply::Promised(accepted) = heard.answer {
                 directories.push((heard.node, heard.directory_id));
                 newest = [newest, accepted].into_iter().flatten().max_by_key(|(ballot, _)| *ballot);
             }
@@ -231,8 +231,8 @@ impl Bootstrap {
             return Ok(None);
         }
         self.write().await?;
-        let heard = self.ask(empty, &Question::Accept(ballot, initial.clone())).await;
-        let accepted = heard.iter().filter(|heard| heard.answer == Answer::Accepted).count();
+        let heard = self.ask(empty, &BootstrapRequest::Accept(ballot, initial.clone())).await;
+        let accepted = heard.iter().filter(|heard| heard.answer == BootstrapReply::Accepted).count();
         Ok(self.is_majority(accepted + 1).then_some(initial))
     }
 
@@ -249,18 +249,18 @@ impl Bootstrap {
     }
 
     /// Asks these peers in parallel; the result omits those that do not answer.
-    async fn ask(&self, nodes: &[BrokerId], question: &Question) -> Vec<Heard> {
+    async fn ask(&self, nodes: &[BrokerId], question: &BootstrapRequest) -> Vec<PeerReply> {
         let asked = nodes.iter().map(|node| self.ask_one(*node, question));
-        let heard: Vec<Heard> = join_all(asked).await.into_iter().flatten().collect();
+        let heard: Vec<PeerReply> = join_all(asked).await.into_iter().flatten().collect();
         for heard in &heard {
-            if let Answer::Superseded(ballot) = heard.answer {
+            if let BootstrapReply::Superseded(ballot) = heard.answer {
                 self.seen.set(self.seen.get().max(Some(ballot)));
             }
         }
         heard
     }
 
-    async fn ask_one(&self, node: BrokerId, question: &Question) -> Option<Heard> {
+    async fn ask_one(&self, node: BrokerId, question: &BootstrapRequest) -> Option<PeerReply> {
         let late = async {
             self.peers.rt.sleep(limits::PEER_HELLO_MAX).await;
             None
@@ -269,20 +269,20 @@ impl Bootstrap {
             let mut connection =
                 self.peers.dial(node, Purpose::Bootstrap, limits::BOOTSTRAP_FRAME_BYTES_MAX).await.ok()?;
             peer_frame::write(&mut connection.writer, &[&question.to_bytes()]).await.ok()?;
-            let answer = Answer::from_bytes(&connection.reader.next().await.ok()??).ok()?;
-            Some(Heard { node, directory_id: connection.peer.directory_id, answer })
+            let answer = BootstrapReply::from_bytes(&connection.reader.next().await.ok()??).ok()?;
+            Some(PeerReply { node, directory_id: connection.peer.directory_id, answer })
         };
         futures_lite::future::or(asked, late).await
     }
 
-    fn remind(&self, heard: &[Heard], waiting: &mut Waiting) {
+    fn log_waiting(&self, heard: &[PeerReply], waiting: &mut Waiting) {
         let now = self.peers.rt.now();
         if waiting.told.is_some_and(|told| now.since(told) < REMINDER) {
             return;
         }
         waiting.told = Some(now);
         for heard in heard {
-            if let Answer::Refused(reason) = &heard.answer {
+            if let BootstrapReply::Refused(reason) = &heard.answer {
                 tracing::warn!("broker {} cannot join the cluster: {reason}", heard.node.0);
             }
         }
@@ -298,9 +298,9 @@ impl Bootstrap {
     pub async fn serve(&self, hello: &Hello, read: ReadHalf, mut write: WriteHalf) -> Result<(), BootstrapError> {
         let mut frames = PeerFrameReader::new(read, limits::BOOTSTRAP_FRAME_BYTES_MAX);
         while let Ok(Some(body)) = frames.next().await {
-            let answer = match Question::from_bytes(&body) {
+            let answer = match BootstrapRequest::from_bytes(&body) {
                 Ok(question) => self.answer(hello, question).await?,
-                Err(reason) => Answer::Refused(reason),
+                Err(reason) => BootstrapReply::Refused(reason),
             };
             if peer_frame::write(&mut write, &[&answer.to_bytes()]).await.is_err() {
                 break;
@@ -309,16 +309,16 @@ impl Bootstrap {
         Ok(())
     }
 
-    async fn answer(&self, hello: &Hello, question: Question) -> Result<Answer, BootstrapError> {
+    async fn answer(&self, hello: &Hello, question: BootstrapRequest) -> Result<BootstrapReply, BootstrapError> {
         let nodes = match &question {
-            Question::Status(nodes) | Question::Prepare(_, nodes) => nodes.clone(),
-            Question::Accept(_, initial) => initial.nodes(),
+            BootstrapRequest::Status(nodes) | BootstrapRequest::Prepare(_, nodes) => nodes.clone(),
+            BootstrapRequest::Accept(_, initial) => initial.nodes(),
         };
         if let Some(initial) = self.initial_config() {
             let voters = self.node.get().map_or_else(|| initial.voters.clone(), |node| voters_of(node));
-            return Ok(Answer::Member(initial, voters));
+            return Ok(BootstrapReply::Member(initial, voters));
         }
-        let refused = |reason: String| Ok(Answer::Refused(reason));
+        let refused = |reason: String| Ok(BootstrapReply::Refused(reason));
         if !self.may_create {
             return refused(format!("broker {} was started without --bootstrap", self.peers.local.node.0));
         }
@@ -327,19 +327,21 @@ impl Bootstrap {
             return refused(format!("broker {node} names the voters {named:?}, broker {} {nodes:?}", hello.node.0));
         }
         let answer = match question {
-            Question::Status(_) => return Ok(Answer::Empty),
-            Question::Prepare(ballot, _) => self.acceptor.borrow_mut().on_prepare(ballot).map(Answer::Promised),
-            Question::Accept(ballot, initial) => {
+            BootstrapRequest::Status(_) => return Ok(BootstrapReply::Empty),
+            BootstrapRequest::Prepare(ballot, _) => {
+                self.acceptor.borrow_mut().on_prepare(ballot).map(BootstrapReply::Promised)
+            }
+            BootstrapRequest::Accept(ballot, initial) => {
                 let local = &self.peers.local;
                 let mine = initial.voters.iter().find(|(node, _)| *node == local.node).and_then(|(_, known)| *known);
                 if mine.is_some_and(|known| known != local.directory_id) {
                     return refused(format!("broker {} has another data directory", local.node.0));
                 }
-                self.acceptor.borrow_mut().on_accept(ballot, initial).map(|()| Answer::Accepted)
+                self.acceptor.borrow_mut().on_accept(ballot, initial).map(|()| BootstrapReply::Accepted)
             }
         };
         self.write().await?;
-        Ok(answer.unwrap_or_else(Answer::Superseded))
+        Ok(answer.unwrap_or_else(BootstrapReply::Superseded))
     }
 
     /// Writes all promises and acceptances to disk, durably.

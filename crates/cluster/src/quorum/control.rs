@@ -25,8 +25,8 @@ use super::peers::Peers;
 use crate::limits;
 use crate::node::Node;
 use crate::peer::hello::Purpose;
-use client::{Answers, ControlClient};
-use frame::{AnswerFrame, CallFrame};
+use client::{ControlClient, Replies};
+use frame::{CallFrame, ReplyFrame};
 
 pub struct Control {
     node: Rc<Node>,
@@ -53,7 +53,7 @@ impl Control {
     }
 
     async fn submit(&self, request: Request) -> Result<Reply, SubmitError> {
-        if self.node.am_controller() {
+        if self.node.is_controller() {
             return self.node.submit(request).await;
         }
         let controller = self.node.image().controller().filter(|controller| *controller != self.peers.local.node);
@@ -68,7 +68,7 @@ impl Control {
             self.peers.rt.sleep(limits::CONTROL_WAIT_MAX).await;
             Err(SubmitError::Unknown)
         };
-        let AnswerFrame { outcome, version, .. } = or(client.call(bytes), late).await?;
+        let ReplyFrame { outcome, version, .. } = or(client.call(bytes), late).await?;
         if outcome.is_ok() {
             // The change has taken effect even if this node does not apply it in time. Stop waiting if the local disk
             // stalls, because the node cannot apply the change during a stall.
@@ -91,7 +91,7 @@ impl Control {
                 Ok(client)
             }
             Err(error) => {
-                tracing::debug!("the controller, broker {}, is not reached: {error}", controller.0);
+                tracing::debug!("cannot reach the controller, broker {}: {error}", controller.0);
                 Err(SubmitError::NotController { controller: None })
             }
         }
@@ -101,7 +101,7 @@ impl Control {
     /// agreed on `protocol_version`.
     pub async fn serve(self: Rc<Self>, read: ReadHalf, write: WriteHalf, protocol_version: u32) {
         let mut frames = PeerFrameReader::new(read, limits::CONTROL_FRAME_BYTES_MAX);
-        let answers = Answers::start(&self.peers.rt, write);
+        let answers = Replies::start(&self.peers.rt, write);
         while let Ok(Some(body)) = frames.next().await {
             let Ok(CallFrame { number, request }) = CallFrame::from_bytes(&body, protocol_version) else { break };
             if !answers.begin() {
@@ -112,7 +112,7 @@ impl Control {
             self.peers.rt.spawn(async move {
                 let outcome = control.node.submit(request).await;
                 let version = control.node.image().version();
-                answers.end(AnswerFrame { number, version, outcome }.to_bytes(protocol_version));
+                answers.end(ReplyFrame { number, version, outcome }.to_bytes(protocol_version));
             });
         }
         answers.close();

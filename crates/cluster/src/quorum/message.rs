@@ -113,7 +113,7 @@ pub fn from_bytes(bytes: Bytes) -> Result<Frame, String> {
     let message = read(record)?;
     match (message.get_msg_type(), snapshot_bytes) {
         (MessageType::MsgSnapshot, Some(bytes)) => Ok(Frame::Snapshot(message, bytes)),
-        (MessageType::MsgSnapshot, None) => Err("a snapshot message without one".into()),
+        (MessageType::MsgSnapshot, None) => Err("a snapshot message without a snapshot".into()),
         (_, None) => Ok(Frame::Message(message)),
         (_, Some(_)) => Err("a snapshot in a message of another kind".into()),
     }
@@ -152,8 +152,8 @@ fn record(message: &Message) -> MessageRecord {
 
 fn read(record: MessageRecord) -> Result<Message, String> {
     let kind = KINDS.iter().find(|(number, _)| *number == record.kind);
-    let (_, kind) = kind.ok_or_else(|| format!("a message of kind {}", record.kind))?;
-    let first_index = record.index.checked_add(1).ok_or("entries after the last index there is")?;
+    let (_, kind) = kind.ok_or_else(|| format!("unexpected message kind {}", record.kind))?;
+    let first_index = record.index.checked_add(1).ok_or("the entries' indexes overflow")?;
     let entries = LogRecord { start: None, hard_state: None, first_index, entries: record.entries };
     let mut message = Message::default();
     message.set_msg_type(*kind);

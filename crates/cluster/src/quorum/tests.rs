@@ -155,7 +155,7 @@ impl Group {
     }
 
     fn controller(&self) -> Option<i32> {
-        let leads = |member: &Member| member.running.as_ref().is_some_and(|(node, _)| node.am_controller());
+        let leads = |member: &Member| member.running.as_ref().is_some_and(|(node, _)| node.is_controller());
         self.members.iter().position(leads).map(|member| member as i32)
     }
 
@@ -366,9 +366,9 @@ fn an_isolated_controller_is_replaced_and_catches_up_later() {
             group.net.cut(ip(leader), ip(*other));
             group.net.cut(ip(*other), ip(leader));
         }
-        group.run_until(|group| others.iter().any(|member| group.node(*member).am_controller()));
-        group.run_until(|group| !group.node(leader).am_controller());
-        let next = *others.iter().find(|member| group.node(**member).am_controller()).unwrap();
+        group.run_until(|group| others.iter().any(|member| group.node(*member).is_controller()));
+        group.run_until(|group| !group.node(leader).is_controller());
+        let next = *others.iter().find(|member| group.node(**member).is_controller()).unwrap();
         group.create(next, "meanwhile", 10);
         group.net.heal_all();
         group.run_until(Group::all_at_one_version);

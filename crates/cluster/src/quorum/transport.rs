@@ -105,13 +105,13 @@ impl Transport {
             )),
             None => {
                 self.bind(hello);
-                Err(format!("broker {node_id} is new to this cluster; its data directory is being made known"))
+                Err(format!("broker {node_id} is new to this cluster; it may vote once its data directory is recorded"))
             }
         }
     }
 
     fn bind(&self, hello: &Hello) {
-        if !self.node.am_controller() {
+        if !self.node.is_controller() {
             return;
         }
         let (node, bind) = (self.node.clone(), BindVoter { node: hello.node, directory_id: hello.directory_id }.into());
@@ -172,7 +172,7 @@ impl Transport {
 
 /// Adds a piece of an image; returns the message once the image is complete.
 fn add_piece(assembly: &mut Option<Assembly>, piece: &Bytes) -> Result<Option<Message>, String> {
-    let Some(begun) = assembly else { return Err("a piece of no image".into()) };
+    let Some(begun) = assembly else { return Err("a piece of an image arrived outside a snapshot".into()) };
     begun.image.extend_from_slice(piece);
     if begun.image.len() > begun.image_bytes {
         return Err(format!("more than the {} bytes of the image", begun.image_bytes));

@@ -144,7 +144,7 @@ impl VoterStream {
                 }
                 // Each error is logged once, because there are several attempts a second.
                 Err(error) if error != told => {
-                    tracing::warn!("metadata: broker {peer} is not reached: {error}");
+                    tracing::warn!("metadata: cannot reach broker {peer}, retrying: {error}");
                     told = error;
                 }
                 Err(_) => {}

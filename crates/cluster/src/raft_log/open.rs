@@ -96,7 +96,7 @@ async fn begin(
     let first = LogRecord { start: Some(start), ..LogRecord::of(hard_state, &[]) };
     let mut wal = Wal::create(disk, dir, &first).await?;
     snapshot::write(disk, dir, held).await?;
-    wal.take_place().await?;
+    wal.replace_old_log().await?;
     Ok(wal)
 }
 
@@ -108,7 +108,7 @@ async fn bootstrap(
 ) -> Result<Opened, OpenError> {
     let voters = initial_voters.ok_or_else(|| OpenError::Empty { dir: dir.to_owned() })?;
     let Some(voter) = voters.iter().find(|voter| is(voter, identity)).copied() else {
-        return Err(OpenError::inconsistent(dir, format!("the initial voters {voters:?} are without {identity:?}")));
+        return Err(OpenError::inconsistent(dir, format!("the initial voters {voters:?} do not include {identity:?}")));
     };
     let voter = Voter { directory_id: Some(identity.directory_id), ..voter };
     let conf_state = ConfState::from((voters.iter().map(|voter| voter.raft_id).collect::<Vec<_>>(), Vec::new()));
@@ -146,7 +146,7 @@ async fn recover(disk: &Disk, dir: &Path, identity: &Identity, newest: u64) -> R
         let start = LogStart::new(identity, voter.raft_id, (tail.last_index(), tail.last_term()));
         let first = LogRecord { start: Some(start), ..LogRecord::of(tail.hard_state(), &[]) };
         wal = Wal::create(disk, dir, &first).await?;
-        wal.take_place().await?;
+        wal.replace_old_log().await?;
     } else if disk.exists(&new_log_path(dir)).await? {
         disk.remove(&new_log_path(dir)).await?;
     }
@@ -178,11 +178,14 @@ async fn read_log(disk: &Disk, dir: &Path) -> Result<Log, OpenError> {
             }
             (None, Some(start)) => return Err(corrupt(format!("format {}, newer than this build's", start.format))),
             (None, None) => return Err(corrupt("the first record does not say whose log it is".to_owned())),
-            (Some(_), Some(_)) => return Err(corrupt("a log begins within a log".to_owned())),
+            (Some(_), Some(_)) => return Err(corrupt("a second start record".to_owned())),
         };
         if !record.entries.is_empty() && record.first_index <= tail.hard_state().commit {
             let committed = tail.hard_state().commit;
-            return Err(corrupt(format!("entry {} again, though {committed} are committed", record.first_index)));
+            return Err(corrupt(format!(
+                "entry {} is overwritten, but entries up to {committed} are committed",
+                record.first_index
+            )));
         }
         if let Some(hard_state) = record.hard_state {
             check_terms(tail.hard_state(), hard_state).map_err(corrupt)?;
@@ -198,7 +201,7 @@ async fn read_log(disk: &Disk, dir: &Path) -> Result<Log, OpenError> {
 fn check_terms(before: &HardState, after: HardStateRecord) -> Result<(), String> {
     let other_vote = after.term == before.term && before.vote != 0 && after.vote != before.vote;
     if after.term < before.term || after.commit < before.commit || other_vote {
-        return Err(format!("hard state {after:?} after {before:?}"));
+        return Err(format!("the hard state goes back from {before:?} to {after:?}"));
     }
     Ok(())
 }
@@ -213,7 +216,7 @@ fn check_identity(dir: &Path, identity: &Identity, start: &LogStart, image: &Ima
     let voter = Voter { raft_id: start.raft_id, node_id, directory_id };
     match image.voters().get(&voter.raft_id) {
         Some(known) if !is(known, identity) => {
-            Err(OpenError::inconsistent(dir, format!("the log is of {voter:?}, the snapshot knows it as {known:?}")))
+            Err(OpenError::inconsistent(dir, format!("the log belongs to {voter:?}, but the snapshot names {known:?}")))
         }
         Some(_) | None if voter.raft_id != 0 => Ok(voter),
         Some(_) | None => Err(OpenError::inconsistent(dir, "raft id 0")),

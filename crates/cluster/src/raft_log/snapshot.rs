@@ -80,7 +80,7 @@ pub async fn read(disk: &Disk, dir: &Path, index: u64) -> Result<SnapshotImage, 
     if snapshot.index == index {
         return Ok(snapshot);
     }
-    Err(OpenError::corrupt(&path, 0, format!("it says that it is the snapshot at {}", snapshot.index)))
+    Err(OpenError::corrupt(&path, 0, format!("its content is the snapshot at {}", snapshot.index)))
 }
 
 /// Removes the snapshots before the one at `index`.

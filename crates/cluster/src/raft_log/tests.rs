@@ -113,7 +113,7 @@ async fn compact(disk: &Disk, opened: &mut Opened) -> Result<(), DiskError> {
     let start = LogStart::new(&identity(), voter().raft_id, (index, 2));
     let first = LogRecord { start: Some(start), ..LogRecord::of(&state(index), &opened.tail.entries_above(index)) };
     opened.wal = Wal::create(disk, dir(), &first).await?;
-    opened.wal.take_place().await?;
+    opened.wal.replace_old_log().await?;
     snapshot::remove_older(disk, dir(), index).await?;
     opened.image = image;
     Ok(())
@@ -329,7 +329,7 @@ fn state_that_is_missing_or_contradicts_itself_is_refused() {
             append(&mut wal, &[LogRecord::of(&state(3), &[entry(3, 5)]).to_payload()]).await.unwrap();
         });
     };
-    assert!(refused(&committed_again).contains("entry 3 again, though 3 are committed"));
+    assert!(refused(&committed_again).contains("entry 3 is overwritten, but entries up to 3 are committed"));
     assert!(refused(&gap).contains("entry 7 after entries 2 to 3"));
 }
 

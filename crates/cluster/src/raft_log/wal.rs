@@ -33,8 +33,8 @@ pub(crate) fn new_log_path(dir: &Path) -> PathBuf {
 }
 
 impl Wal {
-    /// Writes a new log with one record, durably, under the name of [`new_log_path`]; [`Wal::take_place`] replaces the
-    /// old log with it. An existing file of that name is removed first: it was never in use as the log.
+    /// Writes a new log with one record, durably, under the name of [`new_log_path`]; [`Wal::replace_old_log`] replaces
+    /// the old log with it. An existing file of that name is removed first: it was never in use as the log.
     pub async fn create(disk: &Disk, dir: &Path, first: &LogRecord) -> Result<Wal, DiskError> {
         assert!(first.start.is_some(), "the first record of a log must name its owner");
         let staged = StagedFile::under(disk, &log_path(dir), new_log_path(dir));
@@ -46,7 +46,7 @@ impl Wal {
 
     /// Replaces the old log with this one. After an error, a restart may find either log. After a shortage
     /// ([`DiskError::is_shortage`]), call it again.
-    pub(crate) async fn take_place(&mut self) -> Result<(), DiskError> {
+    pub(crate) async fn replace_old_log(&mut self) -> Result<(), DiskError> {
         if let Some(staged) = &mut self.staged {
             staged.commit().await?;
             self.file.reopened(staged.open().await?);

@@ -68,7 +68,8 @@ pub fn register_broker(
         return Decision::nothing(Err(RegisterBrokerError::Invalid(error.to_string())));
     }
     let lives = |other| if other == id { is_alone } else { image.lives(other) };
-    let partitions = succession::recompute_all(image, rules, lives, Some(succession::Anew { broker: id, has_lost }));
+    let partitions =
+        succession::recompute_all(image, rules, lives, Some(succession::Restarted { broker: id, has_lost }));
     let register = |partitions| Action::RegisterBroker(RegisterBroker { partitions, ..record });
     Decision { outcome: Ok(()), changes: succession::commands(partitions, register) }
 }
@@ -137,25 +138,23 @@ pub fn heartbeat(
         Ok(broker) => broker,
         Err(error) => return Decision::nothing(Err(error)),
     };
-    let stands = |fenced, may_leave| Ok(HeartbeatReply { fenced, may_leave });
+    let reply = |fenced, may_leave| Ok(HeartbeatReply { fenced, may_leave });
     match broker.leaving {
-        _ if broker.fenced && (beat.wants_to_leave || broker.leaving.is_some()) => {
-            Decision::nothing(stands(true, true))
-        }
+        _ if broker.fenced && (beat.wants_to_leave || broker.leaving.is_some()) => Decision::nothing(reply(true, true)),
         None if beat.wants_to_leave => {
             let lives = |other| image.lives(other) && other != id;
             let partitions = succession::recompute_all(image, rules, lives, None);
             let leave = |partitions| Action::BeginLeaving(BeginLeaving { broker: id.0, partitions });
-            Decision { outcome: stands(false, false), changes: succession::commands(partitions, leave) }
+            Decision { outcome: reply(false, false), changes: succession::commands(partitions, leave) }
         }
         Some(since) if known_everywhere >= since => {
-            Decision { outcome: stands(true, true), changes: fence(&[id], true, Vec::new()) }
+            Decision { outcome: reply(true, true), changes: fence(&[id], true, Vec::new()) }
         }
         None if broker.fenced && i64::try_from(beat.applied).is_ok_and(|applied| applied >= broker.epoch.0) => {
             let partitions = succession::recompute_all(image, rules, |other| image.lives(other) || other == id, None);
-            Decision { outcome: stands(false, false), changes: fence(&[id], false, partitions) }
+            Decision { outcome: reply(false, false), changes: fence(&[id], false, partitions) }
         }
-        Some(_) | None => Decision::nothing(stands(broker.fenced, false)),
+        Some(_) | None => Decision::nothing(reply(broker.fenced, false)),
     }
 }
 

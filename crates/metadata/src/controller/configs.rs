@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::names::CONSUMER_OFFSETS;
 use super::offsets_topic::CLEANUP_POLICY;
-use super::succession::{self, Terms};
+use super::succession::{self, Policy};
 use super::{ConfigCheck, Decision, Rules, duplicates};
 use crate::change::{Action, Change, ConfigChange, ConfigOwner, ConfigRecord, PartitionChange, Reason, SetConfigs};
 use crate::image::{Configs, Image};
@@ -99,7 +99,7 @@ fn partitions_under(image: &Image, change: &ConfigChange, rules: &Rules) -> Vec<
     let Some(topic) = image.topic(id.into()) else { return Vec::new() };
     let mut together = Configs::clone(&topic.configs);
     change.apply_to(&mut together);
-    succession::recompute_topic(topic, Terms::of(&together, rules), &|broker| image.lives(broker), None).collect()
+    succession::recompute_topic(topic, Policy::of(&together, rules), &|broker| image.lives(broker), None).collect()
 }
 
 fn alter(image: &Image, request: &ConfigAlteration, rules: &Rules) -> Result<ConfigChange, AlterConfigsError> {

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use model::BrokerId;
 use serde::{Deserialize, Serialize};
 
-use super::succession::{self, Terms};
+use super::succession::{self, Policy};
 use super::{Decision, Rules};
 use crate::change::{Change, PartitionChange, Reason};
 use crate::image::{Image, Partition, Topic};
@@ -97,22 +97,22 @@ fn elect(
     election: Election,
     rules: &Rules,
 ) -> Result<Partition, ElectLeaderError> {
-    let terms = Terms::of(&topic.configs, rules);
+    let policy = Policy::of(&topic.configs, rules);
     match election {
         Election::Preferred if before.leader == Some(before.replicas[0]) => Err(ElectLeaderError::NotNeeded),
-        Election::Preferred => prefer(image, before, terms).ok_or(ElectLeaderError::PreferredLeaderNotAvailable),
+        Election::Preferred => prefer(image, before, policy).ok_or(ElectLeaderError::PreferredLeaderNotAvailable),
         Election::Unclean if before.leader.is_some() => Err(ElectLeaderError::NotNeeded),
-        Election::Unclean => succession::recompute_leader(before, |id| image.lives(id), terms.unclean())
+        Election::Unclean => succession::recompute_leader(before, |id| image.lives(id), policy.unclean())
             .ok_or(ElectLeaderError::EligibleLeadersNotAvailable),
     }
 }
 
 /// Returns the partition's next record, led by its preferred leader. `None` if that broker cannot lead or already does.
-fn prefer(image: &Image, before: &Partition, terms: Terms) -> Option<Partition> {
+fn prefer(image: &Image, before: &Partition, policy: Policy) -> Option<Partition> {
     let preferred = before.replicas[0];
     let lives = image.lives(preferred) && !before.offline.contains(&preferred);
     let may_lead = before.leader != Some(preferred) && before.isr.contains(&preferred) && lives;
-    may_lead.then(|| succession::successor(before, before.isr.clone(), Some(preferred), terms))
+    may_lead.then(|| succession::successor(before, before.isr.clone(), Some(preferred), policy))
 }
 
 /// Moves leadership back to preferred leaders that lead too few of their partitions. One call moves at most
@@ -121,11 +121,11 @@ pub fn balance(image: &Image, rules: &Rules) -> Vec<Change> {
     let busy = busy_brokers(image);
     let mut by_preferred: BTreeMap<BrokerId, (usize, Vec<PartitionChange>)> = Default::default();
     for topic in image.topics() {
-        let terms = Terms::of(&topic.configs, rules);
+        let policy = Policy::of(&topic.configs, rules);
         for (partition, before) in topic.partitions.iter() {
             let (count, movable) = by_preferred.entry(before.replicas[0]).or_default();
             *count += 1;
-            movable.extend(prefer(image, before, terms).map(|after| succession::change(topic.id, *partition, &after)));
+            movable.extend(prefer(image, before, policy).map(|after| succession::change(topic.id, *partition, &after)));
         }
     }
     by_preferred.retain(|preferred, (count, movable)| {

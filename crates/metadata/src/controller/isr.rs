@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use model::{BrokerEpoch, BrokerId, IsrAnswer, IsrProposal, PartitionId};
 
 use super::brokers::incarnation;
-use super::succession::{self, Terms};
+use super::succession::{self, Policy};
 use super::{Decision, IncarnationError, Rules};
 use crate::change::Reason;
 use crate::image::{BrokerList, Image, Partition};
@@ -43,8 +43,8 @@ pub fn alter_isr(
         }
         let members =
             before.replicas.iter().copied().filter(|id| proposal.isr.iter().any(|member| member.broker == *id));
-        let terms = Terms::of(&topic.configs, rules);
-        let after = succession::successor(before, members.collect(), before.leader, terms);
+        let policy = Policy::of(&topic.configs, rules);
+        let after = succession::successor(before, members.collect(), before.leader, policy);
         let answer = IsrAnswer::Committed(after.partition_epoch);
         accepted.insert(id, after);
         answer

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use model::{BrokerEpoch, BrokerId, LostReplica, PartitionId, StepDown};
 
 use super::brokers::incarnation;
-use super::succession::{self, Terms};
+use super::succession::{self, Policy};
 use super::{Decision, IncarnationError, Rules};
 use crate::change::{PartitionChange, Reason};
 use crate::image::Image;
@@ -40,7 +40,7 @@ pub fn report_lost_replicas(
     let changed = by_partition.into_iter().filter_map(|(id, lost)| -> Option<PartitionChange> {
         let topic = image.topic(id.topic_id)?;
         let before = topic.partition(id.partition)?;
-        let after = succession::without(before, &lost, |other| image.lives(other), Terms::of(&topic.configs, rules))?;
+        let after = succession::without(before, &lost, |other| image.lives(other), Policy::of(&topic.configs, rules))?;
         Some(succession::change(id.topic_id, id.partition, &after))
     });
     Decision { outcome: Ok(()), changes: succession::changes(changed.collect(), Reason::Proposed) }
@@ -64,8 +64,8 @@ pub fn step_down(
         if !is_led || successor == broker || !before.replicas.contains(&successor) {
             return None;
         }
-        let terms = Terms::of(&topic.configs, rules);
-        let after = succession::step_down(before, successor, |other| image.lives(other), terms)?;
+        let policy = Policy::of(&topic.configs, rules);
+        let after = succession::step_down(before, successor, |other| image.lives(other), policy)?;
         Some((id, succession::change(id.topic_id, id.partition, &after)))
     });
     let changed: BTreeMap<PartitionId, PartitionChange> = replaced.collect();

@@ -14,7 +14,7 @@ use model::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionId};
 use serde::{Deserialize, Serialize};
 
 use super::brokers::incarnation;
-use super::succession::{self, Terms};
+use super::succession::{self, Policy};
 use super::{Decision, IncarnationError, Rules};
 use crate::change::{PartitionChange, Reason};
 use crate::image::Image;
@@ -46,8 +46,8 @@ pub fn report_failed_logs(
         if log.leader_epoch != before.leader_epoch || !before.replicas.contains(&broker) {
             return None;
         }
-        let terms = Terms::of(&topic.configs, rules);
-        let after = succession::take_offline(before, broker, |other| image.lives(other), terms)?;
+        let policy = Policy::of(&topic.configs, rules);
+        let after = succession::take_offline(before, broker, |other| image.lives(other), policy)?;
         Some((id, succession::change(id.topic_id, id.partition, &after)))
     });
     let changed: BTreeMap<PartitionId, PartitionChange> = go_offline.collect();

@@ -28,17 +28,17 @@ const PARTITION_BYTES_MAX: usize = CHANGE_BYTES_MAX - (64 << 10);
 
 /// The configs of a topic that matter for elections.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Terms {
+pub(super) struct Policy {
     min_insync_replicas: usize,
     /// Whether a replica that is neither in sync nor eligible may become the leader.
     unclean: bool,
     injected: InjectedFaults,
 }
 
-impl Terms {
-    pub(super) fn of(configs: &Configs, rules: &Rules) -> Terms {
+impl Policy {
+    pub(super) fn of(configs: &Configs, rules: &Rules) -> Policy {
         let min = configs.get("min.insync.replicas").and_then(|count| count.parse().ok());
-        Terms {
+        Policy {
             min_insync_replicas: min.unwrap_or(rules.min_insync_replicas_default),
             unclean: rules.injected.unclean_election
                 || configs.get("unclean.leader.election.enable").is_some_and(|enabled| enabled == "true"),
@@ -47,24 +47,24 @@ impl Terms {
     }
 
     /// The same configs, but with unclean elections allowed.
-    pub(super) fn unclean(self) -> Terms {
-        Terms { unclean: true, ..self }
+    pub(super) fn unclean(self) -> Policy {
+        Policy { unclean: true, ..self }
     }
 }
 
 /// A broker that has restarted.
 #[derive(Clone, Copy)]
-pub(super) struct Anew {
+pub(super) struct Restarted {
     pub(super) broker: BrokerId,
     /// Whether the broker came back with another data directory, and so without its records.
     pub(super) has_lost: bool,
 }
 
-impl Anew {
+impl Restarted {
     /// The partition after the broker's restart: the broker's log is no longer offline. If the broker has lost its
     /// records, it is neither in sync nor eligible.
     fn apply_to(self, partition: &Partition) -> Cow<'_, Partition> {
-        let Anew { broker, has_lost } = self;
+        let Restarted { broker, has_lost } = self;
         let mut current = Cow::Borrowed(partition);
         if partition.offline.contains(&broker) {
             current.to_mut().offline.retain(|id| *id != broker);
@@ -82,9 +82,9 @@ impl Anew {
 pub(super) fn recompute_leader(
     before: &Partition,
     lives: impl Fn(BrokerId) -> bool,
-    terms: Terms,
+    policy: Policy,
 ) -> Option<Partition> {
-    recompute_from(before, before, lives, terms)
+    recompute_from(before, before, lives, policy)
 }
 
 /// The partition's next record after the log of its replica on `broker` has failed; `None`: nothing changes.
@@ -92,12 +92,12 @@ pub(super) fn take_offline(
     before: &Partition,
     broker: BrokerId,
     lives: impl Fn(BrokerId) -> bool,
-    terms: Terms,
+    policy: Policy,
 ) -> Option<Partition> {
     let mut current = before.clone();
     let is_offline = |id: &BrokerId| *id == broker || before.offline.contains(id);
     current.offline = before.replicas.iter().copied().filter(is_offline).collect();
-    recompute_from(before, &current, lives, terms)
+    recompute_from(before, &current, lives, policy)
 }
 
 /// The partition's next record after the replicas `lost` have lost records; `None`: nothing changes, because none of
@@ -106,12 +106,12 @@ pub(super) fn without(
     before: &Partition,
     lost: &[BrokerId],
     lives: impl Fn(BrokerId) -> bool,
-    terms: Terms,
+    policy: Policy,
 ) -> Option<Partition> {
     let mut current = before.clone();
     current.isr.retain(|id| !lost.contains(id));
     current.elr.retain(|id| !lost.contains(id));
-    recompute_from(before, &current, lives, terms)
+    recompute_from(before, &current, lives, policy)
 }
 
 /// The partition's next record after its leader has stepped down for `heir`. The other in-sync replicas have no more
@@ -120,13 +120,13 @@ pub(super) fn step_down(
     before: &Partition,
     heir: BrokerId,
     lives: impl Fn(BrokerId) -> bool,
-    terms: Terms,
+    policy: Policy,
 ) -> Option<Partition> {
     let mut current = before.clone();
     current.isr = [heir].into_iter().collect();
     current.elr.retain(|id| *id != heir);
     // The heir may be fenced because it is still starting, and an unclean election would choose the same leader again.
-    recompute_from(before, &current, lives, Terms { unclean: false, ..terms })
+    recompute_from(before, &current, lives, Policy { unclean: false, ..policy })
 }
 
 /// Computes the next record. `before` is the committed record; `current` is that record with the latest event applied,
@@ -135,7 +135,7 @@ fn recompute_from(
     before: &Partition,
     current: &Partition,
     lives: impl Fn(BrokerId) -> bool,
-    terms: Terms,
+    policy: Policy,
 ) -> Option<Partition> {
     let lives = |id: &BrokerId| lives(*id) && !current.offline.contains(id);
     let live: BrokerList = current.isr.iter().copied().filter(lives).collect();
@@ -144,16 +144,16 @@ fn recompute_from(
     let leader = before.leader.filter(|leader| live.contains(leader)).or_else(|| first(&|id| live.contains(id)));
     let outsider = || {
         let eligible = first(&|id| current.elr.contains(id));
-        eligible.or_else(|| if terms.unclean { first(&|_| true) } else { None })
+        eligible.or_else(|| if policy.unclean { first(&|_| true) } else { None })
     };
     let after = match leader.or_else(outsider) {
-        Some(leader) if live.contains(&leader) => successor(current, live, Some(leader), terms),
+        Some(leader) if live.contains(&leader) => successor(current, live, Some(leader), policy),
         Some(outsider) => {
-            let after = successor(current, [outsider].into_iter().collect(), Some(outsider), terms);
+            let after = successor(current, [outsider].into_iter().collect(), Some(outsider), policy);
             let is_clean = current.elr.contains(&outsider);
             Partition { unclean_epoch: if is_clean { after.unclean_epoch } else { after.leader_epoch }, ..after }
         }
-        None => successor(current, current.isr.clone(), None, terms),
+        None => successor(current, current.isr.clone(), None, policy),
     };
     let is_other = (after.leader, &after.isr, &after.elr, &after.offline)
         != (before.leader, &before.isr, &before.elr, &before.offline);
@@ -161,8 +161,9 @@ fn recompute_from(
 }
 
 /// The partition's next record, with this leader and these in-sync replicas.
-pub(super) fn successor(before: &Partition, isr: BrokerList, leader: Option<BrokerId>, terms: Terms) -> Partition {
-    let is_enough = !terms.injected.stay_eligible && isr.len() >= terms.min_insync_replicas.min(before.replicas.len());
+pub(super) fn successor(before: &Partition, isr: BrokerList, leader: Option<BrokerId>, policy: Policy) -> Partition {
+    let is_enough =
+        !policy.injected.stay_eligible && isr.len() >= policy.min_insync_replicas.min(before.replicas.len());
     let stays_eligible =
         |id: &BrokerId| (before.elr.contains(id) || before.isr.contains(id)) && !isr.contains(id) && !is_enough;
     let elr = before.replicas.iter().copied().filter(stays_eligible).collect();
@@ -182,21 +183,24 @@ pub(super) fn recompute_all(
     image: &Image,
     rules: &Rules,
     lives: impl Fn(BrokerId) -> bool,
-    anew: Option<Anew>,
+    restarted: Option<Restarted>,
 ) -> Vec<PartitionChange> {
-    image.topics().flat_map(|topic| recompute_topic(topic, Terms::of(&topic.configs, rules), &lives, anew)).collect()
+    image
+        .topics()
+        .flat_map(|topic| recompute_topic(topic, Policy::of(&topic.configs, rules), &lives, restarted))
+        .collect()
 }
 
 /// Like `recompute_all`, but for a single topic.
 pub(super) fn recompute_topic(
     topic: &Topic,
-    terms: Terms,
+    policy: Policy,
     lives: &impl Fn(BrokerId) -> bool,
-    anew: Option<Anew>,
+    restarted: Option<Restarted>,
 ) -> impl Iterator<Item = PartitionChange> {
     topic.partitions.iter().filter_map(move |(partition, before)| {
-        let current = anew.map_or(Cow::Borrowed(&**before), |anew| anew.apply_to(before));
-        let after = recompute_from(before, &current, lives, terms)?;
+        let current = restarted.map_or(Cow::Borrowed(&**before), |restarted| restarted.apply_to(before));
+        let after = recompute_from(before, &current, lives, policy)?;
         Some(change(topic.id, *partition, &after))
     })
 }

@@ -70,7 +70,7 @@ impl ControllerState {
 
 impl Machine {
     /// Advances `proposed` to `image` if it is behind, and initializes the controller state if a new term has begun.
-    pub(super) fn attend(&mut self, now: Monotonic) {
+    pub(super) fn sync_controller_state(&mut self, now: Monotonic) {
         if self.proposed.version() < self.image.version() {
             self.proposed = Image::clone(&self.image);
         }
@@ -88,20 +88,20 @@ impl Machine {
     /// Begins the controller's work as soon as this node becomes the controller, without waiting for the next tick.
     pub(super) fn begin_term(&mut self, now: Monotonic) {
         if self.controller_term.is_some_and(|term| term != self.controller_state.term) {
-            self.govern(now);
+            self.run_controller_duties(now);
         }
     }
 
     /// If this node is the controller: fences brokers that are silent or have exited, raises the metadata level, and
     /// moves leaders back to their preferred brokers. Changes that raft does not accept now are proposed again later.
-    pub(super) fn govern(&mut self, now: Monotonic) {
+    pub(super) fn run_controller_duties(&mut self, now: Monotonic) {
         // A message may have ended this node's term since the last check, and raft would then forward proposals to the
         // new leader.
         self.watch_leadership();
         if self.controller_term.is_none() {
             return;
         }
-        self.attend(now);
+        self.sync_controller_state(now);
         let gone = self.controller_state.liveness.expired(&self.proposed, &self.refusals, now);
         if !gone.is_empty() {
             let fences = fence_brokers(&self.proposed, &gone, &self.rules());

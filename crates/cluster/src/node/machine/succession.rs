@@ -47,7 +47,7 @@ impl Machine {
             // because by now they have noticed its exit.
             self.campaign();
         }
-        self.govern(now);
+        self.run_controller_duties(now);
     }
 
     pub(in crate::node) fn on_reached(&mut self, raft_id: u64) {
@@ -79,13 +79,13 @@ impl Machine {
     }
 
     /// Transfers leadership to another voter.
-    pub(in crate::node) fn step_aside(&mut self, now: Monotonic) {
+    pub(in crate::node) fn transfer_leadership(&mut self, now: Monotonic) {
         let raft = &self.raw.raft;
         if self.controller_term.is_none() || raft.lead_transferee.is_some() {
             return;
         }
         if let Some(successor) = self.best_successor(now) {
-            tracing::info!("the disk does not work: another broker becomes the controller");
+            tracing::info!("this broker's disk does not work; handing the controller's role to another broker");
             self.raw.transfer_leader(successor);
         }
     }

@@ -171,7 +171,7 @@ impl Group {
 
     fn controller(&self) -> Option<usize> {
         let leads =
-            |member: &Member| !member.cut_off && member.node.as_ref().is_some_and(|node| node.stats().am_controller);
+            |member: &Member| !member.cut_off && member.node.as_ref().is_some_and(|node| node.stats().is_controller);
         self.members.iter().position(leads)
     }
 

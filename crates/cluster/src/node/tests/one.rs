@@ -27,7 +27,7 @@ fn a_lone_node_leads_within_milliseconds_of_its_first_start() {
     assert_eq!(node.image().controller(), Some(BrokerId(0)));
     assert_eq!(node.image().cluster_id(), "cluster");
     let stats = node.stats();
-    assert!(stats.am_controller && stats.election_count == 1 && stats.term == 2, "{stats:?}");
+    assert!(stats.is_controller && stats.election_count == 1 && stats.term == 2, "{stats:?}");
 }
 
 /// No step waits for a tick.

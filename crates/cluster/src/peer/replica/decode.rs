@@ -13,10 +13,10 @@ pub enum BadEntry {
     #[error("a frame ends within an entry")]
     Short,
     /// An entry of unknown kind.
-    #[error("an entry of kind {0}")]
+    #[error("unknown entry kind {0}")]
     Kind(u8),
     /// An answer of unknown kind.
-    #[error("an answer of kind {0}")]
+    #[error("unknown answer kind {0}")]
     Answer(u8),
     /// An offset, an epoch or a partition is negative.
     #[error("a negative {0}")]

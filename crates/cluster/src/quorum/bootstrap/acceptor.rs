@@ -101,7 +101,7 @@ impl Acceptor {
     pub(crate) fn from_bytes(bytes: &[u8]) -> Result<Acceptor, String> {
         let (crc, body) = bytes.split_first_chunk().ok_or("it is cut short")?;
         if crc32c::crc32c(body) != u32::from_be_bytes(*crc) {
-            return Err("its checksum does not fit".into());
+            return Err("its checksum does not match".into());
         }
         let record = AcceptorRecord::decode(body).map_err(|error| error.to_string())?;
         if record.format != FORMAT {

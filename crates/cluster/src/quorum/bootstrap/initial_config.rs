@@ -27,7 +27,7 @@ pub(crate) struct Ballot {
 
 /// A request that a broker sends to its peers while it does not belong to a cluster yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Question {
+pub(crate) enum BootstrapRequest {
     /// Asks whether the peer is in a cluster. Contains the sender's configured voters.
     Status(Vec<BrokerId>),
     /// Asks the peer to ignore smaller ballots, and to return the configuration that it has accepted, if any.
@@ -36,7 +36,7 @@ pub(crate) enum Question {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Answer {
+pub(crate) enum BootstrapReply {
     /// The peer is in a cluster. Contains the cluster's initial configuration and current voters.
     Member(InitialConfig, Vec<(BrokerId, Option<Uuid>)>),
     /// The peer is not in a cluster, and is configured with the same voters as the asking broker.
@@ -83,7 +83,7 @@ pub(super) struct AcceptedRecord {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-struct QuestionRecord {
+struct RequestRecord {
     #[prost(message, optional, tag = "1")]
     ballot: Option<BallotRecord>,
     #[prost(message, optional, tag = "2")]
@@ -93,13 +93,13 @@ struct QuestionRecord {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-struct AnswerRecord {
-    #[prost(oneof = "AnswerKind", tags = "1, 2, 3, 4, 5, 6")]
-    kind: Option<AnswerKind>,
+struct ReplyRecord {
+    #[prost(oneof = "ReplyKind", tags = "1, 2, 3, 4, 5, 6")]
+    kind: Option<ReplyKind>,
 }
 
 #[derive(Clone, PartialEq, prost::Oneof)]
-enum AnswerKind {
+enum ReplyKind {
     #[prost(message, tag = "1")]
     Member(MemberRecord),
     #[prost(bool, tag = "2")]
@@ -134,60 +134,60 @@ impl InitialConfig {
     }
 }
 
-impl Question {
+impl BootstrapRequest {
     pub(super) fn to_bytes(&self) -> Vec<u8> {
         let numbers = |nodes: &[BrokerId]| nodes.iter().map(|node| node.0).collect();
         let (ballot, initial, voters) = match self {
-            Question::Status(voters) => (None, None, numbers(voters)),
-            Question::Prepare(ballot, voters) => (Some((*ballot).into()), None, numbers(voters)),
-            Question::Accept(ballot, initial) => (Some((*ballot).into()), Some(initial.into()), Vec::new()),
+            BootstrapRequest::Status(voters) => (None, None, numbers(voters)),
+            BootstrapRequest::Prepare(ballot, voters) => (Some((*ballot).into()), None, numbers(voters)),
+            BootstrapRequest::Accept(ballot, initial) => (Some((*ballot).into()), Some(initial.into()), Vec::new()),
         };
-        QuestionRecord { ballot, initial, voters }.encode_to_vec()
+        RequestRecord { ballot, initial, voters }.encode_to_vec()
     }
 
-    pub(super) fn from_bytes(bytes: &[u8]) -> Result<Question, String> {
-        let QuestionRecord { ballot, initial, voters } =
-            QuestionRecord::decode(bytes).map_err(|error| error.to_string())?;
+    pub(super) fn from_bytes(bytes: &[u8]) -> Result<BootstrapRequest, String> {
+        let RequestRecord { ballot, initial, voters } =
+            RequestRecord::decode(bytes).map_err(|error| error.to_string())?;
         let voters = voters.into_iter().map(BrokerId).collect();
         match (ballot, initial) {
-            (None, None) => Ok(Question::Status(voters)),
-            (Some(ballot), None) => Ok(Question::Prepare(ballot.into(), voters)),
-            (Some(ballot), Some(initial)) => Ok(Question::Accept(ballot.into(), initial.initial_config()?)),
+            (None, None) => Ok(BootstrapRequest::Status(voters)),
+            (Some(ballot), None) => Ok(BootstrapRequest::Prepare(ballot.into(), voters)),
+            (Some(ballot), Some(initial)) => Ok(BootstrapRequest::Accept(ballot.into(), initial.initial_config()?)),
             (None, Some(_)) => Err("a configuration without a ballot".into()),
         }
     }
 }
 
-impl Answer {
+impl BootstrapReply {
     pub(super) fn to_bytes(&self) -> Vec<u8> {
         let kind = match self {
-            Answer::Member(initial, voters) => {
-                AnswerKind::Member(MemberRecord { initial: initial.into(), voters: records(voters) })
+            BootstrapReply::Member(initial, voters) => {
+                ReplyKind::Member(MemberRecord { initial: initial.into(), voters: records(voters) })
             }
-            Answer::Empty => AnswerKind::Empty(true),
-            Answer::Promised(accepted) => {
-                AnswerKind::Promised(PromisedRecord { accepted: accepted.as_ref().map(AcceptedRecord::of) })
+            BootstrapReply::Empty => ReplyKind::Empty(true),
+            BootstrapReply::Promised(accepted) => {
+                ReplyKind::Promised(PromisedRecord { accepted: accepted.as_ref().map(AcceptedRecord::of) })
             }
-            Answer::Accepted => AnswerKind::Accepted(true),
-            Answer::Superseded(ballot) => AnswerKind::Superseded((*ballot).into()),
-            Answer::Refused(reason) => AnswerKind::Refused(reason.clone()),
+            BootstrapReply::Accepted => ReplyKind::Accepted(true),
+            BootstrapReply::Superseded(ballot) => ReplyKind::Superseded((*ballot).into()),
+            BootstrapReply::Refused(reason) => ReplyKind::Refused(reason.clone()),
         };
-        AnswerRecord { kind: Some(kind) }.encode_to_vec()
+        ReplyRecord { kind: Some(kind) }.encode_to_vec()
     }
 
-    pub(super) fn from_bytes(bytes: &[u8]) -> Result<Answer, String> {
-        let record = AnswerRecord::decode(bytes).map_err(|error| error.to_string())?;
+    pub(super) fn from_bytes(bytes: &[u8]) -> Result<BootstrapReply, String> {
+        let record = ReplyRecord::decode(bytes).map_err(|error| error.to_string())?;
         Ok(match record.kind.ok_or("an answer that this build does not know")? {
-            AnswerKind::Member(MemberRecord { initial, voters }) => {
-                Answer::Member(initial.initial_config()?, read_voters(&voters)?)
+            ReplyKind::Member(MemberRecord { initial, voters }) => {
+                BootstrapReply::Member(initial.initial_config()?, read_voters(&voters)?)
             }
-            AnswerKind::Empty(_) => Answer::Empty,
-            AnswerKind::Promised(promised) => {
-                Answer::Promised(promised.accepted.map(AcceptedRecord::read).transpose()?)
+            ReplyKind::Empty(_) => BootstrapReply::Empty,
+            ReplyKind::Promised(promised) => {
+                BootstrapReply::Promised(promised.accepted.map(AcceptedRecord::read).transpose()?)
             }
-            AnswerKind::Accepted(_) => Answer::Accepted,
-            AnswerKind::Superseded(ballot) => Answer::Superseded(ballot.into()),
-            AnswerKind::Refused(reason) => Answer::Refused(reason),
+            ReplyKind::Accepted(_) => BootstrapReply::Accepted,
+            ReplyKind::Superseded(ballot) => BootstrapReply::Superseded(ballot.into()),
+            ReplyKind::Refused(reason) => BootstrapReply::Refused(reason),
         })
     }
 }
@@ -257,30 +257,30 @@ mod tests {
         let initial = InitialConfig { cluster_id: "c".into(), voters: voters.clone() };
         let ballot = Ballot { round: 0, node: BrokerId(2) };
         for question in [
-            Question::Status(initial.nodes()),
-            Question::Prepare(ballot, initial.nodes()),
-            Question::Accept(ballot, initial.clone()),
+            BootstrapRequest::Status(initial.nodes()),
+            BootstrapRequest::Prepare(ballot, initial.nodes()),
+            BootstrapRequest::Accept(ballot, initial.clone()),
         ] {
-            assert_eq!(Question::from_bytes(&question.to_bytes()), Ok(question));
+            assert_eq!(BootstrapRequest::from_bytes(&question.to_bytes()), Ok(question));
         }
         for answer in [
-            Answer::Member(initial.clone(), voters),
-            Answer::Empty,
-            Answer::Promised(None),
-            Answer::Promised(Some((ballot, initial))),
-            Answer::Accepted,
-            Answer::Superseded(ballot),
-            Answer::Refused("no".into()),
+            BootstrapReply::Member(initial.clone(), voters),
+            BootstrapReply::Empty,
+            BootstrapReply::Promised(None),
+            BootstrapReply::Promised(Some((ballot, initial))),
+            BootstrapReply::Accepted,
+            BootstrapReply::Superseded(ballot),
+            BootstrapReply::Refused("no".into()),
         ] {
-            assert_eq!(Answer::from_bytes(&answer.to_bytes()), Ok(answer));
+            assert_eq!(BootstrapReply::from_bytes(&answer.to_bytes()), Ok(answer));
         }
     }
 
     proptest! {
         #[test]
         fn decoding_arbitrary_bytes_never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
-            let _ = Question::from_bytes(&bytes);
-            let _ = Answer::from_bytes(&bytes);
+            let _ = BootstrapRequest::from_bytes(&bytes);
+            let _ = BootstrapReply::from_bytes(&bytes);
         }
     }
 }

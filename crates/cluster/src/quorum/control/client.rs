@@ -14,7 +14,7 @@ use net::stream::WriteHalf;
 use runtime::Rt;
 use runtime::local::{OneshotSender, Pulse, oneshot};
 
-use super::frame::{self, AnswerFrame};
+use super::frame::{self, ReplyFrame};
 use crate::limits;
 use crate::peer::Connection;
 
@@ -54,7 +54,7 @@ impl Outbox {
 
 pub(super) struct ControlClient {
     outbox: Outbox,
-    calls: RefCell<BTreeMap<u64, OneshotSender<AnswerFrame>>>,
+    calls: RefCell<BTreeMap<u64, OneshotSender<ReplyFrame>>>,
     last_number: Cell<u64>,
     /// The protocol version that both ends speak.
     version: u32,
@@ -69,7 +69,7 @@ impl ControlClient {
         rt.spawn(async move { sending.outbox.send_all(writer).await });
         rt.spawn(async move {
             while let Ok(Some(body)) = reader.next().await {
-                let Ok(answer) = AnswerFrame::from_bytes(&body, version) else { break };
+                let Ok(answer) = ReplyFrame::from_bytes(&body, version) else { break };
                 let call = hearing.calls.borrow_mut().remove(&answer.number);
                 if let Some(call) = call {
                     call.send(answer);
@@ -90,7 +90,7 @@ impl ControlClient {
     }
 
     /// Sends an encoded request and waits for the answer. If the future is dropped, the answer is ignored.
-    pub(super) async fn call(&self, request: Bytes) -> Result<AnswerFrame, SubmitError> {
+    pub(super) async fn call(&self, request: Bytes) -> Result<ReplyFrame, SubmitError> {
         if !self.is_open() {
             return Err(SubmitError::NotController { controller: None });
         }
@@ -120,16 +120,16 @@ impl Drop for Forget<'_> {
 }
 
 #[derive(Clone)]
-pub(super) struct Answers(Rc<AnswersInner>);
+pub(super) struct Replies(Rc<RepliesInner>);
 
-struct AnswersInner {
+struct RepliesInner {
     outbox: Outbox,
     in_flight: Cell<usize>,
 }
 
-impl Answers {
-    pub(super) fn start(rt: &Rt, writer: WriteHalf) -> Answers {
-        let answers = Answers(Rc::new(AnswersInner { outbox: Outbox::default(), in_flight: Cell::new(0) }));
+impl Replies {
+    pub(super) fn start(rt: &Rt, writer: WriteHalf) -> Replies {
+        let answers = Replies(Rc::new(RepliesInner { outbox: Outbox::default(), in_flight: Cell::new(0) }));
         let sending = answers.clone();
         rt.spawn(async move { sending.0.outbox.send_all(writer).await });
         answers

@@ -14,7 +14,7 @@ pub(super) struct CallFrame {
 }
 
 /// The answer to the call with the same number.
-pub(super) struct AnswerFrame {
+pub(super) struct ReplyFrame {
     pub(super) number: u64,
     /// The version of an image that includes the change.
     pub(super) version: u64,
@@ -30,7 +30,7 @@ struct CallRecord {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-struct AnswerRecord {
+struct ReplyRecord {
     #[prost(uint64, tag = "1")]
     number: u64,
     #[prost(uint64, tag = "2")]
@@ -67,24 +67,23 @@ impl CallFrame {
     }
 }
 
-impl AnswerFrame {
+impl ReplyFrame {
     pub(super) fn to_bytes(&self, protocol_version: u32) -> Vec<u8> {
         let outcome = wire::encode(&self.outcome, protocol_version);
-        let record = AnswerRecord { number: self.number, version: self.version, outcome: outcome.into() };
+        let record = ReplyRecord { number: self.number, version: self.version, outcome: outcome.into() };
         match record.encoded_len() {
             length if length > limits::CONTROL_FRAME_BYTES_MAX => {
                 // The change has taken effect, but its result is too large for a frame.
-                AnswerFrame { outcome: Err(SubmitError::Unknown), ..*self }.to_bytes(protocol_version)
+                ReplyFrame { outcome: Err(SubmitError::Unknown), ..*self }.to_bytes(protocol_version)
             }
             _ => record.encode_to_vec(),
         }
     }
 
-    pub(super) fn from_bytes(bytes: &[u8], protocol_version: u32) -> Result<AnswerFrame, String> {
-        let AnswerRecord { number, version, outcome } =
-            AnswerRecord::decode(bytes).map_err(|error| error.to_string())?;
+    pub(super) fn from_bytes(bytes: &[u8], protocol_version: u32) -> Result<ReplyFrame, String> {
+        let ReplyRecord { number, version, outcome } = ReplyRecord::decode(bytes).map_err(|error| error.to_string())?;
         let outcome = wire::decode(&outcome, protocol_version)?;
-        Ok(AnswerFrame { number, version, outcome })
+        Ok(ReplyFrame { number, version, outcome })
     }
 }
 
@@ -115,8 +114,8 @@ mod tests {
             Ok(Reply::CreateTopics(vec![("t".into(), Ok(created))])),
             Err(SubmitError::NotController { controller: Some(BrokerId(2)) }),
         ] {
-            let heard = AnswerFrame { number: 9, version: 4, outcome: outcome.clone() }.to_bytes(1);
-            let heard = AnswerFrame::from_bytes(&heard, 1).unwrap();
+            let heard = ReplyFrame { number: 9, version: 4, outcome: outcome.clone() }.to_bytes(1);
+            let heard = ReplyFrame::from_bytes(&heard, 1).unwrap();
             assert_eq!((heard.number, heard.version, heard.outcome), (9, 4, outcome));
         }
     }
@@ -125,9 +124,9 @@ mod tests {
         #[test]
         fn decoding_arbitrary_bytes_never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
             let _ = CallFrame::from_bytes(&bytes, 1);
-            let _ = AnswerFrame::from_bytes(&bytes, 1);
-            let inner = AnswerRecord { number: 1, version: 1, outcome: bytes.clone().into() }.encode_to_vec();
-            let _ = AnswerFrame::from_bytes(&inner, 1);
+            let _ = ReplyFrame::from_bytes(&bytes, 1);
+            let inner = ReplyRecord { number: 1, version: 1, outcome: bytes.clone().into() }.encode_to_vec();
+            let _ = ReplyFrame::from_bytes(&inner, 1);
             let _ = CallFrame::from_bytes(&call_to_bytes(1, bytes.into()), 1);
         }
     }
