@@ -319,13 +319,9 @@ fn a_broker_that_leads_thousands_of_partitions_is_fenced_by_one_command() {
         .collect();
     let ids: Vec<TopicId> = (1..=10).map(|low| TopicId(Uuid::from_u64_pair(0, low))).collect();
     image = after(&image, create_topics(&image, &requests, &ids, &rules()).changes);
-    let begun = std::time::Instant::now();
     let changes = fence_brokers(&image, &[BrokerId(2)], &rules());
-    let decided = begun.elapsed();
-    let bytes: usize = changes.iter().map(|change| change.to_bytes().unwrap().len()).sum();
-    let begun = std::time::Instant::now();
+    assert!(changes.iter().all(|change| change.to_bytes().is_ok()));
     let fenced = after(&image, changes.clone());
-    println!("10,000 partitions: decided in {decided:?}, applied in {:?}, {bytes} bytes", begun.elapsed());
     assert_eq!(changes.len(), 1);
     assert_eq!(fenced.leader_counts().values().sum::<usize>(), 10_000);
     assert_eq!(fenced.leader_counts().get(&BrokerId(2)), None);
