@@ -4,9 +4,8 @@
 //! *Invariants*: `log_start_offset <= flushed_end_offset <= log_end_offset`, asserted after every change; offsets have
 //! no gaps; at most one write is in flight on the device; on disk, only zeros follow the last batch; after a failed
 //! write nothing is appended or read any more.
-//! *Not here*: changes of the list of segments (`segments`); the high watermark, acknowledgements, leadership (`replication`);
-//! when to flush (the shard's flush
-//! cycle).
+//! *Not here*: changes of the list of segments (`segments`); the high watermark, acknowledgements, leadership
+//! (`replication`); when to flush (the shard).
 //! *Why* plan, execute, apply: making a plan borrows the log briefly, and executing it needs no borrow. So no borrow
 //! lives across an await, and reads, flushes and maintenance of one log can run at the same time.
 //!
