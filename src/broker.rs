@@ -25,7 +25,7 @@ use runtime::local::Budget;
 
 use crate::limits;
 use crate::mesh::{Caller, Mesh, ReplyFuture};
-use crate::message::{Call, Core, FetchOrder, FetchOutcome, ShardRequest, SharedImage};
+use crate::message::{Call, Core, FetchOutcome, ShardFetch, ShardRequest, SharedImage};
 use crate::shard::{Shard, placement};
 
 pub(crate) use crate::mesh::Stopping;
@@ -77,11 +77,11 @@ impl Broker {
     }
 
     /// Reads partitions of one shard.
-    pub(crate) async fn fetch(&self, shard: ShardId, order: FetchOrder) -> Result<Vec<FetchOutcome>, Stopping> {
+    pub(crate) async fn fetch(&self, shard: ShardId, call: ShardFetch) -> Result<Vec<FetchOutcome>, Stopping> {
         if shard == self.shard.cx.id {
-            return Ok(self.shard.reads.fetch(order).await);
+            return Ok(self.shard.reads.fetch(call).await);
         }
-        self.mesh.call(Core::Shard(shard), order).await
+        self.mesh.call(Core::Shard(shard), call).await
     }
 
     /// Calls a shard, which may be this one. Calls keep their order: when this returns, the call has begun here, or is

@@ -85,11 +85,11 @@ calls! {
     /// Requests to a shard and its partitions.
     Shard: ShardRequest {
         /// Append batches, and reply when they are as durable as `acks` demands. One outcome for each part, in order.
-        Produce(ProduceOrder) -> Vec<ProduceOutcome>,
+        Produce(ShardProduce) -> Vec<ProduceOutcome>,
         /// Read the records that are available now. One outcome for each part, in order.
-        Fetch(FetchOrder) -> Vec<FetchOutcome>,
+        Fetch(ShardFetch) -> Vec<FetchOutcome>,
         /// Reply as soon as more can be read, or at the deadline.
-        Watch(WatchOrder) -> (),
+        Watch(ShardWatch) -> (),
         /// Find offsets by timestamp, or the start or end of a log.
         ListOffsets(ListOffsets) -> Vec<ListOffsetsOutcome>,
         /// Find the end offsets of leader epochs.
@@ -115,7 +115,7 @@ calls! {
     /// Requests to the executor on which a shard runs.
     ShardCore: ShardCoreRequest {
         /// Start the shard. This is the first request to the executor.
-        Begin(Box<Beginning>) -> (),
+        Begin(Box<ShardStart>) -> (),
         /// The shard takes over a client's connection, and replies when the connection ends.
         Connection(net::stream::Accepted) -> (),
         /// Finish what is in flight, flush, write checkpoints, then reply.
@@ -187,7 +187,7 @@ pub struct ReplicaStream {
 }
 
 /// The state with which a shard starts.
-pub struct Beginning {
+pub struct ShardStart {
     /// The ids of the cluster, the broker and the data directory.
     pub identity: Identity,
     /// Properties of the data directory's file system, detected at startup.
@@ -204,7 +204,7 @@ pub struct Beginning {
 }
 
 /// Batches for partitions of one shard.
-pub struct ProduceOrder {
+pub struct ShardProduce {
     /// How durable the batches must be before the shard replies.
     pub acks: Acks,
     /// Deadline for waiting on other replicas, derived from the request's timeout.
@@ -257,7 +257,7 @@ pub enum ProduceError {
 }
 
 /// A read of partitions of one shard.
-pub struct FetchOrder {
+pub struct ShardFetch {
     /// The parts, in the client's order. Earlier parts take priority when `bytes_max` is not enough for all.
     pub parts: Vec<FetchPart>,
     /// The limit for all parts together; the first non-empty part may exceed it by one batch.
@@ -332,7 +332,7 @@ pub enum FetchError {
 }
 
 /// Wait until partitions of one shard have more to read.
-pub struct WatchOrder {
+pub struct ShardWatch {
     /// The partitions to watch, each with the offset up to which it was read.
     pub parts: Vec<(PartitionId, i64)>,
     /// Reply as soon as this many more bytes can be read, over all parts.

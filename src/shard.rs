@@ -43,7 +43,7 @@ use storage::disk::Disk;
 
 use crate::limits;
 use crate::mesh::Caller;
-use crate::message::{Beginning, Call, DescribeLogs, EpochEnds, MetadataHealth, ShardRequest};
+use crate::message::{Call, DescribeLogs, EpochEnds, MetadataHealth, ShardRequest, ShardStart};
 use assign::Assigner;
 use context::Context;
 use coordinator::Coordinators;
@@ -78,7 +78,7 @@ pub(crate) struct Shard {
 
 impl Shard {
     /// Makes a shard without partitions and starts its tasks.
-    pub(crate) async fn start(host: Host, disk: Disk, net: Net, start: Beginning) -> Rc<Shard> {
+    pub(crate) async fn start(host: Host, disk: Disk, net: Net, start: ShardStart) -> Rc<Shard> {
         let cx = Rc::new(Context::new(host, BrokerId(start.identity.node_id), start.image.clone()));
         let dir = Rc::new(LogDir::attach(cx.clone(), disk, start).await);
         let replicas = Rc::new(Replicas::new(cx.clone()));
@@ -173,7 +173,7 @@ impl Shard {
     /// Whether clients must be sent to other brokers: the disk has stalled for so long that other brokers may lead this
     /// shard's partitions. The shard would not learn of that, because it cannot apply the controller's decisions. If
     /// this broker is stopping, a shorter stall is enough, because the controller elects other leaders at once.
-    pub(crate) fn sends_clients_away(&self, is_stopping: bool) -> bool {
+    pub(crate) fn redirects_clients(&self, is_stopping: bool) -> bool {
         let stall = if is_stopping { limits::DISK_STALL_WHEN_STOPPING_MAX } else { limits::DISK_STALL_FOR_CLIENTS_MAX };
         let has_successor = |leader: &Leader| leader.replica_status().isr_size() > 1;
         (self.dir.disk_stalls_for(stall) || self.cx.view.health.get().stalls)

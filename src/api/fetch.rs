@@ -29,7 +29,7 @@ use crate::api::response::{CloseAfter, EncodedResponse, Response};
 use crate::api::{Close, Header, RequestContext};
 use crate::broker::{Broker, Stopping};
 use crate::limits;
-use crate::message::{FetchError, FetchOrder, FetchOutcome, FetchPart, Fetched, WatchOrder};
+use crate::message::{FetchError, FetchOutcome, FetchPart, Fetched, ShardFetch, ShardWatch};
 
 /// First version whose responses name the leader if it is another broker.
 const LEADER_HINTS_SINCE: i16 = 16;
@@ -159,8 +159,8 @@ async fn read(broker: &Broker, targets: &[Target], bytes_max: usize) -> Result<V
         let of_shard = |target: &Target| target.ok().filter(|part| broker.shard_of(part.partition) == shard);
         let (slots, parts): (Vec<usize>, Vec<FetchPart>) =
             targets.iter().enumerate().filter_map(|(slot, target)| Some((slot, of_shard(target)?))).unzip();
-        let order = FetchOrder { parts, bytes_max: bytes_left, first_batch_always: !found_any };
-        for (slot, outcome) in slots.into_iter().zip(broker.fetch(shard, order).await?) {
+        let call = ShardFetch { parts, bytes_max: bytes_left, first_batch_always: !found_any };
+        for (slot, outcome) in slots.into_iter().zip(broker.fetch(shard, call).await?) {
             let bytes = outcome.as_ref().map_or(0, |fetched| fetched.records.len());
             bytes_left = bytes_left.saturating_sub(bytes);
             found_any |= bytes > 0;
@@ -189,7 +189,7 @@ async fn watch(
         .into_iter()
         .enumerate()
         .filter(|(_, parts)| !parts.is_empty())
-        .map(|(shard, parts)| broker.ask(ShardId(shard), WatchOrder { parts, bytes_min: share, deadline }))
+        .map(|(shard, parts)| broker.ask(ShardId(shard), ShardWatch { parts, bytes_min: share, deadline }))
         .collect();
     or(async { watches.next().await.map_or(Err(Stopping), |reply| reply.map(|_| ())) }, async {
         broker.rt.sleep(deadline.since(broker.rt.now())).await;

@@ -32,7 +32,7 @@ use crate::api::{Close, Header, RequestContext};
 use crate::broker::{Broker, TimeSlice};
 use crate::limits;
 use crate::mesh::ReplyFuture;
-use crate::message::{ProduceOrder, ProduceOutcome, ProducePart};
+use crate::message::{ProduceOutcome, ProducePart, ShardProduce};
 
 /// First version whose responses name the leader if it is another broker.
 const LEADER_HINTS_SINCE: i16 = 10;
@@ -49,7 +49,7 @@ pub(crate) struct Pending {
 struct ShardCall {
     /// (topic, partition) indices in the response.
     slots: Vec<(usize, usize)>,
-    call: ReplyFuture<ProduceOrder>,
+    call: ReplyFuture<ShardProduce>,
 }
 
 /// The parts for one shard, collected while the request is read.
@@ -147,8 +147,8 @@ pub(super) async fn start(context: RequestContext, request: ProduceRequest) -> R
     let mut calls = Vec::with_capacity(1);
     for (shard, ShardParts { slots, parts }) in by_shard.into_iter().enumerate() {
         if !parts.is_empty() {
-            let order = ProduceOrder { acks, deadline: received.after(timeout), received, parts };
-            calls.push(ShardCall { slots, call: broker.ask(ShardId(shard), order) });
+            let call = ShardProduce { acks, deadline: received.after(timeout), received, parts };
+            calls.push(ShardCall { slots, call: broker.ask(ShardId(shard), call) });
         }
     }
     if acks == Acks::None {

@@ -13,7 +13,7 @@ use crate::broker::{BatchChecks, Broker, ProducerIds};
 use crate::connection::{self, Connections};
 use crate::limits::{self, ShardMemory};
 use crate::mesh::{Caller, Mesh, MeshEnds};
-use crate::message::{Beginning, Request, ShardCoreRequest, Stop};
+use crate::message::{Request, ShardCoreRequest, ShardStart, Stop};
 use crate::server::{Setup, World, end_with_a_failed_flush};
 use crate::shard::{Host, Shard};
 
@@ -60,9 +60,9 @@ impl ShardCore {
         let rt = self.world.rt.clone();
         match request {
             Request::Shard(request) => self.broker().shard.serve(request, caller),
-            Request::ShardCore(ShardCoreRequest::Begin(beginning)) => rt.spawn(async move {
-                self.begin(*beginning).await;
-                caller.reply::<Box<Beginning>>(());
+            Request::ShardCore(ShardCoreRequest::Begin(start)) => rt.spawn(async move {
+                self.begin(*start).await;
+                caller.reply::<Box<ShardStart>>(());
             }),
             Request::ShardCore(ShardCoreRequest::Connection(accepted)) => {
                 let (broker, connections) = (self.broker().clone(), self.connections.clone());
@@ -84,7 +84,7 @@ impl ShardCore {
         self.broker.get().expect("the metadata core begins every shard before anything else")
     }
 
-    async fn begin(&self, beginning: Beginning) {
+    async fn begin(&self, start: ShardStart) {
         let World { rt, disk, net } = self.world.clone();
         let Setup { config, metrics, shards, .. } = self.setup.clone();
         let metrics = metrics.shard(self.id.0).clone();
@@ -97,7 +97,7 @@ impl ShardCore {
             config: config.clone(),
             metrics: metrics.clone(),
         };
-        let shard = Shard::start(host, disk, net, beginning).await;
+        let shard = Shard::start(host, disk, net, start).await;
         let producer_ids = ProducerIds::default();
         let batch_checks = BatchChecks::new(config.broker.record_validation_enable);
         let small_bytes = self.connections.small_request_bytes();
@@ -117,7 +117,7 @@ impl ShardCore {
         assert!(self.broker.set(Rc::new(broker)).is_ok(), "a shard begins once");
         self.world.rt.spawn(sweep(self.broker().clone(), self.connections.clone()));
         let stop = self.setup.stop.clone();
-        self.world.rt.spawn(send_away(self.broker().clone(), self.connections.clone(), stop));
+        self.world.rt.spawn(redirect_clients(self.broker().clone(), self.connections.clone(), stop));
     }
 
     /// Waits for requests in flight, then flushes and closes all logs.
@@ -139,10 +139,10 @@ impl ShardCore {
 
 /// Keeps closing all connections, including new ones, while the disk is unresponsive and other brokers have taken over
 /// leadership.
-async fn send_away(broker: Rc<Broker>, connections: Rc<Connections>, stop: StopFlag) {
+async fn redirect_clients(broker: Rc<Broker>, connections: Rc<Connections>, stop: StopFlag) {
     loop {
         broker.rt.sleep(limits::DISK_CHECK_INTERVAL).await;
-        if broker.shard.sends_clients_away(stop.is_raised()) {
+        if broker.shard.redirects_clients(stop.is_raised()) {
             connections.end_all();
         }
     }

@@ -32,7 +32,7 @@ use storage::batch::{self, BatchBuilder, NewRecord};
 use super::context::Context;
 use super::replicas::Replicas;
 use crate::mesh::{Caller, ReplyFuture};
-use crate::message::{CoordinateGroup, GroupRequest, ProduceError, ProduceOrder, ProducePart, WatchOrder};
+use crate::message::{CoordinateGroup, GroupRequest, ProduceError, ProducePart, ShardProduce, ShardWatch};
 
 pub(super) use self::metrics::Published;
 
@@ -191,7 +191,7 @@ impl Coordinators {
         id: PartitionId,
         leader_epoch: LeaderEpoch,
         records: &[Record],
-    ) -> Result<(i64, ReplyFuture<ProduceOrder>), WriteError> {
+    ) -> Result<(i64, ReplyFuture<ShardProduce>), WriteError> {
         let log_end = || self.log_end_in(id, leader_epoch).ok_or(WriteError::NotLeader);
         let base_offset = log_end()?;
         let new = |record: &Record| (record.key.clone(), record.value.clone());
@@ -208,7 +208,7 @@ impl Coordinators {
         let parts = vec![ProducePart { partition: id, batch, header }];
         let (caller, reply) = Caller::here();
         self.replicas
-            .produce(ProduceOrder { acks: Acks::All, deadline: received.after(timeout), received, parts }, caller);
+            .produce(ShardProduce { acks: Acks::All, deadline: received.after(timeout), received, parts }, caller);
         if log_end()? > base_offset {
             return Ok((base_offset, reply));
         }
@@ -237,7 +237,7 @@ impl Coordinators {
                 Some(_) => {}
             }
             let deadline = self.cx.rt.now().after(Duration::from_secs(1)).min(given_up);
-            self.replicas.watch(WatchOrder { parts: vec![(id, offset - 1)], bytes_min: 1, deadline }).await;
+            self.replicas.watch(ShardWatch { parts: vec![(id, offset - 1)], bytes_min: 1, deadline }).await;
             // The watch of a log that has gone offline ends at once.
             self.cx.rt.yield_now().await;
         }
@@ -330,7 +330,7 @@ impl Coordinator {
     }
 
     /// Appends records, and applies them to the groups. Returns the reply that comes once they are replicated.
-    fn append(&self, all: &Rc<Coordinators>, records: &[Record]) -> Result<ReplyFuture<ProduceOrder>, WriteError> {
+    fn append(&self, all: &Rc<Coordinators>, records: &[Record]) -> Result<ReplyFuture<ShardProduce>, WriteError> {
         let (base_offset, replicated) = all.append_records(self.partition, self.leader_epoch, records)?;
         let groups = &mut self.state.borrow_mut().groups;
         for (offset, record) in (base_offset..).zip(records) {
@@ -340,7 +340,7 @@ impl Coordinator {
         Ok(replicated)
     }
 
-    async fn await_replicas(self: Rc<Self>, all: Rc<Coordinators>, id: WriteId, replicated: ReplyFuture<ProduceOrder>) {
+    async fn await_replicas(self: Rc<Self>, all: Rc<Coordinators>, id: WriteId, replicated: ReplyFuture<ShardProduce>) {
         let error = if all.cx.config.injected.answer_commits_early {
             None
         } else {

@@ -32,7 +32,7 @@ use storage::flush_cycle::Barrier;
 
 use super::context::Context;
 use crate::limits;
-use crate::message::Beginning;
+use crate::message::ShardStart;
 
 pub(crate) use cycles::FlushCycles;
 pub(crate) use not_opened::NotOpened;
@@ -60,7 +60,7 @@ pub(crate) struct LogDir {
 
 impl LogDir {
     /// Attaches to the directory that the metadata core has opened. Waits while the disk is full.
-    pub(super) async fn attach(cx: Rc<Context>, disk: Disk, start: Beginning) -> LogDir {
+    pub(super) async fn attach(cx: Rc<Context>, disk: Disk, start: ShardStart) -> LogDir {
         let (path, number) = (&cx.config.process.data_dir, cx.id.0 as u32);
         let data_dir = DataDir::attach(&disk, path, &start.identity, start.found);
         let open = async || Barrier::open(&disk, path).await;

@@ -18,7 +18,7 @@ use storage::epoch_journal::{self, EpochChanges};
 use storage::journal;
 
 use crate::mesh::Mesh;
-use crate::message::{Beginning, Core, TakeOver};
+use crate::message::{Core, ShardStart, TakeOver};
 use crate::server::{Setup, World};
 use crate::shard::placement;
 
@@ -109,7 +109,7 @@ async fn begin_shards(
         by_shard[shard_of(partition)].epochs.insert(partition, changes);
     }
     let begins = by_shard.into_iter().enumerate().map(|(shard, known)| {
-        let beginning = Beginning {
+        let beginning = ShardStart {
             identity: data_dir.identity().clone(),
             facts: facts.clone(),
             found: known.found,

@@ -11,7 +11,7 @@ use storage::batch::ForConsumers;
 use storage::log::ReadError;
 
 use super::Reads;
-use crate::message::{FetchError, FetchOrder, FetchOutcome, FetchPart, Fetched};
+use crate::message::{FetchError, FetchOutcome, FetchPart, Fetched, ShardFetch};
 use crate::shard::replicas::{LocalReplica, Read};
 
 /// A planned read, or an answer that needs no read.
@@ -21,12 +21,12 @@ enum Planned {
 }
 
 impl Reads {
-    /// Reads the requested partitions in sequence, up to the byte limit of `order`.
-    pub(crate) async fn fetch(&self, order: FetchOrder) -> Vec<FetchOutcome> {
-        let mut outcomes = Vec::with_capacity(order.parts.len());
-        let mut bytes_left = order.bytes_max;
-        let mut first = order.first_batch_always;
-        for part in order.parts {
+    /// Reads the requested partitions in sequence, up to the byte limit of `call`.
+    pub(crate) async fn fetch(&self, call: ShardFetch) -> Vec<FetchOutcome> {
+        let mut outcomes = Vec::with_capacity(call.parts.len());
+        let mut bytes_left = call.bytes_max;
+        let mut first = call.first_batch_always;
+        for part in call.parts {
             let outcome = self.fetch_records(part, bytes_left, first).await;
             if let Ok(fetched) = &outcome {
                 bytes_left = bytes_left.saturating_sub(fetched.records.len());

@@ -1,7 +1,7 @@
 //! Appends producers' batches, and answers each request when its `acks` are met.
 //!
 //! *Invariants*: when [`Replicas::produce`] returns, each batch has its offsets, unless it was refused or is queued until
-//! this shard becomes leader (`early`). Each batch of a [`ProduceOrder`] gets exactly one outcome.
+//! this shard becomes leader (`early`). Each batch of a [`ShardProduce`] gets exactly one outcome.
 
 mod early;
 mod skipped;
@@ -20,12 +20,12 @@ use storage::producers::{ProducerVerdict, SequenceError};
 use super::{LocalReplica, Replicas, Role, Table};
 use crate::limits;
 use crate::mesh::Caller;
-use crate::message::{ProduceError, ProduceOrder, ProduceOutcome, ProducePart};
+use crate::message::{ProduceError, ProduceOutcome, ProducePart, ShardProduce};
 use early::Early;
 use skipped::Skipped;
 
-/// Number of low bits of a ticket that hold the index of a part within its [`ProduceOrder`]. The other bits hold the
-/// order's key.
+/// Number of low bits of a ticket that hold the index of a part within its [`ShardProduce`]. The other bits hold the
+/// call's key.
 const PART_BITS: u32 = limits::PRODUCE_PARTS_MAX.trailing_zeros();
 
 /// How long a produce waits for this broker's own disk, even if its request's timeout is shorter. An error would make
@@ -33,7 +33,7 @@ const PART_BITS: u32 = limits::PRODUCE_PARTS_MAX.trailing_zeros();
 /// this may never answer.
 const FLUSH_WAIT: Duration = Duration::from_secs(30);
 
-/// The parameters shared by all parts of a produce order, and the time at which they are appended.
+/// The parameters shared by all parts of a produce call, and the time at which they are appended.
 #[derive(Clone, Copy)]
 struct AppendOptions {
     acks: Acks,
@@ -42,7 +42,7 @@ struct AppendOptions {
     now_ms: i64,
 }
 
-/// The produce orders that are not answered yet.
+/// The produce calls that are not answered yet.
 #[derive(Default)]
 pub(super) struct Produces {
     pending: Slab<PendingProduce>,
@@ -51,7 +51,7 @@ pub(super) struct Produces {
     skipped: Skipped,
 }
 
-/// An order whose parts are not all finished.
+/// A call whose parts are not all finished.
 struct PendingProduce {
     open: usize,
     outcomes: SmallVec<[Option<ProduceOutcome>; 1]>,
@@ -61,24 +61,24 @@ struct PendingProduce {
 }
 
 impl Replicas {
-    /// Number of orders that wait for an answer.
+    /// Number of calls that wait for an answer.
     pub(crate) fn produces_waiting(&self) -> usize {
         self.produces.borrow().pending.len()
     }
 
-    /// Appends the batches of an order, and replies when the `acks` of all are met.
-    pub(crate) fn produce(&self, order: ProduceOrder, caller: Caller) {
+    /// Appends the batches of a call, and replies when the `acks` of all are met.
+    pub(crate) fn produce(&self, call: ShardProduce, caller: Caller) {
         let begun = self.cx.rt.now();
-        self.cx.metrics.stage_queue(begun.since(order.received));
-        let parts = order.parts.len();
-        assert!(parts > 0 && parts <= limits::PRODUCE_PARTS_MAX, "an order of {parts} parts");
+        self.cx.metrics.stage_queue(begun.since(call.received));
+        let parts = call.parts.len();
+        assert!(parts > 0 && parts <= limits::PRODUCE_PARTS_MAX, "a call of {parts} parts");
         let pending =
-            PendingProduce { open: parts, outcomes: smallvec![None; parts], caller, received: order.received, begun };
+            PendingProduce { open: parts, outcomes: smallvec![None; parts], caller, received: call.received, begun };
         let options =
-            AppendOptions { acks: order.acks, deadline: order.deadline, now: begun, now_ms: self.cx.rt.wall_ms() };
-        let (key, first) = (self.produces.borrow_mut().pending.insert(pending), order.parts[0].partition);
+            AppendOptions { acks: call.acks, deadline: call.deadline, now: begun, now_ms: self.cx.rt.wall_ms() };
+        let (key, first) = (self.produces.borrow_mut().pending.insert(pending), call.parts[0].partition);
         self.update(|table, effects| {
-            for (index, part) in order.parts.into_iter().enumerate() {
+            for (index, part) in call.parts.into_iter().enumerate() {
                 let ticket = ProduceTicket((key << PART_BITS | index) as u64);
                 match self.append_batch(table, &part, ticket, options, effects) {
                     Ok(()) => {}
@@ -181,7 +181,7 @@ impl Replicas {
         let key = (ticket.0 >> PART_BITS) as usize;
         let index = (ticket.0 & ((1 << PART_BITS) - 1)) as usize;
         let all = &mut self.produces.borrow_mut().pending;
-        let pending = all.get_mut(key).expect("a ticket names an order that is not finished");
+        let pending = all.get_mut(key).expect("a ticket names a call that is not finished");
         assert!(pending.outcomes[index].replace(outcome).is_none(), "part {index} was finished twice");
         pending.open -= 1;
         if pending.open == 0 {
@@ -191,7 +191,7 @@ impl Replicas {
             if outcomes.iter().flatten().any(Result::is_ok) {
                 self.cx.metrics.stage_acks(now.since(begun));
             }
-            caller.reply::<ProduceOrder>(outcomes.into_iter().flatten().collect());
+            caller.reply::<ShardProduce>(outcomes.into_iter().flatten().collect());
         }
     }
 }

@@ -7,12 +7,12 @@ use replication::FetchTicket;
 use runtime::local::Notify;
 
 use super::Replicas;
-use crate::message::WatchOrder;
+use crate::message::ShardWatch;
 
 /// A watch that is registered with its partitions. Dropping it ends the registration.
 struct Parked<'a> {
     replicas: &'a Replicas,
-    order: &'a WatchOrder,
+    call: &'a ShardWatch,
     ticket: FetchTicket,
     moved: Rc<Notify>,
 }
@@ -20,30 +20,30 @@ struct Parked<'a> {
 impl Replicas {
     /// Resolves once the requested minimum number of bytes can be read, a partition cannot be read any more from the
     /// requested offset, or the deadline has come.
-    pub(crate) async fn watch(&self, order: WatchOrder) {
-        let parked = self.park(&order);
+    pub(crate) async fn watch(&self, call: ShardWatch) {
+        let parked = self.park(&call);
         loop {
             if parked.is_ready() {
                 return;
             }
             let now = self.cx.rt.now();
-            if now >= order.deadline {
+            if now >= call.deadline {
                 return;
             }
-            or(parked.moved.notified(), self.cx.rt.sleep(order.deadline.since(now))).await;
+            or(parked.moved.notified(), self.cx.rt.sleep(call.deadline.since(now))).await;
         }
     }
 
-    fn park<'a>(&'a self, order: &'a WatchOrder) -> Parked<'a> {
+    fn park<'a>(&'a self, call: &'a ShardWatch) -> Parked<'a> {
         let table = &mut *self.table_mut();
         let moved = Rc::new(Notify::default());
         let ticket = FetchTicket(self.watches.borrow_mut().insert(moved.clone()) as u64);
-        for (partition, offset) in &order.parts {
+        for (partition, offset) in &call.parts {
             if let Some(leader) = table.get_mut(*partition).and_then(|replica| replica.role.leader_mut()) {
                 leader.on_fetch_parked(ticket, *offset);
             }
         }
-        Parked { replicas: self, order, ticket, moved }
+        Parked { replicas: self, call, ticket, moved }
     }
 }
 
@@ -51,7 +51,7 @@ impl Parked<'_> {
     fn is_ready(&self) -> bool {
         let table = &mut *self.replicas.table_mut();
         let mut bytes = 0;
-        for (partition, offset) in &self.order.parts {
+        for (partition, offset) in &self.call.parts {
             let led = table.get(*partition).and_then(|replica| Some((replica, replica.role.leader()?.offsets())));
             let Some((replica, offsets)) = led else { return true };
             if *offset < offsets.log_start().0 || replica.log.is_offline().is_some() {
@@ -61,7 +61,7 @@ impl Parked<'_> {
                 bytes += replica.log.readable_bytes(*offset, offsets.high_watermark().0);
             }
         }
-        bytes >= self.order.bytes_min.max(1)
+        bytes >= self.call.bytes_min.max(1)
     }
 }
 
@@ -69,7 +69,7 @@ impl Drop for Parked<'_> {
     fn drop(&mut self) {
         let table = &mut *self.replicas.table_mut();
         self.replicas.watches.borrow_mut().remove(self.ticket.0 as usize);
-        for (partition, _) in &self.order.parts {
+        for (partition, _) in &self.call.parts {
             if let Some(leader) = table.get_mut(*partition).and_then(|replica| replica.role.leader_mut()) {
                 leader.on_fetch_left(self.ticket);
             }

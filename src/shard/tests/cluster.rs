@@ -30,7 +30,7 @@ use super::machine::{CLUSTER, config, host, start_shard};
 use super::rig::id;
 use crate::mesh::{self, Caller, Mesh, ReplyFuture};
 use crate::message::{
-    Core, DeleteRecordsError, DeleteRecordsPart, ProduceOrder, ProduceOutcome, ProducePart, ReplicaStream, Request,
+    Core, DeleteRecordsError, DeleteRecordsPart, ProduceOutcome, ProducePart, ReplicaStream, Request, ShardProduce,
 };
 use crate::shard::replicas::Role;
 use crate::shard::{Host, Shard, placement};
@@ -193,7 +193,7 @@ impl Cluster {
         partition: i32,
         value: &[u8],
         acks: Acks,
-    ) -> ReplyFuture<ProduceOrder> {
+    ) -> ReplyFuture<ShardProduce> {
         self.begin_produce_all(broker, partition, &[value], acks)
     }
 
@@ -204,15 +204,15 @@ impl Cluster {
         partition: i32,
         values: &[&[u8]],
         acks: Acks,
-    ) -> ReplyFuture<ProduceOrder> {
+    ) -> ReplyFuture<ShardProduce> {
         let batch = values.iter().fold(BatchBuilder::new(0), |batch, value| batch.with(NewRecord::value(value)));
         let bytes = batch.build();
         let header = batch::validate(&bytes).expect("a valid batch");
         let part = ProducePart { partition: id(partition), batch: Bytes::from(bytes), header };
         let (received, deadline) = (self.driver.now(), self.driver.now().after(Duration::from_secs(30)));
         let (caller, reply) = Caller::here();
-        let order = ProduceOrder { acks, deadline, received, parts: vec![part] };
-        self.shard(broker, partition).replicas.produce(order, caller);
+        let call = ShardProduce { acks, deadline, received, parts: vec![part] };
+        self.shard(broker, partition).replicas.produce(call, caller);
         reply
     }
 

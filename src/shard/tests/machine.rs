@@ -21,7 +21,7 @@ use uuid::Uuid;
 
 use super::rig::id;
 use crate::mesh::Mesh;
-use crate::message::Beginning;
+use crate::message::ShardStart;
 use crate::shard::{Host, Shard, placement};
 
 const DIR: &str = "/data";
@@ -54,7 +54,7 @@ pub(crate) async fn start_shard(host: Host, broker: i32, disk: Disk, net: Net, i
     let loaded = checkpoints::load(&disk, dir).await.expect("the disk works");
     let replayed = epoch_journal::replay(&disk, dir).await.expect("the disk works");
     let is_mine = |id: &PartitionId| placement::shard_of(*id, host.shards) == host.id;
-    let start = Beginning {
+    let start = ShardStart {
         identity,
         facts: disk.fs_facts(dir).await.expect("the disk works"),
         found: Default::default(),

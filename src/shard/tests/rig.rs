@@ -21,7 +21,7 @@ use uuid::Uuid;
 
 use super::machine::{host, run, start_shard};
 use crate::mesh::{self, Caller, Mesh, ReplyFuture};
-use crate::message::{FetchOrder, FetchPart, Fetched, ProduceOrder, ProducePart};
+use crate::message::{FetchPart, Fetched, ProducePart, ShardFetch, ShardProduce};
 use crate::shard::Shard;
 
 /// The simulated machine, and the shard on it.
@@ -119,18 +119,18 @@ impl Rig {
         assert!(outcomes[0].is_ok(), "{outcomes:?}");
     }
     /// Appends a batch with one record of this size.
-    pub(super) fn begin_produce(&self, partition: i32, value_bytes: usize) -> ReplyFuture<ProduceOrder> {
+    pub(super) fn begin_produce(&self, partition: i32, value_bytes: usize) -> ReplyFuture<ShardProduce> {
         let value = vec![partition as u8; value_bytes];
         self.begin_append(partition, BatchBuilder::new(0).with(NewRecord::value(&value)))
     }
-    pub(super) fn begin_append(&self, partition: i32, batch: BatchBuilder) -> ReplyFuture<ProduceOrder> {
+    pub(super) fn begin_append(&self, partition: i32, batch: BatchBuilder) -> ReplyFuture<ShardProduce> {
         let bytes = batch.build();
         let header = batch::validate(&bytes).expect("a valid batch");
         let part = ProducePart { partition: id(partition), batch: Bytes::from(bytes), header };
         let (received, deadline) = (self.rt.now(), self.rt.now().after(Duration::from_secs(60)));
         let (caller, reply) = Caller::here();
-        let order = ProduceOrder { acks: Acks::All, deadline, received, parts: vec![part] };
-        self.shard.replicas.produce(order, caller);
+        let call = ShardProduce { acks: Acks::All, deadline, received, parts: vec![part] };
+        self.shard.replicas.produce(call, caller);
         reply
     }
     /// Does the partition have a directory?
@@ -152,9 +152,9 @@ impl Rig {
             current_leader_epoch: None,
             last_fetched_epoch: None,
         };
-        let order = FetchOrder { parts: vec![part], bytes_max, first_batch_always: true };
+        let call = ShardFetch { parts: vec![part], bytes_max, first_batch_always: true };
         let shard = self.shard.clone();
-        let outcome = self.run(async move { shard.reads.fetch(order).await }).pop().expect("one part, one outcome");
+        let outcome = self.run(async move { shard.reads.fetch(call).await }).pop().expect("one part, one outcome");
         outcome.expect("it can be read")
     }
 }
