@@ -222,9 +222,14 @@ pub(crate) fn reader_with(
 pub(crate) fn read(bootstrap: &str, topic: &str, partition: i32, from: i64, end_offset: i64) -> Vec<Record> {
     let consumer = reader(bootstrap, topic, partition, from);
     let mut records = Vec::new();
-    let mut next = from;
+    let (mut next, begun) = (from, Instant::now());
     while next < end_offset {
         let message = consumer.poll(LIMIT).unwrap_or_else(|| panic!("nothing at {topic}-{partition}, offset {next}"));
+        // librdkafka 2.12 counts the bootstrap connection that it closes itself as a broker that is down.
+        if matches!(message, Err(KafkaError::MessageConsumption(RDKafkaErrorCode::AllBrokersDown))) {
+            assert!(begun.elapsed() < LIMIT, "{topic}-{partition}, offset {next}: {message:?}");
+            continue;
+        }
         let message = message.unwrap_or_else(|error| panic!("{topic}-{partition}, offset {next}: {error}"));
         assert_eq!(message.offset(), next, "{topic}-{partition} has a gap or a duplicate");
         records.push(Record::read(&message));

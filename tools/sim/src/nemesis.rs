@@ -239,7 +239,7 @@ impl Nemesis {
             Strike::Kill => self.crash(world, victim, Crash::Kill),
             Strike::Power => self.crash(world, victim, Crash::Power),
             Strike::PowerOfAll => self.crash_all(world, Crash::Power),
-            Strike::Absence => self.send_away(world, victim),
+            Strike::Absence => self.redirect_clients(world, victim),
             Strike::CutOneWay => self.cut(world, false),
             Strike::Cut => self.cut(world, true),
             Strike::Isolate => self.isolate(world, victim),
@@ -282,7 +282,7 @@ impl Nemesis {
     }
 
     /// Kills a broker for long, unless one is down already: the others should go on working meanwhile.
-    fn send_away(&mut self, world: &mut World, victim: MachineId) {
+    fn redirect_clients(&mut self, world: &mut World, victim: MachineId) {
         if self.victims.iter().all(|broker| world.is_up(*broker)) {
             world.crash(victim, Crash::Kill);
             self.mends.push((world.now_ns() + world.dice.random_range(ABSENCE_NS), Mend::Restart(victim)));
