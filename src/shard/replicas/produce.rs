@@ -76,9 +76,10 @@ impl Replicas {
             PendingProduce { open: parts, outcomes: smallvec![None; parts], caller, received: call.received, begun };
         let options =
             AppendOptions { acks: call.acks, deadline: call.deadline, now: begun, now_ms: self.cx.rt.wall_ms() };
-        let (key, first) = (self.produces.borrow_mut().pending.insert(pending), call.parts[0].partition);
+        let (key, mut dir) = (self.produces.borrow_mut().pending.insert(pending), None);
         self.update(|table, effects| {
             for (index, part) in call.parts.into_iter().enumerate() {
+                dir = dir.take().or_else(|| table.get(part.partition).map(|replica| replica.dir.clone()));
                 let ticket = ProduceTicket((key << PART_BITS | index) as u64);
                 match self.append_batch(table, &part, ticket, options, effects) {
                     Ok(()) => {}
@@ -90,8 +91,8 @@ impl Replicas {
             }
         });
         self.cx.metrics.stage_append(self.cx.rt.now().since(begun));
-        if let Some(replica) = self.table().get(first) {
-            replica.dir.cycles.on_produce();
+        if let Some(dir) = dir {
+            dir.cycles.on_produce();
         }
         if self.produces_waiting() > 0 {
             self.wake_timer();
