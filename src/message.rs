@@ -124,7 +124,7 @@ calls! {
 
     /// Requests to the metadata core.
     Metadata: MetadataRequest {
-        Metadata(metadata_request::Request) -> Result<metadata_request::Reply, metadata_request::SubmitError>,
+        Controller(metadata_request::Request) -> Result<metadata_request::Reply, metadata_request::SubmitError>,
     }
 }
 

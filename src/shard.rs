@@ -3,7 +3,7 @@
 //! *Which core*: its own executor; nothing here is shared with another.
 //! *Not here*: Kafka's wire structs (`api`), sockets of clients (`connection`), files (`storage`).
 //!
-//! A shard is made of parts. Each has private state, and holds only the parts that it may use, all from lower rows:
+//! A shard is made of parts. Each has private state, and may use only parts from lower rows:
 //! ```text
 //! housekeeping                    what is due by the clock: checkpoints, metrics, retention, compaction
 //! assign                          applies new metadata: opens and closes replicas, and sets their roles
@@ -98,7 +98,7 @@ impl Shard {
         });
         let housekeeping = Rc::new(Housekeeping::new(cx.clone(), replicas.clone(), logs.clone()));
 
-        cx.rt.spawn(logs.clone().flush());
+        cx.rt.spawn(logs.clone().run_flush_cycles());
         cx.rt.spawn(leaders.clone().keep_time());
         cx.rt.spawn(housekeeping.clone().run(assigner.clone(), coordinators.clone()));
         cx.rt.spawn(Cleaner::new(cx.clone(), replicas.clone(), logs.clone()).run());
@@ -107,7 +107,7 @@ impl Shard {
         cx.rt.spawn(leaders.clone().send_offsets());
         cx.rt.spawn(followers.clone().send_log_starts());
         cx.rt.spawn(logs.clone().watch_disk());
-        cx.rt.spawn(coordinators.clone().follow_leaders());
+        cx.rt.spawn(coordinators.clone().track_leaderships());
         cx.rt.spawn(coordinators.clone().keep_time());
         let waiting_is_over = Flag::default();
         Rc::new(Shard {
@@ -130,29 +130,35 @@ impl Shard {
     pub(crate) fn serve(self: &Rc<Self>, request: ShardRequest, caller: Caller) {
         match request {
             ShardRequest::Produce(call) => self.replicas.produce(call, caller),
-            ShardRequest::Fetch(call) => self.later(caller, call, async |shard, call| shard.reads.fetch(call).await),
-            ShardRequest::Watch(call) => self.later(caller, call, async |shard, call| shard.replicas.watch(call).await),
+            ShardRequest::Fetch(call) => {
+                self.serve_in_task(caller, call, async |shard, call| shard.reads.fetch(call).await)
+            }
+            ShardRequest::Watch(call) => {
+                self.serve_in_task(caller, call, async |shard, call| shard.replicas.watch(call).await)
+            }
             ShardRequest::ListOffsets(call) => {
-                self.later(caller, call, async |shard, call| shard.reads.list_offsets(call.0).await);
+                self.serve_in_task(caller, call, async |shard, call| shard.reads.list_offsets(call.0).await);
             }
             ShardRequest::EpochEnds(call) => caller.reply::<EpochEnds>(self.reads.epoch_ends(&call.0)),
             ShardRequest::DescribeLogs(DescribeLogs) => caller.reply::<DescribeLogs>(self.replicas.log_sizes()),
             ShardRequest::CoordinateGroup(call) => self.coordinators.coordinate(call, caller),
             ShardRequest::DeleteRecords(call) => {
-                self.later(caller, call, async |shard, call| {
+                self.serve_in_task(caller, call, async |shard, call| {
                     shard.leaders.delete_records(call.parts, call.timeout).await
                 });
             }
             ShardRequest::Publish(call) => {
-                self.later(caller, call, async |shard, call| shard.assigner.on_publication(call).await);
+                self.serve_in_task(caller, call, async |shard, call| shard.assigner.on_publication(call).await);
             }
             ShardRequest::MetadataHealth(health) => {
                 self.cx.view.health.set(health);
                 caller.reply::<MetadataHealth>(());
             }
-            ShardRequest::TakeOver(call) => self.later(caller, call, async |shard, _| shard.dir.take_over().await),
+            ShardRequest::TakeOver(call) => {
+                self.serve_in_task(caller, call, async |shard, _| shard.dir.take_over().await)
+            }
             ShardRequest::ReplicaStream(call) => {
-                self.later(caller, call, async |shard, call| {
+                self.serve_in_task(caller, call, async |shard, call| {
                     shard.leaders.serve_follower(call.connection, call.hello).await
                 });
             }
@@ -160,7 +166,7 @@ impl Shard {
     }
 
     /// Serves a call in a separate task, which then replies.
-    fn later<C: Call>(
+    fn serve_in_task<C: Call>(
         self: &Rc<Self>,
         caller: Caller,
         call: C,

@@ -5,7 +5,7 @@
 //! a response is returned whatever its size, so that a client with a small buffer can always make progress (KIP-74).
 //! *Versions*: 4 to 18. Fetch sessions (KIP-227) are not supported: session id 0 tells the client to send all its
 //! partitions each time, and a session epoch above 0, which continues a session, is refused.
-//! *Not here*: what may be read (`partition`), reading it (`shard::fetch`).
+//! *Not here*: what may be read (`replication`), reading it (`shard::reads`).
 
 use std::time::Duration;
 

@@ -4,7 +4,7 @@
 //! next request is read. Only the acknowledgements are awaited later, so batches keep their order and do not delay each
 //! other. While a batch is decompressed or compressed again (`broker::batch_checks`), its connection waits.
 //! *Versions*: 3 to 13. 13 names topics by id (KIP-516).
-//! *Not here*: acks and offsets (`partition`), the order of responses (`connection`).
+//! *Not here*: acks and offsets (`shard::replicas`), the order of responses (`connection`).
 
 use std::future::Future;
 use std::pin::Pin;

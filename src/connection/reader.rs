@@ -71,16 +71,16 @@ async fn read_one(
         return Err(FrameError::TooLarge { bytes, max }.into());
     }
     let weight = if is_produce { 1 } else { limits::CONTROL_BYTES_WEIGHT };
-    let of_connection = connection.request_bytes.acquire(bytes * weight).await;
+    let connection_permit = connection.request_bytes.acquire(bytes * weight).await;
     if is_produce && frames.would_wait_for(bytes) {
         broker.shard.dir.cycles.until_open().await;
     }
     let read = connections.request_memory.read(&broker.rt, connection, frames, (is_produce, bytes));
-    let (frame, of_shard) = read.await?;
+    let (frame, shard_permit) = read.await?;
     connection.session.on_request(&frame);
     connection.on_progress(&broker.rt);
     broker.metrics.bytes_in(bytes + 4);
     let pending = api::dispatch(broker, &connection.session, frame).await?;
-    connection.responses.push(InFlight { pending, held: (of_connection, of_shard) });
+    connection.responses.push(InFlight { pending, held: (connection_permit, shard_permit) });
     Ok(true)
 }

@@ -172,7 +172,7 @@ async fn open_data_dir(world: &World, setup: &Setup) -> Result<DataDir, String> 
 
 /// Forwards a shard's request to the controller. `control` is always set before the shards start.
 fn serve(rt: &Rt, control: &std::cell::OnceCell<Rc<Control>>, request: Request, caller: Caller) {
-    let Request::Metadata(MetadataRequest::Metadata(request)) = request else {
+    let Request::Metadata(MetadataRequest::Controller(request)) = request else {
         unreachable!("only metadata is asked of the metadata core")
     };
     let control = control.get().expect("the shards begin after it is there").clone();

@@ -82,7 +82,7 @@ impl Coordinators {
 
     /// Starts a coordinator when this shard begins to lead a partition of `__consumer_offsets`, and ends it with that
     /// leadership. Runs for as long as the shard lives.
-    pub(crate) async fn follow_leaders(self: Rc<Self>) {
+    pub(crate) async fn track_leaderships(self: Rc<Self>) {
         loop {
             self.replicas.leaderships_changed.notified().await;
             let led = self.led_offsets_partitions();
@@ -260,10 +260,10 @@ impl Coordinator {
         self.state.borrow().groups.next_deadline().unwrap_or(u64::MAX)
     }
 
-    fn ask(self: &Rc<Self>, all: &Rc<Coordinators>, ask: GroupRequest, caller: Caller) {
+    fn ask(self: &Rc<Self>, coordinators: &Rc<Coordinators>, ask: GroupRequest, caller: Caller) {
         let ticket = Ticket(self.state.borrow_mut().callers.insert(caller) as u64);
-        let image = all.cx.image();
-        self.act(all, |groups, now, effects| ask(groups, &image, now, ticket, effects));
+        let image = coordinators.cx.image();
+        self.act(coordinators, |groups, now, effects| ask(groups, &image, now, ticket, effects));
     }
 
     /// Ends the wait of requests for the load.
@@ -275,63 +275,69 @@ impl Coordinator {
     }
 
     /// Runs `act` on the groups, and executes the effects.
-    fn act(self: &Rc<Self>, all: &Rc<Coordinators>, act: impl FnOnce(&mut Groups, Now, &mut Effects)) {
+    fn act(self: &Rc<Self>, coordinators: &Rc<Coordinators>, act: impl FnOnce(&mut Groups, Now, &mut Effects)) {
         {
             let CoordinatorState { groups, effects, .. } = &mut *self.state.borrow_mut();
-            if let Some(high_watermark) = all.high_watermark_in(self.partition, self.leader_epoch) {
+            if let Some(high_watermark) = coordinators.high_watermark_in(self.partition, self.leader_epoch) {
                 groups.on_high_watermark(high_watermark);
             }
-            groups.allow(all.allowance());
-            act(groups, all.groups_now(), effects);
+            groups.allow(coordinators.allowance());
+            act(groups, coordinators.groups_now(), effects);
         }
         let mut removals = Vec::new();
         loop {
             let Some(effect) = self.state.borrow_mut().effects.pop() else { break };
             match effect {
-                Effect::Answer { ticket, response, after } => self.answer(all, ticket, response, after),
-                Effect::Write { id, records } => self.write(all, id, &records),
+                Effect::Answer { ticket, response, after } => self.answer(coordinators, ticket, response, after),
+                Effect::Write { id, records } => self.write(coordinators, id, &records),
                 Effect::Report(removal) => removals.push(removal),
-                Effect::OverBudget { group_id, budget } => all.on_group_refused(&group_id, budget),
+                Effect::OverBudget { group_id, budget } => coordinators.on_group_refused(&group_id, budget),
             }
         }
         report(&removals);
         let memory = self.state.borrow().groups.memory();
-        all.memory_used.update(|used| used + memory - self.memory.replace(memory));
+        coordinators.memory_used.update(|used| used + memory - self.memory.replace(memory));
         // The records that were written may have ended a rebalance.
         let rebalances = self.state.borrow().groups.rebalances();
-        all.cx.metrics.rebalances(rebalances.since(self.rebalances.replace(rebalances)));
-        if self.next_deadline() < all.timer_at.get() {
-            all.timer_changed.notify();
+        coordinators.cx.metrics.rebalances(rebalances.since(self.rebalances.replace(rebalances)));
+        if self.next_deadline() < coordinators.timer_at.get() {
+            coordinators.timer_changed.notify();
         }
     }
 
-    fn answer(&self, all: &Rc<Coordinators>, ticket: Ticket, response: Response, after: i64) {
+    fn answer(&self, coordinators: &Rc<Coordinators>, ticket: Ticket, response: Response, after: i64) {
         let caller = self.state.borrow_mut().callers.remove(ticket.0 as usize);
         let (id, leader_epoch) = (self.partition, self.leader_epoch);
-        let high_watermark = all.high_watermark_in(id, leader_epoch);
+        let high_watermark = coordinators.high_watermark_in(id, leader_epoch);
         if after == 0 || high_watermark.is_some_and(|high_watermark| high_watermark >= after) {
             return caller.reply::<CoordinateGroup>(Ok(response));
         }
-        let waiting = all.clone();
-        all.cx.rt.spawn(async move {
+        let waiting = coordinators.clone();
+        coordinators.cx.rt.spawn(async move {
             let replicated = waiting.until_replicated(id, leader_epoch, after).await;
             caller.reply::<CoordinateGroup>(replicated.map(|()| response));
         });
     }
 
-    fn write(self: &Rc<Self>, all: &Rc<Coordinators>, id: WriteId, records: &[Record]) {
-        match self.append(all, records) {
-            Ok(replicated) => all.cx.rt.spawn(self.clone().await_replicas(all.clone(), id, replicated)),
+    fn write(self: &Rc<Self>, coordinators: &Rc<Coordinators>, id: WriteId, records: &[Record]) {
+        match self.append(coordinators, records) {
+            Ok(replicated) => {
+                coordinators.cx.rt.spawn(self.clone().await_replicas(coordinators.clone(), id, replicated))
+            }
             Err(error) => {
                 let CoordinatorState { groups, effects, .. } = &mut *self.state.borrow_mut();
-                groups.on_refused(id, error, all.groups_now(), effects);
+                groups.on_refused(id, error, coordinators.groups_now(), effects);
             }
         }
     }
 
     /// Appends records, and applies them to the groups. Returns the reply that comes once they are replicated.
-    fn append(&self, all: &Rc<Coordinators>, records: &[Record]) -> Result<ReplyFuture<ShardProduce>, WriteError> {
-        let (base_offset, replicated) = all.append_records(self.partition, self.leader_epoch, records)?;
+    fn append(
+        &self,
+        coordinators: &Rc<Coordinators>,
+        records: &[Record],
+    ) -> Result<ReplyFuture<ShardProduce>, WriteError> {
+        let (base_offset, replicated) = coordinators.append_records(self.partition, self.leader_epoch, records)?;
         let groups = &mut self.state.borrow_mut().groups;
         for (offset, record) in (base_offset..).zip(records) {
             let replayed = groups.replay(offset, &record.key, record.value.as_deref());
@@ -340,15 +346,20 @@ impl Coordinator {
         Ok(replicated)
     }
 
-    async fn await_replicas(self: Rc<Self>, all: Rc<Coordinators>, id: WriteId, replicated: ReplyFuture<ShardProduce>) {
-        let error = if all.cx.config.injected.answer_commits_early {
+    async fn await_replicas(
+        self: Rc<Self>,
+        coordinators: Rc<Coordinators>,
+        id: WriteId,
+        replicated: ReplyFuture<ShardProduce>,
+    ) {
+        let error = if coordinators.cx.config.injected.answer_commits_early {
             None
         } else {
             // The shard is stopping, and the coordinator with it.
             let Ok(outcomes) = replicated.await else { return };
             outcomes.into_iter().find_map(Result::err)
         };
-        self.act(&all, |groups, now, effects| match error {
+        self.act(&coordinators, |groups, now, effects| match error {
             None => groups.on_replicated(id, now, effects),
             Some(error) => groups.on_not_replicated(id, write_error(error), now, effects),
         });
@@ -361,19 +372,19 @@ fn report(removals: &[Removal]) {
     const GROUPS_MAX: usize = 10;
     const MEMBERS_MAX: usize = 5;
     for Removal { group_id, missed, member_ids } in removals.iter().take(GROUPS_MAX) {
-        let named: Vec<_> = member_ids.iter().take(MEMBERS_MAX).map(|id| beginning(id)).collect();
+        let named: Vec<_> = member_ids.iter().take(MEMBERS_MAX).map(|id| shortened(id)).collect();
         let others = match member_ids.len() - named.len() {
             0 => String::new(),
             others => format!(" and {others} more"),
         };
-        tracing::info!("group {:?}: members removed, {missed}: {named:?}{others}", beginning(group_id));
+        tracing::info!("group {:?}: members removed, {missed}: {named:?}{others}", shortened(group_id));
     }
     if removals.len() > GROUPS_MAX {
         tracing::info!("{} more groups removed members", removals.len() - GROUPS_MAX);
     }
 }
 
-fn beginning(name: &str) -> &str {
+fn shortened(name: &str) -> &str {
     &name[..name.floor_char_boundary(100)]
 }
 

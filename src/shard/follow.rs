@@ -31,8 +31,8 @@ use super::context::Context;
 use super::logs::Logs;
 use super::placement;
 use super::replicas::Replicas;
-use super::streams::LeaderStream;
-use super::streams::leader_stream::LeaderStreamKey;
+use super::streams::StreamToLeader;
+use super::streams::to_leader::StreamToLeaderKey;
 use crate::limits;
 
 pub(crate) use truncate::Truncation;
@@ -43,7 +43,7 @@ pub(crate) struct Followers {
     replicas: Rc<Replicas>,
     logs: Rc<Logs>,
     /// Replication streams from leaders on other brokers to followers on this shard.
-    streams: RefCell<Vec<Rc<LeaderStream>>>,
+    streams: RefCell<Vec<Rc<StreamToLeader>>>,
     truncations: truncate::Truncations,
 }
 
@@ -53,16 +53,16 @@ impl Followers {
     }
 
     /// The stream on which `leader` replicates a partition; `None`: the address of its broker is not known.
-    fn stream_to(self: &Rc<Self>, image: &Image, leader: BrokerId, id: PartitionId) -> Option<Rc<LeaderStream>> {
+    fn stream_to(self: &Rc<Self>, image: &Image, leader: BrokerId, id: PartitionId) -> Option<Rc<StreamToLeader>> {
         let broker = image.brokers().get(&leader)?;
         broker.peer.as_ref()?;
         let leader_shard = placement::shard_of(id, broker.shards as usize);
-        let key = LeaderStreamKey { leader, leader_shard: leader_shard.0 as u32 };
+        let key = StreamToLeaderKey { leader, leader_shard: leader_shard.0 as u32 };
         let mut streams = self.streams.borrow_mut();
         if let Some(stream) = streams.iter().find(|stream| stream.key == key) {
             return Some(stream.clone());
         }
-        let stream = Rc::new(LeaderStream::new(key));
+        let stream = Rc::new(StreamToLeader::new(key));
         streams.push(stream.clone());
         self.cx.rt.spawn(run(self.clone(), stream.clone()));
         Some(stream)
@@ -121,7 +121,7 @@ fn name_of(metrics: &PartitionMetrics) -> String {
 }
 
 /// Keeps a stream connected for as long as a partition is followed on it.
-async fn run(followers: Rc<Followers>, stream: Rc<LeaderStream>) {
+async fn run(followers: Rc<Followers>, stream: Rc<StreamToLeader>) {
     let mut pause = limits::REPLICA_BACKOFF_MIN;
     while !stream.is_over() {
         match dial(&followers, &stream).await {
@@ -140,8 +140,8 @@ async fn run(followers: Rc<Followers>, stream: Rc<LeaderStream>) {
     followers.streams.borrow_mut().retain(|other| !Rc::ptr_eq(other, &stream));
 }
 
-async fn dial(followers: &Followers, stream: &LeaderStream) -> Result<Connection, String> {
-    let LeaderStreamKey { leader, leader_shard } = stream.key;
+async fn dial(followers: &Followers, stream: &StreamToLeader) -> Result<Connection, String> {
+    let StreamToLeaderKey { leader, leader_shard } = stream.key;
     let image = followers.cx.image();
     let me = image.brokers().get(&followers.cx.me).ok_or("this broker is not registered")?;
     let peer = image.brokers().get(&leader).ok_or("its broker is not registered")?;
@@ -168,7 +168,7 @@ async fn dial(followers: &Followers, stream: &LeaderStream) -> Result<Connection
 }
 
 /// Sends and receives on one connection until it ends.
-async fn run_connection(followers: &Rc<Followers>, stream: &Rc<LeaderStream>, connection: Connection) {
+async fn run_connection(followers: &Rc<Followers>, stream: &Rc<StreamToLeader>, connection: Connection) {
     let Connection { reader, writer, version, .. } = connection;
     stream.on_connected(version);
     followers.cx.view.changed.beat();

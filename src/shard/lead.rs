@@ -7,8 +7,8 @@
 //! *Not here*: what a session request or an ack means (`replication::Leader`), the format of frames (`peer::replica`).
 //!
 //! ```text
-//! append -> FollowerStream::on_grown -> send: batches from memory, many partitions in a frame
-//! ack    -> Leader::on_replica_ack -> high watermark -> FollowerStream::on_moved -> with the next data, or alone
+//! append -> StreamToFollower::on_grown -> send: batches from memory, many partitions in a frame
+//! ack    -> Leader::on_replica_ack -> high watermark -> StreamToFollower::on_moved -> with the next data, or alone
 //!           a little later
 //! ```
 
@@ -31,8 +31,8 @@ use runtime::local::{Notify, Pulse};
 use super::context::Context;
 use super::logs::Logs;
 use super::replicas::Replicas;
-use super::streams::FollowerStream;
-use super::streams::follower_stream::Window;
+use super::streams::StreamToFollower;
+use super::streams::to_follower::Window;
 use crate::limits;
 
 pub(super) struct Leaders {
@@ -40,7 +40,7 @@ pub(super) struct Leaders {
     replicas: Rc<Replicas>,
     logs: Rc<Logs>,
     /// Replication streams from leaders on this shard to followers on other brokers.
-    streams: RefCell<Vec<Rc<FollowerStream>>>,
+    streams: RefCell<Vec<Rc<StreamToFollower>>>,
     /// Notified when offsets have moved that some follower does not know yet.
     offsets_moved: Rc<Notify>,
     /// Beats when a follower has deleted records.
@@ -82,7 +82,7 @@ impl Leaders {
         let version = Supported::OURS.version_with(&hello.supports).unwrap_or(0);
         let window = Window::new(window_bytes);
         let moved = self.offsets_moved.clone();
-        let stream = Rc::new(FollowerStream::new(hello.node, broker_epoch, version, window, moved));
+        let stream = Rc::new(StreamToFollower::new(hello.node, broker_epoch, version, window, moved));
         self.streams.borrow_mut().push(stream.clone());
         self.cx.rt.spawn(send::run(self.clone(), stream.clone(), write));
         self.cx.rt.spawn(catch_up::run(self.clone(), stream.clone()));
@@ -93,7 +93,7 @@ impl Leaders {
         self.on_follower_stream_ended(&stream);
     }
 
-    fn on_follower_stream_ended(&self, stream: &Rc<FollowerStream>) {
+    fn on_follower_stream_ended(&self, stream: &Rc<StreamToFollower>) {
         stream.end();
         self.streams.borrow_mut().retain(|other| !Rc::ptr_eq(other, stream));
         self.replicas.update(|table, effects| {

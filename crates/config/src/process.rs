@@ -67,8 +67,8 @@ settings! {
         pin: Option<bool> = "pin", Kind::Bool, None;
         /// How long a pinned executor polls for work before it sleeps, us: lower latency for more processor time.
         spin_us: u64 = "spin-us", Kind::Long(between(0, 1_000_000)), Some("0");
-        /// What is logged to standard error: error, warn, info, debug or trace; also per module, as in
-        /// `info,chronik::shard=debug`.
+        /// What is logged to standard error: off, error, warn, info, debug or trace. Also by the beginning of the
+        /// target that a line shows, as in `info,chronik::shard=debug`; without the first level, other targets are off.
         log_level: String = "log-level", Kind::Text(check_log_level), Some("info");
         /// Shows metrics for each partition, on the broker that leads it. Metrics for each topic are always shown.
         partition_metrics: bool = "partition-metrics", Kind::Bool, Some("true");

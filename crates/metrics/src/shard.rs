@@ -58,8 +58,8 @@ metric_set! {
         flush_turns_files: Counter = "chronik_flush_turns_total{by=\"files\"}";
         /// 1 if one flush makes all logs durable on this file system, 0 if each file needs its own.
         flush_barrier: Gauge = "chronik_flush_barrier";
-        /// Time for which background work has paused to leave the disk to producers, or to keep to a limit, us, by class.
-        /// backlog: reading and sending old records.
+        /// Time for which background work has paused for producers or to keep to a limit, us, by class: backlog,
+        /// catch_up or compaction. backlog: reading and sending old records, and any wait for a time slice.
         paused_backlog: Counter = "chronik_background_paused_us_total{class=\"backlog\"}";
         /// catch_up: copying records to followers that are far behind.
         paused_catch_up: Counter = "chronik_background_paused_us_total{class=\"catch_up\"}";

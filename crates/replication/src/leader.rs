@@ -344,7 +344,7 @@ impl Leader {
     fn reevaluate(&mut self, now: Monotonic, fx: &mut Effects) {
         self.isr.look(&self.offsets, now);
         if self.probation.as_mut().is_some_and(|probation| probation.look(self.isr.others(), now)) {
-            fx.push(Effect::Serve(self.leadership.partition));
+            fx.push(Effect::BeginServing(self.leadership.partition));
             self.fetches.wake_all(|ticket| fx.push(Effect::Wake(ticket)));
         }
         if !self.serves() {

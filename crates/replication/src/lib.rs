@@ -48,7 +48,7 @@ pub enum Effect {
     /// controller confirms it.
     ReportLost(LostReplica),
     /// The leader's probation is over: it serves clients from now on.
-    Serve(PartitionId),
+    BeginServing(PartitionId),
     /// Ask the controller to elect the successor. Repeat the request until the leadership has ended.
     StepDown(StepDown),
 }

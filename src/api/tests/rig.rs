@@ -66,7 +66,7 @@ impl Rig {
         });
         let serving = controller.clone();
         let mesh = Mesh::start(&metadata_rt, ends.next().expect("the metadata core's"), move |request, caller| {
-            let Request::Metadata(MetadataRequest::Metadata(request)) = request else {
+            let Request::Metadata(MetadataRequest::Controller(request)) = request else {
                 unreachable!("a shard asks for nothing else")
             };
             let controller = serving.clone();

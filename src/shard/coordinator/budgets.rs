@@ -8,7 +8,7 @@ use groups::{Allowance, Budget, Memory};
 use metadata::controller::offsets_topic;
 use model::PartitionId;
 
-use super::{Coordinators, beginning};
+use super::{Coordinators, shortened};
 
 impl Coordinators {
     pub(super) fn allowance(&self) -> Allowance {
@@ -32,7 +32,7 @@ impl Coordinators {
             Budget::Members => ("group_members", "Stop consumers that are not needed,"),
         };
         let Allowance { used, limit } = self.allowance();
-        let (group_id, used, limit) = (beginning(group_id), used.of(budget), limit.of(budget));
+        let (group_id, used, limit) = (shortened(group_id), used.of(budget), limit.of(budget));
         self.cx.budgets.on_refused(
             name,
             format_args!(

@@ -32,31 +32,31 @@ const REQUESTS_WAIT: Duration = Duration::from_secs(1);
 const SLOW_LOAD: Duration = Duration::from_secs(10);
 
 /// Loads the groups, and then serves the requests that have waited for that.
-pub(super) async fn run(all: Rc<Coordinators>, coordinator: Rc<Coordinator>) {
+pub(super) async fn run(coordinators: Rc<Coordinators>, coordinator: Rc<Coordinator>) {
     let if_slow = async {
-        all.cx.rt.sleep(REQUESTS_WAIT).await;
+        coordinators.cx.rt.sleep(REQUESTS_WAIT).await;
         coordinator.refuse_early(groups::Error::CoordinatorLoadInProgress);
-        all.cx.rt.sleep(SLOW_LOAD).await;
-        let name = all.cx.name_of(coordinator.partition);
+        coordinators.cx.rt.sleep(SLOW_LOAD).await;
+        let name = coordinators.cx.name_of(coordinator.partition);
         tracing::warn!(
             "the consumer groups of {name} are still loading, and are unavailable: the log is large or cannot be read, or \
              fewer than min.insync.replicas replicas are in sync"
         );
         pending().await
     };
-    or(load_with_retries(&all, &coordinator), if_slow).await;
+    or(load_with_retries(&coordinators, &coordinator), if_slow).await;
     for (ask, caller) in coordinator.take_early() {
-        coordinator.ask(&all, ask, caller);
+        coordinator.ask(&coordinators, ask, caller);
     }
 }
 
 /// Tries to load the groups until that succeeds or the leadership ends.
-async fn load_with_retries(all: &Rc<Coordinators>, coordinator: &Rc<Coordinator>) {
-    let begun = all.cx.rt.now();
-    let name = all.cx.name_of(coordinator.partition);
+async fn load_with_retries(coordinators: &Rc<Coordinators>, coordinator: &Rc<Coordinator>) {
+    let begun = coordinators.cx.rt.now();
+    let name = coordinators.cx.name_of(coordinator.partition);
     let mut pause = RETRY_PAUSE_MIN;
     let Replayed { records, foreign } = loop {
-        match coordinator.load(all).await {
+        match coordinator.load(coordinators).await {
             Ok(Some(replayed)) => break replayed,
             // Another broker leads the partition by now.
             Ok(None) => return,
@@ -64,11 +64,11 @@ async fn load_with_retries(all: &Rc<Coordinators>, coordinator: &Rc<Coordinator>
                 "cannot load the consumer groups of {name}, which are unavailable; the next attempt is in {pause:?}: {reason}"
             ),
         }
-        coordinator.state.borrow_mut().groups = all.new_groups();
-        all.cx.rt.sleep(pause).await;
+        coordinator.state.borrow_mut().groups = coordinators.new_groups();
+        coordinators.cx.rt.sleep(pause).await;
         pause = (pause * 2).min(RETRY_PAUSE_MAX);
     };
-    let took_ms = all.cx.rt.now().since(begun).as_millis();
+    let took_ms = coordinators.cx.rt.now().since(begun).as_millis();
     if pause > RETRY_PAUSE_MIN {
         tracing::info!("the consumer groups of {name} are available again after {took_ms} ms");
     }
@@ -88,12 +88,12 @@ struct Replayed {
 
 impl Coordinator {
     /// Reads and applies all records of the partition. Returns `None` if the leadership ends first.
-    async fn load(self: &Rc<Self>, all: &Rc<Coordinators>) -> Result<Option<Replayed>, String> {
+    async fn load(self: &Rc<Self>, coordinators: &Rc<Coordinators>) -> Result<Option<Replayed>, String> {
         let (mut offset, mut replayed) = (0, Replayed::default());
         loop {
-            let Some(log_end) = all.log_end_in(self.partition, self.leader_epoch) else { return Ok(None) };
+            let Some(log_end) = coordinators.log_end_in(self.partition, self.leader_epoch) else { return Ok(None) };
             let planned = {
-                let table = &mut *all.replicas.table_mut();
+                let table = &mut *coordinators.replicas.table_mut();
                 let replica = table.get_mut(self.partition).expect("it is led here");
                 offset = offset.max(replica.log.offsets().log_start_offset);
                 if offset >= log_end {
@@ -107,20 +107,20 @@ impl Coordinator {
             }
             self.replay(offset, &read.records, &mut replayed)?;
             offset = read.next_offset;
-            all.cx.rt.yield_now().await;
+            coordinators.cx.rt.yield_now().await;
         }
         loop {
-            match all.replicas.table().leader_in(self.partition, self.leader_epoch) {
+            match coordinators.replicas.table().leader_in(self.partition, self.leader_epoch) {
                 None => return Ok(None),
                 Some(leader) if leader.knows_high_watermark() => break,
                 Some(_) => {}
             }
-            all.cx.rt.sleep(HIGH_WATERMARK_POLL).await;
+            coordinators.cx.rt.sleep(HIGH_WATERMARK_POLL).await;
         }
-        let image = all.cx.image();
+        let image = coordinators.cx.image();
         let id_of = |name: &str| image.topic_by_name(name).map(|topic| TopicId(topic.id.0.into_bytes()));
-        self.act(all, |groups, now, effects| groups.on_loaded(now, effects));
-        self.act(all, |groups, now, effects| groups.forget_deleted_topics(now, id_of, effects));
+        self.act(coordinators, |groups, now, effects| groups.on_loaded(now, effects));
+        self.act(coordinators, |groups, now, effects| groups.forget_deleted_topics(now, id_of, effects));
         Ok(Some(replayed))
     }
 

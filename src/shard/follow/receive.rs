@@ -20,7 +20,7 @@ use storage::log::{AppendError, FollowError};
 use crate::shard::follow::send::follower_on;
 use crate::shard::follow::{Followers, Truncation, name_of};
 use crate::shard::replicas::{Refused, Table};
-use crate::shard::streams::LeaderStream;
+use crate::shard::streams::StreamToLeader;
 
 type Spans = SmallVec<[BatchSpan; 8]>;
 /// Truncations that a frame requires.
@@ -51,7 +51,7 @@ enum PartitionFault {
 /// Receives for as long as the connection is needed.
 pub(super) async fn run(
     followers: &Rc<Followers>,
-    stream: &Rc<LeaderStream>,
+    stream: &Rc<StreamToLeader>,
     mut reader: PeerFrameReader,
 ) -> Result<(), Fault> {
     loop {
@@ -67,7 +67,7 @@ pub(super) async fn run(
 }
 
 impl Followers {
-    fn on_leader_frame(self: &Rc<Self>, stream: &Rc<LeaderStream>, mut entries: Entries) -> Result<(), Fault> {
+    fn on_leader_frame(self: &Rc<Self>, stream: &Rc<StreamToLeader>, mut entries: Entries) -> Result<(), Fault> {
         let mut truncations = Required::new();
         let outcome = {
             let table = &mut *self.replicas.table_mut();
@@ -80,7 +80,7 @@ impl Followers {
     fn on_leader_entry(
         self: &Rc<Self>,
         table: &mut Table,
-        stream: &Rc<LeaderStream>,
+        stream: &Rc<StreamToLeader>,
         entry: Entry,
         truncations: &mut Required,
     ) -> Result<(), Fault> {
@@ -115,7 +115,13 @@ impl Followers {
     }
 
     /// Ignores the leader's messages for a partition for a while, longer each time, and then requests a new session.
-    fn refuse(self: &Rc<Self>, table: &mut Table, stream: &Rc<LeaderStream>, id: PartitionId, fault: &PartitionFault) {
+    fn refuse(
+        self: &Rc<Self>,
+        table: &mut Table,
+        stream: &Rc<StreamToLeader>,
+        id: PartitionId,
+        fault: &PartitionFault,
+    ) {
         let Some(replica) = table.get_mut(id) else { return };
         let Some(following) = follower_on(&mut replica.role, stream) else { return };
         self.cx.metrics.replication_error();
@@ -140,7 +146,7 @@ impl Followers {
     fn on_answer(
         &self,
         table: &mut Table,
-        stream: &Rc<LeaderStream>,
+        stream: &Rc<StreamToLeader>,
         id: PartitionId,
         (session, answer): (u32, SessionAnswer),
         truncations: &mut Required,
@@ -180,7 +186,7 @@ impl Followers {
     fn on_data(
         &self,
         table: &mut Table,
-        stream: &Rc<LeaderStream>,
+        stream: &Rc<StreamToLeader>,
         id: PartitionId,
         entry: &DataEntry,
     ) -> Result<(), PartitionFault> {

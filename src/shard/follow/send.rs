@@ -15,12 +15,16 @@ use runtime::local;
 use crate::limits;
 use crate::shard::follow::{Followers, Truncation};
 use crate::shard::replicas::{Following, Role};
-use crate::shard::streams::LeaderStream;
-use crate::shard::streams::leader_stream::Outbox;
+use crate::shard::streams::StreamToLeader;
+use crate::shard::streams::to_leader::Outbox;
 
 /// Spawns the sender task, which runs for as long as the connection is needed. The returned future resolves when the
 /// task ends.
-pub(super) fn spawn(followers: Rc<Followers>, stream: Rc<LeaderStream>, writer: WriteHalf) -> impl Future<Output = ()> {
+pub(super) fn spawn(
+    followers: Rc<Followers>,
+    stream: Rc<StreamToLeader>,
+    writer: WriteHalf,
+) -> impl Future<Output = ()> {
     let (ended, end) = local::oneshot();
     followers.cx.rt.clone().spawn(async move {
         run(&followers, &stream, writer).await;
@@ -29,7 +33,7 @@ pub(super) fn spawn(followers: Rc<Followers>, stream: Rc<LeaderStream>, writer: 
     async move { end.await.unwrap_or_default() }
 }
 
-async fn run(followers: &Rc<Followers>, stream: &Rc<LeaderStream>, mut writer: WriteHalf) {
+async fn run(followers: &Rc<Followers>, stream: &Rc<StreamToLeader>, mut writer: WriteHalf) {
     let mut frame = EntryWriter::default();
     while stream.is_connected() {
         followers.fill_from_outbox(stream, stream.take_outbox(), &mut frame);
@@ -47,7 +51,7 @@ async fn run(followers: &Rc<Followers>, stream: &Rc<LeaderStream>, mut writer: W
 }
 
 /// Waits until there is a message to send.
-async fn wait(followers: &Followers, stream: &LeaderStream) {
+async fn wait(followers: &Followers, stream: &StreamToLeader) {
     match stream.later_due() {
         None => stream.wake_sender.notified().await,
         Some(due) => or(stream.wake_sender.notified(), followers.cx.rt.sleep_until(due)).await,
@@ -56,7 +60,7 @@ async fn wait(followers: &Followers, stream: &LeaderStream) {
 }
 
 impl Followers {
-    fn fill_from_outbox(self: &Rc<Self>, stream: &Rc<LeaderStream>, outbox: Outbox, frame: &mut EntryWriter) {
+    fn fill_from_outbox(self: &Rc<Self>, stream: &Rc<StreamToLeader>, outbox: Outbox, frame: &mut EntryWriter) {
         let mut to_truncate = Vec::new();
         {
             let table = &mut *self.replicas.table_mut();
@@ -94,7 +98,7 @@ impl Followers {
 }
 
 /// Returns the follower in `role` if it follows its leader on `stream`.
-pub(super) fn follower_on<'a>(role: &'a mut Role, stream: &Rc<LeaderStream>) -> Option<&'a mut Following> {
+pub(super) fn follower_on<'a>(role: &'a mut Role, stream: &Rc<StreamToLeader>) -> Option<&'a mut Following> {
     match role {
         Role::Follower(following) if following.stream.as_ref().is_some_and(|on| Rc::ptr_eq(on, stream)) => {
             Some(following)

@@ -16,8 +16,8 @@ use super::Leaders;
 use crate::limits;
 use crate::shard::log_dir::{Class, LogDir, Step};
 use crate::shard::replicas::Role;
-use crate::shard::streams::FollowerStream;
-use crate::shard::streams::follower_stream::Cursor;
+use crate::shard::streams::StreamToFollower;
+use crate::shard::streams::to_follower::Cursor;
 
 /// A chunk of records that was read from disk for a follower.
 struct Chunk {
@@ -29,7 +29,7 @@ struct Chunk {
 }
 
 /// Reads for as long as the stream lives.
-pub(super) async fn run(leaders: Rc<Leaders>, stream: Rc<FollowerStream>) {
+pub(super) async fn run(leaders: Rc<Leaders>, stream: Rc<StreamToFollower>) {
     let bytes_per_second = leaders.cx.config.broker.replica_catch_up_bytes_per_second_max as f64;
     let (mut in_flight, mut window) = (VecDeque::new(), 1);
     while !stream.is_over.get() {
@@ -68,7 +68,7 @@ pub(super) async fn run(leaders: Rc<Leaders>, stream: Rc<FollowerStream>) {
 impl Leaders {
     /// Reads the records that a partition's follower needs next. `None`: the follower needs none, or the log
     /// does not have them.
-    async fn read_for(&self, stream: &FollowerStream, id: PartitionId) -> Option<Chunk> {
+    async fn read_for(&self, stream: &StreamToFollower, id: PartitionId) -> Option<Chunk> {
         let (session, offset, leader_epoch) = {
             let state = stream.state.borrow();
             let Cursor { session, next_offset, leader_epoch, .. } =

@@ -17,8 +17,8 @@ use storage::log::{Log, ReadError};
 use super::Leaders;
 use crate::limits;
 use crate::shard::replicas::{BeginOffset, Leading, Role, Table};
-use crate::shard::streams::FollowerStream;
-use crate::shard::streams::follower_stream::Cursor;
+use crate::shard::streams::StreamToFollower;
+use crate::shard::streams::to_follower::Cursor;
 
 /// Why a stream is closed.
 #[derive(Debug, thiserror::Error)]
@@ -34,7 +34,7 @@ pub(super) enum Fault {
 /// Receives for as long as the stream lives.
 pub(super) async fn run(
     leaders: &Rc<Leaders>,
-    stream: &Rc<FollowerStream>,
+    stream: &Rc<StreamToFollower>,
     mut reader: PeerFrameReader,
 ) -> Result<(), Fault> {
     while let Some(body) = reader.next().await? {
@@ -50,7 +50,7 @@ pub(super) async fn run(
 }
 
 impl Leaders {
-    fn on_follower_frame(self: &Rc<Self>, stream: &Rc<FollowerStream>, mut entries: Entries) -> Result<(), Fault> {
+    fn on_follower_frame(self: &Rc<Self>, stream: &Rc<StreamToFollower>, mut entries: Entries) -> Result<(), Fault> {
         self.replicas.update(|table, effects| {
             entries.try_for_each(|entry| self.on_follower_entry(table, stream, entry?, effects))
         })
@@ -59,7 +59,7 @@ impl Leaders {
     fn on_follower_entry(
         self: &Rc<Self>,
         table: &mut Table,
-        stream: &Rc<FollowerStream>,
+        stream: &Rc<StreamToFollower>,
         entry: Entry,
         effects: &mut Effects,
     ) -> Result<(), Fault> {
@@ -89,7 +89,7 @@ impl Leaders {
     fn on_ack(
         &self,
         table: &mut Table,
-        stream: &FollowerStream,
+        stream: &StreamToFollower,
         id: PartitionId,
         ack: &ReplicaAck,
         effects: &mut Effects,
@@ -110,7 +110,7 @@ impl Leaders {
     }
 
     /// A partition's session on this stream has ended.
-    pub(super) fn leave(&self, table: &mut Table, stream: &FollowerStream, id: PartitionId, effects: &mut Effects) {
+    pub(super) fn leave(&self, table: &mut Table, stream: &StreamToFollower, id: PartitionId, effects: &mut Effects) {
         let Some(leading) = table.leading(id) else { return };
         if let Some(index) = leading.streams.iter().position(|other| std::ptr::eq(&**other, stream)) {
             leading.streams.remove(index);
@@ -123,7 +123,7 @@ impl Leaders {
     fn on_open(
         self: &Rc<Self>,
         table: &mut Table,
-        stream: &Rc<FollowerStream>,
+        stream: &Rc<StreamToFollower>,
         id: PartitionId,
         request: &SessionRequest,
         effects: &mut Effects,
@@ -178,7 +178,7 @@ impl Leaders {
     }
 
     /// A follower's log start offset has risen.
-    fn on_deleted(&self, table: &mut Table, stream: &FollowerStream, id: PartitionId, start: &ReplicaLogStart) {
+    fn on_deleted(&self, table: &mut Table, stream: &StreamToFollower, id: PartitionId, start: &ReplicaLogStart) {
         let ReplicaLogStart { leader_epoch, session, log_start_offset } = *start;
         if let Some(leading) = table.leading(id)
             && leading.leader.leader_epoch() == leader_epoch
@@ -193,7 +193,7 @@ impl Leaders {
 fn answer_session_request(
     leading: &mut Leading,
     log: &Log,
-    stream: &Rc<FollowerStream>,
+    stream: &Rc<StreamToFollower>,
     id: PartitionId,
     request: &SessionRequest,
     begin_offset: i64,

@@ -14,11 +14,11 @@ use storage::log::Log;
 use super::Leaders;
 use crate::limits;
 use crate::shard::replicas::{Leading, LocalReplica, Role, Table};
-use crate::shard::streams::FollowerStream;
-use crate::shard::streams::follower_stream::{Cursor, Notice, State as StreamState};
+use crate::shard::streams::StreamToFollower;
+use crate::shard::streams::to_follower::{Cursor, Notice, State as StreamState};
 
 /// Sends for as long as the stream lives.
-pub(super) async fn run(leaders: Rc<Leaders>, stream: Rc<FollowerStream>, mut writer: WriteHalf) {
+pub(super) async fn run(leaders: Rc<Leaders>, stream: Rc<StreamToFollower>, mut writer: WriteHalf) {
     let mut frame = EntryWriter::default();
     while !stream.is_over.get() {
         stream.wake_sender.notified().await;
@@ -42,7 +42,7 @@ pub(super) async fn run(leaders: Rc<Leaders>, stream: Rc<FollowerStream>, mut wr
 
 impl Leaders {
     /// Fills `frame` with what can be sent now, up to its size limit.
-    fn fill_frame(&self, stream: &FollowerStream, frame: &mut EntryWriter) {
+    fn fill_frame(&self, stream: &StreamToFollower, frame: &mut EntryWriter) {
         let table = &*self.replicas.table();
         let state = &mut *stream.state.borrow_mut();
         add_notices(state, frame);
@@ -105,7 +105,7 @@ fn add_notices(state: &mut StreamState, frame: &mut EntryWriter) {
 }
 
 /// Adds the records that were read from the disk for a follower that is far behind.
-fn add_disk_chunk(stream: &FollowerStream, state: &mut StreamState, table: &Table, frame: &mut EntryWriter) {
+fn add_disk_chunk(stream: &StreamToFollower, state: &mut StreamState, table: &Table, frame: &mut EntryWriter) {
     let Some((id, session, done)) = state.disk_chunk.take() else { return };
     stream.wake_disk_reader.notify();
     // If the follower has opened another session meanwhile, these records are dropped: the new session begins at
@@ -146,7 +146,7 @@ fn add_batches(
     cursor: &Cursor,
     leading: &Leading,
     log: &Log,
-    stream: &FollowerStream,
+    stream: &StreamToFollower,
     frame: &mut EntryWriter,
 ) -> Added {
     let log_end = leading.leader.offsets().log_end().0;

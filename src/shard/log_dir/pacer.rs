@@ -1,4 +1,5 @@
-//! Shares a disk, and the shard's processor, between producers and background work. Every rule for that is here.
+//! Shares a disk, and the shard's processor, between producers and background work. `cycles` and `background` wait as
+//! it says.
 //!
 //! *Which core*: a shard has one pacer for each of its disks. Pure: callers pass the time in, and do the waiting.
 //! *Invariants*: producers never wait for background work. Each class of background work keeps its share, however busy

@@ -11,7 +11,6 @@ use std::rc::Rc;
 
 use futures_util::future::join;
 use model::PartitionId;
-use replication::offsets::FlushedEndOffset;
 use replication::{AckError, Effects};
 use runtime::local::Pass;
 use storage::disk::DiskErrorReason;
@@ -21,7 +20,7 @@ use storage::journal::{EntryPlan, Lease};
 use storage::log::{FlushPlan, JournalShare};
 
 use super::Logs;
-use crate::shard::replicas::{LocalReplica, Role};
+use crate::shard::replicas::LocalReplica;
 
 /// The logs that a flush cycle makes durable.
 #[derive(Default)]
@@ -41,7 +40,7 @@ impl FlushCycle {
 
 impl Logs {
     /// Begins flush cycles for as long as the shard lives.
-    pub(crate) async fn flush(self: Rc<Self>) {
+    pub(crate) async fn run_flush_cycles(self: Rc<Self>) {
         let cycles = &self.dir.cycles;
         loop {
             cycles.until_next_may_begin().await;
@@ -147,7 +146,7 @@ impl Logs {
                     Ok(_) => {
                         // The log keeps the appended batches, and writes them again later. Producers that wait get an
                         // error now.
-                        if replica.log_shortage(was_short) {
+                        if report_shortage(replica, was_short) {
                             self.dir.on_disk_full();
                         }
                         if let Some(leader) = replica.role.leader_mut() {
@@ -194,28 +193,16 @@ impl Logs {
     }
 }
 
-impl LocalReplica {
-    /// Reports in the server's log why this partition accepts no records for now, once per shortage. Returns whether
-    /// the disk is full.
-    fn log_shortage(&self, was_short: bool) -> bool {
-        let is_full = self.log.shortage().is_some_and(|error| error.reason == DiskErrorReason::NoSpace);
-        let Some(error) = self.log.shortage().filter(|_| !was_short) else { return is_full };
-        let (topic, index) = (&self.metrics.topic, self.id.partition);
-        if is_full {
-            tracing::warn!("{topic}-{index} takes no records until there is space: the disk is full");
-        } else {
-            tracing::warn!("{topic}-{index} takes no records for now, retrying: {error}");
-        }
-        is_full
+/// Reports in the server's log why this partition accepts no records for now, once per shortage. Returns whether
+/// the disk is full.
+fn report_shortage(replica: &LocalReplica, was_short: bool) -> bool {
+    let is_full = replica.log.shortage().is_some_and(|error| error.reason == DiskErrorReason::NoSpace);
+    let Some(error) = replica.log.shortage().filter(|_| !was_short) else { return is_full };
+    let (topic, index) = (&replica.metrics.topic, replica.id.partition);
+    if is_full {
+        tracing::warn!("{topic}-{index} takes no records until there is space: the disk is full");
+    } else {
+        tracing::warn!("{topic}-{index} takes no records for now, retrying: {error}");
     }
-    fn on_flushed(&mut self, flushed_end: i64, effects: &mut Effects) {
-        let id = self.id;
-        match &mut self.role {
-            Role::Leader(leading) => {
-                leading.leader.on_flushed(FlushedEndOffset(flushed_end), effects);
-                leading.on_moved(id);
-            }
-            Role::Follower(following) => following.on_flushed(id, FlushedEndOffset(flushed_end)),
-        }
-    }
+    is_full
 }

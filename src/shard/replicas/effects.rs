@@ -33,7 +33,7 @@ impl Replicas {
                     );
                     self.on_lost(replica);
                 }
-                Effect::Serve(id) => {
+                Effect::BeginServing(id) => {
                     self.append_early(id);
                     self.leaderships_changed.notify();
                 }

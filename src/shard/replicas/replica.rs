@@ -24,7 +24,7 @@ use storage::log::{Log, ReadDone, ReadError, ReadPlan};
 use super::tombstones::LeaderTombstones;
 use crate::limits;
 use crate::shard::log_dir::LogDir;
-use crate::shard::streams::{FollowerStream, LeaderStream};
+use crate::shard::streams::{StreamToFollower, StreamToLeader};
 
 /// A partition's replica: its logic and its log.
 pub(crate) struct LocalReplica {
@@ -62,7 +62,7 @@ pub(crate) enum Role {
 pub(crate) struct Leading {
     pub(crate) leader: Leader,
     /// Streams on which a follower has a session with this leader.
-    pub(crate) streams: SmallVec<[Rc<FollowerStream>; 2]>,
+    pub(crate) streams: SmallVec<[Rc<StreamToFollower>; 2]>,
     /// The high watermark and log start that the streams were last told.
     sent: (HighWatermark, LogStartOffset),
     /// The last proposed change of in-sync replicas, to log each change once.
@@ -91,7 +91,7 @@ const BEGINS_MAX: usize = 8;
 pub(crate) struct Following {
     pub(crate) follower: Follower,
     /// `None`: the partition has no leader, or the address of the leader's broker is not known.
-    pub(crate) stream: Option<Rc<LeaderStream>>,
+    pub(crate) stream: Option<Rc<StreamToLeader>>,
     /// Is an ack queued that was not sent yet?
     pub(crate) ack_is_due: bool,
     pub(crate) refused: Refused,
@@ -155,6 +155,18 @@ impl LocalReplica {
     pub(crate) fn mark_dirty(&mut self) {
         if !std::mem::replace(&mut self.is_dirty, true) {
             self.dir.cycles.add_dirty(self.id);
+        }
+    }
+
+    /// The log is durable up to `flushed_end`.
+    pub(crate) fn on_flushed(&mut self, flushed_end: i64, effects: &mut Effects) {
+        let id = self.id;
+        match &mut self.role {
+            Role::Leader(leading) => {
+                leading.leader.on_flushed(FlushedEndOffset(flushed_end), effects);
+                leading.on_moved(id);
+            }
+            Role::Follower(following) => following.on_flushed(id, FlushedEndOffset(flushed_end)),
         }
     }
 

@@ -187,7 +187,7 @@ pub(super) fn serve_metadata(
     request: Request,
     caller: Caller,
 ) {
-    let Request::Metadata(MetadataRequest::Metadata(request)) = request else {
+    let Request::Metadata(MetadataRequest::Controller(request)) = request else {
         unreachable!("only metadata is asked of the metadata core")
     };
     let (rt, controller) = (rt.clone(), controller.clone());

@@ -33,17 +33,17 @@ pub(super) fn decide(request: &Request, inputs: &DecisionInputs<'_>) -> Decision
     let DecisionInputs { image, rules, liveness, now, ids, index, quorum } = *inputs;
     match request {
         Request::CreateTopics(CreateTopics { topics, validate_only }) => {
-            unless(*validate_only, create_topics(image, topics, ids, rules).map(Reply::CreateTopics))
+            without_changes_if(*validate_only, create_topics(image, topics, ids, rules).map(Reply::CreateTopics))
         }
         Request::CreateOffsetsTopic(CreateOffsetsTopic { topic }) => {
             create_offsets_topic(image, topic, ids[0], rules).map(Reply::CreateOffsetsTopic)
         }
         Request::DeleteTopics(DeleteTopics { topics }) => delete_topics(image, topics).map(Reply::DeleteTopics),
         Request::CreatePartitions(CreatePartitions { topics, validate_only }) => {
-            unless(*validate_only, create_partitions(image, topics, rules).map(Reply::CreatePartitions))
+            without_changes_if(*validate_only, create_partitions(image, topics, rules).map(Reply::CreatePartitions))
         }
         Request::AlterConfigs(AlterConfigs { resources, validate_only }) => {
-            unless(*validate_only, alter_configs(image, resources, rules).map(Reply::AlterConfigs))
+            without_changes_if(*validate_only, alter_configs(image, resources, rules).map(Reply::AlterConfigs))
         }
         Request::RegisterBroker(RegisterBroker { registration }) => {
             let decision = register_broker(image, registration, rules);
@@ -84,7 +84,7 @@ pub(super) fn decide(request: &Request, inputs: &DecisionInputs<'_>) -> Decision
     }
 }
 
-fn unless(validate_only: bool, decision: Decision<Reply>) -> Decision<Reply> {
+fn without_changes_if(validate_only: bool, decision: Decision<Reply>) -> Decision<Reply> {
     let changes = if validate_only { Vec::new() } else { decision.changes };
     Decision { changes, ..decision }
 }

@@ -299,7 +299,7 @@ impl World {
                         );
                     }
                 }
-                Effect::Wake(_) | Effect::ReportLost(_) | Effect::Serve(_) | Effect::StepDown(_) => {}
+                Effect::Wake(_) | Effect::ReportLost(_) | Effect::BeginServing(_) | Effect::StepDown(_) => {}
                 Effect::ProposeIsr(proposal) => {
                     let incarnation = self.brokers[b].incarnation;
                     self.proposals.push(Pending { from: b, incarnation, proposal: *proposal, is_given_up: false });

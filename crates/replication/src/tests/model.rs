@@ -292,7 +292,7 @@ impl Run {
                 }
                 Effect::ProposeIsr(proposal) => panic!("nobody lags, nobody may join: {proposal:?}"),
                 Effect::ReportLost(lost) => panic!("nobody loses records: {lost:?}"),
-                Effect::Serve(_) | Effect::StepDown(_) => panic!("the leader is not on probation"),
+                Effect::BeginServing(_) | Effect::StepDown(_) => panic!("the leader is not on probation"),
             }
         }
         outcome

@@ -242,7 +242,7 @@ impl Stage {
             Effect::Answer { ticket, outcome: Err(error) } => writeln!(text, "ticket {}: {error:?}", ticket.0),
             Effect::Wake(ticket) => writeln!(text, "fetch {} wakes", ticket.0),
             Effect::ReportLost(lost) => writeln!(text, "broker {} has lost records", lost.replica.0),
-            Effect::Serve(_) => writeln!(text, "the probation is over"),
+            Effect::BeginServing(_) => writeln!(text, "the probation is over"),
             Effect::StepDown(step) => writeln!(text, "step down for broker {}", step.successor.0),
             Effect::ProposeIsr(proposal) => {
                 let members = proposal.isr.iter().map(|member| match member.broker_epoch {

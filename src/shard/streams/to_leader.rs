@@ -18,12 +18,12 @@ use crate::limits;
 
 /// Identifies a stream by the leader's broker and shard. There is one stream for each shard of each leader.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) struct LeaderStreamKey {
+pub(crate) struct StreamToLeaderKey {
     pub(crate) leader: BrokerId,
     pub(crate) leader_shard: u32,
 }
 
-impl fmt::Display for LeaderStreamKey {
+impl fmt::Display for StreamToLeaderKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "replication from broker {}, shard {}", self.leader.0, self.leader_shard)
     }
@@ -32,8 +32,8 @@ impl fmt::Display for LeaderStreamKey {
 /// The broker epochs of the leader's broker and of this one.
 type Incarnations = [Option<BrokerEpoch>; 2];
 
-pub(crate) struct LeaderStream {
-    pub(crate) key: LeaderStreamKey,
+pub(crate) struct StreamToLeader {
+    pub(crate) key: StreamToLeaderKey,
     state: RefCell<State>,
     is_connected: Cell<bool>,
     /// The protocol version of the current connection.
@@ -71,9 +71,9 @@ pub(crate) struct Outbox {
     pub(crate) deleted: Vec<PartitionId>,
 }
 
-impl LeaderStream {
-    pub(crate) fn new(key: LeaderStreamKey) -> LeaderStream {
-        LeaderStream {
+impl StreamToLeader {
+    pub(crate) fn new(key: StreamToLeaderKey) -> StreamToLeader {
+        StreamToLeader {
             key,
             state: RefCell::default(),
             is_connected: Cell::new(false),

@@ -18,7 +18,7 @@ use storage::log::ReadDone;
 use crate::limits;
 use crate::shard::Map;
 
-pub(crate) struct FollowerStream {
+pub(crate) struct StreamToFollower {
     pub(crate) broker: BrokerId,
     /// The broker epoch of the follower's broker, from the stream's hello.
     pub(crate) broker_epoch: BrokerEpoch,
@@ -33,7 +33,7 @@ pub(crate) struct FollowerStream {
     pub(crate) wake_disk_reader: Notify,
     /// Wakes the reader of session requests: the waiting answers were sent, or the stream has ended.
     pub(crate) wake_receiver: Notify,
-    /// Wakes the task that reads from the disk, while it waits in [`FollowerStream::acknowledged`].
+    /// Wakes the task that reads from the disk, while it waits in [`StreamToFollower::acknowledged`].
     acked: Notify,
     pub(crate) is_over: Cell<bool>,
     /// The shard's notification that offsets have moved. They are sent with the next data, or alone a little later.
@@ -103,15 +103,15 @@ pub(crate) struct Progress {
     pub(crate) log_end_at_read: Option<i64>,
 }
 
-impl FollowerStream {
+impl StreamToFollower {
     pub(crate) fn new(
         broker: BrokerId,
         broker_epoch: BrokerEpoch,
         version: u32,
         window: Window,
         offsets_moved: Rc<Notify>,
-    ) -> FollowerStream {
-        FollowerStream {
+    ) -> StreamToFollower {
+        StreamToFollower {
             broker,
             broker_epoch,
             version,
