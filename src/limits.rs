@@ -78,10 +78,10 @@ pub(crate) const DESCRIBED_PARTITIONS_MAX: usize = 2_000;
 /// Maximum number of logs per shard that undergo maintenance concurrently (writing zeros, rolling, retention).
 pub(crate) const LOGS_IN_MAINTENANCE_MAX: usize = 8;
 
-/// Longest wait of a fetch, ms, even if the client allows more: a waiting fetch holds memory.
+/// Longest wait of a fetch, even if the client allows more: a waiting fetch holds memory.
 pub(crate) const FETCH_WAIT_MAX: Duration = Duration::from_secs(300);
 
-/// Longest wait of a fetch while less than a quarter of the memory for small requests is free, ms: other requests need
+/// Longest wait of a fetch while less than a quarter of the memory for small requests is free: other requests need
 /// the memory.
 pub(crate) const FETCH_WAIT_CROWDED_MAX: Duration = Duration::from_secs(1);
 
@@ -218,10 +218,10 @@ pub(crate) const LEAVE_HEARTBEAT: Duration = Duration::from_millis(20);
 /// Longest time for which a stopping broker waits until others have taken over its leaderships.
 pub(crate) const LEAVE_MAX: Duration = Duration::from_secs(5);
 
-/// Longest time for which a client's request waits for a controller, ms, even if the client allows more.
+/// Longest time for which a client's request waits for a controller, even if the client allows more.
 pub(crate) const METADATA_WAIT_MAX: Duration = Duration::from_secs(60);
 
-/// Longest time for which a client's request without a timeout waits for a controller, ms: enough for several
+/// Longest time for which a client's request without a timeout waits for a controller: enough for several
 /// elections.
 pub(crate) const METADATA_WAIT: Duration = Duration::from_secs(5);
 

@@ -10,7 +10,7 @@
 //! lead, follow                    replication, on the leaders' side and on the followers'
 //! logs, reads, coordinator        flushes and maintains the logs; reads them for consumers; consumer groups
 //! replicas                        the table of replicas; appends; the requests that wait for a replica
-//! log_dir, streams                a data directory with its flush cycles and its pacer; what is queued for other brokers
+//! log_dir, streams                a data directory, its flush cycles and pacer; what is queued for other brokers
 //! context                         who the shard is, its runtime and settings, its view of the cluster
 //! ```
 

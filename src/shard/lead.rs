@@ -111,8 +111,8 @@ impl Leaders {
         }
     }
 
-    /// Sends changed high watermarks and log start offsets to followers after a short delay, unless they have gone out with
-    /// data by then. Sleeps while no offsets change.
+    /// Sends changed high watermarks and log start offsets to followers after a short delay, unless they have gone out
+    /// with data by then. Sleeps while no offsets change.
     pub(crate) async fn send_offsets(self: Rc<Self>) {
         loop {
             self.offsets_moved.notified().await;

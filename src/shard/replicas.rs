@@ -102,8 +102,8 @@ impl Replicas {
         Some(replica)
     }
 
-    /// Returns the partition if this shard leads it. `client_epoch` is the leader epoch that the client sent, if any; it
-    /// must be the current one (KIP-320).
+    /// Returns the partition if this shard leads it. `client_epoch` is the leader epoch that the client sent, if any;
+    /// it must be the current one (KIP-320).
     pub(super) fn led(
         &self,
         id: PartitionId,

@@ -13,8 +13,8 @@ use crate::driver::on_glommio;
 pub struct DirectFile(DmaFile);
 
 impl DirectFile {
-    /// Opens the file of `descriptor` once more, for direct I/O. Opening by name would look the name up twice, and panic
-    /// if the file was renamed or removed meanwhile.
+    /// Opens the file of `descriptor` once more, for direct I/O. Opening by name would look the name up twice, and
+    /// panic if the file was renamed or removed meanwhile.
     pub async fn reopen(descriptor: &impl AsRawFd, is_writable: bool) -> io::Result<DirectFile> {
         let path = format!("/proc/self/fd/{}", descriptor.as_raw_fd());
         awaited(OpenOptions::new().read(true).write(is_writable).dma_open(path)).await.map(DirectFile)

@@ -294,8 +294,8 @@ impl Leader {
 
     /// Called instead of [`Leader::on_tick`] while no controller is known. Another broker may have become the leader,
     /// and its followers will never send acks to this one. Waiting acks=-1 produces therefore get a deadline of at most
-    /// `ack_timeout` from now. Once a follower has taken longer than `ack_timeout` to acknowledge, new acks=-1 produces are
-    /// refused.
+    /// `ack_timeout` from now. Once a follower has taken longer than `ack_timeout` to acknowledge, new acks=-1 produces
+    /// are refused.
     pub fn on_tick_without_controller(&mut self, now: Monotonic, ack_timeout: Duration, fx: &mut Effects) {
         let flushed_end = self.offsets.flushed_end().0;
         let too_few = AckError::NotEnoughReplicasAfterAppend;

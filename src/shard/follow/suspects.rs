@@ -1,8 +1,8 @@
 //! Leaders that are suspected to have just failed, because a replication stream from them has broken.
 //!
 //! *Which core*: the followers' shard.
-//! *Invariants*: a leader is suspected for at most [`limits::LEADER_SUSPECTED_MAX`]. The suspicion ends earlier when its
-//! stream is connected again.
+//! *Invariants*: a leader is suspected for at most [`crate::limits::LEADER_SUSPECTED_MAX`]. The suspicion ends earlier
+//! when its stream is connected again.
 //! *Not here*: the election of the next leader (the controller).
 //! *Why*: a client whose leader fails asks another broker for the new leader at once. If the response still names the
 //! failed one, librdkafka asks again only after a second, although the next leader is elected within some tens of ms.

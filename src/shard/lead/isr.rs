@@ -21,8 +21,8 @@ impl Leaders {
     /// Runs the leaders' timers for as long as the shard lives: leaders check whether replicas lag, and whether waiting
     /// produces have timed out. Sleeps while no leader needs its timer.
     pub(crate) async fn keep_time(self: Rc<Self>) {
-        // The controller replaces a leader that it has not heard from for one session timeout. A leader needs about half of
-        // that time to notice that it has lost the controller, so only the other half is left.
+        // The controller replaces a leader that it has not heard from for one session timeout. A leader needs about
+        // half of that time to notice that it has lost the controller, so only the other half is left.
         let controller_timeout = Duration::from_millis(self.cx.config.broker.broker_session_timeout_ms / 2);
         while !self.cx.is_stopping() {
             self.replicas.until_timer_is_wanted().await;

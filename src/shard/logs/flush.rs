@@ -1,7 +1,7 @@
 //! The flush cycle: everything that was appended since the last one is made durable together, then acknowledged.
 //!
-//! *Invariants*: a log's flushed end moves only after its cycle and all earlier cycles are durable. A cycle with an entry
-//! in the journal overlaps no other: an entry is valid only if all earlier ones are.
+//! *Invariants*: a log's flushed end moves only after its cycle and all earlier cycles are durable. A cycle with an
+//! entry in the journal overlaps no other: an entry is valid only if all earlier ones are.
 //! *Not here*: when a cycle begins (`log_dir::pacer`), and whether a log can be in two cycles (`storage::log`).
 //! *Why* two ways to write: flushing many files is slow. So many small writes go into one entry of the shard's journal
 //! (`log_dir::journal`). Otherwise each log writes to its own file.

@@ -1,7 +1,7 @@
 //! Appends producers' batches, and answers each request when its `acks` are met.
 //!
-//! *Invariants*: when [`Replicas::produce`] returns, each batch has its offsets, unless it was refused or is queued until
-//! this shard becomes leader (`early`). Each batch of a [`ShardProduce`] gets exactly one outcome.
+//! *Invariants*: when [`Replicas::produce`] returns, each batch has its offsets, unless it was refused or is queued
+//! until this shard becomes leader (`early`). Each batch of a [`ShardProduce`] gets exactly one outcome.
 
 mod early;
 mod skipped;

@@ -41,7 +41,8 @@ const STEP_LONG_MS: i64 = 60_000;
 /// Prewriting stops for a log that reaches both this flush size and this write rate: the zeros would double the bytes
 /// written to the device, which costs more than a file system commit. Measured without prewriting, throughput is a fifth
 /// lower at 20 KiB per flush, and half as high again at 400 KiB. The rate is low because many logs share the device.
-/// The gain depends on the device: with writes delayed by 2 ms, a log that stops prewriting loses a seventh of its rate.
+/// The gain depends on the device: with writes delayed by 2 ms, a log that stops prewriting loses a seventh of its
+/// rate.
 const GROWS_FLUSH_BYTES: u64 = 192 << 10;
 const GROWS_BYTES_PER_MS: u64 = 20_000;
 /// The write rate is measured over at least this time.

@@ -1,8 +1,8 @@
 //! Cuts the network between brokers, in one direction or both, and then heals it. A leader that is cut off must not
 //! show its unreplicated records to consumers.
 //!
-//! By default, the cuts in `ALWAYS` and one of `OTHERS` happen. `CHRONIK_CAMPAIGN_ROUNDS` (`cargo xtask campaign`) makes
-//! all cuts happen that many times.
+//! By default, the cuts in `ALWAYS` and one of `OTHERS` happen. `CHRONIK_CAMPAIGN_ROUNDS` (`cargo xtask campaign`)
+//! makes all cuts happen that many times.
 
 use std::time::{Duration, Instant};
 

@@ -1,11 +1,10 @@
 //! Long outages: how long clients wait meanwhile, and how soon all replicas are in sync afterwards.
 //!
 //! Owns: the load, the measurement and the limits that all outages share. These are measurements, which
-//! `cargo xtask outages` runs on a quiet machine; in the gate, `cuts` and `faults::disk` test short cuts and disk faults.
-//! `CHRONIK_OUTAGE_ROUNDS` is the number of times to repeat each cut, and `CHRONIK_CAMPAIGN_SEED` reproduces the choice of
-//! victims.
-//! Invariants: an exceeded limit fails the test only at its end, because the results of the other outages are still
-//! useful.
+//! `cargo xtask outages` runs on a quiet machine; in the gate, `cuts` and `faults::disk` test short cuts and disk
+//! faults. `CHRONIK_OUTAGE_ROUNDS` is the number of times to repeat each cut, and `CHRONIK_CAMPAIGN_SEED` reproduces
+//! the choice of victims. Invariants: an exceeded limit fails the test only at its end, because the results of the
+//! other outages are still useful.
 
 mod disks;
 mod network;

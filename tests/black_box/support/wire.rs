@@ -100,7 +100,8 @@ impl Wire {
         assert_eq!(self.ask(&request, 7).topics[0].error_code, 0);
     }
 
-    /// Deletes the records below these offsets, one for each of the first partitions. Returns the first error code, or 0.
+    /// Deletes the records below these offsets, one for each of the first partitions. Returns the first error code, or
+    /// 0.
     pub(crate) fn delete_records(&mut self, topic: &str, offsets: &[i64]) -> i16 {
         let partition = |(index, offset): (i32, &i64)| {
             DeleteRecordsPartition::default().with_partition_index(index).with_offset(*offset)
