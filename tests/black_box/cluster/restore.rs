@@ -85,6 +85,9 @@ fn nothing_is_lost_if_one_broker_is_restored_while_all_are_down() {
         cluster[node].launch();
         cluster.await_in_sync(&NODES);
         produce(&cluster, node, -1, first..first + 5);
+        // Otherwise two brokers could elect a controller in the few ms after the first one's death. The restored broker
+        // would forget that vote, which docs/backup.md says is not safe.
+        NODES.iter().for_each(|node| cluster[*node].signal(libc::SIGSTOP));
         cluster.kill(&NODES);
         backup.restore(&cluster);
         cluster.launch(&NODES);
