@@ -83,6 +83,7 @@ fn a_topic_of_updates_shrinks_and_its_readers_miss_no_newest_value() {
     UPDATES.write(&broker, 0..60);
     let has_begun = |broker: &Broker| broker.scrape()["chronik_compaction_removed_bytes_total"] > 0.0;
     eventually(LIMIT, "the first compaction", || has_begun(&broker).then_some(()));
+    assert!(broker.scrape()["chronik_background_paused_us_total{class=\"compaction\"}"] > 0.0);
     UPDATES.write(&broker, 60..80);
     broker.kill();
     broker.launch();

@@ -69,7 +69,7 @@ fn wrong_settings_are_refused_with_a_helpful_error() {
 }
 
 /// Metrics that change only when something fails, or that may stay zero in this test.
-const STILL: [&str; 34] = [
+const STILL: [&str; 35] = [
     "chronik_connections_refused_total",
     "chronik_connections_accept_errors_total",
     "chronik_connections_idle_closed_total",
@@ -84,6 +84,7 @@ const STILL: [&str; 34] = [
     "chronik_partition_log_start_offset",
     // The compaction and group tests check these metrics.
     "chronik_compaction_removed_bytes_total",
+    "chronik_background_paused_us_total",
     "chronik_groups",
     "chronik_group_members",
     "chronik_group_lag",
