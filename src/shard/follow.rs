@@ -23,7 +23,6 @@ use cluster::peer::supported::Supported;
 use cluster::peer::{self, Connection};
 use futures_lite::future::or;
 use metadata::image::Image;
-use metrics::PartitionMetrics;
 use model::{BrokerId, PartitionId};
 use net::stream::Net;
 
@@ -113,11 +112,6 @@ impl Followers {
         let streams = self.streams.borrow().len().max(image.brokers().len() - 1);
         self.cx.memory.replication_window(streams)
     }
-}
-
-/// The name of a partition in log lines: `TOPIC-N`.
-fn name_of(metrics: &PartitionMetrics) -> String {
-    format!("{}-{}", metrics.topic, metrics.partition)
 }
 
 /// Keeps a stream connected for as long as a partition is followed on it.

@@ -18,7 +18,7 @@ use storage::epoch_journal::EpochChange;
 use storage::log::{AppendError, FollowError};
 
 use crate::shard::follow::send::follower_on;
-use crate::shard::follow::{Followers, Truncation, name_of};
+use crate::shard::follow::{Followers, Truncation};
 use crate::shard::replicas::{Refused, Table};
 use crate::shard::streams::StreamToLeader;
 
@@ -128,7 +128,7 @@ impl Followers {
         following.follower.on_disconnected();
         let Some(pause) = following.refused.begin_pause() else { return };
         if following.refused.is_first() {
-            let (name, leader) = (name_of(&replica.metrics), stream.key.leader.0);
+            let (name, leader) = (self.cx.name_of(id), stream.key.leader.0);
             tracing::warn!("{name}: broker {leader}, its leader, sent invalid data, which is fetched again: {fault}");
         }
         let (followers, stream) = (self.clone(), stream.clone());
@@ -168,7 +168,7 @@ impl Followers {
             Some(Effect::TryLater | Effect::Object(Objection::HasMore)) => stream.open_later(id, self.cx.rt.now()),
             Some(Effect::Object(Objection::Committed { from_offset })) => {
                 if !std::mem::replace(&mut following.has_warned, true) {
-                    let (name, leader) = (name_of(&replica.metrics), stream.key.leader.0);
+                    let (name, leader) = (self.cx.name_of(id), stream.key.leader.0);
                     self.cx.metrics.replication_error();
                     tracing::error!(
                         "{name}: broker {leader}, its leader, lacks the acknowledged records from offset {from_offset} \

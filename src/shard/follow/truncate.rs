@@ -21,7 +21,7 @@ use storage::epoch_journal::EpochChange;
 use storage::log::{MaintenanceError, TruncateDone, TruncateError, TruncatePlan};
 
 use crate::limits;
-use crate::shard::follow::{Followers, name_of};
+use crate::shard::follow::Followers;
 use crate::shard::log_dir::NotOpened;
 use crate::shard::replicas::{LocalReplica, Role};
 
@@ -211,7 +211,7 @@ impl Followers {
             },
         };
         if end < before {
-            let name = name_of(&replica.metrics);
+            let name = self.cx.name_of(id);
             tracing::info!(
                 "{name}: truncated from offset {before} to {end}: the records after {} never reached all replicas in sync",
                 to.0
@@ -244,7 +244,7 @@ impl Followers {
         };
         match opening.await {
             Ok((log, _)) => {
-                let name = name_of(&metrics);
+                let name = self.cx.name_of(id);
                 tracing::info!(
                     "{name}: copying the leader's log anew from offset {}: the leader has deleted records or tombstones \
                      that this replica lacks",
