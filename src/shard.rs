@@ -11,7 +11,7 @@
 //! logs, reads, coordinator        flushes and maintains the logs; reads them for consumers; consumer groups
 //! replicas                        the table of replicas; appends; the requests that wait for a replica
 //! log_dir, streams                a data directory, its flush cycles and pacer; what is queued for other brokers
-//! context                         who the shard is, its runtime and settings, its view of the cluster
+//! context                         the shard's ids, runtime and settings, and its view of the cluster
 //! ```
 
 mod assign;

@@ -1,4 +1,4 @@
-//! What every part of a shard may use: who the shard is, its runtime, settings and metrics, its view of the cluster,
+//! What every part of a shard may use: the shard's ids, runtime, settings and metrics, its view of the cluster,
 //! and the way to the controller.
 
 use std::cell::Cell;
