@@ -38,11 +38,6 @@ impl DirectFile {
         awaited(self.0.truncate(bytes)).await
     }
 
-    /// Reserves blocks for the first `bytes`, and makes the file at least that long.
-    pub async fn allocate(&self, bytes: u64) -> io::Result<()> {
-        awaited(self.0.pre_allocate(bytes, false)).await
-    }
-
     pub async fn close(self) -> io::Result<()> {
         awaited(self.0.close()).await
     }

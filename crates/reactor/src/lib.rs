@@ -32,7 +32,7 @@ use std::time::Duration;
 use glommio::{LocalExecutor, LocalExecutorBuilder, Placement};
 
 pub use file::{AlignedMemory, DirectFile};
-pub use operation::{fdatasync, poll_io, read, readable, writable, write};
+pub use operation::{fallocate, fdatasync, poll_io, read, readable, writable, write};
 pub use task::{spawn, unblock, yield_if_needed, yield_now};
 pub use thread::{ExecutorOptions, ExecutorThread, prepare_process};
 pub use timers::sleep;

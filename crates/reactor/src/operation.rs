@@ -66,6 +66,13 @@ pub async fn fdatasync<F: AsRawFd + 'static>(file: &Rc<F>) -> io::Result<()> {
     unsafe { Operation::begin(entry.build(), file.clone()) }.await.0.map(drop)
 }
 
+/// Reserves blocks for `bytes` from `position` on, and makes the file at least long enough for them.
+pub async fn fallocate<F: AsRawFd + 'static>(file: &Rc<F>, position: u64, bytes: u64) -> io::Result<()> {
+    let entry = opcode::Fallocate::new(Fd(file.as_raw_fd()), bytes).offset(position);
+    // SAFETY: the operation uses no memory.
+    unsafe { Operation::begin(entry.build(), file.clone()) }.await.0.map(drop)
+}
+
 /// Lets the reactor submit operations and collect completions, and lets the tasks that waited for them run.
 pub async fn poll_io() {
     // SAFETY: the operation uses no memory.

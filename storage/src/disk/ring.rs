@@ -199,7 +199,7 @@ pub(super) async fn flush_overwrites(file: &Rc<RingFile>) -> Result<(), DiskErro
 pub(super) async fn allocate(file: &Rc<RingFile>, bytes: u64) -> Result<(), DiskError> {
     let file = Rc::clone(file);
     detached(async move {
-        let allocated = file.file.allocate(bytes).await;
+        let allocated = reactor::fallocate(&file, 0, bytes).await;
         allocated.map_err(|error| file.error("allocate", error))
     })
     .await
