@@ -7,7 +7,7 @@
 //! connection           reads requests within the memory budgets, and writes responses in their order
 //! api, broker          one file for each Kafka API; what those files may ask of the shards and the controller
 //! shard                a core's partitions
-//! message, mesh        the calls between cores, and the rings that carry them
+//! message, mesh        the calls between cores, and the queues that carry them
 //! ```
 
 #![cfg_attr(not(test), warn(clippy::disallowed_methods))]

@@ -10,9 +10,8 @@ use std::time::Duration;
 pub(crate) use cluster::limits::{DISK_CHECK_INTERVAL, DISK_TROUBLE_MAX};
 pub(crate) use memory::{ShardMemory, StoredMemory, metrics_page_bytes};
 
-/// Capacity of one ring between two executors, in messages. A capacity below about 1,000 reduces throughput, and each
-/// slot is small.
-pub(crate) const RING_MESSAGES_MAX: usize = 4096;
+/// Number of messages from other cores after which an executor lets its other tasks run: many cores can keep one busy.
+pub(crate) const MESSAGES_PER_YIELD: usize = 256;
 
 /// Maximum number of partitions in one produce request: the shard has 20 bits for a part's index.
 pub(crate) const PRODUCE_PARTS_MAX: usize = 1 << 20;
@@ -192,9 +191,6 @@ pub(crate) const DRAIN_MAX: Duration = Duration::from_secs(5);
 
 /// Interval at which a stopping broker checks whether all connections are closed.
 pub(crate) const DRAIN_POLL: Duration = Duration::from_millis(5);
-
-/// How long a stopped shard keeps running so that its last reply reaches the metadata core.
-pub(crate) const LAST_REPLY_WAIT: Duration = Duration::from_millis(20);
 
 /// First pause after a failed accept; doubled each time.
 pub(crate) const ACCEPT_BACKOFF_MIN: Duration = Duration::from_millis(10);

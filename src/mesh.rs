@@ -1,48 +1,58 @@
-//! Calls between executors. Each pair of executors has one ring in each direction. Each call is numbered and gets one
-//! reply.
+//! Calls between executors. Each executor has one inbox, a lock-free queue to which all others send. Each call is
+//! numbered and gets one reply.
 //!
-//! *Which core*: each executor has its own [`Mesh`], with its ends of the rings.
-//! *Invariants*: messages between two executors keep their order. Rings are bounded. Callers limit their outstanding
-//! calls, which also bounds the messages waiting for room in a ring: a connection has one request in progress at a
-//! time, except for produce requests, which are limited by a memory budget.
+//! *Which core*: each executor has its own [`Mesh`].
+//! *Invariants*: messages between two executors keep their order. Callers limit their outstanding calls, which bounds
+//! the inboxes: a connection has one request in progress at a time, except for produce requests, which hold their part
+//! of a memory budget until the reply.
 //! *Not here*: the calls themselves (`message`).
-//! *Why* one task per ring end: only one task may receive, and only one may send.
+//! *Why* not a queue for each pair of executors: memory and tasks would grow with the square of the cores.
 
 use std::cell::RefCell;
-use std::collections::VecDeque;
 use std::future::Future;
 use std::marker::PhantomData;
 use std::pin::Pin;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use model::ShardId;
 use runtime::Rt;
-use runtime::local::{self, Notify};
+use runtime::local;
 use slab::Slab;
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use crate::limits;
-use crate::message::{Call, Core, Envelope, Reply, Request};
+use crate::message::{Call, Core, Reply, Request};
 
-/// One executor's ring endpoints, before that executor has started.
-pub struct MeshEnds {
-    links: Vec<(Core, runtime::Sender<Envelope>, runtime::Receiver<Envelope>)>,
+enum Envelope {
+    /// `from` is the index of the caller's inbox; the caller has chosen `number`.
+    Call {
+        from: usize,
+        number: usize,
+        request: Request,
+    },
+    Return {
+        number: usize,
+        reply: Reply,
+    },
 }
 
-/// Creates the rings between the metadata executor and `shards` shard executors. Element 0 of the result holds the
-/// metadata executor's endpoints.
+/// One executor's part of the mesh, before that executor has started.
+pub struct MeshEnds {
+    index: usize,
+    inbox: UnboundedReceiver<Envelope>,
+    inboxes: Arc<[UnboundedSender<Envelope>]>,
+}
+
+/// Connects the metadata executor and `shards` shard executors. Element 0 of the result is the metadata executor's.
 pub fn full_mesh(shards: usize) -> Vec<MeshEnds> {
-    let core = |index: usize| if index == 0 { Core::Metadata } else { Core::Shard(ShardId(index - 1)) };
-    let mut ends: Vec<MeshEnds> = (0..=shards).map(|_| MeshEnds { links: Vec::new() }).collect();
-    for a in 0..=shards {
-        for b in a + 1..=shards {
-            let (to_b, from_a) = runtime::channel(limits::RING_MESSAGES_MAX);
-            let (to_a, from_b) = runtime::channel(limits::RING_MESSAGES_MAX);
-            ends[a].links.push((core(b), to_b, from_b));
-            ends[b].links.push((core(a), to_a, from_a));
-        }
-    }
-    ends
+    let (senders, receivers): (Vec<_>, Vec<_>) = (0..=shards).map(|_| unbounded_channel()).unzip();
+    let inboxes = Arc::<[_]>::from(senders);
+    receivers
+        .into_iter()
+        .enumerate()
+        .map(|(index, inbox)| MeshEnds { index, inbox, inboxes: inboxes.clone() })
+        .collect()
 }
 
 /// One executor's side of the mesh. Cheap to clone.
@@ -50,15 +60,10 @@ pub fn full_mesh(shards: usize) -> Vec<MeshEnds> {
 pub struct Mesh(Rc<Inner>);
 
 struct Inner {
-    outboxes: Vec<(Core, Rc<Outbox>)>,
+    /// The index of this executor's inbox.
+    index: usize,
+    inboxes: Arc<[UnboundedSender<Envelope>]>,
     calls: RefCell<Slab<local::OneshotSender<Reply>>>,
-}
-
-/// Messages that wait for room in a ring.
-#[derive(Default)]
-struct Outbox {
-    queue: RefCell<VecDeque<Envelope>>,
-    filled: Notify,
 }
 
 /// A caller that waits for one reply. Only a stopping executor drops this without a reply.
@@ -67,8 +72,8 @@ pub struct Caller(ReplyTo);
 enum ReplyTo {
     /// A task of this executor.
     Here(local::OneshotSender<Reply>),
-    /// Another executor, with the number that it assigned to the call.
-    There(u64, Rc<Outbox>),
+    /// Another executor, with the index of its inbox and the number that it assigned to the call.
+    There { mesh: Mesh, from: usize, number: usize },
 }
 
 impl Caller {
@@ -83,7 +88,7 @@ impl Caller {
         let reply = C::into_reply(reply);
         match self.0 {
             ReplyTo::Here(sender) => sender.send(reply),
-            ReplyTo::There(number, outbox) => outbox.push(Envelope::Return(number, reply)),
+            ReplyTo::There { mesh, from, number } => mesh.send(from, Envelope::Return { number, reply }),
         }
     }
 }
@@ -105,70 +110,47 @@ impl<C: Call> Future for ReplyFuture<C> {
     }
 }
 
-impl Outbox {
-    fn push(&self, envelope: Envelope) {
-        self.queue.borrow_mut().push_back(envelope);
-        self.filled.notify();
-    }
-
-    async fn send_all(self: Rc<Self>, rt: Rt, mut sender: runtime::Sender<Envelope>) {
-        sender.connect(&rt).await;
-        loop {
-            let next = self.queue.borrow_mut().pop_front();
-            match next {
-                Some(envelope) => {
-                    if sender.send(envelope).await.is_err() {
-                        return;
-                    }
-                }
-                None => self.filled.notified().await,
-            }
-        }
-    }
-}
-
 impl Mesh {
-    /// Connects this executor's ends of the rings. Passes every incoming call to `serve`; calls from one executor stay
-    /// in order.
-    pub fn start(rt: &Rt, ends: MeshEnds, serve: impl Fn(Request, Caller) + Clone + 'static) -> Mesh {
-        let mut outboxes = Vec::new();
-        let mut receivers = Vec::new();
-        for (core, sender, receiver) in ends.links {
-            let outbox = Rc::new(Outbox::default());
-            rt.spawn(outbox.clone().send_all(rt.clone(), sender));
-            receivers.push((outbox.clone(), receiver));
-            outboxes.push((core, outbox));
-        }
-        let mesh = Mesh(Rc::new(Inner { outboxes, calls: RefCell::new(Slab::new()) }));
-        for (outbox, mut receiver) in receivers {
-            let (mesh, rt_of_task, serve) = (mesh.clone(), rt.clone(), serve.clone());
-            rt.spawn(async move {
-                receiver.connect(&rt_of_task).await;
-                while let Some(envelope) = receiver.recv().await {
-                    match envelope {
-                        Envelope::Call(number, request) => {
-                            serve(request, Caller(ReplyTo::There(number, outbox.clone())));
-                        }
-                        Envelope::Return(number, reply) => mesh.on_return(number, reply),
-                    }
-                }
-            });
-        }
+    /// Passes every incoming call to `serve`; calls from one executor stay in order.
+    pub fn start(rt: &Rt, ends: MeshEnds, serve: impl Fn(Request, Caller) + 'static) -> Mesh {
+        let MeshEnds { index, inbox, inboxes } = ends;
+        let mesh = Mesh(Rc::new(Inner { index, inboxes, calls: RefCell::default() }));
+        rt.spawn(mesh.clone().receive(rt.clone(), inbox, serve));
         mesh
     }
 
     /// Calls another executor. The message is queued when this returns, so calls keep their order.
     pub(crate) fn call<C: Call>(&self, to: Core, call: C) -> ReplyFuture<C> {
         let (sender, receiver) = local::oneshot();
-        let number = self.0.calls.borrow_mut().insert(sender) as u64;
-        let outbox = self.0.outboxes.iter().find(|(core, _)| *core == to).map(|(_, outbox)| outbox);
-        let outbox = outbox.expect("an executor does not call itself");
-        outbox.push(Envelope::Call(number, call.into_request().into()));
+        let (from, number) = (self.0.index, self.0.calls.borrow_mut().insert(sender));
+        let to = match to {
+            Core::Metadata => 0,
+            Core::Shard(shard) => 1 + shard.0,
+        };
+        assert_ne!(to, from, "an executor must not call itself");
+        self.send(to, Envelope::Call { from, number, request: call.into_request().into() });
         ReplyFuture(receiver, PhantomData)
     }
 
-    fn on_return(&self, number: u64, reply: Reply) {
-        let sender = self.0.calls.borrow_mut().try_remove(number as usize);
-        sender.expect("an answer to a call that was made").send(reply);
+    fn send(&self, to: usize, envelope: Envelope) {
+        // An error means that the other executor has ended: the broker is stopping.
+        let _ = self.0.inboxes[to].send(envelope);
+    }
+
+    async fn receive(self, rt: Rt, mut inbox: UnboundedReceiver<Envelope>, serve: impl Fn(Request, Caller)) {
+        loop {
+            for _ in 0..limits::MESSAGES_PER_YIELD {
+                match inbox.recv().await.expect("this mesh has a sender") {
+                    Envelope::Call { from, number, request } => {
+                        serve(request, Caller(ReplyTo::There { mesh: self.clone(), from, number }));
+                    }
+                    Envelope::Return { number, reply } => {
+                        let sender = self.0.calls.borrow_mut().try_remove(number);
+                        sender.expect("a reply belongs to a call that was made").send(reply);
+                    }
+                }
+            }
+            rt.yield_now().await;
+        }
     }
 }

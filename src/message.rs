@@ -426,13 +426,5 @@ pub(crate) enum Core {
     Shard(ShardId),
 }
 
-/// A message on the ring between two executors.
-pub(crate) enum Envelope {
-    /// A call, and the number that its caller gave it.
-    Call(u64, Request),
-    /// The reply to a call, with the number that the caller assigned to the call.
-    Return(u64, Reply),
-}
-
 /// The cluster's metadata, shared by all cores.
 pub(crate) type SharedImage = Arc<Image>;

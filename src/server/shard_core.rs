@@ -51,8 +51,6 @@ pub async fn run(world: World, setup: Setup, id: ShardId, ends: MeshEnds) {
     let mesh = Mesh::start(&rt, ends, move |request, caller| serving.clone().serve(request, caller));
     assert!(core.mesh.set(mesh).is_ok(), "the mesh is started once");
     core.stopped.notified().await;
-    // The answer to Stop must reach the metadata core before this executor's tasks are gone.
-    rt.sleep(limits::LAST_REPLY_WAIT).await;
 }
 
 impl ShardCore {

@@ -5,7 +5,7 @@
 //! *Invariants*: a subscriber sees ascending versions and misses no change. Each subscriber has at most one pending
 //! publication, into which newer ones are merged, so a slow subscriber needs no extra memory and does not delay
 //! publications to the others.
-//! *Not here*: the ring to the other core (mesh).
+//! *Not here*: the queue to the other core (mesh).
 //! *Why* acknowledgements: a request to create a topic is answered only when every shard of this broker knows the
 //! topic, because the client's next request may reach any shard.
 

@@ -168,7 +168,7 @@ impl Config {
     }
 
     pub fn executor_options(&self) -> Options {
-        Options { spin_before_park: self.process.spin_before_park, ..Options::default() }
+        Options { spin_before_park: self.process.spin_before_park }
     }
 
     /// The value of a setting, if the operator gave it or it was derived from other settings; `None` if it has its

@@ -1,99 +1,179 @@
-//! Lets other threads wake tasks of an executor. That takes a system call only if the executor is asleep.
+//! Lets any thread wake a task through its plain [`Waker`]. That takes a system call only if the task's executor is
+//! asleep.
 //!
-//! *Invariants*: no wake-up is lost. Each side sets its own flag before it reads the other side's, with sequential
-//! consistency, so at least one of them sees the other.
+//! *Invariants*: no wake-up is lost. The waking thread queues the waker and then reads `is_asleep`; the executor sets
+//! `is_asleep` and then reads the queue. Each has a fence in between, so at least one of them sees the other.
+//! *Why* an executor rings only at the end of its turn: the other one then wakes once for all messages of that turn,
+//! such as the requests that were read together, or the replies of a flush cycle.
+//! *Why* not glommio's wakers alone: glommio notices a call from another thread only when it looks at its own rings.
 
+use std::cell::{Cell, RefCell};
 use std::fs::File;
-use std::io::{self, Read, Write};
-use std::os::fd::FromRawFd;
-use std::sync::atomic::Ordering::SeqCst;
+use std::future::poll_fn;
+use std::io::{self, Write};
+use std::os::fd::{AsRawFd, FromRawFd, RawFd};
+use std::pin::pin;
+use std::ptr;
+use std::rc::Rc;
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicBool, fence};
-use std::sync::{Arc, OnceLock};
-use std::task::Waker;
+use std::sync::{Arc, mpsc};
+use std::task::{Context, Wake, Waker};
 
-use crate::Reactor;
+use crate::OnDrop;
+
+thread_local! {
+    /// The doorbell of the executor that this thread runs.
+    static OWN: RefCell<Option<Arc<Doorbell>>> = const { RefCell::new(None) };
+    /// Its address, or null. Every wake-up compares it, also while the thread's other variables are destroyed.
+    static OWN_ADDRESS: Cell<*const Doorbell> = const { Cell::new(ptr::null()) };
+    /// The doorbells that this executor rings at the end of its turn.
+    static TO_RING: RefCell<Vec<Arc<Doorbell>>> = const { RefCell::new(Vec::new()) };
+    static HAS_WOKEN: Cell<bool> = const { Cell::new(false) };
+}
 
 struct Doorbell {
-    is_rung: AtomicBool,
+    /// glommio's wakers of the tasks that other threads have woken.
+    woken: mpsc::Sender<Waker>,
     is_asleep: AtomicBool,
     eventfd: File,
 }
 
-/// Wakes one task from any thread. The task always waits on the same executor.
-#[derive(Default)]
-pub(crate) struct Signal {
-    is_awaited: AtomicBool,
-    doorbell: OnceLock<Arc<Doorbell>>,
-}
-
-impl Signal {
-    /// Makes the next [`Signal::raise`] wake `waker`. The caller must check its condition once more afterwards.
-    pub(crate) fn register(self: &Arc<Self>, waker: &Waker) {
-        Reactor::with(|reactor| {
-            let Listeners { doorbell, waiting } = &mut reactor.listeners;
-            let known = self.doorbell.get_or_init(|| doorbell.clone());
-            assert!(Arc::ptr_eq(known, doorbell), "a receiver stays on its executor");
-            waiting.retain(|(signal, _)| !Arc::ptr_eq(signal, self));
-            waiting.push((self.clone(), waker.clone()));
-        });
-        self.is_awaited.store(true, SeqCst);
-        fence(SeqCst);
+impl Doorbell {
+    fn own() -> Arc<Doorbell> {
+        OWN.with_borrow(Clone::clone).expect("this thread is inside Executor::run")
     }
 
-    pub(crate) fn raise(&self) {
+    fn is_own(&self) -> bool {
+        ptr::eq(self, OWN_ADDRESS.get())
+    }
+
+    /// Passes `waker` to its executor, from another thread.
+    fn pass(self: &Arc<Self>, waker: Waker) {
+        if self.woken.send(waker).is_err() {
+            // The executor has ended.
+        } else if OWN_ADDRESS.get().is_null() {
+            self.ring();
+        } else {
+            TO_RING.with_borrow_mut(|doorbells| doorbells.push(self.clone()));
+        }
+    }
+
+    fn ring(&self) {
         fence(SeqCst);
-        if self.is_awaited.swap(false, SeqCst)
-            && let Some(doorbell) = self.doorbell.get()
-        {
-            doorbell.is_rung.store(true, SeqCst);
-            if doorbell.is_asleep.swap(false, SeqCst) {
-                (&doorbell.eventfd).write_all(&1_u64.to_ne_bytes()).expect("an eventfd counts up to 2^64");
-            }
+        if self.is_asleep.load(Relaxed) && self.is_asleep.swap(false, Relaxed) {
+            (&self.eventfd).write_all(&1_u64.to_ne_bytes()).expect("an eventfd counts up to 2^64");
         }
     }
 }
 
-/// An executor's doorbell, and its tasks that wait for signals.
-pub(crate) struct Listeners {
-    doorbell: Arc<Doorbell>,
-    waiting: Vec<(Arc<Signal>, Waker)>,
+impl AsRawFd for Doorbell {
+    fn as_raw_fd(&self) -> RawFd {
+        self.eventfd.as_raw_fd()
+    }
 }
 
-impl Listeners {
-    pub(crate) fn new() -> io::Result<Listeners> {
+/// The waker that a task sees. It calls glommio's waker, always on the task's own thread.
+struct Relay {
+    doorbell: Arc<Doorbell>,
+    waker: Waker,
+}
+
+impl Wake for Relay {
+    fn wake(self: Arc<Self>) {
+        self.wake_by_ref();
+    }
+
+    fn wake_by_ref(self: &Arc<Self>) {
+        if self.doorbell.is_own() {
+            HAS_WOKEN.set(true);
+            self.waker.wake_by_ref();
+        } else {
+            self.doorbell.pass(self.waker.clone());
+        }
+    }
+}
+
+impl Drop for Relay {
+    fn drop(&mut self) {
+        // This may be the last reference to the task, and only the task's own thread can free it.
+        if !self.doorbell.is_own() {
+            self.doorbell.pass(std::mem::replace(&mut self.waker, Waker::noop().clone()));
+        }
+    }
+}
+
+/// Runs the whole of a task with a waker that any thread may call.
+pub(crate) async fn relayed<T>(task: impl Future<Output = T>) -> T {
+    let (mut task, mut relay) = (pin!(task), None);
+    poll_fn(|context| {
+        let new = || Waker::from(Arc::new(Relay { doorbell: Doorbell::own(), waker: context.waker().clone() }));
+        task.as_mut().poll(&mut Context::from_waker(relay.get_or_insert_with(new)))
+    })
+    .await
+}
+
+/// Whether this executor has woken one of its own tasks since the last call.
+pub(crate) fn take_has_woken() -> bool {
+    HAS_WOKEN.replace(false)
+}
+
+/// Rings the doorbells of the executors whose tasks this one has woken since the last call.
+pub(crate) fn ring_others() {
+    TO_RING.with_borrow_mut(|doorbells| doorbells.drain(..).for_each(|doorbell| doorbell.ring()));
+}
+
+/// An executor's side of its doorbell.
+pub(crate) struct Listener {
+    doorbell: Arc<Doorbell>,
+    woken: mpsc::Receiver<Waker>,
+}
+
+impl Listener {
+    pub(crate) fn new() -> io::Result<Listener> {
         // SAFETY: the call takes no memory, and returns a descriptor that nothing else owns.
-        let eventfd = match unsafe { libc::eventfd(0, libc::EFD_CLOEXEC | libc::EFD_NONBLOCK) } {
+        let eventfd = match unsafe { libc::eventfd(0, libc::EFD_CLOEXEC) } {
             ..0 => return Err(io::Error::last_os_error()),
             descriptor => unsafe { File::from_raw_fd(descriptor) },
         };
-        let doorbell = Doorbell { is_rung: false.into(), is_asleep: false.into(), eventfd };
-        Ok(Listeners { doorbell: Arc::new(doorbell), waiting: Vec::new() })
+        let (sender, woken) = mpsc::channel();
+        Ok(Listener { doorbell: Arc::new(Doorbell { woken: sender, is_asleep: false.into(), eventfd }), woken })
     }
 
-    /// Marks the executor as asleep. Returns `false` if a signal is pending: the executor must then stay awake.
+    /// Makes this the doorbell of the calling thread, until the result is dropped.
+    pub(crate) fn install(&self) -> impl Drop + use<> {
+        OWN.set(Some(self.doorbell.clone()));
+        OWN_ADDRESS.set(Arc::as_ptr(&self.doorbell));
+        OnDrop(|| {
+            OWN_ADDRESS.set(ptr::null());
+            OWN.set(None);
+            ring_others();
+        })
+    }
+
+    /// Marks the executor as asleep. Returns `false` if that has woken tasks: the executor must then stay awake.
     pub(crate) fn may_sleep(&self) -> bool {
-        self.doorbell.is_asleep.store(true, SeqCst);
-        !self.doorbell.is_rung.load(SeqCst)
+        self.doorbell.is_asleep.store(true, Relaxed);
+        fence(SeqCst);
+        !self.wake_passed()
     }
 
-    /// Marks the executor as awake, and wakes the tasks that have pending signals. Returns whether any was pending.
-    pub(crate) fn wake_signalled(&mut self) -> bool {
-        self.doorbell.is_asleep.store(false, SeqCst);
-        let has_rung = self.doorbell.is_rung.swap(false, SeqCst);
-        if has_rung {
-            let raised = self.waiting.extract_if(.., |(signal, _)| !signal.is_awaited.load(SeqCst));
-            raised.for_each(|(_, waker)| waker.wake());
-        }
-        has_rung
+    /// Marks the executor as awake, and wakes the tasks that other threads have woken. Returns whether there were any.
+    pub(crate) fn on_awake(&self) -> bool {
+        self.doorbell.is_asleep.store(false, Relaxed);
+        self.wake_passed()
+    }
+
+    fn wake_passed(&self) -> bool {
+        self.woken.try_iter().map(Waker::wake).count() > 0
     }
 }
 
-/// Keeps a poll of the eventfd in the ring, so that a write to it ends the executor's sleep.
+/// Keeps a read of the eventfd in the ring, so that a write to it ends the executor's sleep.
 pub(crate) async fn listen() {
-    let doorbell = Reactor::with(|reactor| reactor.listeners.doorbell.clone());
+    let doorbell = Rc::new(Doorbell::own());
     loop {
-        // After an error of either call, the next round finds the same state.
-        let _ = crate::readable(&doorbell.eventfd).await;
-        let _ = (&doorbell.eventfd).read(&mut [0; 8]);
+        // After an error, the next round finds the same state.
+        let _ = crate::read(&doorbell, vec![0; 8], 0, 0).await;
     }
 }

@@ -1,61 +1,83 @@
 //! Files with direct I/O, and the memory for it. Reads, writes and flushes are in `operation`.
 
+use std::fs::File;
 use std::io;
+use std::mem::zeroed;
 use std::ops::{Deref, DerefMut};
 use std::os::fd::{AsRawFd, RawFd};
+use std::sync::Arc;
 
-use glommio::GlommioError;
-use glommio::io::{DmaBuffer, DmaFile, OpenOptions};
+use glommio::io::DmaBuffer;
 
-use crate::driver::on_glommio;
+use crate::{operation, unblock};
+
+/// The alignment for file systems that state none.
+const SECTOR_BYTES: u32 = 512;
 
 /// A file that is open with O_DIRECT.
-pub struct DirectFile(DmaFile);
+pub struct DirectFile {
+    /// Shared with the jobs of the blocking pool, which may outlive their futures.
+    file: Arc<File>,
+    device: (u32, u32),
+    alignment: u32,
+}
 
 impl DirectFile {
-    /// Opens the file of `descriptor` once more, for direct I/O. Opening by name would look the name up twice, and
-    /// panic if the file was renamed or removed meanwhile.
-    pub async fn reopen(descriptor: &impl AsRawFd, is_writable: bool) -> io::Result<DirectFile> {
-        let path = format!("/proc/self/fd/{}", descriptor.as_raw_fd());
-        awaited(OpenOptions::new().read(true).write(is_writable).dma_open(path)).await.map(DirectFile)
+    /// Switches `file` to direct I/O; fails with EINVAL if its file system has none. May block.
+    pub fn new(file: File) -> io::Result<DirectFile> {
+        let descriptor = file.as_raw_fd();
+        // SAFETY: all zeros are valid values of these structs, and the calls write only to them.
+        let (status, file_system) = unsafe {
+            let (mut status, mut file_system) = (zeroed::<libc::statx>(), zeroed::<libc::statfs>());
+            checked(libc::statx(descriptor, c"".as_ptr(), libc::AT_EMPTY_PATH, libc::STATX_DIOALIGN, &raw mut status))?;
+            checked(libc::fstatfs(descriptor, &raw mut file_system))?;
+            (status, file_system)
+        };
+        // tmpfs has no cache to bypass, and refuses the flag before Linux 6.6.
+        if file_system.f_type != libc::TMPFS_MAGIC {
+            // SAFETY: the call takes no memory.
+            checked(unsafe { libc::fcntl(descriptor, libc::F_SETFL, libc::O_DIRECT) })?;
+        }
+        let device = (status.stx_dev_major, status.stx_dev_minor);
+        Ok(DirectFile { file: Arc::new(file), device, alignment: status.stx_dio_offset_align.max(SECTOR_BYTES) })
     }
 
     /// The major and minor number of the file's device.
     pub fn device(&self) -> (u32, u32) {
-        (self.0.dev_major(), self.0.dev_minor())
+        self.device
     }
 
     /// Positions, lengths and memory must be multiples of this many bytes.
     pub fn alignment(&self) -> u64 {
-        self.0.alignment()
+        self.alignment.into()
     }
 
     pub async fn size(&self) -> io::Result<u64> {
-        awaited(self.0.file_size()).await
+        operation::size(self.file.clone()).await
     }
 
     pub async fn set_size(&self, bytes: u64) -> io::Result<()> {
-        awaited(self.0.truncate(bytes)).await
+        let file = self.file.clone();
+        unblock(move || file.set_len(bytes)).await
     }
 
+    /// Unlike a drop, this never blocks the executor: the last close of a deleted file frees its blocks.
     pub async fn close(self) -> io::Result<()> {
-        awaited(self.0.close()).await
+        match Arc::into_inner(self.file) {
+            Some(file) => operation::close(file.into()).await,
+            None => Ok(()),
+        }
     }
 }
 
 impl AsRawFd for DirectFile {
     fn as_raw_fd(&self) -> RawFd {
-        self.0.as_raw_fd()
+        self.file.as_raw_fd()
     }
 }
 
-/// Returns the system's error if there is one: glommio's message has the path that it was given, such as
-/// /proc/self/fd/12.
-async fn awaited<T>(operation: impl Future<Output = Result<T, GlommioError<()>>>) -> io::Result<T> {
-    on_glommio(operation).await.map_err(|error| match error.raw_os_error() {
-        Some(errno) => io::Error::from_raw_os_error(errno),
-        None => io::Error::other(error.to_string()),
-    })
+fn checked(result: libc::c_int) -> io::Result<()> {
+    if result < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
 }
 
 /// Memory that is aligned for direct I/O.

@@ -6,13 +6,12 @@
 use std::io;
 use std::mem::ManuallyDrop;
 use std::ops::{Deref, DerefMut};
-use std::os::fd::AsRawFd;
+use std::os::fd::{AsRawFd, IntoRawFd, OwnedFd};
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
-use std::time::Duration;
 
-use io_uring::types::{Fd, FsyncFlags, Timespec};
+use io_uring::types::{Fd, FsyncFlags};
 use io_uring::{opcode, squeue};
 
 use crate::Reactor;
@@ -80,11 +79,23 @@ pub async fn poll_io() {
     futures_lite::future::yield_now().await;
 }
 
-/// Begins an operation that completes after `time`.
-pub(crate) fn alarm(time: Duration) -> impl Future {
-    let time = Rc::new(Timespec::from(time));
-    // SAFETY: the operation owns the time.
-    unsafe { Operation::begin(opcode::Timeout::new(Rc::as_ptr(&time)).build(), time) }
+/// The size of a file, in bytes.
+pub(crate) async fn size(file: impl AsRawFd + Unpin + 'static) -> io::Result<u64> {
+    // SAFETY: all zeros are a valid statx.
+    let mut status: Rc<libc::statx> = Rc::new(unsafe { std::mem::zeroed() });
+    let room = std::ptr::from_mut(Rc::get_mut(&mut status).expect("it is new"));
+    let entry = opcode::Statx::new(Fd(file.as_raw_fd()), c"".as_ptr(), room.cast());
+    let entry = entry.flags(libc::AT_EMPTY_PATH).mask(libc::STATX_SIZE);
+    // SAFETY: the operation has the only reference to `status`.
+    let (result, (_, status)) = unsafe { Operation::begin(entry.build(), (file, status)) }.await;
+    result.map(|_| status.stx_size)
+}
+
+/// Closes a file on a worker of the kernel. The descriptor may leak if the future is dropped.
+pub(crate) async fn close(file: OwnedFd) -> io::Result<()> {
+    let entry = opcode::Close::new(Fd(file.into_raw_fd())).build().flags(squeue::Flags::ASYNC);
+    // SAFETY: the operation uses no memory.
+    unsafe { Operation::begin(entry, ()) }.await.0.map(drop)
 }
 
 fn length(bytes: &[u8]) -> u32 {
@@ -101,11 +112,8 @@ impl<T> Operation<T> {
     /// # Safety
     /// `owned` must keep the memory that `entry` points to valid, and in place when `owned` is moved.
     unsafe fn begin(entry: squeue::Entry, owned: T) -> Operation<T> {
-        let id = Reactor::with(|reactor| {
-            reactor.unpark();
-            // SAFETY: `owned` is kept until the operation is complete or abandoned.
-            unsafe { reactor.ring.begin(entry) }
-        });
+        // SAFETY: `owned` is kept until the operation is complete or abandoned.
+        let id = Reactor::with(|reactor| unsafe { reactor.ring.begin(entry) });
         Operation { id, owned: Some(owned) }
     }
 }
@@ -124,9 +132,6 @@ impl<T> Drop for Operation<T> {
     fn drop(&mut self) {
         // Without a reactor, the memory leaks: the kernel may still use it.
         let Some(owned) = self.owned.take().map(ManuallyDrop::new) else { return };
-        Reactor::if_running(|reactor| {
-            reactor.ring.abandon(self.id, Box::new(ManuallyDrop::into_inner(owned)));
-            reactor.unpark();
-        });
+        Reactor::if_running(|reactor| reactor.ring.abandon(self.id, Box::new(ManuallyDrop::into_inner(owned))));
     }
 }

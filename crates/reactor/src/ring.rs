@@ -6,7 +6,6 @@
 use std::any::Any;
 use std::collections::VecDeque;
 use std::io;
-use std::os::fd::{AsRawFd, RawFd};
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
@@ -24,7 +23,7 @@ pub(crate) struct Ring {
     uring: IoUring,
     queued: VecDeque<squeue::Entry>,
     operations: HashMap<u64, State>,
-    pub(crate) last_id: u64,
+    last_id: u64,
 }
 
 enum State {
@@ -41,11 +40,6 @@ impl Ring {
         builder.setup_coop_taskrun().setup_taskrun_flag().setup_submit_all().setup_cqsize(COMPLETIONS);
         let uring = builder.build(SUBMISSIONS)?;
         Ok(Ring { uring, queued: VecDeque::new(), operations: HashMap::new(), last_id: CANCELLATION })
-    }
-
-    /// A descriptor that is readable while there are completions.
-    pub(crate) fn descriptor(&self) -> RawFd {
-        self.uring.as_raw_fd()
     }
 
     /// Queues an operation, and returns its id.
@@ -80,10 +74,6 @@ impl Ring {
             self.operations.insert(id, State::Abandoned(owned));
             self.queued.push_back(opcode::AsyncCancel::new(id).build().user_data(CANCELLATION));
         }
-    }
-
-    pub(crate) fn is_all_submitted(&mut self) -> bool {
-        self.queued.is_empty() && self.uring.submission().is_empty()
     }
 
     /// Submits the queued operations, and waits up to `timeout` for a completion.

@@ -1,4 +1,4 @@
-//! Tests on real executors. Their preempt timer is a minute, so a lost wake-up makes a test hang.
+//! Tests on real executors. Nothing else wakes them, so a lost wake-up makes a test hang.
 
 use std::cell::Cell;
 use std::io::Write;
@@ -6,22 +6,23 @@ use std::os::unix::net::UnixStream;
 use std::pin::pin;
 use std::rc::Rc;
 use std::thread;
-use std::time::Instant;
 
-use futures_lite::future::{poll_once, yield_now};
+use futures_channel::mpsc::unbounded;
+use futures_lite::StreamExt;
+use futures_lite::future::poll_once;
 
-use super::channel::{Offer, bounded};
-use super::driver::LINGER;
 use super::*;
 
-/// Pauses that find an executor running, blocked in the ring, about to park, and parked.
+const MS: Duration = Duration::from_millis(1);
+
+/// Pauses that find an executor running, about to sleep, and asleep.
 fn pauses() -> impl Iterator<Item = Duration> {
-    (0..10).flat_map(|_| [Duration::ZERO, LINGER / 10, LINGER, 3 * LINGER])
+    (0..20).flat_map(|_| [Duration::ZERO, MS / 50, MS])
 }
 
 #[test]
-fn sockets_and_channels_wake_an_executor_in_every_state() {
-    let ((mut peer, socket), (sender, receiver)) = (UnixStream::pair().unwrap(), bounded(1));
+fn sockets_and_wakers_wake_an_executor_in_every_state() {
+    let ((mut peer, socket), (sender, mut receiver)) = (UnixStream::pair().unwrap(), unbounded());
     let (seen, has_seen) = std::sync::mpsc::channel();
     let other = thread::spawn(move || {
         for pause in pauses() {
@@ -29,7 +30,7 @@ fn sockets_and_channels_wake_an_executor_in_every_state() {
             peer.write_all(b"x").unwrap();
             has_seen.recv().unwrap();
             thread::sleep(pause);
-            assert!(matches!(sender.offer(pause), Offer::Taken));
+            sender.unbounded_send(pause).unwrap();
             has_seen.recv().unwrap();
         }
     });
@@ -39,28 +40,29 @@ fn sockets_and_channels_wake_an_executor_in_every_state() {
             readable(&socket).await.unwrap();
             assert_eq!(read(&socket, vec![0; 2], 1, 0).await.unwrap(), (b"\0x".to_vec(), 1));
             seen.send(()).unwrap();
-            assert_eq!(receiver.recv().await, Some(pause));
+            assert_eq!(receiver.next().await, Some(pause));
             seen.send(()).unwrap();
         }
-        assert_eq!(receiver.recv().await, None);
+        assert_eq!(receiver.next().await, None);
     });
     other.join().unwrap();
 }
 
+/// The last wake-up is that of an executor that ends.
 #[test]
 fn two_executors_that_take_turns_lose_no_wake_up() {
-    let ((ask, asked), (answer, answered)) = (bounded(1), bounded(1));
+    let ((ask, mut asked), (answer, mut answered)) = (unbounded(), unbounded());
     let other = thread::spawn(move || {
         block_on(async {
-            while let Some(number) = asked.recv().await {
-                answer.offer(number);
+            while let Some(number) = asked.next().await {
+                answer.unbounded_send(number).unwrap();
             }
         });
     });
     block_on(async move {
         for number in 0..5_000 {
-            ask.offer(number);
-            assert_eq!(answered.recv().await, Some(number));
+            ask.unbounded_send(number).unwrap();
+            assert_eq!(answered.next().await, Some(number));
         }
     });
     other.join().unwrap();
@@ -73,7 +75,7 @@ fn an_earlier_timer_overtakes_a_later_one_in_every_state() {
             let mut late = pin!(sleep(Duration::MAX));
             for pause in pauses() {
                 assert!(poll_once(&mut late).await.is_none());
-                // The driver is parked during this, with an alarm for the late timer.
+                // The driver sleeps during this, at most until the late timer.
                 unblock(move || thread::sleep(pause)).await;
                 let begun = Instant::now();
                 sleep(pause).await;
@@ -84,31 +86,19 @@ fn an_earlier_timer_overtakes_a_later_one_in_every_state() {
     });
 }
 
-/// This pins what `let_others_run` assumes about glommio's statistics.
+/// This pins what `let_others_run` assumes about glommio's order of tasks. No event would end a sleep here.
 #[test]
-fn a_busy_executor_avoids_glommios_rings_and_never_blocks_with_runnable_tasks() {
+fn an_executor_never_sleeps_with_runnable_tasks() {
+    async fn chain(depth: usize) {
+        yield_now().await;
+        if depth > 0 {
+            spawn(Box::pin(chain(depth - 1))).await;
+        }
+    }
     block_on(async {
-        let mut times = Vec::new();
         for round in 0..200 {
             poll_io().await;
-            let begun = Instant::now();
-            for _ in 0..round % 20 {
-                spawn(yield_now()).await;
-            }
-            times.push(begun.elapsed());
-        }
-        times.sort();
-        assert!(times[150] < LINGER, "{times:?}");
-        // The driver blocks for a sleep, so it needs no alarm. A descheduled thread may need a few attempts.
-        let begun = || Reactor::with(|reactor| reactor.ring.last_id);
-        for attempt in 1.. {
-            poll_io().await;
-            let before = begun();
-            sleep(LINGER / 5).await;
-            if begun() == before {
-                break;
-            }
-            assert!(attempt < 100, "the driver always parks");
+            chain(round % 20).await;
         }
     });
 }
@@ -120,7 +110,7 @@ fn a_task_that_only_yields_does_not_starve_io() {
         let done = is_done.clone();
         let _task = spawn(async move {
             poll_io().await;
-            sleep(LINGER).await;
+            sleep(MS).await;
             done.set(true);
         });
         while !is_done.get() {
@@ -161,12 +151,17 @@ fn a_dropped_operation_keeps_what_it_owns_until_it_is_cancelled() {
 }
 
 #[test]
-fn a_parked_driver_rests_after_a_task_has_woken_it() {
+fn an_idle_executor_sleeps_once_until_its_next_event() {
+    fn sleeps() -> i64 {
+        // SAFETY: all zeros are a valid rusage, and the call writes only to it.
+        let mut usage: libc::rusage = unsafe { std::mem::zeroed() };
+        assert_eq!(unsafe { libc::getrusage(libc::RUSAGE_THREAD, &raw mut usage) }, 0);
+        usage.ru_nvcsw
+    }
     block_on(async {
-        unblock(|| thread::sleep(3 * LINGER)).await;
-        sleep(20 * LINGER).await;
-        // The driver begins an alarm each time that it parks.
-        let begun = Reactor::with(|reactor| reactor.ring.last_id);
-        assert!(begun < 10, "{begun} operations");
+        let before = sleeps();
+        unblock(|| thread::sleep(50 * MS)).await;
+        sleep(50 * MS).await;
+        assert!((1..8).contains(&(sleeps() - before)), "{} sleeps", sleeps() - before);
     });
 }

@@ -6,10 +6,7 @@ use std::future::poll_fn;
 use std::task::{Poll, Waker};
 use std::time::{Duration, Instant};
 
-use crate::{OnDrop, Reactor};
-
-/// Longer sleeps are cut to this, so that their deadlines do not overflow.
-const FOREVER: Duration = Duration::from_secs(100 * 365 * 86_400);
+use crate::{FOREVER, OnDrop, Reactor};
 
 #[derive(Default)]
 pub(crate) struct Timers {
@@ -35,7 +32,6 @@ impl Timers {
 pub async fn sleep(time: Duration) {
     let deadline = Instant::now() + time.min(FOREVER);
     let key = Reactor::with(|reactor| {
-        reactor.unpark();
         reactor.timers.last_number += 1;
         (deadline, reactor.timers.last_number)
     });

@@ -1,14 +1,13 @@
-//! Executors, clock, sleep, randomness and channels between executors, real (`reactor`) or simulated.
+//! Executors, clock, sleep and randomness, real (`reactor`) or simulated.
 //!
 //! *Which core*: any executor; an [`Rt`] belongs to the executor that created it.
-//! *Invariants*: every task of a broker is spawned here, so that a panic ends the process and the watchdog sees all
-//! work. Simulated code never uses a real clock, thread or random number.
+//! *Invariants*: any thread may call a task's waker, so ordinary channels work between executors. Simulated code never
+//! uses a real clock, thread or random number.
 //! *Not here*: disks (`storage::disk`), sockets (`net::stream`).
 //! *Why*: the same code runs in production and in the simulator, where one seed replays a whole cluster on one thread.
 
 #![allow(clippy::disallowed_methods, reason = "this is the interface to the real system")]
 
-mod channel;
 pub mod local;
 mod memory;
 mod process;
@@ -22,11 +21,8 @@ use std::pin::Pin;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use model::Monotonic;
-use reactor::watchdog;
 use uuid::Uuid;
 
-pub use channel::Receiver;
-pub use channel::{Sender, channel};
 pub use process::block_stop_signals;
 pub use process::{allowed_cpus, usable_processors, wait_for_stop_signal};
 pub use start::{ExecutorSpec, Main, Options, run_alone, start};
@@ -74,7 +70,7 @@ impl Rt {
                     futures_lite::future::yield_now().await;
                     task.await;
                 };
-                drop(reactor::spawn(watchdog::observed(later)));
+                drop(reactor::spawn(later));
             }
             Rt::Sim(sim) => sim.spawn(task),
         }
@@ -114,7 +110,7 @@ impl Rt {
         }
     }
 
-    /// Lets other tasks run if this task has used up its time slice. Does nothing until the preempt timer has fired.
+    /// Lets other tasks run if the executor has not looked for events for a while.
     pub async fn yield_if_needed(&self) {
         match self {
             Rt::Ring => reactor::yield_if_needed().await,

@@ -6,7 +6,6 @@
 //! dropped, and nothing runs on it again.
 //! *Why random order*: the order on a real executor depends on the kernel, so the code must be correct in every order.
 
-pub(crate) mod ring;
 mod task;
 mod time;
 

@@ -2,8 +2,7 @@
 //!
 //! *Which core*: the main thread starts and joins the executors; each runs its `main`.
 //! *Invariants*: a warm-up executor comes first, because the first executor of a process permanently gets a kernel
-//! worker pool of one thread. Every executor is under the watchdog. Either all executors run, or none of them has
-//! started its work.
+//! worker pool of one thread. Either all executors run, or none of them has started its work.
 //! *Why our own pinning*: glommio's placement reads the machine's topology and panics if there is none. It would also
 //! pin the workers of the kernel and of the blocking pool to the same processor. A thread that binds itself avoids
 //! both.
@@ -12,16 +11,13 @@ use std::future::Future;
 use std::io;
 use std::pin::Pin;
 use std::sync::mpsc;
+use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use reactor::watchdog::{self, Registration, Watchdog};
-use reactor::{ExecutorOptions, ExecutorThread};
+use reactor::Executor;
 
 use super::process::{self, Limits, allowed_cpus};
 use super::{Rt, process_start};
-
-/// Threads per executor, for [`Rt::unblock`] and for file operations that io_uring lacks.
-const BLOCKING_THREADS: usize = 2;
 
 /// The function that an executor runs. When its future ends, so does the executor.
 pub type Main = Box<dyn FnOnce(Rt) -> Pin<Box<dyn Future<Output = ()>>> + Send>;
@@ -35,19 +31,10 @@ pub struct ExecutorSpec {
     pub main: Main,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub struct Options {
-    /// How often glommio looks at its own rings while the executor is busy; also the time slice of a long task.
-    /// A slice of 100 us gains no rate, and costs up to a quarter more CPU time.
-    pub preempt_timer: Duration,
     /// How long a pinned executor polls for work before it sleeps; zero: not at all.
     pub spin_before_park: Duration,
-}
-
-impl Default for Options {
-    fn default() -> Options {
-        Options { preempt_timer: Duration::from_millis(5), spin_before_park: Duration::ZERO }
-    }
 }
 
 /// Why executors did not start.
@@ -107,21 +94,19 @@ impl StartError {
 }
 
 pub struct Executors {
-    running: Vec<(String, ExecutorThread)>,
-    watchdog: Watchdog,
+    running: Vec<(String, JoinHandle<()>)>,
 }
 
 impl Executors {
     /// Waits until the `main` of every executor has returned.
     pub fn join(self) {
         for (name, thread) in self.running {
-            if let Err(error) = thread.join() {
+            if thread.join().is_err() {
                 // Unreachable in practice: the panic hook has ended the process.
-                eprintln!("FATAL: executor {name} ended: {error}");
+                eprintln!("FATAL: executor {name} panicked");
                 std::process::exit(process::PANIC_EXIT_CODE);
             }
         }
-        self.watchdog.end();
     }
 }
 
@@ -144,11 +129,7 @@ pub fn start(specs: Vec<ExecutorSpec>, options: &Options) -> Result<Executors, S
         other => other,
     })?;
 
-    let (watchdog, registrations) = Watchdog::start(specs.len()).map_err(StartError::Thread)?;
-    let mut begun = Vec::with_capacity(specs.len());
-    for (spec, registration) in specs.into_iter().zip(registrations) {
-        begun.push(begin(spec, registration, options)?);
-    }
+    let begun = specs.into_iter().map(|spec| begin(spec, options)).collect::<Result<Vec<_>, _>>()?;
     let mut ready = Vec::with_capacity(begun.len());
     for executor in begun {
         let name = executor.name.clone();
@@ -163,29 +144,25 @@ pub fn start(specs: Vec<ExecutorSpec>, options: &Options) -> Result<Executors, S
             (executor.name, executor.thread)
         })
         .collect();
-    Ok(Executors { running, watchdog })
+    Ok(Executors { running })
 }
 
 /// An executor whose thread has started but which is not running its `main` yet.
 struct Begun {
     name: String,
-    thread: ExecutorThread,
-    is_ready: mpsc::Receiver<()>,
+    thread: JoinHandle<()>,
+    is_ready: mpsc::Receiver<io::Result<()>>,
     go: mpsc::Sender<()>,
 }
 
 impl Begun {
     /// Waits until the executor's rings are set up. Returns an error if that fails.
     fn ready(self) -> io::Result<Begun> {
-        if self.thread.first_message(&self.is_ready).is_some() {
-            return Ok(self);
-        }
-        self.thread.join()?;
-        Err(io::Error::other("it ended at once"))
+        self.is_ready.recv().map_err(|_| io::Error::other("its thread panicked"))?.map(|()| self)
     }
 }
 
-fn begin(spec: ExecutorSpec, registration: Registration, options: &Options) -> Result<Begun, StartError> {
+fn begin(spec: ExecutorSpec, options: &Options) -> Result<Begun, StartError> {
     let ExecutorSpec { name, placement, main } = spec;
     let pinned = placement.filter(|cpu| allowed_cpus().contains(cpu));
     if placement != pinned {
@@ -194,42 +171,36 @@ fn begin(spec: ExecutorSpec, registration: Registration, options: &Options) -> R
     let static_name: &'static str = Box::leak(name.clone().into_boxed_str());
     let (ready, is_ready) = mpsc::channel();
     let (go, gone) = mpsc::channel();
-    let main = move || async move {
+    let spin = if pinned.is_some() { options.spin_before_park } else { Duration::ZERO };
+    let run = move || {
+        let executor = match Executor::new() {
+            Ok(executor) => executor,
+            Err(error) => return drop(ready.send(Err(error))),
+        };
         process::set_executor_name(static_name);
         if let Some(cpu) = pinned
             && let Err(error) = process::pin_thread(cpu)
         {
             tracing::warn!(executor = static_name, cpu, %error, "cannot pin: running unpinned");
         }
-        let _ = ready.send(());
-        // Blocks this executor, which has nothing else to do yet. An error means that another executor failed, so none
-        // starts its work.
+        let _ = ready.send(Ok(()));
+        // An error means that another executor failed, so none starts its work.
         if gone.recv().is_ok() {
-            drop(reactor::spawn(registration.take().await));
-            watchdog::observed(main(Rt::Ring)).await;
+            executor.run(spin, async move { main(Rt::Ring).await });
         }
     };
-    let spin = if pinned.is_some() { options.spin_before_park } else { Duration::ZERO };
-    let options = ExecutorOptions { preempt_timer: options.preempt_timer, blocking_threads: BLOCKING_THREADS, spin };
-    let thread = ExecutorThread::start(&name, options, main).map_err(StartError::Thread)?;
+    let thread = thread::Builder::new().name(name.clone()).spawn(run).map_err(StartError::Thread)?;
     Ok(Begun { name, thread, is_ready, go })
 }
 
-/// Runs a throwaway executor, so that none of the broker's executors is the first in the process (see the module
+/// Creates a throwaway executor, so that none of the broker's executors is the first in the process (see the module
 /// documentation). Also checks that io_uring works at all.
 fn warm_up() -> Result<(), StartError> {
     static DONE: std::sync::Mutex<bool> = std::sync::Mutex::new(false);
     let mut done = DONE.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
     if !*done {
-        let (ran, has_run) = mpsc::channel();
-        let main = move || async move {
-            let _ = ran.send(());
-        };
-        let options =
-            ExecutorOptions { preempt_timer: Duration::from_millis(100), blocking_threads: 1, spin: Duration::ZERO };
-        let thread = ExecutorThread::start("warm-up", options, main).map_err(StartError::Thread)?;
-        let _ = thread.first_message(&has_run);
-        thread.join().map_err(StartError::IoUring)?;
+        let thread = thread::Builder::new().spawn(|| Executor::new().map(drop)).map_err(StartError::Thread)?;
+        thread.join().unwrap_or_else(|_| Err(io::Error::other("its thread panicked"))).map_err(StartError::IoUring)?;
         *done = true;
     }
     Ok(())

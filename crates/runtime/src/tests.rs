@@ -40,48 +40,6 @@ fn tasks_sleep_yield_and_unblock_on_a_real_executor() {
 }
 
 #[test]
-fn items_cross_executors_in_order_and_the_end_is_seen() {
-    let (mut sender, mut receiver) = channel::<u64>(64);
-    let (result, results) = mpsc::channel();
-    let sending = main_of(move |rt| async move {
-        sender.connect(&rt).await;
-        for number in 0..20_000 {
-            sender.send(number).await.expect("the receiver lives");
-        }
-    });
-    let receiving = main_of(move |rt| async move {
-        receiver.connect(&rt).await;
-        let mut expected = 0;
-        while let Some(number) = receiver.recv().await {
-            assert_eq!(number, expected);
-            expected += 1;
-        }
-        result.send(expected).expect("it listens");
-    });
-    let specs = vec![spec("sending", sending), spec("receiving", receiving)];
-    start(specs, &Options::default()).expect("io_uring works here").join();
-    assert_eq!(results.recv(), Ok(20_000));
-}
-
-#[test]
-fn a_sender_learns_that_the_receiving_executor_is_gone() {
-    let (mut sender, mut receiver) = channel::<u64>(4);
-    let (result, results) = mpsc::channel();
-    let sending = main_of(move |rt| async move {
-        sender.connect(&rt).await;
-        while sender.send(7).await.is_ok() {}
-        result.send(sender.try_send(8)).expect("it listens");
-    });
-    let receiving = main_of(move |rt| async move {
-        receiver.connect(&rt).await;
-        assert_eq!(receiver.recv().await, Some(7));
-    });
-    let specs = vec![spec("sending", sending), spec("receiving", receiving)];
-    start(specs, &Options::default()).expect("io_uring works here").join();
-    assert_eq!(results.recv(), Ok(Err(8)));
-}
-
-#[test]
 fn a_raised_flag_ends_waiting_executors() {
     let (stop, flag) = stop_pair();
     let waiting = main_of(move |rt| async move {
@@ -107,18 +65,6 @@ fn pinning_to_a_processor_that_is_not_ours_runs_unpinned() {
             Some(4000) => assert_eq!(cpus, allowed_cpus()),
             _ => assert_eq!(cpus, [placement.expect("there is a processor")]),
         }
-    }
-}
-
-/// With such a short preempt timer, each executor is preempted before it has polled any task.
-#[test]
-fn an_executor_that_parks_before_its_first_task_starts_all_the_same() {
-    let options = Options { preempt_timer: Duration::from_micros(20), ..Options::default() };
-    for number in 0..20 {
-        let (result, results) = mpsc::channel();
-        let main = main_of(move |_| async move { result.send(number).expect("it listens") });
-        start(vec![spec("parked", main)], &options).expect("io_uring works here").join();
-        assert_eq!(results.recv(), Ok(number));
     }
 }
 

@@ -61,21 +61,18 @@ impl RingFile {
     }
 }
 
-/// Opens the file by name on the blocking pool, then reopens it for direct I/O through that descriptor.
 pub(super) async fn open(path: PathBuf, mode: OpenMode) -> Result<RingFile, DiskError> {
     detached(async move {
-        let named = {
+        let opened = {
             let path = path.clone();
             blocking(move || {
                 let file = open_by_name(&path, mode)?;
-                FsyncCovers::of(&file).map(|covers| (file, covers))
+                FsyncCovers::of(&file).map(|covers| (DirectFile::new(file), covers))
             })
             .await
         };
-        let (named, fsync_covers) = named.map_err(|error| DiskError::from_io("open", &path, &error))?;
-        let opened = DirectFile::reopen(&named, mode != OpenMode::Read).await;
-        let file = opened.map_err(|error| match error.raw_os_error() {
-            // The kernel has just accepted the same flags without O_DIRECT.
+        let (direct, fsync_covers) = opened.map_err(|error| DiskError::from_io("open", &path, &error))?;
+        let file = direct.map_err(|error| match error.raw_os_error() {
             Some(libc::EINVAL) => DiskError::new("open", &path, DiskErrorReason::Io(NO_DIRECT_IO.to_owned())),
             _ => DiskError::from_io("open", &path, &error),
         })?;

@@ -32,6 +32,13 @@ fn eight_shards_with_512_mib_accept_more_records_than_fit_in_memory() {
 }
 
 #[test]
+fn the_memory_of_an_empty_broker_is_linear_in_its_shards() {
+    let broker = Broker::start_with(Options::default().shards(63));
+    let mib = broker.resident_bytes() >> 20;
+    assert!(mib < 63 * 4, "{mib} MiB");
+}
+
+#[test]
 fn the_request_memory_limit_follows_queued_max_request_bytes() {
     const SMALL_REQUESTS: f64 = (2 * 32 * MIB) as f64;
     let broker = Broker::start_with(Options::with(&["queued.max.request.bytes=20000000"]).shards(2));

@@ -2,7 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 
-use super::super::{channel, stop_pair};
+use super::super::stop_pair;
 use super::*;
 
 /// Runs the simulation until nothing is left to do, or until `until_ns`.
@@ -183,67 +183,6 @@ fn a_stalled_executor_runs_nothing_until_it_goes_on() {
     rt.spawn(async move { ran_at2.set(Some(rt2.now().0)) });
     drive(&runtime, u64::MAX);
     assert_eq!(ran_at.get(), Some(7_000));
-}
-
-#[test]
-fn a_ring_between_simulated_executors_is_bounded_ordered_and_closes() {
-    for seed in 0..50 {
-        let runtime = SimRuntime::new(seed);
-        let (_, one) = runtime.new_executor("one");
-        let (_, two) = runtime.new_executor("two");
-        let (mut sender, mut receiver) = channel::<u32>(4);
-        let got = Rc::new(RefCell::new(Vec::new()));
-        let (rt, longest) = (one.clone(), Rc::new(Cell::new(0)));
-        let longest2 = longest.clone();
-        one.spawn(async move {
-            sender.connect(&rt).await;
-            for number in 0..100 {
-                sender.send(number).await.expect("the receiver lives");
-                let mut full = 0;
-                while sender.try_send(number).is_ok() {
-                    full += 1;
-                }
-                longest2.set(longest2.get().max(full));
-            }
-        });
-        let (rt, got2) = (two.clone(), got.clone());
-        two.spawn(async move {
-            receiver.connect(&rt).await;
-            while let Some(number) = receiver.recv().await {
-                got2.borrow_mut().push(number);
-            }
-        });
-        drive(&runtime, u64::MAX);
-        let mut got = got.take();
-        assert!(longest.get() <= 3 && got.is_sorted());
-        got.dedup();
-        assert_eq!(got, (0..100).collect::<Vec<_>>());
-    }
-}
-
-#[test]
-fn killing_one_end_of_a_ring_is_seen_by_the_other() {
-    let runtime = SimRuntime::new(5);
-    let (victim, one) = runtime.new_executor("one");
-    let (_, two) = runtime.new_executor("two");
-    let (mut sender, mut receiver) = channel::<u32>(4);
-    let rt = one.clone();
-    one.spawn(async move {
-        sender.connect(&rt).await;
-        rt.sleep(Duration::from_secs(1)).await;
-    });
-    let ended = Rc::new(Cell::new(false));
-    let (rt, ended2) = (two.clone(), ended.clone());
-    two.spawn(async move {
-        receiver.connect(&rt).await;
-        assert_eq!(receiver.recv().await, None);
-        ended2.set(true);
-    });
-    runtime.run_ready();
-    assert!(!ended.get());
-    runtime.kill_executor(victim);
-    runtime.run_ready();
-    assert!(ended.get());
 }
 
 #[test]

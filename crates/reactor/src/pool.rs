@@ -1,0 +1,35 @@
+//! The blocking pool: an executor's threads for long computations, and for system calls that the ring lacks.
+//!
+//! *Invariants*: jobs begin in order. A job that was queued runs, even if its future is dropped.
+
+use std::{io, thread};
+
+use crossbeam_channel::Sender;
+use futures_channel::oneshot;
+
+use crate::Reactor;
+
+const THREADS: usize = 2;
+
+type Job = Box<dyn FnOnce() + Send>;
+
+/// Its threads end once it is dropped and its jobs are done.
+pub(crate) struct Pool(Sender<Job>);
+
+impl Pool {
+    pub(crate) fn start() -> io::Result<Pool> {
+        let (sender, jobs) = crossbeam_channel::unbounded::<Job>();
+        for jobs in std::iter::repeat_n(jobs, THREADS) {
+            thread::Builder::new().spawn(move || jobs.iter().for_each(|job| job()))?;
+        }
+        Ok(Pool(sender))
+    }
+}
+
+/// Runs `work` on the executor's blocking pool. If it panics, so does the caller.
+pub async fn unblock<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    let (sender, outcome) = oneshot::channel();
+    let job = Box::new(move || drop(sender.send(work())));
+    Reactor::with(|reactor| reactor.pool.0.send(job)).expect("the pool has threads");
+    outcome.await.expect("the job does not panic")
+}
