@@ -8,6 +8,7 @@
 mod batch_checks;
 mod producer_ids;
 
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -81,7 +82,7 @@ impl Broker {
         if shard == self.shard.cx.id {
             return Ok(self.shard.reads.fetch(call).await);
         }
-        self.mesh.call(Core::Shard(shard), call).await
+        self.ask(shard, call).await
     }
 
     /// Calls a shard, which may be this one. Calls keep their order: when this returns, the call has begun here, or is
@@ -92,6 +93,7 @@ impl Broker {
             self.shard.serve(call.into_request(), caller);
             return reply;
         }
+        self.metrics.cross_shard_call();
         self.mesh.call(Core::Shard(shard), call)
     }
 
@@ -119,19 +121,14 @@ impl Broker {
     ) -> Result<Vec<O>, Stopping> {
         let mut slots: Vec<Option<O>> = Vec::new();
         slots.resize_with(parts.len(), || None);
-        let mut by_shard: Vec<(Vec<usize>, Vec<P>)> = Vec::new();
-        by_shard.resize_with(self.shards, Default::default);
+        let mut by_shard = BTreeMap::<ShardId, (Vec<usize>, Vec<P>)>::new();
         for (slot, (partition, part)) in parts.into_iter().enumerate() {
-            let (indices, of_shard) = &mut by_shard[self.shard_of(partition).0];
+            let (indices, of_shard) = by_shard.entry(self.shard_of(partition)).or_default();
             indices.push(slot);
             of_shard.push(part);
         }
-        let (indices, calls): (Vec<_>, Vec<_>) = by_shard
-            .into_iter()
-            .enumerate()
-            .filter(|(_, (indices, _))| !indices.is_empty())
-            .map(|(shard, (indices, parts))| (indices, self.ask(ShardId(shard), call(parts))))
-            .unzip();
+        let (indices, calls): (Vec<_>, Vec<_>) =
+            by_shard.into_iter().map(|(shard, (indices, parts))| (indices, self.ask(shard, call(parts)))).unzip();
         for (indices, reply) in indices.into_iter().zip(join_all(calls).await) {
             for (slot, outcome) in indices.into_iter().zip(reply?) {
                 slots[slot] = Some(outcome);

@@ -7,6 +7,7 @@
 //! partitions each time, and a session epoch above 0, which continues a session, is refused.
 //! *Not here*: what may be read (`replication`), reading it (`shard::reads`).
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -182,14 +183,12 @@ async fn watch(
     missing: usize,
     deadline: Monotonic,
 ) -> Result<(), Stopping> {
-    let mut by_shard: Vec<Vec<(PartitionId, i64)>> = vec![Vec::new(); broker.shards];
-    ends.into_iter().for_each(|end| by_shard[broker.shard_of(end.0).0].push(end));
-    let share = missing.div_ceil(by_shard.iter().filter(|parts| !parts.is_empty()).count().max(1));
+    let mut by_shard = BTreeMap::<ShardId, Vec<(PartitionId, i64)>>::new();
+    ends.into_iter().for_each(|end| by_shard.entry(broker.shard_of(end.0)).or_default().push(end));
+    let share = missing.div_ceil(by_shard.len().max(1));
     let mut watches: FuturesUnordered<_> = by_shard
         .into_iter()
-        .enumerate()
-        .filter(|(_, parts)| !parts.is_empty())
-        .map(|(shard, parts)| broker.ask(ShardId(shard), ShardWatch { parts, bytes_min: share, deadline }))
+        .map(|(shard, parts)| broker.ask(shard, ShardWatch { parts, bytes_min: share, deadline }))
         .collect();
     or(async { watches.next().await.map_or(Err(Stopping), |reply| reply.map(|_| ())) }, async {
         broker.rt.sleep(deadline.since(broker.rt.now())).await;

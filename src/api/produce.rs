@@ -6,6 +6,7 @@
 //! *Versions*: 3 to 13. 13 names topics by id (KIP-516).
 //! *Not here*: acks and offsets (`shard::replicas`), the order of responses (`connection`).
 
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::Pin;
 use std::rc::Rc;
@@ -41,6 +42,9 @@ const LEADER_HINTS_SINCE: i16 = 10;
 pub(crate) struct Pending {
     broker: Rc<Broker>,
     header: Header,
+    /// With acks=0 there is no response. The request waits all the same, so that it holds its memory while its batches
+    /// are queued for other shards.
+    acks: Acks,
     response: ProduceResponse,
     calls: Vec<ShardCall>,
 }
@@ -87,7 +91,7 @@ impl Refusal {
 
 /// Checks the batches and hands them to their shards.
 pub(super) async fn start(context: RequestContext, request: ProduceRequest) -> Result<super::Pending, Close> {
-    let RequestContext { broker, header, .. } = context;
+    let RequestContext { broker, session, header, .. } = context;
     let received = broker.rt.now();
     let parts: usize = request.topic_data.iter().map(|topic| topic.partition_data.len()).sum();
     if parts > limits::PRODUCE_PARTS_MAX {
@@ -99,8 +103,7 @@ pub(super) async fn start(context: RequestContext, request: ProduceRequest) -> R
         -1 => Some(Acks::All),
         _ => None,
     };
-    let mut by_shard: Vec<ShardParts> = Vec::new();
-    by_shard.resize_with(broker.shards, ShardParts::default);
+    let mut by_shard = BTreeMap::<ShardId, ShardParts>::new();
     let mut response = ProduceResponse::default();
     let mut refused = false;
     let mut slice = TimeSlice::new(&broker.rt, received);
@@ -128,7 +131,7 @@ pub(super) async fn start(context: RequestContext, request: ProduceRequest) -> R
             };
             match checked {
                 Ok(part) => {
-                    let target = &mut by_shard[broker.shard_of(part.partition).0];
+                    let target = by_shard.entry(broker.shard_of(part.partition)).or_default();
                     target.slots.push(slot);
                     target.parts.push(part);
                 }
@@ -144,21 +147,18 @@ pub(super) async fn start(context: RequestContext, request: ProduceRequest) -> R
     }
     let acks = acks.unwrap_or(Acks::Leader);
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
-    let mut calls = Vec::with_capacity(1);
-    for (shard, ShardParts { slots, parts }) in by_shard.into_iter().enumerate() {
-        if !parts.is_empty() {
-            let call = ShardProduce { acks, deadline: received.after(timeout), received, parts };
-            calls.push(ShardCall { slots, call: broker.ask(ShardId(shard), call) });
+    let mut calls = Vec::with_capacity(by_shard.len());
+    for (shard, ShardParts { slots, parts }) in by_shard {
+        if shard != broker.shard.cx.id {
+            session.on_remote_produce();
         }
+        let call = ShardProduce { acks, deadline: received.after(timeout), received, parts };
+        calls.push(ShardCall { slots, call: broker.ask(shard, call) });
     }
-    if acks == Acks::None {
-        return if refused {
-            Err(Close::RefusedWithoutAcks)
-        } else {
-            Ok(super::Pending::Ready(EncodedResponse::default()))
-        };
+    if acks == Acks::None && refused {
+        return Err(Close::RefusedWithoutAcks);
     }
-    Ok(super::Pending::Produce(Pending { broker, header, response, calls }))
+    Ok(super::Pending::Produce(Pending { broker, header, acks, response, calls }))
 }
 
 fn locate<'a>(
@@ -221,6 +221,9 @@ impl Pending {
                 fill(self.header, &mut self.response.responses[*topic].partition_responses[*partition], outcome);
             }
             self.calls.pop();
+        }
+        if self.acks == Acks::None {
+            return Poll::Ready(Ok(EncodedResponse::default()));
         }
         if self.header.version >= LEADER_HINTS_SINCE {
             self.hint_at_leaders();

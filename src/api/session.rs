@@ -1,6 +1,6 @@
 //! What is known about the client of a connection, for its requests and for log lines.
 
-use std::cell::OnceCell;
+use std::cell::{Cell, OnceCell};
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 
@@ -11,15 +11,25 @@ const ID_CHARS_MAX: usize = 100;
 pub(crate) struct Session {
     address: SocketAddr,
     id: OnceCell<Box<str>>,
+    produces_remotely: Cell<bool>,
 }
 
 impl Session {
     pub(crate) fn new(address: SocketAddr) -> Session {
-        Session { address, id: OnceCell::new() }
+        Session { address, id: OnceCell::new(), produces_remotely: Cell::new(false) }
     }
 
     pub(crate) fn ip(&self) -> IpAddr {
         self.address.ip()
+    }
+
+    /// Whether the client has produced to a partition of another shard than its connection's.
+    pub(crate) fn produces_remotely(&self) -> bool {
+        self.produces_remotely.get()
+    }
+
+    pub(super) fn on_remote_produce(&self) {
+        self.produces_remotely.set(true);
     }
 
     /// Takes the client id from the first request. `request` excludes the length prefix. Every supported header starts

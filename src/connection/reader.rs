@@ -54,8 +54,10 @@ async fn read_one(
         return Ok(false);
     }
     // If none of the next request is buffered yet, wait until earlier responses are written or a flush cycle may begin.
-    // Reading sooner would not get the request answered sooner, because responses are sent in order.
-    if frames.would_wait_for(1) {
+    // Reading sooner would not get the request answered sooner, because responses are sent in order. This shard's
+    // cycles say nothing about the partitions of other shards.
+    let waits_for_cycles = !connection.session.produces_remotely();
+    if waits_for_cycles && frames.would_wait_for(1) {
         or(connection.responses.all_written(), broker.shard.dir.cycles.until_open()).await;
     }
     let Some(bytes) = frames.next_length().await? else {
@@ -72,7 +74,7 @@ async fn read_one(
     }
     let weight = if is_produce { 1 } else { limits::CONTROL_BYTES_WEIGHT };
     let connection_permit = connection.request_bytes.acquire(bytes * weight).await;
-    if is_produce && frames.would_wait_for(bytes) {
+    if waits_for_cycles && is_produce && frames.would_wait_for(bytes) {
         broker.shard.dir.cycles.until_open().await;
     }
     let read = connections.request_memory.read(&broker.rt, connection, frames, (is_produce, bytes));

@@ -80,6 +80,8 @@ pub(crate) async fn run(world: World, setup: Setup, mesh: Mesh, listener: Listen
     let (mut refusal_line, mut failure_line) = (LogThrottle::default(), LogThrottle::default());
     let mut backoff = limits::ACCEPT_BACKOFF_MIN;
     while !setup.stop.is_raised() {
+        // `accept` does not wait while connections are queued, and raft runs on this core too.
+        world.rt.yield_if_needed().await;
         let accepted = match listener.accept().await {
             Ok(accepted) => accepted,
             Err(error) => {

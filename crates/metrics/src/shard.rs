@@ -22,6 +22,8 @@ metric_set! {
         errors: ByError = "chronik_errors_total";
         /// Connections closed because of a client's request: it was invalid, too large or too slow.
         requests_malformed: Counter = "chronik_requests_malformed_total";
+        /// Parts of clients' requests that were passed to another shard. Each takes two messages between cores.
+        cross_shard_calls: Counter = "chronik_cross_shard_calls_total";
         /// Bytes received from clients.
         bytes_in: Counter = "chronik_network_in_bytes_total";
         /// Bytes sent to clients.
@@ -153,6 +155,10 @@ impl ShardMetrics {
     /// Counts a connection that is closed because of an invalid request.
     pub fn connection_refused_request(&self) {
         self.requests_malformed.add(1);
+    }
+
+    pub fn cross_shard_call(&self) {
+        self.cross_shard_calls.add(1);
     }
 
     pub fn bytes_in(&self, bytes: usize) {

@@ -1,11 +1,17 @@
 //! Brokers with a thread that does not run, as when a hung device blocks it inside a system call. When a device blocks
 //! a thread depends on the file system's journal, so these tests halt the thread itself.
 
+use std::io::Write;
+use std::net::TcpStream;
+use std::time::Duration;
+
 use kafka_protocol::messages::MetadataRequest;
 
-use crate::support::broker::Broker;
+use crate::support::broker::{Broker, Options};
 use crate::support::cluster::{Cluster, LIMIT, NODES};
 use crate::support::eventually;
+use crate::support::load::create_topic;
+use crate::support::wire::{PRODUCE_VERSION, batch, encode, frame, produce_request};
 
 /// A thread of a broker that does not run until this is dropped.
 struct Halted(libc::pid_t);
@@ -76,4 +82,21 @@ fn other_brokers_lead_while_the_metadata_core_is_blocked_too() {
     await_replaced(&cluster, victim);
     drop(threads);
     cluster.await_in_sync(&NODES);
+}
+
+/// Nothing but the requests' memory budget bounds the queue between two shards.
+#[test]
+fn produces_without_acks_do_not_pile_up_for_a_blocked_shard() {
+    let broker = Broker::start_with(Options::default().shards(2));
+    let mut stream = TcpStream::connect(broker.bootstrap()).expect("it listens");
+    create_topic(&broker.bootstrap(), "t", 2, &[]);
+    let records = batch(&[&vec![7; 500_000]]);
+    assert_eq!(broker.connect().produce_to_all("t", 2, &records), Some(2));
+    assert_eq!(broker.scrape()["chronik_cross_shard_calls_total"], 1.0);
+    let request = |partition| frame(&encode(&produce_request("t", partition, 0, records.clone()), PRODUCE_VERSION, 0));
+    let megabyte = [request(0), request(1)].concat();
+    // The first connection belongs to the first shard.
+    let _halted = Halted::new(&broker, "shard-1");
+    stream.set_write_timeout(Some(Duration::from_millis(500))).expect("it is not zero");
+    assert!((0..200).any(|_| stream.write_all(&megabyte).is_err()), "the broker has read everything");
 }
