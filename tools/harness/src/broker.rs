@@ -77,7 +77,7 @@ impl Options {
         let mut programs = self.launcher.iter().map(Path::new).chain([server]);
         let mut command = Command::new(programs.next().unwrap_or(server));
         // A broker refuses environment variables that it does not know.
-        command.args(programs).env_remove("CHRONIK_TEST_SERVER");
+        command.args(programs).env_remove("CHRONIK_TEST_SERVER").env_remove("CHRONIK_TEST_BENCH");
         match &self.command[..] {
             [] => command.arg("standalone"),
             given => command.args(given),

@@ -1,11 +1,14 @@
-//! Runs chronik-bench (release build) and reads its line of JSON.
+//! Runs chronik-bench and reads its line of JSON.
 //!
+//! The program is the release build, unless `CHRONIK_TEST_BENCH` names another one.
 //! Invariants: a run with failed records is an error, and yields no figures.
 
 use anyhow::{Context, Result, ensure};
-use project::command::{command, output};
+use project::command::{build_release, capture, command, quietly};
 use project::{results, workspace};
 use serde_json::Value;
+
+const PREBUILT: &str = "CHRONIK_TEST_BENCH";
 
 pub(crate) struct Figures(Value);
 
@@ -29,11 +32,20 @@ impl Figures {
     }
 }
 
+/// Builds the program, or checks that the named one runs.
+pub(crate) fn build() -> Result<()> {
+    match std::env::var_os(PREBUILT) {
+        Some(program) => quietly(&mut command(program, ["--version"])).context(PREBUILT),
+        None => build_release("chronik-bench").map(drop),
+    }
+}
+
 /// Runs chronik-bench once, with arguments that are separated by spaces.
 pub(crate) fn run(bootstrap: &str, arguments: &str) -> Result<Figures> {
-    let mut bench = command(workspace::release_binary("chronik-bench"), arguments.split_whitespace());
+    let program = std::env::var_os(PREBUILT).map_or_else(|| workspace::release_binary("chronik-bench"), Into::into);
+    let mut bench = command(program, arguments.split_whitespace());
     bench.args(["--bootstrap-servers", bootstrap, "--quiet", "--json", "-"]);
-    let figures = parse(&output(&mut bench)?)?;
+    let figures = parse(&capture(&mut bench)?)?;
     ensure!(figures.number("failed")? == 0.0, "records failed: {}", figures.0);
     Ok(figures)
 }

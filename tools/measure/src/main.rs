@@ -1,11 +1,16 @@
-//! Measures brokers under load. `cargo xtask` forwards `versus`, `bench`, `failover` and `soak` to this program.
+//! Measures brokers under load. `cargo xtask` forwards its commands of the same names to this program.
 //!
 //! Owns: the command line, and how a measured cluster is started. Each command has a module.
 //! Not here: the load (chronik-bench).
 
 mod bench;
 mod chronik_bench;
+mod disk;
 mod failover;
+mod kafka;
+mod matrix;
+mod producer_performance;
+mod ratio;
 mod soak;
 mod statistics;
 mod topics;
@@ -17,13 +22,15 @@ use anyhow::Result;
 use clap::Parser;
 use harness::broker::Options;
 use harness::cluster::Cluster;
-use project::command::{build_release, build_server};
+use project::command::build_server;
 use project::workspace;
 
 #[derive(Parser)]
 #[command(name = "cargo xtask", bin_name = "cargo xtask")]
 enum Task {
-    /// Compares this broker with Apache Kafka under the same load, in turns.
+    /// Measures everyday loads on this broker, a warm Apache Kafka and the bare disk; writes docs/benchmarks.md.
+    Matrix(matrix::Options),
+    /// Compares this broker with Apache Kafka under one load of your choice, in turns.
     Versus(versus::Options),
     /// Runs a named benchmark of this broker, and stores the result in bench-results/.
     Bench(bench::Options),
@@ -35,6 +42,7 @@ enum Task {
 
 fn main() -> ExitCode {
     let outcome = match Task::parse() {
+        Task::Matrix(options) => matrix::run(&options),
         Task::Versus(options) => versus::run(&options),
         Task::Bench(options) => bench::run(&options),
         Task::Failover(options) => failover::run(&options),
@@ -44,10 +52,10 @@ fn main() -> ExitCode {
 }
 
 fn build() -> Result<()> {
-    build_server().and_then(|()| build_release("chronik-bench")).map(drop)
+    build_server().and_then(|()| chronik_bench::build())
 }
 
 /// Starts the server under test, with these `name=value` settings.
 fn start(port: u16, nodes: u16, settings: &[&str]) -> Result<Cluster> {
-    Cluster::chronik(&workspace::server(), &versus::disk::folder("chronik")?, port, nodes, |_| Options::with(settings))
+    Cluster::chronik(&workspace::server(), &disk::folder("chronik")?, port, nodes, |_| Options::with(settings))
 }

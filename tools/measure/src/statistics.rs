@@ -1,4 +1,19 @@
-//! The median.
+//! The median, and the spread around it.
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) struct Spread {
+    pub median: f64,
+    pub min: f64,
+    pub max: f64,
+}
+
+impl Spread {
+    /// `None` if there are no values.
+    pub(crate) fn of(values: Vec<f64>) -> Option<Self> {
+        let (min, max) = (values.iter().copied().reduce(f64::min)?, values.iter().copied().reduce(f64::max)?);
+        Some(Self { median: median(values)?, min, max })
+    }
+}
 
 /// The middle value, or the mean of the two middle ones; `None` if there are no values.
 pub(crate) fn median(mut values: Vec<f64>) -> Option<f64> {

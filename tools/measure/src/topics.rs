@@ -8,7 +8,9 @@ use anyhow::{Result, ensure};
 use harness::broker::Broker;
 use harness::cluster::Cluster;
 use harness::wire::{Wire, error_name};
-use harness::{poll, requests};
+use harness::{PAUSE, poll, requests};
+use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use kafka_protocol::messages::{BrokerId, ListOffsetsRequest, MetadataRequest};
 
 /// Longest wait for a cluster to reach an expected state.
 pub(crate) const LIMIT: Duration = Duration::from_secs(90);
@@ -21,6 +23,11 @@ impl Topics {
         Wire::open(&broker.bootstrap(), "xtask").map(Self)
     }
 
+    /// Connects to the first of `host:port,...` that answers.
+    pub(crate) fn at_any(bootstrap: &str) -> Result<Self> {
+        Wire::greet(bootstrap, "xtask").map(Self)
+    }
+
     /// A connection to each broker.
     pub(crate) fn at_each(cluster: &Cluster) -> Result<Vec<Self>> {
         cluster.brokers.iter().map(Self::at).collect()
@@ -28,7 +35,18 @@ impl Topics {
 
     /// With several replicas, two must be in sync for writes.
     pub(crate) fn create(&mut self, name: &str, partitions: i32, replicas: u16) -> Result<()> {
-        let configs = [("min.insync.replicas", if replicas > 1 { "2" } else { "1" })];
+        self.create_with(name, partitions, replicas, &[])
+    }
+
+    /// As [`Self::create`], with further topic configs.
+    pub(crate) fn create_with(
+        &mut self,
+        name: &str,
+        partitions: i32,
+        replicas: u16,
+        configs: &[(&str, &str)],
+    ) -> Result<()> {
+        let configs = [&[("min.insync.replicas", if replicas > 1 { "2" } else { "1" })], configs].concat();
         let request = requests::create_topic(name, partitions, replicas.try_into()?, &configs);
         let code = self.0.ask(&request, 4)?.topics[0].error_code;
         ensure!(code == 0, "cannot create topic {name}: {}", error_name(code));
@@ -41,12 +59,62 @@ impl Topics {
         Ok(())
     }
 
+    /// The `host:port` of each broker that takes partitions.
+    pub(crate) fn brokers(&mut self) -> Result<Vec<String>> {
+        let brokers = self.0.ask(&MetadataRequest::default().with_topics(Some(Vec::new())), 4)?.brokers;
+        Ok(brokers.iter().map(|broker| format!("{}:{}", broker.host.as_str(), broker.port)).collect())
+    }
+
     /// Waits until this broker names a leader for all partitions of a topic.
     pub(crate) fn await_leaders(&mut self, topic: &str, partitions: i32, pause: Duration) -> Result<()> {
         poll(LIMIT, pause, &format!("every partition of {topic} has a leader"), || {
             let found = self.0.ask(&requests::metadata(topic, false), 4)?.topics.remove(0).partitions;
             let led: i32 = found.iter().map(|partition| i32::from(partition.leader_id.0 >= 0)).sum();
             Ok((led >= partitions).then_some(()))
+        })
+    }
+}
+
+/// Reads a topic's offsets from its leaders, each summed over the partitions.
+pub(crate) struct Offsets {
+    brokers: Vec<Wire>,
+    topic: String,
+    partitions: i32,
+}
+
+impl Offsets {
+    pub(crate) fn of(topic: &str, partitions: i32, brokers: &[String]) -> Result<Self> {
+        let brokers = brokers.iter().map(|address| Wire::open(address, "xtask")).collect::<Result<_>>()?;
+        Ok(Self { brokers, topic: topic.to_owned(), partitions })
+    }
+
+    /// How many records retention has deleted.
+    pub(crate) fn log_start(&mut self) -> Result<i64> {
+        self.sum(-2)
+    }
+
+    /// How many records all in-sync replicas have stored.
+    pub(crate) fn high_watermark(&mut self) -> Result<i64> {
+        self.sum(-1)
+    }
+
+    /// Asks every broker for every partition, and waits until each has a leader that answers.
+    fn sum(&mut self, timestamp: i64) -> Result<i64> {
+        let partition = |index| ListOffsetsPartition::default().with_partition_index(index).with_timestamp(timestamp);
+        let topic = ListOffsetsTopic::default()
+            .with_name(requests::topic_name(&self.topic))
+            .with_partitions((0..self.partitions).map(partition).collect());
+        let request = ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![topic]);
+        poll(LIMIT, PAUSE, &format!("every partition of {} has a leader that answers", self.topic), || {
+            // Loaded brokers answer late. Asking all before waiting keeps the answers close in time.
+            self.brokers.iter_mut().try_for_each(|broker| broker.send(&request, 2).map(drop))?;
+            let mut offsets = Vec::new();
+            for broker in &mut self.brokers {
+                let topics = broker.receive_last::<ListOffsetsRequest>()?.topics;
+                let led = topics.into_iter().flat_map(|topic| topic.partitions).filter(|found| found.error_code == 0);
+                offsets.extend(led.map(|found| found.offset));
+            }
+            Ok((offsets.len() == usize::try_from(self.partitions)?).then(|| offsets.iter().sum()))
         })
     }
 }

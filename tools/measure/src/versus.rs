@@ -5,14 +5,11 @@
 //! Invariants: both brokers run all the time, but only one has load; the turns go A B, B A, A B and so on. Turns at the
 //!   beginning are not measured, because a JVM more than doubles its speed in its first minute. Each ratio is taken
 //!   within a round; the result is the median over the rounds.
-//! Not here: the loads (`load`), the start of Apache Kafka (`kafka`), file systems (`disk`).
+//! Not here: the loads (`load`), the fixed set of loads that the docs show (`matrix`).
 //! Why ratios: absolute figures do not carry over to other machines, especially when measured on a shared one.
 
 mod cores;
-pub(crate) mod disk;
-mod kafka;
 mod load;
-mod ratio;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -26,13 +23,16 @@ use project::{results, workspace};
 use serde::Serialize;
 use serde_json::json;
 
+use crate::disk::{self, Disk, Mounted};
+use crate::kafka;
+use crate::ratio::{self, Ratio, Turn};
 use crate::topics::Topics;
-use disk::{Disk, Mounted};
 use load::{Load, Outcome};
-use ratio::{Ratio, Row};
 
 const BASELINE_PORT: u16 = 27_192;
 const CHRONIK_PORT: u16 = 27_392;
+/// An image must hold the data of several turns, because Kafka keeps the files of a deleted topic for a minute.
+const IMAGE_GIB: u64 = 10;
 
 /// Arguments of `cargo xtask versus`.
 #[derive(Args, Clone, Serialize)]
@@ -120,7 +120,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     ensure!(options.load == Load::Rdkafka || options.compression.is_none(), "--compression is for --load rdkafka");
     crate::build()?;
     let sides = start(options)?;
-    let mut rows: [Vec<Row>; 2] = [Vec::new(), Vec::new()];
+    let mut rows: [Vec<Turn>; 2] = [Vec::new(), Vec::new()];
     for round in 0..options.warm + options.rounds {
         let order = if round % 2 == 0 { [0, 1] } else { [1, 0] };
         for side in order {
@@ -153,7 +153,7 @@ fn start(options: &Options) -> Result<[Side; 2]> {
     let common = Vec::from_iter(options.load.is_of_groups().then_some(no_delay));
     let side = |name, start: &dyn Fn(&Path) -> Result<Cluster>| {
         let folder = disk::folder(name)?;
-        let _disk = options.disk.map(|disk| disk.mount(&folder)).transpose()?;
+        let _disk = options.disk.map(|disk| disk.mount(&folder, IMAGE_GIB)).transpose()?;
         anyhow::Ok(Side { name, cluster: start(&folder)?, _disk })
     };
     let ours = |name, server: &Path, port, settings: &[String]| {
@@ -162,8 +162,9 @@ fn start(options: &Options) -> Result<[Side; 2]> {
     let baseline = match &options.baseline {
         Some(server) => ours("baseline", server, BASELINE_PORT, &common)?,
         None => {
-            let name = if options.flush { "kafka-flush" } else { "kafka" };
-            side(name, &|folder| kafka::start(folder, BASELINE_PORT, options.nodes, options.flush))?
+            let (name, settings): (_, &[&str]) =
+                if options.flush { ("kafka-flush", &["log.flush.interval.messages=1"]) } else { ("kafka", &[]) };
+            side(name, &|folder| kafka::start(folder, BASELINE_PORT, options.nodes, settings))?
         }
     };
     let chronik = ours("chronik", &workspace::server(), CHRONIK_PORT, &[&options.settings[..], &common].concat())?;
@@ -174,7 +175,7 @@ fn start(options: &Options) -> Result<[Side; 2]> {
 }
 
 /// Runs the load once against one side, on a new topic.
-fn turn(options: &Options, cluster: &Cluster, round: u32) -> Result<Row> {
+fn turn(options: &Options, cluster: &Cluster, round: u32) -> Result<Turn> {
     let (bootstrap, topic) = (cluster.bootstrap(), format!("versus-{round}"));
     let (replicas, partitions) = (options.nodes.min(3), i32::try_from(options.partitions)?);
     let mut topics = Topics::at(&cluster.brokers[0])?;
@@ -190,7 +191,7 @@ fn turn(options: &Options, cluster: &Cluster, round: u32) -> Result<Row> {
     let is_of_groups = options.load.is_of_groups();
     // Commits and rebalances carry no values.
     let size = (!is_of_groups).then_some(options.size as f64);
-    let row = Row {
+    let row = Turn {
         msgs_per_s: Some(msgs_per_s),
         mb_per_s: size.map(|size| msgs_per_s * size / 1e6),
         p50_ms,

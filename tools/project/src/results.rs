@@ -4,6 +4,7 @@
 //! Not here: measuring.
 
 use std::fs;
+use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
@@ -17,9 +18,9 @@ pub fn last_json(output: &str) -> Result<Value> {
     Ok(serde_json::from_str(line.with_context(|| format!("no line of JSON in\n{output}"))?)?)
 }
 
-/// Whether the tree has no uncommitted changes. Results in bench-results/ do not count.
+/// Whether the tree has no uncommitted changes. Results in bench-results/, and the pages that show them, do not count.
 fn tree_is_clean() -> Result<bool> {
-    let changed = output(&mut command("git", ["status", "--porcelain", "--", ".", ":!bench-results"]))?;
+    let changed = output(&mut command("git", ["status", "--porcelain", "--", ".", ":!bench-results", ":!*.md"]))?;
     Ok(changed.trim().is_empty())
 }
 
@@ -40,21 +41,44 @@ pub fn store_if_clean(file: &str, what: Value) -> Result<()> {
 
 /// Stores a result in `bench-results/<file>.jsonl`, replacing the previous result of the same command.
 pub fn store(file: &str, what: Value) -> Result<()> {
-    require_clean_tree()?;
-    let mut line = json!({
-        "commit": output(&mut command("git", ["rev-parse", "HEAD"]))?.trim(),
-        "date": output(&mut command("date", ["-u", "+%FT%TZ"]))?.trim(),
-        "machine": machine()?,
-    });
-    let fields = line.as_object_mut().expect("an object was just made");
-    fields.extend(what.as_object().context("a run is an object")?.clone());
-    let folder = workspace::root().join("bench-results");
-    fs::create_dir_all(&folder)?;
-    let path = folder.join(format!("{file}.jsonl"));
-    let stored = if path.exists() { fs::read_to_string(&path)? } else { String::new() };
-    fs::write(&path, replace(&stored, &line)?).with_context(|| path.display().to_string())?;
-    println!("stored in bench-results/{file}.jsonl");
-    Ok(())
+    Origin::now()?.store(file, what)
+}
+
+/// The commit and the machine that results come from. A long run takes them at its start: the tree may change later.
+pub struct Origin {
+    commit: String,
+    machine: Value,
+}
+
+impl Origin {
+    /// Fails if the tree has uncommitted changes.
+    pub fn now() -> Result<Self> {
+        require_clean_tree()?;
+        let commit = output(&mut command("git", ["rev-parse", "HEAD"]))?.trim().to_owned();
+        Ok(Self { commit, machine: machine()? })
+    }
+
+    /// See [`store`].
+    pub fn store(&self, file: &str, what: Value) -> Result<()> {
+        let date = output(&mut command("date", ["-u", "+%FT%TZ"]))?;
+        let mut line = json!({ "commit": self.commit, "date": date.trim(), "machine": self.machine });
+        let fields = line.as_object_mut().expect("an object was just made");
+        fields.extend(what.as_object().context("a run is an object")?.clone());
+        let lines = replace(&stored(file)?, &line)?;
+        fs::create_dir_all(workspace::root().join("bench-results"))?;
+        fs::write(path(file), lines).with_context(|| path(file).display().to_string())?;
+        println!("stored in bench-results/{file}.jsonl");
+        Ok(())
+    }
+}
+
+/// The lines of `bench-results/<file>.jsonl`, oldest first; none if the file is missing.
+pub fn stored(file: &str) -> Result<String> {
+    if path(file).exists() { workspace::read(path(file)) } else { Ok(String::new()) }
+}
+
+fn path(file: &str) -> PathBuf {
+    workspace::root().join(format!("bench-results/{file}.jsonl"))
 }
 
 /// Removes the lines of `stored` that came from the same command as `new`, and appends `new`.

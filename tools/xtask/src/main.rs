@@ -63,7 +63,9 @@ enum Task {
     /// Updates compacted topics while brokers are killed, records deleted and configs changed: every replica must have
     /// the newest value of every key.
     Keys(long_tests::KeysOptions),
-    /// Compares this broker with Apache Kafka under the same load, in turns.
+    /// Measures everyday loads on this broker, a warm Apache Kafka and the bare disk; writes docs/benchmarks.md.
+    Matrix(Forwarded),
+    /// Compares this broker with Apache Kafka under one load of your choice, in turns.
     Versus(Forwarded),
     /// Runs a named benchmark of this broker, and stores the result in bench-results/.
     Bench(Forwarded),
@@ -104,7 +106,7 @@ fn main() -> std::process::ExitCode {
         Task::Groups(options) => long_tests::groups(&options),
         Task::Compaction(options) => long_tests::compaction(&options),
         Task::Keys(options) => long_tests::keys(&options),
-        Task::Versus(_) | Task::Bench(_) | Task::Failover(_) | Task::Soak(_) => measure(),
+        Task::Matrix(_) | Task::Versus(_) | Task::Bench(_) | Task::Failover(_) | Task::Soak(_) => measure(),
         Task::Upgrade(options) => upgrade::run(&options),
         Task::Powercut(options) => powercut::run(&options),
         Task::PowercutGuest(options) => powercut::run_guest(&options),

@@ -2,14 +2,13 @@
 //!
 //! Not here: figures of the broker's processes.
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use clap::ValueEnum;
-use project::command::output;
-use project::install::kafka;
 use serde::Serialize;
 
 use super::Options;
 use crate::chronik_bench;
+use crate::producer_performance::{self, Summary};
 
 /// Warm-up time at the start of a fixed-duration run. It is not measured.
 const RAMP_SECONDS: u64 = 2;
@@ -122,27 +121,12 @@ fn behind(options: &Options, bootstrap: &str, topic: &str) -> Result<Outcome> {
 fn java(options: &Options, bootstrap: &str, topic: &str) -> Result<Outcome> {
     let Options { records, size, linger, batch, .. } = options;
     let rate = options.rate.map_or_else(|| "-1".to_owned(), |rate| rate.to_string());
-    let mut arguments = format!("--topic {topic} --num-records {records} --record-size {size} --throughput {rate}");
+    let mut arguments = format!("--topic {topic} --record-size {size} --throughput {rate}");
     arguments += &format!(" --command-property acks=all linger.ms={linger} batch.size={batch}");
     arguments.extend(options.in_flight.map(|requests| format!(" max.in.flight.requests.per.connection={requests}")));
-    let printed = output(kafka::tool("ProducerPerformance", bootstrap)?.args(arguments.split(' ')))?;
-    let last =
-        printed.lines().rfind(|line| line.contains("99.9th")).with_context(|| format!("no summary in\n{printed}"))?;
-    let outcome = summary(last).with_context(|| last.to_owned())?;
-    ensure!(outcome.records == options.records as f64, "not every record was sent:\n{printed}");
-    Ok(outcome)
-}
-
-/// Parses the summary: `500000 records sent, 77000.5 records/sec (...), ..., 5 ms 50th, ..., 99 ms 99th, ...`
-fn summary(line: &str) -> Option<Outcome> {
-    let before =
-        |words: &str| line.split(words).next()?.rsplit([' ', ',']).find(|word| !word.is_empty())?.parse::<f64>().ok();
-    Some(Outcome {
-        records: before(" records sent")?,
-        msgs_per_s: before(" records/sec")?,
-        p50_ms: before(" ms 50th"),
-        p99_ms: before(" ms 99th"),
-    })
+    let Summary { records, msgs_per_s, p50_ms, p99_ms } =
+        producer_performance::run(bootstrap, 0, *records, &arguments)?;
+    Ok(Outcome { msgs_per_s, p50_ms, p99_ms, records })
 }
 
 /// Runs chronik-bench with these arguments.
@@ -155,19 +139,4 @@ fn bench(options: &Options, bootstrap: &str, topic: &str, arguments: &str) -> Re
         p99_ms: figures.maybe("p99_ms"),
         records: figures.number("messages")?,
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_summary_of_kafkas_producer_is_read() {
-        let line = "500000 records sent, 77041.6 records/sec (18.81 MB/sec), 10.12 ms avg latency, 310.00 ms max latency, 5 ms 50th, \
-                    30 ms 95th, 99 ms 99th, 150 ms 99.9th.";
-        let outcome = summary(line).expect("a summary");
-        assert_eq!((outcome.records, outcome.msgs_per_s), (500_000.0, 77_041.6));
-        assert_eq!((outcome.p50_ms, outcome.p99_ms), (Some(5.0), Some(99.0)));
-        assert!(summary("nothing").is_none());
-    }
 }

@@ -15,9 +15,8 @@ use project::install::{Need, ensure_packages};
 use project::workspace;
 use serde::Serialize;
 
-/// Size of a disk image. It must hold the data of several benchmark runs, because Kafka keeps the files of a deleted
-/// topic for a minute.
-const IMAGE_BYTES: u64 = 10 << 30;
+/// Largest image in memory. It never shrinks, and Kafka's page cache needs as much again.
+const MEMORY_GIB_MAX: u64 = 10;
 
 /// A new file system in an image file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize)]
@@ -51,11 +50,11 @@ impl Drop for Mounted {
 }
 
 impl Disk {
-    pub(crate) fn mount(self, at: &Path) -> Result<Mounted> {
+    pub(crate) fn mount(self, at: &Path, gib: u64) -> Result<Mounted> {
         ensure_packages(Need::FileSystems)?;
         let image = match self {
-            Disk::Ext4 | Disk::Xfs => written_image(at)?,
-            Disk::Memory => image_in_memory(at)?,
+            Disk::Ext4 | Disk::Xfs => written_image(at, gib << 30)?,
+            Disk::Memory => image_in_memory(at, gib.min(MEMORY_GIB_MAX) << 30)?,
         };
         // Discards are disabled because they would deallocate the image's blocks. The other options make mkfs do all
         // initialization now, so that the kernel does not do it during a measurement.
@@ -85,27 +84,62 @@ impl Disk {
 
 /// Returns an image file next to `folder`. Every block of the image has been written, as on a used disk. The file is
 /// kept for the next run.
-fn written_image(folder: &Path) -> Result<PathBuf> {
+fn written_image(folder: &Path, bytes: u64) -> Result<PathBuf> {
     let image = folder.with_extension("image");
-    if fs::metadata(&image).is_ok_and(|file| file.len() == IMAGE_BYTES) {
+    if fs::metadata(&image).is_ok_and(|file| file.len() == bytes) {
         return Ok(image);
     }
-    println!("writing {}, {} GiB", image.display(), IMAGE_BYTES >> 30);
+    println!("writing {}, {} GiB", image.display(), bytes >> 30);
     let write = || {
         let mut file = File::create(&image)?;
         let zeros = vec![0; 16 << 20];
-        (0..IMAGE_BYTES / zeros.len() as u64).try_for_each(|_| file.write_all(&zeros))?;
+        (0..bytes / zeros.len() as u64).try_for_each(|_| file.write_all(&zeros))?;
         file.sync_all()
     };
     write().with_context(|| image.display().to_string())?;
     Ok(image)
 }
 
-fn image_in_memory(folder: &Path) -> Result<PathBuf> {
+fn image_in_memory(folder: &Path, bytes: u64) -> Result<PathBuf> {
     let name = folder.file_name().context("a folder has a name")?;
     let image = Path::new("/dev/shm").join(name).with_extension("chronik-image");
-    File::create(&image).and_then(|file| file.set_len(IMAGE_BYTES)).with_context(|| image.display().to_string())?;
+    File::create(&image).and_then(|file| file.set_len(bytes)).with_context(|| image.display().to_string())?;
     Ok(image)
+}
+
+/// Writes all dirty pages of the folder's file system to its disk.
+pub(crate) fn sync(folder: &Path) -> Result<()> {
+    quietly(command("sync", ["--file-system"]).arg(folder))
+}
+
+pub(crate) fn free_bytes(folder: &Path) -> Result<f64> {
+    let printed = output(command("stat", ["--file-system", "--format", "%a %S"]).arg(folder))?;
+    Ok(printed.split_whitespace().map(str::parse::<f64>).product::<Result<_, _>>()?)
+}
+
+/// Describes the file system that [`folder`] is on, or the image that `disk` mounts there. Names no device or path.
+pub(crate) fn describe(disk: Option<Disk>) -> Result<String> {
+    let mut find = command("findmnt", ["--noheadings", "--first-only", "--output", "FSTYPE,SOURCE", "--target"]);
+    let found = output(find.arg(workspace::target()))?;
+    let (file_system, source) = found.trim().split_once(' ').context("findmnt names no device")?;
+    let source = fs::canonicalize(source.trim()).unwrap_or_default();
+    let device = source.file_name().unwrap_or_default().to_string_lossy();
+    let says = |file: String, text: &str| fs::read_to_string(file).is_ok_and(|found| found.trim() == text);
+    let kind = match &device {
+        name if name.starts_with("nvme") => "an NVMe drive",
+        name if name.starts_with("vd") || name.starts_with("xvd") => "a virtual disk",
+        _ => "a disk",
+    };
+    // A partition has no queue of its own.
+    let has_cache = |queue| says(format!("/sys/class/block/{device}/{queue}/write_cache"), "write back");
+    let cache = if has_cache("queue") || has_cache("../queue") { " with a volatile write cache" } else { "" };
+    let journal = if says(format!("/sys/fs/ext4/{device}/journal_task"), "<none>") { " without a journal" } else { "" };
+    Ok(match disk {
+        None => format!("{file_system}{journal} on {kind}{cache}"),
+        Some(Disk::Ext4) => format!("ext4 with a journal, in an image on {kind}{cache}"),
+        Some(Disk::Xfs) => format!("XFS, in an image on {kind}{cache}"),
+        Some(Disk::Memory) => "ext4 with a journal, in an image in memory".to_owned(),
+    })
 }
 
 /// Unmounts the folder, if something is mounted there.

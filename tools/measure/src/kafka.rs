@@ -26,28 +26,28 @@ const SERVER_FLAGS: [&str; 9] = [
     "-Djava.awt.headless=true",
 ];
 
-/// Formats the storage of `nodes` brokers, and starts them. With `flush` they sync every append, as ours do.
-pub(crate) fn start(home: &Path, first: u16, nodes: u16, flush: bool) -> Result<Cluster> {
+/// Formats the storage of `nodes` brokers, and starts them. `settings` are further lines of `name=value`.
+pub(crate) fn start(home: &Path, first: u16, nodes: u16, settings: &[&str]) -> Result<Cluster> {
     install()?;
     let id = output(java(&["-Xmx256m"], "")?.args(["kafka.tools.StorageTool", "random-uuid"]))?;
     let broker = |(node, port)| {
-        let settings = home.join(format!("server-{node}.properties"));
+        let file = home.join(format!("server-{node}.properties"));
         let data = home.join(format!("data-{node}"));
-        let text = properties(&data, node, port, first, nodes, flush);
-        fs::write(&settings, text).with_context(|| settings.display().to_string())?;
+        let text = properties(&data, node, port, first, nodes) + &settings.join("\n");
+        fs::write(&file, text).with_context(|| file.display().to_string())?;
         let mut format = java(&["-Xmx256m"], "")?;
-        quietly(format.args(["kafka.tools.StorageTool", "format", "-t", id.trim(), "-c"]).arg(&settings))?;
+        quietly(format.args(["kafka.tools.StorageTool", "format", "-t", id.trim(), "-c"]).arg(&file))?;
         let mut server = java(&SERVER_FLAGS, "")?;
-        server.arg("kafka.Kafka").arg(settings);
+        server.arg("kafka.Kafka").arg(file);
         Broker::foreign(server, port, home.join(format!("log-{port}")))
     };
     Cluster::start(home, ports(first, nodes).map(broker).collect::<Result<_>>()?)
 }
 
-fn properties(data: &Path, node: i32, port: u16, first: u16, nodes: u16, flush: bool) -> String {
+fn properties(data: &Path, node: i32, port: u16, first: u16, nodes: u16) -> String {
     let voters: Vec<String> =
         ports(first, nodes).map(|(node, port)| format!("{node}@127.0.0.1:{}", port + 1)).collect();
-    let mut properties = format!(
+    format!(
         "process.roles=broker,controller
 node.id={node}
 controller.quorum.voters={voters}
@@ -66,9 +66,5 @@ share.coordinator.state.topic.min.isr=1
         voters = voters.join(","),
         controller = port + 1,
         data = data.display()
-    );
-    if flush {
-        properties.push_str("log.flush.interval.messages=1\n");
-    }
-    properties
+    )
 }

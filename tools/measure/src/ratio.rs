@@ -1,12 +1,12 @@
-//! The results of each benchmark run, and the ratios between two brokers.
+//! The results of each turn of a benchmark, and the ratios between two brokers.
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
-use crate::statistics::median;
+use crate::statistics::{Spread, median};
 
 /// The results of one run against one broker. A field is `None` if the load does not report it.
-#[derive(Clone, Debug, Default, Serialize)]
-pub(crate) struct Row {
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+pub(crate) struct Turn {
     /// Records per second.
     pub msgs_per_s: Option<f64>,
     /// Throughput of record values, in MB (1,000,000 bytes) per second.
@@ -25,7 +25,7 @@ pub(crate) struct Row {
     pub rss_mib: Option<f64>,
 }
 
-impl Row {
+impl Turn {
     fn figures(&self) -> [(&'static str, Option<f64>); 8] {
         [
             ("msgs_per_s", self.msgs_per_s),
@@ -63,42 +63,37 @@ pub(crate) struct Ratio {
     pub max: f64,
 }
 
-/// The ratios between two brokers' rows, which were measured in the same rounds.
-pub(crate) fn of(first: &[Row], second: &[Row]) -> Vec<Ratio> {
-    let names = Row::default().figures();
-    let column = |rows: &[Row], index: usize| rows.iter().map(|row| row.figures()[index].1).collect::<Vec<_>>();
+/// The ratios between two brokers' turns, which were measured in the same rounds.
+pub(crate) fn of(first: &[Turn], second: &[Turn]) -> Vec<Ratio> {
+    let names = Turn::default().figures();
+    let column = |turns: &[Turn], index: usize| turns.iter().map(|turn| turn.figures()[index].1).collect::<Vec<_>>();
     let ratio = |(index, (what, _)): (usize, (&'static str, Option<f64>))| {
-        let pairs: Vec<(f64, f64)> = column(first, index)
-            .into_iter()
-            .zip(column(second, index))
-            .filter_map(|(first, second)| Some((first?, second?)))
-            .filter(|(first, _)| *first > 0.0)
-            .collect();
-        let ratios: Vec<f64> = pairs.iter().map(|(first, second)| second / first).collect();
-        Some(Ratio {
-            what,
-            first: median(pairs.iter().map(|pair| pair.0).collect())?,
-            second: median(pairs.iter().map(|pair| pair.1).collect())?,
-            min: ratios.iter().copied().fold(f64::INFINITY, f64::min),
-            max: ratios.iter().copied().fold(0.0, f64::max),
-            ratio: median(ratios)?,
-        })
+        let (first, second) = (column(first, index), column(second, index));
+        let Spread { median: ratio, min, max } = paired(&first, &second)?;
+        let middle = |column: Vec<Option<f64>>| median(column.into_iter().flatten().collect());
+        Some(Ratio { what, first: middle(first)?, second: middle(second)?, ratio, min, max })
     };
     names.into_iter().enumerate().filter_map(ratio).collect()
+}
+
+/// The second figure of each round divided by the first. Rounds that lack one of them do not count.
+pub(crate) fn paired(first: &[Option<f64>], second: &[Option<f64>]) -> Option<Spread> {
+    let ratio = |(first, second): (&Option<f64>, &Option<f64>)| Some((*second)? / first.filter(|first| *first > 0.0)?);
+    Spread::of(first.iter().zip(second).filter_map(ratio).collect())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn row(msgs_per_s: f64) -> Row {
-        Row { msgs_per_s: Some(msgs_per_s), ..Row::default() }
+    fn turn(msgs_per_s: f64) -> Turn {
+        Turn { msgs_per_s: Some(msgs_per_s), ..Turn::default() }
     }
 
     #[test]
     fn a_ratio_compares_results_of_the_same_round() {
         // A noisy machine: the second round was ten times slower for both.
-        let ratios = of(&[row(100.0), row(10.0), row(90.0)], &[row(500.0), row(60.0), row(450.0)]);
+        let ratios = of(&[turn(100.0), turn(10.0), turn(90.0)], &[turn(500.0), turn(60.0), turn(450.0)]);
         assert_eq!(ratios.len(), 1);
         assert_eq!((ratios[0].ratio, ratios[0].min, ratios[0].max), (5.0, 5.0, 6.0));
         assert_eq!((ratios[0].first, ratios[0].second), (90.0, 450.0));

@@ -1,0 +1,140 @@
+//! The rows of the matrix: each load, and what it keeps in flight.
+//!
+//! Invariants: every producer waits for all in-sync replicas. A name is a key of the stored results.
+
+/// What sends the records, with its arguments beyond topic, record size, rate and duration.
+#[derive(Clone, Copy)]
+pub(super) enum Client {
+    Bench(&'static str),
+    /// Kafka's ProducerPerformance, with these producer properties.
+    Java(&'static str),
+}
+
+/// What limits the load.
+#[derive(Clone, Copy)]
+pub(super) enum Pace {
+    /// Records in flight. This restates the client's arguments, for the disk's limit.
+    InFlight(u64),
+    InFlightToEachBroker(u64),
+    /// Records per second, on one broker and on three.
+    Rate(u64, u64),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Extra {
+    None,
+    /// Also compares the first seconds of a new topic with later ones.
+    NewTopic,
+    /// The topic is full, and retention deletes as much as the load writes. Runs on one broker only.
+    Retention,
+}
+
+pub(super) struct Shape {
+    pub name: &'static str,
+    pub about: &'static str,
+    pub client: Client,
+    pub record_bytes: u64,
+    pub partitions: i32,
+    pub pace: Pace,
+    pub extra: Extra,
+}
+
+/// The client's queue is long enough to fill every batch, and short enough to drain soon after a turn.
+pub(super) const FIVE_BATCHES: Client =
+    Client::Bench("--in-flight 5 --batch-bytes 16384 --linger-ms 1 --concurrency 10000");
+
+#[rustfmt::skip]
+pub(super) static SHAPES: [Shape; 12] = [
+    Shape {
+        name: "bulk", about: "raw client: 4 connections, each with 2 batches of 500 records in flight",
+        client: Client::Bench("--client raw --connections 4 --in-flight 2 --batch-records 500"),
+        record_bytes: 1024, partitions: 8, pace: Pace::InFlight(4 * 2 * 500), extra: Extra::None,
+    },
+    Shape {
+        name: "many-producers", about: "raw client: 32 connections, each with 5 batches of 15 records in flight",
+        client: Client::Bench("--client raw --connections 32 --in-flight 5 --batch-records 15"),
+        record_bytes: 1024, partitions: 32, pace: Pace::InFlight(32 * 5 * 15), extra: Extra::None,
+    },
+    Shape {
+        name: "one-window", about: "raw client: 5 batches of 15 records in flight",
+        client: Client::Bench("--client raw --connections 1 --in-flight 5 --batch-records 15"),
+        record_bytes: 1024, partitions: 4, pace: Pace::InFlight(5 * 15), extra: Extra::None,
+    },
+    Shape {
+        name: "wide", about: "raw client: 4 connections, each with 5 requests of 25 batches of 4 records in flight",
+        client: Client::Bench(
+            "--client raw --connections 4 --in-flight 5 --partitions-per-request 25 --batch-records 4",
+        ),
+        record_bytes: 1024, partitions: 100, pace: Pace::InFlight(4 * 5 * 25 * 4), extra: Extra::NewTopic,
+    },
+    Shape {
+        name: "unbatched", about: "librdkafka without linger: 128 records outstanding",
+        client: Client::Bench("--concurrency 128"),
+        record_bytes: 256, partitions: 4, pace: Pace::InFlight(128), extra: Extra::None,
+    },
+    Shape {
+        name: "one-record", about: "librdkafka: one record in flight",
+        client: Client::Bench("--concurrency 1"),
+        record_bytes: 256, partitions: 1, pace: Pace::InFlight(1), extra: Extra::None,
+    },
+    Shape {
+        name: "librdkafka", about: "librdkafka: 5 batches of 16 KiB in flight to each broker",
+        client: FIVE_BATCHES,
+        record_bytes: 256, partitions: 4, pace: Pace::InFlightToEachBroker(5 * 64), extra: Extra::None,
+    },
+    Shape {
+        name: "retention", about: "the same on a full topic: retention keeps 32 MiB of a partition, in 16 MiB segments",
+        client: FIVE_BATCHES,
+        record_bytes: 256, partitions: 4, pace: Pace::InFlightToEachBroker(5 * 64), extra: Extra::Retention,
+    },
+    Shape {
+        name: "java", about: "Kafka's ProducerPerformance: 5 requests in flight to each broker, batches of 16 KiB",
+        client: Client::Java("max.in.flight.requests.per.connection=5 batch.size=16384 linger.ms=1"),
+        record_bytes: 1024, partitions: 4, pace: Pace::InFlightToEachBroker(5 * 16), extra: Extra::None,
+    },
+    Shape {
+        name: "fixed-rate", about: "librdkafka without linger",
+        client: Client::Bench("--batch-bytes 16384"),
+        record_bytes: 1024, partitions: 4, pace: Pace::Rate(30_000, 8_000), extra: Extra::None,
+    },
+    Shape {
+        name: "tail-100", about: "librdkafka, idempotent, linger 1 ms; latency until a consumer has the record",
+        client: Client::Bench("--mode end-to-end --idempotence --linger-ms 1"),
+        record_bytes: 1024, partitions: 100, pace: Pace::Rate(5_000, 5_000), extra: Extra::None,
+    },
+    Shape {
+        name: "tail-quiet", about: "the same without linger",
+        client: Client::Bench("--mode end-to-end --idempotence"),
+        record_bytes: 1024, partitions: 4, pace: Pace::Rate(200, 200), extra: Extra::None,
+    },
+];
+
+/// The segments of [`Extra::Retention`], of which two are kept. They are small, so that some are deleted in every turn.
+pub(super) const SEGMENT_BYTES: u64 = 16 << 20;
+
+impl Shape {
+    pub(super) fn named(name: &str) -> &'static Self {
+        SHAPES.iter().find(|shape| shape.name == name).expect("the name is one of the table")
+    }
+
+    pub(super) fn runs_on(&self, nodes: u16) -> bool {
+        nodes == 1 || self.extra != Extra::Retention
+    }
+
+    /// Records per second, if the load has a fixed rate.
+    pub(super) fn rate(&self, nodes: u16) -> Option<u64> {
+        match self.pace {
+            Pace::Rate(one, three) => Some(if nodes == 1 { one } else { three }),
+            Pace::InFlight(_) | Pace::InFlightToEachBroker(_) => None,
+        }
+    }
+
+    /// The most records that one flush can cover; one for a fixed rate.
+    pub(super) fn records_in_flight(&self, nodes: u16) -> u64 {
+        match self.pace {
+            Pace::InFlight(records) => records,
+            Pace::InFlightToEachBroker(records) => records * u64::from(nodes),
+            Pace::Rate(..) => 1,
+        }
+    }
+}

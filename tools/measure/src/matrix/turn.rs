@@ -1,0 +1,231 @@
+//! One turn: a shape's load against one side's brokers, on a topic of its own.
+//!
+//! Invariants: CPU time, bytes written and the records that they are divided by are read at the same two moments, the
+//!   ends of the measured time. When a turn ends, its topic is gone and the file system has no dirty pages.
+//! Why the brokers' offsets mark those moments: they do so for every client, however long it takes to start.
+
+use std::fs;
+use std::path::Path;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::thread::{self, ScopedJoinHandle};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail};
+use harness::process::Process;
+use harness::{PAUSE, poll};
+
+use super::shapes::{Client, Extra, FIVE_BATCHES, SEGMENT_BYTES, Shape};
+use super::sides::{Brokers, Side};
+use crate::ratio::Turn;
+use crate::topics::{Offsets, Topics};
+use crate::{chronik_bench, disk, producer_performance};
+
+/// The seconds of a new topic that [`new_topic`] compares: the first three, and three after twenty.
+pub(super) const NEW_TOPIC_SECONDS: [u64; 4] = [0, 3, 20, 23];
+/// Writes twice what retention keeps.
+const FILL: &str = "--message-size 1024 --batch-records 500 --records 256000 --concurrency 4000";
+/// The Java client starts cold in every turn.
+const JAVA_SETTLE_S_MIN: f64 = 2.0;
+const DELETION_LIMIT: Duration = Duration::from_secs(10);
+
+#[derive(Clone, Copy)]
+pub(super) struct Length {
+    /// Unmeasured load at the start.
+    pub settle_s: f64,
+    pub measured_s: f64,
+    /// The rate to expect. ProducerPerformance counts records instead of seconds, and retention needs full segments.
+    pub msgs_per_s: f64,
+}
+
+impl Length {
+    fn without_settling(measured_s: f64) -> Self {
+        Self { settle_s: 0.0, measured_s, msgs_per_s: 0.0 }
+    }
+}
+
+/// A measured turn.
+pub(super) fn run(brokers: &Brokers, shape: &Shape, length: Length) -> Result<Turn> {
+    on_new_topic(brokers, shape, |topic| {
+        if shape.extra != Extra::Retention {
+            topic.write_to_each_partition()?;
+            return Ok(topic.measure(length)?.0);
+        }
+        topic.write(FILL)?;
+        // The partitions fill their segments at the same pace, so all delete at about the same time.
+        let between_deletions = f64::from(shape.partitions) * SEGMENT_BYTES as f64;
+        let needed_s = length.measured_s.max(between_deletions / (length.msgs_per_s * shape.record_bytes as f64));
+        for measured_s in [needed_s, needed_s * 2.0] {
+            if let (turn, 1..) = topic.measure(Length { measured_s, ..length })? {
+                return Ok(turn);
+            }
+        }
+        bail!("retention deleted nothing in the measured time: is log.retention.check.interval.ms below a second?")
+    })
+}
+
+/// An unmeasured turn, which warms the brokers for a shape. Returns its records per second.
+pub(super) fn rehearse(brokers: &Brokers, shape: &Shape, seconds: f64) -> Result<f64> {
+    // ProducerPerformance needs a number of records, and so the rate that this turn is to find.
+    let client = if matches!(shape.client, Client::Java(_)) { FIVE_BATCHES } else { shape.client };
+    on_new_topic(brokers, &Shape { client, ..*shape }, |topic| {
+        topic.write_to_each_partition()?;
+        topic.load(Length::without_settling(seconds))()?.msgs_per_s.context("every client reports its rate")
+    })
+}
+
+/// The rate in the first seconds of a topic that has never had a record, over the rate later.
+pub(super) fn new_topic(brokers: &Brokers, shape: &Shape) -> Result<f64> {
+    on_new_topic(brokers, shape, |topic| {
+        let load = topic.load(Length::without_settling(NEW_TOPIC_SECONDS[3] as f64));
+        thread::scope(|scope| {
+            let (started, load) = (Instant::now(), scope.spawn(load));
+            let mut stored = [0; 4];
+            for (records, second) in stored.iter_mut().zip(NEW_TOPIC_SECONDS).skip(1) {
+                thread::sleep(Duration::from_secs(second).saturating_sub(started.elapsed()));
+                *records = topic.offsets.high_watermark()?;
+            }
+            joined(load)?;
+            Ok((stored[1] - stored[0]) as f64 / (stored[3] - stored[2]) as f64)
+        })
+    })
+}
+
+fn on_new_topic<T>(brokers: &Brokers, shape: &Shape, work: impl FnOnce(&mut Topic) -> Result<T>) -> Result<T> {
+    static TOPICS: AtomicU32 = AtomicU32::new(0);
+    let name = format!("matrix-{}-{:04}", std::process::id(), TOPICS.fetch_add(1, Ordering::Relaxed));
+    let mut configs = Vec::from_iter((brokers.side == Side::KafkaFlush).then_some(("flush.messages", "1")));
+    let (segment, kept) = (SEGMENT_BYTES.to_string(), (2 * SEGMENT_BYTES).to_string());
+    if shape.extra == Extra::Retention {
+        configs.extend([("segment.bytes", &*segment), ("retention.bytes", &*kept)]);
+    }
+    let mut topics = Topics::at_any(&brokers.bootstrap())?;
+    topics.create_with(&name, shape.partitions, brokers.nodes, &configs)?;
+    let outcome = Offsets::of(&name, shape.partitions, &brokers.addresses).and_then(|mut offsets| {
+        offsets.high_watermark()?;
+        work(&mut Topic { name: &name, brokers, shape, offsets })
+    });
+    let deleted = topics.delete(&name).and_then(|()| {
+        let Some(cluster) = brokers.cluster() else { return Ok(()) };
+        // Deleting first spares the disk most of Kafka's dirty pages, and the next side the deletion.
+        let is_gone = || Ok((!has_entry(cluster.folder(), &name)).then_some(()));
+        poll(DELETION_LIMIT, PAUSE, &format!("the files of {name} are deleted"), is_gone)?;
+        disk::sync(cluster.folder())
+    });
+    outcome.and_then(|outcome| deleted.map(|()| outcome))
+}
+
+/// Whether the name of anything below the folder begins with `prefix`.
+fn has_entry(folder: &Path, prefix: &str) -> bool {
+    let mut entries = fs::read_dir(folder).into_iter().flatten().flatten();
+    entries.any(|entry| entry.file_name().to_string_lossy().starts_with(prefix) || has_entry(&entry.path(), prefix))
+}
+
+struct Topic<'a> {
+    name: &'a str,
+    brokers: &'a Brokers,
+    shape: &'a Shape,
+    offsets: Offsets,
+}
+
+/// Totals at one moment.
+struct Sample {
+    stored: i64,
+    deleted: i64,
+    /// `None` for brokers on other machines.
+    cpu_seconds: Option<f64>,
+    written_bytes: Option<f64>,
+}
+
+impl Topic<'_> {
+    /// Kafka's followers take up to a second to fetch a new partition. That must not count as its latency.
+    fn write_to_each_partition(&self) -> Result<()> {
+        self.write(&format!("--records {0} --concurrency {0}", self.shape.partitions))
+    }
+
+    fn write(&self, arguments: &str) -> Result<()> {
+        let arguments = format!("--topic {} --client raw --warm-up 0s {arguments}", self.name);
+        chronik_bench::run(&self.brokers.bootstrap(), &arguments).map(drop)
+    }
+
+    /// Returns the figures, and how many records retention deleted in the measured time.
+    fn measure(&mut self, length: Length) -> Result<(Turn, i64)> {
+        let (load, before) = (self.load(length), self.offsets.high_watermark()?);
+        let (turn, first, last) = thread::scope(|scope| {
+            let load = scope.spawn(load);
+            let is_java = matches!(self.shape.client, Client::Java(_));
+            let unmeasured = if is_java { java_records(length).0.cast_signed() } else { 0 };
+            while !load.is_finished() && self.offsets.high_watermark()? <= before + unmeasured {
+                thread::sleep(PAUSE);
+            }
+            if is_java || load.is_finished() {
+                let first = self.sample()?;
+                return Ok((joined(load)?, first, self.sample()?));
+            }
+            let end = Instant::now() + Duration::from_secs_f64(length.settle_s + length.measured_s);
+            thread::sleep(Duration::from_secs_f64(length.settle_s));
+            let first = self.sample()?;
+            thread::sleep(end.saturating_duration_since(Instant::now()));
+            let last = self.sample()?;
+            anyhow::Ok((joined(load)?, first, last))
+        })?;
+        let bytes = (last.stored - first.stored) as f64 * self.shape.record_bytes as f64;
+        let per_byte = |first: Option<f64>, last: Option<f64>| Some((last? - first?) / bytes).filter(|_| bytes > 0.0);
+        let turn = Turn {
+            mb_per_s: turn.msgs_per_s.map(|rate| rate * self.shape.record_bytes as f64 / 1e6),
+            cpu_s_per_gb: per_byte(first.cpu_seconds, last.cpu_seconds).map(|seconds| seconds * 1e9),
+            write_amplification: per_byte(first.written_bytes, last.written_bytes)
+                .map(|written| written / f64::from(self.brokers.nodes)),
+            ..turn
+        };
+        Ok((turn, last.deleted - first.deleted))
+    }
+
+    fn sample(&mut self) -> Result<Sample> {
+        let deleted = if self.shape.extra == Extra::Retention { self.offsets.log_start()? } else { 0 };
+        let stored = self.offsets.high_watermark()?;
+        let sum = |figure| self.brokers.cluster().map(|cluster| cluster.sum(figure)).transpose();
+        Ok(Sample {
+            stored,
+            deleted,
+            cpu_seconds: sum(Process::cpu_seconds)?,
+            written_bytes: sum(Process::written_bytes)?,
+        })
+    }
+
+    /// The client's run, for another thread. It returns the rate and the latencies.
+    fn load(&self, length: Length) -> impl FnOnce() -> Result<Turn> + Send + use<> {
+        let (bootstrap, topic) = (self.brokers.bootstrap(), self.name.to_owned());
+        let (client, size, rate) = (self.shape.client, self.shape.record_bytes, self.shape.rate(self.brokers.nodes));
+        move || {
+            let (msgs_per_s, p50_ms, p99_ms) = match client {
+                Client::Bench(own) => {
+                    let mut arguments = format!("--topic {topic} --message-size {size} {own}");
+                    arguments += &format!(" --warm-up {:.0}ms", length.settle_s * 1e3);
+                    arguments += &format!(" --duration {:.0}ms", length.measured_s * 1e3);
+                    arguments.extend(rate.map(|rate| format!(" --rate {rate}")));
+                    let figures = chronik_bench::run(&bootstrap, &arguments)?;
+                    (figures.number("msgs_per_s")?, figures.maybe("p50_ms"), figures.maybe("p99_ms"))
+                }
+                Client::Java(own) => {
+                    let arguments = format!(
+                        "--topic {topic} --record-size {size} --throughput -1 --command-property acks=all {own}"
+                    );
+                    let (unmeasured, measured) = java_records(length);
+                    let summary = producer_performance::run(&bootstrap, unmeasured, measured, &arguments)?;
+                    (summary.msgs_per_s, summary.p50_ms, summary.p99_ms)
+                }
+            };
+            Ok(Turn { msgs_per_s: Some(msgs_per_s), p50_ms, p99_ms, ..Turn::default() })
+        }
+    }
+}
+
+/// The unmeasured and the measured records of a turn of ProducerPerformance.
+fn java_records(length: Length) -> (u64, u64) {
+    let records = |seconds: f64| (seconds * length.msgs_per_s).ceil() as u64;
+    (records(length.settle_s.max(JAVA_SETTLE_S_MIN)), records(length.measured_s))
+}
+
+fn joined(load: ScopedJoinHandle<Result<Turn>>) -> Result<Turn> {
+    load.join().ok().context("the load's thread panicked")?
+}
