@@ -27,7 +27,7 @@ use runtime::local::Budget;
 use crate::limits;
 use crate::mesh::{Caller, Mesh, ReplyFuture};
 use crate::message::{Call, Core, FetchOutcome, ShardFetch, ShardRequest, SharedImage};
-use crate::shard::{Shard, placement};
+use crate::shard::Shard;
 
 pub(crate) use crate::mesh::Stopping;
 pub(crate) use batch_checks::{BatchChecks, TimeSlice};
@@ -74,7 +74,7 @@ impl Broker {
 
     /// The shard that owns a partition.
     pub(crate) fn shard_of(&self, partition: PartitionId) -> ShardId {
-        placement::shard_of(partition, self.shards)
+        self.shard.cx.shard_of(partition)
     }
 
     /// Reads partitions of one shard.

@@ -149,17 +149,16 @@ async fn read(broker: &Broker, targets: &[Target], bytes_max: usize) -> Result<V
     let mut outcomes: Vec<Option<FetchOutcome>> = targets.iter().map(|_| None).collect();
     let mut bytes_left = bytes_max;
     let mut found_any = false;
-    let mut shards: Vec<ShardId> = Vec::new();
-    for part in targets.iter().flatten() {
+    let mut by_shard: Vec<(ShardId, Vec<(usize, FetchPart)>)> = Vec::new();
+    for (slot, part) in targets.iter().enumerate().filter_map(|(slot, target)| Some((slot, target.ok()?))) {
         let shard = broker.shard_of(part.partition);
-        if !shards.contains(&shard) {
-            shards.push(shard);
+        match by_shard.iter_mut().find(|(known, _)| *known == shard) {
+            Some((_, parts)) => parts.push((slot, part)),
+            None => by_shard.push((shard, vec![(slot, part)])),
         }
     }
-    for shard in shards {
-        let of_shard = |target: &Target| target.ok().filter(|part| broker.shard_of(part.partition) == shard);
-        let (slots, parts): (Vec<usize>, Vec<FetchPart>) =
-            targets.iter().enumerate().filter_map(|(slot, target)| Some((slot, of_shard(target)?))).unzip();
+    for (shard, parts) in by_shard {
+        let (slots, parts): (Vec<usize>, Vec<FetchPart>) = parts.into_iter().unzip();
         let call = ShardFetch { parts, bytes_max: bytes_left, first_batch_always: !found_any };
         for (slot, outcome) in slots.into_iter().zip(broker.fetch(shard, call).await?) {
             let bytes = outcome.as_ref().map_or(0, |fetched| fetched.records.len());

@@ -58,7 +58,7 @@ impl Assigner {
         let mine: Vec<(Arc<Topic>, PartitionId)> = of_created
             .chain(of_others)
             .map(|(topic, partition)| (topic.clone(), PartitionId { topic_id: topic.id, partition }))
-            .filter(|(_, id)| self.cx.owns(*id))
+            .filter(|(topic, id)| self.cx.owns(topic, *id))
             .collect();
         if delta.broker_configs.contains(&None) || delta.broker_configs.contains(&Some(self.cx.me)) {
             // Topics take the broker's value of each config that they do not set themselves, so every topic may have

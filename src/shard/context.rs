@@ -7,14 +7,14 @@ use std::sync::Arc;
 use config::Config;
 use config::running::Running;
 use futures_lite::future::or;
-use metadata::image::Image;
+use metadata::image::{Image, Topic};
 use metadata::request::ControllerCall;
 use metrics::ShardMetrics;
 use model::{BrokerEpoch, BrokerId, PartitionId, ShardId, level};
 use runtime::Rt;
 
 use super::budgets::Budgets;
-use super::placement;
+use super::placement::ShardMap;
 use super::view::View;
 use crate::limits::{self, ShardMemory, StoredMemory};
 use crate::mesh::Mesh;
@@ -35,6 +35,7 @@ pub(crate) struct Host {
 pub(crate) struct Context {
     pub(crate) id: ShardId,
     pub(crate) shards: usize,
+    map: ShardMap,
     pub(crate) me: BrokerId,
     pub(crate) rt: Rt,
     pub(crate) config: Arc<Config>,
@@ -52,13 +53,19 @@ impl Context {
         let Host { id, shards, rt, mesh, config, metrics } = host;
         let memory = ShardMemory::new(rt.memory_bytes(), shards);
         let budgets = Budgets::new(rt.clone(), StoredMemory::new(rt.memory_bytes(), shards));
+        let map = ShardMap::local(&image, me, shards);
         let view = View::new(rt.clone(), image);
-        Context { id, shards, me, rt, config, metrics, memory, budgets, view, mesh, is_stopping: Cell::new(false) }
+        Context { id, shards, map, me, rt, config, metrics, memory, budgets, view, mesh, is_stopping: Cell::new(false) }
     }
 
-    /// Whether a replica of the partition on this broker would belong to this shard.
-    pub(crate) fn owns(&self, id: PartitionId) -> bool {
-        placement::shard_of(id, self.shards) == self.id
+    /// The shard that a replica of the partition on this broker would belong to.
+    pub(crate) fn shard_of(&self, id: PartitionId) -> ShardId {
+        self.map.shard_of(id, self.view.borrow_image().partition(id))
+    }
+
+    /// Whether that is this shard. `topic` may be newer than the shard's metadata, or deleted.
+    pub(crate) fn owns(&self, topic: &Topic, id: PartitionId) -> bool {
+        self.map.shard_of(id, topic.partition(id.partition)) == self.id
     }
 
     /// The metadata that the shard acts on.

@@ -28,7 +28,7 @@ use net::stream::Net;
 
 use super::context::Context;
 use super::logs::Logs;
-use super::placement;
+use super::placement::ShardMap;
 use super::replicas::Replicas;
 use super::streams::StreamToLeader;
 use super::streams::to_leader::StreamToLeaderKey;
@@ -55,7 +55,7 @@ impl Followers {
     fn stream_to(self: &Rc<Self>, image: &Image, leader: BrokerId, id: PartitionId) -> Option<Rc<StreamToLeader>> {
         let broker = image.brokers().get(&leader)?;
         broker.peer.as_ref()?;
-        let leader_shard = placement::shard_of(id, broker.shards as usize);
+        let leader_shard = ShardMap::of(broker).shard_of(id, image.partition(id));
         let key = StreamToLeaderKey { leader, leader_shard: leader_shard.0 as u32 };
         let mut streams = self.streams.borrow_mut();
         if let Some(stream) = streams.iter().find(|stream| stream.key == key) {

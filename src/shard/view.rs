@@ -3,7 +3,7 @@
 //!
 //! *Not here*: acting on new metadata (`assign`), which is also the only code that changes it.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, Ref, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -45,6 +45,11 @@ impl View {
 
     pub(crate) fn image(&self) -> SharedImage {
         self.image.borrow().clone()
+    }
+
+    /// For short looks on a data path: all cores write to the count of an image's references.
+    pub(super) fn borrow_image(&self) -> Ref<'_, SharedImage> {
+        self.image.borrow()
     }
 
     pub(super) fn set_image(&self, image: SharedImage) {

@@ -15,6 +15,7 @@ mod replication;
 mod restart;
 mod restore;
 mod scale;
+mod shards;
 mod shippers;
 mod slow_follower;
 mod snapshots;

@@ -17,6 +17,8 @@ use crate::support::pump::Pump;
 use crate::support::{eventually, number_from_environment};
 
 const PARTITIONS: usize = 6;
+/// As many as there are brokers, so that partitions move to other shards at the new metadata level.
+const SHARDS: u32 = 3;
 /// One phase before the upgrade, one after each broker, and one at the new metadata level.
 const PHASES: u32 = 5;
 
@@ -25,7 +27,8 @@ const PHASES: u32 = 5;
 fn a_rolling_upgrade_loses_nothing_and_no_client_gets_an_error() {
     let old = std::env::var_os("CHRONIK_UPGRADE_FROM").expect("`cargo xtask upgrade` names the earlier server");
     let phase = Duration::from_secs(number_from_environment("CHRONIK_UPGRADE_SECONDS").unwrap_or(0).into()) / PHASES;
-    let mut cluster = Cluster::new(3, &Options { server: Some(old.into()), ..Options::default() }).started();
+    let options = Options { server: Some(old.into()), ..Options::default() };
+    let mut cluster = Cluster::build(&[SHARDS; 3], |_| options.clone()).started();
     let bootstrap = cluster.bootstrap();
     let pump = load(&bootstrap, "upgraded");
     let has_groups = std::env::var_os("CHRONIK_UPGRADE_WITHOUT_GROUPS").is_none();

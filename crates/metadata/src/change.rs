@@ -114,6 +114,9 @@ pub struct PartitionRecord {
     /// The leader epoch that began with the last unclean election; 0: there was none. Builds before level 6 drop it.
     #[prost(int32, tag = "9")]
     pub unclean_epoch: i32,
+    /// See [`crate::image::Partition::stride`].
+    #[prost(uint32, tag = "10")]
+    pub stride: u32,
 }
 
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -285,6 +288,9 @@ pub struct RegisterBroker {
     /// Updates to the partitions for which the broker was the leader or in the ISR before it restarted.
     #[prost(message, repeated, tag = "8")]
     pub partitions: Vec<PartitionChange>,
+    /// See [`crate::image::Broker::default_stride`].
+    #[prost(uint32, tag = "9")]
+    pub default_stride: u32,
 }
 
 /// See [`Action::AllocateProducerIds`].

@@ -54,6 +54,9 @@ pub struct Partition {
     pub unclean_epoch: LeaderEpoch,
     /// Incremented by every change of this record.
     pub partition_epoch: PartitionEpoch,
+    /// The number of brokers that took turns to lead when the partition was created; 0 below [`level::STRIDES`]. It
+    /// never changes, because brokers derive the partition's shard from it.
+    pub stride: u32,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -98,6 +101,9 @@ pub struct Broker {
     pub peer: Option<PeerAddress>,
     /// Number of its shards, at least 1: followers use it to connect to the shard that owns a partition.
     pub shards: u32,
+    /// The [`Partition::stride`] that this broker assumes for partitions without one: the number of voters when it
+    /// registered. It is 0 below [`level::STRIDES`], where followers may run a build without strides.
+    pub default_stride: u32,
     /// A fenced broker leads no partition, is in sync only in partitions without a leader, and gets new replicas only
     /// if there are too few other brokers.
     pub fenced: bool,

@@ -13,7 +13,7 @@
 //! | 3 | no commands; every broker coordinates consumer groups |
 //! | 4 | no commands; every broker compacts logs, and topics can enable it |
 //! | 5 | topics can be renamed, and their directories can have other names than the topics |
-//! | 6 | `__consumer_offsets` is compacted; unclean elections and brokers' defaults are recorded; leaders step down; partitions have a budget |
+//! | 6 | `__consumer_offsets` is compacted; unclean elections and brokers' defaults are recorded; leaders step down; partitions have a budget; partitions and brokers have strides |
 
 pub const FEATURE: &str = "chronik.version";
 /// The level of a cluster whose image has no level.
@@ -34,5 +34,7 @@ pub const RESTORES: u32 = 6;
 pub const DEFAULTS: u32 = 6;
 /// From this level on, every broker can decode the controller's refusal of partitions that exceed the memory budget.
 pub const BUDGETS: u32 = 6;
+/// From this level on, every broker uses strides to find the shard of a partition, its own and a leader's.
+pub const STRIDES: u32 = 6;
 /// The newest level that this build supports.
 pub const NEWEST: u32 = COMPACTED_OFFSETS;

@@ -184,6 +184,7 @@ fn registration() -> RegisterBroker {
         fenced: false,
         peer: None,
         shards: 1,
+        default_stride: 0,
         partitions: Vec::new(),
     }
 }

@@ -10,7 +10,7 @@ use cluster::node::Node;
 use cluster::publish::Subscription;
 use futures_util::future::join_all;
 use metadata::image::Image;
-use model::{PartitionId, ShardId};
+use model::{BrokerId, PartitionId, ShardId};
 use storage::checkpoints::{self, Checkpoint};
 use storage::data_dir::DataDir;
 use storage::data_dir::partitions::SetAside;
@@ -20,7 +20,7 @@ use storage::journal;
 use crate::mesh::Mesh;
 use crate::message::{Core, ShardStart, TakeOver};
 use crate::server::{Setup, World};
-use crate::shard::placement;
+use crate::shard::placement::ShardMap;
 
 /// Starts every shard with the node's image, sends each shard its first publication, and spawns tasks that forward
 /// later publications.
@@ -100,7 +100,8 @@ async fn begin_shards(
     }
     let mut by_shard: Vec<Known> = Vec::new();
     by_shard.resize_with(setup.shards, Known::default);
-    let shard_of = |partition| placement::shard_of(partition, setup.shards).0;
+    let map = ShardMap::local(image, BrokerId(data_dir.identity().node_id), setup.shards);
+    let shard_of = |id| map.shard_of(id, image.partition(id)).0;
     found.for_each(|partition| _ = by_shard[shard_of(partition)].found.insert(partition));
     for (partition, checkpoint) in loaded.checkpoints {
         by_shard[shard_of(partition)].checkpoints.insert(partition, checkpoint);

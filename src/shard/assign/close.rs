@@ -16,7 +16,7 @@ impl Assigner {
     pub(super) async fn close_topic(&self, topic: &Topic) {
         for (index, _) in topic.partitions.iter() {
             let id = PartitionId { topic_id: topic.id, partition: *index };
-            if self.cx.owns(id) {
+            if self.cx.owns(topic, id) {
                 self.close(topic, id, SetAside::Delete).await;
             }
         }

@@ -33,7 +33,7 @@ use crate::message::{
     Core, DeleteRecordsError, DeleteRecordsPart, ProduceOutcome, ProducePart, ReplicaStream, Request, ShardProduce,
 };
 use crate::shard::replicas::Role;
-use crate::shard::{Host, Shard, placement};
+use crate::shard::{Host, Shard};
 
 const PEER_PORT: u16 = 9192;
 
@@ -112,6 +112,7 @@ impl Cluster {
             fenced: false,
             peer: Some(EndpointRecord { listener: "PEER".into(), host: ip.to_string(), port: PEER_PORT.into() }),
             shards: shards as u32,
+            default_stride: 0,
             partitions: self.without_failures_of(broker),
         }));
         let net = self.net.host(ip);
@@ -181,7 +182,7 @@ impl Cluster {
     /// The shard that owns a partition on a broker.
     pub(super) fn shard(&self, broker: i32, partition: i32) -> &Rc<Shard> {
         let shards = &self.broker(broker).process.as_ref().expect("it runs").shards;
-        &shards[placement::shard_of(id(partition), shards.len()).0]
+        &shards[shards[0].cx.shard_of(id(partition)).0]
     }
 
     // Requests from clients.

@@ -9,7 +9,7 @@ use config::process::Machine;
 use config::{Config, Given, Origin, Sources};
 use metadata::image::Image;
 use metrics::Metrics;
-use model::{PartitionId, ShardId};
+use model::{BrokerId, PartitionId, ShardId};
 use net::stream::Net;
 use runtime::Rt;
 use runtime::sim::SimRuntime;
@@ -22,7 +22,8 @@ use uuid::Uuid;
 use super::rig::id;
 use crate::mesh::Mesh;
 use crate::message::ShardStart;
-use crate::shard::{Host, Shard, placement};
+use crate::shard::placement::ShardMap;
+use crate::shard::{Host, Shard};
 
 const DIR: &str = "/data";
 pub(super) const CLUSTER: &str = "cluster";
@@ -53,7 +54,8 @@ pub(crate) async fn start_shard(host: Host, broker: i32, disk: Disk, net: Net, i
     }
     let loaded = checkpoints::load(&disk, dir).await.expect("the disk works");
     let replayed = epoch_journal::replay(&disk, dir).await.expect("the disk works");
-    let is_mine = |id: &PartitionId| placement::shard_of(*id, host.shards) == host.id;
+    let map = ShardMap::local(&image, BrokerId(broker), host.shards);
+    let is_mine = |id: &PartitionId| map.shard_of(*id, image.partition(*id)) == host.id;
     let start = ShardStart {
         identity,
         facts: disk.fs_facts(dir).await.expect("the disk works"),

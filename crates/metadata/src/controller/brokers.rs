@@ -7,7 +7,7 @@ use model::{BrokerEpoch, BrokerId, ProducerId};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::{Decision, Rules, succession};
+use super::{Decision, Rules, placement, succession};
 use crate::change::{
     self, Action, BeginLeaving, Change, FenceBrokers, PRODUCER_ID_BLOCK, PartitionChange, Reason, RegisterBroker,
 };
@@ -61,6 +61,7 @@ pub fn register_broker(
         rack,
         peer,
         shards,
+        default_stride: placement::stride(image, image.voters().len()),
         fenced: !is_alone,
         leaving: None,
     });

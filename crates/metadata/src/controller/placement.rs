@@ -8,7 +8,7 @@
 //! broker restarts.
 //! *Why* the topic's id breaks ties: this code stays free of randomness, and small topics are still spread.
 
-use model::{BrokerId, TopicId};
+use model::{BrokerId, TopicId, level};
 
 use crate::change::PartitionRecord;
 use crate::image::Image;
@@ -18,6 +18,7 @@ pub(super) struct Placer {
     /// Live brokers come first.
     brokers: Vec<Candidate>,
     live: usize,
+    stride: u32,
 }
 
 struct Candidate {
@@ -35,7 +36,7 @@ impl Placer {
         };
         let (live, others): (Vec<_>, Vec<_>) = image.brokers().values().partition(|broker| broker.is_live());
         let brokers = live.iter().chain(&others).map(|broker| candidate(broker)).collect();
-        Placer { brokers, live: live.len() }
+        Placer { brokers, live: live.len(), stride: stride(image, live.len()) }
     }
 
     /// Places `count` partitions, from index `first` on, with `replication_factor` replicas each.
@@ -64,7 +65,7 @@ impl Placer {
             self.brokers[brokers[0]].leads += 1;
             let ids = |slots: &[usize]| slots.iter().map(|slot| self.brokers[*slot].id.0).collect::<Vec<i32>>();
             let partition = first.saturating_add(i32::try_from(nth).unwrap_or(i32::MAX));
-            fresh(partition, ids(&brokers), ids(&brokers[..replicas.min(self.live)]))
+            fresh(partition, ids(&brokers), ids(&brokers[..replicas.min(self.live)]), self.stride)
         });
         Ok(placed.collect())
     }
@@ -99,9 +100,14 @@ impl Placer {
     }
 }
 
-fn fresh(partition: i32, replicas: Vec<i32>, isr: Vec<i32>) -> PartitionRecord {
+/// The stride of partitions that `leaders` brokers lead in turn, if the metadata can hold strides.
+pub(super) fn stride(image: &Image, leaders: usize) -> u32 {
+    if image.level() >= level::STRIDES { u32::try_from(leaders).unwrap_or(0) } else { 0 }
+}
+
+fn fresh(partition: i32, replicas: Vec<i32>, isr: Vec<i32>, stride: u32) -> PartitionRecord {
     let leader = isr[0];
-    PartitionRecord { partition, replicas, isr, leader, ..PartitionRecord::default() }
+    PartitionRecord { partition, replicas, isr, leader, stride, ..PartitionRecord::default() }
 }
 
 /// Builds a partition with the replicas that the client assigned. The replicas on live brokers form the ISR.
@@ -142,5 +148,6 @@ pub(super) fn assigned(
              controlled shutdown."
         ));
     }
-    Ok(fresh(partition, brokers.iter().map(|broker| broker.0).collect(), isr))
+    let stride = stride(image, image.live_brokers().count());
+    Ok(fresh(partition, brokers.iter().map(|broker| broker.0).collect(), isr, stride))
 }

@@ -53,6 +53,22 @@ fn beat(image: &Image, broker: i32, wants_to_leave: bool) -> Decision<Result<Hea
     heartbeat(image, &beat, image.version(), &rules())
 }
 
+#[test]
+fn partitions_and_brokers_get_strides_only_once_no_earlier_build_is_left() {
+    let strides = |image: &Image| {
+        let placed = placement::Placer::new(image).place(TopicId(Uuid::nil()), 0, 1, 1).unwrap();
+        let assigned = placement::assigned(image, 0, &[BrokerId(1)], None).unwrap();
+        let restarted = after(image, register_broker(image, &registration(1, 1), &rules()).changes);
+        [placed[0].stride, assigned.stride, restarted.brokers()[&BrokerId(1)].default_stride]
+    };
+    let before = register_and_unfence(image_of(3), 2);
+    assert_eq!(strides(&before), [0, 0, 0]);
+    let raise = crate::change::SetFeature { name: model::level::FEATURE.to_owned(), level: model::level::STRIDES };
+    let raised = after(&before, vec![Change::new(Action::SetFeature(raise))]);
+    assert_eq!(raised.brokers()[&BrokerId(1)].default_stride, 0, "a running broker keeps its partitions' shards");
+    assert_eq!(strides(&raised), [2, 2, 3], "two of the three voters are live");
+}
+
 /// The cluster, and for each partition the replicas that have every acknowledged record.
 struct Cluster {
     image: Image,

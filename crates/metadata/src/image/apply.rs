@@ -157,6 +157,7 @@ impl Image {
                     let before = before.ok_or_else(|| format!("no partition {id:?}"))?;
                     if after.partition_epoch.0 != before.partition_epoch.0 + 1
                         || after.leader_epoch < before.leader_epoch
+                        || after.stride != before.stride
                     {
                         return Err(format!("partition {id:?} goes from {before:?} to {after:?}"));
                     }
@@ -302,6 +303,7 @@ impl From<&PartitionRecord> for Partition {
             leader_epoch: LeaderEpoch(record.leader_epoch),
             unclean_epoch: LeaderEpoch(record.unclean_epoch),
             partition_epoch: PartitionEpoch(record.partition_epoch),
+            stride: record.stride,
         }
     }
 }
@@ -324,6 +326,7 @@ pub(super) fn broker(register: &RegisterBroker, epoch: BrokerEpoch) -> Result<Br
             .transpose()?
             .map(|Endpoint { host, port, .. }| PeerAddress { host, port }),
         shards: register.shards.max(1),
+        default_stride: register.default_stride,
         fenced: register.fenced,
         leaving: None,
     })
@@ -349,6 +352,7 @@ impl RegisterBroker {
                 port: (*port).into(),
             }),
             shards: broker.shards,
+            default_stride: broker.default_stride,
             partitions: Vec::new(),
         }
     }
@@ -367,6 +371,7 @@ impl PartitionRecord {
             partition_epoch: state.partition_epoch.0,
             elr: state.elr.iter().map(|id| id.0).collect(),
             offline: state.offline.iter().map(|id| id.0).collect(),
+            stride: state.stride,
         }
     }
 }

@@ -11,7 +11,7 @@ fn step(image: &Image, action: Action) -> (Image, Delta) {
 }
 
 fn partition(partition: i32) -> PartitionRecord {
-    PartitionRecord { partition, replicas: vec![1], isr: vec![1], leader: 1, ..PartitionRecord::default() }
+    PartitionRecord { partition, replicas: vec![1], isr: vec![1], leader: 1, stride: 3, ..PartitionRecord::default() }
 }
 
 fn topic(low: u64, name: &str, partitions: i32) -> TopicRecord {
@@ -67,6 +67,7 @@ fn fit(image: &Image, kind: u8, pick: usize, value: u8) -> Option<Action> {
             fenced: value.is_multiple_of(3),
             peer: value.is_multiple_of(2).then(|| EndpointRecord { listener: "".into(), host: "h".into(), port: 9192 }),
             shards: u32::from(value),
+            default_stride: u32::from(value / 2),
             partitions: vec![],
         }),
         7 if value.is_multiple_of(2) => match image.brokers().keys().next() {
