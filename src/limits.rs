@@ -8,7 +8,7 @@ mod memory;
 use std::time::Duration;
 
 pub(crate) use cluster::limits::{DISK_CHECK_INTERVAL, DISK_TROUBLE_MAX};
-pub(crate) use memory::{ShardMemory, StoredMemory, metrics_page_bytes};
+pub(crate) use memory::{ShardMemory, StoredMemory, compaction_bytes, metrics_page_bytes};
 
 /// Number of messages from other cores after which an executor lets its other tasks run: many cores can keep one busy.
 pub(crate) const MESSAGES_PER_YIELD: usize = 256;
@@ -141,8 +141,14 @@ pub(crate) const SHORT_OF_MEMORY_PART: u64 = 16;
 /// Per-shard memory budget for flushed records. Each log keeps its newest records in memory, up to 4 MiB.
 pub(crate) const TAIL_BYTES_PER_SHARD_MAX: usize = 64 << 20;
 
-/// Memory for the keys of the log that a shard compacts: about three million keys.
-pub(crate) const COMPACTION_BYTES_PER_SHARD_MAX: usize = 128 << 20;
+/// Memory for the keys of one compaction: about three million keys.
+pub(crate) const COMPACTION_BYTES_MAX: usize = 128 << 20;
+/// Maximum number of compactions in a broker at a time. Each takes at most half of a core.
+pub(crate) const COMPACTIONS_MAX: usize = 4;
+/// Interval at which a compaction renews its turn, and learns how many others share the rate with it.
+pub(crate) const COMPACTION_RENEWAL: Duration = Duration::from_millis(250);
+/// Time after which other shards stop waiting for a compaction that makes no progress.
+pub(crate) const COMPACTION_TURN: Duration = Duration::from_secs(10);
 
 /// Memory budget for produce requests, shared by all connections of a shard.
 pub(crate) const PRODUCE_BYTES_PER_SHARD_MAX: usize = 128 << 20;

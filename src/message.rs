@@ -125,6 +125,10 @@ calls! {
     /// Requests to the metadata core.
     Metadata: MetadataRequest {
         Controller(metadata_request::Request) -> Result<metadata_request::Reply, metadata_request::SubmitError>,
+        /// Reply when the shard may compact a log, with the number of shards that then compact. The shard repeats the
+        /// call to keep its turn.
+        CompactionTurn(CompactionTurn) -> usize,
+        EndCompaction(EndCompaction) -> (),
     }
 }
 
@@ -153,6 +157,19 @@ pub struct MetadataHealth {
     /// The other brokers may be a majority, and so may elect leaders without this broker.
     pub others_may_elect: bool,
 }
+
+/// See [`MetadataRequest::CompactionTurn`].
+#[derive(Clone, Copy, Debug)]
+pub struct CompactionTurn {
+    pub shard: ShardId,
+    /// The memory for the keys of this compaction.
+    pub keys_bytes: usize,
+    /// The memory for the keys of all compactions, by the settings in force.
+    pub budget_bytes: usize,
+}
+
+/// See [`MetadataRequest::EndCompaction`].
+pub struct EndCompaction(pub ShardId);
 
 /// See [`ShardRequest::TakeOver`].
 pub struct TakeOver;

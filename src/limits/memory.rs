@@ -12,10 +12,10 @@ use config::JournalBounds;
 use metadata::limits::partitions_bytes;
 
 use super::{
-    ARRIVING_BYTES_PER_SHARD_MAX, COMPACTION_BYTES_PER_SHARD_MAX, CONNECTIONS_PER_SHARD_MAX,
-    CONTROL_BYTES_PER_SHARD_MAX, METRICS_PAGE_BYTES_MAX, PRODUCE_BYTES_MIN, PRODUCE_BYTES_PER_SHARD_MAX,
-    READ_CACHE_BYTES_PER_SHARD, READS_AHEAD_MAX, REPLICA_BYTES_PER_SHARD_MAX, REPLICA_WINDOW_BYTES_MAX,
-    REPLICA_WINDOW_BYTES_MIN, RESPONSE_BYTES_PER_SHARD_MAX, SMALL_BYTES_PER_SHARD_MAX, TAIL_BYTES_PER_SHARD_MAX,
+    ARRIVING_BYTES_PER_SHARD_MAX, CONNECTIONS_PER_SHARD_MAX, CONTROL_BYTES_PER_SHARD_MAX, METRICS_PAGE_BYTES_MAX,
+    PRODUCE_BYTES_MIN, PRODUCE_BYTES_PER_SHARD_MAX, READ_CACHE_BYTES_PER_SHARD, READS_AHEAD_MAX,
+    REPLICA_BYTES_PER_SHARD_MAX, REPLICA_WINDOW_BYTES_MAX, REPLICA_WINDOW_BYTES_MIN, RESPONSE_BYTES_PER_SHARD_MAX,
+    SMALL_BYTES_PER_SHARD_MAX, TAIL_BYTES_PER_SHARD_MAX,
 };
 
 const MIB: usize = 1 << 20;
@@ -30,6 +30,11 @@ const JOURNAL_FILE_BYTES_MIN: usize = 2 * MIB;
 /// The size of the metrics page of a broker with `memory_bytes`. Rendering takes up to three times as much.
 pub(crate) fn metrics_page_bytes(memory_bytes: u64) -> usize {
     usize::try_from(memory_bytes / 64).unwrap_or(usize::MAX).min(METRICS_PAGE_BYTES_MAX)
+}
+
+/// The memory for the keys of all compactions of a broker with `memory_bytes`.
+pub(crate) fn compaction_bytes(memory_bytes: u64) -> usize {
+    usize::try_from(memory_bytes / 16).unwrap_or(usize::MAX)
 }
 
 /// The memory budgets of one shard, in bytes. `connections` and `reads_ahead` are counts, not bytes.
@@ -58,8 +63,6 @@ pub(crate) struct ShardMemory {
     pub reads_ahead: usize,
     /// Budget for the newest records of all logs.
     pub tails: usize,
-    /// Budget for the keys of the log that is being compacted.
-    pub compaction: usize,
     pub produce_request_max: usize,
     /// Maximum size of a non-produce request.
     pub control_request_max: usize,
@@ -111,7 +114,6 @@ const LARGE: ShardMemory = ShardMemory {
     read_cache: READ_CACHE_BYTES_PER_SHARD,
     reads_ahead: READS_AHEAD_MAX,
     tails: TAIL_BYTES_PER_SHARD_MAX,
-    compaction: COMPACTION_BYTES_PER_SHARD_MAX,
     // Only `socket.request.max.bytes` limits the request size. A request that is larger than the budget for produce
     // requests takes the whole budget.
     produce_request_max: usize::MAX,
@@ -138,7 +140,6 @@ impl ShardMemory {
             read_cache: LARGE.read_cache.min(share / 8),
             reads_ahead: part(LARGE.reads_ahead, LARGE.read_cache.min(share / 8), LARGE.read_cache).max(1),
             tails: LARGE.tails.min(share / 8),
-            compaction: LARGE.compaction.min(share / 16),
             produce_request_max: if memory == LARGE { LARGE.produce_request_max } else { memory.produces },
             control_request_max: memory.control,
             connections: LARGE.connections.min(share / 8 / CONNECTION_BYTES),

@@ -7,12 +7,14 @@
 //! leaderships, then the shards stop, then the node. A stop request during startup terminates the broker at once.
 
 mod archive;
+mod compactions;
 mod group;
 mod peer_listener;
 mod session;
 mod shards;
 mod watch;
 
+use std::cell::OnceCell;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -33,8 +35,9 @@ use uuid::Uuid;
 use crate::admin::Images;
 use crate::limits;
 use crate::mesh::{Caller, Mesh, MeshEnds};
-use crate::message::{Core, MetadataRequest, Request, Stop};
+use crate::message::{Core, EndCompaction, MetadataRequest, Request, Stop};
 use crate::server::{Setup, World, accept, end_with_a_failed_flush};
+use compactions::Compactions;
 use group::Group;
 use session::Session;
 
@@ -47,10 +50,10 @@ const SYNC_PATIENCE: Duration = Duration::from_secs(5);
 pub async fn run(world: World, setup: Setup, ends: MeshEnds) {
     let rt = world.rt.clone();
     rt.spawn(end_with_a_failed_flush(world.clone()));
-    let control = Rc::new(std::cell::OnceCell::new());
+    let control = Rc::new(OnceCell::new());
     let mesh = {
-        let (rt, control) = (rt.clone(), control.clone());
-        Mesh::start(&world.rt, ends, move |request, caller| serve(&rt, &control, request, caller))
+        let (rt, control, compactions) = (rt.clone(), control.clone(), Compactions::start(&rt));
+        Mesh::start(&world.rt, ends, move |request, caller| serve(&rt, &control, &compactions, request, caller))
     };
     let starting = async { Some(start(&world, &setup, &mesh, &control).await) };
     let stopped = async {
@@ -91,12 +94,7 @@ async fn stop_shards(mesh: &Mesh, shards: usize) {
     join_all((0..shards).map(|shard| mesh.call(Core::Shard(ShardId(shard)), Stop))).await;
 }
 
-async fn start(
-    world: &World,
-    setup: &Setup,
-    mesh: &Mesh,
-    control: &std::cell::OnceCell<Rc<Control>>,
-) -> Result<Running, String> {
+async fn start(world: &World, setup: &Setup, mesh: &Mesh, control: &OnceCell<Rc<Control>>) -> Result<Running, String> {
     // This comes first: a second broker on this port must fail before it changes any file.
     let address = setup.config.process.kafka_bind;
     let listener = world
@@ -170,13 +168,20 @@ async fn open_data_dir(world: &World, setup: &Setup) -> Result<DataDir, String> 
     Ok(opened)
 }
 
-/// Forwards a shard's request to the controller. `control` is always set before the shards start.
-fn serve(rt: &Rt, control: &std::cell::OnceCell<Rc<Control>>, request: Request, caller: Caller) {
-    let Request::Metadata(MetadataRequest::Controller(request)) = request else {
-        unreachable!("only metadata is asked of the metadata core")
-    };
-    let control = control.get().expect("the shards begin after it is there").clone();
-    rt.spawn(async move { caller.reply::<metadata_request::Request>(control.ask(request).await) });
+/// Serves a shard's request. `control` is always set before the shards start.
+fn serve(rt: &Rt, control: &OnceCell<Rc<Control>>, compactions: &Compactions, request: Request, caller: Caller) {
+    let Request::Metadata(request) = request else { unreachable!("only metadata is asked of the metadata core") };
+    match request {
+        MetadataRequest::Controller(request) => {
+            let control = control.get().expect("the shards begin after it is there").clone();
+            rt.spawn(async move { caller.reply::<metadata_request::Request>(control.ask(request).await) });
+        }
+        MetadataRequest::CompactionTurn(turn) => compactions.on_turn(turn, caller),
+        MetadataRequest::EndCompaction(EndCompaction(shard)) => {
+            compactions.on_end(shard);
+            caller.reply::<EndCompaction>(());
+        }
+    }
 }
 
 /// Exits the process if the metadata node fails.

@@ -17,8 +17,8 @@ use super::budgets::Budgets;
 use super::placement::ShardMap;
 use super::view::View;
 use crate::limits::{self, ShardMemory, StoredMemory};
-use crate::mesh::Mesh;
-use crate::message::{Core, SharedImage};
+use crate::mesh::{Mesh, ReplyFuture};
+use crate::message::{Call, Core, MetadataRequest, SharedImage};
 
 /// What a shard gets from the executor that runs it.
 pub(crate) struct Host {
@@ -109,10 +109,15 @@ impl Context {
         self.is_stopping.set(true);
     }
 
+    /// The call is queued when this returns.
+    pub(super) fn ask_metadata_core<C: Call<To = MetadataRequest>>(&self, call: C) -> ReplyFuture<C> {
+        self.mesh.call(Core::Metadata, call)
+    }
+
     /// Returns the controller's answer, or `None` if none came within [`limits::CONTROLLER_ANSWER_MAX`]. The controller
     /// may have carried out the request even then.
     pub(crate) async fn ask_controller<C: ControllerCall>(&self, request: C) -> Option<C::Reply> {
-        let asked = async { C::from_reply(self.mesh.call(Core::Metadata, request.into()).await.ok()?.ok()?).ok() };
+        let asked = async { C::from_reply(self.ask_metadata_core(request.into()).await.ok()?.ok()?).ok() };
         let given_up = async {
             self.rt.sleep(limits::CONTROLLER_ANSWER_MAX).await;
             None

@@ -5,6 +5,7 @@ mod changes;
 mod kafka_go;
 mod large;
 mod replicas;
+mod shards;
 mod topic;
 
 use std::collections::BTreeMap;

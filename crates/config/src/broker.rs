@@ -56,8 +56,8 @@ settings! {
         group_min_session_timeout_ms: i32 = "group.min.session.timeout.ms", Kind::Int(at_least(0)), Some("6000");
         /// Time between two checks for logs to compact, ms.
         log_cleaner_backoff_ms: u64 = "log.cleaner.backoff.ms", Kind::Long(at_least(0)), Some("15000");
-        /// Memory for the keys of logs that are being compacted (one log in each shard), bytes; at most 1/16 of the
-        /// memory.
+        /// Memory for the keys of all logs that are being compacted, bytes; at most 1/16 of the memory, and 128 MiB for
+        /// one log.
         log_cleaner_dedupe_buffer_size: usize = "log.cleaner.dedupe.buffer.size", Kind::Long(at_least(0)), Some("134217728");
         /// How long tombstones are kept after the first compaction that reads them, ms.
         log_cleaner_delete_retention_ms: i64 = "log.cleaner.delete.retention.ms", Kind::Long(at_least(0)), Some("86400000");

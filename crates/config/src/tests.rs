@@ -123,7 +123,7 @@ fn a_conflict_is_reported_with_the_setting_and_its_line() {
 
 #[test]
 fn a_setting_that_is_refused_is_never_suggested() {
-    let why = "log.cleaner.threads is a setting of Kafka's that does nothing here: each shard compacts its own logs, one at a time";
+    let why = "log.cleaner.threads is a setting of Kafka's that does nothing here: each shard compacts its own logs, up to four shards at a time";
     let message = refused("", &[("CHRONIK_LOG_CLEANER_THREAD", "1")], &[("log.cleaner.thread", "1")]);
     let lines: Vec<&str> = message.lines().collect();
     assert_eq!(lines[0], format!("environment CHRONIK_LOG_CLEANER_THREAD: there is no such variable; {why}"));

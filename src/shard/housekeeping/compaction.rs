@@ -1,10 +1,12 @@
-//! Compacts the logs of topics with `cleanup.policy=compact`, one at a time.
+//! Compacts the logs of topics with `cleanup.policy=compact`, one at a time, when it is this shard's turn.
 //!
-//! *Invariants*: a compaction keeps to the operator's limit of bytes per second, and pauses at least as long as it
-//! works, so that producers and consumers hardly notice it. It does not delay the closing of a partition. In a round,
-//! each log that is due is compacted once, the most urgent first, so a busy log starves no other.
+//! *Invariants*: a compaction keeps to its share of the operator's limit of bytes per second, and pauses at least as
+//! long as it works, so that producers and consumers hardly notice it. It does not delay the closing of a partition. In
+//! a round, each log that is due is compacted once, the most urgent first, so a busy log starves no other.
 //! *Not here*: what a compaction does (`storage::log`), how far the replicas have a log's tombstones
 //! (`replicas::tombstones`).
+
+mod turn;
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,6 +24,7 @@ use crate::shard::context::Context;
 use crate::shard::log_dir::{Class, Step};
 use crate::shard::logs::Logs;
 use crate::shard::replicas::Replicas;
+use turn::Turn;
 
 /// The minimum interval between two searches for logs to compact, regardless of the configuration, because each search
 /// visits every log.
@@ -92,30 +95,41 @@ impl Cleaner {
     }
 
     async fn compact(&self, id: PartitionId) -> Result<(), CompactError> {
-        let wall_ms = self.wall_ms();
-        let broker = self.cx.running(&self.cx.image()).broker();
-        let keys_bytes_max = self.cx.memory.compaction.min(broker.log_cleaner_dedupe_buffer_size / self.cx.shards);
-        let secret = self.cx.rt.random_u128();
-        let planned = self.replicas.table_mut().get_mut(id).and_then(|replica| {
-            let plan = replica.log.compaction_plan(wall_ms, replica.role.replicated(), keys_bytes_max, secret)?;
-            Some((plan, replica.at_work.enter()))
-        });
-        let (plan, _at_work) = planned.ok_or(CompactError::Stopped)?;
-        self.cx.metrics.set_compaction_memory(plan.memory_bytes(), keys_bytes_max);
-        let outcome = self.execute(id, plan).await;
-        self.cx.metrics.set_compaction_memory(0, keys_bytes_max);
+        let configured = self.cx.running(&self.cx.image()).broker().log_cleaner_dedupe_buffer_size;
+        let budget_bytes = configured.min(limits::compaction_bytes(self.cx.rt.memory_bytes()));
+        let bytes_max = budget_bytes.min(limits::COMPACTION_BYTES_MAX);
+        let keys_bytes = self.replicas.table().get(id).map(|replica| replica.log.compaction_keys_bytes(bytes_max));
+        let keys_bytes = keys_bytes.ok_or(CompactError::Stopped)?;
+        let turn = Turn::take(&self.cx, keys_bytes, budget_bytes).await.ok_or(CompactError::Stopped)?;
+        let compacted = async {
+            let (wall_ms, secret) = (self.wall_ms(), self.cx.rt.random_u128());
+            let planned = self.replicas.table_mut().get_mut(id).and_then(|replica| {
+                let plan = replica.log.compaction_plan(wall_ms, replica.role.replicated(), keys_bytes, secret)?;
+                Some((plan, replica.at_work.enter()))
+            });
+            let (plan, _at_work) = planned.ok_or(CompactError::Stopped)?;
+            self.cx.metrics.set_compaction_memory(plan.memory_bytes(), bytes_max);
+            self.execute(id, plan, &turn).await
+        };
+        let outcome = or(compacted, turn.keep()).await;
+        self.cx.metrics.set_compaction_memory(0, bytes_max);
+        turn.end();
         outcome
     }
 
-    async fn execute(&self, id: PartitionId, plan: CompactionPlan) -> Result<(), CompactError> {
+    async fn execute(&self, id: PartitionId, plan: CompactionPlan, turn: &Turn<'_>) -> Result<(), CompactError> {
         let resumed = Cell::new(self.cx.rt.now());
         let pace = async |bytes: usize| {
             let time = self.cx.rt.now().since(resumed.get());
             let pause = |broker: &BrokerConfig| {
-                let bytes_per_second = broker.log_cleaner_io_max_bytes_per_second / self.cx.shards as f64;
+                let bytes_per_second = turn.share_of(broker.log_cleaner_io_max_bytes_per_second);
                 Step { time, bytes, bytes_per_second, is_urgent: false }.pause(Class::Compaction)
             };
-            let goes_on = self.pause(POLL_INTERVAL, pause, || self.runs_with(id, Log::wants_compaction)).await;
+            let is_wanted = || {
+                turn.on_progress();
+                self.runs_with(id, Log::wants_compaction)
+            };
+            let goes_on = self.pause(POLL_INTERVAL, pause, is_wanted).await;
             self.logs.dir.count_pause(Class::Compaction, self.cx.rt.now().since(resumed.get()) - time);
             if self.logs.dir.has_producers() {
                 self.logs.dir.give_way().await;

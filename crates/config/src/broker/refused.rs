@@ -283,7 +283,7 @@ pub(super) const GROUPS: &[(&str, &[&str])] = &[
         ],
     ),
     (
-        "each shard compacts its own logs, one at a time",
+        "each shard compacts its own logs, up to four shards at a time",
         &[
             "log.cleaner.enable",
             "log.cleaner.io.buffer.load.factor",

@@ -33,6 +33,14 @@ impl KeyHasher {
     }
 }
 
+/// Each slot of a hash map takes one extra byte.
+const SLOT_BYTES: usize = size_of::<(KeyHash, i64)>() + 1;
+
+/// The number of slots in a hash map is a power of two. One slot in eight stays free.
+fn slots_within(bytes: usize) -> usize {
+    (bytes / SLOT_BYTES).checked_ilog2().map_or(0, |log| 1 << log)
+}
+
 #[derive(Debug)]
 pub(super) struct LatestOffsets {
     offsets: HashMap<KeyHash, i64, foldhash::fast::FixedState>,
@@ -42,12 +50,13 @@ pub(super) struct LatestOffsets {
 impl LatestOffsets {
     /// A table for `keys` keys, or for as many as fit into `bytes_max`.
     pub(super) fn new(keys: usize, bytes_max: usize) -> LatestOffsets {
-        // The number of slots in a hash map is a power of two. Each slot takes one extra byte, and one slot in eight
-        // stays free.
-        let places = bytes_max / (size_of::<(KeyHash, i64)>() + 1);
-        let fitting = places.checked_ilog2().map_or(1, |log| (1_usize << log) / 8 * 7).max(1);
-        let keys_max = keys.min(fitting);
+        let keys_max = keys.min((slots_within(bytes_max) / 8 * 7).max(1));
         LatestOffsets { offsets: HashMap::with_capacity_and_hasher(keys_max, Default::default()), keys_max }
+    }
+    /// The smallest limit, up to `bytes_max`, with which a table takes as many of `keys` as with `bytes_max`.
+    pub(super) fn bytes_for(keys: usize, bytes_max: usize) -> usize {
+        let slots = keys.div_ceil(7).checked_next_power_of_two().map_or(usize::MAX, |eighth| eighth.saturating_mul(8));
+        slots.min(slots_within(bytes_max)) * SLOT_BYTES
     }
     /// Sets the newest offset of a key; the caller must pass offsets in ascending order. Returns false if there is no
     /// room for another key.
@@ -89,5 +98,15 @@ mod tests {
             assert_eq!(latest.get(hasher.hash(&0_i64.to_be_bytes())), Some(7));
         }
         assert!(LatestOffsets::new(10, 1 << 20).bytes() < 1_000, "few keys need little");
+    }
+
+    #[test]
+    fn the_estimate_of_memory_is_enough_and_not_twice_as_much() {
+        for keys in [1, 7, 8, 1_000, 3_584, 3_585, usize::MAX] {
+            let bytes = LatestOffsets::bytes_for(keys, 1 << 20);
+            let keys_max = |bytes| LatestOffsets::new(keys, bytes).keys_max;
+            assert_eq!(keys_max(bytes), keys_max(1 << 20), "{keys} keys");
+            assert!(keys == 1 || keys_max(bytes / 2) < keys_max(bytes), "{keys} keys");
+        }
     }
 }

@@ -49,6 +49,13 @@ impl Log {
         (share > config.dirty_ratio_min).then_some(share)
     }
 
+    /// The memory that the keys of the next compaction can use, at most `bytes_max`.
+    pub fn compaction_keys_bytes(&self, bytes_max: usize) -> usize {
+        let from_offset = self.compacted.current.compacted_end.max(self.segments[0].base_offset);
+        let records = usize::try_from(self.flushed_end_offset - from_offset).unwrap_or(0);
+        LatestOffsets::bytes_for(records, bytes_max)
+    }
+
     /// Plans a compaction of all eligible segments, and claims them until the compaction is dropped. Its key table takes
     /// at most `keys_bytes_max`; segments whose keys do not fit must wait for the next compaction. `secret` must be
     /// random, so that producers cannot construct two keys with the same hash.
