@@ -3,11 +3,15 @@
 //! *Which core*: any. *Not here*: what the operator can set (`config`), and bounds of Kafka's protocol. The memory
 //! budgets in this file are upper limits. [`ShardMemory`] derives the actual ones from the available memory.
 
+mod descriptors;
+mod growth;
 mod memory;
 
 use std::time::Duration;
 
 pub(crate) use cluster::limits::{DISK_CHECK_INTERVAL, DISK_TROUBLE_MAX};
+pub(crate) use descriptors::{connections_max, descriptors_needed};
+pub(crate) use growth::MemoryLeft;
 pub(crate) use memory::{ShardMemory, StoredMemory, compaction_bytes, metrics_page_bytes};
 
 /// Number of messages from other cores after which an executor lets its other tasks run: many cores can keep one busy.
@@ -172,16 +176,6 @@ pub(crate) const SMALL_BYTES_MIN: usize = 1 << 10;
 /// little more.
 pub(crate) const CONNECTIONS_PER_SHARD_MAX: usize = 16 << 10;
 
-/// Half of all file descriptors, but at most this many, are reserved for files, peers and the broker itself; client
-/// connections cannot use them. An active log has one or two open files.
-pub(crate) const DESCRIPTORS_RESERVED_MAX: u64 = 16 << 10;
-
-/// Maximum number of client connections if the process may have `open_files_max` open files and sockets.
-pub(crate) fn connections_max(open_files_max: u64) -> usize {
-    let reserved = (open_files_max / 2).min(DESCRIPTORS_RESERVED_MAX);
-    usize::try_from(open_files_max - reserved).unwrap_or(usize::MAX)
-}
-
 /// The broker warns at startup if the open-file limit allows fewer connections than this.
 pub(crate) const CONNECTIONS_MIN: usize = 1_000;
 
@@ -292,15 +286,3 @@ pub(crate) const ISR_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Longest pause before the next attempt to truncate a busy log.
 pub(crate) const TRUNCATE_RETRY_MAX: Duration = Duration::from_millis(100);
-
-#[cfg(test)]
-mod tests {
-    use super::connections_max;
-
-    #[test]
-    fn files_keep_half_of_the_descriptors_but_at_most_16384() {
-        assert_eq!([300, 1024, 65_536].map(connections_max), [150, 512, 49_152]);
-        assert_eq!(connections_max(u64::MAX), usize::MAX - (16 << 10));
-        assert_eq!(connections_max(0), 0);
-    }
-}

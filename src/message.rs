@@ -21,6 +21,8 @@ use storage::data_dir::identity::Identity;
 use storage::disk::FsFacts;
 use storage::epoch_journal::EpochChanges;
 
+use crate::limits::MemoryLeft;
+
 /// A call to an executor, from another or from itself. Its type determines the receiver and the type of the reply.
 pub trait Call: 'static {
     /// The enum of all requests that the receiver serves.
@@ -105,6 +107,8 @@ calls! {
         Publish(Publication) -> (),
         /// Says regularly whether the shard's metadata may be outdated. The reply shows that the shard's thread runs.
         MetadataHealth(MetadataHealth) -> (),
+        /// Fit the caches to the free memory. The reply says by how many bytes the read cache has grown in all.
+        MemoryLeft(MemoryLeft) -> usize,
         /// Create the checkpoint file and epoch journal for this run of the broker, carrying over the state from
         /// earlier runs. Waits for space if the disk is full. The shard replies once the files are durable.
         TakeOver(TakeOver) -> (),

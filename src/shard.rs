@@ -41,7 +41,7 @@ use replication::Leader;
 use runtime::local::Flag;
 use storage::disk::Disk;
 
-use crate::limits;
+use crate::limits::{self, MemoryLeft};
 use crate::mesh::Caller;
 use crate::message::{Call, DescribeLogs, EpochEnds, MetadataHealth, ShardRequest, ShardStart};
 use assign::Assigner;
@@ -154,6 +154,7 @@ impl Shard {
                 self.cx.view.health.set(health);
                 caller.reply::<MetadataHealth>(());
             }
+            ShardRequest::MemoryLeft(memory) => caller.reply::<MemoryLeft>(self.replicas.on_memory_left(memory)),
             ShardRequest::TakeOver(call) => {
                 self.serve_in_task(caller, call, async |shard, _| shard.dir.take_over().await)
             }

@@ -2,8 +2,8 @@
 //!
 //! *Which core*: any; a pure function of two numbers.
 //! *Invariants*: memory that cannot be released at once (requests, responses, journals) takes at most half of the
-//! total, and caches at most a quarter. What clients store (partitions, groups) has budgets of its own; the caches
-//! shrink if all are used at once.
+//! total, and caches at most a quarter. What clients store (partitions, groups, producers) has budgets of its own; the
+//! caches shrink if all are used at once.
 //! *Not here*: reading how much memory there is (`runtime`).
 //! *Why* budgets depend on the machine: a broker has a shard for each processor that it sees, and a container may see
 //! 32 processors but have 1 GiB. With fixed budgets, the OOM killer would end the broker under load.
@@ -63,6 +63,10 @@ pub(crate) struct ShardMemory {
     pub reads_ahead: usize,
     /// Budget for the newest records of all logs.
     pub tails: usize,
+    /// Budget for freed disk buffers that are kept for reuse.
+    pub kept_buffers: usize,
+    /// Budget for the state of idempotent producers.
+    pub producers: usize,
     pub produce_request_max: usize,
     /// Maximum size of a non-produce request.
     pub control_request_max: usize,
@@ -114,6 +118,8 @@ const LARGE: ShardMemory = ShardMemory {
     read_cache: READ_CACHE_BYTES_PER_SHARD,
     reads_ahead: READS_AHEAD_MAX,
     tails: TAIL_BYTES_PER_SHARD_MAX,
+    kept_buffers: storage::disk::KEPT_BYTES_MAX,
+    producers: storage::producers::BYTES_MAX,
     // Only `socket.request.max.bytes` limits the request size. A request that is larger than the budget for produce
     // requests takes the whole budget.
     produce_request_max: usize::MAX,
@@ -140,6 +146,8 @@ impl ShardMemory {
             read_cache: LARGE.read_cache.min(share / 8),
             reads_ahead: part(LARGE.reads_ahead, LARGE.read_cache.min(share / 8), LARGE.read_cache).max(1),
             tails: LARGE.tails.min(share / 8),
+            kept_buffers: LARGE.kept_buffers.min(share / 32),
+            producers: LARGE.producers.min(share / 16),
             produce_request_max: if memory == LARGE { LARGE.produce_request_max } else { memory.produces },
             control_request_max: memory.control,
             connections: LARGE.connections.min(share / 8 / CONNECTION_BYTES),
@@ -222,6 +230,7 @@ mod tests {
         assert_eq!((memory.produce_request_max, memory.control_request_max), (16 * MIB, MIB));
         assert_eq!((memory.responses, memory.journal_file), (8 * MIB, 4 * MIB));
         assert_eq!((memory.read_cache, memory.tails), (16 * MIB, 16 * MIB));
+        assert_eq!((memory.kept_buffers, memory.producers), (4 * MIB, 8 * MIB));
         assert_eq!((memory.reads_ahead, memory.connections), (2, 1024));
     }
 

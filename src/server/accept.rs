@@ -9,7 +9,8 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use model::{Monotonic, ShardId};
+use cluster::node::Node;
+use model::{BrokerId, Monotonic, ShardId};
 use net::stream::Listener;
 use runtime::Rt;
 
@@ -22,22 +23,29 @@ use crate::server::{Setup, World};
 /// The bounds on the number of connections.
 struct Bounds {
     rt: Rt,
+    node: Rc<Node>,
+    me: BrokerId,
+    shards: usize,
     configured: usize,
     memory: usize,
 }
 
 impl Bounds {
-    fn new(world: &World, setup: &Setup) -> Bounds {
+    fn new(world: &World, setup: &Setup, node: Rc<Node>) -> Bounds {
         let memory = ShardMemory::new(world.rt.memory_bytes(), setup.shards).connections * setup.shards;
-        Bounds { rt: world.rt.clone(), configured: setup.config.broker.max_connections, memory }
+        let (me, configured) = (setup.config.process.node_id, setup.config.broker.max_connections);
+        Bounds { rt: world.rt.clone(), node, me, shards: setup.shards, configured, memory }
     }
 
-    /// The smallest bound, and where it comes from. The limit of open files can change while the broker runs.
+    /// The smallest bound, and where it comes from. The limit of open files and the other brokers can change.
     fn smallest(&self) -> (usize, Bound) {
         let open_files_max = self.rt.open_files_max();
+        let image = self.node.image();
+        let peers = image.brokers().values().filter(|broker| broker.id != self.me).map(|broker| broker.shards);
+        let needed = limits::descriptors_needed(self.shards, peers);
         let bounds = [
             (self.configured, Bound::Configured),
-            (limits::connections_max(open_files_max), Bound::OpenFiles(open_files_max)),
+            (limits::connections_max(open_files_max, needed), Bound::OpenFiles(open_files_max)),
             (self.memory, Bound::Memory),
         ];
         bounds.into_iter().min_by_key(|(count, _)| *count).expect("there are three")
@@ -70,9 +78,16 @@ impl LogThrottle {
 }
 
 /// Accepts client connections for as long as the broker runs.
-pub(crate) async fn run(world: World, setup: Setup, mesh: Mesh, listener: Listener, blocked: BlockedShards) {
+pub(crate) async fn run(
+    world: World,
+    setup: Setup,
+    mesh: Mesh,
+    listener: Listener,
+    node: Rc<Node>,
+    blocked: BlockedShards,
+) {
     let open = Rc::new(RefCell::new(vec![0usize; setup.shards]));
-    let bounds = Bounds::new(&world, &setup);
+    let bounds = Bounds::new(&world, &setup, node);
     let (connections_max, why) = bounds.smallest();
     if connections_max < limits::CONNECTIONS_MIN.min(bounds.configured) {
         tracing::warn!("at most {connections_max} connections of clients are accepted: {why}");

@@ -9,6 +9,7 @@
 mod archive;
 mod compactions;
 mod group;
+mod memory;
 mod peer_listener;
 mod session;
 mod shards;
@@ -121,6 +122,7 @@ async fn start(world: &World, setup: &Setup, mesh: &Mesh, control: &OnceCell<Rc<
         session
     });
     let blocked = BlockedShards::watch(&world.rt, &node, mesh, setup.shards);
+    world.rt.spawn(memory::report(world.rt.clone(), mesh.clone(), setup.shards, blocked.clone()));
     if let Some(session) = &session {
         let defaults = setup.config.replication_defaults(image.voters().len());
         world.rt.spawn(session.clone().keep(defaults, blocked.clone()));
@@ -133,7 +135,7 @@ async fn start(world: &World, setup: &Setup, mesh: &Mesh, control: &OnceCell<Rc<
         identity.node_id,
         listener.local_address()
     );
-    world.rt.spawn(accept::run(world.clone(), setup.clone(), mesh.clone(), listener, blocked));
+    world.rt.spawn(accept::run(world.clone(), setup.clone(), mesh.clone(), listener, node.clone(), blocked));
     Ok(Running { node, session, _data_dir: data_dir })
 }
 

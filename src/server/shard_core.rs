@@ -37,6 +37,8 @@ pub async fn run(world: World, setup: Setup, id: ShardId, ends: MeshEnds) {
         Some(bytes) => memory.with_queued_requests(bytes, setup.shards),
         None => memory,
     };
+    storage::disk::keep_buffers_up_to(memory.kept_buffers);
+    storage::producers::limit_memory(memory.producers);
     let core = Rc::new(ShardCore {
         world,
         setup,
@@ -147,15 +149,13 @@ async fn redirect_clients(broker: Rc<Broker>, connections: Rc<Connections>, stop
 }
 
 /// Closes connections that have been idle for too long, including those whose client has sent a partial request or has
-/// stopped reading. Also reports the memory that requests hold, and shrinks caches when the machine is short of memory.
+/// stopped reading. Also reports the memory that requests hold.
 async fn sweep(broker: Rc<Broker>, connections: Rc<Connections>) {
     let idle_max = u64::try_from(broker.config.broker.connections_max_idle_ms).map(Duration::from_millis);
     let shown_every = limits::HOUSEKEEPING_INTERVAL;
     let pause = idle_max.map_or(shown_every, |idle| (idle / 4).clamp(Duration::from_millis(100), shown_every));
-    let memory_bytes = broker.rt.memory_bytes();
     loop {
         broker.rt.sleep(pause).await;
-        broker.shard.replicas.on_memory_left(broker.rt.memory_left_bytes().await, memory_bytes);
         let (bytes, bytes_max) = connections.request_bytes();
         broker.metrics.set_request_memory(bytes, bytes_max);
         let Ok(idle_max) = idle_max else { continue };

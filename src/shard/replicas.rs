@@ -27,7 +27,7 @@ use slab::Slab;
 use storage::log::ReadCache;
 
 use super::context::Context;
-use crate::limits;
+use crate::limits::MemoryLeft;
 use crate::message::FetchError;
 use outbox::Outbox;
 
@@ -145,16 +145,14 @@ impl Replicas {
         self.tails.borrow_mut().keep_within_budget(table);
     }
 
-    /// Shrinks the caches while the process is short of memory, and lets them grow again afterwards. `left_bytes` is
-    /// how much of `total_bytes` the process can still allocate.
-    pub(crate) fn on_memory_left(&self, left_bytes: u64, total_bytes: u64) {
-        let is_short = left_bytes < total_bytes / limits::SHORT_OF_MEMORY_PART;
-        // Requests and responses may need half of the total memory at any moment, so that half is subtracted from the
-        // free memory before the cache may grow.
-        let spare_bytes = left_bytes.checked_signed_diff(total_bytes / 2).unwrap_or(i64::MAX) / self.cx.shards as i64;
+    /// Shrinks the caches while the process is short of memory, and lets them grow again afterwards. Returns the growth
+    /// of the read cache, in bytes.
+    pub(super) fn on_memory_left(&self, memory: MemoryLeft) -> usize {
+        let is_short = memory.is_short();
         let bytes_max = if is_short { self.cx.memory.read_cache / 4 } else { self.cx.memory.read_cache };
-        self.read_cache.resize(bytes_max, spare_bytes as isize);
+        self.read_cache.resize(bytes_max, memory.spare_bytes(self.read_cache.grown_bytes(), self.cx.shards));
         self.tails.borrow_mut().shrink_if(is_short, &mut self.table_mut());
+        self.read_cache.grown_bytes()
     }
 
     #[cfg(test)]

@@ -22,7 +22,7 @@ mod tests;
 mod trust;
 mod write_cache;
 
-pub use buffer::IoBuffer;
+pub use buffer::{IoBuffer, KEPT_BYTES_MAX, keep_buffers_up_to};
 pub use dir::Space;
 pub use error::{DiskError, DiskErrorReason};
 pub use facts::FsFacts;

@@ -21,7 +21,7 @@ use std::rc::Rc;
 use hashbrown::HashMap;
 use smallvec::SmallVec;
 
-pub use budget::{Usage, usage};
+pub use budget::{BYTES_MAX, Usage, limit_memory, usage};
 pub use snapshot::SnapshotError;
 
 use crate::batch::BatchHeader;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::rig::Rig;
-use crate::limits::TAIL_BYTES_PER_SHARD_MAX;
+use crate::limits::{MemoryLeft, TAIL_BYTES_PER_SHARD_MAX};
 
 #[test]
 fn log_tails_share_one_memory_budget_and_idle_logs_hold_almost_none() {
@@ -38,13 +38,14 @@ fn log_tails_share_one_memory_budget_and_idle_logs_hold_almost_none() {
 #[test]
 fn tails_shrink_while_the_machine_is_short_of_memory() {
     const GIB: u64 = 1 << 30;
+    let left = |left_bytes| MemoryLeft { left_bytes, total_bytes: 8 * GIB, grown_bytes: 0 };
     let rig = Rig::new(16);
     (0..10).for_each(|_| (0..16).for_each(|partition| rig.produce(partition, 300_000)));
     let tails = || rig.shard.replicas.tail_bytes();
     assert!(tails() > TAIL_BYTES_PER_SHARD_MAX / 2, "{}", tails());
-    rig.shard.replicas.on_memory_left(GIB, 8 * GIB);
+    rig.shard.replicas.on_memory_left(left(GIB));
     assert!(tails() > TAIL_BYTES_PER_SHARD_MAX / 2, "there is enough");
-    rig.shard.replicas.on_memory_left(GIB / 4, 8 * GIB);
+    rig.shard.replicas.on_memory_left(left(GIB / 4));
     assert!(tails() <= TAIL_BYTES_PER_SHARD_MAX / 4, "{}", tails());
     (0..16).for_each(|partition| rig.produce(partition, 300_000));
     assert!(tails() <= TAIL_BYTES_PER_SHARD_MAX / 4 + 16 * 16_384, "{}", tails());

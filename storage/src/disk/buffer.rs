@@ -15,7 +15,12 @@ use std::ops::{Deref, DerefMut};
 /// Maximum size of a buffer kept for reuse. Larger ones are rare, and zeroing them costs more than mapping new memory.
 const KEPT_BUFFER_BYTES_MAX: usize = 4 << 20;
 /// Maximum total size of the buffers that a thread keeps for reuse.
-const KEPT_BYTES_MAX: usize = 16 << 20;
+pub const KEPT_BYTES_MAX: usize = 16 << 20;
+
+/// Lowers the total size of the buffers that this thread keeps for reuse.
+pub fn keep_buffers_up_to(bytes_max: usize) {
+    KEPT.set(Kept::new(bytes_max.min(KEPT_BYTES_MAX)));
+}
 
 /// Block-aligned memory that the disk can write from and read into.
 pub struct IoBuffer {
@@ -97,31 +102,34 @@ impl Drop for IoBuffer {
     }
 }
 
-thread_local!(static KEPT: RefCell<Kept> = RefCell::new(Kept::default()));
+thread_local!(static KEPT: RefCell<Kept> = RefCell::new(Kept::new(KEPT_BYTES_MAX)));
 
 /// Memory for reuse, grouped by its size in blocks.
-#[derive(Default)]
 struct Kept {
     by_blocks: Vec<Vec<AlignedMemory>>,
     bytes: usize,
+    bytes_max: usize,
     /// The size that gives up a buffer next when the pool is full. All sizes take turns, so that the buffers of an
     /// earlier load do not stay for ever.
     next_to_free: usize,
 }
 
 impl Kept {
+    fn new(bytes_max: usize) -> Kept {
+        Kept { by_blocks: Vec::new(), bytes: 0, bytes_max, next_to_free: 0 }
+    }
     fn take(&mut self, bytes: usize) -> Option<AlignedMemory> {
         let memory = self.by_blocks.get_mut(bytes / BLOCK_BYTES)?.pop()?;
         self.bytes -= bytes;
         Some(memory)
     }
     fn put(&mut self, memory: AlignedMemory) {
-        if memory.len() > KEPT_BUFFER_BYTES_MAX {
+        if memory.len() > KEPT_BUFFER_BYTES_MAX.min(self.bytes_max) {
             return;
         }
         let blocks = memory.len() / BLOCK_BYTES;
         self.by_blocks.resize_with(self.by_blocks.len().max(blocks + 1), Vec::new);
-        while self.bytes + memory.len() > KEPT_BYTES_MAX {
+        while self.bytes + memory.len() > self.bytes_max {
             self.next_to_free = (self.next_to_free + 1) % self.by_blocks.len();
             self.take(self.next_to_free * BLOCK_BYTES);
         }
@@ -161,5 +169,8 @@ mod tests {
         let all: Vec<_> = (0..20).map(|_| IoBuffer::zeroed(1 << 20)).collect();
         drop(all);
         KEPT.with_borrow(|kept| assert!(kept.bytes <= KEPT_BYTES_MAX && kept.bytes > 0));
+        keep_buffers_up_to(3 << 20);
+        drop([1, 1, 1, 1, 4].map(|mib| IoBuffer::zeroed(mib << 20)));
+        KEPT.with_borrow(|kept| assert_eq!(kept.bytes, 3 << 20));
     }
 }

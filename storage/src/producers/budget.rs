@@ -13,8 +13,8 @@ use std::rc::{Rc, Weak};
 use super::Known;
 use crate::disk::SMALL_FILE_BYTES_MAX;
 
-/// Memory limit per shard. It holds about 400,000 producers with one batch each, or 200,000 with several batches each.
-const BYTES_MAX: usize = 64 << 20;
+/// The largest budget. It holds about 400,000 producers with one batch each, or 200,000 with several batches each.
+pub const BYTES_MAX: usize = 64 << 20;
 /// A snapshot is smaller than its table in memory, so this guarantees that recovery can read any snapshot.
 const _: () = assert!(BYTES_MAX as u64 <= SMALL_FILE_BYTES_MAX);
 /// When the budget is used up, one in this many producers is forgotten.
@@ -27,6 +27,11 @@ thread_local!(static BUDGET: Rc<Budget> = Rc::new(Budget::new(BYTES_MAX)));
 /// The budget of this thread's shard.
 pub(super) fn of_this_thread() -> Rc<Budget> {
     BUDGET.with(Rc::clone)
+}
+
+/// Lowers the budget of this thread's shard. It takes effect when a table next grows.
+pub fn limit_memory(bytes_max: usize) {
+    BUDGET.with(|budget| budget.bytes_max.set(bytes_max.min(BYTES_MAX)));
 }
 
 /// Memory use of a shard's idempotent producers.
@@ -47,7 +52,7 @@ pub fn usage() -> Usage {
 /// A shard's budget, and the tables that share it.
 #[derive(Debug)]
 pub(super) struct Budget {
-    bytes_max: usize,
+    bytes_max: Cell<usize>,
     bytes: Cell<usize>,
     tables: RefCell<BTreeMap<u64, Weak<RefCell<Known>>>>,
     next_table: Cell<u64>,
@@ -61,7 +66,7 @@ pub(super) struct Budget {
 impl Budget {
     pub(super) fn new(bytes_max: usize) -> Budget {
         Budget {
-            bytes_max,
+            bytes_max: Cell::new(bytes_max),
             bytes: Cell::new(0),
             tables: RefCell::default(),
             next_table: Cell::new(0),
@@ -74,7 +79,7 @@ impl Budget {
     }
 
     pub(super) fn usage(&self) -> Usage {
-        Usage { bytes: self.bytes.get(), bytes_max: self.bytes_max, forgotten: self.forgotten.get() }
+        Usage { bytes: self.bytes.get(), bytes_max: self.bytes_max.get(), forgotten: self.forgotten.get() }
     }
 
     /// Adds a table to this budget. Returns the table's number, for [`Budget::leave`].
@@ -101,7 +106,7 @@ impl Budget {
     /// table, so the caller must not hold a borrow of any table in that case.
     pub(super) fn resize(&self, before: usize, after: usize) {
         self.bytes.set(self.bytes.get() + after - before);
-        while after > before && self.bytes.get() > self.bytes_max {
+        while after > before && self.bytes.get() > self.bytes_max.get() {
             let forgotten = self.forget_idlest();
             if forgotten == 0 {
                 return;
@@ -143,7 +148,7 @@ impl Budget {
                  If one of them repeats a batch, the batch is stored twice. Fewer new producers, or a lower \
                  producer.id.expiration.ms, avoid this",
                 self.unreported.take(),
-                self.bytes_max >> 20,
+                self.bytes_max.get() >> 20,
             );
         }
     }
