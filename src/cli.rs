@@ -153,7 +153,11 @@ pub fn parse(
 
 /// The processors that this process may use.
 pub fn machine() -> Machine {
-    Machine { cpus: runtime::allowed_cpus(), processors: runtime::usable_processors() }
+    Machine {
+        topology: runtime::topology::Topology::of_this_process(),
+        processors: runtime::usable_processors(),
+        memory_bytes: runtime::Rt::Ring.memory_bytes(),
+    }
 }
 
 /// The variables with our prefix, as text.

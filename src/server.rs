@@ -23,6 +23,7 @@ use config::Config;
 use metrics::Metrics;
 use model::ShardId;
 use net::stream::Net;
+use runtime::topology::Topology;
 use runtime::{ExecutorSpec, Rt, StopFlag};
 use storage::disk::Disk;
 
@@ -62,6 +63,8 @@ pub fn run(mut config: Config) -> ExitCode {
         Err(error) => return fail(&format!("{}: {error}", config.process.data_dir.display())),
     };
     let shards = config.process.shards;
+    let (topology, memory_mib) = (Topology::of_this_process(), Rt::Ring.memory_bytes() >> 20);
+    tracing::info!("{topology}, memory: {memory_mib} MiB; {}", config.process.placement);
     fit_memory(&mut config);
     let (stop, stop_flag) = runtime::stop_pair();
     let setup = Setup {

@@ -2,12 +2,12 @@
 
 use std::io::Write;
 
-use config::process::Placement;
+use runtime::topology::Placement;
 
 use super::*;
 
 fn machine() -> Machine {
-    Machine { cpus: vec![0, 1], processors: 2 }
+    Machine::with_processors(2)
 }
 
 fn parse_in(line: &str, environment: &[(&str, &str)]) -> Result<Action, CliError> {

@@ -45,6 +45,12 @@ impl ClusterConfig {
     pub(crate) fn voter_count(&self) -> usize {
         self.peers.len() + 1
     }
+
+    /// Whether a peer's address shows that it runs on the machine of the broker with this address.
+    pub(super) fn has_peer_on(&self, own: &Advertised) -> bool {
+        let is_loopback = |peer: &Peer| Advertised { host: peer.host.clone(), port: None }.is_loopback();
+        self.peers.iter().any(|peer| is_loopback(peer) || peer.host.eq_ignore_ascii_case(&own.host))
+    }
 }
 
 /// Checks and parses the settings of a cluster. Returns `None` for a standalone broker.

@@ -210,7 +210,7 @@ impl Config {
 /// The defaults on a machine of two processors. For tests and simulations.
 impl Default for Config {
     fn default() -> Config {
-        let machine = Machine { cpus: vec![0, 1], processors: 2 };
+        let machine = Machine::with_processors(2);
         Config::load(&Sources::default(), &machine).expect("the defaults are valid")
     }
 }

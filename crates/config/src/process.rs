@@ -10,6 +10,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use model::BrokerId;
+use runtime::topology::{Placement, Topology};
 
 use super::address::{Advertised, parse_bind};
 use super::cluster::{self, ClusterConfig, Mode};
@@ -18,9 +19,11 @@ use super::value::{Kind, between};
 
 /// The default admin port is the Kafka port plus this.
 const ADMIN_PORT_DISTANCE: u16 = 4000;
-/// Minimum number of processors for executors to be pinned by default. With fewer, no processor would be left for other
-/// threads.
-const PIN_PROCESSORS_MIN: usize = 4;
+/// Minimum number of physical cores for executors to be pinned by default. With fewer, a core for the metadata executor
+/// and other threads would be too much of the machine.
+const PIN_CORES_MIN: usize = 4;
+/// Memory for each shard by default. With less, a shard refuses requests of 16 MiB.
+const SHARD_BYTES_MIN: u64 = 128 << 20;
 const PORT: Kind = Kind::Int(between(0, u16::MAX as i64));
 const SHARDS_MAX: i64 = 1024;
 
@@ -60,10 +63,10 @@ settings! {
         /// from a backup.
         metadata_archive: Option<String> = "metadata-archive", Kind::Text(cluster::check_archive), None;
         /// Executors for connections and partitions; changing it moves no data. Default: one less than there are
-        /// processors, at least one.
+        /// processors, or with `pin` one physical core less; at most one for each 128 MiB of memory, at least one.
         shards: Option<usize> = "shards", Kind::Int(between(1, SHARDS_MAX)), None;
-        /// Binds each executor to a processor of its own. Default: on if there are at least 4 processors and no CPU
-        /// quota.
+        /// Binds each executor to a processor of its own. Default: on if there are at least 4 physical cores, no CPU
+        /// quota, and no peer on the same host.
         pin: Option<bool> = "pin", Kind::Bool, None;
         /// How long a pinned executor polls for work before it sleeps, us: lower latency for more processor time.
         spin_us: u64 = "spin-us", Kind::Long(between(0, 1_000_000)), Some("0");
@@ -75,21 +78,21 @@ settings! {
     }
 }
 
-/// The processors that this process may use.
+/// What this process may use.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Machine {
-    /// The processors that this process may run on, ascending.
-    pub cpus: Vec<usize>,
-    /// Number of processors that the process can keep busy. A CPU quota can make this smaller than the length of
-    /// `cpus`.
+    pub topology: Topology,
+    /// Number of processors that the process can keep busy. A CPU quota can make this fewer than the topology has.
     pub processors: usize,
+    pub memory_bytes: u64,
 }
 
-/// The processor of each executor; `None`: not pinned.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Placement {
-    pub metadata: Option<usize>,
-    pub shards: Vec<Option<usize>>,
+impl Machine {
+    /// A machine with plain processors and plenty of memory.
+    pub fn with_processors(processors: usize) -> Machine {
+        let topology = Topology::read(&Vec::from_iter(0..processors), |_| None);
+        Machine { topology, processors, memory_bytes: u64::MAX }
+    }
 }
 
 /// The process's settings, with all defaults resolved.
@@ -166,16 +169,16 @@ pub(crate) fn resolve(
             port
         }
     };
-    let processors = machine.processors.min(machine.cpus.len()).max(1);
-    let shards = given.shards.unwrap_or_else(|| {
-        let shards = processors.saturating_sub(1).max(1);
-        derive("shards", shards.to_string(), &format!("processors: {processors}"));
-        shards
-    });
     let pin = given.pin.unwrap_or_else(|| {
-        let pin = processors >= PIN_PROCESSORS_MIN && processors == machine.cpus.len();
-        derive("pin", pin.to_string(), &format!("processors: {processors}"));
+        let shares_machine = cluster.as_ref().is_some_and(|cluster| cluster.has_peer_on(&advertised));
+        let (pin, from) = default_pin(machine, shares_machine);
+        derive("pin", pin.to_string(), &from);
         pin
+    });
+    let shards = given.shards.unwrap_or_else(|| {
+        let (shards, from) = default_shards(machine, pin);
+        derive("shards", shards.to_string(), &from);
+        shards
     });
     if given.spin_us > 0 && !pin {
         let why = "only pinned executors spin; give --pin too".into();
@@ -198,7 +201,7 @@ pub(crate) fn resolve(
         data_dir: PathBuf::from(data_dir),
         cluster,
         shards,
-        placement: place(shards, if pin { &machine.cpus } else { &[] }),
+        placement: if pin { machine.topology.place(shards) } else { Placement::unpinned(shards) },
         spin_before_park: Duration::from_micros(given.spin_us),
         log_level: given.log_level.clone(),
         partition_metrics: given.partition_metrics,
@@ -217,12 +220,26 @@ fn derived_admin_port(kafka_port: u16) -> Result<u16, Conflict> {
     })
 }
 
-/// Places the metadata executor on the first processor, and the shards on the others. If there are more shards than
-/// processors left, several share one.
-fn place(shards: usize, cpus: &[usize]) -> Placement {
-    let for_shards = if cpus.len() > 1 { &cpus[1..] } else { cpus };
-    let shards = (0..shards).map(|shard| for_shards.get(shard % for_shards.len().max(1)).copied()).collect();
-    Placement { metadata: cpus.first().copied(), shards }
+/// Whether to pin executors, and why. Only a broker that has its processors to itself gains from it.
+fn default_pin(machine: &Machine, shares_machine: bool) -> (bool, String) {
+    let cores = machine.topology.cores();
+    if machine.processors < machine.topology.processors() {
+        (false, "CPU quota".into())
+    } else if shares_machine {
+        (false, "a peer runs on this machine".into())
+    } else {
+        (cores >= PIN_CORES_MIN, format!("physical cores: {cores}"))
+    }
+}
+
+/// The number of shards, and why: one for each processor that the metadata executor leaves, if the memory allows.
+fn default_shards(machine: &Machine, pin: bool) -> (usize, String) {
+    let processors = machine.processors.min(machine.topology.processors());
+    let left = processors.saturating_sub(if pin { machine.topology.metadata_processors() } else { 1 }).max(1);
+    match usize::try_from(machine.memory_bytes / SHARD_BYTES_MIN).unwrap_or(usize::MAX).max(1) {
+        fitting if fitting < left => (fitting, format!("memory: {} MiB", machine.memory_bytes >> 20)),
+        _ => (left, format!("processors: {processors}")),
+    }
 }
 
 fn check_advertised(text: &str) -> Result<(), String> {
@@ -269,7 +286,7 @@ mod tests {
     use super::*;
 
     fn machine(cpus: usize) -> Machine {
-        Machine { cpus: (0..cpus).collect(), processors: cpus }
+        Machine::with_processors(cpus)
     }
 
     fn resolved(change: impl FnOnce(&mut ProcessSettings), machine: &Machine) -> ProcessConfig {
@@ -300,16 +317,50 @@ mod tests {
     }
 
     #[test]
-    fn from_four_processors_on_executors_are_pinned() {
-        let allowed = Machine { cpus: vec![2, 3, 5, 7], processors: 4 };
+    fn from_four_cores_on_executors_are_pinned() {
+        let allowed = Machine { topology: Topology::read(&[2, 3, 5, 7], |_| None), ..machine(4) };
         let placement = resolved(|_| {}, &allowed).placement;
         assert_eq!(placement, Placement { metadata: Some(2), shards: vec![Some(3), Some(5), Some(7)] });
         assert_eq!(resolved(|given| given.pin = Some(false), &allowed).placement.metadata, None);
     }
 
     #[test]
+    fn pinned_shards_leave_the_metadata_a_whole_core() {
+        let with_threads = |count: usize| {
+            let siblings = |path: &str| {
+                let cpu: usize = path.strip_prefix("/sys/devices/system/cpu/cpu")?.split('/').next()?.parse().ok()?;
+                Some(format!("{}-{}", cpu & !1, cpu | 1))
+            };
+            Machine { topology: Topology::read(&Vec::from_iter(0..count), siblings), ..machine(count) }
+        };
+        let placement = resolved(|_| {}, &with_threads(8)).placement;
+        assert_eq!(placement, Placement { metadata: Some(0), shards: [2, 4, 6, 3, 5, 7].map(Some).into() });
+        assert_eq!(resolved(|given| given.pin = Some(false), &with_threads(8)).shards, 7);
+        assert_eq!(resolved(|_| {}, &with_threads(4)).placement, Placement::unpinned(3));
+    }
+
+    #[test]
+    fn memory_bounds_only_the_default_number_of_shards() {
+        let with_mib = |mib: u64| Machine { memory_bytes: mib << 20, ..machine(64) };
+        assert_eq!([100, 1024, 65_536].map(|mib| resolved(|_| {}, &with_mib(mib)).shards), [1, 8, 63]);
+        assert_eq!(resolved(|given| given.shards = Some(63), &with_mib(1024)).shards, 63);
+    }
+
+    #[test]
+    fn brokers_that_share_a_machine_are_not_pinned_by_default() {
+        let is_pinned = |advertised: &str, peers: &str| {
+            let (raft_addr, peers) = (Some("0.0.0.0:9192".into()), Some(peers.into()));
+            let given = ProcessSettings { advertised_addr: advertised.into(), raft_addr, peers, ..Default::default() };
+            resolve(&given, Mode::Cluster, &machine(16)).expect("consistent").0.placement.metadata.is_some()
+        };
+        assert!(is_pinned("kafka1", "2@kafka2:9192,3@kafka3:9192"));
+        assert!(!is_pinned("kafka1", "2@kafka2:9192,3@kafka1:9193"));
+        assert!(!is_pinned("localhost", "2@127.0.0.1:9193"));
+    }
+
+    #[test]
     fn under_a_quota_nothing_is_pinned_and_shards_follow_the_quota() {
-        let config = resolved(|_| {}, &Machine { cpus: (0..64).collect(), processors: 8 });
+        let config = resolved(|_| {}, &Machine { processors: 8, ..machine(64) });
         assert_eq!((config.shards, config.placement.metadata), (7, None));
     }
 

@@ -3,7 +3,7 @@
 use super::*;
 
 fn machine() -> Machine {
-    Machine { cpus: vec![0, 1], processors: 2 }
+    Machine::with_processors(2)
 }
 
 fn sources(file: &str, variables: &[(&str, &str)], flags: &[(&str, &str)]) -> Sources {

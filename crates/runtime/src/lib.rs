@@ -15,6 +15,7 @@ pub mod shortage;
 pub mod sim;
 mod start;
 mod stop;
+pub mod topology;
 
 use std::future::Future;
 use std::pin::Pin;

@@ -77,15 +77,15 @@ pub fn usable_processors() -> usize {
     std::thread::available_parallelism().map_or(1, std::num::NonZero::get)
 }
 
-/// Binds this thread to one processor.
-pub(super) fn pin_thread(cpu: usize) -> io::Result<()> {
-    if cpu >= 8 * size_of::<libc::cpu_set_t>() {
+/// Binds this thread to these processors. The threads that it starts inherit that.
+pub(super) fn bind_thread(cpus: &[usize]) -> io::Result<()> {
+    if cpus.iter().any(|cpu| *cpu >= 8 * size_of::<libc::cpu_set_t>()) {
         return Err(io::Error::from_raw_os_error(libc::EINVAL));
     }
-    // SAFETY: as in `allowed_cpus`; `cpu` is within the set.
+    // SAFETY: as in `allowed_cpus`; each of `cpus` is within the set.
     let result = unsafe {
         let mut set: libc::cpu_set_t = std::mem::zeroed();
-        libc::CPU_SET(cpu, &mut set);
+        cpus.iter().for_each(|cpu| libc::CPU_SET(*cpu, &mut set));
         libc::sched_setaffinity(0, size_of::<libc::cpu_set_t>(), &raw const set)
     };
     if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }

@@ -6,6 +6,8 @@
 //! *Why our own pinning*: glommio's placement reads the machine's topology and panics if there is none. It would also
 //! pin the workers of the kernel and of the blocking pool to the same processor. A thread that binds itself avoids
 //! both.
+//! *Why* a thread first moves to its NUMA node: the kernel takes memory from the node where it is first used. So the
+//! rings are local, and the blocking pool stays on that node without sharing the executor's processor.
 
 use std::future::Future;
 use std::io;
@@ -17,6 +19,7 @@ use std::time::Duration;
 use reactor::Executor;
 
 use super::process::{self, Limits, allowed_cpus};
+use super::topology::Topology;
 use super::{Rt, process_start};
 
 /// The function that an executor runs. When its future ends, so does the executor.
@@ -129,7 +132,8 @@ pub fn start(specs: Vec<ExecutorSpec>, options: &Options) -> Result<Executors, S
         other => other,
     })?;
 
-    let begun = specs.into_iter().map(|spec| begin(spec, options)).collect::<Result<Vec<_>, _>>()?;
+    let topology = Topology::of_this_process();
+    let begun = specs.into_iter().map(|spec| begin(spec, options, &topology)).collect::<Result<Vec<_>, _>>()?;
     let mut ready = Vec::with_capacity(begun.len());
     for executor in begun {
         let name = executor.name.clone();
@@ -162,7 +166,7 @@ impl Begun {
     }
 }
 
-fn begin(spec: ExecutorSpec, options: &Options) -> Result<Begun, StartError> {
+fn begin(spec: ExecutorSpec, options: &Options, topology: &Topology) -> Result<Begun, StartError> {
     let ExecutorSpec { name, placement, main } = spec;
     let pinned = placement.filter(|cpu| allowed_cpus().contains(cpu));
     if placement != pinned {
@@ -172,17 +176,20 @@ fn begin(spec: ExecutorSpec, options: &Options) -> Result<Begun, StartError> {
     let (ready, is_ready) = mpsc::channel();
     let (go, gone) = mpsc::channel();
     let spin = if pinned.is_some() { options.spin_before_park } else { Duration::ZERO };
+    let node = pinned.map(|cpu| topology.node_of(cpu));
+    let bind = move |cpus: Option<Vec<usize>>| {
+        if let Some(Err(error)) = cpus.as_deref().map(process::bind_thread) {
+            tracing::warn!(executor = static_name, ?cpus, %error, "cannot pin: running unpinned");
+        }
+    };
     let run = move || {
+        bind(node);
         let executor = match Executor::new() {
             Ok(executor) => executor,
             Err(error) => return drop(ready.send(Err(error))),
         };
         process::set_executor_name(static_name);
-        if let Some(cpu) = pinned
-            && let Err(error) = process::pin_thread(cpu)
-        {
-            tracing::warn!(executor = static_name, cpu, %error, "cannot pin: running unpinned");
-        }
+        bind(pinned.map(|cpu| vec![cpu]));
         let _ = ready.send(Ok(()));
         // An error means that another executor failed, so none starts its work.
         if gone.recv().is_ok() {

@@ -54,6 +54,18 @@ fn a_raised_flag_ends_waiting_executors() {
 }
 
 #[test]
+fn the_blocking_pool_of_a_pinned_executor_may_use_its_whole_node() {
+    let cpu = allowed_cpus()[0];
+    let (result, results) = mpsc::channel();
+    let main = main_of(move |rt| async move { result.send(rt.unblock(allowed_cpus).await).expect("it listens") });
+    let spec = ExecutorSpec { name: "pinned".into(), placement: Some(cpu), main };
+    start(vec![spec], &Options::default()).expect("io_uring works here").join();
+    let mut node = topology::Topology::of_this_process().node_of(cpu);
+    node.sort_unstable();
+    assert_eq!(results.recv().expect("it ran"), node);
+}
+
+#[test]
 fn pinning_to_a_processor_that_is_not_ours_runs_unpinned() {
     for placement in [allowed_cpus().last().copied(), Some(4000)] {
         let (result, results) = mpsc::channel();

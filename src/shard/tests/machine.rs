@@ -33,7 +33,7 @@ const PARTITIONS_MAX: i32 = 64;
 pub(crate) fn config() -> Config {
     let flag = |name: &str, text: &str| Given { name: name.into(), text: text.into(), origin: Origin::Default };
     let flags = vec![flag("data-dir", DIR), flag("pin", "false"), flag("shards", "1")];
-    let machine = Machine { cpus: vec![0], processors: 1 };
+    let machine = Machine::with_processors(1);
     Config::load(&Sources { flags, ..Sources::default() }, &machine).unwrap_or_else(|errors| panic!("{errors}"))
 }
 

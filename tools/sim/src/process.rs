@@ -82,7 +82,7 @@ impl Broker {
             ]);
         }
         flags.extend(self.settings.iter().map(|(name, value)| given(name, value)));
-        let machine = Machine { cpus: vec![0], processors: 1 };
+        let machine = Machine::with_processors(1);
         let loaded = Config::load(&Sources { flags, ..Sources::default() }, &machine);
         let mut config = loaded.unwrap_or_else(|errors| panic!("{errors}"));
         config.injected = self.injected.broker;

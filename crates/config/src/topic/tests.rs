@@ -154,7 +154,7 @@ fn overrides(pairs: &[(&str, &str)]) -> Overrides {
 
 fn config(variables: &[(&str, &str)]) -> Config {
     let variables = variables.iter().map(|(name, value)| ((*name).into(), (*value).into())).collect();
-    let machine = Machine { cpus: vec![0, 1], processors: 2 };
+    let machine = Machine::with_processors(2);
     Config::load(&Sources { variables, ..Sources::default() }, &machine).expect("valid")
 }
 
