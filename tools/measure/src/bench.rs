@@ -8,6 +8,7 @@
 mod cluster;
 mod groups;
 mod histogram;
+mod shards;
 
 use std::time::{Duration, Instant};
 
@@ -57,6 +58,8 @@ enum Name {
     /// 10,000 consumer groups of one member and 10 offsets: memory of each, and time until they are served again after
     /// their coordinator is killed.
     ManyGroups,
+    /// 1 to 64 shards: system calls, context switches, messages and flushes for each produce request. Needs perf.
+    ManyShards,
     /// Metadata changes of a cluster: p99 commit time, and time until all brokers know a new topic of 100 partitions.
     MetadataCommit,
     /// p99 of the replication lag, at half of the rate that librdkafka reaches.
@@ -87,6 +90,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         Name::ManyConnections => many_connections,
         Name::CatchUp => cluster::catch_up,
         Name::ManyGroups => groups::many_groups,
+        Name::ManyShards => shards::many_shards,
         Name::MetadataCommit => cluster::metadata_commit,
         Name::ReplicationLag => cluster::replication_lag,
         Name::IdleCluster => cluster::idle_cluster,
