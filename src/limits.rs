@@ -78,7 +78,7 @@ pub(crate) const PARTITIONS_OPENING_MAX: usize = 64;
 /// Maximum number of partitions in one response to DescribeTopicPartitions: Kafka's default.
 pub(crate) const DESCRIBED_PARTITIONS_MAX: usize = 2_000;
 
-/// Maximum number of logs per shard that undergo maintenance concurrently (writing zeros, rolling, retention).
+/// Maximum number of logs per shard that undergo maintenance concurrently (rolling, sealing, retention).
 pub(crate) const LOGS_IN_MAINTENANCE_MAX: usize = 8;
 
 /// Longest wait of a fetch, even if the client allows more: a waiting fetch holds memory.

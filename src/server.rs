@@ -19,7 +19,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-use config::Config;
+use config::{Config, JournalBounds};
 use metrics::Metrics;
 use model::ShardId;
 use net::stream::Net;
@@ -120,7 +120,7 @@ fn warn_of_replicas(config: &Config) {
 fn fit_memory(config: &mut Config) {
     let (memory_bytes, shards) = (Rt::Ring.memory_bytes(), config.process.shards);
     let memory = ShardMemory::new(memory_bytes, shards);
-    config.journal.file_bytes = config.journal.file_bytes.min(memory.journal_file as u64);
+    config.journal.file_bytes = JournalBounds::file_bytes_for(shards).min(memory.journal_file as u64);
     if memory.produce_request_max < config.broker.socket_request_max_bytes {
         tracing::warn!(
             "{} MiB of memory for {shards} shards: requests of more than {} bytes are refused (more memory, or fewer --shards, \

@@ -52,7 +52,7 @@ impl Housekeeping {
             if !self.replicas.unopened().is_empty() {
                 assigner.assign_again().await;
             }
-            self.logs.dir.write_back_if_idle();
+            self.logs.dir.write_back_idle();
             self.log_refused();
             self.replicas.update_metrics();
             coordinators.update_metrics(&mut published).await;

@@ -12,6 +12,7 @@ mod journal;
 mod not_opened;
 mod pacer;
 mod recovery;
+mod write_back;
 
 use std::cell::RefCell;
 use std::fmt::Display;
@@ -21,6 +22,7 @@ use std::time::Duration;
 
 use futures_util::lock::Mutex;
 use model::PartitionId;
+use runtime::local::Pulse;
 use runtime::shortage;
 use storage::checkpoints::Checkpoints;
 use storage::data_dir::home::Home;
@@ -47,13 +49,16 @@ pub(crate) struct LogDir {
     cx: Rc<Context>,
     pub(super) disk: Disk,
     data_dir: DataDir,
-    /// How a flush cycle is made durable.
+    /// How an entry of the journal is made durable.
     pub(super) barrier: Barrier,
     pub(crate) cycles: FlushCycles,
     pub(super) recovery: recovery::Recovery,
     journal: RefCell<journal::Journalling>,
     /// Held while the journal is emptied.
     emptying: Mutex<()>,
+    write_backs: RefCell<write_back::WriteBacks>,
+    /// Beats when a group of logs has written back.
+    written_back: Pulse,
     readers: background::Readers,
     health: disk_trouble::DiskHealth,
 }
@@ -76,6 +81,8 @@ impl LogDir {
             recovery: recovery::Recovery::new(checkpoints, epochs, changes),
             journal: RefCell::default(),
             emptying: Mutex::default(),
+            write_backs: RefCell::default(),
+            written_back: Pulse::default(),
             readers: background::Readers::new(),
             health: Default::default(),
             cx,

@@ -4,7 +4,7 @@
 //! *Invariants*: rewriting the partial last block preserves its existing bytes, so a torn write cannot damage durable
 //! data. Space is used only after it has been zeroed and flushed.
 //! *Not here*: what the bytes mean, and finding the end of the data after a crash. Segments and the shard's journal
-//! plan their own writes, because many of those writes share one flush, but they also use [`write_zeros`].
+//! plan their own writes.
 //! *Why* zeros first: flushing overwritten blocks does not require a commit of the file system's journal.
 
 use std::ops::Range;

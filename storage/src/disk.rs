@@ -14,6 +14,7 @@ mod defragment;
 mod dir;
 mod error;
 mod facts;
+mod flusher;
 mod fsync;
 mod ring;
 mod sim;
@@ -29,6 +30,7 @@ pub use facts::FsFacts;
 pub use sim::{Fault, FaultOn, SimDisk, SimDiskOptions, sim_block_on};
 
 use std::future::Future;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
@@ -271,6 +273,13 @@ impl File {
             File::Sim(file) => file.flush().await,
         }
     }
+    /// Prepares the file for [`File::flush_overwrites`]: all executors that do so share their flushes of its device.
+    pub(crate) fn share_flushes(&self) -> Result<(), DiskError> {
+        match self {
+            File::Ring(file) => file.share_flushes(),
+            File::Sim(_) => Ok(()),
+        }
+    }
     /// Makes completed overwrites durable in all files of this file system. An overwrite is a write to blocks that were
     /// already written and flushed. Valid only if [`FsFacts::barrier_holds`]. An error is final, as for
     /// [`File::flush`].
@@ -280,12 +289,12 @@ impl File {
             File::Sim(file) => file.flush().await,
         }
     }
-    /// Reserves blocks up to `bytes`, and extends the file to this size. The new blocks read as zeros; the file system
+    /// Reserves `blocks`, and extends the file to their end if it is shorter. The new blocks read as zeros; the file system
     /// still counts them as unwritten.
-    pub async fn allocate(&self, bytes: u64) -> Result<(), DiskError> {
+    pub async fn allocate(&self, blocks: Range<u64>) -> Result<(), DiskError> {
         match self {
-            File::Ring(file) => ring::allocate(file, bytes).await,
-            File::Sim(file) => file.allocate(bytes).await,
+            File::Ring(file) => ring::allocate(file, blocks).await,
+            File::Sim(file) => file.allocate(blocks).await,
         }
     }
     /// Truncates or extends the file to `bytes`.

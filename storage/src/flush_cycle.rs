@@ -1,31 +1,28 @@
-//! A flush cycle writes the new data of all dirty logs, either to their own files or to one shared journal entry, and
-//! makes it all durable, with one flush where the file system allows it. A synchronous write needs no flush.
+//! A flush cycle makes the new data of all dirty logs durable. Small writes share one entry of the journal; each other
+//! log writes to its own file, and flushes that.
 //!
 //! *Which core*: that of a shard.
-//! *Invariants*: the flush begins only after all writes have completed. A log's outcome is `Ok` only if both its write
-//! and the flush succeeded. The barrier covers only files on its own device; a partition's directory may be on
-//! another one.
-//! *Not here*: deciding which logs are dirty, and when a flush cycle begins (the shard).
-//! *Why* one flush for all: on prewritten blocks of a file system that overwrites in place, a flush of any clean file
-//! covers the completed writes to all other files on the device. For 1,000 logs this takes 7 ms instead of 34.
+//! *Invariants*: a log's outcome is `Ok` only if both its write and the flushes succeeded.
+//! *Not here*: deciding which logs are dirty, which of them use the journal, and when a flush cycle begins (the shard).
+//! *Why* the flushes begin only after all writes have completed: they then share one commit of the file system's
+//! journal.
 
 use std::path::Path;
+use std::rc::Rc;
 
 use futures_util::future::join_all;
 
 use crate::disk::{BLOCK_BYTES, Disk, DiskError, DiskErrorReason, File, IoBuffer, OpenMode};
 use crate::journal::EntryPlan;
-use crate::log::{FlushPlan, LogOutcome};
-use std::rc::Rc;
+use crate::log::{FlushPlan, FlushWritten, LogOutcome};
 
-/// How a flush cycle is made durable. Where the file system allows it, one flush of a file that never changes is
-/// enough.
+/// How an entry of the journal is made durable: by a synchronous write, or else by a flush of the device, through a file
+/// that never changes. The shards share such flushes. Where the file system allows neither, the journal's file is flushed.
 #[derive(Clone)]
 pub struct Barrier {
     file: Option<File>,
     /// The device of the data directory, if synchronous writes are worthwhile there.
     sync_device: Option<(u32, u32)>,
-    reason: String,
 }
 
 impl Barrier {
@@ -34,7 +31,7 @@ impl Barrier {
     pub async fn open(disk: &Disk, data_dir: &Path) -> Result<Barrier, DiskError> {
         let facts = disk.fs_facts(data_dir).await?;
         if !facts.barrier_holds && !facts.sync_writes {
-            return Ok(Barrier::per_file(&facts.reason));
+            return Ok(Barrier { file: None, sync_device: None });
         }
         let path = data_dir.join("barrier");
         let file = match disk.open(&path, OpenMode::Write).await {
@@ -51,20 +48,11 @@ impl Barrier {
         file.write_at(Rc::new(IoBuffer::zeroed(BLOCK_BYTES)), 0).await?;
         file.flush().await?;
         disk.sync_dir(data_dir).await?;
+        if facts.barrier_holds {
+            file.share_flushes()?;
+        }
         let sync_device = facts.sync_writes.then(|| file.device());
-        Ok(Barrier { file: facts.barrier_holds.then_some(file), sync_device, reason: facts.reason })
-    }
-    /// Disables the barrier, so that a flush cycle flushes each file that it wrote.
-    pub fn per_file(reason: &str) -> Barrier {
-        Barrier { file: None, sync_device: None, reason: reason.to_owned() }
-    }
-    /// Does one flush cover all logs?
-    pub fn holds(&self) -> bool {
-        self.file.is_some()
-    }
-    /// Why one flush covers all logs, or why not, as a sentence for the log.
-    pub fn reason(&self) -> &str {
-        &self.reason
+        Ok(Barrier { file: facts.barrier_holds.then_some(file), sync_device })
     }
 }
 
@@ -77,16 +65,13 @@ pub struct CycleOutcome {
     /// Set if a flush failed. Unflushed data can then no longer be trusted in any log: **the process must end**.
     pub flush_error: Option<DiskError>,
     pub bytes: u64,
-    /// Was the barrier flushed, for a log or for the journal's entry?
-    pub barrier: bool,
-    /// Number of files that were flushed separately, because the barrier does not cover them.
-    pub own_flushes: usize,
 }
 
 /// A flush cycle whose writes have completed. All of them are durable after [`Written::flush`].
 pub struct Written {
-    logs: Vec<crate::log::FlushWritten>,
-    entry: Option<Result<File, DiskError>>,
+    logs: Vec<FlushWritten>,
+    /// The journal's file, if the entry still needs a flush.
+    entry: Result<Option<File>, DiskError>,
     bytes: u64,
 }
 
@@ -97,59 +82,35 @@ pub async fn flush(barrier: &Barrier, plans: Vec<FlushPlan>, entry: Option<Entry
 
 /// Writes everything concurrently, and waits until all writes have completed.
 pub async fn write(barrier: &Barrier, plans: Vec<FlushPlan>, entry: Option<EntryPlan>) -> Written {
-    // A synchronous write saves a round trip, but one flush for several writes is cheaper still.
-    let shares_flush = barrier.holds() && (plans.len() > 1 || entry.is_some());
-    let sync_device = barrier.sync_device.filter(|_| !shares_flush);
-    let of_logs: usize = plans.iter().map(FlushPlan::bytes).sum();
-    let bytes = (of_logs + entry.as_ref().map_or(0, EntryPlan::bytes)) as u64;
+    let bytes = plans.iter().map(FlushPlan::bytes).chain(entry.as_ref().map(EntryPlan::bytes)).sum::<usize>() as u64;
     let write_entry = async {
         match entry {
-            Some(entry) => Some(entry.write().await),
-            None => None,
+            Some(entry) if barrier.sync_device == Some(entry.device()) => entry.write_durably().await.map(|()| None),
+            Some(entry) => entry.write().await.map(Some),
+            None => Ok(None),
         }
     };
-    let write_logs = join_all(plans.into_iter().map(|plan| plan.write(sync_device)));
-    let (logs, entry) = futures_util::join!(write_logs, write_entry);
+    let (entry, logs) = futures_util::join!(write_entry, join_all(plans.into_iter().map(FlushPlan::write)));
     Written { logs, entry, bytes }
 }
 
 impl Written {
-    /// Makes the writes durable. One flush of the barrier covers those in prewritten space; each other file gets its
-    /// own flush.
+    /// Makes the writes durable.
     pub async fn flush(self, barrier: &Barrier) -> CycleOutcome {
-        let device = barrier.file.as_ref().map(File::device);
-        let entry = self.entry.as_ref().and_then(|written| written.as_ref().ok());
-        let (entry_waits, entry_needs) = match entry {
-            Some(file) if device == Some(file.device()) => (true, None),
-            entry => (false, entry),
-        };
-        let any_waits = entry_waits || self.logs.iter().any(|log| log.waits_for_barrier(device));
-        let one_flush = barrier.file.as_ref().filter(|_| any_waits);
-        let flush_shared = async {
-            match one_flush {
-                Some(file) => file.flush_overwrites().await,
-                None => Ok(()),
-            }
-        };
         let flush_entry = async {
-            match entry_needs {
-                Some(file) => file.flush().await,
-                None => Ok(()),
+            let Ok(Some(journal)) = &self.entry else { return Ok(()) };
+            match &barrier.file {
+                Some(file) if file.device() == journal.device() => file.flush_overwrites().await,
+                Some(_) | None => journal.flush().await,
             }
         };
-        let each: Vec<_> = self.logs.iter().filter(|log| log.needs_own_flush(device)).collect();
-        let own_flushes = each.len() + usize::from(entry_needs.is_some());
-        let flush_each = join_all(each.iter().map(|log| log.flush()));
-        let (shared, entry, each) = futures_util::join!(flush_shared, flush_entry, flush_each);
-        let flush_error = [shared, entry].into_iter().chain(each).find_map(Result::err);
-        let flushed = flush_error.clone().map_or(Ok(()), Err);
+        let (entry, logs) = futures_util::join!(flush_entry, join_all(self.logs.iter().map(FlushWritten::flush)));
+        let flushed = logs.into_iter().fold(entry, Result::and);
         CycleOutcome {
-            barrier: one_flush.is_some(),
-            own_flushes,
             bytes: self.bytes,
             logs: self.logs.into_iter().map(|log| log.outcome(flushed.clone())).collect(),
-            entry: self.entry.map_or(Ok(()), |written| written.map(drop)).and(flushed),
-            flush_error,
+            entry: self.entry.map(drop).and(flushed.clone()),
+            flush_error: flushed.err(),
         }
     }
 }

@@ -1,19 +1,18 @@
-//! A shard's journal. When many logs have a little new data each, it makes the flush cycle durable with one write for
-//! all of them.
+//! A shard's journal. It makes the small writes of a flush cycle durable, with one write for all logs.
 //!
 //! *Which core*: that of the shard. The executor that starts the process calls [`replay()`] once, before any log is
 //! opened.
-//! *Invariants*: an entry is valid only if all earlier entries are valid. The journal alternates between two files:
+//! *Invariants*: an entry is valid only if all earlier entries are valid. At most [`ENTRIES_IN_FLIGHT_MAX`] entries
+//! are in flight, all in the same file. The journal alternates between two files:
 //! while one receives entries, the logs write the data held in the other to their own segments. A file is reused only
 //! when no log needs it any more ([`Lease`]). Segment space is already allocated for all data in the journal, so a full
 //! disk cannot stop a replay or a log from writing that data.
 //! *Not here*: which logs use the journal (`log::journalled`), and when their data is written to their own files (the
 //! shard).
-//! *Why*: a separate write costs 20 us of CPU time per log, and about the same on the device. With 1,000 logs, a flush
-//! cycle takes 28 ms without the journal and 1 ms with it. Each log's data is written twice, but the second write
+//! *Why*: the journal's blocks are overwritten again and again, so their flush needs no commit of the file system's
+//! journal, which takes several times as long. And a separate write costs 20 us of CPU time per log: with 1,000 logs, a
+//! flush cycle takes 28 ms without the journal and 1 ms with it. Each log's data is written twice, but the second write
 //! combines many flush cycles.
-//! *Why* not for every cycle: that would save the zeros ahead of each log (up to a quarter more throughput), but a
-//! replay would then have to write to blocks that were never written.
 //!
 //! ```text
 //! <data-dir>/journal/<shard>-<0|1>-<secret>   entries, each at the start of a block; then older entries, or zeros
@@ -30,11 +29,15 @@ pub use replay::{ReplayError, replay};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
+use futures_util::future::join_all;
+
 use crate::append_file::write_zeros;
 use crate::disk::{BLOCK_BYTES, Disk, DiskError, File, IoBuffer, OpenMode};
 
 /// Largest size of an entry. If less than this is left in a file, the next entry goes to the other file.
 pub(crate) const ENTRY_BYTES_MAX: usize = 1 << 20;
+/// Maximum number of entries that are written, but not known to be durable. Any of them may be missing after a crash.
+pub const ENTRIES_IN_FLIGHT_MAX: usize = 4;
 
 /// Prevents reuse of a journal file. A log holds a lease while that file has data that is not yet in the log's own
 /// files.
@@ -58,7 +61,7 @@ pub struct Journal {
     /// Size of each file.
     file_bytes: u64,
     /// Size of the last entry, with its padding.
-    entry_bytes: u64,
+    entry_bytes: usize,
 }
 
 struct Half {
@@ -107,32 +110,34 @@ impl Journal {
         }
         disk.sync_dir(&dir).await?;
         let halves = halves.try_into().unwrap_or_else(|_| unreachable!("there are two paths"));
-        Ok(Journal { halves, current: 0, secret, next_number: 1, file_bytes: bytes, entry_bytes: BLOCK_BYTES as u64 })
+        Ok(Journal { halves, current: 0, secret, next_number: 1, file_bytes: bytes, entry_bytes: BLOCK_BYTES })
     }
 
     /// Starts the next entry. Returns `None` if the current file is full and logs still need the other file.
     pub fn begin(&self) -> Option<Entry> {
-        let is_full = self.halves[self.current].end + ENTRY_BYTES_MAX as u64 > self.file_bytes;
+        let is_full = self.is_full();
         let half = &self.halves[if is_full { 1 - self.current } else { self.current }];
         let has_room = !is_full || half.is_free();
-        has_room.then(|| Entry::new(self.next_number, half.lease.clone(), self.entry_bytes as usize))
+        has_room.then(|| Entry::new(self.next_number, half.lease.clone(), self.entry_bytes))
     }
-    /// Finishes an entry and plans its write. The entry is durable after that write and a flush of its file or of the
-    /// barrier.
+    /// Will the next entry begin the other file? Then it must wait until no entry is in flight.
+    pub fn changes_file(&self) -> bool {
+        self.is_full() && self.awaited().is_none()
+    }
+    fn is_full(&self) -> bool {
+        self.halves[self.current].end + ENTRY_BYTES_MAX as u64 > self.file_bytes
+    }
+    /// Finishes an entry and plans its write.
     pub fn end(&mut self, entry: Entry) -> EntryPlan {
         if !entry.lease().is(&self.halves[self.current].lease) {
             self.current = 1 - self.current;
             self.halves[self.current].end = 0;
         }
         let plan = self.put(self.current, entry);
-        self.entry_bytes = plan.bytes() as u64;
+        self.entry_bytes = plan.bytes();
         plan
     }
 
-    /// Estimates how many more entries fit into the current file, based on the size of the last entry.
-    pub fn entries_left(&self) -> usize {
-        ((self.file_bytes - self.halves[self.current].end) / self.entry_bytes) as usize
-    }
     /// The lease of the file that will be written next, if logs still need that file.
     pub fn awaited(&self) -> Option<&Lease> {
         let other = &self.halves[1 - self.current];
@@ -161,17 +166,20 @@ impl Journal {
         }
         async move {
             for plan in plans {
-                plan.write().await?.flush().await?;
+                // The rest of the block stays, so that a torn write leaves either the old entry or the empty one.
+                let mut block = plan.file.read_at(0, BLOCK_BYTES).await?;
+                block[..entry::HEADER_BYTES].copy_from_slice(&plan.buffer[..entry::HEADER_BYTES]);
+                EntryPlan { buffer: Rc::new(block), ..plan }.write().await?.flush().await?;
             }
             Ok(())
         }
     }
 
     fn put(&mut self, half: usize, entry: Entry) -> EntryPlan {
-        let buffer = Rc::new(entry.into_buffer(self.secret));
         let half = &mut self.halves[half];
-        let plan = EntryPlan { file: half.file.clone(), position: half.end, buffer };
-        half.end += plan.bytes() as u64;
+        let position = half.end;
+        half.end += entry.padded_bytes() as u64;
+        let plan = EntryPlan { file: half.file.clone(), position, buffer: Rc::new(entry.into_buffer(self.secret)) };
         self.next_number += 1;
         plan
     }
@@ -189,6 +197,13 @@ impl EntryPlan {
     pub fn bytes(&self) -> usize {
         self.buffer.len()
     }
+    /// Writes the entry synchronously: it is durable on return.
+    pub(crate) async fn write_durably(self) -> Result<(), DiskError> {
+        self.file.overwrite_durably(self.buffer, self.position).await
+    }
+    pub(crate) fn device(&self) -> (u32, u32) {
+        self.file.device()
+    }
     /// Writes the entry. Returns its file, which must then be flushed.
     pub(crate) async fn write(self) -> Result<File, DiskError> {
         self.file.write_at(self.buffer, self.position).await.map(|()| self.file)
@@ -198,7 +213,11 @@ impl EntryPlan {
 /// Creates a file of zeros and flushes it, so that later writes to it need no commit of the file system's journal.
 async fn zeroed_file(disk: &Disk, path: &Path, bytes: u64) -> Result<File, DiskError> {
     let file = disk.open(path, OpenMode::CreateNew).await?;
-    write_zeros(&file, 0..bytes).await?;
+    // In several parts at once, because on a busy disk each write waits for a flush cycle.
+    let part_bytes = bytes.div_ceil(8).next_multiple_of(BLOCK_BYTES as u64);
+    file.allocate(0..bytes).await?;
+    let parts = (0..bytes).step_by(part_bytes as usize).map(|at| write_zeros(&file, at..bytes.min(at + part_bytes)));
+    join_all(parts).await.into_iter().collect::<Result<(), _>>()?;
     file.flush().await?;
     Ok(file)
 }

@@ -10,8 +10,9 @@
 //! lives across an await, and reads, flushes and maintenance of one log can run at the same time.
 //!
 //! ```text
-//! append -> tail chunk --flush_plan--> flush_cycle::flush (all logs, one barrier) --apply_flush--> flushed_end_offset
-//!                       or --journal--> the shard's journal --apply_journalled--> flushed_end_offset; own file later
+//! append -> tail chunk --flush_plan--> its own file, and a flush --apply_flush--> flushed_end_offset
+//!                       or --journal--> the shard's journal --apply_journalled--> flushed_end_offset
+//!                          and later --write_back_plan--> its own file, and a flush --apply_flush
 //! read_plan -> tail chunks, or segment files through the read cache, each batch checked -> records
 //! ```
 //!
@@ -19,6 +20,7 @@
 //! [`Log::needs_flush`]: if it is true, the log must be part of the next flush cycle. Once a plan has started
 //! executing, it must run to completion.
 
+mod allocate;
 mod append;
 mod cache;
 mod clock;
@@ -35,7 +37,6 @@ mod maintenance;
 mod name;
 mod offline;
 mod open;
-mod prewrite;
 mod read;
 mod read_disk;
 mod recover;
@@ -65,7 +66,7 @@ pub use config::LogConfig;
 pub use deleted::{DeleteReason, Deleted};
 pub(crate) use file::{parse_segment_name, segment_name};
 pub(crate) use flush::FlushWritten;
-pub use flush::{FLUSHES_IN_FLIGHT_MAX, FlushPlan, LogOutcome};
+pub use flush::{FlushPlan, LogOutcome};
 pub use journalled::JournalShare;
 pub use maintenance::{MaintenanceDone, MaintenanceError, MaintenancePlan};
 pub use open::{KnownPoints, OpenError, Opened, RecoveryReport};
@@ -93,7 +94,6 @@ use file::SegmentFile;
 use first_seen::FirstSeen;
 use journalled::Journalled;
 use maintenance::Pauses;
-use prewrite::Ahead;
 use read::Cursor;
 use retain::Retention;
 use save::Saved;
@@ -137,11 +137,9 @@ pub struct Log {
     recovery_point: i64,
     /// Must maintenance check whether a segment is due for renaming, sealing, replacement or removal?
     has_chores: bool,
-    in_flight: flush::InFlight,
+    /// The end offset of the write to the log's own file that is in flight.
+    writing_to: Option<i64>,
     maintenance_in_flight: bool,
-    /// Did the last step of maintenance write zeros?
-    prewrote_last: bool,
-    ahead: Ahead,
 }
 
 thread_local!(static NEXT_KEY: Cell<u64> = const { Cell::new(1) });
@@ -174,7 +172,7 @@ impl Log {
     pub fn offsets(&self) -> Offsets {
         Offsets {
             log_start_offset: self.log_start_offset,
-            flushed_end_offset: self.flushed_end_offset.max(self.journalled.end_offset),
+            flushed_end_offset: self.flushed_end_offset.max(self.journalled.durable.end_offset),
             log_end_offset: self.log_end_offset,
         }
     }

@@ -118,7 +118,7 @@ fn find(broker: &Broker, ledger: &mut Ledger) {
     if ledger.partitions.is_empty() {
         if !topic_exists(&bootstrap) {
             let count = i32::try_from(PARTITIONS).expect("few");
-            create_topic(&bootstrap, TOPIC, count, &[("internal.segment.bytes", "65536"), ("retention.ms", "-1")]);
+            create_topic(&bootstrap, TOPIC, count, &[("internal.segment.bytes", "524288"), ("retention.ms", "-1")]);
         }
         ledger.partitions = vec![Known::default(); PARTITIONS];
     }
@@ -141,12 +141,14 @@ fn topic_exists(bootstrap: &str) -> bool {
 }
 
 /// Produces for `time` and deletes old records, writing a mark for each change to the ledger. In about half of the
-/// runs, the broker is also killed and restarted once.
+/// runs, the broker is also killed and restarted once. A third of the runs have large batches.
 fn produce(broker: &mut Broker, mut ledger: Ledger, time: Duration) {
     let marker = Marker::open(DEVICE);
     let ends: Vec<i64> = ledger.partitions.iter().map(|known| known.acknowledged).collect();
     let seed = ends.iter().sum::<i64>().unsigned_abs();
-    let pump = Pump::go_on(&broker.bootstrap(), TOPIC, &ends, seed);
+    // Batches that fill for this long are too large for the shard's journal.
+    let settings: &[_] = if seed % 3 == 0 { &[("linger.ms", "300")] } else { &[] };
+    let pump = Pump::start_with(&broker.bootstrap(), TOPIC, &ends, seed, settings);
     pump.advance(1);
     let deadline = Instant::now() + time;
     let mut next_trim = Instant::now();

@@ -1,12 +1,15 @@
 //! The bounds of a shard's journal. No setting changes them.
 
-/// When a shard's flush cycles use its journal, and how large the journal is. The simulator uses smaller values.
+/// When a shard creates its journal, which writes go there, and how large it is. The simulator uses smaller values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct JournalBounds {
-    /// A flush cycle uses the journal if at least this many logs have new batches. With fewer logs, writing to their
-    /// own files is just as fast. The threshold is low because the journal saves writes: a fast disk has many small
-    /// flush cycles, and a slow disk can do only a few writes per second.
-    pub logs_min: usize,
+    /// The journal is created once this many writes could have used it. So a shard that gets only large writes, or
+    /// hardly any, saves its space.
+    pub writes_min: usize,
+    /// Writing this much twice takes about as long as one more file takes in a flush cycle.
+    pub file_cost_bytes: usize,
+    /// Writing this much twice takes about as long as the commit of the file system's journal that the files share.
+    pub commit_cost_bytes: usize,
     /// Size of each of the journal's two files. Whenever one is full, every log must write the data that it has in that
     /// file to its own segments. The contents are also held in memory, and the next start after a crash reads them.
     pub file_bytes: u64,
@@ -15,10 +18,46 @@ pub struct JournalBounds {
 impl JournalBounds {
     /// Maximum size of a journal file. The gain from a larger file would not justify the extra memory.
     pub const FILE_BYTES_MAX: usize = 32 << 20;
+
+    /// Of the writes of a flush cycle, those up to the returned size go into the journal. That is all of them, unless
+    /// writing them twice costs more than their files and a commit.
+    pub fn write_bytes_max(&self, writes: &[usize]) -> usize {
+        let beyond_files: usize = writes.iter().map(|bytes| bytes.saturating_sub(self.file_cost_bytes)).sum();
+        if beyond_files <= self.commit_cost_bytes { usize::MAX } else { self.file_cost_bytes }
+    }
+
+    /// The largest journal file for each of this many shards. The journals of a broker are filled with zeros after each
+    /// start, and read at the next; and the more shards there are, the fewer logs each has.
+    pub fn file_bytes_for(shards: usize) -> u64 {
+        ((256 / shards as u64).max(4) << 20).min(JournalBounds::FILE_BYTES_MAX as u64)
+    }
 }
 
 impl Default for JournalBounds {
     fn default() -> JournalBounds {
-        JournalBounds { logs_min: 8, file_bytes: JournalBounds::FILE_BYTES_MAX as u64 }
+        JournalBounds {
+            writes_min: 64,
+            file_cost_bytes: 12 << 10,
+            commit_cost_bytes: 128 << 10,
+            file_bytes: JournalBounds::FILE_BYTES_MAX as u64,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn small_cycles_and_small_writes_use_the_journal() {
+        let journalled = |writes: &[usize]| {
+            writes.iter().filter(|bytes| **bytes <= JournalBounds::default().write_bytes_max(writes)).count()
+        };
+        assert_eq!(journalled(&[100 << 10]), 1);
+        assert_eq!(journalled(&[20 << 10; 4]), 4);
+        assert_eq!(journalled(&[1 << 10; 1_000]), 1_000);
+        assert_eq!(journalled(&[512 << 10]), 0);
+        assert_eq!(journalled(&[30 << 10; 32]), 0);
+        assert_eq!(journalled(&[512 << 10, 20 << 10, 1 << 10]), 1);
     }
 }

@@ -54,11 +54,11 @@ metric_set! {
         flush_turn_bytes: SizeBytes = "chronik_flush_turn_bytes";
         /// Logs that a flush cycle made durable through the shard's journal; they are written to their own files later.
         flush_journalled: Counter = "chronik_flush_journalled_logs_total";
-        /// Flush cycles, by method. barrier: one flush for all logs.
+        /// Flush cycles, by method. barrier: one flush for all logs, which were all in the journal.
         flush_turns_barrier: Counter = "chronik_flush_turns_total{by=\"barrier\"}";
-        /// files: one flush for each file, because a single flush would not make all logs durable.
+        /// files: some logs wrote to their own files, and each of these was flushed.
         flush_turns_files: Counter = "chronik_flush_turns_total{by=\"files\"}";
-        /// 1 if one flush makes all logs durable on this file system, 0 if each file needs its own.
+        /// 1 if one flush makes the journals of all shards durable on this file system, 0 if each needs its own.
         flush_barrier: Gauge = "chronik_flush_barrier";
         /// Time for which background work has paused for producers or to keep to a limit, us, by class: backlog,
         /// catch_up or compaction. backlog: reading and sending old records, and any wait for a time slice.

@@ -61,6 +61,8 @@ pub struct LogFaults {
     pub forget_producers: bool,
     /// Records that only the journal holds are not replayed into the log's own files.
     pub skip_replay: bool,
+    /// After a write-back, a log releases the journal although it has put later records there.
+    pub release_journal_early: bool,
     /// Records that were truncated from a log stay in the journal and are replayed.
     pub replay_what_was_cut: bool,
     /// Compaction also removes the newest record of a key.

@@ -18,6 +18,8 @@ const SUBMISSIONS: u32 = 128;
 const COMPLETIONS: u32 = 1024;
 /// The id of all cancellations, whose results are ignored.
 const CANCELLATION: u64 = 0;
+/// Maximum number of kernel threads for the operations on files that block. They end after some idle seconds.
+const WORKERS_MAX: u32 = 64;
 
 pub(crate) struct Ring {
     uring: IoUring,
@@ -39,6 +41,8 @@ impl Ring {
         let mut builder = IoUring::builder();
         builder.setup_coop_taskrun().setup_taskrun_flag().setup_submit_all().setup_cqsize(COMPLETIONS);
         let uring = builder.build(SUBMISSIONS)?;
+        // The flushes of a cycle share one commit only if each has a worker at once. The default is four for each core.
+        uring.submitter().register_iowq_max_workers(&mut [WORKERS_MAX, 0])?;
         Ok(Ring { uring, queued: VecDeque::new(), operations: HashMap::new(), last_id: CANCELLATION })
     }
 

@@ -4,7 +4,6 @@
 //! *Not here*: when a cycle may begin (`pacer`), what it does (`logs::flush`).
 
 use std::cell::{Cell, RefCell};
-use std::time::Duration;
 
 use futures_lite::future::or;
 use model::{Monotonic, PartitionId};
@@ -27,7 +26,7 @@ pub(crate) struct FlushCycles {
     /// Number of cycles that have ended, which is also the number of the oldest one in flight.
     ended: Cell<u64>,
     ending: Pulse,
-    /// Whether no cycle may begin now.
+    /// Whether the shard waits for a fast cycle to end.
     is_closed: Cell<bool>,
     opening: Pulse,
     all_arrived: Notify,
@@ -55,7 +54,7 @@ impl FlushCycles {
         self.wake();
     }
 
-    pub(crate) fn dirty_logs(&self) -> usize {
+    pub(super) fn dirty_logs(&self) -> usize {
         self.dirty.borrow().len()
     }
 
@@ -82,11 +81,13 @@ impl FlushCycles {
         self.work.notified().await;
     }
 
-    /// Returns the number of the new cycle.
-    pub(crate) fn begin(&self, is_exclusive: bool) -> u64 {
-        let number = self.ended.get() + self.in_flight() as u64;
-        self.pacer.borrow_mut().on_cycle_begun(self.rt.now(), is_exclusive);
-        number
+    /// The number that the next cycle gets.
+    pub(crate) fn next_number(&self) -> u64 {
+        self.ended.get() + self.in_flight() as u64
+    }
+
+    pub(crate) fn begin(&self) {
+        self.pacer.borrow_mut().on_cycle_begun(self.rt.now());
     }
 
     /// Makes the next cycle wait until none is in flight.
@@ -119,9 +120,9 @@ impl FlushCycles {
         self.pacer.borrow().in_flight().len()
     }
 
-    /// Has the oldest cycle in flight taken at least `time` by `now`?
-    pub(crate) fn have_stalled(&self, now: Monotonic, time: Duration) -> bool {
-        self.pacer.borrow().in_flight().front().is_some_and(|begun| now.since(*begun) >= time)
+    /// When the oldest cycle in flight began.
+    pub(super) fn oldest_begun(&self) -> Option<Monotonic> {
+        self.pacer.borrow().in_flight().front().copied()
     }
 
     /// Waits until the oldest cycle in flight ends or, if there is none, until the next one does.
@@ -129,8 +130,8 @@ impl FlushCycles {
         self.ending.next().await;
     }
 
-    /// Waits while no cycle may begin. Tasks call this before they wait for a socket: records that arrive now could not
-    /// be flushed any sooner, and waking a task for each request costs more than reading it.
+    /// Waits while a fast cycle holds up the next. Tasks call this before they wait for a socket: records that arrive now
+    /// could not be flushed any sooner, and waking a task for each request costs more than reading it.
     pub(crate) async fn until_open(&self) {
         if self.is_closed.get() {
             self.opening.next().await;
@@ -139,7 +140,8 @@ impl FlushCycles {
 
     /// Called only by the flush loop.
     pub(crate) async fn until_next_may_begin(&self) {
-        self.is_closed.set(true);
+        // During a slow cycle, the shard has time to read the records of the next one.
+        self.is_closed.set(!self.pacer.borrow().is_slow());
         loop {
             let next = self.pacer.borrow().next_cycle(self.rt.now());
             match next {

@@ -34,7 +34,7 @@ impl fmt::Display for Trouble {
 }
 
 /// Recent failures of the disk. Stalls of the shard's own writes are not recorded here: they show in the duration of
-/// the oldest flush cycle in flight.
+/// the writes in flight.
 #[derive(Default)]
 pub(super) struct DiskHealth {
     full: Failing,
@@ -112,9 +112,13 @@ impl LogDir {
         self.health.unreadable.lasts(now).then_some(Trouble::IsUnreadable)
     }
 
-    /// Has the oldest flush cycle in flight taken at least `time`?
     pub(crate) fn disk_stalls_for(&self, time: Duration) -> bool {
-        self.cycles.have_stalled(self.cx.rt.now(), time)
+        self.has_stalled(self.cx.rt.now(), time)
+    }
+
+    /// Has a flush cycle or a write-back in flight taken at least `time` by `now`?
+    pub(crate) fn has_stalled(&self, now: Monotonic, time: Duration) -> bool {
+        self.cycles.oldest_begun().into_iter().chain(self.writes_back_since()).any(|begun| now.since(begun) >= time)
     }
 }
 

@@ -5,7 +5,8 @@
 //! *Invariants*: producers never wait for background work. Each class of background work keeps its share, however busy
 //! the producers are.
 //! *Why* flush cycles overlap: otherwise a record first waits for the cycle in flight, and then for its own. On a fast
-//! disk they do not, because the additional flushes and wake-ups cost more than that wait.
+//! disk they do not, because the additional flushes and wake-ups cost more than that wait. Nor does a cycle begin
+//! during one that writes to the logs' own files: it would halve the writes of both, and add a commit.
 //! *Why* a cycle waits for produce requests: each cycle answers some of the requests that a producer has in flight, and
 //! the producer sends as many new ones at once. Without the wait, its requests would split into groups, each with the
 //! cost of a flush. (Databases call this commit siblings.)
@@ -46,7 +47,7 @@ impl Class {
 }
 
 /// Maximum number of flush cycles in flight.
-const CYCLES_MAX: usize = 4;
+const CYCLES_MAX: usize = storage::journal::ENTRIES_IN_FLIGHT_MAX;
 /// Flush cycles overlap only if they take longer than this. Overlapping faster ones costs up to a tenth of the rate.
 const CYCLE_SLOW: Duration = Duration::from_millis(1);
 /// A flush cycle waits for produce requests for a third of the last cycle's time, but at most this long.
@@ -99,8 +100,8 @@ pub(super) struct Pacer {
     last_end: Option<Monotonic>,
     /// How long the last two cycles took.
     times: (Duration, Duration),
-    /// Whether the newest cycle must end before another begins.
-    is_exclusive: bool,
+    /// Whether all cycles must end before another begins.
+    is_draining: bool,
     /// Number of produce requests that the last cycle has answered, less those that have arrived since.
     expected: usize,
     /// The next cycle waits for the expected requests until then.
@@ -110,14 +111,14 @@ pub(super) struct Pacer {
 }
 
 impl Pacer {
-    pub(super) fn on_cycle_begun(&mut self, now: Monotonic, is_exclusive: bool) {
+    pub(super) fn on_cycle_begun(&mut self, now: Monotonic) {
         self.in_flight.push_back(now);
-        self.is_exclusive = is_exclusive;
+        self.is_draining = false;
     }
 
     /// Makes the next cycle wait until none is in flight.
     pub(super) fn drain(&mut self) {
-        self.is_exclusive = true;
+        self.is_draining = true;
     }
 
     /// The oldest cycle has ended, and has answered this many produce requests.
@@ -150,14 +151,22 @@ impl Pacer {
         &self.in_flight
     }
 
+    /// A single slow cycle says little about the disk: it may have waited behind a write-back.
+    fn usual_time(&self) -> Duration {
+        self.times.0.min(self.times.1)
+    }
+
+    pub(super) fn is_slow(&self) -> bool {
+        self.usual_time() >= CYCLE_SLOW
+    }
+
     /// The starts of overlapping cycles are spread evenly over the time that a cycle usually takes.
     pub(super) fn next_cycle(&self, now: Monotonic) -> NextCycle {
         let Some(newest) = self.in_flight.back() else { return NextCycle::Now };
-        if self.is_exclusive || self.in_flight.len() >= CYCLES_MAX {
+        if self.is_draining || self.in_flight.len() >= CYCLES_MAX {
             return NextCycle::AfterOldest;
         }
-        // A single slow cycle says little about the disk: it may have waited behind prewritten zeros.
-        let usual = self.times.0.min(self.times.1);
+        let usual = self.usual_time();
         let due = newest.after(if usual < CYCLE_SLOW { CYCLE_SLOW } else { usual / CYCLES_MAX as u32 });
         if now < due { NextCycle::At(due) } else { NextCycle::Now }
     }
@@ -213,7 +222,7 @@ mod tests {
     #[test]
     fn background_work_is_held_back_only_while_there_are_producers() {
         let mut pacer = Pacer::default();
-        pacer.on_cycle_begun(at(1_000), false);
+        pacer.on_cycle_begun(at(1_000));
         pacer.on_cycle_ended(at(1_001), 0);
         let held_back = |now| (pacer.catch_up_chunks(now, 4, false), pacer.response_piece_bytes(now));
         assert_eq!(held_back(at(1_250)), (3, RESPONSE_PIECE_BYTES));
@@ -225,15 +234,15 @@ mod tests {
     fn slow_cycles_overlap_evenly_up_to_the_limit() {
         let mut pacer = Pacer::default();
         for begin in [0, 8] {
-            pacer.on_cycle_begun(at(begin), false);
+            pacer.on_cycle_begun(at(begin));
             pacer.on_cycle_ended(at(begin + 8), 0);
         }
         for begin in [16, 18, 20] {
-            pacer.on_cycle_begun(at(begin), false);
+            pacer.on_cycle_begun(at(begin));
             assert_eq!(pacer.next_cycle(at(begin)), NextCycle::At(at(begin + 2)));
             assert_eq!(pacer.next_cycle(at(begin + 2)), NextCycle::Now);
         }
-        pacer.on_cycle_begun(at(22), false);
+        pacer.on_cycle_begun(at(22));
         assert_eq!(pacer.next_cycle(at(100)), NextCycle::AfterOldest);
     }
 }

@@ -1,10 +1,9 @@
 //! The flush cycle: everything that was appended since the last one is made durable together, then acknowledged.
 //!
-//! *Invariants*: a log's flushed end moves only after its cycle and all earlier cycles are durable. A cycle with an
-//! entry in the journal overlaps no other: an entry is valid only if all earlier ones are.
-//! *Not here*: when a cycle begins (`log_dir::pacer`), and whether a log can be in two cycles (`storage::log`).
-//! *Why* two ways to write: flushing many files is slow. So many small writes go into one entry of the shard's journal
-//! (`log_dir::journal`). Otherwise each log writes to its own file.
+//! *Invariants*: a log's flushed end moves only after its cycle and all earlier cycles are durable. So a write-back
+//! begins only after the cycles that have its batches.
+//! *Not here*: when a cycle begins (`log_dir::pacer`), which writes go into the journal (`log_dir::journal`) and when they
+//! are written back (`log_dir::write_back`).
 //! *Why* the flush is not linked to its writes in the ring: that is no faster.
 
 use std::rc::Rc;
@@ -13,11 +12,11 @@ use futures_util::future::join;
 use model::PartitionId;
 use replication::{AckError, Effects};
 use runtime::local::Pass;
-use storage::disk::DiskErrorReason;
+use storage::disk::{DiskError, DiskErrorReason};
 use storage::epoch_journal::Mark;
 use storage::flush_cycle::{self, CycleOutcome};
 use storage::journal::{EntryPlan, Lease};
-use storage::log::{FlushPlan, JournalShare};
+use storage::log::{FlushPlan, JournalShare, LogOutcome};
 
 use super::Logs;
 use crate::shard::replicas::LocalReplica;
@@ -44,16 +43,22 @@ impl Logs {
         let cycles = &self.dir.cycles;
         loop {
             cycles.until_next_may_begin().await;
-            let wants_journal = cycles.dirty_logs() >= self.cx.config.journal.logs_min;
-            if wants_journal && cycles.in_flight() > 0 {
+            if self.dir.is_journal_changing_file() && cycles.in_flight() > 0 {
                 cycles.drain();
                 continue;
             }
             let (cycle, plans, entry) = self.plan_cycle();
-            if cycle.logs() > 0 {
-                let number = cycles.begin(entry.is_some());
+            let (number, is_any) = (cycles.next_number(), cycle.logs() > 0);
+            if is_any {
+                cycles.begin();
+            }
+            if !plans.is_empty() {
+                cycles.drain();
+            }
+            self.begin_write_backs(cycle.journalled.iter().map(|(id, ..)| *id));
+            if is_any {
                 self.cx.rt.spawn(self.clone().run_cycle(number, cycle, plans, entry, cycles.take_epochs()));
-            } else if self.cx.is_stopping() && cycles.in_flight() == 0 && cycles.dirty_logs() == 0 {
+            } else if self.cx.is_stopping() && cycles.in_flight() == 0 && self.dir.writes_back_since().is_none() {
                 return self.all_flushed.notify();
             } else {
                 cycles.until_woken().await;
@@ -73,7 +78,6 @@ impl Logs {
         let durable = async {
             let written = flush_cycle::write(&self.dir.barrier, plans, entry).await;
             self.cx.metrics.cycle_writes(self.cx.rt.now().since(begun));
-            self.after_writes(&cycle);
             written.flush(&self.dir.barrier).await
         };
         let outcome = match epochs {
@@ -81,25 +85,35 @@ impl Logs {
             // A new leader epoch must be durable before its batches are acknowledged.
             Some(mark) => join(durable, self.dir.make_epochs_durable(mark)).await.0,
         };
-        let by_barrier = outcome.own_flushes == 0 && self.dir.barrier.holds();
-        self.cx.metrics.cycle(self.cx.rt.now().since(begun), cycle.logs(), outcome.bytes, by_barrier);
-        if let Some(error) = &outcome.flush_error {
-            self.dir.fail(format_args!("a flush failed, so later flushes cannot be trusted: {error}"));
-        }
+        self.cx.metrics.cycle(self.cx.rt.now().since(begun), cycle.logs(), outcome.bytes, cycle.written.is_empty());
+        self.trust(&outcome);
         self.dir.cycles.until_oldest(number).await;
-        self.dir.recovery.on_moved();
         let waiting = self.replicas.produces_waiting();
         self.apply_cycle(cycle, outcome);
         self.dir.cycles.end(waiting - self.replicas.produces_waiting());
     }
 
-    /// A log that has grown during its write may take part in the next cycle now, before this one is flushed.
-    fn after_writes(&self, cycle: &FlushCycle) {
+    /// Lets the logs that are due write back, beside the next cycles.
+    fn begin_write_backs(self: &Rc<Self>, grown: impl Iterator<Item = PartitionId>) {
         let table = &mut *self.replicas.table_mut();
-        for (id, _) in &cycle.written {
-            if let Some(replica) = table.get_mut(*id).filter(|replica| replica.log.needs_flush()) {
-                replica.mark_dirty();
-            }
+        let (ids, plans): (Vec<_>, Vec<_>) = self.dir.plan_write_backs(table, grown).into_iter().unzip();
+        if plans.is_empty() {
+            return;
+        }
+        let written = ids.into_iter().filter_map(|id| Some((id, table.get(id)?.at_work.enter()))).collect();
+        let (logs, next_cycle) = (self.clone(), self.dir.cycles.next_number());
+        self.cx.rt.spawn(async move {
+            logs.dir.cycles.until_oldest(next_cycle).await;
+            let outcome = flush_cycle::flush(&logs.dir.barrier, plans, None).await;
+            logs.trust(&outcome);
+            logs.apply_cycle(FlushCycle { written, ..FlushCycle::default() }, outcome);
+            logs.dir.on_written_back();
+        });
+    }
+
+    fn trust(&self, outcome: &CycleOutcome) {
+        if let Some(error) = &outcome.flush_error {
+            self.dir.fail(format_args!("a flush failed, so later flushes cannot be trusted: {error}"));
         }
     }
 
@@ -108,24 +122,18 @@ impl Logs {
         let now_ms = self.cx.monotonic_ms();
         let (mut cycle, mut plans) = (FlushCycle::default(), Vec::new());
         let dirty = self.dir.cycles.take_dirty();
-        let mut entry = self.dir.begin_entry(dirty.len());
-        let mut write = |id: PartitionId, replica: &mut LocalReplica| {
-            if let Some(plan) = replica.log.flush_plan(now_ms) {
-                cycle.written.push((id, replica.at_work.enter()));
-                plans.push(plan);
-            }
-        };
-        for id in self.dir.due_for_write_back(table.iter().map(|replica| (replica.id, &replica.log)), entry.is_some()) {
-            if let Some(replica) = table.get_mut(id) {
-                write(id, replica);
-            }
-        }
+        let writes: Vec<usize> = dirty.iter().filter_map(|id| table.get(*id)?.log.journal_bytes()).collect();
+        let (mut entry, bytes_max) = self.dir.begin_entry(&writes).unzip();
         for id in dirty {
             let Some(replica) = table.get_mut(id) else { continue };
             replica.is_dirty = false;
-            match entry.as_mut().and_then(|entry| replica.log.journal(id, entry)) {
-                Some(share) => cycle.journalled.push((id, replica.at_work.enter(), share)),
-                None => write(id, replica),
+            let log = &mut replica.log;
+            let entry = entry.as_mut().filter(|_| log.journal_bytes() <= bytes_max);
+            if let Some(share) = entry.and_then(|entry| log.journal(id, entry, now_ms)) {
+                cycle.journalled.push((id, replica.at_work.enter(), share));
+            } else if let Some(plan) = log.flush_plan(now_ms) {
+                cycle.written.push((id, replica.at_work.enter()));
+                plans.push(plan);
             }
         }
         let (entry, lease) = self.dir.end_entry(entry).unzip();
@@ -135,27 +143,13 @@ impl Logs {
 
     fn apply_cycle(self: &Rc<Self>, cycle: FlushCycle, outcome: CycleOutcome) {
         let mut failures = Vec::new();
+        self.dir.recovery.on_moved();
         self.replicas.update(|table, effects| {
             // A partition that is missing was closed while the flush cycle was in flight, and its clients were answered
             // then.
             for ((id, _pass), log_outcome) in cycle.written.into_iter().zip(outcome.logs) {
                 let Some(replica) = table.get_mut(id) else { continue };
-                let was_short = replica.log.shortage().is_some();
-                match replica.log.apply_flush(log_outcome) {
-                    Ok(flushed_end) if replica.log.shortage().is_none() => replica.on_flushed(flushed_end, effects),
-                    Ok(_) => {
-                        // The log keeps the appended batches, and writes them again later. Producers that wait get an
-                        // error now.
-                        if report_shortage(replica, was_short) {
-                            self.dir.on_disk_full();
-                        }
-                        if let Some(leader) = replica.role.leader_mut() {
-                            leader.on_resigned(AckError::Offline, effects);
-                        }
-                        self.dir.postpone(id);
-                    }
-                    Err(error) => failures.push((id, error)),
-                }
+                failures.extend(self.apply_write(replica, log_outcome, effects).err().map(|error| (id, error)));
                 self.after_cycle(replica, effects);
             }
             self.cx.metrics.journalled(cycle.journalled.len());
@@ -163,12 +157,11 @@ impl Logs {
                 tracing::error!("cannot write the shard's journal; each log writes to its own file instead: {error}");
                 self.dir.keep_journal();
             }
+            let lease = cycle.entry.as_ref().filter(|_| self.dir.is_journal_sound());
             for (id, _pass, share) in cycle.journalled {
                 let Some(replica) = table.get_mut(id) else { continue };
-                if let Some(lease) = cycle.entry.as_ref().filter(|_| outcome.entry.is_ok()) {
-                    let flushed_end = replica.log.apply_journalled(share, lease);
-                    replica.on_flushed(flushed_end, effects);
-                }
+                let flushed_end = replica.log.apply_journalled(share, lease);
+                replica.on_flushed(flushed_end, effects);
                 self.after_cycle(replica, effects);
             }
             self.replicas.limit_tails(table);
@@ -176,6 +169,30 @@ impl Logs {
         for (id, error) in failures {
             self.replicas.on_log_failed(id, &error);
         }
+    }
+
+    /// Applies a log's write to its own file. After an error the log is offline.
+    fn apply_write(
+        &self,
+        replica: &mut LocalReplica,
+        outcome: LogOutcome,
+        effects: &mut Effects,
+    ) -> Result<(), DiskError> {
+        let was_short = replica.log.shortage().is_some();
+        let flushed_end = replica.log.apply_flush(outcome)?;
+        if replica.log.shortage().is_none() {
+            replica.on_flushed(flushed_end, effects);
+            return Ok(());
+        }
+        // The log keeps the appended batches, and writes them again later. Producers that wait get an error now.
+        if report_shortage(replica, was_short) {
+            self.dir.on_disk_full();
+        }
+        if let Some(leader) = replica.role.leader_mut() {
+            leader.on_resigned(AckError::Offline, effects);
+        }
+        self.dir.postpone(replica.id);
+        Ok(())
     }
 
     /// Follows up on a log's flush: adds the log to the next flush cycle if it has grown meanwhile, and starts

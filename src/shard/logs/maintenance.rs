@@ -1,5 +1,5 @@
-//! Runs the maintenance of logs: writes zeros ahead of a log's end, seals and deletes segments. Also retries what has
-//! failed for lack of space.
+//! Runs the maintenance of logs: prepares, seals and deletes segments. Also retries what has failed
+//! for lack of space.
 //!
 //! *Invariants*: at most one maintenance step is in flight per log, and few per directory.
 

@@ -111,7 +111,7 @@ impl Replicas {
         let AppendOptions { acks, deadline, now, .. } = options;
         let replica = table.get_mut(part.partition).ok_or_else(|| self.not_led(part.partition))?;
         // Requests that time out release their memory budget, but their batches stay in memory until they are written.
-        if replica.dir.cycles.have_stalled(now, FLUSH_WAIT) {
+        if replica.dir.has_stalled(now, FLUSH_WAIT) {
             return Err(ProduceError::Storage);
         }
         let Appended { base_offset, end_offset, log_append_time_ms } = self.append(replica, part, options)?;

@@ -137,7 +137,7 @@ impl Cluster {
             let image = Arc::new(Image::empty(CLUSTER, []));
             let mut config = config();
             // Every flush cycle that can use the journal does so.
-            config.journal.logs_min = 1;
+            config.journal.writes_min = 1;
             let host = Host { id: ShardId(index), shards, config: Arc::new(config), ..host(rt.clone(), mesh) };
             let shard = self.run_on(&rt, start_shard(host, broker, disk.clone(), net.clone(), image));
             assert!(served.set(shard.clone()).is_ok());

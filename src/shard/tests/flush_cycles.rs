@@ -20,7 +20,7 @@ fn waited(answered: usize, coming: &[Duration]) -> Duration {
     let coming = coming.to_vec();
     rig.run(async move {
         let cycles = Rc::new(FlushCycles::new(shard.cx.rt.clone()));
-        cycles.begin(false);
+        cycles.begin();
         shard.cx.rt.sleep(CYCLE_TIME).await;
         cycles.end(answered);
         let begun = shard.cx.rt.now();
@@ -57,9 +57,11 @@ fn steady(partitions: i32, interval: Duration, flush_us: (u64, u64)) -> (Duratio
     let rig = Rig::on_disk(1, SimDiskOptions { flush_ns, write_ns: 50_000..=50_000, ..SimDiskOptions::default() });
     rig.create_topic(1, partitions, 1 << 20);
     let round = || Vec::from_iter((0..partitions).map(|partition| rig.begin_produce(partition, 10)));
-    // Creates the files, and the journal if there are enough partitions.
-    round();
-    rig.pass(Duration::from_secs(2));
+    // Creates the files, and the journal.
+    for _ in 0..100 {
+        round();
+        rig.pass(Duration::from_millis(50));
+    }
     let (latencies, mut in_flight) = (Rc::new(RefCell::new(Vec::new())), 0);
     for _ in 0..ROUNDS {
         let (reply, rt, latencies) = (round().remove(0), rig.shard.cx.rt.clone(), latencies.clone());
@@ -78,10 +80,12 @@ fn steady(partitions: i32, interval: Duration, flush_us: (u64, u64)) -> (Duratio
 
 #[test]
 fn on_a_slow_disk_a_record_waits_for_little_more_than_its_own_flush() {
-    let (latency, in_flight) = steady(1, Duration::from_millis(1), (10_000, 10_000));
-    // One cycle at a time would give 15 ms.
-    assert!(latency < Duration::from_millis(12), "{latency:?}");
-    assert_eq!(in_flight, 4);
+    for partitions in [1, 16] {
+        let (latency, in_flight) = steady(partitions, Duration::from_millis(1), (10_000, 10_000));
+        // One cycle at a time would give 15 ms.
+        assert!(latency < Duration::from_millis(12), "{latency:?}");
+        assert_eq!(in_flight, 4);
+    }
 }
 
 #[test]
@@ -90,9 +94,8 @@ fn flushes_may_complete_in_any_order() {
 }
 
 #[test]
-fn cycles_do_not_overlap_on_a_fast_disk_or_with_the_journal() {
+fn cycles_do_not_overlap_on_a_fast_disk() {
     assert_eq!(steady(1, Duration::from_micros(100), (300, 300)).1, 1);
-    assert_eq!(steady(16, Duration::from_millis(1), (10_000, 10_000)).1, 1);
 }
 
 #[test]

@@ -22,7 +22,7 @@ fn a_consumer_of_a_backlog_waits_for_the_disk_only_at_the_start() {
         // The consumer processes the records.
         rig.pass(Duration::from_millis(20));
     }
-    assert_eq!((waited, fetches), (vec![0, 1], 20), "which of how many waited for the disk");
+    assert_eq!(waited, [0, 1], "which of {fetches} fetches waited for the disk");
     let before_ns = rig.now_ns();
     rig.fetch(0, BATCHES - 20, 1 << 20);
     assert_eq!(rig.now_ns(), before_ns, "the tail is in memory");

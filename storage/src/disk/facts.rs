@@ -24,7 +24,7 @@ use std::path::{Path, PathBuf};
 /// Properties of the file system under a directory, detected at startup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FsFacts {
-    /// Does one fdatasync of a clean file make completed writes to prewritten blocks of other files durable?
+    /// Does one fdatasync of a clean file make completed writes to already written blocks of other files durable?
     pub barrier_holds: bool,
     /// Is a synchronous overwrite reliable, and cheaper than a write and a flush of its file? It is if the device has FUA
     /// (force unit access), and on XFS with reflinks, where each file's flush would take a kernel thread. On
@@ -47,7 +47,8 @@ pub(super) async fn gather(path: PathBuf) -> Result<Found, DiskError> {
             .map_err(|error| DiskError::from_io("read", Path::new("/proc/self/mountinfo"), &error))?;
         let device = (libc::major(metadata.dev()), libc::minor(metadata.dev()));
         let Some(mount) = Mount::of(&mounts, device, &path) else {
-            let reason = format!("device {}:{} is not in mountinfo: flushing each file", device.0, device.1);
+            let reason =
+                format!("device {}:{} is not in mountinfo: each shard flushes its own journal", device.0, device.1);
             return Ok(Found { facts: FsFacts { barrier_holds: false, sync_writes: false, reason }, warning: None });
         };
         let flags = inode_flags(&path)
@@ -64,11 +65,11 @@ pub(super) async fn gather(path: PathBuf) -> Result<Found, DiskError> {
             (true, false) => "volatile cache, no FUA",
         };
         let how = match (barrier_obstacle, sync_writes) {
-            (None, _) if !is_volatile => "overwrites need no flush",
-            (None, true) => "one flush per cycle covers every log, and a single log is written synchronously",
-            (None, false) => "one flush per cycle covers every log",
-            (Some(why), true) => &format!("{why}: writing each file synchronously"),
-            (Some(why), false) => &format!("{why}: flushing each file"),
+            (None, _) if !is_volatile => "small writes need no flush",
+            (None, true) => "one synchronous write per cycle covers all small writes",
+            (None, false) => "one flush covers the small writes of all shards",
+            (Some(why), true) => &format!("{why}: one synchronous write per cycle covers all small writes"),
+            (Some(why), false) => &format!("{why}: each shard flushes its own journal"),
         };
         let reason = format!("{name} ({cache}): {how}");
         let facts = FsFacts { barrier_holds: barrier_obstacle.is_none(), sync_writes, reason };

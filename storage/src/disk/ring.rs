@@ -6,6 +6,7 @@
 //! file.
 //! *Not here*: directories (dir.rs), memory (buffer.rs).
 
+use super::flusher::Flusher;
 use super::fsync::{self, FsyncCovers};
 use super::write_cache::WriteCache;
 use super::{BLOCK_BYTES, DiskError, DiskErrorReason, IoBuffer, OpenMode, trust};
@@ -14,10 +15,12 @@ use reactor::DirectFile;
 use std::any::Any;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::future::{Future, poll_fn};
-use std::os::fd::{AsRawFd, RawFd};
+use std::ops::Range;
+use std::os::fd::{AsRawFd, BorrowedFd, RawFd};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
+use std::sync::Arc;
 use std::task::{Poll, Waker};
 
 const NO_DIRECT_IO: &str =
@@ -28,8 +31,8 @@ pub struct RingFile {
     file: DirectFile,
     path: PathBuf,
     fsync_covers: FsyncCovers,
-    /// Looked up only for files that serve as a barrier.
-    write_cache: OnceCell<WriteCache>,
+    /// Only for files that serve as a barrier.
+    device: OnceCell<(WriteCache, Arc<Flusher>)>,
 }
 
 impl AsRawFd for RingFile {
@@ -44,6 +47,17 @@ impl RingFile {
     }
     pub(super) fn device(&self) -> (u32, u32) {
         self.file.device()
+    }
+    pub(super) fn share_flushes(&self) -> Result<(), DiskError> {
+        let covers = self.fsync_covers;
+        let flusher = Flusher::of(self.device(), || {
+            // SAFETY: `self` keeps the descriptor open.
+            let file = std::fs::File::from(unsafe { BorrowedFd::borrow_raw(self.as_raw_fd()) }.try_clone_to_owned()?);
+            Ok(move || if covers == FsyncCovers::Nothing { fsync::syncfs(file.as_raw_fd()) } else { file.sync_data() })
+        });
+        let flusher = flusher.map_err(|error| self.error("start the flusher of", error))?;
+        self.device.get_or_init(|| (WriteCache::of(self.device()), flusher));
+        Ok(())
     }
     fn error(&self, operation: &'static str, error: std::io::Error) -> DiskError {
         DiskError::from_io(operation, &self.path, &error)
@@ -80,7 +94,7 @@ pub(super) async fn open(path: PathBuf, mode: OpenMode) -> Result<RingFile, Disk
             let reason = format!("its device has blocks of {} bytes, {BLOCK_BYTES} is the most", file.alignment());
             return Err(DiskError::new("open", &path, DiskErrorReason::Io(reason)));
         }
-        Ok(RingFile { file, path, fsync_covers, write_cache: OnceCell::new() })
+        Ok(RingFile { file, path, fsync_covers, device: OnceCell::new() })
     })
     .await
 }
@@ -137,7 +151,11 @@ pub(super) async fn overwrite_durably(
 async fn write_whole(file: &Rc<RingFile>, buffer: &Rc<IoBuffer>, position: u64, flags: i32) -> std::io::Result<()> {
     let mut written = 0;
     while written < buffer.len() {
-        let count = reactor::write(file, buffer, written, position + written as u64, flags).await?;
+        let count = match reactor::write(file, buffer, written, position + written as u64, flags).await {
+            // Some kernels pass this on when the device's queue is full, instead of retrying.
+            Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => continue,
+            count => count?,
+        };
         if count < BLOCK_BYTES {
             let reason = format!("only {} of {} bytes at {position}", written + count, buffer.len());
             return Err(std::io::Error::other(reason));
@@ -179,24 +197,18 @@ pub(super) async fn flush(file: &Rc<RingFile>) -> Result<(), DiskError> {
 }
 
 pub(super) async fn flush_overwrites(file: &Rc<RingFile>) -> Result<(), DiskError> {
-    if !file.write_cache.get_or_init(|| WriteCache::of(file.device())).is_volatile() {
+    let (cache, flusher) = file.device.get().expect("the file shares its flushes");
+    if !cache.is_volatile() {
         return file.trusted(Ok(()));
     }
-    let file = Rc::clone(file);
-    detached(async move {
-        let flushed = match file.fsync_covers {
-            FsyncCovers::Nothing => file.flush_on_pool(fsync::syncfs).await,
-            _ => reactor::fdatasync(&file).await,
-        };
-        file.trusted(flushed)
-    })
-    .await
+    let (file, flushed) = (Rc::clone(file), flusher.flush());
+    detached(async move { file.trusted(flushed.await) }).await
 }
 
-pub(super) async fn allocate(file: &Rc<RingFile>, bytes: u64) -> Result<(), DiskError> {
+pub(super) async fn allocate(file: &Rc<RingFile>, blocks: Range<u64>) -> Result<(), DiskError> {
     let file = Rc::clone(file);
     detached(async move {
-        let allocated = reactor::fallocate(&file, 0, bytes).await;
+        let allocated = reactor::fallocate(&file, blocks.start, blocks.end - blocks.start).await;
         allocated.map_err(|error| file.error("allocate", error))
     })
     .await

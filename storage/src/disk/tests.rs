@@ -124,13 +124,13 @@ async fn a_read_is_short_only_where_the_file_ends(disk: Disk, base: PathBuf) {
 
 async fn allocated_space_reads_as_zeros_and_counts_as_size(disk: Disk, base: PathBuf) {
     let file = disk.open(&base.join("log"), OpenMode::CreateNew).await.unwrap();
-    file.allocate(4 * BLOCK).await.unwrap();
+    file.allocate(0..4 * BLOCK).await.unwrap();
     assert_eq!(file.size().await.unwrap(), 4 * BLOCK);
     file.write_at(filled(BLOCK_BYTES, 9), 2 * BLOCK).await.unwrap();
     let read = file.read_at(0, 4 * BLOCK_BYTES).await.unwrap();
     assert!(read[..2 * BLOCK_BYTES].iter().all(|&byte| byte == 0));
     assert!(read[2 * BLOCK_BYTES..3 * BLOCK_BYTES].iter().all(|&byte| byte == 9));
-    file.allocate(BLOCK).await.unwrap();
+    file.allocate(0..BLOCK).await.unwrap();
     assert_eq!(file.size().await.unwrap(), 4 * BLOCK, "allocating never cuts");
 }
 
@@ -285,6 +285,7 @@ fn a_flush_of_overwrites_and_a_sync_of_the_file_system_succeed() {
         disk.forbid_defragmentation(&base).await;
         disk.sync_file_system(&base).await.unwrap();
         file.write_at(filled(BLOCK_BYTES, 2), 0).await.unwrap();
+        file.share_flushes().unwrap();
         file.flush_overwrites().await.unwrap();
         assert_eq!(disk.sync_file_system(&base.join("no")).await.unwrap_err().reason, DiskErrorReason::NotFound);
     });

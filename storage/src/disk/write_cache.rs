@@ -3,14 +3,23 @@
 //!
 //! *Invariants*: a device counts as having a cache unless the kernel says that it has none. The kernel sends no flush
 //! to such a device anyway, so leaving the call out only saves the trip through a kernel thread.
-//! *Why* the kernel is asked each time: an operator may turn a drive's cache on while the broker runs.
+//! *Why* the kernel is asked again and again: an operator may turn a drive's cache on while the broker runs. *Why* not
+//! for each flush: all shards would take the same lock of the kernel.
 
+use std::cell::Cell;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
-/// The open attribute `queue/write_cache` of a device, if the device had no cache when it was opened.
-pub(super) struct WriteCache(Option<File>);
+const CHECK_INTERVAL: Duration = Duration::from_millis(10);
+
+pub(super) struct WriteCache {
+    /// The open attribute `queue/write_cache`, if the device had no cache when it was opened.
+    attribute: Option<File>,
+    /// Until then, the device counts as having no cache.
+    absent_until: Cell<Instant>,
+}
 
 impl WriteCache {
     pub(super) fn of(device: (u32, u32)) -> WriteCache {
@@ -18,11 +27,17 @@ impl WriteCache {
     }
 
     fn at(device: &Path) -> WriteCache {
-        WriteCache(File::open(queue(device).join("write_cache")).ok().filter(writes_through))
+        let attribute = File::open(queue(device).join("write_cache")).ok().filter(writes_through);
+        WriteCache { attribute, absent_until: Cell::new(Instant::now()) }
     }
 
     pub(super) fn is_volatile(&self) -> bool {
-        !self.0.as_ref().is_some_and(writes_through)
+        let Some(attribute) = &self.attribute else { return true };
+        let now = Instant::now();
+        if now >= self.absent_until.get() && writes_through(attribute) {
+            self.absent_until.set(now + CHECK_INTERVAL);
+        }
+        now >= self.absent_until.get()
     }
 }
 
@@ -63,6 +78,7 @@ mod tests {
         let caches = [WriteCache::at(disk), WriteCache::at(&partition)];
         assert!(!caches.iter().any(WriteCache::is_volatile));
         fs::write(disk.join("queue/write_cache"), "write back\n").unwrap();
+        std::thread::sleep(CHECK_INTERVAL);
         assert!(caches.iter().all(WriteCache::is_volatile));
         for (text, expected) in [("0\n", false), ("1\n", true)] {
             fs::write(disk.join("queue/fua"), text).unwrap();

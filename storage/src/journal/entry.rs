@@ -20,7 +20,7 @@ use super::{ENTRY_BYTES_MAX, Lease};
 use crate::disk::{BLOCK_BYTES, IoBuffer};
 
 const MAGIC: &[u8; 8] = b"CHRTURN1";
-const HEADER_BYTES: usize = 32;
+pub(super) const HEADER_BYTES: usize = 32;
 const SHARE_HEADER_BYTES: usize = 40;
 /// Entries above this size are padded to a multiple of it, so that their buffers can be reused.
 const GRAIN_BYTES: usize = 64 << 10;
@@ -68,18 +68,32 @@ impl Entry {
     pub fn is_empty(&self) -> bool {
         self.bytes.len() == HEADER_BYTES
     }
-    /// Adds `bytes` for `position` in the segment whose base offset is `segment`. Returns false if the entry is full.
-    pub(crate) fn add(&mut self, partition: PartitionId, segment: i64, position: u64, bytes: &[u8]) -> bool {
-        if self.bytes.len() + SHARE_HEADER_BYTES + bytes.len() > ENTRY_BYTES_MAX {
+    /// Adds `pieces`, of `bytes` in all, for `position` in the segment whose base offset is `segment`. Returns false if
+    /// the entry is full.
+    pub(crate) fn add<'a>(
+        &mut self,
+        partition: PartitionId,
+        segment: i64,
+        position: u64,
+        bytes: usize,
+        pieces: impl IntoIterator<Item = &'a [u8]>,
+    ) -> bool {
+        let end = self.bytes.len() + SHARE_HEADER_BYTES + bytes;
+        if end > ENTRY_BYTES_MAX {
             return false;
         }
         self.bytes.extend_from_slice(partition.topic_id.0.as_bytes());
         self.bytes.extend_from_slice(&partition.partition.to_be_bytes());
         self.bytes.extend_from_slice(&segment.to_be_bytes());
         self.bytes.extend_from_slice(&position.to_be_bytes());
-        self.bytes.extend_from_slice(&(bytes.len() as u32).to_be_bytes());
-        self.bytes.extend_from_slice(bytes);
+        self.bytes.extend_from_slice(&(bytes as u32).to_be_bytes());
+        pieces.into_iter().for_each(|piece| self.bytes.extend_from_slice(piece));
+        assert_eq!(self.bytes.len(), end, "the pieces have another size");
         true
+    }
+    /// The space that the entry takes in its file. Only the blocks with its bytes are written.
+    pub(super) fn padded_bytes(&self) -> usize {
+        padded(self.bytes.len())
     }
     pub(super) fn into_buffer(mut self, secret: u64) -> IoBuffer {
         let length = self.bytes.len();
@@ -90,6 +104,7 @@ impl Entry {
         let crc = crc(&self.bytes);
         self.bytes[28..32].copy_from_slice(&crc.to_be_bytes());
         let mut buffer = IoBuffer::uncleared(padded(length));
+        buffer.trim(length.next_multiple_of(BLOCK_BYTES));
         buffer[..length].copy_from_slice(&self.bytes);
         buffer[length..].fill(0);
         buffer

@@ -5,8 +5,6 @@
 //! *Invariants*: replayed data is durable before a journal is removed. A replay that was interrupted begins again.
 //! Regardless of an entry's contents, replay writes only to a log's last segment, and only if that segment exists.
 //! *Not here*: which of the replayed bytes are valid batches (log recovery, which comes after).
-//! *Why* one flush for all segments, where the file system allows it (see `disk::FsFacts`): the replayed data goes to
-//! space that was written before, and 10,000 separate flushes dominated the startup time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -16,15 +14,17 @@ use futures_util::stream::{self, StreamExt, TryStreamExt};
 use model::PartitionId;
 
 use super::entry::{self, Share};
-use super::{ENTRY_BYTES_MAX, dir_of};
-use crate::disk::{BLOCK_BYTES, Disk, DiskError, DiskErrorReason, File, IoBuffer, OpenMode};
+use super::{ENTRIES_IN_FLIGHT_MAX, ENTRY_BYTES_MAX, dir_of};
+use crate::disk::{BLOCK_BYTES, Disk, DiskError, DiskErrorReason, IoBuffer, OpenMode};
 use crate::log::{parse_segment_name, segment_name};
 
 /// The journal directory is renamed to this before it is removed, so that all files disappear atomically. A journal
 /// with only one of its two files left would look damaged.
 const REPLAYED_NAME: &str = "journal-replayed";
 
-/// Maximum number of segments that are written concurrently.
+/// Maximum number of journals that are replayed concurrently. Each is held in memory.
+const JOURNALS_AT_ONCE: usize = 4;
+/// Maximum number of segments that are written concurrently for each journal.
 const SEGMENTS_AT_ONCE: usize = 64;
 
 /// A position in a segment, and the bytes that belong there.
@@ -59,21 +59,19 @@ pub async fn replay(disk: &Disk, data_dir: &Path, homes: &BTreeMap<PartitionId, 
         Err(DiskError { reason: DiskErrorReason::NotFound, .. }) => return Ok(0),
         listed => listed?.into_iter().filter(|entry| !entry.is_dir).map(|entry| entry.name),
     };
-    let one_flush = disk.fs_facts(data_dir).await?.barrier_holds;
-    let mut bytes = 0;
     let names: Vec<String> = names.filter(|name| shard_of(name).is_some()).collect();
     let shards: BTreeSet<&str> = names.iter().filter_map(|name| shard_of(name)).collect();
-    for shard in shards {
+    let replays = shards.into_iter().map(|shard| {
         let of_shard = names.iter().filter(|name| shard_of(name) == Some(shard));
-        let paths: Vec<PathBuf> = of_shard.map(|name| dir.join(name)).collect();
-        bytes += replay_shard(disk, &paths, homes, one_flush).await?;
-    }
+        replay_shard(disk, of_shard.map(|name| dir.join(name)).collect(), homes)
+    });
+    let written: Vec<u64> = stream::iter(replays).buffer_unordered(JOURNALS_AT_ONCE).try_collect().await?;
     if !names.is_empty() {
         disk.rename(&dir, &replayed).await?;
         disk.sync_dir(data_dir).await?;
         disk.remove_dir_all(&replayed).await?;
     }
-    Ok(bytes)
+    Ok(written.into_iter().sum())
 }
 
 /// Extracts the shard number from a journal file name. Returns `None` for unrelated files, which other tools may leave.
@@ -85,12 +83,11 @@ fn shard_of(name: &str) -> Option<&str> {
 
 async fn replay_shard(
     disk: &Disk,
-    paths: &[PathBuf],
+    paths: Vec<PathBuf>,
     homes: &BTreeMap<PartitionId, PathBuf>,
-    one_flush: bool,
 ) -> Result<u64, ReplayError> {
     let mut files = Vec::new();
-    for path in paths {
+    for path in &paths {
         files.push(Contents::read(disk, path).await?);
     }
     files.sort_by_key(|file| file.first_number);
@@ -101,13 +98,6 @@ async fn replay_shard(
             by_segment.entry((*partition, *segment)).or_default().push((*position, &file.bytes[bytes.clone()]));
         }
     }
-    // The journal file has no pending writes, so it can serve as the barrier: flushing it flushes the device, including
-    // the writes to segments on that device.
-    let barrier = match paths.first().filter(|_| one_flush) {
-        Some(path) => Some(disk.open(path, OpenMode::Write).await?),
-        None => None,
-    };
-    let flushed_device = barrier.as_ref().map(File::device);
     let replayed = by_segment.into_iter().filter_map(|((partition, segment), pieces)| {
         // A partition without a directory was deleted.
         let home = homes.get(&partition)?;
@@ -115,14 +105,10 @@ async fn replay_shard(
             if has_later_segment(disk, home, segment).await? {
                 return Ok(0);
             }
-            write_pieces(disk, &home.join(segment_name(segment, "log")), &pieces, flushed_device).await
+            write_pieces(disk, &home.join(segment_name(segment, "log")), &pieces).await
         })
     });
     let written: Vec<u64> = stream::iter(replayed).buffer_unordered(SEGMENTS_AT_ONCE).try_collect().await?;
-    if let Some(barrier) = barrier {
-        barrier.flush().await?;
-        barrier.close().await?;
-    }
     Ok(written.into_iter().sum())
 }
 
@@ -176,19 +162,20 @@ impl Contents {
     }
 }
 
-/// Fails if durable entries are missing. The entries of both files must form one consecutive sequence, and no entry
-/// outside that sequence may be newer. A file with valid entries but an invalid first entry is acceptable only if the
-/// other file is full: the crash then interrupted the first write after switching files. Otherwise entries were lost.
+/// Fails if durable entries are missing. The entries of both files must form one consecutive sequence, and only those
+/// that may have been in flight can be newer. If the newer file is full, the other may have any holes: it was no longer
+/// needed, and the crash interrupted the first writes to it.
 fn refuse_to_lose(files: &[Contents]) -> Result<(), ReplayError> {
-    let used: Vec<&Contents> = files.iter().filter(|file| file.first_number > 0).collect();
-    let last_number = used.last().map_or(0, |file| file.last_number);
-    let gap = used.windows(2).find(|pair| pair[0].last_number + 1 != pair[1].first_number);
-    let any_full = files.iter().any(Contents::is_full);
+    let Some(newer) = files.last() else { return Ok(()) };
+    let older = files.iter().rev().nth(1).filter(|_| !newer.is_full());
+    let gap = older.filter(|file| file.first_number > 0 && file.last_number + 1 != newer.first_number);
+    let in_flight_end = newer.last_number + ENTRIES_IN_FLIGHT_MAX as u64;
     let lost = files.iter().find_map(|file| {
-        let is_lost = |(number, _): &&(u64, usize)| *number > last_number || (file.first_number == 0 && !any_full);
-        file.beyond.iter().find(is_lost).map(|(_, position)| (file, *position))
+        let has_lost_its_start = |number| file.first_number == 0 && !newer.is_full() && number <= newer.last_number;
+        let found = file.beyond.iter().find(|(number, _)| *number > in_flight_end || has_lost_its_start(*number));
+        found.map(|(_, position)| (file, *position))
     });
-    match gap.map(|pair| (pair[0], pair[0].end)).or(lost) {
+    match gap.map(|file| (file, file.end)).or(lost) {
         Some((file, position)) => Err(ReplayError::Damaged { path: file.path.clone(), position }),
         None => Ok(()),
     }
@@ -205,14 +192,8 @@ async fn has_later_segment(disk: &Disk, home: &Path, segment: i64) -> Result<boo
         .any(|base_offset| base_offset > segment))
 }
 
-/// Writes the pieces to their positions, in order, preserving the surrounding bytes. Flushes the file unless it is on
-/// `flushed_device`, which the caller flushes.
-async fn write_pieces(
-    disk: &Disk,
-    path: &Path,
-    pieces: &[Piece<'_>],
-    flushed_device: Option<(u32, u32)>,
-) -> Result<u64, DiskError> {
+/// Writes the pieces to their positions, in order, preserving the surrounding bytes. Then flushes the file.
+async fn write_pieces(disk: &Disk, path: &Path, pieces: &[Piece<'_>]) -> Result<u64, DiskError> {
     let file = match disk.open(path, OpenMode::TakeOver).await {
         // Retention has removed the segment.
         Err(DiskError { reason: DiskErrorReason::NotFound, .. }) => return Ok(0),
@@ -238,9 +219,7 @@ async fn write_pieces(
         file.write_at(Rc::new(buffer), from).await?;
         written += end - start;
     }
-    if flushed_device != Some(file.device()) {
-        file.flush().await?;
-    }
+    file.flush().await?;
     file.close().await?;
     Ok(written)
 }

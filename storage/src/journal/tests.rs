@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
+use std::task::{Context, Waker};
 
 use model::{PartitionId, TopicId};
 use uuid::Uuid;
@@ -45,17 +46,21 @@ impl Rig {
         });
         Rig { journal: journal.expect("the disk works"), sim, disk, homes }
     }
-    /// Writes an entry durably. Each element of `shares` is (partition, position, fill byte, length).
-    fn enter(&mut self, shares: &[(i32, u64, u8, usize)]) -> Lease {
+    /// Plans an entry. Each element of `shares` is (partition, position, fill byte, length).
+    fn plan(&mut self, shares: &[(i32, u64, u8, usize)]) -> (EntryPlan, Lease) {
         let mut entry = self.journal.begin().expect("there is room");
         let lease = entry.lease().clone();
         for (partition, position, byte, count) in shares {
-            assert!(entry.add(id(*partition), 0, *position, &vec![*byte; *count]));
+            assert!(entry.add(id(*partition), 0, *position, *count, [&vec![*byte; *count][..]]));
         }
-        let plan = self.journal.end(entry);
+        (self.journal.end(entry), lease)
+    }
+    /// Writes an entry durably.
+    fn enter(&mut self, shares: &[(i32, u64, u8, usize)]) -> Lease {
+        let (plan, lease) = self.plan(shares);
         let barrier = sim_block_on(&self.sim, Barrier::open(&self.disk, Path::new(DATA))).expect("it opens");
         let outcome = sim_block_on(&self.sim, flush_cycle::flush(&barrier, Vec::new(), Some(plan)));
-        assert!(outcome.entry.is_ok() && outcome.barrier && outcome.own_flushes == 0);
+        assert!(outcome.entry.is_ok());
         lease
     }
     fn replay(&self) -> Result<u64, ReplayError> {
@@ -81,8 +86,6 @@ fn replay_restores_the_bytes_of_many_logs_after_a_power_loss() {
     let foreign = dir_of(Path::new(DATA)).join(".nfs0001");
     rig.sim.set_file_bytes(&foreign, b"of another tool");
     rig.sim.fail(Fault::every(FaultOn::Read, ".nfs0001"));
-    // Only one flush of a file may succeed: that of the journal's file.
-    rig.sim.fail(Fault::every(FaultOn::Flush, "").after(1));
     assert_eq!(rig.replay(), Ok(100 * 250));
     rig.sim.heal();
     rig.sim.crash(6);
@@ -153,6 +156,58 @@ fn a_damaged_entry_before_a_good_one_keeps_the_broker_from_starting() {
 }
 
 #[test]
+fn a_damaged_entry_is_reported_unless_it_may_have_been_in_flight() {
+    for damaged in 0..10 {
+        let mut rig = Rig::new(1);
+        for entry in 0..10 {
+            rig.enter(&[(0, entry, 1, 1)]);
+        }
+        assert!(rig.sim.flip_bit(&rig.path(0), damaged * BLOCK_BYTES as u64 + 50, 3));
+        let was_in_flight = damaged + ENTRIES_IN_FLIGHT_MAX as u64 >= 10;
+        assert_eq!(rig.replay().ok(), was_in_flight.then_some(damaged));
+    }
+}
+
+/// The entries in flight overwrite older ones, of which any part may be left.
+#[test]
+fn a_power_cut_among_entries_in_flight_loses_no_earlier_entry() {
+    for seed in 0..150 {
+        let mut rig = Rig::new(1);
+        // A file takes 33 of these entries. Some runs end just before the first file is used again.
+        let durable = 63 + seed % 5;
+        for entry in 0..durable {
+            rig.enter(&[(0, 0, entry as u8, 5000)]);
+        }
+        for in_flight in 0..ENTRIES_IN_FLIGHT_MAX {
+            if in_flight == 0 || !rig.journal.changes_file() {
+                let (plan, _) = rig.plan(&[(0, 1, 0, 600 + 9000 * (seed as usize % 2))]);
+                sim_block_on(&rig.sim, plan.write()).expect("the disk works");
+            }
+        }
+        rig.sim.crash(seed);
+        assert!(rig.replay().is_ok(), "seed {seed}");
+        assert_eq!(u64::from(rig.segment(0)[0]), durable - 1, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_power_cut_while_the_journal_is_cleared_is_no_damage() {
+    for seed in 0..150 {
+        let mut rig = Rig::new(1);
+        for entry in 0..40 {
+            rig.enter(&[(0, 0, entry, 5000)]);
+        }
+        let mut clearing = Box::pin(rig.journal.clear());
+        for _ in 0..seed % 6 {
+            assert!(clearing.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+            rig.sim.run_due(rig.sim.next_due().expect("an operation is in flight"));
+        }
+        rig.sim.crash(seed);
+        assert!(rig.replay().is_ok(), "seed {seed}");
+    }
+}
+
+#[test]
 fn replay_leaves_removed_and_sealed_segments_alone() {
     let mut rig = Rig::new(3);
     rig.enter(&[(0, 0, 1, 10), (1, 0, 1, 10), (2, 4096, 1, 4)]);
@@ -174,11 +229,11 @@ fn a_forged_entry_is_not_replayed_without_the_secret() {
         let mut rig = Rig::new(1);
         // The next number after the journal was cleared.
         let mut forged = Entry::new(3, Lease(Rc::new(())), 0);
-        forged.add(id(0), 0, 0, b"forged");
+        forged.add(id(0), 0, 0, 6, [&b"forged"[..]]);
         let mut entry = rig.journal.begin().expect("there is room");
         let headers = 32 + 40;
         let sent = [vec![0; BLOCK_BYTES - headers], forged.into_buffer(secret).to_vec()].concat();
-        entry.add(id(0), 0, 0, &sent);
+        entry.add(id(0), 0, 0, sent.len(), [&sent[..]]);
         let plan = rig.journal.end(entry);
         sim_block_on(&rig.sim, plan.write()).expect("the disk works");
         // A short entry replaces the long one. The rest of the long one, with the forged entry, still follows it.
@@ -211,7 +266,7 @@ fn a_start_succeeds_after_a_crash_during_the_removal_of_journals() {
 #[test]
 fn an_entry_has_these_bytes() {
     let mut entry = Entry::new(0x0102, Lease(Rc::new(())), 0);
-    entry.add(id(5), 0x10, 0x2000, b"abc");
+    entry.add(id(5), 0x10, 0x2000, 3, [&b"ab"[..], b"c"]);
     let buffer = entry.into_buffer(0xff);
     assert_eq!(buffer.len(), BLOCK_BYTES);
     let expected = [

@@ -1,16 +1,11 @@
-//! The file of one segment: its name, its handle, and up to where its blocks are already written.
+//! The file of one segment: its name, its handle, and up to where its blocks are allocated.
 //!
 //! *Which core*: the log's; plans share it by `Rc`.
-//! *Invariants*: blocks below `ready_end` are written and durable, so that a write to them needs no commit of the file
-//! system's journal; zeros are never written to space that a flush has claimed, and a flush waits for zeros that are
-//! being written to its space.
 //! *Not here*: what the bytes mean.
 
 use std::cell::{Cell, RefCell};
-use std::future::poll_fn;
 use std::path::PathBuf;
 use std::rc::Rc;
-use std::task::{Poll, Waker};
 
 use futures_util::lock::Mutex;
 
@@ -41,10 +36,8 @@ pub(super) struct SegmentFile {
     pub(super) place: Cell<FileState>,
     /// Was the file created or renamed since its directory was last flushed?
     pub(super) dir_dirty: Cell<bool>,
-    pub(super) ready_end: Cell<u64>,
-    /// Whether the latest write has completed and stayed below `ready_end`. If so, the next write can start before that
-    /// write is flushed.
-    pub(super) takes_next_write: Cell<bool>,
+    /// The blocks below this position are allocated, and that is durable: a write to them needs no space.
+    pub(super) allocated_end: Cell<u64>,
     /// Is the segment rolled and flushed, so that no batch is written to it any more? Then the read cache may close it.
     pub(super) is_sealed: Cell<bool>,
     /// Has another file taken this file's name, or will it soon? Then the handle stays open until the last user drops
@@ -52,11 +45,6 @@ pub(super) struct SegmentFile {
     is_replaced: Cell<bool>,
     handle: RefCell<Option<File>>,
     pub(super) opening: Mutex<()>,
-    claimed_end: Cell<u64>,
-    zeroing: Cell<Option<(u64, u64)>>,
-    /// A range of durable zeros beyond `ready_end`. The gap between `ready_end` and this range is not durable yet.
-    ready_beyond: Cell<Option<(u64, u64)>>,
-    waiting: RefCell<Option<Waker>>,
 }
 
 impl SegmentFile {
@@ -68,16 +56,11 @@ impl SegmentFile {
             dir: Rc::clone(dir),
             place: Cell::new(place),
             dir_dirty: Cell::new(false),
-            ready_end: Cell::new(0),
-            takes_next_write: Cell::new(false),
+            allocated_end: Cell::new(0),
             is_sealed: Cell::new(false),
             is_replaced: Cell::new(false),
             handle: RefCell::new(None),
             opening: Mutex::new(()),
-            claimed_end: Cell::new(0),
-            zeroing: Cell::new(None),
-            ready_beyond: Cell::new(None),
-            waiting: RefCell::new(None),
         })
     }
 
@@ -156,63 +139,12 @@ impl SegmentFile {
         self.handle.borrow().is_some()
     }
 
-    /// Records that everything below position `end` is written and durable.
-    pub(super) fn on_ready(&self, end: u64) {
-        self.ready_end.set(self.ready_end.get().max(end));
-        if let Some((_, end)) = self.ready_beyond.get().filter(|(start, _)| *start <= self.ready_end.get()) {
-            self.ready_beyond.set(None);
-            self.ready_end.set(self.ready_end.get().max(end));
-        }
-    }
-    /// Records that the file was truncated to `end`, and that everything up to `ready_end` is written and durable. The
-    /// new `key` makes caches treat it as a different file.
-    pub(super) fn restart(&self, key: u64, end: u64, ready_end: u64) {
+    /// Records that the file was truncated, and that all its `bytes` are allocated. The new `key` makes caches treat it
+    /// as a different file.
+    pub(super) fn restart(&self, key: u64, bytes: u64) {
         self.key.set(key);
-        self.claimed_end.set(end);
-        self.ready_beyond.set(None);
-        self.ready_end.set(ready_end - ready_end % BLOCK_BYTES as u64);
+        self.allocated_end.set(bytes - bytes % BLOCK_BYTES as u64);
         self.is_sealed.set(false);
-    }
-    /// Returns `ready_end`, or the end position of `ready_beyond` if that is higher.
-    pub(super) fn ready_or_beyond_end(&self) -> u64 {
-        self.ready_beyond.get().map_or(self.ready_end.get(), |(_, end)| end.max(self.ready_end.get()))
-    }
-    /// Records that the zeros from `start` to `end` are durable.
-    pub(super) fn on_zeros(&self, start: u64, end: u64) {
-        let adjoining = self.ready_beyond.get().filter(|(_, end_before)| *end_before == start);
-        self.ready_beyond.set(Some((adjoining.map_or(start, |(start_before, _)| start_before), end)));
-        self.on_ready(0);
-    }
-    /// Reserves the space below position `end` for a flush, so that no more zeros are written there.
-    pub(super) fn claim(&self, end: u64) {
-        self.claimed_end.set(self.claimed_end.get().max(end));
-    }
-    /// Waits until no zeros are being written below `end`. The space must be ready or claimed, so that no new write of
-    /// zeros begins there.
-    pub(super) async fn zeros_landed(&self, end: u64) {
-        poll_fn(|context| match self.zeroing.get() {
-            Some((start, _)) if start < end => {
-                *self.waiting.borrow_mut() = Some(context.waker().clone());
-                Poll::Pending
-            }
-            Some(_) | None => Poll::Ready(()),
-        })
-        .await;
-    }
-    /// The first position at or after `position` that no flush has claimed.
-    pub(super) fn unclaimed(&self, position: u64) -> u64 {
-        position.max(self.claimed_end.get())
-    }
-    /// Zeros are about to be written to `range`. No flush writes there until [`SegmentFile::end_zeroing`].
-    pub(super) fn begin_zeroing(&self, range: (u64, u64)) {
-        assert!(range.0 >= self.claimed_end.get(), "zeros would overwrite {}", self.path().display());
-        assert!(self.zeroing.replace(Some(range)).is_none(), "one write of zeros at a time");
-    }
-    pub(super) fn end_zeroing(&self) {
-        self.zeroing.set(None);
-        if let Some(waker) = self.waiting.take() {
-            waker.wake();
-        }
     }
 }
 

@@ -1,104 +1,127 @@
-//! Small writes of a log go through the shard's journal: they are durable there first, and in the log's own files some
-//! flush cycles later.
+//! Small writes of a log go through the shard's journal: they are durable there first, and are written back to the
+//! log's own file later, many at a time.
 //!
 //! *Which core*: the log's.
-//! *Invariants*: batches that only the journal has are also in the tail, from which a later flush writes them to the
-//! log's own file; until then a lease keeps the journal file. They belong to the active segment, whose name and blocks
-//! are durable, so that a replay can put them in their place.
-//! *Not here*: the journal's files (`journal`), when the log's own files are written (the shard).
+//! *Invariants*: batches that only the journal has are also in the tail, from which they are written back; until then a
+//! lease keeps the journal file. They belong to the active segment, whose name and space are durable, so that a replay
+//! can put them in their place. The journal has everything after the durable end of the log's own file: a share never
+//! relies on a write to that file that is still in flight.
+//! *Not here*: the journal's files (`journal`), which logs use it and when they are written back (the shard).
 
 use model::PartitionId;
 
-use super::Log;
+use super::clock::Moment;
 use super::file::FileState;
-use crate::disk::{BLOCK_BYTES, IoBuffer};
+use super::{FlushPlan, Log};
+use crate::disk::IoBuffer;
 use crate::journal::{Entry, Lease};
 
-/// Larger writes go to the log's own file at once: writing them twice would cost more than it saves.
-const SHARE_BYTES_MAX: usize = 16 << 10;
-/// Maximum number of bytes by which the log's own files may lag behind. Beyond this, the next flush writes to those
-/// files: otherwise a busy log could build up a backlog large enough to delay a flush cycle.
-const LACKING_BYTES_MAX: u64 = 128 << 10;
+/// A write-back is due when the log's own file lacks this much. Each one costs a commit of the file system's journal,
+/// and delays the next flush by the time that its bytes take.
+const WRITE_BACK_BYTES: u64 = 256 << 10;
 
 /// The part of a log that is durable only in the journal.
 #[derive(Default)]
 pub(super) struct Journalled {
     /// The journal has everything between `flushed_end_offset` and here.
-    pub(super) end_offset: i64,
-    /// Position of `end_offset` in its segment.
-    end_position: u64,
+    pub(super) durable: JournalShare,
+    /// The newest share, which may still be in flight.
+    planned: JournalShare,
     /// Number of the newest journal entry that contains data of this log; 0 if there is none.
     number: u64,
-    /// Leases on the journal files with records that the log's own files lack. A journal has two files.
-    leases: [Option<Lease>; 2],
+    /// Leases on the journal files with records that the log's own files lack, each with the end offset of these
+    /// records. A journal has two files.
+    leases: [Option<(Lease, i64)>; 2],
 }
 
 /// Where one log's data ends once the journal entry in flight is written.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub struct JournalShare {
     pub(super) end_offset: i64,
     pub(super) end_position: u64,
 }
 
 impl Journalled {
-    /// Drops all leases, because the log's own files have everything that the journal has.
-    pub(super) fn release(&mut self) {
-        self.leases = [None, None];
+    pub(super) fn planned_end_offset(&self) -> i64 {
+        self.planned.end_offset
+    }
+    /// Drops the leases that are not needed now that the log's own files are durable up to `end_offset`.
+    pub(super) fn release_below(&mut self, end_offset: i64) {
+        for held in &mut self.leases {
+            held.take_if(|(_, needed_to)| *needed_to <= end_offset);
+        }
     }
 }
 
 impl Log {
-    /// Adds the batches that are not durable yet to the journal entry. This requires that the batches are small, the
-    /// log's own files are not far behind, and the active segment is durable under its final name and has prewritten
-    /// blocks for the batches. `None`: the log needs a [`Log::flush_plan`] instead.
-    pub fn journal(&mut self, id: PartitionId, entry: &mut Entry) -> Option<JournalShare> {
-        let active = self.active();
-        let file = &active.file;
+    /// How many bytes the next flush cycle has to make durable, if the journal can take them. It can if the active
+    /// segment is durable under its final name, and has space allocated for them.
+    pub fn journal_bytes(&self) -> Option<usize> {
+        let (active, file) = (self.active(), &self.active().file);
         let has_place = file.place.get() == FileState::Named && !file.dir_dirty.get();
-        let has_blocks = active.bytes.next_multiple_of(BLOCK_BYTES as u64) <= file.ready_end.get();
-        let is_alone = self.flushed_end_offset >= active.base_offset && self.in_flight.is_empty();
-        let lacks_little = active.bytes - active.flushed_bytes <= LACKING_BYTES_MAX;
-        if !self.needs_flush() || !has_place || !has_blocks || !is_alone || !lacks_little {
+        let has_space = self.flushed_end_offset >= active.base_offset && active.bytes <= file.allocated_end.get();
+        (self.needs_flush() && has_place && has_space).then(|| (active.bytes - self.next_share_position()) as usize)
+    }
+    fn next_share_position(&self) -> u64 {
+        let planned = self.journalled.planned;
+        if planned.end_offset > self.flushed_end_offset { planned.end_position } else { self.active().flushed_bytes }
+    }
+    /// Adds the [`Log::journal_bytes`] to the entry. `None`: the log needs a [`Log::flush_plan`] instead. The caller
+    /// passes the outcomes of a log's shares to [`Log::apply_journalled`], in order.
+    pub fn journal(&mut self, id: PartitionId, entry: &mut Entry, monotonic_ms: i64) -> Option<JournalShare> {
+        let (bytes, position, active) = (self.journal_bytes()?, self.next_share_position(), self.active());
+        if !entry.add(id, active.base_offset, position, bytes, self.tail.since(&active.file, position)) {
             return None;
         }
-        let is_ahead = self.journalled.end_offset > self.flushed_end_offset;
-        let from = if is_ahead { self.journalled.end_position } else { active.flushed_bytes };
-        let bytes = self.tail.last_since(file, from).filter(|bytes| bytes.len() <= SHARE_BYTES_MAX)?;
-        let share = JournalShare { end_offset: self.log_end_offset, end_position: active.bytes };
-        if !entry.add(id, active.base_offset, from, bytes) {
-            return None;
-        }
+        self.journalled.planned = JournalShare { end_offset: self.log_end_offset, end_position: active.bytes };
         // Set even if the entry's write fails: a write that reports an error may still have reached the disk.
         self.journalled.number = entry.number();
-        Some(share)
+        self.last_used = Some(Moment::at(monotonic_ms));
+        Some(self.journalled.planned)
     }
-    /// Records that the journal entry for `share` is durable. `lease` keeps the entry's journal file from being reused.
-    /// Returns the new flushed end offset.
-    pub fn apply_journalled(&mut self, share: JournalShare, lease: &Lease) -> i64 {
-        let JournalShare { end_offset, end_position } = share;
+    /// Records that the journal entry for `share` is durable, and keeps its file from being reused by the `lease`.
+    /// Without a lease the entry has failed, and so must all later ones. Returns the new flushed end offset.
+    pub fn apply_journalled(&mut self, share: JournalShare, lease: Option<&Lease>) -> i64 {
         let known = &mut self.journalled;
-        (known.end_offset, known.end_position) = (end_offset, end_position);
-        if !known.leases.iter().flatten().any(|held| held.is(lease)) {
-            let free = known.leases.iter_mut().find(|held| held.is_none());
-            *free.expect("a journal has two files") = Some(lease.clone());
+        match lease {
+            Some(lease) => {
+                known.durable = share;
+                let is_same = |held: &Option<(Lease, i64)>| held.as_ref().is_some_and(|(held, _)| held.is(lease));
+                let index = known.leases.iter().position(is_same).or(known.leases.iter().position(Option::is_none));
+                known.leases[index.expect("a journal has two files")] = Some((lease.clone(), share.end_offset));
+                known.release_below(self.flushed_end_offset);
+            }
+            None => known.planned = known.durable,
         }
         self.assert_offsets();
         self.offsets().flushed_end_offset
     }
 
+    /// Does the log's own file lack enough for a write-back, or more than there is space left for further shares?
+    pub fn is_write_back_due(&self) -> bool {
+        let active = self.active();
+        let (lacking, allocated_end) = (active.bytes - active.flushed_bytes, active.file.allocated_end.get());
+        let may_grow = allocated_end < self.config.segment_bytes;
+        lacking >= WRITE_BACK_BYTES || (may_grow && active.bytes + lacking >= allocated_end)
+    }
+    /// Plans the write-back of what the log has in the journal. The caller executes the plan once all flush cycles that
+    /// are planned by now have ended; later cycles need not wait for it. `None`: not now, or there is nothing to write.
+    pub fn write_back_plan(&mut self, monotonic_ms: i64) -> Option<FlushPlan> {
+        if self.needs_flush() || self.shortage.is_some() { None } else { self.flush_plan(monotonic_ms) }
+    }
+
     /// Returns the part of `memory` that the journal has, and where that part ends. `memory` belongs at position
     /// `start` of the file. The blocks for that part are allocated, so it can be written even when the disk is full.
     pub(super) fn only_journalled(&self, start: u64, memory: &[u8]) -> Option<(IoBuffer, JournalShare)> {
-        let Journalled { end_offset, end_position, .. } = self.journalled;
-        let used = end_position.checked_sub(start).filter(|_| end_offset > self.flushed_end_offset)? as usize;
-        let blocks = IoBuffer::padded(memory.get(..used)?);
-        Some((blocks, JournalShare { end_offset, end_position }))
+        let share = self.journalled.durable;
+        let used = share.end_position.checked_sub(start).filter(|_| share.end_offset > self.flushed_end_offset)?;
+        Some((IoBuffer::padded(memory.get(..used as usize)?), share))
     }
 
     /// Does the journal have records that the log's own files lack? With a `lease`, only that journal file counts.
     pub fn is_owed(&self, lease: Option<&Lease>) -> bool {
         let mut held = self.journalled.leases.iter().flatten();
-        held.any(|held| lease.is_none_or(|lease| held.is(lease)))
+        held.any(|(held, _)| lease.is_none_or(|lease| held.is(lease)))
     }
     /// Number of the newest journal entry that contains data of this log; 0 if there is none. After a truncation, this
     /// log's data in the entries up to that number must not be replayed.

@@ -1,9 +1,9 @@
 //! Background work of a log, one bounded step at a time.
 //!
 //! *Which core*: the log's.
-//! *Invariants*: at most one step is in flight per log; a flush never waits for a whole step, at most for a single
-//! write of zeros. After a shortage, only the steps that need space pause; deletion goes on, because it frees space.
-//! *Not here*: what each step does (prewrite, name, roll, seal, save, retain, replace, date, first_seen).
+//! *Invariants*: at most one step is in flight per log; a flush never waits for a step. After a shortage, only the steps
+//! that need space pause; deletion goes on, because it frees space.
+//! *Not here*: what each step does (name, roll, seal, save, retain, replace, date, first_seen).
 
 use super::Log;
 use super::clock::Moment;
@@ -12,7 +12,6 @@ use super::date::{Date, Timestamps};
 use super::file::FileState;
 use super::first_seen::NoteFirstSeen;
 use super::name::Name;
-use super::prewrite::Prewrite;
 use super::replace::Replace;
 use super::retain::{Plant, Remove};
 use super::roll::Prepare;
@@ -40,7 +39,6 @@ pub(super) enum Pauses {
 }
 
 enum Step {
-    Prewrite(Prewrite),
     Name(Name),
     Prepare(Prepare),
     Seal(Seal),
@@ -62,7 +60,6 @@ pub struct MaintenanceDone {
 
 /// An executed step and its result.
 enum StepDone {
-    Prewrite(Prewrite, (u64, u64)),
     Name,
     Prepare(Prepare),
     Seal(Seal, i64),
@@ -115,7 +112,6 @@ pub enum MaintenanceError {
 impl MaintenancePlan {
     pub async fn execute(self) -> MaintenanceDone {
         let outcome = match self.step {
-            Step::Prewrite(step) => step.execute().await.map(|zeros| StepDone::Prewrite(step, zeros)),
             Step::Name(step) => step.execute().await.map(|()| StepDone::Name),
             Step::Prepare(step) => step.execute().await.map(|()| StepDone::Prepare(step)),
             Step::Seal(step) => step.execute().await.map(|max_timestamp| StepDone::Seal(step, max_timestamp)),
@@ -162,21 +158,6 @@ impl Log {
         if let Some((pauses, _)) = self.paused.filter(|(_, until)| now < *until) {
             return if self.has_chores && pauses == Pauses::Writing { self.freeing_step_due() } else { None };
         }
-        // Prewriting has priority, because flushes are slower without it. But a busy log on a slow disk always needs
-        // more zeros, so prewriting alternates with other work that is due. Otherwise the recovery point would never
-        // advance, and recovery would have more and more to read.
-        if std::mem::take(&mut self.prewrote_last)
-            && let Some(step) = self.other_step_due(now)
-        {
-            return Some(step);
-        }
-        if let Some(step) = self.prewrite_due(now) {
-            self.prewrote_last = true;
-            return Some(Step::Prewrite(step));
-        }
-        self.other_step_due(now)
-    }
-    fn other_step_due(&mut self, now: Moment) -> Option<Step> {
         if let Some(step) = self.prepare_due() {
             return Some(Step::Prepare(step));
         }
@@ -228,10 +209,6 @@ impl Log {
         assert!(self.maintenance_in_flight, "a step ended that had not begun");
         self.maintenance_in_flight = false;
         match done.outcome {
-            Ok(StepDone::Prewrite(step, (from, to))) => {
-                self.paused = None;
-                step.file().on_zeros(from, to);
-            }
             Ok(StepDone::Name) => {}
             Ok(StepDone::Prepare(step)) => self.on_prepared(&step),
             Ok(StepDone::Seal(step, max_timestamp)) => self.on_sealed(&step, max_timestamp),

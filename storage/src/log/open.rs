@@ -16,7 +16,6 @@ use super::deleted::DeletedByReason;
 use super::file::{PREPARED_NAME, parse_segment_name};
 use super::first_seen::FIRST_SEEN_NAME;
 use super::journalled::Journalled;
-use super::prewrite::Ahead;
 use super::recover::Recovery;
 use super::retain::Retention;
 use super::save::EPOCHS_NAME;
@@ -164,7 +163,6 @@ impl Log {
         let first_offset = segments.front().map_or(end_offset, |segment| segment.base_offset);
         let written = saved.epochs.clone().unwrap_or_default();
         let unrecorded_epochs = epoch_journal::unrecorded(&written, &known.epoch_changes, &epochs);
-        let ahead = Ahead::new(&dir);
         // A crash during a truncation to below the log start can leave a checkpoint with a log start beyond the log's
         // end.
         let log_start_offset = known.log_start_offset.min(end_offset).max(first_offset);
@@ -198,10 +196,8 @@ impl Log {
             last_used: None,
             recovery_point: known.recovery_point.max(first_offset),
             has_chores: true,
-            in_flight: Default::default(),
+            writing_to: None,
             maintenance_in_flight: false,
-            prewrote_last: false,
-            ahead,
             config,
         };
         log.assert_offsets();

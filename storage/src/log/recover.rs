@@ -330,11 +330,12 @@ impl<'a> Recovery<'a> {
             segment.file.close();
             segment.flushed_bytes = segment.bytes;
         }
-        // The file may have holes after its last block, left by the crash. That space is not ready until it is written
+        // The file may have holes after its last block, left by the crash. The next write allocates that space
         // again.
         let file_end = if self.report.cut_bytes > 0 { handle.size().await? } else { scanner.file_bytes() };
-        let ready_end = end_position.next_multiple_of(BLOCK_BYTES as u64).min(file_end - file_end % BLOCK_BYTES as u64);
-        file.on_ready(ready_end);
+        let blocks_end =
+            end_position.next_multiple_of(BLOCK_BYTES as u64).min(file_end - file_end % BLOCK_BYTES as u64);
+        file.allocated_end.set(blocks_end);
         self.last_block = block.map(|block| Chunk::partial(&file, block, end_position, self.end_offset));
         Ok(())
     }

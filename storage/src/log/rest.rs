@@ -8,7 +8,6 @@
 
 use super::Log;
 use super::clock::Moment;
-use super::prewrite::Ahead;
 use crate::disk::BLOCK_BYTES;
 
 /// A log that has had nothing to flush for this long is idle.
@@ -31,7 +30,6 @@ impl Log {
         }
         self.tail.shrink();
         self.cursors = Default::default();
-        self.ahead = Ahead::new(&self.dir);
         for segment in self.segments.iter_mut() {
             segment.file.close();
             if let Some(index) = &mut segment.index {

@@ -9,10 +9,9 @@ use std::rc::Rc;
 
 use super::file::{FileState, SegmentFile};
 use super::maintenance::StepError;
-use super::prewrite::Prewrite;
 use super::segment::Segment;
 use super::{Log, next_key};
-use crate::disk::{BLOCK_BYTES, OpenMode};
+use crate::disk::OpenMode;
 
 /// The base offset of a file that belongs to no segment yet.
 const NO_OFFSET: i64 = -1;
@@ -23,26 +22,13 @@ const UNSEALED_MAX: usize = 4;
 /// Creates `prepared.log`.
 pub(super) struct Prepare {
     file: Rc<SegmentFile>,
-    bytes: u64,
 }
 
 impl Prepare {
     pub(super) async fn execute(&self) -> Result<(), StepError> {
-        let made = self.make().await;
-        self.file.close();
-        if let Err(StepError::Disk(error)) = &made
-            && error.is_shortage()
-        {
-            // Frees the space of the unfinished file, because the disk may be full.
-            self.file.disk.remove_if_there(&self.file.path()).await?;
-        }
-        made
-    }
-    async fn make(&self) -> Result<(), StepError> {
         let (disk, path) = (&self.file.disk, self.file.path());
         disk.remove_if_there(&path).await?;
         disk.open(&path, OpenMode::CreateNew).await?.close().await?;
-        Prewrite::new(&self.file, 0, self.bytes).execute().await?;
         disk.sync_dir(&self.file.dir).await.map_err(StepError::Flush)
     }
 }
@@ -101,11 +87,9 @@ impl Log {
             return None;
         }
         let file = SegmentFile::new(&self.disk, &self.dir, next_key(), NO_OFFSET, FileState::Prepared);
-        let bytes = self.ahead.step_bytes().min(self.config.segment_bytes).next_multiple_of(BLOCK_BYTES as u64);
-        Some(Prepare { file, bytes })
+        Some(Prepare { file })
     }
     pub(super) fn on_prepared(&mut self, prepared: &Prepare) {
-        prepared.file.on_ready(prepared.bytes);
         self.prepared = Some(Rc::clone(&prepared.file));
     }
 }

@@ -12,7 +12,7 @@ use crate::disk::{BLOCK_BYTES, DiskError, File, IoBuffer};
 
 /// Minimum and maximum size of the read window. Each window is twice as large as the previous one, and extends to the
 /// end of the file if little would be left. Most scans need only the first window: a rarely used log holds just a few
-/// batches and the minimum amount of prewritten zeros.
+/// batches and the least space that is allocated after them.
 const WINDOW_BYTES_MIN: usize = 64 << 10;
 const WINDOW_BYTES_MAX: usize = 1 << 20;
 

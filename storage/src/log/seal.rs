@@ -27,8 +27,8 @@ impl Seal {
     /// Returns the segment's largest timestamp.
     pub(super) async fn execute(&self) -> Result<i64, StepError> {
         let file = self.file.open().await?;
-        // The file is shortened first: if the disk is full, the index files may need the space of the zeros after the
-        // last batch.
+        // The file is shortened first: if the disk is full, the index files may need the space that is allocated after
+        // the last batch.
         if file.size().await? > self.bytes {
             file.set_size(self.bytes).await?;
         }

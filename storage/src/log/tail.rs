@@ -313,10 +313,13 @@ impl Tail {
         batch::begin_gap_at(&mut out[begin..], offset);
         next_offset
     }
-    /// The bytes from `position` of `file` to the log's end; `None` if the last chunk does not have all of them.
-    pub(super) fn last_since(&self, file: &Rc<SegmentFile>, position: u64) -> Option<&[u8]> {
-        let last = self.chunks.back().filter(|last| Rc::ptr_eq(&last.file, file) && last.start <= position)?;
-        Some(&last.memory.bytes()[(position - last.start) as usize..last.used])
+    /// The bytes from `position` of `file` to the log's end, which must not be flushed yet.
+    pub(super) fn since(&self, file: &Rc<SegmentFile>, mut position: u64) -> impl Iterator<Item = &[u8]> {
+        let first = self.chunks.iter().rposition(|chunk| Rc::ptr_eq(&chunk.file, file) && chunk.start <= position);
+        self.chunks.range(first.expect("what is not flushed is in memory")..).map(move |chunk| {
+            let from = std::mem::replace(&mut position, chunk.end_position());
+            &chunk.memory.bytes()[(from - chunk.start) as usize..chunk.used]
+        })
     }
     /// Copies whole blocks of `file`; `None` unless the tail has all of them.
     pub(super) fn copy(&self, file: &Rc<SegmentFile>, blocks: Range<u64>) -> Option<IoBuffer> {
@@ -356,9 +359,10 @@ fn fitted(mut buffer: IoBuffer, bytes: usize) -> IoBuffer {
     copy
 }
 
-/// The size of a new buffer: the larger of `needed` and `wanted`, where `wanted` is limited to [`FLUSH_BYTES_MAX`].
+/// The size of a new buffer: the larger of `needed` and `wanted`, where `wanted` is limited to [`FLUSH_BYTES_MAX`]. Below
+/// that it is a power of two, because only a buffer of the same size can be reused.
 fn capacity_for(needed: usize, wanted: usize) -> usize {
-    needed.max(wanted.min(FLUSH_BYTES_MAX)).next_multiple_of(BLOCK_BYTES)
+    needed.max(needed.max(wanted).next_power_of_two().min(FLUSH_BYTES_MAX)).next_multiple_of(BLOCK_BYTES)
 }
 
 fn field<const N: usize>(batch: &[u8], at: usize) -> [u8; N] {

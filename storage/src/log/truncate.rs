@@ -172,7 +172,7 @@ impl TruncatePlan {
             handle.flush().await.map_err(StepError::Flush)?;
             file_bytes = handle.size().await?;
         }
-        file.restart(next_key(), end.next_multiple_of(BLOCK_BYTES as u64), file_bytes);
+        file.restart(next_key(), file_bytes);
         ended.last_block = block.map(|block| Chunk::partial(file, block, end, ended.end_offset));
         Ok(())
     }

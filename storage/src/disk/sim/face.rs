@@ -7,6 +7,13 @@
 //! Operations that need several system calls (replacing a small file, creating a path) take the same steps here, so
 //! that a crash can happen between the steps.
 
+use std::cell::RefCell;
+use std::future::poll_fn;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+use std::task::{Poll, Waker};
+
 use super::super::{
     BLOCK_BYTES, DirEntry, Disk, DiskError, DiskErrorReason, FsFacts, IoBuffer, OpenMode, SMALL_FILE_BYTES_MAX,
 };
@@ -14,14 +21,8 @@ use super::SimDisk;
 use super::faults::FaultOn;
 use super::tree::NodeId;
 use super::world::{Ending, World};
-use crate::disk::Space;
-use crate::disk::trust;
+use crate::disk::{Space, trust};
 use crate::staged_file::StagedFile;
-use std::cell::RefCell;
-use std::future::poll_fn;
-use std::path::{Path, PathBuf};
-use std::rc::Rc;
-use std::task::{Poll, Waker};
 
 type Outcome<T> = Result<T, DiskErrorReason>;
 
@@ -344,9 +345,9 @@ impl SimFile {
         .await?;
         self.disk.check_trust("flush", &self.path)
     }
-    pub(in crate::disk) async fn allocate(&self, bytes: u64) -> Result<(), DiskError> {
+    pub(in crate::disk) async fn allocate(&self, blocks: Range<u64>) -> Result<(), DiskError> {
         let node = self.node;
-        self.run(FaultOn::Allocate, "allocate", 0, move |world, _| world.allocate(node, bytes)).await
+        self.run(FaultOn::Allocate, "allocate", 0, move |world, _| world.allocate(node, blocks)).await
     }
     pub(in crate::disk) async fn set_size(&self, bytes: u64) -> Result<(), DiskError> {
         let node = self.node;

@@ -122,6 +122,11 @@ impl Image {
     }
 }
 
+/// The numbers of the blocks that hold `bytes`.
+pub(super) fn blocks_of(bytes: &Range<u64>) -> Range<u64> {
+    bytes.start / BLOCK_BYTES as u64..bytes.end.div_ceil(BLOCK_BYTES as u64)
+}
+
 fn flipped(content: &Content, byte: usize, bit: u8) -> Content {
     let mut bytes = content.to_vec();
     bytes[byte] ^= 1 << bit;
@@ -201,14 +206,13 @@ impl SimInode {
             self.change(sequence, Change::Resized(end));
         }
     }
-    /// Allocates every block up to `bytes` without writing it.
-    pub(super) fn allocate(&mut self, sequence: Sequence, bytes: u64) {
-        let range = 0..bytes.div_ceil(BLOCK_BYTES as u64);
-        if self.missing(range.clone()) > 0 {
-            self.change(sequence, Change::Allocated(range));
+    /// Allocates the blocks of `bytes` without writing them.
+    pub(super) fn allocate(&mut self, sequence: Sequence, bytes: Range<u64>) {
+        if self.missing(blocks_of(&bytes)) > 0 {
+            self.change(sequence, Change::Allocated(blocks_of(&bytes)));
         }
-        if bytes > self.current.bytes {
-            self.change(sequence, Change::Resized(bytes));
+        if bytes.end > self.current.bytes {
+            self.change(sequence, Change::Resized(bytes.end));
         }
     }
     pub(super) fn resize(&mut self, sequence: Sequence, bytes: u64) {

@@ -120,7 +120,7 @@ fn a_flush_of_one_file_covers_prewritten_blocks_of_another_and_nothing_else() {
 
     let on_allocated = async |disk: &Disk| {
         let file = create(disk, "/log").await;
-        file.allocate(4 * BLOCK).await.unwrap();
+        file.allocate(0..4 * BLOCK).await.unwrap();
         file.flush().await.unwrap();
         file
     };
@@ -364,14 +364,14 @@ fn a_full_disk_refuses_new_blocks_and_takes_old_ones() {
         let file = prewritten(&disk, "/log", 3).await;
         assert_eq!(disk.space(path("/")).await.unwrap().free_bytes, BLOCK);
         let other = create(&disk, "/other").await;
-        assert_eq!(other.allocate(2 * BLOCK).await.unwrap_err().reason, DiskErrorReason::NoSpace);
+        assert_eq!(other.allocate(0..2 * BLOCK).await.unwrap_err().reason, DiskErrorReason::NoSpace);
         assert_eq!(other.write_at(filled(2, 1), 0).await.unwrap_err().reason, DiskErrorReason::NoSpace);
         assert_eq!(other.size().await.unwrap(), 0);
         file.write_at(filled(3, 1), 0).await.unwrap();
         disk.remove(path("/log")).await.unwrap();
         assert_eq!(disk.space(path("/")).await.unwrap().free_bytes, BLOCK, "an open file keeps its blocks");
         file.close().await.unwrap();
-        other.allocate(4 * BLOCK).await.unwrap();
+        other.allocate(0..4 * BLOCK).await.unwrap();
     });
 }
 

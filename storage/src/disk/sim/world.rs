@@ -5,17 +5,20 @@
 //! give the same results.
 //! *Not here*: the futures that wait (face.rs), what a fault is (faults.rs).
 
-use super::super::{BLOCK_BYTES, DiskErrorReason};
-use super::SimDiskOptions;
-use super::faults::{Fault, FaultOn};
-use super::image::{Content, Loss, Sequence};
-use super::tree::{NodeId, Tree};
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::path::PathBuf;
+use std::task::Waker;
+
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
 use rand::{Rng, SeedableRng};
-use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
-use std::task::Waker;
+
+use super::super::{BLOCK_BYTES, DiskErrorReason};
+use super::SimDiskOptions;
+use super::faults::{Fault, FaultOn};
+use super::image::{Content, Loss, Sequence, blocks_of};
+use super::tree::{NodeId, Tree};
 
 /// How an operation in flight ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -253,8 +256,8 @@ impl World {
         }
         Ok(())
     }
-    pub(super) fn allocate(&mut self, node: NodeId, bytes: u64) -> Result<(), DiskErrorReason> {
-        self.reserve(self.tree.file(node)?.missing(0..bytes.div_ceil(BLOCK_BYTES as u64)))?;
+    pub(super) fn allocate(&mut self, node: NodeId, bytes: Range<u64>) -> Result<(), DiskErrorReason> {
+        self.reserve(self.tree.file(node)?.missing(blocks_of(&bytes)))?;
         let (file, sequence) = self.tree.file_mut(node)?;
         file.allocate(sequence, bytes);
         Ok(())

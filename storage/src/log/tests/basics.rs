@@ -120,19 +120,24 @@ fn damage_below_the_high_watermark_is_corruption_and_above_it_a_torn_tail() {
 }
 
 #[test]
-fn a_busy_log_bounds_the_bytes_that_only_the_journal_has() {
+fn a_small_batch_is_journalled_while_the_earlier_ones_are_written_back() {
     let mut rig = Rig::new(5, LogConfig::default());
-    let (mut lacking, mut lacking_max) = (0, 0);
-    for n in 0..100 {
+    let barrier = rig.barrier.clone().expect("the log is open");
+    let (mut own_writes, mut write_back, mut write_backs) = (0, None, 0);
+    for n in 0..200 {
         rig.append(&batch(1, 10_000, 5, n)).expect("appended");
         let cycle = rig.plan_cycle(true);
-        lacking = if cycle.is_journalled() { lacking + 10_000 } else { 0 };
-        lacking_max = lacking_max.max(lacking);
-        let barrier = rig.barrier.clone().expect("the log is open");
-        let done = sim_block_on(&rig.sim, cycle.execute(barrier));
-        rig.apply_cycle(done);
-        rig.maintain();
+        own_writes += usize::from(!cycle.is_journalled());
+        for cycle in [Some(cycle), write_back.take()].into_iter().flatten() {
+            let done = sim_block_on(&rig.sim, cycle.execute(barrier.clone()));
+            rig.apply_cycle(done);
+        }
+        assert_eq!(rig.acknowledged_end, i64::from(n) + 1);
+        let is_awaited = rig.journal.as_ref().is_some_and(|journal| journal.awaited().is_some());
+        write_back = (is_awaited || rig.log().is_write_back_due()).then(|| rig.plan_write_back());
+        write_backs += usize::from(write_back.is_some());
     }
-    assert!((100_000..150_000).contains(&lacking_max), "{lacking_max} bytes");
-    assert_eq!(rig.acknowledged_end, 100);
+    assert_eq!(own_writes, 1, "only the write that creates the file");
+    assert!((4..20).contains(&write_backs), "{write_backs} write-backs");
+    rig.crash(1);
 }

@@ -1,17 +1,13 @@
 //! Torn writes, flipped bits, disks that fail or are full.
 
-use std::collections::BTreeSet;
 use std::panic::catch_unwind;
 use std::path::Path;
 use std::task::{Context, Waker};
 
 use super::rig::{Rig, batch, producer_batch};
-use crate::data_dir::home::Home;
-use crate::disk::{Disk, DiskErrorReason, Fault, FaultOn, OpenMode, SimDisk, SimDiskOptions, sim_block_on};
-use crate::flush_cycle::{self, Barrier};
-use crate::log::{
-    AppendError, KnownPoints, Log, LogConfig, MaintenanceError, OpenError, ReadCache, ReadError, TruncateError,
-};
+use crate::disk::{DiskErrorReason, Fault, FaultOn, OpenMode, SimDisk, SimDiskOptions, sim_block_on};
+use crate::flush_cycle::{self};
+use crate::log::{AppendError, LogConfig, MaintenanceError, OpenError, ReadError, TruncateError};
 
 const SEGMENT: &str = "/data/topic-0/00000000000000000000.log";
 
@@ -229,8 +225,9 @@ fn a_failed_flush_is_reported_and_nothing_is_acknowledged() {
         }
         let acknowledged = rig.acknowledged_end;
         rig.sim.fail(Fault::every(FaultOn::Flush, path));
-        let outcome = rig.flush().expect("there is something");
-        assert!(outcome.flush_error.is_some(), "{path}");
+        let cycle = rig.plan_cycle(true);
+        let done = sim_block_on(&rig.sim, cycle.execute(rig.barrier.clone().expect("open")));
+        assert!(rig.apply_cycle(done).flush_error.is_some(), "{path}");
         assert_eq!(rig.acknowledged_end, acknowledged);
         rig.sim.heal();
         rig.crash(4);
@@ -242,7 +239,7 @@ fn without_space_appends_are_refused_until_there_is_some_and_nothing_is_lost() {
     let mut rig = rig_of(&[300, 4000]);
     rig.sim.set_capacity_bytes(Some(8192));
     let mut refused = 0;
-    for number in 0..20 {
+    for number in 0..30 {
         match rig.append(&batch(1, 9000, 5, number)) {
             Ok(_) => drop(rig.flush()),
             Err(AppendError::NoSpace) => refused += 1,
@@ -266,55 +263,10 @@ fn without_space_appends_are_refused_until_there_is_some_and_nothing_is_lost() {
     rig.crash(9);
 }
 
-#[test]
-fn one_barrier_covers_all_logs_of_a_flush_cycle() {
-    for seed in 0..60 {
-        let sim = SimDisk::new(seed, SimDiskOptions::default());
-        let disk = Disk::Sim(sim.clone());
-        let cache = ReadCache::new(1 << 20);
-        let dirs: Vec<_> = (0..5).map(|number| format!("/data/topic-{number}")).collect();
-        let open = || {
-            let opened = dirs.iter().map(|dir| {
-                sim_block_on(&sim, disk.create_dir_all(Path::new(dir))).expect("made");
-                let opening = Log::open(&disk, &cache, Home::at(Path::new(dir)), config(), KnownPoints::default(), 0);
-                sim_block_on(&sim, opening).expect("opened").log
-            });
-            opened.collect::<Vec<Log>>()
-        };
-        let mut logs = open();
-        let barrier = sim_block_on(&sim, Barrier::open(&disk, Path::new("/data"))).expect("opened");
-        let mut ends = vec![0; logs.len()];
-        let mut own_flushes = 0;
-        for round in 0..6 {
-            for log in &mut logs {
-                let bytes = batch(1, 1000, 5, round);
-                let header = crate::batch::validate(&bytes).expect("valid");
-                log.append(&bytes, &header, model::LeaderEpoch(0), 0).expect("appended");
-            }
-            let plans = logs.iter_mut().map(|log| log.flush_plan(0).expect("dirty")).collect();
-            let outcome = sim_block_on(&sim, flush_cycle::flush(&barrier, plans, None));
-            own_flushes = outcome.own_flushes;
-            for ((log, outcome), end) in logs.iter_mut().zip(outcome.logs).zip(&mut ends) {
-                *end = log.apply_flush(outcome).expect("flushed");
-                while let Some(plan) = log.maintenance_plan(0) {
-                    let done = sim_block_on(&sim, plan.execute());
-                    log.apply_maintenance(done).expect("the disk works");
-                }
-            }
-        }
-        assert_eq!(own_flushes, 0, "the last flush cycle needed the barrier only");
-        drop((logs, barrier));
-        sim.crash(seed);
-        let found: BTreeSet<_> = open().iter().map(|log| log.offsets().log_end_offset).collect();
-        assert_eq!(found, BTreeSet::from([6]), "seed {seed}: {ends:?}");
-    }
-}
-
 /// A truncation must wait for a flush or step in flight, and none of these may begin before the truncation has ended.
 #[test]
 fn a_truncation_excludes_flushes_and_maintenance_steps() {
     let mut rig = rig_of(&[300, 100, 200]);
-    // This append uses more than half of the zeros that the first flush wrote, so the next prewrite step is due.
     rig.append(&batch(2, 40_000, 5, 1)).expect("appended");
     let now_ms = rig.now_ms;
     assert!(matches!(rig.log().truncate_plan(2, now_ms), Err(TruncateError::Busy)), "something is not flushed");
@@ -323,8 +275,9 @@ fn a_truncation_excludes_flushes_and_maintenance_steps() {
     let barrier = rig.barrier.clone().expect("open");
     let mut outcome = sim_block_on(&rig.sim, flush_cycle::flush(&barrier, vec![plan], None));
     rig.log().apply_flush(outcome.logs.pop().expect("one log")).expect("flushed");
-    let step = rig.log().maintenance_plan(now_ms).expect("zeros are due");
-    assert!(matches!(rig.log().truncate_plan(2, now_ms), Err(TruncateError::Busy)), "zeros are on their way");
+    rig.log().start_closing();
+    let step = rig.log().maintenance_plan(now_ms).expect("its state is to be saved");
+    assert!(matches!(rig.log().truncate_plan(2, now_ms), Err(TruncateError::Busy)), "a step is in flight");
     let done = sim_block_on(&rig.sim, step.execute());
     rig.log().apply_maintenance(done).expect("the disk works");
 
@@ -409,12 +362,13 @@ fn recovery_waits_for_writes_in_flight_of_a_killed_process() {
     assert!(found, "and the test can fail");
 }
 
-/// The prewritten space has room left, so that every flush succeeds.
+/// The allocated space has room left, so that every flush succeeds.
 #[test]
 fn a_log_on_a_full_disk_requests_space_and_reports_it_once_per_pause() {
     let mut rig = rig_of(&[300]);
-    rig.maintain();
     rig.sim.set_capacity_bytes(Some(0));
+    // Makes a step due that needs space.
+    rig.log().start_closing();
     let (mut asked, mut said) = (0, 0);
     while rig.append(&batch(1, 3000, 5, 1)).is_ok() {
         rig.flush();

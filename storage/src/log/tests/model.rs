@@ -12,10 +12,11 @@ use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
 
-use super::rig::{CycleDone, Rig, producer_batch};
+use super::rig::{CycleDone, Journalled, Rig, producer_batch};
 use crate::disk::{SimDisk, SimDiskOptions, sim_block_on};
-use crate::flush_cycle::{self, Written};
-use crate::log::{FLUSHES_IN_FLIGHT_MAX, LogConfig};
+use crate::flush_cycle::Written;
+use crate::journal::{ENTRIES_IN_FLIGHT_MAX, Journal};
+use crate::log::LogConfig;
 
 #[derive(Clone, Debug)]
 enum Op {
@@ -42,8 +43,10 @@ enum Op {
         journalled: bool,
     },
     /// Several writes wait for their flushes. Either all are flushed, or the power fails after `flushed` flushes.
+    /// Each has a size, and may use the journal. A write-back may be in flight all the while.
     Overlap {
-        sizes: Vec<u16>,
+        writes: Vec<(u16, bool)>,
+        write_back: bool,
         flushed: usize,
         crash: Option<u64>,
     },
@@ -83,8 +86,8 @@ fn op() -> impl Strategy<Value = Op> {
         2 => (any::<u64>(), 0..12_u8, any::<bool>())
             .prop_map(|(seed, events, journalled)| Op::CrashAmid { seed, events, journalled }),
         1 => any::<u64>().prop_map(|seed| Op::Kill { seed }),
-        2 => (prop::collection::vec(70..1200_u16, 2..20), 0..3_usize, any::<Option<u64>>())
-            .prop_map(|(sizes, flushed, crash)| Op::Overlap { sizes, flushed, crash }),
+        5 => (prop::collection::vec((70..1200_u16, any::<bool>()), 2..12), any::<bool>(), 0..3_usize, any::<Option<u64>>())
+            .prop_map(|(writes, write_back, flushed, crash)| Op::Overlap { writes, write_back, flushed, crash }),
         1 => Just(Op::Reopen),
         1 => (0..=100_u8).prop_map(|percent| Op::Trim { percent }),
         1 => (0..=100_u8).prop_map(|percent| Op::Truncate { percent }),
@@ -138,17 +141,17 @@ impl Rig {
         join(flushing, maintaining)
     }
     /// Appends batches, and writes each one without a flush if the log allows that.
-    fn write_each(&mut self, sizes: &[u16], fill: u8) -> Vec<Written> {
-        let now_ms = self.now_ms;
-        let write = |bytes: &u16| {
+    fn write_each(&mut self, writes: &[(u16, bool)], fill: u8) -> Vec<(Written, Option<Journalled>)> {
+        let mut entries = 0;
+        let write = |(bytes, journalled): &(u16, bool)| {
             self.append_some(1, *bytes, 2, fill);
-            let plan = self.log().flush_plan(now_ms)?;
-            Some(sim_block_on(
-                &self.sim,
-                flush_cycle::write(self.barrier.as_ref().expect("it is open"), vec![plan], None),
-            ))
+            let changes_file = self.journal.as_ref().is_some_and(Journal::changes_file);
+            let cycle = self.plan_cycle(*journalled && entries < if changes_file { 1 } else { ENTRIES_IN_FLIGHT_MAX });
+            entries += usize::from(cycle.is_journalled());
+            let barrier = self.barrier.clone().expect("the log is open");
+            cycle.is_any().then(|| sim_block_on(&self.sim, cycle.write(barrier)))
         };
-        sizes.iter().filter_map(write).collect()
+        writes.iter().filter_map(write).collect()
     }
     fn truncate_amid(&mut self, percent: u8, crash: Option<(u64, u8)>) {
         self.flush_all();
@@ -211,10 +214,17 @@ impl Rig {
                 run_events(&sim, work, events);
                 self.crash(seed);
             }
-            Op::Overlap { sizes, flushed, crash } => {
+            Op::Overlap { writes, write_back, flushed, crash } => {
                 let barrier = self.barrier.clone().expect("the log is open");
-                for written in self.write_each(&sizes, fill).into_iter().take(crash.map_or(usize::MAX, |_| flushed)) {
-                    self.apply_cycle((sim_block_on(&self.sim, written.flush(&barrier)), None));
+                let write_back = write_back.then(|| self.plan_write_back().write(barrier.clone()));
+                let write_back = write_back.map(|writing| sim_block_on(&self.sim, writing));
+                let mut all = self.write_each(&writes, fill);
+                // A write-back may end at any time.
+                if let Some(written) = write_back {
+                    all.insert(number % (all.len() + 1), written);
+                }
+                for (written, journalled) in all.into_iter().take(crash.map_or(usize::MAX, |_| flushed)) {
+                    self.apply_cycle((sim_block_on(&self.sim, written.flush(&barrier)), journalled));
                 }
                 crash.into_iter().for_each(|seed| self.crash(seed));
             }
@@ -290,13 +300,14 @@ proptest! {
 }
 
 #[test]
-fn recovery_ends_the_log_at_the_first_gap_among_unflushed_writes() {
+fn recovery_ends_the_log_at_the_first_gap_in_a_torn_write() {
     let mut gaps = 0;
     for seed in 0..100 {
         let mut rig = Rig::new(seed, LogConfig::default());
         rig.append_some(1, 100, 0, 1);
         rig.flush_all();
-        assert_eq!(rig.write_each(&[3000; 20], 2).len(), FLUSHES_IN_FLIGHT_MAX);
+        (0..15).for_each(|_| rig.append_some(1, 3000, 2, 2));
+        assert_eq!(rig.write_each(&[(3000, false); 2], 2).len(), 1, "one write at a time");
         rig.crash(seed);
         gaps += u32::from(rig.report.cut_bytes > 2 * 3000);
         // This batch ends where a stale batch began. Unless recovery erased the stale batch, it now looks like the next
@@ -305,35 +316,20 @@ fn recovery_ends_the_log_at_the_first_gap_among_unflushed_writes() {
         rig.flush_all();
         rig.crash(seed);
     }
-    assert!(gaps > 10, "only {gaps} crashes kept a later write without an earlier one");
+    assert!(gaps > 10, "only {gaps} crashes kept a later batch without an earlier one");
 }
 
 #[test]
-fn with_fua_an_overwrite_survives_a_crash_without_a_flush() {
+fn with_fua_a_journalled_batch_survives_a_crash_without_a_flush() {
     for seed in 0..20 {
         let options = SimDiskOptions { has_fua: true, barrier_holds: seed % 2 == 0, ..SimDiskOptions::default() };
         let mut rig = Rig::on(SimDisk::new(seed, options), LogConfig::default());
-        for own_flushes in [1, 0, 0] {
-            rig.append_some(1, 5_000, 0, 1);
-            let outcome = rig.flush().expect("a batch is new");
-            assert_eq!((outcome.own_flushes, outcome.barrier), (own_flushes, false), "only a new file is flushed");
-        }
+        rig.append_some(1, 5_000, 0, 1);
+        rig.flush();
+        assert_eq!(rig.write_each(&[(5_000, true); 2], 1).len(), 2);
         rig.crash(seed);
         assert_eq!(rig.log().offsets().flushed_end_offset, 3);
     }
-}
-
-#[test]
-fn a_write_waits_until_the_last_one_has_completed() {
-    let mut rig = Rig::new(1, LogConfig::default());
-    rig.append_some(1, 100, 0, 1);
-    rig.flush_all();
-    rig.append_some(1, 100, 0, 2);
-    let first = rig.log().flush_plan(1).expect("a batch is new");
-    rig.append_some(1, 100, 0, 3);
-    assert!(rig.log().flush_plan(1).is_none(), "both writes have the same block");
-    sim_block_on(&rig.sim, flush_cycle::write(rig.barrier.as_ref().expect("it is open"), vec![first], None));
-    assert!(rig.log().flush_plan(1).is_some());
 }
 
 /// Recovery scans twice if a producer snapshot lies beyond the log's end. The second scan once missed the last segment.

@@ -10,7 +10,7 @@ use crate::batch::{self, BatchHeader};
 use crate::data_dir::home::Home;
 use crate::disk::{Disk, SimDisk, SimDiskOptions, sim_block_on};
 use crate::epoch_journal::EpochChange;
-use crate::flush_cycle::{self, Barrier, CycleOutcome};
+use crate::flush_cycle::{self, Barrier, CycleOutcome, Written};
 use crate::journal::{self, ENTRY_BYTES_MAX, EntryPlan, Journal, Lease};
 use crate::log::{
     AppendError, FlushPlan, JournalShare, KnownPoints, Log, LogConfig, Now, OpenError, ReadCache, ReadError,
@@ -69,7 +69,7 @@ pub(crate) struct FlushCycle {
 }
 
 /// What the log must be given once its journal entry is durable.
-type Journalled = (JournalShare, Lease);
+pub(crate) type Journalled = (JournalShare, Lease);
 
 /// A flush cycle that was executed.
 pub(crate) type CycleDone = (CycleOutcome, Option<Journalled>);
@@ -83,9 +83,14 @@ impl FlushCycle {
     pub(crate) fn is_journalled(&self) -> bool {
         self.entry.is_some()
     }
-    pub(crate) async fn execute(self, barrier: Barrier) -> CycleDone {
+    /// Writes without a flush.
+    pub(crate) async fn write(self, barrier: Barrier) -> (Written, Option<Journalled>) {
         let (entry, journalled) = self.entry.unzip();
-        (flush_cycle::flush(&barrier, Vec::from_iter(self.plan), entry).await, journalled)
+        (flush_cycle::write(&barrier, Vec::from_iter(self.plan), entry).await, journalled)
+    }
+    pub(crate) async fn execute(self, barrier: Barrier) -> CycleDone {
+        let (written, journalled) = self.write(barrier.clone()).await;
+        (written.flush(&barrier).await, journalled)
     }
 }
 
@@ -226,13 +231,17 @@ impl Rig {
             None => FlushCycle { plan: self.log().flush_plan(now_ms), entry: None },
         }
     }
+    pub(crate) fn plan_write_back(&mut self) -> FlushCycle {
+        let now_ms = self.now_ms;
+        FlushCycle { plan: self.log().write_back_plan(now_ms), entry: None }
+    }
     fn plan_entry(&mut self) -> Option<(EntryPlan, Journalled)> {
         let log = self.log.as_mut().expect("the log is open");
         let (disk, dir, bytes) = (&self.disk, Path::new("/data"), ENTRY_BYTES_MAX as u64 + (256 << 10));
         let make = || sim_block_on(&self.sim, Journal::create(disk, dir, 0, bytes, 7)).expect("there is space");
         let journal = self.journal.get_or_insert_with(make);
         let mut entry = journal.begin()?;
-        let share = log.journal(PARTITION, &mut entry)?;
+        let share = log.journal(PARTITION, &mut entry, self.now_ms)?;
         let journalled = (share, entry.lease().clone());
         Some((journal.end(entry), journalled))
     }
@@ -240,10 +249,8 @@ impl Rig {
         if outcome.flush_error.is_some() {
             return outcome;
         }
-        if let Some((share, lease)) = journalled
-            && outcome.entry.is_ok()
-        {
-            self.acknowledged_end = self.log().apply_journalled(share, &lease);
+        if let Some((share, lease)) = journalled {
+            self.acknowledged_end = self.log().apply_journalled(share, outcome.entry.is_ok().then_some(&lease));
         }
         if let Some(Ok(flushed_end)) = outcome.logs.pop().map(|outcome| self.log().apply_flush(outcome)) {
             self.acknowledged_end = flushed_end;

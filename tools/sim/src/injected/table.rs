@@ -59,6 +59,12 @@ pub(crate) const BUGS: &[Bug] = &[
         checkers: &[Sequence],
     },
     Bug {
+        name: "release-journal-early",
+        inject: |faults| faults.broker.log.release_journal_early = true,
+        aim: Aim { features: &[SlowFlushes], strikes: &[Power], tune: on_one_busy_shard },
+        checkers: &[InSync, OneValue, Sequence, Offsets],
+    },
+    Bug {
         name: "skip-replay",
         inject: |faults| faults.broker.log.skip_replay = true,
         aim: Aim { features: &[SlowFlushes], strikes: &[Power], tune: on_one_busy_shard },
@@ -223,7 +229,7 @@ fn quickly(mix: &mut Mix) {
     (mix.strike_pause_ms, mix.down_ms_max) = (300, 50);
 }
 
-/// Flush cycles have several logs, and so use the journal.
+/// Several logs share a journal, whose files are often reused.
 fn on_one_busy_shard(mix: &mut Mix) {
     (mix.shards, mix.strike_pause_ms) = (1..=1, 1_000);
     (mix.records.partitions, mix.records.pause_ms_max, mix.records.sizes) = (3, 50, Sizes::Small);

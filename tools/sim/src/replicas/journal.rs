@@ -17,8 +17,13 @@ const HEADER_BYTES: usize = 32;
 const SHARE_HEADER_BYTES: usize = 40;
 const BLOCK_BYTES: usize = 4096;
 
-/// A few dozen entries fill a file, so that the broker reuses files often.
-pub(crate) const BOUNDS: JournalBounds = JournalBounds { logs_min: 2, file_bytes: (1 << 20) + (256 << 10) };
+/// A few dozen entries fill a file, so that the broker reuses files often. Small and large writes are both common.
+pub(crate) const BOUNDS: JournalBounds = JournalBounds {
+    writes_min: 2,
+    file_cost_bytes: 1 << 10,
+    commit_cost_bytes: 4 << 10,
+    file_bytes: (1 << 20) + (256 << 10),
+};
 
 /// A chunk of a partition's data, and where it belongs in a segment.
 pub(crate) struct Piece {

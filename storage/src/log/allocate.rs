@@ -1,0 +1,45 @@
+//! How much space a segment's file has allocated beyond its last write.
+//!
+//! *Not here*: the allocation itself, which is part of a write (flush).
+//! *Why* allocate: a write that extends its file is slower, and the journal may only take batches whose place in the
+//! segment is certain, also on a full disk.
+//! *Why* the amount follows the size of the writes: a quiet partition takes almost no space, and a busy one seldom
+//! allocates.
+//! *Why* no zeros, although a flush of overwritten blocks needs no commit of the file system's journal: the device would
+//! get every byte twice, and other flushes would wait for the zeros. Small writes use the shard's journal instead.
+//! *Why* deleted segments are not reused, which would give such blocks for free: recovery relies on zeros after the last
+//! batch. In an old file, a record's value could imitate the next batch at the place where a torn write ends.
+
+use std::ops::Range;
+
+use crate::disk::BLOCK_BYTES;
+
+/// Space is allocated for this many more writes of the same size, once less than a quarter of that is left.
+const WRITES_AHEAD: u64 = 16;
+const AHEAD_BYTES_MIN: u64 = 128 << 10;
+/// Recovery reads what is allocated.
+const AHEAD_BYTES_MAX: u64 = 8 << 20;
+
+/// What to allocate before `write`, in a file that is allocated up to `allocated_end`.
+pub(super) fn due(write: Range<u64>, allocated_end: u64, segment_bytes: u64) -> Option<Range<u64>> {
+    let ahead = ((write.end - write.start) * WRITES_AHEAD).clamp(AHEAD_BYTES_MIN, AHEAD_BYTES_MAX);
+    let end = (write.end + ahead).min(segment_bytes.next_multiple_of(BLOCK_BYTES as u64));
+    (allocated_end < write.end + ahead / 4 && allocated_end < end).then_some(allocated_end..end)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const KIB: u64 = 1 << 10;
+
+    #[test]
+    fn the_space_ahead_follows_the_size_of_writes_and_ends_with_the_segment() {
+        assert_eq!(due(0..4 * KIB, 0, 1 << 30), Some(0..132 * KIB));
+        assert_eq!(due(96 * KIB..100 * KIB, 132 * KIB, 1 << 30), None);
+        assert_eq!(due(0..64 * KIB, 132 * KIB, 1 << 30), Some(132 * KIB..1088 * KIB));
+        assert_eq!(due(0..2048 * KIB, 0, 1 << 30), Some(0..10_240 * KIB));
+        assert_eq!(due(0..4 * KIB, 0, 10_000), Some(0..12 * KIB));
+        assert_eq!(due(8 * KIB..12 * KIB, 12 * KIB, 10_000), None);
+    }
+}
