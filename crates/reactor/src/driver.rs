@@ -1,7 +1,7 @@
 //! The task that drives the ring. In each turn it lets the other tasks run until none is runnable, submits their
 //! operations, and blocks the thread in the ring until the next event.
 //!
-//! *Invariants*: the driver is always runnable, so glommio never sleeps. It blocks only while no other task is runnable.
+//! *Invariants*: the driver is always runnable, so glommio never sleeps. It blocks only while no other task is.
 
 use std::time::{Duration, Instant};
 

@@ -1,7 +1,7 @@
 //! The executors, and everything that they wait for. This is the only crate that uses glommio.
 //!
-//! glommio runs the tasks. All waiting is done in one io_uring of our own: for sockets, files, timers and other threads.
-//! So a single system call submits work and waits for the next event.
+//! glommio runs the tasks. All waiting is done in one io_uring of our own: for sockets, files, timers and other
+//! threads. So a single system call submits work and waits for the next event.
 //!
 //! *Which core*: each executor has its own reactor.
 //! *Invariants*: glommio never runs out of tasks (`driver`), so it never sleeps and never looks at its own rings. Its
