@@ -17,7 +17,7 @@ use serde_json::{Map, Value, json};
 use crate::chronik_bench;
 use crate::disk::folder;
 
-const PORT: u16 = 21_592;
+const PORT: u16 = 27_492;
 const SHARDS: [u32; 5] = [1, 2, 4, 16, 64];
 const IDLE: Duration = Duration::from_secs(2);
 const LOAD: &str = "--client raw --message-size 1024 --batch-records 4 --connections 16 --in-flight 5 --partitions 64 \
