@@ -138,7 +138,7 @@ fn new_topic(rows: &[Row]) -> String {
         let ratio = number(*row.run_with(&[side])?.result.measured.new_topic.get(&side)?);
         let (load, title) = (row.shape.name, row.title(side));
         Some(format!(
-            "In the first 3 s of a new topic, {title} has {ratio} of the rate that it has after 20 s ({load}, one run).\n\n"
+            "In the first 3 s of a new topic, {title} has {ratio} of its rate after 20 s ({load}, one run).\n\n"
         ))
     };
     rows.iter().flat_map(|row| [Side::Chronik, Side::Baseline].map(|side| sentence(row, side))).flatten().collect()

@@ -7,9 +7,9 @@ use super::sides::Side;
 use super::stored::{P99, Row, others};
 use crate::statistics::Spread;
 
-const LABELS_WIDTH: f64 = 120.0;
+const LABELS_WIDTH: f64 = 130.0;
 const PANEL_WIDTH: f64 = 360.0;
-const GAP: f64 = 30.0;
+const GAP: f64 = 44.0;
 const TOP: f64 = 76.0;
 const ROW_HEIGHT: f64 = 34.0;
 /// Vertical distance between the sides of a row.
@@ -35,10 +35,9 @@ const PANELS: [Panel; 2] = [
 
 pub(super) fn draw(title: &str, rows: &[Row]) -> String {
     let (width, height) = (LABELS_WIDTH + 2.0 * (PANEL_WIDTH + GAP), TOP + rows.len() as f64 * ROW_HEIGHT + 30.0);
+    let size = format!(r#"width="{width}" height="{height}" viewBox="0 0 {width} {height}""#);
     let mut svg = vec![
-        format!(
-            r#"<svg xmlns="http://www.w3.org/2000/svg" width="{width}" height="{height}" viewBox="0 0 {width} {height}" "#
-        ) + r#"font-family="sans-serif" font-size="13">"#,
+        format!(r#"<svg xmlns="http://www.w3.org/2000/svg" {size} font-family="sans-serif" font-size="13">"#),
         rectangle(0.0, 0.0, width, height, "white"),
         text(10.0, 24.0, "start", &format!("{title}: this broker over")),
     ];

@@ -24,6 +24,8 @@ use crate::{chronik_bench, disk, producer_performance};
 pub(super) const NEW_TOPIC_SECONDS: [u64; 4] = [0, 3, 20, 23];
 /// Writes twice what retention keeps.
 const FILL: &str = "--message-size 1024 --batch-records 500 --records 256000 --concurrency 4000";
+/// Bounds how far a low expected rate lengthens the first try of a turn with retention.
+const RETENTION_WAIT_S_MAX: f64 = 10.0;
 /// The Java client starts cold in every turn.
 const JAVA_SETTLE_S_MIN: f64 = 2.0;
 const DELETION_LIMIT: Duration = Duration::from_secs(10);
@@ -53,7 +55,8 @@ pub(super) fn run(brokers: &Brokers, shape: &Shape, length: Length) -> Result<Tu
         topic.write(FILL)?;
         // The partitions fill their segments at the same pace, so all delete at about the same time.
         let between_deletions = f64::from(shape.partitions) * SEGMENT_BYTES as f64;
-        let needed_s = length.measured_s.max(between_deletions / (length.msgs_per_s * shape.record_bytes as f64));
+        let needed_s = between_deletions / (length.msgs_per_s * shape.record_bytes as f64);
+        let needed_s = needed_s.min(RETENTION_WAIT_S_MAX).max(length.measured_s);
         for measured_s in [needed_s, needed_s * 2.0] {
             if let (turn, 1..) = topic.measure(Length { measured_s, ..length })? {
                 return Ok(turn);
