@@ -26,7 +26,7 @@ pub(crate) struct FlushCycles {
     /// Number of cycles that have ended, which is also the number of the oldest one in flight.
     ended: Cell<u64>,
     ending: Pulse,
-    /// Whether the shard waits for a fast cycle to end.
+    /// Whether the next cycle may not begin yet, but soon.
     is_closed: Cell<bool>,
     opening: Pulse,
     all_arrived: Notify,
@@ -130,7 +130,7 @@ impl FlushCycles {
         self.ending.next().await;
     }
 
-    /// Waits while a fast cycle holds up the next. Tasks call this before they wait for a socket: records that arrive now
+    /// Waits while the next cycle may not begin yet, but soon. Tasks call this before they wait for a socket: records that arrive now
     /// could not be flushed any sooner, and waking a task for each request costs more than reading it.
     pub(crate) async fn until_open(&self) {
         if self.is_closed.get() {
@@ -140,8 +140,8 @@ impl FlushCycles {
 
     /// Called only by the flush loop.
     pub(crate) async fn until_next_may_begin(&self) {
-        // During a slow cycle, the shard has time to read the records of the next one.
-        self.is_closed.set(!self.pacer.borrow().is_slow());
+        // A cycle that must end first may take long. Meanwhile the shard reads the records of the next one.
+        self.is_closed.set(!self.pacer.borrow().is_draining());
         loop {
             let next = self.pacer.borrow().next_cycle(self.rt.now());
             match next {

@@ -9,7 +9,8 @@
 //! during one that writes to the logs' own files: it would halve the writes of both, and add a commit.
 //! *Why* a cycle waits for produce requests: each cycle answers some of the requests that a producer has in flight, and
 //! the producer sends as many new ones at once. Without the wait, its requests would split into groups, each with the
-//! cost of a flush. (Databases call this commit siblings.)
+//! cost of a flush. (Databases call this commit siblings.) With large writes two groups are better: the shard reads the
+//! requests of one while the disk writes the other.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -126,7 +127,7 @@ impl Pacer {
         let time = now.since(self.in_flight.pop_front().expect("a cycle is in flight"));
         self.last_end = Some(now);
         self.times = (self.times.1, time);
-        self.expected = answered;
+        self.expected = if self.is_draining { 0 } else { answered };
         self.delay_end = Some(now.after((time / 3).min(CYCLE_DELAY_MAX)));
     }
 
@@ -151,13 +152,8 @@ impl Pacer {
         &self.in_flight
     }
 
-    /// A single slow cycle says little about the disk: it may have waited behind a write-back.
-    fn usual_time(&self) -> Duration {
-        self.times.0.min(self.times.1)
-    }
-
-    pub(super) fn is_slow(&self) -> bool {
-        self.usual_time() >= CYCLE_SLOW
+    pub(super) fn is_draining(&self) -> bool {
+        self.is_draining
     }
 
     /// The starts of overlapping cycles are spread evenly over the time that a cycle usually takes.
@@ -166,7 +162,8 @@ impl Pacer {
         if self.is_draining || self.in_flight.len() >= CYCLES_MAX {
             return NextCycle::AfterOldest;
         }
-        let usual = self.usual_time();
+        // A single slow cycle says little about the disk: it may have waited behind a write-back.
+        let usual = self.times.0.min(self.times.1);
         let due = newest.after(if usual < CYCLE_SLOW { CYCLE_SLOW } else { usual / CYCLES_MAX as u32 });
         if now < due { NextCycle::At(due) } else { NextCycle::Now }
     }
