@@ -163,11 +163,15 @@ impl Contents {
 }
 
 /// Fails if durable entries are missing. The entries of both files must form one consecutive sequence, and only those
-/// that may have been in flight can be newer. If the newer file is full, the other may have any holes: it was no longer
-/// needed, and the crash interrupted the first writes to it.
+/// that may have been in flight can be newer. If the newer file is full, the other may have holes near its start: it was
+/// no longer needed, and the crash interrupted the first writes to it.
 fn refuse_to_lose(files: &[Contents]) -> Result<(), ReplayError> {
     let Some(newer) = files.last() else { return Ok(()) };
-    let older = files.iter().rev().nth(1).filter(|_| !newer.is_full());
+    let older = files
+        .iter()
+        .rev()
+        .nth(1)
+        .filter(|file| !newer.is_full() || file.end >= ENTRIES_IN_FLIGHT_MAX * ENTRY_BYTES_MAX);
     let gap = older.filter(|file| file.first_number > 0 && file.last_number + 1 != newer.first_number);
     let in_flight_end = newer.last_number + ENTRIES_IN_FLIGHT_MAX as u64;
     let lost = files.iter().find_map(|file| {

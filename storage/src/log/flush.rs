@@ -55,9 +55,13 @@ impl FlushPlan {
         let file = self.file.open().await?;
         // The write may fit although the space ahead does not, and it reports any other fault.
         if let Some(blocks) = self.allocate.clone()
-            && file.allocate(blocks).await.is_err()
+            && let Err(error) = file.allocate(blocks.clone()).await
         {
             self.allocate = None;
+            if error.is_shortage() {
+                // A failed allocation keeps what it got, which other logs need.
+                file.set_size(blocks.start.max(self.position + self.buffer.len() as u64)).await?;
+            }
         }
         file.write_at(Rc::clone(&self.buffer), self.position).await.map(|()| file)
     }
@@ -114,7 +118,7 @@ impl Log {
         let (file, position) = (Rc::clone(&chunk.file), chunk.start);
         let (mut end_offset, mut used_end) = (chunk.end_offset, chunk.end_position());
         if self.shortage.is_some()
-            && let Some((blocks, upto)) = self.only_journalled(position, &buffer)
+            && let Some((blocks, upto)) = self.only_journalled(position, &buffer[..(used_end - position) as usize])
         {
             buffer = Rc::new(blocks);
             (end_offset, used_end) = (upto.end_offset, upto.end_position);

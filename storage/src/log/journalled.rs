@@ -97,12 +97,13 @@ impl Log {
         self.offsets().flushed_end_offset
     }
 
-    /// Does the log's own file lack enough for a write-back, or more than there is space left for further shares?
+    /// Does the log's own file lack enough for a write-back, or more than there is space left for further shares? Or does
+    /// the recovery point wait for it, and with that retention and compaction?
     pub fn is_write_back_due(&self) -> bool {
         let active = self.active();
         let (lacking, allocated_end) = (active.bytes - active.flushed_bytes, active.file.allocated_end.get());
         let may_grow = allocated_end < self.config.segment_bytes;
-        lacking >= WRITE_BACK_BYTES || (may_grow && active.bytes + lacking >= allocated_end)
+        lacking >= WRITE_BACK_BYTES || (may_grow && active.bytes + lacking >= allocated_end) || self.save_awaits_flush()
     }
     /// Plans the write-back of what the log has in the journal. The caller executes the plan once all flush cycles that
     /// are planned by now have ended; later cycles need not wait for it. `None`: not now, or there is nothing to write.
@@ -110,8 +111,9 @@ impl Log {
         if self.needs_flush() || self.shortage.is_some() { None } else { self.flush_plan(monotonic_ms) }
     }
 
-    /// Returns the part of `memory` that the journal has, and where that part ends. `memory` belongs at position
-    /// `start` of the file. The blocks for that part are allocated, so it can be written even when the disk is full.
+    /// Returns the part of `memory` that the journal has, and where that part ends; `None` if it has nothing, or more.
+    /// `memory` belongs at position `start` of the file. The blocks for that part are allocated, so it can be written
+    /// even when the disk is full.
     pub(super) fn only_journalled(&self, start: u64, memory: &[u8]) -> Option<(IoBuffer, JournalShare)> {
         let share = self.journalled.durable;
         let used = share.end_position.checked_sub(start).filter(|_| share.end_offset > self.flushed_end_offset)?;

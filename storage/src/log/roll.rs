@@ -66,7 +66,8 @@ impl Log {
 
     /// Can the log be rolled without an append?
     pub(super) fn may_roll_by_time(&self) -> bool {
-        self.active().bytes > 0 && self.is_flushed() && self.segments.truncating_to().is_none()
+        let is_durable = self.offsets().flushed_end_offset == self.log_end_offset;
+        self.active().bytes > 0 && is_durable && self.segments.truncating_to().is_none()
     }
     /// Are there so many unsealed segments that the log must not be rolled by time?
     pub(super) fn is_sealing_late(&self) -> bool {

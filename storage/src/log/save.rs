@@ -91,7 +91,7 @@ impl Log {
         if self.saved.taken.is_none() && self.is_worth_saving(now) {
             self.saved.taken = Some(self.take_state(now));
         }
-        if self.saved.taken.as_ref().is_some_and(|taken| taken.offset > self.flushed_end_offset) {
+        if self.save_awaits_flush() {
             return None;
         }
         let taken = self.saved.taken.take()?;
@@ -104,6 +104,10 @@ impl Log {
             outdated: outdated.map(|offset| segment_name(*offset, "snapshot")).collect(),
             taken,
         })
+    }
+
+    pub(super) fn save_awaits_flush(&self) -> bool {
+        self.saved.taken.as_ref().is_some_and(|taken| taken.offset > self.flushed_end_offset)
     }
 
     fn is_worth_saving(&mut self, now: Moment) -> bool {

@@ -244,6 +244,17 @@ impl Tail {
             self.chunks.pop_front();
         }
     }
+    /// Frees the spare room of the open chunk. That was sized for a write like the last one, and batches that go into the
+    /// journal may keep it open for long.
+    pub(super) fn fit_open(&mut self) {
+        let Some(Chunk { memory: Memory::Open(buffer), used, .. }) = self.chunks.back_mut() else { return };
+        let capacity = capacity_for(*used, 0);
+        if capacity < buffer.len() {
+            let mut smaller = IoBuffer::uncleared(capacity);
+            smaller[..*used].copy_from_slice(&buffer[..*used]);
+            self.bytes -= std::mem::replace(buffer, smaller).len() - capacity;
+        }
+    }
     /// Drops the chunks of the sealed segments below `end_offset`, which a compaction has replaced. They would serve
     /// removed records, and keep the old files open.
     pub(super) fn forget_below(&mut self, end_offset: i64) {

@@ -4,6 +4,7 @@ mod basics;
 mod compaction;
 mod faults;
 mod gaps;
+mod journalled;
 mod life;
 mod model;
 mod retention;

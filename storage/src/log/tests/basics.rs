@@ -2,7 +2,6 @@
 
 use super::rig::{Rig, batch};
 use crate::batch::assign;
-use crate::disk::sim_block_on;
 use crate::log::{FollowError, LogConfig, OpenError, ReadError};
 
 fn config() -> LogConfig {
@@ -117,27 +116,4 @@ fn damage_below_the_high_watermark_is_corruption_and_above_it_a_torn_tail() {
     rig.known.high_watermark = 5;
     rig.try_open().expect("a torn tail");
     assert_eq!(rig.log().offsets().log_end_offset, 5);
-}
-
-#[test]
-fn a_small_batch_is_journalled_while_the_earlier_ones_are_written_back() {
-    let mut rig = Rig::new(5, LogConfig::default());
-    let barrier = rig.barrier.clone().expect("the log is open");
-    let (mut own_writes, mut write_back, mut write_backs) = (0, None, 0);
-    for n in 0..200 {
-        rig.append(&batch(1, 10_000, 5, n)).expect("appended");
-        let cycle = rig.plan_cycle(true);
-        own_writes += usize::from(!cycle.is_journalled());
-        for cycle in [Some(cycle), write_back.take()].into_iter().flatten() {
-            let done = sim_block_on(&rig.sim, cycle.execute(barrier.clone()));
-            rig.apply_cycle(done);
-        }
-        assert_eq!(rig.acknowledged_end, i64::from(n) + 1);
-        let is_awaited = rig.journal.as_ref().is_some_and(|journal| journal.awaited().is_some());
-        write_back = (is_awaited || rig.log().is_write_back_due()).then(|| rig.plan_write_back());
-        write_backs += usize::from(write_back.is_some());
-    }
-    assert_eq!(own_writes, 1, "only the write that creates the file");
-    assert!((4..20).contains(&write_backs), "{write_backs} write-backs");
-    rig.crash(1);
 }

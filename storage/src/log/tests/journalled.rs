@@ -1,0 +1,95 @@
+//! Batches that are durable only in the journal, and what waits for their write-back.
+
+use super::rig::{FlushCycle, Rig, batch};
+use crate::disk::{DiskErrorReason, Fault, FaultOn, sim_block_on};
+use crate::log::LogConfig;
+
+impl Rig {
+    fn run(&mut self, cycle: FlushCycle) {
+        let done = sim_block_on(&self.sim, cycle.execute(self.barrier.clone().expect("the log is open")));
+        self.apply_cycle(done);
+    }
+    /// Appends a batch, and makes it durable: through the journal if the log allows that, which it returns.
+    fn store(&mut self, bytes: usize) -> bool {
+        self.append(&batch(1, bytes, self.wall_ms(), 1)).expect("appended");
+        let cycle = self.plan_cycle(true);
+        let is_journalled = cycle.is_journalled();
+        self.run(cycle);
+        is_journalled
+    }
+}
+
+#[test]
+fn a_small_batch_is_journalled_while_the_earlier_ones_are_written_back() {
+    let mut rig = Rig::new(5, LogConfig::default());
+    let barrier = rig.barrier.clone().expect("the log is open");
+    let (mut own_writes, mut write_back, mut write_backs) = (0, None, 0);
+    for n in 0..200 {
+        rig.append(&batch(1, 10_000, 5, n)).expect("appended");
+        let cycle = rig.plan_cycle(true);
+        own_writes += usize::from(!cycle.is_journalled());
+        for cycle in [Some(cycle), write_back.take()].into_iter().flatten() {
+            let done = sim_block_on(&rig.sim, cycle.execute(barrier.clone()));
+            rig.apply_cycle(done);
+        }
+        assert_eq!(rig.acknowledged_end, i64::from(n) + 1);
+        let is_awaited = rig.journal.as_ref().is_some_and(|journal| journal.awaited().is_some());
+        write_back = (is_awaited || rig.log().is_write_back_due()).then(|| rig.plan_write_back());
+        write_backs += usize::from(write_back.is_some());
+    }
+    assert_eq!(own_writes, 1, "only the write that creates the file");
+    assert!((4..20).contains(&write_backs), "{write_backs} write-backs");
+    rig.crash(1);
+}
+
+#[test]
+fn a_write_back_that_is_retried_claims_no_batch_that_came_after_it() {
+    let mut rig = Rig::new(1, LogConfig::default());
+    assert!(!rig.store(100) && rig.store(5_000));
+    let write_back = rig.plan_write_back();
+    // This batch ends in the last block of the write-back.
+    assert!(rig.store(100));
+    rig.sim.fail(Fault::next(FaultOn::Write, "topic-0").with(DiskErrorReason::NoSpace));
+    rig.run(write_back);
+    assert!(rig.log().shortage().is_some());
+    rig.flush_all();
+    rig.clear_journal();
+    rig.crash(1);
+    assert_eq!(rig.log().offsets().log_end_offset, 3);
+}
+
+#[test]
+fn a_trickle_of_small_batches_does_not_stop_retention() {
+    let mut rig = Rig::new(1, LogConfig { segment_bytes: 20_000, retention_ms: Some(5_000), ..LogConfig::default() });
+    for bytes in [15_000, 15_000, 10_000].into_iter().chain([100; 20]) {
+        rig.store(bytes);
+        if rig.log().is_write_back_due() {
+            let write_back = rig.plan_write_back();
+            rig.run(write_back);
+        }
+        rig.now_ms += 1_000;
+        rig.look_over(rig.acknowledged_end);
+        rig.maintain();
+    }
+    assert_eq!(rig.log().offsets().log_start_offset, 2);
+}
+
+#[test]
+fn a_log_is_rolled_by_time_before_it_has_written_back() {
+    let mut rig = Rig::new(1, LogConfig { segment_ms: 5_000, ..LogConfig::default() });
+    assert!(!rig.store(100) && rig.store(100));
+    rig.now_ms += 6_000;
+    rig.look_over(2);
+    assert_eq!(rig.log().active().base_offset, 2);
+    rig.maintain();
+    rig.crash(1);
+}
+
+#[test]
+fn a_small_batch_after_a_large_one_keeps_no_large_memory() {
+    let mut rig = Rig::new(1, LogConfig::default());
+    assert!(!rig.store(900_000) && rig.store(100));
+    rig.log().shrink_tail(10_000);
+    assert!(rig.log().tail_bytes() <= 10_000, "{} bytes", rig.log().tail_bytes());
+    rig.check();
+}
