@@ -54,7 +54,7 @@ metric_set! {
         flush_turn_bytes: SizeBytes = "chronik_flush_turn_bytes";
         /// Logs that a flush cycle made durable through the shard's journal; they are written to their own files later.
         flush_journalled: Counter = "chronik_flush_journalled_logs_total";
-        /// Flush cycles, by method. barrier: one flush for all logs, which were all in the journal.
+        /// Flush cycles, by method. barrier: all logs of the cycle went through the journal.
         flush_turns_barrier: Counter = "chronik_flush_turns_total{by=\"barrier\"}";
         /// files: some logs wrote to their own files, and each of these was flushed.
         flush_turns_files: Counter = "chronik_flush_turns_total{by=\"files\"}";
@@ -104,7 +104,7 @@ metric_set! {
         producers_forgotten: Counter = "chronik_producers_forgotten_total";
         /// Memory for the keys of the log that is being compacted, bytes.
         compaction_memory: Gauge = "chronik_memory_used_bytes{budget=\"compaction\"}";
-        /// Most memory that these keys may take, bytes.
+        /// Most memory that the keys of all shards may take together, bytes; 0 before a first compaction.
         compaction_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"compaction\"}";
         /// Memory that the replicas of partitions are charged, bytes.
         partition_memory: Gauge = "chronik_memory_used_bytes{budget=\"partitions\"}";

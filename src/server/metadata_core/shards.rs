@@ -36,7 +36,9 @@ pub(super) async fn begin(
     if !setup.config.injected.log.skip_replay {
         let replayed = journal::replay(&world.disk, data_dir.path(), &homes).await;
         let bytes = replayed.map_err(|error| error.to_string())?;
-        tracing::debug!("replayed {bytes} bytes from the journals into their logs");
+        if bytes > 0 {
+            tracing::info!("replayed {bytes} bytes from the shards' journals into their logs");
+        }
     }
     begin_shards(world, setup, mesh, data_dir, &image, homes.into_keys()).await?;
     let first = (0..setup.shards).map(|shard| publish_to(node.subscribe(), mesh.clone(), ShardId(shard)));
@@ -88,9 +90,9 @@ async fn begin_shards(
     found: impl Iterator<Item = PartitionId>,
 ) -> Result<(), String> {
     let facts = world.disk.fs_facts(data_dir.path()).await.map_err(|error| error.to_string())?;
-    match world.disk.fs_warning(data_dir.path()).await.map_err(|error| error.to_string())? {
-        Some(warning) => tracing::warn!("{warning}"),
-        None => tracing::info!("{}", facts.reason),
+    tracing::info!("{}", facts.reason);
+    if let Some(warning) = world.disk.fs_warning(data_dir.path()).await.map_err(|error| error.to_string())? {
+        tracing::warn!("{warning}");
     }
     let text = |error: storage::disk::DiskError| error.to_string();
     let loaded = checkpoints::load(&world.disk, data_dir.path()).await.map_err(text)?;
