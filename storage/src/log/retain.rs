@@ -158,7 +158,8 @@ impl Log {
     pub(super) fn plant_due(&self) -> Option<Plant> {
         let active = self.active();
         let is_due = self.retention.wants_plant && active.file.place.get() == FileState::Missing;
-        is_due.then(|| Plant { file: Rc::clone(&active.file) })
+        // A segment with a successor is taken to be complete: the journal is not replayed into it.
+        (is_due && self.flushed_end_offset >= active.base_offset).then(|| Plant { file: Rc::clone(&active.file) })
     }
     pub(super) fn on_planted(&mut self) {
         self.retention.wants_plant = false;
