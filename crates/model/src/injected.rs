@@ -61,7 +61,7 @@ pub struct LogFaults {
     pub forget_producers: bool,
     /// Records that only the journal holds are not replayed into the log's own files.
     pub skip_replay: bool,
-    /// After a write-back, a log releases the journal although it has put later records there.
+    /// A log lets the journal reuse a file before it has written its records back.
     pub release_journal_early: bool,
     /// Records that were truncated from a log stay in the journal and are replayed.
     pub replay_what_was_cut: bool,

@@ -147,8 +147,7 @@ impl Log {
             self.paused = None;
         }
         self.flushed_end_offset = outcome.end_offset;
-        let releases_all = self.config.injected.release_journal_early;
-        self.journalled.release_below(if releases_all { i64::MAX } else { self.flushed_end_offset });
+        self.journalled.release_below(self.flushed_end_offset);
         if let Some(segment) = self.segments.iter_mut().rfind(|segment| Rc::ptr_eq(&segment.file, &outcome.file)) {
             let flushed = std::mem::replace(&mut segment.flushed_bytes, outcome.used_end)..outcome.used_end;
             self.cache.on_flushed(&segment.file, flushed, |page| self.tail.copy(&segment.file, page));

@@ -89,7 +89,8 @@ impl Log {
                 let is_same = |held: &Option<(Lease, i64)>| held.as_ref().is_some_and(|(held, _)| held.is(lease));
                 let index = known.leases.iter().position(is_same).or(known.leases.iter().position(Option::is_none));
                 known.leases[index.expect("a journal has two files")] = Some((lease.clone(), share.end_offset));
-                known.release_below(self.flushed_end_offset);
+                let releases_all = self.config.injected.release_journal_early;
+                known.release_below(if releases_all { i64::MAX } else { self.flushed_end_offset });
             }
             None => known.planned = known.durable,
         }
