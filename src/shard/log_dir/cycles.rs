@@ -130,8 +130,8 @@ impl FlushCycles {
         self.ending.next().await;
     }
 
-    /// Waits while the next cycle may not begin yet, but soon. Tasks call this before they wait for a socket: records that arrive now
-    /// could not be flushed any sooner, and waking a task for each request costs more than reading it.
+    /// Waits while the next cycle may not begin yet, but soon. Tasks call this before they wait for a socket: records
+    /// that arrive now could not be flushed any sooner, and waking a task for each request costs more than reading it.
     pub(crate) async fn until_open(&self) {
         if self.is_closed.get() {
             self.opening.next().await;

@@ -3,9 +3,9 @@
 //!
 //! *Which core*: the log's.
 //! *Invariants*: batches that only the journal has are also in the tail, from which they are written back; until then a
-//! lease keeps the journal file. They belong to the active segment, whose name and space are durable, so that a replay
-//! can put them in their place. The journal has everything after the durable end of the log's own file: a share never
-//! relies on a write to that file that is still in flight.
+//! lease keeps the journal file. Their segment's name and space are durable, and no later segment has its file yet, so
+//! that a replay can put them in their place. The journal has everything after the durable end of the log's own file: a
+//! share never relies on a write to that file that is still in flight.
 //! *Not here*: the journal's files (`journal`), which logs use it and when they are written back (the shard).
 
 use model::PartitionId;

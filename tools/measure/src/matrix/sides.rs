@@ -62,7 +62,7 @@ pub(super) struct Brokers {
 struct Started(Cluster);
 
 impl Drop for Started {
-    /// Nobody needs the data, and Kafka takes up to a minute to stop in order.
+    /// Kills the brokers: their data is not used again, and a clean stop of Kafka takes up to a minute.
     fn drop(&mut self) {
         self.0.brokers.iter_mut().for_each(|broker| broker.kill_if_running());
     }
