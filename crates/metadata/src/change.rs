@@ -117,6 +117,15 @@ pub struct PartitionRecord {
     /// See [`crate::image::Partition::stride`].
     #[prost(uint32, tag = "10")]
     pub stride: u32,
+    /// See [`crate::image::Partition::removing`].
+    #[prost(int32, repeated, tag = "11")]
+    pub removing: Vec<i32>,
+    /// See [`crate::image::Partition::original`]. The replicas that it does not name are being added.
+    #[prost(int32, repeated, tag = "12")]
+    pub original: Vec<i32>,
+    /// See [`crate::image::Partition::reassigned_epoch`].
+    #[prost(int32, tag = "13")]
+    pub reassigned_epoch: i32,
 }
 
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -218,6 +227,8 @@ pub enum Reason {
     DiskFails = 7,
     /// Leaders have found replicas with records that they lack.
     SteppedDown = 8,
+    /// Reassignments have begun, advanced or ended.
+    Reassigned = 30,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, prost::Oneof)]

@@ -36,7 +36,7 @@ pub type Configs = BTreeMap<String, String>;
 /// One partition's assignment and leadership.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Partition {
-    /// The brokers that have a replica, the preferred leader first.
+    /// The brokers that have a replica, the preferred leader first. During a reassignment: its target, then `removing`.
     pub replicas: BrokerList,
     /// The in-sync replicas.
     pub isr: BrokerList,
@@ -57,6 +57,34 @@ pub struct Partition {
     /// The number of brokers that took turns to lead when the partition was created; 0 below [`level::STRIDES`]. It
     /// never changes, because brokers derive the partition's shard from it.
     pub stride: u32,
+    /// The replicas before the reassignment that is in progress, in their order; empty if there is none.
+    pub original: BrokerList,
+    /// The replicas that are not among the `original` ones.
+    pub adding: BrokerList,
+    /// The replicas that go when the reassignment completes. An added replica is among them if a later target has left
+    /// it out while it was in sync.
+    pub removing: BrokerList,
+    /// The partition epoch at which a replica was last added; 0: none ever was. A broker that does not know that epoch
+    /// yet may be about to delete an earlier replica of the partition.
+    pub reassigned_epoch: PartitionEpoch,
+}
+
+impl Partition {
+    /// Whether a reassignment is in progress.
+    pub fn is_moving(&self) -> bool {
+        !self.original.is_empty()
+    }
+
+    /// The replicas once the reassignment in progress, if any, is complete.
+    pub fn target(&self) -> &[BrokerId] {
+        &self.replicas[..self.replicas.len() - self.removing.len()]
+    }
+
+    /// The replicas that are expected to be in sync: all but those that are being added. Their number caps
+    /// `min.insync.replicas`.
+    pub fn established(&self) -> &[BrokerId] {
+        if self.is_moving() { &self.original } else { &self.replicas }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -146,6 +174,8 @@ pub struct Image {
     partition_count: usize,
     /// Number of partitions that each broker leads. Derived from `topics`, like `partition_count`.
     leader_counts: Arc<BTreeMap<BrokerId, usize>>,
+    /// The partitions with a reassignment in progress. Derived from `topics`, too.
+    moving: OrderedMap<PartitionId, ()>,
 }
 
 impl Image {
@@ -165,6 +195,7 @@ impl Image {
             features: Arc::default(),
             partition_count: 0,
             leader_counts: Arc::default(),
+            moving: OrderedMap::default(),
         }
     }
 
@@ -247,6 +278,14 @@ impl Image {
 
     pub fn partition(&self, id: PartitionId) -> Option<&Partition> {
         self.topic(id.topic_id)?.partition(id.partition)
+    }
+
+    /// The partitions with a reassignment in progress, by id.
+    pub fn moving(&self) -> impl Iterator<Item = (&Topic, i32, &Partition)> {
+        self.moving.iter().filter_map(|(id, ())| {
+            let topic = self.topic(id.topic_id)?;
+            Some((&**topic, id.partition, topic.partition(id.partition)?))
+        })
     }
 
     /// Dynamic configs of one broker; `None`: the defaults for all brokers.

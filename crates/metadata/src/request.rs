@@ -15,7 +15,7 @@ use crate::controller::{
     AllocateProducerIdsError, AlterConfigsError, BindVoterError, BrokerRegistration, ConfigAlteration, ConfigTarget,
     CreatePartitionsError, CreateTopicError, CreatedTopic, DeleteTopicError, DeletedTopic, ElectLeadersOutcome,
     Election, FailedLog, HeartbeatReply, IncarnationError, NewTopic, OffsetsTopic, PartitionIncrease, PartitionName,
-    ProducerIdBlock, RegisterBrokerError, TopicRef,
+    ProducerIdBlock, ReassignError, Reassignment, RegisterBrokerError, TopicRef,
 };
 
 /// A request whose type determines the type of its reply.
@@ -123,6 +123,9 @@ requests! {
     since 4: StepDown { broker: BrokerId, epoch: BrokerEpoch, partitions: Vec<model::StepDown> } -> Accepted;
     /// Records the replication defaults that a broker was started with.
     since 4: DeclareDefaults { broker: BrokerId, epoch: BrokerEpoch, defaults: ReplicationDefaults } -> Accepted;
+    /// Begins, replaces or cancels reassignments.
+    since 4: ReassignPartitions { partitions: Vec<Reassignment>, may_change_count: bool }
+        -> Vec<Result<(), ReassignError>>;
 }
 
 /// Whether a broker's request was accepted; the metadata shows what has changed.

@@ -13,7 +13,7 @@
 //! | 3 | no commands; every broker coordinates consumer groups |
 //! | 4 | no commands; every broker compacts logs, and topics can enable it |
 //! | 5 | topics can be renamed, and their directories can have other names than the topics |
-//! | 6 | `__consumer_offsets` is compacted; unclean elections and brokers' defaults are recorded; leaders step down; partitions have a budget; partitions and brokers have strides |
+//! | 6 | `__consumer_offsets` is compacted; unclean elections and brokers' defaults are recorded; leaders step down; partitions have a budget; partitions and brokers have strides; replicas can be reassigned |
 
 pub const FEATURE: &str = "chronik.version";
 /// The level of a cluster whose image has no level.
@@ -36,5 +36,7 @@ pub const DEFAULTS: u32 = 6;
 pub const BUDGETS: u32 = 6;
 /// From this level on, every broker uses strides to find the shard of a partition, its own and a leader's.
 pub const STRIDES: u32 = 6;
+/// From this level on, every broker knows which replicas of a partition are being added or removed.
+pub const REASSIGNMENT: u32 = 6;
 /// The newest level that this build supports.
 pub const NEWEST: u32 = COMPACTED_OFFSETS;

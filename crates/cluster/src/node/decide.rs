@@ -5,13 +5,13 @@
 use metadata::controller::{
     Decision, Liveness, Rules, allocate_producer_ids, alter_configs, alter_isr, bind_voter, create_offsets_topic,
     create_partitions, create_topics, declare_defaults, delete_topics, elect_leaders, hand_over, heartbeat,
-    register_broker, report_failed_logs, report_lost_replicas, step_down,
+    reassign_partitions, register_broker, report_failed_logs, report_lost_replicas, step_down,
 };
 use metadata::image::Image;
 use metadata::request::{
     AllocateProducerIds, AlterConfigs, AlterIsr, BindVoter, CreateOffsetsTopic, CreatePartitions, CreateTopics,
-    DeclareDefaults, DeleteTopics, ElectLeaders, HandOver, Quorum, RegisterBroker, Reply, ReportFailedLogs,
-    ReportLostReplicas, Request, StepDown,
+    DeclareDefaults, DeleteTopics, ElectLeaders, HandOver, Quorum, ReassignPartitions, RegisterBroker, Reply,
+    ReportFailedLogs, ReportLostReplicas, Request, StepDown,
 };
 use model::{BrokerEpoch, Monotonic, TopicId};
 
@@ -79,6 +79,9 @@ pub(super) fn decide(request: &Request, inputs: &DecisionInputs<'_>) -> Decision
         Request::HandOver(HandOver { broker, epoch }) => hand_over(image, *broker, *epoch, rules).map(Reply::HandOver),
         Request::ElectLeaders(ElectLeaders { partitions, election }) => {
             elect_leaders(image, partitions.as_deref(), *election, rules).map(Reply::ElectLeaders)
+        }
+        Request::ReassignPartitions(ReassignPartitions { partitions, may_change_count }) => {
+            reassign_partitions(image, partitions, *may_change_count, rules).map(Reply::ReassignPartitions)
         }
         Request::DescribeQuorum(_) => Decision { outcome: Reply::DescribeQuorum(quorum()), changes: Vec::new() },
     }

@@ -116,6 +116,12 @@ fn describe(old: &Partition, new: &Partition) -> String {
     if old.leader_epoch != new.leader_epoch {
         text += &format!(" -> {} (epoch {} -> {})", leader(new.leader), old.leader_epoch.0, new.leader_epoch.0);
     }
+    if old.replicas != new.replicas {
+        text += &format!(", replicas {} -> {}", BrokerId::list(&old.replicas), BrokerId::list(&new.replicas));
+    }
+    if new.is_moving() {
+        text += &format!(", adding {}, removing {}", BrokerId::list(&new.adding), BrokerId::list(&new.removing));
+    }
     text += &format!(", isr {}", BrokerId::list(&old.isr));
     if old.isr != new.isr {
         text += &format!(" -> {}", BrokerId::list(&new.isr));
@@ -139,6 +145,7 @@ fn because(reason: Reason) -> &'static str {
         Reason::LogsFailed => "a log has failed",
         Reason::DiskFails => "a broker's disk does not work",
         Reason::SteppedDown => "another replica has records that its leader lacks",
+        Reason::Reassigned => "it is reassigned",
         Reason::Part => "see what follows",
     }
 }

@@ -99,7 +99,19 @@ fn partition(record: &PartitionRecord) -> Result<(), ChangeError> {
     ensure(offline.iter().all(|broker| replicas.contains(broker) && broker != leader), || {
         format!("offline replicas {offline:?} under leader {leader}, or not within {replicas:?}")
     })?;
-    ensure(*leader == NO_LEADER || isr.contains(leader), || format!("leader {leader} not in isr {isr:?}"))
+    ensure(*leader == NO_LEADER || isr.contains(leader), || format!("leader {leader} not in isr {isr:?}"))?;
+    reassignment(record)
+}
+
+fn reassignment(record: &PartitionRecord) -> Result<(), ChangeError> {
+    let PartitionRecord { replicas, removing, original, reassigned_epoch, partition_epoch, .. } = record;
+    broker_ids("original replicas", original)?;
+    let good = original.iter().all(|broker| replicas.contains(broker))
+        && removing.len() < replicas.len()
+        && replicas.ends_with(removing)
+        && (removing.is_empty() || !original.is_empty())
+        && (0..=*partition_epoch).contains(reassigned_epoch);
+    ensure(good, || format!("replicas {replicas:?} from {original:?} in {reassigned_epoch}, removing {removing:?}"))
 }
 
 fn broker_ids(what: &str, brokers: &[i32]) -> Result<(), ChangeError> {

@@ -145,7 +145,7 @@ fn busy_brokers(image: &Image) -> BTreeSet<BrokerId> {
         let is_late = |replica: &&BrokerId| {
             image.lives(**replica) && !partition.isr.contains(replica) && !partition.offline.contains(replica)
         };
-        let mut late = partition.replicas.iter().filter(is_late).peekable();
+        let mut late = partition.established().iter().filter(is_late).peekable();
         if late.peek().is_some() {
             busy.extend(late.copied().chain(partition.leader));
         }

@@ -125,7 +125,7 @@ fn increase(
 }
 
 fn replication_factor(topic: &Topic) -> usize {
-    topic.partition(0).expect("a topic has partitions").replicas.len()
+    topic.partition(0).expect("a topic has partitions").target().len()
 }
 
 fn choose_replicas(

@@ -120,20 +120,7 @@ pub(super) fn assigned(
     brokers: &[BrokerId],
     replication_factor: Option<usize>,
 ) -> Result<PartitionRecord, String> {
-    if brokers.is_empty() {
-        return Err("The manual partition assignment includes an empty replica list.".to_owned());
-    }
-    for (slot, broker) in brokers.iter().enumerate() {
-        let id = broker.0;
-        if !image.brokers().contains_key(broker) {
-            return Err(format!(
-                "The manual partition assignment includes broker {id}, but no such broker is registered."
-            ));
-        }
-        if brokers[..slot].contains(broker) {
-            return Err(format!("The manual partition assignment includes the broker {id} more than once."));
-        }
-    }
+    check_brokers(image, brokers)?;
     if let Some(expected) = replication_factor.filter(|expected| *expected != brokers.len()) {
         return Err(format!(
             "The manual partition assignment includes a partition with {} replica(s), but this is not consistent with \
@@ -150,4 +137,23 @@ pub(super) fn assigned(
     }
     let stride = stride(image, image.live_brokers().count());
     Ok(fresh(partition, brokers.iter().map(|broker| broker.0).collect(), isr, stride))
+}
+
+/// Checks the replicas that a client has assigned to a partition. The error message matches Kafka's.
+pub(super) fn check_brokers(image: &Image, brokers: &[BrokerId]) -> Result<(), String> {
+    if brokers.is_empty() {
+        return Err("The manual partition assignment includes an empty replica list.".to_owned());
+    }
+    for (slot, broker) in brokers.iter().enumerate() {
+        let id = broker.0;
+        if !image.brokers().contains_key(broker) {
+            return Err(format!(
+                "The manual partition assignment includes broker {id}, but no such broker is registered."
+            ));
+        }
+        if brokers[..slot].contains(broker) {
+            return Err(format!("The manual partition assignment includes the broker {id} more than once."));
+        }
+    }
+    Ok(())
 }

@@ -30,25 +30,39 @@ const PARTITION_BYTES_MAX: usize = CHANGE_BYTES_MAX - (64 << 10);
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Policy {
     min_insync_replicas: usize,
-    /// Whether a replica that is neither in sync nor eligible may become the leader.
-    unclean: bool,
+    unclean: Unclean,
     injected: InjectedFaults,
+}
+
+/// Which replicas may become the leader although they are neither in sync nor eligible.
+#[derive(Clone, Copy, Debug)]
+enum Unclean {
+    None,
+    /// Not those that are being added: such a replica may still be empty, and the others would then be deleted.
+    Established,
+    Any,
 }
 
 impl Policy {
     pub(super) fn of(configs: &Configs, rules: &Rules) -> Policy {
         let min = configs.get("min.insync.replicas").and_then(|count| count.parse().ok());
+        let unclean = rules.injected.unclean_election
+            || configs.get("unclean.leader.election.enable").is_some_and(|enabled| enabled == "true");
         Policy {
             min_insync_replicas: min.unwrap_or(rules.min_insync_replicas_default),
-            unclean: rules.injected.unclean_election
-                || configs.get("unclean.leader.election.enable").is_some_and(|enabled| enabled == "true"),
+            unclean: if unclean { Unclean::Established } else { Unclean::None },
             injected: rules.injected,
         }
     }
 
-    /// The same configs, but with unclean elections allowed.
+    /// The same configs, for an unclean election that the operator has asked for.
     pub(super) fn unclean(self) -> Policy {
-        Policy { unclean: true, ..self }
+        Policy { unclean: Unclean::Any, ..self }
+    }
+
+    /// How many replicas must be in sync for acks=-1 if the partition has this many.
+    pub(super) fn minimum(self, replicas: usize) -> usize {
+        self.min_insync_replicas.min(replicas)
     }
 }
 
@@ -126,12 +140,12 @@ pub(super) fn step_down(
     current.isr = [heir].into_iter().collect();
     current.elr.retain(|id| *id != heir);
     // The heir may be fenced because it is still starting, and an unclean election would choose the same leader again.
-    recompute_from(before, &current, lives, Policy { unclean: false, ..policy })
+    recompute_from(before, &current, lives, Policy { unclean: Unclean::None, ..policy })
 }
 
 /// Computes the next record. `before` is the committed record; `current` is that record with the latest event applied,
 /// for example without a replica that has lost records.
-fn recompute_from(
+pub(super) fn recompute_from(
     before: &Partition,
     current: &Partition,
     lives: impl Fn(BrokerId) -> bool,
@@ -144,7 +158,12 @@ fn recompute_from(
     let leader = before.leader.filter(|leader| live.contains(leader)).or_else(|| first(&|id| live.contains(id)));
     let outsider = || {
         let eligible = first(&|id| current.elr.contains(id));
-        eligible.or_else(|| if policy.unclean { first(&|_| true) } else { None })
+        let established = || first(&|id| !current.adding.contains(id));
+        eligible.or_else(|| match policy.unclean {
+            Unclean::None => None,
+            Unclean::Established => established(),
+            Unclean::Any => established().or_else(|| first(&|_| true)),
+        })
     };
     let after = match leader.or_else(outsider) {
         Some(leader) if live.contains(&leader) => successor(current, live, Some(leader), policy),
@@ -155,15 +174,14 @@ fn recompute_from(
         }
         None => successor(current, current.isr.clone(), None, policy),
     };
-    let is_other = (after.leader, &after.isr, &after.elr, &after.offline)
-        != (before.leader, &before.isr, &before.elr, &before.offline);
+    let is_other = (after.leader, &after.isr, &after.elr, &after.offline, &after.replicas, after.target())
+        != (before.leader, &before.isr, &before.elr, &before.offline, &before.replicas, before.target());
     is_other.then_some(after)
 }
 
 /// The partition's next record, with this leader and these in-sync replicas.
 pub(super) fn successor(before: &Partition, isr: BrokerList, leader: Option<BrokerId>, policy: Policy) -> Partition {
-    let is_enough =
-        !policy.injected.stay_eligible && isr.len() >= policy.min_insync_replicas.min(before.replicas.len());
+    let is_enough = !policy.injected.stay_eligible && isr.len() >= policy.minimum(before.established().len());
     let stays_eligible =
         |id: &BrokerId| (before.elr.contains(id) || before.isr.contains(id)) && !isr.contains(id) && !is_enough;
     let elr = before.replicas.iter().copied().filter(stays_eligible).collect();

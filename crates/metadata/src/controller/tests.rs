@@ -80,7 +80,9 @@ struct Cluster {
 
 impl Cluster {
     fn new(brokers: i32) -> Cluster {
+        let raise = crate::change::SetFeature { name: model::level::FEATURE.to_owned(), level: model::level::NEWEST };
         let image = register_and_unfence(image_of(brokers), brokers);
+        let image = after(&image, vec![Change::new(Action::SetFeature(raise))]);
         Cluster { image, holders: Default::default(), wipes: 100, next_id: 1, unclean: false }
     }
 
@@ -129,11 +131,12 @@ impl Cluster {
         // The leader acknowledges records once all in-sync replicas have them, if enough are in sync. So other replicas
         // may lack them.
         let holders = self.holders.entry(id).or_insert_with(|| replicas.iter().copied().collect());
+        holders.retain(|id| replicas.contains(id));
         if self.unclean {
             holders.extend(isr);
         }
         assert!(leader.is_none_or(|leader| holders.contains(&leader)), "{partition:?} is held by {holders:?}");
-        if leader.is_some() && isr.len() >= replicas.len().min(min) {
+        if leader.is_some() && isr.len() >= partition.established().len().min(min) {
             *holders = isr.iter().copied().collect();
         }
     }
@@ -149,15 +152,17 @@ impl Cluster {
         let broker = i32::from(broker) % brokers + 1;
         let ids = self.partitions();
         let picked = (!ids.is_empty()).then(|| ids[pick % ids.len()]);
-        match kind % 18 {
+        match kind % 22 {
+            18 | 19 => picked.into_iter().for_each(|id| self.reassign(id, broker, bits)),
+            20 | 21 => self.conclude(&advance_reassignments(&self.image, &rules)),
             16 | 17 => picked.into_iter().for_each(|id| self.fail(id, broker, bits)),
             0 | 1 => {
-                if kind % 18 == 1 && bits % 2 == 0 {
+                if kind % 22 == 1 && bits % 2 == 0 {
                     self.wipes += 1;
                     self.holders.values_mut().for_each(|holders| _ = holders.remove(&BrokerId(broker)));
                 }
                 let known = self.image.brokers()[&BrokerId(broker)].directory_id.as_u64_pair().1;
-                let directory = if kind % 18 == 1 && bits % 2 == 0 { self.wipes } else { known };
+                let directory = if kind % 22 == 1 && bits % 2 == 0 { self.wipes } else { known };
                 let decision = register_broker(&self.image, &registration(broker, directory), &rules);
                 assert_eq!(decision.outcome, Ok(()));
                 self.conclude(&decision.changes);
@@ -198,6 +203,18 @@ impl Cluster {
             }
             _ => self.conclude(&balance(&self.image, &rules)),
         }
+    }
+
+    /// Sets a target that begins with `first`, or cancels.
+    fn reassign(&mut self, id: PartitionId, first: i32, bits: u8) {
+        let others = self.image.brokers().keys().copied().filter(|id| id.0 != first && bits >> id.0 & 1 == 1);
+        let target = (bits >> 6 != 0).then(|| std::iter::once(BrokerId(first)).chain(others).collect());
+        let partition = (self.image.topic(id.topic_id).unwrap().name.to_string(), id.partition);
+        let request = Reassignment { partition, target: target.clone() };
+        let decision = reassign_partitions(&self.image, &[request], true, &rules());
+        self.conclude(&decision.changes);
+        assert!(target.is_none_or(|target| self.image.partition(id).unwrap().target() == target));
+        assert!(Image::from_bytes(&self.image.to_bytes()).as_ref() == Ok(&self.image));
     }
 
     fn beat(&mut self, broker: i32, wants_to_leave: bool) {
@@ -290,7 +307,8 @@ impl Cluster {
 fn check_step(old: &Partition, new: &Partition) {
     assert_eq!(new.partition_epoch.0, old.partition_epoch.0 + 1);
     assert_eq!(new.leader_epoch.0 - old.leader_epoch.0, i32::from(new.leader != old.leader), "{old:?} -> {new:?}");
-    assert_eq!(new.replicas, old.replicas);
+    assert!(!new.is_moving() || new.original[..] == *old.established(), "{old:?} -> {new:?}");
+    assert!(old.leader.is_none_or(|leader| new.replicas.contains(&leader)), "{old:?} -> {new:?}");
 }
 
 type Step = (u8, u8, usize, u8);
@@ -303,7 +321,8 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(256))]
 
     /// Covers restarts, wiped disks, silent brokers, departures, proposals that are late or from earlier incarnations,
-    /// elections, and changes of `min.insync.replicas`. A replica that lacks acknowledged records must never lead.
+    /// elections, reassignments, and changes of `min.insync.replicas`. A replica that lacks acknowledged records must
+    /// never lead.
     #[test]
     fn every_leader_has_all_acknowledged_records(brokers in 3i32..6, steps in steps()) {
         let mut cluster = Cluster::new(brokers);
@@ -320,7 +339,7 @@ proptest! {
             for id in cluster.partitions() {
                 let partition = cluster.image.partition(id).unwrap();
                 let lives = |id: &BrokerId| cluster.image.lives(*id) && !partition.offline.contains(id);
-                let is_anybody_there = partition.replicas.iter().any(lives);
+                let is_anybody_there = partition.established().iter().chain(&partition.isr).any(lives);
                 prop_assert_eq!(partition.leader.is_some(), is_anybody_there);
             }
         }

@@ -95,6 +95,7 @@ impl Image {
         };
         self.count_partitions([], topic.partitions.values().map(|partition| &**partition));
         let id = topic.id;
+        record.partitions.iter().for_each(|partition| self.note_move(id, partition));
         self.name_topic(name, id)?;
         match self.topics.insert(id, Arc::new(topic)) {
             None => Ok(()),
@@ -125,6 +126,9 @@ impl Image {
         let topic = self.topics.remove(&id).ok_or_else(|| format!("no topic {id:?} to delete"))?;
         self.names.remove(&TopicName(topic.name.clone()));
         self.count_partitions(topic.partitions.values().map(|partition| &**partition), []);
+        for (partition, _) in topic.partitions.iter().filter(|(_, partition)| partition.is_moving()) {
+            self.moving.remove(&PartitionId { topic_id: id, partition: *partition });
+        }
         delta.topics_deleted.insert(id, topic);
         Ok(())
     }
@@ -168,8 +172,18 @@ impl Image {
                 Ok(())
             })?;
             self.count_partitions(gone.iter().map(|partition| &**partition), come.iter().map(|partition| &**partition));
+            of_topic.iter().for_each(|change| self.note_move(topic_id, &change.partition));
             Ok(())
         })
+    }
+
+    /// Updates the list of partitions with a reassignment in progress.
+    fn note_move(&mut self, topic_id: TopicId, record: &PartitionRecord) {
+        let id = PartitionId { topic_id, partition: record.partition };
+        match record.original.is_empty() {
+            true => self.moving.remove(&id),
+            false => self.moving.insert(id, ()),
+        };
     }
 
     fn change_topic(
@@ -294,6 +308,7 @@ fn numbered(record: &PartitionRecord) -> (i32, Arc<Partition>) {
 
 impl From<&PartitionRecord> for Partition {
     fn from(record: &PartitionRecord) -> Partition {
+        let is_added = |id: &&i32| !record.original.is_empty() && !record.original.contains(id);
         Partition {
             replicas: record.replicas.iter().map(|id| BrokerId(*id)).collect(),
             isr: record.isr.iter().map(|id| BrokerId(*id)).collect(),
@@ -304,6 +319,10 @@ impl From<&PartitionRecord> for Partition {
             unclean_epoch: LeaderEpoch(record.unclean_epoch),
             partition_epoch: PartitionEpoch(record.partition_epoch),
             stride: record.stride,
+            original: record.original.iter().map(|id| BrokerId(*id)).collect(),
+            adding: record.replicas.iter().filter(is_added).map(|id| BrokerId(*id)).collect(),
+            removing: record.removing.iter().map(|id| BrokerId(*id)).collect(),
+            reassigned_epoch: PartitionEpoch(record.reassigned_epoch),
         }
     }
 }
@@ -372,6 +391,9 @@ impl PartitionRecord {
             elr: state.elr.iter().map(|id| id.0).collect(),
             offline: state.offline.iter().map(|id| id.0).collect(),
             stride: state.stride,
+            removing: state.removing.iter().map(|id| id.0).collect(),
+            original: state.original.iter().map(|id| id.0).collect(),
+            reassigned_epoch: state.reassigned_epoch.0,
         }
     }
 }

@@ -11,7 +11,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use metadata::change::{Action, Change, SetFeature};
-use metadata::controller::{Liveness, balance, compact_offsets_topic, fence_brokers, recompute_leaders};
+use metadata::controller::{
+    Liveness, advance_reassignments, balance, compact_offsets_topic, fence_brokers, recompute_leaders,
+};
 use metadata::image::{Broker, Image, Voter};
 use metadata::request::{HandOver, Heartbeat, Quorum, QuorumVoter, RegisterBroker, Request};
 use model::{Monotonic, level};
@@ -92,8 +94,9 @@ impl Machine {
         }
     }
 
-    /// If this node is the controller: fences brokers that are silent or have exited, raises the metadata level, and
-    /// moves leaders back to their preferred brokers. Changes that raft does not accept now are proposed again later.
+    /// If this node is the controller: fences brokers that are silent or have exited, raises the metadata level,
+    /// advances reassignments, and moves leaders back to their preferred brokers. Changes that raft does not accept now
+    /// are proposed again later.
     pub(super) fn run_controller_duties(&mut self, now: Monotonic) {
         // A message may have ended this node's term since the last check, and raft would then forward proposals to the
         // new leader.
@@ -109,6 +112,7 @@ impl Machine {
         }
         self.raise_level();
         let _ = self.propose_all(compact_offsets_topic(&self.proposed).as_slice());
+        let _ = self.propose_all(&advance_reassignments(&self.proposed, &self.rules()));
         let is_due = |interval: &Duration| now.since(self.controller_state.balanced) >= *interval;
         if self.rules.balance_interval.as_ref().is_some_and(is_due) {
             self.controller_state.balanced = now;

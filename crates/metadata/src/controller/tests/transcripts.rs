@@ -73,6 +73,12 @@ impl Stage {
             "lost" => self.report_lost_replicas(&items),
             "step_down" => self.step_down(&items),
             "elect" => self.elect(rest),
+            "reassign" => self.reassign(&items, true),
+            "reassign_same_count" => self.reassign(&items, false),
+            "advance" => {
+                let changes = advance_reassignments(&self.image, &rules());
+                self.conclude(Decision { outcome: String::new(), changes })
+            }
             "balance" => {
                 let changes = balance(&self.image, &rules());
                 self.conclude(Decision { outcome: String::new(), changes })
@@ -226,6 +232,20 @@ impl Stage {
                 outcome.into_iter().map(|((topic, partition), result)| (format!("{topic}-{partition}"), result));
             lines(named.collect(), |()| "elected".to_owned())
         }))
+    }
+
+    /// `TOPIC PARTITION BROKER,...|cancel ; ...`
+    fn reassign(&mut self, items: &[&str], may_change_count: bool) -> String {
+        let request = |item: &&str| {
+            let [topic, partition, target] = item.split(' ').collect::<Vec<_>>()[..] else { panic!("{item}") };
+            let target = (target != "cancel").then(|| brokers(target));
+            Reassignment { partition: (topic.to_owned(), partition.parse().unwrap()), target }
+        };
+        let requests: Vec<Reassignment> = items.iter().map(request).collect();
+        let rules = Rules { memory_bytes: self.memory_bytes, ..rules() };
+        let decision = reassign_partitions(&self.image, &requests, may_change_count, &rules);
+        let names = items.iter().map(|item| (*item).to_owned());
+        self.conclude(decision.map(|outcome| lines(names.zip(outcome).collect(), |()| "accepted".to_owned())))
     }
 
     fn create(&mut self, items: &[&str]) -> String {
@@ -395,9 +415,13 @@ fn describe_partitions(topic: &str, partitions: &[PartitionRecord], text: &mut S
         let offline = if offline.is_empty() { String::new() } else { format!(" offline {offline:?}") };
         let unclean =
             if record.unclean_epoch == 0 { String::new() } else { format!(" unclean in {}", record.unclean_epoch) };
+        let moving = match &record.original[..] {
+            [] => String::new(),
+            original => format!(" from {original:?} removing {:?}", record.removing),
+        };
         writeln!(
             text,
-            "= {topic} partition {partition}: replicas {replicas:?} isr {isr:?} leader {leader}{eligible}{offline} epochs {leader_epoch} {partition_epoch}{unclean}"
+            "= {topic} partition {partition}: replicas {replicas:?}{moving} isr {isr:?} leader {leader}{eligible}{offline} epochs {leader_epoch} {partition_epoch}{unclean}"
         )
         .unwrap();
     }

@@ -1,0 +1,198 @@
+//! Moves the replicas of a partition to other brokers (KIP-455).
+//!
+//! *Which core*: metadata. Pure.
+//! *Invariants*: the partition's record holds all state of its reassignment, so any controller can continue it. The
+//! original replicas stay until the end. A replica that is in sync or eligible goes only while enough replicas of the
+//! target are in sync. The leader's replica never goes, and only a change of the leader raises the leader epoch.
+//! *Not here*: copying and deleting records (the shards follow the metadata), which replicas should move.
+//! *Why* a cancellation is a reassignment to the original replicas: an added replica may be the leader by then, or one
+//! of the few with all acknowledged records, and must leave as carefully as any other.
+//!
+//! ```text
+//!                 replicas   adding  removing  isr       leader
+//! before          1,2,3                        1,2,3     1
+//! begin           4,2,3,1    4       1         1,2,3     1       an operator or the balancer
+//! caught up       4,2,3,1    4       1         4,2,3,1   1       the leader proposes the ISR, as usual
+//! leader moves    4,2,3,1    4       1         4,2,3,1   4       the controller's next tick
+//! complete        4,2,3                        4,2,3     4       the tick after that
+//! ```
+
+use model::{BrokerId, PartitionEpoch, level};
+use serde::{Deserialize, Serialize};
+
+use super::capacity::Capacity;
+use super::succession::{self, Policy};
+use super::{Decision, PartitionName, Rules, duplicates, placement};
+use crate::change::{Change, PartitionChange, PartitionRecord, Reason};
+use crate::image::{BrokerList, Image, Partition};
+
+/// Maximum number of reassignments that advance in one tick. Each new leader interrupts clients for a moment, and in
+/// `__consumer_offsets` it loads its groups.
+const STEPS_AT_ONCE_MAX: usize = 50;
+
+/// A request for one partition.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Reassignment {
+    pub partition: PartitionName,
+    /// The replicas that the partition shall have, the preferred leader first; `None` cancels its reassignment.
+    pub target: Option<Vec<BrokerId>>,
+}
+
+/// Why a partition is not reassigned. The text is sent to the client.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
+pub enum ReassignError {
+    #[error("The topic or the partition does not exist.")]
+    UnknownPartition,
+    #[error("{0}")]
+    InvalidReplicaAssignment(String),
+    #[error("No partition reassignment is in progress.")]
+    NotInProgress,
+    #[error("The replication factor would change from {from} to {to}, which the request does not allow.")]
+    CountChanges { from: u32, to: u32 },
+    #[error("The request names the partition more than once.")]
+    Duplicate,
+    /// The added replicas exceed a broker's memory budget.
+    #[error("{0}")]
+    OverBudget(String),
+    #[error("Replicas cannot move until the cluster's metadata level is {}: see docs/upgrade.md.", level::REASSIGNMENT)]
+    LevelTooLow,
+}
+
+/// Begins, replaces or cancels reassignments. A target with the present replicas in another order takes effect at once.
+/// The results are in the order of the requests.
+pub fn reassign_partitions(
+    image: &Image,
+    requests: &[Reassignment],
+    may_change_count: bool,
+    rules: &Rules,
+) -> Decision<Vec<Result<(), ReassignError>>> {
+    let mut twice = duplicates(requests.iter().map(|request| &request.partition));
+    twice.sort();
+    let (mut capacity, mut changed) = (Capacity::new(image, rules.memory_bytes), Vec::new());
+    let mut decide = |Reassignment { partition: name, target }: &Reassignment| {
+        let topic = image.topic_by_name(&name.0).ok_or(ReassignError::UnknownPartition)?;
+        let before = topic.partition(name.1).ok_or(ReassignError::UnknownPartition)?;
+        if twice.binary_search(&name).is_ok() {
+            return Err(ReassignError::Duplicate);
+        }
+        let target = match target {
+            Some(target) => check_target(image, before, target, may_change_count).map(|()| &target[..])?,
+            None => check_cancel(before).map(|()| &before.original[..])?,
+        };
+        let added = target.iter().filter(|broker| !before.replicas.contains(broker));
+        let added = PartitionRecord { replicas: added.map(|broker| broker.0).collect(), ..PartitionRecord::default() };
+        capacity.take(&[added]).map_err(ReassignError::OverBudget)?;
+        let after = retarget(before, target, |broker| image.lives(broker), Policy::of(&topic.configs, rules));
+        changed.extend(after.map(|after| succession::change(topic.id, name.1, &after)));
+        Ok(())
+    };
+    let outcome = requests.iter().map(&mut decide).collect();
+    Decision { outcome, changes: succession::changes(changed, Reason::Reassigned) }
+}
+
+fn check_target(
+    image: &Image,
+    before: &Partition,
+    target: &[BrokerId],
+    may_change_count: bool,
+) -> Result<(), ReassignError> {
+    if image.level() < level::REASSIGNMENT {
+        return Err(ReassignError::LevelTooLow);
+    }
+    placement::check_brokers(image, target).map_err(ReassignError::InvalidReplicaAssignment)?;
+    let [from, to] = [before.target(), target].map(|replicas| u32::try_from(replicas.len()).unwrap_or(u32::MAX));
+    if may_change_count || from == to { Ok(()) } else { Err(ReassignError::CountChanges { from, to }) }
+}
+
+fn check_cancel(before: &Partition) -> Result<(), ReassignError> {
+    if !before.is_moving() {
+        return Err(ReassignError::NotInProgress);
+    }
+    if !before.isr.is_empty() && before.isr.iter().all(|broker| before.adding.contains(broker)) {
+        let text = "The reassignment cannot be cancelled while only added replicas are in sync.";
+        return Err(ReassignError::InvalidReplicaAssignment(text.to_owned()));
+    }
+    Ok(())
+}
+
+/// The partition's next record, on its way to `target`; `None`: nothing changes. If nothing needs to be waited for, the
+/// reassignment is complete in that record.
+pub(super) fn retarget(
+    before: &Partition,
+    target: &[BrokerId],
+    lives: impl Fn(BrokerId) -> bool,
+    policy: Policy,
+) -> Option<Partition> {
+    let original = BrokerList::from_slice(before.established());
+    let is_needed = |id: &BrokerId| original.contains(id) || before.isr.contains(id) || before.elr.contains(id);
+    let removing: BrokerList =
+        before.replicas.iter().copied().filter(|id| !target.contains(id) && is_needed(id)).collect();
+    let replicas: BrokerList = target.iter().chain(&removing).copied().collect();
+    let gains_replicas = target.iter().any(|id| !before.replicas.contains(id));
+    let next_epoch = PartitionEpoch(before.partition_epoch.0 + 1);
+    let moving = Partition {
+        adding: replicas.iter().copied().filter(|id| !original.contains(id)).collect(),
+        offline: within(&replicas, &before.offline),
+        reassigned_epoch: if gains_replicas { next_epoch } else { before.reassigned_epoch },
+        replicas,
+        removing,
+        original,
+        ..before.clone()
+    };
+    let only_reorders = moving.adding.is_empty() && moving.removing.is_empty();
+    let is_done = only_reorders || next_step(&moving, policy) == Some(Step::Complete);
+    succession::recompute_from(before, &if is_done { completed(&moving) } else { moving }, lives, policy)
+}
+
+/// Moves the leaders of reassigned partitions, and completes reassignments, as far as the in-sync replicas allow.
+pub fn advance_reassignments(image: &Image, rules: &Rules) -> Vec<Change> {
+    let advanced = image.moving().filter_map(|(topic, index, before)| -> Option<PartitionChange> {
+        let policy = Policy::of(&topic.configs, rules);
+        let after = match next_step(before, policy)? {
+            Step::MoveLeader(to) => succession::successor(before, before.isr.clone(), Some(to), policy),
+            Step::Complete => {
+                let done = completed(before);
+                succession::successor(&done, done.isr.clone(), done.leader, policy)
+            }
+        };
+        Some(succession::change(topic.id, index, &after))
+    });
+    succession::changes(advanced.take(STEPS_AT_ONCE_MAX).collect(), Reason::Reassigned)
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Step {
+    MoveLeader(BrokerId),
+    Complete,
+}
+
+/// `None`: the reassignment waits. It needs all added replicas of its target in sync. Another replica that is out of
+/// sync holds it up only if the target has too few in sync for acks=-1, or fewer than the original replicas have.
+fn next_step(moving: &Partition, policy: Policy) -> Option<Step> {
+    let (leader, target) = (moving.leader?, moving.target());
+    let in_sync = within(&moving.isr, target);
+    let needed = within(&moving.isr, &moving.original).len().min(target.len()).max(policy.minimum(target.len()));
+    let have_joined = target.iter().all(|id| in_sync.contains(id) || !moving.adding.contains(id));
+    let step = if target.contains(&leader) { Step::Complete } else { Step::MoveLeader(*in_sync.first()?) };
+    (have_joined && in_sync.len() >= needed).then_some(step)
+}
+
+/// The partition with only the replicas of its target.
+fn completed(moving: &Partition) -> Partition {
+    let target = moving.target();
+    Partition {
+        replicas: BrokerList::from_slice(target),
+        isr: within(target, &moving.isr),
+        elr: within(target, &moving.elr),
+        offline: within(target, &moving.offline),
+        original: BrokerList::new(),
+        adding: BrokerList::new(),
+        removing: BrokerList::new(),
+        ..moving.clone()
+    }
+}
+
+/// Those of `brokers` that are in `set`, in their order.
+fn within(set: &[BrokerId], brokers: &[BrokerId]) -> BrokerList {
+    brokers.iter().copied().filter(|id| set.contains(id)).collect()
+}
