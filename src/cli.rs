@@ -2,20 +2,31 @@
 //!
 //! *Which core*: the main thread.
 //! *Invariants*: a flag means the same before and after the subcommand; all errors are reported before anything starts.
-//! *Not here*: what settings mean (`config`). *Why not clap's derive*: the setting's row already has a flag's name,
-//! text and check.
+//! *Not here*: what settings mean (`config`), the subcommands that run no broker (`operator`).
+//! *Why not clap's derive*: the setting's row already has a flag's name, text and check.
 
+mod brokers;
+mod client;
+mod health;
 pub mod log;
+mod moves;
+mod operator;
+mod partitions;
+mod survey;
+mod table;
 
 use std::ffi::OsString;
 use std::fs;
 use std::path::PathBuf;
 
+use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use config::cluster::Mode;
 use config::process::{Machine, ProcessSettings};
 use config::value::Kind;
 use config::{CONFIG_VARIABLE, Config, ConfigErrors, Given, Origin, Setting, Sources, VARIABLE_PREFIX, reference};
+
+pub use operator::Operation;
 
 /// What the command line asks for.
 #[derive(Debug)]
@@ -24,6 +35,8 @@ pub enum Action {
     Run(Box<Config>),
     /// Print this text and exit.
     Print(String),
+    /// Run one of the operator's subcommands.
+    Operate(Operation),
 }
 
 /// Why the command line is refused.
@@ -68,10 +81,11 @@ pub fn command() -> Command {
     let standalone = Command::new(STANDALONE).about("Runs a broker by itself");
     let raft_cluster =
         Command::new(RAFT_CLUSTER).about("Runs a broker of a cluster (--raft-addr, --peers, --bootstrap)");
-    with_arguments(root).subcommand(with_arguments(standalone)).subcommand(with_arguments(raft_cluster))
+    let root = with_arguments(root).subcommand(with_arguments(standalone)).subcommand(with_arguments(raft_cluster));
+    Operation::add_all_to(root)
 }
 
-/// Adds every flag: the root and each subcommand accept all of them.
+/// Adds every flag: the root and both subcommands that run a broker accept all of them.
 fn with_arguments(command: Command) -> Command {
     let command = ProcessSettings::TABLE.iter().fold(command, |command, setting| command.args(arguments(setting)));
     command
@@ -124,6 +138,14 @@ pub fn parse(
     machine: &Machine,
 ) -> Result<Action, CliError> {
     let matches = command().try_get_matches_from(args)?;
+    if let Some(operation) = Operation::of(&matches) {
+        let is_given = |id: &&clap::Id| matches.value_source(id.as_str()) == Some(ValueSource::CommandLine);
+        if let Some(flag) = matches.ids().find(is_given) {
+            let why = format!("--{flag} is for running a broker; give a subcommand's flags after its name");
+            return Err(command().error(clap::error::ErrorKind::ArgumentConflict, why).into());
+        }
+        return Ok(Action::Operate(operation?));
+    }
     let levels: Vec<&ArgMatches> =
         [Some(&matches), matches.subcommand().map(|(_, after)| after)].into_iter().flatten().collect();
     let asks = |name: &str| levels.iter().any(|level| level.get_flag(name));

@@ -1,4 +1,4 @@
-//! `chronik-server`: reads the command line and runs a broker.
+//! `chronik-server`: reads the command line, and runs a broker or one of the operator's subcommands.
 //!
 //! *Which core*: the main thread. *Invariants*: stop signals are blocked before the first thread starts, because
 //! threads inherit the signal mask.
@@ -24,6 +24,7 @@ fn main() -> ExitCode {
             let _ = std::io::stdout().write_all(text.as_bytes());
             ExitCode::SUCCESS
         }
+        Ok(Action::Operate(operation)) => operation.run(),
         // clap prints help to standard output with exit code 0, and errors to standard error.
         Err(CliError::Usage(error)) => error.exit(),
         Err(error) => {

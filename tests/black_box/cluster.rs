@@ -6,6 +6,7 @@ mod campaign;
 mod clients;
 mod cuts;
 mod defaults;
+mod incidents;
 mod majority;
 mod metadata;
 mod metrics;

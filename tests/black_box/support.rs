@@ -12,6 +12,7 @@ pub(crate) mod image;
 pub(crate) mod load;
 pub(crate) mod members;
 pub(crate) mod network;
+pub(crate) mod page;
 pub(crate) mod pump;
 pub(crate) mod reader;
 pub(crate) mod replicas;

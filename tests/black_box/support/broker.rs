@@ -163,7 +163,7 @@ impl Drop for Broker {
 }
 
 /// A broker refuses environment variables that it does not know.
-fn without_test_variables(mut command: Command) -> Command {
+pub(super) fn without_test_variables(mut command: Command) -> Command {
     for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("CHRONIK_")) {
         command.env_remove(name);
     }
@@ -171,7 +171,7 @@ fn without_test_variables(mut command: Command) -> Command {
 }
 
 /// The server under test.
-fn server() -> PathBuf {
+pub(super) fn server() -> PathBuf {
     std::env::var_os("CHRONIK_TEST_SERVER").map_or_else(|| env!("CARGO_BIN_EXE_chronik-server").into(), PathBuf::from)
 }
 

@@ -1,0 +1,84 @@
+//! `chronik-server health`: whether a cluster is healthy, and what is wrong with it.
+
+use std::fmt;
+
+use serde::Serialize;
+
+use super::operator::{Common, Outcome, Verdict};
+use super::partitions::{self, State};
+use super::survey::Survey;
+use super::table::{count, ids, or_dash, printable};
+
+#[derive(Debug, clap::Args)]
+pub(super) struct Args {
+    #[command(flatten)]
+    common: Common,
+}
+
+#[derive(Serialize)]
+struct Health {
+    healthy: bool,
+    /// Sentences, the worst first.
+    problems: Vec<String>,
+    cluster_id: String,
+    controller: Option<i32>,
+    brokers: usize,
+    fenced_brokers: Vec<i32>,
+    partitions: usize,
+    no_leader: usize,
+    under_min_isr: usize,
+    under_replicated: usize,
+    moving: usize,
+}
+
+pub(super) fn run(args: &Args) -> Outcome {
+    let client = &mut args.common.client();
+    let survey = Survey::take(client)?;
+    let states = partitions::states(client, &survey)?;
+    let [no_leader, under_min_isr, under_replicated] = [State::NoLeader, State::UnderMinIsr, State::UnderReplicated]
+        .map(|wanted| states.iter().filter(|state| **state == wanted).count());
+    let fenced_brokers: Vec<i32> = survey.brokers.iter().filter(|it| it.fenced).map(|it| it.id).collect();
+    let mut problems = Vec::new();
+    if survey.controller.is_none() {
+        problems.push("no controller: the broker that answers reaches no majority of the voters".to_owned());
+    }
+    for (number, what) in [
+        (no_leader, "without a leader"),
+        (under_min_isr, "with too few in-sync replicas for acks=-1"),
+        (under_replicated, "with a replica that is not in sync"),
+    ] {
+        problems.extend((number > 0).then(|| format!("{} {what}", count(number, "partition"))));
+    }
+    if !fenced_brokers.is_empty() {
+        problems.push(format!("{} down or cut off: {}", count(fenced_brokers.len(), "broker"), ids(&fenced_brokers)));
+    }
+    let health = Health {
+        healthy: problems.is_empty(),
+        problems,
+        controller: survey.controller,
+        brokers: survey.brokers.len(),
+        fenced_brokers,
+        partitions: states.len(),
+        no_leader,
+        under_min_isr,
+        under_replicated,
+        moving: survey.partitions.iter().filter(|it| !it.adding.is_empty() || !it.removing.is_empty()).count(),
+        cluster_id: survey.cluster_id,
+    };
+    args.common.print(&health);
+    Ok(Verdict::fine_if(health.healthy))
+}
+
+impl fmt::Display for Health {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(
+            f,
+            "cluster {} is {}",
+            printable(&self.cluster_id),
+            if self.healthy { "healthy" } else { "in trouble" }
+        )?;
+        self.problems.iter().try_for_each(|problem| writeln!(f, "  {problem}"))?;
+        let (brokers, partitions) = (count(self.brokers, "broker"), count(self.partitions, "partition"));
+        writeln!(f, "controller {}, {brokers}, {partitions}, {} moving", or_dash(self.controller), self.moving)
+    }
+}

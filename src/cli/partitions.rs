@@ -1,0 +1,122 @@
+//! `chronik-server partitions`: the partitions that are in trouble, the worst first.
+//!
+//! *Invariants*: a replica that a move is still copying is no trouble.
+
+use std::fmt;
+
+use serde::Serialize;
+
+use super::client::Client;
+use super::operator::{Common, Failure, Outcome, Verdict, note};
+use super::survey::{self, Partition, Survey};
+use super::table::{ids, or_dash, table};
+
+#[derive(Debug, clap::Args)]
+pub(super) struct Args {
+    #[command(flatten)]
+    common: Common,
+    /// Also lists the partitions that are not in trouble
+    #[arg(long)]
+    all: bool,
+}
+
+/// The worst comes first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum State {
+    NoLeader,
+    /// Too few replicas are in sync for acks=-1.
+    UnderMinIsr,
+    UnderReplicated,
+    Ok,
+}
+
+impl State {
+    fn of(partition: &Partition, min_insync_replicas: usize) -> State {
+        let settled = || partition.replicas.iter().filter(|replica| !partition.adding.contains(replica));
+        if partition.leader.is_none() {
+            State::NoLeader
+        } else if partition.isr.len() < min_insync_replicas.min(settled().count()) {
+            State::UnderMinIsr
+        } else if settled().any(|replica| !partition.isr.contains(replica)) {
+            State::UnderReplicated
+        } else {
+            State::Ok
+        }
+    }
+
+    fn name(self) -> &'static str {
+        match self {
+            State::NoLeader => "no-leader",
+            State::UnderMinIsr => "under-min-isr",
+            State::UnderReplicated => "under-replicated",
+            State::Ok => "ok",
+        }
+    }
+}
+
+/// The state of each partition of the survey, in its order.
+pub(super) fn states(client: &mut Client, survey: &Survey) -> Result<Vec<State>, Failure> {
+    let short = survey.partitions.iter().filter(|partition| State::of(partition, 1) == State::UnderReplicated);
+    let minimums = survey::minimums(client, short.map(|partition| partition.topic.as_str()).collect())?;
+    Ok(survey.partitions.iter().map(|it| State::of(it, minimums.get(&it.topic).copied().unwrap_or(1))).collect())
+}
+
+#[derive(Serialize)]
+struct Listing {
+    partitions: Vec<Row>,
+}
+
+#[derive(Serialize)]
+struct Row {
+    state: State,
+    #[serde(flatten)]
+    partition: Partition,
+}
+
+pub(super) fn run(args: &Args) -> Outcome {
+    let client = &mut args.common.client();
+    let survey = Survey::take(client)?;
+    if survey.controller.is_none() {
+        note("the broker that answers knows no controller: this list may be outdated");
+    }
+    let rows = states(client, &survey)?.into_iter().zip(survey.partitions);
+    let rows = rows.map(|(state, partition)| Row { state, partition });
+    let mut partitions: Vec<Row> = rows.filter(|row| args.all || row.state != State::Ok).collect();
+    partitions.sort_by_key(|row| row.state);
+    let verdict = Verdict::fine_if(partitions.iter().all(|row| row.state == State::Ok));
+    args.common.print(&Listing { partitions });
+    Ok(verdict)
+}
+
+impl fmt::Display for Listing {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.partitions.is_empty() {
+            return writeln!(f, "no partition is in trouble");
+        }
+        let rows = self.partitions.iter().map(|Row { state, partition: it }| {
+            let [replicas, isr, eligible, offline] =
+                [&it.replicas, &it.isr, &it.eligible, &it.offline].map(|brokers| ids(brokers));
+            [it.name(), state.name().to_owned(), or_dash(it.leader), replicas, isr, eligible, offline]
+        });
+        table(f, ["PARTITION", "STATE", "LEADER", "REPLICAS", "IN-SYNC", "ELIGIBLE", "OFFLINE"], rows)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn replicas_that_are_being_added_do_not_count_as_missing() {
+        let state = |isr: &[i32], adding: &[i32]| {
+            let (isr, adding, leader) = (isr.to_vec(), adding.to_vec(), isr.first().copied());
+            State::of(&Partition { replicas: vec![1, 2, 3], isr, adding, leader, ..Partition::default() }, 2)
+        };
+        assert_eq!(state(&[1, 2, 3], &[]), State::Ok);
+        assert_eq!(state(&[1], &[2, 3]), State::Ok);
+        assert_eq!(state(&[1, 2], &[]), State::UnderReplicated);
+        assert_eq!(state(&[1], &[3]), State::UnderMinIsr);
+        assert_eq!(state(&[], &[]), State::NoLeader);
+    }
+}

@@ -1,0 +1,198 @@
+//! Reads the state of a cluster through Kafka's admin APIs, for the subcommands that show it.
+//!
+//! *Invariants*: brokers and partitions come from the metadata of the broker that answers, so they can be read without
+//! a controller. They may then be outdated.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
+use kafka_protocol::messages::describe_topic_partitions_request::Cursor;
+use kafka_protocol::messages::{
+    BrokerId, DescribeClusterRequest, DescribeConfigsRequest, DescribeLogDirsRequest, DescribeQuorumRequest,
+    DescribeTopicPartitionsRequest, ListPartitionReassignmentsRequest, TopicName,
+};
+use metadata::controller::CLUSTER_METADATA;
+use serde::Serialize;
+
+use super::client::{Client, check, text};
+use super::operator::{Failure, note};
+
+const TOPIC_RESOURCE: i8 = 2;
+/// Number of topics whose configs one request asks for.
+const TOPICS_PER_REQUEST: usize = 500;
+
+pub(super) struct Survey {
+    pub(super) cluster_id: String,
+    pub(super) controller: Option<i32>,
+    /// By id.
+    pub(super) brokers: Vec<Broker>,
+    /// By topic and index.
+    pub(super) partitions: Vec<Partition>,
+}
+
+#[derive(Clone, Serialize)]
+pub(super) struct Broker {
+    pub(super) id: i32,
+    pub(super) address: String,
+    pub(super) rack: Option<String>,
+    pub(super) fenced: bool,
+}
+
+#[derive(Clone, Default, Serialize)]
+pub(super) struct Partition {
+    pub(super) topic: String,
+    pub(super) partition: i32,
+    pub(super) leader: Option<i32>,
+    pub(super) replicas: Vec<i32>,
+    pub(super) isr: Vec<i32>,
+    pub(super) eligible: Vec<i32>,
+    /// Replicas on fenced brokers, and those whose logs have failed.
+    pub(super) offline: Vec<i32>,
+    pub(super) adding: Vec<i32>,
+    pub(super) removing: Vec<i32>,
+}
+
+impl Partition {
+    pub(super) fn name(&self) -> String {
+        format!("{}-{}", self.topic, self.partition)
+    }
+}
+
+/// What one broker stores.
+#[derive(Default)]
+pub(super) struct Stored {
+    /// The size of each replica, by the name of its partition.
+    pub(super) replicas: BTreeMap<String, u64>,
+    pub(super) free_bytes: Option<u64>,
+    pub(super) failed_directories: Vec<String>,
+}
+
+impl Survey {
+    pub(super) fn take(client: &mut Client) -> Result<Survey, Failure> {
+        let cluster = client.call(&DescribeClusterRequest::default().with_include_fenced_brokers(true))?;
+        check("cannot describe the cluster", cluster.error_code, cluster.error_message.as_ref())?;
+        let brokers = cluster.brokers.iter().map(|broker| {
+            let host = broker.host.as_str();
+            let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
+            let rack = broker.rack.as_ref().map(|rack| rack.to_string());
+            Broker {
+                id: broker.broker_id.0,
+                address: format!("{host}:{}", broker.port),
+                rack,
+                fenced: broker.is_fenced,
+            }
+        });
+        Ok(Survey {
+            cluster_id: cluster.cluster_id.to_string(),
+            controller: known(cluster.controller_id),
+            brokers: brokers.collect(),
+            partitions: partitions(client)?,
+        })
+    }
+
+    /// Asks the live brokers among `wanted` what they store, all at once. One that does not answer is left out.
+    pub(super) fn stored(&self, client: &Client, wanted: impl Fn(i32) -> bool) -> BTreeMap<i32, Stored> {
+        std::thread::scope(|scope| {
+            let asked = self.brokers.iter().filter(|broker| !broker.fenced && wanted(broker.id));
+            let asked: Vec<_> = asked.map(|it| (it.id, scope.spawn(|| stored(&mut client.to(&it.address))))).collect();
+            let answers = asked.into_iter().filter_map(|(id, thread)| {
+                let answer = thread.join().ok()?.inspect_err(|failure| note(format_args!("broker {id}: {failure}")));
+                Some((id, answer.ok()?))
+            });
+            answers.collect()
+        })
+    }
+
+    /// The voters of the metadata group. Only a controller can name them.
+    pub(super) fn voters(&self, client: &mut Client) -> Result<Option<Vec<i32>>, Failure> {
+        if self.controller.is_none() {
+            return Ok(None);
+        }
+        let topic = TopicData::default()
+            .with_topic_name(TopicName(text(CLUSTER_METADATA)))
+            .with_partitions(vec![PartitionData::default()]);
+        let quorum = client.call(&DescribeQuorumRequest::default().with_topics(vec![topic]))?;
+        check("cannot describe the voters", quorum.error_code, quorum.error_message.as_ref())?;
+        let voters = quorum.topics.iter().flat_map(|topic| &topic.partitions).flat_map(|it| &it.current_voters);
+        Ok(Some(voters.map(|voter| voter.replica_id.0).collect()))
+    }
+}
+
+fn known(broker: BrokerId) -> Option<i32> {
+    (broker.0 >= 0).then_some(broker.0)
+}
+
+fn plain(brokers: &[BrokerId]) -> Vec<i32> {
+    brokers.iter().map(|broker| broker.0).collect()
+}
+
+fn partitions(client: &mut Client) -> Result<Vec<Partition>, Failure> {
+    let (mut all, mut cursor) = (BTreeMap::new(), None);
+    loop {
+        let page = client.call(&DescribeTopicPartitionsRequest::default().with_cursor(cursor))?;
+        for (topic, it) in page.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it))) {
+            let topic = topic.name.as_ref().map(|name| name.to_string()).unwrap_or_default();
+            let partition = Partition {
+                topic: topic.clone(),
+                partition: it.partition_index,
+                leader: known(it.leader_id),
+                replicas: plain(&it.replica_nodes),
+                isr: plain(&it.isr_nodes),
+                eligible: plain(it.eligible_leader_replicas.as_deref().unwrap_or_default()),
+                offline: plain(&it.offline_replicas),
+                ..Partition::default()
+            };
+            all.insert((topic, it.partition_index), partition);
+        }
+        let Some(next) = page.next_cursor else { break };
+        cursor = Some(Cursor::default().with_topic_name(next.topic_name).with_partition_index(next.partition_index));
+    }
+    let moving = client.call(&ListPartitionReassignmentsRequest::default().with_topics(None))?;
+    check("cannot list the reassignments", moving.error_code, moving.error_message.as_ref())?;
+    for (topic, it) in moving.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it))) {
+        if let Some(partition) = all.get_mut(&(topic.name.to_string(), it.partition_index)) {
+            partition.replicas = plain(&it.replicas);
+            (partition.adding, partition.removing) = (plain(&it.adding_replicas), plain(&it.removing_replicas));
+        }
+    }
+    Ok(all.into_values().collect())
+}
+
+fn stored(client: &mut Client) -> Result<Stored, Failure> {
+    let mut stored = Stored::default();
+    for directory in client.call(&DescribeLogDirsRequest::default().with_topics(None))?.results {
+        if directory.error_code != 0 {
+            stored.failed_directories.push(directory.log_dir.to_string());
+        }
+        if let Ok(free_bytes) = u64::try_from(directory.usable_bytes) {
+            *stored.free_bytes.get_or_insert(0) += free_bytes;
+        }
+        for topic in &directory.topics {
+            for it in topic.partitions.iter().filter(|it| !it.is_future_key) {
+                let name = format!("{}-{}", topic.name.as_str(), it.partition_index);
+                stored.replicas.insert(name, u64::try_from(it.partition_size).unwrap_or(0));
+            }
+        }
+    }
+    Ok(stored)
+}
+
+/// `min.insync.replicas` of these topics. A topic that was deleted meanwhile is left out.
+pub(super) fn minimums(client: &mut Client, topics: BTreeSet<&str>) -> Result<BTreeMap<String, usize>, Failure> {
+    let resource = |topic: &&str| {
+        DescribeConfigsResource::default()
+            .with_resource_type(TOPIC_RESOURCE)
+            .with_resource_name(text(topic))
+            .with_configuration_keys(Some(vec![text("min.insync.replicas")]))
+    };
+    let mut minimums = BTreeMap::new();
+    for topics in Vec::from_iter(topics).chunks(TOPICS_PER_REQUEST) {
+        let request = DescribeConfigsRequest::default().with_resources(topics.iter().map(resource).collect());
+        for result in client.call(&request)?.results {
+            let minimum = result.configs.first().and_then(|config| config.value.as_ref()?.parse().ok());
+            minimums.extend(minimum.map(|minimum| (result.resource_name.to_string(), minimum)));
+        }
+    }
+    Ok(minimums)
+}

@@ -1,0 +1,100 @@
+//! Runs the commands of a page of the docs as they are written there.
+//!
+//! A procedure is a block of `sh` under a heading. Bash runs it, and stops at the first command that fails. It finds
+//! `chronik-server`, which is the server under test, and Kafka's tools by the names of their scripts. `$BROKERS` has the
+//! brokers' addresses.
+
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use super::broker::{server, without_test_variables};
+use super::clients::{Output, run};
+use super::temporary_folder;
+
+const LIMIT: Duration = Duration::from_secs(180);
+
+/// Kafka's scripts, and the classes that they run.
+const KAFKA_TOOLS: [(&str, &str); 6] = [
+    ("kafka-configs.sh", "kafka.admin.ConfigCommand"),
+    ("kafka-features.sh", "FeatureCommand"),
+    ("kafka-leader-election.sh", "LeaderElectionCommand"),
+    ("kafka-metadata-quorum.sh", "MetadataQuorumCommand"),
+    ("kafka-reassign-partitions.sh", "reassign.ReassignPartitionsCommand"),
+    ("kafka-topics.sh", "TopicCommand"),
+];
+
+pub(crate) struct Page {
+    name: String,
+    text: String,
+    variables: Vec<(String, String)>,
+    /// The working directory of all procedures.
+    folder: tempfile::TempDir,
+}
+
+impl Page {
+    /// `name` is a file in `docs/`.
+    pub(crate) fn open(name: &str, brokers: &str) -> Page {
+        let text = std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("docs").join(name));
+        let (text, folder) = (text.expect("the page exists"), temporary_folder("page-"));
+        Page { name: name.to_owned(), text, variables: Vec::new(), folder }.with("BROKERS", brokers)
+    }
+
+    /// Sets a shell variable that the page uses.
+    pub(crate) fn with(mut self, variable: &str, value: impl ToString) -> Page {
+        self.variables.push((variable.to_owned(), value.to_string()));
+        self
+    }
+
+    /// Runs the first block under a heading, and returns its standard output. Panics if it fails.
+    pub(crate) fn run(&self, heading: &str) -> String {
+        let Output { status, stdout, stderr } = self.try_run(heading, 0);
+        assert!(status.success(), "{}, {heading:?} ended with {status}\n{stdout}\n{stderr}", self.name);
+        stdout
+    }
+
+    /// Runs one of the blocks under a heading; the first has index 0.
+    pub(crate) fn try_run(&self, heading: &str, index: usize) -> Output {
+        let block = self.blocks(heading).into_iter().nth(index);
+        self.shell(&block.unwrap_or_else(|| panic!("{} has no block {index} under {heading:?}", self.name)))
+    }
+
+    /// Runs commands of the test's own, in the same setting.
+    pub(crate) fn shell(&self, commands: &str) -> Output {
+        let mut script = function("chronik-server", &Command::new(server()));
+        for (name, class) in KAFKA_TOOLS.iter().filter(|(name, _)| commands.contains(name)) {
+            script += &function(name, &super::clients::kafka_tool(class, ""));
+        }
+        let mut bash = without_test_variables(Command::new("bash"));
+        bash.args(["-euo", "pipefail", "-c", &(script + commands)]).envs(self.variables.iter().cloned());
+        run(bash.current_dir(self.folder.path()), &[], LIMIT)
+    }
+
+    /// Runs `chronik-server ARGUMENTS --json` against the brokers, and parses what it prints.
+    pub(crate) fn json(&self, arguments: &str) -> serde_json::Value {
+        let Output { stdout, stderr, .. } = self.shell(&format!("chronik-server {arguments} -b $BROKERS --json"));
+        serde_json::from_str(&stdout).unwrap_or_else(|error| panic!("{arguments}: {error}\n{stdout}\n{stderr}"))
+    }
+
+    /// The blocks of `sh` between a heading and the next one.
+    fn blocks(&self, heading: &str) -> Vec<String> {
+        let (mut blocks, mut is_wanted, mut lines) = (Vec::new(), false, self.text.lines());
+        while let Some(line) = lines.next() {
+            if let Some(language) = line.trim_start().strip_prefix("```") {
+                let block: Vec<&str> = lines.by_ref().take_while(|line| line.trim() != "```").collect();
+                blocks.extend((is_wanted && language == "sh").then(|| block.join("\n")));
+            } else if line.starts_with('#') {
+                is_wanted = line.trim_start_matches('#').trim() == heading;
+            }
+        }
+        blocks
+    }
+}
+
+/// A shell function that runs `command` with further arguments.
+fn function(name: &str, command: &Command) -> String {
+    let words = [command.get_program()].into_iter().chain(command.get_args());
+    let quoted: Vec<String> =
+        words.map(|word| format!("'{}'", word.to_string_lossy().replace('\'', r"'\''"))).collect();
+    format!("{name}() {{ command {} \"$@\"; }}\n", quoted.join(" "))
+}
