@@ -14,7 +14,7 @@ fn main() -> ExitCode {
             runtime::block_stop_signals();
             chronik::server::run(*config)
         }
-        Ok(Action::Print(_)) => ExitCode::FAILURE,
+        Ok(Action::Print(_) | Action::Operate(_)) => ExitCode::FAILURE,
         Err(error) => {
             eprintln!("broken-server: {error}");
             ExitCode::FAILURE
