@@ -5,6 +5,7 @@
 //! wire structs are not used below this module. A request's lengths are checked against its size before it is decoded.
 //! *Not here*: sockets, order of responses (`connection`), partitions (`shard`).
 
+mod add_raft_voter;
 mod alter_configs;
 mod api_versions;
 mod authorized_operations;
@@ -36,17 +37,21 @@ mod list_config_resources;
 mod list_groups;
 mod list_offsets;
 mod list_partition_reassignments;
+mod members;
 mod metadata;
 mod offset_commit;
 mod offset_delete;
 mod offset_fetch;
 mod offset_for_leader_epoch;
 mod produce;
+mod remove_raft_voter;
 mod response;
 mod schemas;
 mod session;
 pub mod shape;
 mod sync_group;
+mod unregister_broker;
+mod update_features;
 
 use std::future::Future;
 use std::pin::Pin;
@@ -129,9 +134,13 @@ apis! {
         ListPartitionReassignments 0..=0 => list_partition_reassignments::run,
         OffsetDelete 0..=0 => offset_delete::run,
         DescribeQuorum 0..=2 => describe_quorum::run,
+        UpdateFeatures 0..=2 => update_features::run,
         DescribeCluster 0..=2 => describe_cluster::run,
+        UnregisterBroker 0..=0 => unregister_broker::run,
         ListConfigResources 0..=1 => list_config_resources::run,
         DescribeTopicPartitions 0..=0 => describe_topic_partitions::run,
+        AddRaftVoter 0..=0 => add_raft_voter::run,
+        RemoveRaftVoter 0..=0 => remove_raft_voter::run,
     }
 }
 

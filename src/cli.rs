@@ -110,6 +110,8 @@ fn arguments(setting: &'static Setting) -> Vec<Arg> {
             "pin" => "Does not pin executors to processors",
             "partition-metrics" => "Does not show metrics for each partition",
             "bootstrap" => "Does not create a cluster, but waits until the peers have created one",
+            "replace" => "Takes over an id only at the earlier broker's address, with an empty data directory",
+            "hold-upgrade" => "Lets the metadata level rise once all brokers support a higher one",
             name => unreachable!("--no-{name} has no help"),
         };
         return vec![on, flag(setting.off, off).overrides_with(setting.name)];

@@ -1,8 +1,8 @@
 //! DescribeQuorum (API 55).
 //!
 //! *Behaviour*: returns the leader of the metadata group, and how far each voter has flushed, as the leader sees it;
-//! any broker can be asked. The group appears under Kafka's name, `__cluster_metadata`, with one partition. Every
-//! broker with metadata is a voter, so there are no observers.
+//! any broker can be asked. The group appears under Kafka's name, `__cluster_metadata`, with one partition. The
+//! brokers without a vote are its observers.
 //! *Versions*: 0 to 2.
 
 use kafka_protocol::ResponseError;
@@ -57,12 +57,13 @@ fn unknown(topic: AskedTopic) -> TopicData {
 }
 
 fn describe(header: Header, quorum: &Quorum, image: &Image, now_ms: i64) -> DescribeQuorumResponse {
-    let voters = quorum.voters.iter().map(|voter| state(header, voter, now_ms));
+    let states = |members: &[QuorumVoter]| members.iter().map(|member| state(header, member, now_ms)).collect();
     let partition = PartitionData::default()
         .with_leader_id(wire(quorum.leader))
         .with_leader_epoch(i32::try_from(quorum.term).unwrap_or(i32::MAX))
         .with_high_watermark(end_offset(quorum.committed_index))
-        .with_current_voters(voters.collect());
+        .with_current_voters(states(&quorum.voters))
+        .with_observers(states(&quorum.learners));
     let topic = TopicData::default()
         .with_topic_name(TopicName(StrBytes::from_static_str(CLUSTER_METADATA)))
         .with_partitions(vec![partition]);

@@ -35,7 +35,7 @@
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;
 use metadata::controller::{
-    AlterConfigsError, CreatePartitionsError, CreateTopicError, DeleteTopicError, ElectLeaderError,
+    AlterConfigsError, CreatePartitionsError, CreateTopicError, DeleteTopicError, ElectLeaderError, MembersError,
 };
 use metadata::request::SubmitError;
 use storage::batch::{BatchError, ProducedError};
@@ -179,6 +179,20 @@ impl KafkaCode for ProducedError {
             }
             ProducedError::Transactional => ResponseError::InvalidTxnState,
             ProducedError::Timestamp { .. } | ProducedError::LogAppendTime => ResponseError::InvalidTimestamp,
+        };
+        error.code()
+    }
+}
+
+impl KafkaCode for MembersError {
+    fn code(&self) -> Code {
+        let error = match self {
+            MembersError::Later(_) | MembersError::IsController(_) => ResponseError::RequestTimedOut,
+            MembersError::Level(_) => ResponseError::UnsupportedVersion,
+            MembersError::Refused(_) => ResponseError::InvalidRequest,
+            MembersError::NoMember(_) => ResponseError::BrokerIdNotRegistered,
+            MembersError::NoVoter(_) => ResponseError::VoterNotFound,
+            MembersError::AlreadyVoter(_) => ResponseError::DuplicateVoter,
         };
         error.code()
     }

@@ -134,15 +134,28 @@ super::shape::requests! {
     ListPartitionReassignments { timeout_ms: Fixed(4), topics: Array { name: Text, partition_indexes: FixedArray(4) } }
     OffsetDelete { group_id: Text, topics: Array { name: Text, partitions: Array { partition_index: Fixed(4) } } }
     DescribeQuorum { topics: Array { topic_name: Text, partitions: Array { partition_index: Fixed(4) } } }
+    UpdateFeatures {
+        timeout_ms: Fixed(4),
+        feature_updates: Array {
+            feature: Text, max_version_level: Fixed(2), allow_downgrade 0..=0: Fixed(1), upgrade_type 1..=2: Fixed(1),
+        },
+        validate_only 1..=2: Fixed(1),
+    }
     DescribeCluster {
         include_cluster_authorized_operations: Fixed(1), endpoint_type 1..=2: Fixed(1),
         include_fenced_brokers 2..=2: Fixed(1),
     }
+    UnregisterBroker { broker_id: Fixed(4) }
     ListConfigResources { resource_types 1..=1: FixedArray(1) }
     DescribeTopicPartitions {
         topics: Array { name: Text }, response_partition_limit: Fixed(4),
         cursor: MaybeStruct { topic_name: Text, partition_index: Fixed(4) },
     }
+    AddRaftVoter {
+        cluster_id: Text, timeout_ms: Fixed(4), voter_id: Fixed(4), voter_directory_id: Fixed(16),
+        listeners: Array { name: Text, host: Text, port: Fixed(2) },
+    }
+    RemoveRaftVoter { cluster_id: Text, voter_id: Fixed(4), voter_directory_id: Fixed(16) }
 }
 
 super::error::responses! {
@@ -178,7 +191,11 @@ super::error::responses! {
     ListPartitionReassignmentsResponse: error_code;
     OffsetDeleteResponse: error_code, topics.partitions.error_code;
     DescribeQuorumResponse: error_code, topics.partitions.error_code;
+    UpdateFeaturesResponse: error_code, results.error_code;
     DescribeClusterResponse: error_code;
+    UnregisterBrokerResponse: error_code;
     ListConfigResourcesResponse: error_code;
     DescribeTopicPartitionsResponse: topics.error_code, topics.partitions.error_code;
+    AddRaftVoterResponse: error_code;
+    RemoveRaftVoterResponse: error_code;
 }

@@ -24,7 +24,7 @@ use cluster::quorum::Control;
 use futures_lite::future::or;
 use futures_util::future::join_all;
 use metadata::controller::BrokerRegistration;
-use metadata::image::{Endpoint, PeerAddress};
+use metadata::image::{Endpoint, Image, PeerAddress};
 use metadata::request as metadata_request;
 use metrics::State;
 use model::{BrokerId, ShardId};
@@ -103,14 +103,15 @@ async fn start(world: &World, setup: &Setup, mesh: &Mesh, control: &OnceCell<Rc<
         .listen(address, limits::LISTEN_BACKLOG)
         .map_err(|error| format!("cannot listen on {address}: {error} (--kafka-port, --bind-addr)"))?;
     let mut data_dir = open_data_dir(world, setup).await?;
-    let Group { node, control: forwarding, peer_listener } = group::form(world, setup, &mut data_dir).await?;
+    let me = registration(setup, data_dir.identity(), listener.local_address().port());
+    let Group { node, control: forwarding, peer_listener, initial_voters } =
+        group::form(world, setup, &mut data_dir, &me).await?;
     world.rt.spawn(exit_on_failure(node.clone(), world.rt.clone()));
     let identity = data_dir.identity().clone();
     setup.metrics.process.health.set_cluster_id(identity.cluster_id.clone().unwrap_or_default());
     if !node.caught_up().await {
-        return Err("the metadata node stopped while it caught up".into());
+        return Err(node.failed().await.to_string());
     }
-    let me = registration(setup, &identity, listener.local_address().port());
     let interval = Duration::from_millis(setup.config.broker.broker_heartbeat_interval_ms);
     let session =
         Session::begin(&world.rt, node.clone(), forwarding.clone(), me, interval, setup.metrics.clone()).await?;
@@ -124,7 +125,9 @@ async fn start(world: &World, setup: &Setup, mesh: &Mesh, control: &OnceCell<Rc<
     let blocked = BlockedShards::watch(&world.rt, &node, mesh, setup.shards);
     world.rt.spawn(memory::report(world.rt.clone(), mesh.clone(), setup.shards, blocked.clone()));
     if let Some(session) = &session {
-        let defaults = setup.config.replication_defaults(image.voters().len());
+        // The defaults rise as the cluster grows to three brokers.
+        let config = setup.config.clone();
+        let defaults = move |image: &Image| config.replication_defaults(initial_voters.max(image.brokers().len()));
         world.rt.spawn(session.clone().keep(defaults, blocked.clone()));
         session.unfenced().await;
     }

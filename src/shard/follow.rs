@@ -154,6 +154,7 @@ async fn dial(followers: &Followers, stream: &StreamToLeader) -> Result<Connecti
             window_bytes: Some(followers.window_bytes(&image)),
         },
         supports: Supported::OURS,
+        introduction: None,
     };
     let frame_bytes_max = limits::REPLICA_FRAME_BYTES + followers.cx.config.broker.socket_request_max_bytes;
     let dialed =

@@ -8,6 +8,7 @@ mod cuts;
 mod defaults;
 mod incidents;
 mod majority;
+mod members;
 mod metadata;
 mod metrics;
 mod outages;

@@ -23,6 +23,7 @@ fn fuzz_a_hello_and_its_answer_are_read_or_refused() {
         to: BrokerId(2),
         purpose,
         supports: Supported::OURS,
+        introduction: None,
     };
     let replication = Purpose::Replication { from_shard: 1, to_shard: 2, window_bytes: Some(1 << 20) };
     let welcome = Welcome {
@@ -36,7 +37,7 @@ fn fuzz_a_hello_and_its_answer_are_read_or_refused() {
         hello(Purpose::Raft).to_bytes(),
         hello(replication).to_bytes(),
         HelloReply::Welcome(welcome).to_bytes(),
-        HelloReply::Refused { reason: "a sentence".into() }.to_bytes(),
+        HelloReply::Refused("a sentence".to_owned().into()).to_bytes(),
     ];
     crate::run(&samples, |input| {
         let _refused = Hello::from_bytes(input);

@@ -192,6 +192,10 @@ fn add_for_tools(samples: &mut Samples) {
         let resource = alter_configs_request::AlterConfigsResource::default().with_configs(vec![config; 3]);
         AlterConfigsRequest::default().with_resources(vec![resource; 2])
     });
+    samples.add(|_| UnregisterBrokerRequest::default());
+    samples.add(|_| RemoveRaftVoterRequest::default());
+    samples.add(|_| AddRaftVoterRequest::default().with_listeners(vec![Default::default(); 2]));
+    samples.add(|_| UpdateFeaturesRequest::default().with_feature_updates(vec![Default::default(); 2]));
     samples.add(|_| {
         let wanted = DescribableLogDirTopic::default().with_topic(topic()).with_partitions(vec![1, 2]);
         DescribeLogDirsRequest::default().with_topics(Some(vec![wanted; 2]))

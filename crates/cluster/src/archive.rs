@@ -218,11 +218,11 @@ mod tests {
     use raft::eraftpb::ConfState;
 
     use super::*;
-    use crate::node::initial_voter;
+    use metadata::image::Member;
     use model::BrokerId;
 
     fn held(cluster_id: &str, index: u64) -> SnapshotImage {
-        let image = Image::empty(cluster_id, [initial_voter(BrokerId(1), None)]).skip(index);
+        let image = Image::empty(cluster_id, [Member::initial(BrokerId(1), None)]).skip(index);
         SnapshotImage { index, term: 3, conf_state: ConfState::from((vec![2], vec![])), image: image.to_bytes().into() }
     }
 

@@ -24,8 +24,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use metadata::controller::Rules;
-use metadata::image::{Image, Voter};
+use metadata::controller::{Build, Rules};
+use metadata::image::{Image, Member};
 use metadata::request::{CreateTopics, Reply, Request, SubmitError};
 use metrics::MetadataMetrics;
 use model::{BrokerId, Monotonic, TopicId};
@@ -40,6 +40,7 @@ use super::raft_log::open::{self, Opened};
 use super::raft_log::tail::SnapshotImage;
 use super::raft_log::{Identity, OpenError};
 use crate::limits;
+use crate::peer::supported::Supported;
 
 mod decide;
 mod logger;
@@ -48,12 +49,12 @@ mod report;
 mod stats;
 mod write;
 
-pub(crate) use machine::DialedVoter;
+pub(crate) use machine::DialedMember;
 
 use machine::{Machine, Output};
 use stats::Stats;
 
-/// Time between two ticks of raft's clock. A group of one voter has no ticks.
+/// Time between two ticks of raft's clock. A group of one member has no ticks.
 pub(crate) const TICK: Duration = Duration::from_millis(100);
 /// Maximum number of messages queued for peers. When the queue is full, raft is told that the peer is unreachable.
 const OUTBOX_MESSAGES_MAX: usize = 4096;
@@ -63,7 +64,9 @@ pub struct NodeOptions {
     pub identity: Identity,
     /// The voters, including this node, with which to bootstrap an empty directory. If `None`, the directory must
     /// already contain raft state.
-    pub initial_voters: Option<Vec<Voter>>,
+    pub initial_voters: Option<Vec<Member>>,
+    /// See [`Build::holds_upgrade`].
+    pub holds_upgrade: bool,
     pub rules: Rules,
     /// A snapshot is due when the log has grown by this many bytes since the last one. This also limits the bytes of
     /// applied entries that stay in memory; more are kept only for slow followers.
@@ -76,22 +79,17 @@ pub struct NodeOptions {
 impl NodeOptions {
     /// Options for a group in which this node is the only voter.
     pub fn standalone(identity: Identity, rules: Rules) -> NodeOptions {
-        let voter = initial_voter(identity.node_id, Some(identity.directory_id));
+        let voter = Member::initial(identity.node_id, Some(identity.directory_id));
         NodeOptions {
             identity,
             initial_voters: Some(vec![voter]),
+            holds_upgrade: false,
             rules,
             snapshot_bytes: 64 << 20,
             snapshot_entries: 100_000,
             metrics: Arc::default(),
         }
     }
-}
-
-/// Builds a broker's voter entry for the initial configuration. `directory_id` is `None` if it is not known yet.
-pub fn initial_voter(node_id: BrokerId, directory_id: Option<uuid::Uuid>) -> Voter {
-    let raft_id = u64::from(node_id.0.unsigned_abs()) + 1;
-    Voter { raft_id, node_id, directory_id }
 }
 
 /// Why a node has failed. The process must exit.
@@ -103,6 +101,9 @@ pub enum NodeFailure {
     /// A committed entry cannot be applied, or the leader lacks it.
     #[error("metadata log: {0}")]
     Apply(String),
+    /// The cluster has removed this member. The text is another member's.
+    #[error("{0}")]
+    Removed(String),
 }
 
 pub struct Node {
@@ -130,16 +131,16 @@ pub struct Node {
 
 impl Node {
     /// Opens the node's state in `dir` (an absolute path) and starts its tasks on this executor. If the node is the
-    /// only voter, it leads and has caught up when this returns; otherwise await [`Node::caught_up`] before you rely on
+    /// only member, it leads and has caught up when this returns; otherwise await [`Node::caught_up`] before you rely on
     /// the image.
     ///
     /// # Errors
     /// See [`OpenError`]: the state is missing, corrupt, inconsistent or another broker's. The node never repairs it.
     /// A shortage of disk space, file descriptors or memory is not an error: this function waits until it is over.
     pub async fn open(rt: Rt, disk: Disk, dir: &Path, options: NodeOptions) -> Result<Rc<Node>, OpenError> {
-        let Opened { wal, tail, image, voter } = open_despite_shortage(&rt, &disk, dir, &options).await?;
+        let Opened { wal, tail, image, member } = open_despite_shortage(&rt, &disk, dir, &options).await?;
         let seed = rt.random_u64();
-        let machine = Machine::new(voter, options.rules, image, tail, seed, options.snapshot_bytes)
+        let machine = Machine::new(member, &options, image, tail, seed)
             .map_err(|error| OpenError::Inconsistent { dir: dir.to_owned(), reason: error.to_string() })?;
         let is_alone = machine.is_alone();
         let stats = Stats::new(options.metrics.clone());
@@ -164,11 +165,10 @@ impl Node {
         });
         rt.spawn(node.clone().drive());
         rt.spawn(write::Writer::new(node.clone(), wal, dir, &options).run());
+        rt.spawn(node.clone().tick());
         if is_alone {
-            // The only voter leads after its first flush. If that fails, `failed` returns the error.
+            // The only member leads after its first flush. If that fails, `failed` returns the error.
             node.caught_up().await;
-        } else {
-            rt.spawn(node.clone().tick());
         }
         Ok(node)
     }
@@ -180,7 +180,12 @@ impl Node {
 
     /// This node's id in raft.
     pub fn raft_id(&self) -> u64 {
-        self.machine.borrow().voter().raft_id
+        self.machine.borrow().member().raft_id
+    }
+
+    /// Whether this node is the only member of its group, now and in all entries of its log.
+    pub fn is_alone(&self) -> bool {
+        self.machine.borrow().is_alone()
     }
 
     pub(crate) fn is_controller(&self) -> bool {
@@ -198,9 +203,9 @@ impl Node {
             return Err(SubmitError::Stopping);
         }
         let ids = self.fresh_ids(&request);
-        let ticket = self.machine.borrow_mut().submit(&request, &ids, self.rt.now())?;
+        let ticket = self.machine.borrow_mut().submit(&request, &ids, self.rt.now());
         self.work.beat();
-        ticket.await.unwrap_or(Err(SubmitError::Stopping))
+        ticket?.await.unwrap_or(Err(SubmitError::Stopping))
     }
 
     /// Whether the raft log has waited for the disk for at least `time`.
@@ -219,7 +224,7 @@ impl Node {
     /// Transfers leadership to another voter, if this node is the leader and another voter is available. Call this when
     /// this node's disk does not work.
     pub fn transfer_leadership(&self) {
-        self.machine.borrow_mut().transfer_leadership(self.rt.now());
+        self.machine.borrow_mut().transfer_leadership("this broker's disk does not work", self.rt.now());
         self.work.beat();
     }
 
@@ -294,14 +299,14 @@ impl Node {
         self.work.beat();
     }
 
-    /// Captures a voter's current state. Call this before dialing, and pass the result to [`Node::refused`] if the
+    /// Captures a member's current state. Call this before dialing, and pass the result to [`Node::refused`] if the
     /// connection is refused.
-    pub(crate) fn voter_to_dial(&self, raft_id: u64) -> DialedVoter {
-        self.machine.borrow().voter_to_dial(raft_id, self.rt.now())
+    pub(crate) fn member_to_dial(&self, raft_id: u64) -> DialedMember {
+        self.machine.borrow().member_to_dial(raft_id, self.rt.now())
     }
 
-    /// Reports that a voter's port refused a connection, which means that the dialed incarnation has exited.
-    pub fn refused(&self, dialed: &DialedVoter) {
+    /// Reports that a member's port refused a connection, which means that the dialed incarnation has exited.
+    pub fn refused(&self, dialed: &DialedMember) {
         self.machine.borrow_mut().on_refused(dialed, self.rt.now());
         self.work.beat();
     }
@@ -311,9 +316,9 @@ impl Node {
     ///
     /// # Errors
     /// The broker's build does not support the current level. The error is a message to send to that broker.
-    pub(crate) fn check_level(&self, broker: BrokerId, level: u32) -> Result<(), String> {
-        let mut machine = self.machine.borrow_mut();
-        machine.on_level(broker, level);
+    pub(crate) fn check_level(&self, broker: BrokerId, supports: &Supported) -> Result<(), String> {
+        let (mut machine, level) = (self.machine.borrow_mut(), supports.metadata_level);
+        machine.on_build(broker, Build { level, holds_upgrade: supports.holds_upgrade });
         match machine.image().level() {
             needed if level < needed => Err(format!(
                 "the metadata is at level {needed}, broker {}'s build supports {level}: upgrade it",
@@ -415,6 +420,7 @@ impl Node {
     }
 
     async fn tick(self: Rc<Node>) {
+        self.state_changed.until(|| (self.stopping.get() || !self.is_alone()).then_some(())).await;
         while !self.stopping.get() {
             self.rt.sleep(TICK).await;
             self.machine.borrow_mut().on_tick(self.rt.now());
@@ -428,7 +434,7 @@ impl Node {
     }
 
     /// Stops the node because of an error that it cannot recover from.
-    fn fail(&self, failure: NodeFailure) {
+    pub(crate) fn fail(&self, failure: NodeFailure) {
         tracing::error!(%failure, "the metadata node failed");
         self.failure.borrow_mut().get_or_insert(failure);
         self.stopping.set(true);
@@ -466,9 +472,8 @@ impl Node {
 
 /// Opens the raft log. Retries during a shortage of disk space or another resource.
 async fn open_despite_shortage(rt: &Rt, disk: &Disk, dir: &Path, options: &NodeOptions) -> Result<Opened, OpenError> {
-    let is_shortage = |error: &OpenError| matches!(error, OpenError::Disk(error) if error.is_shortage());
     let open = async || open::open(disk, dir, &options.identity, options.initial_voters.as_deref()).await;
-    shortage::wait_out(rt, "waiting to open the metadata", is_shortage, open).await
+    shortage::wait_out(rt, "waiting to open the metadata", OpenError::is_shortage, open).await
 }
 
 #[cfg(test)]

@@ -76,6 +76,11 @@ pub enum OpenError {
 }
 
 impl OpenError {
+    /// Whether disk space or another resource has run out, which may pass.
+    pub fn is_shortage(&self) -> bool {
+        matches!(self, OpenError::Disk(error) if error.is_shortage())
+    }
+
     fn corrupt(path: &Path, position: u64, reason: impl Into<String>) -> OpenError {
         OpenError::Corrupt { path: path.to_owned(), position, reason: reason.into() }
     }

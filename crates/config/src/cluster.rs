@@ -23,10 +23,14 @@ pub enum Mode {
 pub struct ClusterConfig {
     /// The address of the listener for the other brokers.
     pub raft_bind: SocketAddr,
-    /// The other voters of the metadata group, by id.
+    /// Other brokers, by id.
     pub peers: Vec<Peer>,
     /// Whether to bootstrap a cluster with the peers if none exists yet.
     pub bootstrap: bool,
+    /// The only cluster that this broker may belong to.
+    pub cluster_id: Option<String>,
+    /// Whether the operator allows this broker to take over its id.
+    pub replace: bool,
     /// Object storage for snapshots of the metadata.
     pub metadata_archive: Option<Url>,
 }
@@ -41,7 +45,7 @@ pub struct Peer {
 }
 
 impl ClusterConfig {
-    /// Number of voters in the cluster's initial configuration.
+    /// Number of voters of a cluster that this broker creates.
     pub(crate) fn voter_count(&self) -> usize {
         self.peers.len() + 1
     }
@@ -61,15 +65,14 @@ pub(super) fn resolve(given: &ProcessSettings, mode: Mode) -> Result<Option<Clus
         (Mode::Standalone, Some(_)) => conflict("raft-addr", only),
         (Mode::Standalone, None) if given.peers.is_some() => conflict("peers", only),
         (Mode::Standalone, None) if given.bootstrap => conflict("bootstrap", only),
+        (Mode::Standalone, None) if given.cluster_id.is_some() => conflict("cluster-id", only),
+        (Mode::Standalone, None) if given.replace => conflict("replace", only),
         (Mode::Standalone, None) if given.metadata_archive.is_some() => conflict("metadata-archive", only),
         (Mode::Standalone, None) => Ok(None),
         (Mode::Cluster, None) => conflict("raft-addr", "a broker of a cluster needs it, for the others to reach it"),
         (Mode::Cluster, Some(raft_addr)) => {
-            let peers = parse_peers(given.peers.as_deref().unwrap_or_default()).expect("checked by its kind");
-            if peers.iter().any(|peer| peer.id.0 == given.node_id) {
-                let why = format!("{} is this broker itself; give the others only", given.node_id);
-                return Err(Conflict { name: "peers", why });
-            }
+            let mut peers = parse_peers(given.peers.as_deref().unwrap_or_default()).expect("checked by its kind");
+            peers.retain(|peer| peer.id.0 != given.node_id);
             if peers.is_empty() && !given.bootstrap {
                 return conflict("peers", "give the brokers whose cluster this one shall join, or --bootstrap");
             }
@@ -82,9 +85,15 @@ pub(super) fn resolve(given: &ProcessSettings, mode: Mode) -> Result<Option<Clus
             }
             let archive = given.metadata_archive.as_deref();
             let metadata_archive = archive.map(|url| parse_archive(url).expect("checked by its kind"));
-            Ok(Some(ClusterConfig { raft_bind, peers, bootstrap: given.bootstrap, metadata_archive }))
+            let (bootstrap, cluster_id, replace) = (given.bootstrap, given.cluster_id.clone(), given.replace);
+            Ok(Some(ClusterConfig { raft_bind, peers, bootstrap, cluster_id, replace, metadata_archive }))
         }
     }
+}
+
+pub(super) fn check_id(text: &str) -> Result<(), String> {
+    let is_id = text.len() == 22 && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
+    if is_id { Ok(()) } else { Err("a cluster id has 22 letters, digits, `-` and `_`, as in meta.properties".into()) }
 }
 
 pub(super) fn check_archive(text: &str) -> Result<(), String> {
@@ -171,7 +180,8 @@ mod tests {
         assert_eq!((cluster.voter_count(), cluster.bootstrap), (3, false));
         assert_eq!(conflict(Mode::Cluster, |given| given.raft_addr = None).name, "raft-addr");
         assert_eq!(conflict(Mode::Cluster, |_| {}).name, "peers");
-        assert!(conflict(Mode::Cluster, |given| given.peers = Some("1@a:1".into())).why.contains("itself"));
+        let shared = given(|given| given.peers = Some("1@localhost:9192,2@localhost:9193,3@localhost:9194".into()));
+        assert_eq!(resolve(&shared, Mode::Cluster), Ok(Some(cluster)));
         let on_loopback = |given: &mut ProcessSettings| {
             (given.raft_addr, given.peers) = (Some("127.0.0.1:9192".into()), Some("2@kafka2:9192".into()));
         };

@@ -181,7 +181,7 @@ impl Config {
     /// This broker's replication defaults in a cluster that has this many voters, however many `--peers` names.
     pub fn replication_defaults(&self, voters: usize) -> ReplicationDefaults {
         let mut defaults = self.broker.replication_defaults();
-        if self.process.cluster.as_ref().is_none_or(|cluster| cluster.voter_count() >= voters) {
+        if self.process.cluster.as_ref().is_none_or(|cluster| cluster.voter_count() == voters) {
             return defaults;
         }
         let derived = ReplicationDefaults::of_cluster(voters);

@@ -50,11 +50,20 @@ settings! {
         /// In a cluster: address and port that the listener for the other brokers binds to. They are told the
         /// advertised host and this port.
         raft_addr: Option<String> = "raft-addr", Kind::Text(check_raft_addr), None;
-        /// In a cluster: the other brokers that vote on metadata, as `ID@HOST:PORT`, separated by commas.
+        /// In a cluster: brokers of it, as `ID@HOST:PORT`, separated by commas; this broker may be among them. To create
+        /// a cluster, name all its voters. To join one, any member is enough.
         peers: Option<String> = "peers", Kind::Text(cluster::check_peers), None;
         /// In a cluster: creates it together with the peers, if none of them has any data. Without this flag the broker
-        /// waits until its peers have created a cluster that includes it.
+        /// waits until one of its peers is in a cluster, and joins that.
         bootstrap: bool = "bootstrap", Kind::Bool, Some("false");
+        /// In a cluster: its id. The broker then joins only this cluster and never creates one, even with `bootstrap`.
+        cluster_id: Option<String> = "cluster-id", Kind::Text(cluster::check_id), None;
+        /// In a cluster: lets a broker without metadata take over its id although it has another address than the
+        /// earlier broker, or although its data directory has records.
+        replace: bool = "replace", Kind::Bool, Some("false");
+        /// Keeps the metadata level after an upgrade, so that the brokers can go back to the earlier build, until
+        /// `chronik-server finish-upgrade` raises it.
+        hold_upgrade: bool = "hold-upgrade", Kind::Bool, Some("false");
         /// In a cluster: object storage for snapshots of the metadata, `s3://BUCKET/PATH` or `file:///PATH`. The
         /// controller stores the newest snapshot there, and a broker that was offline loads it. Set
         /// `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY` and `AWS_REGION`, also `AWS_ENDPOINT` for other storage than
@@ -109,6 +118,8 @@ pub struct ProcessConfig {
     pub data_dir: PathBuf,
     /// `None` for a standalone broker.
     pub cluster: Option<ClusterConfig>,
+    /// Whether this broker keeps the metadata level from rising by itself.
+    pub hold_upgrade: bool,
     /// Number of executors for connections and partitions.
     pub shards: usize,
     pub placement: Placement,
@@ -200,6 +211,7 @@ pub(crate) fn resolve(
         admin_bind: SocketAddr::new(admin_addr, admin_port),
         data_dir: PathBuf::from(data_dir),
         cluster,
+        hold_upgrade: given.hold_upgrade,
         shards,
         placement: if pin { machine.topology.place(shards) } else { Placement::unpinned(shards) },
         spin_before_park: Duration::from_micros(given.spin_us),

@@ -12,8 +12,10 @@ use model::{BrokerId, Id};
 use prost::Message;
 
 mod check;
+mod members;
 
 pub(super) use check::{broker as check_broker, topic as check_topic};
+pub use members::{ChangeMember, MemberStep};
 
 /// The version of the format that this build writes, and the newest that it reads.
 pub(crate) const CHANGE_FORMAT: u32 = 1;
@@ -30,7 +32,7 @@ pub struct Change {
     #[prost(uint32, tag = "1")]
     pub format: u32,
     /// Always present in what [`Change::from_bytes`] returns.
-    #[prost(oneof = "Action", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 21")]
+    #[prost(oneof = "Action", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 21, 22, 23")]
     pub action: Option<Action>,
 }
 
@@ -75,6 +77,12 @@ pub enum Action {
     /// Records the replication defaults that a broker was started with.
     #[prost(message, tag = "21")]
     DeclareDefaults(DeclareDefaults),
+    /// Changes the metadata group by one member. It is the context of a membership entry of raft.
+    #[prost(message, tag = "22")]
+    ChangeMember(ChangeMember),
+    /// Forgets a broker that has no replicas, with its configs and defaults.
+    #[prost(int32, tag = "23")]
+    UnregisterBroker(i32),
 }
 
 /// A config's name and value; without a value, the config is removed and its default applies again.

@@ -26,6 +26,7 @@ mod hand_over;
 mod isr;
 mod liveness;
 mod lost;
+mod members;
 mod names;
 mod offline;
 mod offsets_topic;
@@ -35,13 +36,14 @@ mod reassign;
 mod refusals;
 mod succession;
 mod topics;
+mod upgrade;
 mod voters;
 
-pub(crate) use brokers::{AllocateProducerIdsError, IncarnationError, RegisterBrokerError};
+pub(crate) use brokers::{AllocateProducerIdsError, RegisterBrokerError};
 pub use brokers::{
     BrokerRegistration, ProducerIdBlock, allocate_producer_ids, fence_brokers, recompute_leaders, register_broker,
 };
-pub use brokers::{HeartbeatReply, heartbeat};
+pub use brokers::{HeartbeatReply, IncarnationError, heartbeat};
 pub use configs::alter_configs;
 pub use configs::{AlterConfigsError, ConfigAlteration, ConfigOperation, ConfigTarget, ConfigVerb};
 pub use defaults::declare_defaults;
@@ -52,6 +54,7 @@ pub use hand_over::hand_over;
 pub use isr::alter_isr;
 pub use liveness::Liveness;
 pub use lost::{report_lost_replicas, step_down};
+pub use members::{Applicant, Claim, MembersError, check_member, join, unregister_broker};
 pub use names::{CLUSTER_METADATA, CONSUMER_OFFSETS, is_internal_topic, topic_name_fault};
 pub use offline::{FailedLog, report_failed_logs};
 pub use offsets_topic::{OffsetsTopic, compact_offsets_topic, create_offsets_topic, keeps_offsets, offsets_topic};
@@ -61,8 +64,9 @@ pub use reassign::{ReassignError, Reassignment, advance_reassignments, reassign_
 pub use refusals::Refusals;
 pub use topics::{CreateTopicError, CreatedTopic, DeleteTopicError, DeletedTopic, ManualAssignment, TopicRef};
 pub use topics::{NewTopic, create_topics, delete_topics};
+pub use upgrade::{Build, raise_level, raise_level_if_due};
 pub(crate) use voters::BindVoterError;
-pub use voters::bind_voter;
+pub use voters::{bind_voter, promote_if_due, set_vote};
 
 /// Maximum number of partitions that one request may create (Kafka's `MAX_PARTITIONS_PER_BATCH`).
 pub(crate) const PARTITIONS_PER_REQUEST_MAX: usize = 10_000;

@@ -21,10 +21,13 @@ use uuid::Uuid;
 mod apply;
 mod defaults;
 mod delta;
+mod members;
 mod ordered_map;
 mod snapshot;
 
 pub use delta::Delta;
+pub use members::Member;
+use members::Members;
 pub(crate) use ordered_map::OrderedMap;
 pub use snapshot::ImageError;
 
@@ -147,23 +150,12 @@ impl Broker {
     }
 }
 
-/// A member of the metadata group: a broker with a specific data directory (KIP-853).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Voter {
-    /// The voter's id in raft; never 0, and never reused for another voter.
-    pub raft_id: u64,
-    pub node_id: BrokerId,
-    /// The id of the voter's data directory; `None` until the voter first connects. Its messages are ignored until
-    /// then.
-    pub directory_id: Option<Uuid>,
-}
-
 #[derive(Clone, Debug, PartialEq)]
 pub struct Image {
     version: u64,
     cluster_id: Arc<str>,
     controller: Option<BrokerId>,
-    voters: Arc<BTreeMap<u64, Voter>>,
+    members: Arc<Members>,
     brokers: Arc<BTreeMap<BrokerId, Arc<Broker>>>,
     topics: OrderedMap<TopicId, Arc<Topic>>,
     names: OrderedMap<TopicName, TopicId>,
@@ -180,12 +172,12 @@ pub struct Image {
 
 impl Image {
     /// The state before the first entry, for a cluster with these voters.
-    pub fn empty(cluster_id: &str, voters: impl IntoIterator<Item = Voter>) -> Image {
+    pub fn empty(cluster_id: &str, voters: impl IntoIterator<Item = Member>) -> Image {
         Image {
             version: 0,
             cluster_id: cluster_id.into(),
             controller: None,
-            voters: Arc::new(voters.into_iter().map(|voter| (voter.raft_id, voter)).collect()),
+            members: Arc::new(Members::initial(voters)),
             brokers: Arc::default(),
             topics: OrderedMap::default(),
             names: OrderedMap::default(),
@@ -217,16 +209,6 @@ impl Image {
     #[must_use]
     pub fn with_controller(&self, controller: Option<BrokerId>) -> Image {
         Image { controller, ..self.clone() }
-    }
-
-    /// The metadata group's members, by raft id.
-    pub fn voters(&self) -> &BTreeMap<u64, Voter> {
-        &self.voters
-    }
-
-    /// The voter entry of a broker, if it is a voter.
-    pub fn voter(&self, node: BrokerId) -> Option<&Voter> {
-        self.voters.values().find(|voter| voter.node_id == node)
     }
 
     /// The registered brokers, by id.

@@ -11,11 +11,13 @@ use model::{BrokerEpoch, BrokerId, IsrAnswer, IsrProposal, LostReplica, Replicat
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use self::wire::Since;
 use crate::controller::{
-    AllocateProducerIdsError, AlterConfigsError, BindVoterError, BrokerRegistration, ConfigAlteration, ConfigTarget,
-    CreatePartitionsError, CreateTopicError, CreatedTopic, DeleteTopicError, DeletedTopic, ElectLeadersOutcome,
-    Election, FailedLog, HeartbeatReply, IncarnationError, NewTopic, OffsetsTopic, PartitionIncrease, PartitionName,
-    ProducerIdBlock, ReassignError, Reassignment, RegisterBrokerError, TopicRef,
+    AllocateProducerIdsError, AlterConfigsError, Applicant, BindVoterError, BrokerRegistration, Claim,
+    ConfigAlteration, ConfigTarget, CreatePartitionsError, CreateTopicError, CreatedTopic, DeleteTopicError,
+    DeletedTopic, ElectLeadersOutcome, Election, FailedLog, HeartbeatReply, IncarnationError, MembersError, NewTopic,
+    OffsetsTopic, PartitionIncrease, PartitionName, ProducerIdBlock, ReassignError, Reassignment, RegisterBrokerError,
+    TopicRef,
 };
 
 /// A request whose type determines the type of its reply.
@@ -126,6 +128,14 @@ requests! {
     /// Begins, replaces or cancels reassignments.
     since 4: ReassignPartitions { partitions: Vec<Reassignment>, may_change_count: bool }
         -> Vec<Result<(), ReassignError>>;
+    /// Makes a broker without a metadata log a member of the metadata group. The reply is its raft id.
+    since 4: Join { applicant: Applicant, claim: Claim } -> Result<u64, MembersError>;
+    /// Gives a member a vote, or takes it away.
+    since 4: SetVote { node: BrokerId, directory_id: Uuid, votes: bool } -> Result<(), MembersError>;
+    /// Takes a broker without replicas out of the cluster.
+    since 4: UnregisterBroker { broker: BrokerId } -> Result<(), MembersError>;
+    /// Raises the metadata level, although a broker holds the upgrade or is down.
+    since 4: RaiseLevel { level: u32, validate_only: bool } -> Result<(), String>;
 }
 
 /// Whether a broker's request was accepted; the metadata shows what has changed.
@@ -138,8 +148,9 @@ pub struct Quorum {
     pub term: u64,
     /// Index of the last committed entry.
     pub committed_index: u64,
-    /// The members, by id.
     pub voters: Vec<QuorumVoter>,
+    #[serde(with = "Since::<4>")]
+    pub learners: Vec<QuorumVoter>,
 }
 
 /// A member of the metadata group.

@@ -13,7 +13,7 @@
 //! | 3 | no commands; every broker coordinates consumer groups |
 //! | 4 | no commands; every broker compacts logs, and topics can enable it |
 //! | 5 | topics can be renamed, and their directories can have other names than the topics |
-//! | 6 | `__consumer_offsets` is compacted; unclean elections and brokers' defaults are recorded; leaders step down; partitions have a budget; partitions and brokers have strides; replicas can be reassigned |
+//! | 6 | `__consumer_offsets` is compacted; unclean elections and brokers' defaults are recorded; leaders step down; partitions have a budget; partitions and brokers have strides; replicas can be reassigned; brokers join and leave |
 
 pub const FEATURE: &str = "chronik.version";
 /// The level of a cluster whose image has no level.
@@ -38,5 +38,7 @@ pub const BUDGETS: u32 = 6;
 pub const STRIDES: u32 = 6;
 /// From this level on, every broker knows which replicas of a partition are being added or removed.
 pub const REASSIGNMENT: u32 = 6;
+/// From this level on, the members of the metadata group can change.
+pub const MEMBERS: u32 = 6;
 /// The newest level that this build supports.
 pub const NEWEST: u32 = COMPACTED_OFFSETS;

@@ -2,18 +2,23 @@
 //!
 //! *Which core*: metadata.
 //! *Invariants*: raft's state is on disk before `meta.properties` names the cluster. A directory that names a cluster
-//! but has no raft state has lost it, and is refused. `--bootstrap` has an effect only if the directory has neither a
-//! cluster's name nor raft state.
+//! but has no raft state has lost it, and joins again only with `--replace`. `--bootstrap` has an effect only if the
+//! directory has neither a cluster's name nor raft state.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::rc::Rc;
 
 use cluster::archive::Archive;
-use cluster::node::{Node, NodeOptions, initial_voter};
+use cluster::node::{Node, NodeOptions};
 use cluster::peer::Local;
-use cluster::quorum::{Bootstrap, Control, InitialConfig, Peers, Transport};
-use cluster::raft_log::{self, open};
+use cluster::quorum::{Admission, Bootstrap, Control, InitialConfig, Peers, Place, Transport};
+use cluster::raft_log::{self, OpenError, open};
+use config::cluster::ClusterConfig;
+use metadata::controller::{Applicant, BrokerRegistration};
+use metadata::image::{Member, PeerAddress};
 use model::BrokerId;
+use runtime::shortage;
 use storage::data_dir::DataDir;
 
 use super::archive;
@@ -27,122 +32,160 @@ pub(super) struct Group {
     pub(super) control: Rc<Control>,
     /// The listener for peers; none for a standalone broker.
     pub(super) peer_listener: Option<Rc<PeerListener>>,
+    /// The number of voters that created the cluster.
+    pub(super) initial_voters: usize,
 }
 
 /// Creates or joins the group. For a new group, waits until a majority of its brokers are up.
-pub(super) async fn form(world: &World, setup: &Setup, data_dir: &mut DataDir) -> Result<Group, String> {
-    let cluster = setup.config.process.cluster.as_ref();
-    let local = Local {
-        cluster_id: None,
-        node: BrokerId(data_dir.identity().node_id),
-        directory_id: data_dir.identity().directory_id,
+pub(super) async fn form(
+    world: &World,
+    setup: &Setup,
+    data_dir: &mut DataDir,
+    me: &BrokerRegistration,
+) -> Result<Group, String> {
+    let (process, dir) = (&setup.config.process, data_dir.path().join("metadata"));
+    let cluster = process.cluster.as_ref();
+    let has_state = open::has_state(&world.disk, &dir).await.map_err(text)?;
+    // A new directory has nothing to go back to.
+    let holds_upgrade = process.hold_upgrade && has_state;
+    let local = Local { cluster_id: None, node: me.broker, directory_id: me.directory_id, holds_upgrade };
+    let peers = |local: &Local| Peers::new(world.rt.clone(), world.net.clone(), local.clone(), listed(cluster));
+    let may_create = data_dir.identity().cluster_id.is_none()
+        && cluster.is_none_or(|cluster| cluster.bootstrap && cluster.cluster_id.is_none());
+    let bootstrap = Bootstrap::open(&world.disk, &dir, Rc::new(peers(&local)), may_create).await.map_err(text)?;
+    let listen =
+        |it: &ClusterConfig| PeerListener::listen(world, setup, it.raft_bind, local.clone(), bootstrap.clone());
+    let peer_listener = cluster.map(listen).transpose()?;
+    let initial = match has_state {
+        true => stored_config(&bootstrap, data_dir, cluster).await?,
+        false => {
+            let Place { initial, raft_id } = find_place(&bootstrap, data_dir, cluster, me).await?;
+            let identity = raft_identity(&initial, me);
+            let join = async || open::join(&world.disk, &dir, &identity, raft_id, &initial.members()).await;
+            shortage::wait_out(&world.rt, "waiting to write the metadata", OpenError::is_shortage, join)
+                .await
+                .map_err(text)?;
+            initial
+        }
     };
-    let peers = cluster.map_or(&[][..], |cluster| &cluster.peers);
-    let addresses: BTreeMap<_, _> = peers.iter().map(|peer| (peer.id, (peer.host.clone(), peer.port))).collect();
-    let neighbours = |local: &Local| {
-        let (rt, net) = (world.rt.clone(), world.net.clone());
-        Rc::new(Peers { rt, net, local: local.clone(), addresses: addresses.clone() })
-    };
-    let dir = data_dir.path().join("metadata");
-    let may_create = cluster.is_none_or(|cluster| cluster.bootstrap);
-    let bootstrap = Bootstrap::open(&world.disk, &dir, neighbours(&local), may_create).await;
-    let bootstrap = bootstrap.map_err(|error| error.to_string())?;
-    let peer_listener = match cluster {
-        Some(cluster) => Some(PeerListener::listen(world, setup, cluster.raft_bind, local.clone(), bootstrap.clone())?),
-        None => None,
-    };
-    let has_state = open::has_state(&world.disk, &dir).await.map_err(|error| error.to_string())?;
-    let initial = initial_config(&bootstrap, has_state, data_dir, peer_listener.is_some()).await?;
-    check_peers(&initial, &addresses, data_dir)?;
-    let node = open_node(world, setup, data_dir, &initial).await?;
-    data_dir.join_cluster(&initial.cluster_id).await.map_err(|error| error.to_string())?;
-    bootstrap.set_node(node.clone());
-    let peers = neighbours(&Local { cluster_id: Some(initial.cluster_id), ..local });
+    let node = open_node(world, setup, &dir, &initial, (me, holds_upgrade)).await?;
+    if cluster.is_none() && !node.is_alone() {
+        return Err(format!(
+            "{} belongs to a cluster: run `raft-cluster`, with its --peers",
+            data_dir.path().display()
+        ));
+    }
+    data_dir.join_cluster(&initial.cluster_id).await.map_err(text)?;
+    let mut peers = peers(&Local { cluster_id: Some(initial.cluster_id), ..local });
+    if let Some(address) = &me.peer {
+        peers = peers.as_member(node.raft_id(), address.clone());
+    }
+    let peers = Rc::new(peers);
     let control = Control::new(node.clone(), peers.clone());
     if let Some(peer_listener) = &peer_listener {
         peer_listener.open_group(&peers.local, Transport::start(node.clone(), peers.clone()), control.clone());
+        bootstrap.open_admission(Admission { node: node.clone(), control: control.clone(), peers });
     }
-    Ok(Group { node, control, peer_listener })
+    Ok(Group { node, control, peer_listener, initial_voters: initial.voters.len() })
 }
 
-/// The cluster's initial configuration.
-async fn initial_config(
+fn listed(cluster: Option<&ClusterConfig>) -> BTreeMap<BrokerId, PeerAddress> {
+    let peers = cluster.into_iter().flat_map(|cluster| &cluster.peers);
+    peers.map(|peer| (peer.id, PeerAddress { host: peer.host.clone(), port: peer.port })).collect()
+}
+
+/// The initial configuration of a directory that has raft state.
+async fn stored_config(
     bootstrap: &Bootstrap,
-    has_state: bool,
     data_dir: &DataDir,
-    has_peers: bool,
+    cluster: Option<&ClusterConfig>,
 ) -> Result<InitialConfig, String> {
     let (identity, path) = (data_dir.identity(), data_dir.path().display());
-    match (has_state, bootstrap.initial_config(), &identity.cluster_id) {
-        (true, Some(initial), _) => Ok(initial),
+    let initial = match (bootstrap.initial_config(), &identity.cluster_id) {
+        (Some(initial), _) => initial,
         // The first release stored no initial configuration for a standalone broker.
-        (true, None, Some(cluster_id)) if !has_peers => Ok(InitialConfig {
-            cluster_id: cluster_id.clone(),
-            voters: vec![(BrokerId(identity.node_id), Some(identity.directory_id))],
-        }),
-        (true, None, _) => {
-            Err(format!("{path} belongs to a standalone broker, and cannot become part of a cluster yet"))
+        (None, Some(cluster_id)) => {
+            let (node, directory_id) = (BrokerId(identity.node_id), Some(identity.directory_id));
+            let initial = InitialConfig { cluster_id: cluster_id.clone(), voters: vec![(node, directory_id)] };
+            if cluster.is_none() {
+                return Ok(initial);
+            }
+            bootstrap.adopt(initial, Member::initial(node, directory_id).raft_id).await.map_err(text)?.initial
         }
-        (false, _, Some(cluster_id)) => Err(format!(
-            "{path} belongs to cluster {cluster_id}, but its metadata is missing: restore it, or begin with an empty directory"
-        )),
-        (false, Some(initial), None) => Ok(initial),
-        (false, None, None) => bootstrap.run().await.map_err(|error| error.to_string()),
+        (None, None) => {
+            return Err(format!("{path} has metadata, but names no cluster: begin with an empty directory"));
+        }
+    };
+    match cluster.and_then(|cluster| cluster.cluster_id.as_ref()) {
+        Some(wanted) if *wanted != initial.cluster_id => {
+            Err(format!("{path} belongs to cluster {}, not to {wanted} (--cluster-id)", initial.cluster_id))
+        }
+        _ => Ok(initial),
     }
 }
 
-/// Checks that `--peers` names only brokers that created the cluster. Others cannot be added later, and the broker
-/// would wait for them in vain.
-fn check_peers(
-    initial: &InitialConfig,
-    peers: &BTreeMap<BrokerId, (String, u16)>,
+/// Creates or joins a cluster with a directory that has no raft state.
+async fn find_place(
+    bootstrap: &Bootstrap,
     data_dir: &DataDir,
-) -> Result<(), String> {
-    let (path, count) = (data_dir.path().display(), initial.voters.len());
-    let is_voter = |id: &BrokerId| initial.voters.iter().any(|(voter, _)| voter == id);
-    if peers.is_empty() && count > 1 {
-        return Err(format!("{path} belongs to a cluster of {count} brokers: run `raft-cluster`, with its --peers"));
+    cluster: Option<&ClusterConfig>,
+    me: &BrokerRegistration,
+) -> Result<Place, String> {
+    let (earlier, replaces) = (&data_dir.identity().cluster_id, cluster.is_some_and(|cluster| cluster.replace));
+    match (earlier, bootstrap.initial_config()) {
+        (Some(cluster_id), _) if !replaces => {
+            let join = if cluster.is_some() { ", start with --replace to get it from the other brokers" } else { "" };
+            return Err(format!(
+                "{} belongs to cluster {cluster_id}, but its metadata is missing: restore it{join}, or begin with an \
+                 empty directory",
+                data_dir.path().display()
+            ));
+        }
+        // The broker had helped to create the cluster when its process ended.
+        (None, Some(initial)) if initial.voters.contains(&(me.broker, Some(me.directory_id))) => {
+            return Ok(Place { initial, raft_id: Member::initial(me.broker, None).raft_id });
+        }
+        _ => {}
     }
-    match peers.keys().find(|id| !is_voter(id)) {
-        Some(id) => Err(format!(
-            "{path} belongs to a cluster of {count} brokers without broker {}: brokers cannot be added yet",
-            id.0
-        )),
-        None => Ok(()),
-    }
+    let applicant = Applicant { registration: me.clone(), has_run: earlier.is_some(), replaces };
+    let wanted = earlier.as_ref().or(cluster.and_then(|cluster| cluster.cluster_id.as_ref()));
+    bootstrap.run(&applicant, wanted.map(String::as_str)).await.map_err(text)
+}
+
+fn raft_identity(initial: &InitialConfig, me: &BrokerRegistration) -> raft_log::Identity {
+    raft_log::Identity { cluster_id: initial.cluster_id.clone(), node_id: me.broker, directory_id: me.directory_id }
 }
 
 async fn open_node(
     world: &World,
     setup: &Setup,
-    data_dir: &DataDir,
+    dir: &Path,
     initial: &InitialConfig,
+    (me, holds_upgrade): (&BrokerRegistration, bool),
 ) -> Result<Rc<Node>, String> {
-    let identity = data_dir.identity();
-    let raft_identity = raft_log::Identity {
-        cluster_id: initial.cluster_id.clone(),
-        node_id: BrokerId(identity.node_id),
-        directory_id: identity.directory_id,
-    };
-    let voters = initial.voters.iter().map(|(node, directory_id)| initial_voter(*node, *directory_id)).collect();
     let options = NodeOptions {
-        initial_voters: Some(voters),
+        identity: raft_identity(initial, me),
+        initial_voters: None,
+        holds_upgrade,
+        rules: setup.config.rules(initial.voters.len(), world.rt.memory_bytes()),
         snapshot_bytes: setup.config.broker.metadata_log_max_record_bytes_between_snapshots,
         snapshot_entries: setup.config.broker.metadata_log_max_entries_between_snapshots,
         metrics: setup.metrics.metadata.clone(),
-        ..NodeOptions::standalone(raft_identity, setup.config.rules(initial.voters.len(), world.rt.memory_bytes()))
     };
-    let dir = data_dir.path().join("metadata");
-    let archive = setup.config.process.cluster.as_ref().and_then(|cluster| cluster.metadata_archive.clone());
+    let cluster = setup.config.process.cluster.as_ref();
+    let archive = cluster.and_then(|cluster| cluster.metadata_archive.clone());
     let archive = archive.map(|url| Archive::new(url, &initial.cluster_id));
-    // A cluster's snapshots hold only what a majority agreed on. A standalone broker has everything in its own log.
-    if let Some(archive) = archive.clone().filter(|_| initial.voters.len() > 1) {
-        archive::take_newer(&world.rt, &world.disk, &dir, &options.identity, archive).await;
+    // A cluster's snapshots hold only what a majority agreed on. A broker without peers has everything in its own log.
+    if let Some(archive) = archive.clone().filter(|_| !listed(cluster).is_empty()) {
+        archive::take_newer(&world.rt, &world.disk, dir, &options.identity, archive).await;
     }
-    let node =
-        Node::open(world.rt.clone(), world.disk.clone(), &dir, options).await.map_err(|error| error.to_string())?;
+    let node = Node::open(world.rt.clone(), world.disk.clone(), dir, options).await.map_err(text)?;
     if let Some(archive) = archive {
         world.rt.spawn(archive::keep(world.rt.clone(), node.clone(), archive));
     }
     Ok(node)
+}
+
+fn text(error: impl std::error::Error) -> String {
+    error.to_string()
 }

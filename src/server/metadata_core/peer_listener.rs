@@ -130,7 +130,7 @@ impl PeerListener {
         let node = incoming.hello.node.0;
         let raft_id = match transport.admit(&incoming.hello) {
             Ok(raft_id) => raft_id,
-            Err(reason) => return Err(incoming.refuse(reason).await),
+            Err(refusal) => return Err(incoming.refuse(refusal).await),
         };
         // Nothing is sent on the writing half, but dropping it would close the connection.
         let (read, _write) = incoming.welcome(local).await?;
@@ -156,5 +156,5 @@ impl PeerListener {
 }
 
 async fn refuse_while_starting(incoming: Incoming) -> IncomingError {
-    incoming.refuse("this broker is still starting".into()).await
+    incoming.refuse("this broker is still starting".to_owned()).await
 }

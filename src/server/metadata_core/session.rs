@@ -14,7 +14,7 @@ use std::time::Duration;
 use cluster::node::Node;
 use cluster::quorum::Control;
 use futures_lite::future::or;
-use metadata::controller::{BrokerRegistration, HeartbeatReply};
+use metadata::controller::{BrokerRegistration, HeartbeatReply, IncarnationError};
 use metadata::image::Image;
 use metadata::request::{ControllerCall, DeclareDefaults, HandOver, Heartbeat, RegisterBroker, SubmitError};
 use metrics::Metrics;
@@ -69,9 +69,9 @@ impl Session {
         }))
     }
 
-    /// Sends heartbeats for as long as the broker runs. Exits the process if another process has registered with the
-    /// same node id. `defaults` are those that this broker was started with.
-    pub(super) async fn keep(self: Rc<Self>, defaults: ReplicationDefaults, blocked: BlockedShards) {
+    /// Sends heartbeats for as long as the broker runs. Exits the process if the broker was removed, or another
+    /// process has registered with its id. `defaults` gives those that follow from this broker's settings.
+    pub(super) async fn keep(self: Rc<Self>, defaults: impl Fn(&Image) -> ReplicationDefaults, blocked: BlockedShards) {
         loop {
             let begun = self.rt.now();
             match self.ask(self.heartbeat()).await {
@@ -79,13 +79,16 @@ impl Session {
                     self.last_reply.set(Some(last_reply));
                     self.replied.beat();
                 }
+                Ok(Err(IncarnationError::NotRegistered(BrokerId(node)))) => {
+                    self.rt.die(&format!("broker {node} was removed from the cluster"));
+                }
                 Ok(Err(error)) => {
                     self.rt.die(&format!("another process has taken this broker's place: {error}"));
                 }
                 Err(SubmitError::Stopping) => return,
                 Err(error) => tracing::debug!(%error, "a heartbeat was not answered"),
             }
-            self.declare(defaults).await;
+            self.declare(defaults(&self.node.image())).await;
             let shards = &self.metrics.shards;
             if self.node.disk_stalls_for(limits::DISK_TROUBLE_MAX)
                 || blocked.any()

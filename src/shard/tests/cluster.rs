@@ -373,7 +373,7 @@ impl Cluster {
 /// Passes followers' streams on to shards, as the server's peer listener does.
 async fn accept(rt: Rt, listener: Listener, mesh: Mesh, broker: i32) {
     let directory_id = Uuid::from_u64_pair(2, broker as u64);
-    let local = Local { cluster_id: Some(CLUSTER.into()), node: BrokerId(broker), directory_id };
+    let local = Local { cluster_id: Some(CLUSTER.into()), node: BrokerId(broker), directory_id, holds_upgrade: false };
     while let Ok(accepted) = listener.accept().await {
         let (rt_of_task, mesh, local) = (rt.clone(), mesh.clone(), local.clone());
         rt.spawn(async move {

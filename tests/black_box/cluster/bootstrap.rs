@@ -1,8 +1,6 @@
-//! Brokers create one cluster, whatever order they start in; no other broker can join it.
+//! Brokers create one cluster, whatever order they start in.
 
-use std::time::Duration;
-
-use crate::support::broker::{Broker, Options, free_port};
+use crate::support::broker::Options;
 use crate::support::cluster::{Cluster, LIMIT};
 use crate::support::eventually;
 
@@ -47,24 +45,4 @@ fn two_of_three_create_a_cluster_and_the_third_joins_later() {
         cluster.controller(&[early[1], late]);
         assert_eq!(cluster.create_topic(late, "late"), 0);
     }
-}
-
-#[test]
-fn a_broker_that_lost_its_disk_gets_no_vote() {
-    let mut cluster = Cluster::start();
-    cluster.kill(&[2]);
-    std::fs::remove_dir_all(cluster[2].data_dir()).expect("it was there");
-    cluster.launch_only(&[2]);
-    assert!(!cluster[2].wait(LIMIT).success());
-    assert!(cluster[2].log().contains("lacks its votes and records"), "{}", cluster[2].log());
-}
-
-#[test]
-fn a_broker_outside_the_initial_configuration_exits_with_a_reason() {
-    let cluster = Cluster::start();
-    let listeners = [(4, None, free_port()), (1, None, cluster.raft_port(1))];
-    let mut stranger = Broker::new(Options::default().in_cluster(4, &listeners));
-    stranger.launch_only();
-    assert!(!stranger.wait(Duration::from_secs(20)).success());
-    assert!(stranger.log().contains("joining later is not supported yet"));
 }

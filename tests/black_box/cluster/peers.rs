@@ -57,6 +57,7 @@ fn hello(cluster: &Cluster, to: i32, purpose: Purpose) -> Hello {
         to: BrokerId(to),
         purpose,
         supports: Supported::OURS,
+        introduction: None,
     }
 }
 
@@ -74,12 +75,12 @@ fn a_refused_peer_gets_the_reason() {
         (Hello { to: BrokerId(3), ..good.clone() }, "this is broker 1"),
         (Hello { cluster_id: Some("other".into()), ..good.clone() }, "not other"),
         (Hello { cluster_id: None, ..good.clone() }, "no cluster yet"),
-        (Hello { node: BrokerId(9), ..good.clone() }, "no vote"),
-        (good.clone(), "has lost what it knew"),
+        (Hello { node: BrokerId(9), ..good.clone() }, "no longer a member"),
+        (good.clone(), "not the one that the cluster knows"),
         (Hello { purpose: replication, ..good }, "shard 7 does not exist"),
     ] {
         match Peer::connect(&cluster, 1).say(&bad) {
-            HelloReply::Refused { reason } => assert!(reason.contains(why), "{bad:?}: {reason}"),
+            HelloReply::Refused(refusal) => assert!(refusal.reason.contains(why), "{bad:?}: {refusal:?}"),
             HelloReply::Welcome(welcome) => panic!("{bad:?} is welcome to {welcome:?}"),
         }
     }

@@ -9,7 +9,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use kafka_protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
-use kafka_protocol::messages::{ElectLeadersRequest, MetadataRequest, MetadataResponse, TopicName};
+use kafka_protocol::messages::{
+    DescribeQuorumRequest, ElectLeadersRequest, MetadataRequest, MetadataResponse, TopicName, describe_quorum_request,
+    describe_quorum_response,
+};
 
 use super::broker::{Broker, Options, free_port};
 use super::clients::copy_folder;
@@ -73,6 +76,56 @@ impl Cluster {
             (node, Broker::new(options(node).in_cluster(node, &listeners).shards(*shards).arguments(&["--bootstrap"])))
         };
         Self { brokers: (1..).zip(shards).map(broker).collect(), raft_ports: ports }
+    }
+
+    /// Adds broker `node`, not started yet, whose `--peers` names only the broker `via`.
+    pub(crate) fn add(&mut self, node: i32, via: i32, options: &Options) {
+        let (broker, port) = self.outsider(node, via, options);
+        self.raft_ports.insert(node, port);
+        self.brokers.insert(node, broker);
+    }
+
+    /// A broker on a new port, not started yet, whose `--peers` names only the broker `via`; and its peer port.
+    pub(crate) fn outsider(&self, node: i32, via: i32, options: &Options) -> (Broker, u16) {
+        let port = free_port();
+        let listeners = [(node, None, port), (via, None, self.raft_port(via))];
+        (Broker::new(options.clone().in_cluster(node, &listeners).shards(1)), port)
+    }
+
+    /// Forgets a broker that has left the cluster, and returns it.
+    pub(crate) fn remove(&mut self, node: i32) -> Broker {
+        self.raft_ports.remove(&node);
+        self.brokers.remove(&node).expect("a broker of this cluster")
+    }
+
+    /// Kills a broker, and gives it an empty disk.
+    pub(crate) fn wipe(&mut self, node: i32) {
+        self[node].kill();
+        std::fs::remove_dir_all(self[node].data_dir()).expect("it has run");
+    }
+
+    /// The metadata group, as the controller describes it through the broker `via`.
+    pub(crate) fn quorum(&self, via: i32) -> describe_quorum_response::PartitionData {
+        let topic = describe_quorum_request::TopicData::default()
+            .with_topic_name(TopicName("__cluster_metadata".into()))
+            .with_partitions(vec![Default::default()]);
+        let request = DescribeQuorumRequest::default().with_topics(vec![topic]);
+        eventually(LIMIT, "the controller answers", || {
+            self[via].connect().try_ask(&request, 2)?.topics.pop()?.partitions.pop()
+        })
+    }
+
+    /// Waits until these brokers vote, and these others are members without a vote.
+    pub(crate) fn await_members(&self, voters: &[i32], learners: &[i32]) {
+        let nodes = |members: &[describe_quorum_response::ReplicaState]| {
+            let mut nodes: Vec<i32> = members.iter().map(|member| member.replica_id.0).collect();
+            nodes.sort_unstable();
+            nodes
+        };
+        eventually(LIMIT, &format!("the voters are {voters:?}, the learners {learners:?}"), || {
+            let quorum = self.quorum(voters[0]);
+            (nodes(&quorum.current_voters) == voters && nodes(&quorum.observers) == learners).then_some(())
+        });
     }
 
     /// All brokers' `host:port` for clients.

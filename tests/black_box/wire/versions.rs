@@ -136,6 +136,8 @@ impl Client {
             ApiKey::DescribeCluster => self.describe_cluster(),
             ApiKey::ElectLeaders => self.elect_leaders(),
             ApiKey::DescribeQuorum => self.describe_quorum(),
+            ApiKey::AddRaftVoter | ApiKey::RemoveRaftVoter | ApiKey::UnregisterBroker => self.change_members(key),
+            ApiKey::UpdateFeatures => self.update_features(),
             ApiKey::DescribeTopicPartitions => self.describe_topic_partitions(),
             ApiKey::AlterConfigs => self.alter_configs(),
             ApiKey::DescribeLogDirs => self.describe_log_dirs(),

@@ -12,7 +12,8 @@ use std::path::{Path, PathBuf};
 use anyhow::Result;
 use bytes::Bytes;
 use cluster::raft_log::open;
-use cluster::raft_log::record::{HeaderBytes, LogRecord, RecordHeader};
+use cluster::raft_log::record::{HeaderBytes, LogRecord, RecordHeader, change_of};
+use metadata::change::Change;
 use metadata::image::Image;
 use model::PartitionId;
 use storage::batch::{BatchHeader, validate};
@@ -189,13 +190,12 @@ fn whole_batch(bytes: &[u8]) -> Option<BatchHeader> {
 }
 
 /// An entry of the metadata log.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Entry {
     /// The term it was proposed in.
     pub term: u64,
-    /// Whether the entry is a metadata change. If not, it is a Raft membership change or an empty entry.
-    pub is_change: bool,
-    pub data: Vec<u8>,
+    /// `None`: the empty entry with which a leader begins.
+    pub change: Option<Change>,
 }
 
 /// A machine's metadata, as far as its broker knows it.
@@ -223,9 +223,9 @@ pub(crate) fn committed(disk: &SimDisk) -> Result<Option<Committed>> {
     let commit = opened.tail.hard_state().commit;
     let above = opened.tail.entries_above(opened.image.version());
     let entries = above.into_iter().map(|entry| {
-        let is_change = entry.entry_type == Default::default() && !entry.data.is_empty();
-        (entry.index, Entry { term: entry.term, is_change, data: entry.data.to_vec() })
+        let change = change_of(&entry).map_err(anyhow::Error::msg)?;
+        Ok((entry.index, Entry { term: entry.term, change }))
     });
-    let (entries, tail) = entries.partition(|(index, _)| *index <= commit);
+    let (entries, tail) = entries.collect::<Result<Vec<_>>>()?.into_iter().partition(|(index, _)| *index <= commit);
     Ok(Some(Committed { image: opened.image, entries, tail }))
 }

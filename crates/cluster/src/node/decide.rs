@@ -2,18 +2,21 @@
 //!
 //! *Which core*: metadata. *Invariants*: a request that only validates changes nothing.
 
+use std::collections::BTreeMap;
+
 use metadata::controller::{
-    Decision, Liveness, Rules, allocate_producer_ids, alter_configs, alter_isr, bind_voter, create_offsets_topic,
-    create_partitions, create_topics, declare_defaults, delete_topics, elect_leaders, hand_over, heartbeat,
-    reassign_partitions, register_broker, report_failed_logs, report_lost_replicas, step_down,
+    Build, Decision, Liveness, MembersError, Rules, allocate_producer_ids, alter_configs, alter_isr, bind_voter,
+    check_member, create_offsets_topic, create_partitions, create_topics, declare_defaults, delete_topics,
+    elect_leaders, hand_over, heartbeat, join, raise_level, reassign_partitions, register_broker, report_failed_logs,
+    report_lost_replicas, set_vote, step_down, unregister_broker,
 };
 use metadata::image::Image;
 use metadata::request::{
     AllocateProducerIds, AlterConfigs, AlterIsr, BindVoter, CreateOffsetsTopic, CreatePartitions, CreateTopics,
-    DeclareDefaults, DeleteTopics, ElectLeaders, HandOver, Quorum, ReassignPartitions, RegisterBroker, Reply,
-    ReportFailedLogs, ReportLostReplicas, Request, StepDown,
+    DeclareDefaults, DeleteTopics, ElectLeaders, HandOver, Join, Quorum, RaiseLevel, ReassignPartitions,
+    RegisterBroker, Reply, ReportFailedLogs, ReportLostReplicas, Request, SetVote, StepDown, UnregisterBroker,
 };
-use model::{BrokerEpoch, Monotonic, TopicId};
+use model::{BrokerEpoch, BrokerId, Monotonic, TopicId};
 
 /// What a decision depends on besides the request.
 pub(super) struct DecisionInputs<'a> {
@@ -27,10 +30,11 @@ pub(super) struct DecisionInputs<'a> {
     pub(super) index: u64,
     /// Returns the state of the metadata group.
     pub(super) quorum: &'a dyn Fn() -> Quorum,
+    pub(super) builds: &'a BTreeMap<BrokerId, Build>,
 }
 
 pub(super) fn decide(request: &Request, inputs: &DecisionInputs<'_>) -> Decision<Reply> {
-    let DecisionInputs { image, rules, liveness, now, ids, index, quorum } = *inputs;
+    let DecisionInputs { image, rules, liveness, now, ids, index, quorum, builds } = *inputs;
     match request {
         Request::CreateTopics(CreateTopics { topics, validate_only }) => {
             without_changes_if(*validate_only, create_topics(image, topics, ids, rules).map(Reply::CreateTopics))
@@ -46,7 +50,10 @@ pub(super) fn decide(request: &Request, inputs: &DecisionInputs<'_>) -> Decision
             without_changes_if(*validate_only, alter_configs(image, resources, rules).map(Reply::AlterConfigs))
         }
         Request::RegisterBroker(RegisterBroker { registration }) => {
-            let decision = register_broker(image, registration, rules);
+            let decision = match check_member(image, registration) {
+                Ok(()) => register_broker(image, registration, rules),
+                refused => Decision { outcome: refused, changes: Vec::new() },
+            };
             let last = (index + decision.changes.len() as u64).saturating_sub(1);
             let epoch = BrokerEpoch(i64::try_from(last).unwrap_or(i64::MAX));
             decision.map(|result| Reply::RegisterBroker(result.map(|()| epoch)))
@@ -83,8 +90,26 @@ pub(super) fn decide(request: &Request, inputs: &DecisionInputs<'_>) -> Decision
         Request::ReassignPartitions(ReassignPartitions { partitions, may_change_count }) => {
             reassign_partitions(image, partitions, *may_change_count, rules).map(Reply::ReassignPartitions)
         }
+        Request::Join(Join { applicant, claim }) => {
+            join(image, &quorum(), (applicant, *claim), index, rules).map(Reply::Join)
+        }
+        Request::SetVote(SetVote { node, directory_id, votes }) => {
+            set_vote(image, &quorum(), (*node, *directory_id), *votes).map(Reply::SetVote)
+        }
+        Request::UnregisterBroker(UnregisterBroker { broker }) => {
+            unregister_broker(image, &quorum(), *broker, rules).map(Reply::UnregisterBroker)
+        }
+        Request::RaiseLevel(RaiseLevel { level, validate_only }) => {
+            without_changes_if(*validate_only, raise_level(image, *level, builds).map(Reply::RaiseLevel))
+        }
         Request::DescribeQuorum(_) => Decision { outcome: Reply::DescribeQuorum(quorum()), changes: Vec::new() },
     }
+}
+
+/// Whether the request can be granted only once another voter is the controller.
+pub(super) fn must_hand_over(reply: &Reply) -> bool {
+    let (Reply::SetVote(Err(error)) | Reply::UnregisterBroker(Err(error))) = reply else { return false };
+    matches!(error, MembersError::IsController(_))
 }
 
 fn without_changes_if(validate_only: bool, decision: Decision<Reply>) -> Decision<Reply> {

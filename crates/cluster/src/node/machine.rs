@@ -13,8 +13,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use metadata::change::Change;
-use metadata::controller::{Decision, Refusals, Rules};
-use metadata::image::{Delta, Image, Voter};
+use metadata::controller::{Build, Decision, Refusals, Rules};
+use metadata::image::{Delta, Image, Member};
 use metadata::request::{Reply, Request, SubmitError};
 use model::{BrokerId, Monotonic, TopicId, level};
 use raft::eraftpb::{Message, MessageType};
@@ -22,20 +22,21 @@ use raft::{Config, INVALID_ID, RawNode, SnapshotStatus, StateRole};
 use runtime::local::{OneshotReceiver, OneshotSender, oneshot};
 
 use self::controller_state::ControllerState;
-use super::decide::{DecisionInputs, decide};
-use super::logger;
+use super::decide::{DecisionInputs, decide, must_hand_over};
 use super::write::Job;
+use super::{NodeOptions, logger};
 use crate::publish::Publication;
 use crate::raft_log::RECORD_BYTES_MAX;
 use crate::raft_log::record::LogRecord;
 use crate::raft_log::tail::{SnapshotImage, TAIL_BYTES_MAX, Tail};
 
 mod controller_state;
+mod members;
 mod restored;
 mod succession;
 mod turn;
 
-pub(crate) use succession::DialedVoter;
+pub(crate) use succession::DialedMember;
 
 /// Maximum number of requests that wait for their commit or for acknowledgements; further requests are refused.
 pub(crate) const WAITING_REQUESTS_MAX: usize = 4096;
@@ -54,7 +55,7 @@ type Outcome = Result<Reply, SubmitError>;
 
 pub(super) struct Machine {
     raw: RawNode<Tail>,
-    voter: Voter,
+    me: Member,
     rules: Rules,
     image: Arc<Image>,
     proposed: Image,
@@ -65,8 +66,8 @@ pub(super) struct Machine {
     refusals: Refusals,
     /// The term and the raft id of the latest leader whose process has exited.
     gone_leader: Option<(u64, u64)>,
-    /// The newest metadata level that each broker supports, according to its latest report.
-    levels: BTreeMap<BrokerId, u32>,
+    /// The build of each broker, according to its latest report.
+    builds: BTreeMap<BrokerId, Build>,
     /// The memory of each broker, according to its latest report.
     memory_bytes: BTreeMap<BrokerId, u64>,
     writing: Writing,
@@ -130,18 +131,12 @@ impl Output {
 }
 
 impl Machine {
-    /// Starts the node from the image and the raft log on its disk. A voter that is alone in its group campaigns at
+    /// Starts the node from the image and the raft log on its disk. A member that is alone in its group campaigns at
     /// once.
-    pub(super) fn new(
-        voter: Voter,
-        rules: Rules,
-        image: Image,
-        tail: Tail,
-        seed: u64,
-        snapshot_bytes: u64,
-    ) -> raft::Result<Machine> {
+    pub(super) fn new(me: Member, options: &NodeOptions, image: Image, tail: Tail, seed: u64) -> raft::Result<Machine> {
+        let NodeOptions { rules, snapshot_bytes, holds_upgrade, .. } = *options;
         let config = Config {
-            id: voter.raft_id,
+            id: me.raft_id,
             election_tick: ELECTION_TICKS,
             heartbeat_tick: HEARTBEAT_TICKS,
             applied: image.version(),
@@ -156,7 +151,7 @@ impl Machine {
         let raw = RawNode::new(&config, tail, &logger::bridge())?;
         let mut machine = Machine {
             raw,
-            voter,
+            me,
             rules,
             proposed: image.clone(),
             image: Arc::new(image),
@@ -164,8 +159,8 @@ impl Machine {
             controller_state: ControllerState::default(),
             refusals: Refusals::default(),
             gone_leader: None,
-            levels: BTreeMap::from([(voter.node_id, level::NEWEST)]),
-            memory_bytes: BTreeMap::from([(voter.node_id, rules.memory_bytes)]),
+            builds: BTreeMap::from([(me.node_id, Build { level: level::NEWEST, holds_upgrade })]),
+            memory_bytes: BTreeMap::from([(me.node_id, rules.memory_bytes)]),
             writing: Writing::default(),
             leader_heard: None,
             waiting: VecDeque::new(),
@@ -180,11 +175,6 @@ impl Machine {
         }
         machine.set_election_timeout();
         Ok(machine)
-    }
-
-    /// Whether this node is the group's only voter.
-    pub(super) fn is_alone(&self) -> bool {
-        *self.raw.store().conf_state().voters == [self.voter.raft_id]
     }
 
     pub(super) fn image(&self) -> Arc<Image> {
@@ -249,8 +239,12 @@ impl Machine {
             ids,
             index: self.raw.raft.raft_log.last_index() + 1,
             quorum: &|| self.quorum(now),
+            builds: &self.builds,
         };
         let Decision { outcome, changes } = decide(request, &inputs);
+        if must_hand_over(&outcome) {
+            self.transfer_leadership("this broker is about to lose its vote", now);
+        }
         let in_flight = !changes.is_empty();
         self.propose_all(&changes)?;
         // At once, so that a client finds the new level as soon as the last broker is ready.
@@ -269,6 +263,10 @@ impl Machine {
     }
 
     fn propose_all(&mut self, changes: &[Change]) -> Result<(), SubmitError> {
+        // Raft would silently replace a second change of the members with an empty entry.
+        if self.raw.raft.has_pending_conf() && changes.iter().any(|change| change.of_member().is_some()) {
+            return Err(SubmitError::Busy);
+        }
         changes.iter().try_for_each(|change| self.propose(change))
     }
 
@@ -277,7 +275,11 @@ impl Machine {
         let bytes = change.to_bytes().map_err(|error| SubmitError::TooLarge(error.to_string()))?;
         let (after, _) = self.proposed.apply(index, change).expect("a decision fits the image it was made over");
         // raft drops the proposal if too much is uncommitted, or while leadership is being transferred.
-        self.raw.propose(Vec::new(), bytes).map_err(|_| SubmitError::Busy)?;
+        let proposed = match change.of_member() {
+            Some(change) => self.raw.propose_conf_change(bytes, members::for_raft(change)),
+            None => self.raw.propose(Vec::new(), bytes),
+        };
+        proposed.map_err(|_| SubmitError::Busy)?;
         assert_eq!(self.raw.raft.raft_log.last_index(), index);
         self.proposed = after;
         Ok(())
@@ -288,6 +290,7 @@ impl Machine {
             self.fault = Some(fault);
             return;
         }
+        self.offer_snapshot(&mut message);
         // Ignore proposals that another node forwards through raft: clients must send requests to the controller
         // itself.
         if message.get_msg_type() != MessageType::MsgPropose {
@@ -298,11 +301,11 @@ impl Machine {
             }
             let _ = self.raw.step(message);
             self.set_election_timeout();
-            self.on_voter_heard(from, now);
+            self.on_member_heard(from, now);
             if self.raw.raft.leader_id == from
-                && let Some(voter) = self.image.voters().get(&from)
+                && let Some(leader) = self.image.member(from)
             {
-                self.leader_heard = Some((voter.node_id, now));
+                self.leader_heard = Some((leader.node_id, now));
             }
         }
     }
@@ -310,6 +313,7 @@ impl Machine {
     pub(super) fn on_tick(&mut self, now: Monotonic) {
         if !self.writing.installs {
             self.raw.tick();
+            self.forget_silent_leader();
         }
         self.set_election_timeout();
         self.run_controller_duties(now);
@@ -330,9 +334,8 @@ impl Machine {
         self.raw.on_persist_ready(if self.writing.count == 0 { self.writing.last } else { number });
     }
 
-    /// A broker has reported the newest metadata level that it supports.
-    pub(super) fn on_level(&mut self, broker: BrokerId, level: u32) {
-        self.levels.insert(broker, level);
+    pub(super) fn on_build(&mut self, broker: BrokerId, build: Build) {
+        self.builds.insert(broker, build);
     }
 
     pub(super) fn on_memory(&mut self, broker: BrokerId, memory_bytes: u64) {
@@ -403,21 +406,21 @@ impl Machine {
         self.raw.store().take_snapshot_wanted()
     }
 
-    pub(super) fn voter(&self) -> Voter {
-        self.voter
+    pub(super) fn member(&self) -> Member {
+        self.me
     }
 
     /// The controller, as far as this node knows.
     fn controller(&self) -> Option<BrokerId> {
         match self.controller_term {
-            Some(_) => Some(self.voter.node_id),
+            Some(_) => Some(self.me.node_id),
             None => self.controller_elsewhere(),
         }
     }
 
     fn controller_elsewhere(&self) -> Option<BrokerId> {
         let leader = self.raw.raft.leader_id;
-        (leader != self.voter.raft_id).then(|| self.image.voters().get(&leader).map(|voter| voter.node_id))?
+        (leader != self.me.raft_id).then(|| self.image.member(leader).map(|leader| leader.node_id))?
     }
 
     /// Replaces raft's random election time-out with one that follows from the seed and the term, so that simulations

@@ -3,7 +3,7 @@
 //!
 //! *Which core*: metadata. *Invariants*: the number of lines per change is bounded.
 
-use metadata::change::{Action, Change, PartitionChange, Reason};
+use metadata::change::{Action, Change, ChangeMember, MemberStep, PartitionChange, Reason};
 use metadata::image::{Image, Partition};
 use model::{BrokerId, Id, PartitionId};
 
@@ -71,11 +71,28 @@ pub(super) fn report(before: &Image, after: &Image, change: &Change) {
             return;
         }
         Action::DeclareDefaults(declare) => return report_defaults(after, BrokerId(declare.broker)),
+        Action::ChangeMember(change) => return report_member(after, change),
+        Action::UnregisterBroker(broker) => return tracing::info!("broker {broker} is removed from the cluster"),
         Action::SetConfigs(_) | Action::AllocateProducerIds(_) | Action::BindVoter(_) => return,
     };
     partitions.iter().take(LINES_MAX).for_each(|change| report_partition(before, after, change, why));
     if partitions.len() > LINES_MAX {
         tracing::info!("{} more partitions have changed: {why}", partitions.len() - LINES_MAX);
+    }
+}
+
+fn report_member(image: &Image, change: &ChangeMember) {
+    let what = match change.step() {
+        MemberStep::Admit => "joins the metadata group",
+        MemberStep::Promote => "gets a vote",
+        MemberStep::Demote => "loses its vote",
+        MemberStep::Remove => "leaves the metadata group",
+    };
+    let voters: Vec<BrokerId> = image.voters().values().map(|voter| voter.node_id).collect();
+    tracing::info!("broker {} {what}; the voters are {}", change.node, BrokerId::list(&voters));
+    let count = voters.len();
+    if count.is_multiple_of(2) && count == image.seats().len() && change.step() != MemberStep::Admit {
+        tracing::warn!("{count} voters survive no more failures than {}: add or remove one", count - 1);
     }
 }
 

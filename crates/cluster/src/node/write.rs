@@ -242,7 +242,7 @@ impl Writer {
     }
 
     fn first(&self, truncated: (u64, u64), record: LogRecord) -> LogRecord {
-        let raft_id = self.node.machine.borrow().voter().raft_id;
+        let raft_id = self.node.machine.borrow().member().raft_id;
         LogRecord { start: Some(LogStart::new(&self.identity, raft_id, truncated)), ..record }
     }
 }

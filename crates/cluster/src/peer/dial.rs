@@ -14,7 +14,7 @@ use net::peer_frame::{self, PeerFrameError, PeerFrameReader};
 use net::stream::{Net, WriteHalf};
 use runtime::Rt;
 
-use super::hello::{HELLO_BYTES_MAX, Hello, HelloReply, InvalidHello, PEER_FORMAT, Welcome};
+use super::hello::{HELLO_BYTES_MAX, Hello, HelloReply, InvalidHello, PEER_FORMAT, Refusal, Welcome};
 use super::supported::Supported;
 use crate::limits;
 
@@ -37,7 +37,7 @@ pub enum DialError {
     /// The peer's address is known, but no process listens there.
     #[error("connection refused")]
     NobodyListens,
-    /// The peer has no configured address.
+    /// The peer has no known address.
     #[error("broker {} has no address", .0.0)]
     Unknown(BrokerId),
     #[error("no answer within {} ms", limits::PEER_HELLO_MAX.as_millis())]
@@ -48,6 +48,9 @@ pub enum DialError {
     /// The peer has refused the connection, and said why.
     #[error("refused: {0}")]
     Refused(String),
+    /// The peer knows that the cluster has removed this broker.
+    #[error("{0}")]
+    Removed(String),
     #[error("the address of broker {wanted} belongs to broker {found}", found = found.0, wanted = wanted.0)]
     OtherBroker { wanted: BrokerId, found: BrokerId },
 }
@@ -128,7 +131,8 @@ async fn connect(
     let answer = peer_frame::read_exactly(&mut reader, HELLO_BYTES_MAX).await?;
     let answer = answer.ok_or_else(|| io::Error::from(io::ErrorKind::UnexpectedEof))?;
     match HelloReply::from_bytes(&answer)? {
-        HelloReply::Refused { reason } => Err(DialError::Refused(reason)),
+        HelloReply::Refused(Refusal { reason, is_removed: true }) => Err(DialError::Removed(reason)),
+        HelloReply::Refused(Refusal { reason, .. }) => Err(DialError::Refused(reason)),
         HelloReply::Welcome(welcome) if welcome.format != PEER_FORMAT => Err(DialError::Stranger(format!(
             "the peer uses format {}, this broker format {PEER_FORMAT}",
             welcome.format

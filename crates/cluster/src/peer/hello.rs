@@ -33,6 +33,20 @@ pub struct Hello {
     pub purpose: Purpose,
     /// What the sender's build supports.
     pub supports: Supported,
+    /// Only on connections for raft. Without it, the sender is an initial voter.
+    pub introduction: Option<Introduction>,
+}
+
+/// What a member tells of itself, because a peer that has missed its admission must still be able to follow it.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Introduction {
+    #[prost(uint64, tag = "1")]
+    pub raft_id: u64,
+    /// The address of its peer listener.
+    #[prost(string, tag = "2")]
+    pub host: String,
+    #[prost(uint32, tag = "3")]
+    pub port: u32,
 }
 
 /// What a connection is for.
@@ -58,9 +72,20 @@ pub enum Purpose {
 pub enum HelloReply {
     Welcome(Welcome),
     /// The peer refuses the connection, and closes it.
-    Refused {
-        reason: String,
-    },
+    Refused(Refusal),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Refusal {
+    pub reason: String,
+    /// Whether the cluster has removed the refused broker, which must then exit.
+    pub is_removed: bool,
+}
+
+impl From<String> for Refusal {
+    fn from(reason: String) -> Refusal {
+        Refusal { reason, is_removed: false }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -100,6 +125,8 @@ struct HelloRecord {
     to: i32,
     #[prost(message, optional, tag = "11")]
     supports: Option<SupportedRecord>,
+    #[prost(message, optional, tag = "12")]
+    introduction: Option<Introduction>,
 }
 
 /// The encoding of [`Supported`]. Hellos of the first release do not have it.
@@ -113,6 +140,8 @@ struct SupportedRecord {
     metadata_level: u32,
     #[prost(uint64, optional, tag = "4")]
     memory_bytes: Option<u64>,
+    #[prost(bool, tag = "5")]
+    holds_upgrade: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, prost::Oneof)]
@@ -151,27 +180,27 @@ struct HelloReplyRecord {
     directory_id: Option<Id>,
     #[prost(message, optional, tag = "6")]
     supports: Option<SupportedRecord>,
+    #[prost(bool, tag = "7")]
+    is_removed: bool,
 }
 
 impl SupportedRecord {
     fn of(supported: &Supported) -> Option<SupportedRecord> {
-        let Supported { oldest_version, newest_version, metadata_level, memory_bytes } = *supported;
+        let Supported { oldest_version, newest_version, metadata_level, memory_bytes, holds_upgrade } = *supported;
         (*supported != Supported::FIRST).then_some(SupportedRecord {
             oldest_version,
             newest_version,
             metadata_level,
             memory_bytes,
+            holds_upgrade,
         })
     }
 
     fn read(record: Option<SupportedRecord>) -> Supported {
         record.map_or(
             Supported::FIRST,
-            |SupportedRecord { oldest_version, newest_version, metadata_level, memory_bytes }| Supported {
-                oldest_version,
-                newest_version,
-                metadata_level,
-                memory_bytes,
+            |SupportedRecord { oldest_version, newest_version, metadata_level, memory_bytes, holds_upgrade }| {
+                Supported { oldest_version, newest_version, metadata_level, memory_bytes, holds_upgrade }
             },
         )
     }
@@ -196,6 +225,7 @@ impl Hello {
             to: self.to.0,
             purpose: Some(purpose),
             supports: SupportedRecord::of(&self.supports),
+            introduction: self.introduction.clone(),
         };
         record.encode_to_vec()
     }
@@ -224,6 +254,7 @@ impl Hello {
             to: BrokerId(record.to),
             purpose,
             supports: SupportedRecord::read(record.supports),
+            introduction: record.introduction,
         })
     }
 }
@@ -231,12 +262,16 @@ impl Hello {
 impl HelloReply {
     pub fn to_bytes(&self) -> Vec<u8> {
         let record = match self {
-            HelloReply::Refused { reason } => {
-                HelloReplyRecord { format: PEER_FORMAT, refused: Some(reason.clone()), ..HelloReplyRecord::default() }
-            }
+            HelloReply::Refused(Refusal { reason, is_removed }) => HelloReplyRecord {
+                format: PEER_FORMAT,
+                refused: Some(reason.clone()),
+                is_removed: *is_removed,
+                ..HelloReplyRecord::default()
+            },
             HelloReply::Welcome(welcome) => HelloReplyRecord {
                 format: welcome.format,
                 refused: None,
+                is_removed: false,
                 cluster_id: welcome.cluster_id.clone(),
                 node: welcome.node.0,
                 directory_id: Some(welcome.directory_id.into()),
@@ -253,7 +288,7 @@ impl HelloReply {
     pub fn from_bytes(bytes: &[u8]) -> Result<HelloReply, InvalidHello> {
         let record = HelloReplyRecord::decode(bytes).map_err(|error| InvalidHello(error.to_string()))?;
         if let Some(reason) = record.refused {
-            return Ok(HelloReply::Refused { reason });
+            return Ok(HelloReply::Refused(Refusal { reason, is_removed: record.is_removed }));
         }
         let directory_id = record.directory_id.ok_or_else(|| InvalidHello("it names no data directory".into()))?;
         Ok(HelloReply::Welcome(Welcome {
@@ -281,7 +316,8 @@ mod tests {
             broker_epoch: Some(BrokerEpoch(0)),
             to: BrokerId(3),
             purpose,
-            supports: Supported::OURS,
+            supports: Supported { holds_upgrade: true, ..Supported::OURS },
+            introduction: Some(Introduction { raft_id: 9, host: "a host".into(), port: 1 }),
         }
     }
 
@@ -297,7 +333,9 @@ mod tests {
         }
         let (node, supports) = (BrokerId(0), Supported::OURS);
         let welcome = Welcome { format: 1, cluster_id: None, node, directory_id: Uuid::nil(), supports };
-        for answer in [HelloReply::Welcome(welcome), HelloReply::Refused { reason: "no".into() }] {
+        for answer in
+            [HelloReply::Welcome(welcome), HelloReply::Refused(Refusal { reason: "no".into(), is_removed: true })]
+        {
             assert_eq!(HelloReply::from_bytes(&answer.to_bytes()).unwrap(), answer);
         }
     }

@@ -14,7 +14,7 @@ use net::stream::{Accepted, ReadHalf, WriteHalf};
 use runtime::Rt;
 use uuid::Uuid;
 
-use super::hello::{HELLO_BYTES_MAX, Hello, HelloReply, InvalidHello, PEER_FORMAT, Purpose, Welcome};
+use super::hello::{HELLO_BYTES_MAX, Hello, HelloReply, InvalidHello, PEER_FORMAT, Purpose, Refusal, Welcome};
 use super::supported::Supported;
 use crate::limits;
 
@@ -24,6 +24,8 @@ pub struct Local {
     pub cluster_id: Option<String>,
     pub node: BrokerId,
     pub directory_id: Uuid,
+    /// See [`Supported::holds_upgrade`].
+    pub holds_upgrade: bool,
 }
 
 /// A peer that has sent its hello and waits for the answer.
@@ -112,8 +114,12 @@ impl Local {
             cluster_id: self.cluster_id.clone(),
             node: self.node,
             directory_id: self.directory_id,
-            supports: Supported::OURS,
+            supports: self.supports(),
         })
+    }
+
+    pub(crate) fn supports(&self) -> Supported {
+        Supported { holds_upgrade: self.holds_upgrade, ..Supported::OURS }
     }
 }
 
@@ -133,10 +139,10 @@ impl Incoming {
     }
 
     /// Refuses the connection, and sends the reason to the peer. Returns the reason as an error.
-    pub async fn refuse(mut self, reason: String) -> IncomingError {
-        let answer = HelloReply::Refused { reason: reason.clone() };
-        match peer_frame::write(&mut self.write, &[&answer.to_bytes()]).await {
-            Ok(()) => IncomingError::Refused(reason),
+    pub async fn refuse(mut self, refusal: impl Into<Refusal>) -> IncomingError {
+        let refusal = refusal.into();
+        match peer_frame::write(&mut self.write, &[&HelloReply::Refused(refusal.clone()).to_bytes()]).await {
+            Ok(()) => IncomingError::Refused(refusal.reason),
             Err(error) => error.into(),
         }
     }

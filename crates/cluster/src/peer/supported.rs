@@ -9,7 +9,7 @@
 //! | 1 | the first release; its hellos do not say what it supports |
 //! | 2 | followers report what they have deleted; brokers can ask for other leaders while their disk does not work |
 //! | 3 | leaders report followers that have lost records; brokers can request the topic of committed offsets |
-//! | 4 | followers can object to a truncation; leaders can step down, and say which tombstones all replicas have; brokers declare their defaults |
+//! | 4 | followers can object to a truncation; leaders can step down, and say which tombstones all replicas have; brokers declare their defaults, join and leave |
 
 use model::level;
 
@@ -17,6 +17,8 @@ use model::level;
 pub const TELLS_LOG_START: u32 = 2;
 /// The first protocol version in which leaders say which tombstones may go.
 pub const TELLS_TOMBSTONES: u32 = 4;
+/// The first protocol version in which brokers can ask to join.
+pub(crate) const JOINS: u32 = 4;
 
 /// The newest version that this build supports.
 const NEWEST_VERSION: u32 = 4;
@@ -30,6 +32,8 @@ pub struct Supported {
     pub metadata_level: u32,
     /// The broker's memory, which limits the partitions of its cluster. Only the metadata core announces it.
     pub memory_bytes: Option<u64>,
+    /// Whether the broker keeps the metadata level from rising by itself.
+    pub holds_upgrade: bool,
 }
 
 impl Supported {
@@ -38,10 +42,10 @@ impl Supported {
         newest_version: NEWEST_VERSION,
         metadata_level: level::NEWEST,
         memory_bytes: None,
+        holds_upgrade: false,
     };
     /// What the first release supports.
-    pub const FIRST: Supported =
-        Supported { oldest_version: 1, newest_version: 1, metadata_level: level::FIRST, memory_bytes: None };
+    pub const FIRST: Supported = Supported { newest_version: 1, metadata_level: level::FIRST, ..Supported::OURS };
 
     /// The version for a connection with this peer; `None`: there is none that both support.
     pub fn version_with(&self, peer: &Supported) -> Option<u32> {

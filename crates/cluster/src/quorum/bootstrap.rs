@@ -2,14 +2,16 @@
 //!
 //! *Which core*: metadata; a broker answers its peers' questions for as long as its process runs.
 //! *Invariants*: an initial configuration is chosen once a majority of the named voters, none of which is in a cluster,
-//! has accepted it durably; a second one is never chosen (see `acceptor`). A broker gets no vote if its data directory
-//! is not the one that its cluster knows (KIP-853).
-//! *Not here*: the metadata log, which begins with the voters of the initial configuration (`raft_log`).
+//! has accepted it durably; a second one is never chosen (see `acceptor`). A broker that knows which cluster it
+//! belongs to never creates one.
+//! *Not here*: the metadata log, which begins with the voters of the initial configuration (`raft_log`); how a cluster
+//! that exists is joined (`join`, `admission`).
 //! *Why* only the reachable broker with the lowest id proposes, after waiting a while for missing brokers: simultaneous
 //! proposals only obstruct each other, and a voter that answers now need not be bound to its directory later.
 
 mod acceptor;
 mod initial_config;
+mod join;
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::path::{Path, PathBuf};
@@ -17,6 +19,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use metadata::controller::{Applicant, MembersError};
+use metadata::image::Member;
 use model::{BrokerId, Monotonic};
 use net::peer_frame::{self, PeerFrameReader};
 use net::stream::{ReadHalf, WriteHalf};
@@ -25,10 +29,11 @@ use storage::data_dir::kafka_id;
 use storage::disk::{Disk, DiskError};
 use uuid::Uuid;
 
-use super::peers::Peers;
+use super::{Admission, Peers};
 use crate::limits;
 use crate::node::Node;
 use crate::peer::hello::{Hello, Purpose};
+use crate::peer::supported::Supported;
 use acceptor::Acceptor;
 
 pub use initial_config::InitialConfig;
@@ -56,8 +61,14 @@ pub struct Bootstrap {
     seen: Cell<Option<Ballot>>,
     /// Allows one write of the file at a time.
     writing: Budget,
-    /// The source of the current voters. Set once the node is open.
-    node: OnceCell<Rc<Node>>,
+    /// Set once the node is open.
+    admission: OnceCell<Admission>,
+}
+
+/// The cluster that a broker has created or joined, and its raft id there.
+pub struct Place {
+    pub initial: InitialConfig,
+    pub raft_id: u64,
 }
 
 /// Why a broker can neither create nor join a cluster: the process must exit.
@@ -81,6 +92,8 @@ pub enum BootstrapError {
 struct PeerReply {
     node: BrokerId,
     directory_id: Uuid,
+    /// The protocol version of the connection.
+    version: u32,
     answer: BootstrapReply,
 }
 
@@ -89,6 +102,8 @@ struct PeerReply {
 struct Waiting {
     for_missing: Option<Monotonic>,
     told: Option<Monotonic>,
+    /// When this broker will next log why it has not been admitted.
+    complains: Option<Monotonic>,
 }
 
 impl Bootstrap {
@@ -110,7 +125,7 @@ impl Bootstrap {
             true => Acceptor::from_bytes(&disk.read_small(&path).await?)
                 .map_err(|reason| BootstrapError::Damaged { path: path.clone(), reason })?,
         };
-        let mut named: Vec<BrokerId> = peers.addresses.keys().copied().chain([peers.local.node]).collect();
+        let mut named: Vec<BrokerId> = peers.listed.keys().copied().chain([peers.local.node]).collect();
         named.sort_unstable();
         Ok(Rc::new(Bootstrap {
             disk: disk.clone(),
@@ -121,7 +136,7 @@ impl Bootstrap {
             acceptor: RefCell::new(acceptor),
             seen: Cell::new(None),
             writing: Budget::new(1),
-            node: OnceCell::new(),
+            admission: OnceCell::new(),
         }))
     }
 
@@ -130,75 +145,63 @@ impl Bootstrap {
         self.acceptor.borrow().chosen().cloned()
     }
 
-    /// Sets the node, which provides the current voters from now on.
-    pub fn set_node(&self, node: Rc<Node>) {
-        assert!(self.node.set(node).is_ok(), "a broker has one node");
+    /// From now on, this broker names the current voters, and passes on requests to join.
+    pub fn open_admission(&self, admission: Admission) {
+        assert!(self.admission.set(admission).is_ok(), "a broker has one node");
     }
 
-    /// Creates a cluster with the peers, or joins their cluster. Waits without a time limit.
+    /// Creates a cluster with the peers, or joins their cluster, which must be `cluster_id` if that is given. Waits
+    /// without a time limit.
     ///
     /// # Errors
     /// See [`BootstrapError`].
-    pub async fn run(&self) -> Result<InitialConfig, BootstrapError> {
+    pub async fn run(&self, applicant: &Applicant, cluster_id: Option<&str>) -> Result<Place, BootstrapError> {
         let mut waiting = Waiting::default();
-        let peers: Vec<BrokerId> = self.peers.addresses.keys().copied().collect();
+        let peers: Vec<BrokerId> = self.peers.listed.keys().copied().collect();
         loop {
             let heard = self.ask(&peers, &BootstrapRequest::Status(self.named.clone())).await;
-            if let Some(initial) = self.cluster_of_peers(&heard)? {
-                return self.adopt(initial).await;
+            if let Some(initial) = self.cluster_of_peers(&heard, cluster_id)? {
+                if let Some(raft_id) = self.join(&initial, &heard, applicant, &mut waiting).await? {
+                    return self.adopt(initial, raft_id).await;
+                }
+                self.pause().await;
+                continue;
             }
             let is_empty = |heard: &&PeerReply| heard.answer == BootstrapReply::Empty;
             let empty: Vec<BrokerId> = heard.iter().filter(is_empty).map(|heard| heard.node).collect();
             if self.may_propose(&empty, &mut waiting)
                 && let Some(initial) = self.propose(&empty).await?
             {
-                return self.adopt(initial).await;
+                return self.adopt(initial, self.initial_raft_id()).await;
             }
             self.log_waiting(&heard, &mut waiting);
-            let pause_ms = PAUSE_MS.start + self.peers.rt.random_u64() % (PAUSE_MS.end - PAUSE_MS.start);
-            self.peers.rt.sleep(Duration::from_millis(pause_ms)).await;
+            self.pause().await;
         }
     }
 
-    async fn adopt(&self, initial: InitialConfig) -> Result<InitialConfig, BootstrapError> {
+    async fn pause(&self) {
+        let pause_ms = PAUSE_MS.start + self.peers.rt.random_u64() % (PAUSE_MS.end - PAUSE_MS.start);
+        self.peers.rt.sleep(Duration::from_millis(pause_ms)).await;
+    }
+
+    fn initial_raft_id(&self) -> u64 {
+        Member::initial(self.peers.local.node, None).raft_id
+    }
+
+    /// Records durably that this broker belongs to the cluster of `initial`.
+    ///
+    /// # Errors
+    /// The disk failed.
+    pub async fn adopt(&self, initial: InitialConfig, raft_id: u64) -> Result<Place, BootstrapError> {
         self.acceptor.borrow_mut().on_chosen(initial.clone());
         self.write().await?;
-        Ok(initial)
-    }
-
-    /// The initial configuration of the peers' cluster, if they are in one and this broker is one of its voters.
-    fn cluster_of_peers(&self, heard: &[PeerReply]) -> Result<Option<InitialConfig>, BootstrapError> {
-        let mut members = heard.iter().filter_map(|heard| match &heard.answer {
-            BootstrapReply::Member(initial, voters) => Some((initial, voters)),
-            _ => None,
-        });
-        let Some((initial, voters)) = members.next() else { return Ok(None) };
-        if let Some((other, _)) = members.find(|(other, _)| other.cluster_id != initial.cluster_id) {
-            return Err(BootstrapError::TwoClusters(initial.cluster_id.clone(), other.cluster_id.clone()));
-        }
-        let local = &self.peers.local;
-        let no_place = |reason: String| {
-            let cluster_id = initial.cluster_id.clone();
-            Err(BootstrapError::NoPlace { node: local.node, cluster_id, reason })
-        };
-        match voters.iter().find(|(node, _)| *node == local.node) {
-            None => no_place(
-                "it is not one of the brokers that created the cluster, and joining later is not supported yet".into(),
-            ),
-            Some((_, Some(known))) if *known != local.directory_id => no_place(format!(
-                "the cluster knows it with data directory {}, but it has {}, which lacks its votes and records. \
-                 Restore the first directory: a broker cannot be replaced yet",
-                kafka_id::to_text(*known),
-                kafka_id::to_text(local.directory_id)
-            )),
-            Some(_) => Ok(Some(initial.clone())),
-        }
+        Ok(Place { initial, raft_id })
     }
 
     /// Whether this broker may propose now: a majority must be reachable, and it must have waited long enough for
     /// missing brokers and for those with lower ids.
     fn may_propose(&self, empty: &[BrokerId], waiting: &mut Waiting) -> bool {
-        if !self.may_create || !self.is_majority(empty.len() + 1) {
+        if !self.may_create || self.initial_config().is_some() || !self.is_majority(empty.len() + 1) {
             waiting.for_missing = None;
             return false;
         }
@@ -262,15 +265,18 @@ impl Bootstrap {
 
     async fn ask_one(&self, node: BrokerId, question: &BootstrapRequest) -> Option<PeerReply> {
         let late = async {
-            self.peers.rt.sleep(limits::PEER_HELLO_MAX).await;
+            // A member dials an applicant twice, and then asks the controller.
+            let is_join = matches!(question, BootstrapRequest::Join(_));
+            self.peers.rt.sleep(limits::PEER_HELLO_MAX * if is_join { 4 } else { 1 }).await;
             None
         };
         let asked = async {
             let mut connection =
                 self.peers.dial(node, Purpose::Bootstrap, limits::BOOTSTRAP_FRAME_BYTES_MAX).await.ok()?;
-            peer_frame::write(&mut connection.writer, &[&question.to_bytes()]).await.ok()?;
-            let answer = BootstrapReply::from_bytes(&connection.reader.next().await.ok()??).ok()?;
-            Some(PeerReply { node, directory_id: connection.peer.directory_id, answer })
+            let version = connection.version;
+            peer_frame::write(&mut connection.writer, &[&question.to_bytes(version)]).await.ok()?;
+            let answer = BootstrapReply::from_bytes(&connection.reader.next().await.ok()??, version).ok()?;
+            Some(PeerReply { node, directory_id: connection.peer.directory_id, version, answer })
         };
         futures_lite::future::or(asked, late).await
     }
@@ -296,13 +302,14 @@ impl Bootstrap {
     /// # Errors
     /// A disk operation failed. The process must then exit.
     pub async fn serve(&self, hello: &Hello, read: ReadHalf, mut write: WriteHalf) -> Result<(), BootstrapError> {
+        let version = Supported::OURS.version_with(&hello.supports).unwrap_or_default();
         let mut frames = PeerFrameReader::new(read, limits::BOOTSTRAP_FRAME_BYTES_MAX);
         while let Ok(Some(body)) = frames.next().await {
-            let answer = match BootstrapRequest::from_bytes(&body) {
+            let answer = match BootstrapRequest::from_bytes(&body, version) {
                 Ok(question) => self.answer(hello, question).await?,
                 Err(reason) => BootstrapReply::Refused(reason),
             };
-            if peer_frame::write(&mut write, &[&answer.to_bytes()]).await.is_err() {
+            if peer_frame::write(&mut write, &[&answer.to_bytes(version)]).await.is_err() {
                 break;
             }
         }
@@ -313,9 +320,15 @@ impl Bootstrap {
         let nodes = match &question {
             BootstrapRequest::Status(nodes) | BootstrapRequest::Prepare(_, nodes) => nodes.clone(),
             BootstrapRequest::Accept(_, initial) => initial.nodes(),
+            BootstrapRequest::Join(applicant) => {
+                return Ok(BootstrapReply::Joined(match self.admission.get() {
+                    Some(admission) => admission.admit(hello, applicant.clone()).await,
+                    None => Err(MembersError::Later(format!("broker {} is still starting", self.peers.local.node.0))),
+                }));
+            }
         };
         if let Some(initial) = self.initial_config() {
-            let voters = self.node.get().map_or_else(|| initial.voters.clone(), |node| voters_of(node));
+            let voters = self.admission.get().map_or_else(|| initial.voters.clone(), |open| voters_of(&open.node));
             return Ok(BootstrapReply::Member(initial, voters));
         }
         let refused = |reason: String| Ok(BootstrapReply::Refused(reason));
@@ -327,7 +340,7 @@ impl Bootstrap {
             return refused(format!("broker {node} names the voters {named:?}, broker {} {nodes:?}", hello.node.0));
         }
         let answer = match question {
-            BootstrapRequest::Status(_) => return Ok(BootstrapReply::Empty),
+            BootstrapRequest::Status(_) | BootstrapRequest::Join(_) => return Ok(BootstrapReply::Empty),
             BootstrapRequest::Prepare(ballot, _) => {
                 self.acceptor.borrow_mut().on_prepare(ballot).map(BootstrapReply::Promised)
             }

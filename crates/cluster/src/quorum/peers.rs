@@ -1,14 +1,18 @@
 //! The addresses of the other brokers, and how this broker introduces itself to them.
 //!
 //! *Which core*: metadata.
+//! *Invariants*: an initial voter that `--peers` names is dialed there. Any other member is dialed at the address with
+//! which it has introduced itself, or else registered.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 
+use metadata::image::{Member, PeerAddress};
 use model::BrokerId;
 use net::stream::Net;
 use runtime::Rt;
 
-use crate::peer::hello::{Hello, PEER_FORMAT, Purpose};
+use crate::peer::hello::{Hello, Introduction, PEER_FORMAT, Purpose};
 use crate::peer::supported::Supported;
 use crate::peer::{Connection, DialError, Local, dial};
 
@@ -16,17 +20,47 @@ pub struct Peers {
     pub rt: Rt,
     pub net: Net,
     pub local: Local,
-    /// Host and port of each other broker's peer listener.
-    pub addresses: BTreeMap<BrokerId, (String, u16)>,
+    /// The peer listeners that `--peers` names.
+    pub listed: BTreeMap<BrokerId, PeerAddress>,
+    /// Those of other members.
+    learnt: RefCell<BTreeMap<BrokerId, PeerAddress>>,
+    /// `None` until this broker is a member.
+    introduction: Option<Introduction>,
 }
 
 impl Peers {
+    pub fn new(rt: Rt, net: Net, local: Local, listed: BTreeMap<BrokerId, PeerAddress>) -> Peers {
+        Peers { rt, net, local, listed, learnt: RefCell::default(), introduction: None }
+    }
+
+    /// Sets this broker's raft id, and the address of its peer listener.
+    #[must_use]
+    pub fn as_member(self, raft_id: u64, PeerAddress { host, port }: PeerAddress) -> Peers {
+        Peers { introduction: Some(Introduction { raft_id, host, port: port.into() }), ..self }
+    }
+
+    pub(super) fn learn(&self, member: &Member, address: &PeerAddress) {
+        if Member::admitted_at(member.raft_id).is_some() || !self.listed.contains_key(&member.node_id) {
+            self.learnt.borrow_mut().insert(member.node_id, address.clone());
+        }
+    }
+
     /// Connects to a peer.
     ///
     /// # Errors
     /// See [`DialError`].
     pub async fn dial(&self, to: BrokerId, purpose: Purpose, frame_bytes_max: usize) -> Result<Connection, DialError> {
-        let (host, port) = self.addresses.get(&to).ok_or(DialError::Unknown(to))?;
+        let address = self.learnt.borrow().get(&to).or(self.listed.get(&to)).cloned();
+        self.dial_at(&address.ok_or(DialError::Unknown(to))?, to, purpose, frame_bytes_max).await
+    }
+
+    pub(super) async fn dial_at(
+        &self,
+        address: &PeerAddress,
+        to: BrokerId,
+        purpose: Purpose,
+        frame_bytes_max: usize,
+    ) -> Result<Connection, DialError> {
         let hello = Hello {
             format: PEER_FORMAT,
             cluster_id: self.local.cluster_id.clone(),
@@ -35,8 +69,9 @@ impl Peers {
             broker_epoch: None,
             to,
             purpose,
-            supports: Supported { memory_bytes: Some(self.rt.memory_bytes()), ..Supported::OURS },
+            supports: Supported { memory_bytes: Some(self.rt.memory_bytes()), ..self.local.supports() },
+            introduction: self.introduction.clone().filter(|_| purpose == Purpose::Raft),
         };
-        dial(&self.rt, &self.net, (host, *port), &hello, frame_bytes_max).await
+        dial(&self.rt, &self.net, (&address.host, address.port), &hello, frame_bytes_max).await
     }
 }

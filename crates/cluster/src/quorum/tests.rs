@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use metadata::controller::{BrokerRegistration, NewTopic, Rules};
 use metadata::image::Endpoint;
+use metadata::image::{Member, PeerAddress};
 use metadata::request::{CreateTopics, Heartbeat, RegisterBroker, Reply, Request, SubmitError};
 use model::BrokerId;
 use model::injected::InjectedFaults;
@@ -20,7 +21,7 @@ use storage::disk::{Disk, SimDisk, SimDiskOptions};
 use uuid::Uuid;
 
 use super::{Control, Peers, Transport};
-use crate::node::{Node, NodeOptions, initial_voter};
+use crate::node::{Node, NodeOptions};
 use crate::peer::hello::Purpose;
 use crate::peer::{Local, receive};
 use crate::raft_log::Identity;
@@ -30,7 +31,7 @@ const PORT: u16 = 9192;
 /// Longer than entries are kept for a silent member.
 const GONE: Duration = Duration::from_secs(6);
 
-struct Member {
+struct Process {
     executor: SimExecutor,
     rt: Rt,
     disk: SimDisk,
@@ -40,7 +41,7 @@ struct Member {
 struct Group {
     runtime: SimRuntime,
     net: SimNet,
-    members: Vec<Member>,
+    members: Vec<Process>,
     /// Brokers that did not answer when the group was created, so that their data directories are not known yet.
     unbound: Vec<i32>,
 }
@@ -77,29 +78,35 @@ impl Group {
         let members = (0..3)
             .map(|n| {
                 let (executor, rt) = runtime.new_executor("metadata");
-                Member { executor, rt, disk: SimDisk::new(seed + n, SimDiskOptions::default()), running: None }
+                Process { executor, rt, disk: SimDisk::new(seed + n, SimDiskOptions::default()), running: None }
             })
             .collect();
         Group { runtime, net, members, unbound: unbound.to_vec() }
     }
 
     fn start(&mut self, member: i32) {
-        let local = Local { cluster_id: Some("c".into()), node: BrokerId(member), directory_id: directory(member) };
+        let local = Local {
+            cluster_id: Some("c".into()),
+            node: BrokerId(member),
+            directory_id: directory(member),
+            holds_upgrade: false,
+        };
         let identity = Identity { cluster_id: "c".into(), node_id: BrokerId(member), directory_id: directory(member) };
         let known = |node: &i32| (!self.unbound.contains(node)).then(|| directory(*node));
-        let voters = (0..3).map(|node| initial_voter(BrokerId(node), known(&node))).collect();
+        let voters = (0..3).map(|node| Member::initial(BrokerId(node), known(&node))).collect();
         let options = NodeOptions {
             initial_voters: Some(voters),
             snapshot_entries: 10,
             ..NodeOptions::standalone(identity, rules())
         };
         let others = (0..3).filter(|other| *other != member);
-        let addresses: BTreeMap<_, _> = others.map(|node| (BrokerId(node), (ip(node).to_string(), PORT))).collect();
+        let addresses: BTreeMap<_, _> =
+            others.map(|node| (BrokerId(node), PeerAddress { host: ip(node).to_string(), port: PORT })).collect();
         let place = &self.members[member as usize];
         let (rt, disk, net) = (place.rt.clone(), Disk::Sim(place.disk.clone()), self.net.host(ip(member)));
         let started = self.spawn(member, async move {
             let node = Node::open(rt.clone(), disk, Path::new("/data/metadata"), options).await.unwrap();
-            let peers = Rc::new(Peers { rt: rt.clone(), net: net.clone(), local: local.clone(), addresses });
+            let peers = Rc::new(Peers::new(rt.clone(), net.clone(), local.clone(), addresses));
             let transport = Transport::start(node.clone(), peers.clone());
             let control = Control::new(node.clone(), peers);
             rt.spawn(listen(rt.clone(), net, local, transport, control.clone()));
@@ -155,7 +162,7 @@ impl Group {
     }
 
     fn controller(&self) -> Option<i32> {
-        let leads = |member: &Member| member.running.as_ref().is_some_and(|(node, _)| node.is_controller());
+        let leads = |member: &Process| member.running.as_ref().is_some_and(|(node, _)| node.is_controller());
         self.members.iter().position(leads).map(|member| member as i32)
     }
 
@@ -235,6 +242,7 @@ async fn listen(rt: Rt, net: net::stream::Net, local: Local, transport: Rc<Trans
                         control.serve(read, write, version).await;
                     }
                 }
+                (Purpose::Bootstrap, _) => _ = incoming.welcome(&local).await,
                 (_, Ok(raft_id)) => {
                     if let Ok((read, _write)) = incoming.welcome(&local).await {
                         let _ended = transport.receive(raft_id, read).await;

@@ -1,34 +1,38 @@
-//! The transport of raft's messages: one stream to each other voter, and one from each.
+//! The transport of raft's messages: one stream to each other member, and one from each.
 //!
 //! *Which core*: metadata.
 //! *Invariants*: there is one stream per peer and direction, and it keeps the order; a new stream replaces the old one.
-//! A message is accepted only from the voter (and data directory) that opened the stream. A snapshot is passed to the
+//! A message is accepted only from the member (and data directory) that opened the stream. A snapshot is passed to the
 //! node once it is complete; if the stream breaks, the snapshot is sent again from the start.
 //! *Not here*: accepting connections and their hellos (server).
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use bytes::{Bytes, BytesMut};
+use metadata::image::{Image, Member, PeerAddress};
 use metadata::request::BindVoter;
 use model::BrokerId;
 use net::peer_frame::{PeerFrameError, PeerFrameReader};
 use net::stream::ReadHalf;
-use raft::eraftpb::Message;
+use raft::SnapshotStatus;
+use raft::eraftpb::{Message, MessageType};
 use storage::disk::SMALL_FILE_BYTES_MAX;
 
+use super::member_stream::MemberStream;
 use super::message::{self, Frame};
 use super::peers::Peers;
-use super::voter_stream::VoterStream;
 use crate::limits;
 use crate::node::Node;
-use crate::peer::hello::Hello;
+use crate::peer::hello::{HELLO_BYTES_MAX, Hello, Purpose, Refusal};
 
 pub struct Transport {
     node: Rc<Node>,
     peers: Rc<Peers>,
-    outgoing: BTreeMap<u64, Rc<VoterStream>>,
+    outgoing: RefCell<BTreeMap<u64, Rc<MemberStream>>>,
+    /// The members that have told this broker their addresses. The image may have older ones.
+    introduced: RefCell<BTreeSet<u64>>,
     /// The sequence number of each peer's latest incoming stream.
     incoming: RefCell<BTreeMap<u64, u64>>,
 }
@@ -45,7 +49,7 @@ pub enum StreamError {
     /// The message's sender is not the stream's peer, or its recipient is not this node.
     #[error("a message from {from} to {to} on the stream of {peer}")]
     Misdirected {
-        /// The voter that the stream belongs to.
+        /// The member that the stream belongs to.
         peer: u64,
         /// The sender that the message names.
         from: u64,
@@ -61,69 +65,123 @@ struct Assembly {
 }
 
 impl Transport {
-    /// Keeps a stream to every other voter while the node runs.
+    /// Keeps a stream to every other member while the node runs.
     pub fn start(node: Rc<Node>, peers: Rc<Peers>) -> Rc<Transport> {
-        let image = node.image();
-        let others = image.voters().values().filter(|voter| voter.node_id != peers.local.node);
-        let outgoing = others
-            .map(|voter| (voter.raft_id, Rc::new(VoterStream::new(node.clone(), peers.clone(), *voter))))
-            .collect();
-        let transport = Rc::new(Transport { node, peers, outgoing, incoming: RefCell::default() });
-        for stream in transport.outgoing.values() {
-            transport.peers.rt.spawn(stream.clone().run());
-        }
+        let (outgoing, introduced, incoming) = Default::default();
+        let transport = Rc::new(Transport { node, peers, outgoing, introduced, incoming });
+        transport.peers.rt.spawn(transport.clone().follow_members());
         transport.peers.rt.spawn(transport.clone().route());
         transport
     }
 
+    async fn follow_members(self: Rc<Self>) {
+        let subscription = self.node.subscribe();
+        while let Some(publication) = subscription.next().await {
+            self.on_image(&publication.image);
+            subscription.acknowledge(publication.image.version());
+        }
+        self.outgoing.take().values().for_each(|stream| stream.close());
+    }
+
+    fn on_image(&self, image: &Image) {
+        for (raft_id, stream) in self.outgoing.borrow_mut().extract_if(.., |raft_id, _| image.has_removed(*raft_id)) {
+            stream.close();
+            self.incoming.borrow_mut().remove(&raft_id);
+            self.introduced.borrow_mut().remove(&raft_id);
+        }
+        for member in image.members().filter(|member| member.node_id != self.peers.local.node) {
+            let registered = image.brokers().get(&member.node_id).and_then(|broker| broker.peer.as_ref());
+            if let Some(address) = registered.filter(|_| !self.is_introduced(member.node_id)) {
+                self.peers.learn(member, address);
+            }
+            self.connect(member);
+        }
+    }
+
+    fn is_introduced(&self, node: BrokerId) -> bool {
+        let outgoing = self.outgoing.borrow();
+        self.introduced.borrow().iter().any(|raft_id| outgoing.get(raft_id).is_some_and(|to| to.member.node_id == node))
+    }
+
+    fn connect(&self, member: &Member) {
+        self.outgoing.borrow_mut().entry(member.raft_id).or_insert_with(|| {
+            let stream = Rc::new(MemberStream::new(self.node.clone(), self.peers.clone(), *member));
+            self.peers.rt.spawn(stream.clone().run());
+            stream
+        });
+    }
+
     async fn route(self: Rc<Self>) {
         while let Some(message) = self.node.next_message().await {
-            if let Some(stream) = self.outgoing.get(&message.to) {
-                stream.offer(message);
+            let stream = self.outgoing.borrow().get(&message.to).cloned();
+            match stream {
+                Some(stream) => stream.offer(message),
+                None if message.get_msg_type() == MessageType::MsgSnapshot => {
+                    self.node.snapshot_sent(message.to, SnapshotStatus::Failure);
+                }
+                None => self.node.unreachable(message.to),
             }
         }
-        self.outgoing.values().for_each(|stream| stream.close());
     }
 
-    /// Checks whether a peer may send raft messages; returns its raft id. If a voter connects for the first time, the
-    /// controller binds it to its data directory, and the voter is admitted when it connects again.
+    /// Checks whether a peer may send raft messages; returns its raft id. A member that joined after this broker's
+    /// image may do so: it could be the controller by now.
     ///
     /// # Errors
-    /// The peer is not admitted. The error is the reason to send to the peer.
-    pub fn admit(&self, hello: &Hello) -> Result<u64, String> {
-        let (image, BrokerId(node_id)) = (self.node.image(), hello.node);
-        let voter = image.voter(hello.node);
-        let voter = voter.ok_or_else(|| format!("broker {node_id} has no vote in cluster {}", image.cluster_id()))?;
-        match voter.directory_id {
-            Some(known) if known == hello.directory_id => {
-                self.node.on_memory(hello.node, hello.supports.memory_bytes);
-                self.node.check_level(hello.node, hello.supports.metadata_level).map(|()| voter.raft_id)
+    /// The peer is not admitted. The error is the answer to send to the peer.
+    pub fn admit(&self, hello: &Hello) -> Result<u64, Refusal> {
+        let (image, BrokerId(node)) = (self.node.image(), hello.node);
+        let mut peer = Member::initial(hello.node, Some(hello.directory_id));
+        peer.raft_id = hello.introduction.as_ref().map_or(peer.raft_id, |introduction| introduction.raft_id);
+        match image.member(peer.raft_id) {
+            None if image.has_removed(peer.raft_id) => {
+                let reason = format!(
+                    "this data directory of broker {node} is no longer a member of cluster {}: the broker was removed \
+                     or replaced. See docs/members.md",
+                    image.cluster_id()
+                );
+                return Err(Refusal { reason, is_removed: true });
             }
-            Some(known) => Err(format!(
-                "broker {node_id} votes from data directory {known}; {} has lost what it knew, and has no vote",
-                hello.directory_id
-            )),
-            None => {
+            Some(Member { directory_id: None, .. }) => {
                 self.bind(hello);
-                Err(format!("broker {node_id} is new to this cluster; it may vote once its data directory is recorded"))
+                return Err(format!("broker {node} may vote once its data directory is recorded").into());
             }
+            Some(known) if *known != peer => {
+                return Err(format!("the data directory of broker {node} is not the one that the cluster knows").into());
+            }
+            Some(_) | None => {}
         }
+        self.node.on_memory(hello.node, hello.supports.memory_bytes);
+        self.node.check_level(hello.node, &hello.supports)?;
+        if let Some(introduction) = &hello.introduction {
+            let port = u16::try_from(introduction.port).map_err(|error| error.to_string())?;
+            self.peers.learn(&peer, &PeerAddress { host: introduction.host.clone(), port });
+            self.introduced.borrow_mut().insert(peer.raft_id);
+        }
+        self.connect(&peer);
+        Ok(peer.raft_id)
     }
 
+    /// Binds an initial voter that did not ask to join, because it or its peers ran an earlier build. The voter is
+    /// admitted when it connects again. Its address must answer with the same directory: the id may be mistyped.
     fn bind(&self, hello: &Hello) {
         if !self.node.is_controller() {
             return;
         }
-        let (node, bind) = (self.node.clone(), BindVoter { node: hello.node, directory_id: hello.directory_id }.into());
+        let (node, peers) = (self.node.clone(), self.peers.clone());
+        let bind = BindVoter { node: hello.node, directory_id: hello.directory_id };
         self.peers.rt.spawn(async move {
+            let found = peers.dial(bind.node, Purpose::Bootstrap, HELLO_BYTES_MAX).await;
             // If the request fails, it is submitted again when the voter next connects.
-            if let Err(error) = node.submit(bind).await {
+            if found.is_ok_and(|found| found.peer.directory_id == bind.directory_id)
+                && let Err(error) = node.submit(bind.into()).await
+            {
                 tracing::info!("the directory id of a voter is not recorded yet: {error}");
             }
         });
     }
 
-    /// Reads the messages of the voter `raft_id` until its stream ends, or a newer one takes its place.
+    /// Reads the messages of the member `raft_id` until its stream ends, or a newer one takes its place.
     ///
     /// # Errors
     /// See [`StreamError`]; the caller must close the stream.
@@ -134,7 +192,7 @@ impl Transport {
             *latest += 1;
             *latest
         };
-        self.outgoing.get(&raft_id).into_iter().for_each(|stream| stream.on_heard());
+        self.outgoing.borrow().get(&raft_id).into_iter().for_each(|stream| stream.on_heard());
         let mut frames = PeerFrameReader::new(stream, limits::RAFT_FRAME_BYTES_MAX);
         let mut assembly: Option<Assembly> = None;
         while let Some(body) = frames.next().await? {

@@ -8,7 +8,7 @@
 
 use std::path::Path;
 
-use metadata::image::{Image, Voter};
+use metadata::image::{Image, Member};
 use raft::eraftpb::{ConfState, HardState};
 use storage::disk::{Disk, OpenMode};
 
@@ -27,8 +27,8 @@ pub struct Opened {
     pub tail: Tail,
     /// The image as of the last snapshot.
     pub image: Image,
-    /// This node's entry among the voters.
-    pub voter: Voter,
+    /// This node as a member. The image lacks it if it is older than the node's admission.
+    pub member: Member,
 }
 
 /// Opens the raft state in `dir`. If there is none and `initial_voters` are given, bootstraps with them; this node must
@@ -40,7 +40,7 @@ pub async fn open(
     disk: &Disk,
     dir: &Path,
     identity: &Identity,
-    initial_voters: Option<&[Voter]>,
+    initial_voters: Option<&[Member]>,
 ) -> Result<Opened, OpenError> {
     disk.create_dir_all(dir).await?;
     let entries = disk.list(dir).await?;
@@ -58,7 +58,24 @@ pub async fn open(
     }
 }
 
-/// Whether `dir` has the state of a voter. If not, [`open`] bootstraps.
+/// Writes the first state of a member that the controller has admitted as `raft_id`. `dir` must have no log.
+///
+/// # Errors
+/// A disk operation failed. The call can be repeated.
+pub async fn join(
+    disk: &Disk,
+    dir: &Path,
+    identity: &Identity,
+    raft_id: u64,
+    initial_voters: &[Member],
+) -> Result<(), OpenError> {
+    // A snapshot whose log was lost would be taken for the newest state.
+    snapshot::remove_older(disk, dir, u64::MAX).await?;
+    let (_, held, hard_state) = initial_state(identity, initial_voters);
+    begin(disk, dir, identity, raft_id, &hard_state, &held).await.map(drop)
+}
+
+/// Whether `dir` has the state of a member. If not, [`open`] bootstraps.
 pub async fn has_state(disk: &Disk, dir: &Path) -> Result<bool, OpenError> {
     Ok(disk.exists(&log_path(dir)).await?)
 }
@@ -84,7 +101,7 @@ pub async fn install(disk: &Disk, dir: &Path, identity: &Identity, held: &Snapsh
 
 /// Writes a snapshot, and a new log that begins after it. The log is created first, so that its disk space is reserved
 /// before the snapshot exists.
-async fn begin(
+pub(super) async fn begin(
     disk: &Disk,
     dir: &Path,
     identity: &Identity,
@@ -104,23 +121,33 @@ async fn bootstrap(
     disk: &Disk,
     dir: &Path,
     identity: &Identity,
-    initial_voters: Option<&[Voter]>,
+    initial_voters: Option<&[Member]>,
 ) -> Result<Opened, OpenError> {
     let voters = initial_voters.ok_or_else(|| OpenError::Empty { dir: dir.to_owned() })?;
     let Some(voter) = voters.iter().find(|voter| is(voter, identity)).copied() else {
         return Err(OpenError::inconsistent(dir, format!("the initial voters {voters:?} do not include {identity:?}")));
     };
-    let voter = Voter { directory_id: Some(identity.directory_id), ..voter };
-    let conf_state = ConfState::from((voters.iter().map(|voter| voter.raft_id).collect::<Vec<_>>(), Vec::new()));
-    let image = Image::empty(&identity.cluster_id, voters.iter().copied()).skip(BOOTSTRAP.0);
-    let mut hard_state = HardState::default();
-    (hard_state.term, hard_state.commit) = (BOOTSTRAP.1, BOOTSTRAP.0);
-    let (index, term) = BOOTSTRAP;
-    let held = SnapshotImage { index, term, conf_state: conf_state.clone(), image: image.to_bytes().into() };
+    let voter = Member { directory_id: Some(identity.directory_id), ..voter };
+    let (image, held, hard_state) = initial_state(identity, voters);
     let wal = begin(disk, dir, identity, voter.raft_id, &hard_state, &held).await?;
-    let mut tail = Tail::new(hard_state, conf_state, BOOTSTRAP);
+    let mut tail = Tail::new(hard_state, held.conf_state.clone(), BOOTSTRAP);
     tail.set_snapshot(held);
-    Ok(Opened { wal, tail, image, voter })
+    Ok(Opened { wal, tail, image, member: voter })
+}
+
+/// The state with which every member of the cluster begins, also one that joins later.
+fn initial_state(identity: &Identity, voters: &[Member]) -> (Image, SnapshotImage, HardState) {
+    let image = Image::empty(&identity.cluster_id, voters.iter().copied()).skip(BOOTSTRAP.0);
+    let (held, hard_state) = state_of(&image, BOOTSTRAP.1);
+    (image, held, hard_state)
+}
+
+/// The state of a node that has committed `image` in `term`, and has nothing else.
+pub(super) fn state_of(image: &Image, term: u64) -> (SnapshotImage, HardState) {
+    let conf_state = ConfState::from((image.voters().keys().copied(), image.learners().keys().copied()));
+    let mut hard_state = HardState::default();
+    (hard_state.term, hard_state.commit) = (term, image.version());
+    (SnapshotImage { index: image.version(), term, conf_state, image: image.to_bytes().into() }, hard_state)
 }
 
 async fn recover(disk: &Disk, dir: &Path, identity: &Identity, newest: u64) -> Result<Opened, OpenError> {
@@ -152,7 +179,7 @@ async fn recover(disk: &Disk, dir: &Path, identity: &Identity, newest: u64) -> R
     }
     snapshot::remove_unfinished(disk, dir).await?;
     snapshot::remove_older(disk, dir, newest).await?;
-    Ok(Opened { wal, tail, image, voter })
+    Ok(Opened { wal, tail, image, member: voter })
 }
 
 /// The content of a log file.
@@ -206,15 +233,15 @@ fn check_terms(before: &HardState, after: HardStateRecord) -> Result<(), String>
     Ok(())
 }
 
-fn check_identity(dir: &Path, identity: &Identity, start: &LogStart, image: &Image) -> Result<Voter, OpenError> {
+fn check_identity(dir: &Path, identity: &Identity, start: &LogStart, image: &Image) -> Result<Member, OpenError> {
     let found = start.identity();
     if found != *identity || image.cluster_id() != identity.cluster_id {
         let (found, expected) = (Box::new(found), Box::new(identity.clone()));
         return Err(OpenError::Foreign { dir: dir.to_owned(), found, expected });
     }
     let (node_id, directory_id) = (identity.node_id, Some(identity.directory_id));
-    let voter = Voter { raft_id: start.raft_id, node_id, directory_id };
-    match image.voters().get(&voter.raft_id) {
+    let voter = Member { raft_id: start.raft_id, node_id, directory_id };
+    match image.member(voter.raft_id) {
         Some(known) if !is(known, identity) => {
             Err(OpenError::inconsistent(dir, format!("the log belongs to {voter:?}, but the snapshot names {known:?}")))
         }
@@ -224,7 +251,7 @@ fn check_identity(dir: &Path, identity: &Identity, start: &LogStart, image: &Ima
 }
 
 /// Whether this node is the voter. A voter whose data directory is not known yet matches any directory.
-fn is(voter: &Voter, identity: &Identity) -> bool {
+fn is(voter: &Member, identity: &Identity) -> bool {
     voter.node_id == identity.node_id && voter.directory_id.is_none_or(|known| known == identity.directory_id)
 }
 

@@ -4,6 +4,7 @@
 //! *Why* our own messages: see `raft_log`.
 
 use bytes::Bytes;
+use metadata::change::Change;
 use model::{BrokerId, Id};
 use prost::Message as _;
 use raft::eraftpb::{ConfState, Entry, EntryType, HardState};
@@ -152,7 +153,8 @@ pub struct HardStateRecord {
 pub struct EntryRecord {
     #[prost(uint64, tag = "1")]
     pub term: u64,
-    /// 0: a normal entry, which carries a `Change` or is empty; 1 and 2: raft membership changes.
+    /// 0: a normal entry, which carries a `Change` or is empty; 1 and 2: raft membership changes, whose context is
+    /// a `Change`.
     #[prost(uint32, tag = "2")]
     pub kind: u32,
     #[prost(bytes = "bytes", tag = "3")]
@@ -228,6 +230,22 @@ impl LogRecord {
             entry.context = record.context;
             entry
         })
+    }
+}
+
+/// The change that an entry carries; `None` for the empty entry with which a leader begins.
+///
+/// # Errors
+/// The change cannot be decoded, or does not fit the kind of the entry.
+pub fn change_of(entry: &Entry) -> Result<Option<Change>, String> {
+    let is_membership = entry.get_entry_type() != EntryType::EntryNormal;
+    if !is_membership && entry.data.is_empty() {
+        return Ok(None);
+    }
+    let change = Change::from_bytes(if is_membership { &entry.context } else { &entry.data });
+    match change.map_err(|error| error.to_string())? {
+        change if change.of_member().is_some() == is_membership => Ok(Some(change)),
+        _ => Err("the change does not fit the kind of its entry".to_owned()),
     }
 }
 

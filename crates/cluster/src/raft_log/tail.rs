@@ -10,7 +10,8 @@ use std::cell::Cell;
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use raft::eraftpb::{ConfState, Entry, HardState, Snapshot};
+use metadata::image::Member;
+use raft::eraftpb::{ConfState, Entry, EntryType, HardState, Snapshot};
 use raft::{GetEntriesContext, RaftState, Storage, StorageError};
 
 /// Maximum size of the applied entries that stay in memory, in bytes.
@@ -59,6 +60,16 @@ impl Tail {
 
     pub(crate) fn conf_state(&self) -> &ConfState {
         &self.conf_state
+    }
+
+    pub(crate) fn set_conf_state(&mut self, conf_state: ConfState) {
+        self.conf_state = conf_state;
+    }
+
+    /// Whether there is a membership entry above `index`.
+    pub(crate) fn changes_members_above(&self, index: u64) -> bool {
+        let mut above = self.entries.iter().rev().take_while(|entry| entry.index > index);
+        above.any(|entry| entry.get_entry_type() != EntryType::EntryNormal)
     }
 
     /// Index of the last entry, or of the one before the tail if the tail is empty.
@@ -196,9 +207,10 @@ impl Storage for Tail {
         Ok(Tail::last_index(self))
     }
 
-    fn snapshot(&self, request_index: u64, _to: u64) -> raft::Result<Snapshot> {
-        // A snapshot that ends before the first entry in the tail would leave a gap in the follower's log.
-        let needed = request_index.max(self.truncated.0);
+    fn snapshot(&self, request_index: u64, to: u64) -> raft::Result<Snapshot> {
+        // A snapshot that ends before the first entry in the tail would leave a gap in the follower's log. And a
+        // follower ignores a snapshot from before it was admitted.
+        let needed = request_index.max(self.truncated.0).max(Member::admitted_at(to).unwrap_or(0));
         let Some(held) = self.snapshot.as_ref().filter(|held| held.index >= needed) else {
             self.snapshot_wanted.set(true);
             return Err(StorageError::SnapshotTemporarilyUnavailable.into());

@@ -5,7 +5,7 @@ use std::future::Future;
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 
-use metadata::image::{Image, Voter};
+use metadata::image::{Image, Member};
 use proptest::prelude::*;
 use raft::eraftpb::{ConfState, Entry, HardState};
 use storage::disk::{Disk, DiskErrorReason, SimDisk, SimDiskOptions, sim_block_on};
@@ -24,8 +24,8 @@ fn identity() -> Identity {
     Identity { cluster_id: "cluster".into(), node_id: BrokerId(0), directory_id: Uuid::from_u64_pair(1, 2) }
 }
 
-fn voter() -> Voter {
-    Voter { raft_id: 1, node_id: BrokerId(0), directory_id: Some(identity().directory_id) }
+fn voter() -> Member {
+    Member { raft_id: 1, node_id: BrokerId(0), directory_id: Some(identity().directory_id) }
 }
 
 async fn open_it(disk: Disk) -> Result<Opened, OpenError> {
@@ -354,10 +354,13 @@ fn an_empty_directory_is_bootstrapped_only_when_told_to() {
     let on = Disk::Sim(disk.clone());
     let refused = sim_block_on(&disk, open(&on, dir(), &identity(), None)).err().expect("refused");
     assert!(matches!(refused, OpenError::Empty { .. }), "{refused}");
-    let stranger = Voter { node_id: BrokerId(4), ..voter() };
+    let stranger = Member { node_id: BrokerId(4), ..voter() };
     assert!(sim_block_on(&disk, open(&on, dir(), &identity(), Some(&[stranger]))).is_err());
     assert_eq!(reopen(&disk).unwrap(), []);
-    assert_eq!(sim_block_on(&disk, open(&on, dir(), &identity(), None)).map(|opened| opened.voter).ok(), Some(voter()));
+    assert_eq!(
+        sim_block_on(&disk, open(&on, dir(), &identity(), None)).map(|opened| opened.member).ok(),
+        Some(voter())
+    );
 }
 
 fn held_at(index: u64, term: u64) -> SnapshotImage {
@@ -394,7 +397,7 @@ fn an_installed_snapshot_replaces_the_log_unless_the_disk_is_full() {
     sim_block_on(&disk, open::install(&on, dir(), &identity(), &held_at(50, 4))).unwrap();
     disk.crash(1);
     let opened = sim_block_on(&disk, open_it(on)).unwrap();
-    assert_eq!((opened.tail.last_index(), opened.image.version(), opened.voter), (50, 50, voter()));
+    assert_eq!((opened.tail.last_index(), opened.image.version(), opened.member), (50, 50, voter()));
     // The node cannot have voted in a term that it did not know.
     assert_eq!((opened.tail.hard_state().term, opened.tail.hard_state().vote), (4, 0));
 }

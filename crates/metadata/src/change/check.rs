@@ -7,7 +7,7 @@
 use model::Id;
 
 use super::{
-    Action, AllocateProducerIds, CHANGE_FORMAT, Change, ChangeError, ConfigChange, ConfigOwner, NO_LEADER,
+    Action, AllocateProducerIds, CHANGE_FORMAT, Change, ChangeError, ConfigChange, ConfigOwner, MemberStep, NO_LEADER,
     PartitionChange, PartitionRecord, RegisterBroker, TopicRecord,
 };
 
@@ -30,6 +30,12 @@ pub(super) fn change(change: &Change) -> Result<(), ChangeError> {
             format!("feature {:?} at level {}", feature.name, feature.level)
         }),
         Action::DeclareDefaults(declare) => broker_ids("brokers", &[declare.broker]),
+        Action::UnregisterBroker(broker) => broker_ids("brokers", &[*broker]),
+        Action::ChangeMember(member) => {
+            ensure(MemberStep::is_valid(member.step) && !member.seats.is_empty(), || format!("{member:?}"))?;
+            broker_ids("members", &[member.node])?;
+            broker_ids("seats", &member.seats)
+        }
         Action::BindVoter(bind) => id(&bind.directory_id),
         Action::FenceBrokers(fence) => {
             broker_ids("fenced brokers", &fence.brokers)?;

@@ -12,11 +12,11 @@ use uuid::Uuid;
 use self::transcripts::rules;
 use super::*;
 use crate::change::{Action, Change};
-use crate::image::{Delta, Endpoint, Image, Partition, PeerAddress, Voter};
+use crate::image::{Delta, Endpoint, Image, Member, Partition, PeerAddress};
 
 /// The image of a group with `voters` voters and no brokers.
 pub(crate) fn image_of(voters: i32) -> Image {
-    let voter = |id: i32| Voter { raft_id: id as u64 + 1, node_id: BrokerId(id), directory_id: None };
+    let voter = |id: i32| Member { raft_id: id as u64 + 1, node_id: BrokerId(id), directory_id: None };
     Image::empty("cluster", (1..=voters).map(voter))
 }
 

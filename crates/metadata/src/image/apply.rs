@@ -12,9 +12,9 @@ use model::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch, PartitionId, Top
 
 use super::{Broker, Configs, Delta, Endpoint, Image, OrderedMap, Partition, PeerAddress, Topic, TopicName};
 use crate::change::{
-    Action, AllocateProducerIds, BeginLeaving, BindVoter, Change, ConfigChange, ConfigOwner, ConfigRecord,
-    EndpointRecord, FenceBrokers, NO_LEADER, NewPartitions, PartitionChange, PartitionRecord, RegisterBroker,
-    RenameTopic, SetFeature, TopicRecord,
+    Action, AllocateProducerIds, BeginLeaving, Change, ConfigChange, ConfigOwner, ConfigRecord, EndpointRecord,
+    FenceBrokers, NO_LEADER, NewPartitions, PartitionChange, PartitionRecord, RegisterBroker, RenameTopic, SetFeature,
+    TopicRecord,
 };
 
 /// Why a change cannot be applied to the image.
@@ -69,19 +69,11 @@ impl Image {
                 self.declare_defaults(declare)
             }
             Action::BindVoter(bind) => self.bind_voter(bind),
+            Action::ChangeMember(change) => self.change_member(change),
+            Action::UnregisterBroker(broker) => self.unregister(BrokerId(*broker), delta),
             Action::BeginLeaving(leave) => self.begin_leaving(leave, delta),
             Action::RenameTopic(rename) => self.rename_topic(rename, delta),
         }
-    }
-
-    fn bind_voter(&mut self, bind: &BindVoter) -> Result<(), String> {
-        let voter = Arc::make_mut(&mut self.voters).get_mut(&bind.raft_id);
-        let voter = voter.ok_or_else(|| format!("no voter {} to bind", bind.raft_id))?;
-        let directory_id = bind.directory_id.into();
-        if *voter.directory_id.get_or_insert(directory_id) != directory_id {
-            return Err(format!("{voter:?} is not bound to {directory_id}"));
-        }
-        Ok(())
     }
 
     pub(super) fn create_topic(&mut self, record: &TopicRecord) -> Result<(), String> {
@@ -245,6 +237,7 @@ impl Image {
         let epoch = i64::try_from(self.version).map_err(|_| "log index beyond i64")?;
         let broker = broker(register, BrokerEpoch(epoch))?;
         delta.brokers.insert(broker.id);
+        self.inherit_defaults(broker.id);
         Arc::make_mut(&mut self.brokers).insert(broker.id, Arc::new(broker));
         self.change_partitions(&register.partitions, delta)
     }

@@ -22,6 +22,13 @@ impl Image {
         self.defaults.get(&broker).copied()
     }
 
+    /// Gives a broker that is about to join the defaults in force, which then stay in force until it declares its own.
+    pub(super) fn inherit_defaults(&mut self, broker: BrokerId) {
+        if let Some(in_force) = self.replication_defaults().filter(|_| !self.defaults.contains_key(&broker)) {
+            Arc::make_mut(&mut self.defaults).insert(broker, in_force);
+        }
+    }
+
     pub(super) fn declare_defaults(&mut self, declare: &DeclareDefaults) -> Result<(), String> {
         let invalid = || format!("the defaults {declare:?}");
         let factor = |value| i16::try_from(value).ok().filter(|factor| *factor > 0).ok_or_else(invalid);

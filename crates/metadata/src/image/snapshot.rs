@@ -12,7 +12,7 @@ use std::sync::Arc;
 use model::{BrokerEpoch, BrokerId, Id};
 use prost::Message;
 
-use super::{Broker, Configs, Image, Topic, Voter, apply};
+use super::{Broker, Configs, Image, Member, Topic, apply};
 use crate::change::{self, ConfigChange, ConfigOwner, ConfigRecord, DeclareDefaults, RegisterBroker, TopicRecord};
 
 /// The version of the format that this build writes, and the newest that it reads.
@@ -30,7 +30,7 @@ struct ImageRecord {
     #[prost(string, tag = "3")]
     cluster_id: String,
     #[prost(message, repeated, tag = "4")]
-    voters: Vec<VoterRecord>,
+    voters: Vec<MemberRecord>,
     #[prost(message, repeated, tag = "5")]
     brokers: Vec<BrokerRecord>,
     #[prost(message, repeated, tag = "6")]
@@ -43,10 +43,14 @@ struct ImageRecord {
     features: BTreeMap<String, u32>,
     #[prost(message, repeated, tag = "10")]
     defaults: Vec<DeclareDefaults>,
+    #[prost(message, repeated, tag = "11")]
+    learners: Vec<MemberRecord>,
+    #[prost(int32, repeated, tag = "12")]
+    seats: Vec<i32>,
 }
 
 #[derive(Clone, Copy, PartialEq, prost::Message)]
-struct VoterRecord {
+struct MemberRecord {
     #[prost(uint64, tag = "1")]
     raft_id: u64,
     #[prost(int32, tag = "2")]
@@ -113,7 +117,9 @@ impl Image {
             format: IMAGE_FORMAT,
             version: self.version,
             cluster_id: self.cluster_id.to_string(),
-            voters: self.voters.values().map(VoterRecord::of).collect(),
+            voters: self.voters().values().map(MemberRecord::of).collect(),
+            learners: self.learners().values().map(MemberRecord::of).collect(),
+            seats: self.members.seats.iter().map(|node| node.0).collect(),
             brokers: self.brokers.values().map(|broker| BrokerRecord::of(broker)).collect(),
             topics: self.topics.values().map(|topic| topic_record(topic)).collect(),
             broker_configs: self
@@ -135,8 +141,13 @@ impl Image {
 impl ImageRecord {
     fn image(self) -> Result<Image, String> {
         let invalid = |error: change::ChangeError| error.to_string();
-        let voters = self.voters.iter().map(|voter| voter.voter()).collect::<Result<Vec<_>, _>>()?;
+        let voters = self.voters.iter().map(|voter| voter.member()).collect::<Result<Vec<_>, _>>()?;
         let mut image = Image::empty(&self.cluster_id, voters);
+        let members = Arc::make_mut(&mut image.members);
+        for learner in &self.learners {
+            members.learners.insert(learner.raft_id, learner.member()?);
+        }
+        members.seats = self.seats.iter().copied().map(BrokerId).collect();
         for topic in &self.topics {
             change::check_topic(topic).map_err(invalid)?;
             image.create_topic(topic)?;
@@ -191,18 +202,18 @@ fn topic_record(topic: &Topic) -> TopicRecord {
     }
 }
 
-impl VoterRecord {
-    fn of(voter: &Voter) -> VoterRecord {
-        let directory_id = voter.directory_id.map(Id::from);
-        VoterRecord { raft_id: voter.raft_id, node_id: voter.node_id.0, directory_id }
+impl MemberRecord {
+    fn of(member: &Member) -> MemberRecord {
+        let directory_id = member.directory_id.map(Id::from);
+        MemberRecord { raft_id: member.raft_id, node_id: member.node_id.0, directory_id }
     }
 
-    fn voter(self) -> Result<Voter, String> {
+    fn member(self) -> Result<Member, String> {
         if self.raft_id == 0 || self.node_id < 0 {
-            return Err(format!("voter {} on node {}", self.raft_id, self.node_id));
+            return Err(format!("member {} on node {}", self.raft_id, self.node_id));
         }
         let directory_id = self.directory_id.map(Into::into);
-        Ok(Voter { raft_id: self.raft_id, node_id: BrokerId(self.node_id), directory_id })
+        Ok(Member { raft_id: self.raft_id, node_id: BrokerId(self.node_id), directory_id })
     }
 }
 

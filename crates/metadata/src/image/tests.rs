@@ -23,8 +23,8 @@ fn create(topics: Vec<TopicRecord>) -> Action {
     Action::CreateTopics(CreateTopics { topics })
 }
 
-fn voter() -> Voter {
-    Voter { raft_id: 1, node_id: BrokerId(0), directory_id: Some(Uuid::from_u64_pair(3, 4)) }
+fn voter() -> Member {
+    Member { raft_id: 1, node_id: BrokerId(0), directory_id: Some(Uuid::from_u64_pair(3, 4)) }
 }
 
 /// Turns the random values of a property test into a change that is valid for the image.

@@ -135,6 +135,52 @@ impl Client {
         }
     }
 
+    /// Only refusals: the broker is shared with other tests.
+    pub(super) fn change_members(&mut self, key: ApiKey) {
+        const BROKER_ID_NOT_REGISTERED: i16 = 102;
+        const DUPLICATE_VOTER: i16 = 126;
+        const VOTER_NOT_FOUND: i16 = 127;
+        if shared::foreign().is_some() {
+            return;
+        }
+        let (code, expected) = match key {
+            ApiKey::AddRaftVoter => {
+                let request = AddRaftVoterRequest::default().with_cluster_id(None).with_voter_id(self.broker.0);
+                (self.ask(&request).error_code, DUPLICATE_VOTER)
+            }
+            ApiKey::RemoveRaftVoter => {
+                let request = RemoveRaftVoterRequest::default().with_cluster_id(None).with_voter_id(self.broker.0);
+                (self.ask(&request.with_voter_directory_id(NO_ID)).error_code, VOTER_NOT_FOUND)
+            }
+            _ => {
+                let request = UnregisterBrokerRequest::default().with_broker_id(BrokerId(99));
+                (self.ask(&request).error_code, BROKER_ID_NOT_REGISTERED)
+            }
+        };
+        assert_eq!(code, expected);
+    }
+
+    pub(super) fn update_features(&mut self) {
+        const INVALID_UPDATE_VERSION: i16 = 95;
+        if shared::foreign().is_some() {
+            return;
+        }
+        let newest = i16::try_from(model::level::NEWEST).expect("a small number");
+        let ours = model::level::FEATURE;
+        for (feature, level, error) in [
+            (ours, newest, 0),
+            (ours, newest - 1, INVALID_UPDATE_VERSION),
+            (ours, newest + 1, INVALID_UPDATE_VERSION),
+            ("group.version", 1, INVALID_UPDATE_VERSION),
+        ] {
+            let update = update_features_request::FeatureUpdateKey::default().with_feature(feature.into());
+            let updates = vec![update.with_max_version_level(level)];
+            let response = self.ask(&UpdateFeaturesRequest::default().with_feature_updates(updates));
+            assert_eq!(response.error_code, error, "{feature}={level}");
+            assert_eq!(response.results.len(), usize::from(error == 0 && self.version < 2));
+        }
+    }
+
     pub(super) fn describe_quorum(&mut self) {
         let asked = |name: &str| {
             let partition = describe_quorum_request::PartitionData::default();

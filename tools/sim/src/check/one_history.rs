@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, ensure};
-use metadata::change::{Action, Change, Reason};
+use metadata::change::{Action, Reason};
 use metadata::image::{Image, Partition};
 
 use crate::replicas::{Committed, Entry};
@@ -77,13 +77,10 @@ impl OneHistory {
 
 /// Applies an entry to `image` and returns the new image.
 fn apply(image: &Image, index: u64, entry: &Entry) -> Result<Image> {
-    if !entry.is_change {
-        return Ok(image.skip(index));
-    }
-    let change = Change::from_bytes(&entry.data)?;
+    let Some(change) = &entry.change else { return Ok(image.skip(index)) };
     // Such a successor has the records of the leader that named it. The checkers of the logs verify that.
     let is_named = matches!(&change.action, Some(Action::ChangePartitions(it)) if it.reason() == Reason::SteppedDown);
-    let (after, delta) = image.apply(index, &change)?;
+    let (after, delta) = image.apply(index, change)?;
     for partition in &delta.partitions {
         if let (Some(before), Some(after)) = (image.partition(*partition), after.partition(*partition)) {
             check(before, after, is_named).with_context(|| format!("{partition:?}"))?;

@@ -2,38 +2,37 @@
 //! preferred leaders.
 //!
 //! *Which core*: metadata.
-//! *Invariants*: what the controller knows about the liveness of brokers and voters is not inherited: it is collected
+//! *Invariants*: what the controller knows about the liveness of brokers and members is not inherited: it is collected
 //! anew in each term.
 //! *Not here*: how partitions change when a broker is fenced (controller).
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
-use metadata::change::{Action, Change, SetFeature};
 use metadata::controller::{
-    Liveness, advance_reassignments, balance, compact_offsets_topic, fence_brokers, recompute_leaders,
+    Liveness, advance_reassignments, balance, compact_offsets_topic, fence_brokers, promote_if_due, raise_level_if_due,
+    recompute_leaders,
 };
-use metadata::image::{Broker, Image, Voter};
+use metadata::image::{Image, Member};
 use metadata::request::{HandOver, Heartbeat, Quorum, QuorumVoter, RegisterBroker, Request};
-use model::{Monotonic, level};
+use model::Monotonic;
 
 use super::Machine;
 
-/// The leader keeps the entries that a slow voter still needs, until the voter has been silent for this long. After
-/// that, the voter gets a snapshot when it returns.
-const VOTER_SILENCE_MAX: Duration = Duration::from_secs(5);
+/// The leader keeps the entries that a slow member still needs, until the member has been silent for this long. After
+/// that, the member gets a snapshot when it returns.
+const MEMBER_SILENCE_MAX: Duration = Duration::from_secs(5);
 
 /// The active controller's in-memory state. Empty before this node's first term as the controller.
 pub(super) struct ControllerState {
     term: u64,
     liveness: Liveness,
     balanced: Monotonic,
-    voters: BTreeMap<u64, VoterHeard>,
+    members: BTreeMap<u64, MemberHeard>,
 }
 
 #[derive(Clone, Copy)]
-struct VoterHeard {
+struct MemberHeard {
     at: Monotonic,
     caught_up: Option<Monotonic>,
 }
@@ -46,7 +45,7 @@ impl Default for ControllerState {
 
 impl ControllerState {
     fn new(term: u64, liveness: Liveness, now: Monotonic) -> ControllerState {
-        ControllerState { term, liveness, balanced: now, voters: BTreeMap::new() }
+        ControllerState { term, liveness, balanced: now, members: BTreeMap::new() }
     }
 
     pub(super) fn liveness(&self) -> &Liveness {
@@ -77,7 +76,7 @@ impl Machine {
             self.proposed = Image::clone(&self.image);
         }
         if let Some(term) = self.controller_term.filter(|term| *term != self.controller_state.term) {
-            let predecessor = self.leader_heard.filter(|(broker, _)| *broker != self.voter.node_id);
+            let predecessor = self.leader_heard.filter(|(broker, _)| *broker != self.me.node_id);
             self.controller_state =
                 ControllerState::new(term, Liveness::new(self.rules.session, now).after(predecessor), now);
             let changes = recompute_leaders(&self.proposed, &self.rules());
@@ -95,8 +94,8 @@ impl Machine {
     }
 
     /// If this node is the controller: fences brokers that are silent or have exited, raises the metadata level,
-    /// advances reassignments, and moves leaders back to their preferred brokers. Changes that raft does not accept now
-    /// are proposed again later.
+    /// promotes learners, advances reassignments, and moves leaders back to their preferred brokers. Changes that raft
+    /// does not accept now are proposed again later.
     pub(super) fn run_controller_duties(&mut self, now: Monotonic) {
         // A message may have ended this node's term since the last check, and raft would then forward proposals to the
         // new leader.
@@ -111,6 +110,9 @@ impl Machine {
             let _ = self.propose_all(&fences);
         }
         self.raise_level();
+        if !self.proposed.learners().is_empty() {
+            let _ = self.propose_all(promote_if_due(&self.proposed, &self.quorum(now)).as_slice());
+        }
         let _ = self.propose_all(compact_offsets_topic(&self.proposed).as_slice());
         let _ = self.propose_all(&advance_reassignments(&self.proposed, &self.rules()));
         let is_due = |interval: &Duration| now.since(self.controller_state.balanced) >= *interval;
@@ -121,54 +123,42 @@ impl Machine {
         }
     }
 
-    /// Raises the metadata level once every broker is running and supports a higher level.
     pub(super) fn raise_level(&mut self) {
-        let image = &self.proposed;
-        let is_there = |voter: &Voter| image.brokers().contains_key(&voter.node_id);
-        let supported = |broker: &Arc<Broker>| match broker.fenced && image.voters().len() > 1 {
-            true => level::FIRST,
-            false => self.levels.get(&broker.id).copied().unwrap_or(level::FIRST),
-        };
-        let newest = image.brokers().values().map(supported).min().unwrap_or(level::FIRST);
-        // Lower levels did not record unclean elections. A replica that has yet to truncate after one would refuse to.
-        let must_wait = || (image.level() + 1..=newest).contains(&level::RESTORES) && !is_all_in_sync(image);
-        if newest > image.level() && image.voters().values().all(is_there) && !must_wait() {
-            let raise = Action::SetFeature(SetFeature { name: level::FEATURE.to_owned(), level: newest });
-            // If raft does not accept the proposal now, the next tick repeats it.
-            let _ = self.propose(&Change::new(raise));
-        }
+        // If raft does not accept the proposal now, the next tick repeats it.
+        let _ = self.propose_all(raise_level_if_due(&self.proposed, &self.builds).as_slice());
     }
 
-    pub(super) fn on_voter_heard(&mut self, raft_id: u64, now: Monotonic) {
+    pub(super) fn on_member_heard(&mut self, raft_id: u64, now: Monotonic) {
         let raft = &self.raw.raft;
         if self.controller_term != Some(self.controller_state.term) {
             return;
         }
         let has_all = raft.prs().get(raft_id).is_some_and(|progress| progress.matched == raft.raft_log.last_index());
-        let before = self.controller_state.voters.get(&raft_id).and_then(|heard| heard.caught_up);
+        let before = self.controller_state.members.get(&raft_id).and_then(|heard| heard.caught_up);
         let caught_up = if has_all { Some(now) } else { before };
-        self.controller_state.voters.insert(raft_id, VoterHeard { at: now, caught_up });
+        self.controller_state.members.insert(raft_id, MemberHeard { at: now, caught_up });
     }
 
-    /// The other voters that this node has heard from recently, each with the time of its last message.
-    fn voters_heard(&self, now: Monotonic) -> impl Iterator<Item = (u64, Monotonic)> {
-        let heard = self.controller_state.voters.iter().map(|(raft_id, heard)| (*raft_id, heard.at));
-        heard.filter(move |(_, at)| now.since(*at) <= VOTER_SILENCE_MAX)
+    /// The other members that this node has heard from recently, each with the time of its last message.
+    fn members_heard(&self, now: Monotonic) -> impl Iterator<Item = (u64, Monotonic)> {
+        let heard = self.controller_state.members.iter().map(|(raft_id, heard)| (*raft_id, heard.at));
+        heard.filter(move |(_, at)| now.since(*at) <= MEMBER_SILENCE_MAX)
     }
 
     /// Returns the recently active voter that has replicated the most entries. Ties go to the voter heard from last.
     pub(super) fn best_successor(&self, now: Monotonic) -> Option<u64> {
         let matched = |raft_id| self.raw.raft.prs().get(raft_id).map_or(0, |progress| progress.matched);
-        self.voters_heard(now).max_by_key(|(raft_id, at)| (matched(*raft_id), *at)).map(|(raft_id, _)| raft_id)
+        let voters = self.members_heard(now).filter(|(raft_id, _)| self.proposed.voters().contains_key(raft_id));
+        voters.max_by_key(|(raft_id, at)| (matched(*raft_id), *at)).map(|(raft_id, _)| raft_id)
     }
 
-    /// Index of the last entry that every active voter has, or will have once it receives its pending snapshot.
-    /// Voters that were silent for longer than [`VOTER_SILENCE_MAX`] do not count.
+    /// Index of the last entry that every active member has, or will have once it receives its pending snapshot.
+    /// Members that were silent for longer than [`MEMBER_SILENCE_MAX`] do not count.
     pub(super) fn held_by_all_heard(&self, now: Monotonic) -> u64 {
         if self.controller_term != Some(self.controller_state.term) {
             return u64::MAX;
         }
-        let progress = self.voters_heard(now).filter_map(|(raft_id, _)| self.raw.raft.prs().get(raft_id));
+        let progress = self.members_heard(now).filter_map(|(raft_id, _)| self.raw.raft.prs().get(raft_id));
         progress.map(|progress| progress.matched.max(progress.pending_snapshot)).min().unwrap_or(u64::MAX)
     }
 
@@ -176,28 +166,23 @@ impl Machine {
     pub(super) fn quorum(&self, now: Monotonic) -> Quorum {
         let raft = &self.raw.raft;
         let ms_ago = |at: Monotonic| u64::try_from(now.since(at).as_millis()).unwrap_or(u64::MAX);
-        let voters = self.image.voters().values().map(|voter| {
-            let heard = self.controller_state.voters.get(&voter.raft_id);
-            let is_me = voter.raft_id == self.voter.raft_id;
+        let describe = |member: &Member| {
+            let heard = self.controller_state.members.get(&member.raft_id);
+            let is_me = member.raft_id == self.me.raft_id;
             QuorumVoter {
-                node: voter.node_id,
-                directory_id: voter.directory_id,
-                durable_index: raft.prs().get(voter.raft_id).map_or(0, |progress| progress.matched),
+                node: member.node_id,
+                directory_id: member.directory_id,
+                durable_index: raft.prs().get(member.raft_id).map_or(0, |progress| progress.matched),
                 heard_ms_ago: if is_me { Some(0) } else { heard.map(|heard| ms_ago(heard.at)) },
                 caught_up_ms_ago: if is_me { Some(0) } else { heard.and_then(|heard| heard.caught_up).map(ms_ago) },
             }
-        });
+        };
         Quorum {
-            leader: self.voter.node_id,
+            leader: self.me.node_id,
             term: raft.term,
             committed_index: raft.raft_log.committed,
-            voters: voters.collect(),
+            voters: self.proposed.voters().values().map(describe).collect(),
+            learners: self.proposed.learners().values().map(describe).collect(),
         }
     }
-}
-
-/// Whether every replica that is not offline is in sync.
-fn is_all_in_sync(image: &Image) -> bool {
-    let mut partitions = image.topics().flat_map(|topic| topic.partitions.iter());
-    partitions.all(|(_, it)| it.replicas.iter().all(|broker| it.isr.contains(broker) || it.offline.contains(broker)))
 }

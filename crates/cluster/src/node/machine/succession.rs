@@ -12,9 +12,9 @@ use raft::{INVALID_ID, StateRole};
 
 use super::Machine;
 
-/// A voter's state at the time when this broker began to dial it.
+/// A member's state at the time when this broker began to dial it.
 #[derive(Clone, Copy, Debug)]
-pub struct DialedVoter {
+pub struct DialedMember {
     raft_id: u64,
     incarnation: Option<(BrokerId, BrokerEpoch)>,
     /// The term, if the voter was the leader.
@@ -23,10 +23,10 @@ pub struct DialedVoter {
 }
 
 impl Machine {
-    pub(in crate::node) fn voter_to_dial(&self, raft_id: u64, now: Monotonic) -> DialedVoter {
-        let broker = self.image.voters().get(&raft_id).and_then(|voter| self.image.brokers().get(&voter.node_id));
+    pub(in crate::node) fn member_to_dial(&self, raft_id: u64, now: Monotonic) -> DialedMember {
+        let broker = self.image.member(raft_id).and_then(|member| self.image.brokers().get(&member.node_id));
         let raft = &self.raw.raft;
-        DialedVoter {
+        DialedMember {
             raft_id,
             incarnation: broker.map(|broker| (broker.id, broker.epoch)),
             led: (raft.leader_id == raft_id).then_some(raft.term),
@@ -34,7 +34,7 @@ impl Machine {
         }
     }
 
-    pub(in crate::node) fn on_refused(&mut self, dialed: &DialedVoter, now: Monotonic) {
+    pub(in crate::node) fn on_refused(&mut self, dialed: &DialedMember, now: Monotonic) {
         if let Some((broker, epoch)) = dialed.incarnation {
             self.refusals.on_refused(broker, epoch, dialed.at);
         }
@@ -51,13 +51,13 @@ impl Machine {
     }
 
     pub(in crate::node) fn on_reached(&mut self, raft_id: u64) {
-        let voter = self.image.voters().get(&raft_id).map(|voter| voter.node_id);
-        voter.into_iter().for_each(|broker| self.refusals.on_reached(broker));
+        let broker = self.image.member(raft_id).map(|member| member.node_id);
+        broker.into_iter().for_each(|broker| self.refusals.on_reached(broker));
     }
 
     pub(in crate::node) fn others_may_elect(&self, now: Monotonic) -> bool {
         let voters = self.image.voters();
-        let others = voters.values().filter(|voter| voter.raft_id != self.voter.raft_id);
+        let others = voters.values().filter(|voter| voter.raft_id != self.me.raft_id);
         others.filter(|voter| !self.refusals.still_refuses(voter.node_id, now)).count() > voters.len() / 2
     }
 
@@ -66,7 +66,7 @@ impl Machine {
     /// later.
     fn succeed(&mut self, gone: u64) {
         let voters = self.raw.store().conf_state().voters.clone();
-        let turn = voters.into_iter().filter(|voter| *voter != gone && *voter < self.voter.raft_id).count();
+        let turn = voters.into_iter().filter(|voter| *voter != gone && *voter < self.me.raft_id).count();
         let raft = &mut self.raw.raft;
         raft.become_follower(raft.term, INVALID_ID);
         self.set_election_timeout();
@@ -79,13 +79,13 @@ impl Machine {
     }
 
     /// Transfers leadership to another voter.
-    pub(in crate::node) fn transfer_leadership(&mut self, now: Monotonic) {
+    pub(in crate::node) fn transfer_leadership(&mut self, why: &str, now: Monotonic) {
         let raft = &self.raw.raft;
         if self.controller_term.is_none() || raft.lead_transferee.is_some() {
             return;
         }
         if let Some(successor) = self.best_successor(now) {
-            tracing::info!("this broker's disk does not work; handing the controller's role to another broker");
+            tracing::info!("{why}; handing the controller's role to another broker");
             self.raw.transfer_leader(successor);
         }
     }
@@ -95,8 +95,10 @@ impl Machine {
             self.writing.then_campaign = true;
             return;
         }
-        // raft returns an error only while a membership change is pending, and there are no such changes. Even then,
-        // the election time-out would begin the next campaign.
-        let _ = self.raw.campaign();
+        // Raft would let a learner campaign. If it declines because a change of the members has yet to be applied, the
+        // election time-out begins the next campaign.
+        if self.raw.raft.promotable() {
+            let _ = self.raw.campaign();
+        }
     }
 }

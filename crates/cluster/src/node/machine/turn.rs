@@ -5,17 +5,16 @@
 
 use std::sync::Arc;
 
-use metadata::change::Change;
 use metadata::image::{Delta, Image};
 use metadata::request::SubmitError;
 use model::Monotonic;
-use raft::eraftpb::{Entry, EntryType};
+use raft::eraftpb::Entry;
 use raft::{Ready, StateRole};
 
 use super::{Job, Machine, Output};
 use crate::node::report;
 use crate::publish::Publication;
-use crate::raft_log::record::LogRecord;
+use crate::raft_log::record::{LogRecord, change_of};
 use crate::raft_log::tail::{SnapshotImage, TAIL_BYTES_FOR_SLOW_MAX};
 
 impl Machine {
@@ -98,19 +97,16 @@ impl Machine {
     }
 
     fn apply(&mut self, entry: &Entry, delta: &mut Delta) -> Result<(), String> {
-        if entry.get_entry_type() != EntryType::EntryNormal {
-            return Err(format!("entry {}: a change of membership, which this build does not know", entry.index));
-        }
-        if entry.data.is_empty() {
-            self.image = Arc::new(self.image.skip(entry.index));
-        } else {
-            let change = Change::from_bytes(&entry.data).map_err(|error| format!("entry {}: {error}", entry.index))?;
+        if let Some(change) = change_of(entry).map_err(|error| format!("entry {}: {error}", entry.index))? {
             let (image, step) = self.image.apply(entry.index, &change).map_err(|error| error.to_string())?;
             if self.controller_term.is_some() {
                 report::report(&self.image, &image, &change);
             }
             self.image = Arc::new(image);
             delta.join(step);
+            change.of_member().map_or(Ok(()), |change| self.change_member(change))?;
+        } else {
+            self.image = Arc::new(self.image.skip(entry.index));
         }
         let raft = &self.raw.raft;
         if raft.state == StateRole::Leader && entry.term == raft.term && self.controller_term != Some(raft.term) {

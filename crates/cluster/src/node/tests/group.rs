@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use metadata::controller::{HeartbeatReply, NewTopic, Rules};
-use metadata::image::{Image, Voter};
+use metadata::image::{Image, Member};
 use metadata::request::{CreateTopics, DescribeQuorum, Reply, Request, SubmitError};
 use model::{BrokerEpoch, BrokerId};
 use raft::SnapshotStatus;
@@ -17,12 +17,12 @@ use storage::disk::{Disk, SimDisk, SimDiskOptions};
 use uuid::Uuid;
 
 use super::world::{content, create, created, dir, heartbeat, registration, rules};
-use crate::node::{Node, NodeOptions, initial_voter};
+use crate::node::{Node, NodeOptions};
 use crate::raft_log::Identity;
 
 const SECOND_NS: u64 = 1_000_000_000;
 
-struct Member {
+struct Process {
     executor: SimExecutor,
     rt: Rt,
     disk: SimDisk,
@@ -36,14 +36,14 @@ struct Member {
 
 struct Group {
     runtime: SimRuntime,
-    members: Vec<Member>,
+    members: Vec<Process>,
     wire: Rc<RefCell<VecDeque<Message>>>,
     snapshot_entries: u64,
     session: Duration,
 }
 
-fn voters() -> Vec<Voter> {
-    (0..3).map(|id| initial_voter(BrokerId(id), Some(Uuid::from_u64_pair(9, id as u64)))).collect()
+fn voters() -> Vec<Member> {
+    (0..3).map(|id| Member::initial(BrokerId(id), Some(Uuid::from_u64_pair(9, id as u64)))).collect()
 }
 
 impl Group {
@@ -58,7 +58,7 @@ impl Group {
             .map(|n| {
                 let (executor, rt) = runtime.new_executor("metadata");
                 let disk = SimDisk::new(seed + n, SimDiskOptions::default());
-                Member { executor, rt, disk, node: None, cut_off: false, is_slow: false, snapshots: Cell::new(0) }
+                Process { executor, rt, disk, node: None, cut_off: false, is_slow: false, snapshots: Cell::new(0) }
             })
             .collect();
         let mut group = Group { runtime, members, wire: Rc::default(), snapshot_entries, session };
@@ -171,7 +171,7 @@ impl Group {
 
     fn controller(&self) -> Option<usize> {
         let leads =
-            |member: &Member| !member.cut_off && member.node.as_ref().is_some_and(|node| node.stats().is_controller);
+            |member: &Process| !member.cut_off && member.node.as_ref().is_some_and(|node| node.stats().is_controller);
         self.members.iter().position(leads)
     }
 

@@ -4,6 +4,9 @@
 //! *Invariants*: an initial configuration names every voter once, without a data directory if that voter did not
 //! answer.
 
+use metadata::controller::{Applicant, MembersError};
+use metadata::image::Member;
+use metadata::request::wire;
 use model::{BrokerId, Id};
 use prost::Message;
 use uuid::Uuid;
@@ -33,6 +36,8 @@ pub(crate) enum BootstrapRequest {
     /// Asks the peer to ignore smaller ballots, and to return the configuration that it has accepted, if any.
     Prepare(Ballot, Vec<BrokerId>),
     Accept(Ballot, InitialConfig),
+    /// Asks a member to admit the sender to its cluster.
+    Join(Applicant),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,6 +53,8 @@ pub(crate) enum BootstrapReply {
     Superseded(Ballot),
     /// The peer does not take part; the text says why.
     Refused(String),
+    /// The raft id of a broker that asked to join, or why it has none.
+    Joined(Result<u64, MembersError>),
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -90,11 +97,14 @@ struct RequestRecord {
     initial: Option<InitialConfigRecord>,
     #[prost(int32, repeated, tag = "3")]
     voters: Vec<i32>,
+    /// Encoded like a request to the controller.
+    #[prost(bytes = "vec", optional, tag = "4")]
+    applicant: Option<Vec<u8>>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
 struct ReplyRecord {
-    #[prost(oneof = "ReplyKind", tags = "1, 2, 3, 4, 5, 6")]
+    #[prost(oneof = "ReplyKind", tags = "1, 2, 3, 4, 5, 6, 7")]
     kind: Option<ReplyKind>,
 }
 
@@ -112,6 +122,9 @@ enum ReplyKind {
     Superseded(BallotRecord),
     #[prost(string, tag = "6")]
     Refused(String),
+    /// Encoded like a reply of the controller.
+    #[prost(bytes = "vec", tag = "7")]
+    Joined(Vec<u8>),
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -129,25 +142,36 @@ struct PromisedRecord {
 }
 
 impl InitialConfig {
+    pub fn members(&self) -> Vec<Member> {
+        self.voters.iter().map(|(node, directory_id)| Member::initial(*node, *directory_id)).collect()
+    }
+
     pub fn nodes(&self) -> Vec<BrokerId> {
         self.voters.iter().map(|(node, _)| *node).collect()
     }
 }
 
 impl BootstrapRequest {
-    pub(super) fn to_bytes(&self) -> Vec<u8> {
+    pub(super) fn to_bytes(&self, version: u32) -> Vec<u8> {
         let numbers = |nodes: &[BrokerId]| nodes.iter().map(|node| node.0).collect();
         let (ballot, initial, voters) = match self {
             BootstrapRequest::Status(voters) => (None, None, numbers(voters)),
             BootstrapRequest::Prepare(ballot, voters) => (Some((*ballot).into()), None, numbers(voters)),
             BootstrapRequest::Accept(ballot, initial) => (Some((*ballot).into()), Some(initial.into()), Vec::new()),
+            BootstrapRequest::Join(applicant) => {
+                let applicant = Some(wire::encode(applicant, version));
+                return RequestRecord { applicant, ..RequestRecord::default() }.encode_to_vec();
+            }
         };
-        RequestRecord { ballot, initial, voters }.encode_to_vec()
+        RequestRecord { ballot, initial, voters, applicant: None }.encode_to_vec()
     }
 
-    pub(super) fn from_bytes(bytes: &[u8]) -> Result<BootstrapRequest, String> {
-        let RequestRecord { ballot, initial, voters } =
+    pub(super) fn from_bytes(bytes: &[u8], version: u32) -> Result<BootstrapRequest, String> {
+        let RequestRecord { ballot, initial, voters, applicant } =
             RequestRecord::decode(bytes).map_err(|error| error.to_string())?;
+        if let Some(applicant) = applicant {
+            return wire::decode(&applicant, version).map(BootstrapRequest::Join);
+        }
         let voters = voters.into_iter().map(BrokerId).collect();
         match (ballot, initial) {
             (None, None) => Ok(BootstrapRequest::Status(voters)),
@@ -159,7 +183,7 @@ impl BootstrapRequest {
 }
 
 impl BootstrapReply {
-    pub(super) fn to_bytes(&self) -> Vec<u8> {
+    pub(super) fn to_bytes(&self, version: u32) -> Vec<u8> {
         let kind = match self {
             BootstrapReply::Member(initial, voters) => {
                 ReplyKind::Member(MemberRecord { initial: initial.into(), voters: records(voters) })
@@ -171,11 +195,12 @@ impl BootstrapReply {
             BootstrapReply::Accepted => ReplyKind::Accepted(true),
             BootstrapReply::Superseded(ballot) => ReplyKind::Superseded((*ballot).into()),
             BootstrapReply::Refused(reason) => ReplyKind::Refused(reason.clone()),
+            BootstrapReply::Joined(outcome) => ReplyKind::Joined(wire::encode(outcome, version)),
         };
         ReplyRecord { kind: Some(kind) }.encode_to_vec()
     }
 
-    pub(super) fn from_bytes(bytes: &[u8]) -> Result<BootstrapReply, String> {
+    pub(super) fn from_bytes(bytes: &[u8], version: u32) -> Result<BootstrapReply, String> {
         let record = ReplyRecord::decode(bytes).map_err(|error| error.to_string())?;
         Ok(match record.kind.ok_or("an answer that this build does not know")? {
             ReplyKind::Member(MemberRecord { initial, voters }) => {
@@ -188,6 +213,7 @@ impl BootstrapReply {
             ReplyKind::Accepted(_) => BootstrapReply::Accepted,
             ReplyKind::Superseded(ballot) => BootstrapReply::Superseded(ballot.into()),
             ReplyKind::Refused(reason) => BootstrapReply::Refused(reason),
+            ReplyKind::Joined(outcome) => BootstrapReply::Joined(wire::decode(&outcome, version)?),
         })
     }
 }
@@ -261,7 +287,7 @@ mod tests {
             BootstrapRequest::Prepare(ballot, initial.nodes()),
             BootstrapRequest::Accept(ballot, initial.clone()),
         ] {
-            assert_eq!(BootstrapRequest::from_bytes(&question.to_bytes()), Ok(question));
+            assert_eq!(BootstrapRequest::from_bytes(&question.to_bytes(4), 4), Ok(question));
         }
         for answer in [
             BootstrapReply::Member(initial.clone(), voters),
@@ -271,16 +297,17 @@ mod tests {
             BootstrapReply::Accepted,
             BootstrapReply::Superseded(ballot),
             BootstrapReply::Refused("no".into()),
+            BootstrapReply::Joined(Ok(7)),
         ] {
-            assert_eq!(BootstrapReply::from_bytes(&answer.to_bytes()), Ok(answer));
+            assert_eq!(BootstrapReply::from_bytes(&answer.to_bytes(4), 4), Ok(answer));
         }
     }
 
     proptest! {
         #[test]
         fn decoding_arbitrary_bytes_never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
-            let _ = BootstrapRequest::from_bytes(&bytes);
-            let _ = BootstrapReply::from_bytes(&bytes);
+            let _ = BootstrapRequest::from_bytes(&bytes, 4);
+            let _ = BootstrapReply::from_bytes(&bytes, 4);
         }
     }
 }

@@ -1,10 +1,10 @@
-//! The stream of raft messages to one voter; it is dialed again whenever it breaks.
+//! The stream of raft messages to one member; it is dialed again whenever it breaks.
 //!
 //! *Which core*: metadata.
 //! *Invariants*: messages are sent in the order in which raft produced them, except that a snapshot's image is sent in
 //! pieces between later messages; a message that cannot be sent is reported to raft, which sends it again; the queue is
 //! bounded in messages and bytes, and empty while there is no connection; one snapshot is on its way at most.
-//! *Not here*: what the messages are and what happens when the voter's port refuses connections (node), their encoding
+//! *Not here*: what the messages are and what happens when the member's port refuses connections (node), their encoding
 //! (message).
 
 use std::cell::RefCell;
@@ -13,7 +13,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use futures_lite::future::or;
-use metadata::image::Voter;
+use metadata::image::Member;
 use net::peer_frame;
 use net::stream::WriteHalf;
 use raft::SnapshotStatus;
@@ -23,17 +23,17 @@ use runtime::local::{Notify, Pulse};
 use super::message;
 use super::peers::Peers;
 use crate::limits;
-use crate::node::Node;
+use crate::node::{Node, NodeFailure};
 use crate::peer::hello::{HELLO_BYTES_MAX, Purpose};
 use crate::peer::{Connection, DialError};
 
 /// Maximum number of bytes of a snapshot's image in one frame.
 const PIECE_BYTES: usize = 256 << 10;
 
-pub(super) struct VoterStream {
+pub(super) struct MemberStream {
     node: Rc<Node>,
     peers: Rc<Peers>,
-    voter: Voter,
+    pub(super) member: Member,
     state: RefCell<State>,
     changed: Pulse,
     /// Notified when a connection attempt that failed before may succeed now.
@@ -91,12 +91,12 @@ fn entry_bytes(message: &Message) -> usize {
     message.entries.iter().map(|entry| entry.data.len()).sum()
 }
 
-impl VoterStream {
-    pub(super) fn new(node: Rc<Node>, peers: Rc<Peers>, voter: Voter) -> VoterStream {
-        VoterStream {
+impl MemberStream {
+    pub(super) fn new(node: Rc<Node>, peers: Rc<Peers>, member: Member) -> MemberStream {
+        MemberStream {
             node,
             peers,
-            voter,
+            member,
             state: RefCell::default(),
             changed: Pulse::default(),
             retry: Notify::default(),
@@ -114,12 +114,12 @@ impl VoterStream {
         }
         drop(state);
         match message.get_msg_type() {
-            MessageType::MsgSnapshot => self.node.snapshot_sent(self.voter.raft_id, SnapshotStatus::Failure),
-            _ => self.node.unreachable(self.voter.raft_id),
+            MessageType::MsgSnapshot => self.node.snapshot_sent(self.member.raft_id, SnapshotStatus::Failure),
+            _ => self.node.unreachable(self.member.raft_id),
         }
     }
 
-    /// Retries dialing at once. Called when the voter has connected to this broker, and so is probably listening.
+    /// Retries dialing at once. Called when the member has connected to this broker, and so is probably listening.
     pub(super) fn on_heard(&self) {
         self.retry.notify();
     }
@@ -131,10 +131,10 @@ impl VoterStream {
         self.changed.beat();
     }
 
-    /// Keeps the voter connected until the stream is closed.
+    /// Keeps the member connected until the stream is closed.
     pub(super) async fn run(self: Rc<Self>) {
         let (mut backoff, mut told) = (limits::PEER_BACKOFF_MIN, String::new());
-        let peer = self.voter.node_id.0;
+        let peer = self.member.node_id.0;
         while !self.state.borrow().is_closed {
             match self.connect().await {
                 Ok(connection) => {
@@ -155,22 +155,22 @@ impl VoterStream {
     }
 
     async fn connect(&self) -> Result<Connection, String> {
-        let voter = self.node.voter_to_dial(self.voter.raft_id);
-        let dialed = self.peers.dial(self.voter.node_id, Purpose::Raft, HELLO_BYTES_MAX).await;
+        let before = self.node.member_to_dial(self.member.raft_id);
+        let dialed = self.peers.dial(self.member.node_id, Purpose::Raft, HELLO_BYTES_MAX).await;
         match &dialed {
-            Ok(_) => self.node.reached_peer(self.voter.raft_id),
-            Err(DialError::NobodyListens) => self.node.refused(&voter),
+            Ok(_) => self.node.reached_peer(self.member.raft_id),
+            Err(DialError::NobodyListens) => self.node.refused(&before),
+            Err(DialError::Removed(reason)) => self.node.fail(NodeFailure::Removed(reason.clone())),
             Err(_) => {}
         }
         let connection = dialed.map_err(|error| error.to_string())?;
-        let bound = self.node.image().voters().get(&self.voter.raft_id).and_then(|voter| voter.directory_id);
+        let bound = self.node.image().member(self.member.raft_id).unwrap_or(&self.member).directory_id;
         match bound {
             Some(bound) if bound != connection.peer.directory_id => {
-                Err(format!("its data directory is {}, the voter's is {bound}", connection.peer.directory_id))
+                Err(format!("its data directory is {}, the member's is {bound}", connection.peer.directory_id))
             }
             Some(_) | None => {
-                let level = connection.peer.supports.metadata_level;
-                self.node.check_level(self.voter.node_id, level).map(|()| connection)
+                self.node.check_level(self.member.node_id, &connection.peer.supports).map(|()| connection)
             }
         }
     }
@@ -188,12 +188,12 @@ impl VoterStream {
         };
         let stream = self.clone();
         self.peers.rt.spawn(async move {
-            // The voter sends nothing on this connection. Read only to detect when the connection closes.
+            // The member sends nothing on this connection. Read only to detect when the connection closes.
             while let Ok(Some(_)) = reader.next().await {}
             stream.lose(number);
         });
         if let Err(error) = self.send_all(number, &mut writer).await {
-            tracing::info!("metadata: lost the connection to broker {}: {error}", self.voter.node_id.0);
+            tracing::info!("metadata: lost the connection to broker {}: {error}", self.member.node_id.0);
         }
         writer.shutdown();
         self.lose(number);
@@ -211,7 +211,7 @@ impl VoterStream {
                     peer_frame::write(writer, &[&message::piece_to_bytes(piece)]).await?;
                     let is_done = self.state.borrow_mut().image.take_if(|image| image.is_empty()).is_some();
                     if is_done {
-                        self.node.snapshot_sent(self.voter.raft_id, SnapshotStatus::Finish);
+                        self.node.snapshot_sent(self.member.raft_id, SnapshotStatus::Finish);
                     }
                 }
             }
@@ -228,9 +228,9 @@ impl VoterStream {
         *state = State { connections: state.connections, ..State::default() };
         drop(state);
         self.changed.beat();
-        self.node.unreachable(self.voter.raft_id);
+        self.node.unreachable(self.member.raft_id);
         if lost_snapshot {
-            self.node.snapshot_sent(self.voter.raft_id, SnapshotStatus::Failure);
+            self.node.snapshot_sent(self.member.raft_id, SnapshotStatus::Failure);
         }
     }
 }
