@@ -5,6 +5,7 @@
 //! *Not here*: Kafka's wire structs (they stop at `api`), and how messages travel (`mesh`).
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,8 +19,10 @@ use replication::{Acknowledged, Acks};
 use storage::batch::BatchHeader;
 use storage::checkpoints::Checkpoint;
 use storage::data_dir::identity::Identity;
+use storage::data_dir::places::Places;
 use storage::disk::FsFacts;
 use storage::epoch_journal::EpochChanges;
+use uuid::Uuid;
 
 use crate::limits::MemoryLeft;
 
@@ -110,8 +113,12 @@ calls! {
         /// Fit the caches to the free memory. The reply says by how many bytes the read cache has grown in all.
         MemoryLeft(MemoryLeft) -> usize,
         /// Create the checkpoint file and epoch journal for this run of the broker, carrying over the state from
-        /// earlier runs. Waits for space if the disk is full. The shard replies once the files are durable.
-        TakeOver(TakeOver) -> (),
+        /// earlier runs. Waits for space if the disk is full. The reply says whether the files are durable.
+        TakeOver(TakeOver) -> bool,
+        /// Says which data directory holds each replica. Comes before the publication that needs it.
+        Places(Arc<Places>) -> (),
+        /// Says regularly how the data directories are. The reply has those that have failed on this shard, and why.
+        CheckDirectories(CheckDirectories) -> Vec<(Uuid, String)>,
         /// The shard takes over a follower's replication stream, and replies when the stream ends.
         ReplicaStream(ReplicaStream) -> (),
     }
@@ -147,6 +154,8 @@ pub struct DescribeLogs;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogSize {
     pub partition: PartitionId,
+    /// The id of its data directory.
+    pub directory: Uuid,
     /// The size of the log's records.
     pub bytes: u64,
     /// The number of records below the high watermark that the replica lacks.
@@ -175,8 +184,17 @@ pub struct CompactionTurn {
 /// See [`MetadataRequest::EndCompaction`].
 pub struct EndCompaction(pub ShardId);
 
-/// See [`ShardRequest::TakeOver`].
-pub struct TakeOver;
+/// See [`ShardRequest::TakeOver`]. Has the id of a data directory.
+pub struct TakeOver(pub Uuid);
+/// See [`ShardRequest::CheckDirectories`].
+pub struct CheckDirectories(pub Vec<DirectoryState>);
+
+/// What the metadata core knows of a data directory.
+pub struct DirectoryState {
+    pub id: Uuid,
+    pub failure: Option<String>,
+}
+
 /// See [`ShardCoreRequest::Stop`].
 pub struct Stop;
 
@@ -209,6 +227,15 @@ pub struct ReplicaStream {
 
 /// The state with which a shard starts.
 pub struct ShardStart {
+    /// The data directories that could be opened. The first holds the metadata.
+    pub dirs: Vec<DirectoryStart>,
+    /// The metadata at the start. The first publication says which partitions to open.
+    pub image: SharedImage,
+}
+
+/// What a shard needs to know of a data directory.
+pub struct DirectoryStart {
+    pub path: PathBuf,
     /// The ids of the cluster, the broker and the data directory.
     pub identity: Identity,
     /// Properties of the data directory's file system, detected at startup.
@@ -220,8 +247,6 @@ pub struct ShardStart {
     /// The file number of this run's epoch journal, and the changes that earlier journals recorded for the shard's
     /// partitions.
     pub epochs: (u64, EpochChanges),
-    /// The metadata at the start. The first publication says which partitions to open.
-    pub image: SharedImage,
 }
 
 /// Batches for partitions of one shard.

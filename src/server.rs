@@ -11,6 +11,7 @@
 //! ```
 
 pub(crate) mod accept;
+pub mod data_dirs;
 pub mod metadata_core;
 pub mod shard_core;
 
@@ -58,10 +59,9 @@ const STOP_TIME_MAX: Duration = Duration::from_millis(9_500);
 /// Runs a broker until it is told to stop.
 #[expect(clippy::disallowed_methods, reason = "the simulator has no main thread")]
 pub fn run(mut config: Config) -> ExitCode {
-    config.process.data_dir = match std::path::absolute(&config.process.data_dir) {
-        Ok(path) => path,
-        Err(error) => return fail(&format!("{}: {error}", config.process.data_dir.display())),
-    };
+    if let Err(reason) = data_dirs::resolve(&mut config.process) {
+        return fail(&reason);
+    }
     let shards = config.process.shards;
     let (topology, memory_mib) = (Topology::of_this_process(), Rt::Ring.memory_bytes() >> 20);
     tracing::info!("{topology}, memory: {memory_mib} MiB; {}", config.process.placement);
@@ -175,7 +175,8 @@ fn world(rt: Rt) -> World {
     World { rt, disk: Disk::Ring, net: Net::Ring }
 }
 
-/// Exits the process as soon as any flush fails, even if no task waits for that flush.
+/// Exits the process as soon as a flush fails, even if no task waits for that flush. The devices of further data
+/// directories are isolated, and do not count.
 async fn end_with_a_failed_flush(world: World) {
     let what = world.disk.flush_failed().await;
     world.rt.die(&format!("a flush failed, so later flushes cannot be trusted: {what}"));

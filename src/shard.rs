@@ -10,7 +10,7 @@
 //! lead, follow                    replication, on the leaders' side and on the followers'
 //! logs, reads, coordinator        flushes and maintains the logs; reads them for consumers; consumer groups
 //! replicas                        the table of replicas; appends; the requests that wait for a replica
-//! log_dir, streams                a data directory, its flush cycles and pacer; what is queued for other brokers
+//! log_dirs, log_dir, streams      the data directories, their flush cycles and pacers; what is queued for other brokers
 //! context                         the shard's ids, runtime and settings, and its view of the cluster
 //! ```
 
@@ -22,6 +22,7 @@ mod follow;
 mod housekeeping;
 mod lead;
 mod log_dir;
+mod log_dirs;
 mod logs;
 pub(crate) mod placement;
 mod reads;
@@ -32,6 +33,7 @@ pub(crate) mod tests;
 mod view;
 
 use std::rc::Rc;
+use std::sync::Arc;
 
 use futures_lite::future::or;
 use hashbrown::HashMap;
@@ -39,18 +41,19 @@ use model::BrokerId;
 use net::stream::Net;
 use replication::Leader;
 use runtime::local::Flag;
+use storage::data_dir::places::Places;
 use storage::disk::Disk;
 
 use crate::limits::{self, MemoryLeft};
 use crate::mesh::Caller;
-use crate::message::{Call, DescribeLogs, EpochEnds, MetadataHealth, ShardRequest, ShardStart};
+use crate::message::{Call, CheckDirectories, DescribeLogs, EpochEnds, MetadataHealth, ShardRequest, ShardStart};
 use assign::Assigner;
 use context::Context;
 use coordinator::Coordinators;
 use follow::Followers;
 use housekeeping::{Cleaner, Housekeeping};
 use lead::Leaders;
-use log_dir::LogDir;
+use log_dirs::LogDirs;
 use logs::Logs;
 use reads::Reads;
 use replicas::Replicas;
@@ -63,7 +66,7 @@ type Map<K, V> = HashMap<K, V, foldhash::fast::FixedState>;
 /// The parts that are visible are those that the shard's connections use directly.
 pub(crate) struct Shard {
     pub(crate) cx: Rc<Context>,
-    pub(crate) dir: Rc<LogDir>,
+    pub(crate) dirs: Rc<LogDirs>,
     pub(crate) replicas: Rc<Replicas>,
     logs: Rc<Logs>,
     pub(crate) reads: Reads,
@@ -79,10 +82,10 @@ pub(crate) struct Shard {
 impl Shard {
     /// Makes a shard without partitions and starts its tasks.
     pub(crate) async fn start(host: Host, disk: Disk, net: Net, start: ShardStart) -> Rc<Shard> {
-        let cx = Rc::new(Context::new(host, BrokerId(start.identity.node_id), start.image.clone()));
-        let dir = Rc::new(LogDir::attach(cx.clone(), disk, start).await);
+        let cx = Rc::new(Context::new(host, BrokerId(start.dirs[0].identity.node_id), start.image));
+        let dirs = Rc::new(LogDirs::attach(&cx, &disk, start.dirs).await);
         let replicas = Rc::new(Replicas::new(cx.clone()));
-        let logs = Rc::new(Logs::new(cx.clone(), dir.clone(), replicas.clone()));
+        let logs = Rc::new(Logs::new(cx.clone(), dirs.clone(), replicas.clone()));
         let reads = Reads::new(cx.clone(), replicas.clone());
         let coordinators = Rc::new(Coordinators::new(cx.clone(), replicas.clone()));
         let leaders = Rc::new(Leaders::new(cx.clone(), replicas.clone(), logs.clone()));
@@ -98,7 +101,10 @@ impl Shard {
         });
         let housekeeping = Rc::new(Housekeeping::new(cx.clone(), replicas.clone(), logs.clone()));
 
-        cx.rt.spawn(logs.clone().run_flush_cycles());
+        for dir in dirs.all() {
+            cx.rt.spawn(logs.clone().run_flush_cycles(dir.clone()));
+            cx.rt.spawn(logs.clone().close_when_failed(dir.clone()));
+        }
         cx.rt.spawn(leaders.clone().keep_time());
         cx.rt.spawn(housekeeping.clone().run(assigner.clone(), coordinators.clone()));
         cx.rt.spawn(Cleaner::new(cx.clone(), replicas.clone(), logs.clone()).run());
@@ -106,13 +112,13 @@ impl Shard {
         cx.rt.spawn(replicas.clone().report_failures());
         cx.rt.spawn(leaders.clone().send_offsets());
         cx.rt.spawn(followers.clone().send_log_starts());
-        cx.rt.spawn(logs.clone().watch_disk());
+        cx.rt.spawn(logs.clone().watch_disks());
         cx.rt.spawn(coordinators.clone().track_leaderships());
         cx.rt.spawn(coordinators.clone().keep_time());
         let waiting_is_over = Flag::default();
         Rc::new(Shard {
             cx,
-            dir,
+            dirs,
             replicas,
             logs,
             reads,
@@ -155,9 +161,14 @@ impl Shard {
                 caller.reply::<MetadataHealth>(());
             }
             ShardRequest::MemoryLeft(memory) => caller.reply::<MemoryLeft>(self.replicas.on_memory_left(memory)),
-            ShardRequest::TakeOver(call) => {
-                self.serve_in_task(caller, call, async |shard, _| shard.dir.take_over().await)
+            ShardRequest::TakeOver(call) => self.serve_in_task(caller, call, async |shard, call| {
+                shard.dirs.get(call.0).expect("the shard was started with it").take_over().await.is_ok()
+            }),
+            ShardRequest::Places(places) => {
+                self.dirs.set_places(places);
+                caller.reply::<Arc<Places>>(());
             }
+            ShardRequest::CheckDirectories(call) => caller.reply::<CheckDirectories>(self.dirs.check(&call.0)),
             ShardRequest::ReplicaStream(call) => {
                 self.serve_in_task(caller, call, async |shard, call| {
                     shard.leaders.serve_follower(call.connection, call.hello).await
@@ -183,7 +194,7 @@ impl Shard {
     pub(crate) fn redirects_clients(&self, is_stopping: bool) -> bool {
         let stall = if is_stopping { limits::DISK_STALL_WHEN_STOPPING_MAX } else { limits::DISK_STALL_FOR_CLIENTS_MAX };
         let has_successor = |leader: &Leader| leader.replica_status().isr_size() > 1;
-        (self.dir.disk_stalls_for(stall) || self.cx.view.health.get().stalls)
+        (self.dirs.any_stalls_for(stall) || self.cx.view.health.get().stalls)
             && self.cx.image().controller().is_some()
             && self.replicas.table().iter().filter_map(|replica| replica.role.leader()).any(has_successor)
     }

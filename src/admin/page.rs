@@ -23,7 +23,7 @@ pub(super) fn status(config: &Config, metrics: &Metrics) -> String {
         ("Node", process.node_id.0.to_string()),
         ("Kafka listener", process.kafka_bind.to_string()),
         ("Clients are told", process.advertised.with_default_port(process.kafka_bind.port()).to_string()),
-        ("Data directory", process.data_dir.display().to_string()),
+        ("Data directory", Vec::from_iter(process.data_dirs().map(|path| path.display().to_string())).join(", ")),
         ("Shards", process.shards.to_string()),
         ("Connections", connections.to_string()),
         ("Topics", metrics.metadata.topics.get().to_string()),

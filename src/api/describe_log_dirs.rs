@@ -1,16 +1,19 @@
 //! DescribeLogDirs (API 35).
 //!
-//! *Behaviour*: there is one data directory. The reported size of a partition counts only its records.
+//! *Behaviour*: a data directory that has failed has an error and no partitions. The reported size of a partition counts
+//! only its records.
 //! *Versions*: 1 to 4. From 4 on the response has the file system's total and free space.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
+use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
 use kafka_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
+use metadata::image::Image;
 use model::ShardId;
 
 use crate::api::RequestContext;
@@ -24,16 +27,42 @@ pub(super) async fn run(context: &RequestContext, request: DescribeLogDirsReques
     let wanted: Option<BTreeSet<(&str, i32)>> = request.topics.as_ref().map(|topics| {
         topics.iter().flat_map(|one| one.partitions.iter().map(|partition| (one.topic.as_str(), *partition))).collect()
     });
-    let mut topics: BTreeMap<&str, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
-    for LogSize { partition: id, bytes, offset_lag } in sizes.iter().flatten().flatten().copied() {
-        let Some(topic) = image.topic(id.topic_id) else { continue };
-        if wanted.as_ref().is_some_and(|wanted| !wanted.contains(&(&*topic.name, id.partition))) {
+    let is_wanted = |topic: &str, index| wanted.as_ref().is_none_or(|wanted| wanted.contains(&(topic, index)));
+    let mut results = Vec::new();
+    for path in broker.config.process.data_dirs() {
+        let mut result =
+            DescribeLogDirsResult::default().with_log_dir(StrBytes::from_string(path.display().to_string()));
+        let Some(dir) = broker.shard.dirs.working().find(|dir| dir.path() == path) else {
+            results.push(result.with_error_code(ResponseError::KafkaStorageError.code()));
             continue;
+        };
+        let logs = sizes.iter().flatten().flatten().filter(|log| log.directory == dir.id());
+        result.topics = topics(&image, logs, is_wanted);
+        if context.header.version >= 4
+            && let Some(space) = dir.space().await
+        {
+            (result.total_bytes, result.usable_bytes) = (signed(space.total_bytes), signed(space.free_bytes));
         }
+        results.push(result);
+    }
+    DescribeLogDirsResponse::default().with_results(results)
+}
+
+fn topics<'a>(
+    image: &Image,
+    logs: impl Iterator<Item = &'a LogSize>,
+    is_wanted: impl Fn(&str, i32) -> bool,
+) -> Vec<DescribeLogDirsTopic> {
+    let mut topics: BTreeMap<&str, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
+    for log in logs {
+        let index = log.partition.partition;
+        let Some(topic) = image.topic(log.partition.topic_id).filter(|topic| is_wanted(&topic.name, index)) else {
+            continue;
+        };
         let partition = DescribeLogDirsPartition::default()
-            .with_partition_index(id.partition)
-            .with_partition_size(i64::try_from(bytes).unwrap_or(i64::MAX))
-            .with_offset_lag(offset_lag);
+            .with_partition_index(index)
+            .with_partition_size(signed(log.bytes))
+            .with_offset_lag(log.offset_lag);
         topics.entry(&topic.name).or_default().push(partition);
     }
     let topics = topics.into_iter().map(|(name, mut partitions)| {
@@ -42,14 +71,9 @@ pub(super) async fn run(context: &RequestContext, request: DescribeLogDirsReques
             .with_name(TopicName(StrBytes::from_string(name.to_owned())))
             .with_partitions(partitions)
     });
-    let path = broker.config.process.data_dir.display().to_string();
-    let mut dir =
-        DescribeLogDirsResult::default().with_log_dir(StrBytes::from_string(path)).with_topics(topics.collect());
-    if context.header.version >= 4
-        && let Some(space) = broker.shard.dir.space().await
-    {
-        let bytes = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
-        (dir.total_bytes, dir.usable_bytes) = (bytes(space.total_bytes), bytes(space.free_bytes));
-    }
-    DescribeLogDirsResponse::default().with_results(vec![dir])
+    topics.collect()
+}
+
+fn signed(bytes: u64) -> i64 {
+    i64::try_from(bytes).unwrap_or(i64::MAX)
 }

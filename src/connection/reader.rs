@@ -58,7 +58,7 @@ async fn read_one(
     // cycles say nothing about the partitions of other shards.
     let waits_for_cycles = !connection.session.produces_remotely();
     if waits_for_cycles && frames.would_wait_for(1) {
-        or(connection.responses.all_written(), broker.shard.dir.cycles.until_open()).await;
+        or(connection.responses.all_written(), broker.shard.dirs.until_open()).await;
     }
     let Some(bytes) = frames.next_length().await? else {
         connection.client_left.set(true);
@@ -75,7 +75,7 @@ async fn read_one(
     let weight = if is_produce { 1 } else { limits::CONTROL_BYTES_WEIGHT };
     let connection_permit = connection.request_bytes.acquire(bytes * weight).await;
     if waits_for_cycles && is_produce && frames.would_wait_for(bytes) {
-        broker.shard.dir.cycles.until_open().await;
+        broker.shard.dirs.until_open().await;
     }
     let read = connections.request_memory.read(&broker.rt, connection, frames, (is_produce, bytes));
     let (frame, shard_permit) = read.await?;

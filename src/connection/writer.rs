@@ -91,13 +91,13 @@ impl Batch {
     /// producers, a large write is split into pieces and yields between them.
     async fn write(&mut self, broker: &Broker, connection: &Connection, write: &mut WriteHalf) -> io::Result<()> {
         let has_backlog = std::mem::take(&mut self.has_backlog);
-        let piece_bytes = if has_backlog { broker.shard.dir.response_piece_bytes() } else { usize::MAX };
+        let piece_bytes = if has_backlog { broker.shard.dirs.busy().response_piece_bytes() } else { usize::MAX };
         let (mut piece, mut bytes) = (SmallVec::<[&[u8]; 8]>::new(), 0);
         for slice in self.frames.iter().flat_map(|frame| frame.chunks(piece_bytes)) {
             if bytes >= piece_bytes {
                 write.write_all_vectored(&std::mem::take(&mut piece)).await?;
                 bytes = 0;
-                broker.shard.dir.give_way().await;
+                broker.shard.dirs.busy().give_way().await;
             }
             piece.push(slice);
             bytes += slice.len();

@@ -6,13 +6,18 @@
 const FOR_LOGS: u64 = 16 << 10;
 /// For a shard's rings, its journals, and the 128 sealed segments that its read cache keeps open.
 const FOR_A_SHARD: u64 = 160;
+/// For a shard's journals, barrier file and checkpoint in each further data directory.
+const FOR_A_DIRECTORY: u64 = 8;
 
-/// The descriptors that a broker with `shards` needs itself. `peers` has the number of shards of each other broker.
-pub(crate) fn descriptors_needed(shards: usize, peers: impl Iterator<Item = u32>) -> u64 {
+/// The descriptors that a broker with `shards` and `dirs` data directories needs itself. `peers` has the number of shards
+/// of each other broker.
+pub(crate) fn descriptors_needed(shards: usize, dirs: usize, peers: impl Iterator<Item = u32>) -> u64 {
     let shards = shards as u64;
     // With equal counts, a partition is on the same shard of both brokers. Otherwise any two shards may share one.
     let pairs = |peer: u64| if peer == shards { shards } else { shards * peer };
-    FOR_LOGS + shards * FOR_A_SHARD + peers.map(|peer| 2 * pairs(peer.into())).sum::<u64>()
+    FOR_LOGS
+        + shards * (FOR_A_SHARD + (dirs as u64 - 1) * FOR_A_DIRECTORY)
+        + peers.map(|peer| 2 * pairs(peer.into())).sum::<u64>()
 }
 
 /// Maximum number of client connections if the process may have `open_files_max` open files and sockets. Clients get at
@@ -33,7 +38,8 @@ mod tests {
 
     #[test]
     fn the_need_grows_with_the_shards_and_their_replication_streams() {
-        let needed = |shards, peers: &[u32]| descriptors_needed(shards, peers.iter().copied());
+        let needed = |shards, peers: &[u32]| descriptors_needed(shards, 1, peers.iter().copied());
+        assert_eq!(descriptors_needed(63, 12, [].into_iter()) - needed(63, &[]), 63 * 11 * 8);
         assert_eq!((needed(1, &[]), needed(63, &[])), (16_544, 26_464));
         assert_eq!(needed(63, &[63, 63]) - needed(63, &[]), 4 * 63);
         assert_eq!(needed(63, &[63, 64]) - needed(63, &[]), 2 * 63 + 2 * 4_032);

@@ -26,6 +26,7 @@ struct Bounds {
     node: Rc<Node>,
     me: BrokerId,
     shards: usize,
+    dirs: usize,
     configured: usize,
     memory: usize,
 }
@@ -34,7 +35,8 @@ impl Bounds {
     fn new(world: &World, setup: &Setup, node: Rc<Node>) -> Bounds {
         let memory = ShardMemory::new(world.rt.memory_bytes(), setup.shards).connections * setup.shards;
         let (me, configured) = (setup.config.process.node_id, setup.config.broker.max_connections);
-        Bounds { rt: world.rt.clone(), node, me, shards: setup.shards, configured, memory }
+        let dirs = setup.config.process.data_dirs().count();
+        Bounds { rt: world.rt.clone(), node, me, shards: setup.shards, dirs, configured, memory }
     }
 
     /// The smallest bound, and where it comes from. The limit of open files and the other brokers can change.
@@ -42,7 +44,7 @@ impl Bounds {
         let open_files_max = self.rt.open_files_max();
         let image = self.node.image();
         let peers = image.brokers().values().filter(|broker| broker.id != self.me).map(|broker| broker.shards);
-        let needed = limits::descriptors_needed(self.shards, peers);
+        let needed = limits::descriptors_needed(self.shards, self.dirs, peers);
         let bounds = [
             (self.configured, Bound::Configured),
             (limits::connections_max(open_files_max, needed), Bound::OpenFiles(open_files_max)),

@@ -8,6 +8,7 @@
 
 mod archive;
 mod compactions;
+mod directories;
 mod group;
 mod memory;
 mod peer_listener;
@@ -39,6 +40,7 @@ use crate::mesh::{Caller, Mesh, MeshEnds};
 use crate::message::{Core, EndCompaction, MetadataRequest, Request, Stop};
 use crate::server::{Setup, World, accept, end_with_a_failed_flush};
 use compactions::Compactions;
+use directories::Directories;
 use group::Group;
 use session::Session;
 
@@ -70,7 +72,7 @@ pub async fn run(world: World, setup: Setup, ends: MeshEnds) {
     health.set_state(State::CatchingUp);
     let serving = async {
         if let Some(session) = &running.session {
-            session.caught_up().await;
+            session.caught_up(|id| running.directories.is_missing(id)).await;
         }
         health.set_state(State::Ready);
         std::future::pending().await
@@ -88,7 +90,7 @@ struct Running {
     node: Rc<Node>,
     /// None for a standalone broker: no other broker depends on its heartbeats.
     session: Option<Rc<Session>>,
-    _data_dir: DataDir,
+    directories: Rc<Directories>,
 }
 
 async fn stop_shards(mesh: &Mesh, shards: usize) {
@@ -102,6 +104,7 @@ async fn start(world: &World, setup: &Setup, mesh: &Mesh, control: &OnceCell<Rc<
         .net
         .listen(address, limits::LISTEN_BACKLOG)
         .map_err(|error| format!("cannot listen on {address}: {error} (--kafka-port, --bind-addr)"))?;
+    directories::check_metadata_is_not_lost(world, setup).await?;
     let mut data_dir = open_data_dir(world, setup).await?;
     let me = registration(setup, data_dir.identity(), listener.local_address().port());
     let Group { node, control: forwarding, peer_listener, initial_voters } =
@@ -109,6 +112,7 @@ async fn start(world: &World, setup: &Setup, mesh: &Mesh, control: &OnceCell<Rc<
     world.rt.spawn(exit_on_failure(node.clone(), world.rt.clone()));
     let identity = data_dir.identity().clone();
     setup.metrics.process.health.set_cluster_id(identity.cluster_id.clone().unwrap_or_default());
+    let directories = Directories::open(world, setup, data_dir).await?;
     if !node.caught_up().await {
         return Err(node.failed().await.to_string());
     }
@@ -116,7 +120,7 @@ async fn start(world: &World, setup: &Setup, mesh: &Mesh, control: &OnceCell<Rc<
     let session =
         Session::begin(&world.rt, node.clone(), forwarding.clone(), me, interval, setup.metrics.clone()).await?;
     assert!(control.set(forwarding).is_ok(), "the core starts once");
-    let image = shards::begin(world, setup, mesh, &data_dir, &node).await?;
+    let image = shards::begin(world, setup, mesh, &directories, &node, &session).await?;
     world.rt.spawn(send_images_to_admin(node.clone(), setup.images.clone()));
     let session = peer_listener.map(|peer_listener| {
         peer_listener.open_shards(mesh.clone());
@@ -139,7 +143,7 @@ async fn start(world: &World, setup: &Setup, mesh: &Mesh, control: &OnceCell<Rc<
         listener.local_address()
     );
     world.rt.spawn(accept::run(world.clone(), setup.clone(), mesh.clone(), listener, node.clone(), blocked));
-    Ok(Running { node, session, _data_dir: data_dir })
+    Ok(Running { node, session, directories })
 }
 
 /// Passes each newly published image to the admin listener.

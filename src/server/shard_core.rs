@@ -128,7 +128,7 @@ impl ShardCore {
         broker.shard.stop_waiting();
         let deadline = rt.now().after(limits::DRAIN_MAX);
         // No request can be answered while the disk does not respond.
-        let is_in_vain = || broker.shard.dir.disk_stalls_for(limits::DISK_STALL_WHEN_STOPPING_MAX);
+        let is_in_vain = || broker.shard.dirs.any_stalls_for(limits::DISK_STALL_WHEN_STOPPING_MAX);
         while self.connections.count() > 0 && rt.now() < deadline && !is_in_vain() {
             rt.sleep(limits::DRAIN_POLL).await;
         }

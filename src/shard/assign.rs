@@ -143,11 +143,15 @@ impl Assigner {
     /// Opens a replica. It is a follower without a leader until its role is set. Returns false if it could not be
     /// opened.
     async fn open(&self, topic: &Topic, id: PartitionId, leader_epoch: LeaderEpoch) -> bool {
-        match self.logs.open_log(id, leader_epoch).await {
-            Ok((log, offsets)) => {
+        let opening = async {
+            let dir = self.logs.dir_of(id)?;
+            self.logs.open_log(&dir, id, leader_epoch).await.map(|opened| (dir, opened))
+        };
+        match opening.await {
+            Ok((dir, (log, offsets))) => {
                 let metrics = Arc::new(PartitionMetrics::new(topic.name.clone(), id.partition));
                 let role = Role::without_leader(leader_epoch, offsets, self.cx.config.injected);
-                self.replicas.insert(LocalReplica::new(id, self.logs.dir.clone(), role, log, metrics));
+                self.replicas.insert(LocalReplica::new(id, dir, role, log, metrics));
                 true
             }
             Err(error) => {
@@ -186,8 +190,9 @@ impl Assigner {
             log.map(|log| log.offsets().log_end_offset)
         };
         if let Some(start_offset) = begin {
-            let mark = self.logs.dir.recovery.note_epoch(id, EpochChange::Begin { epoch: leader_epoch, start_offset });
-            self.logs.dir.recovery.durable(mark).await?;
+            let dir = self.logs.dir_of(id)?;
+            let mark = dir.recovery.note_epoch(id, EpochChange::Begin { epoch: leader_epoch, start_offset });
+            dir.recovery.durable(mark).await?;
         }
         self.begin_leadership(id, partition, begin);
         Ok(())

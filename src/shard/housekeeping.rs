@@ -45,14 +45,11 @@ impl Housekeeping {
         let mut published = Published::default();
         while !self.cx.is_stopping() {
             self.cx.rt.sleep(limits::HOUSEKEEPING_INTERVAL).await;
-            if self.logs.dir.recovery.is_checkpoint_due() {
-                // After an error, the checkpoint is due again.
-                let _saved = self.logs.write_checkpoint().await;
-            }
+            self.logs.write_due_checkpoints().await;
             if !self.replicas.unopened().is_empty() {
                 assigner.assign_again().await;
             }
-            self.logs.dir.write_back_idle();
+            self.logs.dirs.working().for_each(|dir| dir.write_back_idle());
             self.log_refused();
             self.replicas.update_metrics();
             coordinators.update_metrics(&mut published).await;

@@ -2,7 +2,7 @@
 //! the pacer that shares the disk out.
 //!
 //! *Invariants*: a log is never opened in the directory of another topic's partition. A failure that makes the disk
-//! untrustworthy goes through [`LogDir::fail`].
+//! untrustworthy goes through [`LogDir::fail`]; nothing is acknowledged or opened in the directory afterwards.
 //! *Not here*: the replicas, of which it knows only ids; writing their logs (`logs`).
 
 mod background;
@@ -14,7 +14,7 @@ mod pacer;
 mod recovery;
 mod write_back;
 
-use std::cell::RefCell;
+use std::cell::{Cell, OnceCell, RefCell};
 use std::fmt::Display;
 use std::path::Path;
 use std::rc::Rc;
@@ -22,21 +22,23 @@ use std::time::Duration;
 
 use futures_util::lock::Mutex;
 use model::PartitionId;
-use runtime::local::Pulse;
+use runtime::local::{Flag, Notify, Pulse};
 use runtime::shortage;
 use storage::checkpoints::Checkpoints;
 use storage::data_dir::home::Home;
 use storage::data_dir::partitions::SetAside;
 use storage::data_dir::{DataDir, DataDirError};
-use storage::disk::{Disk, DiskError, Space};
+use storage::disk::{Disk, DiskError, DiskErrorReason, Space};
 use storage::epoch_journal::EpochJournal;
 use storage::flush_cycle::Barrier;
+use uuid::Uuid;
 
 use super::context::Context;
 use crate::limits;
-use crate::message::ShardStart;
+use crate::message::DirectoryStart;
 
 pub(crate) use cycles::FlushCycles;
+pub(super) use journal::JournalBudget;
 pub(crate) use not_opened::NotOpened;
 pub(crate) use pacer::{Class, Step};
 
@@ -49,11 +51,15 @@ pub(crate) struct LogDir {
     cx: Rc<Context>,
     pub(super) disk: Disk,
     data_dir: DataDir,
+    /// Why the directory has failed.
+    failure: OnceCell<String>,
+    failed: Flag,
     /// How an entry of the journal is made durable.
     pub(super) barrier: Barrier,
     pub(crate) cycles: FlushCycles,
     pub(super) recovery: recovery::Recovery,
     journal: RefCell<journal::Journalling>,
+    journal_budget: Rc<JournalBudget>,
     /// Held while the journal is emptied.
     emptying: Mutex<()>,
     write_backs: RefCell<write_back::WriteBacks>,
@@ -61,40 +67,94 @@ pub(crate) struct LogDir {
     written_back: Pulse,
     readers: background::Readers,
     health: disk_trouble::DiskHealth,
+    /// The number of logs that are undergoing maintenance triggered by a flush.
+    pub(super) maintained: Cell<usize>,
+    /// Notified when the shard is stopping, everything is flushed and the flush loop has ended.
+    pub(super) all_flushed: Notify,
 }
 
 impl LogDir {
     /// Attaches to the directory that the metadata core has opened. Waits while the disk is full.
-    pub(super) async fn attach(cx: Rc<Context>, disk: Disk, start: ShardStart) -> LogDir {
-        let (path, number) = (&cx.config.process.data_dir, cx.id.0 as u32);
+    pub(super) async fn attach(
+        cx: Rc<Context>,
+        disk: Disk,
+        start: DirectoryStart,
+        journal_budget: Rc<JournalBudget>,
+    ) -> LogDir {
+        let (path, number) = (&start.path, cx.id.0 as u32);
         let data_dir = DataDir::attach(&disk, path, &start.identity, start.found);
         let open = async || Barrier::open(&disk, path).await;
         let barrier = shortage::wait_out(&cx.rt, "waiting to start", DiskError::is_shortage, open).await;
-        let barrier = barrier.unwrap_or_else(|error| cx.rt.die(&error.to_string()));
-        cx.metrics.set_barrier(start.facts.barrier_holds);
         let (generation, known) = start.checkpoints;
         let checkpoints = Checkpoints::new(&disk, path, generation, number, known);
         let (generation, changes) = start.epochs;
         let epochs = EpochJournal::new(&disk, path, generation, number, limits::EPOCH_JOURNAL_BYTES, changes.clone());
-        LogDir {
+        let dir = LogDir {
+            failure: OnceCell::new(),
+            failed: Flag::default(),
+            barrier: barrier.clone().unwrap_or_default(),
             cycles: FlushCycles::new(cx.rt.clone()),
             recovery: recovery::Recovery::new(checkpoints, epochs, changes),
             journal: RefCell::default(),
+            journal_budget,
             emptying: Mutex::default(),
             write_backs: RefCell::default(),
             written_back: Pulse::default(),
             readers: background::Readers::new(),
             health: Default::default(),
+            maintained: Cell::new(0),
+            all_flushed: Notify::default(),
             cx,
             disk,
             data_dir,
-            barrier,
+        };
+        if let Err(error) = barrier {
+            dir.fail(error);
+        }
+        dir
+    }
+
+    pub(crate) fn id(&self) -> Uuid {
+        self.data_dir.identity().directory_id
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        self.data_dir.path()
+    }
+
+    pub(super) fn holds_metadata(&self) -> bool {
+        self.path() == self.cx.config.process.data_dir
+    }
+
+    /// The disk may have dropped data that it had accepted, and its next flush would still succeed. The directory's
+    /// replicas go offline; if it holds the metadata, the process ends.
+    pub(super) fn fail(&self, reason: impl Display) {
+        if self.holds_metadata() {
+            self.cx.rt.die(&reason.to_string());
+        }
+        self.failure.get_or_init(|| reason.to_string());
+        self.failed.raise();
+    }
+
+    /// A write has failed. If the device is to blame, a directory without the metadata fails as a whole: its idle
+    /// replicas would otherwise stay in sync on a dead disk, and new ones would be put there.
+    pub(super) fn on_write_failed(&self, error: &DiskError) {
+        if matches!(error.reason, DiskErrorReason::Io(_)) && !self.holds_metadata() {
+            self.fail(error);
         }
     }
 
-    /// The disk may have dropped data that it had accepted, and its next flush would still succeed. Ends the process.
-    pub(super) fn fail(&self, reason: impl Display) -> ! {
-        self.cx.rt.die(&reason.to_string())
+    pub(crate) fn failure(&self) -> Option<&str> {
+        self.failure.get().map(String::as_str)
+    }
+
+    /// Returns an error if the directory has failed.
+    pub(super) fn works(&self) -> Result<(), NotOpened> {
+        self.failure().map_or(Ok(()), |_| Err(NotOpened::without_directory(self.path())))
+    }
+
+    pub(super) async fn until_failed(&self) {
+        self.failed.raised().await;
     }
 
     /// The space of the file system; `None`: it cannot be looked up now.

@@ -1,33 +1,39 @@
-//! Writes the logs of the replicas in one directory: opens them, flushes them, maintains them, and saves checkpoints.
+//! Writes the logs of a shard's replicas: opens them, flushes them, maintains them, and saves checkpoints. Each data
+//! directory has its own flush loop.
 //!
 //! *Not here*: what a log stores (`storage`), when a flush cycle begins (`log_dir`), what a flush means (`replicas`).
 
 mod checkpoint;
+mod disks;
 mod flush;
 mod maintenance;
 mod open;
 
-use std::cell::Cell;
 use std::rc::Rc;
 
-use runtime::local::Notify;
+use model::PartitionId;
 
 use super::context::Context;
-use super::log_dir::LogDir;
+use super::log_dir::{LogDir, NotOpened};
+use super::log_dirs::LogDirs;
 use super::replicas::Replicas;
 
 pub(super) struct Logs {
     cx: Rc<Context>,
-    pub(super) dir: Rc<LogDir>,
+    pub(super) dirs: Rc<LogDirs>,
     replicas: Rc<Replicas>,
-    /// The number of logs that are undergoing maintenance triggered by a flush.
-    maintained: Cell<usize>,
-    /// Notified when the shard is stopping, everything is flushed and the flush loop has ended.
-    all_flushed: Notify,
 }
 
 impl Logs {
-    pub(super) fn new(cx: Rc<Context>, dir: Rc<LogDir>, replicas: Rc<Replicas>) -> Logs {
-        Logs { cx, dir, replicas, maintained: Cell::new(0), all_flushed: Notify::default() }
+    pub(super) fn new(cx: Rc<Context>, dirs: Rc<LogDirs>, replicas: Rc<Replicas>) -> Logs {
+        Logs { cx, dirs, replicas }
+    }
+
+    /// The directory of a replica, open or not. Returns an error if the directory has failed or is gone.
+    pub(super) fn dir_of(&self, id: PartitionId) -> Result<Rc<LogDir>, NotOpened> {
+        match self.replicas.table().get(id) {
+            Some(replica) => replica.dir.works().map(|()| replica.dir.clone()),
+            None => self.dirs.place_of(id),
+        }
     }
 }

@@ -13,6 +13,7 @@
 //!            partitions/<topic>-<partition>/ partition.metadata, segments, indexes
 //!            partitions/<...>.<unique>-stray | -delete          set aside
 //!            epochs/, checkpoints/, journal/ see epoch_journal, checkpoints, journal
+//!            replica-directories             see places
 //! ```
 
 pub(crate) mod generations;
@@ -20,6 +21,7 @@ pub mod home;
 pub mod identity;
 pub mod kafka_id;
 pub mod partitions;
+pub mod places;
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -170,6 +172,15 @@ impl DataDir {
             Err(DiskError { reason: DiskErrorReason::NotFound, .. }) => Ok(()),
             flushed => Ok(flushed?),
         }
+    }
+}
+
+/// Reads which broker and cluster the directory at `path` belongs to, without opening it. `None`: it is new.
+pub async fn identity_of(disk: &Disk, path: &Path) -> Result<Option<Identity>, DataDirError> {
+    match disk.read_small(&path.join(META)).await {
+        Ok(text) => identity::parse(&text).map(Some).map_err(|mismatch| mismatch_at(path, mismatch)),
+        Err(DiskError { reason: DiskErrorReason::NotFound, .. }) => Ok(None),
+        Err(error) => Err(error.into()),
     }
 }
 

@@ -40,6 +40,9 @@ pub const BLOCK_BYTES: usize = 4096;
 /// The largest file that [`Disk::read_small`] and [`Disk::replace_small`] take, in bytes.
 pub const SMALL_FILE_BYTES_MAX: u64 = 64 << 20;
 
+/// The device of a file system, as (major, minor).
+pub type Device = (u32, u32);
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OpenMode {
     /// Reads only; the file must exist.
@@ -76,6 +79,29 @@ pub enum File {
 }
 
 impl Disk {
+    /// The disk for everything below `path`. It is another one only where a simulated disk is mounted.
+    #[must_use]
+    pub fn at(&self, path: &Path) -> Disk {
+        match self {
+            Disk::Ring => Disk::Ring,
+            Disk::Sim(sim) => Disk::Sim(sim.at(path).1),
+        }
+    }
+    /// The device on which `path` is, or would be created.
+    pub async fn device(&self, path: &Path) -> Result<Device, DiskError> {
+        match self {
+            Disk::Ring => dir::device(absolute(path)).await,
+            Disk::Sim(sim) => Ok(sim.at(path).0),
+        }
+    }
+    /// From now on, a failed flush of `device` makes only the later flushes of that device fail, and is not reported by
+    /// [`Disk::flush_failed`]. A simulated disk that is mounted is always isolated.
+    pub fn isolate(&self, device: Device) {
+        match self {
+            Disk::Ring => trust::isolate(device),
+            Disk::Sim(_) => {}
+        }
+    }
     /// Opens a file for aligned, unbuffered I/O.
     pub async fn open(&self, path: &Path, mode: OpenMode) -> Result<File, DiskError> {
         match self {
@@ -266,7 +292,8 @@ impl File {
         }
     }
     /// Makes durable all writes to this file that completed before the call, and the file's size. An error is final
-    /// (fsyncgate): from then on every flush of this process fails, whatever the file or directory.
+    /// (fsyncgate): from then on every flush of this process fails, whatever the file or directory; but see
+    /// [`Disk::isolate`].
     pub async fn flush(&self) -> Result<(), DiskError> {
         match self {
             File::Ring(file) => ring::flush(file).await,
@@ -310,8 +337,7 @@ impl File {
             File::Sim(file) => file.size().await,
         }
     }
-    /// The device of the file's file system, as (major, minor).
-    pub fn device(&self) -> (u32, u32) {
+    pub fn device(&self) -> Device {
         match self {
             File::Ring(file) => file.device(),
             File::Sim(_) => (0, 0),

@@ -18,7 +18,7 @@ use crate::log::{FlushPlan, FlushWritten, LogOutcome};
 
 /// How an entry of the journal is made durable: by a synchronous write, or else by a flush of the device, through a file
 /// that never changes. The shards share such flushes. Where the file system allows neither, the journal's file is flushed.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub struct Barrier {
     file: Option<File>,
     /// The device of the data directory, if synchronous writes are worthwhile there.
@@ -31,7 +31,7 @@ impl Barrier {
     pub async fn open(disk: &Disk, data_dir: &Path) -> Result<Barrier, DiskError> {
         let facts = disk.fs_facts(data_dir).await?;
         if !facts.barrier_holds && !facts.sync_writes {
-            return Ok(Barrier { file: None, sync_device: None });
+            return Ok(Barrier::default());
         }
         let path = data_dir.join("barrier");
         let file = match disk.open(&path, OpenMode::Write).await {
@@ -62,7 +62,7 @@ pub struct CycleOutcome {
     /// The outcome of the journal entry, if there was one. After an error, its batches must be made durable another
     /// way.
     pub entry: Result<(), DiskError>,
-    /// Set if a flush failed. Unflushed data can then no longer be trusted in any log: **the process must end**.
+    /// Set if a flush failed. Unflushed data can then no longer be trusted in any log: **the directory has failed**.
     pub flush_error: Option<DiskError>,
     pub bytes: u64,
 }

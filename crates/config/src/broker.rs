@@ -8,6 +8,8 @@
 
 mod refused;
 
+use std::path::Path;
+
 use model::ReplicationDefaults;
 
 use super::process::Derived;
@@ -16,6 +18,7 @@ use super::value::{Kind, Value, at_least, between};
 use super::{suggest, topic};
 
 const I32_MAX: i64 = i32::MAX as i64;
+const LOG_DIRS_MAX: usize = 64;
 
 settings! {
     /// Settings that have an effect here. Fields have the names of their settings, with `_` for `.`. Values are as in
@@ -72,6 +75,8 @@ settings! {
             "log.cleaner.min.cleanable.ratio", Kind::Double(between(0.0, 1.0)), Some("0.5");
         /// Shortest time until a record is compacted, ms.
         log_cleaner_min_compaction_lag_ms: i64 = "log.cleaner.min.compaction.lag.ms", Kind::Long(at_least(0)), Some("0");
+        /// Directories for replicas, one on each disk, separated by commas, in any order; at most 64. Default: `data-dir`.
+        log_dirs: Option<String> = "log.dirs", Kind::Text(check_log_dirs), None;
         /// Bytes of a log between two entries of its index.
         log_index_interval_bytes: usize = "log.index.interval.bytes", Kind::Int(at_least(0)), Some("4096");
         /// How far a record's timestamp may lie after the broker's clock, ms.
@@ -228,6 +233,22 @@ impl BrokerConfig {
     pub fn queued_request_bytes_max(&self) -> Option<u64> {
         u64::try_from(self.queued_max_request_bytes).ok()
     }
+}
+
+fn check_log_dirs(text: &str) -> Result<(), String> {
+    let paths: Vec<&Path> = split_paths(text).collect();
+    if paths.len() > LOG_DIRS_MAX {
+        return Err(format!("it names more than {LOG_DIRS_MAX} directories"));
+    }
+    paths.iter().enumerate().try_for_each(|(index, path)| match paths[..index].contains(path) {
+        _ if path.as_os_str().is_empty() => Err("a directory's name is empty".into()),
+        true => Err(format!("it names {} twice", path.display())),
+        false => Ok(()),
+    })
+}
+
+pub(super) fn split_paths(text: &str) -> impl Iterator<Item = &Path> {
+    text.split(',').map(|path| Path::new(path.trim()))
 }
 
 fn check_rack(text: &str) -> Result<(), String> {

@@ -263,7 +263,7 @@ impl Layers {
     fn finish(mut self, mode: Option<Mode>, machine: &Machine) -> Result<Config, ConfigErrors> {
         let implied = if self.process.raft_addr.is_some() { Mode::Cluster } else { Mode::Standalone };
         let resolved = process::resolve(&self.process, mode.unwrap_or(implied), machine);
-        let (process, mut derived) = match resolved {
+        let (mut process, mut derived) = match resolved {
             Ok(resolved) if self.errors.is_empty() => resolved,
             Ok(_) => return Err(ConfigErrors(self.errors)),
             Err(process::Conflict { name, why }) => {
@@ -272,6 +272,9 @@ impl Layers {
                 return Err(ConfigErrors(self.errors));
             }
         };
+        if let Some(text) = &self.broker.log_dirs {
+            process.set_log_dirs(text, &mut derived);
+        }
         let voters = process.cluster.as_ref().map_or(1, ClusterConfig::voter_count);
         derived.extend(self.broker.derive(voters, |name| self.origins.contains_key(name)));
         let settings = ProcessSettings::TABLE.iter().chain(BrokerConfig::TABLE);

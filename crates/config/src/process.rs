@@ -42,8 +42,8 @@ settings! {
         admin_port: Option<u16> = "admin-port", PORT, None;
         /// Address that the admin listener binds to. Its connections are not authenticated.
         admin_bind_addr: String = "admin-bind-addr", Kind::Text(check_bind), Some("127.0.0.1");
-        /// Directory for all data of the broker. Only one process can use it at a time. Default: `./data`, in a cluster
-        /// `./data/node-<node-id>`.
+        /// Directory for the metadata, and for all replicas unless `log.dirs` is set. Only one process can use it at a
+        /// time. Default: `./data`, in a cluster `./data/node-<node-id>`; with `log.dirs`, one of those.
         data_dir: Option<String> = "data-dir", Kind::Text(check_path), None;
         /// Number of this broker in its cluster.
         node_id: i32 = "node-id", Kind::Int(between(0, i32::MAX as i64)), Some("1");
@@ -114,8 +114,12 @@ pub struct ProcessConfig {
     pub advertised: Advertised,
     /// Address of the admin listener.
     pub admin_bind: SocketAddr,
-    /// The data directory, as given; may be relative.
+    /// The data directory that holds the metadata, as given; may be relative.
     pub data_dir: PathBuf,
+    /// The directories that get new replicas, as given.
+    pub log_dirs: Vec<PathBuf>,
+    /// Only `log_dirs` were given: `data_dir` is the first of them, until the server has looked at them.
+    pub seeks_data_dir: bool,
     /// `None` for a standalone broker.
     pub cluster: Option<ClusterConfig>,
     /// Whether this broker keeps the metadata level from rising by itself.
@@ -129,6 +133,22 @@ pub struct ProcessConfig {
     pub log_level: String,
     /// Are metrics shown for each partition?
     pub partition_metrics: bool,
+}
+
+impl ProcessConfig {
+    /// All data directories; the first holds the metadata.
+    pub fn data_dirs(&self) -> impl Iterator<Item = &PathBuf> {
+        std::iter::once(&self.data_dir).chain(self.log_dirs.iter().filter(|path| **path != self.data_dir))
+    }
+
+    /// Applies `log.dirs`.
+    pub(crate) fn set_log_dirs(&mut self, text: &str, derived: &mut [Derived]) {
+        self.log_dirs = super::broker::split_paths(text).map(PathBuf::from).collect();
+        if let Some(default) = derived.iter_mut().find(|derived| derived.name == "data-dir") {
+            (self.data_dir, self.seeks_data_dir) = (self.log_dirs[0].clone(), true);
+            (default.value, default.from) = (self.data_dir.display().to_string(), "one of log.dirs".into());
+        }
+    }
 }
 
 /// A setting whose value was derived from other settings or from the machine.
@@ -209,7 +229,9 @@ pub(crate) fn resolve(
         kafka_bind: SocketAddr::new(bind_addr, given.kafka_port),
         advertised,
         admin_bind: SocketAddr::new(admin_addr, admin_port),
+        log_dirs: vec![PathBuf::from(&data_dir)],
         data_dir: PathBuf::from(data_dir),
+        seeks_data_dir: false,
         cluster,
         hold_upgrade: given.hold_upgrade,
         shards,

@@ -15,9 +15,9 @@ use self::wire::Since;
 use crate::controller::{
     AllocateProducerIdsError, AlterConfigsError, Applicant, BindVoterError, BrokerRegistration, Claim,
     ConfigAlteration, ConfigTarget, CreatePartitionsError, CreateTopicError, CreatedTopic, DeleteTopicError,
-    DeletedTopic, ElectLeadersOutcome, Election, FailedLog, HeartbeatReply, IncarnationError, MembersError, NewTopic,
-    OffsetsTopic, PartitionIncrease, PartitionName, ProducerIdBlock, ReassignError, Reassignment, RegisterBrokerError,
-    TopicRef,
+    DeletedTopic, ElectLeadersOutcome, Election, FailedLog, HeartbeatReply, IncarnationError, MembersError, MissingLog,
+    NewTopic, OffsetsTopic, PartitionIncrease, PartitionName, ProducerIdBlock, ReassignError, Reassignment,
+    RegisterBrokerError, TopicRef,
 };
 
 /// A request whose type determines the type of its reply.
@@ -136,6 +136,10 @@ requests! {
     since 4: UnregisterBroker { broker: BrokerId } -> Result<(), MembersError>;
     /// Raises the metadata level, although a broker holds the upgrade or is down.
     since 4: RaiseLevel { level: u32, validate_only: bool } -> Result<(), String>;
+    /// A broker that starts lacks the data directories of these replicas.
+    since 4: ReportMissingLogs { broker: BrokerId, epoch: BrokerEpoch, logs: Vec<MissingLog> } -> Accepted;
+    /// As [`HandOver`], for the replicas of one data directory.
+    since 4: HandOverReplicas { broker: BrokerId, epoch: BrokerEpoch, partitions: Vec<model::PartitionId> } -> Accepted;
 }
 
 /// Whether a broker's request was accepted; the metadata shows what has changed.

@@ -6,6 +6,7 @@
 //! *Not here*: the HTTP side (`admin`). *Why not a metrics crate*: a registry that looks up labels by hash costs more
 //! than the operations that it counts.
 
+mod directory;
 mod followers;
 mod groups;
 pub mod instrument;
@@ -20,8 +21,9 @@ mod shard;
 mod system;
 pub mod table;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
+pub use directory::DirectoryMetrics;
 pub use metadata::MetadataMetrics;
 pub use partition::PartitionMetrics;
 pub(crate) use partition::{LeaderMetrics, PartitionCounters};
@@ -41,6 +43,8 @@ pub struct Metrics {
     pub shards: Vec<Arc<ShardMetrics>>,
     pub metadata: Arc<MetadataMetrics>,
     pub process: Arc<ProcessMetrics>,
+    /// Set once the data directories are open.
+    pub directories: OnceLock<Vec<Arc<DirectoryMetrics>>>,
 }
 
 impl Metrics {
@@ -50,6 +54,7 @@ impl Metrics {
             shards: (0..shards).map(|_| Arc::default()).collect(),
             metadata: Arc::default(),
             process: Arc::default(),
+            directories: OnceLock::new(),
         }
     }
 
@@ -77,7 +82,7 @@ const OF_PAGE: [Metric; 3] = [
 
 /// Every metric that is rendered, in groups. Each group has a title, the labels that all its metrics share, and its
 /// metrics.
-pub fn tables() -> [(&'static str, &'static str, &'static [Metric]); 10] {
+pub fn tables() -> [(&'static str, &'static str, &'static [Metric]); 11] {
     [
         ("Requests, produce, flush, memory", "gauges: `shard`", ShardMetrics::TABLE),
         (
@@ -96,6 +101,7 @@ pub fn tables() -> [(&'static str, &'static str, &'static [Metric]); 10] {
             "`state`; `group`, `topic`, `partition`: those with `partition` unless `--no-partition-metrics`",
             &OF_GROUPS,
         ),
+        ("Data directories", "`dir`", DirectoryMetrics::TABLE),
         ("Metadata", "", MetadataMetrics::TABLE),
         ("Connections", "", ProcessMetrics::TABLE),
         ("Process", "", system::TABLE),

@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use ::groups::GroupStatus;
 
+use super::directory::DirectoryMetrics;
 use super::instrument::{HistogramReading, Reading, Type};
 use super::partition::PartitionMetrics;
 use super::process::State;
@@ -48,6 +49,12 @@ impl Renderer {
         render_set(&mut page, MetadataMetrics::TABLE, &[metrics.metadata.read()], false);
         let shards: Vec<Vec<Reading>> = metrics.shards.iter().map(|shard| shard.read()).collect();
         render_set(&mut page, ShardMetrics::TABLE, &shards, true);
+        DirectoryMetrics::TABLE.iter().for_each(|metric| _ = page.family(metric));
+        for directory in metrics.directories.get().into_iter().flatten() {
+            let label = format!("dir=\"{}\"", partitions::escaped(&directory.path));
+            let readings = DirectoryMetrics::TABLE.iter().zip(directory.read());
+            readings.for_each(|(metric, reading)| page.reading(metric, &label, &reading));
+        }
         for (metric, number) in system::TABLE.iter().zip(system::read()) {
             if let Some(number) = number {
                 page.sample(metric, "", number);

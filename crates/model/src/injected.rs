@@ -34,6 +34,8 @@ pub struct InjectedFaults {
     /// A broker that has restarted leads without comparing its log with the other replicas', and followers truncate
     /// even records that they know to be committed.
     pub trust_restored_directory: bool,
+    /// The replicas of a data directory that was replaced begin empty, and the controller is not told.
+    pub hide_lost_directory: bool,
     /// A raft voter forgets its vote.
     pub vote_twice: bool,
     /// A raft voter sends messages before the entries or votes that they acknowledge are durable.

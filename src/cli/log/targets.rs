@@ -14,6 +14,7 @@ use tracing_subscriber::registry::LookupSpan;
 
 /// Modules whose target is not their path. The first row that contains a module applies.
 const TARGETS: &[(&str, &str)] = &[
+    ("chronik::server::metadata_core::directories::recover", "chronik::server::metadata_core::shards"),
     ("chronik::shard::assign::close", "chronik::shard::close"),
     ("chronik::shard::log_dir::recovery", "chronik::shard::checkpoint"),
     ("chronik::shard::log_dir", "chronik::shard"),

@@ -14,11 +14,13 @@ use std::time::Duration;
 use cluster::node::Node;
 use cluster::quorum::Control;
 use futures_lite::future::or;
-use metadata::controller::{BrokerRegistration, HeartbeatReply, IncarnationError};
+use metadata::controller::{BrokerRegistration, HeartbeatReply, IncarnationError, MissingLog};
 use metadata::image::Image;
-use metadata::request::{ControllerCall, DeclareDefaults, HandOver, Heartbeat, RegisterBroker, SubmitError};
+use metadata::request::{
+    ControllerCall, DeclareDefaults, HandOver, Heartbeat, RegisterBroker, ReportMissingLogs, SubmitError,
+};
 use metrics::Metrics;
-use model::{BrokerEpoch, BrokerId, Monotonic, ReplicationDefaults, level};
+use model::{BrokerEpoch, BrokerId, Monotonic, PartitionId, ReplicationDefaults, level};
 use runtime::Rt;
 use runtime::local::Pulse;
 
@@ -100,6 +102,26 @@ impl Session {
         }
     }
 
+    /// Reports logs until the metadata shows the consequence. Called before the first heartbeat: until then this broker
+    /// is fenced, so none of them can be elected or count as in sync.
+    pub(super) async fn report_missing(&self, mut logs: Vec<MissingLog>) -> Result<(), String> {
+        let (broker, epoch) = (self.broker, self.epoch);
+        loop {
+            let image = self.node.image();
+            logs.retain(|log| !log.is_known(&image, broker));
+            if logs.is_empty() {
+                return Ok(());
+            }
+            for some in logs.chunks(limits::FAILED_LOGS_PER_REPORT_MAX) {
+                match self.control.ask(ReportMissingLogs { broker, epoch, logs: some.to_vec() }).await {
+                    Ok(reply) => reply.map_err(|error| error.to_string())?,
+                    Err(_) => break,
+                }
+            }
+            self.rt.sleep(limits::METADATA_RETRY).await;
+        }
+    }
+
     /// Tells the controller this broker's defaults, unless the metadata has them or cannot hold them yet.
     async fn declare(&self, defaults: ReplicationDefaults) {
         let (image, broker, epoch) = (self.node.image(), self.broker, self.epoch);
@@ -153,11 +175,12 @@ impl Session {
         self.replied.until(|| self.last_reply.get().filter(|last_reply| !last_reply.fenced).map(|_| ())).await;
     }
 
-    /// Waits until the controller has unfenced this broker and it is in sync in every partition that it follows.
-    pub(super) async fn caught_up(&self) {
+    /// Waits until the controller has unfenced this broker and it is in sync in every partition that it follows, except
+    /// those whose data directory `is_missing`.
+    pub(super) async fn caught_up(&self, is_missing: impl Fn(PartitionId) -> bool) {
         let is_caught_up = || {
             self.last_reply.get().is_some_and(|last_reply| !last_reply.fenced)
-                && is_in_sync(&self.node.image(), self.broker)
+                && is_in_sync(&self.node.image(), self.broker, &is_missing)
         };
         self.replied.until(|| is_caught_up().then_some(())).await;
     }
@@ -183,11 +206,11 @@ impl Session {
     }
 }
 
-fn is_in_sync(image: &Image, broker: BrokerId) -> bool {
-    let mut partitions = image.topics().flat_map(|topic| topic.partitions.values());
-    partitions.all(|partition| {
+fn is_in_sync(image: &Image, broker: BrokerId, is_missing: impl Fn(PartitionId) -> bool) -> bool {
+    let mut partitions = image.topics().flat_map(|topic| topic.partitions.iter().map(|it| (topic.id, it)));
+    partitions.all(|(topic_id, (index, partition))| {
         let follows = partition.leader.is_some_and(|leader| leader != broker) && partition.replicas.contains(&broker);
-        !follows || partition.isr.contains(&broker)
+        !follows || partition.isr.contains(&broker) || is_missing(PartitionId { topic_id, partition: *index })
     })
 }
 

@@ -27,10 +27,14 @@ impl Assigner {
     pub(super) async fn close(&self, topic: &Topic, id: PartitionId, why: SetAside) {
         self.followers.cancel_truncation(id).await;
         self.replicas.forget_failure(id);
-        let dir = &self.logs.dir;
+        let (dir, mut replica) = (self.logs.dir_of(id), self.replicas.remove(id));
+        if let Some(replica) = &mut replica {
+            self.replicas.update(|_, effects| replica.role.resign(id, AckError::NotLeader, effects));
+        }
+        // The files in a directory that has failed are set aside at the next start that finds it.
+        let Ok(dir) = dir else { return };
         dir.recovery.forget(id);
-        if let Some(LocalReplica { mut role, log, at_work, .. }) = self.replicas.remove(id) {
-            self.replicas.update(|_, effects| role.resign(id, AckError::NotLeader, effects));
+        if let Some(LocalReplica { log, at_work, .. }) = replica {
             at_work.emptied().await;
             let journalled = log.last_journalled();
             drop(log);

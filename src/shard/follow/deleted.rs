@@ -16,7 +16,7 @@ impl Followers {
         loop {
             self.replicas.trimmed.filled().await;
             let ids = self.replicas.trimmed.take();
-            while self.logs.write_checkpoint().await.is_err() {
+            while self.logs.write_checkpoints_of(&ids).await.is_err() {
                 self.cx.rt.sleep(shortage::NO_SPACE_RETRY).await;
             }
             let table = &mut *self.replicas.table_mut();

@@ -56,7 +56,7 @@ pub(super) async fn run(
 ) -> Result<(), Fault> {
     loop {
         if reader.needs_more() {
-            followers.logs.dir.cycles.until_open().await;
+            followers.logs.dirs.until_open().await;
         }
         let Some(body) = reader.next().await? else { return Ok(()) };
         if !stream.is_connected() {

@@ -22,7 +22,7 @@ use storage::log::{MaintenanceError, TruncateDone, TruncateError, TruncatePlan};
 
 use crate::limits;
 use crate::shard::follow::Followers;
-use crate::shard::log_dir::NotOpened;
+use crate::shard::log_dir::{LogDir, NotOpened};
 use crate::shard::replicas::{LocalReplica, Role};
 
 /// What to do with a follower's log.
@@ -129,20 +129,21 @@ impl Followers {
     async fn truncate_to(&self, id: PartitionId, number: u64, to: LogEndOffset) -> Result<Option<()>, NotOpened> {
         let _slot = self.truncations.slots.acquire(1).await;
         let Some((plan, pass)) = self.plan_truncation(id, number, to).await? else { return Ok(None) };
+        let dir = self.logs.dir_of(id)?;
         if plan.is_some() {
-            self.logs.dir.save_checkpoint().await;
+            dir.save_checkpoint().await?;
             let journalled = self.replicas.table().get(id).map_or(0, |replica| replica.log.last_journalled());
-            self.logs.dir.forget_journalled(journalled).await?;
+            dir.forget_journalled(journalled).await?;
         }
-        let mark = self.logs.dir.recovery.note_epoch(id, EpochChange::Truncate { end_offset: to.0 });
-        self.logs.dir.make_epochs_durable(mark).await;
+        let mark = dir.recovery.note_epoch(id, EpochChange::Truncate { end_offset: to.0 });
+        dir.make_epochs_durable(mark).await?;
         let done = match plan {
-            Some(plan) => match self.execute_truncation(id, plan).await {
+            Some(plan) => match self.execute_truncation(&dir, id, plan).await {
                 Some(done) => Some(done),
                 None => {
                     drop(pass);
                     self.give_up(id);
-                    return Err(NotOpened::NoSpace);
+                    return dir.works().and(Err(NotOpened::NoSpace));
                 }
             },
             None => None,
@@ -153,9 +154,12 @@ impl Followers {
 
     /// Executes a truncation, and repeats it after disk errors such as a full disk. Returns `None` if it gave up
     /// because another task waits for the truncation to end: that task may delete the topic, which frees space.
-    async fn execute_truncation(&self, id: PartitionId, mut plan: TruncatePlan) -> Option<TruncateDone> {
+    async fn execute_truncation(&self, dir: &LogDir, id: PartitionId, mut plan: TruncatePlan) -> Option<TruncateDone> {
         let name = self.cx.name_of(id);
-        let goes_on = |_: &DiskError| self.truncations.get(id) != Some(Progress::IsAwaited);
+        let goes_on = |error: &DiskError| {
+            dir.on_write_failed(error);
+            dir.failure().is_none() && self.truncations.get(id) != Some(Progress::IsAwaited)
+        };
         let notice = format_args!("the truncation of {name} waits");
         shortage::wait_out(&self.cx.rt, notice, goes_on, async || plan.execute().await).await.ok()
     }
@@ -206,8 +210,12 @@ impl Followers {
             None => before,
             Some(done) => match replica.log.apply_truncate(done) {
                 Ok(end) => end,
-                Err(error @ MaintenanceError::Flush(_)) => replica.dir.fail(error),
-                Err(error) => return Err(NotOpened::Failed(format!("it could not be truncated: {error}"))),
+                Err(error) => {
+                    if let MaintenanceError::Flush(_) = error {
+                        replica.dir.fail(&error);
+                    }
+                    return Err(NotOpened::Failed(format!("it could not be truncated: {error}")));
+                }
             },
         };
         if end < before {
@@ -222,7 +230,7 @@ impl Followers {
         }
         replica.update_metrics();
         self.replicas.count_tail(replica);
-        self.logs.dir.recovery.on_moved();
+        replica.dir.recovery.on_moved();
         Ok(())
     }
 
@@ -234,13 +242,13 @@ impl Followers {
         let (path, journalled) = (log.dir().to_owned(), log.last_journalled());
         drop(log);
         dir.recovery.note(id, Checkpoint { recovery_point: 0, high_watermark: 0, log_start_offset: at.0 });
-        dir.save_checkpoint().await;
-        let mark = dir.recovery.note_epoch(id, EpochChange::Truncate { end_offset: 0 });
-        dir.make_epochs_durable(mark).await;
         let opening = async {
+            dir.save_checkpoint().await?;
+            let mark = dir.recovery.note_epoch(id, EpochChange::Truncate { end_offset: 0 });
+            dir.make_epochs_durable(mark).await?;
             dir.forget_journalled(journalled).await?;
             dir.discard(&path).await?;
-            self.logs.open_log(id, role.leader_epoch()).await
+            self.logs.open_log(&dir, id, role.leader_epoch()).await
         };
         match opening.await {
             Ok((log, _)) => {

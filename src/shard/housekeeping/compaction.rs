@@ -21,7 +21,7 @@ use storage::log::{CompactError, Compaction, CompactionPlan, Log, Replacement};
 use super::age_clock::AgeClock;
 use crate::limits;
 use crate::shard::context::Context;
-use crate::shard::log_dir::{Class, Step};
+use crate::shard::log_dir::{Class, LogDir, Step};
 use crate::shard::logs::Logs;
 use crate::shard::replicas::Replicas;
 use turn::Turn;
@@ -74,13 +74,14 @@ impl Cleaner {
         let (mut skipped, mut has_compacted) = (pausing.map(|(id, _)| *id).collect(), false);
         while let Some(id) = self.next_to_compact(self.wall_ms(), &skipped) {
             skipped.insert(id);
-            match self.compact(id).await {
+            let Ok(dir) = self.logs.dir_of(id) else { continue };
+            match self.compact(&dir, id).await {
                 Ok(()) => {
                     self.failed.remove(&id);
                     has_compacted = true;
                 }
                 Err(CompactError::Stopped) => {}
-                Err(error @ CompactError::Flush(_)) => self.logs.dir.fail(error),
+                Err(error @ CompactError::Flush(_)) => dir.fail(error),
                 Err(error @ (CompactError::Disk(_) | CompactError::Corrupt { .. })) => self.on_failed(id, &error),
             }
         }
@@ -94,7 +95,7 @@ impl Cleaner {
         tracing::warn!("{name}: compaction failed, no record is lost; the next attempt is in {seconds} s: {error}");
     }
 
-    async fn compact(&self, id: PartitionId) -> Result<(), CompactError> {
+    async fn compact(&self, dir: &LogDir, id: PartitionId) -> Result<(), CompactError> {
         let configured = self.cx.running(&self.cx.image()).broker().log_cleaner_dedupe_buffer_size;
         let budget_bytes = configured.min(limits::compaction_bytes(self.cx.rt.memory_bytes()));
         let bytes_max = budget_bytes.min(limits::COMPACTION_BYTES_MAX);
@@ -109,7 +110,7 @@ impl Cleaner {
             });
             let (plan, _at_work) = planned.ok_or(CompactError::Stopped)?;
             self.cx.metrics.set_compaction_memory(plan.memory_bytes(), bytes_max);
-            self.execute(id, plan, &turn).await
+            self.execute(dir, id, plan, &turn).await
         };
         let outcome = or(compacted, turn.keep()).await;
         self.cx.metrics.set_compaction_memory(0, bytes_max);
@@ -117,7 +118,13 @@ impl Cleaner {
         outcome
     }
 
-    async fn execute(&self, id: PartitionId, plan: CompactionPlan, turn: &Turn<'_>) -> Result<(), CompactError> {
+    async fn execute(
+        &self,
+        dir: &LogDir,
+        id: PartitionId,
+        plan: CompactionPlan,
+        turn: &Turn<'_>,
+    ) -> Result<(), CompactError> {
         let resumed = Cell::new(self.cx.rt.now());
         let pace = async |bytes: usize| {
             let time = self.cx.rt.now().since(resumed.get());
@@ -130,9 +137,9 @@ impl Cleaner {
                 self.runs_with(id, Log::wants_compaction)
             };
             let goes_on = self.pause(POLL_INTERVAL, pause, is_wanted).await;
-            self.logs.dir.count_pause(Class::Compaction, self.cx.rt.now().since(resumed.get()) - time);
-            if self.logs.dir.has_producers() {
-                self.logs.dir.give_way().await;
+            dir.count_pause(Class::Compaction, self.cx.rt.now().since(resumed.get()) - time);
+            if dir.has_producers() {
+                dir.give_way().await;
             }
             resumed.set(self.cx.rt.now());
             goes_on

@@ -61,13 +61,14 @@ impl Housekeeping {
         !self.replicas.unopened().is_empty() || table.iter().any(|replica| replica.log.shortage().is_some())
     }
 
-    /// Removes the directories that were set aside up to `until_ms` for the reason `why`. Shard 0 does so for all
-    /// shards.
+    /// Removes the directories that were set aside up to `until_ms` for the reason `why`. In each data directory,
+    /// one shard does so for all.
     async fn remove_set_aside(&self, why: SetAside, until_ms: i64) {
-        if self.cx.id.0 == 0
-            && let Err(error) = self.logs.dir.remove_set_aside(why, until_ms).await
-        {
-            tracing::warn!("cannot remove the directories of deleted topics and moved replicas yet: {error}");
+        let mine = self.logs.dirs.all().iter().skip(self.cx.id.0).step_by(self.cx.shards);
+        for dir in mine.filter(|dir| dir.failure().is_none()) {
+            if let Err(error) = dir.remove_set_aside(why, until_ms).await {
+                tracing::warn!("cannot remove the directories of deleted topics and moved replicas yet: {error}");
+            }
         }
     }
 

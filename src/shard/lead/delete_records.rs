@@ -23,7 +23,8 @@ impl Leaders {
     ) -> Vec<Result<i64, DeleteRecordsError>> {
         let answer_by = self.cx.rt.now().after(timeout);
         let outcomes: Vec<_> = parts.iter().map(|part| self.trim(part)).collect();
-        if outcomes.iter().any(Result::is_ok) && self.logs.write_checkpoint().await.is_err() {
+        let trimmed = parts.iter().zip(&outcomes).filter(|(_, outcome)| outcome.is_ok());
+        if self.logs.write_checkpoints_of(&Vec::from_iter(trimmed.map(|(part, _)| part.partition))).await.is_err() {
             // The records are not served any more, but a restart may bring them back: the client must repeat the
             // request.
             return outcomes.into_iter().map(|outcome| outcome.and(Err(FetchError::Storage.into()))).collect();

@@ -1,5 +1,5 @@
 //! Detects a disk that has not worked for some seconds: it stalls, is full, or cannot be read. Until it works again,
-//! other in-sync replicas lead this broker's partitions.
+//! other in-sync replicas lead this broker's partitions, or only those of the directory.
 //!
 //! *Invariants*: no decision here is permanent: once the disk works again, the broker uses it again, and its replicas
 //! rejoin the ISR.
@@ -17,7 +17,7 @@ use crate::limits;
 
 /// How the disk fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Trouble {
+pub(crate) enum Trouble {
     Stalls,
     IsFull,
     IsUnreadable,
@@ -83,23 +83,31 @@ impl LogDir {
         self.health.postponed.take()
     }
 
-    /// Checks the disk, and reports a change to the log and the metrics. The metadata core acts on the metric.
-    pub(crate) fn check_disk(&self) {
-        let trouble = self.disk_trouble();
-        if self.health.trouble.replace(trouble) == trouble {
-            return;
-        }
-        match trouble {
-            Some(trouble) => {
-                tracing::warn!("{trouble}: until it works again, other in-sync replicas lead this broker's partitions");
+    /// Checks the disk, and logs a change.
+    pub(crate) fn check_disk(&self) -> Option<Trouble> {
+        let (trouble, path) = (self.disk_trouble(), self.path().display());
+        if self.health.trouble.replace(trouble) != trouble && self.failure().is_none() {
+            match trouble {
+                Some(trouble) => {
+                    let whose = if self.concerns_broker(trouble) { "this broker's" } else { "this directory's" };
+                    tracing::warn!(
+                        "{trouble}: until it works again, other in-sync replicas lead {whose} partitions ({path})"
+                    );
+                }
+                None => tracing::info!("the disk works again ({path})"),
             }
-            None => tracing::info!("the disk works again"),
         }
-        self.cx.metrics.set_disk_trouble(trouble.is_some());
+        trouble
+    }
+
+    /// Whether the trouble keeps the other directories' replicas from working, too. A disk that stalls holds up the
+    /// threads, the replication streams and the memory that all directories share.
+    pub(crate) fn concerns_broker(&self, trouble: Trouble) -> bool {
+        self.holds_metadata() || trouble == Trouble::Stalls
     }
 
     fn disk_trouble(&self) -> Option<Trouble> {
-        if self.cx.config.injected.keep_leading_without_disk {
+        if self.cx.config.injected.keep_leading_without_disk || self.failure().is_some() {
             return None;
         }
         let now = self.cx.rt.now();
@@ -113,7 +121,7 @@ impl LogDir {
     }
 
     pub(crate) fn disk_stalls_for(&self, time: Duration) -> bool {
-        self.has_stalled(self.cx.rt.now(), time)
+        self.failure().is_none() && self.has_stalled(self.cx.rt.now(), time)
     }
 
     /// Has a flush cycle or a write-back in flight taken at least `time` by `now`?

@@ -6,6 +6,7 @@
 //! *Why* only small writes: what goes into the journal is written twice. The busier the disk, the larger the writes of a
 //! cycle, so a busy disk gets each byte once.
 
+use std::cell::Cell;
 use std::rc::Rc;
 
 use futures_lite::future::or;
@@ -16,6 +17,25 @@ use crate::limits;
 
 /// The journals of all shards take at most one of this many parts of the free space.
 const FREE_SPACE_PARTS: u64 = 16;
+
+/// Divides the memory for a shard's journals between its data directories. If it is too little for all, the first
+/// directories with small writes get a journal.
+pub(in crate::shard) struct JournalBudget {
+    file_bytes: u64,
+    journals_left: Cell<u64>,
+}
+
+impl JournalBudget {
+    /// `memory_bytes` is the budget for one file of each journal.
+    pub(in crate::shard) fn new(memory_bytes: u64, file_bytes_max: u64, dirs: usize) -> JournalBudget {
+        let file_bytes = file_bytes_max.min(((memory_bytes / dirs as u64) >> 20).max(2) << 20);
+        JournalBudget { file_bytes, journals_left: Cell::new((memory_bytes / file_bytes).max(1)) }
+    }
+
+    fn take(&self) -> bool {
+        self.journals_left.replace(self.journals_left.get().saturating_sub(1)) > 0
+    }
+}
 
 /// The state of the shard's journal.
 #[derive(Default)]
@@ -60,7 +80,7 @@ impl LogDir {
         }
         if let Stage::Missing = journalling.stage {
             journalling.missed += small;
-            if journalling.missed >= self.cx.config.journal.writes_min {
+            if journalling.missed >= self.cx.config.journal.writes_min && self.journal_budget.take() {
                 journalling.stage = Stage::Making;
                 self.cx.rt.spawn(self.clone().make_journal());
             }
@@ -92,7 +112,9 @@ impl LogDir {
     /// Stops writing to the journal, and leaves it as it is for the next start.
     pub(crate) fn keep_journal(&self) {
         let journalling = &mut *self.journal.borrow_mut();
-        if let Stage::Made(_) = journalling.stage {
+        if let Stage::Made(_) = journalling.stage
+            && self.failure().is_none()
+        {
             tracing::warn!(
                 "the shard writes no more to its journal, which the next start must replay; small writes are slower until then"
             );
@@ -109,7 +131,7 @@ impl LogDir {
             // An entry may take 1 MiB, so a file needs more than that.
             match share >> 20 {
                 ..2 => self.cx.rt.sleep(limits::JOURNAL_RETRY).await,
-                mebibytes => break self.cx.config.journal.file_bytes.min(mebibytes << 20),
+                mebibytes => break self.journal_budget.file_bytes.min(mebibytes << 20),
             }
         };
         let stage = match Journal::create(&self.disk, dir, self.cx.id.0 as u32, bytes, secret).await {
@@ -118,6 +140,7 @@ impl LogDir {
                 tracing::warn!("cannot create the shard's journal, so small writes stay slow: {error}");
                 if error.is_shortage() {
                     self.cx.rt.sleep(limits::JOURNAL_RETRY).await;
+                    self.journal_budget.journals_left.update(|left| left + 1);
                     Stage::Missing
                 } else {
                     Stage::Kept
@@ -131,12 +154,14 @@ impl LogDir {
     /// is truncated or removed.
     pub(crate) async fn forget_journalled(&self, number: u64) -> Result<(), NotOpened> {
         let one_at_a_time = self.emptying.lock().await;
+        self.works()?;
         let is_forgotten = number < self.journal.borrow().first_number.max(1);
         if is_forgotten || self.cx.config.injected.log.replay_what_was_cut {
             return Ok(());
         }
         self.journal.borrow_mut().is_closed = true;
         loop {
+            self.works()?;
             match self.journal.borrow().made() {
                 Some(journal) if journal.is_free() => break,
                 Some(_) => self.write_back_all(),
@@ -154,7 +179,7 @@ impl LogDir {
         self.clear_journal().await;
         self.journal.borrow_mut().is_closed = false;
         drop(one_at_a_time);
-        Ok(())
+        self.works()
     }
 
     /// Called when the shard has flushed everything, and stops.
@@ -168,7 +193,8 @@ impl LogDir {
         let clearing = {
             let journalling = &mut *self.journal.borrow_mut();
             let Stage::Made(journal) = &mut journalling.stage else { return };
-            if !journal.is_free() {
+            // The logs of a failed directory were closed without writing back.
+            if !journal.is_free() || self.failure().is_some() {
                 return;
             }
             let clearing = journal.clear();
@@ -178,5 +204,20 @@ impl LogDir {
         if let Err(error) = clearing.await {
             self.fail(format_args!("the journal could not be cleared: {error}"));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_journals_of_a_shard_stay_within_its_memory() {
+        let divided = |memory_mib: u64, file_mib_max: u64, dirs| {
+            let budget = JournalBudget::new(memory_mib << 20, file_mib_max << 20, dirs);
+            (budget.file_bytes >> 20, (0..dirs).filter(|_| budget.take()).count())
+        };
+        assert_eq!([divided(32, 32, 1), divided(32, 4, 1), divided(2, 2, 1)], [(32, 1), (4, 1), (2, 1)]);
+        assert_eq!([divided(32, 32, 3), divided(32, 4, 8), divided(4, 4, 8)], [(10, 3), (4, 8), (2, 2)]);
     }
 }

@@ -1,5 +1,7 @@
 //! Tells a shortage, which is waited out, from a failure.
 
+use std::path::Path;
+
 use storage::data_dir::DataDirError;
 use storage::disk::{DiskError, DiskErrorReason};
 use storage::log::OpenError;
@@ -13,6 +15,12 @@ pub(crate) enum NotOpened {
     /// The log is damaged, or the disk has failed.
     #[error("{0}")]
     Failed(String),
+}
+
+impl NotOpened {
+    pub(crate) fn without_directory(path: &Path) -> NotOpened {
+        NotOpened::Failed(format!("its data directory {} has failed or is gone", path.display()))
+    }
 }
 
 impl From<DiskError> for NotOpened {

@@ -9,7 +9,7 @@ use storage::disk::DiskError;
 use storage::epoch_journal::{EpochChange, EpochChanges, EpochJournal, Mark};
 use storage::log::KnownPoints;
 
-use super::LogDir;
+use super::{LogDir, NotOpened};
 
 /// What the next start needs to know about the shard's partitions, apart from their logs.
 pub(crate) struct Recovery {
@@ -117,12 +117,14 @@ impl LogDir {
     /// Creates the checkpoint and epoch journal files for this run, carrying over earlier entries for partitions that
     /// are still on this broker. If the disk is full, waits for space; meanwhile the shard serves the partitions that
     /// are open.
-    pub(crate) async fn take_over(&self) {
+    pub(crate) async fn take_over(&self) -> Result<(), NotOpened> {
+        self.works()?;
         self.forget_gone();
         let notice = "the files of the last start stay in use until new ones can be made";
         let made =
             shortage::wait_out(&self.cx.rt, notice, DiskError::is_shortage, async || self.make_files().await).await;
         made.unwrap_or_else(|error| self.fail(error));
+        self.works()
     }
 
     /// Forgets partitions that were deleted or moved while this broker was down.
@@ -141,18 +143,24 @@ impl LogDir {
 
     /// Writes the checkpoint, and makes it durable. Retries while there is no space, because the caller must not go on
     /// without it.
-    pub(crate) async fn save_checkpoint(&self) {
-        self.write_small("the checkpoint", async || self.recovery.save().await).await;
+    pub(crate) async fn save_checkpoint(&self) -> Result<(), NotOpened> {
+        self.write_small("the checkpoint", async || self.recovery.save().await).await
     }
 
     /// Makes the epoch journal durable up to `mark`.
-    pub(crate) async fn make_epochs_durable(&self, mark: Mark) {
-        self.write_small("the epoch journal", async || self.recovery.durable(mark).await).await;
+    pub(crate) async fn make_epochs_durable(&self, mark: Mark) -> Result<(), NotOpened> {
+        self.write_small("the epoch journal", async || self.recovery.durable(mark).await).await
     }
 
-    async fn write_small(&self, what: &str, write: impl AsyncFnMut() -> Result<(), DiskError>) {
+    async fn write_small(
+        &self,
+        what: &str,
+        write: impl AsyncFnMut() -> Result<(), DiskError>,
+    ) -> Result<(), NotOpened> {
+        self.works()?;
         let notice = format_args!("{what} waits for space");
         let written = shortage::wait_out(&self.cx.rt, notice, DiskError::is_shortage, write).await;
         written.unwrap_or_else(|error| self.fail(format_args!("{what} could not be written: {error}")));
+        self.works()
     }
 }

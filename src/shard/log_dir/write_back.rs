@@ -11,7 +11,7 @@ use model::{Monotonic, PartitionId};
 use storage::log::{FlushPlan, Log};
 
 use super::LogDir;
-use crate::shard::replicas::Table;
+use crate::shard::replicas::{LocalReplica, Table};
 
 /// Each byte of the journal lets logs write back this many.
 const CREDIT_PER_BYTE: isize = 4;
@@ -40,6 +40,10 @@ impl WriteBacks {
 }
 
 impl LogDir {
+    pub(crate) fn holds(&self, replica: &LocalReplica) -> bool {
+        std::ptr::eq(self, &*replica.dir)
+    }
+
     /// Plans the next group, unless one is in flight. Logs are due if they have enough to write, which is checked for
     /// those that have `grown` in this cycle; if they hold up the journal's next file; or if they were asked. The caller
     /// passes a group to [`LogDir::on_written_back`] in the end.
@@ -62,21 +66,27 @@ impl LogDir {
             let is_wanted = log.last_journalled() < asked_below && log.is_owed(None);
             is_wanted || awaited.is_some_and(|lease| log.is_owed(Some(lease)))
         };
+        let is_here = |replica: &&LocalReplica| self.holds(replica);
         // Otherwise a list of logs that are not due any more would hide those that are.
-        while state.found.front().is_some_and(|id| !table.get(*id).is_some_and(|replica| is_due(&replica.log))) {
+        while state
+            .found
+            .front()
+            .is_some_and(|id| !table.get(*id).filter(is_here).is_some_and(|replica| is_due(&replica.log)))
+        {
             state.found.pop_front();
         }
         if state.found.is_empty() && (asked_below > 0 || awaited.is_some()) {
-            state.found.extend(table.iter().filter(|replica| is_due(&replica.log)).map(|replica| replica.id));
+            state
+                .found
+                .extend(table.iter().filter(is_here).filter(|replica| is_due(&replica.log)).map(|replica| replica.id));
             state.asked_below = if state.found.is_empty() { 0 } else { state.asked_below };
         }
         let mut grown = grown.fuse();
         while state.credit_bytes > 0 && group.len() < GROUP_LOGS_MAX {
             let large = grown.find(|id| table.get(*id).is_some_and(|replica| replica.log.is_write_back_due()));
             let Some(id) = large.or_else(|| state.found.pop_front()) else { break };
-            if let Some(plan) =
-                table.get_mut(id).and_then(|replica| replica.log.write_back_plan(self.cx.monotonic_ms()))
-            {
+            let replica = table.get_mut(id).filter(|replica| self.holds(replica));
+            if let Some(plan) = replica.and_then(|replica| replica.log.write_back_plan(self.cx.monotonic_ms())) {
                 state.credit_bytes -= plan.bytes() as isize;
                 group.push((id, plan));
             }

@@ -4,12 +4,14 @@
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use futures_util::stream::{self, StreamExt};
 use model::{Monotonic, PartitionId};
 use storage::disk::DiskError;
 
 use super::Logs;
 use crate::limits;
+use crate::shard::log_dir::LogDir;
 use crate::shard::replicas::LocalReplica;
 
 /// How long a stopping shard may spend on saving the state of its logs. The next start must read the logs that were not
@@ -18,26 +20,44 @@ use crate::shard::replicas::LocalReplica;
 const SAVE_TIME_MAX: Duration = Duration::from_secs(3);
 
 impl Logs {
-    /// Writes a checkpoint of all partitions of this shard. An error is logged, and the checkpoint is written later:
-    /// only callers that need it durable now must handle the error.
-    pub(crate) async fn write_checkpoint(&self) -> Result<(), DiskError> {
+    /// Writes a checkpoint of this shard's partitions in a directory. An error is logged, and the checkpoint is written
+    /// later: only callers that need it durable now must handle the error.
+    pub(crate) async fn write_checkpoint(&self, dir: &LogDir) -> Result<(), DiskError> {
         let entry = |replica: &LocalReplica| (replica.id, replica.checkpoint());
         // The entry of a log that is being truncated was set by the truncation, and must not be overwritten.
-        let entries = self.replicas.table().iter().filter(|replica| !replica.is_truncating).map(entry).collect();
-        self.dir.recovery.write_checkpoint(entries).await
+        let is_due = |replica: &&LocalReplica| dir.holds(replica) && !replica.is_truncating;
+        let entries = self.replicas.table().iter().filter(is_due).map(entry).collect();
+        dir.recovery.write_checkpoint(entries).await.inspect_err(|error| dir.on_write_failed(error))
     }
 
-    /// Called once the shard is stopping: flushes and answers everything that was appended, then writes the checkpoint.
+    /// Writes the checkpoints of the directories that hold these replicas. Replicas that are not open are skipped.
+    pub(crate) async fn write_checkpoints_of(&self, ids: &[PartitionId]) -> Result<(), DiskError> {
+        let holds = |dir: &LogDir, id| self.replicas.table().get(id).is_some_and(|replica| dir.holds(replica));
+        let dirs = self.dirs.all().iter().filter(|dir| ids.iter().any(|id| holds(dir, *id)));
+        join_all(dirs.map(|dir| self.write_checkpoint(dir))).await.into_iter().collect()
+    }
+
+    /// Writes the checkpoints that are due. After an error, a checkpoint is due again.
+    pub(crate) async fn write_due_checkpoints(&self) {
+        let due = self.dirs.working().filter(|dir| dir.recovery.is_checkpoint_due());
+        let _saved = join_all(due.map(|dir| self.write_checkpoint(dir))).await;
+    }
+
+    /// Called once the shard is stopping: flushes and answers everything that was appended, then writes the
+    /// checkpoints.
     pub(crate) async fn stop(&self) {
-        self.dir.cycles.wake();
-        self.all_flushed.notified().await;
-        self.dir.close_journal().await;
-        let ids: Vec<PartitionId> = self.replicas.table().ids();
+        join_all(self.dirs.working().map(|dir| self.stop_in(dir))).await;
+    }
+
+    async fn stop_in(&self, dir: &LogDir) {
+        dir.cycles.wake();
+        dir.all_flushed.notified().await;
+        dir.close_journal().await;
         let until = self.cx.rt.now().after(SAVE_TIME_MAX);
-        let closing = ids.into_iter().map(|id| self.save_log(id, until));
+        let closing = self.replicas_in(dir).into_iter().map(|id| self.save_log(id, until));
         stream::iter(closing).buffer_unordered(limits::PARTITIONS_OPENING_MAX).collect::<Vec<()>>().await;
         // If this fails, the next start just has to scan more of the logs.
-        let _saved = self.write_checkpoint().await;
+        let _saved = self.write_checkpoint(dir).await;
     }
 
     /// Saves the state of a log, so that the next start need not read the log. Begins no step after `until`.

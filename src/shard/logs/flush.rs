@@ -19,6 +19,7 @@ use storage::journal::{EntryPlan, Lease};
 use storage::log::{FlushPlan, JournalShare, LogOutcome};
 
 use super::Logs;
+use crate::shard::log_dir::LogDir;
 use crate::shard::replicas::LocalReplica;
 
 /// The logs that a flush cycle makes durable.
@@ -38,16 +39,16 @@ impl FlushCycle {
 }
 
 impl Logs {
-    /// Begins flush cycles for as long as the shard lives.
-    pub(crate) async fn run_flush_cycles(self: Rc<Self>) {
-        let cycles = &self.dir.cycles;
+    /// Begins the flush cycles of a directory for as long as the shard lives.
+    pub(crate) async fn run_flush_cycles(self: Rc<Self>, dir: Rc<LogDir>) {
+        let cycles = &dir.cycles;
         loop {
             cycles.until_next_may_begin().await;
-            if self.dir.is_journal_changing_file() && cycles.in_flight() > 0 {
+            if dir.is_journal_changing_file() && cycles.in_flight() > 0 {
                 cycles.drain();
                 continue;
             }
-            let (cycle, plans, entry) = self.plan_cycle();
+            let (cycle, plans, entry) = self.plan_cycle(&dir);
             let (number, is_any) = (cycles.next_number(), cycle.logs() > 0);
             if is_any {
                 cycles.begin();
@@ -55,11 +56,18 @@ impl Logs {
             if !plans.is_empty() {
                 cycles.drain();
             }
-            self.begin_write_backs(cycle.journalled.iter().map(|(id, ..)| *id));
+            self.begin_write_backs(&dir, cycle.journalled.iter().map(|(id, ..)| *id));
             if is_any {
-                self.cx.rt.spawn(self.clone().run_cycle(number, cycle, plans, entry, cycles.take_epochs()));
-            } else if self.cx.is_stopping() && cycles.in_flight() == 0 && self.dir.writes_back_since().is_none() {
-                return self.all_flushed.notify();
+                self.cx.rt.spawn(self.clone().run_cycle(
+                    dir.clone(),
+                    number,
+                    cycle,
+                    plans,
+                    entry,
+                    cycles.take_epochs(),
+                ));
+            } else if self.cx.is_stopping() && cycles.in_flight() == 0 && dir.writes_back_since().is_none() {
+                return dir.all_flushed.notify();
             } else {
                 cycles.until_woken().await;
             }
@@ -68,6 +76,7 @@ impl Logs {
 
     async fn run_cycle(
         self: Rc<Self>,
+        dir: Rc<LogDir>,
         number: u64,
         cycle: FlushCycle,
         plans: Vec<FlushPlan>,
@@ -76,56 +85,50 @@ impl Logs {
     ) {
         let begun = self.cx.rt.now();
         let durable = async {
-            let written = flush_cycle::write(&self.dir.barrier, plans, entry).await;
+            let written = flush_cycle::write(&dir.barrier, plans, entry).await;
             self.cx.metrics.cycle_writes(self.cx.rt.now().since(begun));
-            written.flush(&self.dir.barrier).await
+            written.flush(&dir.barrier).await
         };
         let outcome = match epochs {
             None => durable.await,
-            // A new leader epoch must be durable before its batches are acknowledged.
-            Some(mark) => join(durable, self.dir.make_epochs_durable(mark)).await.0,
+            // A new leader epoch must be durable before its batches are acknowledged. An error fails the directory.
+            Some(mark) => join(durable, dir.make_epochs_durable(mark)).await.0,
         };
         self.cx.metrics.cycle(self.cx.rt.now().since(begun), cycle.logs(), outcome.bytes, cycle.written.is_empty());
-        self.trust(&outcome);
-        self.dir.cycles.until_oldest(number).await;
+        trust(&dir, &outcome);
+        dir.cycles.until_oldest(number).await;
         let waiting = self.replicas.produces_waiting();
-        self.apply_cycle(cycle, outcome);
-        self.dir.cycles.end(waiting - self.replicas.produces_waiting());
+        self.apply_cycle(&dir, cycle, outcome);
+        dir.cycles.end(waiting - self.replicas.produces_waiting());
     }
 
     /// Lets the logs that are due write back, beside the next cycles.
-    fn begin_write_backs(self: &Rc<Self>, grown: impl Iterator<Item = PartitionId>) {
+    fn begin_write_backs(self: &Rc<Self>, dir: &Rc<LogDir>, grown: impl Iterator<Item = PartitionId>) {
         let table = &mut *self.replicas.table_mut();
-        let (ids, plans): (Vec<_>, Vec<_>) = self.dir.plan_write_backs(table, grown).into_iter().unzip();
+        let (ids, plans): (Vec<_>, Vec<_>) = dir.plan_write_backs(table, grown).into_iter().unzip();
         if plans.is_empty() {
             return;
         }
         let written = ids.into_iter().filter_map(|id| Some((id, table.get(id)?.at_work.enter()))).collect();
-        let (logs, next_cycle) = (self.clone(), self.dir.cycles.next_number());
+        let (logs, dir, next_cycle) = (self.clone(), dir.clone(), dir.cycles.next_number());
         self.cx.rt.spawn(async move {
-            logs.dir.cycles.until_oldest(next_cycle).await;
-            let outcome = flush_cycle::flush(&logs.dir.barrier, plans, None).await;
-            logs.trust(&outcome);
-            logs.apply_cycle(FlushCycle { written, ..FlushCycle::default() }, outcome);
-            logs.dir.on_written_back();
+            dir.cycles.until_oldest(next_cycle).await;
+            let outcome = flush_cycle::flush(&dir.barrier, plans, None).await;
+            trust(&dir, &outcome);
+            logs.apply_cycle(&dir, FlushCycle { written, ..FlushCycle::default() }, outcome);
+            dir.on_written_back();
         });
     }
 
-    fn trust(&self, outcome: &CycleOutcome) {
-        if let Some(error) = &outcome.flush_error {
-            self.dir.fail(format_args!("a flush failed, so later flushes cannot be trusted: {error}"));
-        }
-    }
-
-    fn plan_cycle(&self) -> (FlushCycle, Vec<FlushPlan>, Option<EntryPlan>) {
+    fn plan_cycle(&self, dir: &Rc<LogDir>) -> (FlushCycle, Vec<FlushPlan>, Option<EntryPlan>) {
         let table = &mut *self.replicas.table_mut();
         let now_ms = self.cx.monotonic_ms();
         let (mut cycle, mut plans) = (FlushCycle::default(), Vec::new());
-        let dirty = self.dir.cycles.take_dirty();
+        let dirty = dir.cycles.take_dirty();
         let writes: Vec<usize> = dirty.iter().filter_map(|id| table.get(*id)?.log.journal_bytes()).collect();
-        let (mut entry, bytes_max) = self.dir.begin_entry(&writes).unzip();
+        let (mut entry, bytes_max) = dir.begin_entry(&writes).unzip();
         for id in dirty {
-            let Some(replica) = table.get_mut(id) else { continue };
+            let Some(replica) = table.get_mut(id).filter(|replica| dir.holds(replica)) else { continue };
             replica.is_dirty = false;
             let log = &mut replica.log;
             let entry = entry.as_mut().filter(|_| log.journal_bytes() <= bytes_max);
@@ -136,14 +139,17 @@ impl Logs {
                 plans.push(plan);
             }
         }
-        let (entry, lease) = self.dir.end_entry(entry).unzip();
+        let (entry, lease) = dir.end_entry(entry).unzip();
         cycle.entry = lease;
         (cycle, plans, entry)
     }
 
-    fn apply_cycle(self: &Rc<Self>, cycle: FlushCycle, outcome: CycleOutcome) {
+    fn apply_cycle(self: &Rc<Self>, dir: &LogDir, cycle: FlushCycle, outcome: CycleOutcome) {
+        if self.close_if_failed(dir) {
+            return;
+        }
         let mut failures = Vec::new();
-        self.dir.recovery.on_moved();
+        dir.recovery.on_moved();
         self.replicas.update(|table, effects| {
             // A partition that is missing was closed while the flush cycle was in flight, and its clients were answered
             // then.
@@ -155,9 +161,9 @@ impl Logs {
             self.cx.metrics.journalled(cycle.journalled.len());
             if let Err(error) = &outcome.entry {
                 tracing::error!("cannot write the shard's journal; each log writes to its own file instead: {error}");
-                self.dir.keep_journal();
+                dir.keep_journal();
             }
-            let lease = cycle.entry.as_ref().filter(|_| self.dir.is_journal_sound());
+            let lease = cycle.entry.as_ref().filter(|_| dir.is_journal_sound());
             for (id, _pass, share) in cycle.journalled {
                 let Some(replica) = table.get_mut(id) else { continue };
                 let flushed_end = replica.log.apply_journalled(share, lease);
@@ -167,6 +173,7 @@ impl Logs {
             self.replicas.limit_tails(table);
         });
         for (id, error) in failures {
+            dir.on_write_failed(&error);
             self.replicas.on_log_failed(id, &error);
         }
     }
@@ -186,12 +193,12 @@ impl Logs {
         }
         // The log keeps the appended batches, and writes them again later. Producers that wait get an error now.
         if report_shortage(replica, was_short) {
-            self.dir.on_disk_full();
+            replica.dir.on_disk_full();
         }
         if let Some(leader) = replica.role.leader_mut() {
             leader.on_resigned(AckError::Offline, effects);
         }
-        self.dir.postpone(replica.id);
+        replica.dir.postpone(replica.id);
         Ok(())
     }
 
@@ -207,6 +214,14 @@ impl Logs {
         replica.update_metrics();
         self.replicas.limit_tail(replica);
         self.maintain_if_due(replica, effects);
+    }
+}
+
+fn trust(dir: &LogDir, outcome: &CycleOutcome) {
+    if let Some(error) = &outcome.flush_error {
+        dir.fail(format_args!("a flush failed, so later flushes cannot be trusted: {error}"));
+    } else if let Err(error) = &outcome.entry {
+        dir.on_write_failed(error);
     }
 }
 

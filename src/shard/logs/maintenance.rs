@@ -1,5 +1,4 @@
-//! Runs the maintenance of logs: prepares, seals and deletes segments. Also retries what has failed
-//! for lack of space.
+//! Runs the maintenance of logs: prepares, seals and deletes segments.
 //!
 //! *Invariants*: at most one maintenance step is in flight per log, and few per directory.
 
@@ -13,11 +12,13 @@ use storage::log::{MaintenanceDone, MaintenanceError, MaintenancePlan};
 
 use super::Logs;
 use crate::limits;
+use crate::shard::log_dir::LogDir;
 use crate::shard::replicas::LocalReplica;
 
 /// A planned step of a log's maintenance.
 struct Step {
     plan: MaintenancePlan,
+    dir: Rc<LogDir>,
     at_work: Pass,
 }
 
@@ -25,15 +26,15 @@ impl Logs {
     /// Starts the maintenance of a log if some is due and not too many other logs are in maintenance. Called after
     /// every flush of the log.
     pub(crate) fn maintain_if_due(self: &Rc<Self>, replica: &mut LocalReplica, effects: &mut Effects) {
-        if self.maintained.get() >= limits::LOGS_IN_MAINTENANCE_MAX {
+        if replica.dir.maintained.get() >= limits::LOGS_IN_MAINTENANCE_MAX {
             return;
         }
         let Some(step) = self.begin_step(replica, effects) else { return };
-        self.maintained.update(|count| count + 1);
-        let (logs, id) = (self.clone(), replica.id);
+        replica.dir.maintained.update(|count| count + 1);
+        let (logs, id, dir) = (self.clone(), replica.id, replica.dir.clone());
         self.cx.rt.spawn(async move {
             logs.maintain(id, step).await;
-            logs.maintained.update(|count| count - 1);
+            dir.maintained.update(|count| count - 1);
         });
     }
 
@@ -50,23 +51,25 @@ impl Logs {
         if log_start > replica.role.offsets().log_start().0 {
             replica.role.on_trimmed(replica.id, LogStartOffset(log_start), effects);
             replica.update_metrics();
-            self.dir.recovery.on_moved();
+            replica.dir.recovery.on_moved();
         }
         let plan = plan?;
         replica.in_maintenance = true;
-        Some(Step { plan, at_work: replica.at_work.enter() })
+        Some(Step { plan, dir: replica.dir.clone(), at_work: replica.at_work.enter() })
     }
 
     /// Executes a step, and then all further steps that are due.
     async fn maintain(self: &Rc<Self>, id: PartitionId, first: Step) {
         let mut next = Some(first);
-        while let Some(Step { plan, at_work }) = next.take() {
+        while let Some(Step { plan, dir, at_work }) = next.take() {
             let done = plan.execute().await;
             if let Some(error) = done.flush_error() {
-                self.dir.fail(format_args!("a flush failed, so later flushes cannot be trusted: {error}"));
+                dir.fail(format_args!("a flush failed, so later flushes cannot be trusted: {error}"));
             }
             drop(at_work);
-            next = self.end_step(id, done);
+            if !self.close_if_failed(&dir) {
+                next = self.end_step(&dir, id, done);
+            }
         }
     }
 
@@ -86,12 +89,12 @@ impl Logs {
     }
 
     /// Applies the result of a maintenance step. Returns the next step, if one is due.
-    fn end_step(&self, id: PartitionId, done: MaintenanceDone) -> Option<Step> {
+    fn end_step(&self, dir: &LogDir, id: PartitionId, done: MaintenanceDone) -> Option<Step> {
         let (applied, next) = self.replicas.update(|table, effects| {
             let replica = table.get_mut(id)?;
             replica.in_maintenance = false;
             let applied = replica.log.apply_maintenance(done);
-            self.dir.recovery.on_moved();
+            dir.recovery.on_moved();
             // An append may have been waiting for this step to finish.
             if replica.log.needs_flush() {
                 replica.mark_dirty();
@@ -107,34 +110,12 @@ impl Logs {
                         self.cx.name_of(id)
                     );
                 }
-                self.dir.postpone(id);
+                dir.postpone(id);
             }
             Err(error @ (MaintenanceError::Offline(_) | MaintenanceError::Flush(_))) => {
                 self.replicas.on_log_failed(id, &error);
             }
         }
         next
-    }
-
-    /// Checks the disk for as long as the shard lives. Each check retries the logs whose operations have failed, and so
-    /// soon shows whether the disk works again.
-    pub(crate) async fn watch_disk(self: Rc<Self>) {
-        loop {
-            self.cx.rt.sleep(limits::DISK_CHECK_INTERVAL).await;
-            if !self.cx.is_stopping() {
-                self.retry_postponed();
-            }
-            self.dir.check_disk();
-        }
-    }
-
-    fn retry_postponed(self: &Rc<Self>) {
-        self.replicas.update(|table, effects| {
-            for id in self.dir.take_postponed() {
-                let Some(replica) = table.get_mut(id) else { continue };
-                replica.mark_dirty();
-                self.maintain_if_due(replica, effects);
-            }
-        });
     }
 }

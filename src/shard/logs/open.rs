@@ -8,12 +8,13 @@ use storage::epoch_journal::EpochChange;
 use storage::log::{Log, LogConfig};
 
 use super::Logs;
-use crate::shard::log_dir::NotOpened;
+use crate::shard::log_dir::{LogDir, NotOpened};
 
 impl Logs {
     /// Opens a log, using the state recorded for it in the last checkpoint and the epoch journal.
     pub(crate) async fn open_log(
         &self,
+        dir: &LogDir,
         id: PartitionId,
         leader_epoch: LeaderEpoch,
     ) -> Result<(Log, ReplicaOffsets), NotOpened> {
@@ -21,24 +22,24 @@ impl Logs {
         let (Some(topic), Some(config)) = (topic, config) else {
             return Err(NotOpened::Failed("its topic is gone".into()));
         };
-        let home = self.dir.home(&topic.directory, id).await?;
+        let home = dir.home(&topic.directory, id).await?;
         if !home.is_made() {
-            self.forget_if_removed(id, leader_epoch).await?;
+            self.forget_if_removed(dir, id, leader_epoch).await?;
         }
         let config = self.log_config(&config);
-        let known = self.dir.recovery.known_of(id, leader_epoch);
+        let known = dir.recovery.known_of(id, leader_epoch);
         let high_watermark = known.high_watermark;
-        let opened =
-            Log::open(&self.dir.disk, &self.replicas.read_cache, home, config, known, self.cx.rt.wall_ms()).await?;
+        let opened = Log::open(&dir.disk, &self.replicas.read_cache, home, config, known, self.cx.rt.wall_ms()).await?;
         self.cx.metrics.recovered(opened.report.scanned_bytes, opened.report.torn.is_some());
         if let Some(torn) = &opened.report.torn {
             let name = &topic.name;
             tracing::info!("{name}-{}: truncated an incomplete write at the end of the log: {torn}", id.partition);
         }
         if !self.cx.config.injected.forget_unrecorded_epochs {
-            self.dir.recovery.record(id, &opened.unrecorded_epochs, opened.log.recovery_point()).await?;
+            dir.recovery.record(id, &opened.unrecorded_epochs, opened.log.recovery_point()).await?;
         }
-        self.dir.recovery.on_opened(id);
+        dir.works()?;
+        dir.recovery.on_opened(id);
         let offsets = opened.log.offsets();
         let offsets = ReplicaOffsets::new(
             LogStartOffset(offsets.log_start_offset),
@@ -51,8 +52,13 @@ impl Logs {
 
     /// Forgets the records of a log whose directory was removed, so that they are copied from the leader again. Without
     /// a leader on another broker, the checkpoint stays and keeps the log offline: it must not lead without records.
-    async fn forget_if_removed(&self, id: PartitionId, leader_epoch: LeaderEpoch) -> Result<(), NotOpened> {
-        let (image, known) = (self.cx.image(), self.dir.recovery.known_of(id, leader_epoch));
+    async fn forget_if_removed(
+        &self,
+        dir: &LogDir,
+        id: PartitionId,
+        leader_epoch: LeaderEpoch,
+    ) -> Result<(), NotOpened> {
+        let (image, known) = (self.cx.image(), dir.recovery.known_of(id, leader_epoch));
         let had_records = known.recovery_point.max(known.high_watermark) > known.log_start_offset;
         let leader = image.partition(id).and_then(|partition| partition.leader);
         if !had_records || !self.cx.expects_restores(&image) || leader.is_none_or(|leader| leader == self.cx.me) {
@@ -60,11 +66,11 @@ impl Logs {
         }
         let name = self.cx.name_of(id);
         tracing::warn!("{name}: its directory is missing, so its records are copied from the leader again");
-        let mark = self.dir.recovery.note_epoch(id, EpochChange::Truncate { end_offset: 0 });
-        self.dir.recovery.durable(mark).await?;
-        self.dir.recovery.on_opened(id);
-        self.dir.recovery.note(id, Checkpoint::default());
-        Ok(self.dir.recovery.save().await?)
+        let mark = dir.recovery.note_epoch(id, EpochChange::Truncate { end_offset: 0 });
+        dir.recovery.durable(mark).await?;
+        dir.recovery.on_opened(id);
+        dir.recovery.note(id, Checkpoint::default());
+        Ok(dir.recovery.save().await?)
     }
 
     pub(crate) fn log_config(&self, topic: &TopicConfig) -> LogConfig {

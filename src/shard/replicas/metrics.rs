@@ -50,7 +50,8 @@ impl Replicas {
             let offsets = replica.role.offsets();
             let (start, end) = (offsets.log_start().0, offsets.log_end().0);
             let bytes = replica.log.readable_bytes(start, end) as u64;
-            LogSize { partition: replica.id, bytes, offset_lag: (offsets.high_watermark().0 - end).max(0) }
+            let offset_lag = (offsets.high_watermark().0 - end).max(0);
+            LogSize { partition: replica.id, directory: replica.dir.id(), bytes, offset_lag }
         };
         self.table().iter().map(size).collect()
     }

@@ -32,7 +32,7 @@ fn pending_work_of_a_deleted_log_never_affects_a_new_topic_of_that_name() {
 
 /// Creates the directory of partition 0 of a topic with the same name, as if another shard owned it.
 fn make_directory(rig: &Rig, low: u64) -> PartitionId {
-    let (data_dir, disk) = (rig.shard.dir.data_dir().clone(), rig.shard.dir.disk.clone());
+    let (data_dir, disk) = (rig.shard.dirs.all()[0].data_dir().clone(), rig.shard.dirs.all()[0].disk.clone());
     let id = PartitionId { topic_id: TopicId(Uuid::from_u64_pair(1, low)), partition: 0 };
     rig.run(async move { data_dir.partition("topic", id).await.expect("it is free").make(&disk).await })
         .expect("the disk works");
@@ -54,7 +54,7 @@ fn an_early_creation_waits_for_the_directory_of_a_deleted_topic() {
     let deleted = make_directory(&rig, 2);
     let created = rig.begin_create_topic(1, 1, 1 << 20);
     rig.pass(SECOND);
-    let data_dir = rig.shard.dir.data_dir().clone();
+    let data_dir = rig.shard.dirs.all()[0].data_dir().clone();
     let aside = async move { data_dir.set_partition_aside("topic", deleted, SetAside::Delete, 0, 1).await };
     assert!(rig.run(aside).expect("the disk works").is_some());
     rig.run(created).expect("it is not given up");

@@ -71,7 +71,7 @@ fn steady(partitions: i32, interval: Duration, flush_us: (u64, u64)) -> (Duratio
             latencies.borrow_mut().push(rt.now().since(begun));
         });
         rig.pass(interval);
-        in_flight = in_flight.max(rig.shard.dir.cycles.in_flight());
+        in_flight = in_flight.max(rig.shard.dirs.all()[0].cycles.in_flight());
     }
     rig.pass(Duration::from_secs(1));
     assert_eq!(latencies.borrow().len(), ROUNDS as usize);

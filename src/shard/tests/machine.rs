@@ -21,7 +21,7 @@ use uuid::Uuid;
 
 use super::rig::id;
 use crate::mesh::Mesh;
-use crate::message::ShardStart;
+use crate::message::{DirectoryStart, ShardStart};
 use crate::shard::placement::ShardMap;
 use crate::shard::{Host, Shard};
 
@@ -56,15 +56,15 @@ pub(crate) async fn start_shard(host: Host, broker: i32, disk: Disk, net: Net, i
     let replayed = epoch_journal::replay(&disk, dir).await.expect("the disk works");
     let map = ShardMap::local(&image, BrokerId(broker), host.shards);
     let is_mine = |id: &PartitionId| map.shard_of(*id, image.partition(*id)) == host.id;
-    let start = ShardStart {
+    let start = DirectoryStart {
+        path: dir.to_owned(),
         identity,
         facts: disk.fs_facts(dir).await.expect("the disk works"),
         found: Default::default(),
         checkpoints: (loaded.generation, loaded.checkpoints.into_iter().filter(|(id, _)| is_mine(id)).collect()),
         epochs: (replayed.generation, replayed.changes.into_iter().filter(|(id, _)| is_mine(id)).collect()),
-        image,
     };
-    Shard::start(host, disk, net, start).await
+    Shard::start(host, disk, net, ShardStart { dirs: vec![start], image }).await
 }
 
 /// Spawns a future on an executor, and runs the simulation until the future completes.

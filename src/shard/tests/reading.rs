@@ -26,7 +26,7 @@ fn a_consumer_of_a_backlog_waits_for_the_disk_only_at_the_start() {
     let before_ns = rig.now_ns();
     rig.fetch(0, BATCHES - 20, 1 << 20);
     assert_eq!(rig.now_ns(), before_ns, "the tail is in memory");
-    assert_eq!(rig.shard.dir.reads_ahead(), 0);
+    assert_eq!(rig.shard.dirs.all()[0].reads_ahead(), 0);
 }
 
 #[test]
@@ -36,7 +36,7 @@ fn readers_pause_for_a_flush_cycle_but_not_for_a_stalled_disk() {
     rig.pass(Duration::from_millis(20));
     let pause_us = || {
         let (shard, before_ns) = (rig.shard.clone(), rig.now_ns());
-        rig.run(async move { shard.dir.give_way().await });
+        rig.run(async move { shard.dirs.all()[0].give_way().await });
         (rig.now_ns() - before_ns) / 1_000
     };
     assert_eq!([pause_us(), pause_us()], [1, 0], "one poll for I/O opens a time slice");

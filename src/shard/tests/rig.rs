@@ -135,8 +135,8 @@ impl Rig {
     }
     /// Does the partition have a directory?
     pub(super) fn has_directory(&self, partition: i32) -> bool {
-        let path = self.shard.dir.data_dir().partition_path("topic", partition);
-        let disk = self.shard.dir.disk.clone();
+        let path = self.shard.dirs.all()[0].data_dir().partition_path("topic", partition);
+        let disk = self.shard.dirs.all()[0].disk.clone();
         self.run(async move { disk.exists(&path).await }).expect("an answer")
     }
     /// The memory of each log, in bytes.

@@ -64,7 +64,7 @@ impl Identity {
     }
 }
 
-fn parse(text: &[u8]) -> Result<Identity, Mismatch> {
+pub(super) fn parse(text: &[u8]) -> Result<Identity, Mismatch> {
     let text = str::from_utf8(text).map_err(|_| Mismatch::Damaged("it is not text".to_owned()))?;
     let value = |wanted: &str| {
         let lines = text.lines().filter(|line| !line.starts_with('#'));

@@ -7,13 +7,13 @@
 
 use super::fsync::{self, FsyncCovers};
 use super::ring::{blocking, detached};
-use super::{DirEntry, DiskError, DiskErrorReason, SMALL_FILE_BYTES_MAX, defragment, trust};
+use super::{Device, DirEntry, DiskError, DiskErrorReason, SMALL_FILE_BYTES_MAX, defragment, trust};
 use crate::staged_file::temporary_path;
 use std::fs;
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::fd::AsRawFd;
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -70,6 +70,14 @@ pub(super) async fn exists(path: PathBuf) -> Result<bool, DiskError> {
     on_pool("look up", path, |path| fs::exists(path)).await
 }
 
+pub(super) async fn device(path: PathBuf) -> Result<Device, DiskError> {
+    on_pool("look up the device of", path, |path| {
+        let existing = path.ancestors().find(|ancestor| !matches!(fs::exists(ancestor), Ok(false)));
+        Ok(device_of(&fs::metadata(existing.unwrap_or(path))?))
+    })
+    .await
+}
+
 pub(super) async fn rename(from: PathBuf, to: PathBuf) -> Result<(), DiskError> {
     on_pool("rename", from, move |from| fs::rename(from, to)).await
 }
@@ -118,8 +126,8 @@ pub(super) async fn replace_small(path: PathBuf, contents: Vec<u8>) -> Result<()
         let temporary = temporary_path(path);
         let mut file = fs::File::create(&temporary)?;
         let written = file.write_all(&contents).and_then(|()| {
-            let flushed = FsyncCovers::of(&file)?.flush(&file);
-            trust::trusted_of_new_file(flushed, path)
+            let device = device_of(&file.metadata()?);
+            trust::trusted_of_new_file(FsyncCovers::of(&file)?.flush(&file), path, device)
         });
         if let Err(error) = written {
             // Frees the space: if the disk is full, other files need it.
@@ -197,7 +205,12 @@ fn sync(directory: &Path) -> io::Result<()> {
             opened => break opened?,
         }
     };
-    trust::trusted(FsyncCovers::of(&file)?.flush(&file), directory)
+    let device = device_of(&file.metadata()?);
+    trust::trusted(FsyncCovers::of(&file)?.flush(&file), directory, device)
+}
+
+fn device_of(metadata: &fs::Metadata) -> Device {
+    (libc::major(metadata.dev()), libc::minor(metadata.dev()))
 }
 
 fn is_shortage(error: &io::Error) -> bool {

@@ -71,7 +71,8 @@ impl RingFile {
         blocking(move || flush(descriptor)).await
     }
     fn trusted(&self, flushed: std::io::Result<()>) -> Result<(), DiskError> {
-        trust::trusted(flushed, &self.path).map_err(|error| DiskError::from_io("flush", &self.path, &error))
+        trust::trusted(flushed, &self.path, self.device())
+            .map_err(|error| DiskError::from_io("flush", &self.path, &error))
     }
 }
 

@@ -37,6 +37,8 @@ use world::World;
 #[derive(Clone)]
 pub struct SimDisk {
     world: Rc<RefCell<World>>,
+    /// The machine's second disk, and the directory that it holds. The two share only time, and the end of a process.
+    mounted: Option<Rc<(PathBuf, SimDisk)>>,
 }
 
 /// What kind of disk to simulate.
@@ -102,18 +104,34 @@ impl Default for SimDiskOptions {
 
 impl SimDisk {
     pub fn new(seed: u64, options: SimDiskOptions) -> SimDisk {
-        SimDisk { world: Rc::new(RefCell::new(World::new(seed, options))) }
+        SimDisk { world: Rc::new(RefCell::new(World::new(seed, options))), mounted: None }
+    }
+    /// This disk, with `other` mounted at `dir` in the place of any earlier one. See [`super::Disk::at`].
+    #[must_use]
+    pub fn with_mounted(&self, dir: &Path, other: SimDisk) -> SimDisk {
+        SimDisk { world: self.world.clone(), mounted: Some(Rc::new((dir.to_owned(), other))) }
+    }
+    /// The device and the disk that hold `path`.
+    pub fn at(&self, path: &Path) -> (super::Device, SimDisk) {
+        match self.mounted.as_deref() {
+            Some((dir, other)) if path.starts_with(dir) => ((0, 1), other.clone()),
+            Some(_) | None => ((0, 0), self.clone()),
+        }
+    }
+    fn other(&self) -> Option<&SimDisk> {
+        self.mounted.as_deref().map(|(_, other)| other)
     }
 
     /// When the next operation completes, in virtual ns.
     pub fn next_due(&self) -> Option<u64> {
-        self.world.borrow().next_due()
+        self.world.borrow().next_due().into_iter().chain(self.other().and_then(SimDisk::next_due)).min()
     }
     /// Sets the time to `now_ns`, completes the operations that are due, and wakes the tasks that wait for them. Call
     /// it whenever time advances, before tasks run: the latency of an operation counts from the last such call.
     pub fn run_due(&self, now_ns: u64) {
         let wakers = self.world.borrow_mut().run_due(now_ns);
         wakers.into_iter().for_each(Waker::wake);
+        self.other().inspect(|other| other.run_due(now_ns));
     }
 
     /// Simulates `kill -9`. Completed operations are kept. Each operation in flight takes effect fully, partly or not
@@ -121,6 +139,7 @@ impl SimDisk {
     /// handles become invalid and all locks are released. The disk can be used again immediately.
     pub fn kill(&self, seed: u64) {
         self.world.borrow_mut().end_process(&mut SmallRng::seed_from_u64(seed));
+        self.other().inspect(|other| other.kill(!seed));
     }
     /// Simulates a power loss: like [`SimDisk::kill`], but anything that is not durable may also be lost.
     pub fn crash(&self, seed: u64) {
@@ -128,6 +147,7 @@ impl SimDisk {
         let mut world = self.world.borrow_mut();
         world.end_process(dice);
         world.lose_power(dice);
+        self.other().inspect(|other| other.crash(!seed));
     }
 
     /// Adds a fault. If several faults match an operation, the first one is used.
@@ -193,7 +213,7 @@ impl SimDisk {
     }
     /// A digest of all completed operations with their times and outcomes: equal runs have equal digests.
     pub fn trace(&self) -> u64 {
-        self.world.borrow().trace()
+        self.world.borrow().trace() ^ self.other().map_or(0, SimDisk::trace)
     }
 }
 

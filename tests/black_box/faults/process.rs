@@ -69,13 +69,14 @@ fn wrong_settings_are_refused_with_a_helpful_error() {
 }
 
 /// Metrics that change only when something fails, or that may stay zero in this test.
-const STILL: [&str; 36] = [
+const STILL: [&str; 37] = [
     "chronik_connections_refused_total",
     "chronik_connections_accept_errors_total",
     "chronik_connections_idle_closed_total",
     "chronik_cross_shard_calls_total",
     "chronik_memory_used_bytes",
     "chronik_producers_forgotten_total",
+    "chronik_log_dir_failed",
     "chronik_logs_offline",
     "chronik_metrics_omitted_series",
     "chronik_recovery_scanned_bytes_total",

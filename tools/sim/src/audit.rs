@@ -4,6 +4,7 @@
 //! *Not here*: how disks are read (`replicas`), what must hold (`check`).
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::rc::Rc;
 
 use metadata::image::{self, Image};
@@ -11,12 +12,13 @@ use model::{BrokerId, PartitionId};
 
 use crate::check::availability::Availability;
 use crate::check::history::Topic;
+use crate::check::lost_directory::LostDirectory;
 use crate::check::one_history::OneHistory;
 use crate::check::replicas::{check_complete, check_copies, check_epochs, check_equal};
 use crate::check::{Breach, Checker, compaction, deleted, keys, sequence};
 use crate::mix::{Feature, Mix};
 use crate::replicas::{self, Journals, ReplicaLog};
-use crate::world::{MS, MachineId, World};
+use crate::world::{DATA_DIRS, MS, MachineId, World};
 
 pub(crate) struct Audit {
     mix: Rc<Mix>,
@@ -27,6 +29,8 @@ pub(crate) struct Audit {
     availability: BTreeMap<String, Availability>,
     /// The broker that got an older copy of its directory, until it has all records again.
     restored: Option<MachineId>,
+    /// The replicas that a broker has lost with its second disk, until it is back.
+    lost: Option<LostDirectory>,
 }
 
 /// A partition, as the disks have it.
@@ -42,11 +46,29 @@ struct Stored {
 
 impl Audit {
     pub(crate) fn new(mix: Rc<Mix>, brokers: Vec<MachineId>, topics: Vec<Rc<Topic>>) -> Audit {
-        Audit { mix, brokers, topics, metadata: OneHistory::default(), availability: BTreeMap::new(), restored: None }
+        Audit {
+            mix,
+            brokers,
+            topics,
+            metadata: OneHistory::default(),
+            availability: BTreeMap::new(),
+            restored: None,
+            lost: None,
+        }
     }
 
-    pub(crate) fn on_restored(&mut self, broker: MachineId) {
-        self.restored = Some(broker);
+    pub(crate) fn on_restored(&mut self, world: &World, machine: MachineId) -> Result<(), Breach> {
+        self.restored = Some(machine);
+        let second = Path::new(DATA_DIRS[1]);
+        if world.disk_at(machine, second).file_bytes(&second.join("meta.properties")).is_none() {
+            let images = self.read_metadata(world).map_err(|error| Checker::OneHistory.breach(error))?;
+            let broker = BrokerId(1 + self.brokers.iter().take_while(|other| **other != machine).count() as i32);
+            let epoch = images.iter().filter_map(|image| Some(image.brokers().get(&broker)?.epoch)).max();
+            let places = replicas::places(world.disk(machine));
+            let replicas = places.replicas.keys().copied().filter(|id| replicas::data_dir_of(&places, *id) == second);
+            self.lost = Some(LostDirectory { broker, epoch, replicas: replicas.collect() });
+        }
+        Ok(())
     }
 
     /// Checks what must hold at any time.
@@ -82,6 +104,11 @@ impl Audit {
 
     fn read_and_check(&mut self, world: &World) -> Result<Vec<Stored>, Breach> {
         let images = self.read_metadata(world).map_err(|error| Checker::OneHistory.breach(error))?;
+        if let Some(lost) = &self.lost
+            && lost.check(&self.metadata).map_err(|error| Checker::InSync.breach(error))?
+        {
+            self.lost = None;
+        }
         let journals = self.brokers.iter().map(|id| Journals::durable(world.disk(*id))).collect::<Result<Vec<_>, _>>();
         let journals = journals.map_err(|error| Checker::LeaderEpochs.breach(error))?;
         let mut all = Vec::new();

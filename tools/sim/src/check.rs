@@ -9,6 +9,7 @@ pub(crate) mod deleted;
 pub(crate) mod group;
 pub(crate) mod history;
 pub(crate) mod keys;
+pub(crate) mod lost_directory;
 pub(crate) mod offsets;
 pub(crate) mod one_history;
 pub(crate) mod replicas;

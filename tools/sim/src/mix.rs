@@ -47,6 +47,10 @@ pub(crate) enum Feature {
     LongAbsences,
     /// One broker of a cluster gets an older copy of its data directory.
     Restore,
+    /// Brokers have two data directories, on two disks. The second disk may fail as a whole.
+    SeveralDirectories,
+    /// One broker of a cluster gets a new, empty second disk.
+    LostDirectory,
     /// A cluster of three gets a single fault, and must stay available.
     LoneFault,
     /// All brokers restart when the clients have written everything.
@@ -133,7 +137,7 @@ impl Mix {
             ],
             min_insync_replicas: match is_cluster {
                 // With one copy, the restored directory could be the only one that had a record.
-                true if has(Feature::Restore) || constraints.aim.is_some() => 2,
+                true if has(Feature::Restore) || has(Feature::LostDirectory) || constraints.aim.is_some() => 2,
                 true => pick(dice, &[1, 2, 2, 2]),
                 false => 1,
             },
@@ -153,6 +157,9 @@ impl Mix {
             audit_pause_ms: 2_000,
             features,
         };
+        if mix.has(Feature::SeveralDirectories) {
+            mix.set("log.dirs", pick(dice, &["/data,/more", "/more,/data", "/more"]));
+        }
         if mix.table.sizes == Sizes::Mixed {
             // At a low rate, one compaction of so many bytes would take longer than a run.
             mix.set("log.cleaner.io.max.bytes.per.second", "134217728");
@@ -170,6 +177,11 @@ impl Mix {
 
     pub(crate) fn has(&self, feature: Feature) -> bool {
         self.features.contains(&feature)
+    }
+
+    /// Whether one broker loses records that it has flushed.
+    pub(crate) fn loses_records(&self) -> bool {
+        self.has(Feature::Restore) || self.has(Feature::LostDirectory)
     }
 
     pub(crate) fn topics(&self) -> impl Iterator<Item = &TopicMix> {
@@ -194,7 +206,7 @@ fn draw_features(dice: &mut SmallRng, Constraints { with, without, aim }: &Const
         features = aim.features.iter().copied().collect();
     }
     features.retain(|feature| !without.contains(feature));
-    let of_clusters = [Feature::Restore, Feature::LoneFault];
+    let of_clusters = [Feature::Restore, Feature::LostDirectory, Feature::LoneFault];
     if with.iter().any(|feature| of_clusters.contains(feature)) {
         features.insert(Feature::Cluster);
     }
@@ -203,12 +215,17 @@ fn draw_features(dice: &mut SmallRng, Constraints { with, without, aim }: &Const
         features.retain(|feature| !of_clusters.contains(feature));
     }
     // These would be further faults.
-    let not_lone = [Feature::Restore, Feature::LongAbsences, Feature::SlowDirectoryFlushes];
+    let not_lone = [Feature::Restore, Feature::LostDirectory, Feature::LongAbsences, Feature::SlowDirectoryFlushes];
     if with.iter().any(|feature| not_lone.contains(feature)) {
         features.remove(&Feature::LoneFault);
     }
     if features.contains(&Feature::LoneFault) {
         features.retain(|feature| !not_lone.contains(feature));
+    }
+    if with.contains(&Feature::LostDirectory) || !without.contains(&Feature::SeveralDirectories) {
+        features.extend(features.contains(&Feature::LostDirectory).then_some(Feature::SeveralDirectories));
+    } else {
+        features.remove(&Feature::LostDirectory);
     }
     features
 }
@@ -228,12 +245,18 @@ fn draw_disk(dice: &mut SmallRng, features: &BTreeSet<Feature>) -> SimDiskOption
 
 fn draw_strikes(dice: &mut SmallRng, features: &BTreeSet<Feature>) -> Vec<Strike> {
     if features.contains(&Feature::LoneFault) {
-        return vec![pick(dice, &nemesis::LONE)];
+        let of_second_disk = features.contains(&Feature::SeveralDirectories) && dice.random();
+        let lone: &[Strike] =
+            if of_second_disk { &[Strike::FailSecondDisk, Strike::LongFillDisk] } else { &nemesis::LONE };
+        return vec![pick(dice, lone)];
     }
     let is_cluster = features.contains(&Feature::Cluster);
     let mut strikes = if is_cluster { nemesis::OF_CLUSTERS.to_vec() } else { nemesis::OF_ONE_BROKER.to_vec() };
     strikes.shuffle(dice);
     strikes.truncate(dice.random_range(1..=if is_cluster { 5 } else { strikes.len() }));
+    if features.contains(&Feature::SeveralDirectories) && dice.random() {
+        strikes.push(Strike::FailSecondDisk);
+    }
     if features.contains(&Feature::LongAbsences) {
         strikes.push(Strike::Absence);
     }

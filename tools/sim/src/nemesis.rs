@@ -10,7 +10,7 @@ mod restore;
 use std::ops::RangeInclusive;
 
 use rand::Rng;
-use storage::disk::Fault;
+use storage::disk::{Fault, SimDisk};
 
 use crate::mix::{Feature, Mix};
 use crate::world::{Crash, MS, MachineId, SECOND, World};
@@ -50,6 +50,8 @@ pub(crate) enum Strike {
     /// A disk completes no operations for a while, and then completes the whole backlog.
     StallDisk,
     BreakDisk,
+    /// Every operation of a broker's second disk fails.
+    FailSecondDisk,
     /// A disk has little or no space left.
     FillDisk,
     /// A disk has no space at all, for longer than its partitions may be unavailable.
@@ -142,7 +144,7 @@ impl Nemesis {
             mix: mix.clone(),
             next_strike_ns: mix.strike_pause_ms * MS,
             mends: Vec::new(),
-            restore: mix.has(Feature::Restore).then(|| Restore::plan(world, brokers)),
+            restore: mix.loses_records().then(|| Restore::plan(world, mix, brokers)),
         };
         brokers.iter().for_each(|broker| nemesis.start(world, *broker));
         nemesis
@@ -160,7 +162,7 @@ impl Nemesis {
     }
 
     /// Performs any repairs that are due, and injects the next fault if it is due. Returns the broker that got an older
-    /// copy of its data directory, if one did.
+    /// copy of its data directories, or an empty second disk, if one did.
     pub(crate) fn act(&mut self, world: &mut World) -> Option<MachineId> {
         let now_ns = world.now_ns();
         self.attend_to_the_dead(world);
@@ -202,20 +204,20 @@ impl Nemesis {
         match mend {
             Mend::ReplaceDisk(id) => {
                 world.log("nemesis", format_args!("mends the disk of {}", world.name(id)));
-                world.disk(id).heal();
+                world.disks(id).iter().for_each(SimDisk::heal);
                 self.crash(world, id, Crash::Kill);
             }
             Mend::GiveSpace(id) => {
                 world.log("nemesis", format_args!("gives space to {}", world.name(id)));
-                world.disk(id).set_capacity_bytes(None);
+                world.disks(id).iter().for_each(|disk| disk.set_capacity_bytes(None));
             }
             Mend::SpeedUp(id) => {
                 world.log("nemesis", format_args!("the disk of {} is quick again", world.name(id)));
-                world.disk(id).slow_down(1);
+                world.disks(id).iter().for_each(|disk| disk.slow_down(1));
             }
             Mend::WakeDisk(id) => {
                 world.log("nemesis", format_args!("the disk of {} answers again", world.name(id)));
-                world.disk(id).stall_until(0);
+                world.disks(id).iter().for_each(|disk| disk.stall_until(0));
             }
             Mend::Restart(id) => {
                 self.start(world, id);
@@ -254,6 +256,7 @@ impl Nemesis {
             Strike::SlowDisk => self.slow_disk(world, victim),
             Strike::StallDisk => self.stall_disk(world, victim),
             Strike::BreakDisk => self.break_something_of_disk(world, victim),
+            Strike::FailSecondDisk => self.fail_second_disk(world, victim),
             Strike::FillDisk => self.fill_disk(world, victim),
             Strike::LongFillDisk => self.fill_disk_for_long(world, victim),
             Strike::BreakEpochJournals => self.break_epoch_journals(world, victim),

@@ -17,11 +17,13 @@ use metadata::change::Change;
 use metadata::image::Image;
 use model::PartitionId;
 use storage::batch::{BatchHeader, validate};
+use storage::data_dir::places::{self, Places};
 use storage::disk::{BLOCK_BYTES, Disk, SimDisk, SimDiskOptions, sim_block_on};
 use storage::epoch_journal::{self, EpochChange, EpochChanges};
 
 use crate::check::keys::Table;
 use crate::record::Record;
+use crate::world::DATA_DIRS;
 use journal::Journal;
 
 /// The length of a record's header in the raft log.
@@ -30,17 +32,35 @@ const METADATA_DIR: &str = "/data/metadata";
 
 type Files = BTreeMap<PathBuf, Vec<u8>>;
 
-/// What a disk has of its partitions outside their directories.
+/// Which data directory holds each replica of a machine's broker.
+pub(crate) fn places(disk: &SimDisk) -> Places {
+    // The newest file may not be durable yet. It differs from the one before only in replicas that have no records.
+    let file = disk.file_bytes(&Path::new(DATA_DIRS[0]).join(places::FILE_NAME));
+    file.and_then(|bytes| Places::decode(&bytes)).unwrap_or_default()
+}
+
+/// The data directory of a replica.
+pub(crate) fn data_dir_of(places: &Places, id: PartitionId) -> &Path {
+    places.replicas.get(&id).map_or(Path::new(DATA_DIRS[0]), |directory| &places.paths[directory])
+}
+
+/// What a machine's disks have of its partitions outside their directories.
 pub(crate) struct Journals {
-    batches: Journal,
-    epochs: EpochChanges,
+    places: Places,
+    /// By data directory.
+    dirs: BTreeMap<&'static Path, (Journal, EpochChanges)>,
 }
 
 impl Journals {
     pub(crate) fn durable(disk: &SimDisk) -> Result<Journals> {
-        let copy = disk_with(&disk.durable_files(Path::new("/data/epochs")));
-        let replayed = sim_block_on(&copy, epoch_journal::replay(&Disk::Sim(copy.clone()), Path::new("/data")))?;
-        Ok(Journals { batches: Journal::durable(disk), epochs: replayed.changes })
+        let mut dirs = BTreeMap::new();
+        for dir in DATA_DIRS.map(Path::new) {
+            let (_, disk) = disk.at(dir);
+            let copy = disk_with(&disk.durable_files(&dir.join("epochs")));
+            let replayed = sim_block_on(&copy, epoch_journal::replay(&Disk::Sim(copy.clone()), dir))?;
+            dirs.insert(dir, (Journal::durable(&disk, dir), replayed.changes));
+        }
+        Ok(Journals { places: places(disk), dirs })
     }
 }
 
@@ -85,10 +105,10 @@ pub(crate) struct Batch {
 impl ReplicaLog {
     /// Reads the partition `id`, whose directory is called `name`.
     pub(crate) fn durable(disk: &SimDisk, name: &str, id: PartitionId, journals: &Journals) -> Result<ReplicaLog> {
-        let dir = Path::new("/data/partitions").join(name);
-        let (files, pieces) = (disk.durable_files(&dir), journals.batches.pieces_of(id));
-        let recorded_epochs =
-            recorded_epochs(files.get(&dir.join("leader-epoch-checkpoint")), journals.epochs.get(&id));
+        let data_dir = data_dir_of(&journals.places, id);
+        let (dir, (batches, epochs)) = (data_dir.join("partitions").join(name), &journals.dirs[data_dir]);
+        let (files, pieces) = (disk.at(&dir).1.durable_files(&dir), batches.pieces_of(id));
+        let recorded_epochs = recorded_epochs(files.get(&dir.join("leader-epoch-checkpoint")), epochs.get(&id));
         let mut log = ReplicaLog { recorded_epochs, ..ReplicaLog::default() };
         let mut segments = segments(files).into_iter().peekable();
         let mut is_first = true;

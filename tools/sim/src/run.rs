@@ -131,7 +131,7 @@ impl Run {
                 }
             }
             if let Some(broker) = nemesis.act(&mut self.world) {
-                self.audit.on_restored(broker);
+                self.audit.on_restored(&self.world, broker)?;
             }
         }
         nemesis.relent(&mut self.world);

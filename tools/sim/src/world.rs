@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use net::stream::Net;
@@ -23,6 +23,9 @@ use crate::trace::Trace;
 /// Units of virtual time, in ns.
 pub(crate) const MS: u64 = 1_000_000;
 pub(crate) const SECOND: u64 = 1000 * MS;
+
+/// The data directory with the metadata, and the one on a machine's second disk.
+pub(crate) const DATA_DIRS: [&str; 2] = ["/data", "/more"];
 
 /// The time that the wall clock of a new world shows, ms since the Unix epoch.
 const WALL_START_MS: i64 = 1_700_000_000_000;
@@ -144,13 +147,14 @@ impl World {
         }
     }
 
-    /// Adds a machine that is down, with an empty disk.
+    /// Adds a machine that is down, with two empty disks.
     pub(crate) fn add_machine(&mut self, name: &str, boot: Boot) -> MachineId {
         let number = u8::try_from(self.machines.len() + 1).expect("a world has few machines");
+        let disk = self.new_disk().with_mounted(Path::new(DATA_DIRS[1]), self.new_disk());
         self.machines.push(Machine {
             name: name.into(),
             ip: Ipv4Addr::new(10, 0, 0, number).into(),
-            disk: SimDisk::new(self.dice.next_u64(), self.options.disk.clone()),
+            disk,
             boot,
             executors: Vec::new(),
             processes_started: 0,
@@ -217,13 +221,39 @@ impl World {
         &self.machines[id.0].disk
     }
 
-    /// Gives a machine a new disk with these files; the machine must be down.
-    pub(crate) fn replace_disk(&mut self, id: MachineId, files: &BTreeMap<PathBuf, Vec<u8>>) {
-        assert!(!self.is_up(id), "{} still runs", self.name(id));
+    /// The disk of a machine that holds `path`.
+    pub(crate) fn disk_at(&self, id: MachineId, path: impl AsRef<Path>) -> SimDisk {
+        self.disk(id).at(path.as_ref()).1
+    }
+
+    pub(crate) fn disks(&self, id: MachineId) -> [SimDisk; 2] {
+        DATA_DIRS.map(|dir| self.disk_at(id, dir))
+    }
+
+    fn new_disk(&mut self) -> SimDisk {
         let disk = SimDisk::new(self.dice.next_u64(), self.options.disk.clone());
         disk.run_due(self.now_ns);
-        files.iter().for_each(|(path, bytes)| disk.set_file_bytes(path, bytes));
+        disk
+    }
+
+    /// Gives a machine a new disk with these files; the machine must be down. Its second disk stays, unless some of the
+    /// files belong there.
+    pub(crate) fn replace_disk(&mut self, id: MachineId, files: &BTreeMap<PathBuf, Vec<u8>>) {
+        if files.keys().any(|path| path.starts_with(DATA_DIRS[1])) {
+            self.replace_second_disk(id);
+        }
+        assert!(!self.is_up(id), "{} still runs", self.name(id));
+        let disk = self.new_disk().with_mounted(Path::new(DATA_DIRS[1]), self.disk_at(id, DATA_DIRS[1]));
+        files.iter().for_each(|(path, bytes)| disk.at(path).1.set_file_bytes(path, bytes));
         self.machines[id.0].disk = disk;
+    }
+
+    /// Gives a machine a second disk with a new file system; the machine must be down.
+    pub(crate) fn replace_second_disk(&mut self, id: MachineId) {
+        assert!(!self.is_up(id), "{} still runs", self.name(id));
+        let (dir, disk) = (Path::new(DATA_DIRS[1]), self.new_disk());
+        disk.set_file_bytes(&dir.join("lost+found/.keep"), &[]);
+        self.machines[id.0].disk = self.disk(id).with_mounted(dir, disk);
     }
 
     pub(crate) fn executors(&self, id: MachineId) -> &[SimExecutor] {

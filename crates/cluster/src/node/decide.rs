@@ -7,14 +7,15 @@ use std::collections::BTreeMap;
 use metadata::controller::{
     Build, Decision, Liveness, MembersError, Rules, allocate_producer_ids, alter_configs, alter_isr, bind_voter,
     check_member, create_offsets_topic, create_partitions, create_topics, declare_defaults, delete_topics,
-    elect_leaders, hand_over, heartbeat, join, raise_level, reassign_partitions, register_broker, report_failed_logs,
-    report_lost_replicas, set_vote, step_down, unregister_broker,
+    elect_leaders, hand_over, hand_over_replicas, heartbeat, join, raise_level, reassign_partitions, register_broker,
+    report_failed_logs, report_lost_replicas, report_missing_logs, set_vote, step_down, unregister_broker,
 };
 use metadata::image::Image;
 use metadata::request::{
     AllocateProducerIds, AlterConfigs, AlterIsr, BindVoter, CreateOffsetsTopic, CreatePartitions, CreateTopics,
-    DeclareDefaults, DeleteTopics, ElectLeaders, HandOver, Join, Quorum, RaiseLevel, ReassignPartitions,
-    RegisterBroker, Reply, ReportFailedLogs, ReportLostReplicas, Request, SetVote, StepDown, UnregisterBroker,
+    DeclareDefaults, DeleteTopics, ElectLeaders, HandOver, HandOverReplicas, Join, Quorum, RaiseLevel,
+    ReassignPartitions, RegisterBroker, Reply, ReportFailedLogs, ReportLostReplicas, ReportMissingLogs, Request,
+    SetVote, StepDown, UnregisterBroker,
 };
 use model::{BrokerEpoch, BrokerId, Monotonic, TopicId};
 
@@ -68,7 +69,7 @@ pub(super) fn decide(request: &Request, inputs: &DecisionInputs<'_>) -> Decision
             heartbeat(image, beat, liveness.known_everywhere(image), rules).map(Reply::Heartbeat)
         }
         Request::AlterIsr(AlterIsr { broker, epoch, proposals }) => {
-            let may_join = |member| liveness.has_disk(member, now);
+            let may_join = |member, id| liveness.has_disk_for(member, id, now);
             alter_isr(image, *broker, *epoch, proposals, may_join, rules).map(Reply::AlterIsr)
         }
         Request::ReportFailedLogs(ReportFailedLogs { broker, epoch, logs }) => {
@@ -84,6 +85,12 @@ pub(super) fn decide(request: &Request, inputs: &DecisionInputs<'_>) -> Decision
             declare_defaults(image, *broker, *epoch, *defaults, rules).map(Reply::DeclareDefaults)
         }
         Request::HandOver(HandOver { broker, epoch }) => hand_over(image, *broker, *epoch, rules).map(Reply::HandOver),
+        Request::HandOverReplicas(HandOverReplicas { broker, epoch, partitions }) => {
+            hand_over_replicas(image, *broker, *epoch, partitions, rules).map(Reply::HandOverReplicas)
+        }
+        Request::ReportMissingLogs(ReportMissingLogs { broker, epoch, logs }) => {
+            report_missing_logs(image, *broker, *epoch, logs, rules).map(Reply::ReportMissingLogs)
+        }
         Request::ElectLeaders(ElectLeaders { partitions, election }) => {
             elect_leaders(image, partitions.as_deref(), *election, rules).map(Reply::ElectLeaders)
         }

@@ -6,7 +6,7 @@
 pub(super) const GROUPS: &[(&str, &[&str])] = &[
     (
         "use --kafka-port, --bind-addr, --advertised-addr, --node-id and --data-dir instead",
-        &["advertised.listeners", "broker.id", "listeners", "log.dir", "log.dirs", "node.id"],
+        &["advertised.listeners", "broker.id", "listeners", "log.dir", "metadata.log.dir", "node.id"],
     ),
     (
         "there is one listener for clients, without TLS, and one for the other brokers (--raft-addr)",
@@ -20,7 +20,7 @@ pub(super) const GROUPS: &[(&str, &[&str])] = &[
     ),
     ("every process is broker and controller at once", &["process.roles"]),
     (
-        "there is one data directory, and a failed write takes only its log offline",
+        "a replica changes its directory by a copy from its leader, and a failed directory is reported at once",
         &[
             "alter.log.dirs.replication.quota.window.num",
             "alter.log.dirs.replication.quota.window.size.seconds",
@@ -347,7 +347,6 @@ pub(super) const GROUPS: &[(&str, &[&str])] = &[
             "internal.metadata.delete.delay.millis",
             "internal.metadata.log.segment.bytes",
             "internal.metadata.max.batch.size.in.bytes",
-            "metadata.log.dir",
             "metadata.log.max.snapshot.interval.ms",
             "metadata.log.segment.bytes",
             "metadata.log.segment.ms",

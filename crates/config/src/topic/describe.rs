@@ -59,7 +59,8 @@ pub fn topic(overrides: &Overrides, running: &Running<'_>) -> Vec<Described> {
 /// Describes the broker settings, ordered by name. Includes every setting that has an effect or a fixed value, and the
 /// Kafka settings that this broker replaces with flags.
 pub fn broker(running: &Running<'_>) -> Vec<Described> {
-    let mut all: Vec<Described> = BrokerConfig::TABLE.iter().map(|setting| of_broker(setting, running)).collect();
+    let settings = BrokerConfig::TABLE.iter().filter(|setting| setting.name != "log.dirs");
+    let mut all: Vec<Described> = settings.map(|setting| of_broker(setting, running)).collect();
     all.extend(FIXED.iter().map(fixed));
     all.extend(by_flags(&running.started_with.process));
     all.sort_unstable_by_key(|described| described.name);
@@ -122,9 +123,9 @@ fn by_flags(process: &ProcessConfig) -> [Described; 5] {
         describe("node.id", id, ConfigType::Int, "Number of this broker in its cluster: --node-id."),
         describe(
             "log.dirs",
-            process.data_dir.display().to_string(),
+            Vec::from_iter(process.log_dirs.iter().map(|path| path.display().to_string())).join(","),
             ConfigType::List,
-            "Directory of everything that the broker keeps: --data-dir.",
+            "Directories for replicas; by default --data-dir.",
         ),
     ]
 }

@@ -23,7 +23,7 @@ pub fn alter_isr(
     broker: BrokerId,
     epoch: BrokerEpoch,
     proposals: &[IsrProposal],
-    may_join: impl Fn(BrokerId) -> bool,
+    may_join: impl Fn(BrokerId, PartitionId) -> bool,
     rules: &Rules,
 ) -> Decision<Result<Vec<IsrAnswer>, IncarnationError>> {
     if let Err(error) = incarnation(image, broker, epoch) {
@@ -38,7 +38,7 @@ pub fn alter_isr(
             return refusal;
         }
         let mut members = proposal.isr.iter().map(|member| member.broker);
-        if !members.all(|member| before.isr.contains(&member) || may_join(member)) {
+        if !members.all(|member| before.isr.contains(&member) || may_join(member, id)) {
             return IsrAnswer::Refused;
         }
         let members =

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use model::{BrokerId, Monotonic};
+use model::{BrokerId, Monotonic, PartitionId};
 
 use super::Refusals;
 use crate::image::{Broker, Image};
@@ -24,6 +24,9 @@ pub struct Liveness {
     heard: BTreeMap<BrokerId, Heard>,
     /// When a broker last asked for a hand-over because its disk does not work.
     handed_over: BTreeMap<BrokerId, Monotonic>,
+    /// The same for single replicas, and when those that no longer count were last removed.
+    replicas_handed_over: BTreeMap<(BrokerId, PartitionId), Monotonic>,
+    swept: Monotonic,
     /// The previous controller, and when this node last heard from it.
     predecessor: Option<(BrokerId, Monotonic)>,
 }
@@ -43,6 +46,8 @@ impl Liveness {
             listening_since: now,
             heard: BTreeMap::new(),
             handed_over: BTreeMap::new(),
+            replicas_handed_over: BTreeMap::new(),
+            swept: now,
             predecessor: None,
         }
     }
@@ -68,6 +73,21 @@ impl Liveness {
     /// as there is nothing to write.
     pub fn has_disk(&self, broker: BrokerId, now: Monotonic) -> bool {
         self.handed_over.get(&broker).is_none_or(|at| now.since(*at) >= HAND_OVER_COUNTS)
+    }
+
+    /// As [`Liveness::on_hand_over`], for the replicas of one data directory.
+    pub fn on_replicas_handed_over(&mut self, broker: BrokerId, partitions: &[PartitionId], now: Monotonic) {
+        if now.since(self.swept) >= HAND_OVER_COUNTS {
+            self.replicas_handed_over.retain(|_, at| now.since(*at) < HAND_OVER_COUNTS);
+            self.swept = now;
+        }
+        self.replicas_handed_over.extend(partitions.iter().map(|id| ((broker, *id), now)));
+    }
+
+    /// As [`Liveness::has_disk`], for one replica of the broker.
+    pub fn has_disk_for(&self, broker: BrokerId, id: PartitionId, now: Monotonic) -> bool {
+        let handed_over = self.replicas_handed_over.get(&(broker, id));
+        self.has_disk(broker, now) && handed_over.is_none_or(|at| now.since(*at) >= HAND_OVER_COUNTS)
     }
 
     /// Returns the unfenced brokers whose session has timed out or whose process has exited.

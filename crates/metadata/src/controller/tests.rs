@@ -264,7 +264,7 @@ impl Cluster {
             leader,
             epoch_of(&leader),
             &[proposal.clone(), proposal.clone()],
-            |_| true,
+            |_, _| true,
             &rules(),
         );
         let answers = decision.outcome.clone().unwrap();

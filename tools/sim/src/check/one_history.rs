@@ -73,6 +73,17 @@ impl OneHistory {
         });
         Ok(tails.collect())
     }
+
+    /// The first committed image for which `holds` is true.
+    pub(crate) fn first_image(&self, holds: impl Fn(&Image) -> bool) -> Option<Image> {
+        let oldest = self.oldest.clone()?;
+        let entries = self.entries.range(oldest.version() + 1..);
+        let mut images = entries.scan(oldest, |image, (index, entry)| {
+            *image = apply(image, *index, entry).ok()?;
+            Some(image.clone())
+        });
+        images.find(holds)
+    }
 }
 
 /// Applies an entry to `image` and returns the new image.

@@ -220,6 +220,16 @@ pub(crate) const BUGS: &[Bug] = &[
         aim: Aim { features: &[Cluster, Restore], strikes: &[Reset], tune: audited_often },
         checkers: &[InSync, EnoughCopies, OneValue],
     },
+    Bug {
+        name: "hide-lost-directory",
+        inject: |faults| faults.broker.hide_lost_directory = true,
+        aim: Aim {
+            features: &[Cluster, SeveralDirectories, LostDirectory],
+            strikes: &[PowerOfAll],
+            tune: on_every_broker,
+        },
+        checkers: &[InSync, EnoughCopies, OneValue],
+    },
 ];
 
 fn as_drawn(_: &mut Mix) {}

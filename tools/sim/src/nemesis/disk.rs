@@ -2,10 +2,11 @@
 
 use cluster::limits;
 use rand::Rng;
-use storage::disk::{Fault, FaultOn};
+use storage::disk::{Fault, FaultOn, SimDisk};
 
 use super::{MS, Mend, Nemesis};
-use crate::world::{Crash, MachineId, SECOND, World};
+use crate::mix::Feature;
+use crate::world::{Crash, DATA_DIRS, MachineId, SECOND, World};
 
 /// Operations that can fail. Flushes are drawn more often: after a failed flush, a broker must exit instead of trusting
 /// its disk.
@@ -24,6 +25,20 @@ const STALL_MS: std::ops::RangeInclusive<u64> = TROUBLE_MS / 2..=8 * TROUBLE_MS;
 const TROUBLE_MS: u64 = limits::DISK_TROUBLE_MAX.as_millis() as u64;
 
 impl Nemesis {
+    /// Draws one of the disks that a broker uses. Returns it with its name.
+    fn draw_disk(&self, world: &mut World, victim: MachineId) -> (SimDisk, String) {
+        let dir = DATA_DIRS[usize::from(self.mix.has(Feature::SeveralDirectories) && world.chance(2))];
+        (world.disk_at(victim, dir), format!("the disk {dir} of {}", world.name(victim)))
+    }
+
+    /// Makes every operation of the second disk fail, for longer than its partitions may be unavailable.
+    pub(super) fn fail_second_disk(&mut self, world: &mut World, victim: MachineId) {
+        world.log("nemesis", format_args!("fails the second disk of {}", world.name(victim)));
+        REFUSALS.into_iter().for_each(|on| world.disk_at(victim, DATA_DIRS[1]).fail(Fault::every(on, "")));
+        let until_ns = world.now_ns() + world.dice.random_range(MS..=12 * SECOND);
+        self.mends.push((until_ns, Mend::ReplaceDisk(victim)));
+    }
+
     /// Makes one upcoming disk operation fail, or all operations of one kind.
     pub(super) fn break_something_of_disk(&mut self, world: &mut World, victim: MachineId) {
         let on = REFUSALS[world.dice.random_range(0..REFUSALS.len())];
@@ -35,8 +50,9 @@ impl Nemesis {
     pub(super) fn break_disk(&mut self, world: &mut World, victim: MachineId, fault: Fault) {
         let Fault { on, path_contains, skip_count, fail_count, .. } = &fault;
         let what = format!("{on:?} of *{path_contains}* after {skip_count}, {fail_count} times");
-        world.log("nemesis", format_args!("breaks the disk of {}: {what}", world.name(victim)));
-        world.disk(victim).fail(fault);
+        let (disk, name) = self.draw_disk(world, victim);
+        world.log("nemesis", format_args!("breaks {name}: {what}"));
+        disk.fail(fault);
         let until_ns = world.now_ns() + world.dice.random_range(MS..=self.mix.down_ms_max * MS);
         self.mends.push((until_ns, Mend::ReplaceDisk(victim)));
     }
@@ -49,16 +65,17 @@ impl Nemesis {
     }
 
     pub(super) fn fill_disk_for_long(&mut self, world: &mut World, victim: MachineId) {
-        world.log("nemesis", format_args!("leaves {} no space", world.name(victim)));
-        world.disk(victim).set_capacity_bytes(Some(0));
+        let (disk, name) = self.draw_disk(world, victim);
+        world.log("nemesis", format_args!("leaves {name} no space"));
+        disk.set_capacity_bytes(Some(0));
         self.mends.push((world.now_ns() + 15 * SECOND, Mend::GiveSpace(victim)));
     }
 
     /// Leaves at most 2 MiB of free space on the disk.
     pub(super) fn fill_disk(&mut self, world: &mut World, victim: MachineId) {
         let room_bytes = world.dice.random_range(0..=2 << 20);
-        world.log("nemesis", format_args!("leaves {} {room_bytes} bytes of space", world.name(victim)));
-        let disk = world.disk(victim);
+        let (disk, name) = self.draw_disk(world, victim);
+        world.log("nemesis", format_args!("leaves {name} {room_bytes} bytes of space"));
         disk.set_capacity_bytes(Some(disk.used_bytes() + room_bytes));
         let until_ns = world.now_ns() + world.dice.random_range(MS..=3000 * MS);
         self.mends.push((until_ns, Mend::GiveSpace(victim)));
@@ -67,15 +84,17 @@ impl Nemesis {
     pub(super) fn slow_disk(&mut self, world: &mut World, victim: MachineId) {
         let until_ns = world.now_ns() + world.dice.random_range(MS..=5000 * MS);
         let factor = world.dice.random_range(2..=200);
-        world.log("nemesis", format_args!("makes the disk of {} {factor} times as slow", world.name(victim)));
-        world.disk(victim).slow_down(factor);
+        let (disk, name) = self.draw_disk(world, victim);
+        world.log("nemesis", format_args!("makes {name} {factor} times as slow"));
+        disk.slow_down(factor);
         self.mends.push((until_ns, Mend::SpeedUp(victim)));
     }
 
     pub(super) fn stall_disk(&mut self, world: &mut World, victim: MachineId) {
         let until_ns = world.now_ns() + world.dice.random_range(STALL_MS) * MS;
-        world.log("nemesis", format_args!("stalls the disk of {} until {} ms", world.name(victim), until_ns / MS));
-        world.disk(victim).stall_until(until_ns);
+        let (disk, name) = self.draw_disk(world, victim);
+        world.log("nemesis", format_args!("stalls {name} until {} ms", until_ns / MS));
+        disk.stall_until(until_ns);
         self.mends.push((until_ns, Mend::WakeDisk(victim)));
     }
 }

@@ -1,4 +1,4 @@
-//! Gives one broker an older copy of its data directory, once in a run.
+//! Gives one broker an older copy of its data directories, or a new second disk, once in a run.
 //!
 //! *Invariants*: that happens only at a moment when it need not lose anything. For every partition, another broker is
 //! in sync; and all other brokers have every metadata entry that this one has.
@@ -11,8 +11,9 @@ use rand::Rng;
 
 use super::Nemesis;
 use crate::check::one_history::OneHistory;
+use crate::mix::{Feature, Mix};
 use crate::replicas;
-use crate::world::{Crash, MS, MachineId, SECOND, World};
+use crate::world::{Crash, DATA_DIRS, MS, MachineId, SECOND, World};
 
 /// The time until the next attempt, if the restore is not safe yet.
 const RETRY_NS: u64 = 500 * MS;
@@ -22,13 +23,16 @@ pub(super) struct Restore {
     victim: usize,
     /// When the copy is taken, or put back if it was taken.
     next_ns: u64,
+    /// Whether the broker gets a new second disk instead of the copy.
+    is_new_disk: bool,
     copy: Option<BTreeMap<PathBuf, Vec<u8>>>,
 }
 
 impl Restore {
-    pub(super) fn plan(world: &mut World, brokers: &[MachineId]) -> Restore {
+    pub(super) fn plan(world: &mut World, mix: &Mix, brokers: &[MachineId]) -> Restore {
         let victim = world.dice.random_range(0..brokers.len());
-        Restore { victim, next_ns: world.dice.random_range(2 * SECOND..10 * SECOND), copy: None }
+        let is_new_disk = mix.has(Feature::LostDirectory) && (!mix.has(Feature::Restore) || world.chance(2));
+        Restore { victim, is_new_disk, next_ns: world.dice.random_range(2 * SECOND..10 * SECOND), copy: None }
     }
 
     pub(super) fn next_ns(&self) -> u64 {
@@ -41,10 +45,16 @@ impl Nemesis {
     pub(super) fn restore_if_due(&mut self, world: &mut World) -> Option<MachineId> {
         let restore = self.restore.as_mut().filter(|restore| restore.next_ns <= world.now_ns())?;
         let victim = self.victims[restore.victim];
+        let is_new_disk = restore.is_new_disk;
         if restore.copy.is_none() {
-            world.log("nemesis", format_args!("copies the data directory of {}", world.name(victim)));
-            restore.copy = Some(world.disk(victim).durable_files(Path::new("/data")));
+            let files = |dir| world.disk_at(victim, dir).durable_files(Path::new(dir));
+            restore.copy = Some(DATA_DIRS.into_iter().flat_map(files).collect());
             restore.next_ns += world.dice.random_range(100 * MS..8 * SECOND);
+            match is_new_disk {
+                true if world.chance(2) => self.fail_second_disk(world, victim),
+                true => {}
+                false => world.log("nemesis", format_args!("copies the data directories of {}", world.name(victim))),
+            }
             return None;
         }
         if is_safe(world, &self.victims, restore.victim) != Some(true) {
@@ -56,8 +66,13 @@ impl Nemesis {
             true => self.crash_all(world, Crash::Kill),
             false => self.crash(world, victim, Crash::Kill),
         }
-        world.log("nemesis", format_args!("restores the data directory of {} from the copy", world.name(victim)));
-        world.replace_disk(victim, &copy);
+        if is_new_disk {
+            world.log("nemesis", format_args!("gives {} a new second disk", world.name(victim)));
+            world.replace_second_disk(victim);
+        } else {
+            world.log("nemesis", format_args!("restores the data directories of {} from the copy", world.name(victim)));
+            world.replace_disk(victim, &copy);
+        }
         Some(victim)
     }
 }

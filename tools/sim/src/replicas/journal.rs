@@ -11,7 +11,6 @@ use config::JournalBounds;
 use model::PartitionId;
 use storage::disk::SimDisk;
 
-const DIR: &str = "/data/journal";
 const MAGIC: &[u8] = b"CHRTURN1";
 const HEADER_BYTES: usize = 32;
 const SHARE_HEADER_BYTES: usize = 40;
@@ -50,9 +49,9 @@ type Owner = (u128, u64);
 pub(crate) struct Journal(BTreeMap<Owner, Vec<Piece>>);
 
 impl Journal {
-    pub(crate) fn durable(disk: &SimDisk) -> Journal {
+    pub(crate) fn durable(disk: &SimDisk, data_dir: &Path) -> Journal {
         let mut by_number = BTreeMap::new();
-        for (path, file) in disk.durable_files(Path::new(DIR)) {
+        for (path, file) in disk.durable_files(&data_dir.join("journal")) {
             let (mut at, mut last) = (0, None);
             while let Some((number, entry)) = file.get(at..).and_then(whole_entry)
                 && last.is_none_or(|last| number == last + 1)

@@ -64,6 +64,7 @@ impl ControllerState {
                 self.liveness.on_heard(*broker, *applied, now);
             }
             Request::HandOver(HandOver { broker, .. }) => self.liveness.on_hand_over(*broker, now),
+            Request::HandOverReplicas(it) => self.liveness.on_replicas_handed_over(it.broker, &it.partitions, now),
             _ => {}
         }
     }

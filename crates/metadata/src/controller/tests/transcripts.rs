@@ -209,7 +209,7 @@ impl Stage {
         let leader = member(items[0]);
         let proposals: Vec<IsrProposal> = items[1..].iter().map(proposal).collect();
         let epoch = leader.broker_epoch.unwrap_or(BrokerEpoch(0));
-        let may_join = |broker| self.without_disk != Some(broker);
+        let may_join = |broker, _| self.without_disk != Some(broker);
         let decision = alter_isr(&self.image, leader.broker, epoch, &proposals, may_join, &rules());
         self.conclude(decision.map(|result| match result {
             Ok(answers) => answers.iter().map(|answer| format!("{answer:?}\n")).collect(),

@@ -1,0 +1,112 @@
+//! Reads what earlier runs have left in each data directory, and replays its journals.
+
+use std::collections::BTreeMap;
+use std::error::Error;
+use std::path::{Path, PathBuf};
+
+use futures_util::future::join_all;
+use metadata::image::Image;
+use model::PartitionId;
+use storage::checkpoints::{self, Loaded};
+use storage::data_dir::partitions::SetAside;
+use storage::data_dir::{DataDir, DataDirError};
+use storage::disk::FsFacts;
+use storage::epoch_journal::{self, Replayed};
+use storage::journal;
+use uuid::Uuid;
+
+use super::Directories;
+use crate::message::DirectoryStart;
+
+/// What a data directory holds.
+pub(in crate::server) struct Recovered {
+    pub(in crate::server) data_dir: DataDir,
+    facts: FsFacts,
+    /// The directories of partitions.
+    pub(in crate::server) homes: BTreeMap<PartitionId, PathBuf>,
+    pub(in crate::server) loaded: Loaded,
+    pub(in crate::server) replayed: Replayed,
+}
+
+impl Recovered {
+    pub(super) fn id(&self) -> Uuid {
+        self.data_dir.identity().directory_id
+    }
+
+    /// The directory, for a shard that has no partitions in it.
+    pub(in crate::server) fn empty_start(&self) -> DirectoryStart {
+        DirectoryStart {
+            path: self.data_dir.path().to_owned(),
+            identity: self.data_dir.identity().clone(),
+            facts: self.facts.clone(),
+            found: Default::default(),
+            checkpoints: (self.loaded.generation, Default::default()),
+            epochs: (self.replayed.generation, Default::default()),
+        }
+    }
+}
+
+impl Directories {
+    /// Returns the directories that work. The first holds the metadata.
+    pub(in crate::server) async fn recover(&self, image: &Image) -> Result<Vec<Recovered>, String> {
+        let dirs: Vec<&DataDir> = self.all.iter().filter_map(|dir| dir.working()).collect();
+        let mut all = Vec::new();
+        for (dir, recovered) in dirs.iter().zip(join_all(dirs.iter().map(|dir| self.recover_one(dir, image))).await) {
+            match recovered {
+                Ok(recovered) => all.push(recovered),
+                Err(error) if all.is_empty() => return Err(error.to_string()),
+                Err(error) => self.fail(dir.identity().directory_id, &error.to_string()),
+            }
+        }
+        Ok(all)
+    }
+
+    async fn recover_one(&self, data_dir: &DataDir, image: &Image) -> Result<Recovered, Box<dyn Error>> {
+        let (disk, path) = (data_dir.disk(), data_dir.path());
+        let homes = self.set_aside_unknown(data_dir, image).await?;
+        if !self.setup.config.injected.log.skip_replay {
+            let bytes = journal::replay(disk, path, &homes).await?;
+            if bytes > 0 {
+                tracing::info!("replayed {bytes} bytes from the shards' journals into their logs");
+            }
+        }
+        let facts = disk.fs_facts(path).await?;
+        tracing::info!("{}", facts.reason);
+        if let Some(warning) = disk.fs_warning(path).await? {
+            tracing::warn!("{warning}");
+        }
+        let loaded = checkpoints::load(disk, path).await?;
+        let replayed = epoch_journal::replay(disk, path).await?;
+        for damage in loaded.damage.iter().chain(&replayed.damage) {
+            tracing::warn!("{damage}");
+        }
+        Ok(Recovered { data_dir: data_dir.clone(), facts, homes, loaded, replayed })
+    }
+
+    /// Renames the directories of partitions that the metadata does not know, so that they can be removed later. Returns
+    /// the directories of the known partitions.
+    async fn set_aside_unknown(
+        &self,
+        data_dir: &DataDir,
+        image: &Image,
+    ) -> Result<BTreeMap<PartitionId, PathBuf>, DataDirError> {
+        let mut homes = BTreeMap::new();
+        for dir in data_dir.partition_dirs().await? {
+            let is_known = |id: &PartitionId| {
+                let topic = image.topic(id.topic_id);
+                topic.is_some_and(|topic| *topic.directory == *dir.topic && topic.partition(id.partition).is_some())
+            };
+            match dir.id().filter(is_known) {
+                Some(id) => _ = homes.insert(id, dir.path),
+                None => self.set_aside(data_dir, &dir.path, "belongs to no topic in the metadata").await?,
+            }
+        }
+        Ok(homes)
+    }
+
+    pub(super) async fn set_aside(&self, data_dir: &DataDir, path: &Path, why: &str) -> Result<(), DataDirError> {
+        tracing::warn!("{} {why}: set aside, and removed later", path.display());
+        let (now, random) = (self.world.rt.wall_ms(), self.world.rt.random_u64());
+        data_dir.set_aside(path, SetAside::Stray, now, random).await.map(drop)
+    }
+}

@@ -1,0 +1,74 @@
+//! Acts on the state of the disks: retries what has failed for lack of space, has other brokers lead while a disk does
+//! not work, and closes the logs of a directory that has failed.
+//!
+//! *Invariants*: the replicas of a failed directory stay offline until the broker restarts.
+//! *Not here*: what counts as trouble or as a failure (`log_dir`), reporting offline replicas (`replicas::failures`).
+
+use std::rc::Rc;
+
+use futures_util::future::join_all;
+use metadata::request::HandOverReplicas;
+use model::PartitionId;
+
+use super::Logs;
+use crate::limits;
+use crate::shard::log_dir::LogDir;
+
+impl Logs {
+    /// Checks the disks for as long as the shard lives. Each check retries the logs whose operations have failed, and so
+    /// soon shows whether a disk works again.
+    pub(crate) async fn watch_disks(self: Rc<Self>) {
+        loop {
+            self.cx.rt.sleep(limits::DISK_CHECK_INTERVAL).await;
+            let mut concerns_broker = false;
+            for dir in self.dirs.working() {
+                if !self.cx.is_stopping() {
+                    self.retry_postponed(dir);
+                }
+                match dir.check_disk() {
+                    Some(trouble) if dir.concerns_broker(trouble) => concerns_broker = true,
+                    Some(_) => self.cx.rt.spawn(self.clone().hand_over(self.replicas_in(dir))),
+                    None => {}
+                }
+            }
+            // The metadata core acts on the metric.
+            self.cx.metrics.set_disk_trouble(concerns_broker);
+        }
+    }
+
+    fn retry_postponed(self: &Rc<Self>, dir: &LogDir) {
+        self.replicas.update(|table, effects| {
+            for id in dir.take_postponed() {
+                let Some(replica) = table.get_mut(id) else { continue };
+                replica.mark_dirty();
+                self.maintain_if_due(replica, effects);
+            }
+        });
+    }
+
+    /// The answers do not matter: the next check asks again, which also keeps the replicas out of the ISR.
+    async fn hand_over(self: Rc<Self>, partitions: Vec<PartitionId>) {
+        let (broker, Some(epoch)) = (self.cx.me, self.cx.broker_epoch()) else { return };
+        let ask = |some: &[_]| self.cx.ask_controller(HandOverReplicas { broker, epoch, partitions: some.to_vec() });
+        join_all(partitions.chunks(limits::FAILED_LOGS_PER_REPORT_MAX).map(ask)).await;
+    }
+
+    pub(crate) async fn close_when_failed(self: Rc<Self>, dir: Rc<LogDir>) {
+        dir.until_failed().await;
+        self.close_if_failed(&dir);
+    }
+
+    /// Returns whether the directory has failed.
+    pub(super) fn close_if_failed(&self, dir: &LogDir) -> bool {
+        let Err(error) = dir.works() else { return false };
+        for id in self.replicas_in(dir) {
+            self.replicas.on_not_opened(id, &error);
+            self.replicas.remove(id);
+        }
+        true
+    }
+
+    pub(crate) fn replicas_in(&self, dir: &LogDir) -> Vec<PartitionId> {
+        self.replicas.table().iter().filter(|replica| dir.holds(replica)).map(|replica| replica.id).collect()
+    }
+}
