@@ -7,6 +7,7 @@
 
 mod add_raft_voter;
 mod alter_configs;
+mod alter_partition_reassignments;
 mod api_versions;
 mod authorized_operations;
 mod context;
@@ -131,6 +132,7 @@ apis! {
         DeleteGroups 0..=2 => delete_groups::run,
         ElectLeaders 0..=2 => elect_leaders::run,
         IncrementalAlterConfigs 0..=1 => incremental_alter_configs::run,
+        AlterPartitionReassignments 0..=1 => alter_partition_reassignments::run,
         ListPartitionReassignments 0..=0 => list_partition_reassignments::run,
         OffsetDelete 0..=0 => offset_delete::run,
         DescribeQuorum 0..=2 => describe_quorum::run,

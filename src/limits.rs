@@ -135,6 +135,9 @@ pub(crate) const READ_CACHE_BYTES_PER_SHARD: usize = 64 << 20;
 /// read cache.
 pub(crate) const READS_AHEAD_MAX: usize = 8;
 
+/// Number of added replicas that one replication stream copies at a time.
+pub(crate) const COPIES_PER_STREAM_MAX: usize = 2;
+
 /// Maximum time that a leader waits for an ack from a follower that is catching up before it reads more records for
 /// that follower.
 pub(crate) const CATCH_UP_ACK_MAX: Duration = Duration::from_millis(20);

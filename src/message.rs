@@ -12,9 +12,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use cluster::peer::hello::Hello;
 use cluster::publish::Publication;
+use config::running::Throttles;
 use metadata::image::Image;
 use metadata::request as metadata_request;
-use model::{LeaderEpoch, Monotonic, PartitionId, ShardId};
+use model::{BrokerId, LeaderEpoch, Monotonic, PartitionId, ShardId};
 use replication::{Acknowledged, Acks};
 use storage::batch::BatchHeader;
 use storage::checkpoints::Checkpoint;
@@ -140,6 +141,9 @@ calls! {
         /// call to keep its turn.
         CompactionTurn(CompactionTurn) -> usize,
         EndCompaction(EndCompaction) -> (),
+        /// Count bytes against the replication throttles. The reply is the pause after which the shard must ask again;
+        /// zero: it may copy more.
+        Copied(Copied) -> Duration,
     }
 }
 
@@ -183,6 +187,15 @@ pub struct CompactionTurn {
 
 /// See [`MetadataRequest::EndCompaction`].
 pub struct EndCompaction(pub ShardId);
+
+/// See [`MetadataRequest::Copied`].
+#[derive(Clone, Copy, Debug)]
+pub struct Copied {
+    pub follower: BrokerId,
+    pub bytes: usize,
+    /// This broker's limit, and its share of the follower's.
+    pub throttles: Throttles,
+}
 
 /// See [`ShardRequest::TakeOver`]. Has the id of a data directory.
 pub struct TakeOver(pub Uuid);

@@ -17,8 +17,8 @@ pub(super) fn obstacles(image: &Image, me: BrokerId, config: &BrokerConfig) -> V
     for topic in image.topics() {
         let min = topic::effective(&topic.configs, config).min_insync_replicas;
         for (index, partition) in topic.partitions.iter() {
-            let is_here = partition.replicas.contains(&me);
-            if !is_here || partition.replicas.len() <= min {
+            let is_here = partition.established().contains(&me) || partition.isr.contains(&me);
+            if !is_here || partition.established().len() <= min {
                 continue;
             }
             let left = partition.isr.iter().filter(|broker| **broker != me && image.lives(**broker)).count();

@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use config::topic::is_only_compacted;
+use config::topic::effective;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult};
 use kafka_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
@@ -22,16 +22,17 @@ pub(super) async fn run(context: &RequestContext, request: DeleteRecordsRequest)
     let broker = &context.broker;
     let image = broker.image();
     let mut refusals: Vec<Option<Code>> = Vec::new();
-    let mut parts = Vec::new();
+    let (mut parts, defaults) = (Vec::new(), broker.running(&image).broker());
     for topic in &request.topics {
         let found = image.topic_by_name(topic.name.as_str());
+        let is_only_compacted = found.is_some_and(|found| effective(&found.configs, &defaults).is_only_compacted);
         for wanted in &topic.partitions {
             let index = wanted.partition_index;
             let found = found.filter(|found| found.partition(index).is_some());
             refusals.push(match (found, wanted.offset) {
                 _ if is_internal_topic(&topic.name) => Some(ResponseError::InvalidTopicException.code()),
                 (None, _) => Some(ResponseError::UnknownTopicOrPartition.code()),
-                (Some(found), _) if is_only_compacted(&found.configs) => Some(ResponseError::PolicyViolation.code()),
+                (Some(_), _) if is_only_compacted => Some(ResponseError::PolicyViolation.code()),
                 (Some(_), ..-1) => Some(ResponseError::OffsetOutOfRange.code()),
                 (Some(found), offset) => {
                     let partition = PartitionId { topic_id: found.id, partition: index };

@@ -36,6 +36,7 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;
 use metadata::controller::{
     AlterConfigsError, CreatePartitionsError, CreateTopicError, DeleteTopicError, ElectLeaderError, MembersError,
+    ReassignError,
 };
 use metadata::request::SubmitError;
 use storage::batch::{BatchError, ProducedError};
@@ -263,6 +264,21 @@ impl KafkaCode for ElectLeaderError {
             ElectLeaderError::NotNeeded => ResponseError::ElectionNotNeeded,
             ElectLeaderError::PreferredLeaderNotAvailable => ResponseError::PreferredLeaderNotAvailable,
             ElectLeaderError::EligibleLeadersNotAvailable => ResponseError::EligibleLeadersNotAvailable,
+        };
+        error.code()
+    }
+}
+
+impl KafkaCode for ReassignError {
+    fn code(&self) -> Code {
+        let error = match self {
+            ReassignError::UnknownPartition => ResponseError::UnknownTopicOrPartition,
+            ReassignError::InvalidReplicaAssignment(_) => ResponseError::InvalidReplicaAssignment,
+            ReassignError::NotInProgress => ResponseError::NoReassignmentInProgress,
+            ReassignError::CountChanges { .. } => ResponseError::InvalidReplicationFactor,
+            ReassignError::Duplicate => ResponseError::InvalidRequest,
+            ReassignError::OverBudget(_) => ResponseError::PolicyViolation,
+            ReassignError::LevelTooLow => ResponseError::UnsupportedVersion,
         };
         error.code()
     }

@@ -131,6 +131,10 @@ super::shape::requests! {
         },
         validate_only: Fixed(1),
     }
+    AlterPartitionReassignments {
+        timeout_ms: Fixed(4), allow_replication_factor_change 1..=1: Fixed(1),
+        topics: Array { name: Text, partitions: Array { partition_index: Fixed(4), replicas: FixedArray(4) } },
+    }
     ListPartitionReassignments { timeout_ms: Fixed(4), topics: Array { name: Text, partition_indexes: FixedArray(4) } }
     OffsetDelete { group_id: Text, topics: Array { name: Text, partitions: Array { partition_index: Fixed(4) } } }
     DescribeQuorum { topics: Array { topic_name: Text, partitions: Array { partition_index: Fixed(4) } } }
@@ -188,6 +192,7 @@ super::error::responses! {
     DeleteGroupsResponse: results.error_code;
     ElectLeadersResponse: error_code, replica_election_results.partition_result.error_code;
     IncrementalAlterConfigsResponse: responses.error_code;
+    AlterPartitionReassignmentsResponse: error_code, responses.partitions.error_code;
     ListPartitionReassignmentsResponse: error_code;
     OffsetDeleteResponse: error_code, topics.partitions.error_code;
     DescribeQuorumResponse: error_code, topics.partitions.error_code;

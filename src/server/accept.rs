@@ -8,8 +8,11 @@
 
 use std::cell::RefCell;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use cluster::node::Node;
+use config::Config;
+use config::running::Running;
 use model::{BrokerId, Monotonic, ShardId};
 use net::stream::Listener;
 use runtime::Rt;
@@ -27,26 +30,26 @@ struct Bounds {
     me: BrokerId,
     shards: usize,
     dirs: usize,
-    configured: usize,
+    config: Arc<Config>,
     memory: usize,
 }
 
 impl Bounds {
     fn new(world: &World, setup: &Setup, node: Rc<Node>) -> Bounds {
         let memory = ShardMemory::new(world.rt.memory_bytes(), setup.shards).connections * setup.shards;
-        let (me, configured) = (setup.config.process.node_id, setup.config.broker.max_connections);
+        let (me, config) = (setup.config.process.node_id, setup.config.clone());
         let dirs = setup.config.process.data_dirs().count();
-        Bounds { rt: world.rt.clone(), node, me, shards: setup.shards, dirs, configured, memory }
+        Bounds { rt: world.rt.clone(), node, me, shards: setup.shards, dirs, config, memory }
     }
 
-    /// The smallest bound, and where it comes from. The limit of open files and the other brokers can change.
+    /// The smallest bound, and where it comes from. All but the memory can change while the broker runs.
     fn smallest(&self) -> (usize, Bound) {
         let open_files_max = self.rt.open_files_max();
         let image = self.node.image();
         let peers = image.brokers().values().filter(|broker| broker.id != self.me).map(|broker| broker.shards);
         let needed = limits::descriptors_needed(self.shards, self.dirs, peers);
         let bounds = [
-            (self.configured, Bound::Configured),
+            (Running::of(&self.config, &image, self.me).broker().max_connections, Bound::Configured),
             (limits::connections_max(open_files_max, needed), Bound::OpenFiles(open_files_max)),
             (self.memory, Bound::Memory),
         ];
@@ -91,7 +94,7 @@ pub(crate) async fn run(
     let open = Rc::new(RefCell::new(vec![0usize; setup.shards]));
     let bounds = Bounds::new(&world, &setup, node);
     let (connections_max, why) = bounds.smallest();
-    if connections_max < limits::CONNECTIONS_MIN.min(bounds.configured) {
+    if connections_max < limits::CONNECTIONS_MIN && !matches!(why, Bound::Configured) {
         tracing::warn!("at most {connections_max} connections of clients are accepted: {why}");
     }
     let (mut refusal_line, mut failure_line) = (LogThrottle::default(), LogThrottle::default());

@@ -14,9 +14,10 @@ mod memory;
 mod peer_listener;
 mod session;
 mod shards;
+mod throttle;
 mod watch;
 
-use std::cell::OnceCell;
+use std::cell::{OnceCell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -37,12 +38,13 @@ use uuid::Uuid;
 use crate::admin::Images;
 use crate::limits;
 use crate::mesh::{Caller, Mesh, MeshEnds};
-use crate::message::{Core, EndCompaction, MetadataRequest, Request, Stop};
+use crate::message::{Copied, Core, EndCompaction, MetadataRequest, Request, Stop};
 use crate::server::{Setup, World, accept, end_with_a_failed_flush};
 use compactions::Compactions;
 use directories::Directories;
 use group::Group;
 use session::Session;
+use throttle::Buckets;
 
 pub(super) use watch::BlockedShards;
 
@@ -56,7 +58,10 @@ pub async fn run(world: World, setup: Setup, ends: MeshEnds) {
     let control = Rc::new(OnceCell::new());
     let mesh = {
         let (rt, control, compactions) = (rt.clone(), control.clone(), Compactions::start(&rt));
-        Mesh::start(&world.rt, ends, move |request, caller| serve(&rt, &control, &compactions, request, caller))
+        let buckets = RefCell::default();
+        Mesh::start(&world.rt, ends, move |request, caller| {
+            serve(&rt, &control, &compactions, &buckets, request, caller)
+        })
     };
     let starting = async { Some(start(&world, &setup, &mesh, &control).await) };
     let stopped = async {
@@ -178,7 +183,14 @@ async fn open_data_dir(world: &World, setup: &Setup) -> Result<DataDir, String> 
 }
 
 /// Serves a shard's request. `control` is always set before the shards start.
-fn serve(rt: &Rt, control: &OnceCell<Rc<Control>>, compactions: &Compactions, request: Request, caller: Caller) {
+fn serve(
+    rt: &Rt,
+    control: &OnceCell<Rc<Control>>,
+    compactions: &Compactions,
+    buckets: &RefCell<Buckets>,
+    request: Request,
+    caller: Caller,
+) {
     let Request::Metadata(request) = request else { unreachable!("only metadata is asked of the metadata core") };
     match request {
         MetadataRequest::Controller(request) => {
@@ -190,6 +202,7 @@ fn serve(rt: &Rt, control: &OnceCell<Rc<Control>>, compactions: &Compactions, re
             compactions.on_end(shard);
             caller.reply::<EndCompaction>(());
         }
+        MetadataRequest::Copied(copied) => caller.reply::<Copied>(buckets.borrow_mut().on_copied(copied, rt.now())),
     }
 }
 

@@ -21,7 +21,6 @@ use replication::isr::{AssignedReplica, Assignment};
 use replication::leader::Leadership;
 use replication::replica::LagLimits;
 use replication::{AckError, Effects, Leader};
-use storage::data_dir::partitions::SetAside;
 use storage::epoch_journal::EpochChange;
 
 use super::context::Context;
@@ -32,6 +31,7 @@ use super::log_dir::NotOpened;
 use super::logs::Logs;
 use super::replicas::{Leading, LocalReplica, Replicas, Role};
 use crate::limits;
+use close::Gone;
 
 pub(super) struct Assigner {
     pub(super) cx: Rc<Context>,
@@ -51,6 +51,8 @@ impl Assigner {
         for topic in delta.topics_deleted.values() {
             self.close_topic(topic).await;
         }
+        let before = self.cx.image();
+        let is_here = |image: &Image, id| image.partition(id).is_some_and(|it| it.replicas.contains(&self.cx.me));
         let created = delta.topics_created.iter().filter_map(|id| image.topic(*id));
         let of_created = created.flat_map(|topic| topic.partitions.iter().map(|(index, _)| (topic.clone(), *index)));
         let of_others =
@@ -58,7 +60,7 @@ impl Assigner {
         let mine: Vec<(Arc<Topic>, PartitionId)> = of_created
             .chain(of_others)
             .map(|(topic, partition)| (topic.clone(), PartitionId { topic_id: topic.id, partition }))
-            .filter(|(topic, id)| self.cx.owns(topic, *id))
+            .filter(|(topic, id)| self.cx.owns(topic, *id) && (is_here(&image, *id) || is_here(&before, *id)))
             .collect();
         if delta.broker_configs.contains(&None) || delta.broker_configs.contains(&Some(self.cx.me)) {
             // Topics take the broker's value of each config that they do not set themselves, so every topic may have
@@ -119,7 +121,7 @@ impl Assigner {
     async fn assign(&self, topic: Arc<Topic>, id: PartitionId) {
         let Some(partition) = topic.partition(id.partition) else { return };
         if !partition.replicas.contains(&self.cx.me) {
-            return self.close(&topic, id, SetAside::Stray).await;
+            return self.close(&topic, id, Gone::Moved).await;
         }
         if self.follows_in(id, partition) {
             // Only other replicas have changed. A pending truncation of this replica must not be cancelled, because it
@@ -167,8 +169,7 @@ impl Assigner {
         let assignment = assignment(partition, &self.cx.image());
         let goes_on = self.with_role(id, |role, effects| match role {
             Role::Leader(leading) if leading.leader.leader_epoch() == leader_epoch => {
-                leading.leader.on_assignment(&assignment, self.cx.rt.now(), effects);
-                leading.on_moved(id);
+                leading.on_assignment(id, &assignment, self.cx.rt.now(), effects);
                 true
             }
             role => {
@@ -298,8 +299,7 @@ impl Assigner {
                 if let Role::Leader(leading) = role
                     && leading.leader.leader_epoch() == partition.leader_epoch
                 {
-                    leading.leader.on_assignment(&assignment(partition, image), self.cx.rt.now(), effects);
-                    leading.on_moved(id);
+                    leading.on_assignment(id, &assignment(partition, image), self.cx.rt.now(), effects);
                 }
             });
         }
@@ -314,11 +314,13 @@ fn assignment(partition: &Partition, image: &Image) -> Assignment {
         broker: *broker,
         in_sync: partition.isr.contains(broker),
         is_eligible_leader: partition.elr.contains(broker),
+        is_adding: partition.adding.contains(broker),
         live_as: image
             .brokers()
             .get(broker)
             .filter(|registered| registered.is_live() && !partition.offline.contains(broker))
             .map(|registered| registered.epoch),
     });
-    Assignment { partition_epoch: partition.partition_epoch, replicas: replicas.collect() }
+    let Partition { partition_epoch, reassigned_epoch, .. } = *partition;
+    Assignment { partition_epoch, reassigned_epoch, replicas: replicas.collect() }
 }

@@ -17,6 +17,7 @@ mod delete_records;
 mod isr;
 mod receive;
 mod send;
+mod throttle;
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -45,12 +46,13 @@ pub(super) struct Leaders {
     offsets_moved: Rc<Notify>,
     /// Beats when a follower has deleted records.
     log_starts_moved: Pulse,
+    sources: RefCell<throttle::Sources>,
 }
 
 impl Leaders {
     pub(super) fn new(cx: Rc<Context>, replicas: Rc<Replicas>, logs: Rc<Logs>) -> Leaders {
-        let (streams, offsets_moved, log_starts_moved) = Default::default();
-        Leaders { cx, replicas, logs, streams, offsets_moved, log_starts_moved }
+        let (streams, offsets_moved, log_starts_moved, sources) = Default::default();
+        Leaders { cx, replicas, logs, streams, offsets_moved, log_starts_moved, sources }
     }
 
     /// Replicates to a follower's shard until its stream ends.

@@ -52,6 +52,8 @@ pub(crate) struct Replicas {
     /// The list of partitions in the metrics is outdated.
     is_list_outdated: Cell<bool>,
     timer: Notify,
+    /// The highest session number of any follower that was closed. Its partition may return within one leader epoch.
+    last_session: Cell<u32>,
     /// ISR changes for the controller.
     pub(super) proposals: Outbox<IsrProposal>,
     /// Followers that have deleted records, and whose leaders must be told.
@@ -73,6 +75,7 @@ impl Replicas {
             effects: Cell::default(),
             is_list_outdated: Cell::new(false),
             timer: Notify::default(),
+            last_session: Cell::new(0),
             proposals: Outbox::default(),
             trimmed: Outbox::default(),
             leaderships_changed: Notify::default(),
@@ -89,7 +92,10 @@ impl Replicas {
         self.table.borrow_mut()
     }
 
-    pub(super) fn insert(&self, replica: LocalReplica) {
+    pub(super) fn insert(&self, mut replica: LocalReplica) {
+        if let Role::Follower(following) = &mut replica.role {
+            following.follower.skip_sessions(self.last_session.get());
+        }
         self.table_mut().insert(replica);
         self.on_list_changed();
     }
@@ -98,6 +104,9 @@ impl Replicas {
     pub(super) fn remove(&self, id: PartitionId) -> Option<LocalReplica> {
         let replica = self.table_mut().remove(id)?;
         self.tails.borrow_mut().forget(&replica);
+        if let Role::Follower(following) = &replica.role {
+            self.last_session.update(|last| last.max(following.follower.session()));
+        }
         self.on_list_changed();
         Some(replica)
     }

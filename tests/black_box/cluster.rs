@@ -13,6 +13,7 @@ mod metadata;
 mod metrics;
 mod outages;
 mod peers;
+mod reassignment;
 mod replication;
 mod restart;
 mod restore;

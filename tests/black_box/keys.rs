@@ -7,6 +7,7 @@
 
 mod audit;
 mod group;
+mod moves;
 mod writer;
 
 use std::time::{Duration, Instant};
@@ -82,12 +83,7 @@ fn run(time: Duration) {
     let mut random = random_from_environment("CHRONIK_CAMPAIGN_SEED");
     let mut cluster = Cluster::with(&SETTINGS);
     let bootstrap = cluster.bootstrap();
-    let mut topics = TOPICS.map(|(name, policy)| {
-        create_topic(&bootstrap, name, PARTITIONS as i32, &configs(policy, |values| values[0]));
-        let writer = Writer::start(&bootstrap, name, random.random());
-        let member = Member::join(&bootstrap, name, writer.history());
-        Topic { name, policy, writer, member, starts: [0; PARTITIONS] }
-    });
+    let mut topics = TOPICS.map(|(name, policy)| Topic::start(&bootstrap, name, policy, random.random()));
     advance(&topics, 200);
     topics.iter().for_each(|topic| topic.member.await_commits(&topic.writer.acknowledged()));
     let begun = Instant::now();
@@ -116,19 +112,7 @@ fn run(time: Duration) {
 }
 
 fn finish(cluster: &mut Cluster, topics: &mut [Topic]) {
-    for topic in &mut *topics {
-        let last = [
-            ("cleanup.policy", topic.policy),
-            // A reader that takes longer than this may see a value and miss its tombstone.
-            ("delete.retention.ms", "86400000"),
-            // The last segment must be compacted, too.
-            ("max.compaction.lag.ms", "1000"),
-        ];
-        topic.alter(&cluster.bootstrap(), &last);
-        topic.writer.finish();
-        topic.member.await_commits(&topic.writer.acknowledged());
-        topic.member.finish(&topic.starts);
-    }
+    topics.iter_mut().for_each(|topic| topic.finish(&cluster.bootstrap()));
     for node in NODES {
         cluster.make_leader(node);
         for topic in &mut *topics {
@@ -156,6 +140,28 @@ fn advance(topics: &[Topic], records: usize) {
 }
 
 impl Topic {
+    fn start(bootstrap: &str, name: &'static str, policy: &'static str, seed: u64) -> Topic {
+        create_topic(bootstrap, name, PARTITIONS as i32, &configs(policy, |values| values[0]));
+        let writer = Writer::start(bootstrap, name, seed);
+        let member = Member::join(bootstrap, name, writer.history());
+        Topic { name, policy, writer, member, starts: [0; PARTITIONS] }
+    }
+
+    /// Stops the producer, and waits until the member has read and committed everything.
+    fn finish(&mut self, bootstrap: &str) {
+        let last = [
+            ("cleanup.policy", self.policy),
+            // A reader that takes longer than this may see a value and miss its tombstone.
+            ("delete.retention.ms", "86400000"),
+            // The last segment must be compacted, too.
+            ("max.compaction.lag.ms", "1000"),
+        ];
+        self.alter(bootstrap, &last);
+        self.writer.finish();
+        self.member.await_commits(&self.writer.acknowledged());
+        self.member.finish(&self.starts);
+    }
+
     /// Deletes some of the older records of a partition.
     fn delete_records(&mut self, bootstrap: &str, random: &mut SmallRng) {
         let partition = random.random_range(0..PARTITIONS);

@@ -85,7 +85,14 @@ fn fuzz_a_replication_frame_is_read_or_refused() {
     let mut follower = EntryWriter::default();
     follower.open(
         id,
-        &SessionRequest { leader_epoch, session: 1, end_offset: 9, last_epoch: Some(leader_epoch), objects: false },
+        &SessionRequest {
+            leader_epoch,
+            session: 1,
+            end_offset: 9,
+            last_epoch: Some(leader_epoch),
+            objects: false,
+            reassigned_epoch: model::PartitionEpoch(3),
+        },
     );
     follower.ack(id, &ReplicaAck { leader_epoch, session: 1, flushed_end_offset: 9 });
     follower.leave(id);

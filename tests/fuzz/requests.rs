@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use bytes::{Bytes, BytesMut};
 use chronik::api::{TABLE, shape};
+use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use kafka_protocol::messages::create_partitions_request::{CreatePartitionsAssignment, CreatePartitionsTopic};
 use kafka_protocol::messages::create_topics_request::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
@@ -202,6 +203,12 @@ fn add_for_tools(samples: &mut Samples) {
     });
     samples.add(|version| {
         ListConfigResourcesRequest::default().with_resource_types(if version < 1 { vec![] } else { vec![2, 4] })
+    });
+    samples.add(|_| {
+        let moved = ReassignablePartition::default().with_replicas(Some(vec![BrokerId(1), BrokerId(2)]));
+        let partitions = vec![moved, ReassignablePartition::default().with_replicas(None)];
+        let topic = ReassignableTopic::default().with_name(topic()).with_partitions(partitions);
+        AlterPartitionReassignmentsRequest::default().with_topics(vec![topic; 2])
     });
     samples.add(|_| {
         let wanted = ListPartitionReassignmentsTopics::default().with_name(topic()).with_partition_indexes(vec![1, 2]);

@@ -2,7 +2,7 @@
 //! refused.
 //!
 //! *Which core*: any. *Invariants*: defaults are Kafka's, except where a setting's text says otherwise. Each of Kafka's
-//! settings is in the table, fixed to one value, or refused with a reason: none is accepted and ignored.
+//! settings is in the table, or refused with a reason: none is accepted and ignored.
 //! *Not here*: the process's own settings (`process`), topics' (`topic`).
 //! *Why refuse*: operators rely on a setting that is accepted, and would notice too late that it has no effect.
 
@@ -19,6 +19,7 @@ use super::{suggest, topic};
 
 const I32_MAX: i64 = i32::MAX as i64;
 const LOG_DIRS_MAX: usize = 64;
+const NO_LIMIT: &str = "9223372036854775807";
 
 settings! {
     /// Settings that have an effect here. Fields have the names of their settings, with `_` for `.`. Values are as in
@@ -49,6 +50,8 @@ settings! {
         delete_topic_enable: bool = "delete.topic.enable", Kind::Bool, Some("true");
         /// Largest response to a fetch, bytes; the first batch is sent whatever its size.
         fetch_max_bytes: usize = "fetch.max.bytes", Kind::Int(at_least(1024)), Some("57671680");
+        /// Bytes per second that this broker receives for its replicas outside the ISR, from all leaders together.
+        follower_replication_throttled_rate: u64 = "follower.replication.throttled.rate", Kind::Long(at_least(1)), Some(NO_LIMIT);
         /// How long an empty group waits for more members after the first has joined, ms.
         group_initial_rebalance_delay_ms: i32 = "group.initial.rebalance.delay.ms", Kind::Int(at_least(0)), Some("3000");
         /// Longest `session.timeout.ms` that a member of a group may have.
@@ -75,6 +78,8 @@ settings! {
             "log.cleaner.min.cleanable.ratio", Kind::Double(between(0.0, 1.0)), Some("0.5");
         /// Shortest time until a record is compacted, ms.
         log_cleaner_min_compaction_lag_ms: i64 = "log.cleaner.min.compaction.lag.ms", Kind::Long(at_least(0)), Some("0");
+        /// What becomes of old records in topics without a `cleanup.policy`: delete, compact, or both.
+        log_cleanup_policy: Vec<String> = "log.cleanup.policy", Kind::ListOf(&["compact", "delete"]), Some("delete");
         /// Directories for replicas, one on each disk, separated by commas, in any order; at most 64. Default: `data-dir`.
         log_dirs: Option<String> = "log.dirs", Kind::Text(check_log_dirs), None;
         /// Bytes of a log between two entries of its index.
@@ -124,6 +129,8 @@ settings! {
         /// 300.
         leader_imbalance_check_interval_seconds: u64 =
             "leader.imbalance.check.interval.seconds", Kind::Long(at_least(1)), Some("10");
+        /// Bytes per second that this broker sends to replicas outside the ISR, to all followers together.
+        leader_replication_throttled_rate: u64 = "leader.replication.throttled.rate", Kind::Long(at_least(1)), Some(NO_LIMIT);
         /// How long the state of an idempotent producer that writes nothing is kept, ms.
         producer_id_expiration_ms: i64 = "producer.id.expiration.ms", Kind::Int(at_least(1)), Some("86400000");
         /// Bytes of requests that may be in memory at once, in the whole broker; -1: the broker's own bound.
@@ -147,9 +154,12 @@ settings! {
         /// Checks the records inside compressed and very large batches. false saves processor time, but a faulty
         /// producer can then store a batch that stops consumers. Kafka always checks them.
         record_validation_enable: bool = "record.validation.enable", Kind::Bool, Some("true");
-        /// Most bytes per second that a shard reads from disk for one replication stream whose follower is far behind.
+        /// Bytes per second that this broker copies between its data directories.
+        replica_alter_log_dirs_io_max_bytes_per_second: u64 =
+            "replica.alter.log.dirs.io.max.bytes.per.second", Kind::Long(at_least(1)), Some(NO_LIMIT);
+        /// Most bytes per second that a shard reads from disk for one replication stream, for replicas outside the ISR.
         replica_catch_up_bytes_per_second_max: u64 =
-            "replica.catch.up.bytes.per.second.max", Kind::Long(at_least(1 << 16)), Some("268435456");
+            "replica.catch.up.bytes.per.second.max", Kind::Long(at_least(1 << 16)), Some(NO_LIMIT);
         /// Records that a follower may lag before it leaves the in-sync replicas; -1: any number. Kafka removed this
         /// setting, because a burst of records makes healthy followers leave.
         replica_lag_max_messages: i64 = "replica.lag.max.messages", Kind::LongOrMinusOne(at_least(1)), Some("-1");
@@ -158,6 +168,8 @@ settings! {
         replica_lag_time_max_ms: u64 = "replica.lag.time.max.ms", Kind::Long(at_least(1)), Some("10000");
         /// Largest request, bytes; a connection that sends more is closed.
         socket_request_max_bytes: usize = "socket.request.max.bytes", Kind::Int(at_least(1)), Some("104857600");
+        /// Whether a replica that is not in sync may lead if no other can, in topics that do not say.
+        unclean_leader_election_enable: bool = "unclean.leader.election.enable", Kind::Bool, Some("false");
     }
 }
 
@@ -255,32 +267,13 @@ fn check_rack(text: &str) -> Result<(), String> {
     if text.trim().is_empty() { Err("it is empty".into()) } else { Ok(()) }
 }
 
-/// The result of checking a setting that the operator gave.
-pub enum Known {
-    /// A setting that has an effect here, with its parsed value.
-    Acts(Value),
-    /// The setting has only one allowed value and the operator gave that value, so there is nothing to do.
-    Fixed,
-}
-
-/// A Kafka setting that has only one allowed value here.
-#[derive(Clone, Copy, Debug)]
-pub struct Fixed {
-    pub name: &'static str,
-    /// The only allowed value.
-    pub value: &'static str,
-    /// Why no other value is allowed.
-    pub why: &'static str,
-}
-
-/// Settings with only one allowed value, because clients rely on the behaviour that this value promises.
-pub(crate) const FIXED: &[Fixed] = &[
-    Fixed { name: "log.cleanup.policy", value: "delete", why: "only topics that say so themselves are compacted" },
-    Fixed {
-        name: "unclean.leader.election.enable",
-        value: "false",
-        why: "a replica that may lack acknowledged records leads only in topics that say so themselves",
-    },
+/// Settings that a broker can only be started with at their defaults. Other brokers act on them too, so their values
+/// must be in the metadata, where clients put them.
+pub(crate) const RUN_TIME_ONLY: [&str; 4] = [
+    "follower.replication.throttled.rate",
+    "leader.replication.throttled.rate",
+    "log.cleanup.policy",
+    "unclean.leader.election.enable",
 ];
 
 /// Every Kafka setting that has no effect here, with the reason why it is refused.
@@ -301,28 +294,31 @@ pub fn setting(name: &str) -> Option<&'static Setting> {
 /// Every name in Kafka's configuration, for suggestions and environment variables.
 pub fn names() -> impl Iterator<Item = &'static str> {
     let acting = BrokerConfig::TABLE.iter().map(|setting| setting.name);
-    acting.chain(FIXED.iter().map(|fixed| fixed.name)).chain(refused().map(|(name, _)| name))
+    acting.chain(refused().map(|(name, _)| name))
 }
 
 /// Checks a name and a value from the operator. The error is a sentence for the operator.
-pub fn check(name: &str, text: &str) -> Result<Known, String> {
-    if let Some(setting) = setting(name) {
-        return setting.kind.parse(name, text).map(Known::Acts);
-    }
-    if let Some(Fixed { value, why, .. }) = FIXED.iter().find(|fixed| fixed.name == name) {
-        if text.trim().eq_ignore_ascii_case(value) {
-            return Ok(Known::Fixed);
-        }
-        return Err(format!("{name} is always {value} here: {why}"));
-    }
-    match refusal(name) {
-        Some(why) => Err(why),
-        None => Err(unknown(name, names())),
+pub fn check(name: &str, text: &str) -> Result<Value, String> {
+    match setting(name) {
+        Some(setting) => setting.kind.parse(name, text),
+        None => Err(refusal(name).unwrap_or_else(|| unknown(name, names()))),
     }
 }
 
+/// As [`check`], for a setting that a broker is started with.
+pub(crate) fn check_at_start(name: &str, text: &str) -> Result<Value, String> {
+    let value = check(name, text)?;
+    if RUN_TIME_ONLY.contains(&name) && setting(name).and_then(|it| it.default) != Some(&value.to_string()) {
+        return Err(format!(
+            "{name} cannot be set at a start, because other brokers must know it too: set it in the running cluster \
+             (kafka-configs.sh --entity-type brokers --entity-default)"
+        ));
+    }
+    Ok(value)
+}
+
 /// Why a Kafka setting is refused; `None` if it is not refused.
-fn refusal(name: &str) -> Option<String> {
+pub(super) fn refusal(name: &str) -> Option<String> {
     let (_, why) = refused().find(|(refused, _)| *refused == name)?;
     Some(format!("{name} is a setting of Kafka's that does nothing here: {why}"))
 }
@@ -344,10 +340,13 @@ mod tests {
 
     use super::*;
 
-    /// Settings that Kafka does not have, or no longer has.
-    const OURS: [&str; 4] = [
+    /// Settings that are not in Kafka's configuration file: it lacks them, or takes them only at run time.
+    const OURS: [&str; 7] = [
+        "follower.replication.throttled.rate",
+        "leader.replication.throttled.rate",
         "metadata.log.max.entries.between.snapshots",
         "record.validation.enable",
+        "replica.alter.log.dirs.io.max.bytes.per.second",
         "replica.catch.up.bytes.per.second.max",
         "replica.lag.max.messages",
     ];
@@ -375,10 +374,11 @@ mod tests {
     }
 
     #[test]
-    fn a_fixed_setting_accepts_only_its_fixed_value() {
-        for Fixed { name, value, why } in FIXED {
-            assert!(matches!(check(name, value), Ok(Known::Fixed)));
-            assert!(why_not(name, "something else").contains(why));
+    fn a_setting_that_other_brokers_must_know_has_its_default_at_a_start() {
+        for (name, other) in RUN_TIME_ONLY.into_iter().zip(["9", "9", "compact", "true"]) {
+            assert!(check_at_start(name, setting(name).unwrap().default.unwrap()).is_ok(), "{name}");
+            assert!(check_at_start(name, other).is_err_and(|why| why.contains("in the running cluster")), "{name}");
+            assert!(check(name, other).is_ok());
         }
     }
 

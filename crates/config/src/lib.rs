@@ -32,7 +32,7 @@ use model::ReplicationDefaults;
 use model::injected::InjectedFaults;
 use runtime::Options;
 
-use broker::{BrokerConfig, Known};
+use broker::BrokerConfig;
 use cluster::{ClusterConfig, Mode};
 use process::{Derived, Machine, ProcessConfig, ProcessSettings};
 
@@ -244,17 +244,12 @@ impl Layers {
             self.process.assign(setting.name, value.clone());
             (setting, value)
         } else if let Some(setting) = broker::setting(&given.name) {
-            let Known::Acts(value) = broker::check(&given.name, &given.text)? else { return Ok(()) };
+            let value = broker::check_at_start(&given.name, &given.text)?;
             self.broker.assign(setting.name, value.clone());
             (setting, value)
         } else {
-            // The setting has a fixed value, is refused, or is unknown. Suggestions for an unknown name include our own
-            // settings.
-            return match broker::check(&given.name, &given.text) {
-                Ok(_) => Ok(()),
-                Err(why) if broker::names().any(|name| name == given.name) => Err(why),
-                Err(_) => Err(broker::unknown(&given.name, names())),
-            };
+            // Suggestions for an unknown name include our own settings.
+            return Err(broker::refusal(&given.name).unwrap_or_else(|| broker::unknown(&given.name, names())));
         };
         self.origins.insert(setting.name, (value.to_string(), given.origin.clone()));
         Ok(())

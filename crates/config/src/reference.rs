@@ -6,7 +6,9 @@
 
 use std::fmt::Write;
 
-use super::broker::{self, BrokerConfig, FIXED};
+use metadata::controller::CLUSTER_WIDE;
+
+use super::broker::{self, BrokerConfig, RUN_TIME_ONLY};
 use super::process::ProcessSettings;
 use super::topic::{self, Status};
 use super::value::Kind;
@@ -54,13 +56,14 @@ fn kafkas_settings(text: &mut String) {
     table(text, &["Name", "Variable", "Takes", "Default", "Changes while it runs", "What it does"]);
     for setting in BrokerConfig::TABLE {
         let (name, variable, default) = (code(setting.name), code(&setting.variable()), default(setting.default));
-        let changes = if running::is_changeable(setting.name) { "yes" } else { "" };
+        let changes = match (RUN_TIME_ONLY.contains(&setting.name), CLUSTER_WIDE.contains(&setting.name)) {
+            (true, true) => "only then, for all brokers",
+            (true, false) => "only then",
+            (false, true) => "for all brokers",
+            (false, false) if running::is_changeable(setting.name) => "yes",
+            (false, false) => "",
+        };
         row(text, &[&name, &variable, &takes(setting), &default, changes, setting.doc]);
-    }
-    text.push_str("\nThese have one value here, and no other is taken:\n\n");
-    table(text, &["Name", "Value", "Why"]);
-    for fixed in FIXED {
-        row(text, &[&code(fixed.name), &code(fixed.value), fixed.why]);
     }
     text.push_str("\nEvery other setting of Kafka's does nothing here and is refused:\n\n");
     table(text, &["Why", "Names"]);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use metadata::controller::Rules;
+use metadata::controller::{ElectionConfigs, Rules};
 use metadata::image::Configs;
 use model::level;
 
@@ -16,6 +16,7 @@ impl Config {
             partitions_default: broker.num_partitions,
             replication_factor_default: defaults.replication_factor,
             min_insync_replicas_default: usize::try_from(defaults.min_insync_replicas).unwrap_or(1),
+            changed: ElectionConfigs::default(),
             session: Duration::from_millis(broker.broker_session_timeout_ms),
             balance_interval: broker
                 .auto_leader_rebalance_enable

@@ -8,15 +8,18 @@ use metadata::image::Image;
 use model::{BrokerId, ReplicationDefaults};
 
 use super::Config;
-use super::broker::{self, BrokerConfig, Known};
+use super::broker::{self, BrokerConfig};
 use super::topic::Overrides;
 use super::topic::describe::{Source, Synonym};
+use super::value::Value;
 
-/// The settings that clients may change. They are used only by logs and by batch validation.
-const CHANGEABLE: [&str; 20] = [
+/// The settings that clients may change. Whatever uses one must read it through [`Running`].
+const CHANGEABLE: &[&str] = &[
     "compression.gzip.level",
     "compression.type",
     "compression.zstd.level",
+    "follower.replication.throttled.rate",
+    "leader.replication.throttled.rate",
     "log.cleaner.backoff.ms",
     "log.cleaner.dedupe.buffer.size",
     "log.cleaner.delete.retention.ms",
@@ -24,6 +27,7 @@ const CHANGEABLE: [&str; 20] = [
     "log.cleaner.max.compaction.lag.ms",
     "log.cleaner.min.cleanable.ratio",
     "log.cleaner.min.compaction.lag.ms",
+    "log.cleanup.policy",
     "log.index.interval.bytes",
     "log.message.timestamp.after.max.ms",
     "log.message.timestamp.before.max.ms",
@@ -32,9 +36,43 @@ const CHANGEABLE: [&str; 20] = [
     "log.retention.ms",
     "log.roll.ms",
     "log.segment.bytes",
+    "max.connections",
     "message.max.bytes",
+    "min.insync.replicas",
     "producer.id.expiration.ms",
+    "replica.alter.log.dirs.io.max.bytes.per.second",
+    "replica.catch.up.bytes.per.second.max",
+    "unclean.leader.election.enable",
 ];
+
+/// The lowest `max.connections` that a client may set. The change outlasts restarts, and a tool must be able to undo it.
+const CONNECTIONS_MIN: i64 = 4;
+
+/// The limits on copying to a replica outside the ISR, in bytes per second.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Throttles {
+    /// For all that the leader's broker sends.
+    pub leader: Option<u64>,
+    /// For all that the follower's broker receives.
+    pub follower: Option<u64>,
+}
+
+impl Throttles {
+    pub fn between(image: &Image, leader: BrokerId, follower: BrokerId) -> Throttles {
+        let rate = |broker, name| {
+            let mut layers = [Some(broker), None].into_iter().filter_map(|owner| image.broker_configs(owner));
+            layers.find_map(|configs| configs.get(name)?.trim().parse().ok().filter(|rate| *rate > 0))
+        };
+        Throttles {
+            leader: rate(leader, "leader.replication.throttled.rate"),
+            follower: rate(follower, "follower.replication.throttled.rate"),
+        }
+    }
+
+    pub fn lowest(self) -> Option<u64> {
+        self.leader.into_iter().chain(self.follower).min()
+    }
+}
 
 #[derive(Clone, Copy, Debug)]
 pub struct Running<'a> {
@@ -65,11 +103,13 @@ pub(crate) fn is_changeable(name: &str) -> bool {
 /// Checks a change by a client. The error is a sentence that says why it is refused, and what to do instead.
 pub fn check(name: &str, value: &str) -> Result<(), String> {
     match broker::check(name, value)? {
-        Known::Acts(_) if is_changeable(name) => Ok(()),
-        Known::Acts(_) => Err(format!(
+        _ if !is_changeable(name) => Err(format!(
             "{name} cannot be changed while the broker runs: set it in the configuration file, and restart the broker"
         )),
-        Known::Fixed => Err(format!("{name} is always {value} here, and need not be set")),
+        Value::Int(..CONNECTIONS_MIN) if name == "max.connections" => {
+            Err(format!("{name} must be at least {CONNECTIONS_MIN}, or no client could change it again"))
+        }
+        _ => Ok(()),
     }
 }
 
@@ -88,7 +128,7 @@ impl Running<'_> {
         config.offsets_topic_replication_factor = self.replication.offsets_replication_factor;
         for name in CHANGEABLE {
             if let Some((_, value)) = self.changes(name).next()
-                && let Ok(Known::Acts(value)) = broker::check(name, &value)
+                && let Ok(value) = broker::check(name, &value)
             {
                 config.assign(name, value);
             }
@@ -148,7 +188,7 @@ mod tests {
         for (name, value, why) in [
             ("num.partitions", "7", "restart the broker"),
             ("log.segment.bytes", "1", "at least 1048576"),
-            ("log.cleanup.policy", "delete", "need not be set"),
+            ("max.connections", "0", "at least 4"),
             ("num.io.threads", "9", "does nothing here"),
         ] {
             let said = check(name, value).expect_err(name);

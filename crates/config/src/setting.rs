@@ -79,6 +79,15 @@ impl Field for String {
     }
 }
 
+impl Field for Vec<String> {
+    fn of(value: Option<Value>) -> Self {
+        match value {
+            Some(Value::List(words)) => words,
+            other => mismatch(&other),
+        }
+    }
+}
+
 impl<T: Field> Field for Option<T> {
     fn of(value: Option<Value>) -> Self {
         value.map(|value| T::of(Some(value)))

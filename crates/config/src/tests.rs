@@ -149,8 +149,7 @@ fn settings_that_cannot_change_dynamically_are_accepted_in_the_file() {
 
 #[test]
 fn every_flag_and_setting_that_a_reason_names_is_there() {
-    let reasons =
-        broker::refused_groups().iter().map(|(why, _)| *why).chain(broker::FIXED.iter().map(|fixed| fixed.why));
+    let reasons = broker::refused_groups().iter().map(|(why, _)| *why);
     let mut named = 0;
     for why in reasons {
         for word in why.split([' ', ',', '(', ')']) {
@@ -194,7 +193,7 @@ fn following_the_advice_in_an_error_gives_a_valid_config() {
 #[test]
 fn a_fixed_setting_accepts_only_its_fixed_value() {
     load("unclean.leader.election.enable = false\nlog.cleanup.policy = [\"delete\"]\n", &[], &[]);
-    assert!(refused("unclean.leader.election.enable = true", &[], &[]).contains("is always false here"));
+    assert!(refused("unclean.leader.election.enable = true", &[], &[]).contains("in the running cluster"));
 }
 
 #[test]

@@ -83,13 +83,13 @@ pub const TABLE: &[TopicSetting] = &[
     row("flush.ms", Kind::Long(at_least(0)), MAX, &["log.flush.interval.ms", "log.flush.scheduler.interval.ms"],
         Status::Stored, "Time between two flushes, ms. Every acknowledged record is flushed here, whatever this says."),
     row("follower.replication.throttled.replicas", Kind::ThrottledReplicas, Some(""), &[],
-        Status::Stored, "Replicas whose replication is throttled on the follower's side."),
+        Status::Stored, "Replicas that Kafka throttles on the follower's side. The broker's limit covers all replicas outside the ISR here."),
     row("index.interval.bytes", Kind::Int(at_least(0)), Some("4096"), &["log.index.interval.bytes"],
         Status::Acts, "Bytes of a log between two entries of its index."),
     row("internal.segment.bytes", Kind::Int(at_least(1)), None, &[],
         Status::Internal, "As segment.bytes, but without its least value: for tests."),
     row("leader.replication.throttled.replicas", Kind::ThrottledReplicas, Some(""), &[],
-        Status::Stored, "Replicas whose replication is throttled on the leader's side."),
+        Status::Stored, "Replicas that Kafka throttles on the leader's side. The broker's limit covers all replicas outside the ISR here."),
     row("local.retention.bytes", Kind::Long(at_least(-2)), Some("-2"), &["log.local.retention.bytes"],
         Status::Stored, "With tiered storage: bytes kept on the broker; -2: as retention.bytes."),
     row("local.retention.ms", Kind::Long(at_least(-2)), Some("-2"), &["log.local.retention.ms"],
@@ -147,7 +147,8 @@ pub fn setting(name: &str) -> Option<&'static TopicSetting> {
 
 /// The default of a list-valued config, needed when a client adds or removes elements; `None` for other configs.
 pub fn list_default(name: &str) -> Option<&'static str> {
-    setting(name).filter(|setting| setting.kind.config_type() == ConfigType::List)?.default
+    let mut lists = TABLE.iter().filter(|setting| setting.kind.config_type() == ConfigType::List);
+    lists.find(|setting| setting.name == name || setting.synonyms.contains(&name))?.default
 }
 
 /// Checks a config that a client sets. The error is a sentence for the client.
@@ -185,6 +186,8 @@ pub fn validate_all(overrides: &Overrides) -> Result<(), String> {
 pub struct TopicConfig {
     /// The compaction settings; `None` if the topic is not compacted.
     pub compaction: Option<CompactionConfig>,
+    /// Whether the topic keeps the newest record of each key for ever.
+    pub is_only_compacted: bool,
     /// The codec of stored batches, with its level; `None`: the producer's.
     pub compression_type: Option<Codec>,
     /// Number of log bytes between two index entries.
@@ -219,7 +222,9 @@ pub fn effective(overrides: &Overrides, broker: &BrokerConfig) -> TopicConfig {
         _ => None,
     };
     let or = |name, default: i32| given(name).unwrap_or(default.into());
-    let is_deleted = has_policy("delete", overrides).unwrap_or(true);
+    let of_broker = |policy| broker.log_cleanup_policy.iter().any(|word| word == policy);
+    let has = |policy| has_policy(policy, overrides).unwrap_or_else(|| of_broker(policy));
+    let is_deleted = has("delete");
     let compaction = CompactionConfig {
         lag_min_ms: given("min.compaction.lag.ms").unwrap_or(broker.log_cleaner_min_compaction_lag_ms),
         lag_max_ms: given("max.compaction.lag.ms").unwrap_or(broker.log_cleaner_max_compaction_lag_ms),
@@ -229,7 +234,7 @@ pub fn effective(overrides: &Overrides, broker: &BrokerConfig) -> TopicConfig {
             _ => broker.log_cleaner_min_cleanable_ratio,
         },
     };
-    let compaction = is_compacted(overrides).then_some(compaction);
+    let compaction = has("compact").then_some(compaction);
     // The active segment is not compacted, so it must be rolled before records reach the maximum compaction lag.
     let segment_ms_max = compaction.map_or(i64::MAX, |compaction| compaction.lag_max_ms);
     let word = |name, default: &str| match self::given(name, overrides) {
@@ -253,6 +258,7 @@ pub fn effective(overrides: &Overrides, broker: &BrokerConfig) -> TopicConfig {
     };
     TopicConfig {
         compaction,
+        is_only_compacted: compaction.is_some() && !is_deleted,
         compression_type,
         index_interval_bytes: given("index.interval.bytes").map_or(broker.log_index_interval_bytes, size),
         max_message_bytes: size(or("max.message.bytes", broker.message_max_bytes)),
@@ -281,13 +287,9 @@ impl Default for TopicConfig {
     }
 }
 
-pub fn is_compacted(overrides: &Overrides) -> bool {
+/// Whether the topic's own `cleanup.policy` asks for compaction.
+pub(crate) fn is_compacted(overrides: &Overrides) -> bool {
     has_policy("compact", overrides) == Some(true)
-}
-
-/// Whether the topic keeps the newest record of each key for ever.
-pub fn is_only_compacted(overrides: &Overrides) -> bool {
-    is_compacted(overrides) && has_policy("delete", overrides) == Some(false)
 }
 
 /// Does the topic's own `cleanup.policy` include this policy? `None` if the topic does not set it.

@@ -47,7 +47,7 @@ pub use brokers::{
 pub use brokers::{HeartbeatReply, IncarnationError, heartbeat};
 pub use configs::alter_configs;
 pub use configs::{AlterConfigsError, ConfigAlteration, ConfigOperation, ConfigTarget, ConfigVerb};
-pub use defaults::declare_defaults;
+pub use defaults::{CLUSTER_WIDE, ElectionConfigs, declare_defaults};
 pub use directories::{MissingLog, hand_over_replicas, report_missing_logs};
 pub(crate) use elections::ElectLeadersOutcome;
 pub use elections::elect_leaders;
@@ -82,6 +82,8 @@ pub struct Rules {
     pub replication_factor_default: i16,
     /// `min.insync.replicas` for topics that do not set it.
     pub min_insync_replicas_default: usize,
+    /// The defaults that clients have set for all brokers; see [`Rules::under`].
+    pub changed: ElectionConfigs,
     /// A broker that sends nothing for this long is fenced.
     pub session: Duration,
     /// How often leadership is moved back to preferred leaders; `None`: never.

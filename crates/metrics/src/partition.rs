@@ -46,6 +46,8 @@ metric_set! {
     also {
         /// Number of replicas; 0 while this broker does not lead the partition.
         replicas: Gauge;
+        /// 1 while a replica is out of sync, other than one that a reassignment adds.
+        is_under_replicated: Gauge;
         /// 1 while fewer replicas are in sync than acks=-1 needs.
         is_under_min: Gauge;
     }
@@ -53,8 +55,9 @@ metric_set! {
 
 impl LeaderMetrics {
     /// Updates the metrics of the in-sync replicas. Called only while this broker leads the partition.
-    pub fn set_isr(&self, isr_size: usize, replicas: usize, is_under_min: bool) {
+    pub fn set_isr(&self, isr_size: usize, replicas: usize, is_under_replicated: bool, is_under_min: bool) {
         self.isr_size.set_size(isr_size);
+        self.is_under_replicated.set(is_under_replicated.into());
         self.is_under_min.set(is_under_min.into());
         self.replicas.set_size(replicas);
         self.lag_entries.clear_from(replicas - 1);

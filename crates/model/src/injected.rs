@@ -36,6 +36,8 @@ pub struct InjectedFaults {
     pub trust_restored_directory: bool,
     /// The replicas of a data directory that was replaced begin empty, and the controller is not told.
     pub hide_lost_directory: bool,
+    /// A reassignment completes without waiting for the added replicas.
+    pub complete_reassignment_early: bool,
     /// A raft voter forgets its vote.
     pub vote_twice: bool,
     /// A raft voter sends messages before the entries or votes that they acknowledge are durable.

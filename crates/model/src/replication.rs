@@ -12,7 +12,7 @@
 //! leader    TombstoneOffsets: which tombstones of a compacted log may go, and which may be gone
 //! ```
 
-use crate::LeaderEpoch;
+use crate::{LeaderEpoch, PartitionEpoch};
 
 /// A follower asks its leader for a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,6 +27,8 @@ pub struct SessionRequest {
     pub last_epoch: Option<LeaderEpoch>,
     /// The follower has refused to truncate its log after the last answer: the leader seems to have lost records.
     pub objects: bool,
+    /// The partition epoch at which a replica was last added, in the follower's metadata; 0: none ever was.
+    pub reassigned_epoch: PartitionEpoch,
 }
 
 /// The leader's answer to a [`SessionRequest`].

@@ -11,10 +11,10 @@
 
 use std::ops::Range;
 
-use model::LeaderEpoch;
 use model::epochs::EpochCache;
 use model::injected::InjectedFaults;
 use model::replication::{Data, ReplicaAck, ReplicaLogStart, SessionAnswer, SessionRequest};
+use model::{LeaderEpoch, PartitionEpoch};
 
 use crate::divergence;
 use crate::offsets::{FlushedEndOffset, HighWatermark, LogEndOffset, LogStartOffset, ReplicaOffsets};
@@ -125,10 +125,23 @@ impl Follower {
         &self.offsets
     }
 
+    /// The number of the newest session.
+    pub fn session(&self) -> u32 {
+        self.session
+    }
+
+    /// Gives later sessions numbers above `session`, which an earlier replica of the partition may have used. A
+    /// session that is open keeps its number.
+    pub fn skip_sessions(&mut self, session: u32) {
+        if self.stage == Stage::Idle {
+            self.session = self.session.max(session);
+        }
+    }
+
     /// Opens a session: when the stream to the leader is connected, after a truncation, and to retry. `epochs` are the
     /// leader epochs of the local log. An epoch in which this replica led but wrote nothing is removed first: the
     /// leader's records may be older, and would be attributed to that epoch.
-    pub fn open(&mut self, epochs: &EpochCache) -> Effect {
+    pub fn open(&mut self, epochs: &EpochCache, reassigned_epoch: PartitionEpoch) -> Effect {
         assert_ne!(self.stage, Stage::Truncating, "a session was opened during a truncation");
         let end_offset = self.offsets.log_end().0;
         let is_empty = end_offset == self.offsets.log_start().0;
@@ -146,7 +159,7 @@ impl Follower {
         self.session += 1;
         self.stage = Stage::Asked;
         let Follower { leader_epoch, session, last_epoch, objects, .. } = *self;
-        Effect::Ask(SessionRequest { leader_epoch, session, end_offset, last_epoch, objects })
+        Effect::Ask(SessionRequest { leader_epoch, session, end_offset, last_epoch, objects, reassigned_epoch })
     }
 
     /// The stream has broken. A truncation that has begun continues.

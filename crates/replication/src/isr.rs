@@ -23,6 +23,8 @@ use crate::replica::{Lag, LagLimits, Replica, ReplicationSession, View};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Assignment {
     pub partition_epoch: PartitionEpoch,
+    /// The partition epoch at which a replica was last added.
+    pub reassigned_epoch: PartitionEpoch,
     /// Includes the leader's replica.
     pub replicas: SmallVec<[AssignedReplica; 3]>,
 }
@@ -34,6 +36,8 @@ pub struct AssignedReplica {
     pub in_sync: bool,
     /// Is it an eligible leader (ELR)?
     pub is_eligible_leader: bool,
+    /// Is a reassignment that is still in progress adding it?
+    pub is_adding: bool,
     /// The broker's epoch; `None` if it is fenced or not registered, or if its log is offline.
     pub live_as: Option<BrokerEpoch>,
 }
@@ -43,6 +47,9 @@ pub(crate) struct Isr {
     me: IsrMember,
     others: SmallVec<[Replica; 2]>,
     partition_epoch: PartitionEpoch,
+    reassigned_epoch: PartitionEpoch,
+    /// Number of replicas, without those that are being added.
+    established: usize,
     min_insync_replicas: usize,
     lag_limits: LagLimits,
     marks: LogEndMarks,
@@ -86,6 +93,30 @@ impl ReplicaStatus<'_> {
         self.isr_size() < self.0.effective_min()
     }
 
+    /// Whether a replica is out of sync, other than one that is being added.
+    pub fn is_under_replicated(&self) -> bool {
+        self.0.others.iter().any(|replica| !replica.is_member && !replica.is_adding)
+    }
+
+    /// Whether the high watermark waits for this follower.
+    pub fn waits_for(&self, broker: BrokerId) -> bool {
+        self.other(broker).is_some_and(Replica::counts)
+    }
+
+    pub fn is_adding(&self, broker: BrokerId) -> bool {
+        self.other(broker).is_some_and(|replica| replica.is_adding)
+    }
+
+    /// Whether the broker's replica has asked for a session. The leader forgets a replica that is removed, or that may
+    /// have been removed and added again.
+    pub fn knows(&self, broker: BrokerId) -> bool {
+        self.other(broker).is_some_and(Replica::has_asked)
+    }
+
+    fn other(&self, broker: BrokerId) -> Option<&Replica> {
+        self.0.others.iter().find(|replica| replica.broker == broker)
+    }
+
     /// Progress of the other replicas; `log_end` is the leader's log end offset.
     pub fn others(&self, log_end: i64) -> impl Iterator<Item = Progress> {
         self.0.others.iter().map(move |replica| Progress {
@@ -108,13 +139,12 @@ impl ReplicaStatus<'_> {
 
     /// Why a replica is not caught up; `None`: it is.
     pub fn lag(&self, broker: BrokerId, offsets: &ReplicaOffsets, now: Monotonic) -> Option<Lag> {
-        let replica = self.0.others.iter().find(|replica| replica.broker == broker)?;
-        replica.why_not_caught_up(&view(&self.0.marks, self.0.lag_limits, offsets, now))
+        self.other(broker)?.why_not_caught_up(&view(&self.0.marks, self.0.lag_limits, offsets, now))
     }
 
     /// Flushed end offset of another broker's replica.
     pub fn flushed_end(&self, broker: BrokerId) -> Option<i64> {
-        self.0.others.iter().find(|replica| replica.broker == broker)?.flushed_end
+        self.other(broker)?.flushed_end
     }
 
     /// A sample of the append times of records that end in `(flushed_end, up_to]`, without duplicates.
@@ -137,6 +167,8 @@ impl Isr {
             me: IsrMember { broker: me, broker_epoch: None },
             others: SmallVec::new(),
             partition_epoch: assignment.partition_epoch,
+            reassigned_epoch: assignment.reassigned_epoch,
+            established: 0,
             min_insync_replicas: min,
             lag_limits,
             marks: LogEndMarks::covering(lag_limits.time),
@@ -174,11 +206,17 @@ impl Isr {
             .expect("a leader is a replica");
         assert!(in_sync, "leader {:?} is not in the ISR", self.me.broker);
         self.me.broker_epoch = live_as;
+        self.established = assignment.replicas.iter().filter(|assigned| !assigned.is_adding).count();
+        let is_reassigned =
+            std::mem::replace(&mut self.reassigned_epoch, assignment.reassigned_epoch) != self.reassigned_epoch;
         let before = std::mem::take(&mut self.others);
-        for AssignedReplica { broker, in_sync, is_eligible_leader, live_as } in assignment.replicas.iter().copied() {
+        for &AssignedReplica { broker, in_sync, is_eligible_leader, is_adding, live_as } in &assignment.replicas {
             if broker != self.me.broker {
-                let known = before.iter().find(|replica| replica.broker == broker).copied();
+                // The leader may have skipped the metadata in which this broker had no replica, and deleted its records.
+                let may_be_new = is_reassigned && is_adding && !in_sync;
+                let known = before.iter().find(|replica| replica.broker == broker && !may_be_new).copied();
                 let mut replica = known.unwrap_or_else(|| Replica::new(broker));
+                replica.is_adding = is_adding;
                 replica.set_member(in_sync, high_watermark, now);
                 replica.set_eligible_leader(is_eligible_leader);
                 replica.live_as = live_as;
@@ -208,14 +246,17 @@ impl Isr {
         }
     }
 
-    /// A follower opens a session. Returns whether it is newer than the last one; `None`: the broker has no replica.
+    /// A follower opens a session. Returns whether it is newer than the last one. `None`: the broker has no replica, or
+    /// does not know yet that it was added, and so may be about to delete the log that it speaks of.
     pub(crate) fn on_session(
         &mut self,
         broker: BrokerId,
-        session: ReplicationSession,
+        (session, reassigned_epoch): (ReplicationSession, PartitionEpoch),
         logs_agree: bool,
     ) -> Option<bool> {
+        let is_outdated = reassigned_epoch < self.reassigned_epoch;
         let replica = self.others.iter_mut().find(|replica| replica.broker == broker);
+        let replica = replica.filter(|replica| !is_outdated || !replica.is_adding || replica.is_member);
         replica.map(|replica| replica.open(session, logs_agree))
     }
 
@@ -269,7 +310,7 @@ impl Isr {
     }
 
     /// Whether enough replicas are in sync for acks=-1, as far as the leader knows. The minimum is capped at the
-    /// replica count.
+    /// number of replicas that are not being added, as by the controller.
     pub(crate) fn is_enough(&self) -> bool {
         self.count(|replica| replica.is_member && replica.is_caught_up) >= self.effective_min()
     }
@@ -297,7 +338,7 @@ impl Isr {
     }
 
     fn effective_min(&self) -> usize {
-        if self.injected.ignore_min_insync { 1 } else { self.min_insync_replicas.min(1 + self.others.len()) }
+        if self.injected.ignore_min_insync { 1 } else { self.min_insync_replicas.min(self.established) }
     }
 
     /// The ISR to propose now; `None` if it would not change anything or a proposal must wait. It leaves out members

@@ -194,7 +194,7 @@ impl Leader {
             false => divergence::answer(epochs, (log_start, log_end), begin_offset, request),
         };
         let session = ReplicationSession { broker_epoch, number: request.session };
-        match self.isr.on_session(broker, session, answer == SessionAnswer::Agreed) {
+        match self.isr.on_session(broker, (session, request.reassigned_epoch), answer == SessionAnswer::Agreed) {
             None => SessionAnswer::NotYet,
             Some(false) => SessionAnswer::Fenced,
             Some(true) => self.answer_on_probation(broker, request, answer, epochs, fx).unwrap_or(answer),

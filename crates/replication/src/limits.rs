@@ -10,6 +10,10 @@ pub(crate) const ISR_PROPOSAL_RETRY: Duration = Duration::from_millis(100);
 /// with acks=-1 waits for the follower as soon as it is proposed, even if the controller refuses the proposal.
 pub(crate) const REPLICA_STANDS_STILL: Duration = Duration::from_secs(1);
 
+/// A follower that is about to join the ISR must get closer to the log end in this time. If it does not, writes with
+/// acks=-1 wait for it.
+pub(crate) const REPLICA_GAINS_WITHIN: Duration = Duration::from_millis(500);
+
 /// Time for which an in-sync follower may take to open its partitions with a new leader. It must first learn of the
 /// election, and may have to truncate its log. A follower that cannot reach the leader would otherwise delay all
 /// acks=-1 produces for `replica.lag.time.max.ms`.

@@ -77,6 +77,7 @@ pub(super) struct Replica {
     pub(super) is_member: bool,
     /// Its addition to the ISR was proposed and may still be committed.
     pub(super) may_be_member: bool,
+    pub(super) is_adding: bool,
     pub(super) flushed_end: Option<i64>,
     pub(super) is_caught_up: bool,
     session: Option<ReplicationSession>,
@@ -90,6 +91,21 @@ pub(super) struct Replica {
     caught_up_at: Option<Monotonic>,
     /// Flushed end offset at the last `look`, and when it last changed.
     moved: Option<(i64, Monotonic)>,
+    chase: Chase,
+}
+
+/// How a replica outside the ISR closes the gap to the log end, once it is within the lag limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Chase {
+    None,
+    /// The gap has been shrinking. Holds the offsets at the last comparison.
+    Gaining {
+        at: Monotonic,
+        flushed_end: i64,
+        log_end: i64,
+    },
+    /// The log grows at least as fast as the replica copies it.
+    Outrun,
 }
 
 impl Replica {
@@ -100,6 +116,7 @@ impl Replica {
             live_as: None,
             is_member: false,
             may_be_member: false,
+            is_adding: false,
             flushed_end: None,
             is_caught_up: false,
             session: None,
@@ -109,6 +126,7 @@ impl Replica {
             is_told_lost: false,
             caught_up_at: None,
             moved: None,
+            chase: Chase::None,
         }
     }
 
@@ -150,6 +168,10 @@ impl Replica {
         self.closed_at.get_or_insert(now);
     }
 
+    pub(super) fn has_asked(&self) -> bool {
+        self.session.is_some()
+    }
+
     /// Whether this is the newest session, and open.
     pub(super) fn is_at(&self, session: ReplicationSession) -> bool {
         self.is_open && self.session == Some(session)
@@ -165,6 +187,21 @@ impl Replica {
             self.caught_up_at = self.caught_up_at.max(known);
         }
         self.is_caught_up = self.why_not_caught_up(view).is_none();
+        self.chase = self.next_chase(view);
+    }
+
+    fn next_chase(&self, view: &View<'_>) -> Chase {
+        let Some(end) = self.flushed_end.filter(|_| self.is_caught_up && !self.is_member) else { return Chase::None };
+        match self.chase {
+            Chase::Gaining { at, .. } if view.now.since(at) < limits::REPLICA_GAINS_WITHIN => self.chase,
+            Chase::Gaining { flushed_end, log_end, .. } if view.log_end - log_end >= (end - flushed_end).max(1) => {
+                Chase::Outrun
+            }
+            Chase::Outrun => Chase::Outrun,
+            Chase::None | Chase::Gaining { .. } => {
+                Chase::Gaining { at: view.now, flushed_end: end, log_end: view.log_end }
+            }
+        }
     }
 
     /// Why the replica is not caught up; `None`: it is. An ISR member may be without a stream for a short time; any
@@ -223,9 +260,9 @@ impl Replica {
         self.is_open && self.live_as.is_some() && self.live_as == self.session.map(|session| session.broker_epoch)
     }
 
-    /// Whether the high watermark waits for this replica. It waits for a caught-up replica even before that replica
-    /// joins the ISR; otherwise the replica might never reach the high watermark, which keeps moving.
+    /// Whether the high watermark waits for this replica. It waits for a caught-up replica outside the ISR only if that
+    /// would otherwise never reach the high watermark: the last seconds of a copy must not stall the producers.
     pub(super) fn counts(&self) -> bool {
-        self.is_member || self.may_be_member || self.is_caught_up && self.is_eligible()
+        self.is_member || self.may_be_member || self.chase == Chase::Outrun && self.is_eligible()
     }
 }

@@ -209,7 +209,8 @@ impl Session {
 fn is_in_sync(image: &Image, broker: BrokerId, is_missing: impl Fn(PartitionId) -> bool) -> bool {
     let mut partitions = image.topics().flat_map(|topic| topic.partitions.iter().map(|it| (topic.id, it)));
     partitions.all(|(topic_id, (index, partition))| {
-        let follows = partition.leader.is_some_and(|leader| leader != broker) && partition.replicas.contains(&broker);
+        let follows =
+            partition.leader.is_some_and(|leader| leader != broker) && partition.established().contains(&broker);
         !follows || partition.isr.contains(&broker) || is_missing(PartitionId { topic_id, partition: *index })
     })
 }

@@ -11,20 +11,27 @@ use storage::data_dir::partitions::SetAside;
 use super::Assigner;
 use crate::shard::replicas::LocalReplica;
 
+/// Why a replica is closed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Gone {
+    TopicDeleted,
+    Moved,
+}
+
 impl Assigner {
     /// Closes this shard's partitions of a deleted topic.
     pub(super) async fn close_topic(&self, topic: &Topic) {
         for (index, _) in topic.partitions.iter() {
             let id = PartitionId { topic_id: topic.id, partition: *index };
             if self.cx.owns(topic, id) {
-                self.close(topic, id, SetAside::Delete).await;
+                self.close(topic, id, Gone::TopicDeleted).await;
             }
         }
         self.cx.view.forget_topic(topic.id);
     }
 
-    /// Closes a partition, and sets its files aside.
-    pub(super) async fn close(&self, topic: &Topic, id: PartitionId, why: SetAside) {
+    /// Closes a partition, and sets its files aside to be deleted.
+    pub(super) async fn close(&self, topic: &Topic, id: PartitionId, why: Gone) {
         self.followers.cancel_truncation(id).await;
         self.replicas.forget_failure(id);
         let (dir, mut replica) = (self.logs.dir_of(id), self.replicas.remove(id));
@@ -40,13 +47,13 @@ impl Assigner {
             drop(log);
             // The partition may be assigned to this broker again, and must not find its old batches in the journal. A
             // deleted topic's id is never used again.
-            if why == SetAside::Stray
+            if why == Gone::Moved
                 && let Err(error) = dir.forget_journalled(journalled).await
             {
                 self.replicas.on_not_opened(id, &error);
             }
         }
-        if let Err(error) = dir.set_partition_aside(&topic.directory, id, why).await {
+        if let Err(error) = dir.set_partition_aside(&topic.directory, id, SetAside::Delete).await {
             tracing::warn!(
                 "cannot remove the files of {}-{}, which has no replica here any more: {error}",
                 topic.name,

@@ -72,7 +72,8 @@ impl Followers {
                 let Some(replica) = table.get_mut(id) else { continue };
                 let is_ours = !replica.is_truncating && replica.log.is_offline().is_none();
                 if let Some(following) = follower_on(&mut replica.role, stream).filter(|_| is_ours) {
-                    match following.follower.open(replica.log.epochs()) {
+                    let reassigned_epoch = self.cx.image().partition(id).map(|partition| partition.reassigned_epoch);
+                    match following.follower.open(replica.log.epochs(), reassigned_epoch.unwrap_or_default()) {
                         Effect::Ask(request) => frame.open(id, &request),
                         Effect::Truncate(to) => to_truncate.push((id, Truncation::To(to))),
                         effect => unreachable!("opening a session asks or truncates, but gave {effect:?}"),

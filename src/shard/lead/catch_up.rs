@@ -1,9 +1,9 @@
 //! Reads records from the disk for followers that are far behind, one partition after the other.
 //!
 //! *Invariants*: each stream has one read at a time, and the next read begins only after the bytes of the last one are
-//! sent. So even a follower that is a day behind takes little memory. The bytes per second are limited, to leave the
-//! disk and the network to producers.
-//! *Not here*: sending (`send`), how many chunks may be in flight (`log_dir::pacer`).
+//! sent. So even a follower that is a day behind takes little memory. No limit of bytes per second applies to a
+//! follower that producers wait for.
+//! *Not here*: sending (`send`), how many chunks may be in flight (`log_dir::pacer`), the broker's limits (`throttle`).
 
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -17,40 +17,48 @@ use crate::limits;
 use crate::shard::log_dir::{Class, LogDir, Step};
 use crate::shard::replicas::Role;
 use crate::shard::streams::StreamToFollower;
-use crate::shard::streams::to_follower::Cursor;
+use crate::shard::streams::to_follower::{Cursor, Urgency};
 
 /// A chunk of records that was read from disk for a follower.
 struct Chunk {
     session: u32,
     done: ReadDone,
     dir: Rc<LogDir>,
-    /// Producers wait for the follower, or the log grows so fast that the follower would hardly catch up.
+    /// Producers wait for the follower.
+    is_awaited: bool,
+    /// Producers wait, or the log grows so fast that the follower would hardly catch up.
     is_urgent: bool,
 }
 
 /// Reads for as long as the stream lives.
 pub(super) async fn run(leaders: Rc<Leaders>, stream: Rc<StreamToFollower>) {
-    let bytes_per_second = leaders.cx.config.broker.replica_catch_up_bytes_per_second_max as f64;
-    let (mut in_flight, mut window) = (VecDeque::new(), 1);
+    let (mut in_flight, mut window, mut held_until) = (VecDeque::new(), 1, None);
     while !stream.is_over.get() {
-        let next = {
-            let state = &mut *stream.state.borrow_mut();
-            if state.disk_chunk.is_none() {
-                state.to_read_first.pop_front().or_else(|| state.to_read.pop_front())
-            } else {
-                None
-            }
-        };
+        if held_until.is_some_and(|until| until <= leaders.cx.rt.now()) {
+            held_until = leaders.spend(stream.broker, 0).await;
+            leaders.hasten(&stream);
+        }
+        let next = stream.state.borrow_mut().next_to_read(held_until.is_some());
         let Some(id) = next else {
-            stream.wake_disk_reader.notified().await;
+            match held_until {
+                Some(until) => or(stream.wake_disk_reader.notified(), leaders.cx.rt.sleep_until(until)).await,
+                None => stream.wake_disk_reader.notified().await,
+            }
             continue;
         };
         let begun = leaders.cx.rt.now();
-        let Some(Chunk { session, done, dir, is_urgent }) = leaders.read_for(&stream, id).await else { continue };
+        let Some(chunk) = leaders.read_for(&stream, id).await else { continue };
+        let Chunk { session, done, dir, is_awaited, is_urgent } = chunk;
         let bytes = done.records.len();
         in_flight.push_back((id, session, done.next_offset));
         stream.state.borrow_mut().disk_chunk = Some((id, session, done));
         stream.wake_sender.notify();
+        let mut bytes_per_second = f64::MAX;
+        if !is_awaited {
+            held_until = leaders.spend(stream.broker, bytes).await;
+            bytes_per_second =
+                leaders.cx.running(&leaders.cx.image()).broker().replica_catch_up_bytes_per_second_max as f64;
+        }
         window = dir.catch_up_chunks(window, is_urgent);
         // A follower may ignore one partition for seconds, and the others must not wait for that.
         let deadline = leaders.cx.rt.now().after(limits::CATCH_UP_ACK_MAX);
@@ -66,6 +74,16 @@ pub(super) async fn run(leaders: Rc<Leaders>, stream: Rc<StreamToFollower>) {
 }
 
 impl Leaders {
+    /// Lets the partitions whose producers have begun to wait pass the throttle.
+    fn hasten(&self, stream: &StreamToFollower) {
+        let table = self.replicas.table();
+        let leader = |id| table.get(id).and_then(|replica| replica.role.leader());
+        stream
+            .state
+            .borrow_mut()
+            .hasten(|id| leader(id).is_some_and(|it| it.replica_status().waits_for(stream.broker)));
+    }
+
     /// Reads the records that a partition's follower needs next. `None`: the follower needs none, or the log
     /// does not have them.
     async fn read_for(&self, stream: &StreamToFollower, id: PartitionId) -> Option<Chunk> {
@@ -75,25 +93,21 @@ impl Leaders {
                 state.open.get(&id).filter(|progress| progress.is_reading)?.cursor;
             (session, next_offset, leader_epoch)
         };
-        let (planned, dir, log_end, is_in_sync) = {
+        let (planned, dir, log_end, is_awaited) = {
             let table = &mut *self.replicas.table_mut();
             let replica = table.get_mut(id)?;
-            let is_in_sync = match &replica.role {
+            let is_awaited = match &replica.role {
                 Role::Leader(leading) if leading.leader.leader_epoch() == leader_epoch => {
-                    leading.waits_for(stream.broker)
+                    leading.urgency_of(stream.broker) == Urgency::Awaited
                 }
                 Role::Leader(_) | Role::Follower(_) => return None,
             };
             let log_end = replica.role.offsets().log_end().0;
-            (
-                replica.plan_read(offset..log_end, limits::REPLICA_READ_BYTES, true),
-                replica.dir.clone(),
-                log_end,
-                is_in_sync,
-            )
+            let bytes_max = if is_awaited { limits::REPLICA_READ_BYTES } else { self.chunk_bytes(stream.broker) };
+            (replica.plan_read(offset..log_end, bytes_max, true), replica.dir.clone(), log_end, is_awaited)
         };
         let done = match planned {
-            Ok(read) if is_in_sync => read.execute().await,
+            Ok(read) if is_awaited => read.execute().await,
             Ok(read) => read.execute_paced().await,
             Err(error) => Err(error),
         };
@@ -103,11 +117,12 @@ impl Leaders {
                     replica.log.apply_read(&done);
                 }
                 if let Some(ahead) = done.ahead.clone() {
-                    dir.read_ahead(ahead, is_in_sync);
+                    dir.read_ahead(ahead, is_awaited);
                 }
                 let before = stream.state.borrow_mut().at(id, session)?.log_end_at_read.replace(log_end);
                 let appended = log_end - before.unwrap_or(log_end);
-                Some(Chunk { session, is_urgent: is_in_sync || 2 * appended > done.next_offset - offset, done, dir })
+                let is_urgent = is_awaited || 2 * appended > done.next_offset - offset;
+                Some(Chunk { session, done, dir, is_awaited, is_urgent })
             }
             Err(error) => {
                 // Retention has deleted the records meanwhile. The follower requests a new session, and is told where

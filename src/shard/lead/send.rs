@@ -15,7 +15,7 @@ use super::Leaders;
 use crate::limits;
 use crate::shard::replicas::{Leading, LocalReplica, Role, Table};
 use crate::shard::streams::StreamToFollower;
-use crate::shard::streams::to_follower::{Cursor, Notice, State as StreamState};
+use crate::shard::streams::to_follower::{Cursor, Notice, State as StreamState, Urgency};
 
 /// Sends for as long as the stream lives.
 pub(super) async fn run(leaders: Rc<Leaders>, stream: Rc<StreamToFollower>, mut writer: WriteHalf) {
@@ -54,7 +54,9 @@ impl Leaders {
             && state.in_flight_bytes < stream.window.stream_bytes
             && let Some((id, cursor)) = state.next_ready()
         {
-            match led(table, id, &cursor).map(|(log, leading)| add_batches(id, &cursor, leading, log, stream, frame)) {
+            match led(table, id, &cursor)
+                .map(|(log, leading)| self.add_batches(id, &cursor, (log, leading), stream, frame))
+            {
                 Some(Added::Batches { next_offset, bytes, is_all }) => {
                     state.on_sent(id, next_offset, bytes);
                     if !is_all {
@@ -62,8 +64,8 @@ impl Leaders {
                     }
                 }
                 Some(Added::Nothing) | None => {}
-                Some(Added::OnDisk { is_in_sync }) => {
-                    state.read_from_disk(id, is_in_sync);
+                Some(Added::OnDisk(urgency)) => {
+                    state.read_from_disk(id, urgency);
                     stream.wake_disk_reader.notify();
                 }
             }
@@ -75,6 +77,31 @@ impl Leaders {
                 frame.data(id, &header(&cursor, leading), |_| {});
             }
         }
+    }
+
+    fn add_batches(
+        &self,
+        id: PartitionId,
+        cursor: &Cursor,
+        (log, leading): (&Log, &Leading),
+        stream: &StreamToFollower,
+        frame: &mut EntryWriter,
+    ) -> Added {
+        let log_end = leading.leader.offsets().log_end().0;
+        if cursor.next_offset >= log_end || cursor.in_flight_bytes >= stream.window.partition_bytes {
+            return Added::Nothing;
+        }
+        let urgency = leading.urgency_of(stream.broker);
+        if !log.holds_in_memory(cursor.next_offset) || urgency != Urgency::Awaited && self.is_throttled(stream.broker) {
+            return Added::OnDisk(urgency);
+        }
+        let before = frame.body().len();
+        let room = limits::REPLICA_FRAME_BYTES - before;
+        let bytes_max = room.min(limits::REPLICA_READ_BYTES);
+        let next_offset =
+            frame.data(id, &header(cursor, leading), |out| log.read_memory(cursor.next_offset, bytes_max, out));
+        let bytes = frame.body().len() - before;
+        Added::Batches { next_offset, bytes, is_all: next_offset == log_end }
     }
 }
 
@@ -88,8 +115,8 @@ enum Added {
         bytes: usize,
         is_all: bool,
     },
-    /// Nothing: the next batch must be read from the disk.
-    OnDisk { is_in_sync: bool },
+    /// Nothing: the next batch must be read from the disk, or a throttle applies to it.
+    OnDisk(Urgency),
 }
 
 fn add_notices(state: &mut StreamState, frame: &mut EntryWriter) {
@@ -139,28 +166,4 @@ fn header(cursor: &Cursor, leading: &Leading) -> DataHead {
         high_watermark: offsets.high_watermark().0,
         log_start_offset: offsets.log_start().0,
     }
-}
-
-fn add_batches(
-    id: PartitionId,
-    cursor: &Cursor,
-    leading: &Leading,
-    log: &Log,
-    stream: &StreamToFollower,
-    frame: &mut EntryWriter,
-) -> Added {
-    let log_end = leading.leader.offsets().log_end().0;
-    if cursor.next_offset >= log_end || cursor.in_flight_bytes >= stream.window.partition_bytes {
-        return Added::Nothing;
-    }
-    if !log.holds_in_memory(cursor.next_offset) {
-        return Added::OnDisk { is_in_sync: leading.waits_for(stream.broker) };
-    }
-    let before = frame.body().len();
-    let room = limits::REPLICA_FRAME_BYTES - before;
-    let bytes_max = room.min(limits::REPLICA_READ_BYTES);
-    let next_offset =
-        frame.data(id, &header(cursor, leading), |out| log.read_memory(cursor.next_offset, bytes_max, out));
-    let bytes = frame.body().len() - before;
-    Added::Batches { next_offset, bytes, is_all: next_offset == log_end }
 }

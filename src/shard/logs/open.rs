@@ -52,24 +52,30 @@ impl Logs {
 
     /// Forgets the records of a log whose directory was removed, so that they are copied from the leader again. Without
     /// a leader on another broker, the checkpoint stays and keeps the log offline: it must not lead without records.
+    /// A replica that is being added always begins afresh: the files may still describe an earlier one on this broker.
     async fn forget_if_removed(
         &self,
         dir: &LogDir,
         id: PartitionId,
         leader_epoch: LeaderEpoch,
     ) -> Result<(), NotOpened> {
-        let (image, known) = (self.cx.image(), dir.recovery.known_of(id, leader_epoch));
-        let had_records = known.recovery_point.max(known.high_watermark) > known.log_start_offset;
-        let leader = image.partition(id).and_then(|partition| partition.leader);
-        if !had_records || !self.cx.expects_restores(&image) || leader.is_none_or(|leader| leader == self.cx.me) {
-            return Ok(());
+        let (image, known, me) = (self.cx.image(), dir.recovery.known_of(id, leader_epoch), self.cx.me);
+        let Some(partition) = image.partition(id) else { return Ok(()) };
+        let is_new = partition.adding.contains(&me) && !partition.isr.contains(&me) && !partition.elr.contains(&me);
+        if !is_new {
+            let had_records = known.recovery_point.max(known.high_watermark) > known.log_start_offset;
+            if !had_records || !self.cx.expects_restores(&image) || partition.leader.is_none_or(|leader| leader == me) {
+                return Ok(());
+            }
+            let name = self.cx.name_of(id);
+            tracing::warn!("{name}: its directory is missing, so its records are copied from the leader again");
         }
-        let name = self.cx.name_of(id);
-        tracing::warn!("{name}: its directory is missing, so its records are copied from the leader again");
         let mark = dir.recovery.note_epoch(id, EpochChange::Truncate { end_offset: 0 });
         dir.recovery.durable(mark).await?;
         dir.recovery.on_opened(id);
-        dir.recovery.note(id, Checkpoint::default());
+        // An empty log that begins where its leader's does has no directory either.
+        let log_start_offset = if is_new { known.log_start_offset } else { 0 };
+        dir.recovery.note(id, Checkpoint { log_start_offset, ..Checkpoint::default() });
         Ok(dir.recovery.save().await?)
     }
 

@@ -21,7 +21,12 @@ impl LocalReplica {
         let replicas = &self.metrics.leader;
         let Some(leader) = self.role.leader() else { return replicas.end_leadership() };
         let status = leader.replica_status();
-        replicas.set_isr(status.isr_size(), status.replica_count(), status.is_under_min());
+        replicas.set_isr(
+            status.isr_size(),
+            status.replica_count(),
+            status.is_under_replicated(),
+            status.is_under_min(),
+        );
         let log_end = offsets.log_end().0;
         for (slot, other) in status.others(log_end).enumerate() {
             let lag_entries = log_end - other.flushed_end.unwrap_or(offsets.log_start().0);

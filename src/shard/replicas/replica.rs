@@ -13,7 +13,8 @@ use cluster::peer::supported::TELLS_LOG_START;
 use metrics::PartitionMetrics;
 use model::injected::InjectedFaults;
 use model::replication::SessionRequest;
-use model::{BrokerId, IsrProposal, LeaderEpoch, PartitionId};
+use model::{BrokerId, IsrProposal, LeaderEpoch, Monotonic, PartitionId};
+use replication::isr::Assignment;
 use replication::offsets::{FlushedEndOffset, HighWatermark, LogStartOffset, ReplicaOffsets};
 use replication::{AckError, Effects, Follower, Leader};
 use runtime::local::{Gate, Pass};
@@ -24,6 +25,7 @@ use storage::log::{Log, ReadDone, ReadError, ReadPlan};
 use super::tombstones::LeaderTombstones;
 use crate::limits;
 use crate::shard::log_dir::LogDir;
+use crate::shard::streams::to_follower::Urgency;
 use crate::shard::streams::{StreamToFollower, StreamToLeader};
 
 /// A partition's replica: its logic and its log.
@@ -224,10 +226,14 @@ impl Read {
 }
 
 impl Leading {
-    /// Whether produce requests with acks=-1 wait for this follower.
-    pub(crate) fn waits_for(&self, follower: BrokerId) -> bool {
-        self.leader.replica_status().possible_isr().any(|member| member == follower)
+    pub(crate) fn urgency_of(&self, follower: BrokerId) -> Urgency {
+        match self.leader.replica_status() {
+            status if status.waits_for(follower) => Urgency::Awaited,
+            status if status.is_adding(follower) => Urgency::Added,
+            _ => Urgency::Behind,
+        }
     }
+
     pub(crate) fn new(leader: Leader) -> Leading {
         let sent = (leader.offsets().high_watermark(), leader.offsets().log_start());
         let (streams, log_starts, begins) = (SmallVec::new(), SmallVec::new(), SmallVec::new());
@@ -240,6 +246,23 @@ impl Leading {
             log_starts,
             begins,
         }
+    }
+
+    /// The metadata has changed within the leader epoch. Followers that the leader forgets lose their sessions.
+    pub(crate) fn on_assignment(
+        &mut self,
+        id: PartitionId,
+        assignment: &Assignment,
+        now: Monotonic,
+        effects: &mut Effects,
+    ) {
+        self.leader.on_assignment(assignment, now, effects);
+        let status = self.leader.replica_status();
+        self.streams.iter().filter(|stream| !status.knows(stream.broker)).for_each(|stream| stream.close(id));
+        self.streams.retain(|stream| status.knows(stream.broker));
+        self.log_starts.retain(|(broker, _)| status.knows(*broker));
+        self.tombstones.begun_empty.retain(|(broker, _)| status.knows(*broker));
+        self.on_moved(id);
     }
 
     /// Where a follower's log must begin if it has nothing in common with this one.

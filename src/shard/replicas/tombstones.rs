@@ -22,7 +22,7 @@ pub(crate) struct LeaderTombstones {
     /// What the followers were last told.
     pub(crate) sent: TombstoneOffsets,
     /// The followers whose whole log comes from this leader.
-    begun_empty: SmallVec<[(BrokerId, BrokerEpoch); 2]>,
+    pub(super) begun_empty: SmallVec<[(BrokerId, BrokerEpoch); 2]>,
 }
 
 impl Leading {

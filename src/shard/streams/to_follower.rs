@@ -64,13 +64,22 @@ pub(crate) struct State {
     pub(crate) ready: VecDeque<PartitionId>,
     /// The partitions whose high watermark or log start offset has changed since it was last sent.
     pub(crate) moved: Vec<PartitionId>,
-    /// Partitions whose followers need records that are only on the disk.
-    pub(crate) to_read: VecDeque<PartitionId>,
-    /// The same for in-sync followers. They come first, because producers wait for them.
-    pub(crate) to_read_first: VecDeque<PartitionId>,
+    /// Partitions whose followers need records from the task that reads the disk, for each [`Urgency`].
+    to_read: [VecDeque<PartitionId>; 3],
     /// The records that were read from the disk for a partition from `to_read`, and the session that they are for.
     pub(crate) disk_chunk: Option<(PartitionId, u32, ReadDone)>,
     pub(crate) in_flight_bytes: usize,
+}
+
+/// Why a follower needs old records. The more urgent reads come first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Urgency {
+    /// Producers wait for the follower.
+    Awaited,
+    /// The partition has one copy too few until the follower is in sync again.
+    Behind,
+    /// A reassignment adds the follower.
+    Added,
 }
 
 /// An answer to a session request, or a notice about a session.
@@ -284,13 +293,40 @@ impl State {
         None
     }
 
-    /// Queues a partition to be read from the disk: its follower needs records that are not in memory.
-    pub(crate) fn read_from_disk(&mut self, id: PartitionId, is_in_sync: bool) {
+    /// Queues a partition to be read from the disk. Added replicas are copied a few at a time, so that the disk reads
+    /// sequentially and the first reassignments complete early.
+    pub(crate) fn read_from_disk(&mut self, id: PartitionId, urgency: Urgency) {
         if let Some(progress) = self.open.get_mut(&id)
             && !std::mem::replace(&mut progress.is_reading, true)
         {
-            let queue = if is_in_sync { &mut self.to_read_first } else { &mut self.to_read };
-            queue.push_back(id);
+            let queue = &mut self.to_read[urgency as usize];
+            let continues_copy = urgency == Urgency::Added && progress.log_end_at_read.is_some();
+            queue.insert(
+                if continues_copy { queue.len().min(limits::COPIES_PER_STREAM_MAX - 1) } else { queue.len() },
+                id,
+            );
+        }
+    }
+
+    /// Takes the partition to read next, unless the last chunk is still unsent. While a throttle holds the stream back,
+    /// only partitions with waiting producers are read.
+    pub(crate) fn next_to_read(&mut self, is_held: bool) -> Option<PartitionId> {
+        let queues = if self.disk_chunk.is_some() {
+            0
+        } else if is_held {
+            1
+        } else {
+            self.to_read.len()
+        };
+        self.to_read[..queues].iter_mut().find_map(VecDeque::pop_front)
+    }
+
+    /// Moves the queued partitions whose producers have begun to wait ahead of the others.
+    pub(crate) fn hasten(&mut self, is_awaited: impl Fn(PartitionId) -> bool) {
+        let [awaited, others @ ..] = &mut self.to_read;
+        for queue in others {
+            awaited.extend(queue.iter().filter(|id| is_awaited(**id)));
+            queue.retain(|id| !is_awaited(*id));
         }
     }
 

@@ -6,7 +6,7 @@ use kafka_protocol::messages::BrokerId;
 use crate::support::broker::{Broker, Options};
 use crate::support::cluster::{Cluster, LIMIT, NODES};
 use crate::support::eventually;
-use crate::support::wire::{BROKER, batch};
+use crate::support::wire::{APPEND, BROKER, SET, TOPIC, batch};
 
 /// Restarts a broker with these `--peers` and settings. Returns the former broker, which owns the data directory.
 #[must_use]
@@ -68,4 +68,37 @@ fn a_lower_minimum_takes_effect_once_every_broker_has_it() {
     await_minimum(&cluster, "1");
     cluster.kill(&[2]);
     eventually(LIMIT, "one replica is enough", || (produce(&cluster, 1) == 0).then_some(()));
+}
+
+#[test]
+fn defaults_that_are_changed_at_run_time_bind_the_controller_and_the_leaders() {
+    let mut cluster = Cluster::start();
+    let controller = cluster.controller(&NODES);
+    let [leader, follower] = others(controller);
+    let change = |cluster: &Cluster, node: i32, broker: &str, verb, name: &str, value: &str| {
+        cluster[node].connect().alter_config((BROKER, broker), verb, name, value)
+    };
+    let (code, why) = change(&cluster, 1, "1", SET, "min.insync.replicas", "1");
+    assert!(code == ResponseError::InvalidConfig.code() && why.contains("--entity-default"), "{code} {why}");
+    leave_alone(&mut cluster, leader, follower);
+    assert_eq!(produce(&cluster, leader), ResponseError::NotEnoughReplicas.code());
+    assert_eq!(change(&cluster, leader, "", SET, "min.insync.replicas", "1").0, 0);
+    assert_eq!(cluster[leader].connect().config((TOPIC, "t"), "min.insync.replicas"), "1");
+    assert_eq!(produce(&cluster, leader), 0);
+
+    // The follower lacks that record, so it is no longer eligible, and leads only by an unclean election.
+    cluster.kill(&[leader]);
+    cluster.launch(&[follower]);
+    eventually(LIMIT, "no replica may lead", || cluster.leader(follower, "t", 0).is_none().then_some(()));
+    assert_eq!(change(&cluster, follower, "", SET, "unclean.leader.election.enable", "TRUE").0, 0);
+    eventually(LIMIT, "the follower leads", || (cluster.leader(follower, "t", 0) == Some(follower)).then_some(()));
+    eventually(LIMIT, "it takes records", || (produce(&cluster, follower) == 0).then_some(()));
+
+    assert_eq!(change(&cluster, follower, "", APPEND, "log.cleanup.policy", "compact").0, 0);
+    assert_eq!(cluster[follower].connect().config((TOPIC, "t"), "cleanup.policy"), "delete,compact");
+    assert_eq!(produce(&cluster, follower), ResponseError::InvalidRecord.code(), "the record has no key");
+
+    assert_eq!(change(&cluster, follower, &follower.to_string(), SET, "max.connections", "4").0, 0);
+    let mut open: Vec<_> = (0..5).map(|_| cluster[follower].connect()).collect();
+    assert!(open[4].is_closed());
 }

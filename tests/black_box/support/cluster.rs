@@ -10,14 +10,14 @@ use std::time::Duration;
 
 use kafka_protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 use kafka_protocol::messages::{
-    DescribeQuorumRequest, ElectLeadersRequest, MetadataRequest, MetadataResponse, TopicName, describe_quorum_request,
-    describe_quorum_response,
+    DescribeQuorumRequest, ElectLeadersRequest, ListPartitionReassignmentsRequest, MetadataRequest, MetadataResponse,
+    TopicName, describe_quorum_request, describe_quorum_response,
 };
 
 use super::broker::{Broker, Options, free_port};
 use super::clients::copy_folder;
 use super::network::Network;
-use super::wire::batch;
+use super::wire::{batch, reassign_request};
 use super::{eventually, replicas, temporary_folder};
 
 /// How long a cluster may take to reach the state that a test waits for.
@@ -255,10 +255,15 @@ impl Cluster {
     /// Makes `node` the leader of each partition whose preferred replica it is, and waits until all brokers name it for
     /// partition 0 of `topic`.
     pub(crate) fn elect_preferred(&self, node: i32, topic: &str) {
+        self.elect_preferred_of(node, topic, 0);
+    }
+
+    /// As [`Self::elect_preferred`], but waits for any partition.
+    pub(crate) fn elect_preferred_of(&self, node: i32, topic: &str, partition: i32) {
         let all = ElectLeadersRequest::default().with_topic_partitions(None).with_timeout_ms(25_000);
         eventually(2 * LIMIT, "the preferred replica leads", || {
             self[node].connect().ask(&all, 2);
-            self.brokers.keys().all(|asked| self.leader(*asked, topic, 0) == Some(node)).then_some(())
+            self.brokers.keys().all(|asked| self.leader(*asked, topic, partition) == Some(node)).then_some(())
         });
     }
 
@@ -295,6 +300,31 @@ impl Cluster {
                 partitions.all(|found| found.isr_nodes.len() == found.replica_nodes.len()).then_some(())
             });
         }
+    }
+
+    /// A partition's replicas, according to one broker.
+    pub(crate) fn replicas(&self, node: i32, topic: &str, partition: i32) -> Vec<i32> {
+        let topics = self.metadata(node).topics;
+        let found = topics.iter().find(|found| found.name.as_ref().is_some_and(|name| name.as_str() == topic));
+        let found = found.and_then(|found| found.partitions.iter().find(|found| found.partition_index == partition));
+        found.iter().flat_map(|found| &found.replica_nodes).map(|node| node.0).collect()
+    }
+
+    /// Begins a reassignment through one broker.
+    pub(crate) fn reassign(&self, node: i32, topic: &str, partition: i32, target: &[i32]) {
+        let request = reassign_request(topic, partition, Some(target));
+        let response = eventually(LIMIT, "the controller answers", || {
+            self[node].connect().try_ask(&request, 1).filter(|response| response.error_code == 0)
+        });
+        assert_eq!(response.responses[0].partitions[0].error_code, 0, "{response:?}");
+    }
+
+    /// Waits until this broker knows of no reassignment in progress.
+    pub(crate) fn await_reassigned(&self, node: i32) {
+        let all = ListPartitionReassignmentsRequest::default().with_topics(None);
+        eventually(3 * LIMIT, "all reassignments are complete", || {
+            self[node].connect().try_ask(&all, 0).filter(|response| response.topics.is_empty())
+        });
     }
 
     /// Creates a topic of three partitions through one broker, with its default number of replicas. Returns the error

@@ -142,6 +142,7 @@ impl Client {
             ApiKey::AlterConfigs => self.alter_configs(),
             ApiKey::DescribeLogDirs => self.describe_log_dirs(),
             ApiKey::ListConfigResources => self.list_config_resources(),
+            ApiKey::AlterPartitionReassignments => self.alter_partition_reassignments(),
             ApiKey::ListPartitionReassignments => self.list_partition_reassignments(),
             other => self.exchange_about_groups(other),
         }

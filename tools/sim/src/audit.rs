@@ -3,7 +3,7 @@
 //!
 //! *Not here*: how disks are read (`replicas`), what must hold (`check`).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::rc::Rc;
 
@@ -36,6 +36,7 @@ pub(crate) struct Audit {
 /// A partition, as the disks have it.
 struct Stored {
     topic: Rc<Topic>,
+    id: PartitionId,
     index: i32,
     configs: image::Configs,
     /// The replicas' brokers, each with whether it may become the leader.
@@ -86,7 +87,8 @@ impl Audit {
 
     /// As [`Audit::check`]. Also returns the first thing that idle brokers must do soon, and have not done yet.
     pub(crate) fn unsettled(&mut self, world: &World) -> Result<Option<Breach>, Breach> {
-        Ok(self.read_and_check(world)?.iter().try_for_each(|stored| stored.check_settled(world)).err())
+        let check = |stored: &Stored, all| stored.check_settled(world).and_then(|()| stored.check_removed(world, all));
+        Ok(self.read_and_check(world)?.iter().try_for_each(|stored| check(stored, &self.brokers)).err())
     }
 
     /// As [`Audit::check`], once consumers have read everything.
@@ -150,7 +152,7 @@ impl Audit {
         // A creation that was not committed may linger in one broker's log, with another topic id. A topic that has
         // records is in the logs of a majority.
         let holders = |id| images.iter().filter(|image| image.topic(id).is_some()).count();
-        let Some((image, described)) = candidates.max_by_key(|(image, it)| (holders(it.id), image.version())) else {
+        let Some((_, described)) = candidates.max_by_key(|(image, it)| (holders(it.id), image.version())) else {
             return Ok(None);
         };
         let id = PartitionId { topic_id: described.id, partition: index };
@@ -159,8 +161,10 @@ impl Audit {
             images.iter().all(|image| image.partition(id).is_some_and(is_listed))
         };
         let configs = (*described.configs).clone();
-        let mut stored = Stored { topic: topic.clone(), index, configs, brokers: Vec::new(), logs: Vec::new() };
-        for broker in image.partition(id).iter().flat_map(|partition| &partition.replicas) {
+        let mut stored = Stored { topic: topic.clone(), id, index, configs, brokers: Vec::new(), logs: Vec::new() };
+        // While the end of a reassignment may or may not be committed, the replicas from before and after it count.
+        let assigned = images.iter().filter_map(|image| image.partition(id));
+        for broker in assigned.flat_map(|partition| &partition.replicas).collect::<BTreeSet<_>>() {
             let place = broker.0.unsigned_abs() as usize - 1;
             let (machine, name) = (self.brokers[place], topic.name_of(index));
             let log = ReplicaLog::durable(world.disk(machine), &name, id, &journals[place]);
@@ -200,6 +204,20 @@ impl Stored {
     fn is_complete_on(&self, broker: MachineId) -> bool {
         let history = self.topic.history(self.index).borrow();
         self.brokers.iter().zip(&self.logs).all(|((id, _), log)| *id != broker || check_complete(&history, log).is_ok())
+    }
+
+    /// Checks that only the replicas' brokers have files of the partition.
+    fn check_removed(&self, world: &World, all: &[MachineId]) -> Result<(), Breach> {
+        let name = self.topic.name_of(self.index);
+        let has_files = |id: &&MachineId| {
+            let (disk, places) = (world.disk(**id), replicas::places(world.disk(**id)));
+            !disk.durable_files(&replicas::data_dir_of(&places, self.id).join("partitions").join(&name)).is_empty()
+        };
+        let mut others = all.iter().filter(|id| self.brokers.iter().all(|(broker, _)| broker != *id));
+        match others.find(has_files) {
+            Some(id) => Err(Checker::RemovedReplicas.breach(format_args!("{} keeps {name}", world.name(*id)))),
+            None => Ok(()),
+        }
     }
 
     fn check_settled(&self, world: &World) -> Result<(), Breach> {

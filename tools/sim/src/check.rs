@@ -28,6 +28,7 @@ pub(crate) enum Checker {
     LeaderEpochs,
     EqualReplicas,
     CleanTail,
+    RemovedReplicas,
     Sequence,
     Offsets,
     ByTime,

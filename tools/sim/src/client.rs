@@ -8,6 +8,7 @@ mod inspect;
 mod leaders;
 mod member;
 mod produce;
+mod reassign;
 mod reconfigure;
 mod recreate;
 mod requests;
@@ -83,6 +84,9 @@ impl Clients {
                 if self.mix.has(Feature::TinySegments) {
                     client(plain, "offsets admin".into()).spawn(Phase::Calm, reconfigure::shrink_offsets_topic);
                 }
+            }
+            if self.mix.has(Feature::Reassignment) {
+                client(plain, "mover".into()).spawn(Phase::Calm, reassign::run);
             }
             if self.mix.has(Feature::TopicDeletion) {
                 client(plain, "recreator".into()).spawn(Phase::Calm, recreate::run);

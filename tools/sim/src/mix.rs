@@ -51,6 +51,8 @@ pub(crate) enum Feature {
     SeveralDirectories,
     /// One broker of a cluster gets a new, empty second disk.
     LostDirectory,
+    /// Replicas move, also to more or fewer brokers; moves are replaced, cancelled and throttled.
+    Reassignment,
     /// A cluster of three gets a single fault, and must stay available.
     LoneFault,
     /// All brokers restart when the clients have written everything.
@@ -124,6 +126,7 @@ impl Mix {
         let mut mix = Mix {
             brokers: match is_cluster {
                 true if has(Feature::LoneFault) || constraints.aim.is_some() => 3,
+                true if has(Feature::Reassignment) => pick(dice, &[3, 5]),
                 true => pick(dice, &[3, 3, 3, 3, 5]),
                 false => 1,
             },
@@ -206,7 +209,7 @@ fn draw_features(dice: &mut SmallRng, Constraints { with, without, aim }: &Const
         features = aim.features.iter().copied().collect();
     }
     features.retain(|feature| !without.contains(feature));
-    let of_clusters = [Feature::Restore, Feature::LostDirectory, Feature::LoneFault];
+    let of_clusters = [Feature::Restore, Feature::LostDirectory, Feature::Reassignment, Feature::LoneFault];
     if with.iter().any(|feature| of_clusters.contains(feature)) {
         features.insert(Feature::Cluster);
     }
@@ -215,7 +218,13 @@ fn draw_features(dice: &mut SmallRng, Constraints { with, without, aim }: &Const
         features.retain(|feature| !of_clusters.contains(feature));
     }
     // These would be further faults.
-    let not_lone = [Feature::Restore, Feature::LostDirectory, Feature::LongAbsences, Feature::SlowDirectoryFlushes];
+    let not_lone = [
+        Feature::Restore,
+        Feature::LostDirectory,
+        Feature::Reassignment,
+        Feature::LongAbsences,
+        Feature::SlowDirectoryFlushes,
+    ];
     if with.iter().any(|feature| not_lone.contains(feature)) {
         features.remove(&Feature::LoneFault);
     }

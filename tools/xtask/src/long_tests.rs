@@ -66,6 +66,19 @@ pub(crate) struct KeysOptions {
     minutes: u32,
 }
 
+/// Arguments of `cargo xtask reassignments`.
+#[derive(Args)]
+pub(crate) struct ReassignmentsOptions {
+    /// Number of times that all partitions are reassigned.
+    #[arg(long, default_value_t = 15)]
+    rounds: u32,
+}
+
+/// Reassigns the partitions of a loaded cluster, and kills a broker each time.
+pub(crate) fn reassignments(options: &ReassignmentsOptions) -> Result<()> {
+    rounds("keys::moves::", "CHRONIK_REASSIGNMENT_ROUNDS", options.rounds)
+}
+
 /// Kills a loaded broker again and again.
 pub(crate) fn crash(options: &CrashOptions) -> Result<()> {
     rounds("crash::", "CHRONIK_CRASH_ROUNDS", options.rounds)

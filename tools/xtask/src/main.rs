@@ -63,6 +63,8 @@ enum Task {
     /// Updates compacted topics while brokers are killed, records deleted and configs changed: every replica must have
     /// the newest value of every key.
     Keys(long_tests::KeysOptions),
+    /// Reassigns all partitions of a loaded cluster again and again, and kills a broker each time: nothing is lost.
+    Reassignments(long_tests::ReassignmentsOptions),
     /// Measures everyday loads on this broker, a warm Apache Kafka and the bare disk; writes docs/benchmarks.md.
     Matrix(Forwarded),
     /// Compares this broker with Apache Kafka under one load of your choice, in turns.
@@ -106,6 +108,7 @@ fn main() -> std::process::ExitCode {
         Task::Groups(options) => long_tests::groups(&options),
         Task::Compaction(options) => long_tests::compaction(&options),
         Task::Keys(options) => long_tests::keys(&options),
+        Task::Reassignments(options) => long_tests::reassignments(&options),
         Task::Matrix(_) | Task::Versus(_) | Task::Bench(_) | Task::Failover(_) | Task::Soak(_) => measure(),
         Task::Upgrade(options) => upgrade::run(&options),
         Task::Powercut(options) => powercut::run(&options),

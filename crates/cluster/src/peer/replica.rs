@@ -21,9 +21,10 @@
 //! 7 deleted leader epoch i32 | session u32 | log start i64
 //! 8 tombstones  session u32 | flushed by all replicas i64 | tombstones complete from i64
 //! 9 object  as open
+//! 10, 11    as 1 and 9 | reassigned epoch i32, for a partition that has gained a replica (metadata level 6)
 //! ```
-//! Followers send kinds 1 to 3, 7 and 9, leaders the others. Every change of this format needs a new protocol version:
-//! see [`super::supported`].
+//! Followers send kinds 1 to 3, 7 and 9 to 11, leaders the others. Every change of this format needs a new protocol
+//! version: see [`super::supported`].
 
 mod decode;
 mod encode;
@@ -49,6 +50,8 @@ const CLOSED: u8 = 6;
 const DELETED: u8 = 7;
 const TOMBSTONES: u8 = 8;
 const OBJECT: u8 = 9;
+const OPEN_REASSIGNED: u8 = 10;
+const OBJECT_REASSIGNED: u8 = 11;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {

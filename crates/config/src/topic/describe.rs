@@ -5,7 +5,7 @@
 //! *Not here*: Kafka's wire structs. The codes are Kafka's, the structs are ours.
 
 use super::{Overrides, Status, TABLE, TopicSetting, given};
-use crate::broker::{BrokerConfig, FIXED, Fixed};
+use crate::broker::BrokerConfig;
 use crate::process::ProcessConfig;
 use crate::running::{self, Running};
 use crate::{ConfigType, Setting};
@@ -56,12 +56,11 @@ pub fn topic(overrides: &Overrides, running: &Running<'_>) -> Vec<Described> {
     shown.map(|setting| describe(setting, overrides, running)).collect()
 }
 
-/// Describes the broker settings, ordered by name. Includes every setting that has an effect or a fixed value, and the
-/// Kafka settings that this broker replaces with flags.
+/// Describes the broker settings, ordered by name. Includes every setting that has an effect, and the Kafka settings
+/// that this broker replaces with flags.
 pub fn broker(running: &Running<'_>) -> Vec<Described> {
     let settings = BrokerConfig::TABLE.iter().filter(|setting| setting.name != "log.dirs");
     let mut all: Vec<Described> = settings.map(|setting| of_broker(setting, running)).collect();
-    all.extend(FIXED.iter().map(fixed));
     all.extend(by_flags(&running.started_with.process));
     all.sort_unstable_by_key(|described| described.name);
     all
@@ -128,20 +127,6 @@ fn by_flags(process: &ProcessConfig) -> [Described; 5] {
             "Directories for replicas; by default --data-dir.",
         ),
     ]
-}
-
-fn fixed(setting: &'static Fixed) -> Described {
-    let Fixed { name, value, why } = *setting;
-    let of_topic = TABLE.iter().find(|topic| topic.synonyms.contains(&name));
-    Described {
-        name,
-        value: Some(value.into()),
-        source: Source::Default,
-        read_only: true,
-        synonyms: vec![Synonym { name, value: value.into(), source: Source::Default }],
-        config_type: of_topic.map_or(ConfigType::String, |topic| topic.kind.config_type()),
-        documentation: why,
-    }
 }
 
 fn describe(setting: &'static TopicSetting, overrides: &Overrides, running: &Running<'_>) -> Described {

@@ -90,6 +90,7 @@ fn a_topic_without_overrides_has_the_brokers_defaults() {
     let config = TopicConfig::default();
     let kafkas = TopicConfig {
         compaction: None,
+        is_only_compacted: false,
         compression_type: None,
         index_interval_bytes: 4096,
         max_message_bytes: 1_048_588,

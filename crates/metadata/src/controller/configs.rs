@@ -6,13 +6,13 @@
 
 use std::collections::BTreeMap;
 
-use model::BrokerId;
+use model::{BrokerId, level};
 use serde::{Deserialize, Serialize};
 
 use super::names::CONSUMER_OFFSETS;
 use super::offsets_topic::CLEANUP_POLICY;
 use super::succession::{self, Policy};
-use super::{ConfigCheck, Decision, Rules, duplicates};
+use super::{CLUSTER_WIDE, ConfigCheck, Decision, Rules, duplicates};
 use crate::change::{Action, Change, ConfigChange, ConfigOwner, ConfigRecord, PartitionChange, Reason, SetConfigs};
 use crate::image::{Configs, Image};
 
@@ -86,20 +86,36 @@ pub fn alter_configs(image: &Image, requests: &[ConfigAlteration], rules: &Rules
     if changes.is_empty() {
         return Decision::nothing(outcome);
     }
-    let partitions = changes.iter().flat_map(|change| partitions_under(image, change, rules)).collect();
-    let mut commands = succession::changes(partitions, Reason::Reconfigured);
-    commands.push(Change::new(Action::SetConfigs(SetConfigs { changes })));
+    let set = Change::new(Action::SetConfigs(SetConfigs { changes }));
+    let mut commands = succession::changes(partitions_under(image, &set, rules), Reason::Reconfigured);
+    commands.push(set);
     Decision { outcome, changes: commands }
 }
 
-/// Returns the partition updates that the topic's new configs require. For example, with a lower `min.insync.replicas`
-/// the high watermark may advance again, so replicas that were eligible to lead may soon lack records.
-fn partitions_under(image: &Image, change: &ConfigChange, rules: &Rules) -> Vec<PartitionChange> {
-    let Some(ConfigOwner::Topic(id)) = change.owner else { return Vec::new() };
-    let Some(topic) = image.topic(id.into()) else { return Vec::new() };
-    let mut together = Configs::clone(&topic.configs);
-    change.apply_to(&mut together);
-    succession::recompute_topic(topic, Policy::of(&together, rules), &|broker| image.lives(broker), None).collect()
+/// Returns the partition updates that new configs require. For example, with a lower `min.insync.replicas` the high
+/// watermark may advance again, so replicas that were eligible to lead may soon lack records.
+fn partitions_under(image: &Image, set: &Change, rules: &Rules) -> Vec<PartitionChange> {
+    let Ok((after, delta)) = image.apply(image.version() + 1, set) else { return Vec::new() };
+    let (rules, lives) = (rules.under(&after), |broker| image.lives(broker));
+    if delta.broker_configs.contains(&None) {
+        return succession::recompute_all(&after, &rules, lives, None);
+    }
+    let topics = delta.topics_changed.iter().filter_map(|id| after.topic(*id));
+    topics
+        .flat_map(|topic| succession::recompute_topic(topic, Policy::of(&topic.configs, &rules), &lives, None))
+        .collect()
+}
+
+/// Refuses a change of one of the [`CLUSTER_WIDE`] settings that would not reach every broker.
+fn check_reach(image: &Image, target: &ConfigTarget, name: &str) -> Result<(), AlterConfigsError> {
+    let why = match target {
+        ConfigTarget::Broker(_) => "for one broker: set it for all (--entity-default), or for a topic".to_owned(),
+        ConfigTarget::AllBrokers if image.level() < level::DEFAULTS => {
+            format!("for all brokers until the cluster's metadata level is {}", level::DEFAULTS)
+        }
+        ConfigTarget::AllBrokers | ConfigTarget::Topic(_) => return Ok(()),
+    };
+    Err(AlterConfigsError::InvalidConfig(format!("{name} cannot be set {why}")))
 }
 
 fn alter(image: &Image, request: &ConfigAlteration, rules: &Rules) -> Result<ConfigChange, AlterConfigsError> {
@@ -120,6 +136,8 @@ fn alter(image: &Image, request: &ConfigAlteration, rules: &Rules) -> Result<Con
         }
     };
     let mut configs = results(&request.operations, present, check, rules)?;
+    let mut cluster_wide = configs.keys().filter(|name| CLUSTER_WIDE.contains(&name.as_str()));
+    cluster_wide.try_for_each(|name| check_reach(image, &request.target, name))?;
     if request.target == ConfigTarget::Topic(CONSUMER_OFFSETS.to_owned()) {
         // Other changes of the policy are ignored, not refused: AlterConfigs resets every config that it does not name.
         let policy = configs.remove(CLEANUP_POLICY).flatten();

@@ -1,5 +1,6 @@
 //! The replication defaults that each broker was started with. The highest value of each is in force on all brokers, so
-//! a broker with a wrong setting cannot weaken the cluster, and a rolling restart still changes a default.
+//! a broker with a wrong setting cannot weaken the cluster, and a rolling restart still changes a default. What clients
+//! set for all brokers at run time overrides them.
 //!
 //! *Which core*: metadata. Pure.
 //! *Invariants*: replicas stop being eligible to lead before a lower minimum lets the high watermark pass them.
@@ -9,7 +10,29 @@ use model::{BrokerEpoch, BrokerId, ReplicationDefaults, level};
 use super::brokers::incarnation;
 use super::{Decision, IncarnationError, Rules, recompute_leaders};
 use crate::change::{Action, Change, DeclareDefaults};
-use crate::image::Image;
+use crate::image::{Configs, Image};
+
+/// The settings that clients can change only for all brokers together, because the controller and all replicas of a
+/// partition must agree on them.
+pub const CLUSTER_WIDE: [&str; 3] = ["log.cleanup.policy", "min.insync.replicas", "unclean.leader.election.enable"];
+
+/// The configs that elections depend on, as far as a topic or the cluster sets them.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ElectionConfigs {
+    pub(super) min_insync_replicas: Option<usize>,
+    pub(super) unclean: Option<bool>,
+}
+
+impl ElectionConfigs {
+    /// Values are stored as the client wrote them, and must be read as the leaders read them.
+    pub(super) fn of(configs: &Configs) -> ElectionConfigs {
+        let value = |name| configs.get(name).map(|value| value.trim());
+        ElectionConfigs {
+            min_insync_replicas: value("min.insync.replicas").and_then(|count| count.parse().ok()),
+            unclean: value("unclean.leader.election.enable").map(|enabled| enabled.eq_ignore_ascii_case("true")),
+        }
+    }
+}
 
 /// Records a broker's defaults. Changes nothing while the metadata level does not allow that, or if a value is not
 /// positive.
@@ -36,8 +59,10 @@ pub fn declare_defaults(
 impl Rules {
     /// These rules, with the cluster's defaults in place of this broker's once the image has them.
     pub fn under(&self, image: &Image) -> Rules {
-        let Some(defaults) = image.replication_defaults() else { return *self };
+        let changed = image.broker_configs(None).map(|configs| ElectionConfigs::of(configs)).unwrap_or_default();
+        let Some(defaults) = image.replication_defaults() else { return Rules { changed, ..*self } };
         Rules {
+            changed,
             replication_factor_default: defaults.replication_factor,
             min_insync_replicas_default: usize::try_from(defaults.min_insync_replicas).unwrap_or(1),
             ..*self

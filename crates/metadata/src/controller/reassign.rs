@@ -174,7 +174,7 @@ fn next_step(moving: &Partition, policy: Policy) -> Option<Step> {
     let needed = within(&moving.isr, &moving.original).len().min(target.len()).max(policy.minimum(target.len()));
     let have_joined = target.iter().all(|id| in_sync.contains(id) || !moving.adding.contains(id));
     let step = if target.contains(&leader) { Step::Complete } else { Step::MoveLeader(*in_sync.first()?) };
-    (have_joined && in_sync.len() >= needed).then_some(step)
+    (have_joined && in_sync.len() >= needed || policy.injected.complete_reassignment_early).then_some(step)
 }
 
 /// The partition with only the replicas of its target.

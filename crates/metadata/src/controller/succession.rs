@@ -19,7 +19,7 @@ use model::injected::InjectedFaults;
 use model::{BrokerId, LeaderEpoch, PartitionEpoch, TopicId};
 use prost::Message as _;
 
-use super::Rules;
+use super::{ElectionConfigs, Rules};
 use crate::change::{Action, CHANGE_BYTES_MAX, Change, ChangePartitions, PartitionChange, PartitionRecord, Reason};
 use crate::image::{BrokerList, Configs, Image, Partition, Topic};
 
@@ -31,7 +31,7 @@ const PARTITION_BYTES_MAX: usize = CHANGE_BYTES_MAX - (64 << 10);
 pub(super) struct Policy {
     min_insync_replicas: usize,
     unclean: Unclean,
-    injected: InjectedFaults,
+    pub(super) injected: InjectedFaults,
 }
 
 /// Which replicas may become the leader although they are neither in sync nor eligible.
@@ -45,9 +45,9 @@ enum Unclean {
 
 impl Policy {
     pub(super) fn of(configs: &Configs, rules: &Rules) -> Policy {
-        let min = configs.get("min.insync.replicas").and_then(|count| count.parse().ok());
-        let unclean = rules.injected.unclean_election
-            || configs.get("unclean.leader.election.enable").is_some_and(|enabled| enabled == "true");
+        let ElectionConfigs { min_insync_replicas: min, unclean } = ElectionConfigs::of(configs);
+        let min = min.or(rules.changed.min_insync_replicas);
+        let unclean = rules.injected.unclean_election || unclean.or(rules.changed.unclean) == Some(true);
         Policy {
             min_insync_replicas: min.unwrap_or(rules.min_insync_replicas_default),
             unclean: if unclean { Unclean::Established } else { Unclean::None },

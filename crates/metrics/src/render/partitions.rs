@@ -45,7 +45,7 @@ pub(super) fn render<'a>(
         if !replicas.leads() {
             continue;
         }
-        let is_under_replicated = i64::from(replicas.isr_size.get() < replicas.replicas.get());
+        let is_under_replicated = replicas.is_under_replicated.get();
         total.under_replicated += is_under_replicated;
         let leader = replicas.read();
         total.lag_entries += lag_entries(&leader).iter().map(|(_, lag)| lag).sum::<i64>();

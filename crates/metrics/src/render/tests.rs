@@ -79,7 +79,7 @@ fn busy() -> Arc<Metrics> {
         partition.counters.records_in.add(10);
         partition.counters.log_end_offset.set(7);
         partition.counters.high_watermark.set(7);
-        partition.leader.set_isr(2 - number, 3, number == 1);
+        partition.leader.set_isr(2 - number, 3, true, number == 1);
         partition.leader.set_follower(0, BrokerId(2), 5, None);
         partition.leader.set_follower(1, BrokerId(3), 40, Some(Rt::Ring.now()));
         shard.partitions.put(vec![Arc::new(partition)]);

@@ -91,9 +91,13 @@ impl Model {
         let in_sync = [true, self.in_sync[0], self.in_sync[1]];
         let replicas = REPLICAS.into_iter().zip(in_sync).map(|(broker, in_sync)| {
             let live_as = in_sync.then_some(BROKER_EPOCH);
-            AssignedReplica { broker, in_sync, is_eligible_leader: false, live_as }
+            AssignedReplica { broker, in_sync, is_eligible_leader: false, is_adding: false, live_as }
         });
-        Assignment { partition_epoch: PartitionEpoch(partition_epoch), replicas: replicas.collect() }
+        Assignment {
+            partition_epoch: PartitionEpoch(partition_epoch),
+            reassigned_epoch: PartitionEpoch(0),
+            replicas: replicas.collect(),
+        }
     }
 
     fn is_enough(&self) -> bool {
@@ -164,7 +168,14 @@ impl Run {
         let mut leader = Leader::new(leadership, offsets, &model.assignment(0), 2, Monotonic(0));
         for other in &REPLICAS[1..] {
             let leader_epoch = LeaderEpoch(0);
-            let request = SessionRequest { leader_epoch, session: 1, end_offset: 0, last_epoch: None, objects: false };
+            let request = SessionRequest {
+                leader_epoch,
+                session: 1,
+                end_offset: 0,
+                last_epoch: None,
+                objects: false,
+                reassigned_epoch: PartitionEpoch(0),
+            };
             let begin = leader.first_needed(&request).unwrap_or(0);
             let (follower, epochs) = ((*other, BROKER_EPOCH), EpochCache::default());
             let answer = leader.on_session_request(follower, &request, &epochs, begin, &mut Vec::new());

@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
 use harness::requests::{TIMEOUT_MS, text, topic_name};
+use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
@@ -120,4 +121,16 @@ pub(crate) fn grow_request(topic: &str) -> CreatePartitionsRequest {
     CreatePartitionsRequest::default()
         .with_topics(vec![topic.with_count(2).with_assignments(None)])
         .with_timeout_ms(TIMEOUT_MS)
+}
+
+/// Gives a partition these replicas; `None` cancels its reassignment.
+pub(crate) fn reassign_request(
+    topic: &str,
+    partition: i32,
+    target: Option<&[i32]>,
+) -> AlterPartitionReassignmentsRequest {
+    let replicas = target.map(|target| target.iter().copied().map(BrokerId).collect());
+    let partition = ReassignablePartition::default().with_partition_index(partition).with_replicas(replicas);
+    let topic = ReassignableTopic::default().with_name(topic_name(topic)).with_partitions(vec![partition]);
+    AlterPartitionReassignmentsRequest::default().with_timeout_ms(TIMEOUT_MS).with_topics(vec![topic])
 }

@@ -55,6 +55,20 @@ impl Client {
         }
     }
 
+    pub(super) fn alter_partition_reassignments(&mut self) {
+        use kafka_protocol::ResponseError::{InvalidReplicaAssignment, NoReassignmentInProgress};
+        let (name, me) = (self.name.clone(), self.broker.0);
+        for (partition, target, error) in [
+            (0, Some(&[me][..]), 0),
+            (0, Some(&[me, 99]), InvalidReplicaAssignment.code()),
+            (0, None, NoReassignmentInProgress.code()),
+            (NO_PARTITION, Some(&[me]), UNKNOWN_TOPIC_OR_PARTITION),
+        ] {
+            let response = self.ask(&reassign_request(&name, partition, target));
+            assert_eq!((response.error_code, response.responses[0].partitions[0].error_code), (0, error));
+        }
+    }
+
     pub(super) fn list_partition_reassignments(&mut self) {
         let response =
             self.ask(&ListPartitionReassignmentsRequest::default().with_timeout_ms(25_000).with_topics(None));

@@ -9,6 +9,8 @@ use super::requests::text;
 use crate::status::Phase;
 
 const TOPIC_RESOURCE: i8 = 2;
+/// The resource of the defaults for all brokers.
+pub(super) const ALL_BROKERS: (i8, &str) = (4, "");
 
 /// Gives random configs of the client's topic one of the values that the mix allows, until the faults stop.
 pub(super) async fn run(client: Client) {
@@ -16,7 +18,7 @@ pub(super) async fn run(client: Client) {
     while client.status.phase() == Phase::Faults {
         let (name, values) = configs[client.random(configs.len() as u64) as usize];
         let value = &values[client.random(values.len() as u64) as usize];
-        if let Err(error) = set(&client, client.topic.mix.name, name, value).await {
+        if let Err(error) = set(&client, (TOPIC_RESOURCE, client.topic.mix.name), name, value).await {
             client.back_off(&error).await;
         }
         client.pause(1_500).await;
@@ -25,16 +27,17 @@ pub(super) async fn run(client: Client) {
 
 /// Gives the topic of committed offsets segments of a few dozen commits, as soon as it exists.
 pub(super) async fn shrink_offsets_topic(client: Client) {
-    while let Err(error) = set(&client, "__consumer_offsets", "internal.segment.bytes", "2000").await {
+    while let Err(error) = set(&client, (TOPIC_RESOURCE, "__consumer_offsets"), "internal.segment.bytes", "2000").await
+    {
         client.back_off(&error).await;
     }
 }
 
-async fn set(client: &Client, topic: &str, name: &str, value: &str) -> Result<()> {
+pub(super) async fn set(client: &Client, (kind, owner): (i8, &str), name: &str, value: &str) -> Result<()> {
     let config = AlterableConfig::default().with_name(text(name)).with_value(Some(text(value)));
     let resource = AlterConfigsResource::default()
-        .with_resource_type(TOPIC_RESOURCE)
-        .with_resource_name(text(topic))
+        .with_resource_type(kind)
+        .with_resource_name(text(owner))
         .with_configs(vec![config]);
     let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
     let answer = client.connect_to_any().await?.ask(&request, 1).await?;

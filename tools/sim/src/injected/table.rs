@@ -155,6 +155,12 @@ pub(crate) const BUGS: &[Bug] = &[
         checkers: &[InSync],
     },
     Bug {
+        name: "complete-reassignment-early",
+        inject: |faults| faults.broker.complete_reassignment_early = true,
+        aim: Aim { features: &[Cluster, Reassignment], strikes: &[Absence], tune: as_drawn },
+        checkers: &[EnoughCopies],
+    },
+    Bug {
         name: "vote-twice",
         inject: |faults| faults.broker.vote_twice = true,
         aim: Aim { features: &[Cluster], strikes: &[PowerOfAll, Delay], tune: with_many_elections },

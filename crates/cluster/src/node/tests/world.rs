@@ -32,6 +32,7 @@ pub(super) fn rules() -> Rules {
         partitions_default: 1,
         replication_factor_default: 1,
         min_insync_replicas_default: 1,
+        changed: Default::default(),
         session: Duration::from_secs(2),
         balance_interval: None,
         memory_bytes: u64::MAX,

@@ -2,10 +2,13 @@
 
 use bytes::{Buf, Bytes};
 use model::replication::{ReplicaAck, ReplicaLogStart, SessionAnswer, SessionRequest, TombstoneOffsets};
-use model::{LeaderEpoch, PartitionId, TopicId};
+use model::{LeaderEpoch, PartitionEpoch, PartitionId, TopicId};
 use uuid::Uuid;
 
-use super::{ACK, ANSWER, CLOSED, DATA, DELETED, DataEntry, Entry, LEAVE, Message, OBJECT, OPEN, TOMBSTONES};
+use super::{
+    ACK, ANSWER, CLOSED, DATA, DELETED, DataEntry, Entry, LEAVE, Message, OBJECT, OBJECT_REASSIGNED, OPEN,
+    OPEN_REASSIGNED, TOMBSTONES,
+};
 
 /// A frame that does not consist of valid entries. The caller must close the stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -41,12 +44,16 @@ impl Entries {
         let topic_id = TopicId(Uuid::from_u128(body.try_get_u128()?));
         let partition = PartitionId { topic_id, partition: i32_of(body, "partition")? };
         let message = match kind {
-            OPEN | OBJECT => Message::Open(SessionRequest {
+            OPEN | OBJECT | OPEN_REASSIGNED | OBJECT_REASSIGNED => Message::Open(SessionRequest {
                 leader_epoch: LeaderEpoch(i32_of(body, "leader epoch")?),
                 session: body.try_get_u32()?,
                 end_offset: i64_of(body, "log end offset")?,
                 last_epoch: Some(body.try_get_i32()?).filter(|epoch| *epoch >= 0).map(LeaderEpoch),
-                objects: kind == OBJECT,
+                objects: matches!(kind, OBJECT | OBJECT_REASSIGNED),
+                reassigned_epoch: match kind {
+                    OPEN | OBJECT => PartitionEpoch(0),
+                    _ => PartitionEpoch(i32_of(body, "partition epoch")?),
+                },
             }),
             ACK => Message::Ack(ReplicaAck {
                 leader_epoch: LeaderEpoch(i32_of(body, "leader epoch")?),

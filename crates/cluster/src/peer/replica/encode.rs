@@ -3,7 +3,7 @@
 use model::replication::{ReplicaAck, ReplicaLogStart, SessionAnswer, SessionRequest, TombstoneOffsets};
 use model::{LeaderEpoch, PartitionId};
 
-use super::{ACK, ANSWER, CLOSED, DATA, DELETED, LEAVE, OBJECT, OPEN, TOMBSTONES};
+use super::{ACK, ANSWER, CLOSED, DATA, DELETED, LEAVE, OBJECT, OBJECT_REASSIGNED, OPEN, OPEN_REASSIGNED, TOMBSTONES};
 
 /// Collects the entries of a frame. The next frame reuses its memory.
 #[derive(Debug, Default)]
@@ -41,12 +41,17 @@ impl EntryWriter {
 
     /// The follower asks for a session.
     pub fn open(&mut self, partition: PartitionId, request: &SessionRequest) {
-        let SessionRequest { leader_epoch, session, end_offset, last_epoch, objects } = *request;
-        self.head(if objects { OBJECT } else { OPEN }, partition);
+        let SessionRequest { leader_epoch, session, end_offset, last_epoch, objects, reassigned_epoch } = *request;
+        let is_reassigned = reassigned_epoch.0 > 0;
+        let (open, object) = if is_reassigned { (OPEN_REASSIGNED, OBJECT_REASSIGNED) } else { (OPEN, OBJECT) };
+        self.head(if objects { object } else { open }, partition);
         self.i32(leader_epoch.0);
         self.u32(session);
         self.i64(end_offset);
         self.i32(last_epoch.map_or(-1, |epoch| epoch.0));
+        if is_reassigned {
+            self.i32(reassigned_epoch.0);
+        }
     }
 
     /// The follower reports the offset up to which it has flushed.

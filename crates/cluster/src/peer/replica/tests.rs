@@ -37,7 +37,8 @@ fn answer() -> impl Strategy<Value = SessionAnswer> {
 fn message() -> impl Strategy<Value = Message> {
     let open = (epoch(), any::<u32>(), offset(), proptest::option::of(epoch())).prop_map(
         |(leader_epoch, session, end_offset, last_epoch)| {
-            Message::Open(SessionRequest { leader_epoch, session, end_offset, last_epoch, objects: session % 2 == 1 })
+            let (objects, reassigned_epoch) = (session % 2 == 1, model::PartitionEpoch((session % 3) as i32));
+            Message::Open(SessionRequest { leader_epoch, session, end_offset, last_epoch, objects, reassigned_epoch })
         },
     );
     let ack = (epoch(), any::<u32>(), offset()).prop_map(|(leader_epoch, session, flushed_end_offset)| {

@@ -510,6 +510,7 @@ pub(crate) fn rules() -> Rules {
         partitions_default: 2,
         replication_factor_default: 1,
         min_insync_replicas_default: 1,
+        changed: Default::default(),
         session: Duration::from_secs(2),
         balance_interval: None,
         memory_bytes: u64::MAX,

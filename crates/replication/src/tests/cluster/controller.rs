@@ -35,9 +35,14 @@ impl Controller {
             broker: BrokerId(b as i32),
             in_sync: self.isr.contains(&b),
             is_eligible_leader: false,
+            is_adding: false,
             live_as: (!self.fenced[b]).then_some(self.incarnations[b]),
         });
-        Assignment { partition_epoch: PartitionEpoch(self.partition_epoch), replicas: replicas.collect() }
+        Assignment {
+            partition_epoch: PartitionEpoch(self.partition_epoch),
+            reassigned_epoch: PartitionEpoch(0),
+            replicas: replicas.collect(),
+        }
     }
 
     /// Makes `b` the leader if it may lead.

@@ -57,7 +57,7 @@ impl Stage {
         }
         let follower = self.follower.as_mut().unwrap();
         match input.verb {
-            "open" => return Ok(Some(follower.open(&self.epochs))),
+            "open" => return Ok(Some(follower.open(&self.epochs, model::PartitionEpoch(0)))),
             "answer" => {
                 let clean_since = input.value("clean_since").map(|epoch| LeaderEpoch(epoch as i32));
                 return follower.on_answer(input.number(0) as u32, answer(input), &self.epochs, clean_since);
@@ -100,7 +100,7 @@ impl Stage {
 
     fn describe(&mut self, effect: Effect) -> String {
         match effect {
-            Effect::Ask(SessionRequest { leader_epoch, session, end_offset, last_epoch, objects }) => {
+            Effect::Ask(SessionRequest { leader_epoch, session, end_offset, last_epoch, objects, .. }) => {
                 self.session = session;
                 let epoch = last_epoch.map_or("empty".to_owned(), |epoch| format!("the last epoch is {}", epoch.0));
                 let (current, objects) = (leader_epoch.0, if objects { ", and I object" } else { "" });

@@ -45,7 +45,9 @@ pub(super) struct Stage {
     replicas: Vec<BrokerId>,
     isr: Vec<BrokerId>,
     elr: Vec<BrokerId>,
+    adding: Vec<BrokerId>,
     partition_epoch: i32,
+    reassigned_epoch: i32,
     live: BTreeMap<BrokerId, Option<BrokerEpoch>>,
     sessions: BTreeMap<BrokerId, u32>,
     proposal: Option<IsrProposal>,
@@ -67,6 +69,14 @@ impl super::Stage for Stage {
                 self.isr = brokers(input.word(0));
                 self.elr = input.text("elr").map_or(Vec::new(), brokers);
                 self.partition_epoch += 1;
+                self.assign(&mut fx)
+            }
+            "replicas" => {
+                self.replicas = brokers(input.word(0));
+                self.adding = input.text("adding").map_or(Vec::new(), brokers);
+                self.partition_epoch += 1;
+                self.reassigned_epoch = input.value("since").map_or(self.reassigned_epoch, |epoch| epoch as i32);
+                self.adding.iter().for_each(|broker| _ = self.live.insert(*broker, Some(BrokerEpoch(1))));
                 self.assign(&mut fx)
             }
             "answer" => self.answer(input, &mut fx),
@@ -127,10 +137,15 @@ impl Stage {
             broker: *broker,
             in_sync: self.isr.contains(broker),
             is_eligible_leader: self.elr.contains(broker),
+            is_adding: self.adding.contains(broker),
             live_as: self.live[broker],
         };
         let replicas = self.replicas.iter().map(assigned).collect();
-        Assignment { partition_epoch: PartitionEpoch(self.partition_epoch), replicas }
+        Assignment {
+            partition_epoch: PartitionEpoch(self.partition_epoch),
+            reassigned_epoch: PartitionEpoch(self.reassigned_epoch),
+            replicas,
+        }
     }
 
     fn assign(&mut self, fx: &mut Effects) -> String {
@@ -173,8 +188,14 @@ impl Stage {
         let leader_epoch = input.value("leader_epoch").map_or(leader.leader_epoch(), |epoch| LeaderEpoch(epoch as i32));
         let last_epoch = input.value("epoch").map(|epoch| LeaderEpoch(epoch as i32));
         let end_offset = input.value("end").unwrap_or(0);
-        let request =
-            SessionRequest { leader_epoch, session, end_offset, last_epoch, objects: input.words.contains(&"objects") };
+        let request = SessionRequest {
+            leader_epoch,
+            session,
+            end_offset,
+            last_epoch,
+            objects: input.words.contains(&"objects"),
+            reassigned_epoch: PartitionEpoch(input.value("since").unwrap_or(0) as i32),
+        };
         let incarnation = BrokerEpoch(input.value("incarnation").unwrap_or(1));
         let begin = leader.first_needed(&request).unwrap_or(0);
         format!("{:?}\n", leader.on_session_request((broker, incarnation), &request, &self.epochs, begin, fx))

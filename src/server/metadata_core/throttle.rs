@@ -1,0 +1,87 @@
+//! Adds up what the shards copy to replicas outside the ISR, and tells them when to pause.
+//!
+//! *Which core*: metadata. Pure.
+//! *Invariants*: shards report after they have sent, so a limit is exceeded by at most one chunk for each stream.
+//! *Why* not a fixed share for each shard: most reassignments involve few of them.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use model::{BrokerId, Monotonic};
+
+use crate::message::Copied;
+
+/// A shard that must pause asks again after this time at the latest, so that a new limit takes effect.
+const PAUSE_MAX: Duration = Duration::from_millis(100);
+/// Unused bytes of this much time are saved up. Otherwise each late timer would lower the rate.
+const SAVED_MAX: Duration = Duration::from_millis(50);
+
+/// One token bucket for all that this broker sends, and one for each follower.
+#[derive(Default)]
+pub(super) struct Buckets {
+    leader: Bucket,
+    followers: BTreeMap<BrokerId, Bucket>,
+}
+
+impl Buckets {
+    pub(super) fn on_copied(&mut self, Copied { follower, bytes, throttles }: Copied, now: Monotonic) -> Duration {
+        let of_follower = self.followers.entry(follower).or_default().take(bytes, throttles.follower, now);
+        self.leader.take(bytes, throttles.leader, now).max(of_follower)
+    }
+}
+
+#[derive(Default)]
+struct Bucket {
+    /// Negative while more was sent than the limit allows.
+    bytes: f64,
+    filled: Option<Monotonic>,
+}
+
+impl Bucket {
+    /// Returns the pause before the next bytes.
+    fn take(&mut self, bytes: usize, bytes_per_second: Option<u64>, now: Monotonic) -> Duration {
+        let Some(rate) = bytes_per_second.map(|rate| rate as f64) else {
+            *self = Bucket::default();
+            return Duration::ZERO;
+        };
+        let earned = self.filled.replace(now).map_or(0.0, |filled| now.since(filled).as_secs_f64() * rate);
+        self.bytes = (self.bytes + earned).min(SAVED_MAX.as_secs_f64() * rate) - bytes as f64;
+        Duration::from_secs_f64((-self.bytes / rate).clamp(0.0, PAUSE_MAX.as_secs_f64()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use config::running::Throttles;
+
+    use super::*;
+
+    /// Copies chunks of 100 kB to these followers for 10 s, as fast as allowed. Returns the MB that each has got.
+    fn copy(buckets: &mut Buckets, start_s: u64, followers: &[i32], throttles: Throttles) -> Vec<usize> {
+        let mut streams = vec![(Duration::ZERO, true, 0); followers.len()];
+        for now in (0..10_000).map(|ms| Duration::from_millis(start_s * 1_000 + ms)) {
+            for (follower, (due, may_send, sent)) in followers.iter().zip(&mut streams).filter(|(_, it)| it.0 <= now) {
+                let copied =
+                    Copied { follower: BrokerId(*follower), bytes: if *may_send { 100_000 } else { 0 }, throttles };
+                let pause = buckets.on_copied(copied, Monotonic(0).after(now));
+                (*due, *may_send, *sent) = (now + pause, pause.is_zero(), *sent + copied.bytes);
+            }
+        }
+        streams.iter().map(|(.., sent)| (sent + 500_000) / 1_000_000).collect()
+    }
+
+    #[test]
+    fn the_leaders_limit_covers_all_streams_and_a_followers_limit_only_its_own() {
+        let of_leader = Throttles { leader: Some(3_000_000), follower: None };
+        assert_eq!(copy(&mut Buckets::default(), 0, &[2, 2, 3], of_leader), [10, 10, 10]);
+        let of_follower = Throttles { leader: None, follower: Some(2_000_000) };
+        assert_eq!(copy(&mut Buckets::default(), 0, &[2, 2, 3], of_follower), [10, 10, 20]);
+    }
+
+    #[test]
+    fn a_higher_limit_takes_effect_at_once() {
+        let buckets = &mut Buckets::default();
+        assert_eq!(copy(buckets, 0, &[2], Throttles { leader: Some(1), follower: None }), [0]);
+        assert_eq!(copy(buckets, 10, &[2], Throttles { leader: Some(2_000_000), follower: None }), [20]);
+    }
+}
