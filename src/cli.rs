@@ -7,13 +7,16 @@
 
 mod brokers;
 mod client;
+mod finish_upgrade;
 mod health;
 pub mod log;
 mod moves;
 mod operator;
 mod partitions;
+mod recover_metadata;
 mod survey;
 mod table;
+mod voters;
 
 use std::ffi::OsString;
 use std::fs;

@@ -16,7 +16,7 @@ use serde::Serialize;
 
 use super::client::Client;
 use super::table::printable;
-use super::{brokers, health, moves, partitions};
+use super::{brokers, finish_upgrade, health, moves, partitions, recover_metadata, voters};
 
 /// The exit code of a subcommand that has worked, and has found trouble. 1 is a failure, 2 an invalid command line.
 const TROUBLE_EXIT_CODE: u8 = 3;
@@ -31,6 +31,14 @@ enum Task {
     Partitions(partitions::Args),
     /// Lists the replicas that are being moved, with their progress
     Moves(moves::Args),
+    /// Gives a broker a vote on the metadata
+    AddVoter(voters::Args),
+    /// Takes a broker's vote away; it stays in the cluster
+    RemoveVoter(voters::Args),
+    /// Raises the metadata level; no broker can go back to an earlier build afterwards
+    FinishUpgrade(finish_upgrade::Args),
+    /// Makes a stopped broker the only voter, after the majority of the voters is lost for good
+    RecoverMetadata(recover_metadata::Args),
 }
 
 impl Task {
@@ -40,6 +48,10 @@ impl Task {
             Task::Brokers(args) => brokers::run(&args),
             Task::Partitions(args) => partitions::run(&args),
             Task::Moves(args) => moves::run(&args),
+            Task::AddVoter(args) => voters::run(&args, true),
+            Task::RemoveVoter(args) => voters::run(&args, false),
+            Task::FinishUpgrade(args) => finish_upgrade::run(&args),
+            Task::RecoverMetadata(args) => recover_metadata::run(&args),
         }
     }
 }
@@ -116,15 +128,19 @@ impl Common {
         Client::new(self.bootstrap_server.clone(), Duration::from_secs(self.timeout))
     }
 
-    /// Prints a result. Its text ends with a line break.
     pub(super) fn print(&self, result: &(impl Serialize + Display)) {
-        let text = match self.json {
-            true => serde_json::to_string_pretty(result).expect("plain data can be written") + "\n",
-            false => result.to_string(),
-        };
-        // An error is ignored: the reader of a pipe may have closed it early.
-        let _ = std::io::stdout().write_all(text.as_bytes());
+        print(result, self.json);
     }
+}
+
+/// Prints a result. Its text ends with a line break.
+pub(super) fn print(result: &(impl Serialize + Display), as_json: bool) {
+    let text = match as_json {
+        true => serde_json::to_string_pretty(result).expect("plain data can be written") + "\n",
+        false => result.to_string(),
+    };
+    // An error is ignored: the reader of a pipe may have closed it early.
+    let _ = std::io::stdout().write_all(text.as_bytes());
 }
 
 /// Prints one line to standard error.

@@ -10,7 +10,7 @@ use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData
 use kafka_protocol::messages::describe_topic_partitions_request::Cursor;
 use kafka_protocol::messages::{
     BrokerId, DescribeClusterRequest, DescribeConfigsRequest, DescribeLogDirsRequest, DescribeQuorumRequest,
-    DescribeTopicPartitionsRequest, ListPartitionReassignmentsRequest, TopicName,
+    DescribeTopicPartitionsRequest, ListPartitionReassignmentsRequest, TopicName, describe_quorum_response,
 };
 use metadata::controller::CLUSTER_METADATA;
 use serde::Serialize;
@@ -109,14 +109,19 @@ impl Survey {
         if self.controller.is_none() {
             return Ok(None);
         }
-        let topic = TopicData::default()
-            .with_topic_name(TopicName(text(CLUSTER_METADATA)))
-            .with_partitions(vec![PartitionData::default()]);
-        let quorum = client.call(&DescribeQuorumRequest::default().with_topics(vec![topic]))?;
-        check("cannot describe the voters", quorum.error_code, quorum.error_message.as_ref())?;
-        let voters = quorum.topics.iter().flat_map(|topic| &topic.partitions).flat_map(|it| &it.current_voters);
-        Ok(Some(voters.map(|voter| voter.replica_id.0).collect()))
+        Ok(Some(quorum(client)?.current_voters.iter().map(|voter| voter.replica_id.0).collect()))
     }
+}
+
+/// The members of the metadata group, as the controller describes them.
+pub(super) fn quorum(client: &mut Client) -> Result<describe_quorum_response::PartitionData, Failure> {
+    let topic = TopicData::default()
+        .with_topic_name(TopicName(text(CLUSTER_METADATA)))
+        .with_partitions(vec![PartitionData::default()]);
+    let response = client.call(&DescribeQuorumRequest::default().with_topics(vec![topic]))?;
+    check("cannot describe the voters", response.error_code, response.error_message.as_ref())?;
+    let group = response.topics.into_iter().flat_map(|topic| topic.partitions).next();
+    group.ok_or_else(|| Failure::Final("the broker does not describe the voters".to_owned()))
 }
 
 fn known(broker: BrokerId) -> Option<i32> {

@@ -1,5 +1,5 @@
 //! A loaded cluster is upgraded from an earlier build, one broker at a time: no record and no committed offset is lost,
-//! and no client gets an error.
+//! and no client gets an error. The upgrade is first held and rolled back, and then done again.
 //!
 //! Invariants: the next broker is stopped only when the upgraded one is ready, which implies that its replicas are in
 //! sync. Operators upgrade in the same way.
@@ -16,18 +16,19 @@ use crate::support::members::{Group, Member};
 use crate::support::pump::Pump;
 use crate::support::{eventually, number_from_environment};
 
+const HOLD: &str = "--hold-upgrade";
 const PARTITIONS: usize = 6;
 /// As many as there are brokers, so that partitions move to other shards at the new metadata level.
 const SHARDS: u32 = 3;
-/// One phase before the upgrade, one after each broker, and one at the new metadata level.
-const PHASES: u32 = 5;
+/// One phase before the upgrade, one after each of a broker's three changes of build, and one at the new metadata level.
+const PHASES: u32 = 11;
 
 #[test]
 #[ignore = "takes an earlier build: cargo xtask upgrade"]
 fn a_rolling_upgrade_loses_nothing_and_no_client_gets_an_error() {
     let old = std::env::var_os("CHRONIK_UPGRADE_FROM").expect("`cargo xtask upgrade` names the earlier server");
     let phase = Duration::from_secs(number_from_environment("CHRONIK_UPGRADE_SECONDS").unwrap_or(0).into()) / PHASES;
-    let options = Options { server: Some(old.into()), ..Options::default() };
+    let options = Options { server: Some(old.clone().into()), ..Options::default() };
     let mut cluster = Cluster::build(&[SHARDS; 3], |_| options.clone()).started();
     let bootstrap = cluster.bootstrap();
     let pump = load(&bootstrap, "upgraded");
@@ -46,15 +47,25 @@ fn a_rolling_upgrade_loses_nothing_and_no_client_gets_an_error() {
         }
     };
     go_on("before the upgrade", &mut groups);
-    for node in NODES {
-        assert!(cluster[node].stop(LIMIT).success(), "{}", cluster[node].log_tail());
-        cluster[node].options.server = None;
-        cluster[node].launch();
-        println!("broker {node} runs today's build");
-        // A cluster with mixed builds must also accept new topics.
-        load(&bootstrap, &format!("mixed-{node}")).finish();
-        go_on(&format!("at the upgrade of broker {node}"), &mut groups);
+    let old_level = level(&cluster[1]);
+    for (round, server) in [("held", None), ("rolled-back", Some(old.into())), ("upgraded", None)] {
+        for node in NODES {
+            assert!(cluster[node].stop(LIMIT).success(), "{}", cluster[node].log_tail());
+            let options = &mut cluster[node].options;
+            options.server.clone_from(&server);
+            options.arguments.retain(|argument| argument != HOLD);
+            options.arguments.extend(server.is_none().then(|| HOLD.to_owned()));
+            cluster[node].launch();
+            println!("broker {node} is {round}");
+            // A cluster with mixed builds must also accept new topics.
+            load(&bootstrap, &format!("{round}-{node}")).finish();
+            go_on(&format!("when broker {node} is {round}"), &mut groups);
+        }
+        assert_eq!(NODES.map(|node| level(&cluster[node])), [old_level; 3]);
     }
+    eventually(LIMIT, "the upgrade is finished", || {
+        Broker::run_to_end(&["finish-upgrade", "-b", &bootstrap], LIMIT).0.success().then_some(())
+    });
     await_newest_level(&cluster);
     // Coordinators load their groups from what both builds have written.
     cluster.restart_each();
@@ -71,9 +82,13 @@ fn a_rolling_upgrade_loses_nothing_and_no_client_gets_an_error() {
     assert!(errors.is_empty(), "consumers got errors:\n{}", errors.join("\n"));
 }
 
+/// The first release has no such metric, and is at level 1.
+fn level(broker: &Broker) -> f64 {
+    broker.scrape().get("chronik_metadata_level").copied().unwrap_or(1.0)
+}
+
 /// Waits until every broker is at the metadata level of a new cluster of today's build.
 fn await_newest_level(cluster: &Cluster) {
-    let level = |broker: &Broker| broker.scrape()["chronik_metadata_level"];
     let fresh = Broker::start();
     eventually(LIMIT, "the metadata level rises", || {
         NODES.iter().all(|node| level(&cluster[*node]) == level(&fresh).max(2.0)).then_some(())

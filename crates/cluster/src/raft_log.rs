@@ -33,6 +33,7 @@ use uuid::Uuid;
 
 pub mod open;
 pub mod record;
+pub mod recovery;
 mod scan;
 pub mod snapshot;
 pub mod tail;

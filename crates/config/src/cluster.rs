@@ -100,7 +100,9 @@ pub(super) fn check_archive(text: &str) -> Result<(), String> {
     parse_archive(text).map(|_| ())
 }
 
-fn parse_archive(text: &str) -> Result<Url, String> {
+/// # Errors
+/// The text is not the URL of a storage that this build supports.
+pub fn parse_archive(text: &str) -> Result<Url, String> {
     let url = Url::parse(text).ok();
     let is_known = |url: &Url| {
         matches!(ObjectStoreScheme::parse(url), Ok((ObjectStoreScheme::AmazonS3 | ObjectStoreScheme::Local, _)))

@@ -23,6 +23,7 @@ mod defaults;
 mod delta;
 mod members;
 mod ordered_map;
+mod recover;
 mod snapshot;
 
 pub use delta::Delta;

@@ -1,5 +1,9 @@
 //! Brokers join a running cluster, replace lost disks, gain and lose votes, and leave.
 
+mod archive;
+mod recovery;
+mod voters;
+
 use kafka_protocol::messages::{BrokerId, UnregisterBrokerRequest};
 
 use crate::support::broker::{Broker, Options};

@@ -43,8 +43,8 @@ impl Admission {
         let (node, directory_id) = (applicant.registration.broker, applicant.registration.directory_id);
         let address = applicant.registration.peer.as_ref();
         let address = address.ok_or_else(|| MembersError::Refused("it has no peer listener".to_owned()))?;
-        let at_known = self.peers.dial(node, Purpose::Bootstrap, HELLO_BYTES_MAX).await.map(|found| found.peer);
-        if at_known.as_ref().is_ok_and(|found| found.directory_id != directory_id) {
+        let at_known = self.peers.directory_of(node).await;
+        if at_known.as_ref().is_ok_and(|found| *found != directory_id) {
             return Err(MembersError::Refused(format!("another broker runs with the id {}: check --node-id", node.0)));
         }
         let at_own = self.peers.dial_at(address, node, Purpose::Bootstrap, HELLO_BYTES_MAX).await;

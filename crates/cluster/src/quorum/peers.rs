@@ -11,8 +11,9 @@ use metadata::image::{Member, PeerAddress};
 use model::BrokerId;
 use net::stream::Net;
 use runtime::Rt;
+use uuid::Uuid;
 
-use crate::peer::hello::{Hello, Introduction, PEER_FORMAT, Purpose};
+use crate::peer::hello::{HELLO_BYTES_MAX, Hello, Introduction, PEER_FORMAT, Purpose};
 use crate::peer::supported::Supported;
 use crate::peer::{Connection, DialError, Local, dial};
 
@@ -52,6 +53,14 @@ impl Peers {
     pub async fn dial(&self, to: BrokerId, purpose: Purpose, frame_bytes_max: usize) -> Result<Connection, DialError> {
         let address = self.learnt.borrow().get(&to).or(self.listed.get(&to)).cloned();
         self.dial_at(&address.ok_or(DialError::Unknown(to))?, to, purpose, frame_bytes_max).await
+    }
+
+    /// The id of the data directory of the process that answers as broker `node`.
+    ///
+    /// # Errors
+    /// See [`DialError`].
+    pub async fn directory_of(&self, node: BrokerId) -> Result<Uuid, DialError> {
+        Ok(self.dial(node, Purpose::Bootstrap, HELLO_BYTES_MAX).await?.peer.directory_id)
     }
 
     pub(super) async fn dial_at(

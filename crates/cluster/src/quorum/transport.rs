@@ -25,7 +25,7 @@ use super::message::{self, Frame};
 use super::peers::Peers;
 use crate::limits;
 use crate::node::Node;
-use crate::peer::hello::{HELLO_BYTES_MAX, Hello, Purpose, Refusal};
+use crate::peer::hello::{Hello, Refusal};
 
 pub struct Transport {
     node: Rc<Node>,
@@ -171,9 +171,8 @@ impl Transport {
         let (node, peers) = (self.node.clone(), self.peers.clone());
         let bind = BindVoter { node: hello.node, directory_id: hello.directory_id };
         self.peers.rt.spawn(async move {
-            let found = peers.dial(bind.node, Purpose::Bootstrap, HELLO_BYTES_MAX).await;
             // If the request fails, it is submitted again when the voter next connects.
-            if found.is_ok_and(|found| found.peer.directory_id == bind.directory_id)
+            if peers.directory_of(bind.node).await.is_ok_and(|found| found == bind.directory_id)
                 && let Err(error) = node.submit(bind.into()).await
             {
                 tracing::info!("the directory id of a voter is not recorded yet: {error}");

@@ -1,0 +1,67 @@
+//! The image with which a cluster goes on after it has lost the majority of its voters for good.
+//!
+//! *Which core*: none; the brokers are stopped. Pure.
+//! *Invariants*: the survivor's image may lack the last changes, so everything that must never be used twice jumps
+//! ahead: log indexes (and with them broker epochs and raft ids), leader epochs and producer ids.
+//! *Why* the lost members are removed: one that returns after all is then told so, and exits.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use model::{BrokerId, LeaderEpoch, level};
+
+use super::{Broker, Image, Members, Partition, Topic};
+
+/// Each step is far more than a survivor can have missed while it was a member.
+const INDEX_STEP: u64 = 1 << 28;
+const LEADER_EPOCH_STEP: i32 = 100_000;
+const PRODUCER_ID_STEP: i64 = 1 << 32;
+
+impl Image {
+    /// The image in which the member `survivor` is the only voter, and the brokers `lost` are no members. All brokers
+    /// are fenced. They keep their replicas and their seats.
+    ///
+    /// # Errors
+    /// The recovery is not needed, or the brokers are not members. The text says which.
+    pub fn recovered(&self, survivor: u64, lost: &BTreeSet<BrokerId>) -> Result<Image, String> {
+        let me = *self.member(survivor).ok_or("this broker's metadata does not have it as a member")?;
+        if let Some(stranger) = lost.iter().find(|node| self.member_on(**node).is_none() || **node == me.node_id) {
+            return Err(format!("broker {} is not one of the other members", stranger.0));
+        }
+        let left = self.voters().values().filter(|voter| !lost.contains(&voter.node_id)).count();
+        if left > self.voters().len() / 2 {
+            return Err(format!(
+                "{left} of {} voters are left, which is a majority: start them, and then start each lost broker with \
+                 an empty directory",
+                self.voters().len()
+            ));
+        }
+        let others = self.members().filter(|member| member.raft_id != survivor && !lost.contains(&member.node_id));
+        // An initial voter that has never connected has nothing, and joins like any new broker.
+        let learners = others.filter(|member| member.directory_id.is_some()).map(|member| (member.raft_id, *member));
+        let mut members = Members { learners: learners.collect(), seats: self.seats(), ..Members::initial([me]) };
+        members.seats.insert(me.node_id);
+        let fenced = |broker: &Arc<Broker>| Arc::new(Broker { fenced: true, ..Broker::clone(broker) });
+        let mut image = Image {
+            version: self.version + INDEX_STEP,
+            members: Arc::new(members),
+            brokers: Arc::new(self.brokers.iter().map(|(id, broker)| (*id, fenced(broker))).collect()),
+            topics: self.topics.iter().map(|(id, topic)| (*id, Arc::new(without_leaders(topic)))).collect(),
+            next_producer_id: self.next_producer_id.saturating_add(PRODUCER_ID_STEP),
+            leader_counts: Arc::default(),
+            ..self.clone()
+        };
+        let level = i16::try_from(self.level().max(level::MEMBERS)).map_err(|error| error.to_string())?;
+        Arc::make_mut(&mut image.features).insert(level::FEATURE.to_owned(), level);
+        Ok(image)
+    }
+}
+
+fn without_leaders(topic: &Topic) -> Topic {
+    let without_leader = |partition: &Partition| {
+        let leader_epoch = LeaderEpoch(partition.leader_epoch.0.saturating_add(LEADER_EPOCH_STEP));
+        Arc::new(Partition { leader: None, leader_epoch, ..partition.clone() })
+    };
+    let partitions = topic.partitions.iter().map(|(index, partition)| (*index, without_leader(partition)));
+    Topic { partitions: partitions.collect(), ..topic.clone() }
+}

@@ -1,0 +1,156 @@
+//! `chronik-server recover-metadata`: makes a stopped broker the only voter, after the majority is lost for good.
+//!
+//! *Invariants*: nothing changes unless the operator names the cluster and the lost brokers, none of those answers, and
+//! the other voters are no majority.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::path::PathBuf;
+use std::sync::mpsc;
+
+use cluster::archive::Archive;
+use cluster::peer::Local;
+use cluster::quorum::Peers;
+use cluster::raft_log::recovery::Survivor;
+use cluster::raft_log::{self, open};
+use metadata::image::Member;
+use model::BrokerId;
+use net::stream::Net;
+use runtime::{ExecutorSpec, Rt};
+use serde::Serialize;
+use storage::data_dir::DataDir;
+use storage::data_dir::identity::Identity;
+use storage::disk::Disk;
+use url::Url;
+
+use super::operator::{Failure, Outcome, Verdict, note, print};
+
+#[derive(Clone, Debug, clap::Args)]
+#[command(after_help = "Stop all surviving brokers. Run this on each without --lost, and then with --lost and \
+    --cluster-id on ONE of them: the one with the highest last term, and among those the highest last index. Changes \
+    of the metadata that only the lost brokers had are gone. See docs/members.md.")]
+pub(super) struct Args {
+    /// The id of the surviving broker
+    #[arg(long, value_name = "N")]
+    node_id: i32,
+    /// Its data directory; with several, the one that has `metadata/`
+    #[arg(long, value_name = "DIR")]
+    data_dir: PathBuf,
+    /// The brokers that are lost for good
+    #[arg(long, value_name = "N,..", value_delimiter = ',', requires = "cluster_id")]
+    lost: Vec<i32>,
+    /// The cluster's id, as a confirmation
+    #[arg(long, value_name = "ID", allow_hyphen_values = true, requires = "lost")]
+    cluster_id: Option<String>,
+    /// The archive of snapshots; it is used if it is newer than this broker's metadata
+    #[arg(long, value_name = "URL", value_parser = config::cluster::parse_archive)]
+    metadata_archive: Option<Url>,
+    /// Prints the result as JSON
+    #[arg(long)]
+    json: bool,
+}
+
+/// The survivor's metadata before the recovery.
+#[derive(Serialize)]
+struct Report {
+    cluster_id: String,
+    broker: i32,
+    last_term: u64,
+    last_index: u64,
+    voters: Vec<i32>,
+    observers: Vec<i32>,
+    topics: usize,
+    recovered: bool,
+}
+
+pub(super) fn run(args: &Args) -> Outcome {
+    let (send, outcome) = mpsc::channel();
+    let given = args.clone();
+    let main: runtime::Main = Box::new(|rt| Box::pin(async move { _ = send.send(recover(rt, &given).await) }));
+    let executor = ExecutorSpec { name: "recovery".into(), placement: None, main };
+    runtime::start(vec![executor], &runtime::Options::default()).map_err(failure)?.join();
+    let report = outcome.recv().map_err(failure)??;
+    print(&report, args.json);
+    if !report.recovered {
+        return Err(Failure::Final(
+            "nothing was changed: a recovery needs --lost and --cluster-id (see --help)".into(),
+        ));
+    }
+    note(format_args!(
+        "broker {} is the only voter now. Start it and the other survivors. Then start each lost broker with an empty \
+         directory, or remove it with `remove-node`",
+        report.broker
+    ));
+    Ok(Verdict::Fine)
+}
+
+async fn recover(rt: Rt, args: &Args) -> Result<Report, Failure> {
+    let (disk, path) = (Disk::Ring, std::path::absolute(&args.data_dir).map_err(failure)?);
+    let dir = path.join("metadata");
+    if !open::has_state(&disk, &dir).await.map_err(failure)? {
+        return Err(failure(format!("{} has no metadata", path.display())));
+    }
+    // This takes the directory's lock, and so fails while its broker runs.
+    let wanted =
+        Identity { cluster_id: args.cluster_id.clone(), node_id: args.node_id, directory_id: rt.random_uuid() };
+    let data_dir = DataDir::open(&disk, &path, &wanted).await.map_err(failure)?;
+    let Identity { cluster_id, directory_id, .. } = data_dir.identity().clone();
+    let cluster_id = cluster_id.ok_or_else(|| failure(format!("{} is in no cluster", path.display())))?;
+    let identity = raft_log::Identity { cluster_id, node_id: BrokerId(args.node_id), directory_id };
+    let mut survivor = Survivor::read(&disk, &dir, &identity).await.map_err(failure)?;
+    if let Some(url) = args.metadata_archive.clone() {
+        let (archive, last) = (Archive::new(url, &identity.cluster_id), survivor.image.version());
+        let newer = rt.unblock(move || archive.newest_above(last)).await.map_err(|it| failure(it.with_causes()))?;
+        newer.map_or(Ok(()), |newer| survivor.take(&newer)).map_err(failure)?;
+    }
+    let lost: BTreeSet<BrokerId> = args.lost.iter().copied().map(BrokerId).collect();
+    if !lost.is_empty() {
+        let recovered = survivor.image.recovered(survivor.member.raft_id, &lost).map_err(failure)?;
+        check_silent(&rt, &survivor, &identity, &lost).await?;
+        survivor.write(&disk, &dir, &identity, &recovered).await.map_err(failure)?;
+    }
+    let image = &survivor.image;
+    let nodes = |members: Vec<&Member>| members.iter().map(|member| member.node_id.0).collect();
+    Ok(Report {
+        cluster_id: identity.cluster_id,
+        broker: args.node_id,
+        last_term: survivor.last_term,
+        last_index: image.version(),
+        voters: nodes(image.voters().values().collect()),
+        observers: nodes(image.learners().values().collect()),
+        topics: image.topic_count(),
+        recovered: !lost.is_empty(),
+    })
+}
+
+/// Fails if a broker that is said to be lost answers with its data directory.
+async fn check_silent(
+    rt: &Rt,
+    survivor: &Survivor,
+    me: &raft_log::Identity,
+    lost: &BTreeSet<BrokerId>,
+) -> Result<(), Failure> {
+    let local = Local { cluster_id: None, node: me.node_id, directory_id: me.directory_id, holds_upgrade: false };
+    let brokers = || survivor.image.brokers().values().filter(|broker| lost.contains(&broker.id));
+    let addresses = brokers().filter_map(|broker| Some((broker.id, broker.peer.clone()?)));
+    let peers = Peers::new(rt.clone(), Net::Ring, local, addresses.collect());
+    for broker in brokers() {
+        if peers.directory_of(broker.id).await.is_ok_and(|found| found == broker.directory_id) {
+            return Err(failure(format!("broker {} is not lost: it answers, with its data directory", broker.id.0)));
+        }
+    }
+    Ok(())
+}
+
+fn failure(reason: impl fmt::Display) -> Failure {
+    Failure::Final(reason.to_string())
+}
+
+impl fmt::Display for Report {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Report { cluster_id, broker, last_term, last_index, voters, observers, topics, .. } = self;
+        writeln!(f, "broker {broker} of cluster {cluster_id}")?;
+        writeln!(f, "last term {last_term}, last index {last_index}")?;
+        writeln!(f, "voters {voters:?}, observers {observers:?}, topics: {topics}")
+    }
+}

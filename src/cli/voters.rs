@@ -1,0 +1,64 @@
+//! `chronik-server add-voter` and `remove-voter`. Unlike Kafka's tool, they look the broker's directory id up.
+
+use std::fmt;
+
+use kafka_protocol::messages::{AddRaftVoterRequest, RemoveRaftVoterRequest};
+use serde::Serialize;
+
+use super::client::check;
+use super::operator::{Common, Failure, Outcome, Verdict};
+use super::survey::quorum;
+
+/// The broker answers within half of this time, which is well within the default of `--timeout`.
+const TIMEOUT_MS: i32 = 20_000;
+
+#[derive(Debug, clap::Args)]
+pub(super) struct Args {
+    /// The broker's id
+    node: i32,
+    #[command(flatten)]
+    common: Common,
+}
+
+#[derive(Serialize)]
+struct Voters {
+    voters: Vec<i32>,
+}
+
+/// Gives the broker a vote if `votes`, and else takes it away. It is no error if that is so already.
+pub(super) fn run(args: &Args, votes: bool) -> Outcome {
+    let (client, node) = (&mut args.common.client(), args.node);
+    let before = quorum(client)?;
+    let member = before.current_voters.iter().chain(&before.observers).find(|member| member.replica_id.0 == node);
+    let member = member.ok_or_else(|| Failure::Final(format!("broker {node} is not in this cluster")))?;
+    let directory_id = member.replica_directory_id;
+    match (before.current_voters.contains(member), votes) {
+        (false, true) => {
+            let request = AddRaftVoterRequest::default().with_cluster_id(None).with_timeout_ms(TIMEOUT_MS);
+            let response = client.call(&request.with_voter_id(node).with_voter_directory_id(directory_id))?;
+            check("cannot add the voter", response.error_code, response.error_message.as_ref())?;
+        }
+        (true, false) => {
+            let request = RemoveRaftVoterRequest::default().with_cluster_id(None);
+            let response = client.call(&request.with_voter_id(node).with_voter_directory_id(directory_id))?;
+            check("cannot remove the voter", response.error_code, response.error_message.as_ref())?;
+        }
+        (true, true) | (false, false) => {}
+    }
+    let mut voters: Vec<i32> = quorum(client)?.current_voters.iter().map(|voter| voter.replica_id.0).collect();
+    voters.sort_unstable();
+    args.common.print(&Voters { voters });
+    Ok(Verdict::Fine)
+}
+
+impl fmt::Display for Voters {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "the voters are {:?}", self.voters)?;
+        match self.voters.len() {
+            count if count.is_multiple_of(2) => {
+                writeln!(f, "{count} voters survive no more failures than {}: add or remove one more", count - 1)
+            }
+            _ => Ok(()),
+        }
+    }
+}

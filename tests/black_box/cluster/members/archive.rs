@@ -1,0 +1,67 @@
+//! A new broker gets the metadata from the archive: a folder, or a real S3 server.
+
+use std::io::{Read, Write};
+use std::net::TcpStream;
+
+use harness::process::Process;
+
+use crate::support::broker::{Options, free_port};
+use crate::support::clients::program;
+use crate::support::cluster::{Cluster, LIMIT, NODES};
+use crate::support::{eventually, temporary_folder};
+
+const FREQUENT_SNAPSHOTS: &str = "metadata.log.max.record.bytes.between.snapshots=4096";
+
+#[test]
+fn a_new_broker_gets_the_metadata_from_a_folder() {
+    let folder = temporary_folder("archive-");
+    join_through(&format!("file://{}", folder.path().display()), &[]);
+}
+
+#[test]
+#[ignore = "takes SeaweedFS: cargo xtask members"]
+fn a_new_broker_gets_the_metadata_from_s3() {
+    let folder = temporary_folder("s3-");
+    let identities = folder.path().join("s3.json");
+    let identity = r#"{"name":"test","credentials":[{"accessKey":"key","secretKey":"secret"}],"actions":["Admin"]}"#;
+    let anonymous = r#"{"name":"anonymous","actions":["Admin"]}"#;
+    std::fs::write(&identities, format!(r#"{{"identities":[{identity},{anonymous}]}}"#)).expect("it can be written");
+    let (mut weed, s3) = (program("weed"), free_port());
+    weed.args(["server", "-s3", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.telemetry=false"]);
+    weed.args(["-s3.port.iceberg=0", "-master.volumeSizeLimitMB=16", &format!("-s3.port={s3}")]);
+    weed.arg(format!("-dir={}", folder.path().display())).arg(format!("-s3.config={}", identities.display()));
+    for port in ["master.port", "volume.port", "filer.port"] {
+        weed.args([format!("-{port}={}", free_port()), format!("-{port}.grpc={}", free_port())]);
+    }
+    weed.arg(format!("-s3.port.grpc={}", free_port())).current_dir(folder.path());
+    let mut server = Process::new(weed, folder.path().join("log")).expect("the log can be written");
+    server.start().expect("SeaweedFS starts");
+    eventually(2 * LIMIT, "the bucket is created", || {
+        let (mut stream, mut response) = (TcpStream::connect(("127.0.0.1", s3)).ok()?, String::new());
+        write!(
+            stream,
+            "PUT /archive HTTP/1.1\r\nHost: 127.0.0.1:{s3}\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
+        )
+        .ok()?;
+        stream.read_to_string(&mut response).ok()?;
+        response.starts_with("HTTP/1.1 200").then_some(())
+    });
+    let endpoint = format!("AWS_ENDPOINT=http://127.0.0.1:{s3}");
+    let key = ["AWS_ACCESS_KEY_ID=key", "AWS_SECRET_ACCESS_KEY=secret"];
+    join_through("s3://archive/a/path", &["env", &endpoint, "AWS_ALLOW_HTTP=true", "AWS_REGION=here", key[0], key[1]]);
+}
+
+fn join_through(archive: &str, launcher: &[&str]) {
+    let options = Options::with(&[FREQUENT_SNAPSHOTS]).arguments(&["--metadata-archive", archive]).launcher(launcher);
+    let mut cluster = Cluster::new(3, &options).started();
+    let mut topics = 0;
+    eventually(LIMIT, "the archive has a snapshot", || {
+        assert_eq!(cluster.create_topic_with(1, &format!("topic-{topics}"), 1, 1), 0);
+        topics += 1;
+        NODES.iter().any(|node| cluster[*node].log().contains("the archive has the snapshot")).then_some(())
+    });
+    cluster.add(4, 2, &options);
+    cluster.launch(&[4]);
+    assert!(cluster[4].log().contains("is taken from the archive"), "{}", cluster[4].log());
+    assert_eq!(cluster.topics(4).len(), topics);
+}

@@ -1,0 +1,51 @@
+//! The voters change at an operator's request, and when one broker grows to three.
+
+use crate::support::broker::Options;
+use crate::support::clients::run_tool;
+use crate::support::cluster::{Cluster, NODES};
+
+#[test]
+fn kafkas_quorum_tool_adds_and_removes_voters() {
+    let mut cluster = Cluster::start();
+    cluster.add(4, 1, &Options::default());
+    cluster.launch(&[4]);
+    // The tool reads the ids from the files of the broker that is added.
+    let properties = cluster[4].data_dir().with_file_name("controller.properties");
+    let text = format!(
+        "node.id=4\nprocess.roles=controller\nlog.dirs={}\ncontroller.listener.names=C\nlisteners=C://localhost:1\n",
+        cluster[4].data_dir().display()
+    );
+    std::fs::write(&properties, text).expect("it can be written");
+    let tool = |arguments: &str| run_tool("MetadataQuorumCommand", &cluster[4].bootstrap(), arguments);
+    tool(&format!("--command-config {} add-controller", properties.display()));
+    cluster.await_members(&[1, 2, 3, 4], &[]);
+    let controller = cluster.quorum(4).leader_id.0;
+    let meta = std::fs::read_to_string(cluster[controller].data_dir().join("meta.properties")).expect("it is there");
+    let directory_id = meta.lines().find_map(|line| line.strip_prefix("directory.id=")).expect("it has an id");
+    tool(&format!("remove-controller --controller-id {controller} --controller-directory-id={directory_id}"));
+    let voters: Vec<i32> = (1..=4).filter(|node| *node != controller).collect();
+    cluster.await_members(&voters, &[controller]);
+    cluster.kill(&voters[..1]);
+    cluster.controller(&[voters[1], voters[2], controller]);
+    assert_eq!(cluster.create_topic_of(controller, "after", 2), 0);
+}
+
+#[test]
+fn a_standalone_broker_grows_to_three_voters() {
+    let mut cluster = Cluster::new(3, &Options::default());
+    let in_cluster = std::mem::take(&mut cluster[1].options);
+    cluster.launch(&[1]);
+    assert_eq!(cluster.create_topic(1, "early"), 0);
+    cluster.produce(1, "early", 0, -1, b"before");
+    cluster.kill(&[1]);
+    cluster[1].options = in_cluster;
+    cluster.launch(&[1, 2]);
+    cluster.await_members(&[1], &[2]);
+    cluster.launch(&[3]);
+    cluster.await_members(&NODES, &[]);
+    cluster.produce(3, "early", 0, -1, b"after");
+    cluster.kill(&[1]);
+    cluster.controller(&[2, 3]);
+    cluster[1].options = Options::default();
+    super::assert_refused(&mut cluster[1], "run `raft-cluster`");
+}
