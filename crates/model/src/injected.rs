@@ -38,6 +38,10 @@ pub struct InjectedFaults {
     pub hide_lost_directory: bool,
     /// A reassignment completes without waiting for the added replicas.
     pub complete_reassignment_early: bool,
+    /// A broker that returns with a new data directory stays in sync and eligible to lead.
+    pub trust_new_directory: bool,
+    /// The image shows a learner as promoted, but raft does not count its vote.
+    pub promote_in_name_only: bool,
     /// A raft voter forgets its vote.
     pub vote_twice: bool,
     /// A raft voter sends messages before the entries or votes that they acknowledge are durable.

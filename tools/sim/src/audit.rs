@@ -29,7 +29,7 @@ pub(crate) struct Audit {
     availability: BTreeMap<String, Availability>,
     /// The broker that got an older copy of its directory, until it has all records again.
     restored: Option<MachineId>,
-    /// The replicas that a broker has lost with its second disk, until it is back.
+    /// The replicas that a broker has lost with a disk, until it is back.
     lost: Option<LostDirectory>,
 }
 
@@ -60,13 +60,17 @@ impl Audit {
 
     pub(crate) fn on_restored(&mut self, world: &World, machine: MachineId) -> Result<(), Breach> {
         self.restored = Some(machine);
-        let second = Path::new(DATA_DIRS[1]);
-        if world.disk_at(machine, second).file_bytes(&second.join("meta.properties")).is_none() {
+        let is_new = |dir: &Path| world.disk_at(machine, dir).file_bytes(&dir.join("meta.properties")).is_none();
+        let [first, second] = DATA_DIRS.map(Path::new);
+        if is_new(first) || is_new(second) {
             let images = self.read_metadata(world).map_err(|error| Checker::OneHistory.breach(error))?;
             let broker = BrokerId(1 + self.brokers.iter().take_while(|other| **other != machine).count() as i32);
             let epoch = images.iter().filter_map(|image| Some(image.brokers().get(&broker)?.epoch)).max();
             let places = replicas::places(world.disk(machine));
-            let replicas = places.replicas.keys().copied().filter(|id| replicas::data_dir_of(&places, *id) == second);
+            let topics = images.iter().flat_map(|image| image.topics());
+            let all = topics
+                .flat_map(|it| (0..it.partition_count()).map(|partition| PartitionId { topic_id: it.id, partition }));
+            let replicas = all.filter(|id| is_new(first) || replicas::data_dir_of(&places, *id) == second);
             self.lost = Some(LostDirectory { broker, epoch, replicas: replicas.collect() });
         }
         Ok(())
@@ -134,8 +138,7 @@ impl Audit {
                 self.metadata.on_committed(name, committed)?;
             }
         }
-        let majority = self.brokers.len() / 2 + 1;
-        self.metadata.check_copies(majority - usize::from(self.mix.has(Feature::Restore)))?;
+        self.metadata.check_copies(usize::from(self.mix.has(Feature::Restore) || self.mix.has(Feature::LostDisk)))?;
         self.metadata.replay()
     }
 

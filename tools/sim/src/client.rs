@@ -12,6 +12,7 @@ mod reassign;
 mod reconfigure;
 mod recreate;
 mod requests;
+mod vote;
 
 use std::cell::RefCell;
 use std::fmt;
@@ -87,6 +88,12 @@ impl Clients {
             }
             if self.mix.has(Feature::Reassignment) {
                 client(plain, "mover".into()).spawn(Phase::Calm, reassign::run);
+            }
+            if self.mix.has(Feature::VoterChanges) {
+                client(plain, "voters' admin".into()).spawn(Phase::Calm, vote::run);
+            }
+            if self.mix.has(Feature::Cluster) {
+                client(plain, "voters' inspector".into()).spawn(Phase::Calm, vote::await_full_quorum);
             }
             if self.mix.has(Feature::TopicDeletion) {
                 client(plain, "recreator".into()).spawn(Phase::Calm, recreate::run);

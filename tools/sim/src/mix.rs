@@ -53,11 +53,20 @@ pub(crate) enum Feature {
     LostDirectory,
     /// Replicas move, also to more or fewer brokers; moves are replaced, cancelled and throttled.
     Reassignment,
+    /// One broker of a cluster gets a new, empty disk for its metadata, and joins again.
+    LostDisk,
+    /// One of three brokers, or three of five, create the cluster. The others join during the faults.
+    Growth,
+    /// Brokers gain and lose votes.
+    VoterChanges,
     /// A cluster of three gets a single fault, and must stay available.
     LoneFault,
     /// All brokers restart when the clients have written everything.
     FinalRestart,
 }
+
+/// The features with which a broker loses records that it has flushed.
+const LOSSES: [Feature; 3] = [Feature::Restore, Feature::LostDirectory, Feature::LostDisk];
 
 impl Feature {
     /// The share of the seeds that draw this feature.
@@ -66,6 +75,7 @@ impl Feature {
             Feature::Cluster | Feature::Compaction => 0.6,
             Feature::TinySegments | Feature::FinalRestart => 0.5,
             Feature::LoneFault => 0.15,
+            Feature::LostDisk | Feature::Growth | Feature::VoterChanges => 0.25,
             _ => 0.3,
         }
     }
@@ -140,7 +150,7 @@ impl Mix {
             ],
             min_insync_replicas: match is_cluster {
                 // With one copy, the restored directory could be the only one that had a record.
-                true if has(Feature::Restore) || has(Feature::LostDirectory) || constraints.aim.is_some() => 2,
+                true if LOSSES.into_iter().any(has) || constraints.aim.is_some() => 2,
                 true => pick(dice, &[1, 2, 2, 2]),
                 false => 1,
             },
@@ -184,7 +194,12 @@ impl Mix {
 
     /// Whether one broker loses records that it has flushed.
     pub(crate) fn loses_records(&self) -> bool {
-        self.has(Feature::Restore) || self.has(Feature::LostDirectory)
+        LOSSES.into_iter().any(|loss| self.has(loss))
+    }
+
+    /// How many brokers create the cluster: the first ones.
+    pub(crate) fn founders(&self) -> usize {
+        if self.has(Feature::Growth) { self.brokers - 2 } else { self.brokers }
     }
 
     pub(crate) fn topics(&self) -> impl Iterator<Item = &TopicMix> {
@@ -209,7 +224,15 @@ fn draw_features(dice: &mut SmallRng, Constraints { with, without, aim }: &Const
         features = aim.features.iter().copied().collect();
     }
     features.retain(|feature| !without.contains(feature));
-    let of_clusters = [Feature::Restore, Feature::LostDirectory, Feature::Reassignment, Feature::LoneFault];
+    let of_clusters = [
+        Feature::LostDisk,
+        Feature::Growth,
+        Feature::VoterChanges,
+        Feature::Restore,
+        Feature::LostDirectory,
+        Feature::Reassignment,
+        Feature::LoneFault,
+    ];
     if with.iter().any(|feature| of_clusters.contains(feature)) {
         features.insert(Feature::Cluster);
     }
@@ -219,9 +242,12 @@ fn draw_features(dice: &mut SmallRng, Constraints { with, without, aim }: &Const
     }
     // These would be further faults.
     let not_lone = [
+        Feature::Reassignment,
+        Feature::LostDisk,
+        Feature::Growth,
+        Feature::VoterChanges,
         Feature::Restore,
         Feature::LostDirectory,
-        Feature::Reassignment,
         Feature::LongAbsences,
         Feature::SlowDirectoryFlushes,
     ];

@@ -138,7 +138,7 @@ pub(crate) struct Nemesis {
 impl Nemesis {
     /// Starts the brokers, and plans the faults of the mix.
     pub(crate) fn new(world: &mut World, mix: &Mix, brokers: &[MachineId], clients: MachineId) -> Nemesis {
-        let nemesis = Nemesis {
+        let mut nemesis = Nemesis {
             victims: brokers.to_vec(),
             all: [brokers, &[clients]].concat(),
             mix: mix.clone(),
@@ -146,7 +146,11 @@ impl Nemesis {
             mends: Vec::new(),
             restore: mix.loses_records().then(|| Restore::plan(world, mix, brokers)),
         };
-        brokers.iter().for_each(|broker| nemesis.start(world, *broker));
+        let (founders, latecomers) = brokers.split_at(mix.founders());
+        founders.iter().for_each(|broker| nemesis.start(world, *broker));
+        let arrivals =
+            latecomers.iter().map(|broker| (world.dice.random_range(MS..6 * SECOND), Mend::Restart(*broker)));
+        nemesis.mends.extend(arrivals);
         nemesis
     }
 
@@ -162,7 +166,7 @@ impl Nemesis {
     }
 
     /// Performs any repairs that are due, and injects the next fault if it is due. Returns the broker that got an older
-    /// copy of its data directories, or an empty second disk, if one did.
+    /// copy of its data directories, or an empty disk, if one did.
     pub(crate) fn act(&mut self, world: &mut World) -> Option<MachineId> {
         let now_ns = world.now_ns();
         self.attend_to_the_dead(world);

@@ -30,6 +30,8 @@ pub(crate) struct Broker {
     pub number: usize,
     /// How many brokers the cluster has; 1: a standalone broker.
     pub count: usize,
+    /// How many of the brokers join only after the others have created the cluster: the last ones.
+    pub latecomers: usize,
     /// Settings in addition to those of every simulated broker.
     pub settings: Vec<(&'static str, &'static str)>,
     pub injected: InjectedFaults,
@@ -77,7 +79,7 @@ impl Broker {
                 given("node-id", &self.number.to_string()),
                 given("raft-addr", &format!("0.0.0.0:{PEER_PORT}")),
                 given("peers", &self.peers()),
-                given("bootstrap", "true"),
+                given("bootstrap", &(self.number <= self.founders()).to_string()),
                 given("replica.lag.time.max.ms", "3000"),
             ]);
         }
@@ -90,8 +92,12 @@ impl Broker {
         config
     }
 
+    fn founders(&self) -> usize {
+        self.count - self.latecomers
+    }
+
     fn peers(&self) -> String {
-        let others = (1..=self.count).filter(|other| *other != self.number);
+        let others = (1..=self.founders()).filter(|other| *other != self.number);
         others.map(|other| format!("{other}@10.0.0.{other}:{PEER_PORT}")).collect::<Vec<_>>().join(",")
     }
 }

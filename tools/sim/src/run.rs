@@ -85,7 +85,8 @@ impl Run {
         let brokers: Vec<MachineId> = (1..=mix.brokers)
             .map(|number| {
                 let settings = mix.settings.clone();
-                let broker = Broker { number, count: mix.brokers, settings, injected, running: Running::default() };
+                let (count, latecomers) = (mix.brokers, mix.brokers - mix.founders());
+                let broker = Broker { number, count, latecomers, settings, injected, running: Running::default() };
                 world.add_machine(&format!("broker {number}"), broker.boot())
             })
             .collect();

@@ -52,7 +52,8 @@ pub fn register_broker(
 ) -> Decision<Result<(), RegisterBrokerError>> {
     let BrokerRegistration { broker: id, directory_id, endpoints, rack, peer, shards } = registration.clone();
     let is_alone = image.voters().len() <= 1 && image.brokers().keys().all(|known| *known == id);
-    let has_lost = image.brokers().get(&id).is_some_and(|earlier| earlier.directory_id != directory_id);
+    let has_lost = image.brokers().get(&id).is_some_and(|earlier| earlier.directory_id != directory_id)
+        && !rules.injected.trust_new_directory;
     let record = RegisterBroker::of(&Broker {
         id,
         epoch: BrokerEpoch(0),

@@ -1,4 +1,4 @@
-//! A part of the checker `in-sync`: when a broker with a new second disk is first unfenced, no replica of the old disk may
+//! A part of the checker `in-sync`: when a broker with a new disk is first unfenced, no replica of the old disk may
 //! lead.
 //!
 //! *Why* the history of the metadata: such a replica catches up within moments, so a look at the disks rarely finds it.

@@ -13,8 +13,8 @@ use crate::replicas::{Committed, Entry};
 /// The entries that any broker knew to be committed.
 #[derive(Default)]
 pub(crate) struct OneHistory {
-    /// The oldest image that any broker had.
-    oldest: Option<Image>,
+    /// The images of all snapshots that any broker had, by version.
+    snapshots: BTreeMap<u64, Image>,
     entries: BTreeMap<u64, Entry>,
     /// For each broker, the entries after its commit index. They may be committed without the broker knowing it yet.
     tails: BTreeMap<String, BTreeMap<u64, Entry>>,
@@ -32,9 +32,7 @@ impl OneHistory {
             let known = self.proposed.entry((*index, entry.term)).or_insert_with(|| entry.clone());
             ensure!(known == entry, "{broker}: term {} has two different entries {index}", entry.term);
         }
-        if self.oldest.as_ref().is_none_or(|oldest| image.version() < oldest.version()) {
-            self.oldest = Some(image);
-        }
+        self.snapshots.entry(image.version()).or_insert(image);
         for (index, entry) in entries {
             let known = self.entries.entry(index).or_insert_with(|| entry.clone());
             ensure!(
@@ -48,9 +46,13 @@ impl OneHistory {
         Ok(())
     }
 
-    /// Checks that the last committed entry is on at least `copies_min` disks.
-    pub(crate) fn check_copies(&self, copies_min: usize) -> Result<()> {
+    /// Checks that the last committed entry is on a majority of the voters' disks, less `lost` ones.
+    pub(crate) fn check_copies(&self, lost: usize) -> Result<()> {
         let Some((index, entry)) = self.entries.last_key_value() else { return Ok(()) };
+        let mut voters = self.images().map(|image| Ok(image?.voters().len())).collect::<Result<Vec<_>>>()?;
+        // The entry may have been committed together with the last change of the voters.
+        voters.dedup();
+        let copies_min = voters.iter().rev().take(2).min().map_or(0, |voters| voters / 2 + 1 - lost);
         let holds = |broker: &&String| self.commits[*broker] >= *index || self.tails[*broker].get(index) == Some(entry);
         let copies = self.tails.keys().filter(holds).count();
         ensure!(copies >= copies_min, "entry {index} is committed, but {copies} disks hold it");
@@ -61,11 +63,7 @@ impl OneHistory {
     /// one broker's later entries. The result is empty if no broker has started. Fails if a new
     /// leader was neither in sync nor eligible before its election.
     pub(crate) fn replay(&self) -> Result<Vec<Image>> {
-        let Some(mut image) = self.oldest.clone() else { return Ok(Vec::new()) };
-        for (index, entry) in self.entries.range(image.version() + 1..) {
-            ensure!(*index == image.version() + 1, "entry {} is known to nobody", image.version() + 1);
-            image = apply(&image, *index, entry).with_context(|| format!("entry {index}"))?;
-        }
+        let Some(image) = self.images().try_fold(None, |_, image| image.map(Some))? else { return Ok(Vec::new()) };
         let tails = self.tails.values().map(|tail| {
             // A broker's later entries may have been replaced on other brokers, and then may fail to apply.
             let newer = tail.range(image.version() + 1..);
@@ -76,13 +74,19 @@ impl OneHistory {
 
     /// The first committed image for which `holds` is true.
     pub(crate) fn first_image(&self, holds: impl Fn(&Image) -> bool) -> Option<Image> {
-        let oldest = self.oldest.clone()?;
-        let entries = self.entries.range(oldest.version() + 1..);
-        let mut images = entries.scan(oldest, |image, (index, entry)| {
-            *image = apply(image, *index, entry).ok()?;
-            Some(image.clone())
-        });
-        images.find(holds)
+        self.images().map_while(Result::ok).find(holds)
+    }
+
+    /// The committed images, in order. Entries that a snapshot has replaced before any audit saw them are skipped.
+    fn images(&self) -> impl Iterator<Item = Result<Image>> {
+        std::iter::successors(self.snapshots.values().next().cloned().map(Ok), |image: &Result<Image>| {
+            let image = image.as_ref().ok()?;
+            let index = image.version() + 1;
+            match self.entries.get(&index) {
+                Some(entry) => Some(apply(image, index, entry).with_context(|| format!("entry {index}"))),
+                None => self.snapshots.range(index..).next().map(|(_, later)| Ok(later.clone())),
+            }
+        })
     }
 }
 

@@ -161,6 +161,18 @@ pub(crate) const BUGS: &[Bug] = &[
         checkers: &[EnoughCopies],
     },
     Bug {
+        name: "trust-new-directory",
+        inject: |faults| faults.broker.trust_new_directory = true,
+        aim: Aim { features: &[Cluster, LostDisk], strikes: &[PowerOfAll], tune: on_every_broker },
+        checkers: &[InSync, EnoughCopies, OneValue],
+    },
+    Bug {
+        name: "promote-in-name-only",
+        inject: |faults| faults.broker.promote_in_name_only = true,
+        aim: Aim { features: &[Cluster, Growth, ConfigChanges], strikes: &[Isolate], tune: audited_often },
+        checkers: &[OneHistory],
+    },
+    Bug {
         name: "vote-twice",
         inject: |faults| faults.broker.vote_twice = true,
         aim: Aim { features: &[Cluster], strikes: &[PowerOfAll, Delay], tune: with_many_elections },

@@ -1,13 +1,16 @@
-//! Gives one broker an older copy of its data directories, or a new second disk, once in a run.
+//! Gives one broker an older copy of its data directories, or a new disk, once in a run.
 //!
 //! *Invariants*: that happens only at a moment when it need not lose anything. For every partition, another broker is
-//! in sync; and all other brokers have every metadata entry that this one has.
+//! in sync, and the other voters are a majority. Before a restore, all other brokers have every metadata entry that this
+//! one has.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use model::BrokerId;
+use metadata::image::Image;
+use model::{BrokerId, level};
 use rand::Rng;
+use rand::seq::IteratorRandom;
 
 use super::Nemesis;
 use crate::check::one_history::OneHistory;
@@ -18,21 +21,38 @@ use crate::world::{Crash, DATA_DIRS, MS, MachineId, SECOND, World};
 /// The time until the next attempt, if the restore is not safe yet.
 const RETRY_NS: u64 = 500 * MS;
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Loss {
+    /// What the broker has stored since the copy.
+    SinceCopy,
+    SecondDisk,
+    /// The disk with the metadata, and in half of the runs the second one, too.
+    FirstDisk,
+}
+
 pub(super) struct Restore {
     /// The index of the broker.
     victim: usize,
     /// When the copy is taken, or put back if it was taken.
     next_ns: u64,
-    /// Whether the broker gets a new second disk instead of the copy.
-    is_new_disk: bool,
+    loss: Loss,
     copy: Option<BTreeMap<PathBuf, Vec<u8>>>,
 }
 
 impl Restore {
     pub(super) fn plan(world: &mut World, mix: &Mix, brokers: &[MachineId]) -> Restore {
-        let victim = world.dice.random_range(0..brokers.len());
-        let is_new_disk = mix.has(Feature::LostDirectory) && (!mix.has(Feature::Restore) || world.chance(2));
-        Restore { victim, is_new_disk, next_ns: world.dice.random_range(2 * SECOND..10 * SECOND), copy: None }
+        // A single founder has no peers to ask, and would create another cluster.
+        let victim = world.dice.random_range(usize::from(mix.founders() == 1)..brokers.len());
+        // A copy from before a change of the voters must not be restored: it may take itself for a majority.
+        let voters_change = mix.has(Feature::Growth) || mix.has(Feature::VoterChanges);
+        let losses = [
+            (Feature::Restore, if voters_change { Loss::FirstDisk } else { Loss::SinceCopy }),
+            (Feature::LostDirectory, Loss::SecondDisk),
+            (Feature::LostDisk, Loss::FirstDisk),
+        ];
+        let losses = losses.into_iter().filter(|(feature, _)| mix.has(*feature));
+        let (_, loss) = losses.choose(&mut world.dice).expect("the mix loses records");
+        Restore { victim, loss, next_ns: world.dice.random_range(2 * SECOND..10 * SECOND), copy: None }
     }
 
     pub(super) fn next_ns(&self) -> u64 {
@@ -45,19 +65,21 @@ impl Nemesis {
     pub(super) fn restore_if_due(&mut self, world: &mut World) -> Option<MachineId> {
         let restore = self.restore.as_mut().filter(|restore| restore.next_ns <= world.now_ns())?;
         let victim = self.victims[restore.victim];
-        let is_new_disk = restore.is_new_disk;
+        let loss = restore.loss;
         if restore.copy.is_none() {
             let files = |dir| world.disk_at(victim, dir).durable_files(Path::new(dir));
             restore.copy = Some(DATA_DIRS.into_iter().flat_map(files).collect());
             restore.next_ns += world.dice.random_range(100 * MS..8 * SECOND);
-            match is_new_disk {
-                true if world.chance(2) => self.fail_second_disk(world, victim),
-                true => {}
-                false => world.log("nemesis", format_args!("copies the data directories of {}", world.name(victim))),
+            match loss {
+                Loss::SecondDisk if world.chance(2) => self.fail_second_disk(world, victim),
+                Loss::SecondDisk | Loss::FirstDisk => {}
+                Loss::SinceCopy => {
+                    world.log("nemesis", format_args!("copies the data directories of {}", world.name(victim)))
+                }
             }
             return None;
         }
-        if is_safe(world, &self.victims, restore.victim) != Some(true) {
+        if is_safe(world, &self.victims, restore.victim, loss) != Some(true) {
             restore.next_ns += RETRY_NS;
             return None;
         }
@@ -66,11 +88,16 @@ impl Nemesis {
             true => self.crash_all(world, Crash::Kill),
             false => self.crash(world, victim, Crash::Kill),
         }
-        if is_new_disk {
-            world.log("nemesis", format_args!("gives {} a new second disk", world.name(victim)));
+        let name = world.name(victim).to_owned();
+        if loss == Loss::SecondDisk || (loss == Loss::FirstDisk && world.chance(2)) {
+            world.log("nemesis", format_args!("gives {name} a new second disk"));
             world.replace_second_disk(victim);
-        } else {
-            world.log("nemesis", format_args!("restores the data directories of {} from the copy", world.name(victim)));
+        }
+        if loss == Loss::FirstDisk {
+            world.log("nemesis", format_args!("gives {name} a new first disk"));
+            world.replace_disk(victim, &BTreeMap::new());
+        } else if loss == Loss::SinceCopy {
+            world.log("nemesis", format_args!("restores the data directories of {name} from the copy"));
             world.replace_disk(victim, &copy);
         }
         Some(victim)
@@ -78,7 +105,7 @@ impl Nemesis {
 }
 
 /// Returns `None` if the metadata of a broker cannot be read.
-fn is_safe(world: &World, brokers: &[MachineId], victim: usize) -> Option<bool> {
+fn is_safe(world: &World, brokers: &[MachineId], victim: usize, loss: Loss) -> Option<bool> {
     let (mut metadata, mut last_entries) = (OneHistory::default(), Vec::new());
     for broker in brokers {
         let committed = replicas::committed(world.disk(*broker)).ok()??;
@@ -90,5 +117,10 @@ fn is_safe(world: &World, brokers: &[MachineId], victim: usize) -> Option<bool> 
     let images = metadata.replay().ok()?;
     let mut partitions = images.iter().flat_map(|image| image.topics()).flat_map(|topic| topic.partitions.values());
     let is_held = partitions.all(|partition| partition.isr.iter().any(|member| *member != id));
-    Some(is_held && last_entries.iter().all(|last| *last == last_entries[victim]))
+    let is_replaceable =
+        |image: &Image| image.level() >= level::MEMBERS && (image.voters().len() >= 3 || !image.seats().contains(&id));
+    Some(match loss {
+        Loss::FirstDisk => is_held && images.iter().all(is_replaceable),
+        Loss::SinceCopy | Loss::SecondDisk => is_held && last_entries.iter().all(|last| *last == last_entries[victim]),
+    })
 }

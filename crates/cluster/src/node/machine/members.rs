@@ -32,6 +32,9 @@ impl Machine {
 
     /// Passes a committed change, which the image has already, on to raft.
     pub(super) fn change_member(&mut self, change: &ChangeMember) -> Result<(), String> {
+        if self.rules.injected.promote_in_name_only && change.step() == MemberStep::Promote {
+            return Ok(());
+        }
         let conf_state = self.raw.apply_conf_change(&for_raft(change)).map_err(|error| error.to_string())?;
         self.raw.mut_store().set_conf_state(conf_state);
         let raft = &mut self.raw.raft;
