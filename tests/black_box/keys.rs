@@ -8,6 +8,7 @@
 mod audit;
 mod group;
 mod moves;
+mod wiped;
 mod writer;
 
 use std::time::{Duration, Instant};

@@ -13,6 +13,7 @@ use crate::support::broker::{Broker, Options};
 use crate::support::cluster::{Cluster, LIMIT, NODES};
 use crate::support::load::create_topic;
 use crate::support::members::{Group, Member};
+use crate::support::page::Page;
 use crate::support::pump::Pump;
 use crate::support::{eventually, number_from_environment};
 
@@ -63,8 +64,9 @@ fn a_rolling_upgrade_loses_nothing_and_no_client_gets_an_error() {
         }
         assert_eq!(NODES.map(|node| level(&cluster[node])), [old_level; 3]);
     }
+    let page = Page::open("upgrade.md", &bootstrap);
     eventually(LIMIT, "the upgrade is finished", || {
-        Broker::run_to_end(&["finish-upgrade", "-b", &bootstrap], LIMIT).0.success().then_some(())
+        page.try_run("Holding an upgrade, and going back", 0).status.success().then_some(())
     });
     await_newest_level(&cluster);
     // Coordinators load their groups from what both builds have written.

@@ -4,11 +4,12 @@ mod archive;
 mod recovery;
 mod voters;
 
-use kafka_protocol::messages::{BrokerId, UnregisterBrokerRequest};
+use kafka_protocol::messages::{BrokerId, ElectLeadersRequest, UnregisterBrokerRequest};
 
 use crate::support::broker::{Broker, Options};
 use crate::support::cluster::{Cluster, LIMIT, NODES};
 use crate::support::load::{self, Record};
+use crate::support::page::Page;
 
 /// Starts a broker that must exit, and checks its reason.
 fn assert_refused(broker: &mut Broker, reason: &str) {
@@ -26,7 +27,13 @@ fn unregister(cluster: &Cluster, via: i32, node: i32) -> (i16, String) {
 fn a_fourth_broker_joins_through_any_member_and_inherits_the_vote_of_one_that_leaves() {
     let mut cluster = Cluster::start();
     let controller = cluster.controller(&NODES);
-    cluster.add(4, 1 + controller % 3, &Options::default());
+    cluster.add(4, 1, &Options::default());
+    let via = 1 + controller % 3;
+    let page = Page::open("members.md", &cluster.bootstrap())
+        .replacing("0.0.0.0:9192", format!("127.0.0.1:{}", cluster.raft_port(4)))
+        .replacing("1@kafka1.example.com:9192", format!("{via}@localhost:{}", cluster.raft_port(via)))
+        .replacing("kafka4.example.com --data-dir /var/lib/chronik", "localhost");
+    cluster[4].options.command = page.arguments("Adding a broker");
     cluster.launch(&[4]);
     assert!(cluster[4].log().contains("installed the controller's snapshot"), "{}", cluster[4].log());
     cluster.await_members(&NODES, &[4]);
@@ -71,29 +78,32 @@ fn a_mistyped_id_harms_nobody_and_a_new_machine_needs_the_operators_word() {
 }
 
 #[test]
-fn a_broker_that_has_lost_only_its_metadata_keeps_its_records() {
+fn the_only_copy_survives_the_loss_of_its_metadata_and_a_start_without_its_disk() {
     let mut cluster = Cluster::start();
     assert_eq!(cluster.create_topic_of(1, "single", 1), 0);
     let node = cluster.await_leader("single", 0);
+    let (data_dir, other) = (cluster[node].data_dir(), 1 + node % 3);
     cluster.produce(node, "single", 0, -1, b"the only copy");
     cluster.kill(&[node]);
-    std::fs::remove_dir_all(cluster[node].data_dir().join("metadata")).expect("it was there");
+    std::fs::remove_dir_all(data_dir.join("metadata")).expect("it was there");
     assert_refused(&mut cluster[node], "start with --replace");
     cluster[node].options.arguments.push("--replace".into());
     cluster.launch(&[node]);
     cluster.await_members(&NODES, &[]);
     assert_eq!(load::read_all(&cluster.bootstrap(), "single", 0).len(), 1);
-}
 
-#[test]
-fn a_wiped_broker_takes_its_place_again() {
-    let mut cluster = Cluster::start();
-    load::create_topic(&cluster.bootstrap(), "kept", 1, &[]);
-    load::produce(&cluster.bootstrap(), "kept", 0, &[], &["before"].map(Record::of));
-    for node in NODES {
-        cluster.wipe(node);
-        cluster.launch(&[node]);
-        cluster.await_members(&NODES, &[]);
-    }
-    cluster.finish_alike(&[("kept", vec![1])]);
+    // The disk is not mounted, so the broker finds an empty directory.
+    cluster.kill(&[node]);
+    std::fs::rename(&data_dir, data_dir.with_extension("away")).expect("the same file system");
+    cluster.launch(&[node]);
+    cluster.await_members(&NODES, &[]);
+    assert_eq!(cluster.leader(other, "single", 0), None);
+    cluster.wipe(node);
+    std::fs::rename(data_dir.with_extension("away"), &data_dir).expect("the same file system");
+    assert_refused(&mut cluster[node], "no longer a member");
+    std::fs::remove_dir_all(data_dir.join("metadata")).expect("it was there");
+    cluster.launch(&[node]);
+    let unclean = ElectLeadersRequest::default().with_election_type(1).with_topic_partitions(None);
+    cluster[other].connect().ask(&unclean.with_timeout_ms(25_000), 2);
+    assert_eq!(load::read_all(&cluster.bootstrap(), "single", 0).len(), 1);
 }

@@ -46,6 +46,19 @@ impl Page {
         self
     }
 
+    /// Replaces an example, such as a host or a path, wherever the page has it.
+    pub(crate) fn replacing(mut self, example: &str, actual: impl ToString) -> Page {
+        assert!(self.text.contains(example), "{} does not have {example:?}", self.name);
+        self.text = self.text.replace(example, &actual.to_string());
+        self
+    }
+
+    /// The arguments of the first block under a heading, which starts a broker.
+    pub(crate) fn arguments(&self, heading: &str) -> Vec<String> {
+        let block = self.blocks(heading).swap_remove(0);
+        block.split_whitespace().skip(1).filter(|word| *word != "\\").map(str::to_owned).collect()
+    }
+
     /// Runs the first block under a heading, and returns its standard output. Panics if it fails.
     pub(crate) fn run(&self, heading: &str) -> String {
         let Output { status, stdout, stderr } = self.try_run(heading, 0);

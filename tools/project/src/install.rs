@@ -10,6 +10,7 @@
 mod debian;
 pub mod kafka;
 pub mod python;
+pub mod seaweedfs;
 
 use std::fs;
 use std::path::Path;

@@ -7,7 +7,7 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 use project::command::{build_server, gate_cargo, watched};
-use project::install::{Need, ensure_packages};
+use project::install::{Need, ensure_packages, seaweedfs};
 use project::{results, workspace};
 
 use crate::ci::Tally;
@@ -77,6 +77,21 @@ pub(crate) struct ReassignmentsOptions {
 /// Reassigns the partitions of a loaded cluster, and kills a broker each time.
 pub(crate) fn reassignments(options: &ReassignmentsOptions) -> Result<()> {
     rounds("keys::moves::", "CHRONIK_REASSIGNMENT_ROUNDS", options.rounds)
+}
+
+/// Arguments of `cargo xtask members`.
+#[derive(Args)]
+pub(crate) struct MembersOptions {
+    /// Number of disks that are wiped, one after another.
+    #[arg(long, default_value_t = 6)]
+    disks: u32,
+}
+
+/// Wipes the disks of a loaded cluster, and lets a broker join through a real S3 server.
+pub(crate) fn members(options: &MembersOptions) -> Result<()> {
+    let path = seaweedfs::path_with_weed()?;
+    rounds("keys::wiped::", "CHRONIK_WIPED_DISKS", options.disks)?;
+    pass(black_box("cluster::members::")?.env("PATH", path)).map(drop)
 }
 
 /// Kills a loaded broker again and again.

@@ -65,6 +65,8 @@ enum Task {
     Keys(long_tests::KeysOptions),
     /// Reassigns all partitions of a loaded cluster again and again, and kills a broker each time: nothing is lost.
     Reassignments(long_tests::ReassignmentsOptions),
+    /// Wipes the disks of a loaded cluster one after another, and lets a broker join through a real S3 server.
+    Members(long_tests::MembersOptions),
     /// Measures everyday loads on this broker, a warm Apache Kafka and the bare disk; writes docs/benchmarks.md.
     Matrix(Forwarded),
     /// Compares this broker with Apache Kafka under one load of your choice, in turns.
@@ -109,6 +111,7 @@ fn main() -> std::process::ExitCode {
         Task::Compaction(options) => long_tests::compaction(&options),
         Task::Keys(options) => long_tests::keys(&options),
         Task::Reassignments(options) => long_tests::reassignments(&options),
+        Task::Members(options) => long_tests::members(&options),
         Task::Matrix(_) | Task::Versus(_) | Task::Bench(_) | Task::Failover(_) | Task::Soak(_) => measure(),
         Task::Upgrade(options) => upgrade::run(&options),
         Task::Powercut(options) => powercut::run(&options),

@@ -1,16 +1,10 @@
 //! A cluster goes on after it has lost the majority of its voters for good.
 
-use std::process::ExitStatus;
-
-use crate::support::broker::{Broker, Options};
-use crate::support::cluster::{Cluster, LIMIT, NODES};
+use crate::support::broker::Options;
+use crate::support::cluster::{Cluster, NODES};
 use crate::support::load::create_topic;
+use crate::support::page::Page;
 use crate::support::pump::Pump;
-
-fn recover(cluster: &Cluster, node: i32, more: &[&str]) -> (ExitStatus, String) {
-    let (id, data_dir) = (node.to_string(), cluster[node].data_dir().display().to_string());
-    Broker::run_to_end(&[&["recover-metadata", "--node-id", &id, "--data-dir", &data_dir], more].concat(), LIMIT)
-}
 
 #[test]
 fn a_lost_majority_is_recovered_only_on_request_and_the_records_stay() {
@@ -20,22 +14,28 @@ fn a_lost_majority_is_recovered_only_on_request_and_the_records_stay() {
     let pump = Pump::start(&bootstrap, "kept", 3, 1);
     pump.advance_each(100);
     let ends = pump.finish();
+    let data_dir = cluster[3].data_dir();
     cluster.add(4, 1, &Options::default());
     cluster.launch(&[4]);
-    let refuses = |cluster: &Cluster, more: &[&str], reason: &str| {
-        let (status, output) = recover(cluster, 3, more);
-        assert!(!status.success() && output.contains(reason), "{output}");
+    let page = |lost: &str, id: &str| {
+        let page = Page::open("members.md", &bootstrap)
+            .with("CLUSTER_ID", id)
+            .replacing("--lost 1,2", format!("--lost {lost}"));
+        page.replacing("/var/lib/chronik", data_dir.display())
     };
-    let confirmed = ["--lost", "1,2", "--cluster-id", &id];
-    refuses(&cluster, &confirmed, "lock");
+    let refuses = |page: Page, block, reason: &str| {
+        let output = page.try_run("A lost majority", block);
+        assert!(!output.status.success() && output.stderr.contains(reason), "{}", output.stderr);
+    };
+    refuses(page("1,2", &id), 1, "lock");
     cluster.kill(&[3, 4, 2]);
-    refuses(&cluster, &[], "nothing was changed");
-    refuses(&cluster, &["--lost", "1,2", "--cluster-id", "another"], "belongs to cluster");
-    refuses(&cluster, &["--lost", "2", "--cluster-id", &id], "is a majority");
-    refuses(&cluster, &confirmed, "broker 1 is not lost");
+    refuses(page("1,2", &id), 0, "nothing was changed");
+    refuses(page("1,2", "another"), 1, "belongs to cluster");
+    refuses(page("2", &id), 1, "is a majority");
+    refuses(page("1,2", &id), 1, "broker 1 is not lost");
     cluster.wipe(1);
-    let (status, output) = recover(&cluster, 3, &confirmed);
-    assert!(status.success(), "{output}");
+    let output = page("1,2", &id).try_run("A lost majority", 1);
+    assert!(output.status.success(), "{}", output.stderr);
     cluster.launch(&[3, 4]);
     // A lost voter that returns after all must not take part.
     super::assert_refused(&mut cluster[2], "no longer a member");

@@ -3,18 +3,21 @@
 use crate::support::broker::Options;
 use crate::support::clients::run_tool;
 use crate::support::cluster::{Cluster, NODES};
+use crate::support::page::Page;
 
 #[test]
-fn kafkas_quorum_tool_adds_and_removes_voters() {
+fn our_subcommands_and_kafkas_quorum_tool_add_and_remove_voters() {
     let mut cluster = Cluster::start();
     cluster.add(4, 1, &Options::default());
     cluster.launch(&[4]);
+    let page = Page::open("members.md", &cluster.bootstrap());
+    assert!(page.run("Changing the voters").ends_with("the voters are [2, 3, 4]\n"));
     // The tool reads the ids from the files of the broker that is added.
-    let properties = cluster[4].data_dir().with_file_name("controller.properties");
-    let text = format!(
-        "node.id=4\nprocess.roles=controller\nlog.dirs={}\ncontroller.listener.names=C\nlisteners=C://localhost:1\n",
-        cluster[4].data_dir().display()
-    );
+    let properties = cluster[1].data_dir().with_file_name("controller.properties");
+    let text =
+        include_str!("../../../../docs/members.md").split("```properties").nth(1).expect("the page has the file");
+    let text = text.split("```").next().expect("it ends").replace("node.id=4", "node.id=1");
+    let text = text.replace("/var/lib/chronik", &cluster[1].data_dir().display().to_string());
     std::fs::write(&properties, text).expect("it can be written");
     let tool = |arguments: &str| run_tool("MetadataQuorumCommand", &cluster[4].bootstrap(), arguments);
     tool(&format!("--command-config {} add-controller", properties.display()));
@@ -39,6 +42,7 @@ fn a_standalone_broker_grows_to_three_voters() {
     cluster.produce(1, "early", 0, -1, b"before");
     cluster.kill(&[1]);
     cluster[1].options = in_cluster;
+    NODES.iter().for_each(|node| cluster[*node].options.arguments.retain(|argument| argument != "--bootstrap"));
     cluster.launch(&[1, 2]);
     cluster.await_members(&[1], &[2]);
     cluster.launch(&[3]);
