@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use bytes::{Bytes, BytesMut};
+use futures_lite::future::or;
 use metadata::image::{Image, Member, PeerAddress};
 use metadata::request::BindVoter;
 use model::BrokerId;
@@ -18,6 +19,7 @@ use net::peer_frame::{PeerFrameError, PeerFrameReader};
 use net::stream::ReadHalf;
 use raft::SnapshotStatus;
 use raft::eraftpb::{Message, MessageType};
+use runtime::local::Pulse;
 use storage::disk::SMALL_FILE_BYTES_MAX;
 
 use super::member_stream::MemberStream;
@@ -35,6 +37,8 @@ pub struct Transport {
     introduced: RefCell<BTreeSet<u64>>,
     /// The sequence number of each peer's latest incoming stream.
     incoming: RefCell<BTreeMap<u64, u64>>,
+    /// Raised when an incoming stream is replaced, or its member is removed.
+    incoming_changed: Pulse,
 }
 
 /// Why a peer's stream ended.
@@ -67,8 +71,8 @@ struct Assembly {
 impl Transport {
     /// Keeps a stream to every other member while the node runs.
     pub fn start(node: Rc<Node>, peers: Rc<Peers>) -> Rc<Transport> {
-        let (outgoing, introduced, incoming) = Default::default();
-        let transport = Rc::new(Transport { node, peers, outgoing, introduced, incoming });
+        let (outgoing, introduced, incoming, incoming_changed) = Default::default();
+        let transport = Rc::new(Transport { node, peers, outgoing, introduced, incoming, incoming_changed });
         transport.peers.rt.spawn(transport.clone().follow_members());
         transport.peers.rt.spawn(transport.clone().route());
         transport
@@ -86,7 +90,9 @@ impl Transport {
     fn on_image(&self, image: &Image) {
         for (raft_id, stream) in self.outgoing.borrow_mut().extract_if(.., |raft_id, _| image.has_removed(*raft_id)) {
             stream.close();
+            // The member may never get the entry that removes it. It is told when it connects again.
             self.incoming.borrow_mut().remove(&raft_id);
+            self.incoming_changed.beat();
             self.introduced.borrow_mut().remove(&raft_id);
         }
         for member in image.members().filter(|member| member.node_id != self.peers.local.node) {
@@ -180,7 +186,8 @@ impl Transport {
         });
     }
 
-    /// Reads the messages of the member `raft_id` until its stream ends, or a newer one takes its place.
+    /// Reads the messages of the member `raft_id` until its stream ends, a newer one takes its place, or the member is
+    /// removed.
     ///
     /// # Errors
     /// See [`StreamError`]; the caller must close the stream.
@@ -192,10 +199,17 @@ impl Transport {
             *latest
         };
         self.outgoing.borrow().get(&raft_id).into_iter().for_each(|stream| stream.on_heard());
+        self.incoming_changed.beat();
+        let is_outdated = || self.incoming.borrow().get(&raft_id) != Some(&number);
+        or(self.incoming_changed.until(|| is_outdated().then_some(Ok(()))), self.read(raft_id, stream, is_outdated))
+            .await
+    }
+
+    async fn read(&self, raft_id: u64, stream: ReadHalf, is_outdated: impl Fn() -> bool) -> Result<(), StreamError> {
         let mut frames = PeerFrameReader::new(stream, limits::RAFT_FRAME_BYTES_MAX);
         let mut assembly: Option<Assembly> = None;
         while let Some(body) = frames.next().await? {
-            if self.incoming.borrow().get(&raft_id) != Some(&number) {
+            if is_outdated() {
                 return Ok(());
             }
             let malformed = StreamError::Malformed;
