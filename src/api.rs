@@ -8,6 +8,7 @@
 mod add_raft_voter;
 mod alter_configs;
 mod alter_partition_reassignments;
+mod alter_replica_log_dirs;
 mod api_versions;
 mod authorized_operations;
 mod context;
@@ -127,6 +128,7 @@ apis! {
         OffsetForLeaderEpoch 2..=4 => offset_for_leader_epoch::run,
         DescribeConfigs 1..=4 => describe_configs::run,
         AlterConfigs 0..=2 => alter_configs::run,
+        AlterReplicaLogDirs 1..=2 => alter_replica_log_dirs::run,
         DescribeLogDirs 1..=4 => describe_log_dirs::run,
         CreatePartitions 0..=3 => create_partitions::run,
         DeleteGroups 0..=2 => delete_groups::run,

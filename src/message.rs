@@ -5,7 +5,7 @@
 //! *Not here*: Kafka's wire structs (they stop at `api`), and how messages travel (`mesh`).
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,6 +23,7 @@ use storage::data_dir::identity::Identity;
 use storage::data_dir::places::Places;
 use storage::disk::FsFacts;
 use storage::epoch_journal::EpochChanges;
+use storage::log::OldSegment;
 use uuid::Uuid;
 
 use crate::limits::MemoryLeft;
@@ -120,6 +121,14 @@ calls! {
         Places(Arc<Places>) -> (),
         /// Says regularly how the data directories are. The reply has those that have failed on this shard, and why.
         CheckDirectories(CheckDirectories) -> Vec<(Uuid, String)>,
+        /// Name the oldest segments that may be deleted to free space.
+        OldestSegments(OldestSegments) -> Vec<(OldSegment, PartitionId)>,
+        /// Delete the records below these offsets, or ask their leaders to.
+        FreeSpace(FreeSpace) -> (),
+        /// Stop following a partition's leaders. The reply is the newest leader epoch in which the replica may have done so.
+        PauseFollowing(PauseFollowing) -> Option<LeaderEpoch>,
+        /// Follow again. If the replica's directory has changed, it begins there with an empty log.
+        ResumeFollowing(ResumeFollowing) -> (),
         /// The shard takes over a follower's replication stream, and replies when the stream ends.
         ReplicaStream(ReplicaStream) -> (),
     }
@@ -144,6 +153,10 @@ calls! {
         /// Count bytes against the replication throttles. The reply is the pause after which the shard must ask again;
         /// zero: it may copy more.
         Copied(Copied) -> Duration,
+        /// Choose the data directories of replicas. One outcome for each, in order.
+        MoveReplicas(MoveReplicas) -> Vec<Result<(), MoveError>>,
+        /// List the replicas that are changing their data directories.
+        ListMoves(ListMoves) -> BTreeMap<PartitionId, DirectoryMove>,
     }
 }
 
@@ -206,7 +219,65 @@ pub struct CheckDirectories(pub Vec<DirectoryState>);
 pub struct DirectoryState {
     pub id: Uuid,
     pub failure: Option<String>,
+    /// Whether its disk is so full that producers are refused.
+    pub refuses: bool,
 }
+
+/// See [`ShardRequest::OldestSegments`].
+#[derive(Clone)]
+pub struct OldestSegments {
+    /// The data directories on one file system.
+    pub directories: Vec<Uuid>,
+    pub bytes: u64,
+}
+
+impl OldestSegments {
+    /// The oldest of `segments`, as many as it takes to have the wanted bytes.
+    pub(crate) fn oldest_of(&self, mut segments: Vec<(OldSegment, PartitionId)>) -> Vec<(OldSegment, PartitionId)> {
+        segments.sort_unstable();
+        let mut sum = 0;
+        segments.retain(|(segment, _)| {
+            sum += segment.bytes;
+            sum - segment.bytes < self.bytes
+        });
+        segments
+    }
+}
+
+/// See [`ShardRequest::PauseFollowing`].
+pub struct PauseFollowing(pub PartitionId);
+/// See [`ShardRequest::ResumeFollowing`].
+pub struct ResumeFollowing(pub PartitionId, pub Arc<Places>);
+/// See [`MetadataRequest::MoveReplicas`]. The partition is `None` if it does not exist.
+pub struct MoveReplicas(pub Vec<(Option<PartitionId>, Arc<Path>)>);
+/// See [`MetadataRequest::ListMoves`].
+pub struct ListMoves;
+
+/// The ids of a replica's old and new data directory.
+#[derive(Clone, Copy)]
+pub struct DirectoryMove {
+    pub from: Uuid,
+    pub to: Uuid,
+}
+
+/// Why a replica does not move to a data directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum MoveError {
+    #[error("it is no data directory of this broker")]
+    NoDirectory,
+    /// The replica goes to the directory if it comes later.
+    #[error("this broker has no replica of the partition")]
+    NoReplica,
+    #[error("the directory has failed or is at its limit, or the replica is offline")]
+    Storage,
+    #[error("a replica is copied from its leader, so the partition needs more replicas than min.insync.replicas")]
+    TooFewReplicas,
+    #[error("the upgrade of the cluster is not finished")]
+    Level,
+}
+
+/// See [`ShardRequest::FreeSpace`].
+pub struct FreeSpace(pub BTreeMap<PartitionId, i64>);
 
 /// See [`ShardCoreRequest::Stop`].
 pub struct Stop;

@@ -168,6 +168,19 @@ impl Shard {
                 self.dirs.set_places(places);
                 caller.reply::<Arc<Places>>(());
             }
+            ShardRequest::OldestSegments(call) => {
+                self.serve_in_task(caller, call, async |shard, call| shard.logs.oldest_segments(call).await);
+            }
+            ShardRequest::FreeSpace(call) => {
+                self.serve_in_task(caller, call, async |shard, call| shard.logs.free_space(call.0).await);
+            }
+            ShardRequest::PauseFollowing(call) => {
+                self.serve_in_task(caller, call, async |shard, call| shard.assigner.pause(call.0).await);
+            }
+            ShardRequest::ResumeFollowing(call) => {
+                self.dirs.set_places(call.1.clone());
+                self.serve_in_task(caller, call, async |shard, call| shard.assigner.resume(call.0).await);
+            }
             ShardRequest::CheckDirectories(call) => caller.reply::<CheckDirectories>(self.dirs.check(&call.0)),
             ShardRequest::ReplicaStream(call) => {
                 self.serve_in_task(caller, call, async |shard, call| {

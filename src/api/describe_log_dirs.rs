@@ -1,7 +1,8 @@
 //! DescribeLogDirs (API 35).
 //!
 //! *Behaviour*: a data directory that has failed has an error and no partitions. The reported size of a partition counts
-//! only its records.
+//! only its records. Until a replica that changes its directory is in sync again, it is listed in the old one, and as a
+//! future replica in the new one.
 //! *Versions*: 1 to 4. From 4 on the response has the file system's total and free space.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,14 +15,16 @@ use kafka_protocol::messages::describe_log_dirs_response::{
 use kafka_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use metadata::image::Image;
-use model::ShardId;
+use model::{PartitionId, ShardId};
+use uuid::Uuid;
 
 use crate::api::RequestContext;
-use crate::message::{DescribeLogs, LogSize};
+use crate::message::{Core, DescribeLogs, DirectoryMove, ListMoves, LogSize};
 
 pub(super) async fn run(context: &RequestContext, request: DescribeLogDirsRequest) -> DescribeLogDirsResponse {
     let broker = &context.broker;
     let sizes = join_all((0..broker.shards).map(|shard| broker.ask(ShardId(shard), DescribeLogs))).await;
+    let moves = broker.mesh.call(Core::Metadata, ListMoves).await.unwrap_or_default();
     let image = broker.image();
     // `None` means all partitions.
     let wanted: Option<BTreeSet<(&str, i32)>> = request.topics.as_ref().map(|topics| {
@@ -36,8 +39,9 @@ pub(super) async fn run(context: &RequestContext, request: DescribeLogDirsReques
             results.push(result.with_error_code(ResponseError::KafkaStorageError.code()));
             continue;
         };
-        let logs = sizes.iter().flatten().flatten().filter(|log| log.directory == dir.id());
-        result.topics = topics(&image, logs, is_wanted);
+        let logs = sizes.iter().flatten().flatten();
+        result.topics =
+            topics(&image, logs.filter_map(|log| listed(log, moves.get(&log.partition), dir.id())), is_wanted);
         if context.header.version >= 4
             && let Some(space) = dir.space().await
         {
@@ -48,22 +52,28 @@ pub(super) async fn run(context: &RequestContext, request: DescribeLogDirsReques
     DescribeLogDirsResponse::default().with_results(results)
 }
 
-fn topics<'a>(
+/// How a log is listed in a directory, if it is.
+fn listed(log: &LogSize, moving: Option<&DirectoryMove>, dir: Uuid) -> Option<(PartitionId, DescribeLogDirsPartition)> {
+    let DirectoryMove { from, to } =
+        moving.copied().unwrap_or(DirectoryMove { from: log.directory, to: log.directory });
+    let partition = DescribeLogDirsPartition::default()
+        .with_partition_index(log.partition.partition)
+        .with_partition_size(if log.directory == dir { signed(log.bytes) } else { 0 })
+        .with_offset_lag(log.offset_lag)
+        .with_is_future_key(dir != from);
+    [from, to].contains(&dir).then_some((log.partition, partition))
+}
+
+fn topics(
     image: &Image,
-    logs: impl Iterator<Item = &'a LogSize>,
+    logs: impl Iterator<Item = (PartitionId, DescribeLogDirsPartition)>,
     is_wanted: impl Fn(&str, i32) -> bool,
 ) -> Vec<DescribeLogDirsTopic> {
     let mut topics: BTreeMap<&str, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
-    for log in logs {
-        let index = log.partition.partition;
-        let Some(topic) = image.topic(log.partition.topic_id).filter(|topic| is_wanted(&topic.name, index)) else {
-            continue;
-        };
-        let partition = DescribeLogDirsPartition::default()
-            .with_partition_index(index)
-            .with_partition_size(signed(log.bytes))
-            .with_offset_lag(log.offset_lag);
-        topics.entry(&topic.name).or_default().push(partition);
+    for (id, partition) in logs {
+        if let Some(topic) = image.topic(id.topic_id).filter(|topic| is_wanted(&topic.name, id.partition)) {
+            topics.entry(&topic.name).or_default().push(partition);
+        }
     }
     let topics = topics.into_iter().map(|(name, mut partitions)| {
         partitions.sort_by_key(|partition| partition.partition_index);

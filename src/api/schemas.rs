@@ -114,6 +114,7 @@ super::shape::requests! {
         },
         validate_only: Fixed(1),
     }
+    AlterReplicaLogDirs { dirs: Array { path: Text, topics: Array { name: Text, partitions: FixedArray(4) } } }
     DescribeLogDirs { topics: Array { topic: Text, partitions: FixedArray(4) } }
     CreatePartitions {
         topics: Array { name: Text, count: Fixed(4), assignments: Array { broker_ids: FixedArray(4) } },
@@ -187,6 +188,7 @@ super::error::responses! {
     OffsetForLeaderEpochResponse: topics.partitions.error_code;
     DescribeConfigsResponse: results.error_code;
     AlterConfigsResponse: responses.error_code;
+    AlterReplicaLogDirsResponse: results.partitions.error_code;
     DescribeLogDirsResponse: error_code, results.error_code;
     CreatePartitionsResponse: results.error_code;
     DeleteGroupsResponse: results.error_code;

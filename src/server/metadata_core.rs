@@ -38,7 +38,7 @@ use uuid::Uuid;
 use crate::admin::Images;
 use crate::limits;
 use crate::mesh::{Caller, Mesh, MeshEnds};
-use crate::message::{Copied, Core, EndCompaction, MetadataRequest, Request, Stop};
+use crate::message::{Copied, Core, EndCompaction, ListMoves, MetadataRequest, MoveReplicas, Request, Stop};
 use crate::server::{Setup, World, accept, end_with_a_failed_flush};
 use compactions::Compactions;
 use directories::Directories;
@@ -91,6 +91,9 @@ pub async fn run(world: World, setup: Setup, ends: MeshEnds) {
     running.node.stop().await;
 }
 
+/// What the shards' requests need.
+type Served = (Rc<Control>, Rc<Directories>);
+
 struct Running {
     node: Rc<Node>,
     /// None for a standalone broker: no other broker depends on its heartbeats.
@@ -102,7 +105,7 @@ async fn stop_shards(mesh: &Mesh, shards: usize) {
     join_all((0..shards).map(|shard| mesh.call(Core::Shard(ShardId(shard)), Stop))).await;
 }
 
-async fn start(world: &World, setup: &Setup, mesh: &Mesh, control: &OnceCell<Rc<Control>>) -> Result<Running, String> {
+async fn start(world: &World, setup: &Setup, mesh: &Mesh, control: &OnceCell<Served>) -> Result<Running, String> {
     // This comes first: a second broker on this port must fail before it changes any file.
     let address = setup.config.process.kafka_bind;
     let listener = world
@@ -117,14 +120,14 @@ async fn start(world: &World, setup: &Setup, mesh: &Mesh, control: &OnceCell<Rc<
     world.rt.spawn(exit_on_failure(node.clone(), world.rt.clone()));
     let identity = data_dir.identity().clone();
     setup.metrics.process.health.set_cluster_id(identity.cluster_id.clone().unwrap_or_default());
-    let directories = Directories::open(world, setup, data_dir).await?;
+    let directories = Directories::open(world, setup, data_dir, node.clone()).await?;
     if !node.caught_up().await {
         return Err(node.failed().await.to_string());
     }
     let interval = Duration::from_millis(setup.config.broker.broker_heartbeat_interval_ms);
     let session =
         Session::begin(&world.rt, node.clone(), forwarding.clone(), me, interval, setup.metrics.clone()).await?;
-    assert!(control.set(forwarding).is_ok(), "the core starts once");
+    assert!(control.set((forwarding, directories.clone())).is_ok(), "the core starts once");
     let image = shards::begin(world, setup, mesh, &directories, &node, &session).await?;
     world.rt.spawn(send_images_to_admin(node.clone(), setup.images.clone()));
     let session = peer_listener.map(|peer_listener| {
@@ -138,6 +141,7 @@ async fn start(world: &World, setup: &Setup, mesh: &Mesh, control: &OnceCell<Rc<
         let config = setup.config.clone();
         let defaults = move |image: &Image| config.replication_defaults(initial_voters.max(image.brokers().len()));
         world.rt.spawn(session.clone().keep(defaults, blocked.clone()));
+        world.rt.spawn(directories.clone().move_regularly(mesh.clone(), session.clone()));
         session.unfenced().await;
     }
     tracing::info!(
@@ -185,18 +189,23 @@ async fn open_data_dir(world: &World, setup: &Setup) -> Result<DataDir, String> 
 /// Serves a shard's request. `control` is always set before the shards start.
 fn serve(
     rt: &Rt,
-    control: &OnceCell<Rc<Control>>,
+    control: &OnceCell<Served>,
     compactions: &Compactions,
     buckets: &RefCell<Buckets>,
     request: Request,
     caller: Caller,
 ) {
     let Request::Metadata(request) = request else { unreachable!("only metadata is asked of the metadata core") };
+    let (control, directories) = control.get().expect("the shards begin after it is there");
     match request {
         MetadataRequest::Controller(request) => {
-            let control = control.get().expect("the shards begin after it is there").clone();
+            let control = control.clone();
             rt.spawn(async move { caller.reply::<metadata_request::Request>(control.ask(request).await) });
         }
+        MetadataRequest::MoveReplicas(MoveReplicas(moves)) => {
+            caller.reply::<MoveReplicas>(moves.iter().map(|(id, path)| directories.wish(*id, path)).collect());
+        }
+        MetadataRequest::ListMoves(ListMoves) => caller.reply::<ListMoves>(directories.moves()),
         MetadataRequest::CompactionTurn(turn) => compactions.on_turn(turn, caller),
         MetadataRequest::EndCompaction(EndCompaction(shard)) => {
             compactions.on_end(shard);

@@ -5,6 +5,7 @@
 //! taken effect on the shard.
 
 mod close;
+mod relocate;
 
 use std::cell::LazyCell;
 use std::rc::Rc;

@@ -16,6 +16,7 @@ mod suspects;
 mod truncate;
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use cluster::peer::hello::{Hello, PEER_FORMAT, Purpose};
@@ -44,11 +45,14 @@ pub(crate) struct Followers {
     /// Replication streams from leaders on other brokers to followers on this shard.
     streams: RefCell<Vec<Rc<StreamToLeader>>>,
     truncations: truncate::Truncations,
+    /// Replicas that follow no leader for now, because they may be about to change their data directories.
+    pub(super) paused: RefCell<BTreeSet<PartitionId>>,
 }
 
 impl Followers {
     pub(super) fn new(cx: Rc<Context>, net: Net, replicas: Rc<Replicas>, logs: Rc<Logs>) -> Followers {
-        Followers { cx, net, replicas, logs, streams: RefCell::default(), truncations: Default::default() }
+        let (streams, truncations, paused) = Default::default();
+        Followers { cx, net, replicas, logs, streams, truncations, paused }
     }
 
     /// The stream on which `leader` replicates a partition; `None`: the address of its broker is not known.
@@ -70,6 +74,7 @@ impl Followers {
     /// Requests a session on the stream to the partition's leader. Called when a follower gets a leader, or when its
     /// leader changes or moves.
     pub(crate) fn follow_on_stream(self: &Rc<Self>, image: &Image, leader: Option<BrokerId>, id: PartitionId) {
+        let leader = leader.filter(|_| !self.paused.borrow().contains(&id));
         let stream = leader.and_then(|leader| self.stream_to(image, leader, id));
         let table = &mut *self.replicas.table_mut();
         let Some(following) = table.following(id) else { return };

@@ -54,6 +54,8 @@ pub(crate) struct LogDir {
     /// Why the directory has failed.
     failure: OnceCell<String>,
     failed: Flag,
+    /// Whether the disk is so full that producers are refused.
+    pub(super) at_limit: Cell<bool>,
     /// How an entry of the journal is made durable.
     pub(super) barrier: Barrier,
     pub(crate) cycles: FlushCycles,
@@ -92,6 +94,7 @@ impl LogDir {
         let dir = LogDir {
             failure: OnceCell::new(),
             failed: Flag::default(),
+            at_limit: Cell::new(false),
             barrier: barrier.clone().unwrap_or_default(),
             cycles: FlushCycles::new(cx.rt.clone()),
             recovery: recovery::Recovery::new(checkpoints, epochs, changes),
@@ -142,6 +145,10 @@ impl LogDir {
         if matches!(error.reason, DiskErrorReason::Io(_)) && !self.holds_metadata() {
             self.fail(error);
         }
+    }
+
+    pub(crate) fn is_at_limit(&self) -> bool {
+        self.at_limit.get()
     }
 
     pub(crate) fn failure(&self) -> Option<&str> {

@@ -65,9 +65,9 @@ impl LogDirs {
     /// Takes over what the metadata core knows. Returns the directories that have failed, and why.
     pub(super) fn check(&self, states: &[DirectoryState]) -> Vec<(Uuid, String)> {
         for state in states {
-            if let (Some(dir), Some(failure)) = (self.get(state.id), &state.failure) {
-                dir.fail(failure);
-            }
+            let Some(dir) = self.get(state.id) else { continue };
+            dir.at_limit.set(state.refuses);
+            state.failure.iter().for_each(|failure| dir.fail(failure));
         }
         self.all.iter().filter_map(|dir| Some((dir.id(), dir.failure()?.to_owned()))).collect()
     }

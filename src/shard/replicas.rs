@@ -12,6 +12,7 @@ mod metrics;
 mod outbox;
 mod produce;
 mod replica;
+mod space;
 mod table;
 mod tails;
 mod tombstones;
@@ -20,7 +21,7 @@ mod watch;
 use std::cell::{Cell, Ref, RefCell, RefMut};
 use std::rc::Rc;
 
-use model::{IsrProposal, LeaderEpoch, PartitionId};
+use model::{IsrProposal, LeaderEpoch, Monotonic, PartitionId};
 use replication::Effects;
 use runtime::local::Notify;
 use slab::Slab;
@@ -49,6 +50,8 @@ pub(crate) struct Replicas {
     pub(super) read_cache: ReadCache,
     /// Reused for every update, so that a produce need not allocate a list of effects.
     effects: Cell<Effects>,
+    /// When a follower's full disk was last logged.
+    full_follower_logged: Cell<Option<Monotonic>>,
     /// The list of partitions in the metrics is outdated.
     is_list_outdated: Cell<bool>,
     timer: Notify,
@@ -73,6 +76,7 @@ impl Replicas {
             tails: RefCell::new(tails::Tails::new(cx.memory.tails)),
             read_cache: ReadCache::new(cx.memory.read_cache),
             effects: Cell::default(),
+            full_follower_logged: Cell::new(None),
             is_list_outdated: Cell::new(false),
             timer: Notify::default(),
             last_session: Cell::new(0),

@@ -73,6 +73,7 @@ pub use open::{KnownPoints, OpenError, Opened, RecoveryReport};
 pub use read::{Pause, ReadDone, ReadError, ReadPlan};
 pub use read_disk::ReadAhead;
 pub use replace::Replacement;
+pub use retain::OldSegment;
 pub use times::{FoundOffset, TimePlan};
 pub use truncate::{TruncateDone, TruncateError, TruncatePlan};
 

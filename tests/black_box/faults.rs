@@ -7,7 +7,9 @@
 
 mod corruption;
 mod descriptors;
+mod directories;
 mod disk;
+mod disk_limit;
 mod growth;
 mod memory;
 mod process;

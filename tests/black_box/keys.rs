@@ -6,6 +6,7 @@
 //! choices.
 
 mod audit;
+mod disks;
 mod group;
 mod moves;
 mod wiped;

@@ -10,6 +10,7 @@ pub(crate) mod cluster;
 pub(crate) mod commits;
 pub(crate) mod image;
 pub(crate) mod load;
+pub(crate) mod log_dirs;
 pub(crate) mod members;
 pub(crate) mod network;
 pub(crate) mod page;

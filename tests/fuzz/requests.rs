@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use bytes::{Bytes, BytesMut};
 use chronik::api::{TABLE, shape};
 use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
+use kafka_protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 use kafka_protocol::messages::create_partitions_request::{CreatePartitionsAssignment, CreatePartitionsTopic};
 use kafka_protocol::messages::create_topics_request::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
@@ -197,6 +198,11 @@ fn add_for_tools(samples: &mut Samples) {
     samples.add(|_| RemoveRaftVoterRequest::default());
     samples.add(|_| AddRaftVoterRequest::default().with_listeners(vec![Default::default(); 2]));
     samples.add(|_| UpdateFeaturesRequest::default().with_feature_updates(vec![Default::default(); 2]));
+    samples.add(|_| {
+        let topic = AlterReplicaLogDirTopic::default().with_name(topic()).with_partitions(vec![1, 2]);
+        let dir = AlterReplicaLogDir::default().with_path("/data".into()).with_topics(vec![topic; 2]);
+        AlterReplicaLogDirsRequest::default().with_dirs(vec![dir; 2])
+    });
     samples.add(|_| {
         let wanted = DescribableLogDirTopic::default().with_topic(topic()).with_partitions(vec![1, 2]);
         DescribeLogDirsRequest::default().with_topics(Some(vec![wanted; 2]))

@@ -80,6 +80,11 @@ settings! {
         log_cleaner_min_compaction_lag_ms: i64 = "log.cleaner.min.compaction.lag.ms", Kind::Long(at_least(0)), Some("0");
         /// What becomes of old records in topics without a `cleanup.policy`: delete, compact, or both.
         log_cleanup_policy: Vec<String> = "log.cleanup.policy", Kind::ListOf(&["compact", "delete"]), Some("delete");
+        /// Share of a data directory's file system from which on `log.dir.usage.policy` applies, percent; -1: no limit.
+        log_dir_usage_max_percent: i32 = "log.dir.usage.max.percent", Kind::IntOrMinusOne(between(10, 99)), Some("-1");
+        /// What happens at `log.dir.usage.max.percent`. refuse: producers are refused; delete-oldest: the oldest segments
+        /// of topics whose `cleanup.policy` contains delete are deleted, on all their replicas.
+        log_dir_usage_policy: String = "log.dir.usage.policy", Kind::OneOf(&["refuse", "delete-oldest"]), Some("refuse");
         /// Directories for replicas, one on each disk, separated by commas, in any order; at most 64. Default: `data-dir`.
         log_dirs: Option<String> = "log.dirs", Kind::Text(check_log_dirs), None;
         /// Bytes of a log between two entries of its index.
@@ -341,9 +346,11 @@ mod tests {
     use super::*;
 
     /// Settings that are not in Kafka's configuration file: it lacks them, or takes them only at run time.
-    const OURS: [&str; 7] = [
+    const OURS: [&str; 9] = [
         "follower.replication.throttled.rate",
         "leader.replication.throttled.rate",
+        "log.dir.usage.max.percent",
+        "log.dir.usage.policy",
         "metadata.log.max.entries.between.snapshots",
         "record.validation.enable",
         "replica.alter.log.dirs.io.max.bytes.per.second",

@@ -28,6 +28,8 @@ const CHANGEABLE: &[&str] = &[
     "log.cleaner.min.cleanable.ratio",
     "log.cleaner.min.compaction.lag.ms",
     "log.cleanup.policy",
+    "log.dir.usage.max.percent",
+    "log.dir.usage.policy",
     "log.index.interval.bytes",
     "log.message.timestamp.after.max.ms",
     "log.message.timestamp.before.max.ms",

@@ -184,6 +184,8 @@ pub fn validate_all(overrides: &Overrides) -> Result<(), String> {
 /// A topic's effective configs. Fields have the names of their configs, with `_` for `.`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TopicConfig {
+    /// Whether `cleanup.policy` contains `delete`.
+    pub is_deleted: bool,
     /// The compaction settings; `None` if the topic is not compacted.
     pub compaction: Option<CompactionConfig>,
     /// Whether the topic keeps the newest record of each key for ever.
@@ -257,6 +259,7 @@ pub fn effective(overrides: &Overrides, broker: &BrokerConfig) -> TopicConfig {
         _ => None,
     };
     TopicConfig {
+        is_deleted,
         compaction,
         is_only_compacted: compaction.is_some() && !is_deleted,
         compression_type,

@@ -48,7 +48,7 @@ pub use brokers::{HeartbeatReply, IncarnationError, heartbeat};
 pub use configs::alter_configs;
 pub use configs::{AlterConfigsError, ConfigAlteration, ConfigOperation, ConfigTarget, ConfigVerb};
 pub use defaults::{CLUSTER_WIDE, ElectionConfigs, declare_defaults};
-pub use directories::{MissingLog, hand_over_replicas, report_missing_logs};
+pub use directories::{MissingLog, can_do_without, hand_over_replicas, release_replica, report_missing_logs};
 pub(crate) use elections::ElectLeadersOutcome;
 pub use elections::elect_leaders;
 pub use elections::{ElectLeaderError, Election, PartitionName, balance};

@@ -140,6 +140,8 @@ requests! {
     since 4: ReportMissingLogs { broker: BrokerId, epoch: BrokerEpoch, logs: Vec<MissingLog> } -> Accepted;
     /// As [`HandOver`], for the replicas of one data directory.
     since 4: HandOverReplicas { broker: BrokerId, epoch: BrokerEpoch, partitions: Vec<model::PartitionId> } -> Accepted;
+    /// A broker wants to give up its copy of a partition, to copy it again into another data directory.
+    since 4: ReleaseReplica { broker: BrokerId, epoch: BrokerEpoch, partition: model::PartitionId } -> Accepted;
 }
 
 /// Whether a broker's request was accepted; the metadata shows what has changed.

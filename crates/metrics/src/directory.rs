@@ -2,7 +2,7 @@
 //!
 //! *Which core*: written by the metadata core.
 
-use super::instrument::Gauge;
+use super::instrument::{Counter, Gauge};
 use super::table::metric_set;
 
 metric_set! {
@@ -14,6 +14,12 @@ metric_set! {
         size: Gauge = "chronik_log_dir_size_bytes";
         /// Space of that file system that is in use or reserved, bytes.
         used: Gauge = "chronik_log_dir_used_bytes";
+        /// The used space at which `log.dir.usage.policy` applies, bytes; 0: there is no limit.
+        limit: Gauge = "chronik_log_dir_limit_bytes";
+        /// 1 while the partitions with an in-sync replica in the directory refuse producers because of the limit.
+        refuses: Gauge = "chronik_log_dir_refusing";
+        /// Bytes of the directory's segments whose records were chosen for deletion because of the limit.
+        deleted: Counter = "chronik_log_dir_deleted_bytes_total";
     }
     also {
         /// The directory's path.

@@ -10,6 +10,9 @@
 //! *Why* the records are not in the cluster's metadata: no other broker needs them, and a broker that loses them has lost
 //! its metadata too, so all its replicas count as lost.
 
+mod free;
+mod limit;
+mod moves;
 mod open;
 mod place;
 mod recover;
@@ -17,13 +20,17 @@ mod settle;
 mod spread;
 mod watch;
 
-use std::cell::{OnceCell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
+use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::rc::Rc;
 use std::sync::Arc;
 
+use cluster::node::Node;
 use futures_util::lock::Mutex;
 use metrics::DirectoryMetrics;
 use model::PartitionId;
+use runtime::local::Pulse;
 use storage::data_dir::DataDir;
 use storage::data_dir::places::Places;
 use uuid::Uuid;
@@ -36,6 +43,7 @@ pub(super) use recover::Recovered;
 pub(super) struct Directories {
     world: World,
     setup: Setup,
+    node: Rc<Node>,
     /// The first holds the metadata.
     all: Vec<Directory>,
     /// Whether the broker has several directories, or has had.
@@ -43,6 +51,10 @@ pub(super) struct Directories {
     places: RefCell<Arc<Places>>,
     /// Held while replicas are placed.
     placing: Mutex<place::Placed>,
+    /// The directories that an operator has chosen: at most one for each partition.
+    wishes: RefCell<BTreeMap<PartitionId, moves::Wish>>,
+    /// Beats after each look at the directories.
+    looked: Pulse,
 }
 
 struct Directory {
@@ -50,13 +62,15 @@ struct Directory {
     /// `None`: it could not be opened.
     data_dir: Option<DataDir>,
     failure: OnceCell<String>,
+    /// As of the last look.
+    usage: Cell<limit::Usage>,
     metrics: Arc<DirectoryMetrics>,
 }
 
 impl Directory {
     fn new(path: PathBuf, data_dir: Option<DataDir>) -> Directory {
         let metrics = Arc::new(DirectoryMetrics { path: path.display().to_string(), ..DirectoryMetrics::default() });
-        Directory { path, data_dir, failure: OnceCell::new(), metrics }
+        Directory { path, data_dir, failure: OnceCell::new(), usage: Cell::default(), metrics }
     }
 
     fn id(&self) -> Option<Uuid> {

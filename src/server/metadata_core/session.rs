@@ -17,7 +17,8 @@ use futures_lite::future::or;
 use metadata::controller::{BrokerRegistration, HeartbeatReply, IncarnationError, MissingLog};
 use metadata::image::Image;
 use metadata::request::{
-    ControllerCall, DeclareDefaults, HandOver, Heartbeat, RegisterBroker, ReportMissingLogs, SubmitError,
+    ControllerCall, DeclareDefaults, HandOver, Heartbeat, RegisterBroker, ReleaseReplica, ReportMissingLogs,
+    SubmitError,
 };
 use metrics::Metrics;
 use model::{BrokerEpoch, BrokerId, Monotonic, PartitionId, ReplicationDefaults, level};
@@ -119,6 +120,13 @@ impl Session {
                 }
             }
             self.rt.sleep(limits::METADATA_RETRY).await;
+        }
+    }
+
+    /// Asks the controller to do without a replica of this broker. The metadata shows whether it has agreed.
+    pub(super) async fn release(&self, partition: PartitionId) {
+        if let Err(error) = self.ask(ReleaseReplica { broker: self.broker, epoch: self.epoch, partition }).await {
+            tracing::debug!(%error, "the release of a replica was not answered");
         }
     }
 

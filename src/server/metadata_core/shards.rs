@@ -43,7 +43,7 @@ pub(super) async fn begin(
         let generations = (loaded.generation, replayed.generation);
         world.rt.spawn(take_over(directories.clone(), data_dir, mesh.clone(), setup.shards, generations));
     }
-    directories.watch(mesh);
+    directories.watch(mesh).await;
     let first =
         (0..setup.shards).map(|shard| publish_to(node.subscribe(), directories.clone(), mesh.clone(), ShardId(shard)));
     for publishing in join_all(first).await {

@@ -106,7 +106,9 @@ impl Followers {
                 }
                 Ok(())
             }
-            Message::Open(_) | Message::Ack(_) | Message::Deleted(_) | Message::Leave => return Err(Fault::NoLeader),
+            Message::Open(_) | Message::Ack(_) | Message::Deleted(_) | Message::Full(_) | Message::Leave => {
+                return Err(Fault::NoLeader);
+            }
         };
         if let Err(fault) = outcome {
             self.refuse(table, stream, id, &fault);
@@ -202,7 +204,10 @@ impl Followers {
                 let begin = EpochChange::Begin { epoch: span.leader_epoch, start_offset: span.base_offset };
                 replica.dir.cycles.add_epochs(replica.dir.recovery.note_epoch(id, begin));
             }
-            let appended = replica.log.append_as_follower(&entry.records, self.cx.rt.wall_ms());
+            let appended = match replica.dir.is_at_limit() && self.replicas.may_pause(id) && !batches.is_empty() {
+                true => Err(FollowError::Append(AppendError::NoSpace)),
+                false => replica.log.append_as_follower(&entry.records, self.cx.rt.wall_ms()),
+            };
             following.follower.on_appended(LogEndOffset(replica.log.offsets().log_end_offset));
             if self.cx.config.injected.acknowledge_unflushed {
                 following.queue_ack(id);

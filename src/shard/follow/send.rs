@@ -87,6 +87,7 @@ impl Followers {
                     following.follower.ack().into_iter().for_each(|ack| frame.ack(id, &ack));
                 }
             }
+            outbox.full.into_iter().for_each(|((id, _), remedy)| frame.full(id, remedy));
             for id in outbox.deleted {
                 let Some(replica) = table.get_mut(id) else { continue };
                 if let Some(following) = follower_on(&mut replica.role, stream) {

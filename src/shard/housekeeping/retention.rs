@@ -113,6 +113,7 @@ impl Housekeeping {
                 DeleteReason::Superseded => {
                     "newer records have the same keys, or tombstones were old (cleanup.policy=compact)"
                 }
+                DeleteReason::Space => "a disk with one of its replicas was above log.dir.usage.max.percent",
                 DeleteReason::LogStart => "DeleteRecords, or the partition's leader, has moved the log start",
             };
             tracing::info!("deleted {records} records ({bytes} bytes) of topic {topic}: {why}");

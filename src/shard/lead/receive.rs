@@ -67,6 +67,12 @@ impl Leaders {
         match message {
             Message::Open(request) => self.on_open(table, stream, id, &request, effects),
             Message::Deleted(start) => self.on_deleted(table, stream, id, &start),
+            Message::Full(remedy) => {
+                let replica = table.get_mut(id);
+                replica
+                    .into_iter()
+                    .for_each(|replica| self.replicas.on_full_follower(replica, stream.broker, remedy, effects));
+            }
             Message::Ack(ack) => {
                 if let Err(fault) = self.on_ack(table, stream, id, &ack, effects) {
                     let (name, follower) = (self.cx.name_of(id), stream.broker.0);

@@ -1,17 +1,20 @@
 //! Acts on the state of the disks: retries what has failed for lack of space, has other brokers lead while a disk does
-//! not work, and closes the logs of a directory that has failed.
+//! not work, frees space, and closes the logs of a directory that has failed.
 //!
 //! *Invariants*: the replicas of a failed directory stay offline until the broker restarts.
 //! *Not here*: what counts as trouble or as a failure (`log_dir`), reporting offline replicas (`replicas::failures`).
 
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use futures_util::future::join_all;
 use metadata::request::HandOverReplicas;
 use model::PartitionId;
+use storage::log::OldSegment;
 
 use super::Logs;
 use crate::limits;
+use crate::message::OldestSegments;
 use crate::shard::log_dir::LogDir;
 
 impl Logs {
@@ -30,6 +33,9 @@ impl Logs {
                     Some(_) => self.cx.rt.spawn(self.clone().hand_over(self.replicas_in(dir))),
                     None => {}
                 }
+            }
+            if self.dirs.working().any(|dir| dir.is_at_limit()) {
+                self.replicas.ask_leaders_to_refuse();
             }
             // The metadata core acts on the metric.
             self.cx.metrics.set_disk_trouble(concerns_broker);
@@ -51,6 +57,29 @@ impl Logs {
         let (broker, Some(epoch)) = (self.cx.me, self.cx.broker_epoch()) else { return };
         let ask = |some: &[_]| self.cx.ask_controller(HandOverReplicas { broker, epoch, partitions: some.to_vec() });
         join_all(partitions.chunks(limits::FAILED_LOGS_PER_REPORT_MAX).map(ask)).await;
+    }
+
+    /// The oldest segments in these directories that may be deleted, as many as it takes to have `bytes`.
+    pub(crate) async fn oldest_segments(self: &Rc<Self>, call: OldestSegments) -> Vec<(OldSegment, PartitionId)> {
+        let dirs = call.directories.iter().filter_map(|id| self.dirs.get(*id));
+        let mut all = Vec::new();
+        for id in dirs.flat_map(|dir| self.replicas_in(dir)) {
+            let mut found = self.replicas.deletable_segments(id, call.bytes);
+            if found.is_none() {
+                self.maintain_at_once(id).await;
+                found = self.replicas.deletable_segments(id, call.bytes);
+            }
+            all.extend(found.into_iter().flatten().map(|segment| (segment, id)));
+        }
+        call.oldest_of(all)
+    }
+
+    /// Has the records below these offsets deleted, and removes the segments of those that are.
+    pub(crate) async fn free_space(self: &Rc<Self>, offsets: BTreeMap<PartitionId, i64>) {
+        offsets.iter().for_each(|(id, offset)| self.replicas.delete_below(*id, *offset));
+        for id in offsets.into_keys() {
+            self.maintain_at_once(id).await;
+        }
     }
 
     pub(crate) async fn close_when_failed(self: Rc<Self>, dir: Rc<LogDir>) {

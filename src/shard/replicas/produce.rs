@@ -147,6 +147,9 @@ impl Replicas {
                 if self.cx.config.injected.answer_duplicates_at_once { base_offset } else { last_offset + 1 };
             return Ok(Appended { base_offset, end_offset, log_append_time_ms: of_append(timestamp) });
         }
+        if (replica.dir.is_at_limit() || now < leading.follower_full_until) && !self.keeps_offsets(part.partition) {
+            return Err(ProduceError::Storage);
+        }
         let epoch = leading.leader.leader_epoch();
         let header = part.header.appended_at(&part.batch, now_ms);
         let appended = replica.log.append(&part.batch, &header, epoch, now_ms)?;

@@ -70,6 +70,8 @@ pub(crate) struct Leading {
     /// The last proposed change of in-sync replicas, to log each change once.
     pub(crate) logged_proposal: Option<IsrProposal>,
     pub(crate) tombstones: LeaderTombstones,
+    /// Until then, the disk of an in-sync follower counts as at its limit.
+    pub(super) follower_full_until: Monotonic,
     /// The log start offsets that followers have reported.
     log_starts: SmallVec<[(BrokerId, i64); 2]>,
     /// The first offsets that followers need, each paired with the base offset of the batch that contains it (`None`
@@ -243,6 +245,7 @@ impl Leading {
             sent,
             logged_proposal: None,
             tombstones: LeaderTombstones::default(),
+            follower_full_until: Monotonic(0),
             log_starts,
             begins,
         }

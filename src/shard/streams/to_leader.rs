@@ -6,11 +6,12 @@
 //! stream lives as long as a partition is followed on it, and outlives its connections.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
-use cluster::peer::supported::TELLS_LOG_START;
+use cluster::peer::replica::Remedy;
+use cluster::peer::supported::{TELLS_FULL, TELLS_LOG_START};
 use model::{BrokerEpoch, BrokerId, Monotonic, PartitionId};
 use runtime::local::Notify;
 
@@ -69,6 +70,8 @@ pub(crate) struct Outbox {
     pub(crate) flushed: Vec<PartitionId>,
     /// Partitions whose log start offset has risen.
     pub(crate) deleted: Vec<PartitionId>,
+    /// Partitions whose disks are at their limits. The key also says whether the remedy is to refuse.
+    pub(crate) full: BTreeMap<(PartitionId, bool), Remedy>,
 }
 
 impl StreamToLeader {
@@ -162,6 +165,18 @@ impl StreamToLeader {
             self.state.borrow_mut().outbox.deleted.push(id);
             self.wake_sender.notify();
         }
+    }
+
+    /// Tells the partition's leader that the follower's disk is at its limit.
+    pub(crate) fn queue_full(&self, id: PartitionId, remedy: Remedy) {
+        if self.hears_of_full_disks() {
+            self.state.borrow_mut().outbox.full.insert((id, remedy == Remedy::Refuse), remedy);
+            self.wake_sender.notify();
+        }
+    }
+
+    pub(crate) fn hears_of_full_disks(&self) -> bool {
+        self.is_connected() && self.version.get() >= TELLS_FULL
     }
 
     /// Takes the messages that must be sent.

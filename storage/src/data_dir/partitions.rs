@@ -125,6 +125,16 @@ impl DataDir {
         self.disk.sync_dir(&self.partitions_path()).await?;
         Ok(Some(to))
     }
+    /// Removes for good all directories that were set aside, however recently. Returns how many there were.
+    pub async fn remove_all_set_aside(&self) -> Result<usize, DataDirError> {
+        let mut entries = self.disk.list(&self.partitions_path()).await?;
+        entries.retain(|entry| is_set_aside(&entry.name));
+        for entry in &entries {
+            self.disk.remove_dir_all(&self.partitions_path().join(&entry.name)).await?;
+            self.disk.sync_dir(&self.partitions_path()).await?;
+        }
+        Ok(entries.len())
+    }
     /// Removes for good the directories that were set aside for this reason at or before `until_wall_ms`. Returns how
     /// many directories it removed. A directory that cannot be removed does not stop the removal of the others.
     pub async fn remove_set_aside(&self, why: SetAside, until_wall_ms: i64) -> Result<usize, DataDirError> {
@@ -185,7 +195,11 @@ fn aside_suffix(at_wall_ms: i64, random: u64, why: SetAside) -> String {
 /// Is this the name of a partition's directory, or of one that was set aside?
 pub(super) fn is_ours(name: &str) -> bool {
     let is_partition = name.rsplit_once('-').is_some_and(|(_, index)| parse_index(index).is_some());
-    is_partition || [SetAside::Stray, SetAside::Delete].iter().any(|why| Aside::parse(name, *why).is_some())
+    is_partition || is_set_aside(name)
+}
+
+fn is_set_aside(name: &str) -> bool {
+    [SetAside::Stray, SetAside::Delete].iter().any(|why| Aside::parse(name, *why).is_some())
 }
 
 /// Whether a file system or another tool may have created this entry: `lost+found`, `.snapshot`, `.DS_Store`,

@@ -17,6 +17,8 @@ pub enum DeleteReason {
     Time,
     /// The log start was moved: by DeleteRecords, or by the leader for its followers.
     LogStart,
+    /// The disk of one of the replicas was at its limit.
+    Space,
     /// Compaction removed them: newer records have the same keys, or the records were old tombstones.
     Superseded,
 }

@@ -57,6 +57,17 @@ pub(super) struct Retention {
     now_ms: i64,
     /// Must the last segment's file be created, although it has no batch?
     pub(super) wants_plant: bool,
+    /// [`Log::oldest_segments`] needs the ages of the segments that begin below this offset.
+    wants_ages_below: i64,
+}
+
+/// A segment that could be deleted to free space.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct OldSegment {
+    /// The newest timestamp in it and in the segments before it. `None`: its records are deleted already.
+    pub newest_ms: Option<i64>,
+    pub end_offset: i64,
+    pub bytes: u64,
 }
 
 impl Log {
@@ -92,6 +103,32 @@ impl Log {
     pub fn trim(&mut self, to_offset: i64) {
         self.deleted.add(DeleteReason::LogStart, to_offset - self.log_start_offset, 0);
         self.move_log_start(to_offset);
+    }
+    /// As [`Log::trim`], because a disk is at its limit.
+    pub fn trim_for_space(&mut self, to_offset: i64) {
+        self.deleted.add(DeleteReason::Space, to_offset - self.log_start_offset, 0);
+        self.move_log_start(to_offset);
+    }
+    /// The oldest segments that end at or below `high_watermark`, as many as it takes to have `bytes`, and never the
+    /// last. Returns `None` if maintenance must first find out their ages.
+    pub fn oldest_segments(&mut self, high_watermark: i64, bytes: u64) -> Option<Vec<OldSegment>> {
+        let (mut found, mut sum, mut newest_ms, mut is_dated) = (Vec::new(), 0, None, true);
+        for (segment, next) in self.segments.iter().zip(self.segments.iter().skip(1)) {
+            if sum >= bytes || next.base_offset > high_watermark.min(self.flushed_end_offset) {
+                break;
+            }
+            if next.base_offset > self.log_start_offset {
+                is_dated &= segment.max_timestamp.is_some() || !segment.has_files;
+                newest_ms = newest_ms.max(Some(segment.newest_ms().unwrap_or(segment.seen_ms)));
+            }
+            sum += segment.bytes;
+            found.push(OldSegment { newest_ms, end_offset: next.base_offset, bytes: segment.bytes });
+        }
+        if !is_dated {
+            self.retention.wants_ages_below = found.last()?.end_offset;
+            self.has_chores = true;
+        }
+        is_dated.then_some(found)
     }
     fn move_log_start(&mut self, to_offset: i64) {
         assert!(to_offset <= self.offsets().flushed_end_offset, "only what is durable can be deleted");
@@ -164,8 +201,12 @@ impl Log {
     pub(super) fn on_planted(&mut self) {
         self.retention.wants_plant = false;
     }
-    /// The oldest segment, if retention needs its age and that is not known.
+    /// A segment whose age is not known, although retention or the limit of the disk needs it.
     pub(super) fn undated_for_retention(&self) -> Option<&Segment> {
+        let mut wanted = self.segments.iter().take_while(|it| it.base_offset < self.retention.wants_ages_below);
+        if let Some(segment) = wanted.find(|segment| segment.has_files && segment.max_timestamp.is_none()) {
+            return Some(segment);
+        }
         let (oldest, end_offset) = (&self.segments[0], self.segments.get(1)?.base_offset);
         let matters = self.config.retention_ms.is_some() && end_offset <= self.retention.limit_offset;
         (matters && oldest.has_files && oldest.max_timestamp.is_none()).then_some(oldest)

@@ -69,7 +69,7 @@ fn wrong_settings_are_refused_with_a_helpful_error() {
 }
 
 /// Metrics that change only when something fails, or that may stay zero in this test.
-const STILL: [&str; 37] = [
+const STILL: [&str; 40] = [
     "chronik_connections_refused_total",
     "chronik_connections_accept_errors_total",
     "chronik_connections_idle_closed_total",
@@ -77,6 +77,9 @@ const STILL: [&str; 37] = [
     "chronik_memory_used_bytes",
     "chronik_producers_forgotten_total",
     "chronik_log_dir_failed",
+    "chronik_log_dir_limit_bytes",
+    "chronik_log_dir_refusing",
+    "chronik_log_dir_deleted_bytes_total",
     "chronik_logs_offline",
     "chronik_metrics_omitted_series",
     "chronik_recovery_scanned_bytes_total",

@@ -1,5 +1,5 @@
 // A file system with one file, "disk", whose contents lie in BACKING. What the first byte of CONTROL says happens to every operation on it:
-// w: it works; s: it waits until CONTROL says something else; r: reads fail.
+// w: it works; s: it waits until CONTROL says something else; r: reads fail; f: everything fails.
 // Usage: bad_disk MOUNTPOINT BACKING CONTROL
 #define FUSE_USE_VERSION 31
 #define _GNU_SOURCE
@@ -38,22 +38,21 @@ static int open_disk(const char *path, struct fuse_file_info *info) {
 
 static int read_disk(const char *path, char *bytes, size_t size, off_t at, struct fuse_file_info *info) {
   (void)path, (void)info;
-  if (behaviour() == 'r') return -EIO;
+  if (behaviour() != 'w') return -EIO;
   ssize_t done = pread(backing, bytes, size, at);
   return done < 0 ? -errno : (int)done;
 }
 
 static int write_disk(const char *path, const char *bytes, size_t size, off_t at, struct fuse_file_info *info) {
   (void)path, (void)info;
-  behaviour();
+  if (behaviour() == 'f') return -EIO;
   ssize_t done = pwrite(backing, bytes, size, at);
   return done < 0 ? -errno : (int)done;
 }
 
 static int flush_disk(const char *path, int data_only, struct fuse_file_info *info) {
   (void)path, (void)data_only, (void)info;
-  behaviour();
-  return 0;
+  return behaviour() == 'f' ? -EIO : 0;
 }
 
 static const struct fuse_operations operations = {

@@ -1,4 +1,4 @@
-//! A disk that a test can stall or make unreadable. A FUSE program (`bad_disk.c`) serves a file, and the file contains
+//! A disk that a test can stall, fail or make unreadable. A FUSE program (`bad_disk.c`) serves a file, and the file contains
 //! the file system that is mounted.
 //!
 //! Invariants: when dropped, the disk works again, is unmounted, and its program ends.
@@ -27,6 +27,8 @@ pub(crate) enum Behaviour {
     Stalls = b's' as isize,
     /// Every read fails; writes and flushes succeed.
     IsUnreadable = b'r' as isize,
+    /// Every operation fails.
+    Fails = b'f' as isize,
 }
 
 pub(crate) struct BadDisk {

@@ -140,6 +140,7 @@ impl Client {
             ApiKey::UpdateFeatures => self.update_features(),
             ApiKey::DescribeTopicPartitions => self.describe_topic_partitions(),
             ApiKey::AlterConfigs => self.alter_configs(),
+            ApiKey::AlterReplicaLogDirs => self.alter_replica_log_dirs(),
             ApiKey::DescribeLogDirs => self.describe_log_dirs(),
             ApiKey::ListConfigResources => self.list_config_resources(),
             ApiKey::AlterPartitionReassignments => self.alter_partition_reassignments(),

@@ -11,6 +11,7 @@ mod produce;
 mod reassign;
 mod reconfigure;
 mod recreate;
+mod relocate;
 mod requests;
 mod vote;
 
@@ -69,6 +70,9 @@ impl Clients {
                 }
                 for number in 0..topic.mix.consumers {
                     client(topic, format!("{name} consumer {number}")).spawn(Phase::LastRead, consume::run);
+                }
+                if self.mix.moves_between_dirs {
+                    client(topic, format!("{name} mover")).spawn(Phase::Calm, relocate::run);
                 }
                 if self.mix.has(Feature::ConfigChanges) {
                     client(topic, format!("{name} admin")).spawn(Phase::Calm, reconfigure::run);

@@ -122,6 +122,8 @@ pub(crate) struct Mix {
     /// An operation that fails soon after half of the restarts, and a part of its path. This exposes bugs where an
     /// interrupted recovery leaves a log in a wrong state.
     pub fails_after_restart: Option<(FaultOn, &'static str)>,
+    /// Whether replicas are moved between the data directories of their brokers.
+    pub moves_between_dirs: bool,
     /// The time between two examinations of the disks.
     pub audit_pause_ms: u64,
 }
@@ -167,11 +169,17 @@ impl Mix {
             },
             down_ms_max: pick(dice, &[200, 2_000, 2_000]),
             fails_after_restart: None,
+            moves_between_dirs: false,
             audit_pause_ms: 2_000,
             features,
         };
         if mix.has(Feature::SeveralDirectories) {
             mix.set("log.dirs", pick(dice, &["/data,/more", "/more,/data", "/more"]));
+            // Either would be a further fault.
+            if !mix.has(Feature::LoneFault) && constraints.aim.is_none() {
+                mix.moves_between_dirs = is_cluster && dice.random();
+                mix.set("log.dir.usage.max.percent", pick(dice, &["-1", "90"]));
+            }
         }
         if mix.table.sizes == Sizes::Mixed {
             // At a low rate, one compaction of so many bytes would take longer than a run.

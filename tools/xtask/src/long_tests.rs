@@ -94,6 +94,19 @@ pub(crate) fn members(options: &MembersOptions) -> Result<()> {
     pass(black_box("cluster::members::")?.env("PATH", path)).map(drop)
 }
 
+/// Arguments of `cargo xtask disks`.
+#[derive(Args)]
+pub(crate) struct DisksOptions {
+    /// Number of disks that fail.
+    #[arg(long, default_value_t = 6)]
+    rounds: u32,
+}
+
+/// Lets a disk of a loaded broker fail, and replaces it, again and again.
+pub(crate) fn disks(options: &DisksOptions) -> Result<()> {
+    rounds("one_of_two_disks_fails", "CHRONIK_DISK_ROUNDS", options.rounds)
+}
+
 /// Kills a loaded broker again and again.
 pub(crate) fn crash(options: &CrashOptions) -> Result<()> {
     rounds("crash::", "CHRONIK_CRASH_ROUNDS", options.rounds)

@@ -67,6 +67,8 @@ enum Task {
     Reassignments(long_tests::ReassignmentsOptions),
     /// Wipes the disks of a loaded cluster one after another, and lets a broker join through a real S3 server.
     Members(long_tests::MembersOptions),
+    /// Lets one of the two disks of a loaded broker fail, and replaces it, again and again.
+    Disks(long_tests::DisksOptions),
     /// Measures everyday loads on this broker, a warm Apache Kafka and the bare disk; writes docs/benchmarks.md.
     Matrix(Forwarded),
     /// Compares this broker with Apache Kafka under one load of your choice, in turns.
@@ -109,6 +111,7 @@ fn main() -> std::process::ExitCode {
         Task::Outages(options) => long_tests::outages(&options),
         Task::Groups(options) => long_tests::groups(&options),
         Task::Compaction(options) => long_tests::compaction(&options),
+        Task::Disks(options) => long_tests::disks(&options),
         Task::Keys(options) => long_tests::keys(&options),
         Task::Reassignments(options) => long_tests::reassignments(&options),
         Task::Members(options) => long_tests::members(&options),

@@ -8,14 +8,15 @@ use metadata::controller::{
     Build, Decision, Liveness, MembersError, Rules, allocate_producer_ids, alter_configs, alter_isr, bind_voter,
     check_member, create_offsets_topic, create_partitions, create_topics, declare_defaults, delete_topics,
     elect_leaders, hand_over, hand_over_replicas, heartbeat, join, raise_level, reassign_partitions, register_broker,
-    report_failed_logs, report_lost_replicas, report_missing_logs, set_vote, step_down, unregister_broker,
+    release_replica, report_failed_logs, report_lost_replicas, report_missing_logs, set_vote, step_down,
+    unregister_broker,
 };
 use metadata::image::Image;
 use metadata::request::{
     AllocateProducerIds, AlterConfigs, AlterIsr, BindVoter, CreateOffsetsTopic, CreatePartitions, CreateTopics,
     DeclareDefaults, DeleteTopics, ElectLeaders, HandOver, HandOverReplicas, Join, Quorum, RaiseLevel,
-    ReassignPartitions, RegisterBroker, Reply, ReportFailedLogs, ReportLostReplicas, ReportMissingLogs, Request,
-    SetVote, StepDown, UnregisterBroker,
+    ReassignPartitions, RegisterBroker, ReleaseReplica, Reply, ReportFailedLogs, ReportLostReplicas, ReportMissingLogs,
+    Request, SetVote, StepDown, UnregisterBroker,
 };
 use model::{BrokerEpoch, BrokerId, Monotonic, TopicId};
 
@@ -87,6 +88,9 @@ pub(super) fn decide(request: &Request, inputs: &DecisionInputs<'_>) -> Decision
         Request::HandOver(HandOver { broker, epoch }) => hand_over(image, *broker, *epoch, rules).map(Reply::HandOver),
         Request::HandOverReplicas(HandOverReplicas { broker, epoch, partitions }) => {
             hand_over_replicas(image, *broker, *epoch, partitions, rules).map(Reply::HandOverReplicas)
+        }
+        Request::ReleaseReplica(ReleaseReplica { broker, epoch, partition }) => {
+            release_replica(image, *broker, *epoch, *partition, rules).map(Reply::ReleaseReplica)
         }
         Request::ReportMissingLogs(ReportMissingLogs { broker, epoch, logs }) => {
             report_missing_logs(image, *broker, *epoch, logs, rules).map(Reply::ReportMissingLogs)

@@ -22,8 +22,10 @@
 //! 8 tombstones  session u32 | flushed by all replicas i64 | tombstones complete from i64
 //! 9 object  as open
 //! 10, 11    as 1 and 9 | reassigned epoch i32, for a partition that has gained a replica (metadata level 6)
+//! 12 full
+//! 13 delete  offset i64
 //! ```
-//! Followers send kinds 1 to 3, 7 and 9 to 11, leaders the others. Every change of this format needs a new protocol
+//! Followers send kinds 1 to 3, 7 and 9 to 13, leaders the others. Every change of this format needs a new protocol
 //! version: see [`super::supported`].
 
 mod decode;
@@ -52,6 +54,8 @@ const TOMBSTONES: u8 = 8;
 const OBJECT: u8 = 9;
 const OPEN_REASSIGNED: u8 = 10;
 const OBJECT_REASSIGNED: u8 = 11;
+const FULL: u8 = 12;
+const DELETE_BELOW: u8 = 13;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
@@ -68,6 +72,8 @@ pub enum Message {
     Ack(ReplicaAck),
     /// From the follower: it has deleted the records below this offset.
     Deleted(ReplicaLogStart),
+    /// From the follower: its disk is at its limit.
+    Full(Remedy),
     /// From the follower: stop sending data for this partition.
     Leave,
     /// From the leader: answers the request for this session.
@@ -78,6 +84,14 @@ pub enum Message {
     Closed { session: u32 },
     /// From the leader of a compacted log.
     Tombstones { session: u32, offsets: TombstoneOffsets },
+}
+
+/// What a follower whose disk is at its limit asks of its leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Remedy {
+    /// Refuse producers. The follower repeats this for as long as it applies.
+    Refuse,
+    DeleteBelow(i64),
 }
 
 /// A part of the leader's log.

@@ -89,6 +89,7 @@ fn conflicting_topic_configs_are_refused() {
 fn a_topic_without_overrides_has_the_brokers_defaults() {
     let config = TopicConfig::default();
     let kafkas = TopicConfig {
+        is_deleted: true,
         compaction: None,
         is_only_compacted: false,
         compression_type: None,

@@ -1,4 +1,4 @@
-//! Replicas whose data directory is gone or does not work, on a broker that has others.
+//! Replicas whose data directory is gone, does not work or is to change, on a broker that has others.
 //!
 //! *Which core*: metadata. Pure.
 //! *Invariants*: a replica that has lost its records is neither in sync nor eligible, or else it is offline.
@@ -8,12 +8,12 @@
 
 use std::collections::BTreeMap;
 
-use model::{BrokerEpoch, BrokerId, PartitionId};
+use model::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionId};
 use serde::{Deserialize, Serialize};
 
 use super::brokers::incarnation;
 use super::succession::{self, Policy};
-use super::{Decision, IncarnationError, Rules};
+use super::{Decision, ElectionConfigs, IncarnationError, Rules};
 use crate::change::{Change, Reason};
 use crate::image::{Image, Partition};
 
@@ -30,7 +30,16 @@ impl MissingLog {
     pub fn is_known(&self, image: &Image, broker: BrokerId) -> bool {
         let Some(partition) = image.partition(self.partition) else { return true };
         let may_lead = partition.isr.contains(&broker) || partition.elr.contains(&broker);
-        !partition.replicas.contains(&broker) || partition.offline.contains(&broker) || self.is_lost && !may_lead
+        // An unclean election could only choose the same replica again.
+        let goes_on_empty = partition.replicas.len() == 1 && self.may_lose_records(image);
+        let is_settled = self.is_lost && (!may_lead || goes_on_empty);
+        !partition.replicas.contains(&broker) || partition.offline.contains(&broker) || is_settled
+    }
+
+    fn may_lose_records(&self, image: &Image) -> bool {
+        image
+            .topic(self.partition.topic_id)
+            .is_some_and(|topic| ElectionConfigs::of(&topic.configs).unclean == Some(true))
     }
 }
 
@@ -49,7 +58,7 @@ pub fn report_missing_logs(
     let changed = logs.iter().filter(|log| !log.is_known(image, broker)).filter_map(|log| {
         let (before, policy) = with_policy(image, log.partition, rules)?;
         let has_other = before.isr.iter().chain(&before.elr).any(|other| *other != broker);
-        let after = match log.is_lost && (has_other || policy.is_unclean()) {
+        let after = match log.is_lost && (has_other || log.may_lose_records(image)) {
             true => succession::without(before, &[broker], lives, policy),
             false => succession::take_offline(before, broker, lives, policy),
         };
@@ -77,6 +86,35 @@ pub fn hand_over_replicas(
     Decision { outcome: Ok(()), changes: changes(changed.collect(), Reason::DiskFails) }
 }
 
+/// Whether all other replicas are in sync, and are enough for acks=-1.
+pub fn can_do_without(partition: &Partition, broker: BrokerId, min_insync_replicas: usize) -> bool {
+    let mut others = partition.replicas.iter().filter(|other| **other != broker);
+    let has_enough = partition.replicas.len() > min_insync_replicas && partition.replicas.contains(&broker);
+    has_enough && partition.leader.is_some() && !partition.is_moving() && others.all(|it| partition.isr.contains(it))
+}
+
+/// Takes a replica out of the ISR if the partition [`can_do_without`] it. A new leader epoch begins, so that nothing
+/// which the replica has acknowledged before can bring it back.
+pub fn release_replica(
+    image: &Image,
+    broker: BrokerId,
+    epoch: BrokerEpoch,
+    id: PartitionId,
+    rules: &Rules,
+) -> Decision<Result<(), IncarnationError>> {
+    if let Err(error) = incarnation(image, broker, epoch) {
+        return Decision::nothing(Err(error));
+    }
+    let is_spare =
+        |(before, policy): &(&Partition, Policy)| can_do_without(before, broker, policy.minimum(before.replicas.len()));
+    let released = with_policy(image, id, rules).filter(is_spare).map(|(before, policy)| {
+        let after = succession::without(before, &[broker], |other| image.lives(other), policy);
+        let after = after.unwrap_or_else(|| succession::successor(before, before.isr.clone(), before.leader, policy));
+        (id, Partition { leader_epoch: LeaderEpoch(before.leader_epoch.0 + 1), ..after })
+    });
+    Decision { outcome: Ok(()), changes: changes(released.into_iter().collect(), Reason::Asked) }
+}
+
 fn with_policy<'a>(image: &'a Image, id: PartitionId, rules: &Rules) -> Option<(&'a Partition, Policy)> {
     let topic = image.topic(id.topic_id)?;
     Some((topic.partition(id.partition)?, Policy::of(&topic.configs, rules)))
@@ -85,4 +123,67 @@ fn with_policy<'a>(image: &'a Image, id: PartitionId, rules: &Rules) -> Option<(
 fn changes(changed: BTreeMap<PartitionId, Partition>, reason: Reason) -> Vec<Change> {
     let records = changed.iter().map(|(id, after)| succession::change(id.topic_id, id.partition, after));
     succession::changes(records.collect(), reason)
+}
+
+#[cfg(test)]
+mod tests {
+    use model::Id;
+
+    use super::super::tests::{image_of, register_and_unfence, rules};
+    use super::*;
+    use crate::change::{Action, CreateTopics, PartitionRecord, TopicRecord};
+
+    const TOPIC: Id = Id { high: 1, low: 1 };
+    const ME: BrokerId = BrokerId(1);
+
+    /// The leader, its epoch, and the replicas that are in sync, eligible and offline.
+    type State = (Option<i32>, i32, [Vec<i32>; 3]);
+
+    /// The state of a partition on three brokers with this ISR and ELR, after a request of broker 1.
+    fn after(
+        (isr, elr): (&[i32], &[i32]),
+        decide: impl Fn(&Image, BrokerEpoch, PartitionId) -> Decision<Result<(), IncarnationError>>,
+    ) -> State {
+        let (isr, elr, replicas) = (isr.to_vec(), elr.to_vec(), vec![1, 2, 3]);
+        let partitions = vec![PartitionRecord { leader: isr[0], replicas, isr, elr, ..PartitionRecord::default() }];
+        let configs = [("min.insync.replicas".to_owned(), "2".to_owned())].into();
+        let topics = vec![TopicRecord { id: TOPIC, name: "topic".into(), partitions, configs, directory: None }];
+        let apply = |image: Image, change: &Change| image.apply(image.version() + 1, change).unwrap().0;
+        let image = register_and_unfence(image_of(3), 3);
+        let image = apply(image, &Change::new(Action::CreateTopics(CreateTopics { topics })));
+        let id = PartitionId { topic_id: TOPIC.into(), partition: 0 };
+        let image = decide(&image, image.brokers()[&ME].epoch, id).changes.iter().fold(image, apply);
+        let it = image.partition(id).unwrap();
+        let lists = [&it.isr, &it.elr, &it.offline].map(|list| list.iter().map(|broker| broker.0).collect());
+        (it.leader.map(|leader| leader.0), it.leader_epoch.0, lists)
+    }
+
+    #[test]
+    fn a_lost_replica_may_not_lead_and_the_last_one_waits_for_its_disk() {
+        let missing = |state, is_lost| {
+            after(state, |image, epoch, partition| {
+                report_missing_logs(image, ME, epoch, &[MissingLog { partition, is_lost }], &rules())
+            })
+        };
+        assert_eq!(missing((&[2], &[1]), true), (Some(2), 0, [vec![2], vec![], vec![]]));
+        assert_eq!(missing((&[2], &[1]), false), (Some(2), 0, [vec![2], vec![1], vec![1]]));
+        assert_eq!(missing((&[1], &[3]), true), (Some(3), 1, [vec![3], vec![], vec![]]));
+        assert_eq!(missing((&[1], &[]), true), (None, 1, [vec![1], vec![], vec![1]]));
+    }
+
+    #[test]
+    fn a_replica_is_released_only_while_all_others_are_in_sync_and_always_in_a_new_epoch() {
+        let released = |isr| after((isr, &[]), |image, epoch, id| release_replica(image, ME, epoch, id, &rules()));
+        for isr in [&[1, 2, 3][..], &[2, 1, 3], &[2, 3]] {
+            assert_eq!(released(isr), (Some(2), 1, [vec![2, 3], vec![], vec![]]), "{isr:?}");
+        }
+        assert_eq!(released(&[1, 2]), (Some(1), 0, [vec![1, 2], vec![], vec![]]));
+    }
+
+    #[test]
+    fn only_an_in_sync_replica_takes_over() {
+        let handed = |state| after(state, |image, epoch, id| hand_over_replicas(image, ME, epoch, &[id], &rules()));
+        assert_eq!(handed((&[1, 2, 3], &[])), (Some(2), 1, [vec![2, 3], vec![], vec![]]));
+        assert_eq!(handed((&[1], &[2])), (Some(1), 0, [vec![1], vec![2], vec![]]));
+    }
 }

@@ -55,10 +55,6 @@ impl Policy {
         }
     }
 
-    pub(super) fn is_unclean(self) -> bool {
-        !matches!(self.unclean, Unclean::None)
-    }
-
     /// The same configs, for an unclean election that the operator has asked for.
     pub(super) fn unclean(self) -> Policy {
         Policy { unclean: Unclean::Any, ..self }

@@ -9,7 +9,7 @@ use model::{BrokerEpoch, BrokerId, IsrAnswer, IsrMember, IsrProposal, LeaderEpoc
 use proptest::prelude::*;
 use uuid::Uuid;
 
-use self::transcripts::rules;
+pub(super) use self::transcripts::rules;
 use super::*;
 use crate::change::{Action, Change};
 use crate::image::{Delta, Endpoint, Image, Member, Partition, PeerAddress};

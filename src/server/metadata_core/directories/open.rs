@@ -8,6 +8,7 @@ use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use cluster::node::Node;
 use futures_util::future::join_all;
 use runtime::shortage;
 use storage::data_dir::identity::{Identity, Mismatch};
@@ -38,7 +39,12 @@ pub(in crate::server) async fn check_metadata_is_not_lost(world: &World, setup: 
 
 impl Directories {
     /// `first` holds the metadata, and has joined its cluster.
-    pub(in crate::server) async fn open(world: &World, setup: &Setup, first: DataDir) -> Result<Rc<Self>, String> {
+    pub(in crate::server) async fn open(
+        world: &World,
+        setup: &Setup,
+        first: DataDir,
+        node: Rc<Node>,
+    ) -> Result<Rc<Self>, String> {
         let stored = Places::load(first.disk(), first.path()).await.map_err(|error| error.to_string())?;
         let paths: Vec<_> = setup.config.process.data_dirs().skip(1).collect();
         let keeps_places = stored.is_some() || !paths.is_empty();
@@ -61,7 +67,8 @@ impl Directories {
         places.paths.extend(all.iter().filter_map(|dir| Some((dir.id()?, dir.path.clone()))));
         setup.metrics.directories.get_or_init(|| all.iter().map(|dir| dir.metrics.clone()).collect());
         let (world, setup, places) = (world.clone(), setup.clone(), RefCell::new(Arc::new(places)));
-        Ok(Rc::new(Directories { world, setup, all, keeps_places, places, placing: Default::default() }))
+        let (placing, wishes, looked) = Default::default();
+        Ok(Rc::new(Directories { world, setup, node, all, keeps_places, places, placing, wishes, looked }))
     }
 }
 

@@ -40,7 +40,7 @@ impl Directories {
                 let mut places = Places::clone(&self.places.borrow());
                 places.replicas.retain(|id, _| image.topic(id.topic_id).or(newest.topic(id.topic_id)).is_some());
                 self.spread(&mut places, image, &new);
-                self.save(places, &new).await;
+                self.adopt(places, &new).await;
             }
         }
         Some(self.places.borrow().clone())
@@ -64,34 +64,43 @@ impl Directories {
         let mut spread = Spread::new(self.candidates(image), held.map(|(id, directory)| (id.topic_id, *directory)));
         let map = ShardMap::local(image, self.setup.config.process.node_id, self.setup.shards);
         for id in new {
-            places.replicas.insert(*id, spread.add(id.topic_id, map.shard_of(*id, image.partition(*id))));
+            let wished = self.wishes.borrow().get(id).map(|wish| wish.to).filter(|to| self.works(*to));
+            let shard = map.shard_of(*id, image.partition(*id));
+            places.replicas.insert(*id, wished.unwrap_or_else(|| spread.add(id.topic_id, shard)));
         }
     }
 
-    /// The directories that get new replicas. If no other can, the one with the metadata does.
+    /// The directories that get new replicas: of those that work, the ones furthest from their limits. If none works, the
+    /// one with the metadata does.
     fn candidates(&self, image: &Image) -> Vec<Uuid> {
         let is_open = |dir: &&Directory| {
             let is_listed = self.setup.config.process.log_dirs.contains(&dir.path);
             is_listed && dir.working().is_some() && image.level() >= level::DIRECTORIES
         };
-        let open: Vec<Uuid> = self.all.iter().filter(is_open).filter_map(Directory::id).collect();
+        let lowest = self.all.iter().filter(is_open).map(|dir| dir.usage.get()).min();
+        let emptiest = self.all.iter().filter(is_open).filter(|dir| Some(dir.usage.get()) == lowest);
+        let open: Vec<Uuid> = emptiest.filter_map(Directory::id).collect();
         if open.is_empty() { vec![self.first().identity().directory_id] } else { open }
     }
 
     /// Without space for the records, the `new` replicas stay with the metadata, where they need none. Waiting would hold
     /// up the publication that deletes a topic and so frees space.
-    async fn save(&self, mut places: Places, new: &[PartitionId]) {
-        let first = self.first();
-        let is_exhausted = |error: &DiskError| matches!(error.reason, DiskErrorReason::Exhausted(_));
-        let save = async || places.save(first).await;
-        match shortage::wait_out(&self.world.rt, "new replicas wait", is_exhausted, save).await {
-            Ok(()) => {}
-            Err(error) if error.reason == DiskErrorReason::NoSpace => {
-                tracing::warn!("{} new replicas are kept in {}: {error}", new.len(), first.path().display());
-                places.replicas.extend(new.iter().map(|id| (*id, first.identity().directory_id)));
-            }
-            Err(error) => self.world.rt.die(&error.to_string()),
+    async fn adopt(&self, mut places: Places, new: &[PartitionId]) {
+        if let Err(error) = self.save(&places).await {
+            let first = self.first();
+            tracing::warn!("{} new replicas are kept in {}: {error}", new.len(), first.path().display());
+            places.replicas.extend(new.iter().map(|id| (*id, first.identity().directory_id)));
         }
         self.places.replace(Arc::new(places));
+    }
+
+    /// Returns an error if there is no space; the old file is then unchanged.
+    pub(super) async fn save(&self, places: &Places) -> Result<(), DiskError> {
+        let is_exhausted = |error: &DiskError| matches!(error.reason, DiskErrorReason::Exhausted(_));
+        let save = async || places.save(self.first()).await;
+        match shortage::wait_out(&self.world.rt, "new replicas wait", is_exhausted, save).await {
+            Err(error) if error.reason != DiskErrorReason::NoSpace => self.world.rt.die(&error.to_string()),
+            saved => saved,
+        }
     }
 }

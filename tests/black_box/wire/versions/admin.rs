@@ -6,6 +6,7 @@ use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 use kafka_protocol::messages::*;
 
 use super::*;
+use crate::support::log_dirs;
 use crate::support::wire::*;
 
 impl Client {
@@ -22,6 +23,14 @@ impl Client {
         }
         let values = ["retention.ms", "max.message.bytes"].map(|config| self.wire.config((TOPIC, &name), config));
         assert_eq!(values, ["604800000", "2000000"]);
+    }
+
+    pub(super) fn alter_replica_log_dirs(&mut self) {
+        let (name, dir) = (self.name(), log_dirs::describe(&mut self.wire).remove(0).path);
+        for (path, partition, error) in [(&*dir, 0, 0), (&*dir, NO_PARTITION, 9), ("/nowhere".as_ref(), 0, 57)] {
+            let results = self.ask(&log_dirs::move_request(path, &name, &[partition])).results;
+            assert_eq!((&results[0].topic_name, results[0].partitions[0].error_code), (&name, error));
+        }
     }
 
     pub(super) fn describe_log_dirs(&mut self) {

@@ -6,8 +6,8 @@ use model::{LeaderEpoch, PartitionEpoch, PartitionId, TopicId};
 use uuid::Uuid;
 
 use super::{
-    ACK, ANSWER, CLOSED, DATA, DELETED, DataEntry, Entry, LEAVE, Message, OBJECT, OBJECT_REASSIGNED, OPEN,
-    OPEN_REASSIGNED, TOMBSTONES,
+    ACK, ANSWER, CLOSED, DATA, DELETE_BELOW, DELETED, DataEntry, Entry, FULL, LEAVE, Message, OBJECT,
+    OBJECT_REASSIGNED, OPEN, OPEN_REASSIGNED, Remedy, TOMBSTONES,
 };
 
 /// A frame that does not consist of valid entries. The caller must close the stream.
@@ -65,6 +65,8 @@ impl Entries {
                 session: body.try_get_u32()?,
                 log_start_offset: i64_of(body, "log start offset")?,
             }),
+            FULL => Message::Full(Remedy::Refuse),
+            DELETE_BELOW => Message::Full(Remedy::DeleteBelow(i64_of(body, "offset")?)),
             LEAVE => Message::Leave,
             ANSWER => Message::Answer { session: body.try_get_u32()?, answer: answer(body)? },
             DATA => Message::Data(DataEntry {

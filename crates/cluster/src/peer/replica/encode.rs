@@ -3,7 +3,10 @@
 use model::replication::{ReplicaAck, ReplicaLogStart, SessionAnswer, SessionRequest, TombstoneOffsets};
 use model::{LeaderEpoch, PartitionId};
 
-use super::{ACK, ANSWER, CLOSED, DATA, DELETED, LEAVE, OBJECT, OBJECT_REASSIGNED, OPEN, OPEN_REASSIGNED, TOMBSTONES};
+use super::{
+    ACK, ANSWER, CLOSED, DATA, DELETE_BELOW, DELETED, FULL, LEAVE, OBJECT, OBJECT_REASSIGNED, OPEN, OPEN_REASSIGNED,
+    Remedy, TOMBSTONES,
+};
 
 /// Collects the entries of a frame. The next frame reuses its memory.
 #[derive(Debug, Default)]
@@ -71,6 +74,16 @@ impl EntryWriter {
         self.i32(leader_epoch.0);
         self.u32(session);
         self.i64(log_start_offset);
+    }
+
+    pub fn full(&mut self, partition: PartitionId, remedy: Remedy) {
+        match remedy {
+            Remedy::Refuse => self.head(FULL, partition),
+            Remedy::DeleteBelow(offset) => {
+                self.head(DELETE_BELOW, partition);
+                self.i64(offset);
+            }
+        }
     }
 
     /// The follower asks the leader to stop sending data for this partition.

@@ -57,6 +57,7 @@ fn message() -> impl Strategy<Value = Message> {
         (epoch(), any::<u32>(), offset()).prop_map(|(leader_epoch, session, log_start_offset)| {
             Message::Deleted(ReplicaLogStart { leader_epoch, session, log_start_offset })
         }),
+        proptest::option::of(offset()).prop_map(|it| Message::Full(it.map_or(Remedy::Refuse, Remedy::DeleteBelow))),
         Just(Message::Leave),
         (any::<u32>(), answer()).prop_map(|(session, answer)| Message::Answer { session, answer }),
         data,
@@ -74,6 +75,7 @@ fn write(entries: &[Entry]) -> EntryWriter {
             Message::Open(request) => writer.open(*partition, request),
             Message::Ack(ack) => writer.ack(*partition, ack),
             Message::Deleted(start) => writer.deleted(*partition, start),
+            Message::Full(remedy) => writer.full(*partition, *remedy),
             Message::Leave => writer.leave(*partition),
             Message::Answer { session, answer } => writer.answer(*partition, *session, *answer),
             Message::Data(data) => {

@@ -1,0 +1,85 @@
+//! Frees space in the data directories that have reached their limit: removes what is set aside, and then, if the policy
+//! says so, has the oldest segments of all shards deleted.
+//!
+//! *Invariants*: no more is deleted than brings the usage down to the low mark, plus one segment. Segments whose records
+//! are deleted already count first, and the space is looked up after the segments: so a round that comes before the last
+//! one has taken effect deletes nothing more.
+//! *Not here*: which records may be deleted (`shard::replicas::space`).
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use futures_util::future::join_all;
+use model::{PartitionId, ShardId};
+use storage::data_dir::DataDir;
+use storage::disk::Device;
+use storage::log::OldSegment;
+
+use super::limit::{Limit, Usage};
+use super::{Directories, Directory};
+use crate::limits;
+use crate::mesh::Mesh;
+use crate::message::{Core, FreeSpace, OldestSegments};
+
+type Segments = Vec<(OldSegment, PartitionId)>;
+
+impl Directories {
+    pub(super) async fn free_regularly(self: Rc<Self>, mesh: Mesh) {
+        // Where the deletions of the last round end, so that each segment is counted once.
+        let mut chosen = BTreeMap::new();
+        while !self.setup.stop.is_raised() {
+            self.world.rt.sleep(limits::DISK_CHECK_INTERVAL).await;
+            let mut by_device: BTreeMap<Device, Vec<&Directory>> = BTreeMap::new();
+            for dir in self.all.iter().filter(|dir| dir.usage.get() >= Usage::Deleting) {
+                if let Some(data_dir) = dir.working()
+                    && !remove_set_aside(data_dir).await
+                    && let Ok(device) = self.world.disk.device(&dir.path).await
+                {
+                    by_device.entry(device).or_default().push(dir);
+                }
+            }
+            let before = std::mem::take(&mut chosen);
+            for dirs in by_device.values() {
+                let Some(limit) = self.limit().filter(|limit| limit.deletes) else { break };
+                for (segment, id) in self.delete_oldest(&mesh, dirs, limit).await.unwrap_or_default() {
+                    if segment.newest_ms.is_some() && before.get(&id) < Some(&segment.end_offset) {
+                        dirs[0].metrics.deleted.add(segment.bytes);
+                    }
+                    chosen.insert(id, segment.end_offset);
+                }
+            }
+        }
+    }
+
+    /// `dirs` share a file system. Returns the segments that are to go, the oldest first.
+    async fn delete_oldest(&self, mesh: &Mesh, dirs: &[&Directory], limit: Limit) -> Option<Segments> {
+        let first = dirs[0].working()?;
+        let excess_bytes = async || Some(limit.excess_bytes(first.disk().space(first.path()).await.ok()?));
+        let directories = dirs.iter().filter_map(|dir| dir.id()).collect();
+        let wanted = OldestSegments { directories, bytes: excess_bytes().await? };
+        let shards = || (0..self.setup.shards).map(|shard| Core::Shard(ShardId(shard)));
+        let offered = join_all(shards().map(|shard| mesh.call(shard, wanted.clone()))).await;
+        let offered: Vec<Segments> = offered.into_iter().collect::<Result<_, _>>().ok()?;
+        let wanted = OldestSegments { bytes: wanted.bytes.min(excess_bytes().await?), ..wanted };
+        let oldest = wanted.oldest_of(offered.concat());
+        let newest = oldest.last()?;
+        let calls = shards().zip(&offered).map(|(shard, segments)| {
+            let chosen = segments.iter().take_while(|segment| *segment <= newest);
+            mesh.call(shard, FreeSpace(chosen.map(|(segment, id)| (*id, segment.end_offset)).collect()))
+        });
+        join_all(calls).await;
+        Some(oldest)
+    }
+}
+
+/// Returns whether there was anything to remove.
+async fn remove_set_aside(dir: &DataDir) -> bool {
+    let (removed, path) = (dir.remove_all_set_aside().await, dir.path().display());
+    match &removed {
+        Ok(0) => {}
+        Ok(count) => tracing::info!("{path}: removed {count} directories of deleted topics and moved replicas early"),
+        // A shard may be removing them too.
+        Err(error) => tracing::debug!("{path}: cannot remove what is set aside: {error}"),
+    }
+    removed.is_ok_and(|count| count > 0)
+}

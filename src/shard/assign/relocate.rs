@@ -1,0 +1,32 @@
+//! The shard's part when a replica changes its data directory: it stops following, and later goes on in the old directory
+//! or begins anew in another.
+//!
+//! *Not here*: the order of the steps, which makes that safe (`server::metadata_core::directories`).
+
+use model::{LeaderEpoch, PartitionId};
+
+use super::Assigner;
+use super::close::Gone;
+
+impl Assigner {
+    /// Returns the partition's leader epoch. A replica that leads goes on doing so.
+    pub(crate) async fn pause(&self, id: PartitionId) -> Option<LeaderEpoch> {
+        let _one_at_a_time = self.assigning.lock().await;
+        let image = self.cx.image();
+        self.followers.paused.borrow_mut().insert(id);
+        self.followers.follow_on_stream(&image, None, id);
+        Some(image.partition(id)?.leader_epoch)
+    }
+
+    pub(crate) async fn resume(&self, id: PartitionId) {
+        let _one_at_a_time = self.assigning.lock().await;
+        self.followers.paused.borrow_mut().remove(&id);
+        let Some(topic) = self.cx.image().topic(id.topic_id).cloned() else { return };
+        let place = self.logs.dirs.place_of(id);
+        if self.replicas.table().get(id).is_some_and(|replica| !place.is_ok_and(|dir| dir.holds(replica))) {
+            self.close(&topic, id, Gone::Moved).await;
+        }
+        self.assign(topic, id).await;
+        self.replicas.leaderships_changed.notify();
+    }
+}

@@ -1,0 +1,114 @@
+//! What replicas do about a disk that is at its limit: leaders refuse producers or delete old segments, and followers ask
+//! their leaders to.
+//!
+//! *Invariants*: only a leader raises a log start, never above its high watermark, and only if the topic's
+//! `cleanup.policy` contains `delete`. The topic of committed offsets is neither refused nor deleted from.
+//! *Not here*: when a disk is at its limit, and which segments are the oldest of all shards (the metadata core).
+//! *Why* an in-sync follower has its leader refuse, and does not leave the ISR: the disks of a cluster usually fill
+//! alike, so its partitions would lose their redundancy and then refuse all the same.
+
+use std::time::Duration;
+
+use cluster::peer::replica::Remedy;
+use metadata::controller::CONSUMER_OFFSETS;
+use model::{BrokerId, PartitionId};
+use replication::Effects;
+use replication::offsets::LogStartOffset;
+use storage::log::OldSegment;
+
+use super::{LocalReplica, Replicas, Role};
+use crate::limits;
+
+/// How long a leader refuses producers after a follower has last asked for that. Spans several of its requests.
+const REFUSAL_LASTS: Duration = limits::DISK_CHECK_INTERVAL.saturating_mul(4);
+const LOGGED_EVERY: Duration = Duration::from_secs(60);
+
+impl Replicas {
+    pub(super) fn keeps_offsets(&self, id: PartitionId) -> bool {
+        self.cx.view.borrow_image().topic(id.topic_id).is_some_and(|topic| *topic.name == *CONSUMER_OFFSETS)
+    }
+
+    fn may_delete(&self, id: PartitionId) -> bool {
+        self.cx.view.topic_config(id.topic_id).is_some_and(|config| config.is_deleted) && !self.keeps_offsets(id)
+    }
+
+    /// Whether a follower may stop copying while its disk is at its limit, because no producer waits for it.
+    pub(crate) fn may_pause(&self, id: PartitionId) -> bool {
+        let is_in_sync = self.cx.view.borrow_image().partition(id).is_some_and(|it| it.isr.contains(&self.cx.me));
+        !is_in_sync && !self.keeps_offsets(id)
+    }
+
+    /// Asks the leaders of the followers whose disks are at their limits to refuse producers.
+    pub(crate) fn ask_leaders_to_refuse(&self) {
+        for replica in self.table().iter().filter(|replica| replica.dir.is_at_limit()) {
+            if let Role::Follower(following) = &replica.role {
+                following.stream.iter().for_each(|stream| stream.queue_full(replica.id, Remedy::Refuse));
+            }
+        }
+    }
+
+    /// The oldest segments that [`Replicas::delete_below`] can have deleted, up to `bytes`. Returns `None` if the log's
+    /// maintenance must run first.
+    pub(crate) fn deletable_segments(&self, id: PartitionId, bytes: u64) -> Option<Vec<OldSegment>> {
+        let table = &mut *self.table_mut();
+        let reaches_leader = |replica: &&mut LocalReplica| match &replica.role {
+            Role::Leader(leading) => leading.leader.serves(),
+            Role::Follower(following) => following.stream.as_ref().is_some_and(|stream| stream.hears_of_full_disks()),
+        };
+        match table.get_mut(id).filter(reaches_leader).filter(|_| self.may_delete(id)) {
+            Some(replica) => replica.log.oldest_segments(replica.role.offsets().high_watermark().0, bytes),
+            None => Some(Vec::new()),
+        }
+    }
+
+    /// Deletes records to free space on this broker, or asks their leader to.
+    pub(crate) fn delete_below(&self, id: PartitionId, offset: i64) {
+        self.update(|table, effects| {
+            let Some(replica) = table.get_mut(id) else { return };
+            match &replica.role {
+                Role::Leader(_) => self.delete_as_leader(replica, offset, effects),
+                Role::Follower(following) => {
+                    following.stream.iter().for_each(|stream| stream.queue_full(id, Remedy::DeleteBelow(offset)));
+                }
+            }
+        });
+    }
+
+    fn delete_as_leader(&self, replica: &mut LocalReplica, offset: i64, effects: &mut Effects) {
+        let offsets = *replica.role.offsets();
+        let to = offset.min(offsets.high_watermark().0);
+        if to > offsets.log_start().0 && replica.role.serves() && self.may_delete(replica.id) {
+            replica.log.trim_for_space(to);
+            replica.role.on_trimmed(replica.id, LogStartOffset(to), effects);
+            replica.update_metrics();
+            replica.dir.recovery.on_moved();
+        }
+    }
+
+    /// The disk of a follower on another broker is at its limit.
+    pub(crate) fn on_full_follower(
+        &self,
+        replica: &mut LocalReplica,
+        follower: BrokerId,
+        remedy: Remedy,
+        effects: &mut Effects,
+    ) {
+        let (Role::Leader(leading), now) = (&mut replica.role, self.cx.rt.now()) else { return };
+        match remedy {
+            Remedy::Refuse if leading.leader.replica_status().waits_for(follower) => {
+                leading.follower_full_until = now.after(REFUSAL_LASTS)
+            }
+            Remedy::DeleteBelow(offset) if leading.streams.iter().any(|stream| stream.broker == follower) => {
+                return self.delete_as_leader(replica, offset, effects);
+            }
+            Remedy::Refuse | Remedy::DeleteBelow(_) => return,
+        }
+        if self.full_follower_logged.get().is_none_or(|logged| now.since(logged) >= LOGGED_EVERY) {
+            self.full_follower_logged.set(Some(now));
+            tracing::warn!(
+                "a disk of broker {} is at its limit: partitions with an in-sync replica there refuse producers",
+                follower.0
+            );
+        }
+    }
+}

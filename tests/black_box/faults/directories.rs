@@ -1,0 +1,76 @@
+//! A standalone broker with several data directories, which are added, missing or empty at a start.
+
+use std::fs;
+
+use crate::support::broker::{Broker, Options};
+use crate::support::cluster::LIMIT;
+use crate::support::eventually;
+use crate::support::page::Page;
+use crate::support::wire::batch;
+
+const PARTITIONS: i32 = 4;
+
+/// Produces a record to each partition. Returns their offsets; `None` for an error.
+fn produce(broker: &Broker, topic: &str) -> Vec<Option<i64>> {
+    let responses = (0..PARTITIONS).map(|partition| broker.connect().produce(topic, partition, -1, batch(&[b"value"])));
+    responses.map(|response| (response.error_code == 0).then_some(response.base_offset)).collect()
+}
+
+#[test]
+fn a_directory_is_added_and_its_replicas_never_begin_empty_by_themselves() {
+    let mut broker = Broker::start_with(Options::default().shards(2));
+    let (first, second) = (broker.data_dir(), broker.second_dir());
+    assert_eq!(broker.connect().create_topic("old", PARTITIONS, 1).error_code, 0);
+    assert_eq!(produce(&broker, "old"), [Some(0); 4]);
+    broker.kill();
+    assert!(!first.join("replica-directories").exists(), "one directory is stored as ever");
+
+    broker.set_log_dirs(&[&second, &first]);
+    broker.launch();
+    broker.await_further_dirs();
+    assert_eq!(broker.connect().create_topic("new", PARTITIONS, 1).error_code, 0);
+    assert_eq!((produce(&broker, "old"), produce(&broker, "new")), (vec![Some(1); 4], vec![Some(0); 4]));
+    let held = broker.log_dir(&second).replicas;
+    assert_eq!(held.iter().map(|(topic, _)| topic).collect::<Vec<_>>(), ["new", "new"]);
+    assert_eq!(broker.move_replica("old", 0, &second), 19, "no other replica has its records");
+    let expected = |of_first, of_second| -> Vec<Option<i64>> {
+        (0..PARTITIONS)
+            .map(|index| if held.contains(&("new".into(), index)) { of_second } else { Some(of_first) })
+            .collect()
+    };
+    broker.kill();
+
+    let unmounted = second.with_file_name("unmounted");
+    fs::rename(&second, &unmounted).expect("ours");
+    broker.set_log_dirs(&[&first, &second]);
+    broker.launch();
+    assert_eq!((broker.log_dir(&second).error_code, second.exists()), (56, false));
+    assert_eq!(produce(&broker, "new"), expected(1, None));
+    broker.kill();
+
+    fs::create_dir(&second).expect("ours");
+    broker.launch();
+    broker.await_logged("stays offline until the directory is back");
+    assert_eq!(produce(&broker, "new"), expected(2, None));
+    broker.kill();
+
+    fs::remove_dir_all(&second).and_then(|()| fs::rename(&unmounted, &second)).expect("ours");
+    broker.launch();
+    assert_eq!(produce(&broker, "new"), expected(3, Some(1)));
+
+    fs::remove_dir_all(&second).expect("ours");
+    broker.await_logged("it was unmounted, emptied or replaced");
+    eventually(LIMIT, "its replicas are offline", || (broker.log_dir(&second).error_code == 56).then_some(()));
+    assert_eq!(produce(&broker, "old"), [Some(2); 4]);
+    Page::open("disks.md", &broker.bootstrap()).with("TOPIC", "new").run("The last replica was on the disk");
+    assert!(broker.stop(LIMIT).success());
+    fs::create_dir(&second).expect("ours");
+    broker.launch();
+    assert_eq!(produce(&broker, "new"), expected(4, Some(0)));
+
+    broker.kill();
+    fs::remove_dir_all(&first).expect("ours");
+    broker.launch_only();
+    assert!(!broker.wait(LIMIT).success());
+    broker.await_logged("lacks its metadata");
+}

@@ -1,0 +1,84 @@
+//! The limit for a whole disk, on a broker that leads and follows: it acts before the disk is full, and only as its policy says.
+
+use std::path::Path;
+
+use kafka_protocol::messages::FindCoordinatorRequest;
+
+use crate::support::broker::Options;
+use crate::support::cluster::{Cluster, LIMIT, NODES};
+use crate::support::commits::commit;
+use crate::support::eventually;
+use crate::support::image::Image;
+use crate::support::load::{Record, offsets, produce};
+use crate::support::page::Page;
+use crate::support::wire::{BROKER, SET, Wire, batch};
+
+const DISK_BYTES: u64 = 128 << 20;
+const STORAGE_ERROR: i16 = 56;
+const VALUE: [u8; 250_000] = [7; 250_000];
+const SEGMENTS: (&str, &str) = ("segment.bytes", "1048576");
+
+/// Produces a quarter of a segment, and returns the error code.
+fn grow(leader: &mut Wire, topic: &str) -> i16 {
+    leader.produce(topic, 0, -1, batch(&[&VALUE])).error_code
+}
+
+fn used_share(cluster: &Cluster, dir: &Path) -> f64 {
+    cluster[3].log_dir_metric("used_bytes", dir) / cluster[3].log_dir_metric("size_bytes", dir)
+}
+
+#[test]
+#[ignore = "needs mounts"]
+fn a_disk_at_its_limit_refuses_producers_or_has_the_oldest_segments_deleted() {
+    let images = [4 * DISK_BYTES, 4 * DISK_BYTES, DISK_BYTES].map(Image::mounted);
+    let options = Options::with(&[
+        "offsets.topic.num.partitions=1",
+        "log.retention.ms=-1",
+        "log.message.timestamp.type=LogAppendTime",
+    ]);
+    let of_node = |node: i32| images[node as usize - 1].hold(options.clone());
+    let mut cluster = Cluster::build(&[1, 1, 2], of_node).started();
+    let (bootstrap, dir, mut leader) = (cluster.bootstrap(), cluster[3].data_dir(), cluster[1].connect());
+    cluster[1].await_further_dirs();
+    leader.create_topic_on("table", &NODES, &[SEGMENTS, ("cleanup.policy", "compact")]);
+    leader.create_topic_on("old", &[3, 1, 2], &[SEGMENTS]);
+    leader.create_topic_on("new", &NODES, &[SEGMENTS]);
+    let keyed = (0..12_u8).map(|key| Record { key: Some(vec![key]), ..Record::of(VALUE) });
+    produce(&bootstrap, "table", 0, &[], &keyed.collect::<Vec<_>>());
+    (0..12).for_each(|_| cluster.produce(1, "old", 0, -1, &VALUE));
+    // After a restart, the ages of the segments must be read from the disk.
+    assert!(cluster[3].stop(LIMIT).success());
+    cluster[3].launch();
+    cluster.elect_preferred(3, "old");
+    let find = FindCoordinatorRequest::default().with_key("group".into());
+    let found =
+        eventually(LIMIT, "the group has a coordinator", || Some(leader.ask(&find, 3)).filter(|it| it.error_code == 0));
+    let mut coordinator = Wire::to_coordinator(&cluster[found.node_id.0].bootstrap(), "group");
+
+    let page = Page::open("disks.md", &bootstrap).with("PERCENT", 50).with("POLICY", "refuse");
+    page.run("A limit for the whole disk");
+    let mut written = 0;
+    while grow(&mut leader, "new") == 0 {
+        written += 1;
+        // A look comes twice a second, and a real disk does not fill in less.
+        std::thread::sleep(std::time::Duration::from_millis(20));
+    }
+    assert_eq!((grow(&mut leader, "new"), cluster[3].log_dir_metric("refusing", &dir)), (STORAGE_ERROR, 1.0));
+    assert!((0.45..0.9).contains(&used_share(&cluster, &dir)), "{}", used_share(&cluster, &dir));
+    assert_eq!(coordinator.commit(&commit("group", "new", 0..1, written, "")), 0);
+    cluster[3].await_logged("refuse producers until it is at 45 %");
+    cluster[1].await_logged("a disk of broker 3 is at its limit");
+    cluster.await_in_sync(&NODES);
+    assert_eq!([offsets(&bootstrap, "old", 0), offsets(&bootstrap, "new", 0)], [(0, 12), (0, written)]);
+
+    assert_eq!(leader.alter_config((BROKER, ""), SET, "log.dir.usage.policy", "delete-oldest").0, 0);
+    eventually(LIMIT, "the disk is below its low mark", || (used_share(&cluster, &dir) <= 0.45).then_some(()));
+    eventually(LIMIT, "producers are accepted", || (grow(&mut leader, "new") == 0).then_some(()));
+    assert!(used_share(&cluster, &dir) > 0.35, "too much was deleted");
+    assert_eq!([offsets(&bootstrap, "table", 0), offsets(&bootstrap, "old", 0)], [(0, 12), (8, 12)]);
+    assert!((1..written).contains(&offsets(&bootstrap, "new", 0).0));
+    assert!(cluster[3].log_dir_metric("deleted_bytes_total", &dir) >= 3e6);
+    assert_eq!(coordinator.committed("group", "new"), Ok(written));
+    assert!(!cluster[3].log().contains("the disk is full"));
+    cluster.kill(&NODES);
+}

@@ -1,0 +1,173 @@
+//! Brokers with two data directories, under load: one disk fails and is replaced, and replicas change their directories.
+//! No record is lost or duplicated, no deleted key comes back, no committed offset is lost, and no client gets an error.
+//!
+//! `CHRONIK_DISK_ROUNDS` is the number of disks that fail, one after the other (`cargo xtask disks`).
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::time::Instant;
+
+use super::{PARTITIONS, SETTINGS, Topic, advance, audit};
+use crate::support::bad_disk::{BadDisk, Behaviour};
+use crate::support::broker::Options;
+use crate::support::cluster::{Cluster, LIMIT, NODES};
+use crate::support::load::create_topic;
+use crate::support::log_dirs::Replica;
+use crate::support::page::Page;
+use crate::support::pump::Pump;
+use crate::support::reader::Reader;
+use crate::support::{eventually, number_from_environment};
+
+const DISK_BYTES: u64 = 256 << 20;
+const PLAIN_PARTITIONS: usize = 6;
+const STORAGE_ERROR: i16 = 56;
+
+struct Load {
+    pump: Pump,
+    reader: Reader,
+    table: [Topic; 1],
+}
+
+impl Load {
+    fn start(cluster: &Cluster) -> Load {
+        NODES.iter().for_each(|node| cluster[*node].await_further_dirs());
+        let bootstrap = cluster.bootstrap();
+        create_topic(&bootstrap, "plain", PLAIN_PARTITIONS as i32, &[("segment.bytes", "1048576")]);
+        let pump = Pump::start(&bootstrap, "plain", PLAIN_PARTITIONS, 1);
+        let reader = Reader::start(&bootstrap, "plain", PLAIN_PARTITIONS);
+        let mut load = Load { pump, reader, table: [Topic::start(&bootstrap, "table", "compact", 2)] };
+        load.advance();
+        load
+    }
+
+    fn advance(&mut self) {
+        self.pump.advance_each(30);
+        advance(&self.table, 30);
+        self.table[0].member.await_commits(&self.table[0].writer.acknowledged());
+        self.table[0].member.check_committed();
+    }
+
+    /// Compares everything with what broker `node` serves.
+    fn finish(mut self, cluster: &mut Cluster, node: i32) {
+        self.table[0].finish(&cluster.bootstrap());
+        cluster.make_leader(node);
+        self.reader.await_all(&self.pump.finish());
+        for partition in 0..PARTITIONS {
+            audit::compare(cluster, node, ("table", partition), 0, &self.table[0].writer.history().of(partition));
+        }
+        self.table[0].member.check_committed();
+    }
+}
+
+/// Three brokers that are not started yet.
+fn with_two_dirs() -> Cluster {
+    let mut cluster = Cluster::build(&[2; 3], |_| Options::with(&SETTINGS));
+    for node in NODES {
+        let (first, second) = (cluster[node].data_dir(), cluster[node].second_dir());
+        cluster[node].set_log_dirs(&[&first, &second]);
+    }
+    cluster
+}
+
+/// The partitions in which broker `node` is not in sync.
+fn out_of_sync(cluster: &Cluster, node: i32) -> BTreeSet<Replica> {
+    let topics = cluster.metadata(node).topics;
+    let replicas = topics.iter().flat_map(|topic| {
+        let lacking = topic.partitions.iter().filter(|partition| !partition.isr_nodes.contains(&node.into()));
+        lacking.map(|partition| (topic.name.clone().unwrap_or_default().to_string(), partition.partition_index))
+    });
+    replicas.collect()
+}
+
+#[test]
+#[ignore = "needs mounts, FUSE"]
+fn one_of_two_disks_fails_and_is_replaced() {
+    const NODE: i32 = 2;
+    let mut disk = BadDisk::mounted(DISK_BYTES);
+    let mut cluster = with_two_dirs();
+    let second = cluster[NODE].second_dir();
+    symlink(disk.path(), &second).expect("a new name");
+    cluster.launch(&NODES);
+    let mut load = Load::start(&cluster);
+    for round in 0..number_from_environment("CHRONIK_DISK_ROUNDS").unwrap_or(1) {
+        let (held, begun) = (cluster[NODE].log_dir(&second).replicas, Instant::now());
+        assert_eq!(held.iter().filter(|(topic, _)| topic == "plain").count(), PLAIN_PARTITIONS / 2, "{held:?}");
+        load.pump.take_longest_wait();
+        disk.set(Behaviour::Fails);
+        eventually(LIMIT, "exactly its replicas are out of sync", || {
+            (out_of_sync(&cluster, NODE) == held).then_some(())
+        });
+        let noticed = begun.elapsed();
+        load.advance();
+        let (wait, _) = load.pump.take_longest_wait();
+        assert_eq!(cluster[NODE].log_dir(&second).error_code, STORAGE_ERROR);
+        assert_eq!(cluster[NODE].log_dir_metric("failed", &second), 1.0);
+        cluster[NODE].await_logged("second has failed");
+        assert_eq!(cluster.create_topic(NODE, &format!("later-{round}")), 0);
+
+        assert!(cluster[NODE].stop(LIMIT).success(), "{}", cluster[NODE].log_tail());
+        cluster[NODE].launch();
+        assert_eq!(out_of_sync(&cluster, NODE), held, "it starts with the disk that has failed");
+
+        assert!(cluster[NODE].stop(LIMIT).success());
+        disk = BadDisk::mounted(DISK_BYTES);
+        fs::remove_file(&second).and_then(|()| symlink(disk.path(), &second)).expect("our link");
+        cluster[NODE].launch();
+        assert_eq!(out_of_sync(&cluster, NODE), BTreeSet::new());
+        load.advance();
+        println!(
+            "round {round}: {} replicas left the ISR in {noticed:.1?}; the longest wait was {wait:.1?}",
+            held.len()
+        );
+    }
+    load.finish(&mut cluster, NODE);
+    cluster.kill(&NODES);
+}
+
+#[test]
+fn kafkas_tool_moves_replicas_between_directories() {
+    let cluster = with_two_dirs().started();
+    NODES.iter().for_each(|node| cluster[*node].await_further_dirs());
+    create_topic(&cluster.bootstrap(), "plain", 1, &[]);
+    let pump = Pump::start(&cluster.bootstrap(), "plain", 1, 1);
+    pump.advance(30);
+    let replica = ("plain".to_owned(), 0);
+    let targets = NODES.map(|node| {
+        let dirs = [cluster[node].data_dir(), cluster[node].second_dir()];
+        dirs.into_iter().find(|dir| !cluster[node].log_dir(dir).replicas.contains(&replica)).expect("one of two")
+    });
+    let page = (1..).zip(&targets).fold(Page::open("disks.md", &cluster.bootstrap()), |page, (node, target)| {
+        page.with(&format!("DIR{node}"), target.display())
+    });
+    page.with("TOPIC", "plain").run("Moving a replica to another directory");
+    for (node, target) in NODES.into_iter().zip(&targets) {
+        assert!(cluster[node].log_dir(target).replicas.contains(&replica));
+        let dirs = [cluster[node].data_dir(), cluster[node].second_dir()];
+        assert!(dirs.iter().all(|dir| dir.join("partitions/plain-0").exists() == (dir == target)));
+    }
+    pump.finish();
+}
+
+#[test]
+fn replicas_move_to_one_directory_and_survive_the_loss_of_the_one_with_the_metadata() {
+    let mut cluster = with_two_dirs().started();
+    let mut load = Load::start(&cluster);
+    for node in NODES {
+        for (topic, partition) in cluster[node].log_dir(&cluster[node].data_dir()).replicas {
+            assert_eq!(cluster[node].move_replica(&topic, partition, &cluster[node].second_dir()), 0);
+        }
+    }
+    let has_moved = |node: &i32| cluster[*node].log_dir(&cluster[*node].data_dir()).replicas.is_empty();
+    eventually(2 * LIMIT, "all replicas have moved", || NODES.iter().all(has_moved).then_some(()));
+    let (first, second) = (cluster[1].data_dir(), cluster[1].second_dir());
+    load.advance();
+
+    let kept = cluster[1].log_dir(&second).replicas;
+    cluster.kill(&[1]);
+    fs::remove_dir_all(first).expect("the broker is down");
+    cluster.launch(&[1]);
+    assert!(cluster[1].log_dir(&second).replicas.is_superset(&kept));
+    load.advance();
+    load.finish(&mut cluster, 1);
+}

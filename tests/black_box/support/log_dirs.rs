@@ -1,0 +1,76 @@
+//! The data directories of a broker, as clients see and choose them.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use kafka_protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
+use kafka_protocol::messages::{AlterReplicaLogDirsRequest, DescribeLogDirsRequest, TopicName};
+
+use super::broker::Broker;
+use super::cluster::LIMIT;
+use super::eventually;
+use super::wire::Wire;
+
+/// A topic and a partition.
+pub(crate) type Replica = (String, i32);
+
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct LogDir {
+    pub path: PathBuf,
+    pub error_code: i16,
+    /// Without future replicas.
+    pub replicas: BTreeSet<Replica>,
+}
+
+pub(crate) fn describe(wire: &mut Wire) -> Vec<LogDir> {
+    let results = wire.ask(&DescribeLogDirsRequest::default().with_topics(None), 4).results;
+    let dirs = results.into_iter().map(|dir| {
+        let replicas = dir.topics.iter().flat_map(|topic| {
+            let current = topic.partitions.iter().filter(|partition| !partition.is_future_key);
+            current.map(|partition| (topic.name.to_string(), partition.partition_index))
+        });
+        LogDir { path: dir.log_dir.as_str().into(), error_code: dir.error_code, replicas: replicas.collect() }
+    });
+    dirs.collect()
+}
+
+pub(crate) fn move_request(path: &Path, topic: &str, partitions: &[i32]) -> AlterReplicaLogDirsRequest {
+    let topic = AlterReplicaLogDirTopic::default().with_name(TopicName(topic.to_owned().into()));
+    let dir = AlterReplicaLogDir::default().with_path(path.display().to_string().into());
+    let dir = dir.with_topics(vec![topic.with_partitions(partitions.to_vec())]);
+    AlterReplicaLogDirsRequest::default().with_dirs(vec![dir])
+}
+
+impl Broker {
+    /// Sets `log.dirs` for the next launch.
+    pub(crate) fn set_log_dirs(&mut self, paths: &[&Path]) {
+        let paths: Vec<String> = paths.iter().map(|path| path.display().to_string()).collect();
+        self.options.settings.retain(|setting| !setting.starts_with("log.dirs="));
+        self.options.settings.push(format!("log.dirs={}", paths.join(",")));
+    }
+
+    /// A further data directory in the broker's own folder.
+    pub(crate) fn second_dir(&self) -> PathBuf {
+        self.data_dir().with_file_name("second")
+    }
+
+    /// Waits until the metadata level allows replicas outside the directory with the metadata.
+    pub(crate) fn await_further_dirs(&self) {
+        let level = || self.metric("chronik_metadata_level").filter(|level| *level >= model::level::DIRECTORIES.into());
+        eventually(LIMIT, "the metadata level is raised", level);
+    }
+
+    pub(crate) fn log_dir(&self, path: &Path) -> LogDir {
+        describe(&mut self.connect()).into_iter().find(|dir| dir.path == path).expect("the broker has the directory")
+    }
+
+    /// The value of `chronik_log_dir_NAME`.
+    pub(crate) fn log_dir_metric(&self, name: &str, path: &Path) -> f64 {
+        self.scrape()[&format!("chronik_log_dir_{name}{{dir=\"{}\"}}", path.display())]
+    }
+
+    /// Asks to move a replica, and returns the error code.
+    pub(crate) fn move_replica(&self, topic: &str, partition: i32, to: &Path) -> i16 {
+        self.connect().ask(&move_request(to, topic, &[partition]), 2).results[0].partitions[0].error_code
+    }
+}
