@@ -4,8 +4,6 @@
 //! *Invariants*: the order of `log.dirs` matters only at the first start. The broker never begins new metadata while a
 //! directory that it cannot read may hold the old.
 
-#![expect(clippy::disallowed_methods, reason = "the simulator has no main thread, and names the directory")]
-
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 

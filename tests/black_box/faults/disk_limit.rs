@@ -15,7 +15,7 @@ use crate::support::wire::{BROKER, SET, Wire, batch};
 
 const DISK_BYTES: u64 = 128 << 20;
 const STORAGE_ERROR: i16 = 56;
-const VALUE: [u8; 250_000] = [7; 250_000];
+static VALUE: [u8; 250_000] = [7; 250_000];
 const SEGMENTS: (&str, &str) = ("segment.bytes", "1048576");
 
 /// Produces a quarter of a segment, and returns the error code.
