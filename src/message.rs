@@ -159,6 +159,8 @@ calls! {
         MoveReplicas(MoveReplicas) -> Vec<Result<(), MoveError>>,
         /// List the replicas that are changing their data directories.
         ListMoves(ListMoves) -> BTreeMap<PartitionId, DirectoryMove>,
+        /// Ask another broker which offsets consumers can read. One range for each partition, or none at all.
+        AskLeader(AskLeader) -> Vec<Option<std::ops::Range<i64>>>,
     }
 }
 
@@ -202,6 +204,12 @@ pub struct CompactionTurn {
 
 /// See [`MetadataRequest::EndCompaction`].
 pub struct EndCompaction(pub ShardId);
+
+/// See [`MetadataRequest::AskLeader`].
+pub struct AskLeader {
+    pub leader: BrokerId,
+    pub partitions: Vec<PartitionId>,
+}
 
 /// See [`MetadataRequest::Copied`].
 #[derive(Clone, Copy, Debug)]

@@ -115,6 +115,7 @@ impl Shard {
         cx.rt.spawn(logs.clone().watch_disks());
         cx.rt.spawn(coordinators.clone().track_leaderships());
         cx.rt.spawn(coordinators.clone().keep_time());
+        cx.rt.spawn(coordinators.clone().track_remote_offsets());
         let waiting_is_over = Flag::default();
         Rc::new(Shard {
             cx,

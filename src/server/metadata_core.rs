@@ -12,6 +12,7 @@ mod directories;
 mod group;
 mod memory;
 mod peer_listener;
+mod readable;
 mod session;
 mod shards;
 mod throttle;
@@ -38,8 +39,9 @@ use uuid::Uuid;
 use crate::admin::Images;
 use crate::limits;
 use crate::mesh::{Caller, Mesh, MeshEnds};
-use crate::message::{Copied, Core, EndCompaction, ListMoves, MetadataRequest, MoveReplicas, Request, Stop};
+use crate::message::{AskLeader, Copied, Core, EndCompaction, ListMoves, MetadataRequest, MoveReplicas, Request, Stop};
 use crate::server::{Setup, World, accept, end_with_a_failed_flush};
+use crate::shard::placement::ShardMap;
 use compactions::Compactions;
 use directories::Directories;
 use group::Group;
@@ -127,8 +129,14 @@ async fn start(world: &World, setup: &Setup, mesh: &Mesh, control: &OnceCell<Ser
     let interval = Duration::from_millis(setup.config.broker.broker_heartbeat_interval_ms);
     let session =
         Session::begin(&world.rt, node.clone(), forwarding.clone(), me, interval, setup.metrics.clone()).await?;
-    assert!(control.set((forwarding, directories.clone())).is_ok(), "the core starts once");
+    assert!(control.set((forwarding.clone(), directories.clone())).is_ok(), "the core starts once");
     let image = shards::begin(world, setup, mesh, &directories, &node, &session).await?;
+    readable::serve(
+        &forwarding,
+        mesh.clone(),
+        node.clone(),
+        ShardMap::local(&image, BrokerId(identity.node_id), setup.shards),
+    );
     world.rt.spawn(send_images_to_admin(node.clone(), setup.images.clone()));
     let session = peer_listener.map(|peer_listener| {
         peer_listener.open_shards(mesh.clone());
@@ -210,6 +218,10 @@ fn serve(
         MetadataRequest::EndCompaction(EndCompaction(shard)) => {
             compactions.on_end(shard);
             caller.reply::<EndCompaction>(());
+        }
+        MetadataRequest::AskLeader(AskLeader { leader, partitions }) => {
+            let control = control.clone();
+            rt.spawn(async move { caller.reply::<AskLeader>(control.list_readable(leader, partitions).await) });
         }
         MetadataRequest::Copied(copied) => caller.reply::<Copied>(buckets.borrow_mut().on_copied(copied, rt.now())),
     }

@@ -54,6 +54,10 @@ impl Assigner {
         }
         let before = self.cx.image();
         let is_here = |image: &Image, id| image.partition(id).is_some_and(|it| it.replicas.contains(&self.cx.me));
+        // The first publication lists all topics as created. Replicas may have moved away while this broker was down.
+        let may_have_files = |id: PartitionId| {
+            is_here(&image, id) || is_here(&before, id) || delta.topics_created.contains(&id.topic_id)
+        };
         let created = delta.topics_created.iter().filter_map(|id| image.topic(*id));
         let of_created = created.flat_map(|topic| topic.partitions.iter().map(|(index, _)| (topic.clone(), *index)));
         let of_others =
@@ -61,7 +65,7 @@ impl Assigner {
         let mine: Vec<(Arc<Topic>, PartitionId)> = of_created
             .chain(of_others)
             .map(|(topic, partition)| (topic.clone(), PartitionId { topic_id: topic.id, partition }))
-            .filter(|(topic, id)| self.cx.owns(topic, *id) && (is_here(&image, *id) || is_here(&before, *id)))
+            .filter(|(topic, id)| self.cx.owns(topic, *id) && may_have_files(*id))
             .collect();
         if delta.broker_configs.contains(&None) || delta.broker_configs.contains(&Some(self.cx.me)) {
             // Topics take the broker's value of each config that they do not set themselves, so every topic may have
@@ -220,7 +224,11 @@ impl Assigner {
             partition: id,
             broker: self.cx.me,
             leader_epoch: partition.leader_epoch,
-            lag_limits: LagLimits { time, records: self.cx.config.broker.lag_records_max() },
+            lag_limits: LagLimits {
+                time,
+                records: self.cx.config.broker.lag_records_max(),
+                slow: self.cx.config.broker.lag_slow(),
+            },
             probation: (may_lack_records && !replica.is_proven).then_some(probation),
             injected: self.cx.config.injected,
         };

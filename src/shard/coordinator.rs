@@ -7,6 +7,7 @@
 //! *Not here*: what a request means (`groups`), Kafka's wire structs (`api`).
 
 mod budgets;
+mod lag;
 mod load;
 mod metrics;
 
@@ -14,6 +15,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::future::pending;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -48,6 +50,8 @@ pub(super) struct Coordinators {
     /// The sum of the coordinators' `memory`.
     memory_used: Cell<Memory>,
     memory_limit: Cell<Memory>,
+    /// The groups that the metrics show, by partition.
+    shown: RefCell<Vec<Arc<Vec<groups::GroupStatus>>>>,
 }
 
 /// Coordinates the groups of one partition during one leader epoch.
@@ -72,8 +76,8 @@ struct CoordinatorState {
 
 impl Coordinators {
     pub(super) fn new(cx: Rc<Context>, replicas: Rc<Replicas>) -> Coordinators {
-        let (by_partition, timer_at, timer_changed, memory_used, memory_limit) = Default::default();
-        Coordinators { cx, replicas, by_partition, timer_at, timer_changed, memory_used, memory_limit }
+        let (by_partition, timer_at, timer_changed, memory_used, memory_limit, shown) = Default::default();
+        Coordinators { cx, replicas, by_partition, timer_at, timer_changed, memory_used, memory_limit, shown }
     }
 
     fn all(&self) -> Vec<Rc<Coordinator>> {

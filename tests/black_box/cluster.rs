@@ -6,6 +6,7 @@ mod campaign;
 mod clients;
 mod cuts;
 mod defaults;
+mod figures;
 mod incidents;
 mod majority;
 mod members;

@@ -9,6 +9,7 @@ pub(crate) mod clients;
 pub(crate) mod cluster;
 pub(crate) mod commits;
 pub(crate) mod image;
+pub(crate) mod latency;
 pub(crate) mod load;
 pub(crate) mod log_dirs;
 pub(crate) mod members;

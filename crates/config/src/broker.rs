@@ -9,6 +9,7 @@
 mod refused;
 
 use std::path::Path;
+use std::time::Duration;
 
 use model::ReplicationDefaults;
 
@@ -159,7 +160,7 @@ settings! {
         /// Checks the records inside compressed and very large batches. false saves processor time, but a faulty
         /// producer can then store a batch that stops consumers. Kafka always checks them.
         record_validation_enable: bool = "record.validation.enable", Kind::Bool, Some("true");
-        /// Bytes per second that this broker copies between its data directories.
+        /// Only stored, for Kafka's tool: a replica that changes its directory is copied from its leader.
         replica_alter_log_dirs_io_max_bytes_per_second: u64 =
             "replica.alter.log.dirs.io.max.bytes.per.second", Kind::Long(at_least(1)), Some(NO_LIMIT);
         /// Most bytes per second that a shard reads from disk for one replication stream, for replicas outside the ISR.
@@ -168,6 +169,9 @@ settings! {
         /// Records that a follower may lag before it leaves the in-sync replicas; -1: any number. Kafka removed this
         /// setting, because a burst of records makes healthy followers leave.
         replica_lag_max_messages: i64 = "replica.lag.max.messages", Kind::LongOrMinusOne(at_least(1)), Some("-1");
+        /// A follower leaves the in-sync replicas if, for seconds, it flushes this much later than the others and takes
+        /// twice as long, ms; -1: never. Kafka has no such setting.
+        replica_lag_slow_ms: i64 = "replica.lag.slow.ms", Kind::LongOrMinusOne(at_least(1)), Some("20");
         /// Time after which a follower that has not caught up leaves the in-sync replicas, ms. Kafka's default is
         /// 30000.
         replica_lag_time_max_ms: u64 = "replica.lag.time.max.ms", Kind::Long(at_least(1)), Some("10000");
@@ -244,6 +248,11 @@ impl BrokerConfig {
     /// `replica.lag.max.messages`; `None`: no limit.
     pub fn lag_records_max(&self) -> Option<i64> {
         (self.replica_lag_max_messages >= 0).then_some(self.replica_lag_max_messages)
+    }
+
+    /// `replica.lag.slow.ms`; `None`: slow followers stay in sync.
+    pub fn lag_slow(&self) -> Option<Duration> {
+        u64::try_from(self.replica_lag_slow_ms).ok().map(Duration::from_millis)
     }
 
     /// `queued.max.request.bytes`; `None`: the broker's own bound.
@@ -346,7 +355,7 @@ mod tests {
     use super::*;
 
     /// Settings that are not in Kafka's configuration file: it lacks them, or takes them only at run time.
-    const OURS: [&str; 9] = [
+    const OURS: [&str; 10] = [
         "follower.replication.throttled.rate",
         "leader.replication.throttled.rate",
         "log.dir.usage.max.percent",
@@ -356,6 +365,7 @@ mod tests {
         "replica.alter.log.dirs.io.max.bytes.per.second",
         "replica.catch.up.bytes.per.second.max",
         "replica.lag.max.messages",
+        "replica.lag.slow.ms",
     ];
 
     fn why_not(name: &str, text: &str) -> String {

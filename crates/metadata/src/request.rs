@@ -142,6 +142,8 @@ requests! {
     since 4: HandOverReplicas { broker: BrokerId, epoch: BrokerEpoch, partitions: Vec<model::PartitionId> } -> Accepted;
     /// A broker wants to give up its copy of a partition, to copy it again into another data directory.
     since 4: ReleaseReplica { broker: BrokerId, epoch: BrokerEpoch, partition: model::PartitionId } -> Accepted;
+    /// Asks any broker, not the controller, for the offsets that consumers can read in partitions that it leads.
+    since 4: ListReadable { partitions: Vec<model::PartitionId> } -> Vec<Option<std::ops::Range<i64>>>;
 }
 
 /// Whether a broker's request was accepted; the metadata shows what has changed.

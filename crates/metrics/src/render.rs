@@ -31,6 +31,7 @@ pub struct Renderer {
     was_full: bool,
     partitions: Vec<Vec<Arc<PartitionMetrics>>>,
     groups: Vec<Vec<Arc<Vec<GroupStatus>>>>,
+    remote_offsets: Vec<Vec<crate::shard::RemoteOffsets>>,
 }
 
 impl Renderer {
@@ -38,7 +39,8 @@ impl Renderer {
     pub fn new(metrics: Arc<Metrics>, with_partitions: bool, page_bytes_max: usize) -> Renderer {
         let partitions = metrics.shards.iter().map(|_| Vec::new()).collect();
         let groups = metrics.shards.iter().map(|_| Vec::new()).collect();
-        Renderer { metrics, with_partitions, page_bytes_max, was_full: false, partitions, groups }
+        let remote_offsets = vec![Vec::new(); metrics.shards.len()];
+        Renderer { metrics, with_partitions, page_bytes_max, was_full: false, partitions, groups, remote_offsets }
     }
 
     /// Renders the present values of all metrics.
@@ -70,7 +72,8 @@ impl Renderer {
         partitions::render(&mut page, self.partitions.iter().flatten(), self.with_partitions);
         page.bytes_max = Some(self.page_bytes_max);
         let groups = self.groups.iter().flatten().flat_map(|groups| groups.iter());
-        groups::render(&mut page, groups, self.partitions.iter().flatten(), self.with_partitions);
+        let remote = self.remote_offsets.iter().flatten();
+        groups::render(&mut page, groups, self.partitions.iter().flatten(), remote, self.with_partitions);
         page.bytes_max = None;
         for (metric, value) in OF_PAGE.iter().zip([page.bytes, self.page_bytes_max, page.omitted]) {
             page.sample(metric, "", value);
@@ -89,6 +92,11 @@ impl Renderer {
     fn take_lists(&mut self) {
         for (kept, shard) in self.partitions.iter_mut().zip(&self.metrics.shards) {
             if let Some(changed) = shard.partitions.take() {
+                *kept = changed;
+            }
+        }
+        for (kept, shard) in self.remote_offsets.iter_mut().zip(&self.metrics.shards) {
+            if let Some(changed) = shard.remote_offsets.take() {
                 *kept = changed;
             }
         }

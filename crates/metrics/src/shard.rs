@@ -12,6 +12,9 @@ use super::latest::Latest;
 use super::partition::PartitionMetrics;
 use super::table::metric_set;
 
+/// Topic, partition, and the offsets that consumers can read there, as its leader has last said.
+pub(super) type RemoteOffsets = (Arc<str>, i32, std::ops::Range<i64>);
+
 metric_set! {
     /// Counters of one shard. Only its executor writes them.
     #[repr(align(128))]
@@ -139,6 +142,8 @@ metric_set! {
         partitions: Latest<Vec<Arc<PartitionMetrics>>>;
         /// The groups that this shard coordinates. Published after changes.
         groups: Latest<Vec<Arc<Vec<GroupStatus>>>>;
+        /// Of the partitions that those groups read, the ones without an in-sync replica on this broker.
+        remote_offsets: Latest<Vec<RemoteOffsets>>;
     }
 }
 

@@ -42,6 +42,8 @@ pub struct InjectedFaults {
     pub trust_new_directory: bool,
     /// The image shows a learner as promoted, but raft does not count its vote.
     pub promote_in_name_only: bool,
+    /// A follower that was found slow stays out of the ISR, however fast it becomes.
+    pub keep_slow_replica_out: bool,
     /// A raft voter forgets its vote.
     pub vote_twice: bool,
     /// A raft voter sends messages before the entries or votes that they acknowledge are durable.

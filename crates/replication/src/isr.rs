@@ -17,6 +17,7 @@ use crate::append_marks::AppendMarks;
 use crate::limits;
 use crate::log_end_marks::LogEndMarks;
 use crate::offsets::{FlushedEndOffset, HighWatermark, ReplicaOffsets};
+use crate::pace::{Pace, Sample};
 use crate::replica::{Lag, LagLimits, Replica, ReplicationSession, View};
 
 /// The part of a partition's metadata that its leader needs.
@@ -54,6 +55,7 @@ pub(crate) struct Isr {
     lag_limits: LagLimits,
     marks: LogEndMarks,
     appended: AppendMarks,
+    sample: Option<Sample>,
     /// The proposed ISR whose outcome is still pending.
     in_flight: Option<ProposedIsr>,
     /// An earlier proposal may still be committed, as long as the partition epoch has not moved.
@@ -139,7 +141,9 @@ impl ReplicaStatus<'_> {
 
     /// Why a replica is not caught up; `None`: it is.
     pub fn lag(&self, broker: BrokerId, offsets: &ReplicaOffsets, now: Monotonic) -> Option<Lag> {
-        self.other(broker)?.why_not_caught_up(&view(&self.0.marks, self.0.lag_limits, offsets, now))
+        let replica = self.other(broker)?;
+        let lag = replica.why_not_caught_up(&view(&self.0.marks, self.0.lag_limits, offsets, now));
+        lag.or((!replica.is_caught_up && replica.pace.is_slow).then_some(Lag::Slow))
     }
 
     /// Flushed end offset of another broker's replica.
@@ -173,6 +177,7 @@ impl Isr {
             lag_limits,
             marks: LogEndMarks::covering(lag_limits.time),
             appended: AppendMarks::default(),
+            sample: None,
             in_flight: None,
             is_in_doubt: false,
             not_before: now,
@@ -243,7 +248,43 @@ impl Isr {
             // A replica that has not acknowledged yet has `None`, which is less than any offset.
             let flushed_by_all = self.others.iter().map(|replica| replica.flushed_end).min().flatten();
             self.appended.note(now, grown_to, flushed_by_all);
+            if self.sample.is_none_or(|sample| sample.is_due(now)) {
+                self.next_sample(Sample { end_offset: grown_to, appended: now });
+            }
         }
+    }
+
+    /// Judges the followers by the current sample and begins the next, unless a member has yet to flush the current one.
+    fn next_sample(&mut self, next: Sample) {
+        let followers_kept = self.kept_min() - 1;
+        let Some(margin) = self.lag_limits.slow.filter(|_| self.others.len() > followers_kept) else { return };
+        self.forget_lapsed_sample(next.appended);
+        if let Some(sample) = self.sample {
+            let members = self.others.iter().filter(|replica| replica.is_member).map(|replica| replica.pace.took);
+            let Some(mut times) = members.collect::<Option<SmallVec<[Duration; 4]>>>() else { return };
+            times.sort_unstable();
+            let age = next.appended.since(sample.appended);
+            for replica in &mut self.others {
+                let is_judged = !replica.is_adding && (replica.is_member || replica.pace.is_slow);
+                match times.get(followers_kept - 1) {
+                    _ if replica.pace.is_slow && self.injected.keep_slow_replica_out => {}
+                    Some(needed) if is_judged => replica.pace.judge(age, *needed, margin),
+                    Some(_) | None => replica.pace = Pace::default(),
+                }
+            }
+        }
+        self.sample = Some(next);
+    }
+
+    fn forget_lapsed_sample(&mut self, now: Monotonic) {
+        if self.sample.take_if(|sample| sample.has_lapsed(now) && !self.injected.keep_slow_replica_out).is_some() {
+            self.others.iter_mut().for_each(|replica| replica.pace = Pace::default());
+        }
+    }
+
+    /// How many replicas stay in sync however slow they are. Latency is no reason to keep records on a single disk.
+    fn kept_min(&self) -> usize {
+        self.effective_min().max(2)
     }
 
     /// A follower opens a session. Returns whether it is newer than the last one. `None`: the broker has no replica, or
@@ -286,6 +327,12 @@ impl Isr {
     pub(crate) fn look(&mut self, offsets: &ReplicaOffsets, now: Monotonic) {
         let view = view(&self.marks, self.lag_limits, offsets, now);
         self.others.iter_mut().for_each(|replica| replica.look(&view));
+        self.forget_lapsed_sample(now);
+        let Some(sample) = self.sample else { return };
+        self.others.iter_mut().for_each(|replica| replica.pace.look(&sample, replica.flushed_end, now));
+        if self.count(|replica| replica.is_member && replica.is_caught_up && !replica.pace.is_slow) >= self.kept_min() {
+            self.others.iter_mut().filter(|replica| replica.pace.is_slow).for_each(Replica::leave_out);
+        }
     }
 
     /// Returns the replicas that have lost flushed records but could still be elected. Each is returned once per
@@ -394,7 +441,7 @@ impl Isr {
     pub(crate) fn needs_tick(&self, log_end: i64) -> bool {
         self.others.iter().any(|replica| match replica.is_member {
             true => replica.flushed_end != Some(log_end),
-            false => replica.may_be_member || replica.is_caught_up,
+            false => replica.may_be_member || replica.is_caught_up || replica.pace.is_slow,
         })
     }
 }

@@ -18,6 +18,7 @@ pub mod leader;
 mod limits;
 pub(crate) mod log_end_marks;
 pub mod offsets;
+mod pace;
 mod probation;
 pub mod produce_waiters;
 pub mod replica;

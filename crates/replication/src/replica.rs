@@ -13,6 +13,7 @@ use model::{BrokerEpoch, BrokerId, Monotonic};
 use crate::limits;
 use crate::log_end_marks::LogEndMarks;
 use crate::offsets::HighWatermark;
+use crate::pace::Pace;
 
 /// Identifies a session, which a follower opens with a partition's leader on a replication stream. Each ack, and all
 /// data, belongs to one session.
@@ -31,6 +32,8 @@ pub struct LagLimits {
     pub time: Duration,
     /// `replica.lag.max.messages`, if it is set.
     pub records: Option<i64>,
+    /// `replica.lag.slow.ms`, if it is set.
+    pub slow: Option<Duration>,
 }
 
 /// Why a replica is not caught up.
@@ -45,6 +48,8 @@ pub enum Lag {
     Lost,
     /// The replica has no replication stream, or it is outside the ISR and makes no progress.
     Closed,
+    /// It flushes much later than the other replicas, of which enough are in sync.
+    Slow,
 }
 
 impl fmt::Display for Lag {
@@ -55,6 +60,7 @@ impl fmt::Display for Lag {
             Lag::Records(behind) => write!(f, "is {behind} records behind (replica.lag.max.messages)"),
             Lag::Lost => write!(f, "lacks records that it had flushed"),
             Lag::Closed => write!(f, "has no stream"),
+            Lag::Slow => write!(f, "flushes much later than the other replicas (replica.lag.slow.ms)"),
         }
     }
 }
@@ -92,6 +98,7 @@ pub(super) struct Replica {
     /// Flushed end offset at the last `look`, and when it last changed.
     moved: Option<(i64, Monotonic)>,
     chase: Chase,
+    pub(super) pace: Pace,
 }
 
 /// How a replica outside the ISR closes the gap to the log end, once it is within the lag limit.
@@ -127,6 +134,7 @@ impl Replica {
             caught_up_at: None,
             moved: None,
             chase: Chase::None,
+            pace: Pace::default(),
         }
     }
 
@@ -156,6 +164,10 @@ impl Replica {
         let is_stale = self.session.is_some_and(|newest| session <= newest)
             || self.live_as.is_some_and(|live_as| session.broker_epoch < live_as);
         if !is_stale {
+            if self.session.is_some_and(|before| before.broker_epoch != session.broker_epoch) {
+                // The broker has restarted, perhaps with another disk, and is not ready before it is in sync.
+                self.pace = Pace::default();
+            }
             (self.session, self.is_open, self.flushed_end) = (Some(session), logs_agree, None);
             (self.closed_at, self.is_told_lost) = (None, false);
         }
@@ -188,6 +200,11 @@ impl Replica {
         }
         self.is_caught_up = self.why_not_caught_up(view).is_none();
         self.chase = self.next_chase(view);
+    }
+
+    /// Until the next `look`, the replica does not count as caught up, and producers do not wait for it to join.
+    pub(super) fn leave_out(&mut self) {
+        (self.is_caught_up, self.chase) = (false, Chase::None);
     }
 
     fn next_chase(&self, view: &View<'_>) -> Chase {

@@ -30,7 +30,7 @@ impl Assigner {
         self.cx.view.forget_topic(topic.id);
     }
 
-    /// Closes a partition, and sets its files aside to be deleted.
+    /// Closes a partition, and sets its files aside.
     pub(super) async fn close(&self, topic: &Topic, id: PartitionId, why: Gone) {
         self.followers.cancel_truncation(id).await;
         self.replicas.forget_failure(id);
@@ -41,6 +41,8 @@ impl Assigner {
         // The files in a directory that has failed are set aside at the next start that finds it.
         let Ok(dir) = dir else { return };
         dir.recovery.forget(id);
+        // Files that this broker has not opened are kept for a while: the metadata may be older than they are.
+        let aside = if why == Gone::Moved && replica.is_none() { SetAside::Stray } else { SetAside::Delete };
         if let Some(LocalReplica { log, at_work, .. }) = replica {
             at_work.emptied().await;
             let journalled = log.last_journalled();
@@ -53,7 +55,7 @@ impl Assigner {
                 self.replicas.on_not_opened(id, &error);
             }
         }
-        if let Err(error) = dir.set_partition_aside(&topic.directory, id, SetAside::Delete).await {
+        if let Err(error) = dir.set_partition_aside(&topic.directory, id, aside).await {
             tracing::warn!(
                 "cannot remove the files of {}-{}, which has no replica here any more: {error}",
                 topic.name,

@@ -58,7 +58,8 @@ impl Coordinators {
             published.by_partition.insert(coordinator.partition, now);
         }
         if has_changed {
-            self.cx.metrics.groups.put(published.by_partition.values().map(|(_, groups)| groups.clone()).collect());
+            self.shown.replace(published.by_partition.values().map(|(_, groups)| groups.clone()).collect());
+            self.cx.metrics.groups.put(self.shown.borrow().clone());
         }
         let now = self.cx.rt.now();
         published.next = now.after(now.since(begun) * limits::GROUPS_SHOWN_PAUSE);

@@ -4,10 +4,12 @@
 
 use std::time::{Duration, Instant};
 
+use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
+
 use crate::support::broker::Options;
 use crate::support::clients::run_tool;
 use crate::support::cluster::{Cluster, LIMIT, NODES};
-use crate::support::load::{create_topic, read_all};
+use crate::support::load::{at_offset, config, create_topic, read_all};
 use crate::support::members::Group;
 use crate::support::pump::Pump;
 use crate::support::wire::{BROKER, DELETE, SET, batch};
@@ -116,4 +118,20 @@ fn a_stable_group_keeps_its_members_and_offsets_while_its_coordinator_moves() {
     }
     assert_eq!(rebalances(), before);
     group.await_all(&pump.finish());
+}
+
+#[test]
+fn a_coordinator_without_a_replica_shows_a_groups_lag() {
+    let cluster = Cluster::with(&["offsets.topic.num.partitions=1"]);
+    fill(&cluster, "t", &[1, 2], 5);
+    let consumer: BaseConsumer = config(&cluster.bootstrap()).set("group.id", "g").create().expect("valid settings");
+    eventually(LIMIT, "an offset is committed", || consumer.commit(&at_offset("t", 0, 2), CommitMode::Sync).ok());
+    cluster.reassign(1, "__consumer_offsets", 0, &[3]);
+    let await_lag = |lag: f64| {
+        let shown = || cluster[3].scrape().get("chronik_group_lag{group=\"g\",topic=\"t\"}").copied();
+        eventually(LIMIT, "the lag is shown", || (shown() == Some(lag)).then_some(()));
+    };
+    await_lag(3.0);
+    cluster.produce(1, "t", 0, -1, b"value");
+    await_lag(4.0);
 }

@@ -1,9 +1,12 @@
 //! A follower that is too slow leaves the in-sync replicas, and returns once it has caught up. Its lag is the only
 //! reason: the controller does not fence it.
 
+use crate::support::bad_disk::{BadDisk, Behaviour};
+use crate::support::broker::Options;
 use crate::support::cluster::{Cluster, LIMIT};
 use crate::support::eventually;
 use crate::support::load::create_topic;
+use crate::support::pump::Pump;
 use crate::support::wire::batch;
 
 /// A session timeout that is longer than the test, so that no silent broker is fenced.
@@ -17,6 +20,30 @@ fn a_follower_that_lags_too_long_leaves_the_isr_and_rejoins() {
 #[test]
 fn a_follower_that_lags_by_too_many_records_leaves_the_isr_and_rejoins() {
     lags(&["replica.lag.time.max.ms=600000", "replica.lag.max.messages=500"], "replica.lag.max.messages");
+}
+
+#[test]
+#[ignore = "needs mounts, FUSE"]
+fn a_follower_with_slow_flushes_is_in_sync_only_while_it_is_needed() {
+    let disk = BadDisk::mounted(256 << 20);
+    let options =
+        |node| if node == 3 { Options::default().data_dir(disk.path().join("data")) } else { Options::default() };
+    let mut cluster = Cluster::build(&[1; 3], options).started();
+    cluster[1].connect().create_topic_on("t", &[1, 2, 3], &[]);
+    let pump = Pump::start(&cluster.bootstrap(), "t", 1, 1);
+    let await_isr = |cluster: &Cluster, nodes: &[i32]| {
+        let isr = || cluster.metadata(1).topics[0].partitions[0].isr_nodes.clone();
+        eventually(3 * LIMIT, &format!("the ISR is {nodes:?}"), || (isr() == nodes).then_some(()));
+        pump.advance(20);
+    };
+    disk.set(Behaviour::IsSlow);
+    await_isr(&cluster, &[1, 2]);
+    cluster[1].await_logged("replica.lag.slow.ms");
+    cluster.kill(&[2]);
+    await_isr(&cluster, &[1, 3]);
+    disk.set(Behaviour::Works);
+    cluster.launch(&[2]);
+    cluster.finish_alike(&[("t", pump.finish())]);
 }
 
 /// Stops a follower until it is out of sync, then lets it catch up. The leader must log `reason` as the cause.

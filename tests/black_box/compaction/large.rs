@@ -5,30 +5,24 @@
 //! is halted and resumed every few seconds, and each ratio compares two consecutive phases.
 
 use std::path::Path;
-use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::sync::atomic::AtomicI64;
+use std::time::Instant;
 
 use futures_lite::future::block_on;
 use rdkafka::admin::{AlterConfig, ResourceSpecifier};
-use rdkafka::client::ClientContext;
-use rdkafka::message::DeliveryResult;
-use rdkafka::producer::{BaseRecord, Producer, ProducerContext, ThreadedProducer};
 use serde_json::json;
 
 use super::{SETTINGS, Updates, Values, read_to};
 use crate::support::broker::{Broker, Options};
-use crate::support::load::{LIMIT, admin, admin_options, config, create_topic, offsets};
+use crate::support::load::{LIMIT, admin, admin_options, create_topic, offsets};
 use crate::support::replicas::{file_bytes, segment_files};
-use crate::support::{eventually, number_from_environment};
+use crate::support::{eventually, latency, number_from_environment};
 
 const UPDATES: Updates = Updates { keys: 1_000, value_bytes: 10_000 };
 /// How many updates of each key are in memory at once.
 const ROUNDS_AT_ONCE: usize = 20;
 /// How many pairs of phases are measured: one phase without compaction, and one with it.
 const PAIRS: usize = 8;
-const PHASE: Duration = Duration::from_secs(5);
 /// Values of `log.cleaner.io.max.bytes.per.second`: one that halts compaction, and the default.
 const HALTED: &str = "1";
 const RUNNING: &str = "134217728";
@@ -85,56 +79,14 @@ fn sealed_bytes(dir: &Path) -> u64 {
     segment_files(dir).split_last().map_or(0, |(_, sealed)| file_bytes(sealed))
 }
 
-/// The latencies of the records that were acknowledged in the current phase.
-#[derive(Default)]
-struct Waits(Mutex<Vec<Duration>>);
-
-impl ClientContext for Waits {}
-
-impl ProducerContext for Waits {
-    type DeliveryOpaque = Box<Instant>;
-
-    fn delivery(&self, result: &DeliveryResult<'_>, sent: Box<Instant>) {
-        let wait = if result.is_ok() { sent.elapsed() } else { Duration::MAX };
-        self.0.lock().expect("no holder panics").push(wait);
-    }
-}
-
-impl Waits {
-    /// Measures one phase, and returns the 99th percentile of its latencies in ms.
-    fn p99_ms(&self) -> f64 {
-        // Discard the first samples, which the previous phase may still affect.
-        thread::sleep(Duration::from_millis(200));
-        self.0.lock().expect("no holder panics").clear();
-        thread::sleep(PHASE);
-        let mut waits = std::mem::take(&mut *self.0.lock().expect("no holder panics"));
-        waits.sort_unstable();
-        assert_ne!(waits.last(), Some(&Duration::MAX), "a record was refused");
-        waits[waits.len() * 99 / 100].as_secs_f64() * 1e3
-    }
-}
-
 /// Measures the p99 latency (ms) of producing to another topic. Returns pairs: without compaction, then with it.
 fn p99_pairs(broker: &Broker) -> Vec<[f64; 2]> {
     create_topic(&broker.bootstrap(), "others", 1, &[]);
-    let mut settings = config(&broker.bootstrap());
-    settings.set("acks", "-1").set("linger.ms", "0");
-    let producer: ThreadedProducer<Waits> = settings.create_with_context(Waits::default()).expect("valid settings");
-    let is_over = AtomicBool::new(false);
-    thread::scope(|scope| {
-        scope.spawn(|| {
-            while !is_over.load(Ordering::SeqCst) {
-                let record: BaseRecord<'_, [u8], [u8], Box<Instant>> =
-                    BaseRecord::with_opaque_to("others", Box::new(Instant::now()));
-                producer.send(record.payload(&[b'.'; 1_000])).map_err(|(error, _)| error).expect("there is room");
-                thread::sleep(Duration::from_millis(1));
-            }
-        });
-        producer.context().p99_ms();
+    latency::while_producing(&broker.bootstrap(), "others", |waits| {
         let phase = |paces: [&str; 2]| {
             paces.map(|pace| {
                 set_pace(broker, pace);
-                producer.context().p99_ms()
+                waits.p99_ms()
             })
         };
         let pair = |number: usize| {
@@ -147,8 +99,6 @@ fn p99_pairs(broker: &Broker) -> Vec<[f64; 2]> {
             println!("p99 {:.2} ms without compaction, {:.2} ms with it", pair[0], pair[1]);
             pair
         };
-        let pairs = (0..PAIRS).map(pair).collect();
-        is_over.store(true, Ordering::SeqCst);
-        pairs
+        (0..PAIRS).map(pair).collect()
     })
 }

@@ -1,5 +1,5 @@
 // A file system with one file, "disk", whose contents lie in BACKING. What the first byte of CONTROL says happens to every operation on it:
-// w: it works; s: it waits until CONTROL says something else; r: reads fail; f: everything fails.
+// w: it works; s: it waits until CONTROL says something else; r: reads fail; f: everything fails; l: flushes take 50 ms longer.
 // Usage: bad_disk MOUNTPOINT BACKING CONTROL
 #define FUSE_USE_VERSION 31
 #define _GNU_SOURCE
@@ -52,6 +52,7 @@ static int write_disk(const char *path, const char *bytes, size_t size, off_t at
 
 static int flush_disk(const char *path, int data_only, struct fuse_file_info *info) {
   (void)path, (void)data_only, (void)info;
+  if (behaviour() == 'l') usleep(50000);
   return behaviour() == 'f' ? -EIO : 0;
 }
 

@@ -29,6 +29,8 @@ pub(crate) enum Behaviour {
     IsUnreadable = b'r' as isize,
     /// Every operation fails.
     Fails = b'f' as isize,
+    /// Every flush takes 50 ms longer.
+    IsSlow = b'l' as isize,
 }
 
 pub(crate) struct BadDisk {

@@ -321,8 +321,12 @@ impl Cluster {
 
     /// Waits until this broker knows of no reassignment in progress.
     pub(crate) fn await_reassigned(&self, node: i32) {
+        self.await_reassigned_within(node, 3 * LIMIT);
+    }
+
+    pub(crate) fn await_reassigned_within(&self, node: i32, limit: Duration) {
         let all = ListPartitionReassignmentsRequest::default().with_topics(None);
-        eventually(3 * LIMIT, "all reassignments are complete", || {
+        eventually(limit, "all reassignments are complete", || {
             self[node].connect().try_ask(&all, 0).filter(|response| response.topics.is_empty())
         });
     }

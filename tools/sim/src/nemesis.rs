@@ -47,6 +47,8 @@ pub(crate) enum Strike {
     /// A whole process is suspended while the world continues. Afterwards, it still acts on its old state for a moment.
     Freeze,
     SlowDisk,
+    /// A disk is slow for long enough that its replicas leave the ISR.
+    LongSlowDisk,
     /// A disk completes no operations for a while, and then completes the whole backlog.
     StallDisk,
     BreakDisk,
@@ -82,7 +84,7 @@ pub(crate) const OF_ONE_BROKER: [Strike; 14] = [
     Strike::Clock,
 ];
 
-pub(crate) const OF_CLUSTERS: [Strike; 20] = [
+pub(crate) const OF_CLUSTERS: [Strike; 21] = [
     Strike::BreakEpochJournals,
     Strike::Kill,
     Strike::Power,
@@ -99,6 +101,7 @@ pub(crate) const OF_CLUSTERS: [Strike; 20] = [
     Strike::Stall,
     Strike::Freeze,
     Strike::SlowDisk,
+    Strike::LongSlowDisk,
     Strike::StallDisk,
     Strike::BreakDisk,
     Strike::FillDisk,
@@ -257,7 +260,8 @@ impl Nemesis {
             Strike::Reset => self.reset(world),
             Strike::Stall => stall(world, victim),
             Strike::Freeze => freeze(world, victim),
-            Strike::SlowDisk => self.slow_disk(world, victim),
+            Strike::SlowDisk => self.slow_disk(world, victim, MS..=5 * SECOND, 2..=200),
+            Strike::LongSlowDisk => self.slow_disk(world, victim, 6 * SECOND..=15 * SECOND, 50..=200),
             Strike::StallDisk => self.stall_disk(world, victim),
             Strike::BreakDisk => self.break_something_of_disk(world, victim),
             Strike::FailSecondDisk => self.fail_second_disk(world, victim),

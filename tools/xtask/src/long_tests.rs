@@ -74,6 +74,24 @@ pub(crate) struct ReassignmentsOptions {
     rounds: u32,
 }
 
+/// Arguments of `cargo xtask copies`.
+#[derive(Args)]
+pub(crate) struct CopiesOptions {
+    /// Size of the replica that is copied. Needs three times as much disk space.
+    #[arg(long, default_value_t = 5_000)]
+    megabytes: u32,
+}
+
+/// Measures the copy of a large replica, and producers beside a copy and beside a slow follower. Stores the figures.
+pub(crate) fn copies(options: &CopiesOptions) -> Result<()> {
+    ensure_packages(Need::Clients)?;
+    for test in ["figures::a_large_replica", "figures::one_follower"] {
+        let lines = pass(black_box(test)?.env("CHRONIK_COPY_MEGABYTES", options.megabytes.to_string()))?;
+        results::store_if_clean("bench", results::last_json(&lines.join("\n"))?)?;
+    }
+    Ok(())
+}
+
 /// Reassigns the partitions of a loaded cluster, and kills a broker each time.
 pub(crate) fn reassignments(options: &ReassignmentsOptions) -> Result<()> {
     rounds("keys::moves::", "CHRONIK_REASSIGNMENT_ROUNDS", options.rounds)

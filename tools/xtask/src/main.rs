@@ -69,6 +69,8 @@ enum Task {
     Members(long_tests::MembersOptions),
     /// Lets one of the two disks of a loaded broker fail, and replaces it, again and again.
     Disks(long_tests::DisksOptions),
+    /// Measures how fast a replica is copied, and the producers' latency beside a copy and beside a slow follower.
+    Copies(long_tests::CopiesOptions),
     /// Measures everyday loads on this broker, a warm Apache Kafka and the bare disk; writes docs/benchmarks.md.
     Matrix(Forwarded),
     /// Compares this broker with Apache Kafka under one load of your choice, in turns.
@@ -115,6 +117,7 @@ fn main() -> std::process::ExitCode {
         Task::Keys(options) => long_tests::keys(&options),
         Task::Reassignments(options) => long_tests::reassignments(&options),
         Task::Members(options) => long_tests::members(&options),
+        Task::Copies(options) => long_tests::copies(&options),
         Task::Matrix(_) | Task::Versus(_) | Task::Bench(_) | Task::Failover(_) | Task::Soak(_) => measure(),
         Task::Upgrade(options) => upgrade::run(&options),
         Task::Powercut(options) => powercut::run(&options),

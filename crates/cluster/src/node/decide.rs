@@ -113,6 +113,8 @@ pub(super) fn decide(request: &Request, inputs: &DecisionInputs<'_>) -> Decision
         Request::RaiseLevel(RaiseLevel { level, validate_only }) => {
             without_changes_if(*validate_only, raise_level(image, *level, builds).map(Reply::RaiseLevel))
         }
+        // Only the shards know, and this broker has not started them yet.
+        Request::ListReadable(_) => Decision { outcome: Reply::ListReadable(Vec::new()), changes: Vec::new() },
         Request::DescribeQuorum(_) => Decision { outcome: Reply::DescribeQuorum(quorum()), changes: Vec::new() },
     }
 }

@@ -9,6 +9,7 @@
 
 mod client;
 mod frame;
+mod readable;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -34,12 +35,19 @@ pub struct Control {
     clients: RefCell<BTreeMap<BrokerId, Rc<ControlClient>>>,
     /// Allows one task to dial at a time; the others then use its connection.
     dialing: Budget,
+    readable: readable::Readable,
 }
 
 impl Control {
     /// Control connections between this node and its peers.
     pub fn new(node: Rc<Node>, peers: Rc<Peers>) -> Rc<Control> {
-        Rc::new(Control { node, peers, clients: RefCell::default(), dialing: Budget::new(1) })
+        Rc::new(Control {
+            node,
+            peers,
+            clients: RefCell::default(),
+            dialing: Budget::new(1),
+            readable: Default::default(),
+        })
     }
 
     /// Sends a request to the controller, on this or another broker. Resolves when the change has taken effect on this
@@ -110,7 +118,12 @@ impl Control {
             }
             let (control, answers) = (self.clone(), answers.clone());
             self.peers.rt.spawn(async move {
-                let outcome = control.node.submit(request).await;
+                let outcome = match (request, control.readable.lookup.get()) {
+                    (Request::ListReadable(asked), Some(lookup)) => {
+                        Ok(Reply::ListReadable(lookup(asked.partitions).await))
+                    }
+                    (request, _) => control.node.submit(request).await,
+                };
                 let version = control.node.image().version();
                 answers.end(ReplyFrame { number, version, outcome }.to_bytes(protocol_version));
             });

@@ -1,7 +1,7 @@
 //! Renders the metrics of consumer groups: their number, members and lags.
 //!
-//! *Which core*: the admin thread. *Invariants*: a lag is shown only if this broker has replicas of all partitions that
-//! it covers. The number of groups on a page is bounded; those with the smallest lag are left out.
+//! *Which core*: the admin thread. *Invariants*: a lag is shown only if the ends of all partitions that it covers are
+//! known. The number of groups on a page is bounded; those with the smallest lag are left out.
 
 use std::collections::{BTreeMap, HashMap};
 use std::hash::BuildHasher;
@@ -15,6 +15,7 @@ use super::partitions::{escaped, topic_label};
 use crate::groups::OF_GROUPS;
 use crate::limits;
 use crate::partition::PartitionMetrics;
+use crate::shard::RemoteOffsets;
 
 const STATES: [GroupState; 4] =
     [GroupState::Empty, GroupState::PreparingRebalance, GroupState::CompletingRebalance, GroupState::Stable];
@@ -27,6 +28,7 @@ pub(super) fn render<'a>(
     page: &mut Page,
     groups: impl Iterator<Item = &'a GroupStatus>,
     partitions: impl Iterator<Item = &'a Arc<PartitionMetrics>>,
+    remote: impl Iterator<Item = &'a RemoteOffsets>,
     singly: bool,
 ) {
     let [of_state, members, topic_lag, committed, partition_lag] = &OF_GROUPS;
@@ -35,8 +37,10 @@ pub(super) fn render<'a>(
         let count = groups.iter().filter(|group| group.state == state).count();
         page.sample(of_state, &format!("state=\"{}\"", state.name()), count);
     }
-    let readable =
-        if groups.is_empty() { Readable::new() } else { partitions.map(|partition| readable_of(partition)).collect() };
+    // The leader's word replaces that of a local replica that is out of sync.
+    let remote = remote.map(|(topic, partition, offsets)| ((&**topic, *partition), offsets.clone()));
+    let all = partitions.map(|partition| readable_of(partition)).chain(remote);
+    let readable = if groups.is_empty() { Readable::new() } else { all.collect() };
     let mut offsets_left = if singly { limits::GROUP_OFFSETS_SHOWN_MAX } else { 0 };
     let shown: Vec<_> =
         most_behind(groups, &readable).into_iter().map(|group| (group, label(&group.group_id))).collect();
@@ -77,8 +81,8 @@ fn readable_of(partition: &PartitionMetrics) -> ((&str, i32), Range<i64>) {
     ((&partition.topic, partition.partition), counters.log_start_offset.get()..end.get())
 }
 
-/// Number of offsets from the committed offset to the partition's end, without those that are deleted; `None` if this
-/// broker has no replica of the partition.
+/// Number of offsets from the committed offset to the partition's end, without those that are deleted; `None` if the
+/// end is not known.
 fn lag(readable: &Readable<'_>, topic: &str, partition: i32, committed: i64) -> Option<i64> {
     let Range { start, end } = readable.get(&(topic, partition))?;
     Some(end.saturating_sub(committed.max(*start)).max(0))
@@ -101,8 +105,8 @@ fn most_behind<'a>(mut groups: Vec<&'a GroupStatus>, readable: &Readable<'_>) ->
     groups
 }
 
-/// The group's lag for each topic. A topic is omitted if the group has committed an offset for a partition that has no
-/// replica on this broker.
+/// The group's lag for each topic. A topic is omitted if the group has committed an offset for a partition whose end
+/// is not known.
 fn lag_by_topic<'a>(group: &'a GroupStatus, readable: &Readable<'_>) -> impl Iterator<Item = (&'a str, i64)> + use<'a> {
     let mut lags: BTreeMap<&str, Option<i64>> = BTreeMap::new();
     for (topic, partition, offset) in &group.offsets {

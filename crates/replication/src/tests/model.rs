@@ -161,7 +161,7 @@ impl Run {
             partition: PartitionId { topic_id: TopicId(uuid::Uuid::nil()), partition: 0 },
             broker: REPLICAS[0],
             leader_epoch: LeaderEpoch(0),
-            lag_limits: LagLimits { time: Duration::MAX, records: None },
+            lag_limits: LagLimits { time: Duration::MAX, records: None, slow: None },
             probation: None,
             injected: InjectedFaults::default(),
         };

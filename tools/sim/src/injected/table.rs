@@ -173,6 +173,12 @@ pub(crate) const BUGS: &[Bug] = &[
         checkers: &[OneHistory],
     },
     Bug {
+        name: "keep-slow-replica-out",
+        inject: |faults| faults.broker.keep_slow_replica_out = true,
+        aim: Aim { features: &[Cluster, LoneFault], strikes: &[LongSlowDisk], tune: on_every_broker },
+        checkers: &[EqualReplicas],
+    },
+    Bug {
         name: "vote-twice",
         inject: |faults| faults.broker.vote_twice = true,
         aim: Aim { features: &[Cluster], strikes: &[PowerOfAll, Delay], tune: with_many_elections },

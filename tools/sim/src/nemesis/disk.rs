@@ -1,5 +1,7 @@
 //! Disk faults.
 
+use std::ops::RangeInclusive;
+
 use cluster::limits;
 use rand::Rng;
 use storage::disk::{Fault, FaultOn, SimDisk};
@@ -21,7 +23,7 @@ const REFUSALS: [FaultOn; 8] = [
     FaultOn::SyncDir,
 ];
 /// How long a disk stalls, in ms: 0.5 to 8 times the disk timeout after which a broker gives up its leaderships.
-const STALL_MS: std::ops::RangeInclusive<u64> = TROUBLE_MS / 2..=8 * TROUBLE_MS;
+const STALL_MS: RangeInclusive<u64> = TROUBLE_MS / 2..=8 * TROUBLE_MS;
 const TROUBLE_MS: u64 = limits::DISK_TROUBLE_MAX.as_millis() as u64;
 
 impl Nemesis {
@@ -81,9 +83,15 @@ impl Nemesis {
         self.mends.push((until_ns, Mend::GiveSpace(victim)));
     }
 
-    pub(super) fn slow_disk(&mut self, world: &mut World, victim: MachineId) {
-        let until_ns = world.now_ns() + world.dice.random_range(MS..=5000 * MS);
-        let factor = world.dice.random_range(2..=200);
+    pub(super) fn slow_disk(
+        &mut self,
+        world: &mut World,
+        victim: MachineId,
+        ns: RangeInclusive<u64>,
+        factor: RangeInclusive<u64>,
+    ) {
+        let until_ns = world.now_ns() + world.dice.random_range(ns);
+        let factor = world.dice.random_range(factor);
         let (disk, name) = self.draw_disk(world, victim);
         world.log("nemesis", format_args!("makes {name} {factor} times as slow"));
         disk.slow_down(factor);

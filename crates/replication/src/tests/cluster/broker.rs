@@ -142,7 +142,8 @@ impl Broker {
         self.role = if leads {
             self.epochs.assign(leader_epoch, offsets.log_end().0);
             let partition = PartitionId { topic_id: TopicId(uuid::Uuid::nil()), partition: 0 };
-            let lag_limits = LagLimits { time: Duration::from_millis(LAG_MS), records: None };
+            let lag_limits =
+                LagLimits { time: Duration::from_millis(LAG_MS), records: None, slow: Some(Duration::from_millis(20)) };
             let leadership = Leadership {
                 partition,
                 broker: BrokerId(self.index as i32),

@@ -118,7 +118,11 @@ impl Stage {
         self.epochs.assign(leader_epoch, offsets.log_end().0);
         let partition = PartitionId { topic_id: TopicId(uuid::Uuid::nil()), partition: 0 };
         let time = Duration::from_millis(input.value("lag").unwrap_or(10_000) as u64);
-        let lag_limits = LagLimits { time, records: input.value("records") };
+        let lag_limits = LagLimits {
+            time,
+            records: input.value("records"),
+            slow: input.value("slow").map(|margin| Duration::from_millis(margin as u64)),
+        };
         let leadership = Leadership {
             partition,
             broker: BrokerId(1),
