@@ -22,7 +22,7 @@ use std::cell::{OnceCell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
-use cluster::node::Node;
+use cluster::node::{Node, NodeFailure};
 use cluster::quorum::Control;
 use futures_lite::future::or;
 use futures_util::future::join_all;
@@ -52,6 +52,9 @@ pub(super) use watch::BlockedShards;
 
 /// If opening the data directory takes longer than this, the broker logs the reason for the delay.
 const SYNC_PATIENCE: Duration = Duration::from_secs(5);
+
+/// A removed broker runs on for this long: the request to remove it may have come through it, and awaits its response.
+const REMOVED_LINGER: Duration = Duration::from_secs(1);
 
 /// Runs the metadata core until the broker must stop.
 pub async fn run(world: World, setup: Setup, ends: MeshEnds) {
@@ -230,6 +233,9 @@ fn serve(
 /// Exits the process if the metadata node fails.
 async fn exit_on_failure(node: Rc<Node>, rt: Rt) {
     let failure = node.failed().await;
+    if matches!(failure, NodeFailure::Removed(_)) {
+        rt.sleep(REMOVED_LINGER).await;
+    }
     rt.die(&failure.to_string());
 }
 

@@ -72,8 +72,8 @@ impl Session {
         }))
     }
 
-    /// Sends heartbeats for as long as the broker runs. Exits the process if the broker was removed, or another
-    /// process has registered with its id. `defaults` gives those that follow from this broker's settings.
+    /// Sends heartbeats for as long as the broker runs. Exits the process if another process has
+    /// registered with its id. `defaults` gives those that follow from this broker's settings.
     pub(super) async fn keep(self: Rc<Self>, defaults: impl Fn(&Image) -> ReplicationDefaults, blocked: BlockedShards) {
         loop {
             let begun = self.rt.now();
@@ -82,9 +82,8 @@ impl Session {
                     self.last_reply.set(Some(last_reply));
                     self.replied.beat();
                 }
-                Ok(Err(IncarnationError::NotRegistered(BrokerId(node)))) => {
-                    self.rt.die(&format!("broker {node} was removed from the cluster"));
-                }
+                // The other members tell the node, which ends the process.
+                Ok(Err(IncarnationError::NotRegistered(_))) => return,
                 Ok(Err(error)) => {
                     self.rt.die(&format!("another process has taken this broker's place: {error}"));
                 }

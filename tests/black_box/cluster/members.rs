@@ -8,8 +8,10 @@ use kafka_protocol::messages::{BrokerId, ElectLeadersRequest, UnregisterBrokerRe
 
 use crate::support::broker::{Broker, Options};
 use crate::support::cluster::{Cluster, LIMIT, NODES};
+use crate::support::eventually;
 use crate::support::load::{self, Record};
 use crate::support::page::Page;
+use crate::support::wire::{SET, TOPIC};
 
 /// Starts a broker that must exit, and checks its reason.
 fn assert_refused(broker: &mut Broker, reason: &str) {
@@ -38,7 +40,7 @@ fn a_fourth_broker_joins_through_any_member_and_inherits_the_vote_of_one_that_le
     assert!(cluster[4].log().contains("installed the controller's snapshot"), "{}", cluster[4].log());
     cluster.await_members(&NODES, &[4]);
     // The controller hands its role over, and gives up its vote, before it is removed.
-    assert_eq!(unregister(&cluster, 4, controller), (0, String::new()));
+    assert_eq!(unregister(&cluster, controller, controller), (0, String::new()));
     let mut removed = cluster.remove(controller);
     assert!(!removed.wait(LIMIT).success());
     assert_refused(&mut removed, "no longer a member");
@@ -106,4 +108,38 @@ fn the_only_copy_survives_the_loss_of_its_metadata_and_a_start_without_its_disk(
     let unclean = ElectLeadersRequest::default().with_election_type(1).with_topic_partitions(None);
     cluster[other].connect().ask(&unclean.with_timeout_ms(25_000), 2);
     assert_eq!(load::read_all(&cluster.bootstrap(), "single", 0).len(), 1);
+}
+
+#[test]
+fn an_unclean_election_does_not_let_an_empty_disk_replace_the_records_of_another_replica() {
+    let mut cluster = Cluster::start();
+    assert_eq!(cluster.create_topic_with(1, "pair", 1, 2), 0);
+    assert_eq!(cluster[1].connect().alter_config((TOPIC, "pair"), SET, "min.insync.replicas", "1").0, 0);
+    let [first, second] = cluster.replicas(1, "pair", 0)[..] else { panic!("two replicas") };
+    cluster.produce(first, "pair", 0, -1, b"on both");
+    assert!(cluster[second].stop(LIMIT).success());
+    cluster.produce(first, "pair", 0, -1, b"lost");
+    cluster.wipe(first);
+    cluster.launch(&[second, first]);
+    let unclean = ElectLeadersRequest::default().with_election_type(1).with_topic_partitions(None);
+    cluster[second].connect().ask(&unclean.with_timeout_ms(25_000), 2);
+    cluster.await_in_sync(&NODES);
+    assert_eq!(load::read_all(&cluster.bootstrap(), "pair", 0).len(), 1);
+}
+
+#[test]
+fn a_broker_joins_while_a_voter_that_started_late_is_the_controller() {
+    let mut cluster = Cluster::new(3, &Options::default());
+    cluster.launch(&[2, 3]);
+    cluster.launch(&[1]);
+    eventually(4 * LIMIT, "broker 1 is the controller", || match cluster.controller(&NODES) {
+        1 => Some(()),
+        other => {
+            cluster.kill(&[other]);
+            cluster.launch(&[other]);
+            None
+        }
+    });
+    cluster.add(4, 2, &Options::default());
+    cluster.launch(&[4]);
 }

@@ -149,7 +149,9 @@ impl Nemesis {
             mends: Vec::new(),
             restore: mix.loses_records().then(|| Restore::plan(world, mix, brokers)),
         };
-        let (founders, latecomers) = brokers.split_at(mix.founders());
+        // A majority creates a cluster, so the last of several founders may come late, too.
+        let is_one_late = mix.has(Feature::Growth) && mix.founders() > 1 && world.chance(2);
+        let (founders, latecomers) = brokers.split_at(mix.founders() - usize::from(is_one_late));
         founders.iter().for_each(|broker| nemesis.start(world, *broker));
         let arrivals =
             latecomers.iter().map(|broker| (world.dice.random_range(MS..6 * SECOND), Mend::Restart(*broker)));

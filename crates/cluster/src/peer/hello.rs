@@ -47,6 +47,9 @@ pub struct Introduction {
     pub host: String,
     #[prost(uint32, tag = "3")]
     pub port: u32,
+    /// Whether its image has its data directory. That of an initial voter which started late is recorded only then.
+    #[prost(bool, tag = "4")]
+    pub is_bound: bool,
 }
 
 /// What a connection is for.
@@ -317,7 +320,7 @@ mod tests {
             to: BrokerId(3),
             purpose,
             supports: Supported { holds_upgrade: true, ..Supported::OURS },
-            introduction: Some(Introduction { raft_id: 9, host: "a host".into(), port: 1 }),
+            introduction: Some(Introduction { raft_id: 9, host: "a host".into(), port: 1, is_bound: true }),
         }
     }
 

@@ -33,7 +33,7 @@ const PIECE_BYTES: usize = 256 << 10;
 pub(super) struct MemberStream {
     node: Rc<Node>,
     peers: Rc<Peers>,
-    pub(super) member: Member,
+    member: Member,
     state: RefCell<State>,
     changed: Pulse,
     /// Notified when a connection attempt that failed before may succeed now.

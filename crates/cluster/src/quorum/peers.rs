@@ -7,7 +7,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-use metadata::image::{Member, PeerAddress};
+use metadata::image::PeerAddress;
 use model::BrokerId;
 use net::stream::Net;
 use runtime::Rt;
@@ -26,23 +26,30 @@ pub struct Peers {
     /// Those of other members.
     learnt: RefCell<BTreeMap<BrokerId, PeerAddress>>,
     /// `None` until this broker is a member.
-    introduction: Option<Introduction>,
+    introduction: RefCell<Option<Introduction>>,
 }
 
 impl Peers {
     pub fn new(rt: Rt, net: Net, local: Local, listed: BTreeMap<BrokerId, PeerAddress>) -> Peers {
-        Peers { rt, net, local, listed, learnt: RefCell::default(), introduction: None }
+        Peers { rt, net, local, listed, learnt: RefCell::default(), introduction: RefCell::default() }
     }
 
     /// Sets this broker's raft id, and the address of its peer listener.
     #[must_use]
     pub fn as_member(self, raft_id: u64, PeerAddress { host, port }: PeerAddress) -> Peers {
-        Peers { introduction: Some(Introduction { raft_id, host, port: port.into() }), ..self }
+        self.introduction.replace(Some(Introduction { raft_id, host, port: port.into(), is_bound: false }));
+        self
     }
 
-    pub(super) fn learn(&self, member: &Member, address: &PeerAddress) {
-        if Member::admitted_at(member.raft_id).is_some() || !self.listed.contains_key(&member.node_id) {
-            self.learnt.borrow_mut().insert(member.node_id, address.clone());
+    /// This broker's image has its data directory.
+    pub(super) fn on_bound(&self) {
+        self.introduction.borrow_mut().iter_mut().for_each(|introduction| introduction.is_bound = true);
+    }
+
+    /// `has_joined`: the broker is not, or no longer, the initial voter of that id.
+    pub(super) fn learn(&self, node: BrokerId, has_joined: bool, address: &PeerAddress) {
+        if has_joined || !self.listed.contains_key(&node) {
+            self.learnt.borrow_mut().insert(node, address.clone());
         }
     }
 
@@ -79,7 +86,7 @@ impl Peers {
             to,
             purpose,
             supports: Supported { memory_bytes: Some(self.rt.memory_bytes()), ..self.local.supports() },
-            introduction: self.introduction.clone().filter(|_| purpose == Purpose::Raft),
+            introduction: self.introduction.borrow().clone().filter(|_| purpose == Purpose::Raft),
         };
         dial(&self.rt, &self.net, (&address.host, address.port), &hello, frame_bytes_max).await
     }

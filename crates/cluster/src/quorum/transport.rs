@@ -7,7 +7,7 @@
 //! *Not here*: accepting connections and their hellos (server).
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use bytes::{Bytes, BytesMut};
@@ -34,7 +34,7 @@ pub struct Transport {
     peers: Rc<Peers>,
     outgoing: RefCell<BTreeMap<u64, Rc<MemberStream>>>,
     /// The members that have told this broker their addresses. The image may have older ones.
-    introduced: RefCell<BTreeSet<u64>>,
+    introduced: RefCell<BTreeMap<BrokerId, u64>>,
     /// The sequence number of each peer's latest incoming stream.
     incoming: RefCell<BTreeMap<u64, u64>>,
     /// Raised when an incoming stream is replaced, or its member is removed.
@@ -93,20 +93,20 @@ impl Transport {
             // The member may never get the entry that removes it. It is told when it connects again.
             self.incoming.borrow_mut().remove(&raft_id);
             self.incoming_changed.beat();
-            self.introduced.borrow_mut().remove(&raft_id);
+            self.introduced.borrow_mut().retain(|_, introduced| *introduced != raft_id);
         }
-        for member in image.members().filter(|member| member.node_id != self.peers.local.node) {
-            let registered = image.brokers().get(&member.node_id).and_then(|broker| broker.peer.as_ref());
-            if let Some(address) = registered.filter(|_| !self.is_introduced(member.node_id)) {
-                self.peers.learn(member, address);
-            }
-            self.connect(member);
+        // Also brokers without a member: the address proves the claim of a process that returns with an empty disk.
+        for broker in image.brokers().values().filter(|broker| !self.introduced.borrow().contains_key(&broker.id)) {
+            let has_joined = image.member(Member::initial(broker.id, None).raft_id).is_none();
+            broker.peer.iter().for_each(|address| self.peers.learn(broker.id, has_joined, address));
         }
-    }
-
-    fn is_introduced(&self, node: BrokerId) -> bool {
-        let outgoing = self.outgoing.borrow();
-        self.introduced.borrow().iter().any(|raft_id| outgoing.get(raft_id).is_some_and(|to| to.member.node_id == node))
+        image
+            .members()
+            .filter(|member| member.node_id != self.peers.local.node)
+            .for_each(|member| self.connect(member));
+        if image.member(self.node.raft_id()).is_some_and(|me| me.directory_id.is_some()) {
+            self.peers.on_bound();
+        }
     }
 
     fn connect(&self, member: &Member) {
@@ -148,6 +148,8 @@ impl Transport {
                 );
                 return Err(Refusal { reason, is_removed: true });
             }
+            // This broker's image is older than the binding.
+            Some(Member { directory_id: None, .. }) if hello.introduction.as_ref().is_some_and(|it| it.is_bound) => {}
             Some(Member { directory_id: None, .. }) => {
                 self.bind(hello);
                 return Err(format!("broker {node} may vote once its data directory is recorded").into());
@@ -161,8 +163,9 @@ impl Transport {
         self.node.check_level(hello.node, &hello.supports)?;
         if let Some(introduction) = &hello.introduction {
             let port = u16::try_from(introduction.port).map_err(|error| error.to_string())?;
-            self.peers.learn(&peer, &PeerAddress { host: introduction.host.clone(), port });
-            self.introduced.borrow_mut().insert(peer.raft_id);
+            let has_joined = Member::admitted_at(peer.raft_id).is_some();
+            self.peers.learn(hello.node, has_joined, &PeerAddress { host: introduction.host.clone(), port });
+            self.introduced.borrow_mut().insert(hello.node, peer.raft_id);
         }
         self.connect(&peer);
         Ok(peer.raft_id)

@@ -63,7 +63,8 @@ impl Survivor {
         identity: &Identity,
         recovered: &Image,
     ) -> Result<(), OpenError> {
-        let (held, hard_state) = open::state_of(recovered, self.current_term + TERM_STEP);
+        let steps = self.image.recovery_steps(self.member.raft_id);
+        let (held, hard_state) = open::state_of(recovered, self.current_term + TERM_STEP * u64::from(steps));
         open::begin(disk, dir, identity, self.member.raft_id, &hard_state, &held).await.map(drop)
     }
 }

@@ -115,10 +115,12 @@ fn try_join(
         return Err(MembersError::Later(format!("the earlier broker {} is not fenced yet", node.0)));
     }
     let mut seats = image.seats();
+    let registered_at = broker.map(|broker| broker.epoch.0.unsigned_abs());
+    let has_started = |member: &Member| Member::admitted_at(member.raft_id) <= registered_at;
     match member {
-        // A learner has no votes to forget, and the controller sends again what it has lost.
-        Some(learner) if learner.directory_id == Some(directory_id) && image.voter(node).is_none() => {
-            return Ok(Decision::nothing(Ok(learner.raft_id)));
+        // Again a lost reply: this member has not run since its admission, and so has no vote to forget.
+        Some(new) if new.directory_id == Some(directory_id) && !has_started(new) => {
+            return Ok(Decision::nothing(Ok(new.raft_id)));
         }
         Some(earlier) => {
             let later = MembersError::Later(format!("the earlier broker {} is being removed", node.0));

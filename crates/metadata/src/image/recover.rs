@@ -3,6 +3,8 @@
 //! *Which core*: none; the brokers are stopped. Pure.
 //! *Invariants*: the survivor's image may lack the last changes, so everything that must never be used twice jumps
 //! ahead: log indexes (and with them broker epochs and raft ids), leader epochs and producer ids.
+//! *Why* each survivor jumps by another number of steps: if an operator recovers two by mistake, one then replaces the
+//! other's state. Raft would take equal terms and indexes for equal states.
 //! *Why* the lost members are removed: one that returns after all is then told so, and exits.
 
 use std::collections::BTreeSet;
@@ -18,6 +20,11 @@ const LEADER_EPOCH_STEP: i32 = 100_000;
 const PRODUCER_ID_STEP: i64 = 1 << 32;
 
 impl Image {
+    /// By how many steps a recovery on the member `survivor` jumps ahead.
+    pub fn recovery_steps(&self, survivor: u64) -> u16 {
+        u16::try_from(self.members().filter(|member| member.raft_id <= survivor).count()).unwrap_or(u16::MAX)
+    }
+
     /// The image in which the member `survivor` is the only voter, and the brokers `lost` are no members. All brokers
     /// are fenced. They keep their replicas and their seats.
     ///
@@ -42,12 +49,13 @@ impl Image {
         let mut members = Members { learners: learners.collect(), seats: self.seats(), ..Members::initial([me]) };
         members.seats.insert(me.node_id);
         let fenced = |broker: &Arc<Broker>| Arc::new(Broker { fenced: true, ..Broker::clone(broker) });
+        let steps = self.recovery_steps(survivor);
         let mut image = Image {
-            version: self.version + INDEX_STEP,
+            version: self.version + INDEX_STEP * u64::from(steps),
             members: Arc::new(members),
             brokers: Arc::new(self.brokers.iter().map(|(id, broker)| (*id, fenced(broker))).collect()),
-            topics: self.topics.iter().map(|(id, topic)| (*id, Arc::new(without_leaders(topic)))).collect(),
-            next_producer_id: self.next_producer_id.saturating_add(PRODUCER_ID_STEP),
+            topics: self.topics.iter().map(|(id, topic)| (*id, Arc::new(without_leaders(topic, steps)))).collect(),
+            next_producer_id: self.next_producer_id.saturating_add(PRODUCER_ID_STEP * i64::from(steps)),
             leader_counts: Arc::default(),
             ..self.clone()
         };
@@ -57,9 +65,9 @@ impl Image {
     }
 }
 
-fn without_leaders(topic: &Topic) -> Topic {
+fn without_leaders(topic: &Topic, steps: u16) -> Topic {
     let without_leader = |partition: &Partition| {
-        let leader_epoch = LeaderEpoch(partition.leader_epoch.0.saturating_add(LEADER_EPOCH_STEP));
+        let leader_epoch = LeaderEpoch(partition.leader_epoch.0.saturating_add(LEADER_EPOCH_STEP * i32::from(steps)));
         Arc::new(Partition { leader: None, leader_epoch, ..partition.clone() })
     };
     let partitions = topic.partitions.iter().map(|(index, partition)| (*index, without_leader(partition)));

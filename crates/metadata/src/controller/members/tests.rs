@@ -121,6 +121,19 @@ fn a_new_disk_gets_a_new_raft_id_and_the_earlier_brokers_vote() {
 }
 
 #[test]
+fn a_voter_that_has_lost_only_its_metadata_gets_one_new_raft_id() {
+    let mut cluster = Cluster::of(3);
+    cluster.fence(3);
+    let applicant = Applicant { registration: registration(3), has_run: true, replaces: true };
+    let mut ask = || {
+        let (image, quorum) = (&cluster.image, cluster.quorum());
+        cluster.take(join(image, &quorum, (&applicant, Claim::Good), image.version() + 1, &rules())).ok()
+    };
+    let raft_ids: Vec<u64> = (0..4).filter_map(|_| ask()).collect();
+    assert!(matches!(raft_ids[..], [first, again] if first == again && Member::admitted_at(first).is_some()));
+}
+
+#[test]
 fn the_voters_do_not_change_if_the_new_ones_lack_a_majority() {
     let mut cluster = Cluster::of(3);
     cluster.start(registration(4));
@@ -176,4 +189,6 @@ fn a_recovery_needs_a_lost_majority_and_removes_the_lost_members() {
     assert_eq!((cluster.voters(), cluster.image.learners().len()), ([4].into(), 1));
     assert!(cluster.image.has_removed(before.voter(BrokerId(1)).unwrap().raft_id));
     assert!(cluster.image.next_producer_id() > before.next_producer_id());
+    let rival = before.recovered(before.voter(BrokerId(3)).unwrap().raft_id, &lost(&[1, 2])).unwrap();
+    assert_ne!(rival.version(), cluster.image.version(), "raft would take the two for the same");
 }
