@@ -5,6 +5,7 @@
 //! *Not here*: what settings mean (`config`), the subcommands that run no broker (`operator`).
 //! *Why not clap's derive*: the setting's row already has a flag's name, text and check.
 
+mod balance;
 mod brokers;
 mod client;
 mod finish_upgrade;
@@ -13,7 +14,9 @@ pub mod log;
 mod moves;
 mod operator;
 mod partitions;
+mod plan;
 mod recover_metadata;
+mod remove_node;
 mod survey;
 mod table;
 mod voters;

@@ -14,6 +14,7 @@ use bytes::Bytes;
 use cluster::peer::hello::Hello;
 use cluster::publish::Publication;
 use config::running::Throttles;
+use metadata::controller::balancer::{DiskSpace, PartitionLoad};
 use metadata::image::Image;
 use metadata::request as metadata_request;
 use model::{BrokerId, LeaderEpoch, Monotonic, PartitionId, ShardId};
@@ -107,6 +108,8 @@ calls! {
         CoordinateGroup(CoordinateGroup) -> Result<groups::Response, groups::Error>,
         /// Report the sizes of this shard's logs.
         DescribeLogs(DescribeLogs) -> Vec<LogSize>,
+        /// Report the sizes and the traffic of this shard's logs, and the disk space.
+        DescribeLoad(DescribeLoad) -> ShardLoad,
         /// Raise log start offsets, and wait for the other replicas until the timeout. The reply has the new log start
         /// offsets.
         DeleteRecords(DeleteRecords) -> Vec<Result<i64, DeleteRecordsError>>,
@@ -168,6 +171,16 @@ calls! {
 pub struct ListOffsets(pub Vec<ListOffsetsPart>);
 /// See [`ShardRequest::EpochEnds`].
 pub struct EpochEnds(pub Vec<EpochEndPart>);
+/// See [`ShardRequest::DescribeLoad`].
+pub struct DescribeLoad;
+
+pub struct ShardLoad {
+    /// Of all data directories that work; only the first shard says.
+    pub space: Option<DiskSpace>,
+    /// Each replica, with whether it leads. Its traffic is counted from its opening.
+    pub replicas: Vec<(bool, PartitionLoad)>,
+}
+
 /// See [`ShardRequest::DescribeLogs`].
 pub struct DescribeLogs;
 

@@ -46,7 +46,9 @@ use storage::disk::Disk;
 
 use crate::limits::{self, MemoryLeft};
 use crate::mesh::Caller;
-use crate::message::{Call, CheckDirectories, DescribeLogs, EpochEnds, MetadataHealth, ShardRequest, ShardStart};
+use crate::message::{
+    Call, CheckDirectories, DescribeLogs, EpochEnds, MetadataHealth, ShardLoad, ShardRequest, ShardStart,
+};
 use assign::Assigner;
 use context::Context;
 use coordinator::Coordinators;
@@ -148,6 +150,10 @@ impl Shard {
             }
             ShardRequest::EpochEnds(call) => caller.reply::<EpochEnds>(self.reads.epoch_ends(&call.0)),
             ShardRequest::DescribeLogs(DescribeLogs) => caller.reply::<DescribeLogs>(self.replicas.log_sizes()),
+            ShardRequest::DescribeLoad(call) => self.serve_in_task(caller, call, async |shard, _| {
+                let space = if shard.cx.id.0 == 0 { shard.dirs.space().await } else { None };
+                ShardLoad { space, replicas: shard.replicas.loads() }
+            }),
             ShardRequest::CoordinateGroup(call) => self.coordinators.coordinate(call, caller),
             ShardRequest::DeleteRecords(call) => {
                 self.serve_in_task(caller, call, async |shard, call| {

@@ -2,16 +2,24 @@
 //!
 //! *Behaviour*: returns the brokers, the controller, the cluster's id, and the authorized operations if the client asks
 //! for them. Endpoints of controllers (KIP-919) are not served: endpoint type 2 is refused.
+//! A request with the tagged field [`BALANCE_TAG`] gets the balancer's report in the same field of the response, or an
+//! error if the controller does not answer. Kafka has no API for that report, and its brokers ignore unknown tags.
 //! *Versions*: 0 to 2.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
 use kafka_protocol::protocol::StrBytes;
+use metadata::request::DescribeBalance;
 
 use crate::api::RequestContext;
 use crate::api::authorized_operations::{NOT_ASKED, ON_CLUSTER};
+use crate::api::error::KafkaCode;
 use crate::api::metadata::{host, port};
+use crate::broker::UNTIMED_WAIT;
+
+/// Far above the tags that Kafka assigns. In a response, the field holds JSON.
+pub(crate) const BALANCE_TAG: i32 = 17_224;
 
 pub(super) async fn run(context: &RequestContext, request: DescribeClusterRequest) -> DescribeClusterResponse {
     const BROKERS: i8 = 1;
@@ -26,6 +34,20 @@ pub(super) async fn run(context: &RequestContext, request: DescribeClusterReques
             .with_error_code(error.code())
             .with_error_message(Some(StrBytes::from_static_str("only brokers can be described here")));
     }
+    let mut response = DescribeClusterResponse::default();
+    if request.unknown_tagged_fields.contains_key(&BALANCE_TAG) {
+        match context.broker.change_metadata(DescribeBalance {}, UNTIMED_WAIT).await {
+            Ok(report) => {
+                let json = serde_json::to_vec(&report).expect("plain data can be written");
+                response.unknown_tagged_fields.insert(BALANCE_TAG, json.into());
+            }
+            Err(error) => {
+                return response
+                    .with_error_code(error.code())
+                    .with_error_message(Some(StrBytes::from_string(error.to_string())));
+            }
+        }
+    }
     let image = context.broker.image();
     let brokers = image.brokers().values().filter(|b| !b.fenced || request.include_fenced_brokers).map(|registered| {
         DescribeClusterBroker::default()
@@ -36,7 +58,7 @@ pub(super) async fn run(context: &RequestContext, request: DescribeClusterReques
             .with_rack(registered.rack.clone().map(StrBytes::from_string))
     });
     let authorized = if request.include_cluster_authorized_operations { ON_CLUSTER } else { NOT_ASKED };
-    DescribeClusterResponse::default()
+    response
         .with_endpoint_type(BROKERS)
         .with_cluster_authorized_operations(authorized)
         .with_cluster_id(StrBytes::from_string(image.cluster_id().to_string()))

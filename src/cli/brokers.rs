@@ -5,7 +5,7 @@ use std::fmt;
 use serde::Serialize;
 
 use super::operator::{Common, Outcome, Verdict};
-use super::survey::{Broker, Survey};
+use super::survey::{self, Broker, Survey};
 use super::table::{or_dash, size, table};
 
 #[derive(Debug, clap::Args)]
@@ -25,6 +25,7 @@ struct Row {
     #[serde(flatten)]
     broker: Broker,
     role: Option<&'static str>,
+    draining: Option<bool>,
     leaders: usize,
     replicas: usize,
     out_of_sync: usize,
@@ -37,6 +38,8 @@ pub(super) fn run(args: &Args) -> Outcome {
     let client = &mut args.common.client();
     let survey = Survey::take(client)?;
     let (voters, stored) = (survey.voters(client)?, survey.stored(client, |_| true));
+    // An earlier build has no balancer.
+    let draining = survey.controller.and_then(|_| survey::balance(client).ok()).map(|report| report.draining);
     let row = |broker: &Broker| {
         let (id, stored) = (broker.id, stored.get(&broker.id));
         let held = || survey.partitions.iter().filter(|partition| partition.replicas.contains(&id));
@@ -47,6 +50,7 @@ pub(super) fn run(args: &Args) -> Outcome {
                 true => "voter",
                 false => "observer",
             }),
+            draining: draining.as_ref().map(|draining| draining.iter().any(|broker| broker.0 == id)),
             leaders: held().filter(|partition| partition.leader == Some(id)).count(),
             replicas: held().count(),
             out_of_sync: held().filter(|partition| !partition.isr.contains(&id)).count(),
@@ -64,6 +68,7 @@ impl fmt::Display for Listing {
         let rows = self.brokers.iter().map(|row| {
             let Broker { id, address, rack, fenced } = &row.broker;
             let mut state = if *fenced { "fenced" } else { "live" }.to_owned();
+            state.extend((row.draining == Some(true)).then_some(", draining"));
             state.extend(row.failed_directories.iter().map(|path| format!(", {path} has failed")));
             let [leaders, replicas, behind] = [row.leaders, row.replicas, row.out_of_sync].map(|it| it.to_string());
             let [stored, free] = [row.stored_bytes, row.free_bytes].map(|bytes| or_dash(bytes.map(size)));

@@ -1,25 +1,32 @@
 //! A blocking Kafka client for the operator's subcommands.
 //!
 //! *Invariants*: every wait has a time limit; a frame's length is checked before it is read. A request is sent once:
-//! the caller knows whether it may be repeated. After a failure the next call connects again, to the next address.
+//! the caller knows whether it may be repeated. After a failure the next call connects again.
 //! *Not here*: finding the controller. Every broker passes requests on to it.
 
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::{BufMut, Bytes};
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, RequestHeader, ResponseHeader};
+use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use kafka_protocol::messages::{
+    ApiKey, ApiVersionsRequest, IncrementalAlterConfigsRequest, RequestHeader, ResponseHeader,
+};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
 
-use super::operator::Failure;
+use super::operator::{Failure, pause};
 
 /// How long a broker may take to accept a connection, and again to name its APIs. A frozen broker costs no more.
 const GREETING_TIME_MAX: Duration = Duration::from_secs(3);
 const FRAME_BYTES_MAX: u32 = 128 << 20;
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
+const BROKER_RESOURCE: i8 = 4;
+const SET: i8 = 0;
+const DELETE: i8 = 1;
 
 pub(super) struct Client {
     addresses: Vec<String>,
@@ -60,12 +67,52 @@ impl Client {
                 self.connection = Some(connection);
                 Ok(response)
             }
-            Err(error) => {
-                let failure = Failure::Transient(format!("{api} to {address}: {error}"));
-                self.addresses.rotate_left(1);
-                Err(failure)
+            Err(error) => Err(Failure::Transient(format!("{api} to {address}: {error}"))),
+        }
+    }
+
+    /// Repeats `attempt` while it fails for a passing reason, until the timeout is over.
+    #[expect(clippy::disallowed_methods, reason = "the simulator runs no subcommands")]
+    pub(super) fn persist<T>(&mut self, attempt: impl Fn(&mut Client) -> Result<T, Failure>) -> Result<T, Failure> {
+        let mut failing_since = None;
+        loop {
+            match attempt(self) {
+                Err(Failure::Transient(_))
+                    if failing_since.get_or_insert_with(Instant::now).elapsed() < self.timeout =>
+                {
+                    // The broker may be the one that is cut off from the others.
+                    self.connection = None;
+                    self.addresses.rotate_left(1);
+                    pause(RETRY_PAUSE);
+                }
+                outcome => return outcome,
             }
         }
+    }
+
+    /// Adds addresses to fall back on, unless they are known.
+    pub(super) fn also(&mut self, addresses: impl IntoIterator<Item = String>) {
+        let new: Vec<String> = addresses.into_iter().filter(|address| !self.addresses.contains(address)).collect();
+        self.addresses.extend(new);
+    }
+
+    /// Sets or removes a dynamic config of one broker, or of all.
+    pub(super) fn set_broker_config(
+        &mut self,
+        broker: Option<i32>,
+        name: &str,
+        value: Option<&str>,
+    ) -> Result<(), Failure> {
+        let config = AlterableConfig::default()
+            .with_name(text(name))
+            .with_config_operation(if value.is_some() { SET } else { DELETE })
+            .with_value(value.map(text));
+        let resource = AlterConfigsResource::default()
+            .with_resource_type(BROKER_RESOURCE)
+            .with_resource_name(text(&broker.map(|id| id.to_string()).unwrap_or_default()))
+            .with_configs(vec![config]);
+        let response = self.call(&IncrementalAlterConfigsRequest::default().with_resources(vec![resource]))?;
+        response.responses.iter().try_for_each(|it| check("refused", it.error_code, it.error_message.as_ref()))
     }
 
     /// Leaves the address that has answered at the front.

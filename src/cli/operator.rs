@@ -16,7 +16,7 @@ use serde::Serialize;
 
 use super::client::Client;
 use super::table::printable;
-use super::{brokers, finish_upgrade, health, moves, partitions, recover_metadata, voters};
+use super::{balance, brokers, finish_upgrade, health, moves, partitions, plan, recover_metadata, remove_node, voters};
 
 /// The exit code of a subcommand that has worked, and has found trouble. 1 is a failure, 2 an invalid command line.
 const TROUBLE_EXIT_CODE: u8 = 3;
@@ -31,6 +31,12 @@ enum Task {
     Partitions(partitions::Args),
     /// Lists the replicas that are being moved, with their progress
     Moves(moves::Args),
+    /// Shows what the balancer will move or advises to move, and what is stuck
+    Plan(plan::Args),
+    /// Sets the balancer's mode
+    Balance(balance::Args),
+    /// Moves all replicas off a broker, which may be down, and removes it from the cluster
+    RemoveNode(remove_node::Args),
     /// Gives a broker a vote on the metadata
     AddVoter(voters::Args),
     /// Takes a broker's vote away; it stays in the cluster
@@ -48,6 +54,9 @@ impl Task {
             Task::Brokers(args) => brokers::run(&args),
             Task::Partitions(args) => partitions::run(&args),
             Task::Moves(args) => moves::run(&args),
+            Task::Plan(args) => plan::run(&args),
+            Task::Balance(args) => balance::run(&args),
+            Task::RemoveNode(args) => remove_node::run(&args),
             Task::AddVoter(args) => voters::run(&args, true),
             Task::RemoveVoter(args) => voters::run(&args, false),
             Task::FinishUpgrade(args) => finish_upgrade::run(&args),
@@ -146,6 +155,11 @@ pub(super) fn print(result: &(impl Serialize + Display), as_json: bool) {
 /// Prints one line to standard error.
 pub(super) fn note(line: impl Display) {
     let _ = writeln!(std::io::stderr(), "{}", printable(&line.to_string()));
+}
+
+#[expect(clippy::disallowed_methods, reason = "the simulator runs no subcommands")]
+pub(super) fn pause(time: Duration) {
+    std::thread::sleep(time);
 }
 
 fn address(text: &str) -> Result<String, &'static str> {

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use kafka_protocol::messages::describe_topic_partitions_request::Cursor;
@@ -13,10 +14,12 @@ use kafka_protocol::messages::{
     DescribeTopicPartitionsRequest, ListPartitionReassignmentsRequest, TopicName, describe_quorum_response,
 };
 use metadata::controller::CLUSTER_METADATA;
+use metadata::controller::balancer::BalanceReport;
 use serde::Serialize;
 
 use super::client::{Client, check, text};
 use super::operator::{Failure, note};
+use crate::api::BALANCE_TAG;
 
 const TOPIC_RESOURCE: i8 = 2;
 /// Number of topics whose configs one request asks for.
@@ -122,6 +125,16 @@ pub(super) fn quorum(client: &mut Client) -> Result<describe_quorum_response::Pa
     check("cannot describe the voters", response.error_code, response.error_message.as_ref())?;
     let group = response.topics.into_iter().flat_map(|topic| topic.partitions).next();
     group.ok_or_else(|| Failure::Final("the broker does not describe the voters".to_owned()))
+}
+
+/// The balancer's report. It takes a controller.
+pub(super) fn balance(client: &mut Client) -> Result<BalanceReport, Failure> {
+    let cluster =
+        client.call(&DescribeClusterRequest::default().with_unknown_tagged_field(BALANCE_TAG, Bytes::new()))?;
+    check("cannot ask the balancer", cluster.error_code, cluster.error_message.as_ref())?;
+    let json = cluster.unknown_tagged_fields.get(&BALANCE_TAG);
+    let json = json.ok_or_else(|| Failure::Final("the broker's build has no balancer: upgrade it first".to_owned()))?;
+    serde_json::from_slice(json).map_err(|error| Failure::Final(format!("cannot read the balancer's report: {error}")))
 }
 
 fn known(broker: BrokerId) -> Option<i32> {

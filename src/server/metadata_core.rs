@@ -10,6 +10,7 @@ mod archive;
 mod compactions;
 mod directories;
 mod group;
+mod load;
 mod memory;
 mod peer_listener;
 mod readable;
@@ -153,6 +154,7 @@ async fn start(world: &World, setup: &Setup, mesh: &Mesh, control: &OnceCell<Ser
         let defaults = move |image: &Image| config.replication_defaults(initial_voters.max(image.brokers().len()));
         world.rt.spawn(session.clone().keep(defaults, blocked.clone()));
         world.rt.spawn(directories.clone().move_regularly(mesh.clone(), session.clone()));
+        world.rt.spawn(load::report(world.rt.clone(), setup.clone(), mesh.clone(), node.clone(), forwarding));
         session.unfenced().await;
     }
     tracing::info!(

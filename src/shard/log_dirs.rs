@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use metadata::controller::balancer::DiskSpace;
 use model::PartitionId;
 use storage::data_dir::places::Places;
 use storage::disk::Disk;
@@ -39,6 +40,17 @@ impl LogDirs {
     /// The directories that have not failed.
     pub(crate) fn working(&self) -> impl Iterator<Item = &Rc<LogDir>> {
         self.all.iter().filter(|dir| dir.failure().is_none())
+    }
+
+    /// The space of the directories that work, together.
+    pub(super) async fn space(&self) -> Option<DiskSpace> {
+        let spaces = join_all(self.working().map(|dir| dir.space())).await.into_iter().flatten();
+        spaces.map(|it| DiskSpace { total_bytes: it.total_bytes, free_bytes: it.free_bytes }).reduce(|sum, it| {
+            DiskSpace {
+                total_bytes: sum.total_bytes.saturating_add(it.total_bytes),
+                free_bytes: sum.free_bytes.saturating_add(it.free_bytes),
+            }
+        })
     }
 
     pub(super) fn all(&self) -> &[Rc<LogDir>] {

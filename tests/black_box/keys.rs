@@ -6,6 +6,7 @@
 //! choices.
 
 mod audit;
+mod balance;
 mod disks;
 mod group;
 mod moves;

@@ -45,6 +45,7 @@ use crate::peer::supported::Supported;
 mod decide;
 mod logger;
 mod machine;
+mod planning;
 mod report;
 mod stats;
 mod write;
@@ -164,6 +165,7 @@ impl Node {
             stats,
         });
         rt.spawn(node.clone().drive());
+        rt.spawn(node.clone().keep_planning());
         rt.spawn(write::Writer::new(node.clone(), wal, dir, &options).run());
         rt.spawn(node.clone().tick());
         if is_alone {

@@ -11,6 +11,7 @@ mod refused;
 use std::path::Path;
 use std::time::Duration;
 
+use metadata::controller::balancer::Mode;
 use model::ReplicationDefaults;
 
 use super::process::Derived;
@@ -28,8 +29,20 @@ settings! {
     pub struct BrokerConfig {
         /// Creates a missing topic with the defaults when a client asks for it.
         auto_create_topics_enable: bool = "auto.create.topics.enable", Kind::Bool, Some("true");
-        /// Moves leaders back to their preferred replicas once more than a tenth of them are elsewhere.
+        /// Moves leaders back to their preferred replicas once more than a tenth of them are elsewhere; with
+        /// `balance.mode=on`, all of them.
         auto_leader_rebalance_enable: bool = "auto.leader.rebalance.enable", Kind::Bool, Some("true");
+        /// How long a broker may be down before the balancer rebuilds its replicas on other brokers, ms; -1: for ever.
+        balance_absence_ms: i64 = "balance.absence.ms", Kind::LongOrMinusOne(at_least(1000)), Some("1800000");
+        /// The balancer begins no move to a broker that is copying this many replicas.
+        balance_copies_per_broker: usize = "balance.copies.per.broker", Kind::Int(between(1, 1000)), Some("2");
+        /// Time between two reports of a broker's load, and between two plans of the balancer, ms.
+        balance_interval_ms: u64 = "balance.interval.ms", Kind::Int(between(500, 300_000)), Some("10000");
+        /// on: the balancer moves replicas and leaders; advise: it only plans; off: it only drains. Default: on, but
+        /// advise in a cluster that a build without the balancer has created.
+        balance_mode: Option<String> = "balance.mode", Kind::OneOf(Mode::NAMES), None;
+        /// Moves all replicas off the broker; `chronik-server remove-node` sets it.
+        broker_draining: bool = "broker.draining", Kind::Bool, Some("false");
         /// Time between two heartbeats to the controller, ms. Kafka's default is 2000.
         broker_heartbeat_interval_ms: u64 = "broker.heartbeat.interval.ms", Kind::Int(at_least(1)), Some("250");
         /// The broker's rack: replicas are spread over racks.
@@ -283,7 +296,8 @@ fn check_rack(text: &str) -> Result<(), String> {
 
 /// Settings that a broker can only be started with at their defaults. Other brokers act on them too, so their values
 /// must be in the metadata, where clients put them.
-pub(crate) const RUN_TIME_ONLY: [&str; 4] = [
+pub(crate) const RUN_TIME_ONLY: [&str; 5] = [
+    "broker.draining",
     "follower.replication.throttled.rate",
     "leader.replication.throttled.rate",
     "log.cleanup.policy",
@@ -355,7 +369,12 @@ mod tests {
     use super::*;
 
     /// Settings that are not in Kafka's configuration file: it lacks them, or takes them only at run time.
-    const OURS: [&str; 10] = [
+    const OURS: [&str; 15] = [
+        "balance.absence.ms",
+        "balance.copies.per.broker",
+        "balance.interval.ms",
+        "balance.mode",
+        "broker.draining",
         "follower.replication.throttled.rate",
         "leader.replication.throttled.rate",
         "log.dir.usage.max.percent",
@@ -392,7 +411,7 @@ mod tests {
 
     #[test]
     fn a_setting_that_other_brokers_must_know_has_its_default_at_a_start() {
-        for (name, other) in RUN_TIME_ONLY.into_iter().zip(["9", "9", "compact", "true"]) {
+        for (name, other) in RUN_TIME_ONLY.into_iter().zip(["true", "9", "9", "compact", "true"]) {
             assert!(check_at_start(name, setting(name).unwrap().default.unwrap()).is_ok(), "{name}");
             assert!(check_at_start(name, other).is_err_and(|why| why.contains("in the running cluster")), "{name}");
             assert!(check(name, other).is_ok());

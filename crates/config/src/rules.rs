@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use metadata::controller::balancer::{BalancerSettings, Mode};
 use metadata::controller::{ElectionConfigs, Rules};
 use metadata::image::Configs;
 use model::level;
@@ -21,6 +22,12 @@ impl Config {
             balance_interval: broker
                 .auto_leader_rebalance_enable
                 .then(|| Duration::from_secs(broker.leader_imbalance_check_interval_seconds)),
+            balancer: BalancerSettings {
+                mode: broker.balance_mode.as_deref().and_then(Mode::named),
+                interval: Duration::from_millis(broker.balance_interval_ms),
+                absence: u64::try_from(broker.balance_absence_ms).ok().map(Duration::from_millis),
+                copies_per_broker: broker.balance_copies_per_broker,
+            },
             memory_bytes,
             check_topic_config: topic::validate,
             check_topic_configs,

@@ -15,6 +15,10 @@ use super::value::Value;
 
 /// The settings that clients may change. Whatever uses one must read it through [`Running`].
 const CHANGEABLE: &[&str] = &[
+    "balance.absence.ms",
+    "balance.copies.per.broker",
+    "balance.mode",
+    "broker.draining",
     "compression.gzip.level",
     "compression.type",
     "compression.zstd.level",
@@ -197,7 +201,8 @@ mod tests {
             assert!(said.contains(why), "{said}");
         }
         for name in CHANGEABLE {
-            assert_eq!(check(name, broker::setting(name).and_then(|it| it.default).unwrap_or("9")), Ok(()), "{name}");
+            let other = if *name == "balance.mode" { "on" } else { "9" };
+            assert_eq!(check(name, broker::setting(name).and_then(|it| it.default).unwrap_or(other)), Ok(()), "{name}");
         }
     }
 }

@@ -32,7 +32,7 @@ pub struct Change {
     #[prost(uint32, tag = "1")]
     pub format: u32,
     /// Always present in what [`Change::from_bytes`] returns.
-    #[prost(oneof = "Action", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 21, 22, 23")]
+    #[prost(oneof = "Action", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 21, 22, 23, 35")]
     pub action: Option<Action>,
 }
 
@@ -59,6 +59,9 @@ pub enum Action {
     /// Allocates a block of producer ids to a broker.
     #[prost(message, tag = "8")]
     AllocateProducerIds(AllocateProducerIds),
+    /// Says whether the balancer must leave an operator's assignments alone.
+    #[prost(message, tag = "35")]
+    HoldBalancer(HoldBalancer),
     /// Finalises a feature's level (KIP-584).
     #[prost(message, tag = "9")]
     SetFeature(SetFeature),
@@ -237,6 +240,10 @@ pub enum Reason {
     SteppedDown = 8,
     /// Reassignments have begun, advanced or ended.
     Reassigned = 30,
+    /// The balancer has begun moves.
+    Planned = 35,
+    /// Leaders leave brokers that are being drained.
+    Draining = 36,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, prost::Oneof)]
@@ -301,6 +308,9 @@ pub struct RegisterBroker {
     /// The broker's address for other brokers.
     #[prost(message, optional, tag = "6")]
     pub peer: Option<EndpointRecord>,
+    /// In the first registration of a cluster: the newest metadata level of the controller's build. Otherwise 0.
+    #[prost(uint32, tag = "12")]
+    pub created_level: u32,
     /// Number of the broker's shards; 0 means 1.
     #[prost(uint32, tag = "7")]
     pub shards: u32,
@@ -332,6 +342,13 @@ pub struct SetFeature {
     /// The feature's level; 0 removes the feature.
     #[prost(uint32, tag = "2")]
     pub level: u32,
+}
+
+/// See [`Action::HoldBalancer`].
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct HoldBalancer {
+    #[prost(bool, tag = "1")]
+    pub is_held: bool,
 }
 
 /// See [`Action::FenceBrokers`].

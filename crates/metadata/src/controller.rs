@@ -17,11 +17,13 @@ use model::injected::InjectedFaults;
 use crate::change::{Action, Change};
 use crate::image::Configs;
 
+pub mod balancer;
 mod brokers;
 mod capacity;
 mod configs;
 mod defaults;
 mod directories;
+mod drain;
 mod elections;
 mod hand_over;
 mod isr;
@@ -88,6 +90,7 @@ pub struct Rules {
     pub session: Duration,
     /// How often leadership is moved back to preferred leaders; `None`: never.
     pub balance_interval: Option<Duration>,
+    pub balancer: balancer::BalancerSettings,
     /// The memory of the broker that has the least, as far as the controller knows.
     pub memory_bytes: u64,
     /// Checks one config of a topic.

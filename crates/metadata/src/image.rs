@@ -19,6 +19,7 @@ use smallvec::SmallVec;
 use uuid::Uuid;
 
 mod apply;
+mod balance;
 mod defaults;
 mod delta;
 mod members;
@@ -26,6 +27,8 @@ mod ordered_map;
 mod recover;
 mod snapshot;
 
+pub use balance::DRAINING;
+pub(crate) use balance::is_true;
 pub use delta::Delta;
 pub use members::Member;
 use members::Members;
@@ -162,6 +165,7 @@ pub struct Image {
     names: OrderedMap<TopicName, TopicId>,
     broker_configs: Arc<BTreeMap<Option<BrokerId>, Arc<Configs>>>,
     defaults: Arc<BTreeMap<BrokerId, ReplicationDefaults>>,
+    is_assigned_by_hand: bool,
     next_producer_id: i64,
     features: Arc<BTreeMap<String, i16>>,
     partition_count: usize,
@@ -184,6 +188,7 @@ impl Image {
             names: OrderedMap::default(),
             broker_configs: Arc::default(),
             defaults: Arc::default(),
+            is_assigned_by_hand: false,
             next_producer_id: 0,
             features: Arc::default(),
             partition_count: 0,

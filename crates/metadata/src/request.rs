@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use self::wire::Since;
+use crate::controller::balancer::{BalanceReport, LoadReport};
 use crate::controller::{
     AllocateProducerIdsError, AlterConfigsError, Applicant, BindVoterError, BrokerRegistration, Claim,
     ConfigAlteration, ConfigTarget, CreatePartitionsError, CreateTopicError, CreatedTopic, DeleteTopicError,
@@ -144,6 +145,9 @@ requests! {
     since 4: ReleaseReplica { broker: BrokerId, epoch: BrokerEpoch, partition: model::PartitionId } -> Accepted;
     /// Asks any broker, not the controller, for the offsets that consumers can read in partitions that it leads.
     since 4: ListReadable { partitions: Vec<model::PartitionId> } -> Vec<Option<std::ops::Range<i64>>>;
+    /// Tells the balancer a broker's load. Nothing is written to the metadata.
+    since 4: ReportLoad { broker: BrokerId, load: LoadReport } -> ();
+    since 4: DescribeBalance {} -> BalanceReport;
 }
 
 /// Whether a broker's request was accepted; the metadata shows what has changed.

@@ -26,6 +26,12 @@ metric_set! {
         /// Level of features that the metadata may use. It rises at the end of an upgrade, once every broker supports
         /// more.
         metadata_level: Gauge = "chronik_metadata_level";
+        /// Moves that the balancer's latest plan will begin; on the controller only.
+        balancer_planned_moves: Gauge = "chronik_balancer_planned_moves";
+        /// Moves that the balancer's latest plan only advises; on the controller only.
+        balancer_advised_moves: Gauge = "chronik_balancer_advised_moves";
+        /// Replicas that cannot leave a draining or lost broker; on the controller only.
+        balancer_stuck_replicas: Gauge = "chronik_balancer_stuck_replicas";
         /// Topics of the cluster.
         topics: Gauge = "chronik_topics";
         /// Partitions of the cluster.

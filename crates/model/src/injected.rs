@@ -44,6 +44,8 @@ pub struct InjectedFaults {
     pub promote_in_name_only: bool,
     /// A follower that was found slow stays out of the ISR, however fast it becomes.
     pub keep_slow_replica_out: bool,
+    /// The balancer takes a broker that it has drained for one that lacks its share.
+    pub refill_drained_brokers: bool,
     /// A raft voter forgets its vote.
     pub vote_twice: bool,
     /// A raft voter sends messages before the entries or votes that they acknowledge are durable.

@@ -43,5 +43,7 @@ pub const MEMBERS: u32 = 6;
 /// From this level on, a broker keeps replicas outside the directory with its metadata. Earlier builds would not find
 /// them, and earlier controllers cannot be told that they are gone.
 pub const DIRECTORIES: u32 = 6;
+/// From this level on, brokers report their load, can be drained, and are balanced.
+pub const BALANCE: u32 = 6;
 /// The newest level that this build supports.
 pub const NEWEST: u32 = COMPACTED_OFFSETS;

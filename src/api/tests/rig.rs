@@ -185,6 +185,7 @@ fn registration() -> RegisterBroker {
         peer: None,
         shards: 1,
         default_stride: 0,
+        created_level: 0,
         partitions: Vec::new(),
     }
 }

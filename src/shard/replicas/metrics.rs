@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use metadata::controller::balancer::PartitionLoad;
 use metadata::limits::REPLICA_BYTES;
 use metrics::PartitionMetrics;
 
@@ -59,6 +60,20 @@ impl Replicas {
             LogSize { partition: replica.id, directory: replica.dir.id(), bytes, offset_lag }
         };
         self.table().iter().map(size).collect()
+    }
+
+    /// See [`crate::message::ShardLoad::replicas`].
+    pub(crate) fn loads(&self) -> Vec<(bool, PartitionLoad)> {
+        let load = |replica: &LocalReplica| {
+            let (offsets, counters) = (replica.role.offsets(), &replica.metrics.counters);
+            let stored_bytes = replica.log.readable_bytes(offsets.log_start().0, offsets.log_end().0) as u64;
+            let (written_bytes, read_bytes) = (counters.bytes_in.get(), counters.bytes_out.get());
+            (
+                replica.role.leader().is_some(),
+                PartitionLoad { partition: replica.id, stored_bytes, written_bytes, read_bytes },
+            )
+        };
+        self.table().iter().map(load).collect()
     }
 
     /// Updates the metrics that housekeeping refreshes now and then.

@@ -113,6 +113,7 @@ impl Cluster {
             peer: Some(EndpointRecord { listener: "PEER".into(), host: ip.to_string(), port: PEER_PORT.into() }),
             shards: shards as u32,
             default_stride: 0,
+            created_level: 0,
             partitions: self.without_failures_of(broker),
         }));
         let net = self.net.host(ip);

@@ -69,7 +69,10 @@ fn wrong_settings_are_refused_with_a_helpful_error() {
 }
 
 /// Metrics that change only when something fails, or that may stay zero in this test.
-const STILL: [&str; 40] = [
+const STILL: [&str; 43] = [
+    "chronik_balancer_advised_moves",
+    "chronik_balancer_planned_moves",
+    "chronik_balancer_stuck_replicas",
     "chronik_connections_refused_total",
     "chronik_connections_accept_errors_total",
     "chronik_connections_idle_closed_total",

@@ -15,7 +15,7 @@ use crate::check::history::Topic;
 use crate::check::lost_directory::LostDirectory;
 use crate::check::one_history::OneHistory;
 use crate::check::replicas::{check_complete, check_copies, check_epochs, check_equal};
-use crate::check::{Breach, Checker, compaction, deleted, keys, sequence};
+use crate::check::{Breach, Checker, balance, compaction, deleted, keys, sequence};
 use crate::mix::{Feature, Mix};
 use crate::replicas::{self, Journals, ReplicaLog};
 use crate::world::{DATA_DIRS, MS, MachineId, World};
@@ -92,7 +92,17 @@ impl Audit {
     /// As [`Audit::check`]. Also returns the first thing that idle brokers must do soon, and have not done yet.
     pub(crate) fn unsettled(&mut self, world: &World) -> Result<Option<Breach>, Breach> {
         let check = |stored: &Stored, all| stored.check_settled(world).and_then(|()| stored.check_removed(world, all));
-        Ok(self.read_and_check(world)?.iter().try_for_each(|stored| check(stored, &self.brokers)).err())
+        let replicas = self.read_and_check(world)?.iter().try_for_each(|stored| check(stored, &self.brokers));
+        Ok(replicas.and_then(|()| self.check_balanced()).err())
+    }
+
+    fn check_balanced(&self) -> Result<(), Breach> {
+        if !self.mix.has(Feature::Balance) {
+            return Ok(());
+        }
+        let check = |image| balance::check_settled(image, self.mix.has(Feature::Reassignment));
+        let images = self.metadata.replay().map_err(|error| Checker::OneHistory.breach(error))?;
+        Checker::Balanced.of("the cluster", images.iter().try_for_each(check))
     }
 
     /// As [`Audit::check`], once consumers have read everything.

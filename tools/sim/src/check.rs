@@ -3,6 +3,7 @@
 //! *Not here*: what clients do (`client`), and when the disks are examined (`audit`).
 
 pub(crate) mod availability;
+pub(crate) mod balance;
 pub(crate) mod by_time;
 pub(crate) mod compaction;
 pub(crate) mod deleted;
@@ -29,6 +30,7 @@ pub(crate) enum Checker {
     EqualReplicas,
     CleanTail,
     RemovedReplicas,
+    Balanced,
     Sequence,
     Offsets,
     ByTime,

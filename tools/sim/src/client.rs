@@ -4,6 +4,7 @@
 
 mod commit;
 mod consume;
+mod drain;
 mod inspect;
 mod leaders;
 mod member;
@@ -98,6 +99,9 @@ impl Clients {
             }
             if self.mix.has(Feature::Cluster) {
                 client(plain, "voters' inspector".into()).spawn(Phase::Calm, vote::await_full_quorum);
+            }
+            if self.mix.has(Feature::Balance) {
+                client(plain, "drainer".into()).spawn(Phase::Calm, drain::run);
             }
             if self.mix.has(Feature::TopicDeletion) {
                 client(plain, "recreator".into()).spawn(Phase::Calm, recreate::run);

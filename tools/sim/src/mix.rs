@@ -59,6 +59,8 @@ pub(crate) enum Feature {
     Growth,
     /// Brokers gain and lose votes.
     VoterChanges,
+    /// The balancer moves replicas: brokers are drained, are down for too long, and get their share back.
+    Balance,
     /// A cluster of three gets a single fault, and must stay available.
     LoneFault,
     /// All brokers restart when the clients have written everything.
@@ -137,6 +139,8 @@ impl Mix {
         let is_cluster = has(Feature::Cluster);
         let mut mix = Mix {
             brokers: match is_cluster {
+                true if has(Feature::Balance) && has(Feature::Growth) => 5,
+                true if has(Feature::Balance) => pick(dice, &[4, 5]),
                 true if has(Feature::LoneFault) || constraints.aim.is_some() => 3,
                 true if has(Feature::Reassignment) => pick(dice, &[3, 5]),
                 true => pick(dice, &[3, 3, 3, 3, 5]),
@@ -180,6 +184,12 @@ impl Mix {
                 mix.moves_between_dirs = is_cluster && dice.random();
                 mix.set("log.dir.usage.max.percent", pick(dice, &["-1", "90"]));
             }
+        }
+        if mix.has(Feature::Balance) {
+            mix.set("balance.interval.ms", pick(dice, &["500", "3000"]));
+            mix.set("balance.absence.ms", pick(dice, &["1000", "5000"]));
+        } else {
+            mix.set("balance.mode", "off");
         }
         if mix.table.sizes == Sizes::Mixed {
             // At a low rate, one compaction of so many bytes would take longer than a run.
@@ -233,6 +243,7 @@ fn draw_features(dice: &mut SmallRng, Constraints { with, without, aim }: &Const
     }
     features.retain(|feature| !without.contains(feature));
     let of_clusters = [
+        Feature::Balance,
         Feature::LostDisk,
         Feature::Growth,
         Feature::VoterChanges,
@@ -254,6 +265,7 @@ fn draw_features(dice: &mut SmallRng, Constraints { with, without, aim }: &Const
         Feature::LostDisk,
         Feature::Growth,
         Feature::VoterChanges,
+        Feature::Balance,
         Feature::Restore,
         Feature::LostDirectory,
         Feature::LongAbsences,

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use metadata::controller::balancer::Balancer;
 use metadata::controller::{
     Build, Decision, Liveness, MembersError, Rules, allocate_producer_ids, alter_configs, alter_isr, bind_voter,
     check_member, create_offsets_topic, create_partitions, create_topics, declare_defaults, delete_topics,
@@ -25,6 +26,7 @@ pub(super) struct DecisionInputs<'a> {
     pub(super) image: &'a Image,
     pub(super) rules: &'a Rules,
     pub(super) liveness: &'a Liveness,
+    pub(super) balancer: &'a Balancer,
     pub(super) now: Monotonic,
     /// Ids for new topics.
     pub(super) ids: &'a [TopicId],
@@ -36,7 +38,7 @@ pub(super) struct DecisionInputs<'a> {
 }
 
 pub(super) fn decide(request: &Request, inputs: &DecisionInputs<'_>) -> Decision<Reply> {
-    let DecisionInputs { image, rules, liveness, now, ids, index, quorum, builds } = *inputs;
+    let DecisionInputs { image, rules, liveness, balancer, now, ids, index, quorum, builds } = *inputs;
     match request {
         Request::CreateTopics(CreateTopics { topics, validate_only }) => {
             without_changes_if(*validate_only, create_topics(image, topics, ids, rules).map(Reply::CreateTopics))
@@ -85,6 +87,11 @@ pub(super) fn decide(request: &Request, inputs: &DecisionInputs<'_>) -> Decision
         Request::DeclareDefaults(DeclareDefaults { broker, epoch, defaults }) => {
             declare_defaults(image, *broker, *epoch, *defaults, rules).map(Reply::DeclareDefaults)
         }
+        Request::ReportLoad(_) => Decision { outcome: Reply::ReportLoad(()), changes: Vec::new() },
+        Request::DescribeBalance(_) => Decision {
+            outcome: Reply::DescribeBalance(balancer.describe(image, rules, liveness, now)),
+            changes: Vec::new(),
+        },
         Request::HandOver(HandOver { broker, epoch }) => hand_over(image, *broker, *epoch, rules).map(Reply::HandOver),
         Request::HandOverReplicas(HandOverReplicas { broker, epoch, partitions }) => {
             hand_over_replicas(image, *broker, *epoch, partitions, rules).map(Reply::HandOverReplicas)

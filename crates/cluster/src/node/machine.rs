@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use metadata::change::Change;
+use metadata::controller::balancer::hold_balancer;
 use metadata::controller::{Build, Decision, Refusals, Rules};
 use metadata::image::{Delta, Image, Member};
 use metadata::request::{Reply, Request, SubmitError};
@@ -30,6 +31,7 @@ use crate::raft_log::RECORD_BYTES_MAX;
 use crate::raft_log::record::LogRecord;
 use crate::raft_log::tail::{SnapshotImage, TAIL_BYTES_MAX, Tail};
 
+mod balance;
 mod controller_state;
 mod members;
 mod restored;
@@ -235,13 +237,15 @@ impl Machine {
             image: &self.proposed,
             rules: &self.rules(),
             liveness: self.controller_state.liveness(),
+            balancer: &self.controller_state.balancer,
             now,
             ids,
             index: self.raw.raft.raft_log.last_index() + 1,
             quorum: &|| self.quorum(now),
             builds: &self.builds,
         };
-        let Decision { outcome, changes } = decide(request, &inputs);
+        let Decision { outcome, mut changes } = decide(request, &inputs);
+        changes.extend(hold_balancer(&self.proposed, request, &outcome));
         if must_hand_over(&outcome) {
             self.transfer_leadership("this broker is about to lose its vote", now);
         }

@@ -62,6 +62,10 @@ pub(super) fn report(before: &Image, after: &Image, change: &Change) {
         Action::CreatePartitions(create) => {
             return report_topics(create.topics.iter().filter_map(|topic| grown(topic.topic_id, "grows")));
         }
+        Action::HoldBalancer(hold) if hold.is_held => {
+            return tracing::info!("replicas are assigned by hand: the balancer only advises from now on");
+        }
+        Action::HoldBalancer(_) => return tracing::info!("the balancer's mode is set: it may move any replica again"),
         Action::RenameTopic(rename) => {
             let former = before.topic(rename.id.into()).map_or("", |topic| &topic.name);
             tracing::warn!(
@@ -163,6 +167,8 @@ fn because(reason: Reason) -> &'static str {
         Reason::DiskFails => "a broker's disk does not work",
         Reason::SteppedDown => "another replica has records that its leader lacks",
         Reason::Reassigned => "it is reassigned",
+        Reason::Planned => "the balancer moves it",
+        Reason::Draining => "its leader's broker is being drained",
         Reason::Part => "see what follows",
     }
 }

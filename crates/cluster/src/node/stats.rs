@@ -69,6 +69,13 @@ impl Stats {
         }
     }
 
+    /// Takes the counts of the balancer's latest plan.
+    pub(super) fn on_plan(&self, [moves, advised, stuck]: [usize; 3]) {
+        self.metrics.balancer_planned_moves.set_size(moves);
+        self.metrics.balancer_advised_moves.set_size(advised);
+        self.metrics.balancer_stuck_replicas.set_size(stuck);
+    }
+
     /// The image or the controller has changed.
     pub(super) fn on_image(&self, image: &Image, is_controller: bool) {
         self.metrics.raft_active_controller.set(i64::from(is_controller));

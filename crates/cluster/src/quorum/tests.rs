@@ -62,6 +62,7 @@ fn rules() -> Rules {
         changed: Default::default(),
         session: Duration::from_secs(3600),
         balance_interval: None,
+        balancer: metadata::controller::balancer::BalancerSettings::OFF,
         memory_bytes: u64::MAX,
         check_topic_config: |_, _| Ok(()),
         check_topic_configs: |_, _| Ok(()),

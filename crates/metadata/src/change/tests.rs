@@ -62,6 +62,7 @@ fn samples() -> Vec<Action> {
             peer: Some(EndpointRecord { listener: "".into(), host: "h".into(), port: 9192 }),
             shards: 4,
             default_stride: 0,
+            created_level: 0,
             partitions: vec![leaderless.clone()],
         }),
         Action::AllocateProducerIds(AllocateProducerIds { broker: 1, first: 3000, count: PRODUCER_ID_BLOCK }),

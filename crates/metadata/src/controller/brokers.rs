@@ -3,7 +3,7 @@
 //! *Which core*: metadata. Pure.
 //! *Invariants*: no producer id is ever in two blocks; a broker's epoch only grows.
 
-use model::{BrokerEpoch, BrokerId, ProducerId};
+use model::{BrokerEpoch, BrokerId, ProducerId, level};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -72,7 +72,8 @@ pub fn register_broker(
     let lives = |other| if other == id { is_alone } else { image.lives(other) };
     let partitions =
         succession::recompute_all(image, rules, lives, Some(succession::Restarted { broker: id, has_lost }));
-    let register = |partitions| Action::RegisterBroker(RegisterBroker { partitions, ..record });
+    let created_level = if image.brokers().is_empty() { level::NEWEST } else { 0 };
+    let register = |partitions| Action::RegisterBroker(RegisterBroker { partitions, created_level, ..record });
     Decision { outcome: Ok(()), changes: succession::commands(partitions, register) }
 }
 

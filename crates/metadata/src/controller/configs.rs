@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use model::{BrokerId, level};
 use serde::{Deserialize, Serialize};
 
+use super::drain;
 use super::names::CONSUMER_OFFSETS;
 use super::offsets_topic::CLEANUP_POLICY;
 use super::succession::{self, Policy};
@@ -73,12 +74,14 @@ pub(crate) type AlterConfigsOutcome = Vec<(ConfigTarget, Result<(), AlterConfigs
 pub fn alter_configs(image: &Image, requests: &[ConfigAlteration], rules: &Rules) -> Decision<AlterConfigsOutcome> {
     let twice = duplicates(requests.iter().map(|request| &request.target));
     let (mut answered, mut changes) = (std::collections::BTreeSet::new(), Vec::new());
-    let mut outcome = Vec::with_capacity(requests.len());
+    let (mut outcome, mut drains) = (Vec::with_capacity(requests.len()), Vec::new());
     for request in requests.iter().filter(|request| answered.insert(&request.target)) {
         let result = if twice.contains(&&request.target) {
             Err(AlterConfigsError::InvalidRequest("Each resource must appear at most once.".to_owned()))
         } else {
-            alter(image, request, rules)
+            alter(image, request, rules).and_then(|change| {
+                drain::check(image, &change, &mut drains).map_err(AlterConfigsError::InvalidConfig).map(|()| change)
+            })
         };
         let result = result.map(|change| changes.extend((!change.configs.is_empty()).then_some(change)));
         outcome.push((request.target.clone(), result));

@@ -7,14 +7,16 @@
 
 use model::{BrokerEpoch, BrokerId, ReplicationDefaults, level};
 
+use super::balancer::{ABSENCE, COPIES, MODE};
 use super::brokers::incarnation;
 use super::{Decision, IncarnationError, Rules, recompute_leaders};
 use crate::change::{Action, Change, DeclareDefaults};
 use crate::image::{Configs, Image};
 
-/// The settings that clients can change only for all brokers together, because the controller and all replicas of a
-/// partition must agree on them.
-pub const CLUSTER_WIDE: [&str; 3] = ["log.cleanup.policy", "min.insync.replicas", "unclean.leader.election.enable"];
+/// The settings that clients can change only for all brokers together, because every controller, or all replicas of a
+/// partition, must agree on them.
+pub const CLUSTER_WIDE: [&str; 6] =
+    ["log.cleanup.policy", "min.insync.replicas", "unclean.leader.election.enable", MODE, ABSENCE, COPIES];
 
 /// The configs that elections depend on, as far as a topic or the cluster sets them.
 #[derive(Clone, Copy, Debug, Default)]

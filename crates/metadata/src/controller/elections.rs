@@ -1,5 +1,5 @@
 //! Elections that do not follow from a broker's failure: those that an operator requests (KIP-460), and those that move
-//! leadership back to preferred leaders.
+//! leadership back to preferred leaders or away from draining brokers.
 //!
 //! *Which core*: metadata. Pure.
 //! *Invariants*: a preferred leader is elected only if it is in sync; an unclean election is held only where there is
@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use model::BrokerId;
 use serde::{Deserialize, Serialize};
 
+use super::balancer::Mode;
 use super::succession::{self, Policy};
 use super::{Decision, Rules};
 use crate::change::{Change, PartitionChange, Reason};
@@ -108,7 +109,7 @@ fn elect(
 }
 
 /// Returns the partition's next record, led by its preferred leader. `None` if that broker cannot lead or already does.
-fn prefer(image: &Image, before: &Partition, policy: Policy) -> Option<Partition> {
+pub(super) fn prefer(image: &Image, before: &Partition, policy: Policy) -> Option<Partition> {
     let preferred = before.replicas[0];
     let lives = image.lives(preferred) && !before.offline.contains(&preferred);
     let may_lead = before.leader != Some(preferred) && before.isr.contains(&preferred) && lives;
@@ -128,17 +129,35 @@ pub fn balance(image: &Image, rules: &Rules) -> Vec<Change> {
             movable.extend(prefer(image, before, policy).map(|after| succession::change(topic.id, *partition, &after)));
         }
     }
+    // The balancer's plan is even only if the preferred leaders do lead.
+    let percent_max = if rules.balancer.under(image).mode == Some(Mode::On) { 0 } else { IMBALANCE_PERCENT_MAX };
     by_preferred.retain(|preferred, (count, movable)| {
-        !busy.contains(preferred) && movable.len() * 100 > *count * IMBALANCE_PERCENT_MAX
+        let is_welcome = !busy.contains(preferred) && !image.is_draining(*preferred);
+        is_welcome && movable.len() * 100 > *count * percent_max
     });
     let moved = by_preferred.into_values().flat_map(|(_, movable)| movable).take(BALANCED_AT_ONCE_MAX).collect();
     succession::changes(moved, Reason::Balanced)
 }
 
+/// Moves leadership from draining brokers to the first other replica that is in sync, as far as one round allows.
+pub(super) fn relieve_draining(image: &Image, rules: &Rules) -> Vec<Change> {
+    let draining: Vec<BrokerId> = image.leader_counts().keys().copied().filter(|id| image.is_draining(*id)).collect();
+    let elected = image.topics().filter(|_| !draining.is_empty()).flat_map(|topic| {
+        let led = topic.partitions.iter().filter(|(_, it)| it.leader.is_some_and(|leader| draining.contains(&leader)));
+        led.filter_map(|(partition, before)| {
+            let heir = before.target().iter().find(|id| before.isr.contains(id) && !image.is_draining(**id))?;
+            let after =
+                succession::successor(before, before.isr.clone(), Some(*heir), Policy::of(&topic.configs, rules));
+            Some(succession::change(topic.id, *partition, &after))
+        })
+    });
+    succession::changes(elected.take(BALANCED_AT_ONCE_MAX).collect(), Reason::Draining)
+}
+
 /// Returns the brokers that balancing skips for now: those with a live replica that is out of sync, and the leaders of
 /// those partitions. Either the replica is catching up, or the two brokers cannot reach each other. Giving such a
 /// broker more partitions to lead might delay the producers of those partitions, too.
-fn busy_brokers(image: &Image) -> BTreeSet<BrokerId> {
+pub(super) fn busy_brokers(image: &Image) -> BTreeSet<BrokerId> {
     let partitions = image.topics().flat_map(|topic| topic.partitions.values());
     let mut busy = BTreeSet::new();
     for partition in partitions.filter(|partition| partition.isr.len() < partition.replicas.len()) {

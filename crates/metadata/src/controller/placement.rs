@@ -3,7 +3,7 @@
 //! *Which core*: metadata. Pure.
 //! *Invariants*: the replicas of a partition are on different brokers, and in different racks as far as possible; the
 //! leaders and followers of a topic are spread evenly, starting with the broker that leads the fewest partitions. Only
-//! live brokers become leaders.
+//! live brokers become leaders. Draining brokers get nothing.
 //! *Why* brokers that are not live also get replicas, if there are too few live ones: topics can be created while a
 //! broker restarts.
 //! *Why* the topic's id breaks ties: this code stays free of randomness, and small topics are still spread.
@@ -34,7 +34,8 @@ impl Placer {
             rack: broker.rack.clone(),
             leads: image.leader_counts().get(&broker.id).copied().unwrap_or(0),
         };
-        let (live, others): (Vec<_>, Vec<_>) = image.brokers().values().partition(|broker| broker.is_live());
+        let staying = image.brokers().values().filter(|broker| !image.is_draining(broker.id));
+        let (live, others): (Vec<_>, Vec<_>) = staying.partition(|broker| broker.is_live());
         let brokers = live.iter().chain(&others).map(|broker| candidate(broker)).collect();
         Placer { brokers, live: live.len(), stride: stride(image, live.len()) }
     }
@@ -120,7 +121,7 @@ pub(super) fn assigned(
     brokers: &[BrokerId],
     replication_factor: Option<usize>,
 ) -> Result<PartitionRecord, String> {
-    check_brokers(image, brokers)?;
+    check_brokers(image, brokers, &[])?;
     if let Some(expected) = replication_factor.filter(|expected| *expected != brokers.len()) {
         return Err(format!(
             "The manual partition assignment includes a partition with {} replica(s), but this is not consistent with \
@@ -139,8 +140,9 @@ pub(super) fn assigned(
     Ok(fresh(partition, brokers.iter().map(|broker| broker.0).collect(), isr, stride))
 }
 
-/// Checks the replicas that a client has assigned to a partition. The error message matches Kafka's.
-pub(super) fn check_brokers(image: &Image, brokers: &[BrokerId]) -> Result<(), String> {
+/// Checks the replicas that a client has assigned to a partition, which has replicas on `present`. The error message
+/// matches Kafka's.
+pub(super) fn check_brokers(image: &Image, brokers: &[BrokerId], present: &[BrokerId]) -> Result<(), String> {
     if brokers.is_empty() {
         return Err("The manual partition assignment includes an empty replica list.".to_owned());
     }
@@ -150,6 +152,9 @@ pub(super) fn check_brokers(image: &Image, brokers: &[BrokerId]) -> Result<(), S
             return Err(format!(
                 "The manual partition assignment includes broker {id}, but no such broker is registered."
             ));
+        }
+        if image.is_draining(*broker) && !present.contains(broker) {
+            return Err(format!("The manual partition assignment includes broker {id}, which is being drained."));
         }
         if brokers[..slot].contains(broker) {
             return Err(format!("The manual partition assignment includes the broker {id} more than once."));

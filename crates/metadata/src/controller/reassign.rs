@@ -99,7 +99,7 @@ fn check_target(
     if image.level() < level::REASSIGNMENT {
         return Err(ReassignError::LevelTooLow);
     }
-    placement::check_brokers(image, target).map_err(ReassignError::InvalidReplicaAssignment)?;
+    placement::check_brokers(image, target, &before.replicas).map_err(ReassignError::InvalidReplicaAssignment)?;
     let [from, to] = [before.target(), target].map(|replicas| u32::try_from(replicas.len()).unwrap_or(u32::MAX));
     if may_change_count || from == to { Ok(()) } else { Err(ReassignError::CountChanges { from, to }) }
 }

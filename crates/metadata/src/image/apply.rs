@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use model::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch, PartitionId, TopicId};
 
+use super::balance::CREATED_FEATURE;
 use super::{Broker, Configs, Delta, Endpoint, Image, OrderedMap, Partition, PeerAddress, Topic, TopicName};
 use crate::change::{
     Action, AllocateProducerIds, BeginLeaving, Change, ConfigChange, ConfigOwner, ConfigRecord, EndpointRecord,
@@ -64,6 +65,10 @@ impl Image {
             Action::AllocateProducerIds(block) => self.allocate_producer_ids(block),
             Action::SetFeature(feature) => self.set_feature(feature, delta),
             Action::FenceBrokers(fence) => self.fence(fence, delta),
+            Action::HoldBalancer(hold) => {
+                self.is_assigned_by_hand = hold.is_held;
+                Ok(())
+            }
             Action::DeclareDefaults(declare) => {
                 delta.broker_configs.insert(None);
                 self.declare_defaults(declare)
@@ -238,6 +243,10 @@ impl Image {
         let broker = broker(register, BrokerEpoch(epoch))?;
         delta.brokers.insert(broker.id);
         self.inherit_defaults(broker.id);
+        self.is_assigned_by_hand &= self.brokers.contains_key(&broker.id);
+        if register.created_level > 0 {
+            self.set_feature(&SetFeature { name: CREATED_FEATURE.to_owned(), level: register.created_level }, delta)?;
+        }
         Arc::make_mut(&mut self.brokers).insert(broker.id, Arc::new(broker));
         self.change_partitions(&register.partitions, delta)
     }
@@ -358,6 +367,7 @@ impl RegisterBroker {
             endpoints: broker.endpoints.iter().map(endpoint).collect(),
             rack: broker.rack.clone(),
             fenced: broker.fenced,
+            created_level: 0,
             peer: broker.peer.as_ref().map(|PeerAddress { host, port }| EndpointRecord {
                 listener: String::new(),
                 host: host.clone(),

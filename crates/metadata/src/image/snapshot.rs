@@ -37,6 +37,8 @@ struct ImageRecord {
     topics: Vec<TopicRecord>,
     #[prost(message, repeated, tag = "7")]
     broker_configs: Vec<ConfigChange>,
+    #[prost(bool, tag = "14")]
+    is_assigned_by_hand: bool,
     #[prost(int64, tag = "8")]
     next_producer_id: i64,
     #[prost(btree_map = "string, uint32", tag = "9")]
@@ -128,6 +130,7 @@ impl Image {
                 .map(|(owner, configs)| broker_configs(*owner, configs))
                 .collect(),
             defaults: self.defaults.iter().map(|(broker, defaults)| DeclareDefaults::of(*broker, *defaults)).collect(),
+            is_assigned_by_hand: self.is_assigned_by_hand,
             next_producer_id: self.next_producer_id,
             features: self
                 .features
@@ -148,6 +151,7 @@ impl ImageRecord {
             members.learners.insert(learner.raft_id, learner.member()?);
         }
         members.seats = self.seats.iter().copied().map(BrokerId).collect();
+        image.is_assigned_by_hand = self.is_assigned_by_hand;
         for topic in &self.topics {
             change::check_topic(topic).map_err(invalid)?;
             image.create_topic(topic)?;

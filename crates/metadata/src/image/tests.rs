@@ -61,6 +61,7 @@ fn fit(image: &Image, kind: u8, pick: usize, value: u8) -> Option<Action> {
         }
         6 => Action::RegisterBroker(RegisterBroker {
             broker: i32::from(value % 4),
+            created_level: 0,
             directory_id: Id { high: 9, low },
             endpoints: vec![EndpointRecord { listener: "PLAINTEXT".into(), host: "h".into(), port: 9092 }],
             rack: value.is_multiple_of(2).then(|| "r".into()),

@@ -8,6 +8,7 @@ use anyhow::{Context, Result, ensure};
 use metadata::change::{Action, Reason};
 use metadata::image::{Image, Partition};
 
+use super::balance;
 use crate::replicas::{Committed, Entry};
 
 /// The entries that any broker knew to be committed.
@@ -97,6 +98,10 @@ fn apply(image: &Image, index: u64, entry: &Entry) -> Result<Image> {
     let is_named = matches!(&change.action, Some(Action::ChangePartitions(it)) if it.reason() == Reason::SteppedDown);
     let (after, delta) = image.apply(index, change)?;
     for partition in &delta.partitions {
+        if let Some(changed) = after.partition(*partition) {
+            balance::check_added(image, image.partition(*partition), changed)
+                .with_context(|| format!("{partition:?}"))?;
+        }
         if let (Some(before), Some(after)) = (image.partition(*partition), after.partition(*partition)) {
             check(before, after, is_named).with_context(|| format!("{partition:?}"))?;
         }

@@ -41,6 +41,12 @@ pub(crate) const BUGS: &[Bug] = &[
         checkers: &[Availability],
     },
     Bug {
+        name: "refill-drained-brokers",
+        inject: |faults| faults.broker.refill_drained_brokers = true,
+        aim: Aim { features: &[Cluster, Balance], strikes: &[Kill], tune: with_time_to_recover },
+        checkers: &[OneHistory, Balanced],
+    },
+    Bug {
         name: "acknowledge-early",
         inject: |faults| faults.broker.log.acknowledge_early = true,
         aim: Aim { features: &[SlowFlushes], strikes: &[Power], tune: quickly },

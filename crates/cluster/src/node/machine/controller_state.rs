@@ -9,6 +9,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use metadata::controller::balancer::Balancer;
 use metadata::controller::{
     Liveness, advance_reassignments, balance, compact_offsets_topic, fence_brokers, promote_if_due, raise_level_if_due,
     recompute_leaders,
@@ -26,7 +27,8 @@ const MEMBER_SILENCE_MAX: Duration = Duration::from_secs(5);
 /// The active controller's in-memory state. Empty before this node's first term as the controller.
 pub(super) struct ControllerState {
     term: u64,
-    liveness: Liveness,
+    pub(super) liveness: Liveness,
+    pub(super) balancer: Balancer,
     balanced: Monotonic,
     members: BTreeMap<u64, MemberHeard>,
 }
@@ -45,7 +47,7 @@ impl Default for ControllerState {
 
 impl ControllerState {
     fn new(term: u64, liveness: Liveness, now: Monotonic) -> ControllerState {
-        ControllerState { term, liveness, balanced: now, members: BTreeMap::new() }
+        ControllerState { term, liveness, balancer: Balancer::new(now), balanced: now, members: BTreeMap::new() }
     }
 
     pub(super) fn liveness(&self) -> &Liveness {
@@ -63,6 +65,7 @@ impl ControllerState {
             {
                 self.liveness.on_heard(*broker, *applied, now);
             }
+            Request::ReportLoad(report) => self.balancer.on_load(report.broker, &report.load, now),
             Request::HandOver(HandOver { broker, .. }) => self.liveness.on_hand_over(*broker, now),
             Request::HandOverReplicas(it) => self.liveness.on_replicas_handed_over(it.broker, &it.partitions, now),
             _ => {}
@@ -116,6 +119,7 @@ impl Machine {
         }
         let _ = self.propose_all(compact_offsets_topic(&self.proposed).as_slice());
         let _ = self.propose_all(&advance_reassignments(&self.proposed, &self.rules()));
+        self.begin_planned_moves(now);
         let is_due = |interval: &Duration| now.since(self.controller_state.balanced) >= *interval;
         if self.rules.balance_interval.as_ref().is_some_and(is_due) {
             self.controller_state.balanced = now;

@@ -513,6 +513,7 @@ pub(crate) fn rules() -> Rules {
         changed: Default::default(),
         session: Duration::from_secs(2),
         balance_interval: None,
+        balancer: balancer::BalancerSettings::OFF,
         memory_bytes: u64::MAX,
         check_topic_config: check,
         check_topic_configs: |configs, _| match configs.len() {

@@ -1,0 +1,91 @@
+//! Moves replicas that must not stay where they are: on a broker that leaves, on a full disk, or in the rack of another.
+//!
+//! *Invariants*: each goes to the least loaded of the brokers that suit it best, so that it need not move again.
+
+use super::layout::{DISK_SHARE_HIGH, DISK_SHARE_LOW, Layout, Part};
+use super::planner::{Goal, Standing, Stuck};
+use super::scale::{Role, Scale};
+
+/// Empties the brokers of a standing. A rebuilt replica rather shares a rack than stays missing; a drain can wait.
+pub(super) fn brokers(layout: &mut Layout, standing: Standing, goal: Goal) -> Vec<Stuck> {
+    if layout.nodes.iter().all(|node| node.standing != standing) {
+        return Vec::new();
+    }
+    let must_leave = |layout: &Layout, _: &Part, from: usize| layout.nodes[from].standing == standing;
+    let suits = |layout: &Layout, part: &Part, from, to| {
+        let keeps_racks = !layout.shares_rack(part, to, from) || layout.shares_rack(part, from, from);
+        part.has_leader && layout.has_room(part, to) && (keeps_racks || goal == Goal::Rebuild)
+    };
+    let stuck = relocate(layout, goal, must_leave, suits).into_iter().map(|(index, from)| {
+        let part = &layout.parts[index];
+        let others = || (0..layout.nodes.len()).filter(|node| !part.replicas.contains(node));
+        let why = if !part.has_leader {
+            "it has no leader to copy from"
+        } else if others().all(|node| layout.nodes[node].standing != Standing::Steady) {
+            "every working broker has a replica of it already"
+        } else if others().all(|node| !layout.has_room(part, node)) {
+            "no other broker has disk space or memory for it"
+        } else {
+            "only brokers in the racks of its other replicas could take it"
+        };
+        Stuck { partition: part.id, broker: layout.nodes[from].id, why }
+    });
+    stuck.collect()
+}
+
+pub(super) fn full_disks(layout: &mut Layout) {
+    let must_leave = |layout: &Layout, part: &Part, from: usize| {
+        part.is_settled && part.load.bytes > 0.0 && layout.nodes[from].disk_share(0.0) > DISK_SHARE_HIGH
+    };
+    let suits = |layout: &Layout, part: &Part, from, to: usize| {
+        layout.nodes[to].disk_share(part.load.bytes) <= DISK_SHARE_LOW && layout.may_move(part, from, to)
+    };
+    relocate(layout, Goal::Space, must_leave, suits);
+}
+
+pub(super) fn shared_racks(layout: &mut Layout) {
+    let must_leave = |layout: &Layout, part: &Part, from| part.is_settled && layout.shares_rack(part, from, from);
+    let suits =
+        |layout: &Layout, part: &Part, from, to| !layout.shares_rack(part, to, from) && layout.may_move(part, from, to);
+    relocate(layout, Goal::Racks, must_leave, suits);
+}
+
+/// Moves each replica that must leave to a broker that suits it. Returns partition and broker of those that find none.
+fn relocate(
+    layout: &mut Layout,
+    goal: Goal,
+    must_leave: impl Fn(&Layout, &Part, usize) -> bool,
+    suits: impl Fn(&Layout, &Part, usize, usize) -> bool,
+) -> Vec<(usize, usize)> {
+    let mut left = Vec::new();
+    for class in layout.classes.clone() {
+        let mut scale = Scale::of(layout, &class, Role::Replica);
+        for topic in &class {
+            let mut counts = Role::Replica.counts(layout, topic);
+            for index in topic.clone() {
+                // From the last, so that the preferred leader stays if another replica can go in its place.
+                for from in layout.parts[index].replicas.clone().into_iter().rev() {
+                    let part = &layout.parts[index];
+                    if !must_leave(layout, part, from) {
+                        continue;
+                    }
+                    let weight = scale.weight(part);
+                    let rank = |to: usize| {
+                        let is_full = layout.nodes[to].disk_share(part.load.bytes) > DISK_SHARE_LOW;
+                        (layout.shares_rack(part, to, from), is_full, scale.excess(weight, to), counts[to])
+                    };
+                    let targets = (0..layout.nodes.len()).filter(|to| suits(layout, part, from, *to));
+                    let Some(to) = targets.reduce(|best, to| if rank(to) < rank(best) { to } else { best }) else {
+                        left.push((index, from));
+                        continue;
+                    };
+                    scale.shift(weight, from, to);
+                    layout.replace(index, from, to, goal);
+                    counts[from] -= 1;
+                    counts[to] += 1;
+                }
+            }
+        }
+    }
+    left
+}

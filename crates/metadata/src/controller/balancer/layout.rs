@@ -1,0 +1,167 @@
+//! The planner's working copy of the assignment, and the limits that every move keeps.
+//!
+//! *Invariants*: brokers are named by their index here. A broker without a rack counts as a rack of its own.
+
+use std::ops::Range;
+
+use model::{BrokerId, PartitionId};
+use smallvec::SmallVec;
+
+use super::loads::Load;
+use super::planner::{Goal, Move, Situation, Standing};
+use crate::controller::{CONSUMER_OFFSETS, elections};
+use crate::image::Partition;
+
+/// Replicas leave a disk that is fuller than this.
+pub(super) const DISK_SHARE_HIGH: f64 = 0.8;
+/// An optional move fills no disk beyond this. It is lower, so that replicas do not move back and forth.
+pub(super) const DISK_SHARE_LOW: f64 = 0.75;
+/// Even an evacuation leaves this much free, or a twentieth of a small disk.
+const DISK_RESERVE_BYTES: f64 = (1 << 30) as f64;
+
+type Indexes = SmallVec<[usize; 4]>;
+
+pub(super) struct Layout {
+    pub(super) nodes: Vec<Node>,
+    pub(super) parts: Vec<Part>,
+    /// The topics, as ranges of `parts`, in two classes that are balanced apart: the users' topics, and
+    /// `__consumer_offsets`, whose many idle partitions would hide an imbalance of a few busy ones.
+    pub(super) classes: [Vec<Range<usize>>; 2],
+    replicas_max: usize,
+}
+
+pub(super) struct Node {
+    pub(super) id: BrokerId,
+    pub(super) standing: Standing,
+    /// Whether the broker may gain from an optional move.
+    pub(super) is_ready: bool,
+    pub(super) rack: usize,
+    replicas: usize,
+    used_bytes: f64,
+    /// Infinite if it is not known.
+    total_bytes: f64,
+}
+
+pub(super) struct Part {
+    pub(super) id: PartitionId,
+    /// The preferred leader first.
+    pub(super) replicas: Indexes,
+    pub(super) load: Load,
+    pub(super) has_leader: bool,
+    /// Whether optional moves may take this partition.
+    pub(super) is_settled: bool,
+    /// The replicas before the first change, and the most urgent goal of all changes.
+    changed: Option<(Indexes, Goal)>,
+}
+
+/// Whether the partition is not moving, and all its replicas are in sync.
+pub(super) fn is_settled(partition: &Partition) -> bool {
+    !partition.is_moving() && partition.leader.is_some() && partition.isr.len() == partition.replicas.len()
+}
+
+impl Node {
+    /// How full the disk is with `more_bytes`.
+    pub(super) fn disk_share(&self, more_bytes: f64) -> f64 {
+        (self.used_bytes + more_bytes) / self.total_bytes
+    }
+}
+
+impl Layout {
+    pub(super) fn of(situation: &Situation) -> Layout {
+        let (mut nodes, mut parts, mut classes) = (nodes(situation), Vec::new(), [Vec::new(), Vec::new()]);
+        for topic in situation.image.topics() {
+            let first = parts.len();
+            for (index, partition) in topic.partitions.iter() {
+                let id = PartitionId { topic_id: topic.id, partition: *index };
+                let find = |broker: &BrokerId| nodes.binary_search_by_key(broker, |node| node.id).ok();
+                let Some(replicas) = partition.target().iter().map(find).collect::<Option<Indexes>>() else { continue };
+                let load = situation.loads.of(id, situation.now);
+                // A disk will gain what is being copied to it, and lose what is being removed.
+                let moving = [(&partition.adding, load.bytes), (&partition.removing, -load.bytes)];
+                let moving = moving.iter().flat_map(|(brokers, bytes)| brokers.iter().map(move |it| (it, *bytes)));
+                let moving: Vec<_> = moving.filter_map(|(broker, bytes)| Some((find(broker)?, bytes))).collect();
+                moving.into_iter().for_each(|(node, bytes)| nodes[node].used_bytes += bytes);
+                replicas.iter().for_each(|node| nodes[*node].replicas += 1);
+                let (has_leader, is_settled) = (partition.leader.is_some(), is_settled(partition));
+                parts.push(Part { id, replicas, load, has_leader, is_settled, changed: None });
+            }
+            classes[usize::from(*topic.name == *CONSUMER_OFFSETS)].push(first..parts.len());
+        }
+        Layout { nodes, parts, classes, replicas_max: situation.replicas_max }
+    }
+
+    /// Whether a broker can take a replica of the partition at all.
+    pub(super) fn has_room(&self, part: &Part, to: usize) -> bool {
+        let node = &self.nodes[to];
+        node.standing == Standing::Steady
+            && !part.replicas.contains(&to)
+            && node.replicas < self.replicas_max
+            && node.used_bytes + part.load.bytes + DISK_RESERVE_BYTES.min(node.total_bytes / 20.0) <= node.total_bytes
+    }
+
+    /// Whether `node` is in the rack of one of the partition's replicas, other than that on `except`.
+    pub(super) fn shares_rack(&self, part: &Part, node: usize, except: usize) -> bool {
+        let rack = self.nodes[node].rack;
+        part.replicas.iter().any(|other| *other != except && self.nodes[*other].rack == rack)
+    }
+
+    /// Whether an optional move may take a replica from one broker to another: it must not use fewer racks, or fill a
+    /// disk. Where all disks are rather full, it may go to one that is about as full as its own.
+    pub(super) fn may_move(&self, part: &Part, from: usize, to: usize) -> bool {
+        let share_max = DISK_SHARE_LOW.max(self.nodes[from].disk_share(0.0) + 0.01);
+        self.nodes[to].is_ready
+            && self.has_room(part, to)
+            && self.nodes[to].disk_share(part.load.bytes) <= share_max
+            && (!self.shares_rack(part, to, from) || self.shares_rack(part, from, from))
+    }
+
+    /// Gives `to` the place of `from` among a partition's replicas. If both have a replica, they swap their places.
+    pub(super) fn replace(&mut self, index: usize, from: usize, to: usize, goal: Goal) {
+        let part = &mut self.parts[index];
+        let (_, first_goal) = part.changed.get_or_insert_with(|| (part.replicas.clone(), goal));
+        *first_goal = goal.min(*first_goal);
+        if !part.replicas.contains(&to) {
+            self.nodes[from].replicas -= 1;
+            self.nodes[from].used_bytes -= part.load.bytes;
+            self.nodes[to].replicas += 1;
+            self.nodes[to].used_bytes += part.load.bytes;
+        }
+        for node in part.replicas.iter_mut().filter(|node| [from, to].contains(node)) {
+            *node = from + to - *node;
+        }
+    }
+
+    /// The moves that lead to this layout from that at the last call, the most urgent first.
+    pub(super) fn take_moves(&mut self) -> Vec<Move> {
+        let ids = |indexes: &Indexes| indexes.iter().map(|node| self.nodes[*node].id).collect();
+        let moves = self.parts.iter_mut().filter_map(|part| {
+            let (before, goal) = part.changed.take().filter(|(before, _)| *before != part.replicas)?;
+            let added = part.replicas.iter().filter(|node| !before.contains(node)).count();
+            let bytes = (part.load.bytes * added as f64) as u64;
+            Some(Move { partition: part.id, from: ids(&before), to: ids(&part.replicas), goal, bytes })
+        });
+        let mut moves: Vec<Move> = moves.collect();
+        moves.sort_by_key(|planned| planned.goal);
+        moves
+    }
+}
+
+/// In the order of their ids.
+fn nodes(situation: &Situation) -> Vec<Node> {
+    let (brokers, busy) = (situation.image.brokers(), elections::busy_brokers(&situation.image));
+    let nodes = situation.circumstances.brokers.iter().enumerate().map(|(index, (id, standing))| {
+        let rack = brokers[id].rack.as_ref();
+        let first_in_rack = brokers.values().position(|other| rack.is_some() && other.rack.as_ref() == rack);
+        let space = situation.loads.space(*id).filter(|space| space.total_bytes > 0);
+        Node {
+            id: *id,
+            standing: *standing,
+            is_ready: *standing == Standing::Steady && !busy.contains(id),
+            rack: first_in_rack.unwrap_or(index),
+            replicas: 0,
+            used_bytes: space.map_or(0, |space| space.total_bytes.saturating_sub(space.free_bytes)) as f64,
+            total_bytes: space.map_or(f64::INFINITY, |space| space.total_bytes as f64),
+        }
+    });
+    nodes.collect()
+}

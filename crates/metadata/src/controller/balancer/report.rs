@@ -1,0 +1,100 @@
+//! What the balancer tells an operator: its mode, its plan, and what is stuck.
+//!
+//! *Invariants*: the lists are bounded. Released tools read this as JSON, so its fields keep their names.
+
+use model::{BrokerId, PartitionId, level};
+use serde::{Deserialize, Serialize};
+
+use super::Mode;
+use super::planner::{Circumstances, Goal, Move, Plan};
+use crate::image::Image;
+
+/// Maximum length of each list.
+const LISTED_MAX: usize = 1000;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BalanceReport {
+    pub mode: Mode,
+    /// Why the balancer does less than its mode allows.
+    pub restrained: Option<String>,
+    pub draining: Vec<BrokerId>,
+    /// True until there is a plan for the present brokers and settings. The lists are empty meanwhile.
+    pub is_planning: bool,
+    /// Moves that have not begun yet, and the bytes that they will copy.
+    pub move_count: u64,
+    pub move_bytes: u64,
+    /// Moves that are only advised.
+    pub advised_count: u64,
+    pub advised_bytes: u64,
+    /// The first of both, the most urgent first.
+    pub moves: Vec<PlannedMove>,
+    pub stuck_count: u64,
+    pub stuck: Vec<StuckReplica>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PlannedMove {
+    pub topic: String,
+    pub partition: i32,
+    pub from: Vec<BrokerId>,
+    pub to: Vec<BrokerId>,
+    pub bytes: u64,
+    pub goal: Goal,
+    pub is_advice: bool,
+}
+
+/// A replica that cannot leave a draining or lost broker.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StuckReplica {
+    pub topic: String,
+    pub partition: i32,
+    pub broker: BrokerId,
+    pub why: String,
+}
+
+impl BalanceReport {
+    pub(super) fn of(image: &Image, circumstances: &Circumstances, plan: Option<&Plan>) -> BalanceReport {
+        let (moves, advice) = plan.map_or((&[][..], &[][..]), |plan| (&plan.moves, &plan.advice));
+        let stuck = plan.map_or(&[][..], |plan| &plan.stuck);
+        let name = |id: PartitionId| Some((image.topic(id.topic_id)?.name.to_string(), id.partition));
+        let listed = moves.iter().map(|it| (it, false)).chain(advice.iter().map(|it| (it, true)));
+        let listed = listed.take(LISTED_MAX).filter_map(|(it, is_advice)| {
+            let ((topic, partition), from, to) = (name(it.partition)?, it.from.to_vec(), it.to.to_vec());
+            Some(PlannedMove { topic, partition, from, to, bytes: it.bytes, goal: it.goal, is_advice })
+        });
+        let listed_stuck = stuck.iter().take(LISTED_MAX).filter_map(|it| {
+            let (topic, partition) = name(it.partition)?;
+            Some(StuckReplica { topic, partition, broker: it.broker, why: it.why.to_owned() })
+        });
+        let bytes = |moves: &[Move]| moves.iter().fold(0, |sum: u64, it| sum.saturating_add(it.bytes));
+        BalanceReport {
+            mode: circumstances.mode(),
+            restrained: restraint(image, circumstances),
+            draining: image.brokers().keys().copied().filter(|broker| image.is_draining(*broker)).collect(),
+            is_planning: plan.is_none() && image.level() >= level::BALANCE && image.brokers().len() > 1,
+            move_count: moves.len() as u64,
+            move_bytes: bytes(moves),
+            advised_count: advice.len() as u64,
+            advised_bytes: bytes(advice),
+            moves: listed.collect(),
+            stuck_count: stuck.len() as u64,
+            stuck: listed_stuck.collect(),
+        }
+    }
+}
+
+fn restraint(image: &Image, circumstances: &Circumstances) -> Option<String> {
+    match circumstances.absent() {
+        _ if image.level() < level::BALANCE => {
+            Some(format!("nothing is planned until the metadata level is {}", level::BALANCE))
+        }
+        _ if image.brokers().len() == 1 => Some("a single broker has nothing to balance".to_owned()),
+        _ if circumstances.mode() == Mode::Off => None,
+        Some(broker) => Some(format!("balancing waits for broker {}", broker.0)),
+        None if circumstances.is_held && circumstances.mode() == Mode::On => Some(
+            "replicas were assigned by hand: it only advises until a new broker joins, or the mode is set again"
+                .to_owned(),
+        ),
+        None => None,
+    }
+}

@@ -1,0 +1,238 @@
+//! A controller with its balancer, and brokers that report their load and copy a replica within one tick.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use model::{BrokerId, Monotonic, PartitionId, TopicId, level};
+use uuid::Uuid;
+
+use crate::change::{Action, Change, Reason, SetFeature};
+use crate::controller::balancer::*;
+use crate::controller::succession::{self, Policy};
+use crate::controller::tests::{image_of, registration, transcripts};
+use crate::controller::*;
+use crate::image::{Image, Partition};
+use crate::request::{AlterConfigs, Heartbeat, ReassignPartitions, Reply, Request};
+
+const TICK: Duration = Duration::from_millis(100);
+const INTERVAL: Duration = Duration::from_secs(10);
+pub(super) const ABSENCE: Duration = Duration::from_secs(60);
+
+pub(super) struct Rig {
+    pub(super) image: Image,
+    pub(super) rules: Rules,
+    /// Size and bytes per second from producers, of the partitions that have any.
+    pub(super) loads: BTreeMap<PartitionId, (u64, u64)>,
+    /// The size of each broker's disk, where it is known.
+    pub(super) disks: BTreeMap<i32, u64>,
+    /// The replicas that were copied, and the leaders that were moved.
+    pub(super) copied: usize,
+    pub(super) elected: usize,
+    balancer: Balancer,
+    now: Monotonic,
+}
+
+impl Rig {
+    /// Brokers 1, 2, ... in these racks; the first three are the voters. An empty name is no rack.
+    pub(super) fn new(racks: &[&str]) -> Rig {
+        let balancer =
+            BalancerSettings { mode: None, interval: INTERVAL, absence: Some(ABSENCE), copies_per_broker: 2 };
+        let rules = Rules {
+            balancer,
+            balance_interval: Some(INTERVAL),
+            check_broker_config: |_, _| Ok(()),
+            ..transcripts::rules()
+        };
+        let (loads, disks, now) = (BTreeMap::new(), BTreeMap::new(), Monotonic(0));
+        let balancer = Balancer::new(now);
+        let mut rig = Rig { image: image_of(3), rules, loads, disks, copied: 0, elected: 0, balancer, now };
+        let raise = SetFeature { name: level::FEATURE.to_owned(), level: level::BALANCE };
+        rig.apply(&[Change::new(Action::SetFeature(raise))]);
+        (1..).zip(racks).for_each(|(broker, rack)| rig.start(broker, rack));
+        rig
+    }
+
+    pub(super) fn apply(&mut self, changes: &[Change]) {
+        for change in changes {
+            let change = Change::from_bytes(&change.to_bytes().unwrap()).unwrap();
+            let (after, delta) = self.image.apply(self.image.version() + 1, &change).unwrap();
+            let pairs = delta.partitions.iter().filter_map(|id| self.image.partition(*id).zip(after.partition(*id)));
+            for (old, new) in pairs {
+                self.copied += new.replicas.iter().filter(|broker| !old.replicas.contains(broker)).count();
+                self.elected += usize::from(old.leader != new.leader);
+            }
+            self.image = after;
+        }
+    }
+
+    pub(super) fn start(&mut self, broker: i32, rack: &str) {
+        let rack = Some(rack.to_owned()).filter(|rack| !rack.is_empty());
+        let request = BrokerRegistration { rack, ..registration(broker, broker as u64) };
+        self.apply(&register_broker(&self.image, &request, &self.rules).changes);
+        let (broker, applied) = (BrokerId(broker), self.image.version());
+        let beat = Heartbeat { broker, epoch: self.image.brokers()[&broker].epoch, wants_to_leave: false, applied };
+        self.apply(&heartbeat(&self.image, &beat, applied, &self.rules).changes);
+        self.balancer.on_load(broker, &LoadReport::default(), self.now);
+    }
+
+    pub(super) fn kill(&mut self, broker: i32) {
+        self.apply(&fence_brokers(&self.image, &[BrokerId(broker)], &self.rules));
+    }
+
+    /// Another controller takes over.
+    pub(super) fn fail_over(&mut self) {
+        self.image = Image::from_bytes(&self.image.to_bytes()).unwrap();
+        self.balancer = Balancer::new(self.now);
+        self.report(Duration::ZERO);
+    }
+
+    pub(super) fn create(&mut self, names: &[impl AsRef<str>], partitions: i32, replication_factor: i16) {
+        let (mut topics, mut ids) = (Vec::new(), Vec::new());
+        for name in names.iter().map(|name| name.as_ref().to_owned()) {
+            ids.push(TopicId(Uuid::from_u64_pair(1, (self.image.topic_count() + ids.len()) as u64)));
+            topics.push(NewTopic {
+                name,
+                partitions,
+                replication_factor,
+                assignments: Vec::new(),
+                configs: Vec::new(),
+            });
+        }
+        let decision = match &topics[0] {
+            NewTopic { name, .. } if name == CONSUMER_OFFSETS => {
+                let topic = OffsetsTopic { partitions, replication_factor, segment_bytes: 1 << 20 };
+                create_offsets_topic(&self.image, &topic, ids[0], &self.rules).map(|result| result.is_ok())
+            }
+            _ => create_topics(&self.image, &topics, &ids, &self.rules).map(|all| all.iter().all(|it| it.1.is_ok())),
+        };
+        assert!(decision.outcome);
+        self.apply(&decision.changes);
+    }
+
+    /// Sets a config of one broker, or of all.
+    pub(super) fn set(&mut self, broker: Option<i32>, name: &str, value: &str) -> Result<(), String> {
+        let operation = ConfigOperation { name: name.to_owned(), verb: ConfigVerb::Set, value: Some(value.to_owned()) };
+        let target = broker.map_or(ConfigTarget::AllBrokers, |id| ConfigTarget::Broker(BrokerId(id)));
+        let resources = vec![ConfigAlteration { target, operations: vec![operation] }];
+        let decision = alter_configs(&self.image, &resources, &self.rules);
+        let result = decision.outcome[0].1.clone().map_err(|error| error.to_string());
+        self.conclude(AlterConfigs { resources, validate_only: false }.into(), decision.map(Reply::AlterConfigs));
+        result
+    }
+
+    pub(super) fn reassign(&mut self, topic: &str, partition: i32, target: &[i32]) -> Result<(), ReassignError> {
+        let target = Some(target.iter().copied().map(BrokerId).collect());
+        let partitions = vec![Reassignment { partition: (topic.to_owned(), partition), target }];
+        let decision = reassign_partitions(&self.image, &partitions, true, &self.rules);
+        let (result, request) =
+            (decision.outcome[0].clone(), ReassignPartitions { partitions, may_change_count: true });
+        self.conclude(request.into(), decision.map(Reply::ReassignPartitions));
+        result
+    }
+
+    fn conclude(&mut self, request: Request, Decision { outcome, mut changes }: Decision<Reply>) {
+        changes.extend(hold_balancer(&self.image, &request, &outcome));
+        self.apply(&changes);
+    }
+
+    pub(super) fn run(&mut self, seconds: u64) {
+        (0..seconds * 10).for_each(|_| self.tick());
+    }
+
+    /// Runs until nothing has changed for two plans.
+    pub(super) fn settle(&mut self) {
+        for _ in 0..100 {
+            let version = self.image.version();
+            self.run(2 * INTERVAL.as_secs());
+            if version == self.image.version() {
+                return;
+            }
+        }
+        panic!("the balancer does not come to rest");
+    }
+
+    fn tick(&mut self) {
+        self.now = self.now.after(TICK);
+        let (liveness, rules) = (self.liveness(), self.rules);
+        if Duration::from_nanos(self.now.0).as_millis().is_multiple_of(INTERVAL.as_millis()) {
+            self.report(INTERVAL);
+            self.apply(&balance(&self.image, &rules));
+            self.catch_up(self.partitions().map(|(id, _)| id).collect());
+        }
+        if let Some(situation) = self.balancer.situation(&self.image, &rules, &liveness, self.now) {
+            let elections = self.balancer.on_plan(plan(&situation), &self.image, &rules);
+            self.apply(&elections);
+        }
+        self.apply(&advance_reassignments(&self.image, &rules));
+        let moves = self.balancer.begin_moves(&self.image, &rules, &liveness, self.now);
+        self.apply(&moves);
+        assert!(super::super::copies(&self.image).values().all(|count| *count <= rules.balancer.copies_per_broker));
+        let moving = self.image.moving().map(|(topic, partition, _)| PartitionId { topic_id: topic.id, partition });
+        self.catch_up(moving.collect());
+    }
+
+    fn catch_up(&mut self, partitions: Vec<PartitionId>) {
+        let joined = partitions.into_iter().filter_map(|id| {
+            let before = self.image.partition(id).filter(|partition| partition.leader.is_some())?;
+            let isr: crate::image::BrokerList =
+                before.replicas.iter().copied().filter(|it| self.image.lives(*it)).collect();
+            let grows = isr.len() > before.isr.len();
+            let after = succession::successor(before, isr, before.leader, Policy::of(&Default::default(), &self.rules));
+            grows.then(|| succession::change(id.topic_id, id.partition, &after))
+        });
+        self.apply(&succession::changes(joined.collect(), Reason::Proposed));
+    }
+
+    fn report(&mut self, time: Duration) {
+        for broker in self.image.live_brokers().map(|broker| broker.id).collect::<Vec<_>>() {
+            let is_led = |id: &PartitionId| self.image.partition(*id).unwrap().leader == Some(broker);
+            let partitions = self.loads.iter().filter(|(id, _)| is_led(id)).map(|(id, (bytes, rate))| PartitionLoad {
+                partition: *id,
+                stored_bytes: *bytes,
+                written_bytes: rate * time.as_secs(),
+                read_bytes: 0,
+            });
+            let space = self.disks.get(&broker.0).map(|total| DiskSpace {
+                total_bytes: *total,
+                free_bytes: total.saturating_sub(self.stored(broker.0)),
+            });
+            self.balancer.on_load(broker, &LoadReport { space, partitions: partitions.collect() }, self.now);
+        }
+    }
+
+    fn liveness(&self) -> Liveness {
+        Liveness::new(self.rules.session, self.now)
+    }
+
+    pub(super) fn describe(&self) -> BalanceReport {
+        self.balancer.describe(&self.image, &self.rules, &self.liveness(), self.now)
+    }
+
+    pub(super) fn partitions(&self) -> impl Iterator<Item = (PartitionId, &Partition)> {
+        self.image.topics().flat_map(|topic| {
+            topic.partitions.iter().map(|(index, it)| (PartitionId { topic_id: topic.id, partition: *index }, &**it))
+        })
+    }
+
+    pub(super) fn stored(&self, broker: i32) -> u64 {
+        let is_here = |id: &PartitionId| self.image.partition(*id).unwrap().replicas.contains(&BrokerId(broker));
+        self.loads.iter().filter(|(id, _)| is_here(id)).map(|(_, (bytes, _))| bytes).sum()
+    }
+
+    /// For each broker, its replicas in the topics whose names begin with `prefix`.
+    pub(super) fn replicas(&self, prefix: &str) -> Vec<usize> {
+        self.counts(prefix, |partition| &partition.replicas)
+    }
+
+    pub(super) fn leaders(&self, prefix: &str) -> Vec<usize> {
+        self.counts(prefix, |partition| partition.leader.as_slice())
+    }
+
+    fn counts(&self, prefix: &str, brokers: impl Fn(&Partition) -> &[BrokerId]) -> Vec<usize> {
+        let mut counts = vec![0; self.image.brokers().len()];
+        for topic in self.image.topics().filter(|topic| topic.name.starts_with(prefix)) {
+            topic.partitions.values().flat_map(|it| brokers(it)).for_each(|broker| counts[broker.0 as usize - 1] += 1);
+        }
+        counts
+    }
+}

@@ -1,0 +1,38 @@
+//! Draining brokers get no replicas and end up empty, and the others end up even.
+
+use anyhow::{Result, ensure};
+use metadata::controller::CONSUMER_OFFSETS;
+use metadata::image::{Image, Partition};
+
+/// Checks one change of the metadata. `before` is `None` for a new partition.
+pub(crate) fn check_added(image: &Image, before: Option<&Partition>, after: &Partition) -> Result<()> {
+    let mut added = after.replicas.iter().filter(|broker| before.is_none_or(|it| !it.replicas.contains(broker)));
+    let draining = added.find(|broker| image.is_draining(**broker));
+    ensure!(draining.is_none(), "{draining:?} is being drained, and gets a replica");
+    Ok(())
+}
+
+/// Checks an idle cluster. `is_assigned_by_hand`: the balancer may have to leave it uneven, and a partition may have
+/// got more replicas than a drain leaves brokers.
+pub(crate) fn check_settled(image: &Image, is_assigned_by_hand: bool) -> Result<()> {
+    ensure!(image.moving().next().is_none(), "a move does not end");
+    let staying = image.brokers().keys().filter(|broker| !image.is_draining(**broker)).count();
+    for is_offsets in [false, true] {
+        let topics = || image.topics().filter(|topic| (*topic.name == *CONSUMER_OFFSETS) == is_offsets);
+        let partitions = || topics().flat_map(|topic| topic.partitions.values());
+        let mut counts = Vec::new();
+        for broker in image.brokers().keys() {
+            let mut held = partitions().filter(|partition| partition.replicas.contains(broker));
+            match image.is_draining(*broker) {
+                true => ensure!(
+                    held.all(|it| is_assigned_by_hand && it.replicas.len() > staying),
+                    "{broker:?} is not drained"
+                ),
+                false => counts.push(held.count()),
+            }
+        }
+        let is_even = counts.iter().all(|count| counts.iter().all(|other| count.abs_diff(*other) <= 1));
+        ensure!(is_even || is_assigned_by_hand, "the brokers stay uneven, with {counts:?} replicas");
+    }
+    Ok(())
+}
