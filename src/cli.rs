@@ -5,6 +5,7 @@
 //! *Not here*: what settings mean (`config`), the subcommands that run no broker (`operator`).
 //! *Why not clap's derive*: the setting's row already has a flag's name, text and check.
 
+mod accept_loss;
 mod balance;
 mod brokers;
 mod client;

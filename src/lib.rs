@@ -17,6 +17,7 @@ pub mod api;
 mod broker;
 pub mod cli;
 mod connection;
+mod damage;
 mod limits;
 pub mod mesh;
 mod message;

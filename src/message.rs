@@ -24,6 +24,7 @@ use storage::data_dir::places::Places;
 use storage::log::OldSegment;
 use uuid::Uuid;
 
+use crate::damage::DamagedOffsets;
 use crate::limits::MemoryLeft;
 
 pub(crate) use directories::{
@@ -110,6 +111,8 @@ calls! {
         DescribeLogs(DescribeLogs) -> Vec<LogSize>,
         /// Report the sizes and the traffic of this shard's logs, and the disk space.
         DescribeLoad(DescribeLoad) -> ShardLoad,
+        /// Report the damage that repairs have got stuck on.
+        DescribeDamage(DescribeDamage) -> Vec<DamagedOffsets>,
         /// Raise log start offsets, and wait for the other replicas until the timeout. The reply has the new log start
         /// offsets.
         DeleteRecords(DeleteRecords) -> Vec<Result<i64, DeleteRecordsError>>,
@@ -134,7 +137,7 @@ calls! {
         PauseFollowing(PauseFollowing) -> Option<LeaderEpoch>,
         /// Follow again. If the replica's directory has changed, it begins there with an empty log.
         ResumeFollowing(ResumeFollowing) -> (),
-        /// The shard takes over a follower's replication stream, and replies when the stream ends.
+        /// The shard takes over a follower's replication stream or a repair's connection, and replies when it ends.
         ReplicaStream(ReplicaStream) -> (),
     }
 
@@ -183,6 +186,8 @@ pub struct ShardLoad {
 
 /// See [`ShardRequest::DescribeLogs`].
 pub struct DescribeLogs;
+/// See [`ShardRequest::DescribeDamage`].
+pub struct DescribeDamage;
 
 /// The size and the lag of a replica's log, for operators.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

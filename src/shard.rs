@@ -6,6 +6,7 @@
 //! A shard is made of parts. Each has private state, and may use only parts from lower rows:
 //! ```text
 //! housekeeping                    what is due by the clock: checkpoints, metrics, retention, compaction
+//! repair, scrub                   repairs damaged logs from other replicas; looks for damage
 //! assign                          applies new metadata: opens and closes replicas, and sets their roles
 //! lead, follow                    replication, on the leaders' side and on the followers'
 //! logs, reads, coordinator        flushes and maintains the logs; reads them for consumers; consumer groups
@@ -26,7 +27,9 @@ mod log_dirs;
 mod logs;
 pub(crate) mod placement;
 mod reads;
+mod repair;
 mod replicas;
+mod scrub;
 mod streams;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -35,6 +38,7 @@ mod view;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use cluster::peer::hello::Purpose;
 use futures_lite::future::or;
 use hashbrown::HashMap;
 use model::BrokerId;
@@ -47,7 +51,8 @@ use storage::disk::Disk;
 use crate::limits::{self, MemoryLeft};
 use crate::mesh::Caller;
 use crate::message::{
-    Call, CheckDirectories, DescribeLogs, EpochEnds, MetadataHealth, ShardLoad, ShardRequest, ShardStart,
+    Call, CheckDirectories, DescribeDamage, DescribeLogs, EpochEnds, MetadataHealth, ShardLoad, ShardRequest,
+    ShardStart,
 };
 use assign::Assigner;
 use context::Context;
@@ -58,7 +63,9 @@ use lead::Leaders;
 use log_dirs::LogDirs;
 use logs::Logs;
 use reads::Reads;
+use repair::Repairs;
 use replicas::Replicas;
+use scrub::Scrubber;
 
 pub(crate) use context::Host;
 
@@ -76,6 +83,7 @@ pub(crate) struct Shard {
     leaders: Rc<Leaders>,
     pub(crate) followers: Rc<Followers>,
     assigner: Rc<Assigner>,
+    repairs: Rc<Repairs>,
     pub(crate) housekeeping: Rc<Housekeeping>,
     /// Raised when the broker is about to stop: clients that wait for records are answered.
     waiting_is_over: Flag,
@@ -91,7 +99,7 @@ impl Shard {
         let reads = Reads::new(cx.clone(), replicas.clone());
         let coordinators = Rc::new(Coordinators::new(cx.clone(), replicas.clone()));
         let leaders = Rc::new(Leaders::new(cx.clone(), replicas.clone(), logs.clone()));
-        let followers = Rc::new(Followers::new(cx.clone(), net, replicas.clone(), logs.clone()));
+        let followers = Rc::new(Followers::new(cx.clone(), net.clone(), replicas.clone(), logs.clone()));
         let assigner = Rc::new(Assigner {
             cx: cx.clone(),
             replicas: replicas.clone(),
@@ -101,15 +109,19 @@ impl Shard {
             coordinators: coordinators.clone(),
             assigning: Default::default(),
         });
+        let repairs = Rc::new(Repairs::new(cx.clone(), net, replicas.clone(), logs.clone(), assigner.clone()));
         let housekeeping = Rc::new(Housekeeping::new(cx.clone(), replicas.clone(), logs.clone()));
 
+        let scrubber = Scrubber::new(cx.clone(), replicas.clone());
         for dir in dirs.all() {
+            cx.rt.spawn(scrubber.clone().run(dir.clone()));
             cx.rt.spawn(logs.clone().run_flush_cycles(dir.clone()));
             cx.rt.spawn(logs.clone().close_when_failed(dir.clone()));
         }
         cx.rt.spawn(leaders.clone().keep_time());
         cx.rt.spawn(housekeeping.clone().run(assigner.clone(), coordinators.clone()));
         cx.rt.spawn(Cleaner::new(cx.clone(), replicas.clone(), logs.clone()).run());
+        cx.rt.spawn(repairs.clone().run());
         cx.rt.spawn(leaders.clone().propose());
         cx.rt.spawn(replicas.clone().report_failures());
         cx.rt.spawn(leaders.clone().send_offsets());
@@ -129,6 +141,7 @@ impl Shard {
             leaders,
             followers,
             assigner,
+            repairs,
             housekeeping,
             waiting_is_over,
         })
@@ -154,6 +167,7 @@ impl Shard {
                 let space = if shard.cx.id.0 == 0 { shard.dirs.space().await } else { None };
                 ShardLoad { space, replicas: shard.replicas.loads() }
             }),
+            ShardRequest::DescribeDamage(_) => caller.reply::<DescribeDamage>(self.repairs.describe()),
             ShardRequest::CoordinateGroup(call) => self.coordinators.coordinate(call, caller),
             ShardRequest::DeleteRecords(call) => {
                 self.serve_in_task(caller, call, async |shard, call| {
@@ -190,8 +204,9 @@ impl Shard {
             }
             ShardRequest::CheckDirectories(call) => caller.reply::<CheckDirectories>(self.dirs.check(&call.0)),
             ShardRequest::ReplicaStream(call) => {
-                self.serve_in_task(caller, call, async |shard, call| {
-                    shard.leaders.serve_follower(call.connection, call.hello).await
+                self.serve_in_task(caller, call, async |shard, call| match call.hello.purpose {
+                    Purpose::Repair { .. } => shard.repairs.serve(call.connection, call.hello.node).await,
+                    _ => shard.leaders.serve_follower(call.connection, call.hello).await,
                 });
             }
         }

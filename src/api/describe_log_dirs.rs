@@ -3,10 +3,12 @@
 //! *Behaviour*: a data directory that has failed has an error and no partitions. The reported size of a partition counts
 //! only its records. Until a replica that changes its directory is in sync again, it is listed in the old one, and as a
 //! future replica in the new one.
-//! *Versions*: 1 to 4. From 4 on the response has the file system's total and free space.
+//! *Versions*: 1 to 4. From 2 on a field of our own names damaged offsets (`crate::damage`). From 4 on the response
+//! has the file system's total and free space.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use futures_util::future::join_all;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_log_dirs_response::{
@@ -19,7 +21,8 @@ use model::{PartitionId, ShardId};
 use uuid::Uuid;
 
 use crate::api::RequestContext;
-use crate::message::{Core, DescribeLogs, DirectoryMove, ListMoves, LogSize};
+use crate::damage::DamagedOffsets;
+use crate::message::{Core, DescribeDamage, DescribeLogs, DirectoryMove, ListMoves, LogSize};
 
 pub(super) async fn run(context: &RequestContext, request: DescribeLogDirsRequest) -> DescribeLogDirsResponse {
     let broker = &context.broker;
@@ -49,7 +52,13 @@ pub(super) async fn run(context: &RequestContext, request: DescribeLogDirsReques
         }
         results.push(result);
     }
-    DescribeLogDirsResponse::default().with_results(results)
+    DescribeLogDirsResponse::default().with_unknown_tagged_fields(damage(context).await).with_results(results)
+}
+
+async fn damage(context: &RequestContext) -> BTreeMap<i32, Bytes> {
+    let shards = if context.header.version >= 2 { context.broker.shards } else { 0 };
+    let of_shards = join_all((0..shards).map(|shard| context.broker.ask(ShardId(shard), DescribeDamage))).await;
+    DamagedOffsets::to_fields(&of_shards.into_iter().flatten().flatten().collect::<Vec<_>>())
 }
 
 /// How a log is listed in a directory, if it is.

@@ -25,6 +25,8 @@ struct Health {
     brokers: usize,
     fenced_brokers: Vec<i32>,
     partitions: usize,
+    lost_offsets: usize,
+    damaged: usize,
     no_leader: usize,
     under_min_isr: usize,
     under_replicated: usize,
@@ -33,19 +35,24 @@ struct Health {
 
 pub(super) fn run(args: &Args) -> Outcome {
     let client = &mut args.common.client();
-    let survey = Survey::take(client)?;
+    let mut survey = Survey::take(client)?;
+    survey.find_damage(client);
     let states = partitions::states(client, &survey)?;
     let [no_leader, under_min_isr, under_replicated] = [State::NoLeader, State::UnderMinIsr, State::UnderReplicated]
         .map(|wanted| states.iter().filter(|state| **state == wanted).count());
+    let [lost_offsets, damaged] =
+        [State::LostOffsets, State::Damaged].map(|wanted| states.iter().filter(|state| **state == wanted).count());
     let fenced_brokers: Vec<i32> = survey.brokers.iter().filter(|it| it.fenced).map(|it| it.id).collect();
     let mut problems = Vec::new();
     if survey.controller.is_none() {
         problems.push("no controller: the broker that answers reaches no majority of the voters".to_owned());
     }
     for (number, what) in [
+        (lost_offsets, "with offsets that no replica has intact"),
         (no_leader, "without a leader"),
         (under_min_isr, "with too few in-sync replicas for acks=-1"),
         (under_replicated, "with a replica that is not in sync"),
+        (damaged, "with damage whose repair waits for another broker"),
     ] {
         problems.extend((number > 0).then(|| format!("{} {what}", count(number, "partition"))));
     }
@@ -59,6 +66,8 @@ pub(super) fn run(args: &Args) -> Outcome {
         brokers: survey.brokers.len(),
         fenced_brokers,
         partitions: states.len(),
+        lost_offsets,
+        damaged,
         no_leader,
         under_min_isr,
         under_replicated,

@@ -16,7 +16,10 @@ use serde::Serialize;
 
 use super::client::Client;
 use super::table::printable;
-use super::{balance, brokers, finish_upgrade, health, moves, partitions, plan, recover_metadata, remove_node, voters};
+use super::{
+    accept_loss, balance, brokers, finish_upgrade, health, moves, partitions, plan, recover_metadata, remove_node,
+    voters,
+};
 
 /// The exit code of a subcommand that has worked, and has found trouble. 1 is a failure, 2 an invalid command line.
 const TROUBLE_EXIT_CODE: u8 = 3;
@@ -45,6 +48,8 @@ enum Task {
     FinishUpgrade(finish_upgrade::Args),
     /// Makes a stopped broker the only voter, after the majority of the voters is lost for good
     RecoverMetadata(recover_metadata::Args),
+    /// Lets a partition go on without damaged offsets that no replica has any more
+    AcceptLoss(accept_loss::Args),
 }
 
 impl Task {
@@ -53,6 +58,7 @@ impl Task {
             Task::Health(args) => health::run(&args),
             Task::Brokers(args) => brokers::run(&args),
             Task::Partitions(args) => partitions::run(&args),
+            Task::AcceptLoss(args) => accept_loss::run(&args),
             Task::Moves(args) => moves::run(&args),
             Task::Plan(args) => plan::run(&args),
             Task::Balance(args) => balance::run(&args),

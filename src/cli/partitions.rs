@@ -4,12 +4,14 @@
 
 use std::fmt;
 
+use config::topic::loss::show_offsets;
 use serde::Serialize;
 
 use super::client::Client;
 use super::operator::{Common, Failure, Outcome, Verdict, note};
 use super::survey::{self, Partition, Survey};
-use super::table::{ids, or_dash, table};
+use super::table::{ids, or_dash, printable, table};
+use crate::damage::DamagedOffsets;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
@@ -24,22 +26,30 @@ pub(super) struct Args {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub(super) enum State {
+    /// No replica has a usable copy of some offsets.
+    LostOffsets,
     NoLeader,
     /// Too few replicas are in sync for acks=-1.
     UnderMinIsr,
     UnderReplicated,
+    /// A repair waits for a replica that does not answer.
+    Damaged,
     Ok,
 }
 
 impl State {
     fn of(partition: &Partition, min_insync_replicas: usize) -> State {
         let settled = || partition.replicas.iter().filter(|replica| !partition.adding.contains(replica));
-        if partition.leader.is_none() {
+        if partition.damaged.iter().any(|damaged| damaged.waits_for.is_none()) {
+            State::LostOffsets
+        } else if partition.leader.is_none() {
             State::NoLeader
         } else if partition.isr.len() < min_insync_replicas.min(settled().count()) {
             State::UnderMinIsr
         } else if settled().any(|replica| !partition.isr.contains(replica)) {
             State::UnderReplicated
+        } else if !partition.damaged.is_empty() {
+            State::Damaged
         } else {
             State::Ok
         }
@@ -47,6 +57,8 @@ impl State {
 
     fn name(self) -> &'static str {
         match self {
+            State::LostOffsets => "lost-offsets",
+            State::Damaged => "damaged",
             State::NoLeader => "no-leader",
             State::UnderMinIsr => "under-min-isr",
             State::UnderReplicated => "under-replicated",
@@ -76,7 +88,8 @@ struct Row {
 
 pub(super) fn run(args: &Args) -> Outcome {
     let client = &mut args.common.client();
-    let survey = Survey::take(client)?;
+    let mut survey = Survey::take(client)?;
+    survey.find_damage(client);
     if survey.controller.is_none() {
         note("the broker that answers knows no controller: this list may be outdated");
     }
@@ -99,8 +112,16 @@ impl fmt::Display for Listing {
                 [&it.replicas, &it.isr, &it.eligible, &it.offline].map(|brokers| ids(brokers));
             [it.name(), state.name().to_owned(), or_dash(it.leader), replicas, isr, eligible, offline]
         });
-        table(f, ["PARTITION", "STATE", "LEADER", "REPLICAS", "IN-SYNC", "ELIGIBLE", "OFFLINE"], rows)
+        table(f, ["PARTITION", "STATE", "LEADER", "REPLICAS", "IN-SYNC", "ELIGIBLE", "OFFLINE"], rows)?;
+        let mut damaged = self.partitions.iter().flat_map(|row| &row.partition.damaged);
+        damaged.try_for_each(|damaged| writeln!(f, "{}", printable(&describe(damaged))))
     }
+}
+
+pub(super) fn describe(damaged: &DamagedOffsets) -> String {
+    let DamagedOffsets { broker, topic, partition, waits_for, .. } = damaged;
+    let state = waits_for.as_ref().map_or("no replica has a usable copy".to_owned(), |it| format!("waiting for {it}"));
+    format!("{topic}-{partition}: offsets {} are damaged on broker {broker}; {state}", show_offsets(&damaged.offsets()))
 }
 
 #[cfg(test)]

@@ -20,8 +20,9 @@ use serde::Serialize;
 use super::client::{Client, check, text};
 use super::operator::{Failure, note};
 use crate::api::BALANCE_TAG;
+use crate::damage::DamagedOffsets;
 
-const TOPIC_RESOURCE: i8 = 2;
+pub(super) const TOPIC_RESOURCE: i8 = 2;
 /// Number of topics whose configs one request asks for.
 const TOPICS_PER_REQUEST: usize = 500;
 
@@ -54,6 +55,8 @@ pub(super) struct Partition {
     pub(super) offline: Vec<i32>,
     pub(super) adding: Vec<i32>,
     pub(super) removing: Vec<i32>,
+    /// Empty before [`Survey::find_damage`].
+    pub(super) damaged: Vec<DamagedOffsets>,
 }
 
 impl Partition {
@@ -94,11 +97,33 @@ impl Survey {
         })
     }
 
-    /// Asks the live brokers among `wanted` what they store, all at once. One that does not answer is left out.
+    /// What the live brokers among `wanted` store.
     pub(super) fn stored(&self, client: &Client, wanted: impl Fn(i32) -> bool) -> BTreeMap<i32, Stored> {
+        self.ask_each(client, wanted, stored)
+    }
+
+    /// Adds the damage that the live brokers have not been able to repair.
+    pub(super) fn find_damage(&mut self, client: &Client) {
+        for damaged in self.ask_each(client, |_| true, damage).into_values().flatten() {
+            let place = self
+                .partitions
+                .binary_search_by_key(&(&damaged.topic, damaged.partition), |it| (&it.topic, it.partition));
+            if let Ok(index) = place {
+                self.partitions[index].damaged.push(damaged);
+            }
+        }
+    }
+
+    /// Asks the live brokers among `wanted`, all at once. One that does not answer is left out.
+    fn ask_each<T: Send>(
+        &self,
+        client: &Client,
+        wanted: impl Fn(i32) -> bool,
+        ask: fn(&mut Client) -> Result<T, Failure>,
+    ) -> BTreeMap<i32, T> {
         std::thread::scope(|scope| {
             let asked = self.brokers.iter().filter(|broker| !broker.fenced && wanted(broker.id));
-            let asked: Vec<_> = asked.map(|it| (it.id, scope.spawn(|| stored(&mut client.to(&it.address))))).collect();
+            let asked: Vec<_> = asked.map(|it| (it.id, scope.spawn(|| ask(&mut client.to(&it.address))))).collect();
             let answers = asked.into_iter().filter_map(|(id, thread)| {
                 let answer = thread.join().ok()?.inspect_err(|failure| note(format_args!("broker {id}: {failure}")));
                 Some((id, answer.ok()?))
@@ -194,6 +219,11 @@ fn stored(client: &mut Client) -> Result<Stored, Failure> {
         }
     }
     Ok(stored)
+}
+
+fn damage(client: &mut Client) -> Result<Vec<DamagedOffsets>, Failure> {
+    let response = client.call(&DescribeLogDirsRequest::default().with_topics(Some(Vec::new())))?;
+    DamagedOffsets::from_fields(&response.unknown_tagged_fields).map_err(|error| Failure::Final(error.to_string()))
 }
 
 /// `min.insync.replicas` of these topics. A topic that was deleted meanwhile is left out.

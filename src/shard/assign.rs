@@ -91,6 +91,17 @@ impl Assigner {
         self.replicas.leaderships_changed.notify();
     }
 
+    /// Opens a log again that has failed to open because it was damaged.
+    pub(crate) async fn assign_repaired(&self, id: PartitionId) {
+        let _one_at_a_time = self.assigning.lock().await;
+        let topic = self.cx.image().topic(id.topic_id).cloned();
+        let Some(topic) = topic.filter(|_| self.replicas.damage.closed(id).is_some()) else { return };
+        self.replicas.on_log_repaired(id);
+        self.assign(topic, id).await;
+        self.replicas.on_new_image();
+        self.replicas.leaderships_changed.notify();
+    }
+
     async fn assign_all(&self, partitions: Vec<(Arc<Topic>, PartitionId)>) {
         let assigned = partitions.into_iter().map(|(topic, id)| self.assign(topic, id));
         stream::iter(assigned).buffer_unordered(limits::PARTITIONS_OPENING_MAX).collect::<Vec<()>>().await;

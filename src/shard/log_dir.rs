@@ -16,7 +16,7 @@ mod write_back;
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::fmt::Display;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -167,6 +167,11 @@ impl LogDir {
     /// The space of the file system; `None`: it cannot be looked up now.
     pub(crate) async fn space(&self) -> Option<Space> {
         self.disk.space(self.data_dir.path()).await.ok()
+    }
+
+    /// The file in which this shard's scrubber notes how far it has got.
+    pub(super) fn scrub_position_path(&self) -> PathBuf {
+        self.data_dir.path().join(format!("scrub-{}", self.cx.id.0))
     }
 
     /// Returns the partition's directory. Waits if another shard still has the directory of a deleted topic's partition

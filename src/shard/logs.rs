@@ -8,6 +8,7 @@ mod disks;
 mod flush;
 mod maintenance;
 mod open;
+mod replace;
 
 use std::rc::Rc;
 

@@ -6,6 +6,7 @@
 //! *Not here*: waiting for a disk or a socket. What needs that is queued for the parts above: dirty logs in their
 //! `LogDir`, frames in `streams`, and the outboxes below.
 
+mod damage;
 mod effects;
 mod failures;
 mod metrics;
@@ -32,6 +33,7 @@ use crate::limits::MemoryLeft;
 use crate::message::FetchError;
 use outbox::Outbox;
 
+pub(super) use damage::Missing;
 pub(super) use replica::{BeginOffset, Following, Leading, LocalReplica, Read, Refused, Role};
 pub(super) use table::Table;
 
@@ -42,6 +44,7 @@ pub(crate) struct Replicas {
     /// Wakes the task that reports failures: a log has failed, a follower has lost records, or the metadata has
     /// changed.
     failing: Notify,
+    pub(super) damage: damage::Damage,
     produces: RefCell<produce::Produces>,
     watches: RefCell<Slab<Rc<Notify>>>,
     /// The memory for the tails of all logs.
@@ -71,6 +74,7 @@ impl Replicas {
             table: RefCell::default(),
             failures: RefCell::default(),
             failing: Notify::default(),
+            damage: Default::default(),
             produces: RefCell::default(),
             watches: RefCell::default(),
             tails: RefCell::new(tails::Tails::new(cx.memory.tails)),

@@ -40,7 +40,7 @@ pub const LENGTH_PREFIX_BYTES: usize = 12;
 /// Position of the first byte that the CRC covers.
 pub const CRC_START: usize = 21;
 /// Position of the magic byte, which identifies the format. The position is the same in older formats.
-const MAGIC_AT: usize = 16;
+pub(crate) const MAGIC_AT: usize = 16;
 /// Most decompressed bytes of one batch that the broker holds in memory at once.
 pub(crate) const DECOMPRESSED_BYTES_MAX: usize = 64 << 20;
 /// Attribute bits: the codec.

@@ -7,6 +7,7 @@
 
 mod audit;
 mod balance;
+mod damaged;
 mod disks;
 mod group;
 mod moves;

@@ -20,6 +20,7 @@ mod groups;
 mod keys;
 mod powercut;
 mod released;
+mod repair;
 mod start;
 mod support;
 mod upgrade;

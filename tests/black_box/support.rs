@@ -8,6 +8,7 @@ pub(crate) mod cgroup;
 pub(crate) mod clients;
 pub(crate) mod cluster;
 pub(crate) mod commits;
+pub(crate) mod damage;
 pub(crate) mod image;
 pub(crate) mod latency;
 pub(crate) mod load;

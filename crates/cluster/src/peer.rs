@@ -7,6 +7,7 @@
 //! *Not here*: what is sent after the hello.
 
 mod dial;
+pub mod excerpt;
 pub mod hello;
 mod listener;
 pub mod replica;

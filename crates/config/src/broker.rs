@@ -127,6 +127,11 @@ settings! {
         log_roll_hours: i32 = "log.roll.hours", Kind::Int(at_least(1)), Some("168");
         /// Age at which the active segment is rolled, ms. Overrides hours.
         log_roll_ms: Option<i64> = "log.roll.ms", Kind::Long(at_least(1)), None;
+        /// Bytes per second that the scrubber reads from each data directory to find damage, in all shards together;
+        /// 0: it reads nothing.
+        log_scrub_bytes_per_second: u64 = "log.scrub.bytes.per.second", Kind::Long(at_least(0)), Some("10485760");
+        /// Least time from the beginning of one pass of the scrubber to that of the next, ms.
+        log_scrub_interval_ms: u64 = "log.scrub.interval.ms", Kind::Long(at_least(100)), Some("3600000");
         /// Size at which the active segment is rolled, bytes.
         log_segment_bytes: i32 = "log.segment.bytes", Kind::Int(at_least(1 << 20)), Some("1073741824");
         /// Most client connections at once; never more than 16,384 for each shard.
@@ -369,7 +374,7 @@ mod tests {
     use super::*;
 
     /// Settings that are not in Kafka's configuration file: it lacks them, or takes them only at run time.
-    const OURS: [&str; 15] = [
+    const OURS: [&str; 17] = [
         "balance.absence.ms",
         "balance.copies.per.broker",
         "balance.interval.ms",
@@ -379,6 +384,8 @@ mod tests {
         "leader.replication.throttled.rate",
         "log.dir.usage.max.percent",
         "log.dir.usage.policy",
+        "log.scrub.bytes.per.second",
+        "log.scrub.interval.ms",
         "metadata.log.max.entries.between.snapshots",
         "record.validation.enable",
         "replica.alter.log.dirs.io.max.bytes.per.second",

@@ -138,7 +138,8 @@ mod tests {
         for setting in ProcessSettings::TABLE {
             assert!(text.contains(&format!("`--{}`", setting.name)) && text.contains(&setting.variable()));
         }
-        for name in broker::names().chain(topic::TABLE.iter().map(|setting| setting.name)) {
+        let shown = topic::TABLE.iter().filter(|setting| setting.status != Status::Internal);
+        for name in broker::names().chain(shown.map(|setting| setting.name)) {
             assert!(text.contains(&format!("`{name}`")) || name.starts_with("internal."), "{name}");
         }
         for metric in metrics::tables().iter().flat_map(|(_, _, rows)| rows.iter()) {

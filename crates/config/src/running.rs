@@ -41,6 +41,8 @@ const CHANGEABLE: &[&str] = &[
     "log.retention.bytes",
     "log.retention.ms",
     "log.roll.ms",
+    "log.scrub.bytes.per.second",
+    "log.scrub.interval.ms",
     "log.segment.bytes",
     "max.connections",
     "message.max.bytes",

@@ -7,6 +7,7 @@
 //! *Why store configs without effect*: tools copy a topic's configs from cluster to cluster, and read them back.
 
 pub mod describe;
+pub mod loss;
 
 use std::collections::BTreeMap;
 
@@ -40,7 +41,7 @@ pub enum Status {
     Stored,
     /// Only these values are accepted; the text says why.
     Only(&'static [&'static str], &'static str),
-    /// It has an effect, but is hidden from DescribeConfigs. Used for tests.
+    /// It has an effect, but is hidden from DescribeConfigs, so that no tool copies it to another topic.
     Internal,
 }
 
@@ -64,6 +65,8 @@ const fn row(
 /// Every topic config, ordered by name.
 #[rustfmt::skip]
 pub const TABLE: &[TopicSetting] = &[
+    row(loss::NAME, Kind::OffsetRanges, Some(""), &[],
+        Status::Internal, "Offsets that the topic goes on without if they are damaged in every replica."),
     row("cleanup.policy", Kind::ListOf(&["compact", "delete"]), Some("delete"), &["log.cleanup.policy"],
         Status::Acts, "delete: old segments are deleted by retention; compact: only the newest record of each key is kept; empty: neither."),
     row("compression.gzip.level", Kind::IntOrMinusOne(between(1, 9)), Some("-1"), &["compression.gzip.level"],

@@ -6,6 +6,8 @@
 
 use std::fmt;
 
+use crate::topic::loss::LostOffsets;
+
 /// A setting's type and the values that it takes.
 #[derive(Clone, Copy, Debug)]
 pub enum Kind {
@@ -26,6 +28,8 @@ pub enum Kind {
     ListOf(&'static [&'static str]),
     /// `*`, or `partition:broker` pairs, separated by commas; may be empty (KIP-73).
     ThrottledReplicas,
+    /// `partition:first-last` ranges of offsets, separated by commas; may be empty.
+    OffsetRanges,
     /// Text that passes the check.
     Text(fn(&str) -> Result<(), String>),
 }
@@ -105,6 +109,10 @@ impl Kind {
             Kind::OneOf(words) => Err(invalid(&format!("String must be one of: {}", words.join(", ")))),
             Kind::ListOf(words) => parse_list(name, text, words).map(Value::List),
             Kind::ThrottledReplicas => parse_throttled(name, text).map(Value::List),
+            Kind::OffsetRanges => match split(text).into_iter().find_map(|word| word.parse::<LostOffsets>().err()) {
+                Some(why) => Err(invalid(&why)),
+                None => Ok(Value::List(split(text))),
+            },
             Kind::Text(check) => match check(text) {
                 Ok(()) => Ok(Value::Text(text.into())),
                 Err(why) => Err(invalid(&why)),
@@ -120,7 +128,7 @@ impl Kind {
             Kind::Long(_) | Kind::LongOrMinusOne(_) => ConfigType::Long,
             Kind::Double(_) => ConfigType::Double,
             Kind::OneOf(_) | Kind::Text(_) => ConfigType::String,
-            Kind::ListOf(_) | Kind::ThrottledReplicas => ConfigType::List,
+            Kind::ListOf(_) | Kind::ThrottledReplicas | Kind::OffsetRanges => ConfigType::List,
         }
     }
 }
@@ -136,6 +144,7 @@ impl fmt::Display for Kind {
             Kind::OneOf(words) => f.write_str(&words.join(", ")),
             Kind::ListOf(words) => write!(f, "list of {}", words.join(", ")),
             Kind::ThrottledReplicas => f.write_str("`*` or list of partition:broker"),
+            Kind::OffsetRanges => f.write_str("list of partition:first-last"),
             Kind::Text(_) => f.write_str("text"),
         }
     }

@@ -244,6 +244,10 @@ pub enum Reason {
     Planned = 35,
     /// Leaders leave brokers that are being drained.
     Draining = 36,
+    /// Readers have run into damage in the logs of leaders.
+    Damaged = 40,
+    /// Logs that had failed to open are repaired.
+    Repaired = 41,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, prost::Oneof)]

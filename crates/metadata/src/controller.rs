@@ -60,7 +60,7 @@ pub use liveness::Liveness;
 pub use lost::{report_lost_replicas, step_down};
 pub use members::{Applicant, Claim, MembersError, check_member, join, unregister_broker};
 pub use names::{CLUSTER_METADATA, CONSUMER_OFFSETS, is_internal_topic, topic_name_fault};
-pub use offline::{FailedLog, report_failed_logs};
+pub use offline::{FailedLog, hand_over_damaged, report_failed_logs, report_repaired_logs};
 pub use offsets_topic::{OffsetsTopic, compact_offsets_topic, create_offsets_topic, keeps_offsets, offsets_topic};
 pub use partitions::create_partitions;
 pub use partitions::{CreatePartitionsError, PartitionIncrease};

@@ -50,8 +50,8 @@ pub struct Partition {
     /// Eligible leader replicas (KIP-966): not in sync, but they have every record below the high watermark, which
     /// cannot advance meanwhile. They may lead if no in-sync replica can.
     pub elr: BrokerList,
-    /// Replicas whose logs have failed since their brokers registered (cf. KIP-858). They count as dead until their
-    /// brokers restart.
+    /// Replicas whose logs have failed since their brokers registered (cf. KIP-858). They count as dead until they
+    /// are repaired or their brokers restart.
     pub offline: BrokerList,
     pub leader: Option<BrokerId>,
     /// Incremented whenever the leader changes.

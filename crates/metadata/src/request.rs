@@ -148,6 +148,10 @@ requests! {
     /// Tells the balancer a broker's load. Nothing is written to the metadata.
     since 4: ReportLoad { broker: BrokerId, load: LoadReport } -> ();
     since 4: DescribeBalance {} -> BalanceReport;
+    /// Moves the leaderships of these damaged logs to other in-sync replicas, where there are any.
+    since 4: HandOverDamaged { broker: BrokerId, epoch: BrokerEpoch, logs: Vec<FailedLog> } -> Accepted;
+    /// Logs that were reported as failed work again.
+    since 4: ReportRepairedLogs { broker: BrokerId, epoch: BrokerEpoch, logs: Vec<FailedLog> } -> Accepted;
 }
 
 /// Whether a broker's request was accepted; the metadata shows what has changed.

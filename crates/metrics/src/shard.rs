@@ -127,8 +127,20 @@ metric_set! {
         disk_trouble: Gauge = "chronik_disk_trouble";
         /// Open partitions.
         partitions_open: Gauge = "chronik_partitions_open";
-        /// Logs that failed and stay offline until the broker is restarted.
+        /// Logs that failed and stay offline until they are repaired or the broker is restarted.
         logs_offline: Gauge = "chronik_logs_offline";
+        /// Bytes of logs that the scrubber has checked.
+        scrubbed: Counter = "chronik_scrub_bytes_total";
+        /// Time since the scrubber last completed a pass, or since it began its first, s.
+        scrub_age: Gauge = "chronik_scrub_age_seconds";
+        /// Segments in which damage was found.
+        damage_found: Counter = "chronik_damaged_segments_total";
+        /// Damaged segments that were made whole.
+        damage_repaired: Counter = "chronik_repaired_segments_total";
+        /// Logs with damage that is not repaired yet.
+        logs_damaged: Gauge = "chronik_logs_damaged";
+        /// Damaged offsets of which no replica has a usable copy. They need an operator: see docs/repair.md.
+        offsets_lost: Gauge = "chronik_unrepairable_offsets";
         /// Logs recovered since the start.
         logs_recovered: Counter = "chronik_recovery_logs_total";
         /// Bytes that recovery has scanned.

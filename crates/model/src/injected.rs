@@ -58,6 +58,8 @@ pub struct InjectedFaults {
     pub take_any_commit: bool,
     /// Lookups by timestamp return records below the log start offset.
     pub find_deleted_records: bool,
+    /// The scrubber leaves out the logs of followers.
+    pub scrub_only_leaders: bool,
 }
 
 /// Deliberate faults of a log.
@@ -87,4 +89,6 @@ pub struct LogFaults {
     pub stop_reads_at_memory: bool,
     /// Tombstones are removed whether the other replicas have them or not.
     pub expire_tombstones_alone: bool,
+    /// A repair leaves out damaged batches, and asks no other replica for them.
+    pub drop_damaged_batches: bool,
 }

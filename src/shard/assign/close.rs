@@ -34,6 +34,7 @@ impl Assigner {
     pub(super) async fn close(&self, topic: &Topic, id: PartitionId, why: Gone) {
         self.followers.cancel_truncation(id).await;
         self.replicas.forget_failure(id);
+        self.replicas.damage.forget(id).await;
         let (dir, mut replica) = (self.logs.dir_of(id), self.replicas.remove(id));
         if let Some(replica) = &mut replica {
             self.replicas.update(|_, effects| replica.role.resign(id, AckError::NotLeader, effects));

@@ -101,7 +101,10 @@ impl Coordinator {
                 }
                 replica.plan_read(offset..log_end, READ_BYTES, true).map_err(|error| error.to_string())?
             };
-            let read = planned.execute().await.map_err(|error| error.to_string())?;
+            let read = planned.execute().await.map_err(|error| {
+                coordinators.replicas.on_read_failed(self.partition, &error);
+                error.to_string()
+            })?;
             if read.next_offset <= offset {
                 return Err(format!("the log has no batch at offset {offset}"));
             }

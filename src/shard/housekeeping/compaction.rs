@@ -16,7 +16,7 @@ use std::time::Duration;
 use config::broker::BrokerConfig;
 use futures_lite::future::or;
 use model::{Monotonic, PartitionId};
-use storage::log::{CompactError, Compaction, CompactionPlan, Log, Replacement};
+use storage::log::{CompactError, CompactionPlan, Log};
 
 use super::age_clock::AgeClock;
 use crate::limits;
@@ -89,6 +89,7 @@ impl Cleaner {
     }
 
     fn on_failed(&mut self, id: PartitionId, error: &CompactError) {
+        self.replicas.look_for_damage(id);
         let pause = self.failed.get(&id).map_or(FAILED_PAUSE_MIN, |(pause, _)| FAILED_PAUSE_MAX.min(2 * *pause));
         self.failed.insert(id, (pause, self.cx.rt.now().after(pause)));
         let (name, seconds) = (self.cx.name_of(id), pause.as_secs());
@@ -134,7 +135,7 @@ impl Cleaner {
             };
             let is_wanted = || {
                 turn.on_progress();
-                self.runs_with(id, Log::wants_compaction)
+                self.logs.runs_with(id, Log::wants_compaction)
             };
             let goes_on = self.pause(POLL_INTERVAL, pause, is_wanted).await;
             dir.count_pause(Class::Compaction, self.cx.rt.now().since(resumed.get()) - time);
@@ -148,7 +149,7 @@ impl Cleaner {
         while let Some(compaction) = rest {
             let replacement = compaction.write_next(self.wall_ms(), &pace).await?;
             let removed_bytes = replacement.deleted().bytes;
-            rest = self.install(id, replacement).await?;
+            rest = self.logs.install(id, replacement).await?;
             self.cx.metrics.compacted(removed_bytes);
         }
         Ok(())
@@ -195,7 +196,9 @@ impl Cleaner {
                 }
                 replica.release_tombstones(replica.id);
                 let high_watermark = replica.role.offsets().high_watermark().0;
+                // A repair needs the claim on the segments, and each new compaction would take it first.
                 if !skipped.contains(&replica.id)
+                    && !self.replicas.damage.has(replica.id)
                     && let Some(urgency) = replica.log.compaction_due(wall_ms, high_watermark)
                     && next.is_none_or(|(most, _)| urgency > most)
                 {
@@ -206,23 +209,5 @@ impl Cleaner {
             }
             next.map(|(_, id)| id)
         })
-    }
-
-    /// Waits until maintenance has put a replacement into place, and returns the rest of its compaction.
-    async fn install(&self, id: PartitionId, replacement: Replacement) -> Result<Option<Compaction>, CompactError> {
-        let queued = self.replicas.table_mut().get_mut(id).map(|replica| replica.log.replace(replacement));
-        let keep_maintaining = async {
-            while self.runs_with(id, |log| log.is_offline().is_none()) {
-                or(self.logs.maintain_at_once(id), self.cx.rt.sleep(POLL_INTERVAL)).await;
-                self.cx.rt.sleep(POLL_INTERVAL).await;
-            }
-            Err(CompactError::Stopped)
-        };
-        or(queued.ok_or(CompactError::Stopped)?, keep_maintaining).await
-    }
-
-    /// Is the shard not stopping, the partition still here, and does `holds` hold for its log?
-    fn runs_with(&self, id: PartitionId, holds: impl Fn(&Log) -> bool) -> bool {
-        !self.cx.is_stopping() && self.replicas.table().get(id).is_some_and(|replica| holds(&replica.log))
     }
 }

@@ -127,7 +127,7 @@ impl Leaders {
             Err(error) => {
                 // Retention has deleted the records meanwhile. The follower requests a new session, and is told where
                 // the log begins.
-                if error != ReadError::OutOfRange {
+                if error != ReadError::OutOfRange && self.replicas.on_read_failed(id, &error) {
                     let name = self.cx.name_of(id);
                     tracing::error!(
                         "{name}: cannot read offset {offset} for follower {}; closing its session: {error}",

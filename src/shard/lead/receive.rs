@@ -170,6 +170,7 @@ impl Leaders {
             // Retention has deleted the batch meanwhile. The follower will ask for another one.
             Err(ReadError::OutOfRange) => None,
             Err(error) => {
+                self.replicas.on_read_failed(id, &error);
                 let name = self.cx.name_of(id);
                 tracing::error!(
                     "{name}: cannot read offset {offset}; followers that need it stay out of sync: {error}"

@@ -1,6 +1,6 @@
 //! Tells a shortage, which is waited out, from a failure.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use storage::data_dir::DataDirError;
 use storage::disk::{DiskError, DiskErrorReason};
@@ -12,7 +12,10 @@ pub(crate) enum NotOpened {
     /// Space, or another resource, has run out. The operation will be retried.
     #[error("no space left")]
     NoSpace,
-    /// The log is damaged, or the disk has failed.
+    /// Recovery has found damage in the file `path`. The log is opened again once that is repaired.
+    #[error("{reason}")]
+    Damaged { path: PathBuf, reason: String },
+    /// The disk has failed.
     #[error("{0}")]
     Failed(String),
 }
@@ -45,7 +48,7 @@ impl From<OpenError> for NotOpened {
     fn from(error: OpenError) -> NotOpened {
         match error {
             OpenError::Disk(error) => error.into(),
-            error @ OpenError::Corrupt { .. } => NotOpened::Failed(error.to_string()),
+            OpenError::Corrupt { ref path, .. } => NotOpened::Damaged { path: path.clone(), reason: error.to_string() },
         }
     }
 }

@@ -1,11 +1,13 @@
 //! Opens a partition's log in its directory.
 
+use std::rc::Rc;
+
 use config::topic::TopicConfig;
 use model::{LeaderEpoch, PartitionId};
 use replication::offsets::{FlushedEndOffset, HighWatermark, LogEndOffset, LogStartOffset, ReplicaOffsets};
 use storage::checkpoints::Checkpoint;
 use storage::epoch_journal::EpochChange;
-use storage::log::{Log, LogConfig};
+use storage::log::{Log, LogConfig, LogFiles};
 
 use super::Logs;
 use crate::shard::log_dir::{LogDir, NotOpened};
@@ -48,6 +50,18 @@ impl Logs {
             LogEndOffset(offsets.log_end_offset),
         );
         Ok((opened.log, offsets))
+    }
+
+    /// The files of a log that has failed to open, and their directory.
+    pub(crate) async fn files_of_closed(&self, id: PartitionId) -> Result<(LogFiles, Rc<LogDir>), NotOpened> {
+        let (image, config) = (self.cx.image(), self.cx.view.topic_config(id.topic_id));
+        let (Some(topic), Some(partition), Some(config)) = (image.topic(id.topic_id), image.partition(id), config)
+        else {
+            return Err(NotOpened::Failed("its topic is gone".into()));
+        };
+        let (dir, config) = (self.dir_of(id)?, self.log_config(&config));
+        let (home, known) = (dir.home(&topic.directory, id).await?, dir.recovery.known_of(id, partition.leader_epoch));
+        Ok((LogFiles::of_closed(&dir.disk, home, config, &known).await?, dir))
     }
 
     /// Forgets the records of a log whose directory was removed, so that they are copied from the leader again. Without

@@ -73,11 +73,12 @@ impl Reads {
                     if let ReadError::Disk(_) = error {
                         dir.on_disk_unreadable();
                     }
-                    let name = self.cx.name_of(part.partition);
-                    tracing::error!(
-                        "{name} cannot be read at offset {}; the consumer gets an error: {error}",
-                        part.offset
-                    );
+                    if self.replicas.on_read_failed(part.partition, &error) {
+                        let (name, offset) = (self.cx.name_of(part.partition), part.offset);
+                        tracing::error!(
+                            "{name} cannot be read at offset {offset}; the consumer gets an error: {error}"
+                        );
+                    }
                     read_error(error, log_start_offset, high_watermark)
                 })?;
                 if let Some(replica) = self.replicas.table_mut().get_mut(part.partition) {

@@ -36,7 +36,8 @@ impl Reads {
             (plan.map_err(|error| read_error(error, log_start, high))?, log_start, high)
         };
         let plan = if self.cx.config.injected.find_deleted_records { plan.ignoring_log_start() } else { plan };
-        let found = plan.execute().await.map_err(|error| read_error(error, log_start, high_watermark))?;
+        let found = plan.execute().await.inspect_err(|error| _ = self.replicas.on_read_failed(part.partition, error));
+        let found = found.map_err(|error| read_error(error, log_start, high_watermark))?;
         Ok(found.map(|found| FoundOffset {
             offset: found.offset,
             timestamp: found.timestamp,

@@ -1,7 +1,8 @@
 //! Handles failed logs: takes their replicas on this shard offline, and reports them to the controller.
 //!
-//! *Invariants*: a failed log is not reopened, or used as leader or follower, until the broker restarts. It is reported
-//! until the metadata shows the failure, even if the controller changes or this broker registers again.
+//! *Invariants*: a failed log is not reopened, or used as leader or follower, until it is repaired or the broker
+//! restarts. Failure and repair are reported until the metadata shows them, even if the controller changes or this
+//! broker registers again.
 //! *Not here*: the consequences of a failure (the controller decides), logs that only lack space (`assign`
 //! opens them again).
 //! *Why* the metadata serves as the acknowledgement: an answer may be lost, or come from a controller that was
@@ -21,8 +22,9 @@ use crate::shard::log_dir::NotOpened;
 #[derive(Default)]
 pub(super) struct Failures {
     /// Replicas on this shard whose logs have failed or could not be opened, because of corruption or a disk failure.
-    /// They are not used until the next start.
     failed: BTreeSet<PartitionId>,
+    /// Replicas on this shard that had failed. The report of the failure may reach the controller at any time.
+    repaired: BTreeSet<PartitionId>,
     /// Replicas on this shard that could not be opened for lack of space.
     unopened: BTreeSet<PartitionId>,
     /// Followers on other brokers that have lost records. They are listed here until the metadata reflects the loss.
@@ -56,12 +58,24 @@ impl Replicas {
     pub(crate) fn forget_failure(&self, id: PartitionId) {
         let failures = &mut *self.failures.borrow_mut();
         failures.failed.remove(&id);
+        failures.repaired.remove(&id);
         failures.unopened.remove(&id);
     }
 
-    /// The metadata has changed, and may not show a failure any more.
+    /// A log that had failed to open may be opened again.
+    pub(crate) fn on_log_repaired(&self, id: PartitionId) {
+        self.damage.on_reopening(id);
+        let failures = &mut *self.failures.borrow_mut();
+        if failures.failed.remove(&id) {
+            self.cx.metrics.logs_offline.add(-1);
+            failures.repaired.insert(id);
+        }
+    }
+
+    /// The metadata may not show a failure or a repair.
     pub(crate) fn on_new_image(&self) {
-        if !self.failures.borrow().failed.is_empty() {
+        let failures = self.failures.borrow();
+        if !failures.failed.is_empty() || !failures.repaired.is_empty() {
             self.failing.notify();
         }
     }
@@ -71,6 +85,10 @@ impl Replicas {
     pub(crate) fn on_not_opened(&self, id: PartitionId, error: &NotOpened) {
         match error {
             NotOpened::Failed(reason) => self.on_log_failed(id, reason),
+            NotOpened::Damaged { path, reason } => {
+                self.on_log_failed(id, reason);
+                self.damage.on_not_opened(id, path);
+            }
             NotOpened::NoSpace => {
                 if self.failures.borrow_mut().unopened.insert(id) {
                     let name = self.cx.name_of(id);

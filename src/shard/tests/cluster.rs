@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use cluster::peer::hello::Purpose;
 use cluster::peer::{self, Local};
 use cluster::publish::Publication;
 use metadata::change::{Action, EndpointRecord, RegisterBroker};
@@ -380,7 +381,7 @@ async fn accept(rt: Rt, listener: Listener, mesh: Mesh, broker: i32) {
         rt.spawn(async move {
             let Ok(incoming) = peer::receive(&rt_of_task, accepted, &local).await else { return };
             let hello = incoming.hello.clone();
-            let peer::hello::Purpose::Replication { to_shard, .. } = hello.purpose else { return };
+            let (Purpose::Replication { to_shard, .. } | Purpose::Repair { to_shard }) = hello.purpose else { return };
             let Ok((read, write)) = incoming.welcome(&local).await else { return };
             let connection = Accepted::unbind(read, write).expect("nobody waits on it");
             let to = Core::Shard(ShardId(to_shard as usize));

@@ -19,18 +19,21 @@ mod pieces;
 mod plan;
 mod progress;
 
+pub(super) use output::Output;
 pub use plan::Replicated;
-pub(super) use progress::{COMPACTED_NAME, Compacted, Progress, StoreProgress};
+pub(super) use progress::{COMPACTED_NAME, Compacted, Progress, ProgressChange, StoreProgress};
 
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
 
+use model::epochs::EpochCache;
+
 use super::deleted::Deleted;
 use super::file::{FileState, SegmentFile, segment_name};
 use super::maintenance::StepError;
-use super::replace::Replacement;
+use super::replace::{Author, Replacement};
 use super::segment::Segment;
 use super::segments::Claim;
 use super::{LogConfig, next_key};
@@ -38,7 +41,6 @@ use crate::data_dir::home::Home;
 use crate::disk::{Disk, DiskError};
 use crate::staged_file::TEMPORARY_SUFFIX;
 use filter::{Carried, Filter};
-use output::Output;
 use pieces::Pieces;
 
 /// A new segment replaces at most this many old ones: all of them are open during the replacement.
@@ -94,6 +96,8 @@ struct Source {
     bytes: u64,
     end_offset: i64,
     seen_ms: i64,
+    /// The leader epochs of its batches, which their CRCs do not cover.
+    epochs: EpochCache,
 }
 
 /// A compaction that has not read its keys yet. It runs without borrowing the log.
@@ -204,7 +208,14 @@ impl Compaction {
         let segment = output.end().await?;
         let deleted = Deleted { records: carried.deleted, bytes: old_bytes.saturating_sub(segment.bytes) };
         self.keeps_tombstones = carried.keeps_tombstones;
-        Ok(Replacement { segment, temporary: temporary.to_owned(), old, end_offset, deleted, rest: self })
+        Ok(Replacement {
+            segment,
+            temporary: temporary.to_owned(),
+            old,
+            end_offset,
+            deleted,
+            author: Author::Compaction(self),
+        })
     }
 
     /// The compaction knows the newest record of each key below this offset.

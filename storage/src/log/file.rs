@@ -40,6 +40,8 @@ pub(super) struct SegmentFile {
     pub(super) allocated_end: Cell<u64>,
     /// Is the segment rolled and flushed, so that no batch is written to it any more? Then the read cache may close it.
     pub(super) is_sealed: Cell<bool>,
+    /// Has a reader found damage in the file, or failed to read it? A repair checks that.
+    pub(super) is_suspect: Cell<bool>,
     /// Has another file taken this file's name, or will it soon? Then the handle stays open until the last user drops
     /// the file.
     is_replaced: Cell<bool>,
@@ -58,6 +60,7 @@ impl SegmentFile {
             dir_dirty: Cell::new(false),
             allocated_end: Cell::new(0),
             is_sealed: Cell::new(false),
+            is_suspect: Cell::new(false),
             is_replaced: Cell::new(false),
             handle: RefCell::new(None),
             opening: Mutex::new(()),
@@ -116,6 +119,15 @@ impl SegmentFile {
                 }
             }
         }
+    }
+    /// Returns a handle for a long read, and leaves the file closed if it was.
+    pub(super) async fn open_apart(&self) -> Result<File, DiskError> {
+        let was_open = self.is_open();
+        let file = self.open().await?;
+        if !was_open {
+            self.close();
+        }
+        Ok(file)
     }
     /// Drops the handle, unless the file is replaced; the next use opens the file again.
     pub(super) fn close(&self) {

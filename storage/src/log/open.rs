@@ -98,7 +98,7 @@ pub(super) struct Found {
 }
 
 impl Found {
-    fn new(entries: &[DirEntry]) -> Found {
+    pub(super) fn new(entries: &[DirEntry]) -> Found {
         let mut found = Found::default();
         for entry in entries.iter().filter(|entry| !entry.is_dir) {
             if let Some(base_offset) = parse_segment_name(&entry.name, "log") {

@@ -236,7 +236,7 @@ impl DiskRead {
     async fn header(&self, pages: &mut Pages, position: u64, expected: i64) -> Result<BatchHeader, ReadError> {
         let header = self.parse(pages, position).await?;
         let left = self.source.end - position;
-        let known = self.epochs.iter().rev().find(|(_, start)| *start <= header.base_offset);
+        let known = self.epochs.iter().rev().find(|(_, start)| *start <= header.last_offset());
         let reason = if header.base_offset != expected {
             format!("a batch at offset {}, {expected} comes next", header.base_offset)
         } else if header.last_offset_delta < 0 || header.batch_bytes as u64 > left {
@@ -277,7 +277,11 @@ impl DiskRead {
         let loaded = try_join_all(loads).await.map_err(|error| match error.reason {
             // Retention has removed the file since the plan was made.
             DiskErrorReason::NotFound => ReadError::OutOfRange,
-            DiskErrorReason::NoSpace | DiskErrorReason::Exhausted(_) | DiskErrorReason::Io(_) => ReadError::Disk(error),
+            DiskErrorReason::NoSpace | DiskErrorReason::Exhausted(_) => ReadError::Disk(error),
+            DiskErrorReason::Io(_) => {
+                self.source.file.is_suspect.set(true);
+                ReadError::Disk(error)
+            }
         })?;
         pages.pages.extend(loaded);
         if pages.end_position() < position + bytes {
@@ -289,6 +293,7 @@ impl DiskRead {
     fn corrupt(&self, position: u64, reason: String) -> ReadError {
         // The next read must go to the disk again.
         self.cache.forget(&self.source, position);
+        self.source.file.is_suspect.set(true);
         ReadError::Corrupt { path: self.source.file.path(), position, reason }
     }
 }

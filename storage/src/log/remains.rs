@@ -4,11 +4,9 @@
 //! *Not here*: finding the end, and erasing what follows it (recover, truncate).
 
 use super::scan::Scanner;
-use crate::batch::{BatchHeader, CRC_START, HEADER_BYTES};
+use crate::batch::{BatchHeader, CRC_START, HEADER_BYTES, MAGIC_AT};
 use crate::disk::DiskError;
 
-/// Index of the magic byte in a batch.
-const MAGIC_INDEX: u64 = 16;
 /// A batch whose offset is further than this beyond the log's end does not belong to this log.
 const OFFSETS_AHEAD_MAX: i64 = 1 << 32;
 
@@ -40,7 +38,7 @@ impl Remains {
             if !nonzero.is_empty() {
                 rest.nonzero_end = at + nonzero.len() as u64;
                 let magics = nonzero.iter().enumerate().filter(|(_, byte)| **byte == 2);
-                let starts = magics.filter_map(|(index, _)| (at + index as u64).checked_sub(MAGIC_INDEX));
+                let starts = magics.filter_map(|(index, _)| (at + index as u64).checked_sub(MAGIC_AT as u64));
                 candidates.extend(starts.filter(|start| *start > stray_from || Some(*start) == also));
             }
             at += piece.len() as u64;

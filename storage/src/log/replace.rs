@@ -3,7 +3,7 @@
 //! *Which core*: the log's, in the background.
 //! *Invariants*: after a crash at any point, recovery finds either the old segments or the new one; readers of an old
 //! segment can finish; the new segment has no index files until maintenance seals it.
-//! *Not here*: the contents of the new segment (`compact`), the order of changes (`segments`).
+//! *Not here*: the contents of the new segment (`compact`, `repair`), the order of changes (`segments`).
 //! *Why* a rename is the commit point: several files cannot be replaced atomically, but one file can be renamed
 //! atomically, and its new name tells recovery what remains to be done.
 //!
@@ -19,9 +19,9 @@ use std::rc::Rc;
 use futures_channel::oneshot;
 
 use super::Log;
-use super::compact::{CompactError, Compaction};
+use super::compact::{CompactError, Compaction, ProgressChange};
 use super::deleted::{DeleteReason, Deleted};
-use super::file::{SegmentFile, parse_segment_name, segment_name};
+use super::file::{FileState, SegmentFile, parse_segment_name, segment_name};
 use super::maintenance::StepError;
 use super::segment::Segment;
 use super::segments::Claim;
@@ -37,15 +37,56 @@ pub struct Replacement {
     pub(super) old: Vec<Rc<SegmentFile>>,
     pub(super) end_offset: i64,
     pub(super) deleted: Deleted,
+    pub(super) author: Author,
+}
+
+/// What has written a new segment.
+pub(super) enum Author {
     /// The rest of the compaction. It is given back only when the new segment is in place, so it can neither run ahead
     /// nor go on after a failure.
-    pub(super) rest: Compaction,
+    Compaction(Compaction),
+    Repair(Rc<Claim>, ProgressChange),
+}
+
+impl Author {
+    fn claim(&self) -> &Claim {
+        match self {
+            Author::Compaction(rest) => &rest.claim,
+            Author::Repair(claim, _) => claim,
+        }
+    }
 }
 
 impl Replacement {
     /// Number of records and bytes that the replacement removes.
     pub fn deleted(&self) -> Deleted {
         self.deleted
+    }
+
+    /// Puts the new segment into the directory of a log that is not open.
+    pub async fn install_in_closed(self) -> Result<(), CompactError> {
+        let (disk, decided) = (&self.segment.file.disk, self.decided_path());
+        self.store_progress().await?;
+        disk.rename(&self.temporary, &decided).await?;
+        Ok(self.finish(&decided).await?)
+    }
+
+    fn decided_path(&self) -> PathBuf {
+        let Replacement { segment, end_offset, .. } = self;
+        segment.file.dir.join(format!("{:020}-{end_offset:020}.{REPLACEMENT_EXTENSION}", segment.base_offset))
+    }
+
+    async fn store_progress(&self) -> Result<(), StepError> {
+        let Author::Repair(_, change) = &self.author else { return Ok(()) };
+        let Some(progress) = change.to_store() else { return Ok(()) };
+        progress.store(&self.segment.file.disk, &self.segment.file.dir).await
+    }
+
+    async fn finish(&self, decided: &Path) -> Result<(), StepError> {
+        let (disk, dir) = (&self.segment.file.disk, &self.segment.file.dir);
+        disk.sync_dir(dir).await.map_err(StepError::Flush)?;
+        let old = self.old.iter().map(|file| file.base_offset.get());
+        finish(disk, dir, decided, self.segment.base_offset, self.end_offset, old).await
     }
 }
 
@@ -62,7 +103,7 @@ pub(super) struct Replace {
 
 impl Replace {
     pub(super) fn claim(&self) -> &Claim {
-        &self.replacement.rest.claim
+        self.replacement.author.claim()
     }
 
     pub(super) async fn execute(&mut self) -> Result<(), StepError> {
@@ -74,9 +115,8 @@ impl Replace {
     }
 
     async fn install_or_discard(&mut self) -> Result<(), StepError> {
-        let Replacement { segment, temporary, old, end_offset, .. } = &self.replacement;
-        let (disk, dir) = (&segment.file.disk, &segment.file.dir);
-        let decided = dir.join(format!("{:020}-{end_offset:020}.{REPLACEMENT_EXTENSION}", segment.base_offset));
+        let Replacement { segment, temporary, old, .. } = &self.replacement;
+        let (disk, decided) = (&segment.file.disk, self.replacement.decided_path());
         let decision = if self.is_wanted { self.decide(&decided).await } else { Err(CompactError::Stopped) };
         if let Err(error) = decision {
             old.iter().for_each(|file| file.keep_open_no_more());
@@ -84,26 +124,27 @@ impl Replace {
             match error {
                 // The rename may have happened all the same.
                 CompactError::Disk(error) if !error.can_be_retried() => return Err(error.into()),
+                CompactError::Flush(error) => return Err(StepError::Flush(error)),
                 CompactError::Stopped => {}
                 error => reply(&mut self.reply, Err(error)),
             }
             self.is_wanted = false;
             return Ok(removed?);
         }
-        disk.sync_dir(dir).await.map_err(StepError::Flush)?;
-        let old = old.iter().map(|file| file.base_offset.get());
-        finish(disk, dir, &decided, segment.base_offset, *end_offset, old).await.map_err(no_way_back)
+        self.replacement.finish(&decided).await.map_err(no_way_back)
     }
 
     /// Renames the new segment to `decided`, if it is as long as what was written to it.
     async fn decide(&self, decided: &Path) -> Result<(), CompactError> {
-        let Replacement { segment, temporary, old, rest, .. } = &self.replacement;
+        let Replacement { segment, temporary, old, author, .. } = &self.replacement;
         let disk = &segment.file.disk;
         let bytes = disk.open(temporary, OpenMode::Read).await?.size().await?;
-        if bytes != segment.bytes && !rest.config.injected.install_unfinished_segment {
+        let is_hasty = matches!(author, Author::Compaction(rest) if rest.config.injected.install_unfinished_segment);
+        if bytes != segment.bytes && !is_hasty {
             let reason = format!("the file ends there, but {} bytes were written", segment.bytes);
             return Err(CompactError::Corrupt { path: temporary.clone(), position: bytes, reason });
         }
+        self.replacement.store_progress().await?;
         for file in old {
             file.keep_open().await?;
         }
@@ -189,12 +230,12 @@ impl Log {
         Some(replace)
     }
     pub(super) fn on_replaced(&mut self, mut replace: Replace) {
-        let Replacement { segment, old, end_offset, deleted, rest, .. } = replace.replacement;
+        let Replacement { segment, old, end_offset, deleted, author, .. } = replace.replacement;
         let injected = self.config.injected;
         if replace.is_wanted {
             old.iter().for_each(|file| self.cache.forget_file(file));
             segment.file.is_sealed.set(true);
-            self.segments.install(&rest.claim, &old, segment);
+            self.segments.install(author.claim(), &old, segment);
             if !injected.stop_reads_at_memory {
                 self.tail.forget_below(end_offset);
             }
@@ -204,8 +245,30 @@ impl Log {
         } else if !injected.compact_past_discarded {
             return;
         }
-        self.compacted.on_compacted(end_offset.min(rest.known_end()));
+        let rest = match author {
+            Author::Compaction(rest) => {
+                self.compacted.on_compacted(end_offset.min(rest.known_end()));
+                rest.unless_complete()
+            }
+            Author::Repair(_, change) => {
+                self.compacted.on_repaired(change);
+                None
+            }
+        };
         self.has_chores = true;
-        reply(&mut replace.reply, Ok(rest.unless_complete()));
+        reply(&mut replace.reply, Ok(rest));
+    }
+
+    /// How many of the first `count` segments may be replaced now. Recovery may replay journal entries into the last
+    /// segment that has a file, so that one must wait until a later one has a file.
+    pub(super) fn replaceable(&mut self, count: usize) -> usize {
+        let is_there =
+            |segment: &Segment| segment.file.place.get() == FileState::Named && !segment.file.dir_dirty.get();
+        if count == 0 || self.segments.range(count..).any(is_there) {
+            return count;
+        }
+        self.retention.wants_plant = true;
+        self.has_chores = true;
+        count - 1
     }
 }

@@ -51,6 +51,8 @@ pub(super) struct Saved {
     pub(super) epochs: Option<EpochCache>,
     taken: Option<Taken>,
     is_closing: bool,
+    /// A repair waits for the recovery point to move.
+    pub(super) is_awaited: bool,
 }
 
 /// Writes a [`Taken`] state.
@@ -119,7 +121,7 @@ impl Log {
             && self.saved.at.is_none_or(|at| now.ms_since(at) >= SAVE_INTERVAL_MS);
         let is_idle = self.is_idle(now);
         let mut closed = self.segments.iter().take(self.segments.len() - 1);
-        (is_due || is_idle || self.saved.is_closing)
+        (is_due || is_idle || self.saved.is_closing || self.saved.is_awaited)
             && self.active().file.place.get() != FileState::Prepared
             && closed.all(|segment| segment.has_files)
     }
@@ -148,7 +150,7 @@ impl Log {
     pub(super) fn on_saved(&mut self, save: Save) {
         let taken = save.taken;
         self.recovery_point = self.recovery_point.max(taken.offset);
-        self.saved.at = Some(taken.at);
+        (self.saved.at, self.saved.is_awaited) = (Some(taken.at), false);
         self.saved.bytes_since = self.active().bytes.saturating_sub(taken.position);
         self.saved.snapshots.retain(|offset| !save.outdated.contains(&segment_name(*offset, "snapshot")));
         if taken.has_snapshot && self.saved.snapshots.last() != Some(&taken.offset) {

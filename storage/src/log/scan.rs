@@ -6,6 +6,7 @@
 //! *Not here*: what the end of the scan means (recover), reads for clients (read).
 
 use model::LeaderEpoch;
+use model::epochs::EpochCache;
 
 use crate::batch::{BatchHeader, CRC_START, HEADER_BYTES};
 use crate::disk::{BLOCK_BYTES, DiskError, File, IoBuffer};
@@ -15,6 +16,8 @@ use crate::disk::{BLOCK_BYTES, DiskError, File, IoBuffer};
 /// batches and the least space that is allocated after them.
 const WINDOW_BYTES_MIN: usize = 64 << 10;
 const WINDOW_BYTES_MAX: usize = 1 << 20;
+/// The maximum for a scan beside producers, whose writes may have to wait behind its reads.
+const BACKGROUND_WINDOW_BYTES_MAX: usize = 256 << 10;
 
 /// Why a scan ends.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,6 +50,10 @@ pub(super) struct Scanner {
     pub(super) epoch: Option<LeaderEpoch>,
     /// The highest leader epoch that the next batch may have. It is checked because the CRC does not cover the epoch.
     pub(super) newest_epoch: Option<LeaderEpoch>,
+    /// The leader epochs of the batches, if they are known before the scan. Each batch must have exactly its own.
+    pub(super) epochs: EpochCache,
+    /// Is this a search for damage? It reads less at a time, and takes blocks that the device cannot read for zeros.
+    pub(super) seeks_damage: bool,
 }
 
 impl Scanner {
@@ -60,6 +67,8 @@ impl Scanner {
             expected,
             epoch: None,
             newest_epoch: None,
+            epochs: EpochCache::default(),
+            seeks_damage: false,
         }
     }
     pub(super) fn file_bytes(&self) -> u64 {
@@ -101,7 +110,14 @@ impl Scanner {
         if header.last_offset_delta < 0 {
             return Some(format!("a last offset delta of {}", header.last_offset_delta));
         }
-        if header.leader_epoch.0 < 0 || self.epoch.is_some_and(|epoch| header.leader_epoch < epoch) {
+        let known = self.epochs.epoch_at(header.last_offset());
+        if let Some(epoch) = known.filter(|epoch| *epoch != header.leader_epoch) {
+            return Some(format!(
+                "leader epoch {:?}, but {epoch:?} wrote offset {}",
+                header.leader_epoch, self.expected
+            ));
+        }
+        if header.leader_epoch.0 < 0 || known.is_none() && self.epoch.is_some_and(|epoch| header.leader_epoch < epoch) {
             return Some(format!("leader epoch {:?} after {:?}", header.leader_epoch, self.epoch));
         }
         if let Some(newest) = self.newest_epoch.filter(|newest| header.leader_epoch > *newest) {
@@ -144,12 +160,19 @@ impl Scanner {
             if *start <= position && end <= start + window.len() as u64 {
                 return Ok(());
             }
-            self.window_bytes = (2 * self.window_bytes).min(WINDOW_BYTES_MAX);
+            let bytes_max = if self.seeks_damage { BACKGROUND_WINDOW_BYTES_MAX } else { WINDOW_BYTES_MAX };
+            self.window_bytes = (2 * self.window_bytes).min(bytes_max);
         }
         let start = position - position % BLOCK_BYTES as u64;
         let left = (self.file_bytes - start).next_multiple_of(BLOCK_BYTES as u64);
         let window = self.window_bytes as u64;
-        let read = self.file.read_at(start, if left <= 2 * window { left } else { window } as usize).await?;
+        let wanted = if left <= 2 * window { left } else { window } as usize;
+        let read = match self.file.read_at(start, wanted).await {
+            Err(error) if self.seeks_damage && !error.is_shortage() => {
+                self.read_blocks(start, wanted).await.ok_or(error)
+            }
+            read => read,
+        }?;
         if start + (read.len() as u64) < end {
             let reason = format!("it ends at {}, expected {}", start + read.len() as u64, self.file_bytes);
             return Err(DiskError {
@@ -160,5 +183,16 @@ impl Scanner {
         }
         self.window = Some((start, read));
         Ok(())
+    }
+    /// Reads block by block, with zeros for the blocks that fail. `None`: all fail, so the fault is the disk's.
+    async fn read_blocks(&self, start: u64, bytes: usize) -> Option<IoBuffer> {
+        let (mut window, mut has_any) = (IoBuffer::zeroed(bytes), false);
+        for index in (0..bytes).step_by(BLOCK_BYTES) {
+            if let Ok(block) = self.file.read_at(start + index as u64, BLOCK_BYTES).await {
+                window[index..index + block.len()].copy_from_slice(&block);
+                has_any = true;
+            }
+        }
+        has_any.then_some(window)
     }
 }

@@ -10,7 +10,7 @@ use std::rc::Rc;
 use super::Log;
 use super::file::{FileState, SegmentFile, segment_name};
 use super::maintenance::StepError;
-use super::scan::{Scanned, Scanner};
+use super::scan::Scanner;
 use super::small;
 use super::sparse::SparseIndex;
 
@@ -49,26 +49,13 @@ impl Seal {
         Ok(index.newest().map_or(-1, |(timestamp, _)| timestamp))
     }
 
-    /// Builds the index by reading the segment. The index ends at the first damaged batch, if there is one; reads will
-    /// report the damage.
+    /// Builds the index by reading the segment. It leaves out damaged batches, which reads will report.
     async fn rebuild(&self) -> Result<SparseIndex, StepError> {
         let mut index = SparseIndex::new(self.interval_bytes);
         let base_offset = self.file.base_offset.get();
         let mut scanner = Scanner::new(self.file.open().await?, self.bytes, 0, base_offset);
-        loop {
-            let position = scanner.position;
-            match scanner.next().await? {
-                Scanned::Batch(header) => index.add(header.last_offset(), position, header.max_timestamp),
-                Scanned::Stop(_) => break,
-            }
-        }
-        if scanner.expected != self.end_offset {
-            tracing::warn!(
-                "{} is damaged at byte {}, before offset {}",
-                self.file.path().display(),
-                scanner.position,
-                self.end_offset
-            );
+        while let Some(header) = scanner.next_intact(Some(self.end_offset)).await? {
+            index.add(header.last_offset(), scanner.position - header.batch_bytes as u64, header.max_timestamp);
         }
         Ok(index)
     }

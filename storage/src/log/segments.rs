@@ -50,7 +50,7 @@ enum Change {
     },
 }
 
-/// A compaction's hold on the segments that it has yet to rewrite.
+/// A compaction's hold on the segments that it has yet to rewrite. A repair counts as a compaction here.
 #[derive(Default)]
 pub(super) struct Claim {
     /// The segments below this offset are rewritten, and may be removed.

@@ -7,5 +7,6 @@ mod gaps;
 mod journalled;
 mod life;
 mod model;
+mod repair;
 mod retention;
 pub(super) mod rig;

@@ -18,7 +18,7 @@ use super::journalled::Journalled;
 use super::maintenance::{MaintenanceError, StepError};
 use super::recover::read_block;
 use super::save::{EPOCHS_NAME, Saved};
-use super::scan::{Scanned, Scanner};
+use super::scan::Scanner;
 use super::segment::Segment;
 use super::sparse::SparseIndex;
 use super::tail::{Chunk, FLUSH_BYTES_MAX, Tail};
@@ -114,6 +114,7 @@ impl TruncatePlan {
             let handle = file.open().await?;
             let bytes = handle.size().await?.min(*bytes);
             let mut scanner = Scanner::new(handle, bytes, 0, base_offset);
+            scanner.epochs = self.left.epochs.clone();
             let index = match self.index.take() {
                 Some(index) => Some(index),
                 None => SparseIndex::read(file, bytes, self.config.index_interval_bytes).await?,
@@ -125,9 +126,12 @@ impl TruncatePlan {
                 skip_to(&mut segment, &mut scanner, index, place).await?;
                 end_offset = scanner.expected;
             }
-            while let Scanned::Batch(header) = scanner.next().await?
+            // Damage stays for a repair: the intact batches after it may be the only copies.
+            while end_offset < self.to_offset
+                && let Some(header) = scanner.next_intact(None).await?
                 && header.end_offset() <= self.to_offset
             {
+                segment.bytes = scanner.position - header.batch_bytes as u64;
                 segment.grow(&header);
                 end_offset = header.end_offset();
             }
@@ -199,7 +203,7 @@ impl TruncatePlan {
             // An earlier attempt may have shortened the last file.
             let bytes = handle.size().await?.min(*bytes);
             let mut scanner = Scanner::new(handle, bytes, 0, file.base_offset.get());
-            while let Scanned::Batch(header) = scanner.next().await?
+            while let Some(header) = scanner.next_intact(Some(next_base)).await?
                 && header.end_offset() <= end_offset
             {
                 if header.base_offset >= from {

@@ -69,7 +69,7 @@ fn wrong_settings_are_refused_with_a_helpful_error() {
 }
 
 /// Metrics that change only when something fails, or that may stay zero in this test.
-const STILL: [&str; 43] = [
+const STILL: [&str; 49] = [
     "chronik_balancer_advised_moves",
     "chronik_balancer_planned_moves",
     "chronik_balancer_stuck_replicas",
@@ -90,6 +90,13 @@ const STILL: [&str; 43] = [
     "chronik_flush_barrier",
     "chronik_raft_leader_count",
     "chronik_partition_log_start_offset",
+    // The tests of repairs check these metrics.
+    "chronik_scrub_bytes_total",
+    "chronik_scrub_age_seconds",
+    "chronik_damaged_segments_total",
+    "chronik_repaired_segments_total",
+    "chronik_logs_damaged",
+    "chronik_unrepairable_offsets",
     // The compaction and group tests check these metrics.
     "chronik_compaction_removed_bytes_total",
     "chronik_background_paused_us_total",

@@ -8,6 +8,7 @@
 mod cluster;
 mod groups;
 mod histogram;
+mod scrub;
 mod shards;
 
 use std::time::{Duration, Instant};
@@ -53,6 +54,8 @@ enum Name {
     HotPartitions,
     /// 10,000 unused partitions: CPU, memory, and time to start with them.
     IdlePartitions,
+    /// The scrubber at its default rate: CPU, for batches of one small record and for large batches.
+    Scrub,
     /// 8,000 connections that each send a record a second: memory of each, beyond that for 8 at the same total rate.
     ManyConnections,
     /// 10,000 consumer groups of one member and 10 offsets: memory of each, and time until they are served again after
@@ -87,6 +90,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         Name::LargeBatches => large_batches,
         Name::HotPartitions => hot_partitions,
         Name::IdlePartitions => idle_partitions,
+        Name::Scrub => scrub::scrub,
         Name::ManyConnections => many_connections,
         Name::CatchUp => cluster::catch_up,
         Name::ManyGroups => groups::many_groups,

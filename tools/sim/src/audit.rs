@@ -93,7 +93,11 @@ impl Audit {
     pub(crate) fn unsettled(&mut self, world: &World) -> Result<Option<Breach>, Breach> {
         let check = |stored: &Stored, all| stored.check_settled(world).and_then(|()| stored.check_removed(world, all));
         let replicas = self.read_and_check(world)?.iter().try_for_each(|stored| check(stored, &self.brokers));
-        Ok(replicas.and_then(|()| self.check_balanced()).err())
+        let rot = world.rots.iter().find(|rot| rot.is_left(world));
+        let damaged = rot.map(|rot| format!("{} on {} is damaged", rot.path.display(), world.name(rot.machine)));
+        Ok(damaged
+            .map(|what| Checker::Repaired.breach(what))
+            .or_else(|| replicas.and_then(|()| self.check_balanced()).err()))
     }
 
     fn check_balanced(&self) -> Result<(), Breach> {
@@ -180,7 +184,7 @@ impl Audit {
         for broker in assigned.flat_map(|partition| &partition.replicas).collect::<BTreeSet<_>>() {
             let place = broker.0.unsigned_abs() as usize - 1;
             let (machine, name) = (self.brokers[place], topic.name_of(index));
-            let log = ReplicaLog::durable(world.disk(machine), &name, id, &journals[place]);
+            let log = ReplicaLog::durable(world, machine, &name, id, &journals[place]);
             stored.logs.push(log.map_err(|error| Checker::OneValue.breach(error.context(name)))?);
             stored.brokers.push((machine, may_lead(broker)));
         }

@@ -31,6 +31,7 @@ pub(crate) enum Checker {
     CleanTail,
     RemovedReplicas,
     Balanced,
+    Repaired,
     Sequence,
     Offsets,
     ByTime,

@@ -61,6 +61,8 @@ pub(crate) enum Feature {
     VoterChanges,
     /// The balancer moves replicas: brokers are drained, are down for too long, and get their share back.
     Balance,
+    /// Bits flip in the sealed segments of a cluster.
+    BitRot,
     /// A cluster of three gets a single fault, and must stay available.
     LoneFault,
     /// All brokers restart when the clients have written everything.
@@ -195,6 +197,11 @@ impl Mix {
             // At a low rate, one compaction of so many bytes would take longer than a run.
             mix.set("log.cleaner.io.max.bytes.per.second", "134217728");
         }
+        if mix.has(Feature::BitRot) {
+            // With the longer interval, readers and starts find most of the damage.
+            mix.set("log.scrub.interval.ms", pick(dice, &["2000", "20000"]));
+            mix.set("log.scrub.bytes.per.second", "100000000");
+        }
         if let Some(aim) = constraints.aim {
             mix.strikes = aim.strikes.to_vec();
             // The least load: an aim adds what it needs.
@@ -244,6 +251,7 @@ fn draw_features(dice: &mut SmallRng, Constraints { with, without, aim }: &Const
     features.retain(|feature| !without.contains(feature));
     let of_clusters = [
         Feature::Balance,
+        Feature::BitRot,
         Feature::LostDisk,
         Feature::Growth,
         Feature::VoterChanges,
@@ -262,6 +270,7 @@ fn draw_features(dice: &mut SmallRng, Constraints { with, without, aim }: &Const
     // These would be further faults.
     let not_lone = [
         Feature::Reassignment,
+        Feature::BitRot,
         Feature::LostDisk,
         Feature::Growth,
         Feature::VoterChanges,
@@ -314,6 +323,9 @@ fn draw_strikes(dice: &mut SmallRng, features: &BTreeSet<Feature>) -> Vec<Strike
     }
     if features.contains(&Feature::LongAbsences) {
         strikes.push(Strike::Absence);
+    }
+    if features.contains(&Feature::BitRot) {
+        strikes.extend(vec![Strike::Rot; strikes.len()]);
     }
     if features.contains(&Feature::Retention) && !is_cluster && dice.random() {
         strikes.push(Strike::ClockByDays);

@@ -6,6 +6,7 @@
 mod disk;
 mod network;
 mod restore;
+mod rot;
 
 use std::ops::RangeInclusive;
 
@@ -15,6 +16,8 @@ use storage::disk::{Fault, SimDisk};
 use crate::mix::{Feature, Mix};
 use crate::world::{Crash, MS, MachineId, SECOND, World};
 use restore::Restore;
+
+pub(crate) use rot::Rot;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Strike {
@@ -60,6 +63,8 @@ pub(crate) enum Strike {
     LongFillDisk,
     /// One broker is killed, and one fails to write the next leader epoch.
     BreakEpochJournals,
+    /// A bit flips in a sealed segment.
+    Rot,
     /// The wall clock jumps by up to an hour, forward or back.
     Clock,
     /// The wall clock is set up to 9 days ahead, or up to 12 hours back.
@@ -270,6 +275,7 @@ impl Nemesis {
             Strike::FillDisk => self.fill_disk(world, victim),
             Strike::LongFillDisk => self.fill_disk_for_long(world, victim),
             Strike::BreakEpochJournals => self.break_epoch_journals(world, victim),
+            Strike::Rot => self.rot(world, victim),
             Strike::Clock => {
                 let by_ms = world.dice.random_range(-3_600_000..=3_600_000);
                 world.log("nemesis", format_args!("sets the wall clock {by_ms} ms on"));

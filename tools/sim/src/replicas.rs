@@ -23,14 +23,14 @@ use storage::epoch_journal::{self, EpochChange, EpochChanges};
 
 use crate::check::keys::Table;
 use crate::record::Record;
-use crate::world::DATA_DIRS;
+use crate::world::{DATA_DIRS, MachineId, World};
 use journal::Journal;
 
 /// The length of a record's header in the raft log.
 const RAFT_HEADER_BYTES: usize = 32;
 const METADATA_DIR: &str = "/data/metadata";
 
-type Files = BTreeMap<PathBuf, Vec<u8>>;
+pub(crate) type Files = BTreeMap<PathBuf, Vec<u8>>;
 
 /// Which data directory holds each replica of a machine's broker.
 pub(crate) fn places(disk: &SimDisk) -> Places {
@@ -103,11 +103,19 @@ pub(crate) struct Batch {
 }
 
 impl ReplicaLog {
-    /// Reads the partition `id`, whose directory is called `name`.
-    pub(crate) fn durable(disk: &SimDisk, name: &str, id: PartitionId, journals: &Journals) -> Result<ReplicaLog> {
+    /// Reads the partition `id`, whose directory is called `name`, as it would be without bit rot: the checker
+    /// `repaired` looks at that.
+    pub(crate) fn durable(
+        world: &World,
+        machine: MachineId,
+        name: &str,
+        id: PartitionId,
+        journals: &Journals,
+    ) -> Result<ReplicaLog> {
         let data_dir = data_dir_of(&journals.places, id);
         let (dir, (batches, epochs)) = (data_dir.join("partitions").join(name), &journals.dirs[data_dir]);
-        let (files, pieces) = (disk.at(&dir).1.durable_files(&dir), batches.pieces_of(id));
+        let (mut files, pieces) = (world.disk(machine).at(&dir).1.durable_files(&dir), batches.pieces_of(id));
+        world.rots.iter().filter(|rot| rot.machine == machine).for_each(|rot| _ = rot.undo(&mut files));
         let recorded_epochs = recorded_epochs(files.get(&dir.join("leader-epoch-checkpoint")), epochs.get(&id));
         let mut log = ReplicaLog { recorded_epochs, ..ReplicaLog::default() };
         let mut segments = segments(files).into_iter().peekable();

@@ -18,6 +18,7 @@ use runtime::Rt;
 use runtime::sim::{Death, SimExecutor, SimRuntime};
 use storage::disk::{Disk, SimDisk, SimDiskOptions};
 
+use crate::nemesis::Rot;
 use crate::trace::Trace;
 
 /// Units of virtual time, in ns.
@@ -116,6 +117,8 @@ pub(crate) struct World {
     /// Random numbers for the code that drives the world. The executors, the network and the disks have separate
     /// generators.
     pub dice: SmallRng,
+    /// The bits that were flipped on the disks.
+    pub rots: Vec<Rot>,
     machines: Vec<Machine>,
     options: WorldOptions,
     now_ns: u64,
@@ -136,6 +139,7 @@ impl World {
             net: SimNet::new(dice.next_u64(), options.net),
             trace: Trace::default(),
             dice,
+            rots: Vec::new(),
             machines: Vec::new(),
             options,
             now_ns: 0,

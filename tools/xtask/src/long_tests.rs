@@ -125,6 +125,14 @@ pub(crate) fn disks(options: &DisksOptions) -> Result<()> {
     rounds("one_of_two_disks_fails", "CHRONIK_DISK_ROUNDS", options.rounds)
 }
 
+/// Arguments of `cargo xtask damage`.
+#[derive(Args)]
+pub(crate) struct DamageOptions {
+    /// Number of segments that are damaged.
+    #[arg(long, default_value_t = 10)]
+    segments: u32,
+}
+
 /// Kills a loaded broker again and again.
 pub(crate) fn crash(options: &CrashOptions) -> Result<()> {
     rounds("crash::", "CHRONIK_CRASH_ROUNDS", options.rounds)
@@ -171,6 +179,11 @@ pub(crate) fn compaction(options: &CompactionOptions) -> Result<()> {
 /// Updates the keys of compacted topics while brokers are killed, and compares every replica with a model.
 pub(crate) fn keys(options: &KeysOptions) -> Result<()> {
     rounds("every_key_after_minutes_of_faults", "CHRONIK_KEYS_MINUTES", options.minutes)
+}
+
+/// Damages segments of a loaded cluster.
+pub(crate) fn damage(options: &DamageOptions) -> Result<()> {
+    rounds("keys::damaged::", "CHRONIK_DAMAGED_SEGMENTS", options.segments)
 }
 
 /// Runs a black-box test with more rounds than in the gate.

@@ -71,6 +71,8 @@ enum Task {
     Disks(long_tests::DisksOptions),
     /// Measures how fast a replica is copied, and the producers' latency beside a copy and beside a slow follower.
     Copies(long_tests::CopiesOptions),
+    /// Damages segments of a loaded cluster: each must be repaired, and no client may notice.
+    Damage(long_tests::DamageOptions),
     /// Measures everyday loads on this broker, a warm Apache Kafka and the bare disk; writes docs/benchmarks.md.
     Matrix(Forwarded),
     /// Compares this broker with Apache Kafka under one load of your choice, in turns.
@@ -118,6 +120,7 @@ fn main() -> std::process::ExitCode {
         Task::Reassignments(options) => long_tests::reassignments(&options),
         Task::Members(options) => long_tests::members(&options),
         Task::Copies(options) => long_tests::copies(&options),
+        Task::Damage(options) => long_tests::damage(&options),
         Task::Matrix(_) | Task::Versus(_) | Task::Bench(_) | Task::Failover(_) | Task::Soak(_) => measure(),
         Task::Upgrade(options) => upgrade::run(&options),
         Task::Powercut(options) => powercut::run(&options),

@@ -8,16 +8,16 @@ use metadata::controller::balancer::Balancer;
 use metadata::controller::{
     Build, Decision, Liveness, MembersError, Rules, allocate_producer_ids, alter_configs, alter_isr, bind_voter,
     check_member, create_offsets_topic, create_partitions, create_topics, declare_defaults, delete_topics,
-    elect_leaders, hand_over, hand_over_replicas, heartbeat, join, raise_level, reassign_partitions, register_broker,
-    release_replica, report_failed_logs, report_lost_replicas, report_missing_logs, set_vote, step_down,
-    unregister_broker,
+    elect_leaders, hand_over, hand_over_damaged, hand_over_replicas, heartbeat, join, raise_level, reassign_partitions,
+    register_broker, release_replica, report_failed_logs, report_lost_replicas, report_missing_logs,
+    report_repaired_logs, set_vote, step_down, unregister_broker,
 };
 use metadata::image::Image;
 use metadata::request::{
     AllocateProducerIds, AlterConfigs, AlterIsr, BindVoter, CreateOffsetsTopic, CreatePartitions, CreateTopics,
-    DeclareDefaults, DeleteTopics, ElectLeaders, HandOver, HandOverReplicas, Join, Quorum, RaiseLevel,
+    DeclareDefaults, DeleteTopics, ElectLeaders, HandOver, HandOverDamaged, HandOverReplicas, Join, Quorum, RaiseLevel,
     ReassignPartitions, RegisterBroker, ReleaseReplica, Reply, ReportFailedLogs, ReportLostReplicas, ReportMissingLogs,
-    Request, SetVote, StepDown, UnregisterBroker,
+    ReportRepairedLogs, Request, SetVote, StepDown, UnregisterBroker,
 };
 use model::{BrokerEpoch, BrokerId, Monotonic, TopicId};
 
@@ -77,6 +77,12 @@ pub(super) fn decide(request: &Request, inputs: &DecisionInputs<'_>) -> Decision
         }
         Request::ReportFailedLogs(ReportFailedLogs { broker, epoch, logs }) => {
             report_failed_logs(image, *broker, *epoch, logs, rules).map(Reply::ReportFailedLogs)
+        }
+        Request::ReportRepairedLogs(ReportRepairedLogs { broker, epoch, logs }) => {
+            report_repaired_logs(image, *broker, *epoch, logs, rules).map(Reply::ReportRepairedLogs)
+        }
+        Request::HandOverDamaged(HandOverDamaged { broker, epoch, logs }) => {
+            hand_over_damaged(image, *broker, *epoch, logs, rules).map(Reply::HandOverDamaged)
         }
         Request::ReportLostReplicas(ReportLostReplicas { broker, epoch, replicas }) => {
             report_lost_replicas(image, *broker, *epoch, replicas, rules).map(Reply::ReportLostReplicas)

@@ -169,6 +169,8 @@ fn because(reason: Reason) -> &'static str {
         Reason::Reassigned => "it is reassigned",
         Reason::Planned => "the balancer moves it",
         Reason::Draining => "its leader's broker is being drained",
+        Reason::Damaged => "a leader's log is damaged",
+        Reason::Repaired => "a log is repaired",
         Reason::Part => "see what follows",
     }
 }

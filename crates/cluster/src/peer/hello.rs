@@ -69,6 +69,9 @@ pub enum Purpose {
         /// limit.
         window_bytes: Option<u32>,
     },
+    /// Requests for the records that a damaged replica lacks, and their answers. Builds before protocol version 4 close
+    /// such a connection.
+    Repair { to_shard: u32 },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -114,7 +117,7 @@ struct HelloRecord {
     format: u32,
     /// Encoded right after `format`, at a fixed position, so that tools that monitor or partition the network can tell
     /// connections apart.
-    #[prost(oneof = "PurposeRecord", tags = "2, 3, 4, 5")]
+    #[prost(oneof = "PurposeRecord", tags = "2, 3, 4, 5, 40")]
     purpose: Option<PurposeRecord>,
     #[prost(string, optional, tag = "6")]
     cluster_id: Option<String>,
@@ -157,6 +160,8 @@ enum PurposeRecord {
     Bootstrap(bool),
     #[prost(message, tag = "5")]
     Replication(ReplicationRecord),
+    #[prost(uint32, tag = "40")]
+    Repair(u32),
 }
 
 #[derive(Clone, Copy, PartialEq, prost::Message)]
@@ -215,6 +220,7 @@ impl Hello {
             Purpose::Raft => PurposeRecord::Raft(true),
             Purpose::Control => PurposeRecord::Control(true),
             Purpose::Bootstrap => PurposeRecord::Bootstrap(true),
+            Purpose::Repair { to_shard } => PurposeRecord::Repair(to_shard),
             Purpose::Replication { from_shard, to_shard, window_bytes } => {
                 PurposeRecord::Replication(ReplicationRecord { from_shard, to_shard, window_bytes })
             }
@@ -244,6 +250,7 @@ impl Hello {
                 PurposeRecord::Raft(_) => Purpose::Raft,
                 PurposeRecord::Control(_) => Purpose::Control,
                 PurposeRecord::Bootstrap(_) => Purpose::Bootstrap,
+                PurposeRecord::Repair(to_shard) => Purpose::Repair { to_shard },
                 PurposeRecord::Replication(ReplicationRecord { from_shard, to_shard, window_bytes }) => {
                     Purpose::Replication { from_shard, to_shard, window_bytes }
                 }
@@ -327,7 +334,7 @@ mod tests {
     #[test]
     fn encoded_messages_decode_to_the_same() {
         let replication = |window_bytes| Purpose::Replication { from_shard: 0, to_shard: 3, window_bytes };
-        let streams = [None, Some(1 << 20)].map(replication);
+        let streams = [replication(None), replication(Some(1 << 20)), Purpose::Repair { to_shard: 0 }];
         for purpose in [Purpose::Raft, Purpose::Control, Purpose::Bootstrap].into_iter().chain(streams) {
             let said = hello(purpose);
             assert_eq!(Hello::from_bytes(&said.to_bytes()).unwrap(), said);

@@ -47,7 +47,7 @@ fn every_config_judges_values_as_kafka_does() {
 fn every_config_of_kafka_is_known_once() {
     let kafka: BTreeSet<&str> = verdicts().map(|(name, _, _)| name).collect();
     let ours: BTreeSet<&str> = TABLE.iter().map(|setting| setting.name).collect();
-    assert_eq!(kafka, ours);
+    assert_eq!(ours.symmetric_difference(&kafka).collect::<Vec<_>>(), [&loss::NAME]);
     assert_eq!(ours.len(), TABLE.len());
 }
 
@@ -188,8 +188,8 @@ fn a_described_value_says_where_it_comes_from() {
 #[test]
 fn all_configs_except_internal_ones_are_described() {
     let names: Vec<&str> = describe::topic(&Overrides::new(), &(&config(&[])).into()).iter().map(|d| d.name).collect();
-    assert_eq!(names.len(), TABLE.len() - 1);
-    assert!(!names.contains(&"internal.segment.bytes"));
+    assert_eq!(names.len(), TABLE.len() - 2);
+    assert!(!names.contains(&"internal.segment.bytes") && !names.contains(&loss::NAME));
 }
 
 #[test]

@@ -1,4 +1,5 @@
-//! Reports to the controller: failed logs, leaders that step down, and followers that have lost records.
+//! Reports to the controller: failed and repaired logs, leaders that are damaged or step down, and followers that have
+//! lost records.
 //!
 //! *Invariants*: each is reported until the metadata shows the consequence. A report has a limited size, and the next
 //! one takes the rest.
@@ -6,7 +7,7 @@
 use std::rc::Rc;
 
 use metadata::controller::FailedLog;
-use metadata::request::{self, ReportFailedLogs, ReportLostReplicas};
+use metadata::request::{self, HandOverDamaged, ReportFailedLogs, ReportLostReplicas, ReportRepairedLogs};
 use model::{LostReplica, StepDown};
 
 use crate::limits;
@@ -35,9 +36,13 @@ impl Replicas {
             self.cx.ask_controller(ReportFailedLogs { broker, epoch, logs }).await
         } else if let Some(partitions) = some_of(self.pending_step_downs()) {
             self.cx.ask_controller(request::StepDown { broker, epoch, partitions }).await
-        } else {
-            let replicas = some_of(self.electable_without_records())?;
+        } else if let Some(replicas) = some_of(self.electable_without_records()) {
             self.cx.ask_controller(ReportLostReplicas { broker, epoch, replicas }).await
+        } else if let Some(logs) = some_of(self.pending_hand_overs()) {
+            self.cx.ask_controller(HandOverDamaged { broker, epoch, logs }).await
+        } else {
+            let logs = some_of(self.unreported_repairs())?;
+            self.cx.ask_controller(ReportRepairedLogs { broker, epoch, logs }).await
         };
         Some(reply == Some(Ok(())))
     }
@@ -49,6 +54,17 @@ impl Replicas {
             let partition = image.partition(*id)?;
             let is_due = partition.replicas.contains(&self.cx.me) && !partition.offline.contains(&self.cx.me);
             is_due.then_some(FailedLog { partition: *id, leader_epoch: partition.leader_epoch })
+        });
+        logs.collect()
+    }
+
+    /// The repaired logs that are open, but offline in the metadata.
+    fn unreported_repairs(&self) -> Vec<FailedLog> {
+        let (image, table, failures) = (self.cx.image(), self.table(), self.failures.borrow());
+        let logs = failures.repaired.difference(&failures.failed).filter_map(|id| {
+            let partition = image.partition(*id).filter(|_| table.get(*id).is_some())?;
+            let log = FailedLog { partition: *id, leader_epoch: partition.leader_epoch };
+            partition.offline.contains(&self.cx.me).then_some(log)
         });
         logs.collect()
     }

@@ -1,4 +1,4 @@
-//! The segment that a compaction writes.
+//! The segment that a compaction or a repair writes.
 //!
 //! *Invariants*: the segment has a temporary name until it replaces old ones (`replace`); a restart removes files with
 //! such names.
@@ -14,23 +14,23 @@ use crate::log::segment::Segment;
 /// Size of one write. Kept small because a producer's write may have to wait behind it.
 const WRITE_BYTES: usize = 128 << 10;
 
-pub(super) struct Output {
+pub(in crate::log) struct Output {
     file: File,
     /// The new segment so far. Its `file` already has the final name.
-    pub(super) segment: Segment,
+    pub(in crate::log) segment: Segment,
     /// Bytes that are not written yet; they belong at `position`.
     unwritten: Vec<u8>,
     position: u64,
 }
 
 impl Output {
-    pub(super) async fn create(disk: &Disk, path: &Path, segment: Segment) -> Result<Output, DiskError> {
+    pub(in crate::log) async fn create(disk: &Disk, path: &Path, segment: Segment) -> Result<Output, DiskError> {
         disk.remove_if_there(path).await?;
         let file = disk.open(path, OpenMode::CreateNew).await?;
         Ok(Output { file, segment, unwritten: Vec::new(), position: 0 })
     }
 
-    pub(super) async fn add(&mut self, batches: &[u8]) -> Result<(), DiskError> {
+    pub(in crate::log) async fn add(&mut self, batches: &[u8]) -> Result<(), DiskError> {
         let mut rest = batches;
         while let Ok(header) = BatchHeader::parse(rest) {
             self.segment.grow(&header);
@@ -44,7 +44,7 @@ impl Output {
     }
 
     /// Writes the remaining bytes, and makes the whole segment durable.
-    pub(super) async fn end(mut self) -> Result<Segment, StepError> {
+    pub(in crate::log) async fn end(mut self) -> Result<Segment, StepError> {
         if !self.unwritten.is_empty() {
             self.write(self.unwritten.len()).await?;
         }

@@ -4,15 +4,22 @@
 //! while it is read, so a compaction needs two descriptors however many segments it reads.
 //! *Why* not the read cache: compaction would evict the pages that consumers read.
 
+use std::rc::Rc;
+
+use model::epochs::EpochCache;
+
 use super::{CompactError, Source};
 use crate::batch::{BatchHeader, HEADER_BYTES};
 use crate::disk::{BLOCK_BYTES, File, OpenMode};
+use crate::log::file::SegmentFile;
 
 /// Size of one read. Kept small because a producer's write may have to wait behind it.
 const PIECE_BYTES: usize = 128 << 10;
 
 /// Reads the pieces of one segment in order.
 pub(super) struct Pieces {
+    segment: Rc<SegmentFile>,
+    epochs: EpochCache,
     file: File,
     position: u64,
     /// The bytes from `position` on that were read already.
@@ -25,9 +32,19 @@ pub(super) struct Pieces {
 
 impl Pieces {
     pub(super) async fn of(source: &Source) -> Result<Pieces, CompactError> {
-        let Source { file, bytes, end_offset, .. } = source;
+        let Source { file, bytes, end_offset, epochs, .. } = source;
+        let (segment, epochs) = (Rc::clone(file), epochs.clone());
         let (expected, file) = (file.base_offset.get(), file.disk.open(&file.path(), OpenMode::Read).await?);
-        Ok(Pieces { file, position: 0, unused: Vec::new(), expected, end: *bytes, end_offset: *end_offset })
+        Ok(Pieces {
+            segment,
+            epochs,
+            file,
+            position: 0,
+            unused: Vec::new(),
+            expected,
+            end: *bytes,
+            end_offset: *end_offset,
+        })
     }
 
     /// The next whole batches; `None`: there are no more.
@@ -63,6 +80,9 @@ impl Pieces {
                 let (found, expected) = (header.base_offset, self.expected);
                 return Err(self.corrupt(format!("a batch at offset {found}, {expected} comes next")));
             }
+            if self.epochs.epoch_at(header.last_offset()).is_some_and(|epoch| epoch != header.leader_epoch) {
+                return Err(self.corrupt(format!("offset {} has the wrong leader epoch", self.expected)));
+            }
             if header.batch_bytes > piece.len() - bytes {
                 break;
             }
@@ -73,6 +93,7 @@ impl Pieces {
     }
 
     pub(super) fn corrupt(&self, reason: impl ToString) -> CompactError {
+        self.segment.is_suspect.set(true);
         CompactError::Corrupt { path: self.file.path().to_owned(), position: self.position, reason: reason.to_string() }
     }
 }

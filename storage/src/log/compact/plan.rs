@@ -2,11 +2,12 @@
 
 use std::rc::Rc;
 
+use model::epochs::EpochCache;
+
 use super::filter::Filter;
 use super::latest::{KeyHasher, LatestOffsets};
 use super::{Compaction, CompactionConfig, CompactionPlan, Source};
 use crate::log::Log;
-use crate::log::file::FileState;
 use crate::log::segment::Segment;
 
 /// What a compaction must know about the partition's other replicas.
@@ -71,7 +72,8 @@ impl Log {
         let source = |index: usize| {
             let segment = &self.segments[index];
             let (file, end_offset) = (Rc::clone(&segment.file), self.segment_end_offset(index));
-            Source { file, bytes: segment.bytes, end_offset, seen_ms: segment.seen_ms }
+            let epochs = EpochCache::new(self.epochs_between(segment.base_offset, end_offset));
+            Source { file, bytes: segment.bytes, end_offset, seen_ms: segment.seen_ms, epochs }
         };
         let sources: Vec<Source> = (0..count).map(source).collect();
         // Records below the log start count too: the log start may not be durable yet.
@@ -131,16 +133,7 @@ impl Log {
         let count = (0..self.segments.len() - 1).take_while(may_be).count();
         // A changed config may need ages that are not known yet.
         self.has_chores |= self.undated_for_compaction().is_some();
-        // Recovery may replay journal entries into the last segment that has a file, so this segment is not compacted
-        // before a later one has a file.
-        let is_there =
-            |segment: &Segment| segment.file.place.get() == FileState::Named && !segment.file.dir_dirty.get();
-        if count == 0 || self.segments.range(count..).any(is_there) {
-            return count;
-        }
-        self.retention.wants_plant = true;
-        self.has_chores = true;
-        count - 1
+        self.replaceable(count)
     }
 
     /// A sealed segment whose age matters to compaction but is not known.

@@ -23,15 +23,15 @@ const FORMAT: &str = "0";
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(in crate::log) struct Progress {
     /// Below this offset, no key has two records.
-    pub(super) compacted_end: i64,
+    pub(in crate::log) compacted_end: i64,
     /// All replicas had flushed the log up to this offset, so tombstones below it may be gone.
-    pub(super) replicated_end: i64,
+    pub(in crate::log) replicated_end: i64,
 }
 
 impl Progress {
     /// The stored offsets; both 0 if a file is missing or damaged. So a `compacted-to` without the other file is not
     /// trusted: the release that wrote it could count a log as compacted beyond old values.
-    async fn read(disk: &Disk, dir: &Path) -> Result<Progress, DiskError> {
+    pub(in crate::log) async fn read(disk: &Disk, dir: &Path) -> Result<Progress, DiskError> {
         let read = async |name: &str| {
             let text = small::read(disk, &dir.join(name)).await?.unwrap_or_default();
             Ok::<Option<i64>, DiskError>(parse(&String::from_utf8_lossy(&text)))
@@ -53,6 +53,24 @@ impl Progress {
     }
 }
 
+/// A log's progress before and after a repair replaces one of its segments.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::log) struct ProgressChange {
+    pub(in crate::log) before: Progress,
+    pub(in crate::log) after: Progress,
+}
+
+impl ProgressChange {
+    /// What holds with either segment, and must be durable before the replacement. `None`: nothing was ever compacted.
+    pub(in crate::log) fn to_store(self) -> Option<Progress> {
+        let ProgressChange { before, after } = self;
+        (before != Progress::default() || after != before).then_some(Progress {
+            compacted_end: before.compacted_end.min(after.compacted_end),
+            replicated_end: before.replicated_end.max(after.replicated_end),
+        })
+    }
+}
+
 fn parse(text: &str) -> Option<i64> {
     text.strip_prefix(FORMAT)?.strip_prefix('\n')?.strip_suffix('\n')?.parse().ok()
 }
@@ -60,7 +78,7 @@ fn parse(text: &str) -> Option<i64> {
 /// A log's progress in memory and on disk. Maintenance stores it when the two differ.
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::log) struct Compacted {
-    pub(super) current: Progress,
+    pub(in crate::log) current: Progress,
     pub(in crate::log) stored: Progress,
 }
 
@@ -80,6 +98,15 @@ impl Compacted {
     }
     pub(in crate::log) fn on_compacted(&mut self, end_offset: i64) {
         self.current.compacted_end = self.current.compacted_end.max(end_offset);
+    }
+    /// A repair has mixed in the records of other replicas.
+    pub(in crate::log) fn on_repaired(&mut self, change: ProgressChange) {
+        let ProgressChange { before, mut after } = change;
+        if self.current.replicated_end > before.replicated_end {
+            after.replicated_end = after.replicated_end.max(self.current.replicated_end);
+        }
+        self.stored = change.to_store().unwrap_or(self.stored);
+        self.current = after;
     }
     pub(in crate::log) fn on_truncated(&mut self, end_offset: i64) {
         *self = Compacted { current: self.current.truncated(end_offset), stored: self.stored.truncated(end_offset) };

@@ -1,6 +1,7 @@
 //! Compaction against a model: a list of all records that were ever appended.
 
 mod changes;
+mod repair;
 mod tombstones;
 
 use std::collections::BTreeMap;
@@ -61,7 +62,7 @@ fn config() -> LogConfig {
 }
 
 /// Runs a future until it ends, or until the disk has handled `left` events.
-fn run_some<T>(sim: &SimDisk, future: impl Future<Output = T>, left: &mut u32) -> Option<T> {
+pub(super) fn run_some<T>(sim: &SimDisk, future: impl Future<Output = T>, left: &mut u32) -> Option<T> {
     let mut future = pin!(future);
     let mut context = Context::from_waker(Waker::noop());
     loop {

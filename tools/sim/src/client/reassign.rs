@@ -16,8 +16,10 @@ const RATES: [&str; 3] = ["2000", "50000", "1000000000"];
 
 pub(super) async fn run(client: Client) {
     let mut partitions: Vec<(&str, i32, usize)> = Vec::new();
+    // The only replica that is left might be a damaged one.
+    let replicas_min = client.mix.min_insync_replicas.max(1 + usize::from(client.mix.has(Feature::BitRot)));
     for topic in client.mix.topics() {
-        partitions.extend((0..topic.partitions).map(|index| (topic.name, index, client.mix.min_insync_replicas)));
+        partitions.extend((0..topic.partitions).map(|index| (topic.name, index, replicas_min)));
     }
     partitions.extend(client.mix.has(Feature::Groups).then_some(("__consumer_offsets", 0, 2)));
     while client.status.phase() == Phase::Faults {

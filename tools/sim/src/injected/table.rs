@@ -260,6 +260,18 @@ pub(crate) const BUGS: &[Bug] = &[
         },
         checkers: &[InSync, EnoughCopies, OneValue],
     },
+    Bug {
+        name: "drop-damaged-batches",
+        inject: |faults| faults.broker.log.drop_damaged_batches = true,
+        aim: Aim { features: &[Cluster, BitRot, TinySegments], strikes: &[Rot], tune: every_second },
+        checkers: &[InSync, Offsets],
+    },
+    Bug {
+        name: "scrub-only-leaders",
+        inject: |faults| faults.broker.scrub_only_leaders = true,
+        aim: Aim { features: &[Cluster, BitRot, TinySegments], strikes: &[Rot], tune: every_second },
+        checkers: &[Repaired],
+    },
 ];
 
 fn as_drawn(_: &mut Mix) {}

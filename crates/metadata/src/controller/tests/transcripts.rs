@@ -69,7 +69,9 @@ impl Stage {
                 String::new()
             }
             "isr" => self.alter_isr(&items),
-            "failed" => self.report_failed_logs(&items),
+            "failed" => self.report_logs(&items, report_failed_logs),
+            "repaired" => self.report_logs(&items, report_repaired_logs),
+            "damaged" => self.report_logs(&items, hand_over_damaged),
             "lost" => self.report_lost_replicas(&items),
             "step_down" => self.step_down(&items),
             "elect" => self.elect(rest),
@@ -147,13 +149,17 @@ impl Stage {
     }
 
     /// `BROKER[@EPOCH] ; #TOPIC PARTITION LEADER_EPOCH ; ...`
-    fn report_failed_logs(&mut self, items: &[&str]) -> String {
+    fn report_logs(
+        &mut self,
+        items: &[&str],
+        decide: impl Fn(&Image, BrokerId, BrokerEpoch, &[FailedLog], &Rules) -> Decision<Result<(), IncarnationError>>,
+    ) -> String {
         let (broker, epoch) = self.reporter(items[0]);
         let logs = items[1..].iter().map(|item| {
             let (partition, leader_epoch, _) = reported(item);
             FailedLog { partition, leader_epoch }
         });
-        let decision = report_failed_logs(&self.image, broker, epoch, &logs.collect::<Vec<_>>(), &rules());
+        let decision = decide(&self.image, broker, epoch, &logs.collect::<Vec<_>>(), &rules());
         self.conclude(decision.map(heard))
     }
 

@@ -1,0 +1,140 @@
+//! Repairs the damaged logs of a shard from the other replicas, one log at a time, and tries until it succeeds.
+//!
+//! *Invariants*: a repair changes neither the ISR nor the end of an open log, and removes no record that only this
+//! replica has. A log that has failed to open is opened when its files are whole.
+//! *Not here*: how a segment is repaired (`storage::log`), finding damage (`scrub`, and every reader), handing a
+//! damaged leader's partition over (`replicas::damage`).
+//!
+//! ```text
+//! claim the segments -> survey one -> write it anew, with excerpts of other replicas in its holes -> replace it
+//! ```
+
+mod attempt;
+mod donor;
+mod report;
+mod serve;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::rc::Rc;
+use std::time::Duration;
+
+use config::topic::loss;
+use futures_lite::future::or;
+use model::{BrokerEpoch, BrokerId, Monotonic, PartitionId};
+use net::stream::Net;
+
+use super::assign::Assigner;
+use super::context::Context;
+use super::logs::Logs;
+use super::replicas::Replicas;
+
+/// The pause after a failed attempt doubles from the first to the second. Each attempt reads the damaged segments.
+const PAUSE_MIN: Duration = Duration::from_millis(250);
+const PAUSE_MAX: Duration = Duration::from_secs(600);
+/// How often a repair that waits checks whether it can go on, or must end.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+pub(super) struct Repairs {
+    cx: Rc<Context>,
+    net: Net,
+    replicas: Rc<Replicas>,
+    logs: Rc<Logs>,
+    assigner: Rc<Assigner>,
+}
+
+/// What the attempts at one log have in common.
+#[derive(Default)]
+struct Case {
+    /// How many attempts have failed since the circumstances last changed.
+    failures: u32,
+    /// When the next attempt is due; `None`: now.
+    due: Option<Monotonic>,
+    circumstances: Circumstances,
+    /// The base offsets of the segments whose damage has been logged and counted.
+    confirmed: BTreeSet<i64>,
+    /// The last error that was logged.
+    error: Option<String>,
+}
+
+/// What may let a repair succeed that has failed.
+#[derive(Default, PartialEq, Eq)]
+struct Circumstances {
+    /// The other replicas, those most likely to have the records first, with the broker epochs of the live ones.
+    others: Vec<(BrokerId, Option<BrokerEpoch>)>,
+    accepted: Vec<Range<i64>>,
+    suspects: Vec<i64>,
+}
+
+impl Repairs {
+    pub(super) fn new(
+        cx: Rc<Context>,
+        net: Net,
+        replicas: Rc<Replicas>,
+        logs: Rc<Logs>,
+        assigner: Rc<Assigner>,
+    ) -> Repairs {
+        Repairs { cx, net, replicas, logs, assigner }
+    }
+
+    /// Runs for as long as the shard lives.
+    pub(super) async fn run(self: Rc<Self>) {
+        let mut cases: BTreeMap<PartitionId, Case> = BTreeMap::new();
+        while !self.cx.is_stopping() {
+            let ids = self.replicas.damage.ids();
+            cases.retain(|id, _| ids.binary_search(id).is_ok());
+            for id in ids {
+                self.attend_to(id, cases.entry(id).or_default()).await;
+            }
+            self.publish();
+            match cases.is_empty() {
+                true => self.replicas.damage.found.notified().await,
+                false => or(self.replicas.damage.found.notified(), self.cx.rt.sleep(PAUSE_MIN)).await,
+            }
+        }
+    }
+
+    /// Makes an attempt, if one is due.
+    async fn attend_to(&self, id: PartitionId, case: &mut Case) {
+        let circumstances = self.circumstances(id);
+        if circumstances != case.circumstances {
+            (case.failures, case.due, case.circumstances) = (0, None, circumstances);
+        }
+        if case.due.is_some_and(|due| self.cx.rt.now() < due) {
+            return;
+        }
+        self.publish();
+        self.attempt(id, case).await;
+        if self.replicas.damage.closed(id).is_none() && self.suspects(id).is_empty() {
+            *case = Case::default();
+            return self.replicas.damage.forget(id).await;
+        }
+        case.due = Some(self.cx.rt.now().after(PAUSE_MAX.min(PAUSE_MIN * (1 << case.failures.min(16)))));
+        case.failures += 1;
+    }
+
+    fn circumstances(&self, id: PartitionId) -> Circumstances {
+        let image = self.cx.image();
+        let (Some(topic), Some(partition)) = (image.topic(id.topic_id), image.partition(id)) else {
+            return Circumstances::default();
+        };
+        let live_as = |broker| image.brokers().get(&broker).filter(|it| !it.fenced).map(|it| it.epoch);
+        let others = partition.replicas.iter().filter(|broker| **broker != self.cx.me);
+        let mut others: Vec<_> = others.map(|broker| (*broker, live_as(*broker))).collect();
+        others.sort_by_key(|(broker, epoch)| (epoch.is_none(), !partition.isr.contains(broker)));
+        Circumstances { others, accepted: loss::accepted(&topic.configs, id.partition), suspects: self.suspects(id) }
+    }
+
+    /// The suspect segments of an open log. One that has failed for another reason cannot be changed.
+    fn suspects(&self, id: PartitionId) -> Vec<i64> {
+        let table = self.replicas.table();
+        let log = table.get(id).map(|replica| &replica.log).filter(|log| log.is_offline().is_none());
+        log.map(|log| log.suspects()).unwrap_or_default()
+    }
+
+    /// Is the shard not stopping, and the log still here and not offline for good?
+    fn is_here(&self, id: PartitionId) -> bool {
+        let is_closed = !self.cx.is_stopping() && self.replicas.damage.closed(id).is_some();
+        is_closed || self.logs.runs_with(id, |log| log.is_offline().is_none())
+    }
+}

@@ -1,0 +1,58 @@
+//! Answers the requests of other brokers that repair their replicas.
+//!
+//! *Invariants*: every replica answers, whether it leads, follows, or has failed to open. It says that it lacks offsets
+//! only if that is certain, and refuses otherwise: the other broker would declare them lost.
+
+use cluster::peer::excerpt::{ExcerptRequest, REQUEST_BYTES_MAX, encode_answer};
+use model::BrokerId;
+use net::peer_frame::{self, PeerFrameReader};
+use net::stream::Accepted;
+use storage::log::Excerpt;
+
+use super::Repairs;
+use crate::limits;
+
+impl Repairs {
+    /// Answers until the connection ends.
+    pub(crate) async fn serve(&self, connection: Accepted, broker: BrokerId) {
+        let served = async {
+            let (read, mut write) = connection.bind()?;
+            let mut reader = PeerFrameReader::new(read, REQUEST_BYTES_MAX);
+            while let Some(request) = reader.next().await? {
+                let answer = self.excerpt(ExcerptRequest::from_bytes(&request)?).await;
+                peer_frame::write(&mut write, &[&encode_answer(answer)]).await?;
+            }
+            Ok::<(), Box<dyn std::error::Error>>(())
+        };
+        if let Err(error) = served.await {
+            tracing::info!("the connection for a repair on broker {} ended: {error}", broker.0);
+        }
+    }
+
+    async fn excerpt(&self, ExcerptRequest { partition: id, offsets }: ExcerptRequest) -> Result<Excerpt, String> {
+        let (files, dir, _at_work) = match self.replicas.damage.closed(id) {
+            Some((_, at_work)) => {
+                let (files, dir) = self.logs.files_of_closed(id).await.map_err(|error| error.to_string())?;
+                (files, dir, at_work)
+            }
+            None => {
+                let table = self.replicas.table();
+                let replica = table.get(id).filter(|it| !it.is_truncating).ok_or("its log is not open")?;
+                let known = replica.log.offsets();
+                let start = offsets.start.max(known.log_start_offset);
+                let files = replica.log.files_at(start);
+                if files.is_empty() && start < known.log_end_offset {
+                    replica.dir.write_back_soon(&replica.log);
+                    return Err("it has yet to write the records to their segment".to_owned());
+                }
+                (files, replica.dir.clone(), replica.at_work.enter())
+            }
+        };
+        if dir.has_producers() {
+            dir.give_way().await;
+        }
+        let excerpt = files.excerpt(offsets, limits::REPLICA_READ_BYTES).await;
+        self.replicas.look_for_damage(id);
+        excerpt.map_err(|error| error.to_string())
+    }
+}

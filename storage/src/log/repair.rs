@@ -1,0 +1,259 @@
+//! Repairs a damaged segment: writes it anew from its own intact batches, with those of other replicas in its holes.
+//!
+//! *Which core*: the log's; an open log can be used meanwhile.
+//! *Invariants*: the new segment replaces the old one only when it has every offset (`replace`). So a repair that
+//! fails at any point has changed nothing, and replicas with damage at different offsets repair each other. Only
+//! offsets that are deleted, or that all replicas lack and the operator has given up, are left without their records.
+//! *Not here*: reaching other replicas, and when to try again (the shard).
+//! *Why* by offsets: each replica rolls and compacts on its own, so their files differ.
+//!
+//! If the replicas are compacted to different offsets, their records may not be mixed (`splice`). The repair then first
+//! takes more from the other replica, one segment at a time, until they may.
+
+mod fill;
+mod rewrite;
+mod splice;
+
+use std::ops::Range;
+use std::path::Path;
+
+use super::Log;
+use super::compact::{CompactError, Progress, ProgressChange};
+use super::file::parse_segment_name;
+use super::files::{Excerpt, LogFiles, StoredSegment};
+use super::replace::Replacement;
+use super::walk::{Part, Walk};
+use rewrite::{Failure, Rewrite};
+use splice::Conflict;
+
+/// The bytes that a repair reads between two calls of its `pace`.
+const STEP_BYTES: usize = 128 << 10;
+
+/// Another replica of the partition.
+pub trait Donor {
+    /// The replica's [`LogFiles::excerpt`]. The error says why it cannot be asked now.
+    fn read(&mut self, offsets: Range<i64>) -> impl Future<Output = Result<Excerpt, String>>;
+}
+
+/// What a repair may put into holes.
+pub struct Sources<'a, D> {
+    /// All other replicas, in the order in which they are asked.
+    pub donors: &'a mut [D],
+    /// The offsets that the operator has given up.
+    pub accepted: &'a [Range<i64>],
+}
+
+/// Why no replica has supplied some offsets.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Obstacle {
+    /// Every replica has answered that it lacks them.
+    Lost,
+    /// A replica has them, but its copy might bring deleted keys back.
+    Compacted,
+    /// A replica that may have them has not answered, for this reason.
+    NoAnswer(String),
+}
+
+/// Why a segment is not repaired. Nothing has changed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RepairError {
+    #[error("no replica has supplied some offsets")]
+    Missing { offsets: Vec<Range<i64>>, obstacle: Obstacle },
+    #[error("more is missing than one segment can hold")]
+    TooLarge,
+    /// The disk has failed, or the repair was stopped.
+    #[error(transparent)]
+    Io(#[from] CompactError),
+}
+
+/// The repair of one segment.
+pub struct Repair {
+    base_offset: i64,
+    /// Empty until the segment has been checked.
+    holes: Vec<Range<i64>>,
+    stage: Stage,
+    /// Has it taken more than holes? It does so only once, because the other replicas go on compacting.
+    has_widened: bool,
+}
+
+/// What the next replacement takes from other replicas, apart from the holes of its segment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    Holes,
+    /// After [`Conflict::Behind`]: everything up to the last hole, oldest first. That is done below `offset`, where the
+    /// log is now compacted to `compacted_end`.
+    Prefix {
+        offset: i64,
+        compacted_end: i64,
+    },
+    /// After [`Conflict::Ahead`]: the offsets from here on whose tombstones this log may have removed, newest first.
+    Tombstones {
+        from_offset: i64,
+    },
+    Done,
+}
+
+impl Repair {
+    /// For the segment with this base offset.
+    pub fn of(base_offset: i64) -> Repair {
+        Repair { base_offset, holes: Vec::new(), stage: Stage::Holes, has_widened: false }
+    }
+
+    pub fn base_offset(&self) -> i64 {
+        self.base_offset
+    }
+
+    /// Checks the segment, and returns its damaged offsets. Without any, the repair is over.
+    ///
+    /// `pace` is called with a number of bytes after they were read. It may wait, and returns false to stop the repair.
+    pub async fn survey(
+        &mut self,
+        files: &LogFiles,
+        pace: &impl AsyncFn(usize) -> bool,
+    ) -> Result<&[Range<i64>], CompactError> {
+        if let Some(segment) = self.segment_in(files) {
+            let (mut walk, mut bytes) = (Walk::begin(segment, &files.epochs, self.base_offset).await?, 0);
+            while let Some(part) = walk.next().await? {
+                match part {
+                    Part::Batch(header) => bytes += header.batch_bytes,
+                    Part::Hole(hole) => self.holes.push(hole),
+                }
+                if bytes >= STEP_BYTES && !pace(std::mem::take(&mut bytes)).await {
+                    return Err(CompactError::Stopped);
+                }
+            }
+            segment.file.is_suspect.set(!self.holes.is_empty());
+        }
+        if self.holes.is_empty() {
+            self.stage = Stage::Done;
+        }
+        Ok(&self.holes)
+    }
+
+    /// Is the segment whole, once the last replacement is in place?
+    pub fn is_done(&self) -> bool {
+        self.stage == Stage::Done
+    }
+
+    /// Writes the next replacement. The caller installs it, and passes new `files` to the next call.
+    pub async fn write_next<D: Donor>(
+        &mut self,
+        files: &LogFiles,
+        mut sources: Sources<'_, D>,
+        pace: &impl AsyncFn(usize) -> bool,
+    ) -> Result<Replacement, RepairError> {
+        // Retention may have removed the segment.
+        self.segment_in(files).ok_or(CompactError::Stopped)?;
+        loop {
+            let rewrite = self.plan(files).ok_or_else(|| self.missing(Obstacle::Compacted))?;
+            let may_widen = !self.has_widened;
+            self.has_widened |= self.stage != Stage::Holes;
+            match (rewrite.execute(&mut sources, pace).await, self.stage) {
+                (Ok((output, progress)), _) => {
+                    let after = self.advance(files, &rewrite, progress);
+                    return Ok(output.into_replacement(files, ProgressChange { before: files.progress, after }));
+                }
+                (Err(Failure::Conflict(Conflict::Behind)), Stage::Holes) if may_widen => {
+                    self.stage = Stage::Prefix { offset: i64::MIN, compacted_end: i64::MAX };
+                }
+                (Err(Failure::Conflict(Conflict::Ahead { from_offset })), Stage::Holes) if may_widen => {
+                    self.stage = Stage::Tombstones { from_offset };
+                }
+                (Err(Failure::Error(error)), Stage::Holes) => return Err(error),
+                // These offsets need not be damaged here: the holes are what is missing.
+                (Err(Failure::Error(RepairError::Missing { obstacle, .. })), _) => {
+                    return Err(self.missing(if obstacle == Obstacle::Lost { Obstacle::Compacted } else { obstacle }));
+                }
+                (Err(Failure::Conflict(_)), _) => return Err(self.missing(Obstacle::Compacted)),
+                (Err(Failure::Error(error)), _) => return Err(error),
+            }
+        }
+    }
+
+    fn segment_in<'a>(&self, files: &'a LogFiles) -> Option<&'a StoredSegment> {
+        files.segments.iter().find(|segment| segment.offsets.start == self.base_offset)
+    }
+
+    fn missing(&self, obstacle: Obstacle) -> RepairError {
+        RepairError::Missing { offsets: self.holes.clone(), obstacle }
+    }
+
+    /// `None`: the segment that is due cannot be replaced.
+    fn plan<'a>(&self, files: &'a LogFiles) -> Option<Rewrite<'a>> {
+        let ours = files.progress;
+        let (segment, distrusted, progress) = match self.stage {
+            Stage::Holes | Stage::Done => (self.segment_in(files)?, 0..0, ours),
+            Stage::Prefix { offset, compacted_end } => {
+                (files.segment_of(offset)?, 0..self.holes.last()?.end, Progress { compacted_end, ..ours })
+            }
+            Stage::Tombstones { from_offset } => {
+                let segment = files.segment_of(ours.replicated_end - 1)?;
+                let replicated_end = from_offset.max(segment.offsets.start);
+                (segment, from_offset..ours.replicated_end, Progress { replicated_end, ..ours })
+            }
+        };
+        Some(Rewrite { files, segment, distrusted, progress })
+    }
+
+    /// Moves on to the stage after `rewrite`, which has left `progress`. Returns the log's new progress.
+    fn advance(&mut self, files: &LogFiles, rewrite: &Rewrite<'_>, progress: Progress) -> Progress {
+        let (mut after, offsets) = (progress, &rewrite.segment.offsets);
+        if let Stage::Prefix { .. } = self.stage {
+            let copied_end = offsets.end.min(rewrite.distrusted.end);
+            after.compacted_end = progress.compacted_end.min(files.progress.compacted_end.max(copied_end));
+        }
+        self.stage = match self.stage {
+            _ if offsets.start == self.base_offset => Stage::Done,
+            Stage::Prefix { .. } => Stage::Prefix { offset: offsets.end, compacted_end: progress.compacted_end },
+            Stage::Tombstones { from_offset } if (from_offset + 1..=offsets.start).contains(&after.replicated_end) => {
+                self.stage
+            }
+            Stage::Tombstones { .. } | Stage::Holes | Stage::Done => Stage::Holes,
+        };
+        after
+    }
+}
+
+impl LogFiles {
+    /// The base offsets of the segments that may have kept the log from opening. `path` is that of
+    /// [`super::OpenError::Corrupt`].
+    pub fn suspects_from(&self, path: &Path) -> Vec<i64> {
+        let named = path.file_name().and_then(|name| parse_segment_name(name.to_str()?, "log"));
+        let bases = self.segments.iter().map(|segment| segment.offsets.start);
+        let first = named.or_else(|| bases.clone().nth(self.segments.len().saturating_sub(2))).unwrap_or(0);
+        bases.filter(|base_offset| *base_offset >= first).collect()
+    }
+
+    /// Does a truncation wait for the repair to end?
+    pub fn is_revoked(&self) -> bool {
+        self.claim.is_revoked()
+    }
+}
+
+impl Log {
+    /// The base offsets of the segments in which a reader has found damage, or which it could not read.
+    pub fn suspects(&self) -> Vec<i64> {
+        let suspects = self.segments.iter().filter(|segment| segment.file.is_suspect.get());
+        suspects.map(|segment| segment.base_offset).collect()
+    }
+
+    /// Claims the segments that can be replaced, if the one that holds `offset` is among them. Otherwise prepares for
+    /// that: the caller runs the log's maintenance, and asks again. `now_ms` is wall-clock time.
+    pub fn claim_for_repair(&mut self, offset: i64, now_ms: i64) -> Option<LogFiles> {
+        if self.offline.is_some() || self.segments.revoke_claim() || !self.segments.is_settled() {
+            return None;
+        }
+        let index = self.segment_of(offset);
+        if index == self.segments.len() - 1 && self.active().bytes > 0 {
+            self.roll(now_ms);
+        }
+        let limit = self.recovery_point.min(self.flushed_end_offset);
+        let saved = (0..self.segments.len() - 1).take_while(|index| self.segment_end_offset(*index) <= limit).count();
+        let count = self.replaceable(saved);
+        self.saved.is_awaited |= saved <= index;
+        (index < count).then(|| {
+            let claim = self.segments.claim();
+            self.files(0..count, claim)
+        })
+    }
+}

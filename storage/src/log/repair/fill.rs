@@ -1,0 +1,135 @@
+//! Fills the holes of a segment from other replicas.
+//!
+//! *Invariants*: a batch is taken only if it has the offsets that are due, and the leader epoch that this log has
+//! recorded for them. It then has the same records, whether or not its replica is in sync.
+
+use std::ops::Range;
+
+use model::LeaderEpoch;
+
+use super::rewrite::Failure;
+use super::splice;
+use super::{Donor, Obstacle, RepairError, Sources};
+use crate::batch::{self, BatchHeader};
+use crate::log::compact::Progress;
+use crate::log::files::{Excerpt, LogFiles};
+
+pub(super) struct Filler<'a> {
+    files: &'a LogFiles,
+    /// The progress of the log with the batches that were taken so far.
+    progress: Progress,
+    missing: Vec<Range<i64>>,
+    /// Why a replica that may have missing offsets was not asked.
+    no_answer: Option<String>,
+}
+
+impl Filler<'_> {
+    pub(super) fn new(files: &LogFiles, progress: Progress) -> Filler<'_> {
+        Filler { files, progress, missing: Vec::new(), no_answer: None }
+    }
+
+    /// Has every offset been supplied so far?
+    pub(super) fn is_whole(&self) -> bool {
+        self.missing.is_empty()
+    }
+
+    pub(super) fn end(self) -> Result<Progress, Failure> {
+        if self.is_whole() {
+            return Ok(self.progress);
+        }
+        let obstacle = self.no_answer.map_or(Obstacle::Lost, Obstacle::NoAnswer);
+        Err(Failure::Error(RepairError::Missing { offsets: self.missing, obstacle }))
+    }
+
+    /// Appends batches for the first of `offsets`, or notes them as missing. Returns the offset after them.
+    pub(super) async fn fill<D: Donor>(
+        &mut self,
+        offsets: Range<i64>,
+        sources: &mut Sources<'_, D>,
+        out: &mut Vec<u8>,
+    ) -> Result<i64, Failure> {
+        if offsets.end <= self.files.log_start_offset || self.files.config.injected.drop_damaged_batches {
+            return Ok(self.gap(offsets, out));
+        }
+        let first = offsets.start.max(self.files.log_start_offset);
+        let accepted = sources.accepted.iter().find(|accepted| accepted.contains(&first));
+        let (mut lacking_end, mut conflict, mut no_answer) = (offsets.end, None, None);
+        for donor in sources.donors.iter_mut() {
+            let excerpt = match donor.read(first..offsets.end).await {
+                Ok(excerpt) => excerpt,
+                Err(reason) => {
+                    no_answer.get_or_insert(reason);
+                    continue;
+                }
+            };
+            let mut batches = Vec::new();
+            let end_offset = self.take(&excerpt, offsets.clone(), &mut batches);
+            if end_offset <= first {
+                lacking_end =
+                    lacking_end.min(if excerpt.resumes_at > first { excerpt.resumes_at } else { offsets.end });
+                continue;
+            }
+            let (compacted_end, replicated_end) = (excerpt.compacted_end, excerpt.tombstones_complete_from);
+            let theirs = Progress { compacted_end, replicated_end };
+            match splice::conflict(self.progress, theirs, &offsets) {
+                Some(found) if accepted.is_none() => _ = conflict.get_or_insert(found),
+                Some(_) | None => {
+                    self.progress = splice::spliced(self.progress, theirs, &offsets);
+                    out.append(&mut batches);
+                    return Ok(end_offset);
+                }
+            }
+        }
+        if let Some(conflict) = conflict {
+            return Err(Failure::Conflict(conflict));
+        }
+        if let Some(accepted) = accepted.filter(|_| no_answer.is_none()) {
+            return Ok(self.gap(offsets.start..lacking_end.min(accepted.end), out));
+        }
+        self.no_answer = self.no_answer.take().or(no_answer);
+        match self.missing.last_mut().filter(|last| last.end == first) {
+            Some(last) => last.end = lacking_end,
+            None => self.missing.push(first..lacking_end),
+        }
+        Ok(lacking_end)
+    }
+
+    /// Appends the excerpt's batches, as far as they fit into `offsets`. Returns the offset after them.
+    fn take(&self, excerpt: &Excerpt, offsets: Range<i64>, out: &mut Vec<u8>) -> i64 {
+        let deleted_end = excerpt.log_start_offset.max(self.files.log_start_offset).min(offsets.end);
+        let mut batches = batch::batches(&excerpt.batches).map_while(Result::ok).peekable();
+        let kept_start = batches.peek().map_or(deleted_end, |(header, _)| header.base_offset.min(deleted_end));
+        let mut next = self.gap(offsets.start..kept_start.max(offsets.start), out);
+        for (header, bytes) in batches {
+            let end_offset = header.end_offset().min(offsets.end);
+            let is_ours = self.files.epochs.epoch_at(end_offset - 1).is_none_or(|epoch| epoch == header.leader_epoch);
+            if !is_ours || !(header.base_offset..end_offset).contains(&next) {
+                break;
+            }
+            if header.base_offset == next && header.end_offset() == end_offset {
+                out.extend_from_slice(bytes);
+            } else if header.is_gap() {
+                self.gap(next..end_offset, out);
+            } else {
+                break;
+            }
+            next = end_offset;
+        }
+        next
+    }
+
+    /// Appends batches without records, one for each leader epoch. Returns the end of `offsets`.
+    fn gap(&self, offsets: Range<i64>, out: &mut Vec<u8>) -> i64 {
+        let epochs = self.files.epochs.entries();
+        let mut start = offsets.start;
+        while start < offsets.end {
+            // The first known epoch also stands for the deleted offsets before it.
+            let after = epochs.partition_point(|(_, from)| *from <= start).max(1);
+            let epoch = epochs.get(after - 1).map_or(LeaderEpoch(0), |(epoch, _)| *epoch);
+            let end = epochs.get(after).map_or(offsets.end, |(_, from)| offsets.end.min(*from));
+            BatchHeader::gap(start..end, epoch).write(&[], out);
+            start = end;
+        }
+        offsets.end
+    }
+}

@@ -1,0 +1,137 @@
+//! Bit rot: flips a bit in a sealed segment of a cluster.
+//!
+//! *Invariants*: that happens only where it need not lose anything. Two other brokers have the batch, one of them
+//! intact, and at most two replicas of a partition are damaged at a time.
+
+use std::path::{Path, PathBuf};
+
+use rand::Rng;
+use rand::seq::IndexedRandom;
+use storage::batch::{BatchHeader, HEADER_BYTES, batches};
+
+use super::Nemesis;
+use crate::mix::Feature;
+use crate::replicas::Files;
+use crate::world::{Crash, DATA_DIRS, MachineId, World};
+
+/// A flipped bit.
+pub(crate) struct Rot {
+    pub machine: MachineId,
+    pub path: PathBuf,
+    /// Where the batch begins, and its bytes with and without the damage.
+    position: usize,
+    damaged: Vec<u8>,
+    intact: Vec<u8>,
+}
+
+impl Rot {
+    /// Undoes the damage in these files of its machine. Returns whether they had it.
+    pub(crate) fn undo(&self, files: &mut Files) -> bool {
+        let batch =
+            files.get_mut(&self.path).and_then(|bytes| bytes.get_mut(self.position..)?.get_mut(..self.intact.len()));
+        batch.filter(|batch| **batch == self.damaged).map(|batch| batch.copy_from_slice(&self.intact)).is_some()
+    }
+
+    pub(crate) fn is_left(&self, world: &World) -> bool {
+        self.undo(&mut world.disk(self.machine).at(self.dir()).1.durable_files(self.dir()))
+    }
+
+    fn dir(&self) -> &Path {
+        self.path.parent().expect("a segment is in a directory")
+    }
+
+    /// The name of the partition's directory.
+    fn name(&self) -> &Path {
+        Path::new(self.dir().file_name().expect("it is not the root"))
+    }
+}
+
+impl Nemesis {
+    pub(super) fn rot(&mut self, world: &mut World, victim: MachineId) {
+        let files = partition_files(world, victim, Path::new(""));
+        let sealed: Vec<&PathBuf> = files.keys().filter(|path| is_sealed(&files, path)).collect();
+        // A start reads only the newest segments.
+        let newest = sealed.chunk_by(|one, other| one.parent() == other.parent()).filter_map(|of_log| of_log.last());
+        let paths: Vec<&PathBuf> = if world.chance(3) { newest.copied().collect() } else { sealed.clone() };
+        let Some(&path) = paths.choose(&mut world.dice) else { return };
+        let mut position = 0;
+        let intact = batches(&files[path]).map_while(Result::ok).map(|(header, bytes)| {
+            position += bytes.len();
+            (position - bytes.len(), header, bytes)
+        });
+        let Some(&(position, header, intact)) = intact.collect::<Vec<_>>().choose(&mut world.dice) else { return };
+        let within = if world.chance(2) { HEADER_BYTES } else { intact.len() };
+        let (index, bit) = (world.dice.random_range(0..within), world.dice.random_range(0..8));
+        let mut rot =
+            Rot { machine: victim, path: path.clone(), position, damaged: intact.into(), intact: intact.into() };
+        // The leader epochs of deleted batches are forgotten, so the broker cannot check them.
+        let may_be_deleted = self.mix.has(Feature::Retention) || self.mix.has(Feature::DeleteRecords);
+        let is_current = world.disk(victim).at(path).1.file_bytes(path).as_ref() == Some(&files[path]);
+        if !is_current || may_be_deleted && (12..16).contains(&index) || !self.is_harmless(world, &rot, &header) {
+            return;
+        }
+        rot.damaged[index] ^= 1 << bit;
+        let (name, offset) = (world.name(victim), header.base_offset);
+        world.log("nemesis", format_args!("flips byte {index} of batch {offset} in {} on {name}", path.display()));
+        assert!(
+            world.disk(victim).at(path).1.flip_bit(path, (position + index) as u64, bit),
+            "the file was read just now"
+        );
+        world.rots.push(rot);
+        if world.chance(4) {
+            self.crash(world, victim, Crash::Kill);
+        }
+    }
+
+    fn is_harmless(&self, world: &World, rot: &Rot, header: &BatchHeader) -> bool {
+        let others = || self.victims.iter().filter(|other| **other != rot.machine);
+        let is_damaged = |machine: &&MachineId| {
+            world
+                .rots
+                .iter()
+                .any(|other| other.machine == **machine && other.name() == rot.name() && other.is_left(world))
+        };
+        let has_batch = |machine: &&MachineId| {
+            let files = partition_files(world, **machine, rot.name());
+            let mut all =
+                files.iter().filter(|(path, _)| is_segment(path)).flat_map(|(_, bytes)| batches(bytes).flatten());
+            all.any(|(other, _)| {
+                other.leader_epoch == header.leader_epoch
+                    && (other.base_offset..other.end_offset()).contains(&header.last_offset())
+            })
+        };
+        // Each of these may take a copy away. A restore may also bring damage back.
+        let takers = [
+            Feature::Restore,
+            Feature::LostDisk,
+            Feature::SeveralDirectories,
+            Feature::LostDirectory,
+            Feature::Balance,
+            Feature::Reassignment,
+        ];
+        let copies_at_risk =
+            others().filter(is_damaged).count() + takers.iter().filter(|it| self.mix.has(**it)).count();
+        copies_at_risk <= 1 && others().filter(has_batch).count() >= 2
+    }
+}
+
+/// The durable files below `partitions/NAME` in all data directories of a machine.
+fn partition_files(world: &World, machine: MachineId, name: &Path) -> Files {
+    let dirs = DATA_DIRS.iter().map(|data_dir| Path::new(data_dir).join("partitions").join(name));
+    dirs.flat_map(|dir| world.disk(machine).at(&dir).1.durable_files(&dir)).collect()
+}
+
+fn is_segment(path: &Path) -> bool {
+    path.extension().is_some_and(|extension| extension == "log") && !path.ends_with("prepared.log")
+}
+
+/// Is this a segment with an index and a successor, in a directory that is not set aside?
+fn is_sealed(files: &Files, path: &Path) -> bool {
+    let later = files.range::<Path, _>((std::ops::Bound::Excluded(path), std::ops::Bound::Unbounded));
+    let mut of_log = later.map(|(other, _)| other).take_while(|other| other.parent() == path.parent());
+    let is_in_use = path.parent().and_then(Path::extension).is_none();
+    is_segment(path)
+        && is_in_use
+        && files.contains_key(&path.with_extension("index"))
+        && of_log.any(|it| is_segment(it))
+}
