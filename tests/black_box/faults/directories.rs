@@ -55,6 +55,11 @@ fn a_directory_is_added_and_its_replicas_never_begin_empty_by_themselves() {
     broker.kill();
 
     fs::remove_dir_all(&second).and_then(|()| fs::rename(&unmounted, &second)).expect("ours");
+    let (home, by_hand) = (broker.partition_dir("old", 0), second.join("partitions/old-0"));
+    fs::rename(&home, &by_hand).expect("ours");
+    broker.launch_only();
+    assert!(!broker.wait(LIMIT).success() && broker.log_tail().contains("move it back"), "{}", broker.log_tail());
+    fs::rename(&by_hand, &home).expect("ours");
     broker.launch();
     assert_eq!(produce(&broker, "new"), expected(3, Some(1)));
 

@@ -136,6 +136,9 @@ impl Client {
             ApiKey::DescribeCluster => self.describe_cluster(),
             ApiKey::ElectLeaders => self.elect_leaders(),
             ApiKey::DescribeQuorum => self.describe_quorum(),
+            // Apache Kafka has other features, and would unregister any broker.
+            ApiKey::AddRaftVoter | ApiKey::RemoveRaftVoter | ApiKey::UnregisterBroker | ApiKey::UpdateFeatures
+                if shared::foreign().is_some() => {}
             ApiKey::AddRaftVoter | ApiKey::RemoveRaftVoter | ApiKey::UnregisterBroker => self.change_members(key),
             ApiKey::UpdateFeatures => self.update_features(),
             ApiKey::DescribeTopicPartitions => self.describe_topic_partitions(),

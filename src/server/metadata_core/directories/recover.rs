@@ -10,7 +10,7 @@ use model::PartitionId;
 use storage::checkpoints::{self, Loaded};
 use storage::data_dir::partitions::SetAside;
 use storage::data_dir::{DataDir, DataDirError};
-use storage::disk::FsFacts;
+use storage::disk::{DiskError, FsFacts};
 use storage::epoch_journal::{self, Replayed};
 use storage::journal;
 use uuid::Uuid;
@@ -50,6 +50,9 @@ impl Directories {
     /// Returns the directories that work. The first holds the metadata.
     pub(in crate::server) async fn recover(&self, image: &Image) -> Result<Vec<Recovered>, String> {
         let dirs: Vec<&DataDir> = self.all.iter().filter_map(|dir| dir.working()).collect();
+        if dirs.len() > 1 {
+            self.check_none_is_misplaced(&dirs, image).await?;
+        }
         let mut all = Vec::new();
         for (dir, recovered) in dirs.iter().zip(join_all(dirs.iter().map(|dir| self.recover_one(dir, image))).await) {
             match recovered {
@@ -59,6 +62,39 @@ impl Directories {
             }
         }
         Ok(all)
+    }
+
+    /// Fails if a replica's files were moved to another directory by hand. This comes before the replay, which would drop
+    /// the replica's newest records from the journal of the directory that it has left.
+    async fn check_none_is_misplaced(&self, dirs: &[&DataDir], image: &Image) -> Result<(), String> {
+        let mut homes: BTreeMap<Uuid, BTreeMap<PartitionId, PathBuf>> = BTreeMap::new();
+        for (dir, listed) in dirs.iter().zip(join_all(dirs.iter().map(|dir| dir.partition_dirs())).await) {
+            // A directory that cannot be listed fails in its recovery.
+            let found = listed.map(|all| all.into_iter().filter_map(|home| Some((home.id()?, home.path))).collect());
+            homes.extend(found.ok().map(|found| (dir.identity().directory_id, found)));
+        }
+        // The replicas of the directory with the metadata have no records, but a checkpoint or a leader epoch.
+        let (first, text) = (self.first(), |error: DiskError| error.to_string());
+        let loaded = checkpoints::load(first.disk(), first.path()).await.map_err(text)?;
+        let replayed = epoch_journal::replay(first.disk(), first.path()).await.map_err(text)?;
+        let is_of_first = |id| loaded.checkpoints.contains_key(id) || replayed.changes.contains_key(id);
+        let (places, me) = (self.places.borrow(), self.setup.config.process.node_id);
+        for (id, path) in homes.values().flatten() {
+            // The files that a move of the replica has left behind belong to one that may not lead yet.
+            let may_lead = image.partition(*id).is_some_and(|it| it.isr.contains(&me) || it.elr.contains(&me));
+            let recorded = places.replicas.get(id).or(is_of_first(id).then_some(&first.identity().directory_id));
+            if let Some(recorded) = recorded.filter(|_| may_lead)
+                && homes.get(recorded).is_some_and(|there| !there.contains_key(id))
+            {
+                return Err(format!(
+                    "{} belongs in {}, which may have its newest records in a journal: move it back, or remove it if it \
+                     is an outdated copy. See docs/disks.md for moving replicas",
+                    path.display(),
+                    places.paths.get(recorded).map_or(Path::new("another data directory"), |path| path).display()
+                ));
+            }
+        }
+        Ok(())
     }
 
     async fn recover_one(&self, data_dir: &DataDir, image: &Image) -> Result<Recovered, Box<dyn Error>> {

@@ -163,9 +163,6 @@ impl Client {
         const BROKER_ID_NOT_REGISTERED: i16 = 102;
         const DUPLICATE_VOTER: i16 = 126;
         const VOTER_NOT_FOUND: i16 = 127;
-        if shared::foreign().is_some() {
-            return;
-        }
         let (code, expected) = match key {
             ApiKey::AddRaftVoter => {
                 let request = AddRaftVoterRequest::default().with_cluster_id(None).with_voter_id(self.broker.0);
@@ -185,9 +182,6 @@ impl Client {
 
     pub(super) fn update_features(&mut self) {
         const INVALID_UPDATE_VERSION: i16 = 95;
-        if shared::foreign().is_some() {
-            return;
-        }
         let newest = i16::try_from(model::level::NEWEST).expect("a small number");
         let ours = model::level::FEATURE;
         for (feature, level, error) in [

@@ -1,3 +1,5 @@
+//! Tests of the decisions about members, voters and the metadata level.
+
 use super::super::tests::transcripts::rules;
 use super::super::tests::{self, image_of, register_and_unfence};
 use super::super::{Build, fence_brokers, heartbeat, promote_if_due, raise_level, raise_level_if_due, set_vote};
