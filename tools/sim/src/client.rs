@@ -103,6 +103,9 @@ impl Clients {
             if self.mix.has(Feature::Balance) {
                 client(plain, "drainer".into()).spawn(Phase::Calm, drain::run);
             }
+            if self.mix.removes_brokers() {
+                client(plain, "remover".into()).spawn(Phase::Calm, drain::remove);
+            }
             if self.mix.has(Feature::TopicDeletion) {
                 client(plain, "recreator".into()).spawn(Phase::Calm, recreate::run);
             }

@@ -222,6 +222,11 @@ impl Mix {
         LOSSES.into_iter().any(|loss| self.has(loss))
     }
 
+    /// Whether drained brokers leave the cluster, and join it again.
+    pub(crate) fn removes_brokers(&self) -> bool {
+        self.has(Feature::Balance) && !self.loses_records()
+    }
+
     /// How many brokers create the cluster: the first ones.
     pub(crate) fn founders(&self) -> usize {
         if self.has(Feature::Growth) { self.brokers - 2 } else { self.brokers }

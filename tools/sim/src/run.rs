@@ -81,7 +81,7 @@ impl Run {
     fn new(seed: u64, mix: Mix, injected: InjectedFaults, steps_max: Option<u64>) -> Run {
         let (mix, status) = (Rc::new(mix), Status::default());
         let (disk, net) = (injected.of_disk(mix.disk.clone()), injected.of_net(SimNetOptions::default()));
-        let mut world = World::new(seed, WorldOptions { net, disk, steps_max });
+        let mut world = World::new(seed, WorldOptions { net, disk, steps_max, reuses_removed: mix.removes_brokers() });
         let brokers: Vec<MachineId> = (1..=mix.brokers)
             .map(|number| {
                 let settings = mix.settings.clone();

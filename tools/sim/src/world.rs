@@ -28,6 +28,9 @@ pub(crate) const SECOND: u64 = 1000 * MS;
 /// The data directory with the metadata, and the one on a machine's second disk.
 pub(crate) const DATA_DIRS: [&str; 2] = ["/data", "/more"];
 
+/// Parts of the messages with which a removed broker exits.
+const REMOVED: [&str; 3] = ["was removed from the cluster", "was removed or replaced", "no longer a member"];
+
 /// The time that the wall clock of a new world shows, ms since the Unix epoch.
 const WALL_START_MS: i64 = 1_700_000_000_000;
 
@@ -108,6 +111,8 @@ pub(crate) struct WorldOptions {
     pub disk: SimDiskOptions,
     /// Maximum number of virtual time steps in a run. `None` means no limit.
     pub steps_max: Option<u64>,
+    /// Whether brokers may be removed from their cluster. Such a machine starts again at once, with empty disks.
+    pub reuses_removed: bool,
 }
 
 pub(crate) struct World {
@@ -319,8 +324,15 @@ impl World {
         self.last_exit = format!("{} exited: {}", self.name(id), death.message);
         let machine = &self.machines[id.0];
         let has_reason = machine.disk.error_count() > machine.earlier_disk_errors;
+        let executors = machine.executors.len();
         let crash = if self.chance(2) { Crash::Kill } else { Crash::Power };
         self.crash(id, crash);
+        if self.options.reuses_removed && REMOVED.iter().any(|reason| death.message.contains(reason)) {
+            self.replace_second_disk(id);
+            self.replace_disk(id, &BTreeMap::new());
+            self.start(id, executors);
+            return true;
+        }
         has_reason
     }
 

@@ -1,4 +1,7 @@
-//! A client that drains brokers, cancels drains and switches the balancer's mode while the faults last.
+//! Clients that drain and remove brokers, cancel drains and switch the balancer's mode while the faults last.
+
+use anyhow::{Result, ensure};
+use kafka_protocol::messages::UnregisterBrokerRequest;
 
 use super::Client;
 use super::reconfigure::{self, ALL_BROKERS};
@@ -23,4 +26,23 @@ pub(super) async fn run(client: Client) {
     while let Err(error) = reconfigure::set(&client, ALL_BROKERS, "balance.mode", "on").await {
         client.back_off(&error).await;
     }
+}
+
+/// Tries to remove brokers, which succeeds for those without replicas. The first three stay: the others join through them.
+pub(super) async fn remove(client: Client) {
+    while client.status.phase() == Phase::Faults {
+        let broker = 4 + client.random(client.mix.brokers as u64 - 3) as i32;
+        match unregister(&client, broker).await {
+            Ok(()) => client.log(format_args!("removes broker {broker}")),
+            Err(error) => client.back_off(&error).await,
+        }
+        client.pause(3_000).await;
+    }
+}
+
+async fn unregister(client: &Client, broker: i32) -> Result<()> {
+    let request = UnregisterBrokerRequest::default().with_broker_id(broker.into());
+    let answer = client.connect_to_any().await?.ask(&request, 0).await?;
+    ensure!(answer.error_code == 0, "broker {broker} stays: {:?}", answer.error_message);
+    Ok(())
 }

@@ -59,7 +59,8 @@ async fn check_quorum(client: &Client) -> Result<()> {
     let current = members.filter(|member| member.log_end_offset >= quorum.high_watermark).count();
     ensure!(current == mix.brokers, "{current} members have caught up");
     let voters = quorum.current_voters.len();
-    ensure!(mix.has(Feature::VoterChanges) || voters == mix.founders().max(3), "there are {voters} voters");
+    let may_differ = mix.has(Feature::VoterChanges) || mix.removes_brokers();
+    ensure!(may_differ || voters == mix.founders().max(3), "there are {voters} voters");
     Ok(())
 }
 
