@@ -126,6 +126,10 @@ impl Cleaner {
         plan: CompactionPlan,
         turn: &Turn<'_>,
     ) -> Result<(), CompactError> {
+        // After a crash, a reader that stops at a lower high watermark would miss a key whose newer value lies above it.
+        if dir.recovery.high_watermark_of(id) < plan.end_offset() {
+            self.logs.write_checkpoint(dir).await?;
+        }
         let resumed = Cell::new(self.cx.rt.now());
         let pace = async |bytes: usize| {
             let time = self.cx.rt.now().since(resumed.get());

@@ -37,6 +37,11 @@ impl Recovery {
         KnownPoints { recovery_point, high_watermark, log_start_offset, newest_epoch, epoch_changes }
     }
 
+    /// The high watermark with which a log would open after a crash.
+    pub(crate) fn high_watermark_of(&self, id: PartitionId) -> i64 {
+        self.checkpoints.get(id).unwrap_or_default().high_watermark
+    }
+
     /// Tells the epoch journal that a log is open. When this returns, the changes in `unrecorded`, which were found in
     /// the log but not in the journal, are durable in the journal.
     pub(crate) async fn record(

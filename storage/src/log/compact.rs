@@ -111,6 +111,11 @@ pub struct CompactionPlan {
 }
 
 impl CompactionPlan {
+    /// Records below this offset may replace older ones.
+    pub fn end_offset(&self) -> i64 {
+        self.compaction.sources.back().map_or(self.from_offset, |source| source.end_offset)
+    }
+
     /// Memory that the table of keys and their newest offsets takes.
     pub fn memory_bytes(&self) -> usize {
         self.compaction.filter.latest.bytes()

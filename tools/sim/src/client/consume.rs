@@ -22,7 +22,7 @@ struct Read<'a> {
     partition: i32,
     /// The offset of the next fetch.
     due: i64,
-    /// The highest high watermark that a leader has returned, in this read or to any client before it.
+    /// The highest high watermark that a leader has returned.
     high_watermark: i64,
     table: Table,
 }
@@ -36,8 +36,7 @@ pub(super) async fn run(client: Client) {
     loop {
         let is_last = client.await_turn().await;
         for (partition, revived) in (0..).zip(&mut revived) {
-            let high_watermark = client.topic.history(partition).borrow().told_end();
-            let mut read = Read { client: &client, partition, due: 0, high_watermark, table: Table::default() };
+            let mut read = Read { client: &client, partition, due: 0, high_watermark: 0, table: Table::default() };
             let leader_epoch = client.leader_epoch(partition);
             while let Err(error) = read.continue_to_end(is_last).await {
                 client.on_lost(partition);
