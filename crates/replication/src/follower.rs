@@ -181,15 +181,21 @@ impl Follower {
         if self.stage != Stage::Asked || session != self.session {
             return Ok(None);
         }
-        // After an unclean election, the leader's log is the right one whatever it lacks. But a log that contains it is
-        // a better one still: the election may have chosen a broker with a new, empty disk.
+        // After an unclean election, the leader's log is the right one whatever it lacks.
         let may_object = clean_since.is_some_and(|since| since <= self.last_epoch.unwrap_or(LeaderEpoch(0)));
+        // But the election may have chosen a new, empty disk, and a log that continues the leader's is better still.
+        // Deleted records do not count for that: after an unclean election, their offsets may have other records.
+        let continues = |start_offset, end_offset| {
+            let has_last = start_offset == end_offset || self.offsets.log_start().0 < end_offset;
+            clean_since.is_some() && self.last_epoch.is_some() && has_last
+        };
         let (stage, effect) = match answer {
             SessionAnswer::Agreed => (Stage::Following, Effect::Follow),
             SessionAnswer::NotYet | SessionAnswer::Fenced => (Stage::Idle, Effect::TryLater),
             SessionAnswer::BeginAt(log_start) => (Stage::Truncating, Effect::BeginAt(LogStartOffset(log_start))),
             SessionAnswer::Shorter { leader_epoch, end_offset, log_start_offset }
-                if clean_since.is_some() && self.contains(epochs, leader_epoch, log_start_offset..end_offset) =>
+                if (may_object || continues(log_start_offset, end_offset))
+                    && self.contains(epochs, leader_epoch, log_start_offset..end_offset) =>
             {
                 (Stage::Idle, Effect::Object(Objection::HasMore))
             }

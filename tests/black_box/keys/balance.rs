@@ -110,6 +110,8 @@ fn advice_waits_for_the_operator_and_a_dead_voter_is_rebuilt_and_removed() {
     cluster.launch(&[4]);
     eventually(LIMIT, "moves are advised", || page.run("See the plan").contains("replicas  advised").then_some(()));
     assert_eq!(replicas(4), 0);
+    let advises = |node| cluster[node].metric("chronik_balancer_advised_moves") > Some(0.0);
+    eventually(LIMIT, "the controller counts them", || (1..=3).any(advises).then_some(()));
     assert_eq!(page.run("Modes"), "mode: on\n");
     eventually(LIMIT, "the new broker has its share", || (replicas(4) == 3).then_some(()));
     assert_eq!(page.run("Cancel a removal"), "broker 1 is draining\nbroker 1 is kept\n");

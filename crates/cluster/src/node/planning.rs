@@ -17,10 +17,13 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 impl Node {
     pub(super) async fn keep_planning(self: Rc<Node>) {
         let mut counts = [0; 3];
-        while !self.stopping.get() {
+        loop {
             self.stats.on_plan(counts);
             // A single broker has nothing to balance, and no reason to wake up.
             self.state_changed.until(|| (self.stopping.get() || self.image().brokers().len() > 1).then_some(())).await;
+            if self.stopping.get() {
+                return;
+            }
             self.rt.sleep(LOOK_INTERVAL).await;
             let asked = self.machine.borrow_mut().situation(self.rt.now());
             if let Some((term, situation)) = asked {

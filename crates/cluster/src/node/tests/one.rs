@@ -52,10 +52,10 @@ fn every_metric_of_the_metadata_core_moves() {
     let node = world.open(options);
     world.register(&node);
     world.create(&node, names("t", 0..3));
-    // These two metrics stay 0 here: this node has id 0 and leads every partition. Tests of clusters cover them.
+    // These stay 0 here: this node has id 0, leads every partition and has nothing to balance. Tests of clusters cover them.
     let still = ["chronik_raft_leader_id", "chronik_offline_partitions"];
     for (metric, reading) in MetadataMetrics::TABLE.iter().zip(metrics.read()) {
-        if still.contains(&metric.name) {
+        if still.contains(&metric.name) || metric.name.starts_with("chronik_balancer_") {
             assert_eq!(reading, Reading::Number(0));
             continue;
         }
