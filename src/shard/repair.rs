@@ -119,7 +119,12 @@ impl Repairs {
             return Circumstances::default();
         };
         let live_as = |broker| image.brokers().get(&broker).filter(|it| !it.fenced).map(|it| it.epoch);
-        let others = partition.replicas.iter().filter(|broker| **broker != self.cx.me);
+        // A log that does not open has no leader, without which the removal of a dead replica never completes.
+        let is_given_up = |broker: &BrokerId| {
+            let may_lead = partition.isr.contains(broker) || partition.elr.contains(broker);
+            partition.removing.contains(broker) && live_as(*broker).is_none() && !may_lead
+        };
+        let others = partition.replicas.iter().filter(|broker| **broker != self.cx.me && !is_given_up(broker));
         let mut others: Vec<_> = others.map(|broker| (*broker, live_as(*broker))).collect();
         others.sort_by_key(|(broker, epoch)| (epoch.is_none(), !partition.isr.contains(broker)));
         Circumstances { others, accepted: loss::accepted(&topic.configs, id.partition), suspects: self.suspects(id) }

@@ -37,6 +37,7 @@ use uuid::Uuid;
 
 use crate::server::{Setup, World};
 
+pub(super) use limit::Limit;
 pub(super) use open::check_metadata_is_not_lost;
 pub(super) use recover::Recovered;
 

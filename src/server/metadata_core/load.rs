@@ -12,12 +12,14 @@ use std::time::Duration;
 
 use cluster::node::Node;
 use cluster::quorum::Control;
+use config::running::Running;
 use futures_util::future::join_all;
 use metadata::controller::balancer::{LoadReport, PartitionLoad};
 use metadata::request::ReportLoad;
 use model::{BrokerId, PartitionId, ShardId, level};
 use runtime::Rt;
 
+use super::directories::Limit;
 use crate::mesh::Mesh;
 use crate::message::{Core, DescribeLoad, ShardLoad};
 use crate::server::Setup;
@@ -41,7 +43,11 @@ pub(super) async fn report(rt: Rt, setup: Setup, mesh: Mesh, node: Rc<Node>, con
         if has_balancer && controller.is_some() && told.is_none() {
             let shards = (0..setup.shards).map(|shard| mesh.call(Core::Shard(ShardId(shard)), DescribeLoad));
             let Ok(shards) = join_all(shards).await.into_iter().collect() else { return };
-            if control.ask(ReportLoad { broker, load: summarise(shards, &mut counted) }).await.is_ok() {
+            let mut load = summarise(shards, &mut counted);
+            if let Some(limit) = Limit::of(&Running::of(&setup.config, &node.image(), broker).broker()) {
+                load.space = load.space.map(|space| limit.usable(space));
+            }
+            if control.ask(ReportLoad { broker, load }).await.is_ok() {
                 (told, told_at) = (controller, rt.now());
             }
         }

@@ -55,7 +55,9 @@ impl Replicas {
             Role::Leader(leading) => leading.leader.serves(),
             Role::Follower(following) => following.stream.as_ref().is_some_and(|stream| stream.hears_of_full_disks()),
         };
-        match table.get_mut(id).filter(reaches_leader).filter(|_| self.may_delete(id)) {
+        // A move to a full disk must wait, and not cost the partition its records.
+        let is_adding = self.cx.view.borrow_image().partition(id).is_some_and(|it| it.adding.contains(&self.cx.me));
+        match table.get_mut(id).filter(reaches_leader).filter(|_| self.may_delete(id) && !is_adding) {
             Some(replica) => replica.log.oldest_segments(replica.role.offsets().high_watermark().0, bytes),
             None => Some(Vec::new()),
         }

@@ -1,7 +1,7 @@
 //! The topic config with which an operator gives up records that no replica has any more.
 //!
 //! *Why* a config: Kafka's admin API can set it, and it reaches replicas that are down at the time. It removes no
-//! intact record, so a wrong value does no harm.
+//! intact record.
 
 use std::fmt;
 use std::ops::Range;

@@ -6,13 +6,14 @@
 //! segment.
 
 use config::broker::BrokerConfig;
+use metadata::controller::balancer::DiskSpace;
 use storage::disk::Space;
 
 /// The distance of the low mark from the limit.
 const MARGIN_PERCENT: u64 = 5;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Limit {
+pub(in crate::server) struct Limit {
     pub(super) percent: u64,
     pub(super) deletes: bool,
 }
@@ -31,7 +32,7 @@ pub(super) enum Usage {
 }
 
 impl Limit {
-    pub(super) fn of(config: &BrokerConfig) -> Option<Limit> {
+    pub(in crate::server) fn of(config: &BrokerConfig) -> Option<Limit> {
         let percent = u64::try_from(config.log_dir_usage_max_percent).ok()?;
         Some(Limit { percent, deletes: config.log_dir_usage_policy == "delete-oldest" })
     }
@@ -42,6 +43,12 @@ impl Limit {
 
     pub(super) fn bytes(self, space: Space) -> u64 {
         part(space, self.percent)
+    }
+
+    /// The part of the space that the balancer may fill: that below the low mark.
+    pub(in crate::server) fn usable(self, space: DiskSpace) -> DiskSpace {
+        let total_bytes = space.total_bytes / 100 * self.low_percent();
+        DiskSpace { total_bytes, free_bytes: space.free_bytes.saturating_sub(space.total_bytes - total_bytes) }
     }
 
     /// The space in use above the low mark.
@@ -83,6 +90,13 @@ mod tests {
             usage = limit.usage(Space { total_bytes: 100, free_bytes: 100 - used }, usage);
             usage
         })
+    }
+
+    #[test]
+    fn the_balancer_sees_only_the_space_below_the_low_mark() {
+        let usable =
+            |free_bytes| Limit { percent: 55, deletes: true }.usable(DiskSpace { total_bytes: 1000, free_bytes });
+        assert_eq!([800, 300].map(usable).map(|it| (it.total_bytes, it.free_bytes)), [(500, 300), (500, 0)]);
     }
 
     #[test]

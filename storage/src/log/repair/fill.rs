@@ -14,6 +14,9 @@ use crate::batch::{self, BatchHeader};
 use crate::log::compact::Progress;
 use crate::log::files::{Excerpt, LogFiles};
 
+const OTHER_EPOCH: &str = "a replica that has these offsets under another leader epoch. If it is in sync, this replica's \
+                           leader-epoch-checkpoint is wrong: replace this replica (docs/backup.md)";
+
 pub(super) struct Filler<'a> {
     files: &'a LogFiles,
     /// The progress of the log with the batches that were taken so far.
@@ -65,6 +68,13 @@ impl Filler<'_> {
             let mut batches = Vec::new();
             let end_offset = self.take(&excerpt, offsets.clone(), &mut batches);
             if end_offset <= first {
+                // That replica has diverged, and will truncate; or this log's record of its epochs is wrong.
+                if batch::batches(&excerpt.batches)
+                    .map_while(Result::ok)
+                    .any(|(header, _)| !self.is_ours(&header, first))
+                {
+                    no_answer.get_or_insert_with(|| OTHER_EPOCH.to_owned());
+                }
                 lacking_end =
                     lacking_end.min(if excerpt.resumes_at > first { excerpt.resumes_at } else { offsets.end });
                 continue;
@@ -102,8 +112,7 @@ impl Filler<'_> {
         let mut next = self.gap(offsets.start..kept_start.max(offsets.start), out);
         for (header, bytes) in batches {
             let end_offset = header.end_offset().min(offsets.end);
-            let is_ours = self.files.epochs.epoch_at(end_offset - 1).is_none_or(|epoch| epoch == header.leader_epoch);
-            if !is_ours || !(header.base_offset..end_offset).contains(&next) {
+            if !self.is_ours(&header, end_offset - 1) || !(header.base_offset..end_offset).contains(&next) {
                 break;
             }
             if header.base_offset == next && header.end_offset() == end_offset {
@@ -116,6 +125,12 @@ impl Filler<'_> {
             next = end_offset;
         }
         next
+    }
+
+    /// Whether a batch is of the leader epoch that this log has recorded for `offset`, or does not have that offset.
+    fn is_ours(&self, header: &BatchHeader, offset: i64) -> bool {
+        let has_offset = (header.base_offset..header.end_offset()).contains(&offset);
+        !has_offset || self.files.epochs.epoch_at(offset).is_none_or(|epoch| epoch == header.leader_epoch)
     }
 
     /// Appends batches without records, one for each leader epoch. Returns the end of `offsets`.

@@ -178,13 +178,14 @@ fn replicas_with_overlapping_damage_lose_only_what_none_of_them_has() {
 }
 
 #[test]
-fn a_batch_of_another_leader_epoch_is_not_taken() {
+fn a_batch_of_another_leader_epoch_is_neither_taken_nor_given_up() {
     let (mut rig, mut diverged) = (replica(), Rig::new(2, LogConfig::default()));
     diverged.epoch = LeaderEpoch(7);
     (0..20).for_each(|_| _ = diverged.append(&batch(2, BATCH_BYTES, 1_000, 9)).expect("appended"));
     diverged.flush_all();
     rig.damage(30, 70);
-    assert_eq!(rig.repair(20, &[&diverged], &[]), lost(&[(30, 32)]));
+    let waiting = rig.repair(20, &[&diverged], &[]);
+    assert!(matches!(waiting, Err(RepairError::Missing { obstacle: Obstacle::NoAnswer(_), .. })), "{waiting:?}");
 }
 
 #[test]
