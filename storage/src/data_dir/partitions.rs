@@ -98,6 +98,8 @@ impl DataDir {
         random: u64,
     ) -> Result<Option<PathBuf>, DataDirError> {
         let path = self.partition_path(topic, id.partition);
+        // The replica may come back, and must then not take its directory for granted.
+        self.found.borrow_mut().remove(&id);
         match read_topic_id(&self.disk, &path).await? {
             Some(found) if found == id.topic_id => self.set_aside(&path, why, now_wall_ms, random).await,
             Some(_) | None => Ok(None),

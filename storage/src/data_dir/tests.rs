@@ -211,6 +211,12 @@ fn a_partition_that_was_found_at_the_start_is_not_looked_for_again() {
         disk.remove(&path.join("partition.metadata")).await.unwrap();
         assert!(shard.partition("t", id).await.unwrap().is_made());
         assert!(!shard.partition("t", id).await.unwrap().is_made(), "it may have gone since");
+
+        let path = create(&dir, "moved", partition(2, 0)).await.unwrap();
+        let shard = DataDir::attach(&disk, dir.path(), dir.identity(), [partition(2, 0)].into());
+        shard.set_partition_aside("moved", partition(2, 0), SetAside::Stray, 0, 1).await.unwrap();
+        assert!(!disk.exists(&path).await.unwrap());
+        assert!(!shard.partition("moved", partition(2, 0)).await.unwrap().is_made(), "the replica comes back");
     });
 }
 

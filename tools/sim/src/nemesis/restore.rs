@@ -12,7 +12,7 @@ use model::{BrokerId, level};
 use rand::Rng;
 use rand::seq::IteratorRandom;
 
-use super::Nemesis;
+use super::{Mend, Nemesis};
 use crate::check::one_history::OneHistory;
 use crate::mix::{Feature, Mix};
 use crate::replicas;
@@ -79,7 +79,9 @@ impl Nemesis {
             }
             return None;
         }
-        if is_safe(world, &self.victims, restore.victim, loss) != Some(true) {
+        // A restored leader waits only briefly for the intact replicas: they must be able to reach it (docs/backup.md).
+        let is_cut = loss == Loss::SinceCopy && self.mends.iter().any(|(_, mend)| matches!(mend, Mend::Heal(..)));
+        if is_cut || is_safe(world, &self.victims, restore.victim, loss) != Some(true) {
             restore.next_ns += RETRY_NS;
             return None;
         }
