@@ -140,7 +140,8 @@ fn the_scrubber_goes_on_where_it_was_before_a_restart() {
     eventually(LIMIT, "three segments are checked", || {
         slow.metric("chronik_scrub_bytes_total").filter(|bytes| *bytes > 150_000.0)
     });
-    slow.kill();
+    // After a kill, recovery may read the segments, and find the damage before the scrubber does.
+    assert!(slow.stop(LIMIT).success());
     let sealed = segment_files(&slow.partition_dir(TOPIC, 0)).len() - 1;
     let damaged: Vec<_> = (0..sealed).map(|index| segment(&slow, index).damage_batch(0)).collect();
     slow.launch();
