@@ -100,6 +100,11 @@ impl Replicas {
     /// A read for a client or a follower has failed. Returns whether that is news: readers retry many times a second.
     pub(crate) fn on_read_failed(&self, id: PartitionId, error: &ReadError) -> bool {
         let is_known = self.damage.has(id);
+        // The whole disk may be failing for a moment, and the writes of a repair would then take the log offline. A
+        // sector that stays unreadable is left to the scrubber.
+        if matches!(error, ReadError::Disk(_)) {
+            return !is_known;
+        }
         self.look_for_damage(id);
         let (now, logs) = (self.cx.rt.now(), &mut *self.damage.logs.borrow_mut());
         if let (ReadError::Corrupt { .. }, Some(log), Some(leader)) =
