@@ -67,7 +67,7 @@ pub fn report_missing_logs(
     Decision { outcome: Ok(()), changes: changes(changed.collect(), Reason::LogsFailed) }
 }
 
-/// Does for some replicas of a broker what [`super::hand_over`] does for all.
+/// Does for some replicas of a broker what [`super::hand_over()`] does for all.
 pub fn hand_over_replicas(
     image: &Image,
     broker: BrokerId,

@@ -37,7 +37,9 @@ fn an_idle_broker_exits_when_the_flush_of_a_recovery_fails() {
     world.start(broker, 3);
     world.run_until(world.now_ns() + 5 * SECOND, || false);
     assert!(!world.is_up(broker));
-    assert!(world.last_exit().starts_with(&format!("{FLUSH_FAILED}: /data/partitions/")), "{}", world.last_exit());
+    // The replay of the journal may report its failed flush first.
+    let reasons = [format!("{FLUSH_FAILED}: /data/partitions/"), "broker 1 exited: flush /data/partitions/".to_owned()];
+    assert!(reasons.iter().any(|reason| world.last_exit().starts_with(reason)), "{}", world.last_exit());
 }
 
 #[test]
