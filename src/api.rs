@@ -67,6 +67,7 @@ use kafka_protocol::protocol::Decodable;
 use crate::broker::Broker;
 use context::{Header, RequestContext};
 pub(crate) use describe_cluster::BALANCE_TAG;
+pub(crate) use describe_log_dirs::AT_LIMIT_TAG;
 pub(crate) use response::EncodedResponse;
 use response::Response;
 pub(crate) use session::Session;

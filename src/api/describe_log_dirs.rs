@@ -3,8 +3,8 @@
 //! *Behaviour*: a data directory that has failed has an error and no partitions. The reported size of a partition counts
 //! only its records. Until a replica that changes its directory is in sync again, it is listed in the old one, and as a
 //! future replica in the new one.
-//! *Versions*: 1 to 4. From 2 on a field of our own names damaged offsets (`crate::damage`). From 4 on the response
-//! has the file system's total and free space.
+//! *Versions*: 1 to 4. From 2 on fields of our own name damaged offsets (`crate::damage`) and directories at their limits.
+//! From 4 on the response has the file system's total and free space.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,6 +23,9 @@ use uuid::Uuid;
 use crate::api::RequestContext;
 use crate::damage::DamagedOffsets;
 use crate::message::{Core, DescribeDamage, DescribeLogs, DirectoryMove, ListMoves, LogSize};
+
+/// The tag of an empty field of our own: the directory is at `log.dir.usage.max.percent`.
+pub(crate) const AT_LIMIT_TAG: i32 = 10_041;
 
 pub(super) async fn run(context: &RequestContext, request: DescribeLogDirsRequest) -> DescribeLogDirsResponse {
     let broker = &context.broker;
@@ -45,6 +48,9 @@ pub(super) async fn run(context: &RequestContext, request: DescribeLogDirsReques
         let logs = sizes.iter().flatten().flatten();
         result.topics =
             topics(&image, logs.filter_map(|log| listed(log, moves.get(&log.partition), dir.id())), is_wanted);
+        if context.header.version >= 2 && dir.is_at_limit() {
+            result.unknown_tagged_fields.insert(AT_LIMIT_TAG, Bytes::new());
+        }
         if context.header.version >= 4
             && let Some(space) = dir.space().await
         {

@@ -88,24 +88,25 @@ fn finish(client: &mut Client, broker: i32) -> Result<(), Failure> {
 
 fn progress(client: &mut Client, broker: i32) -> Result<Progress, Failure> {
     // The controller's answer comes first: the survey is then at least as new.
-    let (report, survey) = (survey::balance(client)?, Survey::take(client)?);
+    let (report, mut survey) = (survey::balance(client)?, Survey::take(client)?);
     if survey.brokers.iter().all(|other| other.id != broker) {
         return Ok(Progress::Removed);
     }
     if report.draining.iter().all(|draining| draining.0 != broker) {
         return Err(Failure::Final(format!("the drain of broker {broker} was cancelled")));
     }
+    survey.find_damage(client);
     let left: Vec<_> = survey.partitions.iter().filter(|partition| partition.replicas.contains(&broker)).collect();
     if left.is_empty() {
         return Ok(Progress::Empty);
     }
     let moving = || left.iter().filter(|partition| partition.removing.contains(&broker));
-    let stored = survey.stored(client, |other| other == broker).remove(&broker);
-    let bytes = stored.map_or_else(String::new, |stored| format!(" ({})", size(stored.replicas.values().sum())));
+    let stored = survey.stored(client, |other| other == broker || moving().any(|it| it.adding.contains(&other)));
+    let bytes = stored.get(&broker).map_or_else(String::new, |it| format!(" ({})", size(it.replicas.values().sum())));
     let summary = format!("broker {broker}: {} left{bytes}, {} moving", count(left.len(), "replica"), moving().count());
     let unplanned = report.stuck.iter().filter(|stuck| stuck.broker.0 == broker);
     let unplanned = unplanned.map(|stuck| format!("  {}-{} is stuck: {}", stuck.topic, stuck.partition, stuck.why));
-    let waiting = moving().filter_map(|it| Some(format!("  {} is stuck: it waits for {}", it.name(), waits_for(it)?)));
+    let waiting = moving().filter_map(|it| Some(format!("  {} waits for {}", it.name(), waits_for(it, &stored)?)));
     let mut stuck = unplanned.chain(waiting);
     let mut lines: Vec<String> = [summary].into_iter().chain(stuck.by_ref().take(STUCK_NAMED_MAX)).collect();
     lines.extend(stuck.next().map(|_| "  and more: see the subcommands `plan` and `moves`".to_owned()));

@@ -19,12 +19,14 @@ use serde::Serialize;
 
 use super::client::{Client, check, text};
 use super::operator::{Failure, note};
-use crate::api::BALANCE_TAG;
+use crate::api::{AT_LIMIT_TAG, BALANCE_TAG};
 use crate::damage::DamagedOffsets;
 
 pub(super) const TOPIC_RESOURCE: i8 = 2;
 /// Number of topics whose configs one request asks for.
 const TOPICS_PER_REQUEST: usize = 500;
+/// A directory with less free space than this counts as full: segments grow in steps.
+const FULL_BELOW_BYTES: i64 = 16 << 20;
 
 pub(super) struct Survey {
     pub(super) cluster_id: String,
@@ -70,6 +72,8 @@ impl Partition {
 pub(super) struct Stored {
     /// The size of each replica, by the name of its partition.
     pub(super) replicas: BTreeMap<String, u64>,
+    /// The names of the partitions whose directories are full, or at their limits.
+    pub(super) without_space: BTreeSet<String>,
     pub(super) free_bytes: Option<u64>,
     pub(super) failed_directories: Vec<String>,
 }
@@ -211,9 +215,12 @@ fn stored(client: &mut Client) -> Result<Stored, Failure> {
         if let Ok(free_bytes) = u64::try_from(directory.usable_bytes) {
             *stored.free_bytes.get_or_insert(0) += free_bytes;
         }
+        let is_full = directory.unknown_tagged_fields.contains_key(&AT_LIMIT_TAG)
+            || (0..FULL_BELOW_BYTES).contains(&directory.usable_bytes);
         for topic in &directory.topics {
             for it in topic.partitions.iter().filter(|it| !it.is_future_key) {
                 let name = format!("{}-{}", topic.name.as_str(), it.partition_index);
+                stored.without_space.extend(is_full.then(|| name.clone()));
                 stored.replicas.insert(name, u64::try_from(it.partition_size).unwrap_or(0));
             }
         }

@@ -335,6 +335,7 @@ fn assignment(partition: &Partition, image: &Image) -> Assignment {
         in_sync: partition.isr.contains(broker),
         is_eligible_leader: partition.elr.contains(broker),
         is_adding: partition.adding.contains(broker),
+        is_removing: partition.removing.contains(broker),
         live_as: image
             .brokers()
             .get(broker)

@@ -37,6 +37,7 @@ mod journalled;
 mod maintenance;
 mod name;
 mod offline;
+mod oldest;
 mod open;
 mod read;
 mod read_disk;

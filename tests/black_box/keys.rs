@@ -10,6 +10,7 @@ mod balance;
 mod damaged;
 mod disks;
 mod group;
+mod load;
 mod moves;
 mod wiped;
 mod writer;
@@ -117,13 +118,15 @@ fn run(time: Duration) {
 
 fn finish(cluster: &mut Cluster, topics: &mut [Topic]) {
     topics.iter_mut().for_each(|topic| topic.finish(&cluster.bootstrap()));
+    compare_all(cluster, topics);
+}
+
+/// Compares what each broker serves with the model.
+fn compare_all(cluster: &mut Cluster, topics: &mut [Topic]) {
     for node in NODES {
         cluster.make_leader(node);
         for topic in &mut *topics {
-            let history = topic.writer.history();
-            for (partition, start) in topic.starts.into_iter().enumerate() {
-                audit::compare(cluster, node, (topic.name, partition), start, &history.of(partition));
-            }
+            (0..PARTITIONS).for_each(|partition| topic.compare(cluster, node, partition));
             topic.member.check_committed();
         }
     }
@@ -164,6 +167,12 @@ impl Topic {
         self.writer.finish();
         self.member.await_commits(&self.writer.acknowledged());
         self.member.finish(&self.starts);
+    }
+
+    /// Compares a partition that `node` leads with the model.
+    fn compare(&self, cluster: &Cluster, node: i32, partition: usize) {
+        let history = self.writer.history();
+        audit::compare(cluster, node, (self.name, partition), self.starts[partition], &history.of(partition));
     }
 
     /// Deletes some of the older records of a partition.

@@ -108,6 +108,16 @@ fn offsets_that_no_replica_has_are_reported_and_dropped_only_by_an_operator() {
 }
 
 #[test]
+fn a_repair_does_not_wait_for_a_dead_replica_that_is_being_removed() {
+    let mut cluster = filled_and_stopped(SCRUBS_OFTEN);
+    let [lost, ..] = [1, 2].map(|node| segment(&cluster[node], 2).damage_batch(1));
+    cluster.launch(&[1, 2]);
+    cluster[1].await_logged(&format!("the repair of the offsets {} waits for broker 3", shown(&lost)));
+    cluster.reassign(1, TOPIC, 0, &[1, 2]);
+    cluster[1].await_logged(&format!("the offsets {} are lost", shown(&lost)));
+}
+
+#[test]
 fn a_standalone_broker_goes_on_without_a_missing_segment_and_a_damaged_batch() {
     let mut broker = Broker::start_with(Options::with(&[SCRUBS_OFTEN]));
     fill(&broker.bootstrap());

@@ -43,7 +43,7 @@ fn check_topic_configs(configs: &Configs, metadata_level: u32) -> Result<(), Str
     if metadata_level < level::COMPACTION && topic::is_compacted(configs) {
         return Err("cleanup.policy=compact is refused until every broker runs a build that compacts logs".to_owned());
     }
-    if metadata_level < level::ACCEPTED_LOSS && configs.contains_key(topic::loss::NAME) {
+    if metadata_level < level::REPAIR && configs.contains_key(topic::loss::NAME) {
         return Err(format!("{} is refused until the upgrade of the cluster is complete", topic::loss::NAME));
     }
     topic::validate_all(configs)

@@ -60,6 +60,8 @@ pub struct InjectedFaults {
     pub find_deleted_records: bool,
     /// The scrubber leaves out the logs of followers.
     pub scrub_only_leaders: bool,
+    /// A log whose oldest segments are missing begins with those that are left.
+    pub trust_first_segment: bool,
 }
 
 /// Deliberate faults of a log.

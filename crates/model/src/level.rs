@@ -45,7 +45,8 @@ pub const MEMBERS: u32 = 6;
 pub const DIRECTORIES: u32 = 6;
 /// From this level on, brokers report their load, can be drained, and are balanced.
 pub const BALANCE: u32 = 6;
-/// From this level on, every broker knows the topic config with which an operator accepts the loss of records.
-pub const ACCEPTED_LOSS: u32 = 6;
+/// From this level on, every broker supplies batches for repairs, and knows the topic config with which an operator
+/// accepts the loss of records.
+pub const REPAIR: u32 = 6;
 /// The newest level that this build supports.
 pub const NEWEST: u32 = COMPACTED_OFFSETS;

@@ -39,6 +39,8 @@ pub struct AssignedReplica {
     pub is_eligible_leader: bool,
     /// Is a reassignment that is still in progress adding it?
     pub is_adding: bool,
+    /// Is such a reassignment removing it?
+    pub is_removing: bool,
     /// The broker's epoch; `None` if it is fenced or not registered, or if its log is offline.
     pub live_as: Option<BrokerEpoch>,
 }
@@ -51,6 +53,8 @@ pub(crate) struct Isr {
     reassigned_epoch: PartitionEpoch,
     /// Number of replicas, without those that are being added.
     established: usize,
+    /// Does a reassignment wait only for its target to be in sync? Then no replica of the target is left out as slow.
+    is_move_ending: bool,
     min_insync_replicas: usize,
     lag_limits: LagLimits,
     marks: LogEndMarks,
@@ -173,6 +177,7 @@ impl Isr {
             partition_epoch: assignment.partition_epoch,
             reassigned_epoch: assignment.reassigned_epoch,
             established: 0,
+            is_move_ending: false,
             min_insync_replicas: min,
             lag_limits,
             marks: LogEndMarks::covering(lag_limits.time),
@@ -212,16 +217,20 @@ impl Isr {
         assert!(in_sync, "leader {:?} is not in the ISR", self.me.broker);
         self.me.broker_epoch = live_as;
         self.established = assignment.replicas.iter().filter(|assigned| !assigned.is_adding).count();
+        self.is_move_ending = assignment.replicas.iter().any(|assigned| assigned.is_removing)
+            && assignment.replicas.iter().all(|assigned| assigned.in_sync || !assigned.is_adding);
         let is_reassigned =
             std::mem::replace(&mut self.reassigned_epoch, assignment.reassigned_epoch) != self.reassigned_epoch;
         let before = std::mem::take(&mut self.others);
-        for &AssignedReplica { broker, in_sync, is_eligible_leader, is_adding, live_as } in &assignment.replicas {
+        for &AssignedReplica { broker, in_sync, is_eligible_leader, is_adding, is_removing, live_as } in
+            &assignment.replicas
+        {
             if broker != self.me.broker {
                 // The leader may have skipped the metadata in which this broker had no replica, and deleted its records.
                 let may_be_new = is_reassigned && is_adding && !in_sync;
                 let known = before.iter().find(|replica| replica.broker == broker && !may_be_new).copied();
                 let mut replica = known.unwrap_or_else(|| Replica::new(broker));
-                replica.is_adding = is_adding;
+                (replica.is_adding, replica.is_removing) = (is_adding, is_removing);
                 replica.set_member(in_sync, high_watermark, now);
                 replica.set_eligible_leader(is_eligible_leader);
                 replica.live_as = live_as;
@@ -331,7 +340,8 @@ impl Isr {
         let Some(sample) = self.sample else { return };
         self.others.iter_mut().for_each(|replica| replica.pace.look(&sample, replica.flushed_end, now));
         if self.count(|replica| replica.is_member && replica.is_caught_up && !replica.pace.is_slow) >= self.kept_min() {
-            self.others.iter_mut().filter(|replica| replica.pace.is_slow).for_each(Replica::leave_out);
+            let slow = self.others.iter_mut().filter(|replica| replica.pace.is_slow);
+            slow.filter(|replica| replica.is_removing || !self.is_move_ending).for_each(Replica::leave_out);
         }
     }
 

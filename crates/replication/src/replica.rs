@@ -84,6 +84,7 @@ pub(super) struct Replica {
     /// Its addition to the ISR was proposed and may still be committed.
     pub(super) may_be_member: bool,
     pub(super) is_adding: bool,
+    pub(super) is_removing: bool,
     pub(super) flushed_end: Option<i64>,
     pub(super) is_caught_up: bool,
     session: Option<ReplicationSession>,
@@ -124,6 +125,7 @@ impl Replica {
             is_member: false,
             may_be_member: false,
             is_adding: false,
+            is_removing: false,
             flushed_end: None,
             is_caught_up: false,
             session: None,

@@ -34,7 +34,7 @@ impl Recovery {
             self.checkpoints.get(id).unwrap_or_default();
         let epoch_changes = self.earlier_epochs.borrow().get(&id).cloned().unwrap_or_default();
         let newest_epoch = Some(newest_epoch);
-        KnownPoints { recovery_point, high_watermark, log_start_offset, newest_epoch, epoch_changes }
+        KnownPoints { recovery_point, high_watermark, log_start_offset, newest_epoch, epoch_changes, has_donors: false }
     }
 
     /// The high watermark with which a log would open after a crash.

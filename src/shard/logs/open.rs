@@ -3,11 +3,11 @@
 use std::rc::Rc;
 
 use config::topic::TopicConfig;
-use model::{LeaderEpoch, PartitionId};
+use model::{LeaderEpoch, PartitionId, level};
 use replication::offsets::{FlushedEndOffset, HighWatermark, LogEndOffset, LogStartOffset, ReplicaOffsets};
 use storage::checkpoints::Checkpoint;
 use storage::epoch_journal::EpochChange;
-use storage::log::{Log, LogConfig, LogFiles};
+use storage::log::{KnownPoints, Log, LogConfig, LogFiles};
 
 use super::Logs;
 use crate::shard::log_dir::{LogDir, NotOpened};
@@ -29,7 +29,7 @@ impl Logs {
             self.forget_if_removed(dir, id, leader_epoch).await?;
         }
         let config = self.log_config(&config);
-        let known = dir.recovery.known_of(id, leader_epoch);
+        let known = self.known_of(dir, id, leader_epoch);
         let high_watermark = known.high_watermark;
         let opened = Log::open(&dir.disk, &self.replicas.read_cache, home, config, known, self.cx.rt.wall_ms()).await?;
         self.cx.metrics.recovered(opened.report.scanned_bytes, opened.report.torn.is_some());
@@ -60,8 +60,16 @@ impl Logs {
             return Err(NotOpened::Failed("its topic is gone".into()));
         };
         let (dir, config) = (self.dir_of(id)?, self.log_config(&config));
-        let (home, known) = (dir.home(&topic.directory, id).await?, dir.recovery.known_of(id, partition.leader_epoch));
+        let (home, known) = (dir.home(&topic.directory, id).await?, self.known_of(&dir, id, partition.leader_epoch));
         Ok((LogFiles::of_closed(&dir.disk, home, config, &known).await?, dir))
+    }
+
+    fn known_of(&self, dir: &LogDir, id: PartitionId, leader_epoch: LeaderEpoch) -> KnownPoints {
+        let image = self.cx.image();
+        let is_replicated = image.partition(id).is_some_and(|partition| partition.established().len() > 1);
+        let has_donors =
+            is_replicated && image.level() >= level::REPAIR && !self.cx.config.injected.trust_first_segment;
+        KnownPoints { has_donors, ..dir.recovery.known_of(id, leader_epoch) }
     }
 
     /// Forgets the records of a log whose directory was removed, so that they are copied from the leader again. Without

@@ -211,6 +211,11 @@ impl SimDisk {
     pub fn set_file_bytes(&self, path: &Path, contents: &[u8]) {
         self.world.borrow_mut().tree.put_durable(path, SimInode::durable(contents));
     }
+    /// Removes a file durably, and makes the other changes of its directory durable. Returns whether it was there.
+    pub fn remove_file(&self, path: &Path) -> bool {
+        let tree = &mut self.world.borrow_mut().tree;
+        tree.remove(path).is_ok() && path.parent().is_some_and(|dir| tree.sync_dir(dir, tree.sequence()).is_ok())
+    }
     /// A digest of all completed operations with their times and outcomes: equal runs have equal digests.
     pub fn trace(&self) -> u64 {
         self.world.borrow().trace() ^ self.other().map_or(0, SimDisk::trace)

@@ -6,6 +6,7 @@
 //! *Not here*: the rules of the scan (recover), which partitions there should be (data_dir).
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::path::PathBuf;
 use std::rc::Rc;
 
@@ -13,9 +14,10 @@ use model::LeaderEpoch;
 
 use super::compact::{COMPACTED_NAME, Compacted};
 use super::deleted::DeletedByReason;
-use super::file::{PREPARED_NAME, parse_segment_name};
+use super::file::{PREPARED_NAME, parse_segment_name, segment_name};
 use super::first_seen::FIRST_SEEN_NAME;
 use super::journalled::Journalled;
+use super::oldest::MARK_EXTENSION;
 use super::recover::Recovery;
 use super::retain::Retention;
 use super::save::EPOCHS_NAME;
@@ -40,6 +42,8 @@ pub struct KnownPoints {
     pub newest_epoch: Option<LeaderEpoch>,
     /// Changes of the log's leader epochs since its `leader-epoch-checkpoint` was written, from the epoch journal.
     pub epoch_changes: Vec<EpochChange>,
+    /// Can other replicas repair the log? If not, it begins with the segments that are left, as in Kafka.
+    pub has_donors: bool,
 }
 
 pub struct Opened {
@@ -85,6 +89,8 @@ pub(super) struct Found {
     pub(super) snapshots: Vec<i64>,
     /// Base offsets of the segments that have an offset index, ascending.
     pub(super) indexes: Vec<i64>,
+    /// Base offsets in the names of marks (`oldest`).
+    pub(super) marks: Vec<i64>,
     /// Base offsets of the segments whose time index is empty, meaning that none of their records has a timestamp.
     pub(super) without_timestamps: Vec<i64>,
     /// Is there a `leader-epoch-checkpoint`?
@@ -93,7 +99,7 @@ pub(super) struct Found {
     pub(super) has_first_seen: bool,
     /// Is there a `compacted-to`?
     pub(super) has_compacted: bool,
-    /// Temporary files of replacements that a crash interrupted, and index files without their segment.
+    /// Temporary files of replacements that a crash interrupted, and index files and marks without their segment.
     pub(super) leftovers: Vec<String>,
 }
 
@@ -109,6 +115,8 @@ impl Found {
                 found.indexes.push(base_offset);
             } else if let Some(base_offset) = parse_segment_name(&entry.name, "timeindex") {
                 found.without_timestamps.extend((entry.bytes == 0).then_some(base_offset));
+            } else if let Some(base_offset) = parse_segment_name(&entry.name, MARK_EXTENSION) {
+                found.marks.push(base_offset);
             } else if entry.name == PREPARED_NAME {
                 found.has_prepared = true;
             } else if entry.name == EPOCHS_NAME {
@@ -121,9 +129,10 @@ impl Found {
                 found.leftovers.push(entry.name.clone());
             }
         }
-        // An index file without its segment: the crash happened while the segment's files were removed.
+        // An index file or a mark without its segment: the crash happened while the segment's files were removed.
         for entry in entries {
-            let base_offset = ["index", "timeindex"].iter().find_map(|kind| parse_segment_name(&entry.name, kind));
+            let kinds = ["index", "timeindex", MARK_EXTENSION];
+            let base_offset = kinds.iter().find_map(|kind| parse_segment_name(&entry.name, kind));
             if base_offset.is_some_and(|base| found.segments.iter().all(|(known, _)| *known != base)) {
                 found.leftovers.push(entry.name.clone());
             }
@@ -155,6 +164,13 @@ impl Log {
             entries = disk.list(&dir).await?;
         }
         let found = Found::new(&entries);
+        if let Some(Range { start, end }) = found.missing_start(&known) {
+            let reason = format!("the oldest segments, with the offsets {start}-{}, are missing", end - 1);
+            if known.has_donors {
+                return Err(OpenError::Corrupt { path: dir.join(segment_name(start, "log")), position: 0, reason });
+            }
+            tracing::warn!("{}: {reason}: they count as deleted", dir.display());
+        }
         let has_compacted = found.has_compacted;
         let mut recovery = Recovery::new(disk, &dir, &config, &known, found, now_ms);
         recovery.run().await?;

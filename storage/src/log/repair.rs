@@ -19,7 +19,7 @@ use std::path::Path;
 
 use super::Log;
 use super::compact::{CompactError, Progress, ProgressChange};
-use super::file::parse_segment_name;
+use super::file::{FileState, parse_segment_name};
 use super::files::{Excerpt, LogFiles, StoredSegment};
 use super::replace::Replacement;
 use super::walk::{Part, Walk};
@@ -90,6 +90,8 @@ enum Stage {
     Tombstones {
         from_offset: i64,
     },
+    /// As `Holes`, but accepted offsets are taken despite a conflict.
+    Forced,
     Done,
 }
 
@@ -144,11 +146,28 @@ impl Repair {
     ) -> Result<Replacement, RepairError> {
         // Retention may have removed the segment.
         self.segment_in(files).ok_or(CompactError::Stopped)?;
+        match self.write_stage(files, &mut sources, pace).await {
+            // An accepted loss may be left over from earlier damage, so it is the last resort.
+            Err(RepairError::Missing { obstacle: Obstacle::Compacted, .. }) if !sources.accepted.is_empty() => {
+                (self.stage, self.has_widened) = (Stage::Forced, true);
+                self.write_stage(files, &mut sources, pace).await
+            }
+            written => written,
+        }
+    }
+
+    /// Writes the replacement of the current stage, or of a later one that avoids a conflict.
+    async fn write_stage<D: Donor>(
+        &mut self,
+        files: &LogFiles,
+        sources: &mut Sources<'_, D>,
+        pace: &impl AsyncFn(usize) -> bool,
+    ) -> Result<Replacement, RepairError> {
         loop {
             let rewrite = self.plan(files).ok_or_else(|| self.missing(Obstacle::Compacted))?;
             let may_widen = !self.has_widened;
             self.has_widened |= self.stage != Stage::Holes;
-            match (rewrite.execute(&mut sources, pace).await, self.stage) {
+            match (rewrite.execute(sources, pace).await, self.stage) {
                 (Ok((output, progress)), _) => {
                     let after = self.advance(files, &rewrite, progress);
                     return Ok(output.into_replacement(files, ProgressChange { before: files.progress, after }));
@@ -159,7 +178,7 @@ impl Repair {
                 (Err(Failure::Conflict(Conflict::Ahead { from_offset })), Stage::Holes) if may_widen => {
                     self.stage = Stage::Tombstones { from_offset };
                 }
-                (Err(Failure::Error(error)), Stage::Holes) => return Err(error),
+                (Err(Failure::Error(error)), Stage::Holes | Stage::Forced) => return Err(error),
                 // These offsets need not be damaged here: the holes are what is missing.
                 (Err(Failure::Error(RepairError::Missing { obstacle, .. })), _) => {
                     return Err(self.missing(if obstacle == Obstacle::Lost { Obstacle::Compacted } else { obstacle }));
@@ -182,7 +201,7 @@ impl Repair {
     fn plan<'a>(&self, files: &'a LogFiles) -> Option<Rewrite<'a>> {
         let ours = files.progress;
         let (segment, distrusted, progress) = match self.stage {
-            Stage::Holes | Stage::Done => (self.segment_in(files)?, 0..0, ours),
+            Stage::Holes | Stage::Forced | Stage::Done => (self.segment_in(files)?, 0..0, ours),
             Stage::Prefix { offset, compacted_end } => {
                 (files.segment_of(offset)?, 0..self.holes.last()?.end, Progress { compacted_end, ..ours })
             }
@@ -192,7 +211,7 @@ impl Repair {
                 (segment, from_offset..ours.replicated_end, Progress { replicated_end, ..ours })
             }
         };
-        Some(Rewrite { files, segment, distrusted, progress })
+        Some(Rewrite { files, segment, distrusted, progress, is_forced: self.stage == Stage::Forced })
     }
 
     /// Moves on to the stage after `rewrite`, which has left `progress`. Returns the log's new progress.
@@ -208,7 +227,7 @@ impl Repair {
             Stage::Tombstones { from_offset } if (from_offset + 1..=offsets.start).contains(&after.replicated_end) => {
                 self.stage
             }
-            Stage::Tombstones { .. } | Stage::Holes | Stage::Done => Stage::Holes,
+            Stage::Tombstones { .. } | Stage::Holes | Stage::Forced | Stage::Done => Stage::Holes,
         };
         after
     }
@@ -218,6 +237,9 @@ impl LogFiles {
     /// The base offsets of the segments that may have kept the log from opening. `path` is that of
     /// [`super::OpenError::Corrupt`].
     pub fn suspects_from(&self, path: &Path) -> Vec<i64> {
+        if let Some(oldest) = self.segments.first().filter(|it| it.file.place.get() == FileState::Missing) {
+            return vec![oldest.offsets.start];
+        }
         let named = path.file_name().and_then(|name| parse_segment_name(name.to_str()?, "log"));
         let bases = self.segments.iter().map(|segment| segment.offsets.start);
         let first = named.or_else(|| bases.clone().nth(self.segments.len().saturating_sub(2))).unwrap_or(0);

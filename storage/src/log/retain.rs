@@ -9,23 +9,25 @@
 
 use std::rc::Rc;
 
-use super::Log;
 use super::clock::{Moment, Now};
 use super::deleted::DeleteReason;
 use super::file::{FileState, SegmentFile, segment_name};
 use super::maintenance::StepError;
 use super::segment::Segment;
+use super::{Log, oldest};
 
 /// Removes a segment's files.
 pub(super) struct Remove {
     file: Rc<SegmentFile>,
+    end_offset: i64,
 }
 
 impl Remove {
     pub(super) async fn execute(&self) -> Result<(), StepError> {
-        let (disk, dir) = (&self.file.disk, &self.file.dir);
-        for extension in ["log", "index", "timeindex"] {
-            disk.remove_if_there(&dir.join(segment_name(self.file.base_offset.get(), extension))).await?;
+        let (disk, dir, base_offset) = (&self.file.disk, &self.file.dir, self.file.base_offset.get());
+        oldest::mark(disk, dir, base_offset, self.end_offset).await?;
+        for extension in ["log", "index", "timeindex", oldest::MARK_EXTENSION] {
+            disk.remove_if_there(&dir.join(segment_name(base_offset, extension))).await?;
         }
         // A late reader may have opened the file again, and a removed file takes space while it is open.
         self.file.close();
@@ -185,7 +187,7 @@ impl Log {
         if self.segments.next_outdated().is_none() {
             self.delete_segments();
         }
-        self.segments.next_outdated().map(|file| Remove { file: Rc::clone(file) })
+        self.segments.next_outdated().map(|(file, end_offset)| Remove { file: Rc::clone(file), end_offset })
     }
     pub(super) fn on_removed(&mut self) {
         self.segments.on_outdated_removed();

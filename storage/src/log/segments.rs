@@ -105,9 +105,9 @@ impl Segments {
         self.outdated.push_back(Rc::clone(&oldest.file));
         oldest
     }
-    /// The segment whose files must be removed next.
-    pub(super) fn next_outdated(&self) -> Option<&Rc<SegmentFile>> {
-        self.outdated.front()
+    /// The segment whose files must be removed next, and its end offset.
+    pub(super) fn next_outdated(&self) -> Option<(&Rc<SegmentFile>, i64)> {
+        Some((self.outdated.front()?, self.outdated.get(1).unwrap_or(&self.list[0].file).base_offset.get()))
     }
     pub(super) fn on_outdated_removed(&mut self) {
         self.outdated.pop_front();

@@ -29,6 +29,31 @@ fn used_share(cluster: &Cluster, dir: &Path) -> f64 {
 
 #[test]
 #[ignore = "needs mounts"]
+fn a_move_to_a_disk_at_its_limit_waits_and_deletes_nothing() {
+    const RECORDS: i64 = 400;
+    let images = [4 * DISK_BYTES, 4 * DISK_BYTES, DISK_BYTES].map(Image::mounted);
+    let options =
+        Options::with(&["log.dir.usage.max.percent=50", "log.dir.usage.policy=delete-oldest", "balance.mode=off"]);
+    let mut cluster = Cluster::build(&[1; 3], |node| images[node as usize - 1].hold(options.clone())).started();
+    cluster[1].await_further_dirs();
+    cluster[1].connect().create_topic_on("t", &[1, 2], &[SEGMENTS]);
+    (0..RECORDS).for_each(|_| cluster.produce(1, "t", 0, -1, &VALUE));
+    // A copy at full speed would end between two looks at the disk.
+    assert_eq!(
+        cluster[1].connect().alter_config((BROKER, ""), SET, "leader.replication.throttled.rate", "10000000").0,
+        0
+    );
+    cluster.reassign(1, "t", 0, &[1, 3]);
+    let page = Page::open("incidents.md", &cluster.bootstrap());
+    eventually(LIMIT, "the move waits", || {
+        page.run("What is being moved?").contains("space on broker 3").then_some(())
+    });
+    assert_eq!(offsets(&cluster.bootstrap(), "t", 0), (0, RECORDS));
+    cluster.kill(&NODES);
+}
+
+#[test]
+#[ignore = "needs mounts"]
 fn a_disk_at_its_limit_refuses_producers_or_has_the_oldest_segments_deleted() {
     let images = [4 * DISK_BYTES, 4 * DISK_BYTES, DISK_BYTES].map(Image::mounted);
     let options = Options::with(&[

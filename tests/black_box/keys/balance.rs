@@ -6,7 +6,7 @@ use std::time::Duration;
 use rand::Rng;
 use serde_json::json;
 
-use super::{PARTITIONS, Topic, advance, audit};
+use super::{PARTITIONS, Topic, advance};
 use crate::support::broker::Options;
 use crate::support::cluster::{Cluster, LIMIT, NODES};
 use crate::support::load::create_topic;
@@ -85,8 +85,7 @@ fn a_fourth_broker_gets_its_share_and_is_removed_again_under_load() {
     table[0].finish(&bootstrap);
     table[0].member.check_committed();
     for partition in 0..PARTITIONS {
-        let (leader, history) = (cluster.await_leader("table", partition as i32), table[0].writer.history());
-        audit::compare(&cluster, leader, ("table", partition), 0, &history.of(partition));
+        table[0].compare(&cluster, cluster.await_leader("table", partition as i32), partition);
     }
     cluster.finish_alike(&[("orders", ends)]);
 }
@@ -102,8 +101,12 @@ fn advice_waits_for_the_operator_and_a_dead_voter_is_rebuilt_and_removed() {
     for (node, why) in
         [(1, "factor of orders is higher"), (2, "default.replication.factor is 3"), (9, "No broker with id 9")]
     {
-        let refused = page.shell(&format!("chronik-server remove-node {node} -b $BROKERS"));
-        assert!(refused.status.code() == Some(1) && refused.stderr.contains(why), "{}", refused.stderr);
+        // Brokers declare their defaults a heartbeat after the cluster has formed.
+        eventually(LIMIT, &format!("the refusal says: {why}"), || {
+            let refused = page.shell(&format!("chronik-server remove-node {node} -b $BROKERS"));
+            assert_eq!(refused.status.code(), Some(1), "{}", refused.stderr);
+            refused.stderr.contains(why).then_some(())
+        });
     }
 
     cluster.add(4, 1, &options);

@@ -32,9 +32,12 @@ enum Damage {
     BitOfOffsets,
     /// A whole segment of the plain topic, while the broker is down.
     File,
+    /// Its oldest segment, likewise.
+    OldestFile,
 }
 
-const DAMAGES: [Damage; 4] = [Damage::Bit(PLAIN), Damage::Bit(COMPACTED), Damage::BitOfOffsets, Damage::File];
+const DAMAGES: [Damage; 5] =
+    [Damage::Bit(PLAIN), Damage::Bit(COMPACTED), Damage::BitOfOffsets, Damage::File, Damage::OldestFile];
 
 #[test]
 fn damaged_segments_are_repaired_and_no_client_notices() {
@@ -82,6 +85,13 @@ fn inflict(damage: Damage, broker: &mut Broker, random: &mut SmallRng) -> Box<dy
             let files = folders.filter(|folder| folder.exists()).flat_map(|folder| segment_files(&folder));
             let segments = files.filter_map(|file| Segment::open(&file));
             segments.max_by_key(|segment| segment.batches.len()).expect("the group has committed")
+        }
+        Damage::OldestFile => {
+            assert!(broker.stop(LIMIT).success());
+            let oldest = sealed(broker, PLAIN).swap_remove(0);
+            std::fs::remove_file(&oldest).expect("the broker is down");
+            broker.launch_only();
+            return Box::new(move || oldest.exists());
         }
         Damage::File => {
             assert!(broker.stop(LIMIT).success());

@@ -8,7 +8,8 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::time::Instant;
 
-use super::{PARTITIONS, SETTINGS, Topic, advance, audit};
+use super::load::Load;
+use super::{PARTITIONS, SETTINGS};
 use crate::support::bad_disk::{BadDisk, Behaviour};
 use crate::support::broker::Options;
 use crate::support::cluster::{Cluster, LIMIT, NODES};
@@ -16,48 +17,23 @@ use crate::support::load::create_topic;
 use crate::support::log_dirs::Replica;
 use crate::support::page::Page;
 use crate::support::pump::Pump;
-use crate::support::reader::Reader;
 use crate::support::{eventually, number_from_environment};
 
 const DISK_BYTES: u64 = 256 << 20;
 const PLAIN_PARTITIONS: usize = 6;
 const STORAGE_ERROR: i16 = 56;
 
-struct Load {
-    pump: Pump,
-    reader: Reader,
-    table: [Topic; 1],
+fn start_load(cluster: &Cluster) -> Load {
+    NODES.iter().for_each(|node| cluster[*node].await_further_dirs());
+    Load::start(cluster, PLAIN_PARTITIONS, 1)
 }
 
-impl Load {
-    fn start(cluster: &Cluster) -> Load {
-        NODES.iter().for_each(|node| cluster[*node].await_further_dirs());
-        let bootstrap = cluster.bootstrap();
-        create_topic(&bootstrap, "plain", PLAIN_PARTITIONS as i32, &[("segment.bytes", "1048576")]);
-        let pump = Pump::start(&bootstrap, "plain", PLAIN_PARTITIONS, 1);
-        let reader = Reader::start(&bootstrap, "plain", PLAIN_PARTITIONS);
-        let mut load = Load { pump, reader, table: [Topic::start(&bootstrap, "table", "compact", 2)] };
-        load.advance();
-        load
-    }
-
-    fn advance(&mut self) {
-        self.pump.advance_each(30);
-        advance(&self.table, 30);
-        self.table[0].member.await_commits(&self.table[0].writer.acknowledged());
-        self.table[0].member.check_committed();
-    }
-
-    /// Compares everything with what broker `node` serves.
-    fn finish(mut self, cluster: &mut Cluster, node: i32) {
-        self.table[0].finish(&cluster.bootstrap());
-        cluster.make_leader(node);
-        self.reader.await_all(&self.pump.finish());
-        for partition in 0..PARTITIONS {
-            audit::compare(cluster, node, ("table", partition), 0, &self.table[0].writer.history().of(partition));
-        }
-        self.table[0].member.check_committed();
-    }
+/// Compares everything with what broker `node` serves.
+fn finish(load: Load, cluster: &mut Cluster, node: i32) {
+    let (mut table, _) = load.finish(cluster);
+    cluster.make_leader(node);
+    (0..PARTITIONS).for_each(|partition| table.compare(cluster, node, partition));
+    table.member.check_committed();
 }
 
 /// Three brokers that are not started yet.
@@ -89,7 +65,7 @@ fn one_of_two_disks_fails_and_is_replaced() {
     let second = cluster[NODE].second_dir();
     symlink(disk.path(), &second).expect("a new name");
     cluster.launch(&NODES);
-    let mut load = Load::start(&cluster);
+    let mut load = start_load(&cluster);
     for round in 0..number_from_environment("CHRONIK_DISK_ROUNDS").unwrap_or(1) {
         let (held, begun) = (cluster[NODE].log_dir(&second).replicas, Instant::now());
         assert_eq!(held.iter().filter(|(topic, _)| topic == "plain").count(), PLAIN_PARTITIONS / 2, "{held:?}");
@@ -121,7 +97,29 @@ fn one_of_two_disks_fails_and_is_replaced() {
             held.len()
         );
     }
-    load.finish(&mut cluster, NODE);
+    finish(load, &mut cluster, NODE);
+    cluster.kill(&NODES);
+}
+
+#[test]
+#[ignore = "needs mounts, FUSE"]
+fn a_replica_that_comes_back_avoids_its_failed_directory() {
+    let disk = BadDisk::mounted(DISK_BYTES);
+    let mut cluster = with_two_dirs();
+    let second = cluster[2].second_dir();
+    symlink(disk.path(), &second).expect("a new name");
+    cluster.launch(&NODES);
+    cluster[2].await_further_dirs();
+    cluster.create_topic_with(1, "t", 2, 3);
+    let (_, index) = eventually(LIMIT, "a replica is there", || cluster[2].log_dir(&second).replicas.pop_first());
+    disk.set(Behaviour::Fails);
+    cluster.produce(1, "t", index, -1, b"a record");
+    cluster[2].await_logged("second has failed: ");
+    for target in [&[1, 3][..], &NODES] {
+        cluster.reassign(2, "t", index, target);
+        cluster.await_reassigned(2);
+    }
+    assert!(cluster[2].log_dir(&cluster[2].data_dir()).replicas.contains(&("t".to_owned(), index)));
     cluster.kill(&NODES);
 }
 
@@ -152,7 +150,7 @@ fn kafkas_tool_moves_replicas_between_directories() {
 #[test]
 fn replicas_move_to_one_directory_and_survive_the_loss_of_the_one_with_the_metadata() {
     let mut cluster = with_two_dirs().started();
-    let mut load = Load::start(&cluster);
+    let mut load = start_load(&cluster);
     for node in NODES {
         for (topic, partition) in cluster[node].log_dir(&cluster[node].data_dir()).replicas {
             assert_eq!(cluster[node].move_replica(&topic, partition, &cluster[node].second_dir()), 0);
@@ -169,5 +167,5 @@ fn replicas_move_to_one_directory_and_survive_the_loss_of_the_one_with_the_metad
     cluster.launch(&[1]);
     assert!(cluster[1].log_dir(&second).replicas.is_superset(&kept));
     load.advance();
-    load.finish(&mut cluster, 1);
+    finish(load, &mut cluster, 1);
 }

@@ -9,12 +9,10 @@ use rand::Rng;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
 
-use super::{PARTITIONS, SETTINGS, Topic, advance, audit};
+use super::load::Load;
+use super::{PARTITIONS, SETTINGS};
 use crate::support::broker::Options;
 use crate::support::cluster::{Cluster, LIMIT};
-use crate::support::load::create_topic;
-use crate::support::pump::Pump;
-use crate::support::reader::Reader;
 use crate::support::wire::{BROKER, SET};
 use crate::support::{eventually, number_from_environment, random_from_environment, replicas};
 
@@ -26,25 +24,15 @@ const MOVED: [(&str, i32); 3] = [("plain", PARTITIONS as i32), ("table", PARTITI
 fn nothing_is_lost_in_reassignments_with_a_broker_killed_in_each() {
     let mut random = random_from_environment("CHRONIK_CAMPAIGN_SEED");
     let mut cluster = Cluster::new(NODES.len(), &Options::with(&SETTINGS)).started();
-    let bootstrap = cluster.bootstrap();
-    create_topic(&bootstrap, "plain", PARTITIONS as i32, &[("segment.bytes", "1048576")]);
-    let pump = Pump::start(&bootstrap, "plain", PARTITIONS, random.random());
-    let reader = Reader::start(&bootstrap, "plain", PARTITIONS);
-    let mut table = [Topic::start(&bootstrap, "table", "compact", random.random())];
-    advance(&table, 200);
-    table[0].member.await_commits(&table[0].writer.acknowledged());
+    let mut load = Load::start(&cluster, PARTITIONS, random.random());
     for round in 0..number_from_environment("CHRONIK_REASSIGNMENT_ROUNDS").unwrap_or(2) {
         let begun = Instant::now();
         let victim = reassign_and_kill(&mut cluster, &mut random);
-        pump.advance_each(50);
-        advance(&table, 50);
-        table[0].member.check_committed();
+        load.advance();
         println!("round {round}: broker {victim} was killed, all moves were complete after {:.1?}", begun.elapsed());
     }
 
-    let ends = pump.finish();
-    reader.await_all(&ends);
-    table[0].finish(&bootstrap);
+    let (table, ends) = load.finish(&cluster);
     for partition in 0..PARTITIONS {
         // Each replica in turn leads, and is compared with the model.
         let nodes = cluster.replicas(1, "table", partition as i32);
@@ -52,8 +40,7 @@ fn nothing_is_lost_in_reassignments_with_a_broker_killed_in_each() {
             cluster.reassign(1, "table", partition as i32, &nodes[first..]);
             cluster.await_reassigned(1);
             cluster.elect_preferred_of(nodes[first], "table", partition as i32);
-            let history = table[0].writer.history();
-            audit::compare(&cluster, nodes[first], ("table", partition), 0, &history.of(partition));
+            table.compare(&cluster, nodes[first], partition);
         }
     }
     cluster.await_in_sync(&NODES);

@@ -269,6 +269,10 @@ fn draw_features(dice: &mut SmallRng, Constraints { with, without, aim }: &Const
         features.insert(Feature::Cluster);
     }
     features.extend(with);
+    // Only sealed segments rot.
+    if features.contains(&Feature::BitRot) && !without.contains(&Feature::TinySegments) && dice.random_bool(0.8) {
+        features.insert(Feature::TinySegments);
+    }
     if !features.contains(&Feature::Cluster) {
         features.retain(|feature| !of_clusters.contains(feature));
     }
@@ -331,6 +335,7 @@ fn draw_strikes(dice: &mut SmallRng, features: &BTreeSet<Feature>) -> Vec<Strike
     }
     if features.contains(&Feature::BitRot) {
         strikes.extend(vec![Strike::Rot; strikes.len()]);
+        strikes.push(Strike::RemoveOldest);
     }
     if features.contains(&Feature::Retention) && !is_cluster && dice.random() {
         strikes.push(Strike::ClockByDays);

@@ -65,6 +65,8 @@ pub(crate) enum Strike {
     BreakEpochJournals,
     /// A bit flips in a sealed segment.
     Rot,
+    /// A broker loses power, and the oldest segment of a log.
+    RemoveOldest,
     /// The wall clock jumps by up to an hour, forward or back.
     Clock,
     /// The wall clock is set up to 9 days ahead, or up to 12 hours back.
@@ -276,6 +278,7 @@ impl Nemesis {
             Strike::LongFillDisk => self.fill_disk_for_long(world, victim),
             Strike::BreakEpochJournals => self.break_epoch_journals(world, victim),
             Strike::Rot => self.rot(world, victim),
+            Strike::RemoveOldest => self.remove_oldest(world, victim),
             Strike::Clock => {
                 let by_ms = world.dice.random_range(-3_600_000..=3_600_000);
                 world.log("nemesis", format_args!("sets the wall clock {by_ms} ms on"));

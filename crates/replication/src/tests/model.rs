@@ -91,7 +91,14 @@ impl Model {
         let in_sync = [true, self.in_sync[0], self.in_sync[1]];
         let replicas = REPLICAS.into_iter().zip(in_sync).map(|(broker, in_sync)| {
             let live_as = in_sync.then_some(BROKER_EPOCH);
-            AssignedReplica { broker, in_sync, is_eligible_leader: false, is_adding: false, live_as }
+            AssignedReplica {
+                broker,
+                in_sync,
+                is_eligible_leader: false,
+                is_adding: false,
+                is_removing: false,
+                live_as,
+            }
         });
         Assignment {
             partition_epoch: PartitionEpoch(partition_epoch),

@@ -1,7 +1,8 @@
 //! Records a directory for each new replica, before the shards learn of the replica.
 //!
 //! *Invariants*: a record stays until its topic is deleted, also if the replica moves to another broker: a shard that is
-//! behind may skip that move, and the one that brings the replica back.
+//! behind may skip that move, and the one that brings the replica back. Only if its directory has failed does a replica
+//! that comes back get a new one.
 //! *Not here*: which directory is best (`spread`).
 
 use std::sync::Arc;
@@ -33,9 +34,9 @@ impl Directories {
         }
         let (mut placed, image) = (self.placing.lock().await, &publication.image);
         if placed.version.replace(image.version()) != Some(image.version()) {
-            let newest = placed.newest.take().filter(|newest| newest.version() > image.version());
-            let newest = placed.newest.insert(newest.unwrap_or_else(|| image.clone()));
-            let new = self.unplaced(publication);
+            let earlier = placed.newest.take_if(|newest| newest.version() <= image.version());
+            let newest = placed.newest.get_or_insert_with(|| image.clone());
+            let new = self.unplaced(publication, earlier.as_deref());
             if !new.is_empty() {
                 let mut places = Places::clone(&self.places.borrow());
                 places.replicas.retain(|id, _| image.topic(id.topic_id).or(newest.topic(id.topic_id)).is_some());
@@ -50,13 +51,16 @@ impl Directories {
         image.partition(id).is_some_and(|partition| partition.replicas.contains(&self.setup.config.process.node_id))
     }
 
-    fn unplaced(&self, Publication { image, delta }: &Publication) -> Vec<PartitionId> {
+    /// `earlier` is the newest image that was placed before, unless that is newer than the publication's.
+    fn unplaced(&self, Publication { image, delta }: &Publication, earlier: Option<&Image>) -> Vec<PartitionId> {
         let created = delta.topics_created.iter().filter_map(|id| image.topic(*id)).flat_map(|topic| {
             (0..topic.partition_count()).map(|partition| PartitionId { topic_id: topic.id, partition })
         });
         let places = self.places.borrow();
         let changed = created.chain(delta.partitions.iter().copied());
-        changed.filter(|id| self.is_replica(image, *id) && !places.replicas.contains_key(id)).collect()
+        let comes_back = |id| earlier.is_some_and(|earlier| !self.is_replica(earlier, id));
+        let lacks_place = |id| places.replicas.get(&id).is_none_or(|place| !self.works(*place) && comes_back(id));
+        changed.filter(|id| self.is_replica(image, *id) && lacks_place(*id)).collect()
     }
 
     fn spread(&self, places: &mut Places, image: &Image, new: &[PartitionId]) {

@@ -3,6 +3,7 @@
 //! *Invariants*: the log ends where recovery would let it end without the damage: never below its checkpoint, and only
 //! the remains of a torn write are left out.
 
+use std::ops::Range;
 use std::rc::Rc;
 
 use model::epochs::EpochCache;
@@ -32,7 +33,10 @@ impl LogFiles {
             seen_ms: 0,
         };
         let named = found.segments.iter().map(|(base_offset, bytes)| segment(*base_offset, *bytes, FileState::Named));
-        let mut segments: Vec<StoredSegment> = named.collect();
+        let missing = found.missing_start(known).filter(|_| known.has_donors);
+        let end_min = known.recovery_point.max(known.high_watermark);
+        let missing = missing.map(|offsets| segment(base_of_missing(offsets, known), 0, FileState::Missing));
+        let mut segments: Vec<StoredSegment> = missing.into_iter().chain(named).collect();
         if found.has_prepared
             && let Some(base_offset) = first_offset(&segment(0, 0, FileState::Prepared).file).await?
             && segments.last().is_none_or(|last| last.offsets.start < base_offset)
@@ -40,7 +44,7 @@ impl LogFiles {
             segments.push(segment(base_offset, u64::MAX, FileState::Prepared));
         }
         if segments.is_empty() {
-            segments.push(segment(known.log_start_offset, 0, FileState::Missing));
+            segments.push(segment(base_of_missing(known.log_start_offset..end_min, known), 0, FileState::Missing));
         }
 
         let text = small::read(disk, &dir.join(EPOCHS_NAME)).await?;
@@ -49,7 +53,6 @@ impl LogFiles {
         let log_start_offset = known.log_start_offset.max(segments[0].offsets.start);
         epochs.truncate_from_start(log_start_offset);
 
-        let end_min = known.recovery_point.max(known.high_watermark);
         let mut end_offset = log_end(&segments[segments.len() - 1], &epochs, end_min, &config).await?;
         for segment in segments.iter_mut().rev() {
             segment.offsets.end = std::mem::replace(&mut end_offset, segment.offsets.start);
@@ -57,6 +60,13 @@ impl LogFiles {
         let progress = Progress::read(disk, &dir).await?;
         Ok(LogFiles { segments, epochs, log_start_offset, progress, config, claim: Rc::default() })
     }
+}
+
+/// The base offset for a segment in place of missing ones. The log start may lie within a batch, which the segment must
+/// hold as a whole, so it begins as early as a segment can.
+fn base_of_missing(offsets: Range<i64>, known: &KnownPoints) -> i64 {
+    let is_exact = offsets.is_empty() || offsets.start > known.log_start_offset;
+    if is_exact { offsets.start } else { (offsets.end - i64::from(i32::MAX)).clamp(0, offsets.start) }
 }
 
 /// The base offset of the file's first batch, if that is intact.

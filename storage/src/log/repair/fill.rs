@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use model::LeaderEpoch;
 
-use super::rewrite::Failure;
+use super::rewrite::{Failure, Rewrite};
 use super::splice;
 use super::{Donor, Obstacle, RepairError, Sources};
 use crate::batch::{self, BatchHeader};
@@ -21,14 +21,15 @@ pub(super) struct Filler<'a> {
     files: &'a LogFiles,
     /// The progress of the log with the batches that were taken so far.
     progress: Progress,
+    is_forced: bool,
     missing: Vec<Range<i64>>,
     /// Why a replica that may have missing offsets was not asked.
     no_answer: Option<String>,
 }
 
 impl Filler<'_> {
-    pub(super) fn new(files: &LogFiles, progress: Progress) -> Filler<'_> {
-        Filler { files, progress, missing: Vec::new(), no_answer: None }
+    pub(super) fn new<'a>(&Rewrite { files, progress, is_forced, .. }: &Rewrite<'a>) -> Filler<'a> {
+        Filler { files, progress, is_forced, missing: Vec::new(), no_answer: None }
     }
 
     /// Has every offset been supplied so far?
@@ -82,7 +83,7 @@ impl Filler<'_> {
             let (compacted_end, replicated_end) = (excerpt.compacted_end, excerpt.tombstones_complete_from);
             let theirs = Progress { compacted_end, replicated_end };
             match splice::conflict(self.progress, theirs, &offsets) {
-                Some(found) if accepted.is_none() => _ = conflict.get_or_insert(found),
+                Some(found) if accepted.is_none() || !self.is_forced => _ = conflict.get_or_insert(found),
                 Some(_) | None => {
                     self.progress = splice::spliced(self.progress, theirs, &offsets);
                     out.append(&mut batches);

@@ -29,6 +29,8 @@ pub(super) struct Rewrite<'a> {
     pub(super) distrusted: Range<i64>,
     /// The progress of the log without its distrusted batches.
     pub(super) progress: Progress,
+    /// May batches for accepted offsets bring deleted keys back?
+    pub(super) is_forced: bool,
 }
 
 pub(super) enum Failure {
@@ -96,7 +98,7 @@ impl Rewrite<'_> {
         pace: &impl AsyncFn(usize) -> bool,
     ) -> Result<Progress, Failure> {
         let mut walk = Walk::begin(self.segment, &self.files.epochs, self.segment.offsets.start).await?;
-        let (mut filler, mut batches) = (Filler::new(self.files, self.progress), Vec::new());
+        let (mut filler, mut batches) = (Filler::new(self), Vec::new());
         loop {
             let mut wanted = self.copy_own(&mut walk, &mut batches).await?;
             let kept = batches.split_off(wanted.at);

@@ -231,6 +231,48 @@ fn a_segment_that_is_missing_is_copied_into_the_one_before_it() {
 }
 
 #[test]
+fn missing_oldest_segments_are_copied_from_the_log_start_on() {
+    // Offset 5 lies within a batch.
+    for log_start_offset in [0, 5] {
+        let [mut rig, mut other] = [replica(), replica()];
+        for rig in [&mut rig, &mut other] {
+            rig.log().trim(log_start_offset);
+            rig.checkpoint();
+        }
+        rig.known.has_donors = true;
+        [0, 20]
+            .iter()
+            .for_each(|base| sim_block_on(&rig.sim, rig.disk.remove(&rig.segment_path(*base))).expect("there"));
+        rig.log = None;
+        let Err(OpenError::Corrupt { path, .. }) = rig.try_open() else { panic!("it looks like retention") };
+        assert_eq!(closed_files(&rig).suspects_from(&path), [0]);
+        assert_eq!(rig.repair(0, &[], &[]), lost(&[(log_start_offset, 40)]));
+        assert_eq!(rig.repair(0, &[&other], &[]), Ok(()));
+        rig.restart(0).expect("it is whole");
+        assert_eq!(rig.log().offsets().log_start_offset, log_start_offset);
+        assert_eq!(rig.read_all(log_start_offset, 1_000), other.read_all(log_start_offset, 1_000));
+    }
+}
+
+#[test]
+fn a_deletion_that_no_checkpoint_knows_is_not_taken_for_damage() {
+    for (events, is_full) in (0..60).flat_map(|events| [(events, false), (events, true)]) {
+        let (mut rig, mut left) = (replica(), events);
+        rig.known.has_donors = true;
+        rig.sim.set_capacity_bytes(is_full.then_some(0));
+        rig.log().trim(60);
+        let (sim, now_ms) = (rig.sim.clone(), rig.now_ms);
+        while let Some(done) = rig.log().maintenance_plan(now_ms).and_then(|it| run_some(&sim, it.execute(), &mut left))
+        {
+            rig.log().apply_maintenance(done).expect("the disk works");
+        }
+        assert!(events < 59 || !rig.disk_names().contains(&segment_name(40, "log")), "all three are removed");
+        rig.sim.set_capacity_bytes(None);
+        assert_eq!(rig.restart(events.into()), Ok(()), "after {events} events");
+    }
+}
+
+#[test]
 fn a_power_cut_at_any_step_leaves_the_damaged_segment_or_the_repaired_one() {
     let other = replica();
     for (offset, base_offset) in [(30, 20), (64, 60)] {

@@ -272,6 +272,12 @@ pub(crate) const BUGS: &[Bug] = &[
         aim: Aim { features: &[Cluster, BitRot, TinySegments], strikes: &[Rot], tune: every_second },
         checkers: &[Repaired],
     },
+    Bug {
+        name: "trust-first-segment",
+        inject: |faults| faults.broker.trust_first_segment = true,
+        aim: Aim { features: &[Cluster, BitRot, TinySegments], strikes: &[RemoveOldest], tune: every_second },
+        checkers: &[Repaired, Checker::Retention],
+    },
 ];
 
 fn as_drawn(_: &mut Mix) {}

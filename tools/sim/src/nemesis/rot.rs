@@ -1,35 +1,52 @@
-//! Bit rot: flips a bit in a sealed segment of a cluster.
+//! Bit rot: flips a bit in a sealed segment of a cluster, or removes the oldest segment.
 //!
 //! *Invariants*: that happens only where it need not lose anything. Two other brokers have the batch, one of them
 //! intact, and at most two replicas of a partition are damaged at a time.
 
 use std::path::{Path, PathBuf};
 
+use model::PartitionId;
 use rand::Rng;
-use rand::seq::IndexedRandom;
+use rand::seq::{IndexedRandom, IteratorRandom};
 use storage::batch::{BatchHeader, HEADER_BYTES, batches};
+use storage::checkpoints;
+use storage::data_dir::home::parse_topic_id;
+use storage::disk::{Disk, sim_block_on};
 
 use super::Nemesis;
 use crate::mix::Feature;
-use crate::replicas::Files;
+use crate::replicas::{Files, disk_with};
 use crate::world::{Crash, DATA_DIRS, MachineId, World};
 
-/// A flipped bit.
+/// A damaged segment.
 pub(crate) struct Rot {
     pub machine: MachineId,
     pub path: PathBuf,
-    /// Where the batch begins, and its bytes with and without the damage.
-    position: usize,
-    damaged: Vec<u8>,
+    /// The bytes of the batch or the segment before the damage.
     intact: Vec<u8>,
+    damage: Damage,
+}
+
+enum Damage {
+    /// A bit is flipped in the batch at `position`.
+    Bit { position: usize, batch: Vec<u8> },
+    /// The oldest segment is removed. This one was the next.
+    Removed { successor: PathBuf },
 }
 
 impl Rot {
     /// Undoes the damage in these files of its machine. Returns whether they had it.
     pub(crate) fn undo(&self, files: &mut Files) -> bool {
-        let batch =
-            files.get_mut(&self.path).and_then(|bytes| bytes.get_mut(self.position..)?.get_mut(..self.intact.len()));
-        batch.filter(|batch| **batch == self.damaged).map(|batch| batch.copy_from_slice(&self.intact)).is_some()
+        match &self.damage {
+            Damage::Bit { position, batch } => {
+                let found = files.get_mut(&self.path).and_then(|it| it.get_mut(*position..)?.get_mut(..batch.len()));
+                found.filter(|found| *found == batch).map(|found| found.copy_from_slice(&self.intact)).is_some()
+            }
+            Damage::Removed { successor } => {
+                let is_missing = files.contains_key(successor) && !files.contains_key(&self.path);
+                is_missing && files.insert(self.path.clone(), self.intact.clone()).is_none()
+            }
+        }
     }
 
     pub(crate) fn is_left(&self, world: &World) -> bool {
@@ -62,15 +79,16 @@ impl Nemesis {
         let Some(&(position, header, intact)) = intact.collect::<Vec<_>>().choose(&mut world.dice) else { return };
         let within = if world.chance(2) { HEADER_BYTES } else { intact.len() };
         let (index, bit) = (world.dice.random_range(0..within), world.dice.random_range(0..8));
-        let mut rot =
-            Rot { machine: victim, path: path.clone(), position, damaged: intact.into(), intact: intact.into() };
+        let mut batch = intact.to_vec();
+        batch[index] ^= 1 << bit;
+        let damage = Damage::Bit { position, batch };
+        let rot = Rot { machine: victim, path: path.clone(), intact: intact.into(), damage };
         // The leader epochs of deleted batches are forgotten, so the broker cannot check them.
-        let may_be_deleted = self.mix.has(Feature::Retention) || self.mix.has(Feature::DeleteRecords);
+        let may_be_deleted = self.may_delete_records();
         let is_current = world.disk(victim).at(path).1.file_bytes(path).as_ref() == Some(&files[path]);
         if !is_current || may_be_deleted && (12..16).contains(&index) || !self.is_harmless(world, &rot, &header) {
             return;
         }
-        rot.damaged[index] ^= 1 << bit;
         let (name, offset) = (world.name(victim), header.base_offset);
         world.log("nemesis", format_args!("flips byte {index} of batch {offset} in {} on {name}", path.display()));
         assert!(
@@ -81,6 +99,38 @@ impl Nemesis {
         if world.chance(4) {
             self.crash(world, victim, Crash::Kill);
         }
+    }
+
+    /// Kills a broker, and removes the segment with offset 0 of one of its logs.
+    pub(super) fn remove_oldest(&mut self, world: &mut World, victim: MachineId) {
+        let files = partition_files(world, victim, Path::new(""));
+        let is_first = |path: &&PathBuf| path.ends_with("00000000000000000000.log") && is_sealed(&files, path);
+        let Some(path) = files.keys().filter(is_first).choose(&mut world.dice) else { return };
+        let successor = files.keys().find(|other| *other > path && is_segment(other)).expect("it is sealed").clone();
+        let rot = Rot {
+            machine: victim,
+            path: path.clone(),
+            intact: files[path].clone(),
+            damage: Damage::Removed { successor },
+        };
+        let Some((last, _)) = batches(&rot.intact).map_while(Result::ok).last() else { return };
+        // A compaction may be about to replace the segment, and a deletion would look like the damage.
+        let is_settled = !files.keys().any(|other| other.parent() == path.parent() && is_temporary(other));
+        let is_whole = !world.rots.iter().any(|other| other.machine == victim && other.is_left(world));
+        if self.may_delete_records() || !is_settled || !is_whole || !is_checkpointed(world, &rot, &files) {
+            return;
+        }
+        if self.is_harmless(world, &rot, &last) {
+            self.crash(world, victim, Crash::Power);
+            world.log("nemesis", format_args!("removes {} on {}", path.display(), world.name(victim)));
+            if world.disk(victim).at(path).1.remove_file(path) {
+                world.rots.push(rot);
+            }
+        }
+    }
+
+    fn may_delete_records(&self) -> bool {
+        self.mix.has(Feature::Retention) || self.mix.has(Feature::DeleteRecords)
     }
 
     fn is_harmless(&self, world: &World, rot: &Rot, header: &BatchHeader) -> bool {
@@ -119,6 +169,23 @@ impl Nemesis {
 fn partition_files(world: &World, machine: MachineId, name: &Path) -> Files {
     let dirs = DATA_DIRS.iter().map(|data_dir| Path::new(data_dir).join("partitions").join(name));
     dirs.flat_map(|dir| world.disk(machine).at(&dir).1.durable_files(&dir)).collect()
+}
+
+/// Does a checkpoint show that the log has had records? Otherwise the broker cannot miss them.
+fn is_checkpointed(world: &World, rot: &Rot, files: &Files) -> bool {
+    let known = || {
+        let topic_id = parse_topic_id(files.get(&rot.dir().join("partition.metadata"))?)?;
+        let partition = rot.name().to_str()?.rsplit_once('-')?.1.parse().ok()?;
+        let data_dir = rot.dir().parent()?.parent()?;
+        let copy = disk_with(&world.disk(rot.machine).at(data_dir).1.durable_files(&data_dir.join("checkpoints")));
+        let loaded = sim_block_on(&copy, checkpoints::load(&Disk::Sim(copy.clone()), data_dir)).ok()?;
+        loaded.checkpoints.get(&PartitionId { topic_id, partition }).copied()
+    };
+    known().is_some_and(|checkpoint| checkpoint.high_watermark > 0)
+}
+
+fn is_temporary(path: &Path) -> bool {
+    path.extension().is_some_and(|extension| extension == "tmp" || extension == "replacement")
 }
 
 fn is_segment(path: &Path) -> bool {

@@ -36,6 +36,7 @@ impl Controller {
             in_sync: self.isr.contains(&b),
             is_eligible_leader: false,
             is_adding: false,
+            is_removing: false,
             live_as: (!self.fenced[b]).then_some(self.incarnations[b]),
         });
         Assignment {

@@ -46,6 +46,7 @@ pub(super) struct Stage {
     isr: Vec<BrokerId>,
     elr: Vec<BrokerId>,
     adding: Vec<BrokerId>,
+    removing: Vec<BrokerId>,
     partition_epoch: i32,
     reassigned_epoch: i32,
     live: BTreeMap<BrokerId, Option<BrokerEpoch>>,
@@ -74,6 +75,7 @@ impl super::Stage for Stage {
             "replicas" => {
                 self.replicas = brokers(input.word(0));
                 self.adding = input.text("adding").map_or(Vec::new(), brokers);
+                self.removing = input.text("removing").map_or(Vec::new(), brokers);
                 self.partition_epoch += 1;
                 self.reassigned_epoch = input.value("since").map_or(self.reassigned_epoch, |epoch| epoch as i32);
                 self.adding.iter().for_each(|broker| _ = self.live.insert(*broker, Some(BrokerEpoch(1))));
@@ -142,6 +144,7 @@ impl Stage {
             in_sync: self.isr.contains(broker),
             is_eligible_leader: self.elr.contains(broker),
             is_adding: self.adding.contains(broker),
+            is_removing: self.removing.contains(broker),
             live_as: self.live[broker],
         };
         let replicas = self.replicas.iter().map(assigned).collect();

@@ -91,3 +91,11 @@ fn if_each_replica_needs_what_the_other_lacks_the_operator_decides() {
     assert_eq!(behind.rig.repair(of_behind, &[&ahead.rig], &[]), Ok(()));
     behind.check_deleted();
 }
+
+#[test]
+fn a_loss_that_was_accepted_earlier_brings_no_deleted_key_back() {
+    let (mut ahead, behind) = ahead_and_behind();
+    let base_offset = ahead.damage(VALUE);
+    assert_eq!(ahead.rig.repair(base_offset, &[&behind.rig], &[VALUE..VALUE + 1, 500..501]), Ok(()));
+    ahead.check_deleted();
+}

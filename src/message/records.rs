@@ -1,0 +1,222 @@
+//! The calls that write, read, find and delete records for clients, and their outcomes.
+
+use bytes::Bytes;
+use model::{LeaderEpoch, Monotonic, PartitionId};
+use replication::{Acknowledged, Acks};
+use storage::batch::BatchHeader;
+
+/// Batches for partitions of one shard.
+pub struct ShardProduce {
+    /// How durable the batches must be before the shard replies.
+    pub acks: Acks,
+    /// Deadline for waiting on other replicas, derived from the request's timeout.
+    pub deadline: Monotonic,
+    /// When the request's last byte was read, for the stage histograms.
+    pub received: Monotonic,
+    pub parts: Vec<ProducePart>,
+}
+
+/// One validated batch for one partition.
+pub struct ProducePart {
+    pub partition: PartitionId,
+    /// The batch, already validated, as its producer sent it or recompressed.
+    pub batch: Bytes,
+    /// The header with which the batch is stored.
+    pub header: BatchHeader,
+}
+
+/// The result of a produce request for one partition.
+pub(crate) type ProduceOutcome = Result<Acknowledged, ProduceError>;
+
+/// Why a batch was not acknowledged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ProduceError {
+    /// The partition does not exist, or this broker does not know it yet.
+    #[error("unknown partition")]
+    UnknownPartition,
+    /// This broker does not lead the partition.
+    #[error("not the leader")]
+    NotLeader,
+    /// Fewer replicas are in sync than `min.insync.replicas`; nothing was written.
+    #[error("too few replicas are in sync")]
+    NotEnoughReplicas,
+    /// The batch was appended, but then fewer replicas were in sync than `min.insync.replicas`.
+    #[error("appended, but too few replicas are in sync")]
+    NotEnoughReplicasAfterAppend,
+    /// The batch was appended, but the other replicas did not flush it within the request's timeout, or this broker did
+    /// not flush it for a long time.
+    #[error("timed out")]
+    TimedOut,
+    /// A gap in an idempotent producer's sequence.
+    #[error("out of order sequence number")]
+    OutOfOrderSequence,
+    /// A producer with the same id and a newer producer epoch has already written to the partition.
+    #[error("fenced by a newer producer epoch")]
+    InvalidProducerEpoch,
+    /// The disk is full, or the log is offline.
+    #[error("storage error")]
+    Storage,
+}
+
+/// A read of partitions of one shard.
+pub struct ShardFetch {
+    /// The parts, in the client's order. Earlier parts take priority when `bytes_max` is not enough for all.
+    pub parts: Vec<FetchPart>,
+    /// The limit for all parts together; the first non-empty part may exceed it by one batch.
+    pub bytes_max: usize,
+    /// Whether the first batch is returned even if it exceeds `bytes_max`. True until a shard has returned records for
+    /// the request.
+    pub first_batch_always: bool,
+}
+
+/// A read of one partition.
+#[derive(Clone, Copy, Debug)]
+pub struct FetchPart {
+    pub partition: PartitionId,
+    pub offset: i64,
+    /// The limit for this part.
+    pub bytes_max: usize,
+    /// The leader epoch that the client knows, if it sent one.
+    pub current_leader_epoch: Option<LeaderEpoch>,
+    /// Leader epoch of the last record that the client has, if it sent one (KIP-320).
+    pub last_fetched_epoch: Option<LeaderEpoch>,
+}
+
+/// The result of a fetch for one partition.
+pub(crate) type FetchOutcome = Result<Fetched, FetchError>;
+
+/// Whole batches, and the partition's offsets.
+#[derive(Clone, Debug)]
+pub struct Fetched {
+    /// First offset the client may not see.
+    pub high_watermark: i64,
+    /// First offset in the log.
+    pub log_start_offset: i64,
+    /// Whole batches; they may begin before the requested offset.
+    pub records: Bytes,
+    /// Where the next read continues; the requested offset if nothing was read.
+    pub next_offset: i64,
+    /// Set if the client's log has diverged: the leader epoch and the offset to which it must truncate (KIP-595).
+    pub diverging: Option<(LeaderEpoch, i64)>,
+    /// Whether the records are older than the log's tail in memory.
+    pub is_backlog: bool,
+}
+
+/// Why a partition could not be read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum FetchError {
+    /// The partition does not exist, or this broker does not know it yet.
+    #[error("unknown partition")]
+    UnknownPartition,
+    /// This broker does not lead the partition.
+    #[error("not the leader")]
+    NotLeader,
+    /// The client's leader epoch is older than this broker's.
+    #[error("fenced leader epoch")]
+    FencedLeaderEpoch,
+    /// The client's leader epoch is newer than this broker's.
+    #[error("unknown leader epoch")]
+    UnknownLeaderEpoch,
+    /// The offset is below the log's start or above its end.
+    #[error("offset out of range: the log is {log_start_offset}..{high_watermark}")]
+    OffsetOutOfRange {
+        /// First offset in the log.
+        log_start_offset: i64,
+        /// First offset that consumers may not see.
+        high_watermark: i64,
+    },
+    /// The disk did not return what was written.
+    #[error("corrupt data")]
+    Corrupt,
+    /// The log is offline, or the disk failed to read.
+    #[error("storage error")]
+    Storage,
+}
+
+/// Wait until partitions of one shard have more to read.
+pub struct ShardWatch {
+    /// The partitions to watch, each with the offset up to which it was read.
+    pub parts: Vec<(PartitionId, i64)>,
+    /// Reply as soon as this many more bytes can be read, over all parts.
+    pub bytes_min: usize,
+    /// Reply at this time at the latest.
+    pub deadline: Monotonic,
+}
+
+/// The offset that a client asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OffsetQuery {
+    /// The log's start (-2).
+    Earliest,
+    /// The high watermark (-1).
+    Latest,
+    /// The record with the largest timestamp (-3, KIP-734).
+    MaxTimestamp,
+    /// The first record at or after this time, ms since the Unix epoch.
+    AtOrAfter(i64),
+}
+
+/// A query for an offset of one partition.
+#[derive(Clone, Copy, Debug)]
+pub struct ListOffsetsPart {
+    pub partition: PartitionId,
+    pub query: OffsetQuery,
+    /// The leader epoch that the client knows, if it sent one.
+    pub current_leader_epoch: Option<LeaderEpoch>,
+}
+
+/// The result of a query for an offset. `None`: no record has that timestamp or a later one.
+pub(crate) type ListOffsetsOutcome = Result<Option<FoundOffset>, ListOffsetsError>;
+
+/// The offset that a query has found.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FoundOffset {
+    pub offset: i64,
+    /// The record's timestamp, or -1 if the query was for the start or end of the log.
+    pub timestamp: i64,
+    /// Leader epoch of the record, if known.
+    pub leader_epoch: Option<LeaderEpoch>,
+}
+
+/// Why an offset was not found.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ListOffsetsError {
+    /// An error that a fetch could return, too.
+    #[error(transparent)]
+    Fetch(#[from] FetchError),
+    /// A new leader does not know its high watermark yet (KIP-207).
+    #[error("offset not available yet")]
+    OffsetNotAvailable,
+}
+
+/// A query for the end offset of a leader epoch in one partition (KIP-101).
+#[derive(Clone, Copy, Debug)]
+pub struct EpochEndPart {
+    pub partition: PartitionId,
+    /// The leader epoch that the client knows, if it sent one.
+    pub current_leader_epoch: Option<LeaderEpoch>,
+    /// The leader epoch whose end offset is requested.
+    pub leader_epoch: LeaderEpoch,
+}
+
+/// The largest leader epoch up to the requested one, and its end offset; `None`: there is none.
+pub(crate) type EpochEndOutcome = Result<Option<(LeaderEpoch, i64)>, FetchError>;
+
+/// Records to delete from one partition.
+#[derive(Clone, Copy, Debug)]
+pub struct DeleteRecordsPart {
+    pub partition: PartitionId,
+    /// Delete all records below this offset; `None`: below the high watermark.
+    pub before_offset: Option<i64>,
+}
+
+/// Why records were not deleted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum DeleteRecordsError {
+    /// An error that a fetch could return, too.
+    #[error(transparent)]
+    Fetch(#[from] FetchError),
+    /// The records are deleted on this broker, but not yet on every in-sync replica.
+    #[error("not every replica has deleted the records in time")]
+    TimedOut,
+}

@@ -1,0 +1,48 @@
+//! Tells segments that were deleted from the beginning of a log from segments that have gone missing there.
+//!
+//! *Which core*: the log's.
+//! *Invariants*: before a segment is removed, its successor gets a mark: the file `<base>.oldest`, whose contents mean
+//! nothing. So the first segment of an undamaged log has a mark, or holds the log start of the checkpoint.
+//! *Why* not the checkpoint alone: it is written seconds after a deletion, and not at all while the disk is full.
+
+use std::ops::Range;
+use std::path::Path;
+
+use super::KnownPoints;
+use super::file::segment_name;
+use super::maintenance::StepError;
+use super::open::Found;
+use crate::disk::{Disk, DiskErrorReason, OpenMode};
+
+pub(super) const MARK_EXTENSION: &str = "oldest";
+
+/// Durably marks the segment that follows the one at `removed_offset`.
+pub(super) async fn mark(disk: &Disk, dir: &Path, removed_offset: i64, base_offset: i64) -> Result<(), StepError> {
+    let path = dir.join(segment_name(base_offset, MARK_EXTENSION));
+    if !disk.exists(&path).await? {
+        let made = match disk.open(&path, OpenMode::CreateNew).await {
+            // A file that is about to be removed takes no new space.
+            Err(error) if error.reason == DiskErrorReason::NoSpace => {
+                disk.rename(&dir.join(segment_name(removed_offset, "timeindex")), &path).await
+            }
+            created => created.map(drop),
+        };
+        // Freeing space is more urgent. Without a mark, a crash before the next checkpoint causes a repair.
+        made.or_else(|error| match error.reason {
+            DiskErrorReason::NoSpace | DiskErrorReason::NotFound => Ok(()),
+            DiskErrorReason::Exhausted(_) | DiskErrorReason::Io(_) => Err(error),
+        })?;
+    }
+    disk.sync_dir(dir).await.map_err(StepError::Flush)
+}
+
+impl Found {
+    /// The offsets before the first segment that the log has had, and has not deleted.
+    pub(super) fn missing_start(&self, known: &KnownPoints) -> Option<Range<i64>> {
+        let (first_offset, _) = *self.segments.first()?;
+        let had_records = known.recovery_point.max(known.high_watermark) > known.log_start_offset;
+        let marked = self.marks.iter().copied().filter(|offset| *offset <= first_offset);
+        let missing = marked.fold(known.log_start_offset, i64::max)..first_offset;
+        (had_records && !missing.is_empty()).then_some(missing)
+    }
+}
