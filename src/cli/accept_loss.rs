@@ -72,7 +72,9 @@ fn find(client: &mut Client, name: &str) -> Result<Partition, Failure> {
     let mut survey = Survey::take(client)?;
     survey.find_damage(client);
     let found = survey.partitions.into_iter().find(|partition| partition.name() == name);
-    found.ok_or_else(|| Failure::Final(format!("there is no partition {name}: give it as TOPIC-N")))
+    found.ok_or_else(|| {
+        Failure::Final(format!("there is no partition {name}: `partitions` lists those with lost offsets"))
+    })
 }
 
 fn check_lost(partition: &Partition, offsets: &Range<i64>) -> Result<(), Failure> {

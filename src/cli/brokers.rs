@@ -24,6 +24,8 @@ struct Listing {
 struct Row {
     #[serde(flatten)]
     broker: Broker,
+    /// Is it fenced, or silent while there is no controller?
+    down: bool,
     role: Option<&'static str>,
     draining: Option<bool>,
     leaders: usize,
@@ -41,10 +43,11 @@ pub(super) fn run(args: &Args) -> Outcome {
     // An earlier build has no balancer.
     let draining = survey.controller.and_then(|_| survey::balance(client).ok()).map(|report| report.draining);
     let row = |broker: &Broker| {
-        let (id, stored) = (broker.id, stored.get(&broker.id));
+        let (id, down, stored) = (broker.id, survey.is_down(broker, &stored), stored.get(&broker.id));
         let held = || survey.partitions.iter().filter(|partition| partition.replicas.contains(&id));
         Row {
             broker: broker.clone(),
+            down,
             role: voters.as_ref().map(|voters| match voters.contains(&id) {
                 true if survey.controller == Some(id) => "controller",
                 true => "voter",
@@ -67,7 +70,14 @@ impl fmt::Display for Listing {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let rows = self.brokers.iter().map(|row| {
             let Broker { id, address, rack, fenced } = &row.broker;
-            let mut state = if *fenced { "fenced" } else { "live" }.to_owned();
+            let mut state = if *fenced {
+                "fenced"
+            } else if row.down {
+                "silent"
+            } else {
+                "live"
+            }
+            .to_owned();
             state.extend((row.draining == Some(true)).then_some(", draining"));
             state.extend(row.failed_directories.iter().map(|path| format!(", {path} has failed")));
             let [leaders, replicas, behind] = [row.leaders, row.replicas, row.out_of_sync].map(|it| it.to_string());

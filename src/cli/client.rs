@@ -17,6 +17,7 @@ use kafka_protocol::messages::{
     ApiKey, ApiVersionsRequest, IncrementalAlterConfigsRequest, RequestHeader, ResponseHeader,
 };
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
+use metadata::request::SubmitError;
 
 use super::operator::{Failure, pause};
 
@@ -27,6 +28,9 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 const BROKER_RESOURCE: i8 = 4;
 const SET: i8 = 0;
 const DELETE: i8 = 1;
+
+pub(super) const NO_CONTROLLER: &str = "no controller: the broker that answers reaches no majority of the voters. Start \
+                                        them; if they are lost for good, see \"A lost majority\" in docs/members.md";
 
 pub(super) struct Client {
     addresses: Vec<String>,
@@ -125,7 +129,7 @@ impl Client {
             }
             self.addresses.rotate_left(1);
         }
-        Err(Failure::Transient(format!("no broker answers (--bootstrap-server): {}", errors.join("; "))))
+        Err(Failure::Transient(format!("no broker answers at {}", errors.join("; "))))
     }
 }
 
@@ -193,6 +197,10 @@ impl Connection {
 pub(super) fn check(what: &str, code: i16, message: Option<&StrBytes>) -> Result<(), Failure> {
     let Some(error) = ResponseError::try_from_code(code) else { return Ok(()) };
     let text = match message.filter(|message| !message.is_empty()) {
+        // Every broker passes requests on, so this is no reason to ask another one.
+        Some(message) if message.as_str() == SubmitError::NotController { controller: None }.to_string() => {
+            format!("{what}: {NO_CONTROLLER}")
+        }
         Some(message) => format!("{what}: {}", message.as_str()),
         None => format!("{what}: {error}"),
     };

@@ -4,6 +4,7 @@ use std::fmt;
 
 use serde::Serialize;
 
+use super::client::NO_CONTROLLER;
 use super::operator::{Common, Outcome, Verdict};
 use super::partitions::{self, State};
 use super::survey::Survey;
@@ -38,14 +39,15 @@ pub(super) fn run(args: &Args) -> Outcome {
     let mut survey = Survey::take(client)?;
     survey.find_damage(client);
     let states = partitions::states(client, &survey)?;
-    let [no_leader, under_min_isr, under_replicated] = [State::NoLeader, State::UnderMinIsr, State::UnderReplicated]
-        .map(|wanted| states.iter().filter(|state| **state == wanted).count());
-    let [lost_offsets, damaged] =
-        [State::LostOffsets, State::Damaged].map(|wanted| states.iter().filter(|state| **state == wanted).count());
+    let [lost_offsets, no_leader, under_min_isr, under_replicated, damaged] =
+        [State::LostOffsets, State::NoLeader, State::UnderMinIsr, State::UnderReplicated, State::Damaged]
+            .map(|wanted| states.iter().filter(|states| states.contains(&wanted)).count());
+    let stored = survey.stored(client, |_| true);
     let fenced_brokers: Vec<i32> = survey.brokers.iter().filter(|it| it.fenced).map(|it| it.id).collect();
+    let down: Vec<i32> = survey.brokers.iter().filter(|it| survey.is_down(it, &stored)).map(|it| it.id).collect();
     let mut problems = Vec::new();
     if survey.controller.is_none() {
-        problems.push("no controller: the broker that answers reaches no majority of the voters".to_owned());
+        problems.push(NO_CONTROLLER.to_owned());
     }
     for (number, what) in [
         (lost_offsets, "with offsets that no replica has intact"),
@@ -56,8 +58,11 @@ pub(super) fn run(args: &Args) -> Outcome {
     ] {
         problems.extend((number > 0).then(|| format!("{} {what}", count(number, "partition"))));
     }
-    if !fenced_brokers.is_empty() {
-        problems.push(format!("{} down or cut off: {}", count(fenced_brokers.len(), "broker"), ids(&fenced_brokers)));
+    if !down.is_empty() {
+        problems.push(format!("{} down or cut off: {}", count(down.len(), "broker"), ids(&down)));
+    }
+    for (broker, stored) in &stored {
+        problems.extend(stored.failed_directories.iter().map(|path| format!("{path} has failed on broker {broker}")));
     }
     let health = Health {
         healthy: problems.is_empty(),
@@ -86,7 +91,7 @@ impl fmt::Display for Health {
             printable(&self.cluster_id),
             if self.healthy { "healthy" } else { "in trouble" }
         )?;
-        self.problems.iter().try_for_each(|problem| writeln!(f, "  {problem}"))?;
+        self.problems.iter().try_for_each(|problem| writeln!(f, "  {}", printable(problem)))?;
         let (brokers, partitions) = (count(self.brokers, "broker"), count(self.partitions, "partition"));
         writeln!(f, "controller {}, {brokers}, {partitions}, {} moving", or_dash(self.controller), self.moving)
     }

@@ -7,8 +7,8 @@ use std::fmt;
 use config::topic::loss::show_offsets;
 use serde::Serialize;
 
-use super::client::Client;
-use super::operator::{Common, Failure, Outcome, Verdict, note};
+use super::client::{Client, NO_CONTROLLER};
+use super::operator::{Common, Failure, Outcome, Verdict};
 use super::survey::{self, Partition, Survey};
 use super::table::{ids, or_dash, printable, table};
 use crate::damage::DamagedOffsets;
@@ -38,21 +38,24 @@ pub(super) enum State {
 }
 
 impl State {
+    /// The state by the replicas that are in sync.
     fn of(partition: &Partition, min_insync_replicas: usize) -> State {
         let settled = || partition.replicas.iter().filter(|replica| !partition.adding.contains(replica));
-        if partition.damaged.iter().any(|damaged| damaged.waits_for.is_none()) {
-            State::LostOffsets
-        } else if partition.leader.is_none() {
+        if partition.leader.is_none() {
             State::NoLeader
         } else if partition.isr.len() < min_insync_replicas.min(settled().count()) {
             State::UnderMinIsr
         } else if settled().any(|replica| !partition.isr.contains(replica)) {
             State::UnderReplicated
-        } else if !partition.damaged.is_empty() {
-            State::Damaged
         } else {
             State::Ok
         }
+    }
+
+    fn by_damage(partition: &Partition) -> State {
+        let each =
+            partition.damaged.iter().map(|it| it.waits_for.as_ref().map_or(State::LostOffsets, |_| State::Damaged));
+        each.min().unwrap_or(State::Ok)
     }
 
     fn name(self) -> &'static str {
@@ -67,15 +70,17 @@ impl State {
     }
 }
 
-/// The state of each partition of the survey, in its order.
-pub(super) fn states(client: &mut Client, survey: &Survey) -> Result<Vec<State>, Failure> {
+/// The states of each partition of the survey, in its order: by its replicas, and by its damage.
+pub(super) fn states(client: &mut Client, survey: &Survey) -> Result<Vec<[State; 2]>, Failure> {
     let short = survey.partitions.iter().filter(|partition| State::of(partition, 1) == State::UnderReplicated);
     let minimums = survey::minimums(client, short.map(|partition| partition.topic.as_str()).collect())?;
-    Ok(survey.partitions.iter().map(|it| State::of(it, minimums.get(&it.topic).copied().unwrap_or(1))).collect())
+    let both = |it: &Partition| [State::of(it, minimums.get(&it.topic).copied().unwrap_or(1)), State::by_damage(it)];
+    Ok(survey.partitions.iter().map(both).collect())
 }
 
 #[derive(Serialize)]
 struct Listing {
+    is_outdated: bool,
     partitions: Vec<Row>,
 }
 
@@ -90,22 +95,23 @@ pub(super) fn run(args: &Args) -> Outcome {
     let client = &mut args.common.client();
     let mut survey = Survey::take(client)?;
     survey.find_damage(client);
-    if survey.controller.is_none() {
-        note("the broker that answers knows no controller: this list may be outdated");
-    }
+    let is_outdated = survey.controller.is_none();
     let rows = states(client, &survey)?.into_iter().zip(survey.partitions);
-    let rows = rows.map(|(state, partition)| Row { state, partition });
+    let rows = rows.map(|([one, other], partition)| Row { state: one.min(other), partition });
     let mut partitions: Vec<Row> = rows.filter(|row| args.all || row.state != State::Ok).collect();
     partitions.sort_by_key(|row| row.state);
-    let verdict = Verdict::fine_if(partitions.iter().all(|row| row.state == State::Ok));
-    args.common.print(&Listing { partitions });
+    let verdict = Verdict::fine_if(!is_outdated && partitions.iter().all(|row| row.state == State::Ok));
+    args.common.print(&Listing { is_outdated, partitions });
     Ok(verdict)
 }
 
 impl fmt::Display for Listing {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.is_outdated {
+            writeln!(f, "{NO_CONTROLLER}\nThis is the last state that it knew:")?;
+        }
         if self.partitions.is_empty() {
-            return writeln!(f, "no partition is in trouble");
+            return writeln!(f, "no partition {} in trouble", if self.is_outdated { "was" } else { "is" });
         }
         let rows = self.partitions.iter().map(|Row { state, partition: it }| {
             let [replicas, isr, eligible, offline] =

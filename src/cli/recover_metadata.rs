@@ -78,7 +78,7 @@ pub(super) fn run(args: &Args) -> Outcome {
     }
     note(format_args!(
         "broker {} is the only voter now. Start it and the other survivors. Then start each lost broker with an empty \
-         directory, or remove it with `remove-node`",
+         directory; `remove-node` removes one if enough brokers are left for all replicas",
         report.broker
     ));
     Ok(Verdict::Fine)

@@ -364,7 +364,9 @@ impl Node {
 
     /// Stops the node because of an error that it cannot recover from.
     pub(crate) fn fail(&self, failure: NodeFailure) {
-        tracing::error!(%failure, "the metadata node failed");
+        if !matches!(failure, NodeFailure::Removed(_)) {
+            tracing::error!(%failure, "the metadata node failed");
+        }
         self.failure.borrow_mut().get_or_insert(failure);
         self.stopping.set(true);
         self.machine.borrow_mut().refuse_all();

@@ -1,8 +1,8 @@
 //! Reads from segment files. Every batch is checked before it is served.
 //!
 //! *Which core*: the log's; the log can be used while a read runs.
-//! *Invariants*: a batch is served only if its length, magic, CRC, offset and leader epoch are right; otherwise the
-//! read fails.
+//! *Invariants*: a batch is served only if its length, magic, CRC, offset and leader epoch are right; a read that
+//! begins with any other fails.
 //! *Not here*: choosing the segment and the limit (read).
 
 use std::cell::Cell;
@@ -108,7 +108,11 @@ impl DiskRead {
         let (mut position, mut expected) = self.find_start(&mut pages).await?;
         let (mut records, mut paused_at) = (Vec::new(), 0);
         while expected < self.limit_end {
-            let header = self.header(&mut pages, position, expected).await?;
+            // The intact batches before damage are served. The next read begins at the damage, and reports it.
+            let header = match self.header(&mut pages, position, expected).await {
+                Err(ReadError::Corrupt { .. }) if !records.is_empty() => break,
+                header => header?,
+            };
             if header.last_offset() >= self.from_offset {
                 let fits = records.len() + header.batch_bytes <= bytes_max;
                 if header.end_offset() > self.limit_end {
@@ -139,7 +143,10 @@ impl DiskRead {
                     }
                     records.reserve_exact(wanted.min(self.source.end - position) as usize);
                 }
-                self.take(&mut pages, position, &header, &mut records).await?;
+                match self.take(&mut pages, position, &header, &mut records).await {
+                    Err(ReadError::Corrupt { .. }) if !records.is_empty() => break,
+                    taken => taken?,
+                }
                 if let Some(pause) = pause.filter(|_| records.len() - paused_at >= PAUSE_EVERY_BYTES) {
                     paused_at = records.len();
                     pause().await;
@@ -262,6 +269,7 @@ impl DiskRead {
         pages.copy(position, header.batch_bytes, |piece| records.extend_from_slice(piece));
         let crc = crc32c::crc32c(&records[start + CRC_START..]);
         if crc != header.crc {
+            records.truncate(start);
             let reason = format!("the batch's CRC-32C is {crc:#010x}, its header says {:#010x}", header.crc);
             return Err(self.corrupt(position, reason));
         }

@@ -39,7 +39,10 @@ fn the_subcommands_say_what_is_wrong_while_brokers_fail() {
     cluster.kill(&[2]);
     eventually(LIMIT, "no controller is known", || page.json("health")["controller"].is_null().then_some(()));
     assert!(page.try_run("Is the cluster healthy?", 0).stdout.contains("no controller"));
-    assert_eq!(page.run("Which brokers?").lines().count(), 4);
+    assert_eq!(page.run("Which brokers?").matches(" live").count(), 1);
+    assert_eq!(page.json("partitions")["is_outdated"], true);
+    let refused = page.shell("chronik-server plan -b $BROKERS --timeout 5");
+    assert!(refused.stderr.contains("A lost majority"), "{}", refused.stderr);
 
     cluster.kill(&[3]);
     let failed = page.try_run("Is the cluster healthy?", 0);

@@ -14,13 +14,14 @@ mod initial_config;
 mod join;
 
 use std::cell::{Cell, OnceCell, RefCell};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use metadata::controller::{Applicant, MembersError};
-use metadata::image::Member;
+use metadata::image::{Member, PeerAddress};
 use model::{BrokerId, Monotonic};
 use net::peer_frame::{self, PeerFrameReader};
 use net::stream::{ReadHalf, WriteHalf};
@@ -59,6 +60,8 @@ pub struct Bootstrap {
     acceptor: RefCell<Acceptor>,
     /// The largest ballot that another broker has reported.
     seen: Cell<Option<Ballot>>,
+    /// Why peers could not be dialed at the last attempt.
+    unreached: RefCell<BTreeMap<BrokerId, String>>,
     /// Allows one write of the file at a time.
     writing: Budget,
     /// Set once the node is open.
@@ -135,6 +138,7 @@ impl Bootstrap {
             may_create,
             acceptor: RefCell::new(acceptor),
             seen: Cell::new(None),
+            unreached: RefCell::default(),
             writing: Budget::new(1),
             admission: OnceCell::new(),
         }))
@@ -271,8 +275,10 @@ impl Bootstrap {
             None
         };
         let asked = async {
+            let dialed = self.peers.dial(node, Purpose::Bootstrap, limits::BOOTSTRAP_FRAME_BYTES_MAX).await;
             let mut connection =
-                self.peers.dial(node, Purpose::Bootstrap, limits::BOOTSTRAP_FRAME_BYTES_MAX).await.ok()?;
+                dialed.map_err(|error| self.unreached.borrow_mut().insert(node, error.to_string())).ok()?;
+            self.unreached.borrow_mut().remove(&node);
             let version = connection.version;
             peer_frame::write(&mut connection.writer, &[&question.to_bytes(version)]).await.ok()?;
             let answer = BootstrapReply::from_bytes(&connection.reader.next().await.ok()??, version).ok()?;
@@ -293,8 +299,16 @@ impl Bootstrap {
             }
         }
         let (count, named) = (heard.len() + 1, self.named.len());
-        let until = if self.may_create { "a majority can create it" } else { "one of them is in it (or: --bootstrap)" };
+        let until = if self.may_create {
+            "a majority can create it"
+        } else {
+            "one of them is in it (a new cluster needs --bootstrap)"
+        };
         tracing::info!("waiting for the cluster: {count} of {named} brokers are up; it starts once {until}");
+        for (node, error) in &*self.unreached.borrow() {
+            let Some(PeerAddress { host, port }) = self.peers.listed.get(node) else { continue };
+            tracing::info!("no broker {} at {host}:{port}, which must be its --raft-addr: {error}", node.0);
+        }
     }
 
     /// Answers a peer's questions until the peer closes the connection. The handshake must be complete.

@@ -49,7 +49,7 @@ fn obstacles(image: &Image, broker: BrokerId, begun: &[BrokerId]) -> Vec<String>
     let mut obstacles = Vec::new();
     if let Some(topics) = topics_with(image, broker, |it| it.target().len() > brokers_left) {
         obstacles.push(format!(
-            "the replication factor of {topics} is higher than the {brokers_left} broker(s) that would be left"
+            "the replication factor of {topics} is higher than the {brokers_left} broker(s) that would be left: add a broker first"
         ));
     }
     let defaults = staying.iter().filter_map(|id| image.defaults_of(*id)).reduce(ReplicationDefaults::highest);

@@ -149,6 +149,16 @@ fn a_bit_flipped_at_any_byte_of_a_batch_costs_only_that_batch_and_is_repaired() 
 }
 
 #[test]
+fn a_read_serves_the_batches_before_damage_and_the_next_one_fails() {
+    for index in [5, 70] {
+        let mut rig = replica();
+        rig.damage(26, index);
+        assert_eq!(rig.read(20, END_OFFSET, 1_000).map(|(_, next_offset)| next_offset), Ok(26));
+        assert!(rig.read(26, END_OFFSET, 1_000).is_err());
+    }
+}
+
+#[test]
 fn the_active_segment_is_rolled_for_its_repair() {
     let (mut rig, other) = (replica(), replica());
     rig.damage(62, 70);

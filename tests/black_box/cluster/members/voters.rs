@@ -48,6 +48,9 @@ fn a_standalone_broker_grows_to_three_voters() {
     cluster.launch(&[3]);
     cluster.await_members(&NODES, &[]);
     cluster.produce(3, "early", 0, -1, b"after");
+    Page::open("members.md", &cluster.bootstrap()).run("From one broker to three");
+    cluster.await_reassigned(1);
+    assert_eq!(cluster.replicas(1, "early", 0).len(), 3);
     cluster.kill(&[1]);
     cluster.controller(&[2, 3]);
     cluster[1].options = Options::default();

@@ -276,7 +276,7 @@ pub(crate) const BUGS: &[Bug] = &[
         name: "trust-first-segment",
         inject: |faults| faults.broker.trust_first_segment = true,
         aim: Aim { features: &[Cluster, BitRot, TinySegments], strikes: &[RemoveOldest], tune: every_second },
-        checkers: &[Repaired, Checker::Retention],
+        checkers: &[Repaired, crate::check::Checker::Retention],
     },
 ];
 
