@@ -48,11 +48,11 @@ fn a_large_replica_is_copied_alone_and_beside_a_producer() {
 
 /// MB/s of sequential direct writes with a flush at the end, on the brokers' disk.
 fn flushed_write_rate(megabytes: u32) -> f64 {
-    let (folder, begun) = (temporary_folder("disk-"), Instant::now());
-    let mut dd = Command::new("dd");
-    dd.args(["if=/dev/zero", "bs=4096000", "oflag=direct", "conv=fsync"]).arg(format!("count={}", megabytes / 4));
-    succeed(dd.arg(format!("of={}", folder.path().join("file").display())));
-    f64::from(megabytes / 4) * 4.096 / begun.elapsed().as_secs_f64()
+    let (folder, mut fio) = (temporary_folder("disk-"), Command::new("fio"));
+    fio.args("--name=write --rw=write --bs=1m --iodepth=8 --ioengine=io_uring --direct=1 --end_fsync=1".split(' '));
+    fio.args(["--output-format=json", &format!("--size={megabytes}m")]).current_dir(folder.path());
+    let report: serde_json::Value = serde_json::from_str(&succeed(&mut fio)).expect("fio prints JSON");
+    report["jobs"][0]["write"]["bw_bytes"].as_f64().expect("fio reports a rate") / 1e6
 }
 
 #[test]

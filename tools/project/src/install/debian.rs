@@ -34,12 +34,13 @@ enum Probe {
     Package(&'static str),
 }
 
-const PACKAGES: [(Need, &str, Probe); 23] = [
+const PACKAGES: [(Need, &str, Probe); 24] = [
     (Need::Build, "git", Probe::Program("git")),
     (Need::Build, "make", Probe::Program("make")),
     (Need::Build, "gcc", Probe::Program("gcc")),
     (Need::Build, "g++", Probe::Program("g++")),
     (Need::Build, "zlib1g-dev", Probe::File("/usr/include/zlib.h")),
+    (Need::Clients, "fio", Probe::Program("fio")),
     (Need::Clients, "jq", Probe::Program("jq")),
     (Need::Clients, "kcat", Probe::Program("kcat")),
     (Need::Clients, "default-jre-headless", Probe::Program("java")),
