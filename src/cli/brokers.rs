@@ -24,7 +24,7 @@ struct Listing {
 struct Row {
     #[serde(flatten)]
     broker: Broker,
-    /// Is it fenced, or silent while there is no controller?
+    /// Is it fenced, or has it not answered?
     down: bool,
     role: Option<&'static str>,
     draining: Option<bool>,
@@ -43,11 +43,11 @@ pub(super) fn run(args: &Args) -> Outcome {
     // An earlier build has no balancer.
     let draining = survey.controller.and_then(|_| survey::balance(client).ok()).map(|report| report.draining);
     let row = |broker: &Broker| {
-        let (id, down, stored) = (broker.id, survey.is_down(broker, &stored), stored.get(&broker.id));
+        let (id, stored) = (broker.id, stored.get(&broker.id));
         let held = || survey.partitions.iter().filter(|partition| partition.replicas.contains(&id));
         Row {
             broker: broker.clone(),
-            down,
+            down: stored.is_none(),
             role: voters.as_ref().map(|voters| match voters.contains(&id) {
                 true if survey.controller == Some(id) => "controller",
                 true => "voter",

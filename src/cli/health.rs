@@ -44,7 +44,7 @@ pub(super) fn run(args: &Args) -> Outcome {
             .map(|wanted| states.iter().filter(|states| states.contains(&wanted)).count());
     let stored = survey.stored(client, |_| true);
     let fenced_brokers: Vec<i32> = survey.brokers.iter().filter(|it| it.fenced).map(|it| it.id).collect();
-    let down: Vec<i32> = survey.brokers.iter().filter(|it| survey.is_down(it, &stored)).map(|it| it.id).collect();
+    let down: Vec<i32> = survey.brokers.iter().filter(|it| !stored.contains_key(&it.id)).map(|it| it.id).collect();
     let mut problems = Vec::new();
     if survey.controller.is_none() {
         problems.push(NO_CONTROLLER.to_owned());

@@ -106,11 +106,6 @@ impl Survey {
         self.ask_each(client, wanted, stored)
     }
 
-    /// Without a controller nobody fences a broker, so one that has not said what it stores counts as down, too.
-    pub(super) fn is_down(&self, broker: &Broker, stored: &BTreeMap<i32, Stored>) -> bool {
-        broker.fenced || (self.controller.is_none() && !stored.contains_key(&broker.id))
-    }
-
     /// Adds the damage that the live brokers have not been able to repair.
     pub(super) fn find_damage(&mut self, client: &Client) {
         for damaged in self.ask_each(client, |_| true, damage).into_values().flatten() {

@@ -87,6 +87,11 @@ impl Partition {
         &self.replicas[..self.replicas.len() - self.removing.len()]
     }
 
+    /// Whether the broker's replica is being added, and nothing relies on its records yet.
+    pub fn is_new_on(&self, broker: BrokerId) -> bool {
+        self.adding.contains(&broker) && !self.isr.contains(&broker) && !self.elr.contains(&broker)
+    }
+
     /// The replicas that are expected to be in sync: all but those that are being added. Their number caps
     /// `min.insync.replicas`.
     pub fn established(&self) -> &[BrokerId] {

@@ -83,7 +83,7 @@ impl Logs {
     ) -> Result<(), NotOpened> {
         let (image, known, me) = (self.cx.image(), dir.recovery.known_of(id, leader_epoch), self.cx.me);
         let Some(partition) = image.partition(id) else { return Ok(()) };
-        let is_new = partition.adding.contains(&me) && !partition.isr.contains(&me) && !partition.elr.contains(&me);
+        let is_new = partition.is_new_on(me);
         if !is_new {
             let had_records = known.recovery_point.max(known.high_watermark) > known.log_start_offset;
             if !had_records || !self.cx.expects_restores(&image) || partition.leader.is_none_or(|leader| leader == me) {

@@ -99,7 +99,7 @@ pub(super) async fn read_topic_id(disk: &Disk, dir: &Path) -> Result<Option<Topi
 }
 
 /// Parses Kafka's PartitionMetadataFile format: a `version: 0` line followed by a `topic_id: <id>` line.
-pub fn parse_topic_id(text: &[u8]) -> Option<TopicId> {
+fn parse_topic_id(text: &[u8]) -> Option<TopicId> {
     let mut lines = str::from_utf8(text).ok()?.lines();
     if lines.next()? != "version: 0" {
         return None;

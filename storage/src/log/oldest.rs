@@ -40,9 +40,7 @@ impl Found {
     /// The offsets before the first segment that the log has had, and has not deleted.
     pub(super) fn missing_start(&self, known: &KnownPoints) -> Option<Range<i64>> {
         let (first_offset, _) = *self.segments.first()?;
-        let had_records = known.recovery_point.max(known.high_watermark) > known.log_start_offset;
         let marked = self.marks.iter().copied().filter(|offset| *offset <= first_offset);
-        let missing = marked.fold(known.log_start_offset, i64::max)..first_offset;
-        (had_records && !missing.is_empty()).then_some(missing)
+        Some(marked.fold(known.log_start_offset, i64::max)..first_offset).filter(|missing| !missing.is_empty())
     }
 }

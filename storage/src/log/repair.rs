@@ -118,7 +118,9 @@ impl Repair {
             while let Some(part) = walk.next().await? {
                 match part {
                     Part::Batch(header) => bytes += header.batch_bytes,
-                    Part::Hole(hole) => self.holes.push(hole),
+                    Part::Hole(hole) => {
+                        self.holes.push(hole.start.max(files.log_start_offset.min(hole.end - 1))..hole.end)
+                    }
                 }
                 if bytes >= STEP_BYTES && !pace(std::mem::take(&mut bytes)).await {
                     return Err(CompactError::Stopped);
@@ -147,8 +149,11 @@ impl Repair {
         // Retention may have removed the segment.
         self.segment_in(files).ok_or(CompactError::Stopped)?;
         match self.write_stage(files, &mut sources, pace).await {
-            // An accepted loss may be left over from earlier damage, so it is the last resort.
+            // An accepted loss may be left over from earlier damage, so it is the last resort, once all have answered.
             Err(RepairError::Missing { obstacle: Obstacle::Compacted, .. }) if !sources.accepted.is_empty() => {
+                for donor in sources.donors.iter_mut() {
+                    donor.read(self.holes[0].clone()).await.map_err(|why| self.missing(Obstacle::NoAnswer(why)))?;
+                }
                 (self.stage, self.has_widened) = (Stage::Forced, true);
                 self.write_stage(files, &mut sources, pace).await
             }

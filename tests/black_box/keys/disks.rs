@@ -110,8 +110,10 @@ fn a_replica_that_comes_back_avoids_its_failed_directory() {
     symlink(disk.path(), &second).expect("a new name");
     cluster.launch(&NODES);
     cluster[2].await_further_dirs();
-    cluster.create_topic_with(1, "t", 2, 3);
-    let (_, index) = eventually(LIMIT, "a replica is there", || cluster[2].log_dir(&second).replicas.pop_first());
+    cluster.create_topic_with(1, "t", 4, 3);
+    let [index, other] = eventually(LIMIT, "two replicas are there", || {
+        cluster[2].log_dir(&second).replicas.into_iter().map(|(_, index)| index).collect::<Vec<_>>().try_into().ok()
+    });
     disk.set(Behaviour::Fails);
     cluster.produce(1, "t", index, -1, b"a record");
     cluster[2].await_logged("second has failed: ");
@@ -119,7 +121,13 @@ fn a_replica_that_comes_back_avoids_its_failed_directory() {
         cluster.reassign(2, "t", index, target);
         cluster.await_reassigned(2);
     }
-    assert!(cluster[2].log_dir(&cluster[2].data_dir()).replicas.contains(&("t".to_owned(), index)));
+    cluster.kill(&[2]);
+    cluster.reassign(1, "t", other, &[1, 3]);
+    cluster.await_reassigned(1);
+    cluster.reassign(1, "t", other, &NODES);
+    cluster[2].launch();
+    cluster.await_reassigned(1);
+    assert_eq!(cluster[2].log_dir(&cluster[2].data_dir()).replicas.len(), 4);
     cluster.kill(&NODES);
 }
 

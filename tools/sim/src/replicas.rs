@@ -66,7 +66,7 @@ impl Journals {
 
 /// A new disk with these files, for readers that need a disk. It leaves out most of the zeros that were written ahead
 /// of a file's end: reading those would take most of an audit's time.
-pub(crate) fn disk_with(files: &Files) -> SimDisk {
+fn disk_with(files: &Files) -> SimDisk {
     let disk = SimDisk::new(0, SimDiskOptions::default());
     for (path, bytes) in files {
         let last_used = bytes.chunks(BLOCK_BYTES).rposition(|block| !is_zeros(block));

@@ -23,8 +23,13 @@ impl Directories {
         let places = self.places.borrow();
         let may_return =
             |id| self.all.iter().any(|dir| dir.working().is_none() && places.paths.get(id) == Some(&dir.path));
+        // A replica that is being added has nothing to wait for.
+        let (image, me) = (self.node.image(), self.setup.config.process.node_id);
+        let is_new = |id| image.partition(id).is_some_and(|partition| partition.is_new_on(me));
         let missing = places.replicas.iter().filter(|(_, directory)| !self.works(**directory));
-        missing.map(|(id, directory)| MissingLog { partition: *id, is_lost: !may_return(directory) }).collect()
+        missing
+            .map(|(id, directory)| MissingLog { partition: *id, is_lost: !may_return(directory) || is_new(*id) })
+            .collect()
     }
 
     /// Brings the records up to date, and leaves in `recovered` only what belongs to each directory. `image` shows the

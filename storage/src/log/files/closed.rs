@@ -66,7 +66,7 @@ impl LogFiles {
 /// hold as a whole, so it begins as early as a segment can.
 fn base_of_missing(offsets: Range<i64>, known: &KnownPoints) -> i64 {
     let is_exact = offsets.is_empty() || offsets.start > known.log_start_offset;
-    if is_exact { offsets.start } else { (offsets.end - i64::from(i32::MAX)).clamp(0, offsets.start) }
+    (offsets.end - i64::from(i32::MAX)).max(if is_exact { offsets.start } else { 0 })
 }
 
 /// The base offset of the file's first batch, if that is intact.

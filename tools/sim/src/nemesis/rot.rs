@@ -5,17 +5,13 @@
 
 use std::path::{Path, PathBuf};
 
-use model::PartitionId;
 use rand::Rng;
 use rand::seq::{IndexedRandom, IteratorRandom};
 use storage::batch::{BatchHeader, HEADER_BYTES, batches};
-use storage::checkpoints;
-use storage::data_dir::home::parse_topic_id;
-use storage::disk::{Disk, sim_block_on};
 
 use super::Nemesis;
 use crate::mix::Feature;
-use crate::replicas::{Files, disk_with};
+use crate::replicas::Files;
 use crate::world::{Crash, DATA_DIRS, MachineId, World};
 
 /// A damaged segment.
@@ -117,7 +113,7 @@ impl Nemesis {
         // A compaction may be about to replace the segment, and a deletion would look like the damage.
         let is_settled = !files.keys().any(|other| other.parent() == path.parent() && is_temporary(other));
         let is_whole = !world.rots.iter().any(|other| other.machine == victim && other.is_left(world));
-        if self.may_delete_records() || !is_settled || !is_whole || !is_checkpointed(world, &rot, &files) {
+        if self.may_delete_records() || !is_settled || !is_whole {
             return;
         }
         if self.is_harmless(world, &rot, &last) {
@@ -169,19 +165,6 @@ impl Nemesis {
 fn partition_files(world: &World, machine: MachineId, name: &Path) -> Files {
     let dirs = DATA_DIRS.iter().map(|data_dir| Path::new(data_dir).join("partitions").join(name));
     dirs.flat_map(|dir| world.disk(machine).at(&dir).1.durable_files(&dir)).collect()
-}
-
-/// Does a checkpoint show that the log has had records? Otherwise the broker cannot miss them.
-fn is_checkpointed(world: &World, rot: &Rot, files: &Files) -> bool {
-    let known = || {
-        let topic_id = parse_topic_id(files.get(&rot.dir().join("partition.metadata"))?)?;
-        let partition = rot.name().to_str()?.rsplit_once('-')?.1.parse().ok()?;
-        let data_dir = rot.dir().parent()?.parent()?;
-        let copy = disk_with(&world.disk(rot.machine).at(data_dir).1.durable_files(&data_dir.join("checkpoints")));
-        let loaded = sim_block_on(&copy, checkpoints::load(&Disk::Sim(copy.clone()), data_dir)).ok()?;
-        loaded.checkpoints.get(&PartitionId { topic_id, partition }).copied()
-    };
-    known().is_some_and(|checkpoint| checkpoint.high_watermark > 0)
 }
 
 fn is_temporary(path: &Path) -> bool {
