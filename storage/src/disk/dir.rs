@@ -13,13 +13,16 @@ use std::fs;
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::fd::AsRawFd;
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 /// How long a directory flush waits for a free descriptor, and the pause between attempts.
 const SHORTAGE_TIME_MAX: Duration = Duration::from_secs(60);
 const SHORTAGE_PAUSE: Duration = Duration::from_millis(20);
+/// The step in which a large file is freed, and how many steps occupy a thread of the pool at a time.
+const SHRINK_BYTES: u64 = 2 << 20;
+const SHRINK_STEPS_MAX: u64 = 16;
 
 /// Runs `work` to completion on the blocking pool, even if the caller's future is dropped.
 async fn on_pool<T: Send + 'static>(
@@ -87,7 +90,28 @@ pub(super) async fn remove(path: PathBuf) -> Result<(), DiskError> {
 }
 
 pub(super) async fn remove_dir_all(path: PathBuf) -> Result<(), DiskError> {
+    // If listing or shrinking fails, the removal says why.
+    for entry in list(path.clone()).await.unwrap_or_default().iter().filter(|entry| entry.bytes > SHRINK_BYTES) {
+        while on_pool("shrink", path.join(&entry.name), shrink).await.is_ok_and(|left| left > 0) {}
+    }
     on_pool("remove directory", path, |path| fs::remove_dir_all(path)).await
+}
+
+/// Frees a few steps of a file, and leaves the disk to others for as long as each takes. Returns the bytes left to free.
+///
+/// On a file system that discards what it frees, removing 1 GiB at once holds up all flushes for 400 ms.
+fn shrink(path: &Path) -> io::Result<u64> {
+    let file = fs::OpenOptions::new().write(true).custom_flags(libc::O_NOFOLLOW).open(path)?;
+    let metadata = file.metadata()?;
+    // Another link may be a backup.
+    let mut left = if metadata.nlink() == 1 { metadata.len() } else { 0 };
+    for _ in 0..left.div_ceil(SHRINK_BYTES).min(SHRINK_STEPS_MAX) {
+        let begun = Instant::now();
+        left = left.saturating_sub(SHRINK_BYTES);
+        file.set_len(left)?;
+        std::thread::sleep(begun.elapsed());
+    }
+    Ok(left)
 }
 
 pub(super) async fn sync_dir(path: PathBuf) -> Result<(), DiskError> {

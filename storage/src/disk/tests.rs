@@ -290,3 +290,22 @@ fn a_flush_of_overwrites_and_a_sync_of_the_file_system_succeed() {
         assert_eq!(disk.sync_file_system(&base.join("no")).await.unwrap_err().reason, DiskErrorReason::NotFound);
     });
 }
+
+#[test]
+fn large_files_are_removed_in_steps_but_another_link_keeps_its_contents() {
+    const BYTES: u64 = 100 << 20;
+    on_ring(|disk, base| async move {
+        let (dir, backup) = (base.join("t-0"), base.join("backup"));
+        disk.create_dir_all(&dir).await.unwrap();
+        ["0.log", "1.log"]
+            .iter()
+            .for_each(|name| std::fs::File::create(dir.join(name)).unwrap().set_len(BYTES).unwrap());
+        std::fs::hard_link(dir.join("0.log"), &backup).unwrap();
+        let other = std::fs::File::open(dir.join("1.log")).unwrap();
+        disk.remove_dir_all(&dir).await.unwrap();
+        assert_eq!(
+            (dir.exists(), backup.metadata().unwrap().len(), other.metadata().unwrap().len()),
+            (false, BYTES, 0)
+        );
+    });
+}
