@@ -68,6 +68,7 @@ use crate::broker::Broker;
 use context::{Header, RequestContext};
 pub(crate) use describe_cluster::BALANCE_TAG;
 pub(crate) use describe_log_dirs::AT_LIMIT_TAG;
+pub(crate) use describe_topic_partitions::ASYNCHRONOUS_TAG;
 pub(crate) use response::EncodedResponse;
 use response::Response;
 pub(crate) use session::Session;

@@ -17,7 +17,7 @@ use config::Config;
 use config::running::Running;
 use futures_lite::future::or;
 use futures_util::future::join_all;
-use metadata::image::Image;
+use metadata::image::{Image, Partition};
 use metadata::request::{ControllerCall, SubmitError};
 use metrics::ShardMetrics;
 use model::{Monotonic, PartitionId, ShardId};
@@ -110,6 +110,15 @@ impl Broker {
         // controller was also cut off and had to be replaced first.
         let time = Duration::from_millis(self.config.broker.broker_session_timeout_ms) * 3 / 2;
         self.shard.cx.view.controller_lost_for(time).map(|since| since.after(limits::REDIRECT_TIME))
+    }
+
+    /// Whether no other site can take the partition over, and this site seems to be whole. Its leader then goes on while
+    /// the site is cut off from the controller, and clients must stay with it.
+    pub(crate) fn stays_in_site(&self, image: &Image, partition: &Partition) -> bool {
+        let mut may_lead = partition.isr.iter().chain(&partition.elr);
+        !partition.asynchronous.is_empty()
+            && may_lead.all(|broker| image.share_site(*broker, self.shard.cx.me))
+            && self.shard.followers.hears_from_own_site()
     }
 
     /// Sends each shard one call with the parts whose partitions it owns. Returns the outcomes in the order of `parts`.

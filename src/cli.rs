@@ -9,6 +9,7 @@ mod accept_loss;
 mod balance;
 mod brokers;
 mod client;
+mod fail_over;
 mod finish_upgrade;
 mod health;
 pub mod log;
@@ -18,7 +19,9 @@ mod partitions;
 mod plan;
 mod recover_metadata;
 mod remove_node;
+mod sites;
 mod survey;
+mod switch_site;
 mod table;
 mod voters;
 

@@ -249,6 +249,15 @@ pub(crate) const REPLICA_REFUSED_MAX: Duration = Duration::from_secs(5);
 /// Longest time until followers are told a new high watermark if no data is sent to them.
 pub(crate) const REPLICA_QUIET: Duration = Duration::from_millis(5);
 
+/// Longest wait of a `safe` read on a follower, for the leader's confirmation and for the records below it.
+pub(crate) const CONFIRMATION_MAX: Duration = cluster::limits::READ_INDEX_MAX.saturating_mul(2);
+
+/// For this long after a follower has failed to read, its leader sends no consumers to it.
+pub(crate) const UNREADABLE_FOR: Duration = Duration::from_secs(10);
+
+/// A follower that catches up gets one more chunk in flight for each such part of the round trip: 128 MB/s.
+pub(crate) const ROUND_TRIP_PER_CHUNK: Duration = Duration::from_millis(2);
+
 /// Size at which a frame to followers is complete, bytes. The last batch may exceed it.
 pub(crate) const REPLICA_FRAME_BYTES: usize = 512 << 10;
 

@@ -98,6 +98,8 @@ calls! {
         Produce(ShardProduce) -> Vec<ProduceOutcome>,
         /// Read the records that are available now. One outcome for each part, in order.
         Fetch(ShardFetch) -> Vec<FetchOutcome>,
+        /// Reply when the replicas have everything that was acknowledged before the call. False: that is not proven.
+        ConfirmReads(ConfirmReads) -> Vec<bool>,
         /// Reply as soon as more can be read, or at the deadline.
         Watch(ShardWatch) -> (),
         /// Find offsets by timestamp, or the start or end of a log.
@@ -153,6 +155,8 @@ calls! {
     /// Requests to the metadata core.
     Metadata: MetadataRequest {
         Controller(metadata_request::Request) -> Result<metadata_request::Reply, metadata_request::SubmitError>,
+        /// Reply when all shards have applied what was committed before the call. False: that is not proven.
+        AwaitCurrent(AwaitCurrent) -> bool,
         /// Reply when the shard may compact a log, with the number of shards that then compact. The shard repeats the
         /// call to keep its turn.
         CompactionTurn(CompactionTurn) -> usize,
@@ -171,6 +175,10 @@ calls! {
 
 /// See [`ShardRequest::ListOffsets`].
 pub struct ListOffsets(pub Vec<ListOffsetsPart>);
+/// See [`ShardRequest::ConfirmReads`].
+pub struct ConfirmReads(pub Vec<PartitionId>);
+/// See [`MetadataRequest::AwaitCurrent`].
+pub struct AwaitCurrent;
 /// See [`ShardRequest::EpochEnds`].
 pub struct EpochEnds(pub Vec<EpochEndPart>);
 /// See [`ShardRequest::DescribeLoad`].

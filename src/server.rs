@@ -66,6 +66,7 @@ pub fn run(mut config: Config) -> ExitCode {
     let (topology, memory_mib) = (Topology::of_this_process(), Rt::Ring.memory_bytes() >> 20);
     tracing::info!("{topology}, memory: {memory_mib} MiB; {}", config.process.placement);
     fit_memory(&mut config);
+    config.process.cluster.iter().filter_map(|cluster| cluster.dns_server).for_each(net::dns::use_server);
     let (stop, stop_flag) = runtime::stop_pair();
     let setup = Setup {
         metrics: Arc::new(Metrics::new(shards)),

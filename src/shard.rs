@@ -155,6 +155,9 @@ impl Shard {
             ShardRequest::Fetch(call) => {
                 self.serve_in_task(caller, call, async |shard, call| shard.reads.fetch(call).await)
             }
+            ShardRequest::ConfirmReads(call) => {
+                self.serve_in_task(caller, call, async |shard, call| shard.reads.confirm(&call.0).await)
+            }
             ShardRequest::Watch(call) => {
                 self.serve_in_task(caller, call, async |shard, call| shard.replicas.watch(call).await)
             }

@@ -1,9 +1,10 @@
-//! Bytes in flight: listeners, streams, frames.
+//! Bytes in flight: listeners, streams, frames, names.
 //!
 //! *Which core*: any executor. *Not here*: Kafka's messages, partitions, disks. This crate does not use `storage`.
 
 #![cfg_attr(not(test), warn(clippy::disallowed_methods))]
 
+pub mod dns;
 pub mod frame;
 pub mod peer_frame;
 pub mod stream;

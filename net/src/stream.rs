@@ -14,6 +14,7 @@ mod socket;
 
 use std::io;
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use bytes::BytesMut;
 
@@ -169,6 +170,14 @@ impl WriteHalf {
         match &mut self.0 {
             WriteSide::Ring(half) => half.write_all_vectored(slices).await,
             WriteSide::Sim(half) => half.write_all_vectored(slices).await,
+        }
+    }
+
+    /// The round-trip time to the peer, as the kernel has measured it; zero if it is not known.
+    pub fn round_trip(&self) -> Duration {
+        match &self.0 {
+            WriteSide::Ring(half) => half.round_trip(),
+            WriteSide::Sim(_) => Duration::ZERO,
         }
     }
 

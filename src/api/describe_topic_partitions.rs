@@ -2,7 +2,7 @@
 //!
 //! *Behaviour*: returns topics by name, in order, with their eligible leader replicas (KIP-966); all topics if the
 //! request names none. A response has a limited number of partitions; its cursor says where the next request continues.
-//! Authorized operations are always included.
+//! Authorized operations are always included. A partition with asynchronous replicas has the field [`ASYNCHRONOUS_TAG`].
 //! *Versions*: 0.
 
 use std::collections::BTreeSet;
@@ -20,6 +20,9 @@ use crate::api::RequestContext;
 use crate::api::authorized_operations::ON_TOPIC;
 use crate::api::metadata::{leader_code, offline_replicas, unknown_topic, wire, wire_all, wire_leader};
 use crate::limits;
+
+/// The tag of a field of our own: the ids of the asynchronous replicas, four bytes each, big-endian.
+pub(crate) const ASYNCHRONOUS_TAG: i32 = 10_042;
 
 pub(super) async fn run(
     context: &RequestContext,
@@ -84,7 +87,10 @@ impl Page {
 }
 
 fn describe(image: &Image, index: i32, partition: &Partition) -> DescribeTopicPartitionsResponsePartition {
+    let asynchronous: Vec<u8> = partition.asynchronous.iter().flat_map(|broker| broker.0.to_be_bytes()).collect();
+    let own_field = (!asynchronous.is_empty()).then(|| (ASYNCHRONOUS_TAG, asynchronous.into()));
     DescribeTopicPartitionsResponsePartition::default()
+        .with_unknown_tagged_fields(own_field.into_iter().collect())
         .with_error_code(leader_code(partition))
         .with_partition_index(index)
         .with_leader_id(wire_leader(partition))

@@ -3,14 +3,17 @@
 //! *Behaviour*: reads the available records. If they are below the client's minimum size, waits until a shard has more,
 //! then reads again. A waiting request is woken when the high watermark advances; nothing is polled. The first batch of
 //! a response is returned whatever its size, so that a client with a small buffer can always make progress (KIP-74).
+//! A consumer that names its rack may be sent to a follower, and may read there (KIP-392).
 //! *Versions*: 4 to 18. Fetch sessions (KIP-227) are not supported: session id 0 tells the client to send all its
 //! partitions each time, and a session epoch above 0, which continues a session, is refused.
 //! *Not here*: what may be read (`replication`), reading it (`shard::reads`).
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use config::broker::ReadPolicy;
 use futures_lite::future::or;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use kafka_protocol::ResponseError;
@@ -30,7 +33,7 @@ use crate::api::response::{CloseAfter, EncodedResponse, Response};
 use crate::api::{Close, Header, RequestContext};
 use crate::broker::{Broker, Stopping};
 use crate::limits;
-use crate::message::{FetchError, FetchOutcome, FetchPart, Fetched, ShardFetch, ShardWatch};
+use crate::message::{ConfirmReads, FetchError, FetchOutcome, FetchPart, Fetched, ShardFetch, ShardWatch};
 
 /// First version whose responses name the leader if it is another broker.
 const LEADER_HINTS_SINCE: i16 = 16;
@@ -51,16 +54,19 @@ pub(super) async fn run(context: &RequestContext, request: FetchRequest) -> Resu
     let bytes_min = usize::try_from(request.min_bytes).unwrap_or(0);
     let bytes_max = usize::try_from(request.max_bytes).unwrap_or(0).min(broker.config.broker.fetch_max_bytes);
     let image = broker.image();
-    let targets: Vec<Target> = request
+    let mut targets: Vec<Target> = request
         .topics
         .iter()
         .flat_map(|topic| topic.partitions.iter().map(|partition| target(&image, header, topic, partition)))
         .collect();
     drop(image);
-    let (outcomes, held) = match wait_and_read(broker, &targets, bytes_min, bytes_max, deadline).await {
-        Ok(outcomes_and_held) => outcomes_and_held,
-        Err(Stopping) => return Err(Close::Stopping),
-    };
+    let policy = broker.config.broker.read_policy();
+    let rack = (!request.rack_id.is_empty() && policy != ReadPolicy::None).then(|| Arc::from(request.rack_id.as_str()));
+    if rack.is_some() && policy == ReadPolicy::Safe {
+        confirm(broker, &mut targets).await.map_err(|Stopping| Close::Stopping)?;
+    }
+    let read = wait_and_read(broker, &targets, rack, (bytes_min, bytes_max), deadline).await;
+    let (outcomes, held) = read.map_err(|Stopping| Close::Stopping)?;
     let (mut bytes, mut records) = (0, 0);
     for (part, fetched) in read_parts(&targets, &outcomes) {
         bytes += fetched.records.len();
@@ -76,6 +82,14 @@ pub(super) async fn run(context: &RequestContext, request: FetchRequest) -> Resu
     Ok(EncodedResponse { held, close_after, is_backlog, ..EncodedResponse::new(broker, header, &response, &large)? })
 }
 
+/// Waits until the replicas have what was acknowledged before now, and marks those that cannot prove it.
+async fn confirm(broker: &Broker, targets: &mut [Target]) -> Result<(), Stopping> {
+    let ids = targets.iter().flatten().map(|part| (part.partition, part.partition)).collect();
+    let proven = broker.ask_each(ids, ConfirmReads).await?;
+    targets.iter_mut().flatten().zip(proven).for_each(|(part, is_proven)| part.is_in_doubt = !is_proven);
+    Ok(())
+}
+
 /// Minimum time that a connection stays open before the broker closes it to redirect the consumer.
 const STAY_MIN: Duration = Duration::from_secs(1);
 
@@ -86,7 +100,8 @@ fn redirects(broker: &Broker, targets: &[Target]) -> CloseAfter {
     let Some(until) = broker.redirects_until() else { return CloseAfter::No };
     let image = broker.image();
     let mut partitions = targets.iter().flatten().filter_map(|part| image.partition(part.partition));
-    let could_be_led_elsewhere = partitions.any(|partition| partition.replicas.len() > 1);
+    let could_be_led_elsewhere =
+        partitions.any(|partition| partition.replicas.len() > 1 && !broker.stays_in_site(&image, partition));
     let stayed = broker.rt.now().before(STAY_MIN);
     if could_be_led_elsewhere { CloseAfter::IfOpenedBefore(until.min(stayed)) } else { CloseAfter::No }
 }
@@ -96,8 +111,8 @@ fn redirects(broker: &Broker, targets: &[Target]) -> CloseAfter {
 async fn wait_and_read(
     broker: &Broker,
     targets: &[Target],
-    bytes_min: usize,
-    bytes_max: usize,
+    rack: Option<Arc<str>>,
+    (bytes_min, bytes_max): (usize, usize),
     deadline: Monotonic,
 ) -> Result<(Vec<Option<FetchOutcome>>, Option<Permit>), Stopping> {
     let wanted = targets.iter().flatten().fold(0, |sum: usize, part| sum.saturating_add(part.bytes_max));
@@ -107,7 +122,7 @@ async fn wait_and_read(
         let share = (broker.response_bytes.left() / 8).max(limits::RESPONSE_BYTES_MIN);
         let bytes_max = bytes_max.min(share);
         let mut held = broker.response_bytes.try_acquire(bytes_max.min(wanted));
-        let outcomes = read(broker, targets, bytes_max).await?;
+        let outcomes = read(broker, targets, &rack, bytes_max).await?;
         let found: usize = outcomes.iter().flatten().flatten().map(|fetched| fetched.records.len()).sum();
         held.iter_mut().for_each(|held| held.shrink_to(found));
         let failed = targets.iter().any(Result::is_err) || outcomes.iter().flatten().any(is_urgent);
@@ -122,7 +137,8 @@ async fn wait_and_read(
         let ends =
             read_parts(targets, &outcomes).map(|(part, fetched)| (part.partition, fetched.next_offset)).collect();
         // A stopping broker does not wait for more records: the consumer gets what there is.
-        let woken = broker.shard.wait_until_stop(watch(broker, ends, bytes_min - found, deadline)).await;
+        let woken =
+            broker.shard.wait_until_stop(watch(broker, ends, rack.is_some(), bytes_min - found, deadline)).await;
         let Some(Ok(())) = woken else { return Ok((outcomes, None)) };
     }
 }
@@ -140,12 +156,17 @@ fn read_parts<'a>(
 
 /// Must the client get this outcome without waiting for more records?
 fn is_urgent(outcome: &FetchOutcome) -> bool {
-    outcome.as_ref().map_or(true, |fetched| fetched.diverging.is_some())
+    outcome.as_ref().map_or(true, |fetched| fetched.diverging.is_some() || fetched.preferred_replica.is_some())
 }
 
 /// Reads all targets, up to `bytes_max` in total. The shards are called one at a time, starting with the owner of the
 /// request's first partition. Clients rotate the partitions between fetches, so none is starved (KIP-74).
-async fn read(broker: &Broker, targets: &[Target], bytes_max: usize) -> Result<Vec<Option<FetchOutcome>>, Stopping> {
+async fn read(
+    broker: &Broker,
+    targets: &[Target],
+    rack: &Option<Arc<str>>,
+    bytes_max: usize,
+) -> Result<Vec<Option<FetchOutcome>>, Stopping> {
     let mut outcomes: Vec<Option<FetchOutcome>> = targets.iter().map(|_| None).collect();
     let mut bytes_left = bytes_max;
     let mut found_any = false;
@@ -159,7 +180,7 @@ async fn read(broker: &Broker, targets: &[Target], bytes_max: usize) -> Result<V
     }
     for (shard, parts) in by_shard {
         let (slots, parts): (Vec<usize>, Vec<FetchPart>) = parts.into_iter().unzip();
-        let call = ShardFetch { parts, bytes_max: bytes_left, first_batch_always: !found_any };
+        let call = ShardFetch { parts, bytes_max: bytes_left, first_batch_always: !found_any, rack: rack.clone() };
         for (slot, outcome) in slots.into_iter().zip(broker.fetch(shard, call).await?) {
             let bytes = outcome.as_ref().map_or(0, |fetched| fetched.records.len());
             bytes_left = bytes_left.saturating_sub(bytes);
@@ -179,6 +200,7 @@ async fn read(broker: &Broker, targets: &[Target], bytes_max: usize) -> Result<V
 async fn watch(
     broker: &Broker,
     ends: Vec<(PartitionId, i64)>,
+    may_follow: bool,
     missing: usize,
     deadline: Monotonic,
 ) -> Result<(), Stopping> {
@@ -187,7 +209,7 @@ async fn watch(
     let share = missing.div_ceil(by_shard.len().max(1));
     let mut watches: FuturesUnordered<_> = by_shard
         .into_iter()
-        .map(|(shard, parts)| broker.ask(shard, ShardWatch { parts, bytes_min: share, deadline }))
+        .map(|(shard, parts)| broker.ask(shard, ShardWatch { parts, bytes_min: share, may_follow, deadline }))
         .collect();
     or(async { watches.next().await.map_or(Err(Stopping), |reply| reply.map(|_| ())) }, async {
         broker.rt.sleep(deadline.since(broker.rt.now())).await;
@@ -213,6 +235,7 @@ fn target(image: &Image, header: Header, topic: &FetchTopic, partition: &FetchPa
         bytes_max: usize::try_from(partition.partition_max_bytes).unwrap_or(0),
         current_leader_epoch: epoch(partition.current_leader_epoch),
         last_fetched_epoch: epoch(partition.last_fetched_epoch),
+        is_in_doubt: false,
     })
 }
 
@@ -295,6 +318,7 @@ fn with_fetched(data: PartitionData, fetched: Fetched) -> PartitionData {
         .with_high_watermark(fetched.high_watermark)
         .with_last_stable_offset(fetched.high_watermark)
         .with_log_start_offset(fetched.log_start_offset)
+        .with_preferred_read_replica(fetched.preferred_replica.map_or(-1, |broker| broker.0).into())
         .with_records(Some(fetched.records));
     match fetched.diverging {
         Some((LeaderEpoch(epoch), end)) => {

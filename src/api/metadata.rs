@@ -40,7 +40,7 @@ pub(super) async fn run(context: &RequestContext, request: MetadataRequest) -> R
         Some(topics) => topics.iter().filter_map(|topic| named(image, topic)).any(|topic| leads(topic, leader)),
     };
     broker.shard.followers.await_successors(leads_any).await;
-    if is_stale(broker) {
+    if is_stale(broker, wanted.as_deref().unwrap_or_default()) {
         return Err(Close::Stale);
     }
     let image = broker.image();
@@ -57,8 +57,13 @@ pub(super) async fn run(context: &RequestContext, request: MetadataRequest) -> R
 
 /// Whether this broker has probably lost its leaderships without learning of it. Its outdated Metadata response would
 /// then keep clients here, whereas clients that get no response ask another broker.
-fn is_stale(broker: &Broker) -> bool {
+fn is_stale(broker: &Broker, wanted: &[MetadataRequestTopic]) -> bool {
+    let stays = |wanted: &MetadataRequestTopic| {
+        let image = broker.image();
+        named(&image, wanted).is_some_and(|topic| topic.partitions.values().all(|it| broker.stays_in_site(&image, it)))
+    };
     broker.redirects_until().is_some_and(|until| broker.rt.now() < until)
+        && (wanted.is_empty() || !wanted.iter().all(stays))
 }
 
 /// The topics that do not exist and that may be created automatically.

@@ -56,7 +56,7 @@ pub(super) fn run(args: &Args) -> Outcome {
             draining: draining.as_ref().map(|draining| draining.iter().any(|broker| broker.0 == id)),
             leaders: held().filter(|partition| partition.leader == Some(id)).count(),
             replicas: held().count(),
-            out_of_sync: held().filter(|partition| !partition.isr.contains(&id)).count(),
+            out_of_sync: held().filter(|partition| partition.behind().any(|broker| *broker == id)).count(),
             stored_bytes: stored.map(|stored| stored.replicas.values().sum()),
             free_bytes: stored.and_then(|stored| stored.free_bytes),
             failed_directories: stored.map(|stored| stored.failed_directories.clone()).unwrap_or_default(),

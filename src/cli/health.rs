@@ -76,7 +76,7 @@ pub(super) fn run(args: &Args) -> Outcome {
         no_leader,
         under_min_isr,
         under_replicated,
-        moving: survey.partitions.iter().filter(|it| !it.adding.is_empty() || !it.removing.is_empty()).count(),
+        moving: survey.partitions.iter().filter(|it| it.is_moving).count(),
         cluster_id: survey.cluster_id,
     };
     args.common.print(&health);

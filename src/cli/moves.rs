@@ -39,7 +39,7 @@ pub(super) fn run(args: &Args) -> Outcome {
     let client = &mut args.common.client();
     let mut survey = Survey::take(client)?;
     survey.find_damage(client);
-    let moving = || survey.partitions.iter().filter(|it| !it.adding.is_empty() || !it.removing.is_empty());
+    let moving = || survey.partitions.iter().filter(|it| it.is_moving);
     let involved: BTreeSet<&i32> = moving().flat_map(|it| it.adding.iter().chain(&it.leader)).collect();
     let stored = survey.stored(client, |broker| involved.contains(&broker));
     let row = |partition: &Partition| {
@@ -57,9 +57,9 @@ pub(super) fn run(args: &Args) -> Outcome {
 
 /// What a move lacks, other than time. `stored` is what the brokers have that it copies to.
 pub(super) fn waits_for(partition: &Partition, stored: &BTreeMap<i32, Stored>) -> Option<String> {
-    let Partition { leader, replicas, isr, offline, adding, removing, damaged, .. } = partition;
-    let lacking = || replicas.iter().filter(|broker| !isr.contains(broker) && !removing.contains(broker));
-    let copying = || lacking().filter(|broker| adding.contains(broker));
+    let Partition { leader, isr, offline, adding, removing, damaged, .. } = partition;
+    let lacking = || partition.behind().filter(|broker| !removing.contains(broker));
+    let copying = || adding.iter().filter(|broker| !isr.contains(broker) && !removing.contains(broker));
     let is_full = |broker: &&i32| stored.get(broker).is_some_and(|it| it.without_space.contains(&partition.name()));
     if leader.is_none() {
         Some("a leader".to_owned())

@@ -17,8 +17,8 @@ use serde::Serialize;
 use super::client::Client;
 use super::table::printable;
 use super::{
-    accept_loss, balance, brokers, finish_upgrade, health, moves, partitions, plan, recover_metadata, remove_node,
-    voters,
+    accept_loss, balance, brokers, fail_over, finish_upgrade, health, moves, partitions, plan, recover_metadata,
+    remove_node, switch_site, voters,
 };
 
 /// The exit code of a subcommand that has worked, and has found trouble. 1 is a failure, 2 an invalid command line.
@@ -44,6 +44,10 @@ enum Task {
     AddVoter(voters::Args),
     /// Takes a broker's vote away; it stays in the cluster
     RemoveVoter(voters::Args),
+    /// Moves the leaders and the voters to another site; nothing is lost
+    SwitchSite(switch_site::Args),
+    /// Lets a site take over from one that is lost; records that it does not have yet are lost
+    FailOver(fail_over::Args),
     /// Raises the metadata level; no broker can go back to an earlier build afterwards
     FinishUpgrade(finish_upgrade::Args),
     /// Makes a stopped broker the only voter, after the majority of the voters is lost for good
@@ -65,6 +69,8 @@ impl Task {
             Task::RemoveNode(args) => remove_node::run(&args),
             Task::AddVoter(args) => voters::run(&args, true),
             Task::RemoveVoter(args) => voters::run(&args, false),
+            Task::SwitchSite(args) => switch_site::run(&args),
+            Task::FailOver(args) => fail_over::run(&args),
             Task::FinishUpgrade(args) => finish_upgrade::run(&args),
             Task::RecoverMetadata(args) => recover_metadata::run(&args),
         }

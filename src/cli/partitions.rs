@@ -1,6 +1,6 @@
 //! `chronik-server partitions`: the partitions that are in trouble, the worst first.
 //!
-//! *Invariants*: a replica that a move is still copying is no trouble.
+//! *Invariants*: a replica that a move is still copying is no trouble, and neither is an asynchronous one.
 
 use std::fmt;
 
@@ -40,7 +40,9 @@ pub(super) enum State {
 impl State {
     /// The state by the replicas that are in sync.
     fn of(partition: &Partition, min_insync_replicas: usize) -> State {
-        let settled = || partition.replicas.iter().filter(|replica| !partition.adding.contains(replica));
+        let is_settled =
+            |replica: &&i32| !partition.adding.contains(replica) && !partition.asynchronous.contains(replica);
+        let settled = || partition.replicas.iter().filter(is_settled);
         if partition.leader.is_none() {
             State::NoLeader
         } else if partition.isr.len() < min_insync_replicas.min(settled().count()) {
@@ -73,7 +75,8 @@ impl State {
 /// The states of each partition of the survey, in its order: by its replicas, and by its damage.
 pub(super) fn states(client: &mut Client, survey: &Survey) -> Result<Vec<[State; 2]>, Failure> {
     let short = survey.partitions.iter().filter(|partition| State::of(partition, 1) == State::UnderReplicated);
-    let minimums = survey::minimums(client, short.map(|partition| partition.topic.as_str()).collect())?;
+    let topics = short.map(|partition| partition.topic.as_str()).collect();
+    let minimums = survey::configs(client, topics, "min.insync.replicas", |value| value.parse().ok())?;
     let both = |it: &Partition| [State::of(it, minimums.get(&it.topic).copied().unwrap_or(1)), State::by_damage(it)];
     Ok(survey.partitions.iter().map(both).collect())
 }
@@ -114,11 +117,11 @@ impl fmt::Display for Listing {
             return writeln!(f, "no partition {} in trouble", if self.is_outdated { "was" } else { "is" });
         }
         let rows = self.partitions.iter().map(|Row { state, partition: it }| {
-            let [replicas, isr, eligible, offline] =
-                [&it.replicas, &it.isr, &it.eligible, &it.offline].map(|brokers| ids(brokers));
-            [it.name(), state.name().to_owned(), or_dash(it.leader), replicas, isr, eligible, offline]
+            let [replicas, isr, eligible, offline, asynchronous] =
+                [&it.replicas, &it.isr, &it.eligible, &it.offline, &it.asynchronous].map(|brokers| ids(brokers));
+            [it.name(), state.name().to_owned(), or_dash(it.leader), replicas, isr, eligible, offline, asynchronous]
         });
-        table(f, ["PARTITION", "STATE", "LEADER", "REPLICAS", "IN-SYNC", "ELIGIBLE", "OFFLINE"], rows)?;
+        table(f, ["PARTITION", "STATE", "LEADER", "REPLICAS", "IN-SYNC", "ELIGIBLE", "OFFLINE", "ASYNC"], rows)?;
         let mut damaged = self.partitions.iter().flat_map(|row| &row.partition.damaged);
         damaged.try_for_each(|damaged| writeln!(f, "{}", printable(&describe(damaged))))
     }

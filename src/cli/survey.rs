@@ -15,11 +15,12 @@ use kafka_protocol::messages::{
 };
 use metadata::controller::CLUSTER_METADATA;
 use metadata::controller::balancer::BalanceReport;
+use metadata::image::site_of;
 use serde::Serialize;
 
 use super::client::{Client, check, text};
 use super::operator::{Failure, note};
-use crate::api::{AT_LIMIT_TAG, BALANCE_TAG};
+use crate::api::{ASYNCHRONOUS_TAG, AT_LIMIT_TAG, BALANCE_TAG};
 use crate::damage::DamagedOffsets;
 
 pub(super) const TOPIC_RESOURCE: i8 = 2;
@@ -50,11 +51,15 @@ pub(super) struct Partition {
     pub(super) topic: String,
     pub(super) partition: i32,
     pub(super) leader: Option<i32>,
+    pub(super) leader_epoch: i32,
     pub(super) replicas: Vec<i32>,
     pub(super) isr: Vec<i32>,
     pub(super) eligible: Vec<i32>,
+    pub(super) asynchronous: Vec<i32>,
     /// Replicas on fenced brokers, and those whose logs have failed.
     pub(super) offline: Vec<i32>,
+    /// Also true while only the roles of its replicas change.
+    pub(super) is_moving: bool,
     pub(super) adding: Vec<i32>,
     pub(super) removing: Vec<i32>,
     /// Empty before [`Survey::find_damage`].
@@ -64,6 +69,11 @@ pub(super) struct Partition {
 impl Partition {
     pub(super) fn name(&self) -> String {
         format!("{}-{}", self.topic, self.partition)
+    }
+
+    /// The synchronous replicas that are not in sync.
+    pub(super) fn behind(&self) -> impl Iterator<Item = &i32> {
+        self.replicas.iter().filter(|broker| !self.isr.contains(broker) && !self.asynchronous.contains(broker))
     }
 }
 
@@ -99,6 +109,14 @@ impl Survey {
             brokers: brokers.collect(),
             partitions: partitions(client)?,
         })
+    }
+
+    pub(super) fn broker(&self, id: i32) -> Option<&Broker> {
+        self.brokers.iter().find(|broker| broker.id == id)
+    }
+
+    pub(super) fn site(&self, broker: i32) -> Option<&str> {
+        self.broker(broker)?.rack.as_deref().map(site_of)
     }
 
     /// What the live brokers among `wanted` store.
@@ -180,7 +198,10 @@ fn partitions(client: &mut Client) -> Result<Vec<Partition>, Failure> {
         let page = client.call(&DescribeTopicPartitionsRequest::default().with_cursor(cursor))?;
         for (topic, it) in page.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it))) {
             let topic = topic.name.as_ref().map(|name| name.to_string()).unwrap_or_default();
+            let asynchronous = it.unknown_tagged_fields.get(&ASYNCHRONOUS_TAG).map_or(&[][..], |ids| ids.as_chunks().0);
             let partition = Partition {
+                asynchronous: asynchronous.iter().copied().map(i32::from_be_bytes).collect(),
+                leader_epoch: it.leader_epoch,
                 topic: topic.clone(),
                 partition: it.partition_index,
                 leader: known(it.leader_id),
@@ -199,7 +220,7 @@ fn partitions(client: &mut Client) -> Result<Vec<Partition>, Failure> {
     check("cannot list the reassignments", moving.error_code, moving.error_message.as_ref())?;
     for (topic, it) in moving.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it))) {
         if let Some(partition) = all.get_mut(&(topic.name.to_string(), it.partition_index)) {
-            partition.replicas = plain(&it.replicas);
+            (partition.is_moving, partition.replicas) = (true, plain(&it.replicas));
             (partition.adding, partition.removing) = (plain(&it.adding_replicas), plain(&it.removing_replicas));
         }
     }
@@ -233,21 +254,26 @@ fn damage(client: &mut Client) -> Result<Vec<DamagedOffsets>, Failure> {
     DamagedOffsets::from_fields(&response.unknown_tagged_fields).map_err(|error| Failure::Final(error.to_string()))
 }
 
-/// `min.insync.replicas` of these topics. A topic that was deleted meanwhile is left out.
-pub(super) fn minimums(client: &mut Client, topics: BTreeSet<&str>) -> Result<BTreeMap<String, usize>, Failure> {
+/// One config of these topics. A topic that was deleted meanwhile is left out.
+pub(super) fn configs<T>(
+    client: &mut Client,
+    topics: BTreeSet<&str>,
+    name: &str,
+    parse: impl Fn(&str) -> Option<T>,
+) -> Result<BTreeMap<String, T>, Failure> {
     let resource = |topic: &&str| {
         DescribeConfigsResource::default()
             .with_resource_type(TOPIC_RESOURCE)
             .with_resource_name(text(topic))
-            .with_configuration_keys(Some(vec![text("min.insync.replicas")]))
+            .with_configuration_keys(Some(vec![text(name)]))
     };
-    let mut minimums = BTreeMap::new();
+    let mut values = BTreeMap::new();
     for topics in Vec::from_iter(topics).chunks(TOPICS_PER_REQUEST) {
         let request = DescribeConfigsRequest::default().with_resources(topics.iter().map(resource).collect());
         for result in client.call(&request)?.results {
-            let minimum = result.configs.first().and_then(|config| config.value.as_ref()?.parse().ok());
-            minimums.extend(minimum.map(|minimum| (result.resource_name.to_string(), minimum)));
+            let value = result.configs.first().and_then(|config| parse(config.value.as_ref()?));
+            values.extend(value.map(|value| (result.resource_name.to_string(), value)));
         }
     }
-    Ok(minimums)
+    Ok(values)
 }

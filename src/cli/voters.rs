@@ -5,7 +5,7 @@ use std::fmt;
 use kafka_protocol::messages::{AddRaftVoterRequest, RemoveRaftVoterRequest};
 use serde::Serialize;
 
-use super::client::check;
+use super::client::{Client, check};
 use super::operator::{Common, Failure, Outcome, Verdict};
 use super::survey::quorum;
 
@@ -25,9 +25,22 @@ struct Voters {
     voters: Vec<i32>,
 }
 
-/// Gives the broker a vote if `votes`, and else takes it away. It is no error if that is so already.
 pub(super) fn run(args: &Args, votes: bool) -> Outcome {
-    let (client, node) = (&mut args.common.client(), args.node);
+    let client = &mut args.common.client();
+    set_vote(client, args.node, votes)?;
+    args.common.print(&Voters { voters: current(client)? });
+    Ok(Verdict::Fine)
+}
+
+/// In ascending order.
+pub(super) fn current(client: &mut Client) -> Result<Vec<i32>, Failure> {
+    let mut voters: Vec<i32> = quorum(client)?.current_voters.iter().map(|voter| voter.replica_id.0).collect();
+    voters.sort_unstable();
+    Ok(voters)
+}
+
+/// Gives the broker a vote if `votes`, and else takes it away. It is no error if that is so already.
+pub(super) fn set_vote(client: &mut Client, node: i32, votes: bool) -> Result<(), Failure> {
     let before = quorum(client)?;
     let member = before.current_voters.iter().chain(&before.observers).find(|member| member.replica_id.0 == node);
     let member = member.ok_or_else(|| Failure::Final(format!("broker {node} is not in this cluster")))?;
@@ -45,10 +58,7 @@ pub(super) fn run(args: &Args, votes: bool) -> Outcome {
         }
         (true, true) | (false, false) => {}
     }
-    let mut voters: Vec<i32> = quorum(client)?.current_voters.iter().map(|voter| voter.replica_id.0).collect();
-    voters.sort_unstable();
-    args.common.print(&Voters { voters });
-    Ok(Verdict::Fine)
+    Ok(())
 }
 
 impl fmt::Display for Voters {

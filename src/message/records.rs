@@ -1,7 +1,10 @@
 //! The calls that write, read, find and delete records for clients, and their outcomes.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
-use model::{LeaderEpoch, Monotonic, PartitionId};
+use model::{BrokerId, LeaderEpoch, Monotonic, PartitionId};
+use replication::offsets::ReplicaOffsets;
 use replication::{Acknowledged, Acks};
 use storage::batch::BatchHeader;
 
@@ -67,6 +70,8 @@ pub struct ShardFetch {
     /// Whether the first batch is returned even if it exceeds `bytes_max`. True until a shard has returned records for
     /// the request.
     pub first_batch_always: bool,
+    /// The consumer's rack, if it may read from followers (KIP-392).
+    pub rack: Option<Arc<str>>,
 }
 
 /// A read of one partition.
@@ -80,6 +85,8 @@ pub struct FetchPart {
     pub current_leader_epoch: Option<LeaderEpoch>,
     /// Leader epoch of the last record that the client has, if it sent one (KIP-320).
     pub last_fetched_epoch: Option<LeaderEpoch>,
+    /// The policy is `safe`, and the replica could not prove that it is current.
+    pub is_in_doubt: bool,
 }
 
 /// The result of a fetch for one partition.
@@ -98,8 +105,25 @@ pub struct Fetched {
     pub next_offset: i64,
     /// Set if the client's log has diverged: the leader epoch and the offset to which it must truncate (KIP-595).
     pub diverging: Option<(LeaderEpoch, i64)>,
+    /// Set if the consumer must read from this other replica.
+    pub preferred_replica: Option<BrokerId>,
     /// Whether the records are older than the log's tail in memory.
     pub is_backlog: bool,
+}
+
+impl Fetched {
+    /// A result without records, for a read at `offset`.
+    pub(crate) fn empty(offsets: &ReplicaOffsets, offset: i64) -> Fetched {
+        Fetched {
+            high_watermark: offsets.high_watermark().0,
+            log_start_offset: offsets.log_start().0,
+            records: Bytes::new(),
+            next_offset: offset,
+            diverging: None,
+            preferred_replica: None,
+            is_backlog: false,
+        }
+    }
 }
 
 /// Why a partition could not be read.
@@ -139,6 +163,8 @@ pub struct ShardWatch {
     pub parts: Vec<(PartitionId, i64)>,
     /// Reply as soon as this many more bytes can be read, over all parts.
     pub bytes_min: usize,
+    /// Whether to wait for followers too. Otherwise the reply comes at once if a partition is not led here.
+    pub may_follow: bool,
     /// Reply at this time at the latest.
     pub deadline: Monotonic,
 }

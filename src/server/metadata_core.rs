@@ -40,7 +40,9 @@ use uuid::Uuid;
 use crate::admin::Images;
 use crate::limits;
 use crate::mesh::{Caller, Mesh, MeshEnds};
-use crate::message::{AskLeader, Copied, Core, EndCompaction, ListMoves, MetadataRequest, MoveReplicas, Request, Stop};
+use crate::message::{
+    AskLeader, AwaitCurrent, Copied, Core, EndCompaction, ListMoves, MetadataRequest, MoveReplicas, Request, Stop,
+};
 use crate::server::{Setup, World, accept, end_with_a_failed_flush};
 use crate::shard::placement::ShardMap;
 use compactions::Compactions;
@@ -214,6 +216,10 @@ fn serve(
         MetadataRequest::Controller(request) => {
             let control = control.clone();
             rt.spawn(async move { caller.reply::<metadata_request::Request>(control.ask(request).await) });
+        }
+        MetadataRequest::AwaitCurrent(AwaitCurrent) => {
+            let control = control.clone();
+            rt.spawn(async move { caller.reply::<AwaitCurrent>(control.await_current().await) });
         }
         MetadataRequest::MoveReplicas(MoveReplicas(moves)) => {
             caller.reply::<MoveReplicas>(moves.iter().map(|(id, path)| directories.wish(*id, path)).collect());

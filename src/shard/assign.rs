@@ -17,10 +17,10 @@ use futures_util::lock::Mutex;
 use futures_util::stream::{self, StreamExt};
 use metadata::image::{Delta, Image, Partition, Topic};
 use metrics::PartitionMetrics;
-use model::{LeaderEpoch, PartitionId};
+use model::{BrokerId, LeaderEpoch, PartitionId};
 use replication::isr::{AssignedReplica, Assignment};
 use replication::leader::Leadership;
-use replication::replica::LagLimits;
+use replication::replica::{LagLimits, Mode};
 use replication::{AckError, Effects, Leader};
 use storage::epoch_journal::EpochChange;
 
@@ -182,7 +182,7 @@ impl Assigner {
     /// Begins to lead a partition, or updates its current leadership.
     async fn lead(&self, id: PartitionId, partition: &Partition) -> Result<(), NotOpened> {
         let leader_epoch = partition.leader_epoch;
-        let assignment = assignment(partition, &self.cx.image());
+        let assignment = assignment(id, partition, &self.cx.image());
         let goes_on = self.with_role(id, |role, effects| match role {
             Role::Leader(leading) if leading.leader.leader_epoch() == leader_epoch => {
                 leading.on_assignment(id, &assignment, self.cx.rt.now(), effects);
@@ -217,7 +217,7 @@ impl Assigner {
 
     fn begin_leadership(&self, id: PartitionId, partition: &Partition, epoch_starts_at: Option<i64>) {
         let Some(config) = self.cx.view.topic_config(id.topic_id) else { return };
-        let assignment = assignment(partition, &self.cx.image());
+        let assignment = assignment(id, partition, &self.cx.image());
         let mut table = self.replicas.table_mut();
         let may_lack_records = self.cx.expects_restores(&self.cx.image()) && partition.replicas.len() > 1;
         if self.replicas.has_failed(id) {
@@ -281,6 +281,9 @@ impl Assigner {
             self.replicas.on_open(id);
             if let Some(replica) = table.get_mut(id) {
                 let is_in_sync = partition.isr.contains(&self.cx.me);
+                if let Role::Follower(following) = &replica.role {
+                    following.wake_readers();
+                }
                 replica.is_proven &= is_in_sync || partition.elr.contains(&self.cx.me);
                 replica.is_proven |= is_in_sync && partition.leader.is_some();
             }
@@ -319,7 +322,7 @@ impl Assigner {
                 if let Role::Leader(leading) = role
                     && leading.leader.leader_epoch() == partition.leader_epoch
                 {
-                    leading.on_assignment(id, &assignment(partition, image), self.cx.rt.now(), effects);
+                    leading.on_assignment(id, &assignment(id, partition, image), self.cx.rt.now(), effects);
                 }
             });
         }
@@ -329,13 +332,21 @@ impl Assigner {
 }
 
 /// The replicas of a partition, with what its leader must know of each.
-fn assignment(partition: &Partition, image: &Image) -> Assignment {
+fn assignment(id: PartitionId, partition: &Partition, image: &Image) -> Assignment {
+    let has_sites = image.topic(id.topic_id).is_some_and(|topic| image.placement(&topic.configs).is_some());
+    let mode = |broker: &BrokerId| match partition.leader {
+        _ if partition.copying.contains(broker) => Mode::Copying,
+        _ if partition.asynchronous.contains(broker) => Mode::Asynchronous,
+        Some(leader) if has_sites && !image.share_site(leader, *broker) => Mode::Distant,
+        Some(_) | None => Mode::Local,
+    };
     let replicas = partition.replicas.iter().map(|broker| AssignedReplica {
         broker: *broker,
         in_sync: partition.isr.contains(broker),
         is_eligible_leader: partition.elr.contains(broker),
         is_adding: partition.adding.contains(broker),
         is_removing: partition.removing.contains(broker),
+        mode: mode(broker),
         live_as: image
             .brokers()
             .get(broker)

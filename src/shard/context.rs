@@ -18,7 +18,7 @@ use super::placement::ShardMap;
 use super::view::View;
 use crate::limits::{self, ShardMemory, StoredMemory};
 use crate::mesh::{Mesh, ReplyFuture};
-use crate::message::{Call, Core, MetadataRequest, SharedImage};
+use crate::message::{AwaitCurrent, Call, Core, MetadataRequest, SharedImage};
 
 /// What a shard gets from the executor that runs it.
 pub(crate) struct Host {
@@ -112,6 +112,12 @@ impl Context {
     /// The call is queued when this returns.
     pub(super) fn ask_metadata_core<C: Call<To = MetadataRequest>>(&self, call: C) -> ReplyFuture<C> {
         self.mesh.call(Core::Metadata, call)
+    }
+
+    /// Waits until this shard has applied all changes of leaders that were committed before the call. Returns false if
+    /// that cannot be proven.
+    pub(super) async fn await_current(&self) -> bool {
+        self.config.injected.confirm_without_read_index || self.ask_metadata_core(AwaitCurrent).await.unwrap_or(false)
     }
 
     /// Returns the controller's answer, or `None` if none came within [`limits::CONTROLLER_ANSWER_MAX`]. The controller

@@ -241,7 +241,9 @@ impl Coordinators {
                 Some(_) => {}
             }
             let deadline = self.cx.rt.now().after(Duration::from_secs(1)).min(given_up);
-            self.replicas.watch(ShardWatch { parts: vec![(id, offset - 1)], bytes_min: 1, deadline }).await;
+            self.replicas
+                .watch(ShardWatch { parts: vec![(id, offset - 1)], bytes_min: 1, may_follow: false, deadline })
+                .await;
             // The watch of a log that has gone offline ends at once.
             self.cx.rt.yield_now().await;
         }

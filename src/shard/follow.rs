@@ -22,6 +22,7 @@ use std::rc::Rc;
 use cluster::peer::hello::{Hello, PEER_FORMAT, Purpose};
 use cluster::peer::supported::Supported;
 use cluster::peer::{self, Connection};
+use config::broker::ReadPolicy;
 use futures_lite::future::or;
 use metadata::image::Image;
 use model::{BrokerId, PartitionId};
@@ -111,6 +112,12 @@ impl Followers {
         }
     }
 
+    /// Whether this shard still replicates from another broker of this broker's site.
+    pub(crate) fn hears_from_own_site(&self) -> bool {
+        let (image, streams) = (self.cx.image(), self.streams.borrow());
+        streams.iter().any(|stream| stream.is_connected() && image.share_site(stream.key.leader, self.cx.me))
+    }
+
     /// Maximum number of bytes in flight to this shard on one stream: an equal share of the shard's memory for
     /// replication. The shares allow for a stream from every other broker, since each may become a leader.
     fn window_bytes(&self, image: &Image) -> u32 {
@@ -157,6 +164,7 @@ async fn dial(followers: &Followers, stream: &StreamToLeader) -> Result<Connecti
             from_shard: followers.cx.id.0 as u32,
             to_shard: leader_shard,
             window_bytes: Some(followers.window_bytes(&image)),
+            serves_reads: followers.cx.config.broker.read_policy() != ReadPolicy::None,
         },
         supports: Supported::OURS,
         introduction: None,
@@ -185,7 +193,7 @@ async fn run_connection(followers: &Rc<Followers>, stream: &Rc<StreamToLeader>, 
     let table = &mut *followers.replicas.table_mut();
     for id in stream.partitions() {
         if let Some(following) = table.following(id) {
-            following.follower.on_disconnected();
+            following.end_session();
             following.ack_is_due = false;
         }
     }

@@ -13,6 +13,7 @@
 //! ```
 
 mod catch_up;
+mod confirm;
 mod delete_records;
 mod isr;
 mod receive;
@@ -57,7 +58,7 @@ impl Leaders {
 
     /// Replicates to a follower's shard until its stream ends.
     pub(crate) async fn serve_follower(self: &Rc<Self>, connection: Accepted, hello: Hello) {
-        let (Some(broker_epoch), Purpose::Replication { to_shard, window_bytes, .. }) =
+        let (Some(broker_epoch), Purpose::Replication { to_shard, window_bytes, serves_reads, .. }) =
             (hello.broker_epoch, hello.purpose)
         else {
             return tracing::warn!(
@@ -82,12 +83,13 @@ impl Leaders {
             }
         };
         let version = Supported::OURS.version_with(&hello.supports).unwrap_or(0);
-        let window = Window::new(window_bytes);
+        let window = Window::new(window_bytes, write.round_trip());
         let moved = self.offsets_moved.clone();
-        let stream = Rc::new(StreamToFollower::new(hello.node, broker_epoch, version, window, moved));
+        let stream = Rc::new(StreamToFollower::new(hello.node, broker_epoch, version, window, serves_reads, moved));
         self.streams.borrow_mut().push(stream.clone());
         self.cx.rt.spawn(send::run(self.clone(), stream.clone(), write));
         self.cx.rt.spawn(catch_up::run(self.clone(), stream.clone()));
+        self.cx.rt.spawn(confirm::run(self.clone(), stream.clone()));
         let reader = PeerFrameReader::new(read, limits::FOLLOWER_FRAME_BYTES_MAX);
         if let Err(reason) = receive::run(self, &stream, reader).await {
             tracing::info!("replication to broker {} ended: {reason}", hello.node.0);

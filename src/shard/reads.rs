@@ -1,8 +1,10 @@
-//! Answers what consumers ask of the leaders on this shard: records, and offsets.
+//! Answers what consumers ask of the replicas on this shard: records, and offsets.
 //!
 //! *Not here*: waiting for more records (`replicas::watch`).
 
+mod confirm;
 mod fetch;
+mod nearest;
 mod offsets;
 
 use std::rc::Rc;

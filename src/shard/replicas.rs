@@ -12,6 +12,7 @@ mod failures;
 mod metrics;
 mod outbox;
 mod produce;
+mod readers;
 mod replica;
 mod space;
 mod table;
@@ -34,6 +35,7 @@ use crate::message::FetchError;
 use outbox::Outbox;
 
 pub(super) use damage::Missing;
+pub(super) use readers::Readers;
 pub(super) use replica::{BeginOffset, Following, Leading, LocalReplica, Read, Refused, Role};
 pub(super) use table::Table;
 
@@ -126,6 +128,16 @@ impl Replicas {
         id: PartitionId,
         client_epoch: Option<LeaderEpoch>,
     ) -> Result<RefMut<'_, LocalReplica>, FetchError> {
+        self.readable(id, client_epoch, false)
+    }
+
+    /// As [`Replicas::led`], but with `may_follow` it also returns a follower.
+    pub(super) fn readable(
+        &self,
+        id: PartitionId,
+        client_epoch: Option<LeaderEpoch>,
+        may_follow: bool,
+    ) -> Result<RefMut<'_, LocalReplica>, FetchError> {
         let not_led = || if self.is_down(id) { FetchError::Storage } else { FetchError::NotLeader };
         let Ok(replica) = RefMut::filter_map(self.table_mut(), |table| table.get_mut(id)) else {
             return Err(self.cx.image().partition(id).map_or(FetchError::UnknownPartition, |_| not_led()));
@@ -133,7 +145,7 @@ impl Replicas {
         match client_epoch {
             Some(epoch) if epoch < replica.role.leader_epoch() => Err(FetchError::FencedLeaderEpoch),
             Some(epoch) if epoch > replica.role.leader_epoch() => Err(FetchError::UnknownLeaderEpoch),
-            Some(_) | None if replica.role.serves() => Ok(replica),
+            Some(_) | None if replica.role.serves() || may_follow && replica.role.leader().is_none() => Ok(replica),
             Some(_) | None => Err(not_led()),
         }
     }

@@ -25,7 +25,8 @@ fn fuzz_a_hello_and_its_answer_are_read_or_refused() {
         supports: Supported::OURS,
         introduction: None,
     };
-    let replication = Purpose::Replication { from_shard: 1, to_shard: 2, window_bytes: Some(1 << 20) };
+    let replication =
+        Purpose::Replication { from_shard: 1, to_shard: 2, window_bytes: Some(1 << 20), serves_reads: true };
     let welcome = Welcome {
         format: PEER_FORMAT,
         cluster_id: Some("cluster".into()),

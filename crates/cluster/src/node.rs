@@ -45,6 +45,7 @@ mod logger;
 mod machine;
 mod peers;
 mod planning;
+mod read_index;
 mod report;
 mod stats;
 mod write;
@@ -126,6 +127,7 @@ pub struct Node {
     /// True from the start of a snapshot until the new log, which begins after the snapshot, has replaced the old one.
     snapshotting: Cell<bool>,
     failure: RefCell<Option<NodeFailure>>,
+    read_rounds: read_index::Rounds,
     stats: Stats,
 }
 
@@ -161,6 +163,7 @@ impl Node {
             writing_since: Cell::new(None),
             snapshotting: Cell::new(false),
             failure: RefCell::new(None),
+            read_rounds: read_index::Rounds::new(seed),
             stats,
         });
         rt.spawn(node.clone().drive());
@@ -328,6 +331,7 @@ impl Node {
             self.stats.on_image(&publication.image, self.is_controller());
             self.publisher.publish(&publication);
         }
+        output.read_states.iter().for_each(|answer| self.read_rounds.on_answer(answer));
         self.send(output.messages);
         let has_work = !output.jobs.is_empty() || self.needs_snapshot();
         self.jobs.borrow_mut().extend(output.jobs);

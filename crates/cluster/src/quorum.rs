@@ -9,6 +9,7 @@
 mod admission;
 mod bootstrap;
 mod control;
+mod discovery;
 mod member_stream;
 pub mod message;
 mod peers;
@@ -17,6 +18,7 @@ mod transport;
 pub use admission::Admission;
 pub use bootstrap::{Bootstrap, InitialConfig, Place};
 pub use control::Control;
+pub use discovery::Discovery;
 pub use peers::Peers;
 pub use transport::Transport;
 

@@ -139,7 +139,7 @@ fn check_ip(ip: IpAddr) -> Result<(), String> {
     Ok(())
 }
 
-fn check_name(host: &str) -> Result<(), String> {
+pub(super) fn check_name(host: &str) -> Result<(), String> {
     if host == "*" {
         return Err("* stands for every interface, and no client can connect to it".into());
     }

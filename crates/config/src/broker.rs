@@ -22,11 +22,23 @@ use super::{suggest, topic};
 const I32_MAX: i64 = i32::MAX as i64;
 const LOG_DIRS_MAX: usize = 64;
 const NO_LIMIT: &str = "9223372036854775807";
+const RACK_SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
+const LEADER_SELECTOR: &str = "org.apache.kafka.common.replica.LeaderSelector";
+
+/// `follower.read.policy`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReadPolicy {
+    None,
+    Unsafe,
+    Safe,
+}
 
 settings! {
     /// Settings that have an effect here. Fields have the names of their settings, with `_` for `.`. Values are as in
     /// Kafka, also -1 for "no limit".
     pub struct BrokerConfig {
+        /// The site that leads all topics whose `replica.placement` names it; `chronik-server switch-site` sets it.
+        active_site: String = "active.site", Kind::Text(|_| Ok(())), Some("");
         /// Creates a missing topic with the defaults when a client asks for it.
         auto_create_topics_enable: bool = "auto.create.topics.enable", Kind::Bool, Some("true");
         /// Moves leaders back to their preferred replicas once more than a tenth of them are elsewhere; with
@@ -45,7 +57,7 @@ settings! {
         broker_draining: bool = "broker.draining", Kind::Bool, Some("false");
         /// Time between two heartbeats to the controller, ms. Kafka's default is 2000.
         broker_heartbeat_interval_ms: u64 = "broker.heartbeat.interval.ms", Kind::Int(at_least(1)), Some("250");
-        /// The broker's rack: replicas are spread over racks.
+        /// The broker's rack: replicas are spread over racks. The part before the first `/` is its site.
         broker_rack: Option<String> = "broker.rack", Kind::Text(check_rack), None;
         /// How long a broker may be silent before others lead its partitions, ms. Kafka's default is 9000.
         broker_session_timeout_ms: u64 = "broker.session.timeout.ms", Kind::Int(at_least(1)), Some("2000");
@@ -64,6 +76,9 @@ settings! {
         delete_topic_enable: bool = "delete.topic.enable", Kind::Bool, Some("true");
         /// Largest response to a fetch, bytes; the first batch is sent whatever its size.
         fetch_max_bytes: usize = "fetch.max.bytes", Kind::Int(at_least(1024)), Some("57671680");
+        /// Where a consumer with `client.rack` reads. none: from the leader; unsafe: from the nearest replica; safe: likewise,
+        /// and each fetch sees all that was acknowledged with acks=-1 before it began.
+        follower_read_policy: String = "follower.read.policy", Kind::OneOf(&["none", "unsafe", "safe"]), Some("unsafe");
         /// Bytes per second that this broker receives for its replicas outside the ISR, from all leaders together.
         follower_replication_throttled_rate: u64 = "follower.replication.throttled.rate", Kind::Long(at_least(1)), Some(NO_LIMIT);
         /// How long an empty group waits for more members after the first has joined, ms.
@@ -193,6 +208,10 @@ settings! {
         /// Time after which a follower that has not caught up leaves the in-sync replicas, ms. Kafka's default is
         /// 30000.
         replica_lag_time_max_ms: u64 = "replica.lag.time.max.ms", Kind::Long(at_least(1)), Some("10000");
+        /// The sites of a topic's replicas, in topics that do not say: see the topic config.
+        replica_placement: String = "replica.placement", Kind::Text(topic::check_placement), Some("");
+        /// Kafka's `LeaderSelector` means `follower.read.policy=none`; its `RackAwareReplicaSelector` is the default here.
+        replica_selector_class: Option<String> = "replica.selector.class", Kind::OneOf(&[RACK_SELECTOR, LEADER_SELECTOR]), None;
         /// Largest request, bytes; a connection that sends more is closed.
         socket_request_max_bytes: usize = "socket.request.max.bytes", Kind::Int(at_least(1)), Some("104857600");
         /// Whether a replica that is not in sync may lead if no other can, in topics that do not say.
@@ -263,6 +282,15 @@ impl BrokerConfig {
         self.log_roll_ms.unwrap_or(i64::from(self.log_roll_hours) * 3_600_000)
     }
 
+    pub fn read_policy(&self) -> ReadPolicy {
+        match self.follower_read_policy.as_str() {
+            _ if self.replica_selector_class.as_deref() == Some(LEADER_SELECTOR) => ReadPolicy::None,
+            "safe" => ReadPolicy::Safe,
+            "unsafe" => ReadPolicy::Unsafe,
+            _ => ReadPolicy::None,
+        }
+    }
+
     /// `replica.lag.max.messages`; `None`: no limit.
     pub fn lag_records_max(&self) -> Option<i64> {
         (self.replica_lag_max_messages >= 0).then_some(self.replica_lag_max_messages)
@@ -301,11 +329,13 @@ fn check_rack(text: &str) -> Result<(), String> {
 
 /// Settings that a broker can only be started with at their defaults. Other brokers act on them too, so their values
 /// must be in the metadata, where clients put them.
-pub(crate) const RUN_TIME_ONLY: [&str; 5] = [
+pub(crate) const RUN_TIME_ONLY: [&str; 7] = [
+    "active.site",
     "broker.draining",
     "follower.replication.throttled.rate",
     "leader.replication.throttled.rate",
     "log.cleanup.policy",
+    "replica.placement",
     "unclean.leader.election.enable",
 ];
 
@@ -374,12 +404,14 @@ mod tests {
     use super::*;
 
     /// Settings that are not in Kafka's configuration file: it lacks them, or takes them only at run time.
-    const OURS: [&str; 17] = [
+    const OURS: [&str; 20] = [
+        "active.site",
         "balance.absence.ms",
         "balance.copies.per.broker",
         "balance.interval.ms",
         "balance.mode",
         "broker.draining",
+        "follower.read.policy",
         "follower.replication.throttled.rate",
         "leader.replication.throttled.rate",
         "log.dir.usage.max.percent",
@@ -392,6 +424,7 @@ mod tests {
         "replica.catch.up.bytes.per.second.max",
         "replica.lag.max.messages",
         "replica.lag.slow.ms",
+        "replica.placement",
     ];
 
     fn why_not(name: &str, text: &str) -> String {
@@ -418,7 +451,7 @@ mod tests {
 
     #[test]
     fn a_setting_that_other_brokers_must_know_has_its_default_at_a_start() {
-        for (name, other) in RUN_TIME_ONLY.into_iter().zip(["true", "9", "9", "compact", "true"]) {
+        for (name, other) in RUN_TIME_ONLY.into_iter().zip(["west", "true", "9", "9", "compact", "east:3", "true"]) {
             assert!(check_at_start(name, setting(name).unwrap().default.unwrap()).is_ok(), "{name}");
             assert!(check_at_start(name, other).is_err_and(|why| why.contains("in the running cluster")), "{name}");
             assert!(check(name, other).is_ok());

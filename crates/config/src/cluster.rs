@@ -3,14 +3,17 @@
 //! *Which core*: the main thread makes them; any core reads them.
 //! *Invariants*: a broker is not its own peer; no peer is listed twice; a standalone broker has no cluster settings.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use model::BrokerId;
 use object_store::ObjectStoreScheme;
 use url::Url;
 
-use super::address::Advertised;
+use super::address::{Advertised, check_name};
 use super::process::{Conflict, ProcessSettings};
+
+const DNS_PORT: u16 = 53;
+const VOTERS_BY_DNS: usize = 3;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
@@ -25,6 +28,12 @@ pub struct ClusterConfig {
     pub raft_bind: SocketAddr,
     /// Other brokers, by id.
     pub peers: Vec<Peer>,
+    /// The name whose SRV records lead to further brokers.
+    pub service: Option<String>,
+    /// The only server that is asked for names; `None`: those of the system.
+    pub dns_server: Option<SocketAddr>,
+    /// Number of voters of a cluster that this broker creates.
+    pub initial_voters: usize,
     /// Whether to bootstrap a cluster with the peers if none exists yet.
     pub bootstrap: bool,
     /// The only cluster that this broker may belong to.
@@ -45,15 +54,15 @@ pub struct Peer {
 }
 
 impl ClusterConfig {
-    /// Number of voters of a cluster that this broker creates.
-    pub(crate) fn voter_count(&self) -> usize {
-        self.peers.len() + 1
+    pub fn has_peers(&self) -> bool {
+        !self.peers.is_empty() || self.service.is_some()
     }
 
     /// Whether a peer's address shows that it runs on the machine of the broker with this address.
     pub(super) fn has_peer_on(&self, own: &Advertised) -> bool {
         let is_loopback = |peer: &Peer| Advertised { host: peer.host.clone(), port: None }.is_loopback();
         self.peers.iter().any(|peer| is_loopback(peer) || peer.host.eq_ignore_ascii_case(&own.host))
+            || self.service.is_some() && own.is_loopback()
     }
 }
 
@@ -68,12 +77,22 @@ pub(super) fn resolve(given: &ProcessSettings, mode: Mode) -> Result<Option<Clus
         (Mode::Standalone, None) if given.cluster_id.is_some() => conflict("cluster-id", only),
         (Mode::Standalone, None) if given.replace => conflict("replace", only),
         (Mode::Standalone, None) if given.metadata_archive.is_some() => conflict("metadata-archive", only),
+        (Mode::Standalone, None) if given.dns_server.is_some() => conflict("dns-server", only),
+        (Mode::Standalone, None) if given.initial_voters.is_some() => conflict("initial-voters", only),
         (Mode::Standalone, None) => Ok(None),
         (Mode::Cluster, None) => conflict("raft-addr", "a broker of a cluster needs it, for the others to reach it"),
         (Mode::Cluster, Some(raft_addr)) => {
-            let mut peers = parse_peers(given.peers.as_deref().unwrap_or_default()).expect("checked by its kind");
+            let (mut peers, service) =
+                parse_peers(given.peers.as_deref().unwrap_or_default()).expect("checked by its kind");
             peers.retain(|peer| peer.id.0 != given.node_id);
-            if peers.is_empty() && !given.bootstrap {
+            let initial_voters = match (&service, given.initial_voters) {
+                (Some(_), count) => count.unwrap_or(VOTERS_BY_DNS),
+                (None, None) => peers.len() + 1,
+                (None, Some(_)) => {
+                    return conflict("initial-voters", "it is for --peers srv:NAME; a list names all voters");
+                }
+            };
+            if peers.is_empty() && service.is_none() && !given.bootstrap {
                 return conflict("peers", "give the brokers whose cluster this one shall join, or --bootstrap");
             }
             let raft_bind: SocketAddr = raft_addr.parse().expect("checked by its kind");
@@ -86,7 +105,18 @@ pub(super) fn resolve(given: &ProcessSettings, mode: Mode) -> Result<Option<Clus
             let archive = given.metadata_archive.as_deref();
             let metadata_archive = archive.map(|url| parse_archive(url).expect("checked by its kind"));
             let (bootstrap, cluster_id, replace) = (given.bootstrap, given.cluster_id.clone(), given.replace);
-            Ok(Some(ClusterConfig { raft_bind, peers, bootstrap, cluster_id, replace, metadata_archive }))
+            let dns_server = given.dns_server.as_deref().map(|it| parse_dns_server(it).expect("checked by its kind"));
+            Ok(Some(ClusterConfig {
+                raft_bind,
+                peers,
+                service,
+                dns_server,
+                initial_voters,
+                bootstrap,
+                cluster_id,
+                replace,
+                metadata_archive,
+            }))
         }
     }
 }
@@ -114,10 +144,24 @@ pub(super) fn check_peers(text: &str) -> Result<(), String> {
     parse_peers(text).map(|_| ())
 }
 
-fn parse_peers(text: &str) -> Result<Vec<Peer>, String> {
-    let mut peers: Vec<Peer> = Vec::new();
+pub(super) fn parse_dns_server(text: &str) -> Result<SocketAddr, String> {
+    let without_port = |_| text.parse::<IpAddr>().map(|ip| SocketAddr::new(ip, DNS_PORT));
+    text.parse().or_else(without_port).map_err(|_| "give an IP address, such as 10.0.0.2 or 127.0.0.1:5353".into())
+}
+
+/// Returns the listed brokers, and the name for SRV records.
+fn parse_peers(text: &str) -> Result<(Vec<Peer>, Option<String>), String> {
+    let (mut peers, mut service) = (Vec::<Peer>::new(), None);
     for part in text.split(',').map(str::trim).filter(|part| !part.is_empty()) {
-        let (id, address) = part.split_once('@').ok_or_else(|| format!("{part:?} is not ID@HOST:PORT"))?;
+        if let Some(name) = part.strip_prefix("srv:") {
+            check_name(name)
+                .map_err(|_| format!("{part}: give a name without a port, as in srv:_raft._tcp.example.com"))?;
+            if service.replace(name.to_owned()).is_some() {
+                return Err("srv:NAME is there twice".into());
+            }
+            continue;
+        }
+        let (id, address) = part.split_once('@').ok_or_else(|| format!("{part:?} is not ID@HOST:PORT or srv:NAME"))?;
         let id = match id.parse::<i32>() {
             Ok(id) if id >= 0 => BrokerId(id),
             _ => return Err(format!("{id:?} is no broker's number")),
@@ -130,7 +174,7 @@ fn parse_peers(text: &str) -> Result<Vec<Peer>, String> {
         peers.push(Peer { id, host, port });
     }
     peers.sort_by_key(|peer| peer.id);
-    Ok(peers)
+    Ok((peers, service))
 }
 
 #[cfg(test)]
@@ -156,7 +200,7 @@ mod tests {
         );
         assert_eq!(parse_peers(""), Ok(Vec::new()));
         for (bad, why) in [
-            ("localhost:9193", "is not ID@HOST:PORT"),
+            ("localhost:9193", "is not ID@HOST:PORT or srv:NAME"),
             ("-1@localhost:9193", "no broker's number"),
             ("2@localhost", "the port is missing"),
             ("2@::1", "the port is missing"),

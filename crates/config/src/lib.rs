@@ -33,7 +33,7 @@ use model::injected::InjectedFaults;
 use runtime::Options;
 
 use broker::BrokerConfig;
-use cluster::{ClusterConfig, Mode};
+use cluster::Mode;
 use process::{Derived, Machine, ProcessConfig, ProcessSettings};
 
 pub use journal::JournalBounds;
@@ -181,7 +181,7 @@ impl Config {
     /// This broker's replication defaults in a cluster that has this many voters, however many `--peers` names.
     pub fn replication_defaults(&self, voters: usize) -> ReplicationDefaults {
         let mut defaults = self.broker.replication_defaults();
-        if self.process.cluster.as_ref().is_none_or(|cluster| cluster.voter_count() == voters) {
+        if self.process.cluster.as_ref().is_none_or(|cluster| cluster.initial_voters == voters) {
             return defaults;
         }
         let derived = ReplicationDefaults::of_cluster(voters);
@@ -270,7 +270,7 @@ impl Layers {
         if let Some(text) = &self.broker.log_dirs {
             process.set_log_dirs(text, &mut derived);
         }
-        let voters = process.cluster.as_ref().map_or(1, ClusterConfig::voter_count);
+        let voters = process.cluster.as_ref().map_or(1, |cluster| cluster.initial_voters);
         derived.extend(self.broker.derive(voters, |name| self.origins.contains_key(name)));
         let settings = ProcessSettings::TABLE.iter().chain(BrokerConfig::TABLE);
         let lines = settings.map(|setting| line(setting, &self.origins, &derived)).collect();

@@ -51,8 +51,14 @@ settings! {
         /// advertised host and this port.
         raft_addr: Option<String> = "raft-addr", Kind::Text(check_raft_addr), None;
         /// In a cluster: brokers of it, as `ID@HOST:PORT`, separated by commas; this broker may be among them. To create
-        /// a cluster, name all its voters. To join one, any member is enough.
+        /// a cluster, name all its voters. To join one, any member is enough. `srv:NAME` stands for the targets of that
+        /// name's SRV records.
         peers: Option<String> = "peers", Kind::Text(cluster::check_peers), None;
+        /// In a cluster: the only DNS server that is asked for other brokers, as `IP` or `IP:PORT`. Default: the system's.
+        dns_server: Option<String> = "dns-server", Kind::Text(|text| cluster::parse_dns_server(text).map(drop)), None;
+        /// With `srv:NAME` among the peers: how many brokers a new cluster needs; those with the lowest ids vote. Default:
+        /// 3.
+        initial_voters: Option<usize> = "initial-voters", Kind::Int(between(1, 9)), None;
         /// In a cluster: creates it together with the peers, if none of them has any data. Without this flag the broker
         /// waits until one of its peers is in a cluster, and joins that.
         bootstrap: bool = "bootstrap", Kind::Bool, Some("false");

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use metadata::controller::balancer::{BalancerSettings, Mode};
 use metadata::controller::{ElectionConfigs, Rules};
-use metadata::image::Configs;
+use metadata::image::{Configs, PLACEMENT};
 use model::level;
 
 use crate::{Config, running, topic};
@@ -43,8 +43,10 @@ fn check_topic_configs(configs: &Configs, metadata_level: u32) -> Result<(), Str
     if metadata_level < level::COMPACTION && topic::is_compacted(configs) {
         return Err("cleanup.policy=compact is refused until every broker runs a build that compacts logs".to_owned());
     }
-    if metadata_level < level::REPAIR && configs.contains_key(topic::loss::NAME) {
-        return Err(format!("{} is refused until the upgrade of the cluster is complete", topic::loss::NAME));
+    for (name, since) in [(topic::loss::NAME, level::REPAIR), (PLACEMENT, level::SITES)] {
+        if metadata_level < since && configs.contains_key(name) {
+            return Err(format!("{name} is refused until the upgrade of the cluster is complete"));
+        }
     }
     topic::validate_all(configs)
 }

@@ -15,6 +15,7 @@ use super::value::Value;
 
 /// The settings that clients may change. Whatever uses one must read it through [`Running`].
 const CHANGEABLE: &[&str] = &[
+    "active.site",
     "balance.absence.ms",
     "balance.copies.per.broker",
     "balance.mode",
@@ -50,6 +51,7 @@ const CHANGEABLE: &[&str] = &[
     "producer.id.expiration.ms",
     "replica.alter.log.dirs.io.max.bytes.per.second",
     "replica.catch.up.bytes.per.second.max",
+    "replica.placement",
     "unclean.leader.election.enable",
 ];
 

@@ -11,6 +11,7 @@ pub mod loss;
 
 use std::collections::BTreeMap;
 
+use metadata::image::{PLACEMENT, Placement};
 use storage::batch::Compression;
 use storage::compression::Codec;
 use storage::log::CompactionConfig;
@@ -124,6 +125,8 @@ pub const TABLE: &[TopicSetting] = &[
     row("remote.storage.enable", Kind::Bool, Some("false"), &[],
         Status::Only(&["false"], "tiered storage is not built into this broker"),
         "Whether segments are copied to remote storage."),
+    row(PLACEMENT, Kind::Text(check_placement), Some(""), &[PLACEMENT],
+        Status::Acts, "How many replicas each site has, the leaders' site first, as in east:3,west:2:async; empty: any brokers. Kafka has no such config."),
     row("retention.bytes", Kind::Long(ANY), Some("-1"), &["log.retention.bytes"],
         Status::Acts, "Bytes of a partition beyond which its oldest segments are deleted; below 0: no limit."),
     row("retention.ms", Kind::Long(at_least(-1)), Some("604800000"),
@@ -140,6 +143,10 @@ pub const TABLE: &[TopicSetting] = &[
     row("unclean.leader.election.enable", Kind::Bool, Some("false"), &["unclean.leader.election.enable"],
         Status::Acts, "Whether a replica that is not in sync may lead if no other can. What only others had is then lost."),
 ];
+
+pub(super) fn check_placement(text: &str) -> Result<(), String> {
+    Placement::parse(text).map(drop)
+}
 
 /// The configs that were set on a topic, by name.
 pub(crate) type Overrides = BTreeMap<String, String>;

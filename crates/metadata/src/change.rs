@@ -137,6 +137,12 @@ pub struct PartitionRecord {
     /// See [`crate::image::Partition::reassigned_epoch`].
     #[prost(int32, tag = "13")]
     pub reassigned_epoch: i32,
+    /// See [`crate::image::Partition::asynchronous`].
+    #[prost(int32, repeated, tag = "14")]
+    pub asynchronous: Vec<i32>,
+    /// See [`crate::image::Partition::copying`].
+    #[prost(int32, repeated, tag = "15")]
+    pub copying: Vec<i32>,
 }
 
 #[derive(Clone, PartialEq, Eq, prost::Message)]

@@ -25,6 +25,7 @@ mod delta;
 mod members;
 mod ordered_map;
 mod recover;
+mod sites;
 mod snapshot;
 
 pub use balance::DRAINING;
@@ -33,6 +34,7 @@ pub use delta::Delta;
 pub use members::Member;
 use members::Members;
 pub(crate) use ordered_map::OrderedMap;
+pub use sites::{ACTIVE_SITE, PLACEMENT, Placement, SiteReplicas, site_of};
 pub use snapshot::ImageError;
 
 /// A short list of brokers.
@@ -74,6 +76,10 @@ pub struct Partition {
     /// The partition epoch at which a replica was last added; 0: none ever was. A broker that does not know that epoch
     /// yet may be about to delete an earlier replica of the partition.
     pub reassigned_epoch: PartitionEpoch,
+    /// The replicas that no producer waits for. They are never in sync or eligible, and lead only if an operator says so.
+    pub asynchronous: BrokerList,
+    /// The asynchronous replicas that are being added, and have not caught up yet.
+    pub copying: BrokerList,
 }
 
 impl Partition {
@@ -92,10 +98,20 @@ impl Partition {
         self.adding.contains(&broker) && !self.isr.contains(&broker) && !self.elr.contains(&broker)
     }
 
-    /// The replicas that are expected to be in sync: all but those that are being added. Their number caps
-    /// `min.insync.replicas`.
-    pub fn established(&self) -> &[BrokerId] {
+    /// The replicas without those that are being added.
+    pub fn holders(&self) -> &[BrokerId] {
         if self.is_moving() { &self.original } else { &self.replicas }
+    }
+
+    /// The replicas that are expected to be in sync: the synchronous [`Partition::holders`]. Their number caps
+    /// `min.insync.replicas`.
+    pub fn established(&self) -> BrokerList {
+        self.holders().iter().copied().filter(|id| !self.asynchronous.contains(id)).collect()
+    }
+
+    /// Whether the broker's replica has yet to catch up, as far as the metadata shows.
+    pub fn is_behind_on(&self, broker: BrokerId) -> bool {
+        !self.isr.contains(&broker) && (!self.asynchronous.contains(&broker) || self.copying.contains(&broker))
     }
 }
 

@@ -10,8 +10,8 @@ use runtime::Rt;
 
 use super::instrument::{Instrument, Reading, Type};
 
-/// Maximum number of followers per partition that have metrics. This is enough for a cluster of up to five brokers.
-pub(super) const FOLLOWERS_MAX: usize = 4;
+/// Maximum number of followers per partition that have metrics. This is enough for three replicas in each of two sites.
+pub(super) const FOLLOWERS_MAX: usize = 5;
 
 const NOBODY: i64 = -1;
 /// Stored instead of a timestamp for a follower that is fully caught up.

@@ -50,6 +50,10 @@ metric_set! {
         is_under_replicated: Gauge;
         /// 1 while fewer replicas are in sync than acks=-1 needs.
         is_under_min: Gauge;
+        /// Committed records that no replica in another site has flushed.
+        failover_loss: Gauge;
+        /// When the oldest of them was appended, ns on the monotonic clock; 0: there is none, or that is not known.
+        failover_loss_since: Gauge;
     }
 }
 
@@ -71,6 +75,18 @@ impl LeaderMetrics {
         self.lag_ms.set(slot, follower.0, lacking_since);
     }
 
+    /// Sets what the loss of this broker's site would cost: so many records, the oldest of which was appended `since`.
+    pub fn set_failover_loss(&self, records: i64, since: Option<Monotonic>) {
+        self.failover_loss.set(records);
+        self.failover_loss_since.set(since.filter(|_| records > 0).map_or(0, |since| since.0.cast_signed()));
+    }
+
+    /// The age of the oldest record that a failover would lose.
+    pub(super) fn failover_loss_ms(&self, now: Monotonic) -> i64 {
+        let since = self.failover_loss_since.get();
+        if since == 0 { 0 } else { (now.0.cast_signed() - since).max(0) / 1_000_000 }
+    }
+
     /// Hides the leader's metrics. Called when this broker no longer leads the partition.
     pub fn end_leadership(&self) {
         self.replicas.set(0);
@@ -83,7 +99,7 @@ impl LeaderMetrics {
 }
 
 /// Computed at each scrape from all partitions that this broker leads.
-pub(super) const OF_LED: [Metric; 6] = [
+pub(super) const OF_LED: [Metric; 9] = [
     Metric {
         name: "chronik_raft_follower_lag",
         kind: Type::Gauge,
@@ -109,6 +125,21 @@ pub(super) const OF_LED: [Metric; 6] = [
         name: "chronik_topic_follower_lag_entries",
         kind: Type::Gauge,
         help: "Records of a topic, led here, that followers have not flushed yet, over all followers.",
+    },
+    Metric {
+        name: "chronik_failover_loss_records",
+        kind: Type::Gauge,
+        help: "Acknowledged records of partitions led here that no replica in another site has yet. Only topics whose placement has several sites count.",
+    },
+    Metric {
+        name: "chronik_failover_loss_ms",
+        kind: Type::Gauge,
+        help: "The age of the oldest of those records, ms; it begins anew with each new leader.",
+    },
+    Metric {
+        name: "chronik_topic_failover_loss_records",
+        kind: Type::Gauge,
+        help: "As chronik_failover_loss_records, for one topic; only shown above 0.",
     },
 ];
 

@@ -62,6 +62,14 @@ pub struct InjectedFaults {
     pub scrub_only_leaders: bool,
     /// A log whose oldest segments are missing begins with those that are left.
     pub trust_first_segment: bool,
+    /// A leader confirms a `safe` read without a read index.
+    pub confirm_without_read_index: bool,
+    /// A follower serves a `safe` read without waiting for the high watermark that its leader has confirmed.
+    pub read_before_confirmed_offset: bool,
+    /// An asynchronous replica is elected as if it were in sync.
+    pub elect_asynchronous: bool,
+    /// Brokers create a cluster with those that DNS happens to name, however few.
+    pub trust_partial_answer: bool,
 }
 
 /// Deliberate faults of a log.

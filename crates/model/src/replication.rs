@@ -10,6 +10,8 @@
 //! follower  ReplicaAck: its flushed end offset, in this session
 //! follower  ReplicaLogStart: its log start offset, in this session
 //! leader    TombstoneOffsets: which tombstones of a compacted log may go, and which may be gone
+//! follower  ReadNotice: what consumers that read from it need
+//! leader    Confirmation: its high watermark, for a `safe` read
 //! ```
 
 use crate::{LeaderEpoch, PartitionEpoch};
@@ -109,4 +111,24 @@ pub struct TombstoneOffsets {
     pub everywhere_end: i64,
     /// The leader's log has every tombstone from this offset on.
     pub complete_from: i64,
+}
+
+/// What a follower tells its leader about consumers that read from it (KIP-392).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReadNotice {
+    /// There are some, so the follower needs each new high watermark at once.
+    HasReaders,
+    /// A read has failed: for a while, the leader must not send consumers here.
+    Unreadable,
+    /// Asks for a [`Confirmation`]. Later questions have higher numbers.
+    Question(u64),
+}
+
+/// The answer to a [`ReadNotice::Question`], and to all before it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Confirmation {
+    pub question: u64,
+    /// Above every record that was acknowledged with acks=-1 before the question arrived. `None`: the leader cannot
+    /// prove that it still leads.
+    pub high_watermark: Option<i64>,
 }

@@ -125,6 +125,16 @@ impl Follower {
         &self.offsets
     }
 
+    /// The highest high watermark that the leader has sent.
+    pub fn leader_high_watermark(&self) -> i64 {
+        self.leader_high_watermark
+    }
+
+    /// Whether the newest session is open, and the logs agree.
+    pub fn is_following(&self) -> bool {
+        self.stage == Stage::Following
+    }
+
     /// The number of the newest session.
     pub fn session(&self) -> u32 {
         self.session

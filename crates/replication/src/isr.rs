@@ -18,7 +18,7 @@ use crate::limits;
 use crate::log_end_marks::LogEndMarks;
 use crate::offsets::{FlushedEndOffset, HighWatermark, ReplicaOffsets};
 use crate::pace::{Pace, Sample};
-use crate::replica::{Lag, LagLimits, Replica, ReplicationSession, View};
+use crate::replica::{Lag, LagLimits, Mode, Replica, ReplicationSession, View};
 
 /// The part of a partition's metadata that its leader needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,6 +41,7 @@ pub struct AssignedReplica {
     pub is_adding: bool,
     /// Is such a reassignment removing it?
     pub is_removing: bool,
+    pub mode: Mode,
     /// The broker's epoch; `None` if it is fenced or not registered, or if its log is offline.
     pub live_as: Option<BrokerEpoch>,
 }
@@ -51,7 +52,7 @@ pub(crate) struct Isr {
     others: SmallVec<[Replica; 2]>,
     partition_epoch: PartitionEpoch,
     reassigned_epoch: PartitionEpoch,
-    /// Number of replicas, without those that are being added.
+    /// Number of synchronous replicas, without those that are being added.
     established: usize,
     /// Does a reassignment wait only for its target to be in sync? Then no replica of the target is left out as slow.
     is_move_ending: bool,
@@ -99,9 +100,29 @@ impl ReplicaStatus<'_> {
         self.isr_size() < self.0.effective_min()
     }
 
-    /// Whether a replica is out of sync, other than one that is being added.
+    /// Whether a synchronous replica is out of sync, other than one that is being added.
     pub fn is_under_replicated(&self) -> bool {
-        self.0.others.iter().any(|replica| !replica.is_member && !replica.is_adding)
+        self.0.others.iter().any(|replica| !replica.is_member && !replica.is_adding && !replica.mode.is_asynchronous())
+    }
+
+    pub fn is_asynchronous(&self, broker: BrokerId) -> bool {
+        self.other(broker).is_some_and(|replica| replica.mode.is_asynchronous())
+    }
+
+    /// Whether consumers may be sent to this follower: it is in sync, or asynchronous and within the lag limit.
+    pub fn is_current(&self, broker: BrokerId, log_end: i64, now: Monotonic) -> bool {
+        let is_recent = |end| self.0.marks.caught_up_at(end).is_some_and(|at| now.since(at) <= self.0.lag_limits.time);
+        self.other(broker).filter(|replica| replica.is_eligible()).is_some_and(|replica| match replica.mode {
+            Mode::Local | Mode::Distant => replica.is_member && replica.is_caught_up,
+            Mode::Asynchronous => replica.flushed_end.is_some_and(|end| end >= log_end || is_recent(end)),
+            Mode::Copying => false,
+        })
+    }
+
+    /// The progress of the replica that would lead if this site were lost: the furthest one in another site.
+    pub fn standby(&self, log_end: i64) -> Option<Progress> {
+        let elsewhere = self.0.others.iter().filter(|replica| replica.mode != Mode::Local);
+        elsewhere.max_by_key(|replica| replica.flushed_end).map(|replica| self.0.progress(replica, log_end))
     }
 
     /// Whether the high watermark waits for this follower.
@@ -125,11 +146,7 @@ impl ReplicaStatus<'_> {
 
     /// Progress of the other replicas; `log_end` is the leader's log end offset.
     pub fn others(&self, log_end: i64) -> impl Iterator<Item = Progress> {
-        self.0.others.iter().map(move |replica| Progress {
-            broker: replica.broker,
-            flushed_end: replica.flushed_end,
-            lacking_since: self.0.lacking_since(replica, log_end),
-        })
+        self.0.others.iter().map(move |replica| self.0.progress(replica, log_end))
     }
 
     pub fn isr(&self) -> impl Iterator<Item = BrokerId> {
@@ -216,13 +233,14 @@ impl Isr {
             .expect("a leader is a replica");
         assert!(in_sync, "leader {:?} is not in the ISR", self.me.broker);
         self.me.broker_epoch = live_as;
-        self.established = assignment.replicas.iter().filter(|assigned| !assigned.is_adding).count();
+        let synchronous = || assignment.replicas.iter().filter(|assigned| !assigned.mode.is_asynchronous());
+        self.established = synchronous().filter(|assigned| !assigned.is_adding).count();
         self.is_move_ending = assignment.replicas.iter().any(|assigned| assigned.is_removing)
-            && assignment.replicas.iter().all(|assigned| assigned.in_sync || !assigned.is_adding);
+            && synchronous().all(|assigned| assigned.in_sync || !assigned.is_adding);
         let is_reassigned =
             std::mem::replace(&mut self.reassigned_epoch, assignment.reassigned_epoch) != self.reassigned_epoch;
         let before = std::mem::take(&mut self.others);
-        for &AssignedReplica { broker, in_sync, is_eligible_leader, is_adding, is_removing, live_as } in
+        for &AssignedReplica { broker, in_sync, is_eligible_leader, is_adding, is_removing, mode, live_as } in
             &assignment.replicas
         {
             if broker != self.me.broker {
@@ -230,7 +248,7 @@ impl Isr {
                 let may_be_new = is_reassigned && is_adding && !in_sync;
                 let known = before.iter().find(|replica| replica.broker == broker && !may_be_new).copied();
                 let mut replica = known.unwrap_or_else(|| Replica::new(broker));
-                (replica.is_adding, replica.is_removing) = (is_adding, is_removing);
+                (replica.is_adding, replica.is_removing, replica.mode) = (is_adding, is_removing, mode);
                 replica.set_member(in_sync, high_watermark, now);
                 replica.set_eligible_leader(is_eligible_leader);
                 replica.live_as = live_as;
@@ -274,7 +292,8 @@ impl Isr {
             times.sort_unstable();
             let age = next.appended.since(sample.appended);
             for replica in &mut self.others {
-                let is_judged = !replica.is_adding && (replica.is_member || replica.pace.is_slow);
+                let is_judged =
+                    replica.mode == Mode::Local && !replica.is_adding && (replica.is_member || replica.pace.is_slow);
                 match times.get(followers_kept - 1) {
                     _ if replica.pace.is_slow && self.injected.keep_slow_replica_out => {}
                     Some(needed) if is_judged => replica.pace.judge(age, *needed, margin),
@@ -359,6 +378,11 @@ impl Isr {
         members.any(|replica| self.lacking_since(replica, log_end).is_some_and(|since| now.since(since) > time))
     }
 
+    fn progress(&self, replica: &Replica, log_end: i64) -> Progress {
+        let Replica { broker, flushed_end, .. } = *replica;
+        Progress { broker, flushed_end, lacking_since: self.lacking_since(replica, log_end) }
+    }
+
     fn lacking_since(&self, replica: &Replica, log_end: i64) -> Option<Monotonic> {
         match replica.flushed_end {
             Some(end) if end >= log_end => None,
@@ -400,7 +424,8 @@ impl Isr {
 
     /// The ISR to propose now; `None` if it would not change anything or a proposal must wait. It leaves out members
     /// that lag, and adds replicas that have flushed up to the high watermark and to the start of this leadership. The
-    /// returned ISR is recorded as the in-flight proposal.
+    /// returned ISR is recorded as the in-flight proposal. It also names new asynchronous replicas that have caught up:
+    /// the controller then ends their [`Mode::Copying`], and keeps them out of the ISR.
     pub(crate) fn propose(
         &mut self,
         offsets: &ReplicaOffsets,
@@ -411,9 +436,12 @@ impl Isr {
             return None;
         }
         let must_have = if self.injected.expand_early { 0 } else { offsets.high_watermark().0.max(epoch_start_offset) };
-        let joins = |replica: &Replica| {
-            replica.is_eligible() && replica.is_caught_up && replica.flushed_end.is_some_and(|end| end >= must_have)
+        let has_enough = |replica: &Replica| match replica.mode {
+            Mode::Local | Mode::Distant => replica.flushed_end.is_some_and(|end| end >= must_have),
+            Mode::Copying => true,
+            Mode::Asynchronous => false,
         };
+        let joins = |replica: &Replica| replica.is_eligible() && replica.is_caught_up && has_enough(replica);
         let is_wanted = |replica: &Replica| if replica.is_member { replica.is_caught_up } else { joins(replica) };
         // An earlier proposal may still add a replica that should no longer join. Any newer commit prevents that, so
         // even an unchanged ISR is proposed.
@@ -423,7 +451,7 @@ impl Isr {
         let mut isr = ProposedIsr::from_slice(&[self.me]);
         for replica in &mut self.others {
             if is_wanted(replica) {
-                replica.may_be_member |= !replica.is_member;
+                replica.may_be_member |= !replica.is_member && !replica.mode.is_asynchronous();
                 isr.push(IsrMember { broker: replica.broker, broker_epoch: replica.live_as });
             }
         }
@@ -451,6 +479,7 @@ impl Isr {
     pub(crate) fn needs_tick(&self, log_end: i64) -> bool {
         self.others.iter().any(|replica| match replica.is_member {
             true => replica.flushed_end != Some(log_end),
+            false if replica.mode == Mode::Asynchronous => false,
             false => replica.may_be_member || replica.is_caught_up || replica.pace.is_slow,
         })
     }

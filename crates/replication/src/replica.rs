@@ -36,6 +36,25 @@ pub struct LagLimits {
     pub slow: Option<Duration>,
 }
 
+/// How a replica follows its leader.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Mode {
+    #[default]
+    Local,
+    /// Synchronous, in another site. Producers are meant to wait for it, so it never counts as slow.
+    Distant,
+    /// Never in the ISR. It gets only committed records, so no clean election makes it truncate.
+    Asynchronous,
+    /// Asynchronous, and its reassignment waits until it has caught up once.
+    Copying,
+}
+
+impl Mode {
+    pub fn is_asynchronous(self) -> bool {
+        matches!(self, Mode::Asynchronous | Mode::Copying)
+    }
+}
+
 /// Why a replica is not caught up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lag {
@@ -85,6 +104,7 @@ pub(super) struct Replica {
     pub(super) may_be_member: bool,
     pub(super) is_adding: bool,
     pub(super) is_removing: bool,
+    pub(super) mode: Mode,
     pub(super) flushed_end: Option<i64>,
     pub(super) is_caught_up: bool,
     session: Option<ReplicationSession>,
@@ -126,6 +146,7 @@ impl Replica {
             may_be_member: false,
             is_adding: false,
             is_removing: false,
+            mode: Mode::Local,
             flushed_end: None,
             is_caught_up: false,
             session: None,
@@ -210,7 +231,8 @@ impl Replica {
     }
 
     fn next_chase(&self, view: &View<'_>) -> Chase {
-        let Some(end) = self.flushed_end.filter(|_| self.is_caught_up && !self.is_member) else { return Chase::None };
+        let may_join = self.is_caught_up && !self.is_member && !self.mode.is_asynchronous();
+        let Some(end) = self.flushed_end.filter(|_| may_join) else { return Chase::None };
         match self.chase {
             Chase::Gaining { at, .. } if view.now.since(at) < limits::REPLICA_GAINS_WITHIN => self.chase,
             Chase::Gaining { flushed_end, log_end, .. } if view.log_end - log_end >= (end - flushed_end).max(1) => {
@@ -248,6 +270,8 @@ impl Replica {
         let (closed_at, opens_within) = match self.session {
             // It has not opened a session with this leader: the time counts from when it became a member here.
             None => (self.caught_up_at, limits::REPLICA_OPEN),
+            // A new session takes four round trips.
+            Some(_) if self.mode == Mode::Distant => (self.closed_at, limits::REPLICA_OPEN),
             Some(_) => (self.closed_at, limits::REPLICA_REOPEN),
         };
         self.flushed_end != Some(view.log_end) && closed_at.is_some_and(|at| view.now.since(at) > opens_within)

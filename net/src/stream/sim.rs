@@ -14,7 +14,7 @@ mod host;
 mod network;
 mod silence;
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::Net;
@@ -100,6 +100,16 @@ impl SimNet {
     /// From now on packets from `from` to `to` take longer, by up to `most_ns`; they still arrive in order.
     pub fn delay(&self, from: IpAddr, to: IpAddr, most_ns: u64) {
         lock(&self.0).delays.insert((from, to), most_ns);
+    }
+
+    /// Packets from `from` to `to` always take `ns` longer. Healing does not change that.
+    pub fn set_distance(&self, from: IpAddr, to: IpAddr, ns: u64) {
+        lock(&self.0).distances.insert((from, to), ns);
+    }
+
+    /// From now on every SRV lookup of the host `asker` finds these targets.
+    pub fn set_service(&self, asker: IpAddr, targets: Vec<SocketAddr>) {
+        lock(&self.0).services.insert(asker, targets);
     }
 
     /// From now on one packet in `one_in` from `from` to `to` is lost, and sent again later; the packets after it wait

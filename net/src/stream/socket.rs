@@ -223,6 +223,16 @@ impl RingWriteHalf {
         Ok(())
     }
 
+    pub(super) fn round_trip(&self) -> Duration {
+        // SAFETY: the struct consists of integers.
+        let mut info: libc::tcp_info = unsafe { std::mem::zeroed() };
+        let mut bytes = size_of_val(&info) as libc::socklen_t;
+        let (fd, into) = (self.connection.fd(), (&raw mut info).cast());
+        // SAFETY: the kernel writes at most `bytes` into `info`. If the call fails, the time stays zero.
+        unsafe { libc::getsockopt(fd, libc::IPPROTO_TCP, libc::TCP_INFO, into, &raw mut bytes) };
+        Duration::from_micros(info.tcpi_rtt.into())
+    }
+
     pub(super) fn shutdown(&self) {
         self.connection.shutdown();
     }

@@ -12,7 +12,7 @@ use std::rc::Rc;
 use cluster::archive::Archive;
 use cluster::node::{Node, NodeOptions};
 use cluster::peer::Local;
-use cluster::quorum::{Admission, Bootstrap, Control, InitialConfig, Peers, Place, Transport};
+use cluster::quorum::{Admission, Bootstrap, Control, Discovery, InitialConfig, Peers, Place, Transport};
 use cluster::raft_log::{self, OpenError, open};
 use config::cluster::ClusterConfig;
 use metadata::controller::{Applicant, BrokerRegistration};
@@ -49,13 +49,19 @@ pub(super) async fn form(
     // A new directory has nothing to go back to.
     let holds_upgrade = process.hold_upgrade && has_state;
     let local = Local { cluster_id: None, node: me.broker, directory_id: me.directory_id, holds_upgrade };
-    let peers = |local: &Local| Peers::new(world.rt.clone(), world.net.clone(), local.clone(), listed(cluster));
+    let discovery = cluster.and_then(|it| Some(Discovery::new(it.service.clone()?, it.initial_voters)));
+    let peers = |local: &Local| {
+        Peers::new(world.rt.clone(), world.net.clone(), local.clone(), listed(cluster))
+            .with_discovery(discovery.clone())
+    };
     let may_create = data_dir.identity().cluster_id.is_none()
         && cluster.is_none_or(|cluster| cluster.bootstrap && cluster.cluster_id.is_none());
     let bootstrap = Bootstrap::open(&world.disk, &dir, Rc::new(peers(&local)), may_create).await.map_err(text)?;
     let listen =
         |it: &ClusterConfig| PeerListener::listen(world, setup, it.raft_bind, local.clone(), bootstrap.clone());
     let peer_listener = cluster.map(listen).transpose()?;
+    bootstrap.trusts_partial_answer.set(setup.config.injected.trust_partial_answer);
+    discovery.iter().for_each(|discovery| world.rt.spawn(discovery.clone().run(Rc::new(peers(&local)))));
     let initial = match has_state {
         true => stored_config(&bootstrap, data_dir, cluster).await?,
         false => {
@@ -176,7 +182,7 @@ async fn open_node(
     let archive = cluster.and_then(|cluster| cluster.metadata_archive.clone());
     let archive = archive.map(|url| Archive::new(url, &initial.cluster_id));
     // A cluster's snapshots hold only what a majority agreed on. A broker without peers has everything in its own log.
-    if let Some(archive) = archive.clone().filter(|_| !listed(cluster).is_empty()) {
+    if let Some(archive) = archive.clone().filter(|_| cluster.is_some_and(ClusterConfig::has_peers)) {
         archive::take_newer(&world.rt, &world.disk, dir, &options.identity, archive).await;
     }
     let node = Node::open(world.rt.clone(), world.disk.clone(), dir, options).await.map_err(text)?;

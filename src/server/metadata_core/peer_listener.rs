@@ -13,7 +13,7 @@ use cluster::peer::hello::Purpose;
 use cluster::peer::{Incoming, IncomingError, Local, receive};
 use cluster::quorum::{Bootstrap, Control, Transport};
 use model::ShardId;
-use net::stream::{Accepted, Listener};
+use net::stream::{Accepted, Listener, Net};
 use runtime::Rt;
 
 use crate::limits;
@@ -23,6 +23,7 @@ use crate::server::{Setup, World};
 
 pub(super) struct PeerListener {
     rt: Rt,
+    net: Net,
     shards: usize,
     local: RefCell<Local>,
     bootstrap: Rc<Bootstrap>,
@@ -46,6 +47,7 @@ impl PeerListener {
             .map_err(|error| format!("cannot listen on {address}: {error} (--raft-addr)"))?;
         let peer_listener = Rc::new(PeerListener {
             rt: world.rt.clone(),
+            net: world.net.clone(),
             shards: setup.shards,
             local: RefCell::new(local),
             bootstrap,
@@ -134,6 +136,8 @@ impl PeerListener {
             Ok(raft_id) => raft_id,
             Err(refusal) => return Err(incoming.refuse(refusal).await),
         };
+        // A broker that starts while DNS is down has no other way to reach its peers.
+        incoming.hello.introduction.iter().for_each(|peer| self.net.suggest(&peer.host, incoming.source));
         // Nothing is sent on the writing half, but dropping it would close the connection.
         let (read, _write) = incoming.welcome(local).await?;
         if let Err(error) = transport.receive(raft_id, read).await {

@@ -93,7 +93,7 @@ impl Followers {
                 if let Some(following) = replica.and_then(|replica| follower_on(&mut replica.role, stream))
                     && following.follower.ack().is_some_and(|ack| ack.session == session)
                 {
-                    following.follower.on_disconnected();
+                    following.end_session();
                     stream.open_later(id, self.cx.rt.now());
                 }
                 Ok(())
@@ -106,7 +106,18 @@ impl Followers {
                 }
                 Ok(())
             }
-            Message::Open(_) | Message::Ack(_) | Message::Deleted(_) | Message::Full(_) | Message::Leave => {
+            Message::Confirmed { session, confirmation } => {
+                if let Some(following) = table.get_mut(id).and_then(|replica| follower_on(&mut replica.role, stream)) {
+                    following.on_confirmation(session, confirmation);
+                }
+                Ok(())
+            }
+            Message::Open(_)
+            | Message::Read { .. }
+            | Message::Ack(_)
+            | Message::Deleted(_)
+            | Message::Full(_)
+            | Message::Leave => {
                 return Err(Fault::NoLeader);
             }
         };
@@ -127,7 +138,7 @@ impl Followers {
         let Some(replica) = table.get_mut(id) else { return };
         let Some(following) = follower_on(&mut replica.role, stream) else { return };
         self.cx.metrics.replication_error();
-        following.follower.on_disconnected();
+        following.end_session();
         let Some(pause) = following.refused.begin_pause() else { return };
         if following.refused.is_first() {
             let (name, leader) = (self.cx.name_of(id), stream.key.leader.0);
@@ -197,7 +208,9 @@ impl Followers {
         let batches = spans(&entry.records)?;
         let DataEntry { leader_epoch, session, high_watermark, log_start_offset, .. } = *entry;
         let data = Data { leader_epoch, session, high_watermark, log_start_offset, batches: &batches };
-        if following.follower.on_data(&data)? {
+        let has_batches = following.follower.on_data(&data)?;
+        following.on_leader_offsets(self.cx.rt.now());
+        if has_batches {
             following.refused = Refused::default();
             let mut latest = replica.log.epochs().latest();
             for span in batches.iter().filter(|span| Some(span.leader_epoch) > latest.replace(span.leader_epoch)) {
@@ -218,7 +231,7 @@ impl Followers {
                 Ok(_) => self.cx.metrics.replicated_in(entry.records.len()),
                 Err(FollowError::Append(AppendError::Offline)) => following.leave(id),
                 Err(FollowError::Append(AppendError::NoSpace)) => {
-                    following.follower.on_disconnected();
+                    following.end_session();
                     stream.open_later(id, self.cx.rt.now());
                 }
                 Err(error) => return Err(error.into()),

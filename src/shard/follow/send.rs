@@ -73,6 +73,7 @@ impl Followers {
                 let is_ours = !replica.is_truncating && replica.log.is_offline().is_none();
                 if let Some(following) = follower_on(&mut replica.role, stream).filter(|_| is_ours) {
                     let reassigned_epoch = self.cx.image().partition(id).map(|partition| partition.reassigned_epoch);
+                    following.end_session();
                     match following.follower.open(replica.log.epochs(), reassigned_epoch.unwrap_or_default()) {
                         Effect::Ask(request) => frame.open(id, &request),
                         Effect::Truncate(to) => to_truncate.push((id, Truncation::To(to))),
@@ -88,6 +89,7 @@ impl Followers {
                 }
             }
             outbox.full.into_iter().for_each(|((id, _), remedy)| frame.full(id, remedy));
+            outbox.reads.into_iter().for_each(|((id, _), (session, notice))| frame.read(id, session, notice));
             for id in outbox.deleted {
                 let Some(replica) = table.get_mut(id) else { continue };
                 if let Some(following) = follower_on(&mut replica.role, stream) {

@@ -60,9 +60,10 @@ pub(super) async fn run(leaders: Rc<Leaders>, stream: Rc<StreamToFollower>) {
                 leaders.cx.running(&leaders.cx.image()).broker().replica_catch_up_bytes_per_second_max as f64;
         }
         window = dir.catch_up_chunks(window, is_urgent);
+        let travelling = stream.window.travelling_chunks;
         // A follower may ignore one partition for seconds, and the others must not wait for that.
         let deadline = leaders.cx.rt.now().after(limits::CATCH_UP_ACK_MAX);
-        for (id, session, end_offset) in in_flight.drain(..in_flight.len().saturating_sub(window - 1)) {
+        for (id, session, end_offset) in in_flight.drain(..in_flight.len().saturating_sub(window - 1 + travelling)) {
             or(stream.acknowledged(id, session, end_offset), leaders.cx.rt.sleep_until(deadline)).await;
         }
         // Even one chunk at a time keeps the follower's disk busy.
@@ -96,13 +97,12 @@ impl Leaders {
         let (planned, dir, log_end, is_awaited) = {
             let table = &mut *self.replicas.table_mut();
             let replica = table.get_mut(id)?;
-            let is_awaited = match &replica.role {
+            let (is_awaited, log_end) = match &replica.role {
                 Role::Leader(leading) if leading.leader.leader_epoch() == leader_epoch => {
-                    leading.urgency_of(stream.broker) == Urgency::Awaited
+                    (leading.urgency_of(stream.broker) == Urgency::Awaited, leading.end_for(stream.broker).max(offset))
                 }
                 Role::Leader(_) | Role::Follower(_) => return None,
             };
-            let log_end = replica.role.offsets().log_end().0;
             let bytes_max = if is_awaited { limits::REPLICA_READ_BYTES } else { self.chunk_bytes(stream.broker) };
             (replica.plan_read(offset..log_end, bytes_max, true), replica.dir.clone(), log_end, is_awaited)
         };

@@ -81,11 +81,16 @@ impl Leaders {
                     self.leave(table, stream, id, effects);
                 }
             }
+            Message::Read { session, notice } => stream.on_read_notice(id, session, notice, self.cx.rt.now()),
             Message::Leave => {
                 stream.forget(id);
                 self.leave(table, stream, id, effects);
             }
-            Message::Answer { .. } | Message::Data(_) | Message::Closed { .. } | Message::Tombstones { .. } => {
+            Message::Answer { .. }
+            | Message::Data(_)
+            | Message::Closed { .. }
+            | Message::Tombstones { .. }
+            | Message::Confirmed { .. } => {
                 return Err(Fault::NoFollower);
             }
         }
@@ -106,7 +111,9 @@ impl Leaders {
         let had = leader.replica_status().flushed_end(stream.broker);
         leader.on_replica_ack(stream.broker, stream.broker_epoch, ack, now, effects)?;
         // The first ack of a session is not measured: it covers what the follower had flushed before.
-        if let (Some(had), Some(has)) = (had, leader.replica_status().flushed_end(stream.broker)) {
+        if let (Some(had), Some(has)) = (had, leader.replica_status().flushed_end(stream.broker))
+            && !leader.replica_status().is_asynchronous(stream.broker)
+        {
             leader.replica_status().appended_between(had, has).for_each(|at| self.cx.metrics.replicated(now.since(at)));
         }
         stream.on_ack(id, ack.session, ack.flushed_end_offset, leader.offsets().log_end().0);

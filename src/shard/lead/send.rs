@@ -87,8 +87,8 @@ impl Leaders {
         stream: &StreamToFollower,
         frame: &mut EntryWriter,
     ) -> Added {
-        let log_end = leading.leader.offsets().log_end().0;
-        if cursor.next_offset >= log_end || cursor.in_flight_bytes >= stream.window.partition_bytes {
+        let end_offset = leading.end_for(stream.broker);
+        if cursor.next_offset >= end_offset || cursor.in_flight_bytes >= stream.window.partition_bytes {
             return Added::Nothing;
         }
         let urgency = leading.urgency_of(stream.broker);
@@ -98,10 +98,10 @@ impl Leaders {
         let before = frame.body().len();
         let room = limits::REPLICA_FRAME_BYTES - before;
         let bytes_max = room.min(limits::REPLICA_READ_BYTES);
-        let next_offset =
-            frame.data(id, &header(cursor, leading), |out| log.read_memory(cursor.next_offset, bytes_max, out));
+        let next_offset = frame
+            .data(id, &header(cursor, leading), |out| log.read_memory(cursor.next_offset, end_offset, bytes_max, out));
         let bytes = frame.body().len() - before;
-        Added::Batches { next_offset, bytes, is_all: next_offset == log_end }
+        Added::Batches { next_offset, bytes, is_all: next_offset >= end_offset }
     }
 }
 
@@ -127,6 +127,7 @@ fn add_notices(state: &mut StreamState, frame: &mut EntryWriter) {
             Notice::Answer(session, answer) => frame.answer(id, session, answer),
             Notice::Closed(session) => frame.closed(id, session),
             Notice::Tombstones(session, offsets) => frame.tombstones(id, session, offsets),
+            Notice::Confirmed(session, confirmation) => frame.confirmed(id, session, confirmation),
         }
     }
 }
@@ -141,7 +142,7 @@ fn add_disk_chunk(stream: &StreamToFollower, state: &mut StreamState, table: &Ta
     progress.is_reading = false;
     let cursor = progress.cursor;
     let Some((_, leading)) = led(table, id, &cursor) else { return };
-    let is_all = done.next_offset == leading.leader.offsets().log_end().0;
+    let is_all = done.next_offset >= leading.end_for(stream.broker);
     frame.data(id, &header(&cursor, leading), |out| out.extend_from_slice(&done.records));
     state.on_sent(id, done.next_offset, done.records.len());
     if !is_all {

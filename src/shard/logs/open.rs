@@ -66,7 +66,7 @@ impl Logs {
 
     fn known_of(&self, dir: &LogDir, id: PartitionId, leader_epoch: LeaderEpoch) -> KnownPoints {
         let image = self.cx.image();
-        let is_replicated = image.partition(id).is_some_and(|partition| partition.established().len() > 1);
+        let is_replicated = image.partition(id).is_some_and(|partition| partition.holders().len() > 1);
         let has_donors =
             is_replicated && image.level() >= level::REPAIR && !self.cx.config.injected.trust_first_segment;
         KnownPoints { has_donors, ..dir.recovery.known_of(id, leader_epoch) }

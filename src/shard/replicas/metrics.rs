@@ -33,6 +33,9 @@ impl LocalReplica {
             let lag_entries = log_end - other.flushed_end.unwrap_or(offsets.log_start().0);
             replicas.set_follower(slot, other.broker, lag_entries, other.lacking_since);
         }
+        let (high_watermark, standby) = (offsets.high_watermark().0, status.standby(log_end));
+        let lacking = standby.map_or(0, |it| high_watermark - it.flushed_end.unwrap_or(0).max(offsets.log_start().0));
+        replicas.set_failover_loss(lacking.max(0), standby.and_then(|it| it.lacking_since));
     }
 }
 

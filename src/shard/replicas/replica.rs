@@ -22,6 +22,7 @@ use smallvec::SmallVec;
 use storage::checkpoints::Checkpoint;
 use storage::log::{Log, ReadDone, ReadError, ReadPlan};
 
+use super::readers::Readers;
 use super::tombstones::LeaderTombstones;
 use crate::limits;
 use crate::shard::log_dir::LogDir;
@@ -103,6 +104,8 @@ pub(crate) struct Following {
     pub(crate) has_warned: bool,
     /// All replicas have flushed up to this offset, as the leader last said of a compacted log.
     pub(crate) everywhere_end: i64,
+    /// `None` until a consumer reads from this follower in the current session.
+    pub(super) readers: Option<Rc<Readers>>,
 }
 
 /// How often in a row the leader's data was refused.
@@ -236,6 +239,21 @@ impl Leading {
         }
     }
 
+    /// The offset up to which a follower gets records. An asynchronous one gets only committed records.
+    pub(crate) fn end_for(&self, follower: BrokerId) -> i64 {
+        let offsets = self.leader.offsets();
+        match self.leader.replica_status().is_asynchronous(follower) {
+            true => offsets.high_watermark().0,
+            false => offsets.log_end().0,
+        }
+    }
+
+    /// The streams to the asynchronous followers, or to the others.
+    fn streams_to(&self, asynchronous: bool) -> impl Iterator<Item = &Rc<StreamToFollower>> {
+        let status = self.leader.replica_status();
+        self.streams.iter().filter(move |stream| status.is_asynchronous(stream.broker) == asynchronous)
+    }
+
     pub(crate) fn new(leader: Leader) -> Leading {
         let sent = (leader.offsets().high_watermark(), leader.offsets().log_start());
         let (streams, log_starts, begins) = (SmallVec::new(), SmallVec::new(), SmallVec::new());
@@ -265,6 +283,8 @@ impl Leading {
         self.streams.retain(|stream| status.knows(stream.broker));
         self.log_starts.retain(|(broker, _)| status.knows(*broker));
         self.tombstones.begun_empty.retain(|(broker, _)| status.knows(*broker));
+        // A follower may have become synchronous.
+        self.on_grown(id);
         self.on_moved(id);
     }
 
@@ -302,6 +322,10 @@ impl Leading {
         self.log_starts.retain(|(other, _)| *other != broker);
         self.log_starts.push((broker, offset));
     }
+    /// The log start offset that a follower has last reported.
+    pub(crate) fn log_start_of(&self, broker: BrokerId) -> i64 {
+        self.log_starts.iter().find(|(other, _)| *other == broker).map_or(0, |(_, start)| *start)
+    }
     /// Have all in-sync replicas deleted the records below `offset`? Replicas with an older version do not report this,
     /// and count as if they had. While too few replicas are in sync, returns false: a replica that has left may still
     /// be elected, and would bring the records back.
@@ -317,9 +341,9 @@ impl Leading {
         offset == 0 || !status.is_under_min() && others.all(has_deleted)
     }
 
-    /// The log has grown: followers are sent the new batches at once, in parallel with the local flush.
+    /// The log has grown: synchronous followers are sent the new batches at once, in parallel with the local flush.
     pub(crate) fn on_grown(&self, id: PartitionId) {
-        self.streams.iter().for_each(|stream| stream.on_grown(id));
+        self.streams_to(false).for_each(|stream| stream.on_grown(id));
     }
 
     /// The offsets may have moved: followers are told soon.
@@ -331,6 +355,7 @@ impl Leading {
         if self.sent != is {
             self.sent = is;
             self.streams.iter().for_each(|stream| stream.on_moved(id));
+            self.streams_to(true).for_each(|stream| stream.on_grown(id));
         }
     }
 
@@ -350,6 +375,7 @@ impl Role {
             refused: Refused::default(),
             has_warned: false,
             everywhere_end: 0,
+            readers: None,
         })
     }
 
@@ -415,6 +441,7 @@ impl Following {
     /// The follower's log is durable up to `end`.
     pub(crate) fn on_flushed(&mut self, id: PartitionId, end: FlushedEndOffset) {
         self.follower.on_flushed(end);
+        self.wake_readers();
         self.queue_ack(id);
     }
 
@@ -427,9 +454,16 @@ impl Following {
         }
     }
 
-    /// Ends the session with the leader, if there is one.
-    pub(crate) fn leave(&mut self, id: PartitionId) {
+    /// The session with the leader is over, if there was one. Consumers must go back to the leader.
+    pub(crate) fn end_session(&mut self) {
         self.follower.on_disconnected();
+        self.wake_readers();
+        self.readers = None;
+    }
+
+    /// Ends the session, and leaves the stream.
+    pub(crate) fn leave(&mut self, id: PartitionId) {
+        self.end_session();
         self.ack_is_due = false;
         if let Some(stream) = self.stream.take() {
             stream.remove(id);

@@ -6,7 +6,7 @@ use futures_lite::future::or;
 use replication::FetchTicket;
 use runtime::local::Notify;
 
-use super::Replicas;
+use super::{Readers, Replicas, Role};
 use crate::message::ShardWatch;
 
 /// A watch that is registered with its partitions. Dropping it ends the registration.
@@ -15,6 +15,8 @@ struct Parked<'a> {
     call: &'a ShardWatch,
     ticket: FetchTicket,
     moved: Rc<Notify>,
+    /// The followers among its partitions.
+    on_followers: Vec<Rc<Readers>>,
 }
 
 impl Replicas {
@@ -38,12 +40,18 @@ impl Replicas {
         let table = &mut *self.table_mut();
         let moved = Rc::new(Notify::default());
         let ticket = FetchTicket(self.watches.borrow_mut().insert(moved.clone()) as u64);
+        let mut on_followers = Vec::new();
         for (partition, offset) in &call.parts {
-            if let Some(leader) = table.get_mut(*partition).and_then(|replica| replica.role.leader_mut()) {
-                leader.on_fetch_parked(ticket, *offset);
+            match table.get_mut(*partition).map(|replica| &mut replica.role) {
+                Some(Role::Leader(leading)) => leading.leader.on_fetch_parked(ticket, *offset),
+                Some(Role::Follower(following)) if call.may_follow && self.serves_readers(*partition, following) => {
+                    on_followers.push(following.readers(*partition));
+                }
+                Some(Role::Follower(_)) | None => {}
             }
         }
-        Parked { replicas: self, call, ticket, moved }
+        on_followers.iter().for_each(|readers| readers.park(&moved));
+        Parked { replicas: self, call, ticket, moved, on_followers }
     }
 }
 
@@ -52,8 +60,13 @@ impl Parked<'_> {
         let table = &mut *self.replicas.table_mut();
         let mut bytes = 0;
         for (partition, offset) in &self.call.parts {
-            let led = table.get(*partition).and_then(|replica| Some((replica, replica.role.leader()?.offsets())));
-            let Some((replica, offsets)) = led else { return true };
+            let served = table.get(*partition).filter(|replica| match &replica.role {
+                Role::Leader(_) => true,
+                Role::Follower(following) => {
+                    self.call.may_follow && self.replicas.serves_readers(*partition, following)
+                }
+            });
+            let Some((replica, offsets)) = served.map(|replica| (replica, replica.role.offsets())) else { return true };
             if *offset < offsets.log_start().0 || replica.log.is_offline().is_some() {
                 return true;
             }
@@ -68,6 +81,7 @@ impl Parked<'_> {
 impl Drop for Parked<'_> {
     fn drop(&mut self) {
         let table = &mut *self.replicas.table_mut();
+        self.on_followers.iter().for_each(|readers| readers.unpark(&self.moved));
         self.replicas.watches.borrow_mut().remove(self.ticket.0 as usize);
         for (partition, _) in &self.call.parts {
             if let Some(leader) = table.get_mut(*partition).and_then(|replica| replica.role.leader_mut()) {

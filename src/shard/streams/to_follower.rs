@@ -8,10 +8,11 @@
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::rc::Rc;
+use std::time::Duration;
 
 use cluster::peer::supported::TELLS_TOMBSTONES;
-use model::replication::{SessionAnswer, TombstoneOffsets};
-use model::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionId};
+use model::replication::{Confirmation, ReadNotice, SessionAnswer, TombstoneOffsets};
+use model::{BrokerEpoch, BrokerId, LeaderEpoch, Monotonic, PartitionId};
 use runtime::local::Notify;
 use storage::log::ReadDone;
 
@@ -25,6 +26,7 @@ pub(crate) struct StreamToFollower {
     /// The protocol version of the connection.
     pub(crate) version: u32,
     pub(crate) window: Window,
+    serves_reads: bool,
     pub(crate) state: RefCell<State>,
     /// Wakes the sender: there is something to send, or the stream has ended.
     pub(crate) wake_sender: Notify,
@@ -35,6 +37,8 @@ pub(crate) struct StreamToFollower {
     pub(crate) wake_receiver: Notify,
     /// Wakes the task that reads from the disk, while it waits in [`StreamToFollower::acknowledged`].
     acked: Notify,
+    /// Wakes the task that confirms `safe` reads: there are questions, or the stream has ended.
+    pub(crate) wake_confirmer: Notify,
     pub(crate) is_over: Cell<bool>,
     /// The shard's notification that offsets have moved. They are sent with the next data, or alone a little later.
     offsets_moved: Rc<Notify>,
@@ -46,13 +50,16 @@ pub(crate) struct Window {
     pub(crate) stream_bytes: usize,
     /// Less than `stream_bytes`, so that one partition does not keep the others waiting.
     pub(crate) partition_bytes: usize,
+    /// How many chunks of a follower that catches up are on the wire, and not yet waiting for its disk.
+    pub(crate) travelling_chunks: usize,
 }
 
 impl Window {
-    pub(crate) fn new(follower_holds: Option<u32>) -> Window {
+    pub(crate) fn new(follower_holds: Option<u32>, round_trip: Duration) -> Window {
         let bytes = follower_holds.map_or(limits::REPLICA_WINDOW_BYTES_MAX, |bytes| bytes as usize);
         let stream_bytes = bytes.clamp(limits::REPLICA_WINDOW_BYTES_MIN, limits::REPLICA_WINDOW_BYTES_MAX);
-        Window { stream_bytes, partition_bytes: stream_bytes / 2 }
+        let travelling_chunks = round_trip.div_duration_f32(limits::ROUND_TRIP_PER_CHUNK) as usize;
+        Window { stream_bytes, partition_bytes: stream_bytes / 2, travelling_chunks }
     }
 }
 
@@ -69,6 +76,8 @@ pub(crate) struct State {
     /// The records that were read from the disk for a partition from `to_read`, and the session that they are for.
     pub(crate) disk_chunk: Option<(PartitionId, u32, ReadDone)>,
     pub(crate) in_flight_bytes: usize,
+    /// The session and the number of each partition's latest question that the confirmer has not taken yet.
+    pub(crate) questions: Map<PartitionId, (u32, u64)>,
 }
 
 /// Why a follower needs old records. The more urgent reads come first.
@@ -87,6 +96,7 @@ pub(crate) enum Notice {
     Answer(u32, SessionAnswer),
     Closed(u32),
     Tombstones(u32, TombstoneOffsets),
+    Confirmed(u32, Confirmation),
 }
 
 /// How far a partition has been sent.
@@ -110,6 +120,10 @@ pub(crate) struct Progress {
     pub(crate) is_reading: bool,
     /// The leader's log end offset at the last read from the disk.
     pub(crate) log_end_at_read: Option<i64>,
+    /// Consumers read from the follower, so it gets each new high watermark at once.
+    has_readers: bool,
+    /// Until then, no consumer is sent to the follower.
+    unreadable_until: Monotonic,
 }
 
 impl StreamToFollower {
@@ -118,6 +132,7 @@ impl StreamToFollower {
         broker_epoch: BrokerEpoch,
         version: u32,
         window: Window,
+        serves_reads: bool,
         offsets_moved: Rc<Notify>,
     ) -> StreamToFollower {
         StreamToFollower {
@@ -125,11 +140,13 @@ impl StreamToFollower {
             broker_epoch,
             version,
             window,
+            serves_reads,
             state: RefCell::default(),
             wake_sender: Notify::default(),
             wake_disk_reader: Notify::default(),
             wake_receiver: Notify::default(),
             acked: Notify::default(),
+            wake_confirmer: Notify::default(),
             is_over: Cell::new(false),
             offsets_moved,
         }
@@ -149,8 +166,31 @@ impl StreamToFollower {
             && !std::mem::replace(&mut progress.has_moved, true)
         {
             state.moved.push(id);
-            self.offsets_moved.notify();
+            if progress.has_readers { &self.wake_sender } else { &*self.offsets_moved }.notify();
         }
+    }
+
+    pub(crate) fn on_read_notice(&self, id: PartitionId, session: u32, notice: ReadNotice, now: Monotonic) {
+        let state = &mut *self.state.borrow_mut();
+        let Some(progress) = state.at(id, session) else { return };
+        match notice {
+            ReadNotice::HasReaders => progress.has_readers = true,
+            ReadNotice::Unreadable => progress.unreadable_until = now.after(limits::UNREADABLE_FOR),
+            ReadNotice::Question(number) => {
+                state.questions.insert(id, (session, number));
+                self.wake_confirmer.notify();
+            }
+        }
+    }
+
+    /// Whether the follower takes consumers of this partition.
+    pub(crate) fn takes_readers(&self, id: PartitionId, now: Monotonic) -> bool {
+        self.serves_reads && self.state.borrow().open.get(&id).is_some_and(|progress| progress.unreadable_until <= now)
+    }
+
+    pub(crate) fn queue_confirmation(&self, id: PartitionId, session: u32, confirmation: Confirmation) {
+        self.state.borrow_mut().notices.push_back((id, Notice::Confirmed(session, confirmation)));
+        self.wake_sender.notify();
     }
 
     /// Wakes the sender if there are offset changes that have not been sent yet.
@@ -192,11 +232,17 @@ impl StreamToFollower {
         state.notices.push_back((id, Notice::Answer(session, answer)));
         if let Some(cursor) = begin {
             // The follower must get the high watermark, even if there is nothing else to send.
-            let (is_ready, has_moved, is_reading) = (true, true, false);
-            state.open.insert(
-                id,
-                Progress { cursor, sent: VecDeque::new(), is_ready, has_moved, is_reading, log_end_at_read: None },
-            );
+            let progress = Progress {
+                cursor,
+                sent: VecDeque::new(),
+                is_ready: true,
+                has_moved: true,
+                is_reading: false,
+                log_end_at_read: None,
+                has_readers: false,
+                unreadable_until: Monotonic(0),
+            };
+            state.open.insert(id, progress);
             state.ready.push_back(id);
             state.moved.push(id);
         }
@@ -248,6 +294,7 @@ impl StreamToFollower {
         self.wake_sender.notify();
         self.wake_disk_reader.notify();
         self.wake_receiver.notify();
+        self.wake_confirmer.notify();
     }
 }
 

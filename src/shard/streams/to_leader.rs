@@ -11,7 +11,8 @@ use std::fmt;
 use std::time::Duration;
 
 use cluster::peer::replica::Remedy;
-use cluster::peer::supported::{TELLS_FULL, TELLS_LOG_START};
+use cluster::peer::supported::{TELLS_FULL, TELLS_LOG_START, TELLS_READS};
+use model::replication::ReadNotice;
 use model::{BrokerEpoch, BrokerId, Monotonic, PartitionId};
 use runtime::local::Notify;
 
@@ -72,6 +73,8 @@ pub(crate) struct Outbox {
     pub(crate) deleted: Vec<PartitionId>,
     /// Partitions whose disks are at their limits. The key also says whether the remedy is to refuse.
     pub(crate) full: BTreeMap<(PartitionId, bool), Remedy>,
+    /// For each partition and kind: the latest notice about its readers, and its session.
+    pub(crate) reads: BTreeMap<(PartitionId, u8), (u32, ReadNotice)>,
 }
 
 impl StreamToLeader {
@@ -179,6 +182,21 @@ impl StreamToLeader {
         self.is_connected() && self.version.get() >= TELLS_FULL
     }
 
+    /// Whether the leader's build knows of consumers that read from followers.
+    pub(crate) fn hears_of_readers(&self) -> bool {
+        self.is_connected() && self.version.get() >= TELLS_READS
+    }
+
+    pub(crate) fn queue_read_notice(&self, id: PartitionId, session: u32, notice: ReadNotice) {
+        let kind = match notice {
+            ReadNotice::HasReaders => 0,
+            ReadNotice::Unreadable => 1,
+            ReadNotice::Question(_) => 2,
+        };
+        self.state.borrow_mut().outbox.reads.insert((id, kind), (session, notice));
+        self.wake_sender.notify();
+    }
+
     /// Takes the messages that must be sent.
     pub(crate) fn take_outbox(&self) -> Outbox {
         std::mem::take(&mut self.state.borrow_mut().outbox)
@@ -198,6 +216,7 @@ impl StreamToLeader {
         let state = &mut *self.state.borrow_mut();
         state.outbox.to_leave.clear();
         state.outbox.deleted.clear();
+        state.outbox.reads.clear();
         state.outbox.to_open = state.partitions.iter().copied().collect();
         state.later.clear();
         state.later_due = None;

@@ -146,13 +146,14 @@ impl Rig {
     /// Reads a partition, as a consumer would.
     pub(super) fn fetch(&self, partition: i32, offset: i64, bytes_max: usize) -> Fetched {
         let part = FetchPart {
+            is_in_doubt: false,
             partition: id(partition),
             offset,
             bytes_max,
             current_leader_epoch: None,
             last_fetched_epoch: None,
         };
-        let call = ShardFetch { parts: vec![part], bytes_max, first_batch_always: true };
+        let call = ShardFetch { parts: vec![part], bytes_max, first_batch_always: true, rack: None };
         let shard = self.shard.clone();
         let outcome = self.run(async move { shard.reads.fetch(call).await }).pop().expect("one part, one outcome");
         outcome.expect("it can be read")

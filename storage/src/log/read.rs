@@ -133,7 +133,7 @@ impl Log {
         }
         let mut batch = Vec::new();
         if self.holds_in_memory(offset) {
-            self.read_memory(offset, 1, &mut batch);
+            self.read_memory(offset, self.log_end_offset, 1, &mut batch);
         }
         BatchHeader::parse(&batch).ok().map(|header| header.base_offset)
     }
@@ -142,12 +142,12 @@ impl Log {
         let is_whole = self.offline.is_none() && self.segments.truncating_to().is_none();
         is_whole && offset >= self.tail.start_offset(self.log_end_offset) && offset <= self.log_end_offset
     }
-    /// Reads from memory, from the batch that holds `from_offset` (see [`Log::holds_in_memory`]) to the log's end.
+    /// Reads from memory, from the batch that holds `from_offset` (see [`Log::holds_in_memory`]) to `end_offset`.
     /// Appends at most `bytes_max` bytes to `out`, but at least one batch. Unlike [`Log::read_plan`], it allocates no
     /// buffer for the result. Returns the offset at which the next read begins.
-    pub fn read_memory(&self, from_offset: i64, bytes_max: usize, out: &mut Vec<u8>) -> i64 {
+    pub fn read_memory(&self, from_offset: i64, end_offset: i64, bytes_max: usize, out: &mut Vec<u8>) -> i64 {
         assert!(self.holds_in_memory(from_offset), "{}: {from_offset} is not in memory", self.dir.display());
-        self.tail.read(from_offset, self.log_end_offset, bytes_max, true, out)
+        self.tail.read(from_offset, end_offset.min(self.log_end_offset), bytes_max, true, out)
     }
 
     /// Remembers where an executed read ended, so that the next one can begin there without a search.

@@ -15,7 +15,7 @@ use crate::check::history::Topic;
 use crate::check::lost_directory::LostDirectory;
 use crate::check::one_history::OneHistory;
 use crate::check::replicas::{check_complete, check_copies, check_epochs, check_equal};
-use crate::check::{Breach, Checker, balance, compaction, deleted, keys, sequence};
+use crate::check::{Breach, Checker, balance, compaction, deleted, keys, placed, sequence};
 use crate::mix::{Feature, Mix};
 use crate::replicas::{self, Journals, ReplicaLog};
 use crate::world::{DATA_DIRS, MS, MachineId, World};
@@ -41,6 +41,8 @@ struct Stored {
     configs: image::Configs,
     /// The replicas' brokers, each with whether it may become the leader.
     brokers: Vec<(MachineId, bool)>,
+    /// Those of `brokers` whose replicas are asynchronous.
+    asynchronous: Vec<MachineId>,
     /// The log of each of `brokers`.
     logs: Vec<ReplicaLog>,
 }
@@ -101,11 +103,15 @@ impl Audit {
     }
 
     fn check_balanced(&self) -> Result<(), Breach> {
+        let images = self.metadata.replay().map_err(|error| Checker::OneHistory.breach(error))?;
+        if self.mix.has(Feature::Sites) {
+            Checker::Placed.of("the cluster", images.iter().try_for_each(placed::check_settled))?;
+        }
         if !self.mix.has(Feature::Balance) {
             return Ok(());
         }
-        let check = |image| balance::check_settled(image, self.mix.has(Feature::Reassignment));
-        let images = self.metadata.replay().map_err(|error| Checker::OneHistory.breach(error))?;
+        let check =
+            |image| balance::check_settled(image, self.mix.has(Feature::Reassignment) || self.mix.has(Feature::Sites));
         Checker::Balanced.of("the cluster", images.iter().try_for_each(check))
     }
 
@@ -178,7 +184,8 @@ impl Audit {
             images.iter().all(|image| image.partition(id).is_some_and(is_listed))
         };
         let configs = (*described.configs).clone();
-        let mut stored = Stored { topic: topic.clone(), id, index, configs, brokers: Vec::new(), logs: Vec::new() };
+        let (brokers, asynchronous, logs) = Default::default();
+        let mut stored = Stored { topic: topic.clone(), id, index, configs, brokers, asynchronous, logs };
         // While the end of a reassignment may or may not be committed, the replicas from before and after it count.
         let assigned = images.iter().filter_map(|image| image.partition(id));
         for broker in assigned.flat_map(|partition| &partition.replicas).collect::<BTreeSet<_>>() {
@@ -187,6 +194,9 @@ impl Audit {
             let log = ReplicaLog::durable(world, machine, &name, id, &journals[place]);
             stored.logs.push(log.map_err(|error| Checker::OneValue.breach(error.context(name)))?);
             stored.brokers.push((machine, may_lead(broker)));
+            let is_asynchronous =
+                |image: &Image| image.partition(id).is_some_and(|it| it.asynchronous.contains(broker));
+            stored.asynchronous.extend(images.iter().all(is_asynchronous).then_some(machine));
         }
         Ok(Some(stored))
     }
@@ -244,7 +254,7 @@ impl Stored {
         for ((broker, may_lead), log) in self.brokers.iter().zip(&self.logs) {
             let replica = format!("{name} on {}", world.name(*broker));
             // With this, every replica has passed the checks of its records by the end of the run.
-            if !may_lead {
+            if !may_lead && !self.asynchronous.contains(broker) {
                 return Err(Checker::EqualReplicas.breach(format_args!("{replica} is not in sync")));
             }
             Checker::EqualReplicas.of(&replica, check_complete(&history, log))?;

@@ -13,6 +13,7 @@ pub(crate) mod keys;
 pub(crate) mod lost_directory;
 pub(crate) mod offsets;
 pub(crate) mod one_history;
+pub(crate) mod placed;
 pub(crate) mod replicas;
 pub(crate) mod sequence;
 
@@ -31,9 +32,11 @@ pub(crate) enum Checker {
     CleanTail,
     RemovedReplicas,
     Balanced,
+    Placed,
     Repaired,
     Sequence,
     Offsets,
+    FreshReads,
     ByTime,
     DeletedRecords,
     Retention,

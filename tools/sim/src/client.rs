@@ -8,12 +8,14 @@ mod drain;
 mod inspect;
 mod leaders;
 mod member;
+mod nearby;
 mod produce;
 mod reassign;
 mod reconfigure;
 mod recreate;
 mod relocate;
 mod requests;
+mod switch;
 mod vote;
 
 use std::cell::RefCell;
@@ -72,6 +74,9 @@ impl Clients {
                 for number in 0..topic.mix.consumers {
                     client(topic, format!("{name} consumer {number}")).spawn(Phase::LastRead, consume::run);
                 }
+                if self.mix.has(Feature::FollowerReads) {
+                    client(topic, format!("{name} rack consumer")).spawn(Phase::Calm, nearby::run);
+                }
                 if self.mix.moves_between_dirs {
                     client(topic, format!("{name} mover")).spawn(Phase::Calm, relocate::run);
                 }
@@ -93,6 +98,9 @@ impl Clients {
             }
             if self.mix.has(Feature::Reassignment) {
                 client(plain, "mover".into()).spawn(Phase::Calm, reassign::run);
+            }
+            if self.mix.has(Feature::Sites) {
+                client(plain, "sites' admin".into()).spawn(Phase::Calm, switch::run);
             }
             if self.mix.has(Feature::VoterChanges) {
                 client(plain, "voters' admin".into()).spawn(Phase::Calm, vote::run);

@@ -13,6 +13,7 @@ use std::fmt;
 use std::ops::RangeInclusive;
 
 use clap::ValueEnum;
+use metadata::image::PLACEMENT;
 use rand::rngs::SmallRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{Rng, SeedableRng};
@@ -61,6 +62,12 @@ pub(crate) enum Feature {
     VoterChanges,
     /// The balancer moves replicas: brokers are drained, are down for too long, and get their share back.
     Balance,
+    /// Consumers with racks read from followers.
+    FollowerReads,
+    /// Five brokers in two distant sites. Placements and the active site change, and the link is cut.
+    Sites,
+    /// Brokers find each other by DNS, whose answers are partial or missing at times.
+    Dns,
     /// Bits flip in the sealed segments of a cluster.
     BitRot,
     /// A cluster of three gets a single fault, and must stay available.
@@ -68,6 +75,12 @@ pub(crate) enum Feature {
     /// All brokers restart when the clients have written everything.
     FinalRestart,
 }
+
+/// With [`Feature::Sites`], this many brokers are in the east: the first ones.
+pub(crate) const EAST_BROKERS: usize = 3;
+/// With [`Feature::Sites`]. Whichever site is active, two replicas are synchronous.
+pub(crate) const PLACEMENTS: [&str; 5] =
+    ["east:3,west:2:async", "east:2,west:2:async", "west:2,east:2:async", "east:2,west:2", ""];
 
 /// The features with which a broker loses records that it has flushed.
 const LOSSES: [Feature; 3] = [Feature::Restore, Feature::LostDirectory, Feature::LostDisk];
@@ -78,7 +91,8 @@ impl Feature {
         match self {
             Feature::Cluster | Feature::Compaction => 0.6,
             Feature::TinySegments | Feature::FinalRestart => 0.5,
-            Feature::LoneFault => 0.15,
+            Feature::LoneFault | Feature::Dns => 0.15,
+            Feature::Sites => 0.2,
             Feature::LostDisk | Feature::Growth | Feature::VoterChanges => 0.25,
             _ => 0.3,
         }
@@ -128,6 +142,8 @@ pub(crate) struct Mix {
     pub fails_after_restart: Option<(FaultOn, &'static str)>,
     /// Whether replicas are moved between the data directories of their brokers.
     pub moves_between_dirs: bool,
+    /// How long a packet takes from one site to the other.
+    pub distance_ms: u64,
     /// The time between two examinations of the disks.
     pub audit_pause_ms: u64,
 }
@@ -141,7 +157,7 @@ impl Mix {
         let is_cluster = has(Feature::Cluster);
         let mut mix = Mix {
             brokers: match is_cluster {
-                true if has(Feature::Balance) && has(Feature::Growth) => 5,
+                true if has(Feature::Sites) || has(Feature::Balance) && has(Feature::Growth) => 5,
                 true if has(Feature::Balance) => pick(dice, &[4, 5]),
                 true if has(Feature::LoneFault) || constraints.aim.is_some() => 3,
                 true if has(Feature::Reassignment) => pick(dice, &[3, 5]),
@@ -176,6 +192,7 @@ impl Mix {
             down_ms_max: pick(dice, &[200, 2_000, 2_000]),
             fails_after_restart: None,
             moves_between_dirs: false,
+            distance_ms: 0,
             audit_pause_ms: 2_000,
             features,
         };
@@ -201,6 +218,15 @@ impl Mix {
             // With the longer interval, readers and starts find most of the damage.
             mix.set("log.scrub.interval.ms", pick(dice, &["2000", "20000"]));
             mix.set("log.scrub.bytes.per.second", "100000000");
+        }
+        if mix.has(Feature::FollowerReads) {
+            mix.set("follower.read.policy", pick(dice, &["unsafe", "safe"]));
+        }
+        if mix.has(Feature::Sites) {
+            mix.distance_ms = pick(dice, &[1, 20, 50]);
+            [&mut mix.records, &mut mix.table]
+                .into_iter()
+                .for_each(|it| it.set(PLACEMENT, &[pick(dice, &PLACEMENTS[..4])]));
         }
         if let Some(aim) = constraints.aim {
             mix.strikes = aim.strikes.to_vec();
@@ -237,7 +263,19 @@ impl Mix {
     }
 
     pub(crate) fn replication_factor(&self) -> i16 {
-        self.brokers.min(3) as i16
+        if self.has(Feature::Sites) { -1 } else { self.brokers.min(3) as i16 }
+    }
+
+    /// The rack of the broker with this node id.
+    pub(crate) fn rack(&self, broker: usize) -> Option<String> {
+        match self.has(Feature::Sites) {
+            true => Some(format!("{}/{broker}", if broker <= EAST_BROKERS { "east" } else { "west" })),
+            false => self.has(Feature::FollowerReads).then(|| format!("rack-{broker}")),
+        }
+    }
+
+    pub(crate) fn reads_safely(&self) -> bool {
+        self.settings.contains(&("follower.read.policy", "safe"))
     }
 
     /// Replaces a broker setting.
@@ -255,6 +293,9 @@ fn draw_features(dice: &mut SmallRng, Constraints { with, without, aim }: &Const
     }
     features.retain(|feature| !without.contains(feature));
     let of_clusters = [
+        Feature::FollowerReads,
+        Feature::Sites,
+        Feature::Dns,
         Feature::Balance,
         Feature::BitRot,
         Feature::LostDisk,
@@ -278,6 +319,8 @@ fn draw_features(dice: &mut SmallRng, Constraints { with, without, aim }: &Const
     }
     // These would be further faults.
     let not_lone = [
+        Feature::Sites,
+        Feature::Dns,
         Feature::Reassignment,
         Feature::BitRot,
         Feature::LostDisk,
@@ -330,6 +373,8 @@ fn draw_strikes(dice: &mut SmallRng, features: &BTreeSet<Feature>) -> Vec<Strike
     if features.contains(&Feature::SeveralDirectories) && dice.random() {
         strikes.push(Strike::FailSecondDisk);
     }
+    strikes.extend(features.contains(&Feature::Sites).then_some(Strike::CutSites));
+    strikes.extend(features.contains(&Feature::Dns).then_some(Strike::HideNames));
     if features.contains(&Feature::LongAbsences) {
         strikes.push(Strike::Absence);
     }

@@ -40,6 +40,10 @@ pub(crate) enum Strike {
     /// The brokers form a line in which each reaches only its neighbours, for long enough that all other connections
     /// time out.
     Chain,
+    /// The link between the two sites is cut for long enough that the connections time out.
+    CutSites,
+    /// DNS names only some of the brokers, or none, and not the same ones to every broker.
+    HideNames,
     /// Packets from one machine to another are lost, and sent again.
     Lose,
     /// Packets from one machine to another are delayed.
@@ -132,6 +136,7 @@ enum Mend {
     SpeedUp(MachineId),
     WakeDisk(MachineId),
     Heal(MachineId, MachineId),
+    ShowNames,
 }
 
 pub(crate) struct Nemesis {
@@ -156,6 +161,10 @@ impl Nemesis {
             mends: Vec::new(),
             restore: mix.loses_records().then(|| Restore::plan(world, mix, brokers)),
         };
+        nemesis.separate_sites(world);
+        if mix.has(Feature::Dns) {
+            nemesis.hide_names(world);
+        }
         // A majority creates a cluster, so the last of several founders may come late, too.
         let is_one_late = mix.has(Feature::Growth) && mix.founders() > 1 && world.chance(2);
         let (founders, latecomers) = brokers.split_at(mix.founders() - usize::from(is_one_late));
@@ -244,6 +253,7 @@ impl Nemesis {
                     self.break_disk(world, id, Fault::next(on, path).after(skip_count));
                 }
             }
+            Mend::ShowNames => self.show_names(world),
             Mend::Heal(from, to) => {
                 world.log("nemesis", format_args!("heals {} to {}", world.name(from), world.name(to)));
                 world.net.heal(world.ip(from), world.ip(to));
@@ -264,6 +274,8 @@ impl Nemesis {
             Strike::LongCut => self.cut_for_long(world, victim),
             Strike::LongIsolate => self.isolate_for_long(world, victim),
             Strike::Chain => self.chain(world),
+            Strike::CutSites => self.cut_all(world, self.between_sites()),
+            Strike::HideNames => self.hide_names(world),
             Strike::Lose => self.lose(world),
             Strike::Delay => self.delay(world),
             Strike::Reset => self.reset(world),

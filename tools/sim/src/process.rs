@@ -18,7 +18,7 @@ use crate::replicas::journal;
 use crate::world::{Boot, Process};
 
 pub(crate) const KAFKA_PORT: u16 = 9092;
-const PEER_PORT: u16 = 9192;
+pub(crate) const PEER_PORT: u16 = 9192;
 
 /// The metrics of a machine's current or most recent process.
 pub(crate) type Running = Rc<RefCell<Option<Arc<Metrics>>>>;
@@ -32,6 +32,9 @@ pub(crate) struct Broker {
     pub count: usize,
     /// How many of the brokers join only after the others have created the cluster: the last ones.
     pub latecomers: usize,
+    pub rack: Option<String>,
+    /// Whether it finds its peers by DNS.
+    pub uses_dns: bool,
     /// Settings in addition to those of every simulated broker.
     pub settings: Vec<(&'static str, &'static str)>,
     pub injected: InjectedFaults,
@@ -83,6 +86,8 @@ impl Broker {
                 given("replica.lag.time.max.ms", "3000"),
             ]);
         }
+        flags.extend(self.rack.iter().map(|rack| given("broker.rack", rack)));
+        flags.extend(self.uses_dns.then(|| given("initial-voters", &self.founders().to_string())));
         flags.extend(self.settings.iter().map(|(name, value)| given(name, value)));
         let machine = Machine::with_processors(1);
         let loaded = Config::load(&Sources { flags, ..Sources::default() }, &machine);
@@ -97,6 +102,9 @@ impl Broker {
     }
 
     fn peers(&self) -> String {
+        if self.uses_dns {
+            return "srv:brokers".to_owned();
+        }
         let others = (1..=self.founders()).filter(|other| *other != self.number);
         others.map(|other| format!("{other}@10.0.0.{other}:{PEER_PORT}")).collect::<Vec<_>>().join(",")
     }

@@ -86,7 +86,8 @@ impl Run {
             .map(|number| {
                 let settings = mix.settings.clone();
                 let (count, latecomers) = (mix.brokers, mix.brokers - mix.founders());
-                let broker = Broker { number, count, latecomers, settings, injected, running: Running::default() };
+                let (rack, uses_dns, running) = (mix.rack(number), mix.has(Feature::Dns), Running::default());
+                let broker = Broker { number, count, latecomers, rack, uses_dns, settings, injected, running };
                 world.add_machine(&format!("broker {number}"), broker.boot())
             })
             .collect();

@@ -19,7 +19,7 @@ use metadata::image::{Delta, Image, Member};
 use metadata::request::{Reply, Request, SubmitError};
 use model::{BrokerId, Monotonic, TopicId, level};
 use raft::eraftpb::{Message, MessageType};
-use raft::{Config, INVALID_ID, RawNode, SnapshotStatus, StateRole};
+use raft::{Config, INVALID_ID, RawNode, ReadState, SnapshotStatus, StateRole};
 use runtime::local::{OneshotReceiver, OneshotSender, oneshot};
 
 use self::controller_state::ControllerState;
@@ -118,6 +118,8 @@ pub(super) struct Output {
     pub(super) messages: Vec<Message>,
     pub(super) jobs: Vec<Job>,
     pub(super) publication: Option<Publication>,
+    /// Answers to [`Machine::ask_read_index`].
+    pub(super) read_states: Vec<ReadState>,
     /// The latency of each committed change, measured from when its request was submitted.
     pub(super) committed: Vec<Duration>,
     /// The current term, if its leader is known.
@@ -321,6 +323,10 @@ impl Machine {
         }
         self.set_election_timeout();
         self.run_controller_duties(now);
+    }
+
+    pub(super) fn ask_read_index(&mut self, context: Vec<u8>) {
+        self.raw.read_index(context);
     }
 
     pub(super) fn on_unreachable(&mut self, peer: u64) {

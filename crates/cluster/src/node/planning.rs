@@ -47,6 +47,6 @@ fn report(before: [usize; 3], [moves, advised, stuck]: [usize; 3]) {
         tracing::info!("the balancer advises moving {advised} partition(s): see `chronik-server plan`");
     }
     if before[2] == 0 && stuck > 0 {
-        tracing::warn!("{stuck} replica(s) cannot leave a draining or lost broker: `chronik-server plan` says why");
+        tracing::warn!("{stuck} replica(s) must move, and cannot: `chronik-server plan` says why");
     }
 }

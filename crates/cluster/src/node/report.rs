@@ -4,7 +4,7 @@
 //! *Which core*: metadata. *Invariants*: the number of lines per change is bounded.
 
 use metadata::change::{Action, Change, ChangeMember, MemberStep, PartitionChange, Reason};
-use metadata::image::{Image, Partition};
+use metadata::image::{Image, PLACEMENT, Partition};
 use model::{BrokerId, Id, PartitionId};
 
 /// Maximum number of partitions or topics that are logged individually for one change; the rest are only counted.
@@ -77,6 +77,9 @@ pub(super) fn report(before: &Image, after: &Image, change: &Change) {
         Action::DeclareDefaults(declare) => return report_defaults(after, BrokerId(declare.broker)),
         Action::ChangeMember(change) => return report_member(after, change),
         Action::UnregisterBroker(broker) => return tracing::info!("broker {broker} is removed from the cluster"),
+        Action::SetConfigs(set) if set.changes.iter().flat_map(|it| &it.configs).any(|it| it.name == PLACEMENT) => {
+            return report_split_voters(after);
+        }
         Action::SetConfigs(_) | Action::AllocateProducerIds(_) | Action::BindVoter(_) => return,
     };
     partitions.iter().take(LINES_MAX).for_each(|change| report_partition(before, after, change, why));
@@ -97,6 +100,17 @@ fn report_member(image: &Image, change: &ChangeMember) {
     let count = voters.len();
     if count.is_multiple_of(2) && count == image.seats().len() && change.step() != MemberStep::Admit {
         tracing::warn!("{count} voters survive no more failures than {}: add or remove one", count - 1);
+    }
+}
+
+fn report_split_voters(image: &Image) {
+    let sites: Vec<Option<&str>> = image.voters().values().map(|voter| image.site(voter.node_id)).collect();
+    let has_half = |site: &Option<&str>| 2 * sites.iter().filter(|other| *other == site).count() == sites.len();
+    if sites.iter().all(has_half) {
+        tracing::warn!(
+            "each of two sites has half of the voters, so neither has a controller without the other: keep the \
+             voters in one site (see docs/sites.md)"
+        );
     }
 }
 
@@ -146,6 +160,9 @@ fn describe(old: &Partition, new: &Partition) -> String {
     text += &format!(", isr {}", BrokerId::list(&old.isr));
     if old.isr != new.isr {
         text += &format!(" -> {}", BrokerId::list(&new.isr));
+    }
+    if !new.asynchronous.is_empty() {
+        text += &format!(", asynchronous {}", BrokerId::list(&new.asynchronous));
     }
     if !new.elr.is_empty() {
         text += &format!(", eligible {}", BrokerId::list(&new.elr));

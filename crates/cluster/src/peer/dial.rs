@@ -6,7 +6,7 @@
 //! *Not here*: when to try again (the caller backs off).
 
 use std::io;
-use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
+use std::net::SocketAddr;
 
 use futures_lite::future::or;
 use model::BrokerId;
@@ -14,7 +14,7 @@ use net::peer_frame::{self, PeerFrameError, PeerFrameReader};
 use net::stream::{Net, WriteHalf};
 use runtime::Rt;
 
-use super::hello::{HELLO_BYTES_MAX, Hello, HelloReply, InvalidHello, PEER_FORMAT, Refusal, Welcome};
+use super::hello::{ANY_BROKER, HELLO_BYTES_MAX, Hello, HelloReply, InvalidHello, PEER_FORMAT, Refusal, Welcome};
 use super::supported::Supported;
 use crate::limits;
 
@@ -88,8 +88,8 @@ pub async fn dial(
     };
     let each_in_turn = async {
         let mut failed = Vec::new();
-        for address in addresses(rt, host, port).await? {
-            match connect(net, address, hello, frame_bytes_max).await {
+        for ip in net.resolve(host).await? {
+            match connect(net, SocketAddr::new(ip, port), hello, frame_bytes_max).await {
                 // A host name may resolve to addresses that the peer does not listen on, such as IPv6 addresses.
                 Err(DialError::Io(error)) => failed.push(error),
                 outcome => return outcome,
@@ -112,14 +112,6 @@ fn most_telling_error(mut failed: Vec<io::Error>) -> DialError {
     DialError::Io(failed.pop().unwrap_or_else(|| io::ErrorKind::NotFound.into()))
 }
 
-async fn addresses(rt: &Rt, host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
-    if let Ok(ip) = host.parse::<IpAddr>() {
-        return Ok(vec![SocketAddr::new(ip, port)]);
-    }
-    let host = host.to_owned();
-    rt.unblock(move || (host.as_str(), port).to_socket_addrs().map(Iterator::collect)).await
-}
-
 async fn connect(
     net: &Net,
     address: SocketAddr,
@@ -137,7 +129,7 @@ async fn connect(
             "the peer uses format {}, this broker format {PEER_FORMAT}",
             welcome.format
         ))),
-        HelloReply::Welcome(welcome) if welcome.node != hello.to => {
+        HelloReply::Welcome(welcome) if welcome.node != hello.to && hello.to != ANY_BROKER => {
             Err(DialError::OtherBroker { wanted: hello.to, found: welcome.node })
         }
         HelloReply::Welcome(peer) => match Supported::OURS.version_with(&peer.supports) {

@@ -16,6 +16,8 @@ use crate::peer::supported::Supported;
 pub const PEER_FORMAT: u32 = 1;
 /// Maximum size of a hello or its answer, in bytes.
 pub const HELLO_BYTES_MAX: usize = 4 << 10;
+/// As [`Hello::to`] of a connection for [`Purpose::Bootstrap`]: whichever broker listens there, even the sender.
+pub const ANY_BROKER: BrokerId = BrokerId(-1);
 
 /// What the connecting broker sends first.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,6 +70,8 @@ pub enum Purpose {
         /// Maximum number of unflushed bytes that the follower can buffer. Older builds send `None`, which means no
         /// limit.
         window_bytes: Option<u32>,
+        /// Whether the leader may send consumers to this follower.
+        serves_reads: bool,
     },
     /// Requests for the records that a damaged replica lacks, and their answers. Builds before protocol version 4 close
     /// such a connection.
@@ -172,6 +176,8 @@ struct ReplicationRecord {
     to_shard: u32,
     #[prost(uint32, optional, tag = "3")]
     window_bytes: Option<u32>,
+    #[prost(bool, tag = "4")]
+    serves_reads: bool,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -221,8 +227,8 @@ impl Hello {
             Purpose::Control => PurposeRecord::Control(true),
             Purpose::Bootstrap => PurposeRecord::Bootstrap(true),
             Purpose::Repair { to_shard } => PurposeRecord::Repair(to_shard),
-            Purpose::Replication { from_shard, to_shard, window_bytes } => {
-                PurposeRecord::Replication(ReplicationRecord { from_shard, to_shard, window_bytes })
+            Purpose::Replication { from_shard, to_shard, window_bytes, serves_reads } => {
+                PurposeRecord::Replication(ReplicationRecord { from_shard, to_shard, window_bytes, serves_reads })
             }
         };
         let record = HelloRecord {
@@ -251,8 +257,8 @@ impl Hello {
                 PurposeRecord::Control(_) => Purpose::Control,
                 PurposeRecord::Bootstrap(_) => Purpose::Bootstrap,
                 PurposeRecord::Repair(to_shard) => Purpose::Repair { to_shard },
-                PurposeRecord::Replication(ReplicationRecord { from_shard, to_shard, window_bytes }) => {
-                    Purpose::Replication { from_shard, to_shard, window_bytes }
+                PurposeRecord::Replication(ReplicationRecord { from_shard, to_shard, window_bytes, serves_reads }) => {
+                    Purpose::Replication { from_shard, to_shard, window_bytes, serves_reads }
                 }
             };
         Ok(Hello {
@@ -333,7 +339,8 @@ mod tests {
 
     #[test]
     fn encoded_messages_decode_to_the_same() {
-        let replication = |window_bytes| Purpose::Replication { from_shard: 0, to_shard: 3, window_bytes };
+        let replication =
+            |window_bytes| Purpose::Replication { from_shard: 0, to_shard: 3, window_bytes, serves_reads: false };
         let streams = [replication(None), replication(Some(1 << 20)), Purpose::Repair { to_shard: 0 }];
         for purpose in [Purpose::Raft, Purpose::Control, Purpose::Bootstrap].into_iter().chain(streams) {
             let said = hello(purpose);

@@ -6,6 +6,7 @@
 //! *Not here*: accepting connections (server), what they are used for.
 
 use std::io;
+use std::net::IpAddr;
 
 use futures_lite::future::or;
 use model::BrokerId;
@@ -14,7 +15,9 @@ use net::stream::{Accepted, ReadHalf, WriteHalf};
 use runtime::Rt;
 use uuid::Uuid;
 
-use super::hello::{HELLO_BYTES_MAX, Hello, HelloReply, InvalidHello, PEER_FORMAT, Purpose, Refusal, Welcome};
+use super::hello::{
+    ANY_BROKER, HELLO_BYTES_MAX, Hello, HelloReply, InvalidHello, PEER_FORMAT, Purpose, Refusal, Welcome,
+};
 use super::supported::Supported;
 use crate::limits;
 
@@ -31,6 +34,8 @@ pub struct Local {
 /// A peer that has sent its hello and waits for the answer.
 pub struct Incoming {
     pub hello: Hello,
+    /// Where the connection comes from.
+    pub source: IpAddr,
     read: ReadHalf,
     write: WriteHalf,
 }
@@ -74,9 +79,10 @@ pub async fn receive(rt: &Rt, accepted: Accepted, local: &Local) -> Result<Incom
 
 async fn read_hello(accepted: Accepted, local: &Local) -> Result<Incoming, IncomingError> {
     accepted.end_when_silent()?;
+    let source = accepted.peer_address().ip();
     let (mut read, write) = accepted.bind()?;
     let bytes = peer_frame::read_exactly(&mut read, HELLO_BYTES_MAX).await?.ok_or(IncomingError::Silent)?;
-    let incoming = Incoming { hello: Hello::from_bytes(&bytes)?, read, write };
+    let incoming = Incoming { hello: Hello::from_bytes(&bytes)?, source, read, write };
     match local.refusal_reason(&incoming.hello) {
         None => Ok(incoming),
         Some(reason) => Err(incoming.refuse(reason).await),
@@ -91,6 +97,9 @@ impl Local {
         }
         if Supported::OURS.version_with(&hello.supports).is_none() {
             return Some(Supported::OURS.mismatch(&hello.supports));
+        }
+        if hello.to == ANY_BROKER && hello.purpose == Purpose::Bootstrap {
+            return None;
         }
         if hello.to != self.node {
             return Some(format!("this is broker {}, not broker {}", self.node.0, hello.to.0));

@@ -24,8 +24,11 @@
 //! 10, 11    as 1 and 9 | reassigned epoch i32, for a partition that has gained a replica (metadata level 6)
 //! 12 full
 //! 13 delete  offset i64
+//! 14 has readers, 15 unreadable  session u32
+//! 16 question   session u32 | number u64
+//! 17 confirmed  session u32 | number u64 | high watermark i64, -1: none
 //! ```
-//! Followers send kinds 1 to 3, 7 and 9 to 13, leaders the others. Every change of this format needs a new protocol
+//! Followers send kinds 1 to 3, 7 and 9 to 16, leaders the others. Every change of this format needs a new protocol
 //! version: see [`super::supported`].
 
 mod decode;
@@ -36,7 +39,9 @@ pub use decode::Entries;
 pub use encode::{DataHead, EntryWriter};
 
 use bytes::Bytes;
-use model::replication::{ReplicaAck, ReplicaLogStart, SessionAnswer, SessionRequest, TombstoneOffsets};
+use model::replication::{
+    Confirmation, ReadNotice, ReplicaAck, ReplicaLogStart, SessionAnswer, SessionRequest, TombstoneOffsets,
+};
 use model::{LeaderEpoch, PartitionId};
 
 /// Size of a data entry without its batches, in bytes.
@@ -56,6 +61,10 @@ const OPEN_REASSIGNED: u8 = 10;
 const OBJECT_REASSIGNED: u8 = 11;
 const FULL: u8 = 12;
 const DELETE_BELOW: u8 = 13;
+const HAS_READERS: u8 = 14;
+const UNREADABLE: u8 = 15;
+const QUESTION: u8 = 16;
+const CONFIRMED: u8 = 17;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
@@ -74,6 +83,10 @@ pub enum Message {
     Deleted(ReplicaLogStart),
     /// From the follower: its disk is at its limit.
     Full(Remedy),
+    /// From a follower that consumers read from.
+    Read { session: u32, notice: ReadNotice },
+    /// From the leader: answers a [`ReadNotice::Question`].
+    Confirmed { session: u32, confirmation: Confirmation },
     /// From the follower: stop sending data for this partition.
     Leave,
     /// From the leader: answers the request for this session.

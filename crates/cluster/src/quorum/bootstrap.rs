@@ -12,6 +12,7 @@
 mod acceptor;
 mod initial_config;
 mod join;
+mod voters;
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
@@ -54,9 +55,9 @@ pub struct Bootstrap {
     disk: Disk,
     path: PathBuf,
     peers: Rc<Peers>,
-    /// The ids of this broker and of the voters listed in `--peers`, in ascending order.
-    named: Vec<BrokerId>,
     may_create: bool,
+    /// An injected fault.
+    pub trusts_partial_answer: Cell<bool>,
     acceptor: RefCell<Acceptor>,
     /// The largest ballot that another broker has reported.
     seen: Cell<Option<Ballot>>,
@@ -128,14 +129,12 @@ impl Bootstrap {
             true => Acceptor::from_bytes(&disk.read_small(&path).await?)
                 .map_err(|reason| BootstrapError::Damaged { path: path.clone(), reason })?,
         };
-        let mut named: Vec<BrokerId> = peers.listed.keys().copied().chain([peers.local.node]).collect();
-        named.sort_unstable();
         Ok(Rc::new(Bootstrap {
             disk: disk.clone(),
             path,
             peers,
-            named,
             may_create,
+            trusts_partial_answer: Cell::new(false),
             acceptor: RefCell::new(acceptor),
             seen: Cell::new(None),
             unreached: RefCell::default(),
@@ -161,9 +160,11 @@ impl Bootstrap {
     /// See [`BootstrapError`].
     pub async fn run(&self, applicant: &Applicant, cluster_id: Option<&str>) -> Result<Place, BootstrapError> {
         let mut waiting = Waiting::default();
-        let peers: Vec<BrokerId> = self.peers.listed.keys().copied().collect();
         loop {
-            let heard = self.ask(&peers, &BootstrapRequest::Status(self.named.clone())).await;
+            self.peers.discovery.iter().for_each(|discovery| discovery.on_missed());
+            let (peers, voters) = (Vec::from_iter(self.peers.others()), self.voters());
+            let named = voters.as_deref().unwrap_or_default();
+            let heard = self.ask(&peers, &BootstrapRequest::Status(named.to_vec())).await;
             if let Some(initial) = self.cluster_of_peers(&heard, cluster_id)? {
                 if let Some(raft_id) = self.join(&initial, &heard, applicant, &mut waiting).await? {
                     return self.adopt(initial, raft_id).await;
@@ -171,14 +172,13 @@ impl Bootstrap {
                 self.pause().await;
                 continue;
             }
-            let is_empty = |heard: &&PeerReply| heard.answer == BootstrapReply::Empty;
-            let empty: Vec<BrokerId> = heard.iter().filter(is_empty).map(|heard| heard.node).collect();
-            if self.may_propose(&empty, &mut waiting)
-                && let Some(initial) = self.propose(&empty).await?
+            let empty = self.partners(named, &heard, peers.len());
+            if self.may_propose(named, &empty, &mut waiting)
+                && let Some(initial) = self.propose(named, &empty).await?
             {
                 return self.adopt(initial, self.initial_raft_id()).await;
             }
-            self.log_waiting(&heard, &mut waiting);
+            self.log_waiting(&voters, &heard, &mut waiting);
             self.pause().await;
         }
     }
@@ -204,55 +204,53 @@ impl Bootstrap {
 
     /// Whether this broker may propose now: a majority must be reachable, and it must have waited long enough for
     /// missing brokers and for those with lower ids.
-    fn may_propose(&self, empty: &[BrokerId], waiting: &mut Waiting) -> bool {
-        if !self.may_create || self.initial_config().is_some() || !self.is_majority(empty.len() + 1) {
+    fn may_propose(&self, named: &[BrokerId], empty: &[BrokerId], waiting: &mut Waiting) -> bool {
+        let is_voter = self.may_create && named.contains(&self.peers.local.node);
+        if !is_voter || self.initial_config().is_some() || !self.is_quorum(empty.len() + 1, named) {
             waiting.for_missing = None;
             return false;
         }
         let now = self.peers.rt.now();
         let waited = now.since(*waiting.for_missing.get_or_insert(now));
-        let missing = u32::from(empty.len() + 1 < self.named.len());
+        let missing = u32::from(empty.len() + 1 < named.len());
         let lower = empty.iter().filter(|node| **node < self.peers.local.node).count();
         waited >= PATIENCE * (missing + u32::try_from(lower).unwrap_or(u32::MAX))
     }
 
     /// Runs one ballot with the brokers that have just answered. Silent brokers are left out, because waiting for them
     /// would give other brokers time to begin competing ballots. `None`: no configuration was chosen.
-    async fn propose(&self, empty: &[BrokerId]) -> Result<Option<InitialConfig>, BootstrapError> {
+    async fn propose(&self, named: &[BrokerId], empty: &[BrokerId]) -> Result<Option<InitialConfig>, BootstrapError> {
         let local = &self.peers.local;
         let ballot = self.acceptor.borrow().next_ballot(local.node, self.seen.get());
         let Ok(mut newest) = self.acceptor.borrow_mut().on_prepare(ballot) else { return Ok(None) };
         self.write().await?;
         let mut directories = vec![(local.node, local.directory_id)];
-        for heard in self.ask(empty, &BootstrapRequest::Prepare(ballot, self.named.clone())).await {
+        for heard in self.ask(empty, &BootstrapRequest::Prepare(ballot, named.to_vec())).await {
             if let BootstrapReply::Promised(accepted) = heard.answer {
                 directories.push((heard.node, heard.directory_id));
                 newest = [newest, accepted].into_iter().flatten().max_by_key(|(ballot, _)| *ballot);
             }
         }
-        if !self.is_majority(directories.len()) {
+        if !self.is_quorum(directories.len(), named) {
             return Ok(None);
         }
-        let initial = newest.map_or_else(|| self.new_config(&directories), |(_, initial)| initial);
-        if self.acceptor.borrow_mut().on_accept(ballot, initial.clone()).is_err() {
+        let initial = newest.map_or_else(|| self.new_config(named, &directories), |(_, initial)| initial);
+        // A configuration of other voters is left to them.
+        if initial.nodes() != named || self.acceptor.borrow_mut().on_accept(ballot, initial.clone()).is_err() {
             return Ok(None);
         }
         self.write().await?;
         let heard = self.ask(empty, &BootstrapRequest::Accept(ballot, initial.clone())).await;
         let accepted = heard.iter().filter(|heard| heard.answer == BootstrapReply::Accepted).count();
-        Ok(self.is_majority(accepted + 1).then_some(initial))
+        Ok(self.is_quorum(accepted + 1, named).then_some(initial))
     }
 
-    fn new_config(&self, directories: &[(BrokerId, Uuid)]) -> InitialConfig {
+    fn new_config(&self, named: &[BrokerId], directories: &[(BrokerId, Uuid)]) -> InitialConfig {
         let directory = |node: BrokerId| directories.iter().find(|(heard, _)| *heard == node).map(|(_, id)| *id);
         InitialConfig {
             cluster_id: kafka_id::to_text(self.peers.rt.random_uuid()),
-            voters: self.named.iter().map(|node| (*node, directory(*node))).collect(),
+            voters: named.iter().map(|node| (*node, directory(*node))).collect(),
         }
-    }
-
-    fn is_majority(&self, count: usize) -> bool {
-        count > self.named.len() / 2
     }
 
     /// Asks these peers in parallel; the result omits those that do not answer.
@@ -287,8 +285,12 @@ impl Bootstrap {
         futures_lite::future::or(asked, late).await
     }
 
-    fn log_waiting(&self, heard: &[PeerReply], waiting: &mut Waiting) {
+    fn log_waiting(&self, voters: &Result<Vec<BrokerId>, String>, heard: &[PeerReply], waiting: &mut Waiting) {
         let now = self.peers.rt.now();
+        if self.peers.discovery.is_some() && waiting.told.is_none() {
+            // The first lookups are still to come.
+            waiting.told = Some(now.before(REMINDER - PATIENCE));
+        }
         if waiting.told.is_some_and(|told| now.since(told) < REMINDER) {
             return;
         }
@@ -298,13 +300,16 @@ impl Bootstrap {
                 tracing::warn!("broker {} cannot join the cluster: {reason}", heard.node.0);
             }
         }
-        let (count, named) = (heard.len() + 1, self.named.len());
-        let until = if self.may_create {
-            "a majority can create it"
-        } else {
-            "one of them is in it (a new cluster needs --bootstrap)"
+        let (count, known) = (heard.len() + 1, self.peers.others().len() + 1);
+        let until = match self.peers.discovery {
+            _ if !self.may_create => "one of them is in it (a new cluster needs --bootstrap)",
+            Some(_) => "they all name the same voters",
+            None => "a majority can create it",
         };
-        tracing::info!("waiting for the cluster: {count} of {named} brokers are up; it starts once {until}");
+        match voters {
+            Err(why) if self.may_create || heard.is_empty() => tracing::warn!("waiting for the cluster: {why}"),
+            _ => tracing::info!("waiting for the cluster: {count} of {known} brokers are up; it starts once {until}"),
+        }
         for (node, error) in &*self.unreached.borrow() {
             let Some(PeerAddress { host, port }) = self.peers.listed.get(node) else { continue };
             tracing::info!("no broker {} at {host}:{port}, which must be its --raft-addr: {error}", node.0);
@@ -349,8 +354,8 @@ impl Bootstrap {
         if !self.may_create {
             return refused(format!("broker {} was started without --bootstrap", self.peers.local.node.0));
         }
-        if nodes != self.named {
-            let (node, named) = (self.peers.local.node.0, &self.named);
+        if let Err(named) = self.agrees(&nodes, &question) {
+            let node = self.peers.local.node.0;
             return refused(format!("broker {node} names the voters {named:?}, broker {} {nodes:?}", hello.node.0));
         }
         let answer = match question {

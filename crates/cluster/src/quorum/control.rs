@@ -11,7 +11,7 @@ mod client;
 mod frame;
 mod readable;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
@@ -20,7 +20,7 @@ use metadata::request::{ControllerCall, Reply, Request, SubmitError};
 use model::BrokerId;
 use net::peer_frame::PeerFrameReader;
 use net::stream::{ReadHalf, WriteHalf};
-use runtime::local::Budget;
+use runtime::local::Pulse;
 
 use super::peers::Peers;
 use crate::limits;
@@ -32,22 +32,38 @@ use frame::{CallFrame, ReplyFrame};
 pub struct Control {
     node: Rc<Node>,
     peers: Rc<Peers>,
-    clients: RefCell<BTreeMap<BrokerId, Rc<ControlClient>>>,
-    /// Allows one task to dial at a time; the others then use its connection.
-    dialing: Budget,
+    links: RefCell<BTreeMap<BrokerId, Rc<Link>>>,
     readable: readable::Readable,
+}
+
+/// The connection to one broker, which all calls share.
+#[derive(Default)]
+struct Link {
+    client: RefCell<Option<Rc<ControlClient>>>,
+    is_dialing: Cell<bool>,
+    dialed: Pulse,
+}
+
+impl Link {
+    fn open_client(&self) -> Option<Rc<ControlClient>> {
+        self.client.borrow().clone().filter(|client| client.is_open())
+    }
+
+    /// Runs as a task of its own: dialing a distant broker may take longer than a heartbeat waits.
+    async fn dial(self: Rc<Self>, peers: Rc<Peers>, broker: BrokerId) {
+        match peers.dial(broker, Purpose::Control, limits::CONTROL_FRAME_BYTES_MAX).await {
+            Ok(connection) => _ = self.client.replace(Some(ControlClient::start(&peers.rt, connection))),
+            Err(error) => tracing::debug!("cannot reach the controller, broker {}: {error}", broker.0),
+        }
+        self.is_dialing.set(false);
+        self.dialed.beat();
+    }
 }
 
 impl Control {
     /// Control connections between this node and its peers.
     pub fn new(node: Rc<Node>, peers: Rc<Peers>) -> Rc<Control> {
-        Rc::new(Control {
-            node,
-            peers,
-            clients: RefCell::default(),
-            dialing: Budget::new(1),
-            readable: Default::default(),
-        })
+        Rc::new(Control { node, peers, links: RefCell::default(), readable: Default::default() })
     }
 
     /// Sends a request to the controller, on this or another broker. Resolves when the change has taken effect on this
@@ -86,23 +102,18 @@ impl Control {
         outcome
     }
 
-    async fn client_of(&self, controller: BrokerId) -> Result<Rc<ControlClient>, SubmitError> {
-        let _turn = self.dialing.acquire(1).await;
-        let open = self.clients.borrow().get(&controller).filter(|client| client.is_open()).cloned();
-        if let Some(client) = open {
-            return Ok(client);
+    /// See [`Node::await_current`].
+    pub async fn await_current(&self) -> bool {
+        self.node.await_current().await
+    }
+
+    async fn client_of(&self, broker: BrokerId) -> Result<Rc<ControlClient>, SubmitError> {
+        let link = self.links.borrow_mut().entry(broker).or_default().clone();
+        if link.open_client().is_none() && !link.is_dialing.replace(true) {
+            self.peers.rt.spawn(link.clone().dial(self.peers.clone(), broker));
         }
-        match self.peers.dial(controller, Purpose::Control, limits::CONTROL_FRAME_BYTES_MAX).await {
-            Ok(connection) => {
-                let client = ControlClient::start(&self.peers.rt, connection);
-                self.clients.borrow_mut().insert(controller, client.clone());
-                Ok(client)
-            }
-            Err(error) => {
-                tracing::debug!("cannot reach the controller, broker {}: {error}", controller.0);
-                Err(SubmitError::NotController { controller: None })
-            }
-        }
+        link.dialed.until(|| (!link.is_dialing.get()).then_some(())).await;
+        link.open_client().ok_or(SubmitError::NotController { controller: None })
     }
 
     /// Answers a peer's requests until the peer closes the connection. The handshake must be complete, and have

@@ -114,6 +114,8 @@ pub fn from_bytes(bytes: Bytes) -> Result<Frame, String> {
     match (message.get_msg_type(), snapshot_bytes) {
         (MessageType::MsgSnapshot, Some(bytes)) => Ok(Frame::Snapshot(message, bytes)),
         (MessageType::MsgSnapshot, None) => Err("a snapshot message without a snapshot".into()),
+        // Raft would panic.
+        (MessageType::MsgReadIndex, None) if message.entries.len() != 1 => Err("a read index without a context".into()),
         (_, None) => Ok(Frame::Message(message)),
         (_, Some(_)) => Err("a snapshot in a message of another kind".into()),
     }

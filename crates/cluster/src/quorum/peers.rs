@@ -2,10 +2,11 @@
 //!
 //! *Which core*: metadata.
 //! *Invariants*: an initial voter that `--peers` names is dialed there. Any other member is dialed at the address with
-//! which it has introduced itself, or else registered.
+//! which it has introduced itself, or else registered. If DNS has led to the broker, that address is tried first.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 
 use metadata::image::PeerAddress;
 use model::BrokerId;
@@ -13,6 +14,7 @@ use net::stream::Net;
 use runtime::Rt;
 use uuid::Uuid;
 
+use super::Discovery;
 use crate::peer::hello::{HELLO_BYTES_MAX, Hello, Introduction, PEER_FORMAT, Purpose};
 use crate::peer::supported::Supported;
 use crate::peer::{Connection, DialError, Local, dial};
@@ -23,6 +25,8 @@ pub struct Peers {
     pub local: Local,
     /// The peer listeners that `--peers` names.
     pub listed: BTreeMap<BrokerId, PeerAddress>,
+    /// `None` unless `--peers` has a name for SRV records.
+    pub(super) discovery: Option<Rc<Discovery>>,
     /// Those of other members.
     learnt: RefCell<BTreeMap<BrokerId, PeerAddress>>,
     /// `None` until this broker is a member.
@@ -31,7 +35,17 @@ pub struct Peers {
 
 impl Peers {
     pub fn new(rt: Rt, net: Net, local: Local, listed: BTreeMap<BrokerId, PeerAddress>) -> Peers {
-        Peers { rt, net, local, listed, learnt: RefCell::default(), introduction: RefCell::default() }
+        Peers { rt, net, local, listed, discovery: None, learnt: RefCell::default(), introduction: RefCell::default() }
+    }
+
+    #[must_use]
+    pub fn with_discovery(self, discovery: Option<Rc<Discovery>>) -> Peers {
+        Peers { discovery, ..self }
+    }
+
+    /// The other brokers that `--peers` names or leads to.
+    pub(super) fn others(&self) -> BTreeSet<BrokerId> {
+        self.listed.keys().copied().chain(self.discovery.iter().flat_map(|it| it.nodes())).collect()
     }
 
     /// Sets this broker's raft id, and the address of its peer listener.
@@ -58,16 +72,32 @@ impl Peers {
     /// # Errors
     /// See [`DialError`].
     pub async fn dial(&self, to: BrokerId, purpose: Purpose, frame_bytes_max: usize) -> Result<Connection, DialError> {
-        let address = self.learnt.borrow().get(&to).or(self.listed.get(&to)).cloned();
-        self.dial_at(&address.ok_or(DialError::Unknown(to))?, to, purpose, frame_bytes_max).await
+        let found = self.discovery.as_ref().and_then(|discovery| discovery.address_of(to));
+        let known = self.known_address(to).filter(|known| Some(known) != found.as_ref());
+        let mut failure = None;
+        for address in found.iter().chain(&known) {
+            match self.dial_at(address, to, purpose, frame_bytes_max).await {
+                outcome @ (Ok(_) | Err(DialError::Removed(_))) => return outcome,
+                // A refusal fences the broker at once, so it counts only if every address refuses.
+                Err(error) => failure = failure.filter(|it| !matches!(it, DialError::NobodyListens)).or(Some(error)),
+            }
+        }
+        self.discovery.iter().for_each(|discovery| discovery.on_missed());
+        Err(failure.unwrap_or(DialError::Unknown(to)))
     }
 
-    /// The id of the data directory of the process that answers as broker `node`.
+    fn known_address(&self, node: BrokerId) -> Option<PeerAddress> {
+        self.learnt.borrow().get(&node).or(self.listed.get(&node)).cloned()
+    }
+
+    /// The id of the data directory of the process that answers as broker `node`, at the address that the cluster or
+    /// the operator has for it. DNS would also lead to a process with a mistyped id.
     ///
     /// # Errors
     /// See [`DialError`].
     pub async fn directory_of(&self, node: BrokerId) -> Result<Uuid, DialError> {
-        Ok(self.dial(node, Purpose::Bootstrap, HELLO_BYTES_MAX).await?.peer.directory_id)
+        let address = self.known_address(node).ok_or(DialError::Unknown(node))?;
+        Ok(self.dial_at(&address, node, Purpose::Bootstrap, HELLO_BYTES_MAX).await?.peer.directory_id)
     }
 
     pub(super) async fn dial_at(

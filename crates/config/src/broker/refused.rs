@@ -394,7 +394,6 @@ pub(super) const GROUPS: &[(&str, &[&str])] = &[
         ],
     ),
     ("a broker that is stopped always hands over its leaderships first", &["controlled.shutdown.enable"]),
-    ("consumers read from the leader of a partition only", &["replica.selector.class"]),
     (
         "where a topic allows unclean elections, one is held as soon as no other replica can lead",
         &["unclean.leader.election.interval.ms"],

@@ -107,6 +107,11 @@ fn partition(record: &PartitionRecord) -> Result<(), ChangeError> {
         format!("offline replicas {offline:?} under leader {leader}, or not within {replicas:?}")
     })?;
     ensure(*leader == NO_LEADER || isr.contains(leader), || format!("leader {leader} not in isr {isr:?}"))?;
+    let PartitionRecord { asynchronous, copying, .. } = record;
+    let is_outside = |broker| replicas.contains(broker) && !isr.contains(broker) && !elr.contains(broker);
+    ensure(asynchronous.iter().all(is_outside) && copying.iter().all(|broker| asynchronous.contains(broker)), || {
+        format!("asynchronous replicas {asynchronous:?} of {replicas:?}, with isr {isr:?} and copying {copying:?}")
+    })?;
     reassignment(record)
 }
 

@@ -19,6 +19,7 @@ mod planner;
 mod report;
 mod scale;
 mod settings;
+mod sites;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,9 +27,9 @@ use std::sync::Arc;
 use model::{BrokerId, Monotonic, level};
 
 use super::succession::{self, Policy};
-use super::{Liveness, Rules, elections, reassign};
+use super::{ConfigAlteration, Liveness, Rules, elections, reassign};
 use crate::change::{Change, PartitionChange, Reason};
-use crate::image::{Image, Partition};
+use crate::image::{ACTIVE_SITE, Image, PLACEMENT, Partition};
 use crate::limits;
 use loads::Loads;
 use planner::{Circumstances, Move, Standing};
@@ -53,11 +54,20 @@ pub struct Balancer {
     plan: Option<Plan>,
     /// Whether the next plan is being made. It would not know of moves that begin meanwhile.
     is_planning: bool,
+    /// How often clients have changed placements.
+    placements_changed: u64,
 }
 
 impl Balancer {
     pub fn new(now: Monotonic) -> Balancer {
-        Balancer { began: now, loads: Arc::default(), absent_since: BTreeMap::new(), plan: None, is_planning: false }
+        let (loads, absent_since) = Default::default();
+        Balancer { began: now, loads, absent_since, plan: None, is_planning: false, placements_changed: 0 }
+    }
+
+    /// Makes the plan void if the request may change a placement.
+    pub fn on_configs(&mut self, request: &[ConfigAlteration]) {
+        let mut names = request.iter().flat_map(|resource| &resource.operations).map(|it| it.name.as_str());
+        self.placements_changed += u64::from(names.any(|name| [PLACEMENT, ACTIVE_SITE].contains(&name)));
     }
 
     pub fn on_load(&mut self, broker: BrokerId, report: &LoadReport, now: Monotonic) {
@@ -141,7 +151,12 @@ impl Balancer {
             _ => Standing::Absent,
         };
         let brokers = image.brokers().keys().map(|id| (*id, standing(*id))).collect();
-        Circumstances { settings, is_held: image.is_assigned_by_hand(), brokers }
+        Circumstances {
+            settings,
+            is_held: image.is_assigned_by_hand(),
+            brokers,
+            placements_changed: self.placements_changed,
+        }
     }
 }
 
@@ -149,7 +164,7 @@ impl Balancer {
 fn copies(image: &Image) -> BTreeMap<BrokerId, usize> {
     let mut copies = BTreeMap::new();
     for (_, _, partition) in image.moving().filter(|(_, _, partition)| partition.leader.is_some()) {
-        let is_copying = |broker: &&BrokerId| !partition.isr.contains(broker) && !partition.offline.contains(broker);
+        let is_copying = |broker: &&BrokerId| partition.is_behind_on(**broker) && !partition.offline.contains(broker);
         partition.adding.iter().filter(is_copying).for_each(|broker| *copies.entry(*broker).or_default() += 1);
     }
     copies
@@ -158,12 +173,12 @@ fn copies(image: &Image) -> BTreeMap<BrokerId, usize> {
 fn begin(image: &Image, planned: &Move, rules: &Rules) -> Option<PartitionChange> {
     let topic = image.topic(planned.partition.topic_id)?;
     let before = topic.partition(planned.partition.partition)?;
-    if before.target() != &planned.from[..] || !(planned.goal.is_evacuation() || layout::is_settled(before)) {
+    if before.target() != &planned.from[..] || !(planned.goal.is_required() || layout::is_settled(before)) {
         return None;
     }
     let policy = Policy::of(&topic.configs, rules);
-    let mut after = reassign::retarget(before, &planned.to, |broker| image.lives(broker), policy)?;
-    if planned.goal == Goal::Leaders {
+    let mut after = reassign::retarget(image, topic, before, &planned.to, policy)?;
+    if matches!(planned.goal, Goal::Leaders | Goal::Placement) {
         // At once: the return to preferred leaders would come later, and for up to a thousand at a time.
         let reordered = Partition { partition_epoch: before.partition_epoch, ..after };
         after = elections::prefer(image, &reordered, policy)

@@ -15,7 +15,7 @@ use super::offsets_topic::CLEANUP_POLICY;
 use super::succession::{self, Policy};
 use super::{CLUSTER_WIDE, ConfigCheck, Decision, Rules, duplicates};
 use crate::change::{Action, Change, ConfigChange, ConfigOwner, ConfigRecord, PartitionChange, Reason, SetConfigs};
-use crate::image::{Configs, Image};
+use crate::image::{ACTIVE_SITE, Configs, Image, PLACEMENT, Placement};
 
 /// The topic or broker whose configs a client changes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -121,6 +121,17 @@ fn check_reach(image: &Image, target: &ConfigTarget, name: &str) -> Result<(), A
     Err(AlterConfigsError::InvalidConfig(format!("{name} cannot be set {why}")))
 }
 
+/// Refuses new values that the brokers' sites cannot meet.
+fn check_sites(image: &Image, changed: &BTreeMap<String, Option<String>>) -> Result<(), String> {
+    let value = |name| changed.get(name).and_then(Option::as_deref).map(str::trim).unwrap_or_default();
+    let site = value(ACTIVE_SITE);
+    if !site.is_empty() && !image.live_brokers().any(|broker| broker.site() == Some(site)) {
+        return Err(format!("{ACTIVE_SITE}={site} is refused: no live broker is in that site"));
+    }
+    let placement = Placement::parse(value(PLACEMENT))?;
+    placement.map_or(Ok(()), |placement| placement.check(image, |broker| !image.is_draining(broker)))
+}
+
 fn alter(image: &Image, request: &ConfigAlteration, rules: &Rules) -> Result<ConfigChange, AlterConfigsError> {
     let none = Configs::new();
     let (owner, present, check) = match &request.target {
@@ -141,6 +152,7 @@ fn alter(image: &Image, request: &ConfigAlteration, rules: &Rules) -> Result<Con
     let mut configs = results(&request.operations, present, check, rules)?;
     let mut cluster_wide = configs.keys().filter(|name| CLUSTER_WIDE.contains(&name.as_str()));
     cluster_wide.try_for_each(|name| check_reach(image, &request.target, name))?;
+    check_sites(image, &configs).map_err(AlterConfigsError::InvalidConfig)?;
     if request.target == ConfigTarget::Topic(CONSUMER_OFFSETS.to_owned()) {
         // Other changes of the policy are ignored, not refused: AlterConfigs resets every config that it does not name.
         let policy = configs.remove(CLEANUP_POLICY).flatten();

@@ -11,12 +11,20 @@ use super::balancer::{ABSENCE, COPIES, MODE};
 use super::brokers::incarnation;
 use super::{Decision, IncarnationError, Rules, recompute_leaders};
 use crate::change::{Action, Change, DeclareDefaults};
-use crate::image::{Configs, Image};
+use crate::image::{ACTIVE_SITE, Configs, Image, PLACEMENT};
 
 /// The settings that clients can change only for all brokers together, because every controller, or all replicas of a
 /// partition, must agree on them.
-pub const CLUSTER_WIDE: [&str; 6] =
-    ["log.cleanup.policy", "min.insync.replicas", "unclean.leader.election.enable", MODE, ABSENCE, COPIES];
+pub const CLUSTER_WIDE: [&str; 8] = [
+    "log.cleanup.policy",
+    "min.insync.replicas",
+    "unclean.leader.election.enable",
+    MODE,
+    ABSENCE,
+    COPIES,
+    PLACEMENT,
+    ACTIVE_SITE,
+];
 
 /// The configs that elections depend on, as far as a topic or the cluster sets them.
 #[derive(Clone, Copy, Debug, Default)]

@@ -86,10 +86,11 @@ pub fn hand_over_replicas(
     Decision { outcome: Ok(()), changes: changes(changed.collect(), Reason::DiskFails) }
 }
 
-/// Whether all other replicas are in sync, and are enough for acks=-1.
+/// Whether all other synchronous replicas are in sync, and are enough for acks=-1.
 pub fn can_do_without(partition: &Partition, broker: BrokerId, min_insync_replicas: usize) -> bool {
-    let mut others = partition.replicas.iter().filter(|other| **other != broker);
-    let has_enough = partition.replicas.len() > min_insync_replicas && partition.replicas.contains(&broker);
+    let established = partition.established();
+    let mut others = established.iter().filter(|other| **other != broker);
+    let has_enough = others.clone().count() >= min_insync_replicas && partition.replicas.contains(&broker);
     has_enough && partition.leader.is_some() && !partition.is_moving() && others.all(|it| partition.isr.contains(it))
 }
 

@@ -11,7 +11,7 @@ use model::{BrokerId, ReplicationDefaults, level};
 
 use super::offsets_topic;
 use crate::change::{ConfigChange, ConfigOwner};
-use crate::image::{DRAINING, Image, Partition, is_true};
+use crate::image::{Configs, DRAINING, Image, Partition, is_true};
 
 /// Checks a change of brokers' configs. `begun` has the drains that the same request has begun already.
 pub(super) fn check(image: &Image, change: &ConfigChange, begun: &mut Vec<BrokerId>) -> Result<(), String> {
@@ -52,6 +52,14 @@ fn obstacles(image: &Image, broker: BrokerId, begun: &[BrokerId]) -> Vec<String>
             "the replication factor of {topics} is higher than the {brokers_left} broker(s) that would be left: add a broker first"
         ));
     }
+    let placements = image
+        .topics()
+        .map(|topic| &*topic.configs)
+        .chain([&Configs::new()])
+        .filter_map(|it| image.placement(it))
+        .collect::<Vec<_>>();
+    let mut concerned = placements.iter().filter(|it| it.sites().iter().any(|of| image.is_in_site(broker, &of.site)));
+    obstacles.extend(concerned.find_map(|placement| placement.check(image, |id| stays(&id)).err()));
     let defaults = staying.iter().filter_map(|id| image.defaults_of(*id)).reduce(ReplicationDefaults::highest);
     let offsets_factor = defaults.filter(|_| offsets_topic(image).is_none()).map(|it| it.offsets_replication_factor);
     for (name, factor) in [

@@ -164,7 +164,8 @@ pub(super) fn busy_brokers(image: &Image) -> BTreeSet<BrokerId> {
         let is_late = |replica: &&BrokerId| {
             image.lives(**replica) && !partition.isr.contains(replica) && !partition.offline.contains(replica)
         };
-        let mut late = partition.established().iter().filter(is_late).peekable();
+        let established = partition.established();
+        let mut late = established.iter().filter(is_late).peekable();
         if late.peek().is_some() {
             busy.extend(late.copied().chain(partition.leader));
         }

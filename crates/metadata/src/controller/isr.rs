@@ -4,6 +4,7 @@
 //! *Invariants*: a replica cannot join if its broker is fenced or leaving, if its log is offline, or if its broker has
 //! registered again since the leader last heard from it (KIP-903). Every accepted proposal increments the partition
 //! epoch, even if the members stay the same: so the leader knows that its earlier proposals can no longer be accepted.
+//! An asynchronous replica that a proposal names has caught up, and stays outside the ISR.
 //! *Why* the order of the checks is Kafka's: `ReplicationControlManager.validateAlterPartitionData`.
 
 use std::collections::BTreeMap;
@@ -41,10 +42,11 @@ pub fn alter_isr(
         if !members.all(|member| before.isr.contains(&member) || may_join(member, id)) {
             return IsrAnswer::Refused;
         }
-        let members =
-            before.replicas.iter().copied().filter(|id| proposal.isr.iter().any(|member| member.broker == *id));
+        let is_named = |id: &BrokerId| proposal.isr.iter().any(|member| member.broker == *id);
+        let members = before.replicas.iter().copied().filter(|id| is_named(id) && !before.asynchronous.contains(id));
         let policy = Policy::of(&topic.configs, rules);
-        let after = succession::successor(before, members.collect(), before.leader, policy);
+        let mut after = succession::successor(before, members.collect(), before.leader, policy);
+        after.copying.retain(|id| !is_named(id));
         let answer = IsrAnswer::Committed(after.partition_epoch);
         accepted.insert(id, after);
         answer

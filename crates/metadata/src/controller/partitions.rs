@@ -114,7 +114,7 @@ fn increase(
     let partitions = match &request.assignments {
         Some(assignments) => take_assignments(image, topic, additional, assignments)?,
         None if usize::try_from(additional).is_ok_and(|additional| additional <= room) => {
-            choose_replicas(placer, topic, additional)?
+            choose_replicas(image, placer, topic, additional)?
         }
         None => return Err(CreatePartitionsError::TooManyPartitions),
     };
@@ -129,10 +129,16 @@ fn replication_factor(topic: &Topic) -> usize {
 }
 
 fn choose_replicas(
+    image: &Image,
     placer: &mut Placer,
     topic: &Topic,
     additional: i32,
 ) -> Result<Vec<PartitionRecord>, CreatePartitionsError> {
+    if let Some(placement) = image.placement(&topic.configs) {
+        let partitions = topic.partition_count()..topic.partition_count() + additional;
+        let placed = placer.place_in_sites(image, (topic.id, &placement), partitions);
+        return placed.map_err(CreatePartitionsError::InvalidReplicationFactor);
+    }
     let factor = i16::try_from(replication_factor(topic)).unwrap_or(i16::MAX);
     placer.place(topic.id, topic.partition_count(), additional, factor).map_err(|reason| {
         let text = format!("Unable to replicate the partition {factor} time(s): {reason}");
@@ -153,9 +159,11 @@ fn take_assignments(
             assignments.len()
         )));
     }
-    let factor = Some(replication_factor(topic));
+    let (factor, sites) = (Some(replication_factor(topic)), image.placement(&topic.configs));
     (topic.partition_count()..)
         .zip(assignments)
-        .map(|(partition, brokers)| placement::assigned(image, partition, brokers, factor).map_err(invalid))
+        .map(|(partition, brokers)| {
+            placement::assigned(image, partition, brokers, factor, sites.as_ref()).map_err(invalid)
+        })
         .collect()
 }

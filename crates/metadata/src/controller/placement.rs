@@ -3,15 +3,17 @@
 //! *Which core*: metadata. Pure.
 //! *Invariants*: the replicas of a partition are on different brokers, and in different racks as far as possible; the
 //! leaders and followers of a topic are spread evenly, starting with the broker that leads the fewest partitions. Only
-//! live brokers become leaders. Draining brokers get nothing.
+//! live brokers become leaders. Draining brokers get nothing. With a `replica.placement`, this holds within each site.
 //! *Why* brokers that are not live also get replicas, if there are too few live ones: topics can be created while a
 //! broker restarts.
 //! *Why* the topic's id breaks ties: this code stays free of randomness, and small topics are still spread.
 
+use std::ops::Range;
+
 use model::{BrokerId, TopicId, level};
 
 use crate::change::PartitionRecord;
-use crate::image::Image;
+use crate::image::{Image, PLACEMENT, Placement, site_of};
 
 /// The brokers and the number of partitions that each leads, including those that this request has already placed.
 pub(super) struct Placer {
@@ -21,6 +23,7 @@ pub(super) struct Placer {
     stride: u32,
 }
 
+#[derive(Clone)]
 struct Candidate {
     id: BrokerId,
     rack: Option<String>,
@@ -71,6 +74,41 @@ impl Placer {
         Ok(placed.collect())
     }
 
+    /// As [`Placer::place`], in the sites of `placement`.
+    ///
+    /// # Errors
+    /// A site has too few brokers, or no synchronous replica would be live.
+    pub(super) fn place_in_sites(
+        &mut self,
+        image: &Image,
+        (topic_id, placement): (TopicId, &Placement),
+        partitions: Range<i32>,
+    ) -> Result<Vec<PartitionRecord>, String> {
+        placement.check(image, |broker| !image.is_draining(broker))?;
+        let sites: Vec<Placer> = placement.sites().iter().map(|it| self.of_site(&it.site)).collect();
+        let starts: Vec<usize> = sites.iter().map(|site| site.start(topic_id)).collect();
+        let placed = partitions.enumerate().map(|(nth, partition)| {
+            let each = sites.iter().zip(&starts).zip(placement.sites());
+            let chosen = each.flat_map(|((site, start), wanted)| {
+                site.replicas(start + nth, wanted.count).into_iter().map(|slot| site.brokers[slot].id)
+            });
+            let record = with_roles(image, partition, &chosen.collect::<Vec<_>>(), Some(placement));
+            let record = record
+                .ok_or_else(|| format!("{PLACEMENT}={placement} cannot be met: no broker that could lead is live"))?;
+            self.brokers.iter_mut().filter(|it| it.id.0 == record.leader).for_each(|leader| leader.leads += 1);
+            Ok(PartitionRecord { stride: stride(image, sites[0].live), ..record })
+        });
+        placed.collect()
+    }
+
+    /// The brokers of one site. If none of them is live, they all take turns.
+    fn of_site(&self, site: &str) -> Placer {
+        let is_there = |it: &&Candidate| it.rack.as_deref().map(site_of) == Some(site);
+        let brokers: Vec<Candidate> = self.brokers.iter().filter(is_there).cloned().collect();
+        let live = self.brokers[..self.live].iter().filter(is_there).count();
+        Placer { live: if live == 0 { brokers.len() } else { live }, brokers, stride: 0 }
+    }
+
     fn start(&self, topic_id: TopicId) -> usize {
         let (high, low) = topic_id.0.as_u64_pair();
         let live = self.live;
@@ -111,7 +149,23 @@ fn fresh(partition: i32, replicas: Vec<i32>, isr: Vec<i32>, stride: u32) -> Part
     PartitionRecord { partition, replicas, isr, leader, stride, ..PartitionRecord::default() }
 }
 
-/// Builds a partition with the replicas that the client assigned. The replicas on live brokers form the ISR.
+/// A new partition on `brokers`. The synchronous replicas on live brokers form the ISR; `None`: there is none.
+fn with_roles(
+    image: &Image,
+    partition: i32,
+    brokers: &[BrokerId],
+    placement: Option<&Placement>,
+) -> Option<PartitionRecord> {
+    let asynchronous = placement.map(|placement| placement.asynchronous(image, brokers)).unwrap_or_default();
+    let isr: Vec<i32> =
+        brokers.iter().filter(|id| image.lives(**id) && !asynchronous.contains(id)).map(|id| id.0).collect();
+    let ids = |brokers: &[BrokerId]| brokers.iter().map(|broker| broker.0).collect();
+    let stride = stride(image, image.live_brokers().count());
+    (!isr.is_empty())
+        .then(|| PartitionRecord { asynchronous: ids(&asynchronous), ..fresh(partition, ids(brokers), isr, stride) })
+}
+
+/// Builds a partition with the replicas that the client assigned.
 ///
 /// # Errors
 /// The assignment is invalid. The error message matches Kafka's.
@@ -120,29 +174,32 @@ pub(super) fn assigned(
     partition: i32,
     brokers: &[BrokerId],
     replication_factor: Option<usize>,
+    placement: Option<&Placement>,
 ) -> Result<PartitionRecord, String> {
-    check_brokers(image, brokers, &[])?;
-    if let Some(expected) = replication_factor.filter(|expected| *expected != brokers.len()) {
+    check_brokers(image, brokers, &[], placement)?;
+    if let Some(expected) = replication_factor.filter(|expected| *expected != brokers.len() && placement.is_none()) {
         return Err(format!(
             "The manual partition assignment includes a partition with {} replica(s), but this is not consistent with \
              previous partitions, which have {expected} replica(s).",
             brokers.len()
         ));
     }
-    let isr: Vec<i32> = brokers.iter().filter(|broker| image.lives(**broker)).map(|broker| broker.0).collect();
-    if isr.is_empty() {
-        return Err(format!(
+    with_roles(image, partition, brokers, placement).ok_or_else(|| {
+        format!(
             "All brokers specified in the manual partition assignment for partition {partition} are fenced or in \
              controlled shutdown."
-        ));
-    }
-    let stride = stride(image, image.live_brokers().count());
-    Ok(fresh(partition, brokers.iter().map(|broker| broker.0).collect(), isr, stride))
+        )
+    })
 }
 
 /// Checks the replicas that a client has assigned to a partition, which has replicas on `present`. The error message
 /// matches Kafka's.
-pub(super) fn check_brokers(image: &Image, brokers: &[BrokerId], present: &[BrokerId]) -> Result<(), String> {
+pub(super) fn check_brokers(
+    image: &Image,
+    brokers: &[BrokerId],
+    present: &[BrokerId],
+    placement: Option<&Placement>,
+) -> Result<(), String> {
     if brokers.is_empty() {
         return Err("The manual partition assignment includes an empty replica list.".to_owned());
     }
@@ -160,5 +217,12 @@ pub(super) fn check_brokers(image: &Image, brokers: &[BrokerId], present: &[Brok
             return Err(format!("The manual partition assignment includes the broker {id} more than once."));
         }
     }
-    Ok(())
+    match placement.filter(|placement| !placement.is_met_by(image, brokers)) {
+        None => Ok(()),
+        Some(placement) => Err(format!(
+            "The replicas {} do not meet {PLACEMENT}={placement}: each site must have its number of them, and the \
+             first site the first one. Change the topic's {PLACEMENT}, or set it to an empty text.",
+            BrokerId::list(brokers)
+        )),
+    }
 }

@@ -4,6 +4,7 @@
 //! *Invariants*: the partition's record holds all state of its reassignment, so any controller can continue it. The
 //! original replicas stay until the end. A replica that is in sync or eligible goes only while enough replicas of the
 //! target are in sync. The leader's replica never goes, and only a change of the leader raises the leader epoch.
+//! Replicas become synchronous when a reassignment begins, and asynchronous when it completes.
 //! *Not here*: copying and deleting records (the shards follow the metadata), which replicas should move.
 //! *Why* a cancellation is a reassignment to the original replicas: an added replica may be the leader by then, or one
 //! of the few with all acknowledged records, and must leave as carefully as any other.
@@ -24,7 +25,7 @@ use super::capacity::Capacity;
 use super::succession::{self, Policy};
 use super::{Decision, PartitionName, Rules, duplicates, placement};
 use crate::change::{Change, PartitionChange, PartitionRecord, Reason};
-use crate::image::{BrokerList, Image, Partition};
+use crate::image::{BrokerList, Image, Partition, Topic};
 
 /// Maximum number of reassignments that advance in one tick. Each new leader interrupts clients for a moment, and in
 /// `__consumer_offsets` it loads its groups.
@@ -76,13 +77,13 @@ pub fn reassign_partitions(
             return Err(ReassignError::Duplicate);
         }
         let target = match target {
-            Some(target) => check_target(image, before, target, may_change_count).map(|()| &target[..])?,
+            Some(target) => check_target(image, topic, before, target, may_change_count).map(|()| &target[..])?,
             None => check_cancel(before).map(|()| &before.original[..])?,
         };
         let added = target.iter().filter(|broker| !before.replicas.contains(broker));
         let added = PartitionRecord { replicas: added.map(|broker| broker.0).collect(), ..PartitionRecord::default() };
         capacity.take(&[added]).map_err(ReassignError::OverBudget)?;
-        let after = retarget(before, target, |broker| image.lives(broker), Policy::of(&topic.configs, rules));
+        let after = retarget(image, topic, before, target, Policy::of(&topic.configs, rules));
         changed.extend(after.map(|after| succession::change(topic.id, name.1, &after)));
         Ok(())
     };
@@ -92,6 +93,7 @@ pub fn reassign_partitions(
 
 fn check_target(
     image: &Image,
+    topic: &Topic,
     before: &Partition,
     target: &[BrokerId],
     may_change_count: bool,
@@ -99,7 +101,8 @@ fn check_target(
     if image.level() < level::REASSIGNMENT {
         return Err(ReassignError::LevelTooLow);
     }
-    placement::check_brokers(image, target, &before.replicas).map_err(ReassignError::InvalidReplicaAssignment)?;
+    placement::check_brokers(image, target, &before.replicas, image.placement(&topic.configs).as_ref())
+        .map_err(ReassignError::InvalidReplicaAssignment)?;
     let [from, to] = [before.target(), target].map(|replicas| u32::try_from(replicas.len()).unwrap_or(u32::MAX));
     if may_change_count || from == to { Ok(()) } else { Err(ReassignError::CountChanges { from, to }) }
 }
@@ -118,19 +121,25 @@ fn check_cancel(before: &Partition) -> Result<(), ReassignError> {
 /// The partition's next record, on its way to `target`; `None`: nothing changes. If nothing needs to be waited for, the
 /// reassignment is complete in that record.
 pub(super) fn retarget(
+    image: &Image,
+    topic: &Topic,
     before: &Partition,
     target: &[BrokerId],
-    lives: impl Fn(BrokerId) -> bool,
     policy: Policy,
 ) -> Option<Partition> {
-    let original = BrokerList::from_slice(before.established());
+    let (original, meant) = (BrokerList::from_slice(before.holders()), meant_asynchronous(image, topic, target));
     let is_needed = |id: &BrokerId| original.contains(id) || before.isr.contains(id) || before.elr.contains(id);
     let removing: BrokerList =
         before.replicas.iter().copied().filter(|id| !target.contains(id) && is_needed(id)).collect();
     let replicas: BrokerList = target.iter().chain(&removing).copied().collect();
     let gains_replicas = target.iter().any(|id| !before.replicas.contains(id));
     let next_epoch = PartitionEpoch(before.partition_epoch.0 + 1);
+    let fresh = meant.iter().filter(|id| !before.replicas.contains(id));
+    let with_fresh =
+        |brokers: &BrokerList| within(&[brokers.to_vec(), fresh.clone().copied().collect()].concat(), &replicas);
     let moving = Partition {
+        asynchronous: with_fresh(&before.asynchronous),
+        copying: with_fresh(&before.copying),
         adding: replicas.iter().copied().filter(|id| !original.contains(id)).collect(),
         offline: within(&replicas, &before.offline),
         reassigned_epoch: if gains_replicas { next_epoch } else { before.reassigned_epoch },
@@ -139,57 +148,82 @@ pub(super) fn retarget(
         original,
         ..before.clone()
     };
-    let only_reorders = moving.adding.is_empty() && moving.removing.is_empty();
-    let is_done = only_reorders || next_step(&moving, policy) == Some(Step::Complete);
-    succession::recompute_from(before, &if is_done { completed(&moving) } else { moving }, lives, policy)
+    let moving = promoted(&moving, &meant);
+    let only_reorders = moving.adding.is_empty() && moving.removing.is_empty() && moving.asynchronous == meant;
+    let is_done = only_reorders || next_step(&moving, &meant, policy) == Some(Step::Complete);
+    let after = if is_done { completed(&moving, &meant) } else { moving };
+    succession::recompute_from(before, &after, |broker| image.lives(broker), policy)
+}
+
+/// Those of `target` that the topic's placement makes asynchronous.
+pub(super) fn meant_asynchronous(image: &Image, topic: &Topic, target: &[BrokerId]) -> BrokerList {
+    image.placement(&topic.configs).map(|placement| placement.asynchronous(image, target)).unwrap_or_default()
 }
 
 /// Moves the leaders of reassigned partitions, and completes reassignments, as far as the in-sync replicas allow.
 pub fn advance_reassignments(image: &Image, rules: &Rules) -> Vec<Change> {
     let advanced = image.moving().filter_map(|(topic, index, before)| -> Option<PartitionChange> {
-        let policy = Policy::of(&topic.configs, rules);
-        let after = match next_step(before, policy)? {
-            Step::MoveLeader(to) => succession::successor(before, before.isr.clone(), Some(to), policy),
-            Step::Complete => {
-                let done = completed(before);
-                succession::successor(&done, done.isr.clone(), done.leader, policy)
-            }
+        let (policy, meant) = (Policy::of(&topic.configs, rules), meant_asynchronous(image, topic, before.target()));
+        let (current, leader) = match next_step(before, &meant, policy)? {
+            Step::Promote => (promoted(before, &meant), before.leader),
+            Step::MoveLeader(to) => (before.clone(), Some(to)),
+            Step::Complete => (completed(before, &meant), before.leader),
         };
-        Some(succession::change(topic.id, index, &after))
+        Some(succession::change(topic.id, index, &succession::successor(&current, current.isr.clone(), leader, policy)))
     });
     succession::changes(advanced.take(STEPS_AT_ONCE_MAX).collect(), Reason::Reassigned)
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Step {
+    /// The placement has changed since the reassignment began.
+    Promote,
     MoveLeader(BrokerId),
     Complete,
 }
 
-/// `None`: the reassignment waits. It needs all added replicas of its target in sync. Another replica that is out of
-/// sync holds it up only if the target has too few in sync for acks=-1, or fewer than the original replicas have.
-fn next_step(moving: &Partition, policy: Policy) -> Option<Step> {
-    let (leader, target) = (moving.leader?, moving.target());
-    let in_sync = within(&moving.isr, target);
-    let needed = within(&moving.isr, &moving.original).len().min(target.len()).max(policy.minimum(target.len()));
-    let have_joined = target.iter().all(|id| in_sync.contains(id) || !moving.adding.contains(id));
-    let step = if target.contains(&leader) { Step::Complete } else { Step::MoveLeader(*in_sync.first()?) };
+/// `None`: the reassignment waits. It needs all added replicas of its target to have caught up. Another replica that is
+/// out of sync holds it up only if the target has too few in sync for acks=-1, or fewer than the original replicas have.
+/// The replicas `meant` to be asynchronous do not count as in sync.
+fn next_step(moving: &Partition, meant: &[BrokerId], policy: Policy) -> Option<Step> {
+    let synchronous = without(meant, moving.target());
+    if synchronous.iter().any(|id| moving.asynchronous.contains(id)) {
+        return Some(Step::Promote);
+    }
+    let (leader, count, in_sync) = (moving.leader?, synchronous.len(), within(&moving.isr, &synchronous));
+    let needed = within(&moving.isr, &moving.original).len().min(count).max(policy.minimum(count));
+    let have_joined = moving.target().iter().all(|id| !moving.is_behind_on(*id) || !moving.adding.contains(id));
+    let step = if synchronous.contains(&leader) { Step::Complete } else { Step::MoveLeader(*in_sync.first()?) };
     (have_joined && in_sync.len() >= needed || policy.injected.complete_reassignment_early).then_some(step)
 }
 
-/// The partition with only the replicas of its target.
-fn completed(moving: &Partition) -> Partition {
-    let target = moving.target();
+/// The partition in which only those replicas of the target are asynchronous that are `meant` to be.
+fn promoted(moving: &Partition, meant: &[BrokerId]) -> Partition {
+    let synchronous = without(meant, moving.target());
+    let (asynchronous, copying) = (without(&synchronous, &moving.asynchronous), without(&synchronous, &moving.copying));
+    Partition { asynchronous, copying, ..moving.clone() }
+}
+
+/// The partition with only the replicas of its target, in their final roles.
+fn completed(moving: &Partition, meant: &[BrokerId]) -> Partition {
+    let (target, synchronous) = (moving.target(), without(meant, moving.target()));
     Partition {
         replicas: BrokerList::from_slice(target),
-        isr: within(target, &moving.isr),
-        elr: within(target, &moving.elr),
+        isr: within(&synchronous, &moving.isr),
+        elr: within(&synchronous, &moving.elr),
         offline: within(target, &moving.offline),
+        asynchronous: BrokerList::from_slice(meant),
         original: BrokerList::new(),
         adding: BrokerList::new(),
         removing: BrokerList::new(),
+        copying: BrokerList::new(),
         ..moving.clone()
     }
+}
+
+/// Those of `brokers` that are not in `set`, in their order.
+fn without(set: &[BrokerId], brokers: &[BrokerId]) -> BrokerList {
+    brokers.iter().copied().filter(|id| !set.contains(id)).collect()
 }
 
 /// Those of `brokers` that are in `set`, in their order.

@@ -5,6 +5,7 @@
 //! *Invariants*: the leader is in sync and live; while there is a leader, all in-sync replicas are live; a partition
 //! has no leader only if no live replica may lead; eligible leader replicas (ELR) are not in sync, but have all records
 //! below the high watermark. A replica whose log is offline does not count as live, whatever the state of its broker.
+//! An asynchronous replica that is elected becomes synchronous.
 //! *Why* one rule: fencing, unfencing, leaving and registering differ only in which brokers are live afterwards.
 //! Calling [`recompute_leader`] a second time changes nothing; the property test checks that.
 //!
@@ -38,7 +39,8 @@ pub(super) struct Policy {
 #[derive(Clone, Copy, Debug)]
 enum Unclean {
     None,
-    /// Not those that are being added: such a replica may still be empty, and the others would then be deleted.
+    /// Not those that are being added: such a replica may still be empty, and the others would then be deleted. Nor
+    /// asynchronous ones: the leaders in a site that is cut off go on acknowledging.
     Established,
     Any,
 }
@@ -158,11 +160,14 @@ pub(super) fn recompute_from(
     let leader = before.leader.filter(|leader| live.contains(leader)).or_else(|| first(&|id| live.contains(id)));
     let outsider = || {
         let eligible = first(&|id| current.elr.contains(id));
-        let established = || first(&|id| !current.adding.contains(id));
+        let established = || first(&|id| current.established().contains(id));
         eligible.or_else(|| match policy.unclean {
+            _ if policy.injected.elect_asynchronous => first(&|id| current.asynchronous.contains(id)),
             Unclean::None => None,
             Unclean::Established => established(),
-            Unclean::Any => established().or_else(|| first(&|_| true)),
+            Unclean::Any => {
+                established().or_else(|| first(&|id| current.holders().contains(id))).or_else(|| first(&|_| true))
+            }
         })
     };
     let after = match leader.or_else(outsider) {
@@ -174,13 +179,14 @@ pub(super) fn recompute_from(
         }
         None => successor(current, current.isr.clone(), None, policy),
     };
-    let is_other = (after.leader, &after.isr, &after.elr, &after.offline, &after.replicas, after.target())
-        != (before.leader, &before.isr, &before.elr, &before.offline, &before.replicas, before.target());
-    is_other.then_some(after)
+    (after != Partition { partition_epoch: after.partition_epoch, ..before.clone() }).then_some(after)
 }
 
 /// The partition's next record, with this leader and these in-sync replicas.
 pub(super) fn successor(before: &Partition, isr: BrokerList, leader: Option<BrokerId>, policy: Policy) -> Partition {
+    let outside = |brokers: &BrokerList| brokers.iter().copied().filter(|id| !isr.contains(id)).collect();
+    let before =
+        Partition { asynchronous: outside(&before.asynchronous), copying: outside(&before.copying), ..before.clone() };
     let is_enough = !policy.injected.stay_eligible && isr.len() >= policy.minimum(before.established().len());
     let stays_eligible =
         |id: &BrokerId| (before.elr.contains(id) || before.isr.contains(id)) && !isr.contains(id) && !is_enough;
@@ -192,7 +198,7 @@ pub(super) fn successor(before: &Partition, isr: BrokerList, leader: Option<Brok
         leader,
         leader_epoch,
         partition_epoch: PartitionEpoch(before.partition_epoch.0 + 1),
-        ..before.clone()
+        ..before
     }
 }
 

@@ -12,7 +12,7 @@ use super::capacity::Capacity;
 use super::placement::Placer;
 use super::{Decision, PARTITIONS_PER_REQUEST_MAX, Rules, duplicates, names, placement};
 use crate::change::{Action, CreateTopics, DeleteTopics, PartitionRecord, TopicRecord};
-use crate::image::{Configs, Image};
+use crate::image::{Configs, Image, PLACEMENT, Placement};
 
 /// A client's request for a new topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -163,10 +163,21 @@ pub(super) fn create_topic(
     placer: &mut Placer,
 ) -> Result<TopicRecord, CreateTopicError> {
     let configs = check_configs(image, &request.configs, rules)?;
-    let partitions = if request.assignments.is_empty() {
-        choose_replicas(placer, request, id, rules)?
-    } else {
-        take_assignments(image, request)?
+    let placement = image.placement(&configs);
+    let partitions = match &placement {
+        _ if !request.assignments.is_empty() => take_assignments(image, request, placement.as_ref())?,
+        None => choose_replicas(placer, request, id, rules)?,
+        Some(placement) => {
+            // The cluster's default overrides a replication factor: many applications have a fixed one.
+            let factor = usize::try_from(request.replication_factor).ok().filter(|_| configs.contains_key(PLACEMENT));
+            if let Some(factor) = factor.filter(|factor| !placement.counts().contains(factor)) {
+                let text =
+                    format!("The replication factor {factor} contradicts {PLACEMENT}={placement}: leave it out.");
+                return Err(CreateTopicError::InvalidReplicationFactor(text));
+            }
+            let placed = placer.place_in_sites(image, (id, placement), 0..partition_count(request, rules)?);
+            placed.map_err(CreateTopicError::InvalidReplicationFactor)?
+        }
     };
     Ok(TopicRecord { id: id.into(), name: request.name.clone(), partitions, configs, directory: None })
 }
@@ -203,18 +214,25 @@ fn choose_replicas(
             return Err(CreateTopicError::InvalidReplicationFactor(text.to_owned()));
         }
     };
-    let partitions = match request.partitions {
-        -1 => rules.partitions_default,
-        partitions if partitions > 0 => partitions,
-        _ => return Err(CreateTopicError::InvalidPartitions),
-    };
-    placer.place(id, 0, partitions, replication_factor).map_err(|reason| {
+    placer.place(id, 0, partition_count(request, rules)?, replication_factor).map_err(|reason| {
         let text = format!("Unable to replicate the partition {replication_factor} time(s): {reason}");
         CreateTopicError::InvalidReplicationFactor(text)
     })
 }
 
-fn take_assignments(image: &Image, request: &NewTopic) -> Result<Vec<PartitionRecord>, CreateTopicError> {
+fn partition_count(request: &NewTopic, rules: &Rules) -> Result<i32, CreateTopicError> {
+    match request.partitions {
+        -1 => Ok(rules.partitions_default),
+        partitions if partitions > 0 => Ok(partitions),
+        _ => Err(CreateTopicError::InvalidPartitions),
+    }
+}
+
+fn take_assignments(
+    image: &Image,
+    request: &NewTopic,
+    placement: Option<&Placement>,
+) -> Result<Vec<PartitionRecord>, CreateTopicError> {
     let contradiction = |what| {
         CreateTopicError::InvalidRequest(format!(
             "A manual partition assignment was specified, but {what} was not set to -1."
@@ -232,7 +250,7 @@ fn take_assignments(image: &Image, request: &NewTopic) -> Result<Vec<PartitionRe
         if records.contains_key(partition) {
             return Err(invalid(format!("Found multiple manual partition assignments for partition {partition}")));
         }
-        let record = placement::assigned(image, *partition, brokers, replication_factor).map_err(invalid)?;
+        let record = placement::assigned(image, *partition, brokers, replication_factor, placement).map_err(invalid)?;
         replication_factor = Some(brokers.len());
         records.insert(*partition, record);
     }

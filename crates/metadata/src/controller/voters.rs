@@ -65,6 +65,8 @@ pub fn set_vote(
         (true, true, _) => Err(MembersError::AlreadyVoter(node)),
         (true, false, None) => Err(MembersError::NoMember(node)),
         (true, false, Some(learner)) => {
+            // After a failover, the lost site's brokers must not get their votes back when they return.
+            seats.retain(|seat| image.member_on(*seat).is_some() || image.share_site(*seat, node));
             seats.insert(node);
             promote(image, quorum, learner, &seats)
         }

@@ -325,6 +325,8 @@ impl From<&PartitionRecord> for Partition {
             adding: record.replicas.iter().filter(is_added).map(|id| BrokerId(*id)).collect(),
             removing: record.removing.iter().map(|id| BrokerId(*id)).collect(),
             reassigned_epoch: PartitionEpoch(record.reassigned_epoch),
+            asynchronous: record.asynchronous.iter().map(|id| BrokerId(*id)).collect(),
+            copying: record.copying.iter().map(|id| BrokerId(*id)).collect(),
         }
     }
 }
@@ -397,6 +399,8 @@ impl PartitionRecord {
             removing: state.removing.iter().map(|id| id.0).collect(),
             original: state.original.iter().map(|id| id.0).collect(),
             reassigned_epoch: state.reassigned_epoch.0,
+            asynchronous: state.asynchronous.iter().map(|id| id.0).collect(),
+            copying: state.copying.iter().map(|id| id.0).collect(),
         }
     }
 }

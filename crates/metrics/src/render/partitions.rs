@@ -6,6 +6,8 @@
 
 use std::collections::BTreeMap;
 
+use runtime::Rt;
+
 use super::{Page, Reading};
 use crate::limits;
 use crate::partition::{LeaderMetrics, OF_LED, PartitionCounters, PartitionMetrics, TOPIC};
@@ -17,6 +19,7 @@ struct Total {
     counters: Vec<i64>,
     under_replicated: i64,
     lag_entries: i64,
+    failover_loss: i64,
 }
 
 /// A partition that this broker leads.
@@ -35,7 +38,7 @@ pub(super) fn render<'a>(
 ) {
     let mut totals: BTreeMap<&str, Total> = BTreeMap::new();
     let mut led = BTreeMap::new();
-    let mut of_broker = [0; 3];
+    let (mut of_broker, mut loss_age_ms, now) = ([0; 4], 0, Rt::Ring.now());
     for partition in partitions {
         let counters: Vec<i64> = partition.counters.read().into_iter().map(number).collect();
         let total = totals.entry(&partition.topic).or_default();
@@ -49,15 +52,19 @@ pub(super) fn render<'a>(
         total.under_replicated += is_under_replicated;
         let leader = replicas.read();
         total.lag_entries += lag_entries(&leader).iter().map(|(_, lag)| lag).sum::<i64>();
-        let more = [1, is_under_replicated, replicas.is_under_min.get()];
+        total.failover_loss += replicas.failover_loss.get();
+        loss_age_ms = loss_age_ms.max(replicas.failover_loss_ms(now));
+        let more = [1, is_under_replicated, replicas.is_under_min.get(), replicas.failover_loss.get()];
         of_broker.iter_mut().zip(more).for_each(|(sum, more)| *sum += more);
         if singly {
             let (topic, partition) = (&*partition.topic, partition.partition);
             led.insert((topic, partition), Single { topic, partition, counters, leader });
         }
     }
-    let [_, led_here, under_replicated, under_min, topic_under_replicated, topic_lag] = &OF_LED;
-    for (metric, value) in [led_here, under_replicated, under_min].into_iter().zip(of_broker) {
+    let [_, led_here, under_replicated, under_min, topic_under_replicated, topic_lag, loss, loss_ms, topic_loss] =
+        &OF_LED;
+    page.sample(loss_ms, "", loss_age_ms);
+    for (metric, value) in [led_here, under_replicated, under_min, loss].into_iter().zip(of_broker) {
         page.sample(metric, "", value);
     }
     for (row, metric) in PartitionCounters::TABLE.iter().enumerate().filter(|(_, it)| it.name.starts_with(TOPIC)) {
@@ -68,6 +75,9 @@ pub(super) fn render<'a>(
     for (topic, total) in &totals {
         page.sample(topic_under_replicated, &topic_label(topic), total.under_replicated);
         page.sample(topic_lag, &topic_label(topic), total.lag_entries);
+        if total.failover_loss > 0 {
+            page.sample(topic_loss, &topic_label(topic), total.failover_loss);
+        }
     }
     led.values().take(limits::PARTITIONS_SHOWN_MAX).for_each(|single| render_single(page, single));
 }

@@ -92,6 +92,7 @@ impl Model {
         let replicas = REPLICAS.into_iter().zip(in_sync).map(|(broker, in_sync)| {
             let live_as = in_sync.then_some(BROKER_EPOCH);
             AssignedReplica {
+                mode: crate::replica::Mode::Local,
                 broker,
                 in_sync,
                 is_eligible_leader: false,

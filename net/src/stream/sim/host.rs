@@ -9,6 +9,7 @@ use std::task::Poll;
 use super::connection::{Handle, SimReadHalf, SimWriteHalf};
 use super::network::{AttemptId, Backlog, ConnectionId};
 use super::{Shared, lock};
+use crate::dns::Target;
 
 /// The handle through which one process of a simulated host uses the network.
 #[derive(Clone)]
@@ -31,6 +32,11 @@ pub struct SimAccepted(Handle);
 impl SimHost {
     pub fn ip(&self) -> IpAddr {
         self.ip
+    }
+
+    pub(crate) fn service_targets(&self) -> Vec<Target> {
+        let targets = lock(&self.shared).services.get(&self.ip).cloned().unwrap_or_default();
+        targets.iter().map(|target| (target.ip().to_string(), target.port())).collect()
     }
 
     pub(in crate::stream) fn listen(&self, address: SocketAddr, backlog: i32) -> io::Result<SimListener> {

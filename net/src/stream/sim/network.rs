@@ -90,6 +90,10 @@ pub(super) struct Network {
     pub(super) delays: BTreeMap<(IpAddr, IpAddr), u64>,
     /// For each lossy direction: one packet in this many is lost and retransmitted.
     pub(super) losses: BTreeMap<(IpAddr, IpAddr), u32>,
+    /// For each direction between distant hosts: its fixed latency, in ns.
+    pub(super) distances: BTreeMap<(IpAddr, IpAddr), u64>,
+    /// For each host: the answer to its SRV lookups.
+    pub(super) services: BTreeMap<IpAddr, Vec<SocketAddr>>,
     events: BTreeSet<(u64, u64, Event)>,
 }
 
@@ -108,6 +112,8 @@ impl Network {
             cuts: BTreeMap::new(),
             delays: BTreeMap::new(),
             losses: BTreeMap::new(),
+            distances: BTreeMap::new(),
+            services: BTreeMap::new(),
             events: BTreeSet::new(),
         }
     }
@@ -126,7 +132,7 @@ impl Network {
     fn travel_ns(&mut self, from: IpAddr, to: IpAddr) -> u64 {
         let delay_ns = self.delays.get(&(from, to)).copied().map_or(0, |most_ns| self.dice.random_range(0..=most_ns));
         let lost_ns = self.losses.get(&(from, to)).copied().map_or(0, |one_in| self.repeat_ns(one_in));
-        self.latency_ns() + delay_ns + lost_ns
+        self.latency_ns() + self.distances.get(&(from, to)).unwrap_or(&0) + delay_ns + lost_ns
     }
 
     pub(super) fn latency_ns(&mut self) -> u64 {

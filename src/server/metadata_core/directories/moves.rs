@@ -103,7 +103,7 @@ impl Directories {
         wishes.retain(|id, wish| {
             let Some(partition) = image.partition(*id).filter(|it| !it.offline.contains(&me)) else { return false };
             let is_over = match (partition.replicas.contains(&me), wish.left) {
-                (true, Some(_)) => partition.isr.contains(&me),
+                (true, Some(_)) => !partition.is_behind_on(me),
                 (true, None) => self.places.borrow().replicas.get(id) == Some(&wish.to),
                 (false, left) => left.is_some(),
             };

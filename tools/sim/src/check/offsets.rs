@@ -47,6 +47,15 @@ impl FetchedOffsets {
     }
 }
 
+/// The checker `fresh-reads`: `acknowledged_end` is as of the moment before a `safe` fetch was sent.
+pub(crate) fn check_fresh(high_watermark: i64, acknowledged_end: i64) -> Result<()> {
+    ensure!(
+        high_watermark >= acknowledged_end,
+        "a read ends at {high_watermark}; all below {acknowledged_end} was acknowledged"
+    );
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -8,7 +8,7 @@ use super::Client;
 use super::requests::text;
 use crate::status::Phase;
 
-const TOPIC_RESOURCE: i8 = 2;
+pub(super) const TOPIC_RESOURCE: i8 = 2;
 /// The resource of the defaults for all brokers.
 pub(super) const ALL_BROKERS: (i8, &str) = (4, "");
 

@@ -47,6 +47,30 @@ pub(crate) const BUGS: &[Bug] = &[
         checkers: &[OneHistory, Balanced],
     },
     Bug {
+        name: "confirm-without-read-index",
+        inject: |faults| faults.broker.confirm_without_read_index = true,
+        aim: Aim { features: &[Cluster, FollowerReads], strikes: &[LongIsolate], tune: with_safe_reads },
+        checkers: &[FreshReads],
+    },
+    Bug {
+        name: "read-before-confirmed-offset",
+        inject: |faults| faults.broker.read_before_confirmed_offset = true,
+        aim: Aim { features: &[Cluster, FollowerReads, Sites], strikes: &[Delay], tune: with_safe_reads },
+        checkers: &[FreshReads],
+    },
+    Bug {
+        name: "elect-asynchronous",
+        inject: |faults| faults.broker.elect_asynchronous = true,
+        aim: Aim { features: &[Cluster, Sites], strikes: &[CutSites], tune: led_in_the_west },
+        checkers: &[OneHistory, InSync, OneValue],
+    },
+    Bug {
+        name: "trust-partial-answer",
+        inject: |faults| faults.broker.trust_partial_answer = true,
+        aim: Aim { features: &[Cluster, Dns], strikes: &[HideNames], tune: as_drawn },
+        checkers: &[OneHistory, NoCrash],
+    },
+    Bug {
         name: "acknowledge-early",
         inject: |faults| faults.broker.log.acknowledge_early = true,
         aim: Aim { features: &[SlowFlushes], strikes: &[Power], tune: quickly },
@@ -410,4 +434,15 @@ fn audited_between_flushes(mix: &mut Mix) {
 
 fn with_one_copy(mix: &mut Mix) {
     mix.min_insync_replicas = 1;
+}
+
+fn with_safe_reads(mix: &mut Mix) {
+    mix.set("follower.read.policy", "safe");
+    (mix.strike_pause_ms, mix.records.partitions, mix.records.consumers) = (4_000, 3, 0);
+}
+
+/// The controller is in the east, and fences the leaders when the link is cut.
+fn led_in_the_west(mix: &mut Mix) {
+    mix.strike_pause_ms = 4_000;
+    mix.records.set("replica.placement", &["west:2,east:2:async"]);
 }

@@ -1,9 +1,13 @@
 //! Network faults.
 
+use std::net::SocketAddr;
+
 use rand::Rng;
 use rand::seq::SliceRandom;
 
 use super::{MS, Mend, Nemesis, SECOND};
+use crate::mix::EAST_BROKERS;
+use crate::process::PEER_PORT;
 use crate::world::{MachineId, World};
 
 /// Duration of a long cut. It is enough to break connections between brokers, because a broker closes a connection
@@ -98,7 +102,38 @@ impl Nemesis {
         self.cut_all(world, apart);
     }
 
-    fn cut_all(&mut self, world: &mut World, directions: impl IntoIterator<Item = (MachineId, MachineId)>) {
+    /// All directions from a broker to one in the other site.
+    pub(super) fn between_sites(&self) -> Vec<(MachineId, MachineId)> {
+        let (east, west) = self.victims.split_at(EAST_BROKERS.min(self.victims.len()));
+        east.iter().flat_map(|one| west.iter().flat_map(|other| [(*one, *other), (*other, *one)])).collect()
+    }
+
+    pub(super) fn separate_sites(&self, world: &World) {
+        for (from, to) in self.between_sites() {
+            world.net.set_distance(world.ip(from), world.ip(to), self.mix.distance_ms * MS);
+        }
+    }
+
+    pub(super) fn hide_names(&mut self, world: &mut World) {
+        for asker in &self.victims {
+            let mut targets = self.peer_listeners(world);
+            targets.retain(|_| world.chance(2));
+            world.log("nemesis", format_args!("DNS tells {} of {targets:?}", world.name(*asker)));
+            world.net.set_service(world.ip(*asker), targets);
+        }
+        self.mends.push((world.now_ns() + world.dice.random_range(MS..=4 * SECOND), Mend::ShowNames));
+    }
+
+    pub(super) fn show_names(&self, world: &World) {
+        world.log("nemesis", format_args!("DNS names all brokers"));
+        self.victims.iter().for_each(|asker| world.net.set_service(world.ip(*asker), self.peer_listeners(world)));
+    }
+
+    fn peer_listeners(&self, world: &World) -> Vec<SocketAddr> {
+        self.victims.iter().map(|broker| SocketAddr::new(world.ip(*broker), PEER_PORT)).collect()
+    }
+
+    pub(super) fn cut_all(&mut self, world: &mut World, directions: impl IntoIterator<Item = (MachineId, MachineId)>) {
         let until_ns = world.now_ns() + world.dice.random_range(LONG_CUT_NS);
         for (from, to) in directions {
             let (from_name, to_name) = (world.name(from), world.name(to));

@@ -65,6 +65,7 @@ impl ControllerState {
             {
                 self.liveness.on_heard(*broker, *applied, now);
             }
+            Request::AlterConfigs(alter) => self.balancer.on_configs(&alter.resources),
             Request::ReportLoad(report) => self.balancer.on_load(report.broker, &report.load, now),
             Request::HandOver(HandOver { broker, .. }) => self.liveness.on_hand_over(*broker, now),
             Request::HandOverReplicas(it) => self.liveness.on_replicas_handed_over(it.broker, &it.partitions, now),

@@ -56,6 +56,7 @@ impl Machine {
 
     fn take(&mut self, mut ready: Ready, output: &mut Output, delta: &mut Delta) {
         output.messages.extend(ready.take_messages());
+        output.read_states.extend(ready.take_read_states());
         let (number, jobs_before) = (ready.number(), output.jobs.len());
         let snapshot = (!ready.snapshot().is_empty()).then(|| snapshot_image(ready.snapshot()));
         let store = self.raw.mut_store();

@@ -1,13 +1,15 @@
 //! Decodes entries one by one. All input is validated.
 
 use bytes::{Buf, Bytes};
-use model::replication::{ReplicaAck, ReplicaLogStart, SessionAnswer, SessionRequest, TombstoneOffsets};
+use model::replication::{
+    Confirmation, ReadNotice, ReplicaAck, ReplicaLogStart, SessionAnswer, SessionRequest, TombstoneOffsets,
+};
 use model::{LeaderEpoch, PartitionEpoch, PartitionId, TopicId};
 use uuid::Uuid;
 
 use super::{
-    ACK, ANSWER, CLOSED, DATA, DELETE_BELOW, DELETED, DataEntry, Entry, FULL, LEAVE, Message, OBJECT,
-    OBJECT_REASSIGNED, OPEN, OPEN_REASSIGNED, Remedy, TOMBSTONES,
+    ACK, ANSWER, CLOSED, CONFIRMED, DATA, DELETE_BELOW, DELETED, DataEntry, Entry, FULL, HAS_READERS, LEAVE, Message,
+    OBJECT, OBJECT_REASSIGNED, OPEN, OPEN_REASSIGNED, QUESTION, Remedy, TOMBSTONES, UNREADABLE,
 };
 
 /// A frame that does not consist of valid entries. The caller must close the stream.
@@ -67,6 +69,18 @@ impl Entries {
             }),
             FULL => Message::Full(Remedy::Refuse),
             DELETE_BELOW => Message::Full(Remedy::DeleteBelow(i64_of(body, "offset")?)),
+            HAS_READERS => Message::Read { session: body.try_get_u32()?, notice: ReadNotice::HasReaders },
+            UNREADABLE => Message::Read { session: body.try_get_u32()?, notice: ReadNotice::Unreadable },
+            QUESTION => {
+                Message::Read { session: body.try_get_u32()?, notice: ReadNotice::Question(body.try_get_u64()?) }
+            }
+            CONFIRMED => Message::Confirmed {
+                session: body.try_get_u32()?,
+                confirmation: Confirmation {
+                    question: body.try_get_u64()?,
+                    high_watermark: Some(body.try_get_i64()?).filter(|offset| *offset >= 0),
+                },
+            },
             LEAVE => Message::Leave,
             ANSWER => Message::Answer { session: body.try_get_u32()?, answer: answer(body)? },
             DATA => Message::Data(DataEntry {

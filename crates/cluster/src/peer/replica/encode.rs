@@ -1,11 +1,13 @@
 //! Encodes entries: one buffer holds all entries of a frame, including their batches.
 
-use model::replication::{ReplicaAck, ReplicaLogStart, SessionAnswer, SessionRequest, TombstoneOffsets};
+use model::replication::{
+    Confirmation, ReadNotice, ReplicaAck, ReplicaLogStart, SessionAnswer, SessionRequest, TombstoneOffsets,
+};
 use model::{LeaderEpoch, PartitionId};
 
 use super::{
-    ACK, ANSWER, CLOSED, DATA, DELETE_BELOW, DELETED, FULL, LEAVE, OBJECT, OBJECT_REASSIGNED, OPEN, OPEN_REASSIGNED,
-    Remedy, TOMBSTONES,
+    ACK, ANSWER, CLOSED, CONFIRMED, DATA, DELETE_BELOW, DELETED, FULL, HAS_READERS, LEAVE, OBJECT, OBJECT_REASSIGNED,
+    OPEN, OPEN_REASSIGNED, QUESTION, Remedy, TOMBSTONES, UNREADABLE,
 };
 
 /// Collects the entries of a frame. The next frame reuses its memory.
@@ -84,6 +86,27 @@ impl EntryWriter {
                 self.i64(offset);
             }
         }
+    }
+
+    /// Requires protocol version [`crate::peer::supported::TELLS_READS`] or a later one.
+    pub fn read(&mut self, partition: PartitionId, session: u32, notice: ReadNotice) {
+        let kind = match notice {
+            ReadNotice::HasReaders => HAS_READERS,
+            ReadNotice::Unreadable => UNREADABLE,
+            ReadNotice::Question(_) => QUESTION,
+        };
+        self.head(kind, partition);
+        self.u32(session);
+        if let ReadNotice::Question(number) = notice {
+            self.bytes.extend_from_slice(&number.to_be_bytes());
+        }
+    }
+
+    pub fn confirmed(&mut self, partition: PartitionId, session: u32, confirmation: Confirmation) {
+        self.head(CONFIRMED, partition);
+        self.u32(session);
+        self.bytes.extend_from_slice(&confirmation.question.to_be_bytes());
+        self.i64(confirmation.high_watermark.unwrap_or(-1));
     }
 
     /// The follower asks the leader to stop sending data for this partition.

@@ -65,6 +65,10 @@ impl Acceptor {
         }
     }
 
+    pub(crate) fn accepted(&self) -> Option<&InitialConfig> {
+        self.accepted.as_ref().map(|(_, initial)| initial)
+    }
+
     /// A majority has accepted this configuration.
     pub(crate) fn on_chosen(&mut self, initial: InitialConfig) {
         assert!(self.chosen.as_ref().is_none_or(|known| *known == initial), "a cluster has one initial configuration");

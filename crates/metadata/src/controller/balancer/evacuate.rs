@@ -14,15 +14,20 @@ pub(super) fn brokers(layout: &mut Layout, standing: Standing, goal: Goal) -> Ve
     let must_leave = |layout: &Layout, _: &Part, from: usize| layout.nodes[from].standing == standing;
     let suits = |layout: &Layout, part: &Part, from, to| {
         let keeps_racks = !layout.shares_rack(part, to, from) || layout.shares_rack(part, from, from);
-        part.has_leader && layout.has_room(part, to) && (keeps_racks || goal == Goal::Rebuild)
+        let fits = layout.keeps_site(part, from, to) && layout.has_room(part, to);
+        part.has_leader && fits && (keeps_racks || goal == Goal::Rebuild)
     };
     let stuck = relocate(layout, goal, must_leave, suits).into_iter().map(|(index, from)| {
         let part = &layout.parts[index];
-        let others = || (0..layout.nodes.len()).filter(|node| !part.replicas.contains(node));
+        let others =
+            || (0..layout.nodes.len()).filter(|to| !part.replicas.contains(to) && layout.keeps_site(part, from, *to));
         let why = if !part.has_leader {
             "it has no leader to copy from"
         } else if others().all(|node| layout.nodes[node].standing != Standing::Steady) {
-            "every working broker has a replica of it already"
+            match part.is_placed {
+                true => "every working broker of its site has a replica of it already",
+                false => "every working broker has a replica of it already",
+            }
         } else if others().all(|node| !layout.has_room(part, node)) {
             "no other broker has disk space or memory for it"
         } else {

@@ -94,7 +94,10 @@ impl Sweep {
                 let within_topic = TOPIC_LEADERS_FACTOR * weight[0] * weight[0] * f64::from(lead - 1);
                 let gain = excess - target_excess + if role == Role::Leader { within_topic } else { 0.0 };
                 let is_wanted = gain > best_gain && lead >= self.lead_min && (!self.crosses_mean || excess > 0.0);
-                if is_wanted && (role == Role::Leader || layout.may_move(part, from, to)) {
+                if is_wanted
+                    && layout.keeps_site(part, from, to)
+                    && (role == Role::Leader || layout.may_move(part, from, to))
+                {
                     (best, best_gain) = (Some((from, to)), gain);
                 }
             }

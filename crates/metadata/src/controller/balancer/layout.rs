@@ -1,6 +1,7 @@
 //! The planner's working copy of the assignment, and the limits that every move keeps.
 //!
-//! *Invariants*: brokers are named by their index here. A broker without a rack counts as a rack of its own.
+//! *Invariants*: brokers are named by their index here. A broker without a rack counts as a rack of its own. In a topic
+//! with a placement, replicas and leaders move only within their sites.
 
 use std::ops::Range;
 
@@ -19,7 +20,7 @@ pub(super) const DISK_SHARE_LOW: f64 = 0.75;
 /// Even an evacuation leaves this much free, or a twentieth of a small disk.
 const DISK_RESERVE_BYTES: f64 = (1 << 30) as f64;
 
-type Indexes = SmallVec<[usize; 4]>;
+pub(super) type Indexes = SmallVec<[usize; 4]>;
 
 pub(super) struct Layout {
     pub(super) nodes: Vec<Node>,
@@ -36,6 +37,7 @@ pub(super) struct Node {
     /// Whether the broker may gain from an optional move.
     pub(super) is_ready: bool,
     pub(super) rack: usize,
+    site: usize,
     replicas: usize,
     used_bytes: f64,
     /// Infinite if it is not known.
@@ -48,15 +50,17 @@ pub(super) struct Part {
     pub(super) replicas: Indexes,
     pub(super) load: Load,
     pub(super) has_leader: bool,
+    /// Whether its topic has a `replica.placement`.
+    pub(super) is_placed: bool,
     /// Whether optional moves may take this partition.
     pub(super) is_settled: bool,
     /// The replicas before the first change, and the most urgent goal of all changes.
     changed: Option<(Indexes, Goal)>,
 }
 
-/// Whether the partition is not moving, and all its replicas are in sync.
+/// Whether the partition is not moving, and all its synchronous replicas are in sync.
 pub(super) fn is_settled(partition: &Partition) -> bool {
-    !partition.is_moving() && partition.leader.is_some() && partition.isr.len() == partition.replicas.len()
+    !partition.is_moving() && partition.leader.is_some() && partition.isr.len() == partition.established().len()
 }
 
 impl Node {
@@ -70,7 +74,7 @@ impl Layout {
     pub(super) fn of(situation: &Situation) -> Layout {
         let (mut nodes, mut parts, mut classes) = (nodes(situation), Vec::new(), [Vec::new(), Vec::new()]);
         for topic in situation.image.topics() {
-            let first = parts.len();
+            let (first, is_placed) = (parts.len(), situation.image.placement(&topic.configs).is_some());
             for (index, partition) in topic.partitions.iter() {
                 let id = PartitionId { topic_id: topic.id, partition: *index };
                 let find = |broker: &BrokerId| nodes.binary_search_by_key(broker, |node| node.id).ok();
@@ -83,7 +87,7 @@ impl Layout {
                 moving.into_iter().for_each(|(node, bytes)| nodes[node].used_bytes += bytes);
                 replicas.iter().for_each(|node| nodes[*node].replicas += 1);
                 let (has_leader, is_settled) = (partition.leader.is_some(), is_settled(partition));
-                parts.push(Part { id, replicas, load, has_leader, is_settled, changed: None });
+                parts.push(Part { id, replicas, load, has_leader, is_placed, is_settled, changed: None });
             }
             classes[usize::from(*topic.name == *CONSUMER_OFFSETS)].push(first..parts.len());
         }
@@ -99,6 +103,11 @@ impl Layout {
             && node.used_bytes + part.load.bytes + DISK_RESERVE_BYTES.min(node.total_bytes / 20.0) <= node.total_bytes
     }
 
+    /// Whether the partition's placement, if it has one, lets a replica or the leader go from one broker to another.
+    pub(super) fn keeps_site(&self, part: &Part, from: usize, to: usize) -> bool {
+        !part.is_placed || self.nodes[from].site == self.nodes[to].site
+    }
+
     /// Whether `node` is in the rack of one of the partition's replicas, other than that on `except`.
     pub(super) fn shares_rack(&self, part: &Part, node: usize, except: usize) -> bool {
         let rack = self.nodes[node].rack;
@@ -110,6 +119,7 @@ impl Layout {
     pub(super) fn may_move(&self, part: &Part, from: usize, to: usize) -> bool {
         let share_max = DISK_SHARE_LOW.max(self.nodes[from].disk_share(0.0) + 0.01);
         self.nodes[to].is_ready
+            && self.keeps_site(part, from, to)
             && self.has_room(part, to)
             && self.nodes[to].disk_share(part.load.bytes) <= share_max
             && (!self.shares_rack(part, to, from) || self.shares_rack(part, from, from))
@@ -131,11 +141,26 @@ impl Layout {
         }
     }
 
+    /// Gives a partition the replicas of its placement. They may be the present ones, in other roles.
+    pub(super) fn place(&mut self, index: usize, replicas: Indexes) {
+        let part = &mut self.parts[index];
+        for (nodes, sign) in [(&part.replicas, -1), (&replicas, 1)] {
+            for node in nodes {
+                self.nodes[*node].replicas = self.nodes[*node].replicas.saturating_add_signed(sign);
+                self.nodes[*node].used_bytes += sign as f64 * part.load.bytes;
+            }
+        }
+        (part.changed, part.is_settled) =
+            (Some((std::mem::replace(&mut part.replicas, replicas), Goal::Placement)), false);
+    }
+
     /// The moves that lead to this layout from that at the last call, the most urgent first.
     pub(super) fn take_moves(&mut self) -> Vec<Move> {
         let ids = |indexes: &Indexes| indexes.iter().map(|node| self.nodes[*node].id).collect();
         let moves = self.parts.iter_mut().filter_map(|part| {
-            let (before, goal) = part.changed.take().filter(|(before, _)| *before != part.replicas)?;
+            let changed = part.changed.take();
+            let (before, goal) =
+                changed.filter(|(before, goal)| *before != part.replicas || *goal == Goal::Placement)?;
             let added = part.replicas.iter().filter(|node| !before.contains(node)).count();
             let bytes = (part.load.bytes * added as f64) as u64;
             Some(Move { partition: part.id, from: ids(&before), to: ids(&part.replicas), goal, bytes })
@@ -158,6 +183,7 @@ fn nodes(situation: &Situation) -> Vec<Node> {
             standing: *standing,
             is_ready: *standing == Standing::Steady && !busy.contains(id),
             rack: first_in_rack.unwrap_or(index),
+            site: brokers.values().position(|other| other.site() == brokers[id].site()).unwrap_or(index),
             replicas: 0,
             used_bytes: space.map_or(0, |space| space.total_bytes.saturating_sub(space.free_bytes)) as f64,
             total_bytes: space.map_or(f64::INFINITY, |space| space.total_bytes as f64),

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::layout::Layout;
 use super::loads::Loads;
 use super::scale::Role;
-use super::{BalancerSettings, Mode, evacuate, even};
+use super::{BalancerSettings, Mode, evacuate, even, sites};
 use crate::image::{BrokerList, Image};
 
 /// Everything that a plan depends on.
@@ -38,6 +38,7 @@ pub(super) struct Circumstances {
     /// See [`super::hold`].
     pub(super) is_held: bool,
     pub(super) brokers: BTreeMap<BrokerId, Standing>,
+    pub(super) placements_changed: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,6 +70,8 @@ pub enum Goal {
     /// A replica is on a lost broker.
     Rebuild,
     Drain,
+    /// The replicas or their roles are not those of the topic's `replica.placement`.
+    Placement,
     /// A replica is on a disk that is nearly full.
     Space,
     /// Two replicas share a rack.
@@ -79,12 +82,12 @@ pub enum Goal {
 
 impl Goal {
     pub fn name(self) -> &'static str {
-        ["rebuild", "drain", "space", "racks", "replicas", "leaders"][self as usize]
+        ["rebuild", "drain", "placement", "space", "racks", "replicas", "leaders"][self as usize]
     }
 
     /// Other moves are optional, and wait until all replicas of their partition are in sync.
-    pub(super) fn is_evacuation(self) -> bool {
-        self <= Goal::Drain
+    pub(super) fn is_required(self) -> bool {
+        self <= Goal::Placement
     }
 }
 
@@ -133,7 +136,8 @@ pub fn plan(situation: &Situation) -> Plan {
     let (circumstances, layout) = (&situation.circumstances, &mut Layout::of(situation));
     let mode = circumstances.mode();
     let mut moves = None;
-    let mut stuck = evacuate::brokers(layout, Standing::Draining, Goal::Drain);
+    let mut stuck = sites::place(layout, &situation.image);
+    stuck.extend(evacuate::brokers(layout, Standing::Draining, Goal::Drain));
     if situation.injected.refill_drained_brokers {
         let drained = layout.nodes.iter_mut().filter(|node| node.standing == Standing::Draining);
         drained.for_each(|node| (node.standing, node.is_ready) = (Standing::Steady, true));

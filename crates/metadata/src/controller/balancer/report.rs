@@ -43,7 +43,7 @@ pub struct PlannedMove {
     pub is_advice: bool,
 }
 
-/// A replica that cannot leave a draining or lost broker.
+/// A replica that cannot leave a draining or lost broker, or the first replica of a partition that cannot be placed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StuckReplica {
     pub topic: String,

@@ -101,8 +101,12 @@ impl Scale {
     }
 
     pub(super) fn shift(&mut self, weight: Weight, from: usize, to: usize) {
-        add(&mut self.totals[from], weight, -1.0);
-        add(&mut self.totals[to], weight, 1.0);
+        self.add(weight, from, -1.0);
+        self.add(weight, to, 1.0);
+    }
+
+    pub(super) fn add(&mut self, weight: Weight, node: usize, factor: f64) {
+        add(&mut self.totals[node], weight, factor);
     }
 }
 

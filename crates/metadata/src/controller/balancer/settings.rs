@@ -11,7 +11,7 @@ pub const MODE: &str = "balance.mode";
 pub(in crate::controller) const ABSENCE: &str = "balance.absence.ms";
 pub(in crate::controller) const COPIES: &str = "balance.copies.per.broker";
 
-/// Drains go on in every mode.
+/// Drains and changes of placements go on in every mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Mode {

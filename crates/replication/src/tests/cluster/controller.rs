@@ -32,6 +32,7 @@ impl Controller {
 
     pub(super) fn assignment(&self) -> Assignment {
         let replicas = (0..BROKERS).map(|b| AssignedReplica {
+            mode: crate::replica::Mode::Local,
             broker: BrokerId(b as i32),
             in_sync: self.isr.contains(&b),
             is_eligible_leader: false,

@@ -140,6 +140,7 @@ impl Stage {
 
     fn assignment(&self) -> Assignment {
         let assigned = |broker: &BrokerId| AssignedReplica {
+            mode: crate::replica::Mode::Local,
             broker: *broker,
             in_sync: self.isr.contains(broker),
             is_eligible_leader: self.elr.contains(broker),
