@@ -34,7 +34,7 @@ enum Probe {
     Package(&'static str),
 }
 
-const PACKAGES: [(Need, &str, Probe); 24] = [
+const PACKAGES: [(Need, &str, Probe); 25] = [
     (Need::Build, "git", Probe::Program("git")),
     (Need::Build, "make", Probe::Program("make")),
     (Need::Build, "gcc", Probe::Program("gcc")),
@@ -51,6 +51,7 @@ const PACKAGES: [(Need, &str, Probe); 24] = [
     (Need::Clients, "util-linux", Probe::Program("unshare")),
     (Need::Clients, "iproute2", Probe::File("/sbin/ip")),
     (Need::Clients, "nftables", Probe::File("/usr/sbin/nft")),
+    (Need::Clients, "dnsmasq-base", Probe::File("/usr/sbin/dnsmasq")),
     (Need::Clients, "libfuse3-dev", Probe::File("/usr/include/fuse3/fuse.h")),
     (Need::Suites, "rapidjson-dev", Probe::File("/usr/include/rapidjson/rapidjson.h")),
     (Need::Suites, "default-jdk-headless", Probe::Program("javac")),
