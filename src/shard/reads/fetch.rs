@@ -5,6 +5,8 @@
 //! *Why* read ahead: a consumer requests the next records only after it has processed the last ones, and the disk would
 //! be idle until then. Copying and checking the next response ahead, too, would gain at most 2 %.
 
+use bytes::Bytes;
+use model::BrokerId;
 use model::replication::ReadNotice;
 use storage::batch::ForConsumers;
 use storage::log::ReadError;
@@ -84,7 +86,14 @@ impl Reads {
     /// Returns the result without its records, and the read for those if one is needed.
     fn plan(&self, part: &FetchPart, limit: Limit, rack: Option<&str>) -> Result<(Fetched, Option<Read>), FetchError> {
         let may_follow = rack.is_some_and(|rack| self.is_near(rack));
-        let replica = &mut *self.replicas.readable(part.partition, part.current_leader_epoch, may_follow)?;
+        let replica = &mut *match self.replicas.readable(part.partition, part.current_leader_epoch, may_follow) {
+            // The consumer may have been sent to a follower here that has since been moved away, or has failed.
+            Err(error @ (FetchError::NotLeader | FetchError::Storage)) if may_follow => {
+                let leader = self.leader_of(part.partition).map_err(|_| error)?;
+                return Ok((without_replica(part.offset, leader), None));
+            }
+            replica => replica?,
+        };
         let (empty, log_end) =
             (Fetched::empty(replica.role.offsets(), part.offset), replica.role.offsets().log_end().0);
         let Fetched { high_watermark, log_start_offset, .. } = empty;
@@ -123,6 +132,19 @@ impl Reads {
         };
         following.tell_leader(*id, ReadNotice::Unreadable);
         Ok(Fetched { preferred_replica: Some(self.leader_of(*id)?), ..empty })
+    }
+}
+
+/// Sends a consumer to the leader. Clients take -1 for an offset that the broker does not know.
+fn without_replica(offset: i64, leader: BrokerId) -> Fetched {
+    Fetched {
+        high_watermark: -1,
+        log_start_offset: -1,
+        records: Bytes::new(),
+        next_offset: offset,
+        diverging: None,
+        preferred_replica: Some(leader),
+        is_backlog: false,
     }
 }
 
