@@ -32,9 +32,14 @@ struct Seen {
 impl Reader {
     /// Starts reading a topic from its first records.
     pub(crate) fn start(bootstrap: &str, topic: &str, partitions: usize) -> Self {
+        Self::start_with(bootstrap, topic, partitions, &[])
+    }
+
+    /// As [`Self::start`], with additional client settings.
+    pub(crate) fn start_with(bootstrap: &str, topic: &str, partitions: usize, settings: &[(&str, &str)]) -> Self {
         let next = (0..partitions).map(|_| AtomicI64::new(0)).collect();
         let seen = Arc::new(Seen { next, fault: Mutex::default(), stop: AtomicBool::new(false) });
-        let consumer = consumer(bootstrap, topic, partitions);
+        let consumer = consumer(bootstrap, topic, partitions, settings);
         let thread = {
             let seen = Arc::clone(&seen);
             std::thread::spawn(move || {
@@ -84,11 +89,14 @@ impl Seen {
     }
 }
 
-fn consumer(bootstrap: &str, topic: &str, partitions: usize) -> BaseConsumer {
+fn consumer(bootstrap: &str, topic: &str, partitions: usize, settings: &[(&str, &str)]) -> BaseConsumer {
     let mut config = config(bootstrap);
     config.set("group.id", "unused").set("enable.auto.commit", "false");
     config.set("check.crcs", "true").set("auto.offset.reset", "error");
     config.set("reconnect.backoff.ms", "20").set("reconnect.backoff.max.ms", "200");
+    for (name, value) in settings {
+        config.set(*name, *value);
+    }
     let consumer: BaseConsumer = config.create().expect("the settings are valid");
     let mut assignment = TopicPartitionList::new();
     for partition in 0..i32::try_from(partitions).expect("few") {

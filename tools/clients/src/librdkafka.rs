@@ -15,7 +15,7 @@ use project::install::{Need, ensure_packages, kafka, once};
 use project::workspace;
 use serde_json::Value;
 
-use super::{Outcome, Skip, Test, brokers, logs};
+use super::{Outcome, Skip, Test, brokers_with, logs};
 
 const NAME: &str = "librdkafka";
 const CRATE: &str = "rdkafka-sys";
@@ -77,7 +77,10 @@ pub(crate) fn run(_client: &str, skips: &[Skip]) -> Result<Vec<Test>> {
     let mut results = Vec::new();
     for scenario in ["default", "noautocreate"] {
         let creates = format!("auto.create.topics.enable={}", scenario == "default");
-        let cluster = brokers(3, &[SETTINGS[0], SETTINGS[1], &creates])?;
+        // Test 0101 reads from a follower, and expects these racks.
+        let cluster = brokers_with(3, &[SETTINGS[0], SETTINGS[1], &creates], |node, options| {
+            options.arguments(&["--set", &format!("broker.rack=RACK{node}")])
+        })?;
         let jobs = jobs(&numbers(&listed, scenario), skips, |number| parts(&tests, number))?;
         results.extend(run_all(jobs, &home(), scenario, &cluster.bootstrap())?);
     }

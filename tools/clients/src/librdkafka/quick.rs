@@ -12,7 +12,8 @@ use project::command::{command, quietly};
 use project::install::{Need, ensure_packages, kafka};
 use project::workspace;
 
-use super::{CRATE, Job, SETTINGS, Test, brokers, run_all};
+use super::{CRATE, Job, SETTINGS, Test, run_all};
+use crate::brokers;
 
 const NUMBERS: [&str; 22] = [
     "0002", "0003", "0005", "0007", "0008", "0012", "0013", "0016", "0021", "0022", "0029", "0031", "0035", "0039",
