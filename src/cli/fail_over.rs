@@ -6,7 +6,7 @@
 
 mod offsets;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use kafka_protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
@@ -23,10 +23,8 @@ use super::table::{count, ids, printable, table};
 use offsets::Lowered;
 
 #[derive(Debug, clap::Args)]
-#[command(
-    after_help = "Make sure that no client can reach the lost site, and stop the consumers. If the lost site had \
-    the majority of the voters, run recover-metadata first. See docs/sites.md."
-)]
+#[command(after_help = "Make sure that no client can reach the lost site, and stop all clients. If the lost site had \
+    the majority of the voters, run recover-metadata first. See docs/sites.md.")]
 pub(super) struct Args {
     /// The site that is lost
     #[arg(long, value_name = "SITE")]
@@ -37,6 +35,9 @@ pub(super) struct Args {
     /// Confirms that no client can reach the lost site; without this, nothing is changed
     #[arg(long)]
     confirm: bool,
+    /// Also takes over while a replica in the new site is down; records that only it has there are lost
+    #[arg(long)]
+    force: bool,
     #[command(flatten)]
     common: Common,
 }
@@ -68,7 +69,15 @@ pub(super) fn run(args: &Args) -> Outcome {
         before.partitions.iter().filter(|it| it.leader.is_none()).partition(|it| {
             it.isr.iter().chain(&it.eligible).all(is_lost) && it.replicas.iter().any(|broker| can_lead(it, broker))
         });
-    if !args.confirm {
+    let down: BTreeSet<i32> = orphans.iter().flat_map(|it| &it.offline).copied().collect();
+    let down = Vec::from_iter(down.into_iter().filter(|broker| before.site(*broker) == Some(to)));
+    if !down.is_empty() && !args.force {
+        return Err(Failure::Final(format!(
+            "nothing was changed: replicas on broker(s) {} in {to} are down, and may have more records than the others\n\
+             start them, or add --force",
+            ids(&down)
+        )));
+    } else if !args.confirm {
         return Err(Failure::Final(format!(
             "{to} would take over {}, without the records that only {from} has; {} would stay without a leader\n\
              nothing was changed: a failover needs --confirm (see --help)",

@@ -23,7 +23,7 @@ const I32_MAX: i64 = i32::MAX as i64;
 const LOG_DIRS_MAX: usize = 64;
 const NO_LIMIT: &str = "9223372036854775807";
 const RACK_SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
-const LEADER_SELECTOR: &str = "org.apache.kafka.common.replica.LeaderSelector";
+pub(crate) const LEADER_SELECTOR: &str = "org.apache.kafka.common.replica.LeaderSelector";
 
 /// `follower.read.policy`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

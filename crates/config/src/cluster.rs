@@ -195,10 +195,10 @@ mod tests {
     fn peers_are_numbers_and_addresses() {
         let peer = |id, host: &str, port| Peer { id: BrokerId(id), host: host.into(), port };
         assert_eq!(
-            parse_peers("3@localhost:9194, 2@[::1]:9193"),
-            Ok(vec![peer(2, "::1", 9193), peer(3, "localhost", 9194)])
+            parse_peers("3@localhost:9194, srv:_raft._tcp.example, 2@[::1]:9193"),
+            Ok((vec![peer(2, "::1", 9193), peer(3, "localhost", 9194)], Some("_raft._tcp.example".to_owned())))
         );
-        assert_eq!(parse_peers(""), Ok(Vec::new()));
+        assert_eq!(parse_peers(""), Ok((Vec::new(), None)));
         for (bad, why) in [
             ("localhost:9193", "is not ID@HOST:PORT or srv:NAME"),
             ("-1@localhost:9193", "no broker's number"),
@@ -206,6 +206,8 @@ mod tests {
             ("2@::1", "the port is missing"),
             ("2@0.0.0.0:9193", "no client can connect"),
             ("2@a:1,2@b:1", "there twice"),
+            ("srv:a,srv:b", "there twice"),
+            ("srv:a:53", "without a port"),
         ] {
             assert!(parse_peers(bad).expect_err(bad).contains(why), "{bad}");
         }
@@ -223,7 +225,7 @@ mod tests {
     fn cluster_mode_requires_a_raft_address_and_valid_peers() {
         let with_peers = |given: &mut ProcessSettings| given.peers = Some("2@localhost:9193,3@localhost:9194".into());
         let cluster = resolve(&given(with_peers), Mode::Cluster).expect("consistent").expect("a cluster");
-        assert_eq!((cluster.voter_count(), cluster.bootstrap), (3, false));
+        assert_eq!((cluster.initial_voters, cluster.bootstrap), (3, false));
         assert_eq!(conflict(Mode::Cluster, |given| given.raft_addr = None).name, "raft-addr");
         assert_eq!(conflict(Mode::Cluster, |_| {}).name, "peers");
         let shared = given(|given| given.peers = Some("1@localhost:9192,2@localhost:9193,3@localhost:9194".into()));

@@ -136,7 +136,8 @@ fn a_setting_that_is_refused_is_never_suggested() {
 fn settings_that_cannot_change_dynamically_are_accepted_in_the_file() {
     let mut followed = 0;
     for name in broker::names() {
-        let value = broker::setting(name).and_then(|setting| setting.default).unwrap_or("1");
+        let example = if name == "replica.selector.class" { broker::LEADER_SELECTOR } else { "1" };
+        let value = broker::setting(name).and_then(|setting| setting.default).unwrap_or(example);
         if running::check(name, value).is_err_and(|why| why.contains("set it in the configuration file")) {
             assert_eq!(load(&format!("{name} = \"{value}\""), &[], &[]).configured(name), Some(value));
             followed += 1;

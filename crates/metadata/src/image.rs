@@ -78,7 +78,7 @@ pub struct Partition {
     pub reassigned_epoch: PartitionEpoch,
     /// The replicas that no producer waits for. They are never in sync or eligible, and lead only if an operator says so.
     pub asynchronous: BrokerList,
-    /// The asynchronous replicas that are being added, and have not caught up yet.
+    /// The asynchronous replicas that are being added or made synchronous, and have not caught up yet.
     pub copying: BrokerList,
 }
 

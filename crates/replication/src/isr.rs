@@ -54,6 +54,9 @@ pub(crate) struct Isr {
     reassigned_epoch: PartitionEpoch,
     /// Number of synchronous replicas, without those that are being added.
     established: usize,
+    /// How many replicas in the leader's site count towards the minimum. A replica and the one that replaces it count
+    /// once: together, they could meet a minimum that is meant to need a second site.
+    local_max: usize,
     /// Does a reassignment wait only for its target to be in sync? Then no replica of the target is left out as slow.
     is_move_ending: bool,
     min_insync_replicas: usize,
@@ -97,7 +100,7 @@ impl ReplicaStatus<'_> {
 
     /// Whether the committed ISR is too small for acks=-1.
     pub fn is_under_min(&self) -> bool {
-        self.isr_size() < self.0.effective_min()
+        !self.0.meets_min(|replica| replica.is_member)
     }
 
     /// Whether a synchronous replica is out of sync, other than one that is being added.
@@ -194,6 +197,7 @@ impl Isr {
             partition_epoch: assignment.partition_epoch,
             reassigned_epoch: assignment.reassigned_epoch,
             established: 0,
+            local_max: usize::MAX,
             is_move_ending: false,
             min_insync_replicas: min,
             lag_limits,
@@ -235,6 +239,10 @@ impl Isr {
         self.me.broker_epoch = live_as;
         let synchronous = || assignment.replicas.iter().filter(|assigned| !assigned.mode.is_asynchronous());
         self.established = synchronous().filter(|assigned| !assigned.is_adding).count();
+        let local = || synchronous().filter(|assigned| assigned.mode == Mode::Local);
+        let (old, new) = (local().filter(|it| !it.is_adding).count(), local().filter(|it| !it.is_removing).count());
+        let has_sites = synchronous().any(|assigned| assigned.mode == Mode::Distant);
+        self.local_max = if has_sites { old.max(new) } else { usize::MAX };
         self.is_move_ending = assignment.replicas.iter().any(|assigned| assigned.is_removing)
             && synchronous().all(|assigned| assigned.in_sync || !assigned.is_adding);
         let is_reassigned =
@@ -393,14 +401,14 @@ impl Isr {
     /// Whether enough replicas are in sync for acks=-1, as far as the leader knows. The minimum is capped at the
     /// number of replicas that are not being added, as by the controller.
     pub(crate) fn is_enough(&self) -> bool {
-        self.count(|replica| replica.is_member && replica.is_caught_up) >= self.effective_min()
+        self.meets_min(|replica| replica.is_member && replica.is_caught_up)
     }
 
     /// Returns the offset to which the high watermark may advance: the lowest flushed end offset among the replicas
     /// that it waits for. Returns `None`, which freezes the high watermark, while the committed ISR is too small or one
     /// of these replicas has not acknowledged yet.
     pub(crate) fn high_watermark(&self, mine: FlushedEndOffset) -> Option<HighWatermark> {
-        if self.count(|replica| replica.is_member) < self.effective_min() {
+        if !self.meets_min(|replica| replica.is_member) {
             return None;
         }
         let stays = |replica: &Replica| match &self.in_flight {
@@ -418,13 +426,18 @@ impl Isr {
         1 + self.others.iter().filter(|replica| is(replica)).count()
     }
 
+    fn meets_min(&self, is: impl Fn(&Replica) -> bool) -> bool {
+        let local = self.count(|replica| is(replica) && replica.mode == Mode::Local);
+        self.count(is) - local.saturating_sub(self.local_max) >= self.effective_min()
+    }
+
     fn effective_min(&self) -> usize {
         if self.injected.ignore_min_insync { 1 } else { self.min_insync_replicas.min(self.established) }
     }
 
     /// The ISR to propose now; `None` if it would not change anything or a proposal must wait. It leaves out members
     /// that lag, and adds replicas that have flushed up to the high watermark and to the start of this leadership. The
-    /// returned ISR is recorded as the in-flight proposal. It also names new asynchronous replicas that have caught up:
+    /// returned ISR is recorded as the in-flight proposal. It also names asynchronous replicas that have caught up:
     /// the controller then ends their [`Mode::Copying`], and keeps them out of the ISR.
     pub(crate) fn propose(
         &mut self,

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use cluster::peer::replica::Remedy;
 use metadata::controller::CONSUMER_OFFSETS;
+use metadata::image::Partition;
 use model::{BrokerId, PartitionId};
 use replication::Effects;
 use replication::offsets::LogStartOffset;
@@ -55,9 +56,10 @@ impl Replicas {
             Role::Leader(leading) => leading.leader.serves(),
             Role::Follower(following) => following.stream.as_ref().is_some_and(|stream| stream.hears_of_full_disks()),
         };
-        // A move to a full disk must wait, and not cost the partition its records.
-        let is_adding = self.cx.view.borrow_image().partition(id).is_some_and(|it| it.adding.contains(&self.cx.me));
-        match table.get_mut(id).filter(reaches_leader).filter(|_| self.may_delete(id) && !is_adding) {
+        // No producer waits for a new or an asynchronous replica. It must pause, and not cost the partition its records.
+        let is_optional = |it: &Partition| it.adding.contains(&self.cx.me) || it.asynchronous.contains(&self.cx.me);
+        let can_pause = self.cx.view.borrow_image().partition(id).is_some_and(is_optional);
+        match table.get_mut(id).filter(reaches_leader).filter(|_| self.may_delete(id) && !can_pause) {
             Some(replica) => replica.log.oldest_segments(replica.role.offsets().high_watermark().0, bytes),
             None => Some(Vec::new()),
         }

@@ -166,7 +166,8 @@ impl StreamToFollower {
             && !std::mem::replace(&mut progress.has_moved, true)
         {
             state.moved.push(id);
-            if progress.has_readers { &self.wake_sender } else { &*self.offsets_moved }.notify();
+            let due = if progress.has_readers { &self.wake_sender } else { &*self.offsets_moved };
+            due.notify();
         }
     }
 
@@ -415,7 +416,7 @@ mod tests {
     #[test]
     fn the_window_that_a_follower_requests_is_bounded() {
         let window = |follower_holds| {
-            let Window { stream_bytes, partition_bytes } = Window::new(follower_holds);
+            let Window { stream_bytes, partition_bytes, .. } = Window::new(follower_holds, Duration::ZERO);
             (stream_bytes >> 10, partition_bytes >> 10)
         };
         assert_eq!(window(None), (16 << 10, 8 << 10), "an earlier release does not say it");

@@ -78,6 +78,20 @@ impl Cluster {
         Self { brokers: (1..).zip(shards).map(broker).collect(), raft_ports: ports }
     }
 
+    /// Brokers 1 to `count`, not started yet. The first `voters` create the cluster, and the others join it.
+    pub(crate) fn with_learners(voters: usize, count: i32, options: impl Fn(i32) -> Options) -> Self {
+        let mut cluster = Self::build(&vec![1; voters], &options);
+        let listener = |(node, port): (&i32, &u16)| (*node, options(*node).host, *port);
+        let members: Vec<_> = cluster.raft_ports.iter().map(listener).collect();
+        for node in (1..=count).skip(voters) {
+            let port = free_port();
+            let listeners = [&members[..], &[listener((&node, &port))]].concat();
+            cluster.raft_ports.insert(node, port);
+            cluster.brokers.insert(node, Broker::new(options(node).in_cluster(node, &listeners).shards(1)));
+        }
+        cluster
+    }
+
     /// Adds broker `node`, not started yet, whose `--peers` names only the broker `via`.
     pub(crate) fn add(&mut self, node: i32, via: i32, options: &Options) {
         let (broker, port) = self.outsider(node, via, options);

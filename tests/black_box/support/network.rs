@@ -5,12 +5,15 @@
 //! brokers.
 //! A test that uses it is marked `#[ignore = "needs network namespaces"]`.
 
+use std::fs::File;
 use std::net::Ipv4Addr;
+use std::os::fd::AsRawFd;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
 use super::broker::Options;
 use super::clients;
+use super::delay::{self, Link, MTU};
 
 const LIMIT: Duration = Duration::from_secs(30);
 /// The test's own address on the bridge.
@@ -69,6 +72,34 @@ impl Network {
     pub(crate) fn place(&self, node: i32, options: Options) -> Options {
         let Machine { namespace, address } = self.machine(node);
         Options { host: Some(*address), ..options }.launcher(&["/sbin/ip", "netns", "exec", namespace])
+    }
+
+    /// Routes all traffic between these machines and the others over a link that can delay it. A test that uses this
+    /// also needs `TUN devices`.
+    pub(crate) fn set_apart(&self, site: &[i32]) -> Link {
+        let machines = || (1..).zip(&self.machines);
+        let connect = |(node, Machine { namespace, address }): (i32, &Machine)| {
+            let name = format!("{}t{node}", self.bridge);
+            let device = delay::device(&name);
+            ip(&format!("link set {name} netns {namespace}"));
+            ip(&format!("-n {namespace} link set {name} mtu {MTU} txqueuelen 10000 up"));
+            for (_, far) in machines().filter(|(other, _)| site.contains(other) != site.contains(&node)) {
+                ip(&format!("-n {namespace} route add {} dev {name} src {address}", far.address));
+            }
+            (*address, device)
+        };
+        Link::between(machines().map(connect).collect())
+    }
+
+    /// Runs `work` on a broker's machine. The threads that it starts stay there.
+    pub(crate) fn inside<T: Send>(&self, node: i32, work: impl FnOnce() -> T + Send) -> T {
+        let namespace = File::open(format!("/run/netns/{}", self.machine(node).namespace)).expect("it was added");
+        let enter_and_work = || {
+            // SAFETY: the call changes only this thread's namespace.
+            assert_eq!(unsafe { libc::setns(namespace.as_raw_fd(), libc::CLONE_NEWNET) }, 0);
+            work()
+        };
+        std::thread::scope(|scope| scope.spawn(enter_and_work).join().expect("the work succeeds"))
     }
 
     fn machine(&self, node: i32) -> &Machine {

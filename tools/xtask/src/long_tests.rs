@@ -92,6 +92,33 @@ pub(crate) fn copies(options: &CopiesOptions) -> Result<()> {
     Ok(())
 }
 
+/// Arguments of `cargo xtask sites`.
+#[derive(Args)]
+pub(crate) struct SitesOptions {
+    /// Seconds for which the link between the sites is cut.
+    #[arg(long, default_value_t = 60)]
+    cut: u32,
+}
+
+/// Takes two sites through a cut, a planned switch and a failover, and stores the figures of asynchronous replicas.
+pub(crate) fn sites(options: &SitesOptions) -> Result<()> {
+    tests_with_figures(black_box("cluster::sites::")?.env("CHRONIK_CUT_SECONDS", options.cut.to_string()))
+}
+
+/// Lets four client libraries read from followers through faults, and stores the latency of such reads.
+pub(crate) fn follower_reads() -> Result<()> {
+    tests_with_figures(&mut black_box("cluster::follower_reads::")?)
+}
+
+/// Runs tests one after the other, and stores the figures that one of them prints.
+fn tests_with_figures(tests: &mut Command) -> Result<()> {
+    ensure_packages(Need::Clients)?;
+    let lines = pass(tests.arg("--test-threads=1"))?;
+    // The test runner has begun the line with the test's name.
+    let figures = lines.iter().find_map(|line| line.find(r#"{"bench""#).map(|start| &line[start..]));
+    results::store_if_clean("bench", results::last_json(figures.context("no test printed figures")?)?).map(drop)
+}
+
 /// Reassigns the partitions of a loaded cluster, and kills a broker each time.
 pub(crate) fn reassignments(options: &ReassignmentsOptions) -> Result<()> {
     rounds("keys::moves::", "CHRONIK_REASSIGNMENT_ROUNDS", options.rounds)

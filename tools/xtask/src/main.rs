@@ -71,6 +71,10 @@ enum Task {
     Disks(long_tests::DisksOptions),
     /// Measures how fast a replica is copied, and the producers' latency beside a copy and beside a slow follower.
     Copies(long_tests::CopiesOptions),
+    /// Takes two sites, 100 ms apart, through a cut, a planned switch and a failover. Measures latency and lag.
+    Sites(long_tests::SitesOptions),
+    /// Lets four client libraries read from followers through kills and a reassignment. Measures the latency.
+    FollowerReads,
     /// Damages segments of a loaded cluster: each must be repaired, and no client may notice.
     Damage(long_tests::DamageOptions),
     /// Measures everyday loads on this broker, a warm Apache Kafka and the bare disk; writes docs/benchmarks.md.
@@ -120,6 +124,8 @@ fn main() -> std::process::ExitCode {
         Task::Reassignments(options) => long_tests::reassignments(&options),
         Task::Members(options) => long_tests::members(&options),
         Task::Copies(options) => long_tests::copies(&options),
+        Task::Sites(options) => long_tests::sites(&options),
+        Task::FollowerReads => long_tests::follower_reads(),
         Task::Damage(options) => long_tests::damage(&options),
         Task::Matrix(_) | Task::Versus(_) | Task::Bench(_) | Task::Failover(_) | Task::Soak(_) => measure(),
         Task::Upgrade(options) => upgrade::run(&options),

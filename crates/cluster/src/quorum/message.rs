@@ -207,6 +207,9 @@ mod tests {
                 };
                 let entries = vec![entry(41, EntryType::EntryNormal), entry(42, EntryType::EntryConfChangeV2)];
                 message.set_entries(entries.into());
+            } else if kind == MessageType::MsgReadIndex {
+                assert!(from_bytes(to_bytes(&message).into()).is_err(), "it has no context");
+                message.set_entries(vec![Entry { data: Bytes::from_static(b"context"), ..Entry::default() }].into());
             }
             let Frame::Message(back) = from_bytes(to_bytes(&message).into()).unwrap() else { panic!("a message") };
             assert_eq!(back, message);

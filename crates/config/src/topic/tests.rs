@@ -47,7 +47,7 @@ fn every_config_judges_values_as_kafka_does() {
 fn every_config_of_kafka_is_known_once() {
     let kafka: BTreeSet<&str> = verdicts().map(|(name, _, _)| name).collect();
     let ours: BTreeSet<&str> = TABLE.iter().map(|setting| setting.name).collect();
-    assert_eq!(ours.symmetric_difference(&kafka).collect::<Vec<_>>(), [&loss::NAME]);
+    assert_eq!(ours.symmetric_difference(&kafka).collect::<Vec<_>>(), [&loss::NAME, &PLACEMENT]);
     assert_eq!(ours.len(), TABLE.len());
 }
 

@@ -4,7 +4,7 @@
 //! *Invariants*: the partition's record holds all state of its reassignment, so any controller can continue it. The
 //! original replicas stay until the end. A replica that is in sync or eligible goes only while enough replicas of the
 //! target are in sync. The leader's replica never goes, and only a change of the leader raises the leader epoch.
-//! Replicas become synchronous when a reassignment begins, and asynchronous when it completes.
+//! Replicas become synchronous once they have caught up, and asynchronous when the reassignment completes.
 //! *Not here*: copying and deleting records (the shards follow the metadata), which replicas should move.
 //! *Why* a cancellation is a reassignment to the original replicas: an added replica may be the leader by then, or one
 //! of the few with all acknowledged records, and must leave as carefully as any other.
@@ -127,7 +127,8 @@ pub(super) fn retarget(
     target: &[BrokerId],
     policy: Policy,
 ) -> Option<Partition> {
-    let (original, meant) = (BrokerList::from_slice(before.holders()), meant_asynchronous(image, topic, target));
+    let (original, meant) =
+        (BrokerList::from_slice(before.holders()), meant_asynchronous(image, topic, before, target));
     let is_needed = |id: &BrokerId| original.contains(id) || before.isr.contains(id) || before.elr.contains(id);
     let removing: BrokerList =
         before.replicas.iter().copied().filter(|id| !target.contains(id) && is_needed(id)).collect();
@@ -137,9 +138,10 @@ pub(super) fn retarget(
     let fresh = meant.iter().filter(|id| !before.replicas.contains(id));
     let with_fresh =
         |brokers: &BrokerList| within(&[brokers.to_vec(), fresh.clone().copied().collect()].concat(), &replicas);
+    let promoting = without(&meant, &within(target, &before.asynchronous));
     let moving = Partition {
         asynchronous: with_fresh(&before.asynchronous),
-        copying: with_fresh(&before.copying),
+        copying: with_fresh(&before.copying.iter().chain(&promoting).copied().collect()),
         adding: replicas.iter().copied().filter(|id| !original.contains(id)).collect(),
         offline: within(&replicas, &before.offline),
         reassigned_epoch: if gains_replicas { next_epoch } else { before.reassigned_epoch },
@@ -148,22 +150,28 @@ pub(super) fn retarget(
         original,
         ..before.clone()
     };
-    let moving = promoted(&moving, &meant);
     let only_reorders = moving.adding.is_empty() && moving.removing.is_empty() && moving.asynchronous == meant;
     let is_done = only_reorders || next_step(&moving, &meant, policy) == Some(Step::Complete);
     let after = if is_done { completed(&moving, &meant) } else { moving };
     succession::recompute_from(before, &after, |broker| image.lives(broker), policy)
 }
 
-/// Those of `target` that the topic's placement makes asynchronous.
-pub(super) fn meant_asynchronous(image: &Image, topic: &Topic, target: &[BrokerId]) -> BrokerList {
-    image.placement(&topic.configs).map(|placement| placement.asynchronous(image, target)).unwrap_or_default()
+/// Those of `target` that the topic's placement makes asynchronous. If the target does not meet the placement, as after a
+/// cancellation, the present replicas keep their roles: the placement's could leave too few synchronous ones.
+pub(super) fn meant_asynchronous(image: &Image, topic: &Topic, now: &Partition, target: &[BrokerId]) -> BrokerList {
+    let Some(placement) = image.placement(&topic.configs) else { return BrokerList::new() };
+    let (placed, is_met) = (placement.asynchronous(image, target), placement.is_met_by(image, target));
+    let roles = |id: &BrokerId| if is_met || !now.replicas.contains(id) { &placed } else { &now.asynchronous };
+    let meant: BrokerList = target.iter().copied().filter(|id| roles(id).contains(id)).collect();
+    // One replica must be able to lead.
+    if meant.len() == target.len() { BrokerList::new() } else { meant }
 }
 
 /// Moves the leaders of reassigned partitions, and completes reassignments, as far as the in-sync replicas allow.
 pub fn advance_reassignments(image: &Image, rules: &Rules) -> Vec<Change> {
     let advanced = image.moving().filter_map(|(topic, index, before)| -> Option<PartitionChange> {
-        let (policy, meant) = (Policy::of(&topic.configs, rules), meant_asynchronous(image, topic, before.target()));
+        let (policy, meant) =
+            (Policy::of(&topic.configs, rules), meant_asynchronous(image, topic, before, before.target()));
         let (current, leader) = match next_step(before, &meant, policy)? {
             Step::Promote => (promoted(before, &meant), before.leader),
             Step::MoveLeader(to) => (before.clone(), Some(to)),
@@ -176,7 +184,7 @@ pub fn advance_reassignments(image: &Image, rules: &Rules) -> Vec<Change> {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Step {
-    /// The placement has changed since the reassignment began.
+    /// Asynchronous replicas that are meant to be synchronous have caught up.
     Promote,
     MoveLeader(BrokerId),
     Complete,
@@ -187,21 +195,24 @@ enum Step {
 /// The replicas `meant` to be asynchronous do not count as in sync.
 fn next_step(moving: &Partition, meant: &[BrokerId], policy: Policy) -> Option<Step> {
     let synchronous = without(meant, moving.target());
-    if synchronous.iter().any(|id| moving.asynchronous.contains(id)) {
+    let (leader, count, in_sync) = (moving.leader?, synchronous.len(), within(&moving.isr, &synchronous));
+    if !promotable(moving, meant).is_empty() {
         return Some(Step::Promote);
     }
-    let (leader, count, in_sync) = (moving.leader?, synchronous.len(), within(&moving.isr, &synchronous));
     let needed = within(&moving.isr, &moving.original).len().min(count).max(policy.minimum(count));
     let have_joined = moving.target().iter().all(|id| !moving.is_behind_on(*id) || !moving.adding.contains(id));
     let step = if synchronous.contains(&leader) { Step::Complete } else { Step::MoveLeader(*in_sync.first()?) };
     (have_joined && in_sync.len() >= needed || policy.injected.complete_reassignment_early).then_some(step)
 }
 
-/// The partition in which only those replicas of the target are asynchronous that are `meant` to be.
+/// The replicas that can become synchronous now. One that lags must wait: it would raise the minimum for acks=-1, and an
+/// unclean election could choose it.
+fn promotable(moving: &Partition, meant: &[BrokerId]) -> BrokerList {
+    without(&moving.copying, &without(meant, &within(moving.target(), &moving.asynchronous)))
+}
+
 fn promoted(moving: &Partition, meant: &[BrokerId]) -> Partition {
-    let synchronous = without(meant, moving.target());
-    let (asynchronous, copying) = (without(&synchronous, &moving.asynchronous), without(&synchronous, &moving.copying));
-    Partition { asynchronous, copying, ..moving.clone() }
+    Partition { asynchronous: without(&promotable(moving, meant), &moving.asynchronous), ..moving.clone() }
 }
 
 /// The partition with only the replicas of its target, in their final roles.

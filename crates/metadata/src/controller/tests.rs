@@ -57,7 +57,7 @@ fn beat(image: &Image, broker: i32, wants_to_leave: bool) -> Decision<Result<Hea
 fn partitions_and_brokers_get_strides_only_once_no_earlier_build_is_left() {
     let strides = |image: &Image| {
         let placed = placement::Placer::new(image).place(TopicId(Uuid::nil()), 0, 1, 1).unwrap();
-        let assigned = placement::assigned(image, 0, &[BrokerId(1)], None).unwrap();
+        let assigned = placement::assigned(image, 0, &[BrokerId(1)], None, None).unwrap();
         let restarted = after(image, register_broker(image, &registration(1, 1), &rules()).changes);
         [placed[0].stride, assigned.stride, restarted.brokers()[&BrokerId(1)].default_stride]
     };

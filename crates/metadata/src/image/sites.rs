@@ -81,12 +81,11 @@ impl Placement {
         [self.0.iter().map(|it| it.count).sum(), synchronous.map(|it| it.count).sum()]
     }
 
-    /// Those of `replicas` that are in asynchronous sites. If that is all of them, none: one must lead.
+    /// Those of `replicas` that are in asynchronous sites.
     pub(crate) fn asynchronous(&self, image: &Image, replicas: &[BrokerId]) -> BrokerList {
         let is_in =
             |broker: &BrokerId| self.0.iter().any(|it| it.is_asynchronous && image.is_in_site(*broker, &it.site));
-        let found: BrokerList = replicas.iter().copied().filter(is_in).collect();
-        if found.len() == replicas.len() { BrokerList::new() } else { found }
+        replicas.iter().copied().filter(is_in).collect()
     }
 
     /// Whether the replicas are as many in each site as they should be, with the preferred leader in the first.

@@ -80,6 +80,7 @@ fn busy() -> Arc<Metrics> {
         partition.counters.log_end_offset.set(7);
         partition.counters.high_watermark.set(7);
         partition.leader.set_isr(2 - number, 3, true, number == 1);
+        partition.leader.set_failover_loss(4, Some(Rt::Ring.now()));
         partition.leader.set_follower(0, BrokerId(2), 5, None);
         partition.leader.set_follower(1, BrokerId(3), 40, Some(Rt::Ring.now()));
         shard.partitions.put(vec![Arc::new(partition)]);

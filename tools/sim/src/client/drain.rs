@@ -3,14 +3,16 @@
 use anyhow::{Result, ensure};
 use kafka_protocol::messages::UnregisterBrokerRequest;
 
-use super::Client;
 use super::reconfigure::{self, ALL_BROKERS};
+use super::{Client, requests};
+use crate::mix::Feature;
 use crate::status::Phase;
 
 const MODES: [&str; 4] = ["on", "on", "advise", "off"];
 
 /// Ends in the mode `on`, with the drains that it has not cancelled.
 pub(super) async fn run(client: Client) {
+    await_placed(&client).await;
     while client.status.phase() == Phase::Faults {
         client.pause(4_000).await;
         let broker = (1 + client.random(client.mix.brokers as u64)).to_string();
@@ -30,6 +32,7 @@ pub(super) async fn run(client: Client) {
 
 /// Tries to remove brokers, which succeeds for those without replicas. The first three stay: the others join through them.
 pub(super) async fn remove(client: Client) {
+    await_placed(&client).await;
     while client.status.phase() == Phase::Faults {
         let broker = 4 + client.random(client.mix.brokers as u64 - 3) as i32;
         match unregister(&client, broker).await {
@@ -37,6 +40,16 @@ pub(super) async fn remove(client: Client) {
             Err(error) => client.back_off(&error).await,
         }
         client.pause(3_000).await;
+    }
+}
+
+/// Waits until the topics with placements exist. Until then, nothing stops a drain that leaves a site too small for them.
+async fn await_placed(client: &Client) {
+    for topic in client.mix.topics().filter(|_| client.mix.has(Feature::Sites)) {
+        let exists = async || requests::metadata(&mut client.connect_to_any().await?, topic.name).await;
+        while client.status.phase() == Phase::Faults && !matches!(exists().await, Ok(Some(_))) {
+            client.pause(1_000).await;
+        }
     }
 }
 

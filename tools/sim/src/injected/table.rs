@@ -68,7 +68,7 @@ pub(crate) const BUGS: &[Bug] = &[
         name: "trust-partial-answer",
         inject: |faults| faults.broker.trust_partial_answer = true,
         aim: Aim { features: &[Cluster, Dns], strikes: &[HideNames], tune: as_drawn },
-        checkers: &[OneHistory, NoCrash],
+        checkers: &[OneHistory],
     },
     Bug {
         name: "acknowledge-early",

@@ -22,15 +22,17 @@ pub(crate) enum Need {
     Mounts,
     Fuse,
     NetworkNamespaces,
+    Tun,
     Cgroups,
     Ipv6,
     LockedMemory,
 }
 
-const NAMES: [(&str, Need); 6] = [
+const NAMES: [(&str, Need); 7] = [
     ("mounts", Need::Mounts),
     ("FUSE", Need::Fuse),
     ("network namespaces", Need::NetworkNamespaces),
+    ("TUN devices", Need::Tun),
     ("cgroups", Need::Cgroups),
     ("IPv6", Need::Ipv6),
     ("8 MiB of locked memory", Need::LockedMemory),
@@ -52,6 +54,7 @@ impl Need {
                 quietly(&mut command("unshare", ["--net", "/sbin/ip", "link", "add", "probe", "type", "bridge"]))?;
                 quietly(&mut command("unshare", ["--net", "/usr/sbin/nft", "add", "table", "ip", "probe"]))
             }
+            Need::Tun => quietly(&mut command("unshare", ["--net", "/sbin/ip", "tuntap", "add", "mode", "tun"])),
             Need::Cgroups => probe_cgroup("/sys/fs/cgroup/memory", "memory.limit_in_bytes")
                 .or_else(|_| probe_cgroup("/sys/fs/cgroup", "memory.max")),
             Need::Ipv6 => TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).map(drop).context("listening on ::1"),

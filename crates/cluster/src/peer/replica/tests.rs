@@ -51,7 +51,13 @@ fn message() -> impl Strategy<Value = Message> {
             Message::Data(DataEntry { leader_epoch, session, high_watermark, log_start_offset, records })
         },
     );
+    let question = any::<u64>().prop_map(ReadNotice::Question);
+    let notice = prop_oneof![Just(ReadNotice::HasReaders), Just(ReadNotice::Unreadable), question];
+    let confirmation = (any::<u64>(), proptest::option::of(offset()))
+        .prop_map(|(question, high_watermark)| Confirmation { question, high_watermark });
     prop_oneof![
+        (any::<u32>(), notice).prop_map(|(session, notice)| Message::Read { session, notice }),
+        (any::<u32>(), confirmation).prop_map(|(session, confirmation)| Message::Confirmed { session, confirmation }),
         open,
         ack,
         (epoch(), any::<u32>(), offset()).prop_map(|(leader_epoch, session, log_start_offset)| {
@@ -85,6 +91,8 @@ fn write(entries: &[Entry]) -> EntryWriter {
                 writer.data(*partition, &head, |out| out.extend_from_slice(&data.records));
                 assert_eq!(writer.body().len() - before, DATA_HEAD_BYTES + data.records.len());
             }
+            Message::Read { session, notice } => writer.read(*partition, *session, *notice),
+            Message::Confirmed { session, confirmation } => writer.confirmed(*partition, *session, *confirmation),
             Message::Closed { session } => writer.closed(*partition, *session),
             Message::Tombstones { session, offsets } => writer.tombstones(*partition, *session, *offsets),
         }
@@ -118,7 +126,7 @@ proptest! {
     }
 
     #[test]
-    fn arbitrary_bytes_decode_to_at_most_one_error(bytes in proptest::collection::vec(any::<u8>(), 0..400), kind in 0..9u8) {
+    fn arbitrary_bytes_decode_to_at_most_one_error(bytes in proptest::collection::vec(any::<u8>(), 0..400), kind in 0..19u8) {
         let mut bytes = bytes;
         if let Some(first) = bytes.first_mut() {
             *first = kind;

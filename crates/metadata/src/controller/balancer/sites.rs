@@ -32,7 +32,9 @@ fn place_topic(layout: &mut Layout, image: &Image, scale: &mut Scale, parts: Ran
             Some(placement) => choose(layout, image, scale, index, placement),
             // A reassignment in progress corrects the roles by itself.
             None if partition.is_moving() => continue,
-            None if partition.asynchronous == meant_asynchronous(image, topic, partition.target()) => continue,
+            None if partition.asynchronous == meant_asynchronous(image, topic, partition, partition.target()) => {
+                continue;
+            }
             None => Some(part.replicas.clone()),
         };
         let Some(replicas) = replicas else {

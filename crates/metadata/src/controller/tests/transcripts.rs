@@ -425,9 +425,13 @@ fn describe_partitions(topic: &str, partitions: &[PartitionRecord], text: &mut S
             [] => String::new(),
             original => format!(" from {original:?} removing {:?}", record.removing),
         };
+        let roles = match &record.asynchronous[..] {
+            [] => String::new(),
+            asynchronous => format!(" asynchronous {asynchronous:?} copying {:?}", record.copying),
+        };
         writeln!(
             text,
-            "= {topic} partition {partition}: replicas {replicas:?}{moving} isr {isr:?} leader {leader}{eligible}{offline} epochs {leader_epoch} {partition_epoch}{unclean}"
+            "= {topic} partition {partition}: replicas {replicas:?}{moving}{roles} isr {isr:?} leader {leader}{eligible}{offline} epochs {leader_epoch} {partition_epoch}{unclean}"
         )
         .unwrap();
     }
@@ -509,6 +513,7 @@ pub(crate) fn rules() -> Rules {
             }
             "retention.ms" | "cleanup.policy" | "segment.ms" | "segment.bytes" => Ok(()),
             "min.insync.replicas" | "unclean.leader.election.enable" => Ok(()),
+            "replica.placement" | "active.site" => Ok(()),
             _ => Err(format!("Unknown config name: {name}")),
         }
     }

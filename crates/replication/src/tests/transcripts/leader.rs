@@ -35,6 +35,7 @@ use crate::leader::Leadership;
 use crate::offsets::{FlushedEndOffset, LogEndOffset, LogStartOffset};
 use crate::produce_waiters::Waiter;
 use crate::replica::LagLimits;
+use crate::replica::Mode;
 use crate::{AckError, Acknowledged, Acks, Effect, Effects, Leader, ProduceTicket};
 
 #[derive(Default)]
@@ -47,6 +48,7 @@ pub(super) struct Stage {
     elr: Vec<BrokerId>,
     adding: Vec<BrokerId>,
     removing: Vec<BrokerId>,
+    distant: Vec<BrokerId>,
     partition_epoch: i32,
     reassigned_epoch: i32,
     live: BTreeMap<BrokerId, Option<BrokerEpoch>>,
@@ -116,6 +118,7 @@ impl Stage {
         self.replicas = brokers(input.text("replicas").unwrap());
         self.isr = brokers(input.text("isr").unwrap());
         self.elr = input.text("elr").map_or(Vec::new(), brokers);
+        self.distant = input.text("distant").map_or(Vec::new(), brokers);
         self.live = self.replicas.iter().map(|broker| (*broker, Some(BrokerEpoch(1)))).collect();
         self.epochs.assign(leader_epoch, offsets.log_end().0);
         let partition = PartitionId { topic_id: TopicId(uuid::Uuid::nil()), partition: 0 };
@@ -140,7 +143,7 @@ impl Stage {
 
     fn assignment(&self) -> Assignment {
         let assigned = |broker: &BrokerId| AssignedReplica {
-            mode: crate::replica::Mode::Local,
+            mode: if self.distant.contains(broker) { Mode::Distant } else { Mode::Local },
             broker: *broker,
             in_sync: self.isr.contains(broker),
             is_eligible_leader: self.elr.contains(broker),
