@@ -209,7 +209,9 @@ mod tests {
                 message.set_entries(entries.into());
             } else if kind == MessageType::MsgReadIndex {
                 assert!(from_bytes(to_bytes(&message).into()).is_err(), "it has no context");
-                message.set_entries(vec![Entry { data: Bytes::from_static(b"context"), ..Entry::default() }].into());
+                message.set_entries(
+                    vec![Entry { index: 41, data: Bytes::from_static(b"read"), ..Entry::default() }].into(),
+                );
             }
             let Frame::Message(back) = from_bytes(to_bytes(&message).into()).unwrap() else { panic!("a message") };
             assert_eq!(back, message);
