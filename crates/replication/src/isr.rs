@@ -451,7 +451,11 @@ impl Isr {
         let must_have = if self.injected.expand_early { 0 } else { offsets.high_watermark().0.max(epoch_start_offset) };
         let has_enough = |replica: &Replica| match replica.mode {
             Mode::Local | Mode::Distant => replica.flushed_end.is_some_and(|end| end >= must_have),
-            Mode::Copying => true,
+            // It gets only committed records, and on a long link never has the newest of them.
+            Mode::Copying => replica.flushed_end.is_some_and(|end| {
+                let is_recent = |since| now.since(since) <= limits::COPIED_LAG_MAX;
+                end >= offsets.high_watermark().0 || self.appended.lacking_since(end).is_some_and(is_recent)
+            }),
             Mode::Asynchronous => false,
         };
         let joins = |replica: &Replica| replica.is_eligible() && replica.is_caught_up && has_enough(replica);

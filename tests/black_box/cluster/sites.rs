@@ -4,6 +4,7 @@
 
 mod figures;
 mod pair;
+mod third;
 
 use std::time::{Duration, Instant};
 

@@ -49,6 +49,7 @@ pub(super) struct Stage {
     adding: Vec<BrokerId>,
     removing: Vec<BrokerId>,
     distant: Vec<BrokerId>,
+    copying: Vec<BrokerId>,
     partition_epoch: i32,
     reassigned_epoch: i32,
     live: BTreeMap<BrokerId, Option<BrokerEpoch>>,
@@ -119,6 +120,7 @@ impl Stage {
         self.isr = brokers(input.text("isr").unwrap());
         self.elr = input.text("elr").map_or(Vec::new(), brokers);
         self.distant = input.text("distant").map_or(Vec::new(), brokers);
+        self.copying = input.text("copying").map_or(Vec::new(), brokers);
         self.live = self.replicas.iter().map(|broker| (*broker, Some(BrokerEpoch(1)))).collect();
         self.epochs.assign(leader_epoch, offsets.log_end().0);
         let partition = PartitionId { topic_id: TopicId(uuid::Uuid::nil()), partition: 0 };
@@ -143,7 +145,11 @@ impl Stage {
 
     fn assignment(&self) -> Assignment {
         let assigned = |broker: &BrokerId| AssignedReplica {
-            mode: if self.distant.contains(broker) { Mode::Distant } else { Mode::Local },
+            mode: match broker {
+                _ if self.copying.contains(broker) => Mode::Copying,
+                _ if self.distant.contains(broker) => Mode::Distant,
+                _ => Mode::Local,
+            },
             broker: *broker,
             in_sync: self.isr.contains(broker),
             is_eligible_leader: self.elr.contains(broker),
