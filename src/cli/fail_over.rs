@@ -16,7 +16,7 @@ use metadata::image::ACTIVE_SITE;
 use serde::Serialize;
 
 use super::client::{Client, check, text};
-use super::operator::{Common, Failure, Outcome, Verdict};
+use super::operator::{Common, Failure, Outcome, Verdict, note};
 use super::sites;
 use super::survey::{Partition, Survey};
 use super::table::{count, ids, printable, table};
@@ -78,6 +78,7 @@ pub(super) fn run(args: &Args) -> Outcome {
             ids(&down)
         )));
     } else if !args.confirm {
+        stranded.iter().for_each(|it| note(format_args!("{} would stay without a leader", it.name())));
         return Err(Failure::Final(format!(
             "{to} would take over {}, without the records that only {from} has; {} would stay without a leader\n\
              nothing was changed: a failover needs --confirm (see --help)",
@@ -157,7 +158,7 @@ impl fmt::Display for Report {
                 printable(group)
             )?;
         }
-        self.stranded.iter().try_for_each(|name| writeln!(f, "{name} stays without a leader"))?;
+        self.stranded.iter().try_for_each(|name| writeln!(f, "{name} {}", sites::LEADERLESS))?;
         writeln!(f, "{} taken over; the voters are {}", count(self.elected.len(), "partition"), ids(&self.voters))
     }
 }

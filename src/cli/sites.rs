@@ -11,6 +11,9 @@ use super::operator::{Failure, note};
 use super::survey::{Partition, Survey};
 use super::voters;
 
+/// What is said after the name of a partition that neither command can help.
+pub(super) const LEADERLESS: &str = "has no leader: no live replica may lead it (see docs/sites.md)";
+
 /// Fails unless the site has a broker. The error names the sites that exist.
 pub(super) fn check_exists(survey: &Survey, site: &str) -> Result<(), Failure> {
     let sites: BTreeSet<&str> = survey.brokers.iter().filter_map(|broker| survey.site(broker.id)).collect();

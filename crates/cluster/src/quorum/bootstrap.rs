@@ -355,8 +355,12 @@ impl Bootstrap {
             return refused(format!("broker {} was started without --bootstrap", self.peers.local.node.0));
         }
         if let Err(named) = self.agrees(&nodes, &question) {
-            let node = self.peers.local.node.0;
-            return refused(format!("broker {node} names the voters {named:?}, broker {} {nodes:?}", hello.node.0));
+            let (node, asker) = (self.peers.local.node.0, hello.node.0);
+            let [named, nodes] = [&named, &nodes].map(|voters| Vec::from_iter(voters.iter().map(|voter| voter.0)));
+            return refused(match self.voters() {
+                Ok(_) => format!("broker {node} names the voters {named:?}, broker {asker} {nodes:?}"),
+                Err(why) => format!("broker {node} waits for DNS: {why}. Has broker {asker} an SRV record?"),
+            });
         }
         let answer = match question {
             BootstrapRequest::Status(_) | BootstrapRequest::Join(_) => return Ok(BootstrapReply::Empty),

@@ -1,4 +1,4 @@
-//! Failovers with a voter in a third site, so that the metadata survives. The brokers are on loopback.
+//! Failovers and switches with a voter in a third site, so that the metadata survives. The brokers are on loopback.
 
 use crate::support::broker::Options;
 use crate::support::cluster::{Cluster, LIMIT};
@@ -58,4 +58,18 @@ fn a_failover_waits_for_all_replicas_and_lost_commits_stay_lost() {
     });
     let coordinator = cluster.await_leader(OFFSETS, 0);
     assert_eq!(Wire::to_coordinator(&cluster[coordinator].bootstrap(), "g").committed("g", "t"), Ok(1));
+}
+
+#[test]
+fn a_switch_names_what_stays_behind() {
+    let mut cluster = start();
+    cluster[1].connect().create_topic_on("local", &[1], &[("replica.placement", "east:1")]);
+    let page = Page::open("sites.md", &cluster.bootstrap());
+    assert!(page.shell("chronik-server switch-site north -b $BROKERS").stderr.contains("nothing can move there"));
+    assert!(page.run("Switch as planned").contains("local is not led in west"));
+    cluster.kill(&[1]);
+    eventually(LIMIT, "it ends without the partition that has no leader", || {
+        let output = page.try_run("Switch as planned", 0);
+        (output.status.code() == Some(3) && output.stdout.contains("local-0 has no leader")).then_some(())
+    });
 }
