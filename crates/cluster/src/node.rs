@@ -66,7 +66,7 @@ pub struct NodeOptions {
     /// The voters, including this node, with which to bootstrap an empty directory. If `None`, the directory must
     /// already contain raft state.
     pub initial_voters: Option<Vec<Member>>,
-    /// See [`Build::holds_upgrade`].
+    /// See `Build::holds_upgrade`.
     pub holds_upgrade: bool,
     pub rules: Rules,
     /// A snapshot is due when the log has grown by this many bytes since the last one. This also limits the bytes of

@@ -289,7 +289,10 @@ impl SimInode {
         }
         for (number, versions) in &candidates {
             if let Some(block) = self.durable.blocks.get_mut(number) {
-                block.content = mix(&block.content, versions, loss);
+                let content = mix(&block.content, versions, loss);
+                // What lies in an unwritten block never shows: before a journal marks the block as written, it flushes
+                // the device, and so the later write that replaces it.
+                block.content = if block.written { content } else { Content::Zeros };
             }
         }
         self.current = self.durable.clone();

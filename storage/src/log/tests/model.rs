@@ -395,3 +395,10 @@ fn the_model_finds_every_deliberate_fault() {
     }
     assert_eq!(runs_until_found(&healthy, LogFaults::default()), None, "and no other");
 }
+
+#[test]
+fn a_batch_that_one_power_cut_has_lost_does_not_return_with_the_next() {
+    let cut = |seed| Op::Overlap { writes: vec![(70, false); 2], write_back: false, flushed: 0, crash: Some(seed) };
+    let options = SimDiskOptions { sector_bytes: 512, has_fua: true, ..SimDiskOptions::default() };
+    run(0, options, config(None), vec![cut(13_550_256_001_967_813_865), cut(4_760_021_587_106_428_599)]);
+}

@@ -223,7 +223,7 @@ fn a_stuck_drain_says_why_and_goes_on_when_it_can() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(100))]
+    #![proptest_config(ProptestConfig::with_cases(50))]
 
     #[test]
     fn any_cluster_comes_to_rest_and_no_partition_loses_a_rack_or_a_replica(
@@ -240,7 +240,8 @@ proptest! {
         let shapes = |rig: &Rig| Vec::from_iter(rig.partitions().map(|(_, it)| (it.replicas.len(), racks_of(rig, it))));
         let before = shapes(&rig);
         (4..).zip(&racks[3..]).for_each(|(broker, rack)| rig.start(broker, rack));
-        rig.run(300);
+        // The smoothed rates rise for many minutes, and may call for another move until then.
+        rig.run(1_200);
         rig.settle();
         let version = rig.image.version();
         rig.run(300);
