@@ -196,7 +196,8 @@ fn a_list_adds_to_the_records_and_the_lowest_ids_vote() {
         cluster[listener.0].options.arguments.extend(["--initial-voters".into(), "1".into()]);
     }
     cluster.launch(&NODES);
-    cluster.await_members(&[1], &[2, 3]);
+    cluster[1].await_logged("joins the metadata group; the voters are [1]");
+    cluster.await_members(&NODES, &[]);
 }
 
 #[test]

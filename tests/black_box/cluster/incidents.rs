@@ -41,7 +41,7 @@ fn the_subcommands_say_what_is_wrong_while_brokers_fail() {
     assert!(page.try_run("Is the cluster healthy?", 0).stdout.contains("no controller"));
     assert_eq!(page.run("Which brokers?").matches(" live").count(), 1);
     assert_eq!(page.json("partitions")["is_outdated"], true);
-    let refused = page.shell("chronik-server plan -b $BROKERS --timeout 5");
+    let refused = page.shell("chronik-server plan -b $BROKERS");
     assert!(refused.stderr.contains("A lost majority"), "{}", refused.stderr);
 
     cluster.kill(&[3]);

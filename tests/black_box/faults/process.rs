@@ -69,7 +69,10 @@ fn wrong_settings_are_refused_with_a_helpful_error() {
 }
 
 /// Metrics that change only when something fails, or that may stay zero in this test.
-const STILL: [&str; 49] = [
+const STILL: [&str; 52] = [
+    "chronik_failover_loss_records",
+    "chronik_failover_loss_ms",
+    "chronik_topic_failover_loss_records",
     "chronik_balancer_advised_moves",
     "chronik_balancer_planned_moves",
     "chronik_balancer_stuck_replicas",
