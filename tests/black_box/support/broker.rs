@@ -118,6 +118,13 @@ impl Broker {
         samples.filter_map(|(series, value)| Some((series.to_owned(), value.parse().ok()?))).collect()
     }
 
+    /// Waits until all followers have flushed all records of the partitions that this broker leads.
+    pub(crate) fn await_no_lag(&self) {
+        eventually(LIMIT, "no follower lags", || {
+            self.scrape().into_iter().all(|(series, lag)| !series.contains("lag_entries") || lag == 0.0).then_some(())
+        });
+    }
+
     /// Memory that requests hold, in bytes, from `/metrics`; the value may be a few seconds old.
     pub(crate) fn request_bytes(&self) -> f64 {
         let is_held = |series: &str| series.starts_with("chronik_memory_used_bytes") && series.contains("requests");

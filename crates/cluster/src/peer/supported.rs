@@ -9,7 +9,7 @@
 //! | 1 | the first release; its hellos do not say what it supports |
 //! | 2 | followers report what they have deleted; brokers can ask for other leaders while their disk does not work |
 //! | 3 | leaders report followers that have lost records; brokers can request the topic of committed offsets |
-//! | 4 | followers can object to a truncation, and report a disk at its limit; leaders can step down, and say which tombstones all replicas have; replicas repair each other; brokers declare their defaults, join and leave, and say who they are to a broker that found them by DNS; followers serve consumers |
+//! | 4 | followers can object to a truncation, and report a disk at its limit; leaders can step down, and say which tombstones all replicas have; replicas repair each other; brokers declare their defaults, join and leave; a broker answers a hello that names no broker id (DNS discovery); followers serve consumers |
 
 use model::level;
 

@@ -104,13 +104,7 @@ impl Pair {
                 logs.push((folders, 0..*end));
             }
         }
-        for site in [EAST, WEST] {
-            let lag = |node: &i32| {
-                let series = self.cluster[*node].scrape().into_iter();
-                series.filter(|(name, _)| name.contains("lag_entries")).map(|(_, lag)| lag).sum::<f64>()
-            };
-            eventually(LIMIT, "no follower lags", || site.iter().all(|node| lag(node) == 0.0).then_some(()));
-        }
+        EAST.iter().chain(&WEST).for_each(|node| self.cluster[*node].await_no_lag());
         let nodes = self.cluster.running();
         nodes.iter().for_each(|node| self.cluster[*node].signal(libc::SIGTERM));
         nodes.iter().for_each(|node| assert!(self.cluster[*node].wait(2 * LIMIT).success()));

@@ -21,20 +21,13 @@ fn start() -> Cluster {
     cluster
 }
 
-fn await_replicated(cluster: &Cluster, leader: i32) {
-    eventually(LIMIT, "no follower lags", || {
-        let mut series = cluster[leader].scrape().into_iter();
-        series.all(|(name, lag)| !name.contains("lag_entries") || lag == 0.0).then_some(())
-    });
-}
-
 #[test]
 fn a_failover_waits_for_all_replicas_and_lost_commits_stay_lost() {
     let mut cluster = start();
     cluster.produce(1, "t", 0, -1, b"replicated");
     let mut east = Wire::to_coordinator(&cluster[1].bootstrap(), "g");
     assert_eq!(east.commit(&commit("g", "t", 0..1, 1, "")), 0);
-    await_replicated(&cluster, 1);
+    cluster[1].await_no_lag();
     cluster.kill(&[4]);
     eventually(LIMIT, "it is fenced", || (cluster.metadata(1).brokers.len() == 3).then_some(()));
     cluster.kill(&[2]);

@@ -223,7 +223,7 @@ fn a_stuck_drain_says_why_and_goes_on_when_it_can() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(50))]
+    #![proptest_config(ProptestConfig::with_cases(100))]
 
     #[test]
     fn any_cluster_comes_to_rest_and_no_partition_loses_a_rack_or_a_replica(
