@@ -356,9 +356,9 @@ impl Bootstrap {
         }
         if let Err(named) = self.agrees(&nodes, &question) {
             let (node, asker) = (self.peers.local.node.0, hello.node.0);
-            let [named, nodes] = [&named, &nodes].map(|voters| Vec::from_iter(voters.iter().map(|voter| voter.0)));
+            let (named, nodes) = (BrokerId::list(&named), BrokerId::list(&nodes));
             return refused(match self.voters() {
-                Ok(_) => format!("broker {node} names the voters {named:?}, broker {asker} {nodes:?}"),
+                Ok(_) => format!("broker {node} names the voters {named}, broker {asker} {nodes}"),
                 Err(why) => format!("broker {node} waits for DNS: {why}. Has broker {asker} an SRV record?"),
             });
         }
