@@ -9,6 +9,7 @@ mod accept_loss;
 mod balance;
 mod brokers;
 mod client;
+mod convert;
 mod fail_over;
 mod finish_upgrade;
 mod health;
@@ -79,7 +80,7 @@ const RAFT_CLUSTER: &str = "raft-cluster";
 /// Builds the clap command, which is used for parsing and for the help text.
 pub fn command() -> Command {
     let root = Command::new("chronik-server")
-        .version(env!("CARGO_PKG_VERSION"))
+        .version(program::BUILD)
         .about("A Kafka-protocol broker whose acknowledged records are on the disk.")
         .after_help(
             "Every setting may also stand in a TOML file (--config) and in the environment (CHRONIK_ and its name in \

@@ -10,6 +10,7 @@
 //!
 //! docs/testing.md lists the environment variables, and the reasons for `#[ignore]` that the gate knows.
 
+mod check;
 mod clients;
 mod cluster;
 mod compaction;
@@ -18,10 +19,14 @@ mod crash;
 mod faults;
 mod groups;
 mod keys;
+mod migration;
+mod monitoring;
+mod package;
 mod powercut;
 mod released;
 mod repair;
 mod start;
+mod status_page;
 mod support;
 mod upgrade;
 mod wire;

@@ -24,7 +24,7 @@ mod topic;
 use std::process::ExitCode;
 
 use anyhow::Result;
-use clap::Parser;
+use clap::{CommandFactory, Parser};
 
 use crate::options::Options;
 use crate::report::Output;
@@ -33,6 +33,7 @@ use crate::report::Output;
 const EXIT_UNUSABLE: u8 = 2;
 
 fn main() -> ExitCode {
+    program::print_docs_if_asked(Options::command);
     let options = Options::parse();
     match measure(&options) {
         Ok(true) => ExitCode::SUCCESS,

@@ -134,7 +134,7 @@ impl Compression {
 
 /// One run's settings, as typed and checked.
 #[derive(Clone, Debug, Parser, Serialize)]
-#[command(name = "chronik-bench", version, about = ABOUT, long_about = LONG_ABOUT, after_long_help = EXAMPLES)]
+#[command(name = "chronik-bench", version = program::BUILD, about = ABOUT, long_about = LONG_ABOUT, after_long_help = EXAMPLES)]
 #[command(args_override_self = true, max_term_width = 120)]
 pub(crate) struct Options {
     /// Brokers to start from, host:port, comma-separated

@@ -22,7 +22,7 @@ use std::io::{self, BufWriter, ErrorKind, Write};
 use std::process::ExitCode;
 
 use anyhow::Result;
-use clap::Parser;
+use clap::{CommandFactory, Parser};
 
 use options::{Command, Options};
 
@@ -30,6 +30,7 @@ use options::{Command, Options};
 const EXIT_UNUSABLE: u8 = 2;
 
 fn main() -> ExitCode {
+    program::print_docs_if_asked(Options::command);
     let options = Options::parse();
     let mut out = BufWriter::new(io::stdout().lock());
     let outcome = run(&options, &mut out).and_then(|is_good| Ok(out.flush().map(|()| is_good)?));

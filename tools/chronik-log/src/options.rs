@@ -13,7 +13,7 @@ use clap::{Args, Parser, Subcommand};
 ///
 /// Use it on a stopped broker or on a copy: a batch that a running broker is still writing looks damaged.
 #[derive(Debug, Parser)]
-#[command(name = "chronik-log", version, after_help = EXAMPLES)]
+#[command(name = "chronik-log", version = program::BUILD, after_help = EXAMPLES)]
 pub(crate) struct Options {
     #[command(subcommand)]
     pub command: Command,

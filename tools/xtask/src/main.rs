@@ -83,6 +83,8 @@ enum Task {
     Versus(Forwarded),
     /// Runs a named benchmark of this broker, and stores the result in bench-results/.
     Bench(Forwarded),
+    /// Draws a flame graph of a loaded broker.
+    Flamegraph(Forwarded),
     /// Kills or stops the leader of a loaded cluster again and again: measures how long clients wait.
     Failover(Forwarded),
     /// Loads a broker for an hour while clients and topics come and go: memory, open files and disk space must not
@@ -127,7 +129,8 @@ fn main() -> std::process::ExitCode {
         Task::Sites(options) => long_tests::sites(&options),
         Task::FollowerReads => long_tests::follower_reads(),
         Task::Damage(options) => long_tests::damage(&options),
-        Task::Matrix(_) | Task::Versus(_) | Task::Bench(_) | Task::Failover(_) | Task::Soak(_) => measure(),
+        Task::Matrix(_) | Task::Versus(_) | Task::Bench(_) | Task::Flamegraph(_) => measure(),
+        Task::Failover(_) | Task::Soak(_) => measure(),
         Task::Upgrade(options) => upgrade::run(&options),
         Task::Powercut(options) => powercut::run(&options),
         Task::PowercutGuest(options) => powercut::run_guest(&options),

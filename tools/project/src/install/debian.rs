@@ -22,6 +22,10 @@ pub enum Need {
     PowerCut,
     /// To make file systems in images.
     FileSystems,
+    /// To install the packages into a fresh system.
+    Packages,
+    /// To profile a broker.
+    Profiles,
 }
 
 /// How to detect that a package is installed.
@@ -34,7 +38,7 @@ enum Probe {
     Package(&'static str),
 }
 
-const PACKAGES: [(Need, &str, Probe); 25] = [
+const PACKAGES: [(Need, &str, Probe); 31] = [
     (Need::Build, "git", Probe::Program("git")),
     (Need::Build, "make", Probe::Program("make")),
     (Need::Build, "gcc", Probe::Program("gcc")),
@@ -53,6 +57,12 @@ const PACKAGES: [(Need, &str, Probe); 25] = [
     (Need::Clients, "nftables", Probe::File("/usr/sbin/nft")),
     (Need::Clients, "dnsmasq-base", Probe::File("/usr/sbin/dnsmasq")),
     (Need::Clients, "libfuse3-dev", Probe::File("/usr/include/fuse3/fuse.h")),
+    (Need::Clients, "chromium", Probe::Program("chromium")),
+    (Need::Clients, "chromium-driver", Probe::Program("chromedriver")),
+    (Need::Clients, "prometheus", Probe::Program("prometheus")),
+    (Need::Clients, "systemd", Probe::Program("systemd-analyze")),
+    (Need::Packages, "debootstrap", Probe::File("/usr/sbin/debootstrap")),
+    (Need::Profiles, "linux-perf", Probe::Program("perf")),
     (Need::Suites, "rapidjson-dev", Probe::File("/usr/include/rapidjson/rapidjson.h")),
     (Need::Suites, "default-jdk-headless", Probe::Program("javac")),
     (Need::Clients, "golang-go", Probe::Program("go")),

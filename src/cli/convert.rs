@@ -1,0 +1,1 @@
+//! `chronik-server convert`: turns Kafka's `server.properties` into a settings file.
