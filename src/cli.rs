@@ -74,6 +74,7 @@ pub enum CliError {
     Settings(#[from] ConfigErrors),
 }
 
+const RUN: &str = "run";
 const STANDALONE: &str = "standalone";
 const RAFT_CLUSTER: &str = "raft-cluster";
 
@@ -89,14 +90,15 @@ pub fn command() -> Command {
         .subcommand_value_name("COMMAND")
         .subcommand_help_heading("Commands")
         .disable_help_subcommand(true);
+    let run = Command::new(RUN).about("Runs a broker: of a cluster if the settings name one, else by itself");
     let standalone = Command::new(STANDALONE).about("Runs a broker by itself");
     let raft_cluster =
         Command::new(RAFT_CLUSTER).about("Runs a broker of a cluster (--raft-addr, --peers, --bootstrap)");
-    let root = with_arguments(root).subcommand(with_arguments(standalone)).subcommand(with_arguments(raft_cluster));
+    let root = with_arguments(root).subcommands([run, standalone, raft_cluster].map(with_arguments));
     Operation::add_all_to(root)
 }
 
-/// Adds every flag: the root and both subcommands that run a broker accept all of them.
+/// Adds every flag: the root and the subcommands that run a broker accept all of them.
 fn with_arguments(command: Command) -> Command {
     let command = ProcessSettings::TABLE.iter().fold(command, |command, setting| command.args(arguments(setting)));
     command
@@ -173,14 +175,17 @@ pub fn parse(
         },
         None => None,
     };
-    let mode =
-        matches.subcommand_name().map(|name| if name == RAFT_CLUSTER { Mode::Cluster } else { Mode::Standalone });
+    let mode = match matches.subcommand_name() {
+        Some(STANDALONE) => Some(Mode::Standalone),
+        Some(RAFT_CLUSTER) => Some(Mode::Cluster),
+        _ => None,
+    };
     let config = Config::load(&Sources { file, variables, flags: flags(&levels)?, mode }, machine)?;
     if asks("print-config") {
         return Ok(Action::Print(config.print()));
     }
     if matches.subcommand().is_none() {
-        let why = "say what to run: `chronik-server standalone`, or `raft-cluster` (see --help)";
+        let why = "say what to run: `chronik-server standalone`, `raft-cluster`, or `run` for either (see --help)";
         return Err(command().error(clap::error::ErrorKind::MissingSubcommand, why).into());
     }
     Ok(Action::Run(Box::new(config)))

@@ -73,6 +73,36 @@ fn example_command_lines_give_the_expected_config() {
 }
 
 #[test]
+fn run_takes_the_mode_from_the_settings() {
+    assert_eq!(run_in("run", &[]), run_in("standalone", &[]));
+    let flags = "--raft-addr 127.0.0.1:9192 --peers 2@localhost:9193";
+    assert_eq!(run_in(&format!("run {flags}"), &[]), run_in(&format!("raft-cluster {flags}"), &[]));
+    assert!(run_in("run --bootstrap", &[("CHRONIK_RAFT_ADDR", "127.0.0.1:9192")]).process.cluster.is_some());
+    assert!(refused("run --peers 2@localhost:9193").contains("raft-addr: a broker of a cluster needs it"));
+}
+
+#[test]
+fn every_setting_of_a_cluster_can_stand_in_the_file() {
+    let mut file = tempfile::NamedTempFile::new().expect("a temporary file");
+    let text = r#"
+        advertised-addr = "kafka1"
+        raft-addr = "0.0.0.0:9192"
+        peers = ["2@kafka2:9192", "srv:_raft._tcp.example"]
+        initial-voters = 5
+        dns-server = "127.0.0.1:5353"
+        bootstrap = true
+        cluster-id = "abcdefghijklmnopqrstuv"
+        replace = true
+        metadata-archive = "file:///archive"
+    "#;
+    file.write_all(text.as_bytes()).expect("written");
+    let cluster = run_in(&format!("--config {} run", file.path().display()), &[]).process.cluster.expect("a cluster");
+    assert_eq!((cluster.peers.len(), cluster.initial_voters, cluster.bootstrap, cluster.replace), (1, 5, true, true));
+    assert!(cluster.service.is_some() && cluster.dns_server.is_some());
+    assert!(cluster.cluster_id.is_some() && cluster.metadata_archive.is_some());
+}
+
+#[test]
 fn a_flag_or_setting_given_twice_is_refused() {
     assert!(refused("--kafka-port 1 standalone --kafka-port 2").contains("before and after the subcommand"));
     assert!(refused("--config a standalone --config b").contains("before and after the subcommand"));

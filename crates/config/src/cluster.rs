@@ -21,6 +21,27 @@ pub enum Mode {
     Cluster,
 }
 
+impl Mode {
+    pub(super) fn implied_by(given: &ProcessSettings) -> Mode {
+        if cluster_setting(given).is_some() { Mode::Cluster } else { Mode::Standalone }
+    }
+}
+
+/// The first of the given settings that only a broker of a cluster has.
+fn cluster_setting(given: &ProcessSettings) -> Option<&'static str> {
+    let settings = [
+        ("raft-addr", given.raft_addr.is_some()),
+        ("peers", given.peers.is_some()),
+        ("bootstrap", given.bootstrap),
+        ("cluster-id", given.cluster_id.is_some()),
+        ("replace", given.replace),
+        ("metadata-archive", given.metadata_archive.is_some()),
+        ("dns-server", given.dns_server.is_some()),
+        ("initial-voters", given.initial_voters.is_some()),
+    ];
+    settings.into_iter().find_map(|(name, is_given)| is_given.then_some(name))
+}
+
 /// The settings of a broker in a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterConfig {
@@ -69,18 +90,14 @@ impl ClusterConfig {
 /// Checks and parses the settings of a cluster. Returns `None` for a standalone broker.
 pub(super) fn resolve(given: &ProcessSettings, mode: Mode) -> Result<Option<ClusterConfig>, Conflict> {
     let conflict = |name, why: &str| Err(Conflict { name, why: why.into() });
-    let only = "it is for brokers of a cluster; run `raft-cluster`, or leave it out";
     match (mode, &given.raft_addr) {
-        (Mode::Standalone, Some(_)) => conflict("raft-addr", only),
-        (Mode::Standalone, None) if given.peers.is_some() => conflict("peers", only),
-        (Mode::Standalone, None) if given.bootstrap => conflict("bootstrap", only),
-        (Mode::Standalone, None) if given.cluster_id.is_some() => conflict("cluster-id", only),
-        (Mode::Standalone, None) if given.replace => conflict("replace", only),
-        (Mode::Standalone, None) if given.metadata_archive.is_some() => conflict("metadata-archive", only),
-        (Mode::Standalone, None) if given.dns_server.is_some() => conflict("dns-server", only),
-        (Mode::Standalone, None) if given.initial_voters.is_some() => conflict("initial-voters", only),
-        (Mode::Standalone, None) => Ok(None),
-        (Mode::Cluster, None) => conflict("raft-addr", "a broker of a cluster needs it, for the others to reach it"),
+        (Mode::Standalone, _) => cluster_setting(given).map_or(Ok(None), |name| {
+            conflict(name, "it is for brokers of a cluster; run `raft-cluster`, or leave it out")
+        }),
+        (Mode::Cluster, None) => {
+            let why = "a broker of a cluster needs it, for the others to reach it: give one such as 0.0.0.0:9192";
+            conflict("raft-addr", why)
+        }
         (Mode::Cluster, Some(raft_addr)) => {
             let (mut peers, service) =
                 parse_peers(given.peers.as_deref().unwrap_or_default()).expect("checked by its kind");

@@ -256,8 +256,7 @@ impl Layers {
     }
 
     fn finish(mut self, mode: Option<Mode>, machine: &Machine) -> Result<Config, ConfigErrors> {
-        let implied = if self.process.raft_addr.is_some() { Mode::Cluster } else { Mode::Standalone };
-        let resolved = process::resolve(&self.process, mode.unwrap_or(implied), machine);
+        let resolved = process::resolve(&self.process, mode.unwrap_or(Mode::implied_by(&self.process)), machine);
         let (mut process, mut derived) = match resolved {
             Ok(resolved) if self.errors.is_empty() => resolved,
             Ok(_) => return Err(ConfigErrors(self.errors)),

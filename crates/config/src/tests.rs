@@ -178,7 +178,7 @@ fn following_the_advice_in_an_error_gives_a_valid_config() {
         (vec![("advertised-addr", "http://a:1")], "without a protocol", vec![("advertised-addr", "a:1")]),
         (vec![("advertised-addr", "0.0.0.0")], "--bind-addr says where", vec![far, ("bind-addr", "0.0.0.0")]),
         (vec![at], "or --bootstrap", vec![at, ("bootstrap", "true")]),
-        (vec![("peers", "2@b:1")], "run `raft-cluster`", vec![at, ("peers", "2@b:1")]),
+        (vec![("peers", "2@b:1")], "give one such as 0.0.0.0:9192", vec![at, ("peers", "2@b:1")]),
         (
             vec![("raft-addr", "9192")],
             "such as 0.0.0.0:9192 or [::]:9192",
