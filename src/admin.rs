@@ -74,7 +74,7 @@ pub fn start(config: &Config, metrics: Arc<Metrics>, images: Images) -> Result<A
     });
     let (local_addr, listener) = bound.map_err(|error| AdminError::Bind { address, error })?;
     if !local_addr.ip().is_loopback() {
-        tracing::warn!(%local_addr, "the admin listener is open to other machines, and does not authenticate connections");
+        tracing::info!(%local_addr, "the admin listener is open to other machines, and does not authenticate connections");
     }
     let page_bytes = limits::metrics_page_bytes(Rt::Ring.memory_bytes());
     let renderer = Mutex::new(Renderer::new(metrics.clone(), config.process.partition_metrics, page_bytes));

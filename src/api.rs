@@ -185,7 +185,11 @@ fn in_turn<R: Decodable + 'static, T: Response + 'static>(
     handler: impl AsyncFnOnce(&RequestContext, R) -> T + 'static,
 ) -> Pending {
     Pending::InTurn(Box::pin(async move {
-        handler(&context, context.header.decode(body)?).await.into_encoded(&context.broker, context.header)
+        let (broker, header) = (&context.broker, context.header);
+        let begun = broker.rt.now();
+        let response = handler(&context, header.decode(body)?).await.into_encoded(broker, header);
+        broker.metrics.request_time.observe(header.key as i16, broker.rt.now().since(begun));
+        response
     }))
 }
 

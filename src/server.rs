@@ -59,6 +59,7 @@ const STOP_TIME_MAX: Duration = Duration::from_millis(9_500);
 /// Runs a broker until it is told to stop.
 #[expect(clippy::disallowed_methods, reason = "the simulator has no main thread")]
 pub fn run(mut config: Config) -> ExitCode {
+    tracing::info!("chronik-server {} starts", program::BUILD);
     if let Err(reason) = data_dirs::resolve(&mut config.process) {
         return fail(&reason);
     }
@@ -188,5 +189,8 @@ fn metadata_main(setup: Setup, ends: MeshEnds) -> runtime::Main {
 }
 
 fn shard_main(setup: Setup, id: ShardId, ends: MeshEnds) -> runtime::Main {
-    Box::new(move |rt| Box::pin(shard_core::run(world(rt), setup, id, ends)))
+    Box::new(move |rt| {
+        setup.metrics.shard(id.0).cpu.attach();
+        Box::pin(shard_core::run(world(rt), setup, id, ends))
+    })
 }

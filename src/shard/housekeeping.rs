@@ -43,7 +43,7 @@ impl Housekeeping {
 
     async fn keep_up(&self, assigner: &Assigner, coordinators: &Coordinators) {
         let mut published = Published::default();
-        while !self.cx.is_stopping() {
+        for round in (0..).take_while(|_| !self.cx.is_stopping()) {
             self.cx.rt.sleep(limits::HOUSEKEEPING_INTERVAL).await;
             self.logs.write_due_checkpoints().await;
             if !self.replicas.unopened().is_empty() {
@@ -51,7 +51,7 @@ impl Housekeeping {
             }
             self.logs.dirs.working().for_each(|dir| dir.write_back_idle());
             self.log_refused();
-            self.replicas.update_metrics();
+            self.replicas.update_metrics(round);
             coordinators.update_metrics(&mut published).await;
         }
     }

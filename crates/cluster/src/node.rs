@@ -57,6 +57,8 @@ use stats::Stats;
 
 /// Time between two ticks of raft's clock. A group of one member has no ticks.
 pub(crate) const TICK: Duration = Duration::from_millis(100);
+/// A node warns once it has known no controller for this many ticks. A planned restart causes a much shorter election.
+const ELECTION_TICKS_PATIENCE: u32 = 50;
 /// Maximum number of messages queued for peers. When the queue is full, raft is told that the peer is unreachable.
 const OUTBOX_MESSAGES_MAX: usize = 4096;
 
@@ -326,6 +328,7 @@ impl Node {
             self.fail(NodeFailure::Apply(fault));
         }
         self.stats.on_committed(&output.committed);
+        self.stats.on_events(output.events);
         output.led_term.into_iter().for_each(|term| self.stats.on_leader(term));
         if let Some(publication) = output.publication {
             self.stats.on_image(&publication.image, self.is_controller());
@@ -354,8 +357,13 @@ impl Node {
 
     async fn tick(self: Rc<Node>) {
         self.state_changed.until(|| (self.stopping.get() || !self.is_alone()).then_some(())).await;
+        let mut ticks_without_controller = 0;
         while !self.stopping.get() {
             self.rt.sleep(TICK).await;
+            ticks_without_controller = self.image().controller().map_or(ticks_without_controller + 1, |_| 0);
+            if ticks_without_controller == ELECTION_TICKS_PATIENCE {
+                report::report_no_controller(TICK * ELECTION_TICKS_PATIENCE);
+            }
             self.machine.borrow_mut().on_tick(self.rt.now());
             self.work.beat();
         }

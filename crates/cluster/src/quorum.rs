@@ -12,6 +12,7 @@ mod control;
 mod discovery;
 mod member_stream;
 pub mod message;
+mod outage;
 mod peers;
 mod transport;
 

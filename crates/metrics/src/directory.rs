@@ -14,6 +14,8 @@ metric_set! {
         size: Gauge = "chronik_log_dir_size_bytes";
         /// Space of that file system that is in use or reserved, bytes.
         used: Gauge = "chronik_log_dir_used_bytes";
+        /// Space that the broker may still use there, bytes.
+        free: Gauge = "chronik_log_dir_free_bytes";
         /// The used space at which `log.dir.usage.policy` applies, bytes; 0: there is no limit.
         limit: Gauge = "chronik_log_dir_limit_bytes";
         /// 1 while the partitions with an in-sync replica in the directory refuse producers because of the limit.

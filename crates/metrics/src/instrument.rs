@@ -25,6 +25,8 @@ pub enum Reading {
     /// One number for each set of labels. Zeros may be left out.
     Labelled(Vec<(String, i64)>),
     Histogram(HistogramReading),
+    /// One histogram for each set of labels. Empty ones are left out.
+    Histograms(Vec<(String, HistogramReading)>),
 }
 
 /// A counter, gauge or histogram.
@@ -129,12 +131,12 @@ impl<const FINEST: u32> Buckets<FINEST> {
     }
 
     /// Bounds are divided by `unit` and the sum by `sum_unit`, to convert them to the unit that is shown.
-    fn read(&self, unit: f64, sum_unit: f64) -> Reading {
-        Reading::Histogram(HistogramReading {
+    fn read(&self, unit: f64, sum_unit: f64) -> HistogramReading {
+        HistogramReading {
             bounds: (0..BUCKETS - 1).map(|bucket| Self::bound(bucket) / unit).collect(),
             counts: self.counts.iter().map(|count| count.load(Relaxed)).collect(),
             sum: self.sum.load(Relaxed) as f64 / sum_unit,
-        })
+        }
     }
 }
 
@@ -149,6 +151,20 @@ pub struct HistogramReading {
     pub sum: f64,
 }
 
+impl HistogramReading {
+    pub(crate) fn add(&mut self, more: &HistogramReading) {
+        self.counts.iter_mut().zip(&more.counts).for_each(|(sum, count)| *sum = sum.wrapping_add(*count));
+        self.sum += more.sum;
+    }
+
+    /// Keeps only the bounds that are powers of two.
+    fn coarser(self) -> HistogramReading {
+        let (first, pairs) = self.counts.split_at(1);
+        let counts = first.iter().copied().chain(pairs.chunks(2).map(|pair| pair.iter().sum())).collect();
+        HistogramReading { bounds: self.bounds.into_iter().step_by(2).collect(), counts, sum: self.sum }
+    }
+}
+
 /// A histogram of times, shown in ms: from 8 us to 67 s.
 #[derive(Debug, Default)]
 pub struct LatencyMs(Buckets<3>);
@@ -159,12 +175,17 @@ impl LatencyMs {
         let ns = u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
         self.0.observe(ns.div_ceil(1_000), ns);
     }
+
+    /// The number of durations that were recorded, and their sum in ns.
+    pub fn count_and_sum(&self) -> (u64, u64) {
+        (self.0.counts.iter().map(|count| count.load(Relaxed)).sum(), self.0.sum.load(Relaxed))
+    }
 }
 
 impl Instrument for LatencyMs {
     const TYPE: Type = Type::Histogram;
     fn read(&self) -> Reading {
-        self.0.read(1e3, 1e6)
+        Reading::Histogram(self.0.read(1e3, 1e6))
     }
 }
 
@@ -182,7 +203,7 @@ impl SizeBytes {
 impl Instrument for SizeBytes {
     const TYPE: Type = Type::Histogram;
     fn read(&self) -> Reading {
-        self.0.read(1.0, 1.0)
+        Reading::Histogram(self.0.read(1.0, 1.0))
     }
 }
 
@@ -200,7 +221,7 @@ impl Amount {
 impl Instrument for Amount {
     const TYPE: Type = Type::Histogram;
     fn read(&self) -> Reading {
-        self.0.read(1.0, 1.0)
+        Reading::Histogram(self.0.read(1.0, 1.0))
     }
 }
 
@@ -230,6 +251,33 @@ impl Instrument for ByApi {
         Reading::Labelled(
             labels.zip(&self.0).map(|(label, counter)| (label, signed(counter.get()))).filter(used).collect(),
         )
+    }
+}
+
+/// A histogram of times for each of Kafka's APIs, shown in seconds; label `api`.
+#[derive(Debug)]
+pub struct SecondsByApi(Box<[LatencyMs]>);
+
+impl Default for SecondsByApi {
+    fn default() -> SecondsByApi {
+        SecondsByApi(names::APIS.iter().map(|_| LatencyMs::default()).collect())
+    }
+}
+
+impl SecondsByApi {
+    /// Records a duration. Only the writing thread may call it.
+    pub fn observe(&self, key: i16, time: Duration) {
+        self.0.get(key.cast_unsigned() as usize).inspect(|times| times.observe(time));
+    }
+}
+
+impl Instrument for SecondsByApi {
+    const TYPE: Type = Type::Histogram;
+
+    fn read(&self) -> Reading {
+        let used = names::APIS.iter().zip(&self.0).filter(|(_, times)| times.count_and_sum().0 > 0);
+        let each = used.map(|(name, times)| (format!("api=\"{name}\""), times.0.read(1e6, 1e9).coarser()));
+        Reading::Histograms(each.collect())
     }
 }
 

@@ -12,6 +12,7 @@ mod groups;
 pub mod instrument;
 pub mod latest;
 mod limits;
+mod lists;
 mod metadata;
 mod names;
 mod partition;
@@ -24,6 +25,7 @@ pub mod table;
 use std::sync::{Arc, OnceLock};
 
 pub use directory::DirectoryMetrics;
+pub use lists::{Lists, Readable};
 pub use metadata::MetadataMetrics;
 pub use partition::PartitionMetrics;
 pub(crate) use partition::{LeaderMetrics, PartitionCounters};
@@ -66,7 +68,11 @@ impl Metrics {
 /// The process's state and version. They are computed at each scrape, not read from an instrument.
 const OF_PROCESS: [Metric; 2] = [
     Metric { name: "chronik_ready", kind: Type::Gauge, help: "1 while clients are served." },
-    Metric { name: "chronik_build_info", kind: Type::Gauge, help: "Always 1; the labels say which build this is." },
+    Metric {
+        name: "chronik_build_info",
+        kind: Type::Gauge,
+        help: "Always 1; the labels `version` and `commit` say which build this is.",
+    },
 ];
 
 /// The page of metrics itself.
@@ -82,7 +88,7 @@ const OF_PAGE: [Metric; 3] = [
 
 /// Every metric that is rendered, in groups. Each group has a title, the labels that all its metrics share, and its
 /// metrics.
-pub fn tables() -> [(&'static str, &'static str, &'static [Metric]); 11] {
+pub fn tables() -> [(&'static str, &'static str, &'static [Metric]); 12] {
     [
         ("Requests, produce, flush, memory", "gauges: `shard`", ShardMetrics::TABLE),
         (
@@ -105,6 +111,7 @@ pub fn tables() -> [(&'static str, &'static str, &'static [Metric]); 11] {
         ("Metadata", "", MetadataMetrics::TABLE),
         ("Connections", "", ProcessMetrics::TABLE),
         ("Process", "", system::TABLE),
+        ("Shards", "", &[system::SHARD_CPU]),
         ("This page", "", &OF_PAGE),
         ("State", "", &OF_PROCESS),
     ]

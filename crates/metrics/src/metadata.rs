@@ -38,6 +38,14 @@ metric_set! {
         partitions: Gauge = "chronik_partitions";
         /// Partitions of the cluster without a leader.
         offline_partitions: Gauge = "chronik_offline_partitions";
+        /// Partitions of the cluster with a reassignment in progress.
+        moving_partitions: Gauge = "chronik_moving_partitions";
+        /// Times that a replica has left the in-sync replicas, also for a planned stop or a move; on the controller only.
+        isr_shrinks: Counter = "chronik_isr_shrinks_total";
+        /// Times that a replica has joined the in-sync replicas; on the controller only.
+        isr_expands: Counter = "chronik_isr_expands_total";
+        /// Elections of a leader that may lack acknowledged records; on the controller only.
+        unclean_elections: Counter = "chronik_unclean_elections_total";
         /// Brokers that are registered.
         brokers: Gauge = "chronik_brokers";
         /// Brokers that are neither fenced nor about to stop.

@@ -24,12 +24,23 @@ metric_set! {
         bytes_in: Counter = "chronik_topic_in_bytes_total";
         /// Bytes of record batches read for consumers of a topic.
         bytes_out: Counter = "chronik_topic_out_bytes_total";
+        /// Size of a topic's replicas on this broker, bytes.
+        topic_size: Gauge = "chronik_topic_size_bytes";
+        /// Size of the records that are kept, bytes. A shard updates the sizes of 1,000 replicas a second.
+        size: Gauge = "chronik_partition_size_bytes";
         /// The first offset that is kept.
         log_start_offset: Gauge = "chronik_partition_log_start_offset";
         /// The high watermark: consumers can read the records before this offset.
         high_watermark: Gauge = "chronik_partition_high_watermark";
         /// The log end offset: the next record gets this offset.
         log_end_offset: Gauge = "chronik_partition_log_end_offset";
+    }
+}
+
+impl PartitionCounters {
+    pub fn set_size(&self, bytes: usize) {
+        self.size.set_size(bytes);
+        self.topic_size.set_size(bytes);
     }
 }
 
@@ -82,7 +93,7 @@ impl LeaderMetrics {
     }
 
     /// The age of the oldest record that a failover would lose.
-    pub(super) fn failover_loss_ms(&self, now: Monotonic) -> i64 {
+    pub fn failover_loss_ms(&self, now: Monotonic) -> i64 {
         let since = self.failover_loss_since.get();
         if since == 0 { 0 } else { (now.0.cast_signed() - since).max(0) / 1_000_000 }
     }
@@ -93,7 +104,7 @@ impl LeaderMetrics {
     }
 
     /// Does this broker lead the partition?
-    pub(super) fn leads(&self) -> bool {
+    pub fn leads(&self) -> bool {
         self.replicas.get() > 0
     }
 }

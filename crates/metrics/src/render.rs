@@ -11,11 +11,9 @@ mod partitions;
 use std::fmt::Write;
 use std::sync::Arc;
 
-use ::groups::GroupStatus;
-
 use super::directory::DirectoryMetrics;
 use super::instrument::{HistogramReading, Reading, Type};
-use super::partition::PartitionMetrics;
+use super::lists::Lists;
 use super::process::State;
 use super::table::{Metric, MetricSet};
 use super::{
@@ -29,18 +27,20 @@ pub struct Renderer {
     page_bytes_max: usize,
     /// Whether the last page left out series.
     was_full: bool,
-    partitions: Vec<Vec<Arc<PartitionMetrics>>>,
-    groups: Vec<Vec<Arc<Vec<GroupStatus>>>>,
-    remote_offsets: Vec<Vec<crate::shard::RemoteOffsets>>,
+    lists: Lists,
 }
 
 impl Renderer {
     /// If `with_partitions` is set, per-partition metrics are rendered too.
     pub fn new(metrics: Arc<Metrics>, with_partitions: bool, page_bytes_max: usize) -> Renderer {
-        let partitions = metrics.shards.iter().map(|_| Vec::new()).collect();
-        let groups = metrics.shards.iter().map(|_| Vec::new()).collect();
-        let remote_offsets = vec![Vec::new(); metrics.shards.len()];
-        Renderer { metrics, with_partitions, page_bytes_max, was_full: false, partitions, groups, remote_offsets }
+        let lists = Lists::new(metrics.shards.len());
+        Renderer { metrics, with_partitions, page_bytes_max, was_full: false, lists }
+    }
+
+    /// The present partitions and groups.
+    pub fn lists(&mut self) -> &Lists {
+        self.lists.refresh(&self.metrics);
+        &self.lists
     }
 
     /// Renders the present values of all metrics.
@@ -62,18 +62,19 @@ impl Renderer {
                 page.sample(metric, "", number);
             }
         }
+        for (number, shard) in metrics.shards.iter().enumerate() {
+            page.sample(&system::SHARD_CPU, &format!("shard=\"{number}\""), shard.cpu.read().as_secs_f64());
+        }
         let is_ready = metrics.process.health.state() == State::Ready;
-        let version = format!("version=\"{}\"", env!("CARGO_PKG_VERSION"));
+        let version = format!("version=\"{}\",commit=\"{}\"", program::VERSION, partitions::escaped(program::COMMIT));
         page.sample(&OF_PROCESS[0], "", u8::from(is_ready));
         page.sample(&OF_PROCESS[1], &version, 1);
-        self.take_lists();
+        self.lists.refresh(metrics);
         // Partitions leave a quarter of the page to the groups.
         page.bytes_max = Some(self.page_bytes_max / 4 * 3);
-        partitions::render(&mut page, self.partitions.iter().flatten(), self.with_partitions);
+        partitions::render(&mut page, self.lists.partitions(), self.with_partitions);
         page.bytes_max = Some(self.page_bytes_max);
-        let groups = self.groups.iter().flatten().flat_map(|groups| groups.iter());
-        let remote = self.remote_offsets.iter().flatten();
-        groups::render(&mut page, groups, self.partitions.iter().flatten(), remote, self.with_partitions);
+        groups::render(&mut page, &self.lists, self.with_partitions);
         page.bytes_max = None;
         for (metric, value) in OF_PAGE.iter().zip([page.bytes, self.page_bytes_max, page.omitted]) {
             page.sample(metric, "", value);
@@ -87,24 +88,6 @@ impl Renderer {
             );
         }
         page.finish()
-    }
-
-    fn take_lists(&mut self) {
-        for (kept, shard) in self.partitions.iter_mut().zip(&self.metrics.shards) {
-            if let Some(changed) = shard.partitions.take() {
-                *kept = changed;
-            }
-        }
-        for (kept, shard) in self.remote_offsets.iter_mut().zip(&self.metrics.shards) {
-            if let Some(changed) = shard.remote_offsets.take() {
-                *kept = changed;
-            }
-        }
-        for (kept, shard) in self.groups.iter_mut().zip(&self.metrics.shards) {
-            if let Some(changed) = shard.groups.take() {
-                *kept = changed;
-            }
-        }
     }
 }
 
@@ -135,9 +118,14 @@ fn add(mut one: Reading, other: Reading) -> Reading {
                 }
             }
         }
-        (Reading::Histogram(sum), Reading::Histogram(more)) => {
-            sum.counts.iter_mut().zip(more.counts).for_each(|(sum, count)| *sum = sum.wrapping_add(count));
-            sum.sum += more.sum;
+        (Reading::Histogram(sum), Reading::Histogram(more)) => sum.add(&more),
+        (Reading::Histograms(sums), Reading::Histograms(more)) => {
+            for (labels, histogram) in more {
+                match sums.iter_mut().find(|(known, _)| *known == labels) {
+                    Some((_, sum)) => sum.add(&histogram),
+                    None => sums.push((labels, histogram)),
+                }
+            }
         }
         (one, other) => unreachable!("one row, two kinds: {one:?}, {other:?}"),
     }
@@ -183,6 +171,12 @@ impl Page {
                 }
             }
             Reading::Histogram(histogram) => self.histogram(metric, labels, histogram),
+            Reading::Histograms(histograms) => {
+                self.family(metric);
+                for (more, histogram) in histograms {
+                    self.histogram(metric, &joined(&[labels, more]), histogram);
+                }
+            }
         }
     }
 

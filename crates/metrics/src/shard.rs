@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use groups::{Allowance, GroupStatus, Rebalances};
 
-use super::instrument::{Amount, ByApi, ByError, Counter, Gauge, LatencyMs, SizeBytes};
+use super::instrument::{Amount, ByApi, ByError, Counter, Gauge, LatencyMs, SecondsByApi, SizeBytes};
 use super::latest::Latest;
 use super::partition::PartitionMetrics;
+use super::system::ThreadClock;
 use super::table::metric_set;
 
 /// Topic, partition, and the offsets that consumers can read there, as its leader has last said.
@@ -21,6 +22,9 @@ metric_set! {
     pub struct ShardMetrics {
         /// Requests of clients, by API.
         requests: ByApi = "chronik_requests_total";
+        /// Time of a request from its turn until its response is ready, by API; with the waits of Fetch, JoinGroup and
+        /// SyncGroup. Produce has chronik_produce_ms instead.
+        request_time: SecondsByApi = "chronik_request_seconds";
         /// Errors sent to clients, by code: one for each partition or request that has one.
         errors: ByError = "chronik_errors_total";
         /// Connections closed because of a client's request: it was invalid, too large or too slow.
@@ -156,6 +160,8 @@ metric_set! {
         groups: Latest<Vec<Arc<Vec<GroupStatus>>>>;
         /// Of the partitions that those groups read, the ones without an in-sync replica on this broker.
         remote_offsets: Latest<Vec<RemoteOffsets>>;
+        /// The processor time of the shard's thread.
+        cpu: ThreadClock;
     }
 }
 

@@ -3,6 +3,8 @@
 //! *Which core*: the admin thread. *Invariants*: a value that cannot be read is left out, never shown as zero.
 
 use std::fs;
+use std::sync::OnceLock;
+use std::time::Duration;
 
 use super::instrument::Type;
 use super::table::Metric;
@@ -41,6 +43,35 @@ pub(crate) fn read() -> Vec<Option<f64>> {
         fs::read_to_string("/proc/self/limits").ok().and_then(|text| max_fds(&text)),
         stat.and_then(|stat| Some(boot_time_s()? + stat.start_ticks / ticks)),
     ]
+}
+
+pub(crate) const SHARD_CPU: Metric = Metric {
+    name: "chronik_shard_cpu_seconds_total",
+    kind: Type::Counter,
+    help: "Processor time of each shard's thread; label `shard`. A shard whose rate nears 1 limits the broker.",
+};
+
+/// The processor time of one thread. Other threads read it from the kernel, so it costs that thread nothing.
+#[derive(Debug, Default)]
+pub struct ThreadClock(OnceLock<libc::clockid_t>);
+
+impl ThreadClock {
+    /// Measures the calling thread from now on.
+    pub fn attach(&self) {
+        let mut clock = 0;
+        // SAFETY: the calling thread exists, and `clock` can be written.
+        if unsafe { libc::pthread_getcpuclockid(libc::pthread_self(), &raw mut clock) } == 0 {
+            self.0.get_or_init(|| clock);
+        }
+    }
+
+    /// Zero before the thread has begun and after it has ended.
+    pub fn read(&self) -> Duration {
+        let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
+        // SAFETY: `time` can be written. The clock of a thread that has ended gives an error, and leaves it unchanged.
+        self.0.get().inspect(|clock| _ = unsafe { libc::clock_gettime(**clock, &raw mut time) });
+        Duration::new(time.tv_sec.cast_unsigned(), time.tv_nsec as u32)
+    }
 }
 
 /// Fields of proc_pid_stat(5).

@@ -24,6 +24,7 @@ const TARGETS: &[(&str, &str)] = &[
     ("chronik::shard::reads", "chronik::shard"),
     ("chronik::shard::replicas", "chronik::shard"),
     ("cluster::quorum::member_stream", "chronik::metadata::quorum::voter_stream"),
+    ("cluster::quorum::outage", "chronik::metadata::quorum::voter_stream"),
     ("cluster::peer", "chronik::peer"),
     ("cluster", "chronik::metadata"),
     ("metrics", "chronik::metrics"),

@@ -12,7 +12,15 @@ use metrics::PartitionMetrics;
 use super::{LocalReplica, Replicas};
 use crate::message::LogSize;
 
+/// Number of replicas whose size is looked up in one round of housekeeping.
+const SIZES_PER_ROUND: usize = 2_000;
+
 impl LocalReplica {
+    fn stored_bytes(&self) -> usize {
+        let offsets = self.role.offsets();
+        self.log.readable_bytes(offsets.log_start().0, offsets.log_end().0)
+    }
+
     /// Updates the metrics of the replica's offsets and, if it leads, of its followers.
     pub(crate) fn update_metrics(&self) {
         let (offsets, counters) = (self.role.offsets(), &self.metrics.counters);
@@ -57,9 +65,8 @@ impl Replicas {
     pub(crate) fn log_sizes(&self) -> Vec<LogSize> {
         let size = |replica: &LocalReplica| {
             let offsets = replica.role.offsets();
-            let (start, end) = (offsets.log_start().0, offsets.log_end().0);
-            let bytes = replica.log.readable_bytes(start, end) as u64;
-            let offset_lag = (offsets.high_watermark().0 - end).max(0);
+            let (bytes, offset_lag) =
+                (replica.stored_bytes() as u64, (offsets.high_watermark().0 - offsets.log_end().0).max(0));
             LogSize { partition: replica.id, directory: replica.dir.id(), bytes, offset_lag }
         };
         self.table().iter().map(size).collect()
@@ -68,8 +75,7 @@ impl Replicas {
     /// See [`crate::message::ShardLoad::replicas`].
     pub(crate) fn loads(&self) -> Vec<(bool, PartitionLoad)> {
         let load = |replica: &LocalReplica| {
-            let (offsets, counters) = (replica.role.offsets(), &replica.metrics.counters);
-            let stored_bytes = replica.log.readable_bytes(offsets.log_start().0, offsets.log_end().0) as u64;
+            let (stored_bytes, counters) = (replica.stored_bytes() as u64, &replica.metrics.counters);
             let (written_bytes, read_bytes) = (counters.bytes_in.get(), counters.bytes_out.get());
             (
                 replica.role.leader().is_some(),
@@ -79,13 +85,17 @@ impl Replicas {
         self.table().iter().map(load).collect()
     }
 
-    /// Updates the metrics that housekeeping refreshes now and then.
-    pub(crate) fn update_metrics(&self) {
+    /// Updates the metrics that housekeeping refreshes now and then. `round` counts the calls.
+    pub(crate) fn update_metrics(&self, round: usize) {
         let (metrics, cache, table) = (&self.cx.metrics, &self.read_cache, self.table());
         metrics.set_cache_memory(cache.bytes(), self.cx.memory.read_cache + cache.grown_bytes());
         metrics.set_partition_memory(table.len() * REPLICA_BYTES, self.cx.budgets.memory.partitions);
         let producers = storage::producers::usage();
         metrics.set_producers(producers.bytes, producers.bytes_max, producers.forgotten);
+        let skipped = round % table.len().div_ceil(SIZES_PER_ROUND).max(1) * SIZES_PER_ROUND;
+        for replica in table.iter().skip(skipped).take(SIZES_PER_ROUND) {
+            replica.metrics.counters.set_size(replica.stored_bytes());
+        }
         if self.is_list_outdated.replace(false) {
             metrics.partitions.put(table.iter().map(|replica| replica.metrics.clone()).collect());
         }

@@ -66,6 +66,7 @@ fn brokers_restart_one_after_the_other_while_clients_go_on() {
     create_topic(&bootstrap, "t", 12, &[("compression.type", "lz4"), ("message.timestamp.type", "LogAppendTime")]);
     let pump = Pump::start(&bootstrap, "t", 12, 1);
     pump.advance_each(100);
+    let logged_before = NODES.map(|node| cluster[node].log().len());
     for node in NODES {
         eventually(LIMIT, "it may be stopped", || cluster[node].is_stoppable().then_some(()));
         assert!(cluster[node].stop(LIMIT).success());
@@ -79,5 +80,11 @@ fn brokers_restart_one_after_the_other_while_clients_go_on() {
         }
     }
     pump.advance_each(100);
+    for (node, before) in NODES.into_iter().zip(logged_before) {
+        let log = cluster[node].log();
+        let alarms =
+            Vec::from_iter(log[before..].lines().filter(|line| line.contains(" WARN ") || line.contains(" ERROR ")));
+        assert!(alarms.is_empty(), "a planned restart is no cause for alarm: {alarms:#?}");
+    }
     cluster.finish_alike(&[("t", pump.finish())]);
 }

@@ -69,7 +69,11 @@ fn wrong_settings_are_refused_with_a_helpful_error() {
 }
 
 /// Metrics that change only when something fails, or that may stay zero in this test.
-const STILL: [&str; 52] = [
+const STILL: [&str; 56] = [
+    "chronik_moving_partitions",
+    "chronik_isr_shrinks_total",
+    "chronik_isr_expands_total",
+    "chronik_unclean_elections_total",
     "chronik_failover_loss_records",
     "chronik_failover_loss_ms",
     "chronik_topic_failover_loss_records",

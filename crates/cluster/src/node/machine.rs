@@ -122,6 +122,7 @@ pub(super) struct Output {
     pub(super) read_states: Vec<ReadState>,
     /// The latency of each committed change, measured from when its request was submitted.
     pub(super) committed: Vec<Duration>,
+    pub(super) events: super::stats::PartitionEvents,
     /// The current term, if its leader is known.
     pub(super) led_term: Option<u64>,
     /// The error message, if a committed entry could not be applied or the leader lacks it.

@@ -3,6 +3,8 @@
 //!
 //! *Which core*: metadata. *Invariants*: the number of lines per change is bounded.
 
+use std::time::Duration;
+
 use metadata::change::{Action, Change, ChangeMember, MemberStep, PartitionChange, Reason};
 use metadata::image::{Image, PLACEMENT, Partition};
 use model::{BrokerId, Id, PartitionId};
@@ -14,13 +16,17 @@ const LINES_MAX: usize = 200;
 pub(super) fn report_controller(controller: Option<BrokerId>, term: u64) {
     match controller {
         Some(leader) => tracing::info!("metadata: broker {} leads, elected in term {term}", leader.0),
-        None => {
-            tracing::warn!(
-                "metadata: no controller is known (term {term}): an election, or no majority of brokers can be reached. Until there is \
-                 one, topics and leaders cannot change"
-            );
-        }
+        None => tracing::info!("metadata: electing a controller (term {term})"),
     }
+}
+
+/// Logs that an election has lasted too long to be one.
+pub(super) fn report_no_controller(time: Duration) {
+    tracing::warn!(
+        "metadata: no controller is known for {} s: no majority of the voters can be reached. Until there is one, topics \
+         and leaders cannot change",
+        time.as_secs()
+    );
 }
 
 /// Logs the effects of a committed change.

@@ -7,7 +7,7 @@ use std::cell::Cell;
 use std::sync::Arc;
 use std::time::Duration;
 
-use metadata::image::Image;
+use metadata::image::{BrokerList, Delta, Image};
 use metrics::MetadataMetrics;
 
 /// Counters since the start, and the node's current state.
@@ -30,6 +30,25 @@ pub(crate) struct NodeStats {
     pub applied_index: u64,
     pub is_controller: bool,
     pub waiting_requests: usize,
+}
+
+/// What has happened to partitions. Only the controller counts it, so that the cluster counts each event once.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct PartitionEvents {
+    isr_shrinks: usize,
+    isr_expands: usize,
+    unclean_elections: usize,
+}
+
+impl PartitionEvents {
+    pub(super) fn count(&mut self, before: &Image, after: &Image, delta: &Delta) {
+        let missing = |from: &BrokerList, of: &BrokerList| of.iter().filter(|broker| !from.contains(broker)).count();
+        for (old, new) in delta.partitions.iter().filter_map(|id| before.partition(*id).zip(after.partition(*id))) {
+            self.isr_shrinks += missing(&new.isr, &old.isr);
+            self.isr_expands += missing(&old.isr, &new.isr);
+            self.unclean_elections += usize::from(new.unclean_epoch != old.unclean_epoch);
+        }
+    }
 }
 
 pub(super) struct Stats {
@@ -69,6 +88,12 @@ impl Stats {
         }
     }
 
+    pub(super) fn on_events(&self, events: PartitionEvents) {
+        self.metrics.isr_shrinks.add(events.isr_shrinks as u64);
+        self.metrics.isr_expands.add(events.isr_expands as u64);
+        self.metrics.unclean_elections.add(events.unclean_elections as u64);
+    }
+
     /// Takes the counts of the balancer's latest plan.
     pub(super) fn on_plan(&self, [moves, advised, stuck]: [usize; 3]) {
         self.metrics.balancer_planned_moves.set_size(moves);
@@ -86,6 +111,7 @@ impl Stats {
         let led: usize = image.leader_counts().values().sum();
         self.metrics.offline_partitions.set_size(image.partition_count() - led);
         self.metrics.raft_leader_id.set(image.controller().map_or(-1, |controller| controller.0.into()));
+        self.metrics.moving_partitions.set_size(image.moving().count());
         self.metrics.brokers.set_size(image.brokers().len());
         self.metrics.brokers_live.set_size(image.live_brokers().count());
         let leads = |id| image.leader_counts().get(id).map_or(0, |count| signed(*count as u64));

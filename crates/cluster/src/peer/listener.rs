@@ -112,7 +112,7 @@ impl Local {
             _ if hello.purpose == Purpose::Bootstrap => None,
             (Some(mine), Some(yours)) if mine == yours => None,
             (Some(mine), Some(yours)) => Some(format!("this is cluster {mine}, not {yours}")),
-            (None, _) => Some("it has not joined a cluster yet".into()),
+            (None, _) => Some("it is starting, or has not joined a cluster yet".into()),
             (_, None) => Some("you belong to no cluster yet".into()),
         }
     }

@@ -21,6 +21,7 @@ use raft::eraftpb::{Message, MessageType};
 use runtime::local::{Notify, Pulse};
 
 use super::message;
+use super::outage::Outage;
 use super::peers::Peers;
 use crate::limits;
 use crate::node::{Node, NodeFailure};
@@ -133,21 +134,20 @@ impl MemberStream {
 
     /// Keeps the member connected until the stream is closed.
     pub(super) async fn run(self: Rc<Self>) {
-        let (mut backoff, mut told) = (limits::PEER_BACKOFF_MIN, String::new());
+        let (mut backoff, mut outage) = (limits::PEER_BACKOFF_MIN, None);
         let peer = self.member.node_id.0;
         while !self.state.borrow().is_closed {
             match self.connect().await {
                 Ok(connection) => {
                     tracing::info!("metadata: connected to broker {peer}");
-                    (backoff, told) = (limits::PEER_BACKOFF_MIN, String::new());
+                    (backoff, outage) = (limits::PEER_BACKOFF_MIN, None);
                     self.send_over(connection).await;
                 }
-                // Each error is logged once, because there are several attempts a second.
-                Err(error) if error != told => {
-                    tracing::warn!("metadata: cannot reach broker {peer}, retrying: {error}");
-                    told = error;
+                Err(error) => {
+                    let (now, image) = (self.peers.rt.now(), self.node.image());
+                    let is_planned = image.brokers().get(&self.member.node_id).is_some_and(|it| it.leaving.is_some());
+                    outage.get_or_insert_with(|| Outage::since(now)).report(peer, error, is_planned, now);
                 }
-                Err(_) => {}
             }
             or(self.retry.notified(), self.peers.rt.sleep(backoff)).await;
             backoff = (backoff * 2).min(limits::PEER_BACKOFF_MAX);

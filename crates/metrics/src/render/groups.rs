@@ -3,10 +3,8 @@
 //! *Which core*: the admin thread. *Invariants*: a lag is shown only if the ends of all partitions that it covers are
 //! known. The number of groups on a page is bounded; those with the smallest lag are left out.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::hash::BuildHasher;
-use std::ops::Range;
-use std::sync::Arc;
 
 use groups::{GroupState, GroupStatus};
 
@@ -14,33 +12,20 @@ use super::Page;
 use super::partitions::{escaped, topic_label};
 use crate::groups::OF_GROUPS;
 use crate::limits;
-use crate::partition::PartitionMetrics;
-use crate::shard::RemoteOffsets;
+use crate::lists::{Lists, Readable};
 
 const STATES: [GroupState; 4] =
     [GroupState::Empty, GroupState::PreparingRebalance, GroupState::CompletingRebalance, GroupState::Stable];
 
-/// The offsets that consumers can read, by topic and partition number.
-type Readable<'a> = HashMap<(&'a str, i32), Range<i64>>;
-
 /// If `singly` is set, the offset and lag of each partition are rendered too.
-pub(super) fn render<'a>(
-    page: &mut Page,
-    groups: impl Iterator<Item = &'a GroupStatus>,
-    partitions: impl Iterator<Item = &'a Arc<PartitionMetrics>>,
-    remote: impl Iterator<Item = &'a RemoteOffsets>,
-    singly: bool,
-) {
+pub(super) fn render(page: &mut Page, lists: &Lists, singly: bool) {
     let [of_state, members, topic_lag, committed, partition_lag] = &OF_GROUPS;
-    let groups: Vec<&GroupStatus> = groups.collect();
+    let groups: Vec<&GroupStatus> = lists.groups().collect();
     for state in STATES {
         let count = groups.iter().filter(|group| group.state == state).count();
         page.sample(of_state, &format!("state=\"{}\"", state.name()), count);
     }
-    // The leader's word replaces that of a local replica that is out of sync.
-    let remote = remote.map(|(topic, partition, offsets)| ((&**topic, *partition), offsets.clone()));
-    let all = partitions.map(|partition| readable_of(partition)).chain(remote);
-    let readable = if groups.is_empty() { Readable::new() } else { all.collect() };
+    let readable = lists.readable();
     let mut offsets_left = if singly { limits::GROUP_OFFSETS_SHOWN_MAX } else { 0 };
     let shown: Vec<_> =
         most_behind(groups, &readable).into_iter().map(|group| (group, label(&group.group_id))).collect();
@@ -55,7 +40,7 @@ pub(super) fn render<'a>(
         for (topic, partition, offset) in group.offsets.iter().take(offsets_left) {
             let labels = format!("{label},{},partition=\"{partition}\"", topic_label(topic));
             page.sample(committed, &labels, offset);
-            if let Some(lag) = lag(&readable, topic, *partition, *offset) {
+            if let Some(lag) = readable.lag(topic, *partition, *offset) {
                 page.sample(partition_lag, &labels, lag);
             }
         }
@@ -73,32 +58,10 @@ fn label(group_id: &str) -> String {
     format!("group=\"{}...{hash:016x}\"", escaped(beginning))
 }
 
-/// Returns the partition's name and the offsets that consumer lag is measured against. They end at the high watermark
-/// on a leader, but at the log end offset on a follower, which may learn the high watermark late.
-fn readable_of(partition: &PartitionMetrics) -> ((&str, i32), Range<i64>) {
-    let counters = &partition.counters;
-    let end = if partition.leader.leads() { &counters.high_watermark } else { &counters.log_end_offset };
-    ((&partition.topic, partition.partition), counters.log_start_offset.get()..end.get())
-}
-
-/// Number of offsets from the committed offset to the partition's end, without those that are deleted; `None` if the
-/// end is not known.
-fn lag(readable: &Readable<'_>, topic: &str, partition: i32, committed: i64) -> Option<i64> {
-    let Range { start, end } = readable.get(&(topic, partition))?;
-    Some(end.saturating_sub(committed.max(*start)).max(0))
-}
-
 /// The groups to show. If there are too many for a page, only those with the largest lag.
 fn most_behind<'a>(mut groups: Vec<&'a GroupStatus>, readable: &Readable<'_>) -> Vec<&'a GroupStatus> {
     if groups.len() > limits::GROUPS_SHOWN_MAX {
-        let lag = |group: &GroupStatus| -> i64 {
-            group
-                .offsets
-                .iter()
-                .filter_map(|(topic, partition, offset)| lag(readable, topic, *partition, *offset))
-                .sum()
-        };
-        groups.sort_by_cached_key(|group| (std::cmp::Reverse(lag(group)), group.group_id.clone()));
+        groups.sort_by_cached_key(|group| (std::cmp::Reverse(readable.total_lag(group)), group.group_id.clone()));
         groups.truncate(limits::GROUPS_SHOWN_MAX);
     }
     groups.sort_unstable_by(|one, other| one.group_id.cmp(&other.group_id));
@@ -111,7 +74,7 @@ fn lag_by_topic<'a>(group: &'a GroupStatus, readable: &Readable<'_>) -> impl Ite
     let mut lags: BTreeMap<&str, Option<i64>> = BTreeMap::new();
     for (topic, partition, offset) in &group.offsets {
         let sum = lags.entry(topic).or_insert(Some(0));
-        *sum = sum.zip(lag(readable, topic, *partition, *offset)).map(|(sum, lag)| sum + lag);
+        *sum = sum.zip(readable.lag(topic, *partition, *offset)).map(|(sum, lag)| sum + lag);
     }
     lags.into_iter().filter_map(|(topic, lag)| Some((topic, lag?)))
 }

@@ -7,7 +7,10 @@ use ::groups::GroupState;
 use model::BrokerId;
 use runtime::Rt;
 
+use ::groups::GroupStatus;
+
 use super::*;
+use crate::PartitionMetrics;
 use crate::tables;
 
 /// Maps a name and its labels, as written, to the value.
@@ -72,6 +75,7 @@ fn busy() -> Arc<Metrics> {
         shard.requests(0);
         shard.requests(18);
         shard.error(3);
+        shard.request_time.observe(3, Duration::from_micros(40 + 30 * number as u64));
         shard.cycle(Duration::from_micros(300), 2, 70_000, number == 0);
         shard.stage_queue(Duration::from_micros(5));
         shard.connection_opened();
@@ -134,6 +138,8 @@ fn buckets_add_up_to_the_count() {
             assert_eq!(infinite.map(|(_, value)| value), Some(count), "{name}");
         }
     }
+    let up_to = |seconds| samples["chronik_request_seconds_bucket"][&format!("api=\"Metadata\",le=\"{seconds}\"")];
+    assert_eq!(["0.000032", "0.000064", "0.000128"].map(up_to), [0.0, 1.0, 2.0]);
     let cycles = &samples["chronik_flush_turn_bytes_bucket"];
     assert_eq!((cycles["le=\"65536\""], cycles["le=\"98304\""]), (0.0, 2.0));
     assert_eq!(samples["chronik_flush_turn_bytes_sum"][""], 140_000.0);
@@ -170,7 +176,7 @@ fn replica_metrics_are_shown_by_the_leader_only() {
     assert_eq!(samples["chronik_raft_follower_lag_ms"].len(), 4);
     let one_label = r#"partition="odd\"topic\\-0",follower_id="3""#;
     assert_eq!(samples["chronik_raft_follower_lag"][one_label], 40.0);
-    renderer.partitions[0][0].leader.end_leadership();
+    renderer.lists().partitions().next().expect("there are two").leader.end_leadership();
     let (_, samples) = parse(&renderer.render());
     assert_eq!(samples["chronik_raft_isr_size"].len(), 1);
     assert_eq!(samples["chronik_partition_log_end_offset"].len(), 1, "what is led elsewhere is shown there");

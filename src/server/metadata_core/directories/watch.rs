@@ -90,6 +90,7 @@ impl Directory {
         let usage = limit.map_or(Usage::Low, |limit| limit.usage(space, self.usage.get()));
         self.metrics.size.set_size(space.total_bytes as usize);
         self.metrics.used.set_size(limit::used_bytes(space) as usize);
+        self.metrics.free.set_size(space.free_bytes as usize);
         self.metrics.limit.set_size(limit.map_or(0, |limit| limit.bytes(space)) as usize);
         self.metrics.refuses.set((usage == Usage::Refusing).into());
         if self.usage.replace(usage) == usage {

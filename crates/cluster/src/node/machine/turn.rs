@@ -13,6 +13,7 @@ use raft::{Ready, StateRole};
 
 use super::{Job, Machine, Output};
 use crate::node::report;
+use crate::node::stats::PartitionEvents;
 use crate::publish::Publication;
 use crate::raft_log::record::{LogRecord, change_of};
 use crate::raft_log::tail::{SnapshotImage, TAIL_BYTES_FOR_SLOW_MAX};
@@ -89,7 +90,7 @@ impl Machine {
             self.raw.on_persist_ready(number);
         }
         for entry in committed {
-            if let Err(fault) = self.apply(&entry, delta) {
+            if let Err(fault) = self.apply(&entry, delta, &mut output.events) {
                 output.fault = Some(fault);
                 return;
             }
@@ -97,11 +98,12 @@ impl Machine {
         }
     }
 
-    fn apply(&mut self, entry: &Entry, delta: &mut Delta) -> Result<(), String> {
+    fn apply(&mut self, entry: &Entry, delta: &mut Delta, events: &mut PartitionEvents) -> Result<(), String> {
         if let Some(change) = change_of(entry).map_err(|error| format!("entry {}: {error}", entry.index))? {
             let (image, step) = self.image.apply(entry.index, &change).map_err(|error| error.to_string())?;
             if self.controller_term.is_some() {
                 report::report(&self.image, &image, &change);
+                events.count(&self.image, &image, &step);
             }
             self.image = Arc::new(image);
             delta.join(step);
