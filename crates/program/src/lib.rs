@@ -1,5 +1,13 @@
 //! What the three programs have in common: the identity of their build, their man pages and their shell completions.
 
+mod manual;
+
+use std::ffi::OsString;
+use std::io::Write;
+
+use clap::{Arg, ArgAction, Command, value_parser};
+use clap_complete::Shell;
+
 /// The version of the release.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
@@ -9,5 +17,82 @@ pub const COMMIT: &str = env!("COMMIT");
 /// Version and commit, as `--version` and the log show them.
 pub const BUILD: &str = concat!(env!("CARGO_PKG_VERSION"), " (", env!("COMMIT"), ")");
 
-/// Prints a man page or completions and exits, if the command line asks for that.
-pub fn print_docs_if_asked(_command: fn() -> clap::Command) {}
+const MAN: &str = "print-man";
+const COMPLETIONS: &str = "print-completions";
+
+/// Prints the man page or completions and exits, if the command line is `--print-man` or `--print-completions SHELL`.
+///
+/// These flags are not part of `command`, so its required arguments and its checks do not apply to them.
+pub fn print_docs_if_asked(command: fn() -> Command) {
+    if let Some(docs) = docs(command, &std::env::args_os().collect::<Vec<_>>()) {
+        let text = docs.unwrap_or_else(|error| error.exit());
+        // An error is ignored: the reader of a pipe may have closed it early.
+        let _ = std::io::stdout().write_all(text.as_bytes());
+        std::process::exit(0);
+    }
+}
+
+/// `None`: the command line asks for something else. It begins with the program's name.
+fn docs(command: fn() -> Command, words: &[OsString]) -> Option<Result<String, clap::Error>> {
+    let first_flag = words.get(1)?.to_str()?.strip_prefix("--")?.split('=').next()?;
+    [MAN, COMPLETIONS].contains(&first_flag).then(|| {
+        let flags = Command::new("program")
+            .arg(Arg::new(MAN).long(MAN).action(ArgAction::SetTrue).exclusive(true))
+            .arg(Arg::new(COMPLETIONS).long(COMPLETIONS).value_name("SHELL").value_parser(value_parser!(Shell)));
+        match flags.try_get_matches_from(words)?.get_one::<Shell>(COMPLETIONS) {
+            Some(shell) => Ok(completions(command(), *shell)),
+            None => Ok(manual::page(command())?),
+        }
+    })
+}
+
+fn completions(mut command: Command, shell: Shell) -> String {
+    let (name, mut script) = (command.get_name().to_owned(), Vec::new());
+    clap_complete::generate(shell, &mut command, &name, &mut script);
+    let script = String::from_utf8_lossy(&script);
+    match shell {
+        // clap_complete 4.6 spells a hyphen in the program's name in two ways, so no subcommand's case would match.
+        Shell::Bash => script.replace(&name.replace('-', "__subcmd__"), &name.replace('-', "__")),
+        _ => script.into_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn command() -> Command {
+        let color = Arg::new("color").long("color").help("Paints it");
+        let build = Command::new("build").about("Builds it").arg(color.clone()).arg(Arg::new("jobs").long("jobs"));
+        let secret = Command::new("secret").hide(true);
+        Command::new("my-tool").after_help("Examples:\n.  my-tool build").arg(color).subcommands([build, secret])
+    }
+
+    fn printed(line: &str) -> Option<Result<String, String>> {
+        let docs = docs(command, &line.split(' ').map(OsString::from).collect::<Vec<_>>())?;
+        Some(docs.map_err(|error| error.to_string()))
+    }
+
+    #[test]
+    fn the_page_has_each_visible_subcommand_and_describes_each_flag_once() {
+        let page = printed("my-tool --print-man").unwrap().unwrap();
+        assert!(page.contains(".SS build\n") && page.contains(r"\-\-jobs") && !page.contains("secret"), "{page}");
+        assert_eq!(page.matches("Paints it").count(), 1, "{page}");
+        assert!(page.contains(".nf\nExamples:\n\\&.  my"), "{page}");
+    }
+
+    #[test]
+    fn an_unknown_shell_is_refused_with_the_known_ones() {
+        assert!(printed("my-tool --print-completions=fish").unwrap().unwrap().contains("complete -c my-tool"));
+        for line in ["my-tool --print-completions csh", "my-tool --print-completions"] {
+            assert!(printed(line).unwrap().unwrap_err().contains("bash"), "{line}");
+        }
+    }
+
+    #[test]
+    fn other_command_lines_are_left_to_the_program() {
+        for line in ["my-tool", "my-tool --print-config", "my-tool --color --print-man"] {
+            assert_eq!(printed(line), None, "{line}");
+        }
+    }
+}
