@@ -7,6 +7,7 @@
 
 mod ci;
 mod long_tests;
+mod package;
 mod powercut;
 mod schemas;
 mod search;
@@ -41,6 +42,8 @@ enum Task {
     Schemas,
     /// Installs the foreign clients and tools that the tests use (Debian packages, Kafka's jars, Python clients).
     Tools,
+    /// Builds a .deb and a tarball in target/packages.
+    Package(package::Options),
     /// Runs the clients' own test suites, and updates the table in docs/compatibility.md.
     Clients(Forwarded),
     /// Simulates a broker and its clients on one thread from a seed. The arguments are passed to tools/sim.
@@ -113,6 +116,7 @@ fn main() -> std::process::ExitCode {
         Task::Tidy => tidy::run(),
         Task::Schemas => schemas::run(),
         Task::Tools => install::all(),
+        Task::Package(options) => package::run(&options),
         Task::Clients(_) => clients(),
         Task::Sim(options) => search::sim(&options),
         Task::Fuzz(options) => search::fuzz(&options),

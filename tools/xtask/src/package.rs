@@ -1,0 +1,90 @@
+//! Builds the .deb and the tarball.
+//!
+//! Owns: `target/packages`, `target/cargo-deb`, and the packages' version.
+//! Not here: which file goes where (`tree`), the .deb's control fields (Cargo.toml) and scripts (packaging/debian), and
+//!   the test of the installed packages (`trial`).
+
+mod machine;
+mod tree;
+mod trial;
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, ensure};
+use clap::Args;
+use project::command::{capture, cargo, command, quietly, run as run_command};
+use project::install::{self, Need, ensure_packages};
+use project::workspace;
+
+const PROGRAMS: [&str; 3] = ["chronik-server", "chronik-bench", "chronik-log"];
+const CARGO_DEB: &str = "cargo-deb@3.8.0";
+
+/// Arguments of `cargo xtask package`.
+#[derive(Args)]
+pub(crate) struct Options {
+    /// Packages the three programs in this folder, instead of building a release.
+    #[arg(long, value_name = "DIR")]
+    binaries: Option<PathBuf>,
+    /// Then boots a fresh Debian system, and installs, runs, upgrades and removes the packages there. Needs root.
+    #[arg(long)]
+    test: bool,
+}
+
+pub(crate) fn run(options: &Options) -> Result<()> {
+    let version = version()?;
+    let binaries = match &options.binaries {
+        Some(folder) => std::path::absolute(folder)?,
+        None => build()?,
+    };
+    for program in PROGRAMS {
+        ensure!(binaries.join(program).is_file(), "{} has no {program}: build it first", binaries.display());
+    }
+    ensure_packages(Need::Packages)?;
+    // Cargo.toml names this folder, so it does not follow CARGO_TARGET_DIR.
+    let folder = workspace::empty_folder(workspace::root().join("target/packages"))?;
+    let (deb, tarball) = (deb(&binaries, &folder, &version)?, tarball(&binaries, &folder, &version)?);
+    println!("{}\n{}", deb.display(), tarball.display());
+    if options.test { trial::run(&deb, &tarball) } else { Ok(()) }
+}
+
+/// Such as `0.1.0+r812.9c1b7903`. The number of commits makes it rise, so that apt takes a later build as an upgrade.
+fn version() -> Result<String> {
+    let git = |line: &str| {
+        let output = capture(&mut command("git", line.split(' ')));
+        output.map(|text| text.trim().to_owned()).context("the version counts the commits: build from a git clone")
+    };
+    ensure!(
+        git("rev-parse --is-shallow-repository")? == "false",
+        "the version counts the commits, but this clone is shallow: run `git fetch --unshallow`"
+    );
+    Ok(format!("{}+r{}.{}", env!("CARGO_PKG_VERSION"), git("rev-list --count HEAD")?, git("rev-parse --short=8 HEAD")?))
+}
+
+/// Returns the folder of the programs.
+fn build() -> Result<PathBuf> {
+    ensure_packages(Need::Build)?;
+    let programs = PROGRAMS.iter().flat_map(|program| ["--bin", program]);
+    run_command(cargo(["build", "--release", "--locked"]).args(programs))?;
+    Ok(workspace::target().join("release"))
+}
+
+fn deb(binaries: &Path, folder: &Path, version: &str) -> Result<PathBuf> {
+    let tool = workspace::target().join("cargo-deb");
+    // Without its default features it calls the system's xz, so it needs no optimisation.
+    let mut installation = cargo(["install", "--locked", "--debug", "--no-default-features", CARGO_DEB, "--root"]);
+    install::once(&tool, CARGO_DEB, || quietly(installation.arg(&tool)))?;
+    tree::lay_out(binaries, &folder.join("deb"), "/usr")?;
+    // Not stripped: backtraces and profiles need the symbols.
+    let flags = ["--package", "chronik", "--no-build", "--no-strip", "--deb-version", version, "--output"];
+    let path = capture(command(tool.join("bin/cargo-deb"), flags).arg(folder))?;
+    Ok(path.trim().into())
+}
+
+fn tarball(binaries: &Path, folder: &Path, version: &str) -> Result<PathBuf> {
+    let name = format!("chronik-{version}-linux-{}", std::env::consts::ARCH);
+    tree::lay_out(binaries, &folder.join(&name), "/usr/local")?;
+    let file = format!("{name}.tar.gz");
+    let flags = ["--sort=name", "--owner=0", "--group=0", "--mode=u=rwX,go=rX", "--remove-files", "-czf", &file, &name];
+    quietly(command("tar", flags).current_dir(folder))?;
+    Ok(folder.join(file))
+}

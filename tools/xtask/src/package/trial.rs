@@ -1,0 +1,120 @@
+//! Takes the packages through their life on a fresh Debian system, with the commands of docs/deployment.md.
+//!
+//! Not here: the checks of single files, which are quick enough for the gate (tests/black_box/package.rs).
+
+use std::fs;
+use std::path::Path;
+
+use anyhow::{Context, Result};
+use project::workspace;
+
+use super::machine::Machine;
+
+const READY: &str = "curl -sf localhost:13092/ready";
+const READ: &str = "kcat -b localhost:9092 -C -t kept -o beginning -e -q";
+const PID: &str = "systemctl show --value --property MainPID chronik";
+
+type Step = fn(&Machine) -> Result<()>;
+
+const STEPS: [(&str, Step); 7] = [
+    ("the unit runs a broker as its own user, which takes a record", start),
+    ("systemd restarts a killed broker", crash),
+    ("an upgrade keeps the settings and restarts nothing", upgrade),
+    ("invalid settings are not retried", invalid_settings),
+    ("a broker of a cluster runs with only the system calls of seccomp.json, on a further drive", confined),
+    ("removing and purging stop the broker and keep its data", remove),
+    ("the tarball's broker reads that data", from_tarball),
+];
+
+pub(super) fn run(deb: &Path, tarball: &Path) -> Result<()> {
+    let mut machine = Machine::fresh()?;
+    fs::copy(deb, machine.root.join("opt/chronik.deb"))?;
+    fs::copy(tarball, machine.root.join("opt/chronik.tar.gz"))?;
+    machine.shell("dpkg --install /opt/chronik.deb")?;
+    machine.expect("command -v cargo rustc || stat -c %U /var/lib/chronik", "chronik")?;
+    println!("ok: the .deb installs in a chroot without Rust");
+    machine.boot()?;
+    for (what, step) in STEPS {
+        step(&machine).with_context(|| format!("failed: {what}"))?;
+        println!("ok: {what}");
+    }
+    Ok(())
+}
+
+fn start(machine: &Machine) -> Result<()> {
+    machine.expect("systemd-analyze verify --man=no chronik.service 2>&1", "")?;
+    machine.expect(PID, "0")?;
+    machine.shell("systemctl enable --now chronik")?;
+    machine.wait_for(READY)?;
+    machine.expect(&format!("stat -c %U /proc/$({PID})"), "chronik")?;
+    machine.shell("echo hello | kcat -b localhost:9092 -P -t kept -X acks=-1")?;
+    machine.expect(READ, "hello")
+}
+
+fn crash(machine: &Machine) -> Result<()> {
+    machine.shell("systemctl kill --kill-whom main --signal KILL chronik")?;
+    machine.wait_for(&format!("systemctl show --property NRestarts chronik | grep =1; {READY}"))?;
+    machine.expect(READ, "hello")
+}
+
+fn upgrade(machine: &Machine) -> Result<()> {
+    let pid = machine.shell(PID)?;
+    machine.shell("echo '# mine' >> /etc/chronik/chronik.toml; dpkg --install /opt/chronik.deb")?;
+    machine.expect("tail -n 1 /etc/chronik/chronik.toml", "# mine")?;
+    machine.expect(PID, &pid)
+}
+
+fn invalid_settings(machine: &Machine) -> Result<()> {
+    machine.shell("echo CHRONIK_SHARDS=many > /etc/chronik/environment; systemctl restart chronik")?;
+    machine.wait_for("systemctl is-failed chronik")?;
+    machine.expect("systemctl show --value --property ExecMainStatus chronik", "2")?;
+    machine.shell("rm /etc/chronik/environment").map(drop)
+}
+
+/// systemd loads the profile's list, and kills the broker for any other call. The profile answers clone3 with ENOSYS.
+fn confined(machine: &Machine) -> Result<()> {
+    let profile: serde_json::Value = serde_json::from_str(&workspace::read("packaging/seccomp.json")?)?;
+    let rules = profile["syscalls"].as_array().context("the profile has no rules")?;
+    let names = rules.iter().filter_map(|rule| rule["names"].as_array()).flatten().filter_map(|name| name.as_str());
+    let calls = names.collect::<Vec<_>>().join(" ");
+    let settings =
+        "CHRONIK_DATA_DIR=/disk1/chronik CHRONIK_RAFT_ADDR=127.0.0.1:9192 CHRONIK_BOOTSTRAP=true CHRONIK_PIN=true";
+    machine.shell(&format!(
+        "install -d -o chronik -g chronik /disk1/chronik
+         mkdir /run/systemd/system/chronik.service.d
+         printf '%s\\n' [Service] Restart=no SystemCallErrorNumber= SystemCallFilter= 'SystemCallFilter=clone3 {calls}' \
+             'Environment={settings}' > /run/systemd/system/chronik.service.d/confined.conf
+         systemctl daemon-reload
+         systemctl start chronik"
+    ))?;
+    machine.wait_for(READY)?;
+    machine.shell("echo other | kcat -b localhost:9092 -P -t kept -X acks=-1; curl -sf localhost:13092/metrics")?;
+    machine.expect("kcat -b localhost:9092 -G readers -X auto.offset.reset=earliest -e -q kept", "other")?;
+    machine.expect("systemctl stop chronik; systemctl show --value --property Result chronik", "success")?;
+    machine.shell("rm -r /run/systemd/system/chronik.service.d; systemctl daemon-reload").map(drop)
+}
+
+fn remove(machine: &Machine) -> Result<()> {
+    machine.shell("systemctl start chronik")?;
+    machine.wait_for(READY)?;
+    machine.shell("dpkg --remove chronik; test -f /etc/chronik/chronik.toml")?;
+    machine.expect(PID, "0")?;
+    machine.shell("dpkg --purge chronik")?;
+    machine.expect("find /etc /usr -name '*chronik*'", "")?;
+    machine.expect("stat -c %U /var/lib/chronik/meta.properties", "chronik")
+}
+
+fn from_tarball(machine: &Machine) -> Result<()> {
+    machine.shell(
+        "userdel chronik
+         tar -xf /opt/chronik.tar.gz -C /usr/local --strip-components=1 --no-overwrite-dir
+         systemd-sysusers
+         install -d -o chronik -g chronik -m 0750 /var/lib/chronik
+         chown -R chronik: /var/lib/chronik
+         install -D -m 0644 /usr/local/share/chronik/chronik.toml /etc/chronik/chronik.toml
+         systemctl daemon-reload
+         systemctl enable --now chronik",
+    )?;
+    machine.wait_for(READY)?;
+    machine.expect(READ, "hello")
+}
