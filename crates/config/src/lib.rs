@@ -11,6 +11,7 @@
 pub mod address;
 pub mod broker;
 pub mod cluster;
+mod combinations;
 mod file;
 mod journal;
 mod print;
@@ -34,8 +35,10 @@ use runtime::Options;
 
 use broker::BrokerConfig;
 use cluster::Mode;
-use process::{Derived, Machine, ProcessConfig, ProcessSettings};
+use combinations::Review;
+use process::{Conflict, Derived, Machine, ProcessConfig, ProcessSettings};
 
+pub use combinations::Doubt;
 pub use journal::JournalBounds;
 pub use setting::Setting;
 pub(crate) use value::ConfigType;
@@ -52,6 +55,7 @@ pub struct Config {
     /// Bounds of the shards' journals. No setting changes them.
     pub journal: JournalBounds,
     lines: Vec<Line>,
+    doubts: Vec<Doubt>,
 }
 
 /// A setting, its value and where it comes from.
@@ -201,9 +205,15 @@ impl Config {
         defaults
     }
 
+    /// The settings that are accepted, but probably do not do what the operator wants.
+    pub fn doubts(&self) -> &[Doubt] {
+        &self.doubts
+    }
+
     /// Prints every setting with its value and origin, as a configuration file that gives the same settings.
     pub fn print(&self) -> String {
-        print::print(&self.lines)
+        let warnings = self.doubts.iter().map(|doubt| format!("# WARNING {doubt}\n"));
+        warnings.chain([print::print(&self.lines)]).collect()
     }
 }
 
@@ -260,17 +270,17 @@ impl Layers {
         let (mut process, mut derived) = match resolved {
             Ok(resolved) if self.errors.is_empty() => resolved,
             Ok(_) => return Err(ConfigErrors(self.errors)),
-            Err(process::Conflict { name, why }) => {
-                let origin = self.origins.get(name).map_or(Origin::Default, |(_, origin)| origin.clone());
-                self.errors.push(ConfigError::Invalid { origin, why: format!("{name}: {why}") });
-                return Err(ConfigErrors(self.errors));
-            }
+            Err(conflict) => return Err(self.refuse(vec![conflict])),
         };
         if let Some(text) = &self.broker.log_dirs {
             process.set_log_dirs(text, &mut derived);
         }
         let voters = process.cluster.as_ref().map_or(1, |cluster| cluster.initial_voters);
         derived.extend(self.broker.derive(voters, |name| self.origins.contains_key(name)));
+        let Review { conflicts, doubts } = Review::of(&process, &self.broker, |name| self.origins.contains_key(name));
+        if !conflicts.is_empty() {
+            return Err(self.refuse(conflicts));
+        }
         let settings = ProcessSettings::TABLE.iter().chain(BrokerConfig::TABLE);
         let lines = settings.map(|setting| line(setting, &self.origins, &derived)).collect();
         Ok(Config {
@@ -279,7 +289,16 @@ impl Layers {
             injected: InjectedFaults::default(),
             journal: JournalBounds::default(),
             lines,
+            doubts,
         })
+    }
+
+    fn refuse(mut self, conflicts: Vec<Conflict>) -> ConfigErrors {
+        for Conflict { name, why } in conflicts {
+            let origin = self.origins.get(name).map_or(Origin::Default, |(_, origin)| origin.clone());
+            self.errors.push(ConfigError::Invalid { origin, why: format!("{name}: {why}") });
+        }
+        ConfigErrors(self.errors)
     }
 }
 
