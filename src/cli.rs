@@ -8,6 +8,7 @@
 mod accept_loss;
 mod balance;
 mod brokers;
+mod check;
 mod client;
 mod convert;
 mod fail_over;
@@ -29,6 +30,7 @@ mod voters;
 use std::ffi::OsString;
 use std::fs;
 use std::path::PathBuf;
+use std::process::ExitCode;
 
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command};
@@ -37,6 +39,7 @@ use config::process::{Machine, ProcessSettings};
 use config::value::Kind;
 use config::{CONFIG_VARIABLE, Config, ConfigErrors, Given, Origin, Setting, Sources, VARIABLE_PREFIX, reference};
 
+use check::Check;
 pub use operator::Operation;
 
 /// What the command line asks for.
@@ -47,7 +50,24 @@ pub enum Action {
     /// Print this text and exit.
     Print(String),
     /// Run one of the operator's subcommands.
-    Operate(Operation),
+    Operate(Tool),
+}
+
+/// A subcommand that runs no broker.
+#[derive(Debug)]
+pub enum Tool {
+    /// Takes the settings of a broker.
+    Check(Box<Check>),
+    Other(Operation),
+}
+
+impl Tool {
+    pub fn run(self) -> ExitCode {
+        match self {
+            Tool::Check(check) => check.run(),
+            Tool::Other(operation) => operation.run(),
+        }
+    }
 }
 
 /// Why the command line is refused.
@@ -94,11 +114,11 @@ pub fn command() -> Command {
     let standalone = Command::new(STANDALONE).about("Runs a broker by itself");
     let raft_cluster =
         Command::new(RAFT_CLUSTER).about("Runs a broker of a cluster (--raft-addr, --peers, --bootstrap)");
-    let root = with_arguments(root).subcommands([run, standalone, raft_cluster].map(with_arguments));
+    let root = with_arguments(root).subcommands([run, standalone, raft_cluster, check::command()].map(with_arguments));
     Operation::add_all_to(root)
 }
 
-/// Adds every flag: the root and the subcommands that run a broker accept all of them.
+/// Adds every flag: the root and the subcommands that run or check a broker accept all of them.
 fn with_arguments(command: Command) -> Command {
     let command = ProcessSettings::TABLE.iter().fold(command, |command, setting| command.args(arguments(setting)));
     command
@@ -159,7 +179,7 @@ pub fn parse(
             let why = format!("--{flag} is for running a broker; give a subcommand's flags after its name");
             return Err(command().error(clap::error::ErrorKind::ArgumentConflict, why).into());
         }
-        return Ok(Action::Operate(operation?));
+        return Ok(Action::Operate(Tool::Other(operation?)));
     }
     let levels: Vec<&ArgMatches> =
         [Some(&matches), matches.subcommand().map(|(_, after)| after)].into_iter().flatten().collect();
@@ -183,6 +203,9 @@ pub fn parse(
     let config = Config::load(&Sources { file, variables, flags: flags(&levels)?, mode }, machine)?;
     if asks("print-config") {
         return Ok(Action::Print(config.print()));
+    }
+    if let Some(matches) = matches.subcommand_matches(check::NAME) {
+        return Ok(Action::Operate(Tool::Check(Box::new(Check::new(config, matches)))));
     }
     if matches.subcommand().is_none() {
         let why = "say what to run: `chronik-server standalone`, `raft-cluster`, or `run` for either (see --help)";

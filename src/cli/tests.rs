@@ -173,7 +173,7 @@ fn settings_and_reference_are_printed_without_a_subcommand() {
 
 #[test]
 fn help_names_every_flag_on_both_levels() {
-    for line in ["--help", "standalone --help", "raft-cluster --help"] {
+    for line in ["--help", "standalone --help", "raft-cluster --help", "run --help", "check --help"] {
         let help = refused(line);
         for setting in ProcessSettings::TABLE {
             assert!(help.contains(&format!("--{}", setting.name)), "{line}: {}", setting.name);

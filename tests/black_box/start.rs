@@ -94,3 +94,26 @@ fn brokers_that_restart_without_data_loss_log_no_truncation() {
         assert_eq!(lines, Vec::<&str>::new(), "broker {node}");
     }
 }
+
+#[test]
+fn run_refuses_a_clusters_directory_without_its_settings_and_loses_nothing() {
+    let mut cluster = Cluster::new(2, &Options::default());
+    for node in [1, 2] {
+        cluster[node]
+            .options
+            .command
+            .iter_mut()
+            .filter(|word| *word == "raft-cluster")
+            .for_each(|it| *it = "run".into());
+    }
+    let mut cluster = cluster.started();
+    create_topic(&cluster.bootstrap(), "t", 1, &[]);
+    produce(&cluster.bootstrap(), "t", 0, &[], &[Record::of("kept")]);
+    cluster.kill(&[1]);
+    let data_dir = cluster[1].data_dir().display().to_string();
+    let (status, said) = Broker::run_to_end(&["run", "--kafka-port", "0", "--data-dir", &data_dir], LIMIT);
+    assert!(!status.success() && said.contains("belongs to a cluster"), "{said}");
+    cluster.launch(&[1]);
+    cluster.await_in_sync(&[1, 2]);
+    assert_eq!(read_all(&cluster[1].bootstrap(), "t", 0).len(), 1);
+}

@@ -66,6 +66,11 @@ pub fn prepare_process() {
     glommio::early_init();
 }
 
+/// Sets up a ring as an executor does, and checks that it runs operations and knows all that the executors use.
+pub fn probe_io_uring() -> io::Result<()> {
+    ring::Ring::new()?.probe()
+}
+
 /// An executor for the thread that creates it. The threads of its blocking pool inherit that thread's name and
 /// processors.
 pub struct Executor {

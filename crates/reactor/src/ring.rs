@@ -46,6 +46,30 @@ impl Ring {
         Ok(Ring { uring, queued: VecDeque::new(), operations: HashMap::new(), last_id: CANCELLATION })
     }
 
+    /// Unlike [`Ring::submit`], this returns an error if the process may not enter the ring.
+    pub(crate) fn probe(mut self) -> io::Result<()> {
+        const OPERATIONS: [(&str, u8); 8] = [
+            ("poll", opcode::PollAdd::CODE),
+            ("read", opcode::Read::CODE),
+            ("write", opcode::Write::CODE),
+            ("fsync", opcode::Fsync::CODE),
+            ("fallocate", opcode::Fallocate::CODE),
+            ("statx", opcode::Statx::CODE),
+            ("close", opcode::Close::CODE),
+            ("cancel", opcode::AsyncCancel::CODE),
+        ];
+        let mut known = io_uring::Probe::new();
+        self.uring.submitter().register_probe(&mut known)?;
+        if let Some((name, _)) = OPERATIONS.iter().find(|(_, code)| !known.is_supported(*code)) {
+            return Err(io::Error::other(format!("the kernel lacks the operation {name}")));
+        }
+        // While nothing is queued, the drop does not enter the ring again.
+        self.uring.submit()?;
+        // SAFETY: a no-op points to no memory.
+        unsafe { self.uring.submission().push(&opcode::Nop::new().build()) }.map_err(io::Error::other)?;
+        self.uring.submit_and_wait(1).map(drop)
+    }
+
     /// Queues an operation, and returns its id.
     ///
     /// # Safety

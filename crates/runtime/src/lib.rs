@@ -25,8 +25,9 @@ use model::Monotonic;
 use uuid::Uuid;
 
 pub use process::block_stop_signals;
-pub use process::{allowed_cpus, usable_processors, wait_for_stop_signal};
-pub use start::{ExecutorSpec, Main, Options, run_alone, start};
+pub use process::{Limits, allowed_cpus, raise_limits, usable_processors, wait_for_stop_signal};
+pub use reactor::probe_io_uring;
+pub use start::{ExecutorSpec, Main, Options, StartError, memlock_bytes_needed, run_alone, start};
 pub use stop::StopFlag;
 pub use stop::stop_pair;
 

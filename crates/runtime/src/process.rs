@@ -93,7 +93,7 @@ pub(super) fn bind_thread(cpus: &[usize]) -> io::Result<()> {
 
 /// The limits after [`raise_limits`]; `u64::MAX` means unlimited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Limits {
+pub struct Limits {
     /// RLIMIT_MEMLOCK, in bytes. The rings count against it.
     pub memlock_bytes: u64,
     /// RLIMIT_NOFILE.
@@ -101,7 +101,7 @@ pub(crate) struct Limits {
 }
 
 /// Raises the soft limits of locked memory and open files to the hard ones.
-pub(crate) fn raise_limits() -> Limits {
+pub fn raise_limits() -> Limits {
     Limits { memlock_bytes: raise(libc::RLIMIT_MEMLOCK), open_files: raise(libc::RLIMIT_NOFILE) }
 }
 

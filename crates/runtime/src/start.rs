@@ -72,7 +72,7 @@ pub enum StartError {
 
 /// Estimates the locked memory needed for the rings of `executors` executors. The figures were measured on Linux 6.18
 /// and include a margin. Older kernels may need none.
-fn memlock_bytes_needed(executors: usize) -> u64 {
+pub fn memlock_bytes_needed(executors: usize) -> u64 {
     const EACH: u64 = 256 << 10;
     const MIN: u64 = 512 << 10;
     (executors as u64 * EACH).max(MIN)

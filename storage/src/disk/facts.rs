@@ -11,6 +11,8 @@
 //! write to a cloned block goes to a new location. Flushing another file does not make that location durable. We
 //! observed this in an image of the device.
 
+mod survey;
+
 use super::ring::{blocking, detached};
 use super::write_cache::{self, WriteCache};
 use super::{DiskError, DiskErrorReason};
@@ -41,41 +43,44 @@ pub(super) struct Found {
 }
 
 pub(super) async fn gather(path: PathBuf) -> Result<Found, DiskError> {
-    detached(blocking(move || {
-        let metadata = fs::metadata(&path).map_err(|error| DiskError::from_io("look up", &path, &error))?;
-        let mounts = fs::read_to_string("/proc/self/mountinfo")
-            .map_err(|error| DiskError::from_io("read", Path::new("/proc/self/mountinfo"), &error))?;
-        let device = (libc::major(metadata.dev()), libc::minor(metadata.dev()));
-        let Some(mount) = Mount::of(&mounts, device, &path) else {
-            let reason =
-                format!("device {}:{} is not in mountinfo: each shard flushes its own journal", device.0, device.1);
-            return Ok(Found { facts: FsFacts { barrier_holds: false, sync_writes: false, reason }, warning: None });
-        };
-        let flags = inode_flags(&path)
-            .map_err(|error| DiskError::new("look up", &path, DiskErrorReason::Io(error.to_string())))?;
-        let options = all_options(&mount);
-        let name = format!("{} on {}", mount.kind, mount.source);
-        let barrier_obstacle = obstacle(&mount, &options, flags);
-        let has_fua = write_cache::has_fua(&write_cache::in_sysfs(device));
-        let is_volatile = WriteCache::of(device).is_volatile();
-        let sync_writes = honours_sync_writes(&mount, &options, flags) && (has_fua || barrier_obstacle.is_some());
-        let cache = match (is_volatile, has_fua) {
-            (false, _) => "no volatile cache",
-            (true, true) => "volatile cache, FUA",
-            (true, false) => "volatile cache, no FUA",
-        };
-        let how = match (barrier_obstacle, sync_writes) {
-            (None, _) if !is_volatile => "small writes need no flush",
-            (None, true) => "one synchronous write per cycle covers all small writes",
-            (None, false) => "one flush covers the small writes of all shards",
-            (Some(why), true) => &format!("{why}: one synchronous write per cycle covers all small writes"),
-            (Some(why), false) => &format!("{why}: each shard flushes its own journal"),
-        };
-        let reason = format!("{name} ({cache}): {how}");
-        let facts = FsFacts { barrier_holds: barrier_obstacle.is_none(), sync_writes, reason };
-        Ok(Found { facts, warning: risk(&mount, &options).map(|risk| format!("{name}, {risk}")) })
-    }))
-    .await
+    detached(blocking(move || look_up(&path))).await
+}
+
+fn look_up(path: &Path) -> Result<Found, DiskError> {
+    let metadata = fs::metadata(path).map_err(|error| DiskError::from_io("look up", path, &error))?;
+    let mounts = fs::read_to_string("/proc/self/mountinfo")
+        .map_err(|error| DiskError::from_io("read", Path::new("/proc/self/mountinfo"), &error))?;
+    let device = (libc::major(metadata.dev()), libc::minor(metadata.dev()));
+    let Some(mount) = Mount::of(&mounts, device, path) else {
+        let reason =
+            format!("device {}:{} is not in mountinfo: each shard flushes its own journal", device.0, device.1);
+        return Ok(Found { facts: FsFacts { barrier_holds: false, sync_writes: false, reason }, warning: None });
+    };
+    let flags =
+        inode_flags(path).map_err(|error| DiskError::new("look up", path, DiskErrorReason::Io(error.to_string())))?;
+    let options = all_options(&mount);
+    let name = format!("{} on {}", mount.kind, mount.source);
+    let barrier_obstacle = obstacle(&mount, &options, flags);
+    let has_fua = write_cache::has_fua(&write_cache::in_sysfs(device));
+    let is_volatile = WriteCache::of(device).is_volatile();
+    let sync_writes = honours_sync_writes(&mount, &options, flags) && (has_fua || barrier_obstacle.is_some());
+    let cache = match (is_volatile, has_fua) {
+        (false, _) => "no volatile cache",
+        (true, true) => "volatile cache, FUA",
+        (true, false) => "volatile cache, no FUA",
+    };
+    let how = match (barrier_obstacle, sync_writes) {
+        (None, _) if !is_volatile => "small writes need no flush",
+        (None, true) => "one synchronous write per cycle covers all small writes",
+        (None, false) => "one flush covers the small writes of all shards",
+        (Some(why), true) => &format!("{why}: one synchronous write per cycle covers all small writes"),
+        (Some(why), false) => &format!("{why}: each shard flushes its own journal"),
+    };
+    let reason = format!("{name} ({cache}): {how}");
+    let facts = FsFacts { barrier_holds: barrier_obstacle.is_none(), sync_writes, reason };
+    let warn =
+        |Risk { danger, remedy }| format!("{name}, mounted at {}, {danger}. To avoid that, {remedy}", mount.point);
+    Ok(Found { facts, warning: risk(&mount, &options).map(warn) })
 }
 
 /// The fields of a line of mountinfo that we use.
@@ -230,133 +235,37 @@ fn honours_sync_writes(mount: &Mount, options: &str, flags: InodeFlags) -> bool 
     in_place && (mount.kind == "xfs" || has_journal(options))
 }
 
-/// Returns a warning, with advice, if acknowledged records can be lost on this mount even though every flush succeeds.
-fn risk(mount: &Mount, options: &str) -> Option<String> {
+/// How acknowledged records can be lost on a mount even though every flush succeeds.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Risk {
+    /// Follows the name of the file system in a sentence.
+    pub danger: &'static str,
+    pub remedy: String,
+}
+
+fn risk(mount: &Mount, options: &str) -> Option<Risk> {
     let option = |wanted: &str| options.split(',').any(|option| option == wanted);
-    let point = &mount.point;
     let is_without_barriers = ["nobarrier", "barrier=0", "fsync_mode=nobarrier"].into_iter().any(option);
+    let risk = |danger, remedy: &str| Some(Risk { danger, remedy: remedy.to_owned() });
     match mount.kind.as_str() {
-        "tmpfs" | "ramfs" => Some(format!(
-            "mounted at {point}, is memory: a restart of the machine loses all records. To keep them, put the data directory on \
-             a disk"
-        )),
-        "overlay" if option("volatile") => Some(format!(
-            "mounted at {point}, is volatile and ignores flushes: a power cut loses acknowledged records. Put the data directory \
-             on a volume of its own"
-        )),
-        _ if is_without_barriers => Some(format!(
-            "mounted at {point}, has no barriers: flushes do not reach the device, and a power cut loses acknowledged records \
-             unless the device's cache survives it. Mount it without the option nobarrier, and restart the broker"
-        )),
-        "ext4" if !option(UNKNOWN_OPTIONS) && !has_journal(options) => Some(format!(
-            "mounted at {point}, has no journal: after a power cut it must be repaired (fsck.ext4 -y) before it is mounted, or \
-             records may be lost. To give it a journal, unmount it and run: tune2fs -O has_journal {}",
-            mount.source
-        )),
+        "tmpfs" | "ramfs" => {
+            risk("is memory: a restart of the machine loses all records", "put the data directory on a disk")
+        }
+        "overlay" if option("volatile") => risk(
+            "is volatile and ignores flushes: a power cut loses acknowledged records",
+            "put the data directory on a volume of its own",
+        ),
+        _ if is_without_barriers => risk(
+            "has no barriers: a power cut loses acknowledged records unless the device's cache survives it",
+            "mount it without the option nobarrier, and restart the broker",
+        ),
+        "ext4" if !option(UNKNOWN_OPTIONS) && !has_journal(options) => risk(
+            "has no journal: a power cut may lose records unless fsck.ext4 -y runs before the next mount",
+            &format!("unmount it and run: tune2fs -O has_journal {}", mount.source),
+        ),
         _ => None,
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn verdict(line: &str, flags: InodeFlags) -> Option<&'static str> {
-        let mount = Mount::parse(line).expect("a line of mountinfo");
-        obstacle(&mount, &mount.options.clone(), flags)
-    }
-
-    #[test]
-    fn ext4_and_xfs_hold_the_barrier_unless_an_option_breaks_it() {
-        let none = InodeFlags { owns_blocks: true, ..InodeFlags::default() };
-        assert_eq!(verdict("27 1 254:0 / / rw,relatime - ext4 /dev/vda rw,discard", none), None);
-        assert_eq!(verdict("27 1 8:1 / /d rw shared:5 master:1 - xfs /dev/sda1 rw,attr2,noquota", none), None);
-        for line in [
-            "27 1 254:0 / / rw - ext4 /dev/vda rw,data=journal",
-            "27 1 254:0 / / rw - ext4 /dev/vda rw,nobarrier",
-            "27 1 254:0 / / rw - ext4 /dev/vda rw,dax=always",
-            "27 1 254:0 / / rw - xfs /dev/vda rw,rtdev=/dev/vdb",
-            "27 1 0:45 / / rw - btrfs /dev/vda rw",
-            "27 1 0:45 / / rw - overlay overlay rw,lowerdir=/a",
-            "27 1 0:45 / / rw - tmpfs tmpfs rw",
-        ] {
-            assert!(verdict(line, none).is_some(), "{line}");
-        }
-        assert!(verdict("27 1 8:1 / /d rw - xfs /dev/sda1 rw", InodeFlags::default()).is_some(), "reflinks");
-    }
-
-    #[test]
-    fn synchronous_writes_are_trusted_on_xfs_and_on_ext4_with_a_journal() {
-        for (end, expected) in [
-            ("xfs /dev/sda1 rw", true),
-            ("ext4 /dev/sda1 rw,data=ordered", true),
-            ("ext4 /dev/sda1 rw,data=journal", false),
-            ("ext4 /dev/sda1 rw", false),
-            ("btrfs /dev/sda1 rw", false),
-        ] {
-            let mount = Mount::parse(&format!("27 1 8:1 / /d rw - {end}")).expect("a line of mountinfo");
-            assert_eq!(honours_sync_writes(&mount, &mount.options, InodeFlags::default()), expected, "{end}");
-        }
-    }
-
-    #[test]
-    fn inherited_directory_flags_can_break_the_barrier() {
-        let line = "27 1 254:0 / / rw,relatime - ext4 /dev/vda rw";
-        for flags in [
-            InodeFlags { data_journal: true, ..InodeFlags::default() },
-            InodeFlags { encrypted: true, ..InodeFlags::default() },
-            InodeFlags { direct_access: true, ..InodeFlags::default() },
-        ] {
-            assert!(verdict(line, flags).is_some(), "{flags:?}");
-        }
-    }
-
-    #[test]
-    fn a_mount_that_risks_records_gets_a_warning_with_the_cause() {
-        let warned = |line: &str, more: &str| {
-            let mount = Mount::parse(line).expect("a line of mountinfo");
-            risk(&mount, &format!("{},{more}", mount.options))
-        };
-        let ext4 = "27 1 254:0 / /var/lib/my\\040data rw,relatime - ext4 /dev/vdb rw";
-        // Options as /proc/fs/ext4/DEVICE/options lists them, with a journal and without.
-        assert_eq!(warned(ext4, "rw,bsddf,delalloc,barrier,stripe=0,data=ordered,init_itable=10"), None);
-        let without_journal = warned(ext4, "rw,bsddf,delalloc,nojournal_checksum,barrier,stripe=0,init_itable=10");
-        let text = without_journal.expect("a warning");
-        assert!(
-            text.contains("/var/lib/my data, has no journal") && text.contains("tune2fs -O has_journal /dev/vdb"),
-            "{text}"
-        );
-        assert_eq!(warned(ext4, UNKNOWN_OPTIONS), None);
-        for (line, more, says) in [
-            (ext4, "nobarrier,data=ordered", "nobarrier"),
-            ("27 1 0:45 / / rw - btrfs /dev/vda rw,nobarrier", "", "nobarrier"),
-            ("27 1 0:45 / / rw - f2fs /dev/vda rw,fsync_mode=nobarrier", "", "nobarrier"),
-            ("27 1 0:45 / / rw - tmpfs tmpfs rw", "", "memory"),
-            ("27 1 0:45 / / rw - overlay overlay rw,lowerdir=/a,volatile", "", "volatile"),
-        ] {
-            let text = warned(line, more).unwrap_or_default();
-            assert!(text.contains(says), "{line}: {text}");
-        }
-        assert_eq!(warned("27 1 0:45 / / rw - overlay overlay rw,lowerdir=/a", ""), None);
-        assert_eq!(warned("27 1 8:1 / /d rw - xfs /dev/sda1 rw,attr2,noquota", ""), None);
-    }
-
-    #[test]
-    fn the_mount_of_a_path_is_the_innermost_around_it() {
-        let mounts = "27 1 254:0 / / rw - ext4 /dev/vda rw\n\
-                      28 1 254:0 /data /var/lib/chronik rw - ext4 /dev/vda rw\n\
-                      29 1 254:1 / /var/lib/chronik/other rw - xfs /dev/vdb rw\n\
-                      30 1 254:0 /hosts /etc/hosts rw - ext4 /dev/vda rw\n";
-        let point = |path: &str| Mount::of(mounts, (254, 0), Path::new(path)).map(|mount| mount.point);
-        assert_eq!(point("/var/lib/chronik/n1").as_deref(), Some("/var/lib/chronik"));
-        assert_eq!(point("/srv/n1").as_deref(), Some("/"));
-        assert_eq!(Mount::of(mounts, (254, 2), Path::new("/")), None);
-    }
-
-    #[test]
-    fn malformed_mountinfo_lines_are_refused() {
-        for line in ["", "27 1 254:0", "27 1 x:0 / / rw - ext4 /dev/vda rw", "27 1 254:0 / / rw - ext4"] {
-            assert_eq!(Mount::parse(line), None, "{line}");
-        }
-    }
-}
+mod tests;

@@ -50,6 +50,10 @@ pub(super) fn has_fua(device: &Path) -> bool {
     WriteCache::at(device).is_volatile() && std::fs::read(queue(device).join("fua")).is_ok_and(|text| text == b"1\n")
 }
 
+pub(super) fn is_rotational(device: &Path) -> bool {
+    std::fs::read(queue(device).join("rotational")).is_ok_and(|text| text == b"1\n")
+}
+
 /// A partition uses the queue of its disk.
 fn queue(device: &Path) -> PathBuf {
     device.join(if device.join("partition").exists() { "../queue" } else { "queue" })

@@ -1,0 +1,56 @@
+//! `chronik-server check`: whether this machine can run a broker with the given settings, and run it well.
+//!
+//! *Which core*: the main thread of a process that runs no broker.
+//! *Invariants*: the check changes nothing, takes no lock, and creates no name in any directory, so it may run as any
+//! user and beside a broker.
+//!
+//! [`gather`] asks the system for [`facts`], [`judge`] turns them into findings without any I/O, and [`report`] prints
+//! those.
+
+mod facts;
+mod gather;
+mod judge;
+mod report;
+#[cfg(test)]
+mod tests;
+
+use std::io::IsTerminal;
+use std::process::ExitCode;
+
+use clap::{ArgMatches, Command};
+use config::Config;
+
+use super::{flag, operator};
+
+pub(super) const NAME: &str = "check";
+/// As for the operator's other subcommands.
+const FAILURE_EXIT_CODE: u8 = 3;
+
+/// The subcommand, without the flags of a broker.
+pub(super) fn command() -> Command {
+    Command::new(NAME)
+        .about("Checks whether this machine can run a broker with these settings (exit code 3 if not)")
+        .arg(flag("no-disk-test", "Does not measure the disks, which takes up to 3 s for each"))
+        .arg(flag("json", "Prints the result as JSON"))
+}
+
+#[derive(Debug)]
+pub struct Check {
+    config: Config,
+    tests_disks: bool,
+    as_json: bool,
+}
+
+impl Check {
+    pub(super) fn new(config: Config, matches: &ArgMatches) -> Check {
+        Check { config, tests_disks: !matches.get_flag("no-disk-test"), as_json: matches.get_flag("json") }
+    }
+
+    pub(super) fn run(self) -> ExitCode {
+        let facts = gather::all(&self.config, self.tests_disks);
+        let mut report = judge::all(&self.config, &facts);
+        report.is_coloured = std::io::stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none();
+        operator::print(&report, self.as_json);
+        if report.failures == 0 { ExitCode::SUCCESS } else { ExitCode::from(FAILURE_EXIT_CODE) }
+    }
+}

@@ -1,0 +1,176 @@
+//! What the check finds out, as plain data: tests describe machines with it.
+
+use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
+use std::time::Duration;
+
+pub(super) struct Facts {
+    pub(super) host: Host,
+    /// Why a broker would not find its metadata among `log.dirs`.
+    pub(super) layout_error: Option<String>,
+    pub(super) directories: Vec<Directory>,
+    pub(super) network: Network,
+}
+
+pub(super) struct Host {
+    /// As `uname -r` prints it.
+    pub(super) kernel: String,
+    pub(super) user: User,
+    pub(super) io_uring: IoUring,
+    /// `kernel.io_uring_disabled`.
+    pub(super) io_uring_disabled: u8,
+    pub(super) has_seccomp_filter: bool,
+    /// The hard limits, to which a broker raises its own.
+    pub(super) open_files: u64,
+    pub(super) memlock_bytes: u64,
+    pub(super) memory_bytes: u64,
+    /// The distinct governors of the processors that this process may use.
+    pub(super) governors: Vec<String>,
+    /// `None`: the kernel does not tell this process.
+    pub(super) is_clock_synchronised: Option<bool>,
+    pub(super) clock_source: Option<String>,
+}
+
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct User {
+    pub(super) id: u32,
+    /// The id as text, if the user has no name.
+    pub(super) name: String,
+}
+
+pub(super) enum IoUring {
+    /// All executors of the broker have started.
+    Works,
+    /// The kernel does not let this process set up or use a ring.
+    Refused(String),
+    /// The executors need more locked memory than the limit allows.
+    LacksLockedMemory,
+    /// The executors did not start for another reason.
+    Failed(String),
+}
+
+pub(super) struct Directory {
+    pub(super) path: PathBuf,
+    /// The directory itself, or else its nearest ancestor that exists. All further facts are about this one.
+    pub(super) existing: PathBuf,
+    pub(super) owner: User,
+    pub(super) obstacle: Option<Obstacle>,
+    /// An entry that belongs to root, although the directory does not.
+    pub(super) entry_of_root: Option<PathBuf>,
+    /// The process that holds the directory's lock.
+    pub(super) broker_pid: Option<u32>,
+    pub(super) file_system: Result<FileSystem, String>,
+    /// `None`: not tried, because of the obstacle.
+    pub(super) direct_io: Option<Result<(), String>>,
+    /// `None`: not wanted, or not possible.
+    pub(super) disk_test: Option<DiskTest>,
+}
+
+/// Why a broker cannot use a directory.
+pub(super) enum Obstacle {
+    NotADirectory,
+    ReadOnly,
+    /// This user may not write to this path.
+    Denied(PathBuf),
+    /// The directory lies inside this data directory.
+    Inside(PathBuf),
+    /// Why `meta.properties` does not fit this broker.
+    Foreign(String),
+    Other(String),
+}
+
+pub(super) struct FileSystem {
+    pub(super) kind: String,
+    pub(super) source: String,
+    pub(super) mount_point: String,
+    pub(super) options: String,
+    /// How acknowledged records can be lost here, and the remedy.
+    pub(super) risk: Option<(String, String)>,
+    /// Whether the broker can make small writes durable by a synchronous write.
+    pub(super) sync_writes: bool,
+    pub(super) total_bytes: u64,
+    pub(super) free_bytes: u64,
+    /// `None` if the file system has no block device of its own.
+    pub(super) drive: Option<Drive>,
+}
+
+impl FileSystem {
+    /// The bytes that can be written until the disk is full, or `log.dir.usage.max.percent` is reached.
+    pub(super) fn room_bytes(&self, usage_max_percent: i32) -> u64 {
+        let reserved_percent = u64::try_from(usage_max_percent).map_or(0, |percent| 100 - percent);
+        self.free_bytes.saturating_sub(self.total_bytes / 100 * reserved_percent)
+    }
+}
+
+pub(super) struct Drive {
+    pub(super) has_volatile_cache: bool,
+    pub(super) has_fua: bool,
+    pub(super) is_rotational: bool,
+}
+
+pub(super) enum DiskTest {
+    Measured(Speed),
+    /// This directory is on the same file system, and was measured.
+    SameAs(PathBuf),
+    TooLittleSpace,
+    Failed(String),
+}
+
+pub(super) struct Speed {
+    pub(super) bytes_per_second: f64,
+    /// Of a small durable write.
+    pub(super) median: Duration,
+    pub(super) p99: Duration,
+}
+
+pub(super) struct Network {
+    pub(super) ports: Vec<Port>,
+    pub(super) advertised: Result<Resolved, String>,
+    pub(super) peers: Vec<Peer>,
+}
+
+pub(super) struct Port {
+    pub(super) listener: Listener,
+    pub(super) address: SocketAddr,
+    pub(super) state: PortState,
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum Listener {
+    Kafka,
+    Admin,
+    Peer,
+}
+
+pub(super) enum PortState {
+    Free,
+    /// By this process, if this user may see it: its id and its name.
+    Held(Option<(u32, String)>),
+    /// No interface of this machine has the address.
+    NotLocal,
+    Privileged,
+    Other(String),
+}
+
+pub(super) struct Resolved {
+    pub(super) addresses: Vec<IpAddr>,
+    /// Whether an interface of this machine has one of them.
+    pub(super) is_local: bool,
+}
+
+pub(super) struct Peer {
+    /// `None` for what SRV records name.
+    pub(super) id: Option<i32>,
+    /// `HOST:PORT`, or `srv:NAME` if that lookup has failed.
+    pub(super) address: String,
+    pub(super) reach: Reach,
+}
+
+pub(super) enum Reach {
+    Connected(Duration),
+    Unresolved(String),
+    Refused,
+    NoAnswer,
+    /// The system's error, such as a missing route.
+    Other(String),
+}

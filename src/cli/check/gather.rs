@@ -1,0 +1,29 @@
+//! Asks the system for the facts. Nothing here decides what is good or bad.
+
+#![allow(clippy::disallowed_methods, reason = "the simulator runs no subcommands")]
+
+mod directory;
+mod disk_test;
+mod host;
+mod network;
+
+use config::Config;
+
+use super::facts::Facts;
+use crate::server::data_dirs;
+
+pub(super) fn all(config: &Config, tests_disks: bool) -> Facts {
+    let host = host::gather(config.process.shards + 1);
+    let mut process = config.process.clone();
+    let layout_error = data_dirs::resolve(&mut process).err();
+    let mut directories: Vec<_> = process.data_dirs().map(|path| directory::gather(path, &process)).collect();
+    if tests_disks {
+        disk_test::run_all(&mut directories, config.broker.log_dir_usage_max_percent);
+    }
+    Facts { host, layout_error, directories, network: network::gather(&process) }
+}
+
+/// The text of a file in /proc or /sys, without its line break.
+fn read(path: impl AsRef<std::path::Path>) -> Option<String> {
+    Some(std::fs::read_to_string(path).ok()?.trim().to_owned())
+}

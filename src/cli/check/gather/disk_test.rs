@@ -1,0 +1,115 @@
+//! Measures a disk with the two kinds of writes that a broker makes, both with direct I/O: large ones into allocated
+//! space, with a flush after each cycle, and small overwrites, as of the journal.
+//!
+//! *Invariants*: the file has no name, so the kernel frees it however this process ends. It takes at most a quarter of
+//! the room on the disk.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io;
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use storage::disk::{BLOCK_BYTES, FsFacts};
+
+use crate::cli::check::facts::{Directory, DiskTest, Speed};
+
+const FILE_BYTES_MAX: u64 = 512 << 20;
+/// A running broker needs its disk, and may have a limit on its usage that only the cluster knows.
+const FILE_BYTES_BESIDE_BROKER: u64 = 16 << 20;
+/// A flush cycle of a busy broker: one large write for each of several logs, all at once.
+const CYCLE_WRITES: usize = 8;
+const WRITE_BYTES: usize = 1 << 20;
+const CYCLE_BYTES: u64 = (CYCLE_WRITES * WRITE_BYTES) as u64;
+const LARGE_TIME_MAX: Duration = Duration::from_secs(2);
+const SMALL_TIME_MAX: Duration = Duration::from_secs(1);
+const SMALL_WRITES_MAX: u64 = CYCLE_BYTES / BLOCK_BYTES as u64;
+
+/// Tests each file system once, one after the other.
+pub(super) fn run_all(directories: &mut [Directory], usage_max_percent: i32) {
+    let has_broker = directories.iter().any(|directory| directory.broker_pid.is_some());
+    let bytes_max = if has_broker { FILE_BYTES_BESIDE_BROKER } else { FILE_BYTES_MAX };
+    let mut tested: BTreeMap<u64, PathBuf> = BTreeMap::new();
+    for directory in directories.iter_mut().filter(|directory| directory.direct_io == Some(Ok(()))) {
+        let (Ok(file_system), Ok(metadata)) = (&directory.file_system, fs::metadata(&directory.existing)) else {
+            continue;
+        };
+        let cycles = bytes_max.min(file_system.room_bytes(usage_max_percent) / 4) / CYCLE_BYTES;
+        directory.disk_test = Some(match tested.get(&metadata.dev()) {
+            Some(other) => DiskTest::SameAs(other.clone()),
+            None if cycles == 0 => DiskTest::TooLittleSpace,
+            None => {
+                tested.insert(metadata.dev(), directory.path.clone());
+                let speed = measure(&directory.existing, cycles, file_system.sync_writes);
+                speed.map_or_else(|error| DiskTest::Failed(error.to_string()), DiskTest::Measured)
+            }
+        });
+    }
+}
+
+fn measure(directory: &Path, cycles: u64, sync_writes: bool) -> io::Result<Speed> {
+    // Beyond `ulimit -f`, a write must fail and not end the process.
+    // SAFETY: ignoring a signal installs no handler.
+    unsafe { libc::signal(libc::SIGXFSZ, libc::SIG_IGN) };
+    let file = FsFacts::scratch_file(directory)?;
+    // Random bytes, because some drives and file systems compress.
+    let memory: Vec<u8> =
+        (0..(WRITE_BYTES + BLOCK_BYTES) / 16).flat_map(|_| runtime::Rt::Ring.random_u128().to_le_bytes()).collect();
+    let aligned = &memory[memory.as_ptr().align_offset(BLOCK_BYTES)..][..WRITE_BYTES];
+    let bytes_per_second = write_large(&file, aligned, cycles)?;
+    let mut times = write_small(&file, &aligned[..BLOCK_BYTES], sync_writes)?;
+    times.sort_unstable();
+    Ok(Speed { bytes_per_second, median: times[times.len() / 2], p99: times[times.len() * 99 / 100] })
+}
+
+/// Returns the bytes per second. Writes at least one cycle.
+fn write_large(file: &File, bytes: &[u8], cycles: u64) -> io::Result<f64> {
+    // SAFETY: the call takes no pointers.
+    if unsafe { libc::fallocate(file.as_raw_fd(), 0, 0, (cycles * CYCLE_BYTES).cast_signed()) } != 0 {
+        let error = io::Error::last_os_error();
+        if error.kind() != io::ErrorKind::Unsupported {
+            return Err(error);
+        }
+    }
+    let (begun, mut written) = (Instant::now(), 0);
+    while written == 0 || written < cycles * CYCLE_BYTES && begun.elapsed() < LARGE_TIME_MAX {
+        std::thread::scope(|scope| {
+            let positions = (written..written + CYCLE_BYTES).step_by(WRITE_BYTES);
+            let write = |at| std::thread::Builder::new().spawn_scoped(scope, move || file.write_all_at(bytes, at));
+            let writes = positions.map(write).collect::<io::Result<Vec<_>>>()?;
+            writes.into_iter().try_for_each(|write| write.join().expect("a write does not panic"))
+        })?;
+        file.sync_data()?;
+        written += CYCLE_BYTES;
+    }
+    Ok(written as f64 / begun.elapsed().as_secs_f64())
+}
+
+/// Overwrites blocks of the first cycle. Returns the time until each was durable; there is at least one.
+fn write_small(file: &File, block: &[u8], sync_writes: bool) -> io::Result<Vec<Duration>> {
+    let (begun, mut times) = (Instant::now(), Vec::new());
+    for position in (0..SMALL_WRITES_MAX).map(|index| index * BLOCK_BYTES as u64) {
+        let before = Instant::now();
+        if sync_writes {
+            write_synchronously(file, block, position)?;
+        } else {
+            file.write_all_at(block, position)?;
+            file.sync_data()?;
+        }
+        times.push(before.elapsed());
+        if begun.elapsed() > SMALL_TIME_MAX {
+            break;
+        }
+    }
+    Ok(times)
+}
+
+fn write_synchronously(file: &File, block: &[u8], position: u64) -> io::Result<()> {
+    let piece = libc::iovec { iov_base: block.as_ptr().cast_mut().cast(), iov_len: block.len() };
+    // SAFETY: `piece` describes `block`, which the call only reads.
+    let count =
+        unsafe { libc::pwritev2(file.as_raw_fd(), &raw const piece, 1, position.cast_signed(), libc::RWF_DSYNC) };
+    if count < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
+}

@@ -1,0 +1,73 @@
+//! Facts about the kernel, the limits of this process, the processors and the clock.
+
+use std::collections::BTreeSet;
+use std::ffi::CStr;
+
+use runtime::{ExecutorSpec, Options, Rt, StartError};
+
+use super::read;
+use crate::cli::check::facts::{Host, IoUring, User};
+
+pub(super) fn gather(executors: usize) -> Host {
+    let limits = runtime::raise_limits();
+    let status = read("/proc/self/status").unwrap_or_default();
+    let governor = |cpu| read(format!("/sys/devices/system/cpu/cpu{cpu}/cpufreq/scaling_governor"));
+    let governors: BTreeSet<String> = runtime::allowed_cpus().into_iter().filter_map(governor).collect();
+    Host {
+        kernel: read("/proc/sys/kernel/osrelease").unwrap_or_default(),
+        // SAFETY: the call takes no arguments and cannot fail.
+        user: user(unsafe { libc::geteuid() }),
+        io_uring_disabled: read("/proc/sys/kernel/io_uring_disabled").and_then(|it| it.parse().ok()).unwrap_or(0),
+        has_seccomp_filter: status.lines().any(|line| line.split_whitespace().eq(["Seccomp:", "2"])),
+        open_files: limits.open_files,
+        memlock_bytes: limits.memlock_bytes,
+        memory_bytes: Rt::Ring.memory_bytes(),
+        governors: governors.into_iter().collect(),
+        is_clock_synchronised: is_clock_synchronised(),
+        clock_source: read("/sys/devices/system/clocksource/clocksource0/current_clocksource"),
+        io_uring: try_io_uring(executors),
+    }
+}
+
+/// Starts as many executors as the broker has, and lets them end at once.
+fn try_io_uring(executors: usize) -> IoUring {
+    // An executor ends the process if it can set up a ring but not use it, so a single ring is tried first.
+    if let Err(error) = runtime::probe_io_uring()
+        && !matches!(error.raw_os_error(), Some(libc::ENOMEM | libc::EMFILE))
+    {
+        return IoUring::Refused(error.to_string());
+    }
+    let idle = |index: usize| ExecutorSpec {
+        name: index.to_string(),
+        placement: None,
+        main: Box::new(|rt| Box::pin(async move { rt.poll_io().await })),
+    };
+    match runtime::start((0..executors).map(idle).collect(), &Options::default()).map(|started| started.join()) {
+        Ok(()) => IoUring::Works,
+        Err(StartError::Memlock { .. }) => IoUring::LacksLockedMemory,
+        Err(StartError::IoUring(reason) | StartError::Executor { reason, .. } | StartError::Thread(reason)) => {
+            IoUring::Failed(reason.to_string())
+        }
+    }
+}
+
+fn is_clock_synchronised() -> Option<bool> {
+    // SAFETY: all zeros are a valid timex, whose `modes` then ask for no change. The call writes only to it.
+    let state = unsafe {
+        let mut clock: libc::timex = std::mem::zeroed();
+        libc::adjtimex(&raw mut clock)
+    };
+    (state >= 0).then_some(state != libc::TIME_ERROR)
+}
+
+pub(super) fn user(id: u32) -> User {
+    let (mut strings, mut found) = ([0; 4096], std::ptr::null_mut());
+    // SAFETY: all zeros are a valid passwd. The call writes only to it, to `strings` and to `found`. If it finds the
+    // user, the name lies in `strings` and ends with a zero.
+    let name = unsafe {
+        let mut entry: libc::passwd = std::mem::zeroed();
+        libc::getpwuid_r(id, &raw mut entry, strings.as_mut_ptr(), strings.len(), &raw mut found);
+        (!found.is_null()).then(|| CStr::from_ptr(entry.pw_name).to_string_lossy().into_owned())
+    };
+    User { id, name: name.unwrap_or_else(|| id.to_string()) }
+}

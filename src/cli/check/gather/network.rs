@@ -1,0 +1,110 @@
+//! Facts about the broker's ports, its advertised host and its peers.
+//!
+//! *Invariants*: names are looked up as the broker looks them up. A peer only sees a connection that is closed at once.
+
+use std::fs;
+use std::io::ErrorKind;
+use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream, UdpSocket};
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use config::address::Advertised;
+use config::cluster::ClusterConfig;
+use config::process::ProcessConfig;
+use futures_lite::future::block_on;
+use net::stream::Net;
+
+use super::read;
+use crate::cli::check::facts::{Listener, Network, Peer, Port, PortState, Reach, Resolved};
+
+/// Long enough for one lost SYN to be sent again.
+const CONNECT_TIME_MAX: Duration = Duration::from_secs(2);
+/// Addresses of one host that are tried.
+const ADDRESSES_MAX: usize = 4;
+
+pub(super) fn gather(process: &ProcessConfig) -> Network {
+    let cluster = process.cluster.as_ref();
+    cluster.and_then(|cluster| cluster.dns_server).into_iter().for_each(net::dns::use_server);
+    let listeners = [(Listener::Kafka, process.kafka_bind), (Listener::Admin, process.admin_bind)];
+    let listeners = listeners.into_iter().chain(cluster.map(|cluster| (Listener::Peer, cluster.raft_bind)));
+    let advertised = resolve(&process.advertised.host).map(|addresses| {
+        let is_local = addresses.iter().any(|ip| UdpSocket::bind((*ip, 0)).is_ok());
+        Resolved { addresses, is_local }
+    });
+    Network {
+        ports: listeners.map(|(listener, address)| Port { listener, address, state: port_state(address) }).collect(),
+        advertised,
+        peers: cluster.map(peers).unwrap_or_default(),
+    }
+}
+
+fn port_state(address: SocketAddr) -> PortState {
+    let Err(error) = TcpListener::bind(address) else { return PortState::Free };
+    match error.kind() {
+        ErrorKind::AddrInUse => PortState::Held(holder(address.port())),
+        ErrorKind::AddrNotAvailable => PortState::NotLocal,
+        ErrorKind::PermissionDenied => PortState::Privileged,
+        _ => PortState::Other(error.to_string()),
+    }
+}
+
+/// The id and the name of the process that listens on `port`, if this user may see its descriptors.
+fn holder(port: u16) -> Option<(u32, String)> {
+    const LISTENING: &str = "0A";
+    let tables = ["/proc/net/tcp", "/proc/net/tcp6"].map(|path| read(path).unwrap_or_default());
+    let socket = |line: &str| match line.split_whitespace().collect::<Vec<_>>()[..] {
+        [_, local, _, LISTENING, _, _, _, _, _, inode, ..] if local.ends_with(&format!(":{port:04X}")) => {
+            Some(PathBuf::from(format!("socket:[{inode}]")))
+        }
+        _ => None,
+    };
+    let sockets: Vec<PathBuf> = tables.iter().flat_map(|table| table.lines()).filter_map(socket).collect();
+    fs::read_dir("/proc").ok()?.flatten().find_map(|process| {
+        let pid = process.file_name().to_str()?.parse().ok()?;
+        let descriptors = fs::read_dir(process.path().join("fd")).ok()?.flatten();
+        descriptors.filter_map(|it| fs::read_link(it.path()).ok()).find(|target| sockets.contains(target))?;
+        Some((pid, read(process.path().join("comm"))?))
+    })
+}
+
+fn resolve(host: &str) -> Result<Vec<IpAddr>, String> {
+    block_on(Net::Ring.resolve(host)).map_err(|error| error.to_string())
+}
+
+/// Tries all peers at once, so that silent ones take one time limit together.
+fn peers(cluster: &ClusterConfig) -> Vec<Peer> {
+    let mut targets: Vec<_> =
+        cluster.peers.iter().map(|peer| (Some(peer.id.0), peer.host.clone(), peer.port)).collect();
+    let mut unresolved = None;
+    if let Some(name) = &cluster.service {
+        match block_on(Net::Ring.lookup_service(name)) {
+            Ok(found) => targets.extend(found.into_iter().map(|(host, port)| (None, host, port))),
+            Err(error) => {
+                let reach = Reach::Unresolved(error.to_string());
+                unresolved = Some(Peer { id: None, address: format!("srv:{name}"), reach });
+            }
+        }
+    }
+    let try_peer = |(id, host, port): (Option<i32>, String, u16)| {
+        let reach = resolve(&host).map_or_else(Reach::Unresolved, |addresses| connect(&addresses, port));
+        Peer { id, address: Advertised { host, port: Some(port) }.to_string(), reach }
+    };
+    let tries: Vec<_> = targets.into_iter().map(|target| std::thread::spawn(move || try_peer(target))).collect();
+    tries.into_iter().map(|tried| tried.join().expect("a connect does not panic")).chain(unresolved).collect()
+}
+
+/// The best outcome among the addresses: a refusal shows at least that the machine is there.
+fn connect(addresses: &[IpAddr], port: u16) -> Reach {
+    let mut reach = Reach::NoAnswer;
+    for ip in addresses.iter().take(ADDRESSES_MAX) {
+        let begun = Instant::now();
+        match TcpStream::connect_timeout(&SocketAddr::new(*ip, port), CONNECT_TIME_MAX) {
+            Ok(_) => return Reach::Connected(begun.elapsed()),
+            Err(_) if matches!(reach, Reach::Refused) => {}
+            Err(error) if error.kind() == ErrorKind::ConnectionRefused => reach = Reach::Refused,
+            Err(error) if error.kind() == ErrorKind::TimedOut => reach = Reach::NoAnswer,
+            Err(error) => reach = Reach::Other(error.to_string()),
+        }
+    }
+    reach
+}

@@ -1,0 +1,42 @@
+//! Turns facts into findings. Pure.
+
+mod directory;
+mod host;
+mod network;
+
+use std::time::Duration;
+
+use config::Config;
+
+use super::facts::Facts;
+use super::report::{Finding, Report, Section};
+use crate::cli::table::count;
+
+pub(super) fn all(config: &Config, facts: &Facts) -> Report {
+    let section = |title: &str, findings| Section { title: title.to_owned(), findings };
+    let mut sections =
+        vec![section("Settings", settings(config, facts)), section("Machine", host::judge(config, &facts.host))];
+    for directory in &facts.directories {
+        let findings = directory::judge(config, &facts.host.user, directory);
+        sections.push(section(&format!("Data directory {}", directory.path.display()), findings));
+    }
+    let broker_pid = facts.directories.iter().find_map(|directory| directory.broker_pid);
+    sections.push(section("Network", network::judge(config, &facts.network, broker_pid)));
+    Report::of(sections)
+}
+
+fn settings(config: &Config, facts: &Facts) -> Vec<Finding> {
+    let process = &config.process;
+    let mode = if process.cluster.is_some() { "in a cluster" } else { "standalone" };
+    let mut findings =
+        vec![Finding::ok("broker", format!("id {}, {mode}, {}", process.node_id.0, count(process.shards, "shard")))];
+    let doubts = config.doubts().iter();
+    findings.extend(doubts.map(|it| Finding::warning("setting", format!("{}: {}", it.name, it.why), &it.remedy)));
+    let layout = facts.layout_error.iter();
+    findings.extend(layout.map(|why| Finding::failure("log.dirs", why, "correct that, and check again")));
+    findings
+}
+
+fn milliseconds(time: Duration) -> String {
+    format!("{:.2} ms", time.as_secs_f64() * 1e3)
+}

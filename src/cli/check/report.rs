@@ -1,0 +1,97 @@
+//! The findings of a check, as text for a terminal and as JSON.
+//!
+//! *Invariants*: every warning and every failure has a remedy. Paths and names cannot steer the terminal.
+
+use std::fmt;
+
+use serde::Serialize;
+
+use crate::cli::table::{count, printable};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Level {
+    Ok,
+    /// The broker runs, but is slower or less safe than it could be.
+    Warning,
+    /// The broker does not start, or cannot do its work.
+    Failure,
+}
+
+#[derive(Debug, Serialize)]
+pub(super) struct Finding {
+    pub(super) level: Level,
+    pub(super) subject: String,
+    pub(super) found: String,
+    pub(super) remedy: Option<String>,
+}
+
+impl Finding {
+    pub(super) fn ok(subject: &str, found: impl Into<String>) -> Finding {
+        Finding { level: Level::Ok, subject: subject.into(), found: found.into(), remedy: None }
+    }
+
+    pub(super) fn warning(subject: &str, found: impl Into<String>, remedy: impl Into<String>) -> Finding {
+        Finding { level: Level::Warning, remedy: Some(remedy.into()), ..Finding::ok(subject, found) }
+    }
+
+    pub(super) fn failure(subject: &str, found: impl Into<String>, remedy: impl Into<String>) -> Finding {
+        Finding { level: Level::Failure, ..Finding::warning(subject, found, remedy) }
+    }
+}
+
+#[derive(Serialize)]
+pub(super) struct Section {
+    pub(super) title: String,
+    pub(super) findings: Vec<Finding>,
+}
+
+#[derive(Serialize)]
+pub(super) struct Report {
+    pub(super) failures: usize,
+    pub(super) warnings: usize,
+    pub(super) sections: Vec<Section>,
+    #[serde(skip)]
+    pub(super) is_coloured: bool,
+}
+
+impl Report {
+    pub(super) fn of(sections: Vec<Section>) -> Report {
+        let number = |level| sections.iter().flat_map(|it| &it.findings).filter(|it| it.level == level).count();
+        Report { failures: number(Level::Failure), warnings: number(Level::Warning), sections, is_coloured: false }
+    }
+
+    /// `style` is a parameter of the terminal's "select graphic rendition".
+    fn styled(&self, style: &str, text: &str) -> String {
+        if self.is_coloured { format!("\x1b[{style}m{text}\x1b[0m") } else { text.to_owned() }
+    }
+}
+
+impl fmt::Display for Report {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        const BOLD: &str = "1";
+        let width = self.sections.iter().flat_map(|it| &it.findings).map(|it| it.subject.len()).max().unwrap_or(0);
+        for Section { title, findings } in &self.sections {
+            writeln!(f, "{}", self.styled(BOLD, &printable(title)))?;
+            for Finding { level, subject, found, remedy } in findings {
+                let level = match level {
+                    Level::Ok => self.styled("32", "ok     "),
+                    Level::Warning => self.styled("33", "warning"),
+                    Level::Failure => self.styled("1;31", "FAILURE"),
+                };
+                writeln!(f, "  {level}  {subject:width$}  {}", printable(found))?;
+                if let Some(remedy) = remedy {
+                    writeln!(f, "           {:width$}  -> {}", "", printable(remedy))?;
+                }
+            }
+            writeln!(f)?;
+        }
+        let (failures, warnings) = (count(self.failures, "failure"), count(self.warnings, "warning"));
+        let verdict = match (self.failures, self.warnings) {
+            (0, 0) => "This machine is ready for the broker.".to_owned(),
+            (0, _) => format!("The broker can run on this machine: no failure, {warnings}."),
+            _ => format!("This machine is not ready for the broker: {failures}, {warnings}."),
+        };
+        writeln!(f, "{}", self.styled(BOLD, &verdict))
+    }
+}

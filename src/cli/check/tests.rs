@@ -1,0 +1,192 @@
+//! Judges described machines.
+
+use std::time::Duration;
+
+use config::process::Machine;
+use config::{Config, Sources};
+
+use super::facts::*;
+use super::judge;
+use super::report::Level::{self, Failure, Ok as Fine, Warning};
+
+const GIB: u64 = 1 << 30;
+const SETTINGS: &str = "advertised-addr = 'a'\nraft-addr = '0.0.0.0:9192'\npeers = '2@b:9192'\n";
+
+fn config(more: &str) -> Config {
+    let sources = Sources { file: Some(("c.toml".into(), format!("{SETTINGS}{more}"))), ..Sources::default() };
+    Config::load(&sources, &Machine::with_processors(4)).unwrap()
+}
+
+fn good_machine() -> Facts {
+    let user = User { id: 900, name: "chronik".into() };
+    let host = Host {
+        kernel: "6.12.9-amd64".into(),
+        user: user.clone(),
+        io_uring: IoUring::Works,
+        io_uring_disabled: 0,
+        has_seccomp_filter: false,
+        open_files: 524_288,
+        memlock_bytes: 8 << 20,
+        memory_bytes: 64 * GIB,
+        governors: vec!["performance".into()],
+        is_clock_synchronised: Some(true),
+        clock_source: Some("tsc".into()),
+    };
+    let file_system = FileSystem {
+        kind: "xfs".into(),
+        source: "/dev/nvme0n1".into(),
+        mount_point: "/data".into(),
+        options: "noatime".into(),
+        risk: None,
+        sync_writes: true,
+        total_bytes: 1000 * GIB,
+        free_bytes: 300 * GIB,
+        drive: Some(Drive { has_volatile_cache: false, has_fua: false, is_rotational: false }),
+    };
+    let directory = Directory {
+        path: "/data".into(),
+        existing: "/data".into(),
+        owner: user,
+        obstacle: None,
+        entry_of_root: None,
+        broker_pid: None,
+        file_system: Ok(file_system),
+        direct_io: Some(Ok(())),
+        disk_test: measured(2e9, 40),
+    };
+    let network = Network {
+        ports: vec![Port { listener: Listener::Kafka, address: ([0; 4], 9092).into(), state: PortState::Free }],
+        advertised: Ok(Resolved { addresses: vec![[192, 0, 2, 1].into()], is_local: true }),
+        peers: vec![Peer { id: Some(2), address: "b:9192".into(), reach: Reach::Connected(Duration::ZERO) }],
+    };
+    Facts { host, layout_error: None, directories: vec![directory], network }
+}
+
+fn measured(bytes_per_second: f64, latency_us: u64) -> Option<DiskTest> {
+    let median = Duration::from_micros(latency_us);
+    Some(DiskTest::Measured(Speed { bytes_per_second, median, p99: median * 2 }))
+}
+
+fn dir(facts: &mut Facts) -> &mut Directory {
+    &mut facts.directories[0]
+}
+
+fn disk(facts: &mut Facts) -> &mut FileSystem {
+    dir(facts).file_system.as_mut().unwrap()
+}
+
+/// Asserts the level of the last finding about `subject` on the changed machine, and a part of its text or remedy.
+#[track_caller]
+fn finds_with(settings: &str, (subject, level, says): (&str, Level, &str), change: impl FnOnce(&mut Facts)) {
+    let mut facts = good_machine();
+    change(&mut facts);
+    let report = judge::all(&config(settings), &facts);
+    let finding = report.sections.iter().flat_map(|it| &it.findings).rfind(|it| it.subject == subject).unwrap();
+    let text = format!("{} {}", finding.found, finding.remedy.as_deref().unwrap_or_default());
+    assert!(finding.level == level && text.contains(says), "{finding:?}");
+}
+
+#[track_caller]
+fn finds(subject: &str, level: Level, says: &str, change: impl FnOnce(&mut Facts)) {
+    finds_with("", (subject, level, says), change);
+}
+
+#[test]
+fn a_good_machine_is_ready() {
+    let text = judge::all(&config(""), &good_machine()).to_string();
+    assert!(text.ends_with("\nThis machine is ready for the broker.\n"), "{text}");
+}
+
+#[test]
+fn a_refused_io_uring_is_traced_to_its_cause() {
+    let refuse = |facts: &mut Facts| facts.host.io_uring = IoUring::Refused("not permitted".into());
+    finds("io_uring", Failure, "CONFIG_IO_URING", refuse);
+    for (disabled, id, says) in [(2, 0, "sysctl"), (1, 900, "sysctl"), (1, 0, "seccomp"), (0, 900, "seccomp")] {
+        finds("io_uring", Failure, says, |it| {
+            refuse(it);
+            (it.host.io_uring_disabled, it.host.user.id, it.host.has_seccomp_filter) = (disabled, id, true);
+        });
+    }
+    finds("kernel", Warning, "older than 6.1", |it| it.host.kernel = "5.14.0-503.el9".into());
+    finds("kernel", Failure, "older than 6.1", |it| {
+        refuse(it);
+        it.host.kernel = "6.0".into();
+    });
+    finds("kernel", Fine, "", |it| it.host.kernel = "10.0-rc1".into());
+}
+
+#[test]
+fn limits_are_measured_against_the_shards() {
+    finds("open files", Warning, "LimitNOFILE=65536", |it| it.host.open_files = 1024);
+    finds_with("shards = 8", ("open files", Failure, "shards alone"), |it| it.host.open_files = 1024);
+    finds("locked memory", Warning, "LimitMEMLOCK", |it| it.host.memlock_bytes = 65_536);
+    finds("locked memory", Failure, "need up to 1.0 MiB", |it| {
+        (it.host.memlock_bytes, it.host.io_uring) = (65_536, IoUring::LacksLockedMemory);
+    });
+    finds("memory", Warning, "requests above 16.0 MiB", |it| it.host.memory_bytes = 3 * (128 << 20));
+}
+
+#[test]
+fn slow_processors_and_clocks_are_warned_of() {
+    finds("CPU governor", Warning, "cpupower", |it| it.host.governors.push("powersave".into()));
+    finds("CPU governor", Fine, "none", |it| it.host.governors.clear());
+    finds("clock", Warning, "set-ntp", |it| it.host.is_clock_synchronised = Some(false));
+    finds("clock source", Warning, "hpet", |it| it.host.clock_source = Some("hpet".into()));
+}
+
+#[test]
+fn a_remedy_can_be_pasted_into_a_shell() {
+    finds("directory", Failure, r"install -d -o chronik '/data/it'\''s mine'", |it| {
+        (dir(it).path, dir(it).obstacle) = ("/data/it's mine".into(), Some(Obstacle::Denied("/data".into())));
+    });
+    finds("directory", Warning, "chown -R chronik: /data", |it| dir(it).entry_of_root = Some("/data/.lock".into()));
+}
+
+#[test]
+fn space_counts_up_to_the_limit_at_which_producers_are_refused() {
+    finds("space", Warning, "50.0 GiB of", |it| disk(it).free_bytes = 50 * GIB);
+    finds("space", Failure, "1.0 MiB of", |it| disk(it).free_bytes = 1 << 20);
+    let limit = "log.dir.usage.max.percent = 60\n";
+    finds_with(limit, ("space", Failure, "0 B below"), |_| {});
+    finds_with(&format!("{limit}log.dir.usage.policy = 'delete-oldest'"), ("space", Fine, ""), |_| {});
+}
+
+#[test]
+fn a_drive_is_judged_by_its_speed_if_that_is_known() {
+    let spin = |facts: &mut Facts| disk(facts).drive.as_mut().unwrap().is_rotational = true;
+    finds("drive", Fine, "rotational or virtual", spin);
+    finds("drive", Warning, "use an SSD", |it| {
+        spin(it);
+        dir(it).disk_test = None;
+    });
+    finds("flush latency", Warning, "8.00 ms", |it| dir(it).disk_test = measured(2e9, 8_000));
+    finds("flushed rate", Warning, "60 MB/s", |it| dir(it).disk_test = measured(6e7, 40));
+    finds("file system", Warning, "ext4 or XFS", |it| disk(it).kind = "btrfs".into());
+}
+
+#[test]
+fn only_the_broker_of_the_data_directory_may_hold_its_ports() {
+    for (holder, broker, level) in
+        [(Some(7), Some(7), Fine), (None, Some(7), Fine), (Some(8), Some(7), Failure), (None, None, Failure)]
+    {
+        finds("Kafka port", level, "is held", |it| {
+            it.network.ports[0].state = PortState::Held(holder.map(|pid| (pid, "name".into())));
+            dir(it).broker_pid = broker;
+        });
+    }
+}
+
+#[test]
+fn the_advertised_host_and_the_settings_are_only_warned_of() {
+    finds("advertised", Warning, "DNS", |it| it.network.advertised = Err("unknown".into()));
+    finds("advertised", Warning, "NAT", |it| it.network.advertised.as_mut().unwrap().is_local = false);
+    finds_with("max.connections = 0", ("setting", Warning, "max.connections"), |_| {});
+}
+
+#[test]
+fn a_path_cannot_steer_the_terminal() {
+    let mut facts = good_machine();
+    dir(&mut facts).path = "/data/\x1b[2J\n".into();
+    let text = judge::all(&config(""), &facts).to_string();
+    assert!(text.contains(r"/data/\u{1b}[2J\n") && !text.contains('\x1b'), "{text}");
+}
