@@ -35,7 +35,7 @@ pub mod record;
 mod request;
 mod response;
 mod settings;
-mod subscription;
+pub mod subscription;
 
 pub use coordinator::{GroupStatus, Groups, Rebalances};
 pub use effects::{Effect, Effects, Missed, Now, Record, Removal, Ticket, WriteId};

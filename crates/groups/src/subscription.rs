@@ -1,13 +1,17 @@
-//! The topics in a member's metadata, for protocol type "consumer". The broker cannot read the metadata of other types.
+//! The topics in a member's metadata and assignment, for protocol type "consumer". The broker cannot read those of other
+//! types.
 //!
 //! ```text
-//! version i16, topics [string], then fields that are of no interest here and differ between versions
+//! metadata     version i16, topics [string]
+//! assignment   version i16, [topic string, partitions [i32]]
 //! ```
+//!
+//! Further fields follow in both. They are of no interest here, and differ between versions.
 
 use crate::record::{Malformed, Reader};
 
 /// Parses the subscribed topics. This works for every version, because all versions begin with the same fields.
-pub(crate) fn topics(metadata: &[u8]) -> Result<Vec<&str>, Malformed> {
+pub fn topics(metadata: &[u8]) -> Result<Vec<&str>, Malformed> {
     let mut reader = Reader::new(metadata);
     if reader.i16()? < 0 {
         return Err(Malformed("the version of a subscription is negative"));
@@ -15,6 +19,18 @@ pub(crate) fn topics(metadata: &[u8]) -> Result<Vec<&str>, Malformed> {
     let mut topics = Vec::new();
     for _ in 0..reader.array_length()? {
         topics.push(reader.string()?);
+    }
+    Ok(topics)
+}
+
+/// Parses the assigned partitions of each topic, in every version. Only tools need them: the broker passes them on.
+pub fn assigned(assignment: &[u8]) -> Result<Vec<(&str, Vec<i32>)>, Malformed> {
+    let mut reader = Reader::new(assignment);
+    reader.i16()?;
+    let mut topics = Vec::new();
+    for _ in 0..reader.array_length()? {
+        let topic = reader.string()?;
+        topics.push((topic, (0..reader.array_length()?).map(|_| reader.i32()).collect::<Result<_, _>>()?));
     }
     Ok(topics)
 }

@@ -6,7 +6,8 @@ use anyhow::Result;
 use storage::records::Records;
 
 use crate::mapped::Mapped;
-use crate::options::Dump;
+use crate::offsets;
+use crate::options::{Decode, Dump};
 use crate::partition::Partition;
 use crate::print;
 use crate::walk::{Step, Walk};
@@ -32,6 +33,11 @@ fn partition(partition: &Partition, options: &Dump, json: bool, out: &mut impl W
         if !json {
             writeln!(out, "{}", segment.path.display())?;
         }
+        let has_offsets = match options.decode {
+            Decode::Auto => offsets::is_in_topic(&segment.path),
+            Decode::Offsets => true,
+            Decode::Bytes => false,
+        };
         let mapped = Mapped::open(&segment.path)?;
         for step in Walk::new(mapped.bytes(), segment.base_offset, None) {
             match step {
@@ -41,7 +47,7 @@ fn partition(partition: &Partition, options: &Dump, json: bool, out: &mut impl W
                     left -= 1;
                     print::batch(out, json, &segment.path, position, &header)?;
                     if options.records
-                        && let Err(reason) = records(bytes, options, json, out)?
+                        && let Err(reason) = records(bytes, has_offsets && !header.is_control(), options, json, out)?
                     {
                         is_good = false;
                         print::bad(out, json, &segment.path, position, &reason)?;
@@ -63,14 +69,23 @@ fn partition(partition: &Partition, options: &Dump, json: bool, out: &mut impl W
 }
 
 /// Prints a batch's records, stopping at the first invalid record. The inner error says why it is invalid.
-fn records(batch: &[u8], options: &Dump, json: bool, out: &mut impl Write) -> Result<Result<(), String>> {
+fn records(
+    batch: &[u8],
+    has_offsets: bool,
+    options: &Dump,
+    json: bool,
+    out: &mut impl Write,
+) -> Result<Result<(), String>> {
     let records = match Records::of(batch, options.decompressed_bytes_max) {
         Ok(records) => records,
         Err(error) => return Ok(Err(error.to_string())),
     };
     for record in records.iter() {
         match record {
-            Ok(record) => print::record(out, json, &record, options.value_bytes)?,
+            Ok(record) => {
+                let decoded = has_offsets.then(|| offsets::decode(record.key, record.value));
+                print::record(out, json, &record, decoded, options.value_bytes)?;
+            }
             Err(error) => return Ok(Err(error.to_string())),
         }
     }

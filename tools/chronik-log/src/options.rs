@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use clap::{Args, Parser, Subcommand};
+use clap::{Args, Parser, Subcommand, ValueEnum};
 
 /// Inspects the files of a partition offline, without changing them.
 ///
@@ -29,6 +29,8 @@ Examples:
   chronik-log dump data/partitions/orders-0       One line a batch
   chronik-log dump --records --from-offset 1000 --count 5 data/partitions/orders-0
                                                   Keys and values of five batches
+  chronik-log dump --records data/partitions/__consumer_offsets-7
+                                                  Committed offsets and members of consumer groups
 
 Exit status: 0 all in order, 1 something is bad (said with file, byte and reason), 2 something could not be read at all.";
 
@@ -53,6 +55,9 @@ pub(crate) struct Dump {
     /// Also print the records: keys, values and headers.
     #[arg(long)]
     pub records: bool,
+    /// How to read keys and values.
+    #[arg(long, value_enum, value_name = "AS", default_value = "auto", requires = "records")]
+    pub decode: Decode,
     /// Begin with the batch that holds this offset, or with the first one after it.
     #[arg(long, value_name = "OFFSET")]
     pub from_offset: Option<i64>,
@@ -65,6 +70,16 @@ pub(crate) struct Dump {
     /// Decompress at most this many bytes of each batch.
     #[arg(long, value_name = "BYTES", default_value_t = DECOMPRESSED_BYTES_MAX)]
     pub decompressed_bytes_max: usize,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Decode {
+    /// As `offsets` in a directory of __consumer_offsets, and as `bytes` elsewhere.
+    Auto,
+    /// As committed offsets and members of consumer groups.
+    Offsets,
+    /// As text, with other bytes escaped.
+    Bytes,
 }
 
 /// Arguments of `verify`.

@@ -8,6 +8,7 @@ use serde_json::{Map, Value, json};
 use storage::batch::{BatchHeader, Compression};
 use storage::records::Record;
 
+use crate::offsets::Entry;
 use crate::walk::Bad;
 
 pub(crate) fn codec(header: &BatchHeader) -> &'static str {
@@ -79,8 +80,15 @@ pub(crate) fn batch(
     writeln!(out)
 }
 
-/// Prints a record, with at most `bytes_max` bytes of each key and value.
-pub(crate) fn record(out: &mut impl Write, json: bool, record: &Record<'_>, bytes_max: usize) -> io::Result<()> {
+/// Prints a record, with at most `bytes_max` bytes of each key and value. `decoded` is present for a record of
+/// `__consumer_offsets`: what it means, or why that is unknown.
+pub(crate) fn record(
+    out: &mut impl Write,
+    json: bool,
+    record: &Record<'_>,
+    decoded: Option<Result<Entry<'_>, String>>,
+    bytes_max: usize,
+) -> io::Result<()> {
     let cut = |bytes: &[u8]| text(bytes, bytes_max);
     let shown = |bytes: Option<&[u8]>| bytes.map_or("null".to_owned(), |bytes| format!("\"{}\"", cut(bytes)));
     if json {
@@ -95,16 +103,19 @@ pub(crate) fn record(out: &mut impl Write, json: bool, record: &Record<'_>, byte
         object.insert("value".into(), record.value.map(cut).into());
         object.insert("value_bytes".into(), record.value.map(<[u8]>::len).into());
         object.insert("headers".into(), headers.into());
+        object.extend(decoded.map(|decoded| match decoded {
+            Ok(entry) => ("decoded".into(), entry.json(bytes_max)),
+            Err(reason) => ("not_decoded".into(), reason.into()),
+        }));
         return writeln!(out, "{}", Value::Object(object));
     }
-    write!(
-        out,
-        "  offset {}, time {}, key {}, value {}",
-        record.offset,
-        record.timestamp,
-        shown(record.key),
-        shown(record.value)
-    )?;
+    write!(out, "  offset {}, time {}, ", record.offset, record.timestamp)?;
+    let raw = || format!("key {}, value {}", shown(record.key), shown(record.value));
+    match decoded {
+        Some(Ok(entry)) => write!(out, "{}", entry.text(bytes_max))?,
+        Some(Err(reason)) => write!(out, "{}, not decoded: {reason}", raw())?,
+        None => write!(out, "{}", raw())?,
+    }
     for (name, value) in record.headers() {
         write!(out, ", header \"{}\" = {}", cut(name), shown(value))?;
     }

@@ -1,5 +1,7 @@
 //! Runs whole commands over generated files: intact, truncated at each byte, and with each byte changed.
 
+mod offsets;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 

@@ -1,0 +1,99 @@
+//! Dumps a partition of `__consumer_offsets` with every kind of record.
+
+use groups::record::{GroupValue, Key, MemberValue, OffsetValue, TopicId};
+use serde_json::json;
+
+use super::*;
+
+const GROUP: &str = "a\"\nb";
+
+fn group(protocol_type: &str) -> Vec<u8> {
+    let member = MemberValue {
+        member_id: "m-1",
+        instance_id: Some("i"),
+        client_id: "c",
+        client_host: "/10.0.0.1",
+        rebalance_timeout_ms: 300,
+        session_timeout_ms: 45,
+        subscription: b"\0\0\0\0\0\x01\0\x01t",
+        assignment: b"\0\0\0\0\0\x01\0\x01t\0\0\0\x02\0\0\0\0\0\0\0\x03\xff\xff\xff\xff",
+    };
+    let (protocol, leader, members) = (Some("range"), Some("m-1"), vec![member]);
+    GroupValue { protocol_type, generation: 5, protocol, leader, state_timestamp_ms: 9, members }.write().into()
+}
+
+/// Writes a partition with this name into `parent`.
+fn offsets_partition(parent: &Path, name: &str) -> PathBuf {
+    let offset_key = Key::Offset { group_id: GROUP, topic: "t", partition: 3 }.write();
+    let group_key = Key::Group { group_id: "g" }.write();
+    let offset = OffsetValue {
+        offset: 42,
+        leader_epoch: 2,
+        metadata: "note",
+        commit_timestamp_ms: 7,
+        expire_timestamp_ms: None,
+        topic_id: Some(TopicId([0xff; 16])),
+    }
+    .write();
+    let (consumers, workers) = (group("consumer"), group("connect"));
+    let records: [(&[u8], Option<&[u8]>); 7] = [
+        (&offset_key[..], Some(&offset[..])),
+        (&offset_key[..], None),
+        (&group_key[..], Some(&consumers[..])),
+        (&group_key[..], None),
+        (&group_key[..], Some(&workers[..])),
+        (&offset_key[..], Some(&offset[..9])),
+        (&b"\0\x05new"[..], None),
+    ];
+    let mut batch = BatchBuilder::new(1);
+    for (key, value) in records {
+        batch.push(NewRecord { key: Some(key), value, ..NewRecord::default() });
+    }
+    let dir = parent.join(name);
+    fs::create_dir(&dir).unwrap();
+    fs::write(segment_path(&dir, 0), batch.build()).unwrap();
+    dir
+}
+
+#[test]
+fn offsets_groups_and_tombstones_are_decoded_as_text() {
+    let parent = tempfile::tempdir().unwrap();
+    let (is_good, out) = run(&["dump", "--records"], &offsets_partition(parent.path(), "__consumer_offsets-7"));
+    let lines: Vec<&str> = out.lines().skip(2).collect();
+    assert_eq!(
+        lines[..5],
+        [
+            r#"  offset 0, time 1, group "a\"\nb", topic "t", partition 3: committed offset 42 at 7, leader epoch 2, topic id _____________________w, metadata "note""#,
+            r#"  offset 1, time 1, group "a\"\nb", topic "t", partition 3: deleted"#,
+            r#"  offset 2, time 1, group "g": generation 5, protocol type "consumer", protocol "range", leader "m-1", 1 member"#,
+            r#"    member "m-1", instance "i", client "c" at "/10.0.0.1", session timeout 45 ms, rebalance timeout 300 ms, subscription ["t"], assignment ["t" [0, 3]]"#,
+            r#"  offset 3, time 1, group "g": deleted"#,
+        ]
+    );
+    assert!(lines[6].contains(r#"subscription "\u{0}"#), "{out}");
+    assert!(lines[7].contains(", key \"") && lines[7].ends_with("it is too short"), "{out}");
+    assert!(is_good && lines[8].contains("not decoded: the key is neither"), "{out}");
+}
+
+#[test]
+fn json_has_the_decoded_record_beside_its_bytes() {
+    let parent = tempfile::tempdir().unwrap();
+    let (_, found) = run_json(&["dump", "--records"], &offsets_partition(parent.path(), "__consumer_offsets-7"));
+    assert_eq!((&found[1]["decoded"]["group"], &found[1]["decoded"]["value"]["offset"]), (&json!(GROUP), &json!(42)));
+    assert_eq!(found[4]["decoded"], json!({"type": "group", "group": "g", "value": null}));
+    let member = &found[3]["decoded"]["value"]["members"][0];
+    assert_eq!(member["subscription"], json!(["t"]));
+    assert_eq!(member["assignment"], json!([{"topic": "t", "partitions": [0, 3]}]));
+    assert!(found[6]["not_decoded"].is_string() && found[6]["decoded"].is_null());
+    assert!(found[1..].iter().all(|record| record["key"].is_string()));
+}
+
+#[test]
+fn the_directory_or_the_flag_decides_whether_records_are_decoded() {
+    let parent = tempfile::tempdir().unwrap();
+    for (name, is_topic) in [("__consumer_offsets+groups-0", true), ("__consumer_offsets-old-0", false), ("x", false)] {
+        let segment = segment_path(&offsets_partition(parent.path(), name), 0);
+        let decodes = |how| run(&["dump", "--records", "--decode", how], &segment).1.contains("committed offset");
+        assert_eq!(["auto", "offsets", "bytes"].map(decodes), [is_topic, true, false], "{name}");
+    }
+}
