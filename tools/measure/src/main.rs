@@ -7,6 +7,7 @@ mod bench;
 mod chronik_bench;
 mod disk;
 mod failover;
+mod flamegraph;
 mod kafka;
 mod matrix;
 mod producer_performance;
@@ -34,6 +35,8 @@ enum Task {
     Versus(versus::Options),
     /// Runs a named benchmark of this broker, and stores the result in bench-results/.
     Bench(bench::Options),
+    /// Draws a flame graph of a loaded broker.
+    Flamegraph(flamegraph::Options),
     /// Kills or stops the leader of a loaded cluster again and again: measures how long clients wait.
     Failover(failover::Options),
     /// Loads a broker while clients and topics come and go: memory, open files and disk space must not grow.
@@ -45,6 +48,7 @@ fn main() -> ExitCode {
         Task::Matrix(options) => matrix::run(&options),
         Task::Versus(options) => versus::run(&options),
         Task::Bench(options) => bench::run(&options),
+        Task::Flamegraph(options) => flamegraph::run(&options),
         Task::Failover(options) => failover::run(&options),
         Task::Soak(options) => soak::run(&options),
     };
