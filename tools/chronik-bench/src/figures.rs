@@ -80,6 +80,9 @@ pub(crate) struct Figures {
     pub client_cpu_s: f64,
     /// Result of the audit, if there was one.
     pub audit: Option<Audit>,
+    /// See [`Latency::curve`].
+    #[serde(skip)]
+    pub curve: Vec<(f64, f64)>,
 }
 
 impl Figures {
@@ -98,6 +101,7 @@ impl Figures {
             p9999_ms: latency.quantile_ms(0.9999),
             max_ms: latency.max_ms(),
             mean_ms: latency.mean_ms(),
+            curve: latency.curve(),
             messages: recorder.window_counts.messages,
             failed: recorder.failed(),
             elapsed_s,

@@ -2,8 +2,8 @@
 //!
 //! Owns: starting a run or a sweep from the command line, and the exit status.
 //! Map: `options` -> `run` (or `sweep`, many runs) -> `topic` -> `client` (librdkafka or raw), which asks
-//!   `load` when to send and reports answers to `figures` -> `audit` -> `report`, `plot`. Modes for consumer groups use
-//!   `member` instead of `client`.
+//!   `load` when to send and reports answers to `figures` -> `audit` -> `report`, `plot`, `page`. Modes for consumer
+//!   groups use `member` instead of `client`.
 //! Not here: anything specific to our own broker. This tool knows only Kafka's protocol.
 
 mod audit;
@@ -13,6 +13,7 @@ mod figures;
 mod load;
 mod member;
 mod options;
+mod page;
 mod payload;
 mod plot;
 mod report;
@@ -47,8 +48,8 @@ fn main() -> ExitCode {
 
 /// Returns whether the run was clean: records were measured, nothing failed, and the audit found no fault.
 fn measure(options: &Options) -> Result<bool> {
-    if let Some(sweep) = &options.sweep {
-        return sweep::run(sweep, options, &std::env::args().collect::<Vec<_>>());
+    if options.sweep.is_some() || options.html.is_some() || !options.targets.is_empty() {
+        return sweep::run(options, &std::env::args().collect::<Vec<_>>());
     }
     options.check()?;
     let mut output = Output::open(options)?;

@@ -1,18 +1,22 @@
 //! The command line: every flag, its default, and which flags can be combined.
 //!
-//! Owns: parsing, checks across flags, and the text of `--help`.
+//! Owns: parsing, and checks across flags.
 //! Invariants: options that pass [`Options::check`] can be run; a flag that would have no effect is refused, never
 //!   ignored.
-//! Not here: the syntax of single values (`values`).
+//! Not here: the syntax of single values (`values`), the examples of `--help` (`help`).
 //! Why a later flag overrides an earlier one: a sweep runs the same command line with the swept flag added at the end.
 
-mod values;
+mod help;
+mod target;
+pub(crate) mod values;
 
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use clap::{ArgAction, Parser, ValueEnum};
+use help::{ABOUT, EXAMPLES, LONG_ABOUT};
 use serde::Serialize;
+pub(crate) use target::{TARGETS_MAX, Target};
 pub(crate) use values::{Acks, Pair, SizeRange, Sweep};
 
 /// Number of partitions of a new topic if `--partitions` is not given.
@@ -23,59 +27,6 @@ pub(crate) const CONCURRENCY_DEFAULT: u64 = 128;
 const WARM_UP_DEFAULT: Duration = Duration::from_secs(2);
 /// Largest record batch that the raw client builds.
 const RAW_BATCH_BYTES_MAX: u64 = 64 << 20;
-
-const ABOUT: &str =
-    "Measures a Kafka broker: how fast, how late, and whether everything it acknowledged is really there.";
-
-const LONG_ABOUT: &str = "\
-Measures a Kafka broker: how fast, how late, and whether everything it acknowledged is really there.
-
-Works on any broker that speaks Kafka's protocol. Without further flags it produces for 30 seconds with acks=all, \
-128 records outstanding, each acknowledgement sending the next (a closed loop, like 128 tasks that each await their own), \
-to the topic `chronik-bench`, which is created if it is missing.";
-
-const EXAMPLES: &str = "\
-Examples:
-  128 callers that each await their own record of 256 bytes, acks=all, for 30 seconds
-    chronik-bench --bootstrap-servers localhost:9092 --duration 30s --concurrency 128 --message-size 256
-
-  Latency at a fixed rate. Each record has an intended send time; its latency counts from then, so a broker
-  that stalls is charged for every record that had to wait (no coordinated omission)
-    chronik-bench --bootstrap-servers localhost:9092 --rate 20000 --duration 60s
-
-  Is everything that was acknowledged really there, once, in order?
-    chronik-bench --bootstrap-servers localhost:9092 --audit --idempotence
-
-  What the broker can do when the client costs next to nothing: 1 MiB batches, 4 connections, 4 requests each
-    chronik-bench --bootstrap-servers localhost:9092 --client raw --batch-records 3900 --connections 4 --in-flight 4
-
-  What a durable write adds to an empty request on the same connection
-    chronik-bench --bootstrap-servers localhost:9092 --client raw --concurrency 1 --probe
-
-  How throughput and latency move with concurrency, as a table and a picture
-    chronik-bench --bootstrap-servers localhost:9092 --duration 10s --sweep concurrency=1,8,64,256 --svg sweep.svg
-
-  Fill a topic, then see how fast the backlog can be read
-    chronik-bench --bootstrap-servers localhost:9092 --topic backlog --records 5000000 --linger-ms 5 --concurrency 100000
-    chronik-bench --bootstrap-servers localhost:9092 --topic backlog --mode consume
-
-  How many offset commits 128 consumers get through, and how long a group of 100 members takes to rebalance
-    chronik-bench --bootstrap-servers localhost:9092 --client raw --mode commit
-    chronik-bench --bootstrap-servers localhost:9092 --client raw --mode rebalance --concurrency 100 --records 20
-
-  For scripts: one line of JSON with configuration and figures on standard output, the report on standard error
-    chronik-bench --bootstrap-servers localhost:9092 --json -
-
-What the figures mean:
-  messages, msg/s, MB/s   acknowledged (or received) within the measured time, over that time; MB = 1,000,000 bytes of values
-  latency                 of every record due in the measured time, however late its answer came.
-                          Closed loop: from the send. Open loop (--rate): from the intended send time.
-                          End-to-end: until the consumer had it
-                          A commit or a rebalance counts as one message
-  failed                  records that ended in an error, by error code, warm-up included
-  unsent                  open loop: records that were due and were never sent, because broker or client did not keep up
-
-Exit status: 0 all well; 1 records failed, or the audit found a fault, or nothing was measured; 2 the run could not be made.";
 
 /// What a run does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize)]
@@ -138,8 +89,13 @@ impl Compression {
 #[command(args_override_self = true, max_term_width = 120)]
 pub(crate) struct Options {
     /// Brokers to start from, host:port, comma-separated
-    #[arg(long, value_name = "HOST:PORT,..")]
+    #[arg(long, value_name = "HOST:PORT,..", required_unless_present = "targets")]
+    #[arg(default_value = "", hide_default_value = true)]
     pub bootstrap_servers: String,
+    /// Instead of --bootstrap-servers: a named broker or cluster (repeatable); the targets are measured in turns
+    #[arg(long = "target", value_name = "NAME=HOST:PORT,..", action = ArgAction::Append, conflicts_with = "bootstrap_servers")]
+    #[serde(skip)]
+    pub targets: Vec<Target>,
 
     /// What to do
     #[arg(long, value_enum, default_value = "produce", help_heading = "What to run")]
@@ -248,6 +204,14 @@ pub(crate) struct Options {
     #[arg(long, value_name = "FILE", requires = "sweep", help_heading = "Output")]
     #[serde(skip)]
     pub svg: Option<String>,
+    /// Write a self-contained page with charts, figures, the command and this machine's hardware to this file
+    #[arg(long, value_name = "FILE", help_heading = "Output")]
+    #[serde(skip)]
+    pub html: Option<String>,
+    /// Describe the brokers' hardware on that page, e.g. '16 cores, NVMe, XFS, 25 Gbit/s'
+    #[arg(long, value_name = "TEXT", requires = "html", help_heading = "Output")]
+    #[serde(skip)]
+    pub broker_hardware: Option<String>,
     /// Print no progress line
     #[arg(long, help_heading = "Output")]
     #[serde(skip)]
@@ -257,6 +221,7 @@ pub(crate) struct Options {
 impl Options {
     /// Checks that the options are valid and compatible with each other. If not, the error explains why.
     pub(crate) fn check(&self) -> Result<()> {
+        target::check(&self.targets)?;
         ensure!(self.concurrency != Some(0), "--concurrency must be at least 1");
         ensure!(self.records != Some(0), "--records must be at least 1");
         ensure!(self.linger_ms >= 0.0 && self.linger_ms <= 900_000.0, "--linger-ms must be between 0 and 900000");

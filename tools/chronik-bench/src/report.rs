@@ -63,6 +63,8 @@ impl Output {
 struct Line<'a> {
     tool: &'static str,
     version: &'static str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    target: Option<&'a str>,
     client: ClientKind,
     mode: Mode,
     #[serde(flatten)]
@@ -74,7 +76,8 @@ struct Line<'a> {
 pub(crate) fn json(options: &Options, figures: &Figures) -> Result<String> {
     let version = env!("CARGO_PKG_VERSION");
     let (client, mode) = (options.client, options.mode);
-    let line = Line { tool: "chronik-bench", version, client, mode, figures, config: options };
+    let target = options.targets.first().map(|target| target.name.as_str());
+    let line = Line { tool: "chronik-bench", version, target, client, mode, figures, config: options };
     serde_json::to_string(&line).context("figures that are no JSON")
 }
 
@@ -142,7 +145,8 @@ fn heading(options: &Options) -> String {
     };
     let mode = if options.mode == Mode::EndToEnd { "end-to-end, " } else { "" };
     let partitions = options.partitions.map_or_else(String::new, |count| format!(", {count} partitions"));
-    let mut text = format!("{mode}{load}; client {client}\n  topic {}{partitions}", options.topic);
+    let target = options.targets.first().map_or_else(String::new, |target| format!("{}: ", target.name));
+    let mut text = format!("{target}{mode}{load}; client {client}\n  topic {}{partitions}", options.topic);
     if matches!(options.mode, Mode::Produce | Mode::EndToEnd) {
         let _ = write!(text, ", {} B, acks {}", options.message_size, options.acks);
         match options.client {

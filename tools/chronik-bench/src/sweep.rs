@@ -1,137 +1,99 @@
-//! A sweep: the same run once for each value of one flag, then a table and a plot.
+//! A sweep: the same run for each value of one flag and on each target, then a table, a plot and a page.
 //!
-//! Invariants: every value is checked before the first run; a run with failures does not stop the sweep, but the sweep
-//!   then fails.
+//! Invariants: every value, target and output file is checked before the first run. A run with failures does not stop
+//!   the sweep, but the sweep then fails. If a run cannot be made, the earlier ones are still reported.
 //! Why each run uses the original command line with the swept flag appended: any flag can be swept, and any run can be
 //!   reproduced on its own.
+//! Why the order of the targets is reversed at every other step: no target always runs while another one still writes
+//!   its last load to a shared disk.
 
-use std::fmt::Write as _;
+mod results;
+mod setup;
+mod table;
+#[cfg(test)]
+pub(crate) mod tests;
+
 use std::fs;
 
 use anyhow::{Context, Result};
 use clap::Parser;
+pub(crate) use results::{Cluster, Results, Run};
 
-use crate::figures::Figures;
-use crate::options::{ClientKind, Mode, Options, Sweep};
-use crate::plot::{self, Point};
-use crate::report::{Output, thousands};
-use crate::run;
+use crate::options::{Options, Target};
+use crate::page::{self, Origin};
+use crate::report::Output;
+use crate::{plot, run, topic};
 
-/// Runs the sweep. Returns whether all runs were clean.
-pub(crate) fn run(sweep: &Sweep, options: &Options, arguments: &[String]) -> Result<bool> {
-    let points = points(sweep, arguments)?;
+/// Runs the sweep; without `--sweep` it has one step. Returns whether all runs were clean.
+pub(crate) fn run(options: &Options, arguments: &[String]) -> Result<bool> {
+    let steps = steps(options, arguments)?;
+    let mut results = Results {
+        flag: options.sweep.as_ref().map(|sweep| sweep.flag.clone()),
+        values: options.sweep.as_ref().map_or_else(|| vec![String::new()], |sweep| sweep.values.clone()),
+        clusters: clusters(options)?,
+        runs: Vec::new(),
+    };
     let mut output = Output::open(options)?;
-    let mut measured: Vec<Point> = Vec::new();
-    for (value, point) in points {
-        eprintln!("chronik-bench: --{}={value}", sweep.flag);
-        let (point, figures) = run::run(&point).with_context(|| format!("--{}={value}", sweep.flag))?;
-        output.show(&point, &figures)?;
-        measured.push(Point { value, figures });
-    }
-    output.say(&table(&sweep.flag, &measured));
+    options.svg.iter().chain(&options.html).try_for_each(|file| write(file, ""))?;
+    let origin = Origin::now(arguments, options.broker_hardware.clone());
+    let outcome = measure(&steps, &mut results, &mut output);
+    results.runs.sort_by_key(|run| (run.step, run.cluster));
+    output.say(&table::text(&results));
     if let Some(file) = &options.svg {
-        let title = title(&sweep.flag, options);
-        fs::write(file, plot::draw(&title, &sweep.flag, &measured)).with_context(|| format!("cannot write {file}"))?;
+        write(file, &plot::draw(&results))?;
     }
-    Ok(measured.iter().all(|point| point.figures.is_clean()))
+    if let Some(file) = &options.html {
+        write(file, &page::render(&results, &origin, outcome.as_ref().err()))?;
+    }
+    outcome.map(|()| results.runs.iter().all(|run| run.figures.is_clean()))
 }
 
-/// Builds the plot's title from the settings that all runs share, omitting the swept flag.
-fn title(flag: &str, options: &Options) -> String {
-    let mode = match options.mode {
-        Mode::Produce => "produce",
-        Mode::Consume => "consume",
-        Mode::EndToEnd => "end-to-end",
-        Mode::Commit => "commit",
-        Mode::Rebalance => "rebalance",
-    };
-    let client = match options.client {
-        ClientKind::Raw => "client raw",
-        ClientKind::Librdkafka => "client librdkafka",
-    };
-    let load = match options.rate {
-        Some(rate) => ("rate", format!("{rate} records/s")),
-        None => ("concurrency", format!("{} outstanding", options.concurrency())),
-    };
-    let size = ("message-size", format!("{} B", options.message_size));
-    let sent = [load, ("acks", format!("acks {}", options.acks)), size];
-    let parts = [("mode", mode.to_owned()), ("client", client.to_owned())].into_iter().chain(sent);
-    let parts: Vec<String> = parts.filter(|(name, _)| *name != flag).map(|(_, part)| part).collect();
-    parts.join(", ")
+fn write(file: &str, text: &str) -> Result<()> {
+    fs::write(file, text).with_context(|| format!("cannot write {file}"))
 }
 
-/// Returns the options for each run of the sweep. Fails if any of them are invalid.
-fn points(sweep: &Sweep, arguments: &[String]) -> Result<Vec<(String, Options)>> {
-    let point = |value: &String| {
+/// Returns the options for each step of the sweep. Fails if any of them are invalid.
+fn steps(options: &Options, arguments: &[String]) -> Result<Vec<Options>> {
+    let Some(sweep) = &options.sweep else { return options.check().map(|()| vec![options.clone()]) };
+    let step = |value: &String| {
         let said_again = format!("--{}={value}", sweep.flag);
         let options = Options::try_parse_from(arguments.iter().chain([&said_again]))?;
         options.check().with_context(|| said_again)?;
-        Ok((value.clone(), options))
+        Ok(options)
     };
-    sweep.values.iter().map(point).collect()
+    sweep.values.iter().map(step).collect()
 }
 
-fn table(flag: &str, points: &[Point]) -> String {
-    let width = points.iter().map(|point| point.value.len()).chain([flag.len()]).max().unwrap_or(0);
-    let mut text = String::new();
-    let head = ["msg/s", "MB/s", "p50 ms", "p99 ms", "p99.9 ms", "max ms", "failed"];
-    let _ = write!(text, "{flag:>width$}");
-    for name in head {
-        let _ = write!(text, "  {name:>11}");
-    }
-    text.push('\n');
-    for point in points {
-        let Figures { msgs_per_s, mb_per_s, p50_ms, p99_ms, p999_ms, max_ms, failed, .. } = &point.figures;
-        let _ = write!(text, "{:>width$}  {:>11}  {mb_per_s:>11.1}", point.value, thousands(msgs_per_s.round() as u64));
-        for latency in [p50_ms, p99_ms, p999_ms, max_ms] {
-            let shown = latency.map_or_else(|| "-".to_owned(), |ms| format!("{ms:.3}"));
-            let _ = write!(text, "  {shown:>11}");
-        }
-        let _ = writeln!(text, "  {:>11}", thousands(*failed));
-    }
-    text
+/// Contacts every target. Without `--target`, the bootstrap servers are the only one, and its name.
+fn clusters(options: &Options) -> Result<Vec<Cluster>> {
+    let servers = &options.bootstrap_servers;
+    let unnamed = [Target { name: servers.clone(), bootstrap_servers: servers.clone() }];
+    let targets = if options.targets.is_empty() { &unnamed[..] } else { &options.targets[..] };
+    let contact = |target: &Target| {
+        let brokers =
+            topic::count_brokers(&target.bootstrap_servers).with_context(|| format!("target {}", target.name))?;
+        Ok(Cluster { target: target.clone(), brokers })
+    };
+    targets.iter().map(contact).collect()
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+/// The step and the cluster of each run, in the order of measuring.
+fn turns(steps: usize, clusters: usize) -> impl Iterator<Item = (usize, usize)> {
+    (0..steps).flat_map(move |step| {
+        (0..clusters).map(move |turn| (step, if step.is_multiple_of(2) { turn } else { clusters - 1 - turn }))
+    })
+}
 
-    fn arguments(text: &str) -> Vec<String> {
-        text.split_whitespace().map(str::to_owned).collect()
+fn measure(steps: &[Options], results: &mut Results, output: &mut Output) -> Result<()> {
+    for (step, cluster) in turns(steps.len(), results.clusters.len()) {
+        let target = &results.clusters[cluster].target;
+        let mut options = Options { bootstrap_servers: target.bootstrap_servers.clone(), ..steps[step].clone() };
+        options.targets.retain(|other| other == target);
+        let name = results.name_of(step, cluster);
+        eprintln!("chronik-bench: {name}");
+        let (options, figures) = run::run(&options).context(name)?;
+        output.show(&options, &figures)?;
+        results.runs.push(Run { step, cluster, options, figures });
     }
-
-    #[test]
-    fn each_point_overrides_the_swept_flag_of_the_command_line() {
-        let arguments = arguments("b --bootstrap-servers x:1 --concurrency 3 --sweep concurrency=1,8 --svg a.svg");
-        let points = points(&"concurrency=1,8".parse().unwrap(), &arguments).unwrap();
-        assert_eq!(points.iter().map(|(_, options)| options.concurrency()).collect::<Vec<_>>(), [1, 8]);
-    }
-
-    #[test]
-    fn a_value_that_cannot_be_run_is_refused_before_the_first_run() {
-        for wrong in ["concurrency=1,0", "concurrency=1,x", "no-such-flag=1", "probe=1"] {
-            let sweep: Sweep = wrong.parse().unwrap();
-            assert!(points(&sweep, &arguments("b --bootstrap-servers x:1")).is_err(), "{wrong}");
-        }
-    }
-
-    #[test]
-    fn the_title_lists_the_options_that_are_not_swept() {
-        let arguments = arguments("b --bootstrap-servers x:1 --client raw --rate 100");
-        let options = Options::try_parse_from(arguments).unwrap();
-        assert_eq!(title("rate", &options), "produce, client raw, acks all, 256 B");
-        assert_eq!(title("client", &options), "produce, 100 records/s, acks all, 256 B");
-    }
-
-    #[test]
-    fn the_table_has_a_line_for_each_point() {
-        let figures = Figures { msgs_per_s: 12_345.6, p50_ms: Some(0.25), ..Figures::default() };
-        let points =
-            [Point { value: "1".to_owned(), figures: figures.clone() }, Point { value: "256".to_owned(), figures }];
-        let table = table("concurrency", &points);
-        let lines: Vec<&str> = table.lines().collect();
-        assert_eq!(lines.len(), 3);
-        assert!(lines[2].contains("12,346") && lines[2].contains("0.250") && lines[2].contains(" - "));
-        assert!(lines.iter().all(|line| line.len() == lines[0].len()));
-    }
+    Ok(())
 }

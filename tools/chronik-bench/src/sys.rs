@@ -1,5 +1,5 @@
-//! Linux functions that std does not offer: waiting for sockets with nanosecond time-outs, waking up on time, and the
-//! CPU time used.
+//! Linux functions that std does not offer: waiting for sockets with nanosecond time-outs, waking up on time, the
+//! CPU time used, and the date.
 //!
 //! Invariants: this file holds all unsafe code of the program.
 
@@ -60,4 +60,17 @@ pub(crate) fn cpu_seconds() -> f64 {
     };
     let seconds = |time: libc::timeval| time.tv_sec as f64 + time.tv_usec as f64 / 1e6;
     seconds(usage.ru_utime) + seconds(usage.ru_stime)
+}
+
+/// Formats a time as `2031-05-17 09:30 UTC`.
+pub(crate) fn utc(unix_ms: i64) -> String {
+    let seconds: libc::time_t = unix_ms / 1000;
+    let mut time = std::mem::MaybeUninit::<libc::tm>::zeroed();
+    // SAFETY: both pointers are valid during the call. If the call fails, all zeros is a valid value.
+    let time = unsafe {
+        libc::gmtime_r(&raw const seconds, time.as_mut_ptr());
+        time.assume_init()
+    };
+    let (year, month) = (time.tm_year + 1900, time.tm_mon + 1);
+    format!("{year}-{month:02}-{:02} {:02}:{:02} UTC", time.tm_mday, time.tm_hour, time.tm_min)
 }

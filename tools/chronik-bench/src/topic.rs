@@ -146,9 +146,18 @@ pub(crate) fn delete(options: &Options) -> Result<()> {
     Ok(())
 }
 
+/// Asks a cluster how many brokers it has.
+pub(crate) fn count_brokers(bootstrap_servers: &str) -> Result<usize> {
+    Ok(cluster(&mut connect(bootstrap_servers)?)?.brokers.len())
+}
+
+fn cluster(wire: &mut Wire) -> Result<MetadataResponse> {
+    wire.call(&MetadataRequest::default().with_topics(Some(Vec::new())), METADATA_VERSION_MAX)
+}
+
 /// Connects to the controller, or to a bootstrap server if the metadata names no controller.
 fn at_controller(wire: &mut Wire, options: &Options) -> Result<Wire> {
-    let metadata = wire.call(&MetadataRequest::default().with_topics(Some(Vec::new())), METADATA_VERSION_MAX)?;
+    let metadata = cluster(wire)?;
     let controller = metadata.brokers.iter().find(|broker| broker.node_id == metadata.controller_id);
     match controller {
         Some(broker) => connect(&format!("{}:{}", broker.host.as_str(), broker.port)),

@@ -5,6 +5,7 @@
 use hdrhistogram::Histogram;
 
 const NS_MAX: u64 = 3_600_000_000_000;
+const CURVE_POINTS_PER_NINE: f64 = 20.0;
 
 /// A histogram of durations in nanoseconds.
 #[derive(Clone, Debug)]
@@ -34,6 +35,14 @@ impl Latency {
     /// A quantile of the durations (0.5 is the median); `None` if there are no durations.
     pub(crate) fn quantile_ms(&self, quantile: f64) -> Option<f64> {
         (!self.0.is_empty()).then(|| self.0.value_at_quantile(quantile) as f64 / 1e6)
+    }
+
+    /// The percentile curve, as pairs of nines (2 is p99, 3 is p99.9) and milliseconds. It ends where a single duration
+    /// is left above the percentile: the samples say nothing beyond that.
+    pub(crate) fn curve(&self) -> Vec<(f64, f64)> {
+        let nines_max = (self.count() as f64).log10();
+        let nines = (0..).map(|step| f64::from(step) / CURVE_POINTS_PER_NINE).take_while(|nines| *nines <= nines_max);
+        nines.filter_map(|nines| Some((nines, self.quantile_ms(1.0 - 10_f64.powf(-nines))?))).collect()
     }
 
     pub(crate) fn max_ms(&self) -> Option<f64> {
@@ -68,6 +77,17 @@ mod tests {
         assert_eq!((one.count(), one.max_ms()), (1000, both.max_ms()));
         let p99 = one.quantile_ms(0.99).unwrap();
         assert!((p99 - 9.9).abs() < 0.02, "{p99}");
+    }
+
+    #[test]
+    fn the_curve_passes_through_the_percentiles_and_ends_with_the_samples() {
+        let mut latency = Latency::default();
+        assert_eq!(latency.curve(), []);
+        (1..=1234).for_each(|n| latency.record(n * 100_000, 1));
+        let curve = latency.curve();
+        assert!(curve.contains(&(2.0, latency.quantile_ms(0.99).unwrap())));
+        assert!(curve.is_sorted_by_key(|(_, ms)| *ms));
+        assert_eq!(curve.last().unwrap().0, 3.05);
     }
 
     #[test]

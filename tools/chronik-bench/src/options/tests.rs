@@ -45,6 +45,8 @@ fn a_flag_that_would_do_nothing_is_refused() {
         "--concurrency 0",
         "--rate 5 --concurrency 5",
         "--svg a.svg",
+        "--broker-hardware fast",
+        "--target a=localhost:9092",
     ] {
         assert!(parse(wrong).is_err(), "{wrong}");
     }

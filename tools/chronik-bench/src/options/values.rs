@@ -193,7 +193,10 @@ impl FromStr for Sweep {
         if flag.is_empty() || values.iter().any(String::is_empty) {
             return Err("expected FLAG=VALUE,VALUE,..".to_owned());
         }
-        if ["sweep", "svg", "json", "quiet", "bootstrap-servers"].contains(&flag.as_str()) {
+        if ["bootstrap-servers", "target"].contains(&flag.as_str()) {
+            return Err("to compare brokers, give --target NAME=HOST:PORT for each".to_owned());
+        }
+        if ["sweep", "svg", "html", "broker-hardware", "json", "quiet"].contains(&flag.as_str()) {
             return Err(format!("--{flag} is not a setting of the load"));
         }
         Ok(Self { flag, values })
@@ -229,7 +232,7 @@ mod tests {
     fn a_sweep_is_one_flag_and_its_values() {
         let sweep: Sweep = "--concurrency=1, 8".parse().unwrap();
         assert_eq!((sweep.flag.as_str(), sweep.values), ("concurrency", vec!["1".to_owned(), "8".to_owned()]));
-        for wrong in ["concurrency", "=1", "a=1,,2", "json=a,b"] {
+        for wrong in ["concurrency", "=1", "a=1,,2", "json=a,b", "html=a,b", "target=a=b:1"] {
             assert!(wrong.parse::<Sweep>().is_err(), "{wrong}");
         }
     }

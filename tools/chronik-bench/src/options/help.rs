@@ -1,0 +1,57 @@
+//! The text of `--help` around the list of flags.
+
+pub(super) const ABOUT: &str =
+    "Measures a Kafka broker: how fast, how late, and whether everything it acknowledged is really there.";
+
+pub(super) const LONG_ABOUT: &str = "\
+Measures a Kafka broker: how fast, how late, and whether everything it acknowledged is really there.
+
+Works on any broker that speaks Kafka's protocol. Without further flags it produces for 30 seconds with acks=all, \
+128 records outstanding, each acknowledgement sending the next (a closed loop, like 128 tasks that each await their own), \
+to the topic `chronik-bench`, which is created if it is missing.";
+
+pub(super) const EXAMPLES: &str = "\
+Examples:
+  128 callers that each await their own record of 256 bytes, acks=all, for 30 seconds
+    chronik-bench --bootstrap-servers localhost:9092 --duration 30s --concurrency 128 --message-size 256
+
+  Latency at a fixed rate. Each record has an intended send time; its latency counts from then, so a broker
+  that stalls is charged for every record that had to wait (no coordinated omission)
+    chronik-bench --bootstrap-servers localhost:9092 --rate 20000 --duration 60s
+
+  Is everything that was acknowledged really there, once, in order?
+    chronik-bench --bootstrap-servers localhost:9092 --audit --idempotence
+
+  What the broker can do when the client costs next to nothing: 1 MiB batches, 4 connections, 4 requests each
+    chronik-bench --bootstrap-servers localhost:9092 --client raw --batch-records 3900 --connections 4 --in-flight 4
+
+  What a durable write adds to an empty request on the same connection
+    chronik-bench --bootstrap-servers localhost:9092 --client raw --concurrency 1 --probe
+
+  How throughput and latency move with concurrency, as a table and a picture
+    chronik-bench --bootstrap-servers localhost:9092 --duration 10s --sweep concurrency=1,8,64,256 --svg sweep.svg
+
+  Two brokers in turns at rising rates, as one HTML page: latency against throughput, percentiles, all figures
+    chronik-bench --target chronik=a1:9092 --target kafka=b1:9092 --sweep rate=1000,10000,100000 --html report.html
+
+  Fill a topic, then see how fast the backlog can be read
+    chronik-bench --bootstrap-servers localhost:9092 --topic backlog --records 5000000 --linger-ms 5 --concurrency 100000
+    chronik-bench --bootstrap-servers localhost:9092 --topic backlog --mode consume
+
+  How many offset commits 128 consumers get through, and how long a group of 100 members takes to rebalance
+    chronik-bench --bootstrap-servers localhost:9092 --client raw --mode commit
+    chronik-bench --bootstrap-servers localhost:9092 --client raw --mode rebalance --concurrency 100 --records 20
+
+  For scripts: one line of JSON with configuration and figures on standard output, the report on standard error
+    chronik-bench --bootstrap-servers localhost:9092 --json -
+
+What the figures mean:
+  messages, msg/s, MB/s   acknowledged (or received) within the measured time, over that time; MB = 1,000,000 bytes of values
+  latency                 of every record due in the measured time, however late its answer came.
+                          Closed loop: from the send. Open loop (--rate): from the intended send time.
+                          End-to-end: until the consumer had it
+                          A commit or a rebalance counts as one message
+  failed                  records that ended in an error, by error code, warm-up included
+  unsent                  open loop: records that were due and were never sent, because broker or client did not keep up
+
+Exit status: 0 all well; 1 records failed, or the audit found a fault, or nothing was measured; 2 the run could not be made.";

@@ -1,0 +1,63 @@
+//! The value of `--target`: a broker or cluster, and its name in reports.
+
+use std::str::FromStr;
+
+use anyhow::{Result, ensure};
+
+/// Each target has a colour of its own in the charts.
+pub(crate) const TARGETS_MAX: usize = 8;
+/// A longer name does not fit into a chart's legend.
+const NAME_CHARACTERS_MAX: usize = 40;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Target {
+    pub name: String,
+    pub bootstrap_servers: String,
+}
+
+impl FromStr for Target {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        // An address has no `=`, but a name such as `flush.messages=1` may.
+        let parts = text.rsplit_once('=').map(|(name, servers)| (name.trim(), servers.trim()));
+        let Some((name, servers)) = parts.filter(|(name, servers)| !name.is_empty() && !servers.is_empty()) else {
+            return Err("expected NAME=HOST:PORT, such as kafka=localhost:9092".to_owned());
+        };
+        if name.chars().count() > NAME_CHARACTERS_MAX || name.contains(char::is_control) {
+            return Err(format!("a name has at most {NAME_CHARACTERS_MAX} characters, and no control characters"));
+        }
+        Ok(Self { name: name.to_owned(), bootstrap_servers: servers.to_owned() })
+    }
+}
+
+/// Checks that a report can tell the targets apart.
+pub(super) fn check(targets: &[Target]) -> Result<()> {
+    ensure!(targets.len() <= TARGETS_MAX, "--target can be given at most {TARGETS_MAX} times");
+    for (index, Target { name, .. }) in targets.iter().enumerate() {
+        let is_new = targets[..index].iter().all(|earlier| earlier.name != *name);
+        ensure!(is_new, "two targets are named {name}; for one cluster, write --target {name}=HOST:PORT,HOST:PORT");
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_target_is_a_name_and_addresses() {
+        let target: Target = "Kafka, flush.messages=1 = a:1,b:2".parse().unwrap();
+        assert_eq!((&*target.name, &*target.bootstrap_servers), ("Kafka, flush.messages=1", "a:1,b:2"));
+        for wrong in ["a:1", "=a:1", "name=", "a\nb=a:1", &format!("{}=a:1", "x".repeat(41))] {
+            assert!(wrong.parse::<Target>().is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn targets_are_few_and_have_different_names() {
+        let targets: Vec<Target> = (0..=TARGETS_MAX).map(|n| format!("{n}=a:1").parse().unwrap()).collect();
+        assert!(check(&targets[1..]).is_ok() && check(&targets).is_err());
+        assert!(check(&[targets[0].clone(), targets[0].clone()]).is_err());
+    }
+}

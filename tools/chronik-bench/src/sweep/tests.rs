@@ -1,0 +1,118 @@
+//! Tests of a sweep's order and descriptions, and a whole sweep against librdkafka's mock clusters.
+
+use rdkafka::mocking::MockCluster;
+
+use super::*;
+use crate::figures::Figures;
+
+fn parse(line: &str) -> (Options, Vec<String>) {
+    let arguments: Vec<String> = ["chronik-bench"].into_iter().chain(line.split_whitespace()).map(Into::into).collect();
+    (Options::try_parse_from(&arguments).unwrap(), arguments)
+}
+
+/// The results of a command line with `--target` and `--sweep`, on brokers that keep any rate.
+pub(crate) fn results(line: &str) -> Results {
+    let (options, arguments) = parse(line);
+    let steps = steps(&options, &arguments).unwrap();
+    let run = |(step, cluster): (usize, usize)| {
+        let options = Options { partitions: Some(4), ..steps[step].clone() };
+        let msgs_per_s = options.rate.unwrap_or(12_345.6);
+        let figures = Figures {
+            msgs_per_s,
+            messages: msgs_per_s as u64,
+            elapsed_s: 1.0,
+            p50_ms: Some(0.25),
+            p99_ms: Some(4.0),
+            curve: vec![(0.0, 0.1), (2.0, 4.0), (3.5, 9.0)],
+            ..Figures::default()
+        };
+        Run { step, cluster, options, figures }
+    };
+    let runs = turns(steps.len(), options.targets.len()).map(run).collect();
+    let clusters = options.targets.into_iter().map(|target| Cluster { target, brokers: 3 }).collect();
+    let sweep = options.sweep.unwrap();
+    Results { flag: Some(sweep.flag), values: sweep.values, clusters, runs }
+}
+
+#[test]
+fn brokers_must_be_named_in_one_way() {
+    assert!(Options::try_parse_from(["chronik-bench", "--duration", "1s"]).is_err());
+    assert_eq!(parse("--target a=x:1 --target b=y:1").0.targets.len(), 2);
+}
+
+#[test]
+fn each_step_overrides_the_swept_flag_of_the_command_line() {
+    let (options, arguments) = parse("--bootstrap-servers x:1 --concurrency 3 --sweep concurrency=1,8 --svg a.svg");
+    assert_eq!(steps(&options, &arguments).unwrap().iter().map(Options::concurrency).collect::<Vec<_>>(), [1, 8]);
+}
+
+#[test]
+fn a_value_that_cannot_be_run_is_refused_before_the_first_run() {
+    for wrong in ["concurrency=1,0", "concurrency=1,x", "no-such-flag=1", "probe=1"] {
+        let (options, arguments) = parse(&format!("--bootstrap-servers x:1 --sweep {wrong}"));
+        assert!(steps(&options, &arguments).is_err(), "{wrong}");
+    }
+}
+
+#[test]
+fn the_targets_take_turns_to_be_first() {
+    assert_eq!(turns(3, 2).collect::<Vec<_>>(), [(0, 0), (0, 1), (1, 1), (1, 0), (2, 0), (2, 1)]);
+}
+
+#[test]
+fn the_setup_lists_what_all_runs_share() {
+    let setup = |line: &str| results(&format!("--target a=x:1 {line}")).setup().join(", ");
+    assert_eq!(
+        setup("--sweep rate=10,20"),
+        "produce, open loop, acks all, 256 B, client librdkafka, 4 partitions, 30 s a run"
+    );
+    assert_eq!(
+        setup("--client raw --records 5 --sweep acks=1,all"),
+        "produce, closed loop, 128 outstanding, 256 B, client raw, 4 partitions, 5 records a run"
+    );
+    assert!(!setup("--client raw --sweep in-flight=1,2").contains("outstanding"));
+    assert!(!setup("--mode consume --sweep threads=1,2").contains("acks"));
+}
+
+#[test]
+fn a_missed_rate_and_failures_are_troubles() {
+    let mut run = results("--target a=x:1 --sweep rate=1000").runs.remove(0);
+    run.figures.messages = 990;
+    assert!(run.troubles().is_empty());
+    let errors = [("RequestTimedOut".to_owned(), 7)].into();
+    run.figures = Figures { messages: 500, msgs_per_s: 500.0, unsent: 1200, errors, ..run.figures };
+    assert_eq!(run.troubles(), ["missed the rate: reached 50 %", "1,200 never sent", "7 failed with RequestTimedOut"]);
+}
+
+#[test]
+fn the_table_has_a_line_for_each_run() {
+    for (targets, count) in [("--target a=x:1", 3), ("--target a=x:1 --target the-other=y:1", 5)] {
+        let table = table::text(&results(&format!("{targets} --sweep concurrency=1,256")));
+        let lines: Vec<&str> = table.lines().collect();
+        assert_eq!(lines.len(), count);
+        assert!(lines[2].contains("12,346") && lines[2].contains("0.250") && lines[2].contains(" - "));
+        assert!(lines.iter().all(|line| line.len() == lines[0].len()), "{table}");
+    }
+}
+
+#[test]
+fn a_sweep_over_two_clusters_writes_its_files_even_if_it_ends_early() {
+    let mocks = [1, 3].map(|brokers| MockCluster::new(brokers).unwrap());
+    mocks.iter().for_each(|mock| mock.create_topic("t", 2, 1).unwrap());
+    let [small, large] = mocks.each_ref().map(|mock| mock.bootstrap_servers());
+    let folder = tempfile::tempdir().unwrap();
+    let at = folder.path().display();
+    // The second step cannot be run: the topic has two partitions.
+    let (options, arguments) = parse(&format!(
+        "--target small={small} --target large={large} --topic t --client raw --warm-up 0s --records 200 --quiet \
+         --sweep partitions=2,5 --html {at}/page --svg {at}/plot --json {at}/lines"
+    ));
+    assert_eq!(run(&options, &arguments).unwrap_err().to_string(), "--partitions=5 on large");
+    let [page, plot, lines] = ["page", "plot", "lines"].map(|name| fs::read_to_string(format!("{at}/{name}")).unwrap());
+    let lines: Vec<serde_json::Value> = lines.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    assert_eq!(lines.iter().map(|line| &line["target"]).collect::<Vec<_>>(), ["small", "large"]);
+    assert_eq!(lines[1]["config"]["bootstrap_servers"], large);
+    assert!(plot.contains("small: 1 broker") && plot.contains("large: 3 brokers"), "{plot}");
+    assert!(page.contains("ended early") && page.contains("has 2 partitions, not 5"), "{page}");
+    assert!(page.contains("Latency by percentile"), "{page}");
+}
