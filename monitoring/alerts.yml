@@ -1,0 +1,315 @@
+# Alert rules for Chronik. docs/alerts.md explains the set-up; docs/troubleshooting.md has a section for each alert.
+#
+# The rules expect all brokers in the job "chronik", and tell clusters apart by the label "cluster".
+# critical: clients fail or records are lost. warning: act within hours. info: look at it some day.
+#
+# A rule with "unless ... ALERTS" stays quiet while another alert, pending or firing, explains its symptom. Prometheus
+# evaluates a group from top to bottom, so all rules are in one group, and causes come before symptoms.
+groups:
+  - name: chronik
+    rules:
+      - alert: ChronikNotScraped
+        expr: absent(up{job="chronik"})
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Prometheus has no target in the job chronik, so it cannot notice that a broker is down"
+          runbook: docs/troubleshooting.md#chroniknotscraped
+
+      - alert: ChronikClusterDown
+        expr: max by (cluster) (up{job="chronik"}) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "No broker of the cluster answers"
+          runbook: docs/troubleshooting.md#chronikclusterdown
+
+      # Five minutes leave time for a reboot.
+      - alert: ChronikBrokerDown
+        expr: up{job="chronik"} == 0 unless on (cluster) ALERTS{alertname="ChronikClusterDown"}
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} does not answer"
+          runbook: docs/troubleshooting.md#chronikbrokerdown
+
+      # An upgrade may restart each broker twice.
+      - alert: ChronikBrokerRestarting
+        expr: changes(chronik_process_start_time_seconds[15m]) > 2
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has started {{ $value }} times in 15 minutes"
+          runbook: docs/troubleshooting.md#chronikbrokerrestarting
+
+      - alert: ChronikNoController
+        expr: max by (cluster) (chronik_raft_leader_id) < 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "No broker reaches a majority of the voters: leaders and topics cannot change"
+          runbook: docs/troubleshooting.md#chroniknocontroller
+
+      - alert: ChronikBrokerNotReady
+        expr: chronik_ready == 0 unless on (cluster) ALERTS{alertname="ChronikNoController"}
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is still starting or catching up"
+          runbook: docs/troubleshooting.md#chronikbrokernotready
+
+      # Only the controller's view of the cluster is current. Brokers that are down or starting have their own alerts.
+      - alert: ChronikBrokerFenced
+        expr: |
+          max by (cluster) (chronik_brokers - chronik_brokers_live and chronik_raft_active_controller == 1)
+          - sum by (cluster) (1 - (chronik_ready or up{job="chronik"})) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Brokers that are cut off from the controller, or down and not scraped: {{ $value }}"
+          runbook: docs/troubleshooting.md#chronikbrokerfenced
+
+      - alert: ChronikControllerUnstable
+        expr: |
+          max by (cluster) (increase(chronik_raft_election_count[15m])) > 5
+          unless on (cluster) changes(chronik_process_start_time_seconds[20m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The controller changes again and again, although no broker has restarted"
+          runbook: docs/troubleshooting.md#chronikcontrollerunstable
+
+      - alert: ChronikDiskFailed
+        expr: chronik_log_dir_failed == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.dir }} of {{ $labels.instance }} has failed, and its replicas are offline"
+          runbook: docs/troubleshooting.md#chronikdiskfailed
+
+      - alert: ChronikDiskUnusable
+        expr: |
+          max by (cluster, instance) (chronik_disk_trouble) == 1
+          unless on (cluster, instance) ALERTS{alertname="ChronikDiskFailed"}
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "A disk of {{ $labels.instance }} stalls, is full or cannot be read"
+          runbook: docs/troubleshooting.md#chronikdiskunusable
+
+      - alert: ChronikDiskRefusing
+        expr: chronik_log_dir_refusing == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.dir }} of {{ $labels.instance }} is at its limit, and its partitions refuse producers"
+          runbook: docs/troubleshooting.md#chronikdiskrefusing
+
+      - alert: ChronikDiskDeleting
+        expr: increase(chronik_log_dir_deleted_bytes_total[6h]) > 0
+        labels: {severity: info}
+        annotations:
+          summary: "{{ $labels.dir }} of {{ $labels.instance }} is at its limit, and records are deleted before their retention ends"
+          runbook: docs/troubleshooting.md#chronikdiskdeleting
+
+      # Less than 10 % is free, or the limit is near, or the last hour's trend fills the disk within four hours.
+      - alert: ChronikDiskFilling
+        expr: |
+          (
+            chronik_log_dir_free_bytes < 0.1 * chronik_log_dir_size_bytes
+            or chronik_log_dir_used_bytes > 0.9 * (chronik_log_dir_limit_bytes > 0)
+            or chronik_log_dir_free_bytes < 0.4 * chronik_log_dir_size_bytes
+              and predict_linear(chronik_log_dir_free_bytes[1h], 4 * 3600) < 0
+          )
+          unless on (cluster, instance, dir) ALERTS{alertname=~"ChronikDisk(Failed|Refusing|Deleting)"}
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.dir }} of {{ $labels.instance }} is running out of space"
+          runbook: docs/troubleshooting.md#chronikdiskfilling
+
+      - alert: ChronikOffsetsLost
+        expr: max by (cluster) (chronik_unrepairable_offsets) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "No replica has an intact copy of some records, and consumers stop before them"
+          runbook: docs/troubleshooting.md#chronikoffsetslost
+
+      - alert: ChronikDamageNotRepaired
+        expr: |
+          sum by (cluster, instance) (chronik_logs_damaged) > 0
+          unless on (cluster) ALERTS{alertname="ChronikOffsetsLost"}
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "Damaged logs on {{ $labels.instance }} that wait for a repair: {{ $value }}"
+          runbook: docs/troubleshooting.md#chronikdamagenotrepaired
+
+      - alert: ChronikDamageRecurs
+        expr: increase(chronik_damaged_segments_total[1d]) > 2.5
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has found several damaged segments within a day"
+          runbook: docs/troubleshooting.md#chronikdamagerecurs
+
+      - alert: ChronikLogsOffline
+        expr: |
+          sum by (cluster, instance) (chronik_logs_offline) > 0
+          unless on (cluster, instance) (ALERTS{alertname=~"ChronikDisk(Failed|Unusable)"} or chronik_logs_damaged > 0)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Logs on {{ $labels.instance }} that have failed: {{ $value }}"
+          runbook: docs/troubleshooting.md#chroniklogsoffline
+
+      - alert: ChronikPartitionsOffline
+        expr: max by (cluster) (chronik_offline_partitions and chronik_raft_active_controller == 1) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "Partitions without a leader: {{ $value }}"
+          runbook: docs/troubleshooting.md#chronikpartitionsoffline
+
+      - alert: ChronikUnderMinIsr
+        expr: sum by (cluster) (chronik_under_min_isr_partitions) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "Partitions that refuse writes with acks=-1: {{ $value }}"
+          runbook: docs/troubleshooting.md#chronikunderminisr
+
+      - alert: ChronikUnderReplicated
+        expr: |
+          sum by (cluster) (chronik_under_replicated_partitions) > 0
+          unless on (cluster) changes(chronik_process_start_time_seconds[5m]) > 0
+          unless on (cluster) ALERTS{alertname=~"Chronik(Broker.*|Disk(Failed|Unusable|Refusing)|LogsOffline|UnderMinIsr)"}
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Partitions with a replica that is not in sync, although all brokers run: {{ $value }}"
+          runbook: docs/troubleshooting.md#chronikunderreplicated
+
+      # One failure shrinks many ISRs at once, so this counts the occasions and not the replicas.
+      - alert: ChronikIsrFlapping
+        expr: |
+          sum by (cluster) (changes(chronik_isr_shrinks_total[30m])) > 5
+          unless on (cluster) changes(chronik_process_start_time_seconds[35m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Replicas fall out of sync again and again, although no broker has restarted"
+          runbook: docs/troubleshooting.md#chronikisrflapping
+
+      - alert: ChronikUncleanElection
+        expr: sum by (cluster) (increase(chronik_unclean_elections_total[1h])) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "A replica that was not in sync has become a leader: acknowledged records may be lost"
+          runbook: docs/troubleshooting.md#chronikuncleanelection
+
+      - alert: ChronikFailoverLoss
+        expr: max by (cluster) (chronik_failover_loss_ms) / 1000 > 60
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "A failover to the other site would lose the records of {{ $value | humanizeDuration }}"
+          runbook: docs/troubleshooting.md#chronikfailoverloss
+
+      - alert: ChronikMovesTakeLong
+        expr: max by (cluster) (chronik_moving_partitions) > 0
+        for: 6h
+        labels: {severity: warning}
+        annotations:
+          summary: "Replicas have been moving for six hours"
+          runbook: docs/troubleshooting.md#chronikmovestakelong
+
+      - alert: ChronikBalancerStuck
+        expr: |
+          max by (cluster) (chronik_balancer_stuck_replicas) > 0
+          unless on (cluster) ALERTS{alertname=~"ChronikBroker(Down|Fenced)"}
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "Replicas that the balancer cannot move to where they belong: {{ $value }}"
+          runbook: docs/troubleshooting.md#chronikbalancerstuck
+
+      - alert: ChronikShardSaturated
+        expr: rate(chronik_shard_cpu_seconds_total[5m]) > 0.9
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Shard {{ $labels.shard }} of {{ $labels.instance }} uses {{ $value | humanizePercentage }} of its processor"
+          runbook: docs/troubleshooting.md#chronikshardsaturated
+
+      - alert: ChronikSlowFlushes
+        expr: histogram_quantile(0.99, rate(chronik_flush_turn_ms_bucket[5m])) / 1000 > 0.25
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "One flush in a hundred on {{ $labels.instance }} takes {{ $value | humanizeDuration }} or more"
+          runbook: docs/troubleshooting.md#chronikslowflushes
+
+      # A produce request waits for the disks and shards of all replicas, so a cause on any broker explains it.
+      - alert: ChronikSlowProduces
+        expr: |
+          histogram_quantile(0.99, rate(chronik_produce_ms_bucket[5m])) / 1000 > 0.5
+          unless on (cluster) ALERTS{alertname=~"Chronik(SlowFlushes|ShardSaturated|DiskUnusable)"}
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "One produce request in a hundred on {{ $labels.instance }} takes {{ $value | humanizeDuration }} or more"
+          runbook: docs/troubleshooting.md#chronikslowproduces
+
+      # A shard refuses new groups from 75 % of its own budgets on. The budget for partitions applies to the whole broker.
+      - alert: ChronikMemoryBudget
+        expr: |
+          max by (cluster, instance, budget)
+            (chronik_memory_used_bytes{budget=~"groups|group_members"} / (chronik_memory_limit_bytes > 0)) > 0.6
+          or sum by (cluster, instance, budget) (chronik_memory_used_bytes{budget="partitions"})
+            / sum by (cluster, instance, budget) (chronik_memory_limit_bytes) > 0.8
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory budget for {{ $labels.budget }}"
+          runbook: docs/troubleshooting.md#chronikmemorybudget
+
+      - alert: ChronikProducersForgotten
+        expr: increase(chronik_producers_forgotten_total[1h]) > 0
+        labels: {severity: info}
+        annotations:
+          summary: "{{ $labels.instance }} forgets idempotent producers early: a batch that they retry is stored twice"
+          runbook: docs/troubleshooting.md#chronikproducersforgotten
+
+      - alert: ChronikConnectionsRefused
+        expr: rate(chronik_connections_refused_total[2m]) + rate(chronik_connections_accept_errors_total[2m]) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} refuses connections of clients"
+          runbook: docs/troubleshooting.md#chronikconnectionsrefused
+
+      - alert: ChronikFewDescriptors
+        expr: |
+          chronik_process_open_fds / chronik_process_max_fds > 0.8
+          unless on (cluster, instance) ALERTS{alertname="ChronikConnectionsRefused"}
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its file descriptors"
+          runbook: docs/troubleshooting.md#chronikfewdescriptors
+
+      # The series of a group moves with its coordinator, so the broker's labels are dropped before the comparison.
+      - alert: ChronikGroupLagGrows
+        expr: |
+          max by (cluster, group, topic) (chronik_group_lag) > 1000
+          > max by (cluster, group, topic) (chronik_group_lag offset 10m)
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Group {{ $labels.group }} is {{ $value | humanize }} records behind in {{ $labels.topic }}, and falls further behind"
+          runbook: docs/troubleshooting.md#chronikgrouplaggrows
+
+      - alert: ChronikMixedBuilds
+        expr: count by (cluster) (count by (cluster, version, commit) (chronik_build_info)) > 1
+        for: 6h
+        labels: {severity: info}
+        annotations:
+          summary: "The brokers have run {{ $value }} different builds for six hours"
+          runbook: docs/troubleshooting.md#chronikmixedbuilds
