@@ -30,7 +30,7 @@ const FAILURE_EXIT_CODE: u8 = 3;
 pub(super) fn command() -> Command {
     Command::new(NAME)
         .about("Checks whether this machine can run a broker with these settings (exit code 3 if not)")
-        .arg(flag("no-disk-test", "Does not measure the disks, which takes up to 3 s for each"))
+        .arg(flag("no-disk-test", "Does not measure the disks, which takes a few seconds for each"))
         .arg(flag("json", "Prints the result as JSON"))
 }
 

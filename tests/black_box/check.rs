@@ -81,6 +81,11 @@ fn a_check_beside_a_broker_passes_and_measures_the_disk() {
 
     let as_another = Options::default().arguments(&["--node-id", "2", NO_DISK_TEST]);
     Checked::run(as_another, 0, &broker.data_dir()).has("directory", "failure", "belongs to broker 1");
+    for (nested, says) in [("..", "contains the data directory"), ("node-1", "inside the data directory")] {
+        let path = broker.data_dir().join(nested);
+        let path = path.canonicalize().unwrap_or(path);
+        Checked::run(Options::default(), 0, &path).has("directory", "failure", says);
+    }
 }
 
 #[test]

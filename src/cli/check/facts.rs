@@ -74,6 +74,8 @@ pub(super) enum Obstacle {
     Denied(PathBuf),
     /// The directory lies inside this data directory.
     Inside(PathBuf),
+    /// This data directory lies inside the directory.
+    Around(PathBuf),
     /// Why `meta.properties` does not fit this broker.
     Foreign(String),
     Other(String),

@@ -66,7 +66,10 @@ fn obstacle(path: &Path, existing: &Path, entries: &[PathBuf], process: &Process
     let wanted = Identity { cluster_id, node_id: process.node_id.0, directory_id: uuid::Uuid::nil() };
     match fs::read(path.join(META)) {
         Ok(text) => wanted.check(&text).err().map(|mismatch| Obstacle::Foreign(mismatch.to_string())),
-        Err(error) if error.kind() == ErrorKind::NotFound => None,
+        Err(error) if error.kind() == ErrorKind::NotFound => {
+            let mut children = fs::read_dir(path).ok()?.flatten().map(|entry| entry.path());
+            children.find(|child| child.join(META).exists()).map(Obstacle::Around)
+        }
         Err(error) if error.kind() == ErrorKind::PermissionDenied => Some(Obstacle::Denied(path.join(META))),
         Err(error) => Some(Obstacle::Other(format!("{META}: {error}"))),
     }

@@ -16,7 +16,7 @@ use storage::disk::{BLOCK_BYTES, FsFacts};
 
 use crate::cli::check::facts::{Directory, DiskTest, Speed};
 
-const FILE_BYTES_MAX: u64 = 512 << 20;
+const FILE_BYTES_MAX: u64 = 256 << 20;
 /// A running broker needs its disk, and may have a limit on its usage that only the cluster knows.
 const FILE_BYTES_BESIDE_BROKER: u64 = 16 << 20;
 /// A flush cycle of a busy broker: one large write for each of several logs, all at once.

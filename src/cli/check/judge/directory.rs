@@ -58,6 +58,9 @@ fn access(user: &User, directory: &Directory) -> Finding {
         (Some(Obstacle::Inside(outer)), _) => {
             failure(format!("it lies inside the data directory {}", outer.display()), "give each its own place")
         }
+        (Some(Obstacle::Around(inner)), _) => {
+            failure(format!("it contains the data directory {}", inner.display()), "name that one, or another place")
+        }
         (Some(Obstacle::Foreign(why)), _) => {
             failure(why.clone(), "correct node-id or cluster-id, or use an empty directory")
         }

@@ -77,10 +77,7 @@ fn user(host: &Host) -> Finding {
             "root may write everywhere, so this check says little about permissions",
             "run the broker and this check as an ordinary user: sudo -u chronik chronik-server check ...",
         ),
-        _ => Finding::ok(
-            "user",
-            format!("{}; the limits below are this shell's, a systemd unit has its own", host.user.name),
-        ),
+        _ => Finding::ok("user", &host.user.name),
     }
 }
 
@@ -99,10 +96,14 @@ fn open_files(config: &Config, host: &Host) -> Finding {
     if limit < for_shards {
         Finding::failure("open files", format!("{limit}, but the shards alone need up to {for_shards}"), remedy)
     } else if limit < wanted {
-        let found = format!("{limit}: only {connections} for clients, and the rest for all partitions");
+        let found =
+            format!("{limit}: clients get {connections}, and logs and peers the rest, which many partitions exhaust");
         Finding::warning("open files", found, remedy)
     } else {
-        Finding::ok("open files", format!("{limit}, of which clients may use {connections}"))
+        Finding::ok(
+            "open files",
+            format!("{limit}, {connections} of them for clients; a systemd unit has its own limits"),
+        )
     }
 }
 
