@@ -213,7 +213,8 @@ fn a_brokers_addresses_and_directory_are_described_by_kafkas_names() {
 }
 
 /// With these settings, the broker derives a replication factor of 3 and a minimum of 2 in-sync replicas.
-const CLUSTER: [(&str, &str); 2] = [("CHRONIK_RAFT_ADDR", "0.0.0.0:9192"), ("CHRONIK_PEERS", "2@b:9192,3@c:9192")];
+const CLUSTER: [(&str, &str); 2] =
+    [("CHRONIK_RAFT_ADDR", "0.0.0.0:9192"), ("CHRONIK_PEERS", "2@localhost:9193,3@localhost:9194")];
 
 #[test]
 fn a_value_derived_from_the_broker_count_is_described_with_its_default() {
