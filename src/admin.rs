@@ -5,30 +5,35 @@
 //! *Not here*: what the numbers mean (`metrics`). There is no authentication, so it binds to loopback by default.
 
 mod bounded;
+mod history;
+mod link;
 mod page;
+mod report;
 mod stoppable;
 
 use std::io;
 use std::net::{SocketAddr, TcpListener};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use axum::Router;
-use axum::extract::State;
+use axum::extract::{RawQuery, State};
 use axum::http::{StatusCode, header};
 use axum::response::{Html, IntoResponse};
 use axum::routing::get;
 use config::Config;
 use config::running::Running;
 use metadata::image::Image;
-use metrics::latest::Latest;
-use metrics::{Metrics, Renderer, State as BrokerState};
+use metrics::{Metrics, Renderer};
 use runtime::Rt;
 use tokio::sync::oneshot;
 
 use crate::limits;
 use bounded::Bounded;
+pub use link::Link;
+pub(crate) use link::ToPeer;
+use report::{Question, Report, Reporter};
 
 /// How long requests in flight may take once the listener is told to stop.
 const STOP_TIME_MAX: Duration = Duration::from_millis(500);
@@ -54,19 +59,44 @@ pub struct Admin {
 struct Shared {
     metrics: Arc<Metrics>,
     renderer: Mutex<Renderer>,
+    reporter: Mutex<Reporter>,
+    histories: Mutex<history::Reported>,
     config: Config,
-    images: Images,
+    link: Arc<Link>,
     image: Mutex<Option<Arc<Image>>>,
 }
 
-/// The slot in which the metadata core publishes its latest image.
-pub type Images = Arc<Latest<Arc<Image>>>;
+impl Shared {
+    /// The latest image; `None` until the broker has opened its metadata.
+    fn image(&self) -> Option<Arc<Image>> {
+        let mut image = lock(&self.image);
+        *image = self.link.images.take().or(image.take());
+        image.clone()
+    }
+
+    fn report(&self, question: &Question) -> Report {
+        lock(&self.reporter).report(question, lock(&self.renderer).lists())
+    }
+}
+
+#[expect(clippy::disallowed_methods, reason = "the simulator has no admin thread")]
+fn now() -> Instant {
+    Instant::now()
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// The page may load and call only this listener, so that even a fault in its escaping could run no script.
+const PAGE_POLICY: &str =
+    "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; form-action 'self'";
 
 /// Maximum number of partitions listed in the response to `/stoppable`.
 const OBSTACLES_NAMED_MAX: usize = 100;
 
 /// Starts a thread that serves requests. The address is bound when this returns.
-pub fn start(config: &Config, metrics: Arc<Metrics>, images: Images) -> Result<Admin, AdminError> {
+pub fn start(config: &Config, metrics: Arc<Metrics>, link: Arc<Link>) -> Result<Admin, AdminError> {
     let address = config.process.admin_bind;
     let bound = TcpListener::bind(address).and_then(|listener| {
         listener.set_nonblocking(true)?;
@@ -78,7 +108,9 @@ pub fn start(config: &Config, metrics: Arc<Metrics>, images: Images) -> Result<A
     }
     let page_bytes = limits::metrics_page_bytes(Rt::Ring.memory_bytes());
     let renderer = Mutex::new(Renderer::new(metrics.clone(), config.process.partition_metrics, page_bytes));
-    let shared = Arc::new(Shared { metrics, renderer, config: config.clone(), images, image: Mutex::new(None) });
+    let reporter = Mutex::new(Reporter::new(metrics.clone(), config.process.node_id));
+    let (histories, image) = Default::default();
+    let shared = Arc::new(Shared { metrics, renderer, reporter, histories, config: config.clone(), link, image });
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(AdminError::Thread)?;
     let (stop, stopped) = oneshot::channel();
     let thread = thread::Builder::new()
@@ -109,6 +141,8 @@ async fn serve(listener: TcpListener, shared: Arc<Shared>, stopped: oneshot::Rec
         Ok(listener) => Bounded::new(listener),
         Err(error) => return tracing::error!(%error, "the admin listener does not work"),
     };
+    tokio::spawn(keep_history(shared.clone()));
+    tokio::spawn(answer_peers(shared.clone()));
     let (drain, draining) = oneshot::channel::<()>();
     let served = axum::serve(listener, router(shared)).with_graceful_shutdown(async {
         // An error means that `drain` was dropped, which starts the shutdown.
@@ -120,9 +154,26 @@ async fn serve(listener: TcpListener, shared: Arc<Shared>, stopped: oneshot::Rec
     let _ = tokio::time::timeout(STOP_TIME_MAX, served).await;
 }
 
+async fn keep_history(shared: Arc<Shared>) {
+    loop {
+        tokio::time::sleep(history::INTERVAL).await;
+        lock(&shared.reporter).sample();
+    }
+}
+
+async fn answer_peers(shared: Arc<Shared>) {
+    loop {
+        let (question, reply) = shared.link.from_peers.next().await;
+        let report = shared.report(&serde_json::from_str(&question).unwrap_or_default());
+        reply(serde_json::to_string(&report).expect("plain data can be written"));
+    }
+}
+
 fn router(shared: Arc<Shared>) -> Router {
     Router::new()
         .route("/", get(status))
+        .route("/page.css", get(([(header::CONTENT_TYPE, "text/css")], include_str!("admin/page/page.css"))))
+        .route("/page.js", get(([(header::CONTENT_TYPE, "text/javascript")], include_str!("admin/page/page.js"))))
         .route("/metrics", get(metrics))
         .route("/live", get(|| async { "live\n" }))
         .route("/ready", get(ready))
@@ -130,34 +181,24 @@ fn router(shared: Arc<Shared>) -> Router {
         .with_state(shared)
 }
 
-async fn status(State(shared): State<Arc<Shared>>) -> impl IntoResponse {
-    Html(page::status(&shared.config, &shared.metrics))
+async fn status(State(shared): State<Arc<Shared>>, RawQuery(query): RawQuery) -> impl IntoResponse {
+    let headers = [(header::CONTENT_SECURITY_POLICY, PAGE_POLICY), (header::CACHE_CONTROL, "no-store")];
+    (headers, Html(page::status(&shared, &query.unwrap_or_default()).await))
 }
 
 async fn metrics(State(shared): State<Arc<Shared>>) -> impl IntoResponse {
-    let text = shared.renderer.lock().unwrap_or_else(PoisonError::into_inner).render();
+    let text = lock(&shared.renderer).render();
     ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text)
 }
 
 async fn ready(State(shared): State<Arc<Shared>>) -> impl IntoResponse {
-    let has_controller = shared.metrics.metadata.raft_leader_id.get() >= 0;
-    match shared.metrics.process.health.state() {
-        BrokerState::Ready if !has_controller => (StatusCode::SERVICE_UNAVAILABLE, "no majority of brokers\n"),
-        BrokerState::Ready => (StatusCode::OK, "ready\n"),
-        BrokerState::Starting => (StatusCode::SERVICE_UNAVAILABLE, "starting\n"),
-        BrokerState::CatchingUp => (StatusCode::SERVICE_UNAVAILABLE, "catching up\n"),
-        BrokerState::Stopping => (StatusCode::SERVICE_UNAVAILABLE, "stopping\n"),
-    }
+    let state = report::state(&shared.metrics);
+    (if state == report::READY { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }, format!("{state}\n"))
 }
 
 /// Can this broker be stopped without losing the controller, or making any partition refuse writes with acks=-1?
 async fn stoppable(State(shared): State<Arc<Shared>>) -> impl IntoResponse {
-    let image = {
-        let mut image = shared.image.lock().unwrap_or_else(PoisonError::into_inner);
-        *image = shared.images.take().or(image.take());
-        image.clone()
-    };
-    let Some(image) = image else {
+    let Some(image) = shared.image() else {
         return (StatusCode::SERVICE_UNAVAILABLE, "the broker does not know its cluster yet\n".to_owned());
     };
     if image.controller().is_none() {

@@ -28,7 +28,7 @@ use runtime::topology::Topology;
 use runtime::{ExecutorSpec, Rt, StopFlag};
 use storage::disk::Disk;
 
-use crate::admin::{self, Images};
+use crate::admin::{self, Link};
 use crate::limits::ShardMemory;
 use crate::mesh::{self, MeshEnds};
 
@@ -48,8 +48,7 @@ pub struct Setup {
     /// Raised when the broker must stop.
     pub stop: StopFlag,
     pub shards: usize,
-    /// Where the metadata core puts its newest image, for the admin listener.
-    pub images: Images,
+    pub admin: Arc<Link>,
 }
 
 /// Time limit for a graceful shutdown, after which the process exits regardless. It is below the 10 s after which
@@ -74,7 +73,7 @@ pub fn run(mut config: Config) -> ExitCode {
         stop: stop_flag.clone(),
         shards,
         config: Arc::new(config),
-        images: Images::default(),
+        admin: Arc::default(),
     };
     // The executors open this listener later, but its address is checked here: a second broker on the same ports would
     // otherwise fail on the admin port first, with a less clear error.
@@ -82,7 +81,7 @@ pub fn run(mut config: Config) -> ExitCode {
     if let Err(error) = wait_until_free(address) {
         return fail(&format!("cannot listen on {address}: {error} (--kafka-port, --bind-addr)"));
     }
-    let admin = match admin::start(&setup.config, setup.metrics.clone(), setup.images.clone()) {
+    let admin = match admin::start(&setup.config, setup.metrics.clone(), setup.admin.clone()) {
         Ok(admin) => admin,
         Err(error) => return fail(&error.to_string()),
     };

@@ -17,7 +17,7 @@ fn config() -> Config {
 
 fn started() -> (Admin, Arc<Metrics>) {
     let metrics = Arc::new(Metrics::new(1));
-    (start(&config(), metrics.clone(), Images::default()).expect("a free port"), metrics)
+    (start(&config(), metrics.clone(), Arc::default()).expect("a free port"), metrics)
 }
 
 /// Sends a GET request and returns the response's status line and body.
@@ -60,7 +60,7 @@ fn a_stop_is_quick_and_frees_the_port_even_while_connections_are_open() {
     assert!(begun.elapsed() < Duration::from_secs(5));
     let mut config = config();
     config.process.admin_bind = address;
-    start(&config, metrics, Images::default()).expect("the port is free again").stop();
+    start(&config, metrics, Arc::default()).expect("the port is free again").stop();
 }
 
 #[test]
@@ -68,7 +68,7 @@ fn a_port_in_use_is_an_error_that_names_the_flag() {
     let (admin, metrics) = started();
     let mut config = config();
     config.process.admin_bind = admin.local_addr();
-    let error = start(&config, metrics, Images::default()).err().expect("the port is taken").to_string();
+    let error = start(&config, metrics, Arc::default()).err().expect("the port is taken").to_string();
     assert!(error.contains("--admin-port"), "{error}");
     admin.stop();
 }
@@ -85,7 +85,7 @@ fn idle_connections_below_the_limit_leave_room_for_a_request() {
 }
 
 /// An image of three brokers and a topic with replicas on all of them; `isr` are its in-sync replicas.
-fn image_of(isr: &[i32]) -> Arc<Image> {
+pub(super) fn image_of(isr: &[i32]) -> Arc<Image> {
     let broker = |broker: i32| {
         Action::RegisterBroker(RegisterBroker {
             broker,
@@ -114,19 +114,19 @@ fn image_of(isr: &[i32]) -> Arc<Image> {
 
 #[test]
 fn a_broker_is_stoppable_while_enough_others_are_in_sync() {
-    let images = Images::default();
+    let link = Arc::<Link>::default();
     let mut config = config();
     config.process.node_id = BrokerId(1);
-    let admin = start(&config, Arc::new(Metrics::new(1)), images.clone()).expect("a free port");
+    let admin = start(&config, Arc::new(Metrics::new(1)), link.clone()).expect("a free port");
     let ask = || ask(admin.local_addr(), "/stoppable");
     assert_eq!(ask().0, "HTTP/1.1 503 Service Unavailable", "nothing is known yet");
-    images.put(image_of(&[1, 2, 3]));
+    link.images.put(image_of(&[1, 2, 3]));
     assert_eq!(ask(), ("HTTP/1.1 200 OK".into(), "stoppable\n".into()));
-    images.put(image_of(&[1, 2]));
+    link.images.put(image_of(&[1, 2]));
     let (status, text) = ask();
     assert_eq!(status, "HTTP/1.1 503 Service Unavailable");
     assert_eq!(text, "orders-0: 1 replicas would be left in sync, min.insync.replicas is 2\n");
-    images.put(image_of(&[2, 3]));
+    link.images.put(image_of(&[2, 3]));
     assert_eq!(ask().1, "stoppable\n", "it is not in sync itself");
     admin.stop();
 }

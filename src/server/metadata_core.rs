@@ -6,6 +6,7 @@
 //! The broker reports ready once it is also in sync. On shutdown, the acceptor stops, other brokers take over the
 //! leaderships, then the shards stop, then the node. A stop request during startup terminates the broker at once.
 
+mod admin;
 mod archive;
 mod compactions;
 mod directories;
@@ -37,7 +38,6 @@ use storage::data_dir::DataDir;
 use storage::data_dir::identity::Identity;
 use uuid::Uuid;
 
-use crate::admin::Images;
 use crate::limits;
 use crate::mesh::{Caller, Mesh, MeshEnds};
 use crate::message::{
@@ -126,6 +126,7 @@ async fn start(world: &World, setup: &Setup, mesh: &Mesh, control: &OnceCell<Ser
     let Group { node, control: forwarding, peer_listener, initial_voters } =
         group::form(world, setup, &mut data_dir, &me).await?;
     world.rt.spawn(exit_on_failure(node.clone(), world.rt.clone()));
+    admin::serve(&world.rt, &setup.admin, &node, &forwarding);
     let identity = data_dir.identity().clone();
     setup.metrics.process.health.set_cluster_id(identity.cluster_id.clone().unwrap_or_default());
     let directories = Directories::open(world, setup, data_dir, node.clone()).await?;
@@ -143,7 +144,6 @@ async fn start(world: &World, setup: &Setup, mesh: &Mesh, control: &OnceCell<Ser
         node.clone(),
         ShardMap::local(&image, BrokerId(identity.node_id), setup.shards),
     );
-    world.rt.spawn(send_images_to_admin(node.clone(), setup.images.clone()));
     let session = peer_listener.map(|peer_listener| {
         peer_listener.open_shards(mesh.clone());
         session
@@ -168,16 +168,6 @@ async fn start(world: &World, setup: &Setup, mesh: &Mesh, control: &OnceCell<Ser
     );
     world.rt.spawn(accept::run(world.clone(), setup.clone(), mesh.clone(), listener, node.clone(), blocked));
     Ok(Running { node, session, directories })
-}
-
-/// Passes each newly published image to the admin listener.
-async fn send_images_to_admin(node: Rc<Node>, images: Images) {
-    let subscription = node.subscribe();
-    while let Some(publication) = subscription.next().await {
-        let version = publication.image.version();
-        images.put(publication.image);
-        subscription.acknowledge(version);
-    }
 }
 
 async fn open_data_dir(world: &World, setup: &Setup) -> Result<DataDir, String> {
@@ -232,7 +222,10 @@ fn serve(
         }
         MetadataRequest::AskLeader(AskLeader { leader, partitions }) => {
             let control = control.clone();
-            rt.spawn(async move { caller.reply::<AskLeader>(control.list_readable(leader, partitions).await) });
+            rt.spawn(async move {
+                let offsets = control.ask_broker(leader, metadata_request::ListReadable { partitions }).await;
+                caller.reply::<AskLeader>(offsets.unwrap_or_default());
+            });
         }
         MetadataRequest::Copied(copied) => caller.reply::<Copied>(buckets.borrow_mut().on_copied(copied, rt.now())),
     }

@@ -1,1 +1,111 @@
-//! The status page, in a browser.
+//! The status page, in a browser that keeps it open while things happen to the cluster.
+
+mod browser;
+
+use harness::broker::ADMIN_OFFSET;
+use kafka_protocol::messages::FindCoordinatorRequest;
+
+use crate::support::broker::{Broker, Options};
+use crate::support::cluster::{Cluster, LIMIT};
+use crate::support::commits::commit;
+use crate::support::pump::Pump;
+use crate::support::wire::batch;
+use crate::support::{eventually, temporary_folder};
+use browser::Browser;
+
+const MARKUP: &str = "<img src=x onerror=\"document.title='hit'\"><script>alert(1)</script>&amp;";
+
+fn url(broker: &Broker) -> String {
+    format!("http://127.0.0.1:{}/", broker.port() + ADMIN_OFFSET)
+}
+
+#[test]
+fn an_open_page_follows_the_whole_cluster_into_trouble() {
+    let mut cluster = Cluster::with(&["offsets.topic.num.partitions=3"]);
+    let (browser, bootstrap) = (Browser::start(), cluster.bootstrap());
+    browser.open(&url(&cluster[1]));
+    browser.await_text("#troubles", &["3 brokers, 0 topics"]);
+    for broker in ["1\t", "2\t", "3\t"] {
+        browser.await_text("#brokers tr", &[broker, "ready", program::BUILD]);
+    }
+    assert_eq!(browser.texts("#disks tbody tr").len(), 3);
+    assert_eq!(browser.texts("#brokers td b").iter().filter(|role| *role == "controller").count(), 1);
+
+    assert_eq!(cluster.create_topic(1, "quiet"), 0);
+    (0..7).for_each(|_| cluster.produce(1, "quiet", 0, -1, b"value"));
+    let (find, commit) =
+        (FindCoordinatorRequest::default().with_key(MARKUP.into()), commit(MARKUP, "quiet", 0..1, 2, ""));
+    eventually(LIMIT, "the offset is committed", || {
+        let found = Some(cluster[1].connect().ask(&find, 3)).filter(|found| found.error_code == 0)?;
+        (cluster[found.node_id.0].connect().commit(&commit) == 0).then_some(())
+    });
+    browser.await_text("#groups tr", &[MARKUP, "\t0\t5\t"]);
+    assert!(browser.texts("main img, main script").is_empty());
+
+    assert_eq!(cluster.create_topic(1, "busy"), 0);
+    let pump = Pump::start(&bootstrap, "busy", 3, 1);
+    eventually(LIMIT, "the charts show the load", || {
+        let values = browser.texts("figcaption b");
+        (values[0] != "0 B/s" && values[4] != "0 ms").then_some(())
+    });
+    browser.await_text("#topics tr", &["busy", "kB/s"]);
+    pump.finish();
+
+    cluster.kill(&[3]);
+    browser
+        .await_text("#troubles", &["Broker 3 (localhost) is down", "9 partitions with a replica that is not in sync"]);
+    browser.await_text("#partitions tr", &["quiet-0", "under-replicated", "\t7\t"]);
+    let count = |name: &str| [1, 2].iter().map(|node| cluster[*node].metric(name).expect("a metric")).sum::<f64>();
+    assert_eq!((count("chronik_isr_shrinks_total"), count("chronik_unclean_elections_total")), (9.0, 0.0));
+    assert_eq!(browser.complaints(), serde_json::json!([]));
+
+    cluster.kill(&[2]);
+    browser.await_text("#troubles p:first-child", &["Broker 1 knows no controller"]);
+    cluster.kill(&[1]);
+    browser.await_text("#silence:not([hidden])", &["has not answered"]);
+    cluster.launch(&[1, 2, 3]);
+    browser.await_text("body:has(#silence[hidden]) #troubles", &["Healthy"]);
+}
+
+#[test]
+fn a_move_and_a_failed_disk_of_another_broker_are_shown() {
+    let (mut cluster, disks) = (Cluster::new(3, &Options::default()), temporary_folder("disks-"));
+    let (first, second) = (cluster[2].data_dir(), disks.path().join("second"));
+    cluster[2].set_log_dirs(&[&first, &second]);
+    cluster.launch(&[1, 2, 3]);
+    let page = |cluster: &Cluster, parts: &[&str]| {
+        let shows = || cluster[1].admin_get("/").filter(|page| parts.iter().all(|part| page.contains(part)));
+        eventually(LIMIT, &format!("the page shows {parts:?}"), shows);
+    };
+    cluster[1].connect().create_topic_on("moved", &[1], &[]);
+    cluster.produce(1, "moved", 0, -1, b"value");
+    assert!(cluster[3].stop(LIMIT).success());
+    cluster.reassign(1, "moved", 0, &[3]);
+    page(&cluster, &["Broker 3 (localhost) was stopped", "id=\"moves\"", "moved-0"]);
+    assert_eq!(cluster[1].metric("chronik_moving_partitions"), Some(1.0));
+
+    std::fs::rename(&second, disks.path().join("gone")).expect("it exists");
+    page(&cluster, &["second on broker 2 has failed"]);
+}
+
+#[test]
+fn ten_thousand_partitions_make_a_small_page_that_can_be_searched() {
+    let broker = Broker::start();
+    assert_eq!(broker.connect().create_topic("wide", 9_900, 1).error_code, 0);
+    (0..100).for_each(|number| assert_eq!(broker.connect().create_topic(&format!("t{number:02}"), 1, 1).error_code, 0));
+    assert_eq!(broker.connect().produce("wide", 50, -1, batch(&[b"a", b"b", b"c"])).error_code, 0);
+    for path in ["/", "/?topic=wide", "/?topic=%3Cb%3E&page=99999999999&filter=%22%3E%3Cb%3E"] {
+        let page = broker.admin_get(path).expect("an answer");
+        assert!(page.starts_with("HTTP/1.1 200") && page.len() < 50_000 && !page.contains("\"><b>"), "{path}: {page}");
+    }
+    let browser = Browser::start();
+    browser.open(&url(&broker));
+    browser.await_text("#topics h2", &["1 to 50 of 101"]);
+    browser.act_on("input", "value", "WID");
+    eventually(LIMIT, "one topic is left", || (browser.texts("#topics .name") == ["wide"]).then_some(()));
+    browser.act_on("#topics .name a", "click", "");
+    browser.await_text("#partitions h2", &["1 to 50 of 9,900"]);
+    browser.act_on("#partitions h2 a", "click", "");
+    browser.await_text("#partitions tbody tr:first-child", &["wide-50", "\t0\t3\t"]);
+    assert_eq!(browser.complaints(), serde_json::json!([]));
+}

@@ -18,7 +18,7 @@ mod transport;
 
 pub use admission::Admission;
 pub use bootstrap::{Bootstrap, InitialConfig, Place};
-pub use control::Control;
+pub use control::{Control, Unanswered};
 pub use discovery::Discovery;
 pub use peers::Peers;
 pub use transport::Transport;

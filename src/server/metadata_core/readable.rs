@@ -15,7 +15,7 @@ use crate::message::{Core, ListOffsets, ListOffsetsOutcome, ListOffsetsPart, Off
 use crate::shard::placement::ShardMap;
 
 pub(super) fn serve(control: &Control, mesh: Mesh, node: Rc<Node>, map: ShardMap) {
-    control.serve_readable(Box::new(move |partitions| {
+    _ = control.questions.readable.set(Box::new(move |partitions| {
         let (image, mut by_shard) = (node.image(), BTreeMap::<ShardId, Vec<PartitionId>>::new());
         partitions.iter().for_each(|id| by_shard.entry(map.shard_of(*id, image.partition(*id))).or_default().push(*id));
         let mesh = mesh.clone();

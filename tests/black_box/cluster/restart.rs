@@ -84,6 +84,8 @@ fn brokers_restart_one_after_the_other_while_clients_go_on() {
         let log = cluster[node].log();
         let alarms =
             Vec::from_iter(log[before..].lines().filter(|line| line.contains(" WARN ") || line.contains(" ERROR ")));
+        // A file system that can lose records is a cause at every start.
+        let alarms = Vec::from_iter(alarms.into_iter().filter(|line| !line.contains(", mounted at ")));
         assert!(alarms.is_empty(), "a planned restart is no cause for alarm: {alarms:#?}");
     }
     cluster.finish_alike(&[("t", pump.finish())]);

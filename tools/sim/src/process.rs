@@ -4,7 +4,6 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use chronik::admin::Images;
 use chronik::mesh;
 use chronik::server::{self, Setup, metadata_core, shard_core};
 use config::process::Machine;
@@ -50,8 +49,7 @@ impl Broker {
             let metrics = Arc::new(Metrics::new(shards));
             self.running.replace(Some(metrics.clone()));
             let (_, stop) = stop_pair();
-            let setup =
-                Setup { config: Arc::new(self.config(shards)), metrics, stop, shards, images: Images::default() };
+            let setup = Setup { config: Arc::new(self.config(shards)), metrics, stop, shards, admin: Arc::default() };
             for (executor, (rt, ends)) in executors.into_iter().zip(mesh::full_mesh(shards)).enumerate() {
                 let world = server::World { rt: rt.clone(), disk: disk.clone(), net: net.clone() };
                 match executor.checked_sub(1) {

@@ -127,6 +127,7 @@ pub(super) fn decide(request: &Request, inputs: &DecisionInputs<'_>) -> Decision
             without_changes_if(*validate_only, raise_level(image, *level, builds).map(Reply::RaiseLevel))
         }
         // Only the shards know, and this broker has not started them yet.
+        Request::DescribeBroker(_) => Decision { outcome: Reply::DescribeBroker(None), changes: Vec::new() },
         Request::ListReadable(_) => Decision { outcome: Reply::ListReadable(Vec::new()), changes: Vec::new() },
         Request::DescribeQuorum(_) => Decision { outcome: Reply::DescribeQuorum(quorum()), changes: Vec::new() },
     }

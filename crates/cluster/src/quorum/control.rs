@@ -9,7 +9,7 @@
 
 mod client;
 mod frame;
-mod readable;
+mod questions;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -28,12 +28,14 @@ use crate::node::Node;
 use crate::peer::hello::Purpose;
 use client::{ControlClient, Replies};
 use frame::{CallFrame, ReplyFrame};
+pub use questions::Unanswered;
 
 pub struct Control {
     node: Rc<Node>,
     peers: Rc<Peers>,
     links: RefCell<BTreeMap<BrokerId, Rc<Link>>>,
-    readable: readable::Readable,
+    /// The server sets how this broker answers them.
+    pub questions: questions::Questions,
 }
 
 /// The connection to one broker, which all calls share.
@@ -63,7 +65,7 @@ impl Link {
 impl Control {
     /// Control connections between this node and its peers.
     pub fn new(node: Rc<Node>, peers: Rc<Peers>) -> Rc<Control> {
-        Rc::new(Control { node, peers, links: RefCell::default(), readable: Default::default() })
+        Rc::new(Control { node, peers, links: RefCell::default(), questions: Default::default() })
     }
 
     /// Sends a request to the controller, on this or another broker. Resolves when the change has taken effect on this
@@ -129,11 +131,9 @@ impl Control {
             }
             let (control, answers) = (self.clone(), answers.clone());
             self.peers.rt.spawn(async move {
-                let outcome = match (request, control.readable.lookup.get()) {
-                    (Request::ListReadable(asked), Some(lookup)) => {
-                        Ok(Reply::ListReadable(lookup(asked.partitions).await))
-                    }
-                    (request, _) => control.node.submit(request).await,
+                let outcome = match control.questions.answer(request).await {
+                    Ok(reply) => Ok(reply),
+                    Err(request) => control.node.submit(request).await,
                 };
                 let version = control.node.image().version();
                 answers.end(ReplyFrame { number, version, outcome }.to_bytes(protocol_version));

@@ -1,0 +1,87 @@
+//! Questions for any broker, not the controller: which offsets consumers can read in its partitions, for the lag of
+//! consumer groups, and how it is, for the status page.
+//!
+//! *Which core*: metadata.
+//! *Invariants*: these questions have their own connections, so that a broker that does not answer delays no heartbeat.
+
+use std::cell::{OnceCell, RefCell};
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures_lite::future::{BoxedLocal, or};
+use metadata::request::{ControllerCall, Reply, Request};
+use model::{BrokerId, PartitionId};
+
+use super::Control;
+use super::client::ControlClient;
+use super::frame::request_to_bytes;
+use crate::limits;
+use crate::peer::hello::Purpose;
+
+/// How long a broker may take to answer.
+const ANSWER_MAX: Duration = Duration::from_secs(2);
+
+type Lookup<Q, A> = OnceCell<Box<dyn Fn(Q) -> BoxedLocal<A>>>;
+
+#[derive(Default)]
+pub struct Questions {
+    /// For each partition, the log start and the high watermark; `None`: this broker does not lead it.
+    pub readable: Lookup<Vec<PartitionId>, Vec<Option<Range<i64>>>>,
+    /// See [`metadata::request::DescribeBroker`].
+    pub describe: Lookup<String, Option<String>>,
+    clients: RefCell<BTreeMap<BrokerId, Rc<ControlClient>>>,
+}
+
+/// Why a broker has not answered a question.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unanswered {
+    Silent,
+    EarlierBuild,
+}
+
+impl Questions {
+    /// Returns the request if it is for the metadata node, or cannot be answered yet.
+    pub(super) async fn answer(&self, request: Request) -> Result<Reply, Request> {
+        match (request, self.readable.get(), self.describe.get()) {
+            (Request::ListReadable(it), Some(lookup), _) => Ok(Reply::ListReadable(lookup(it.partitions).await)),
+            (Request::DescribeBroker(it), _, Some(lookup)) => Ok(Reply::DescribeBroker(lookup(it.question).await)),
+            (request, ..) => Err(request),
+        }
+    }
+}
+
+impl Control {
+    /// # Errors
+    /// The broker has not answered within two seconds, or does not know the question.
+    pub async fn ask_broker<C: ControllerCall>(&self, broker: BrokerId, question: C) -> Result<C::Reply, Unanswered> {
+        let asked = async {
+            let (client, request) =
+                (self.client_for_questions(broker).await.ok_or(Unanswered::Silent)?, question.into());
+            if client.version() < request.since_version() {
+                return Err(Unanswered::EarlierBuild);
+            }
+            let answer =
+                async { C::from_reply(client.call(request_to_bytes(&request, client.version())?).await?.outcome?) };
+            answer.await.map_err(|_| Unanswered::Silent)
+        };
+        let late = async {
+            self.peers.rt.sleep(ANSWER_MAX).await;
+            Err(Unanswered::Silent)
+        };
+        or(asked, late).await
+    }
+
+    async fn client_for_questions(&self, broker: BrokerId) -> Option<Rc<ControlClient>> {
+        let open = || self.questions.clients.borrow().get(&broker).filter(|client| client.is_open()).cloned();
+        if open().is_none() {
+            let connection = self.peers.dial(broker, Purpose::Control, limits::CONTROL_FRAME_BYTES_MAX).await.ok()?;
+            // Another question may have connected meanwhile.
+            if open().is_none() {
+                self.questions.clients.borrow_mut().insert(broker, ControlClient::start(&self.peers.rt, connection));
+            }
+        }
+        open()
+    }
+}

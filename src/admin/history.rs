@@ -1,0 +1,182 @@
+//! The last five minutes of this broker's throughput and latency, for the status page.
+//!
+//! *Which core*: the admin thread. *Why* the broker keeps them: the charts are full when the page is opened, which is
+//! usually just after something has happened.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::{AddAssign, Sub};
+use std::time::{Duration, Instant};
+
+use metrics::instrument::LatencyMs;
+use metrics::{Metrics, ShardMetrics};
+use model::BrokerId;
+use serde::{Deserialize, Serialize};
+
+pub(super) const INTERVAL: Duration = Duration::from_secs(2);
+pub(super) const SAMPLES_MAX: usize = 150;
+
+/// A number of durations, and their sum in ns.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Times(u64, u64);
+
+impl Times {
+    fn of(histogram: &LatencyMs) -> Times {
+        let (count, sum) = histogram.count_and_sum();
+        Times(count, sum)
+    }
+
+    pub(super) fn mean_ms(self) -> Option<f64> {
+        (self.0 > 0).then(|| self.1 as f64 / self.0 as f64 / 1e6)
+    }
+}
+
+impl Sub for Times {
+    type Output = Times;
+
+    fn sub(self, earlier: Times) -> Times {
+        Times(self.0.wrapping_sub(earlier.0), self.1.wrapping_sub(earlier.1))
+    }
+}
+
+impl AddAssign for Times {
+    fn add_assign(&mut self, more: Times) {
+        *self = Times(self.0.wrapping_add(more.0), self.1.wrapping_add(more.1));
+    }
+}
+
+/// What has happened in one interval: rates per second, and the times of the stages of produce requests.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Sample {
+    pub(super) produced: f64,
+    pub(super) consumed: f64,
+    pub(super) records: f64,
+    /// Seconds of processor time.
+    pub(super) busy: f64,
+    pub(super) queue: Times,
+    pub(super) append: Times,
+    pub(super) acks: Times,
+    pub(super) flush: Times,
+}
+
+impl Sample {
+    /// Everything since the start.
+    fn totals(shard: &ShardMetrics) -> Sample {
+        Sample {
+            produced: shard.produce_bytes.get() as f64,
+            consumed: shard.fetch_bytes.get() as f64,
+            records: shard.produce_records.get() as f64,
+            busy: shard.cpu.read().as_secs_f64(),
+            queue: Times::of(&shard.stage_queue),
+            append: Times::of(&shard.stage_append),
+            acks: Times::of(&shard.stage_acks),
+            flush: Times::of(&shard.flush_turn),
+        }
+    }
+
+    fn since(&self, earlier: &Sample, time: Duration) -> Sample {
+        let rate = |total: f64, earlier: f64| (total - earlier).max(0.0) / time.as_secs_f64();
+        Sample {
+            produced: rate(self.produced, earlier.produced).round(),
+            consumed: rate(self.consumed, earlier.consumed).round(),
+            records: rate(self.records, earlier.records),
+            busy: rate(self.busy, earlier.busy),
+            queue: self.queue - earlier.queue,
+            append: self.append - earlier.append,
+            acks: self.acks - earlier.acks,
+            flush: self.flush - earlier.flush,
+        }
+    }
+
+    /// Adds up what has happened at the same time on several shards or brokers.
+    pub(super) fn sum<'a>(samples: impl IntoIterator<Item = &'a Sample>) -> Sample {
+        samples.into_iter().fold(Sample::default(), |mut sum, more| {
+            sum.produced += more.produced;
+            sum.consumed += more.consumed;
+            sum.records += more.records;
+            sum.busy += more.busy;
+            sum.queue += more.queue;
+            sum.append += more.append;
+            sum.acks += more.acks;
+            sum.flush += more.flush;
+            sum
+        })
+    }
+}
+
+pub(super) struct History {
+    taken: Instant,
+    /// Of each shard, at that time.
+    totals: Vec<Sample>,
+    /// The last interval of each shard.
+    pub(super) shards: Vec<Sample>,
+    /// Of the whole broker, the newest first.
+    pub(super) samples: VecDeque<Sample>,
+}
+
+impl History {
+    pub(super) fn new(shards: usize, now: Instant) -> History {
+        let empty = vec![Sample::default(); shards];
+        History { taken: now, totals: empty.clone(), shards: empty, samples: VecDeque::new() }
+    }
+
+    pub(super) fn sample(&mut self, metrics: &Metrics, now: Instant) {
+        let time = now - std::mem::replace(&mut self.taken, now);
+        for ((shard, before), last) in metrics.shards.iter().zip(&mut self.totals).zip(&mut self.shards) {
+            let totals = Sample::totals(shard);
+            *last = totals.since(&std::mem::replace(before, totals), time);
+        }
+        self.samples.truncate(SAMPLES_MAX - 1);
+        self.samples.push_front(Sample::sum(&self.shards));
+    }
+}
+
+/// The histories that the brokers have reported, each with the time of its newest sample. Without them, the charts would
+/// lose a broker's past when it fails.
+#[derive(Default)]
+pub(super) struct Reported(BTreeMap<BrokerId, (Instant, Vec<Sample>)>);
+
+impl Reported {
+    /// Takes new histories, and returns that of the whole cluster. Samples are matched by their age, because the brokers'
+    /// clocks may differ.
+    pub(super) fn merge<'a>(
+        &mut self,
+        new: impl Iterator<Item = (BrokerId, &'a [Sample])>,
+        now: Instant,
+    ) -> Vec<Sample> {
+        let aged = |(time, samples): &(Instant, Vec<Sample>)| -> Vec<Sample> {
+            let silent = std::iter::repeat_n(Sample::default(), (now - *time).div_duration_f64(INTERVAL) as usize);
+            silent.chain(samples.iter().copied()).take(SAMPLES_MAX).collect()
+        };
+        self.0.retain(|_, (time, _)| now - *time < INTERVAL * SAMPLES_MAX as u32);
+        for (broker, samples) in new {
+            // A broker that has restarted knows only its time since then.
+            let earlier = self.0.get(&broker).map(aged).unwrap_or_default().into_iter().skip(samples.len());
+            self.0.insert(broker, (now, samples.iter().copied().chain(earlier).collect()));
+        }
+        let all: Vec<Vec<Sample>> = self.0.values().map(aged).collect();
+        let length = all.iter().map(Vec::len).max().unwrap_or(0);
+        (0..length).map(|age| Sample::sum(all.iter().filter_map(|samples| samples.get(age)))).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_past_of_a_broker_stays_in_the_sum_when_it_fails_and_restarts() {
+        let (mut reported, start) = (Reported::default(), Instant::now());
+        let mut merge = |age: u32, new: &[(i32, &[f64])]| -> Vec<f64> {
+            let samples =
+                |rates: &[f64]| Vec::from_iter(rates.iter().map(|it| Sample { produced: *it, ..Sample::default() }));
+            let new: Vec<_> = new.iter().map(|(broker, rates)| (BrokerId(*broker), samples(rates))).collect();
+            let sum =
+                reported.merge(new.iter().map(|(broker, samples)| (*broker, &samples[..])), start + INTERVAL * age);
+            sum.iter().map(|sample| sample.produced).collect()
+        };
+        assert_eq!(merge(0, &[(1, &[1.0, 2.0]), (2, &[10.0, 20.0])]), [11.0, 22.0]);
+        assert_eq!(merge(1, &[(1, &[3.0, 1.0, 2.0])]), [3.0, 11.0, 22.0]);
+        assert_eq!(merge(2, &[(1, &[4.0, 3.0, 1.0, 2.0]), (2, &[40.0])]), [44.0, 3.0, 11.0, 22.0]);
+    }
+}

@@ -1,0 +1,57 @@
+//! What passes between the admin thread and the metadata core. Neither blocks the other, and every queue is bounded.
+
+use std::sync::Arc;
+
+use cluster::quorum::Unanswered;
+use metadata::image::Image;
+use metrics::latest::Latest;
+use model::BrokerId;
+use tokio::sync::oneshot;
+
+/// Maximum number of questions that wait in each direction. Further ones get no answer.
+const QUESTIONS_MAX: usize = 1024;
+
+#[derive(Default)]
+pub struct Link {
+    /// The metadata core puts its newest image here.
+    pub(crate) images: Latest<Arc<Image>>,
+    /// The status page asks other brokers for their reports.
+    pub(crate) to_peers: Calls<ToPeer, Result<String, Unanswered>>,
+    /// Their pages ask for this broker's.
+    pub(crate) from_peers: Calls<String, String>,
+}
+
+pub(crate) struct ToPeer {
+    pub(crate) broker: BrokerId,
+    pub(crate) question: String,
+}
+
+type Call<Q, A> = (Q, oneshot::Sender<A>);
+
+/// Questions from one thread to another.
+pub(crate) struct Calls<Q, A>(flume::Sender<Call<Q, A>>, flume::Receiver<Call<Q, A>>);
+
+impl<Q, A> Default for Calls<Q, A> {
+    fn default() -> Self {
+        let (sender, receiver) = flume::bounded(QUESTIONS_MAX);
+        Calls(sender, receiver)
+    }
+}
+
+impl<Q, A> Calls<Q, A> {
+    pub(crate) async fn ask(&self, question: Q) -> Option<A> {
+        let (reply, answer) = oneshot::channel();
+        self.0.try_send((question, reply)).ok()?;
+        answer.await.ok()
+    }
+
+    /// The next question whose caller still waits, and the function that answers it.
+    pub(crate) async fn next(&self) -> (Q, impl FnOnce(A) + use<Q, A>) {
+        loop {
+            let (question, reply) = self.1.recv_async().await.expect("the sender lives as long");
+            if !reply.is_closed() {
+                return (question, |answer| _ = reply.send(answer));
+            }
+        }
+    }
+}

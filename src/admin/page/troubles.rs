@@ -1,0 +1,125 @@
+//! The top of the page: what is wrong with the cluster, the worst first, and what to do about it.
+
+use std::collections::BTreeSet;
+
+use cluster::quorum::Unanswered;
+use maud::{Markup, html};
+use metadata::image::Broker;
+
+use super::View;
+use super::rows::State;
+use super::units::count;
+use crate::admin::report::{READY, Severity, Trouble};
+
+/// Number of troubles that are listed. One cause can be a trouble on every broker.
+const TROUBLES_MAX: usize = 20;
+
+pub(super) fn find(view: &View<'_>) -> Vec<Trouble> {
+    let mut found = Vec::from_iter(of_controller(view));
+    found.extend(view.image.brokers().values().filter_map(|broker| of_broker(view, broker)));
+    let of_partitions = [
+        (
+            State::NoLeader,
+            Severity::Critical,
+            "without a leader",
+            "Clients can neither write nor read them. Start a broker that was last in sync.",
+        ),
+        (
+            State::UnderMinIsr,
+            Severity::Critical,
+            "with too few in-sync replicas",
+            "They refuse writes with acks=-1 until enough brokers are back and have caught up.",
+        ),
+        (
+            State::UnderReplicated,
+            Severity::Warning,
+            "with a replica that is not in sync",
+            "Clients notice nothing. Do not stop another broker until it has caught up.",
+        ),
+    ];
+    for (state, severity, what, remedy) in of_partitions {
+        let number = view.rows.counts[state as usize];
+        found.extend((number > 0).then(|| severity.trouble(format!("{} {what}", count(number, "partition")), remedy)));
+    }
+    found.extend(view.answers().flat_map(|(_, report)| report.troubles.iter().cloned()));
+    let builds: BTreeSet<&str> = view.answers().map(|(_, report)| &*report.build).collect();
+    if builds.len() > 1 || view.reports.values().any(|report| matches!(report, Err(Unanswered::EarlierBuild))) {
+        found.push(Severity::Notice.trouble("The brokers run different builds".into(), "Finish the upgrade."));
+    }
+    found.sort_by_key(|trouble| trouble.severity);
+    found
+}
+
+fn of_controller(view: &View<'_>) -> Option<Trouble> {
+    if view.image.voters().is_empty() {
+        let remedy = "It opens its data, or waits until a majority of its `peers` run. Its log says which.";
+        return Some(Severity::Critical.trouble("This broker has not joined its cluster yet".into(), remedy));
+    }
+    let remedy = "It reaches no majority of the voters: start them, or mend the network. Until then no leader can change, \
+                  and this page shows the last metadata that the broker knew.";
+    view.image
+        .controller()
+        .is_none()
+        .then(|| Severity::Critical.trouble(format!("Broker {} knows no controller", view.me.0), remedy))
+}
+
+fn of_broker(view: &View<'_>, broker: &Broker) -> Option<Trouble> {
+    let host = broker.endpoints.first().map_or(String::new(), |endpoint| format!(" ({})", endpoint.host));
+    let (severity, what, remedy) = match view.reports.get(&broker.id)? {
+        Ok(report) if report.state == READY && broker.is_live() => return None,
+        // `of_controller` has said it.
+        Ok(_) if broker.id == view.me && view.image.controller().is_none() => return None,
+        Ok(report) if report.state == READY => {
+            (Severity::Warning, "is fenced".into(), "Its heartbeats do not reach the controller. See its log.")
+        }
+        Ok(report) if report.state.starts_with("no ") => {
+            (Severity::Warning, "knows no controller".into(), "Check its network.")
+        }
+        Ok(report) => (Severity::Notice, format!("is {}", report.state), "Wait until it is ready."),
+        Err(Unanswered::EarlierBuild) if broker.is_live() => return None,
+        Err(_) if broker.leaving.is_some() => {
+            (Severity::Warning, "was stopped".into(), "Start it again, or remove it with `chronik-server remove-node`.")
+        }
+        Err(_) if broker.fenced => (
+            Severity::Warning,
+            "is down or cut off".into(),
+            "On its machine, see `systemctl status chronik` and `journalctl -u chronik`.",
+        ),
+        Err(_) => (
+            Severity::Warning,
+            "does not answer".into(),
+            "It has just failed, or this broker cannot reach its peer port.",
+        ),
+    };
+    Some(severity.trouble(format!("Broker {}{host} {what}", broker.id.0), remedy))
+}
+
+/// For the title, which the browser's tab shows.
+pub(super) fn headline(troubles: &[Trouble]) -> String {
+    match troubles.iter().filter(|trouble| trouble.severity != Severity::Notice).count() {
+        0 => "Healthy".to_owned(),
+        number => format!("⚠ {}", count(number, "problem")),
+    }
+}
+
+pub(super) fn section(view: &View<'_>, troubles: &[Trouble]) -> Markup {
+    let (image, class) = (view.image, |severity| format!("{severity:?}").to_lowercase());
+    html! {
+        section #troubles {
+            @if troubles.is_empty() {
+                p .trouble.healthy {
+                    strong { "Healthy" }
+                    span { (count(image.brokers().len(), "broker")) ", " (count(image.topic_count(), "topic")) ", " (count(image.partition_count(), "partition")) }
+                }
+            }
+            @for trouble in troubles.iter().take(TROUBLES_MAX) {
+                p .trouble.(class(trouble.severity)) {
+                    em { (class(trouble.severity)) }
+                    strong { (trouble.what) }
+                    span { @for (place, part) in trouble.remedy.split('`').enumerate() { @if place % 2 == 1 { code { (part) } } @else { (part) } } }
+                }
+            }
+            @if troubles.len() > TROUBLES_MAX { p .note { "and " (troubles.len() - TROUBLES_MAX) " more" } }
+        }
+    }
+}

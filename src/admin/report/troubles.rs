@@ -1,0 +1,129 @@
+//! The troubles that a broker finds in itself. Those that the metadata shows are found by the page.
+
+use metrics::instrument::Gauge;
+use metrics::{Lists, Metrics, ShardMetrics};
+use model::BrokerId;
+use runtime::Rt;
+use serde::{Deserialize, Serialize};
+
+use super::Report;
+use crate::admin::history::Sample;
+use crate::admin::page::units::{self, count};
+
+/// A disk or a memory budget is nearly full from this share on.
+pub(in crate::admin) const FULL_SHARE: f64 = 0.9;
+/// A shard is saturated from this share of a processor on.
+const BUSY_SHARE: f64 = 0.9;
+/// The disk is slow if flush cycles take longer than this, on average over the last few samples.
+const SLOW_FLUSH_MS: f64 = 100.0;
+const RECENT_SAMPLES: usize = 5;
+/// An asynchronous site is far behind if it lacks records of this age.
+const FAILOVER_LOSS_MS: i64 = 30_000;
+/// Number of stuck groups that are named one by one.
+const STUCK_GROUPS_MAX: usize = 3;
+
+/// The worst comes first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(in crate::admin) enum Severity {
+    /// Clients get errors, or records are lost.
+    Critical,
+    Warning,
+    /// Expected during planned work.
+    Notice,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(in crate::admin) struct Trouble {
+    pub(in crate::admin) severity: Severity,
+    pub(in crate::admin) what: String,
+    /// What to do. Text between backticks is a command or a setting.
+    pub(in crate::admin) remedy: String,
+}
+
+impl Severity {
+    pub(in crate::admin) fn trouble(self, what: String, remedy: &str) -> Trouble {
+        Trouble { severity: self, what, remedy: remedy.to_owned() }
+    }
+}
+
+pub(super) fn find(BrokerId(me): BrokerId, report: &Report, metrics: &Metrics, lists: &Lists) -> Vec<Trouble> {
+    let mut found = Vec::new();
+    let mut add = |severity: Severity, what: String, remedy: &str| found.push(severity.trouble(what, remedy));
+    let sum = |gauge: fn(&ShardMetrics) -> &Gauge| metrics.shards.iter().map(|it| gauge(it).get()).sum::<i64>();
+    for disk in &report.disks {
+        let (name, share) = (format!("{} on broker {me}", disk.path), units::percent(disk.used_share()));
+        let make_room = "Delete topics or records, shorten retention, move replicas, or add space.";
+        if disk.has_failed {
+            let remedy = "Its replicas are offline. The broker's log says why; mend or replace the disk, then restart the broker.";
+            add(Severity::Critical, format!("{name} has failed"), remedy);
+        } else if disk.refuses {
+            add(Severity::Critical, format!("{name} is {share} full, and refuses producers"), make_room);
+        } else if disk.used_share() >= FULL_SHARE {
+            add(Severity::Warning, format!("{name} is {share} full"), make_room);
+        }
+    }
+    if sum(|shard| &shard.disk_trouble) > 0 {
+        let remedy = "Other brokers take over its partitions where they can. See its log, and `dmesg` on its machine.";
+        add(Severity::Critical, format!("A disk of broker {me} stalls, is full or cannot be read"), remedy);
+    }
+    let flush_ms = Sample::sum(report.history.iter().take(RECENT_SAMPLES)).flush.mean_ms();
+    if let Some(ms) = flush_ms.filter(|ms| *ms > SLOW_FLUSH_MS) {
+        let remedy =
+            "Producers with acks=-1 wait for it. Look for other programs on that disk, or for a failing device.";
+        add(Severity::Warning, format!("The disk of broker {me} is slow: a flush takes {}", units::millis(ms)), remedy);
+    }
+    if let lost @ 1.. = sum(|shard| &shard.offsets_lost) {
+        let what = format!("Broker {me} has {} that no replica has intact", count(lost, "damaged offset"));
+        add(
+            Severity::Critical,
+            what,
+            "Consumers cannot read past them. `chronik-server partitions` lists them; see `accept-loss`.",
+        );
+    } else if let damaged @ 1.. = sum(|shard| &shard.logs_damaged) {
+        let remedy =
+            "It repairs them from other replicas. If this lasts, `chronik-server partitions` says what it waits for.";
+        add(Severity::Warning, format!("Broker {me} has {}", count(damaged, "damaged log")), remedy);
+    }
+    if let offline @ 1.. = sum(|shard| &shard.logs_offline) {
+        let what = format!("Broker {me} has {}", count(offline, "failed log"));
+        add(Severity::Warning, what, "Its log says why. Remove the cause, then restart the broker.");
+    }
+    if let busy @ 1.. = report.shards.iter().filter(|shard| shard.busy >= BUSY_SHARE).count() {
+        let what =
+            format!("Broker {me} has no processor time left on {busy} of {}", count(report.shards.len(), "shard"));
+        add(Severity::Warning, what, "Spread the load over more partitions, let producers batch more, or add brokers.");
+    }
+    let budgets = [
+        ("partitions", sum(|it| &it.partition_memory), sum(|it| &it.partition_memory_max)),
+        // New groups and their members are refused from three quarters on.
+        ("consumer groups", sum(|it| &it.group_memory), sum(|it| &it.group_memory_max) / 4 * 3),
+        ("members of groups", sum(|it| &it.member_memory), sum(|it| &it.member_memory_max) / 4 * 3),
+    ];
+    for (name, ..) in budgets.iter().filter(|(_, used, max)| *max > 0 && *used as f64 >= FULL_SHARE * *max as f64) {
+        let remedy = "It refuses new ones at the limit. Delete unused ones, or give the broker more memory.";
+        add(Severity::Warning, format!("Broker {me} has little memory left for {name}"), remedy);
+    }
+    let (now, led) = (Rt::Ring.now(), lists.partitions().filter(|it| it.leader.leads()));
+    if let Some(ms @ FAILOVER_LOSS_MS..) = led.map(|it| it.leader.failover_loss_ms(now)).max() {
+        let what = format!("The other site is {} behind broker {me}", units::duration(ms.cast_unsigned() / 1000));
+        add(Severity::Warning, what, "A failover would lose those records. Check the link and the brokers there.");
+    }
+    if let stuck @ 1.. = metrics.metadata.balancer_stuck_replicas.get() {
+        let what = format!("{} cannot leave a draining or lost broker", count(stuck, "replica"));
+        add(Severity::Warning, what, "`chronik-server plan` says why.");
+    }
+    for (group, seconds) in report.groups.iter().filter_map(|it| Some((it, it.stuck_seconds?))).take(STUCK_GROUPS_MAX) {
+        let (time, lag) = (units::duration(seconds), count(group.lag, "record"));
+        let remedy = if group.members == 0 {
+            "It has no members: start its consumers."
+        } else {
+            "See the logs of its consumers."
+        };
+        add(
+            Severity::Warning,
+            format!("Group “{}” has committed nothing for {time} or more, and is {lag} behind", group.id),
+            remedy,
+        );
+    }
+    found
+}
