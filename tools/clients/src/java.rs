@@ -4,6 +4,7 @@
 
 use std::fs;
 use std::path::PathBuf;
+use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use anyhow::Result;
@@ -58,12 +59,19 @@ pub(crate) fn empty_folder(client: &str) -> Result<PathBuf> {
 
 pub(crate) fn start(client: &str, class: &str, arguments: &[&str]) -> Result<Process> {
     static STARTED: AtomicUsize = AtomicUsize::new(0);
-    let mut java = kafka::java(&["-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"], &class_path(client))?;
-    java.arg(format!("-Djava.io.tmpdir={}", home(client).join(TEMPORARY).display())).arg(class).args(arguments);
+    let mut java = program(client, class)?;
+    java.args(arguments);
     let number = STARTED.fetch_add(1, Ordering::Relaxed) + 1;
     let mut process = Process::new(java, logs(client)?.join(format!("program-{number}.log")))?;
     process.start()?;
     Ok(process)
+}
+
+/// The command that runs a class of the client or of Kafka.
+pub(crate) fn program(client: &str, class: &str) -> Result<Command> {
+    let mut java = kafka::java(&["-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"], &class_path(client))?;
+    java.arg(format!("-Djava.io.tmpdir={}", home(client).join(TEMPORARY).display())).arg(class);
+    Ok(java)
 }
 
 /// What comes before Kafka's jars on the class path, because a client may need another release of them.

@@ -44,7 +44,7 @@ pub(crate) fn read(bootstrap: &str, topic: &str, format: &str) -> Result<String>
     capture(&mut kcat(bootstrap, &["-C", "-t", topic, "-o", "beginning", "-e", "-q", "-f", &format]))
 }
 
-fn kcat(bootstrap: &str, arguments: &[&str]) -> Command {
+pub(crate) fn kcat(bootstrap: &str, arguments: &[&str]) -> Command {
     let mut kcat = command("kcat", ["-b", bootstrap]);
     kcat.args(arguments);
     kcat

@@ -15,6 +15,7 @@ mod kafka_tools;
 mod kcat;
 mod librdkafka;
 mod lines;
+mod mirror;
 mod network;
 mod node;
 mod python;
@@ -72,11 +73,12 @@ struct Suite {
 const OWN: &str = "own tests";
 const OURS: &str = "what applications do";
 
-const SUITES: [Suite; 12] = [
+const SUITES: [Suite; 13] = [
     Suite { client: "librdkafka", about: OWN, install: librdkafka::install, run: librdkafka::run },
     Suite { client: "kafka-tools", about: OURS, install: kafka_tools::install, run: kafka_tools::run },
     Suite { client: "kafka-streams", about: OURS, install: java::install, run: streams::run },
     Suite { client: "kafka-connect", about: OURS, install: java::install, run: connect::run },
+    Suite { client: "mirror-maker", about: "the migration guide", install: java::install, run: mirror::run },
     Suite { client: "flink", about: OURS, install: flink::install, run: flink::run },
     Suite { client: "confluent-kafka", about: OURS, install: python::install, run: python::run_ours },
     Suite { client: "kafka-python", about: OWN, install: python::install_kafka_python, run: python::run_kafka_python },

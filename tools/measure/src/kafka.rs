@@ -1,70 +1,13 @@
-//! Runs Apache Kafka from its jars: combined broker/controller nodes.
-//!
-//! Why these settings: the JVM flags are those of Kafka's own start scripts, and all other settings are its defaults.
-//! The exceptions are its addresses, and what a small cluster needs (replication of internal topics, no initial delay
-//! of rebalances).
+//! Installs and starts the Apache Kafka that this broker is compared with.
 
-use std::fs;
 use std::path::Path;
 
-use anyhow::{Context, Result};
-use harness::broker::Broker;
-use harness::cluster::{Cluster, ports};
-use project::command::{output, quietly};
+use anyhow::Result;
+use harness::cluster::Cluster;
 use project::install::kafka::{install, java};
 
-/// The JVM flags of `kafka-server-start.sh` and `kafka-run-class.sh`.
-const SERVER_FLAGS: [&str; 9] = [
-    "-Xms1G",
-    "-Xmx1G",
-    "-server",
-    "-XX:+UseG1GC",
-    "-XX:MaxGCPauseMillis=20",
-    "-XX:InitiatingHeapOccupancyPercent=35",
-    "-XX:+ExplicitGCInvokesConcurrent",
-    "-XX:MaxInlineLevel=15",
-    "-Djava.awt.headless=true",
-];
-
-/// Formats the storage of `nodes` brokers, and starts them. `settings` are further lines of `name=value`.
+/// Starts `nodes` brokers with empty storage. `settings` are further lines of `name=value`.
 pub(crate) fn start(home: &Path, first: u16, nodes: u16, settings: &[&str]) -> Result<Cluster> {
     install()?;
-    let id = output(java(&["-Xmx256m"], "")?.args(["kafka.tools.StorageTool", "random-uuid"]))?;
-    let broker = |(node, port)| {
-        let file = home.join(format!("server-{node}.properties"));
-        let data = home.join(format!("data-{node}"));
-        let text = properties(&data, node, port, first, nodes) + &settings.join("\n");
-        fs::write(&file, text).with_context(|| file.display().to_string())?;
-        let mut format = java(&["-Xmx256m"], "")?;
-        quietly(format.args(["kafka.tools.StorageTool", "format", "-t", id.trim(), "-c"]).arg(&file))?;
-        let mut server = java(&SERVER_FLAGS, "")?;
-        server.arg("kafka.Kafka").arg(file);
-        Broker::foreign(server, port, home.join(format!("log-{port}")))
-    };
-    Cluster::start(home, ports(first, nodes).map(broker).collect::<Result<_>>()?)
-}
-
-fn properties(data: &Path, node: i32, port: u16, first: u16, nodes: u16) -> String {
-    let voters: Vec<String> =
-        ports(first, nodes).map(|(node, port)| format!("{node}@127.0.0.1:{}", port + 1)).collect();
-    format!(
-        "process.roles=broker,controller
-node.id={node}
-controller.quorum.voters={voters}
-listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller}
-advertised.listeners=PLAINTEXT://127.0.0.1:{port}
-controller.listener.names=CONTROLLER
-listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT
-log.dirs={data}
-offsets.topic.replication.factor={nodes}
-group.initial.rebalance.delay.ms=0
-transaction.state.log.replication.factor={nodes}
-transaction.state.log.min.isr=1
-share.coordinator.state.topic.replication.factor={nodes}
-share.coordinator.state.topic.min.isr=1
-",
-        voters = voters.join(","),
-        controller = port + 1,
-        data = data.display()
-    )
+    harness::kafka::start(|flags| java(flags, ""), home, first, nodes, settings)
 }
