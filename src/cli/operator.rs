@@ -17,8 +17,8 @@ use serde::Serialize;
 use super::client::Client;
 use super::table::printable;
 use super::{
-    accept_loss, balance, brokers, fail_over, finish_upgrade, health, moves, partitions, plan, recover_metadata,
-    remove_node, switch_site, voters,
+    accept_loss, balance, brokers, convert, fail_over, finish_upgrade, health, moves, partitions, plan,
+    recover_metadata, remove_node, switch_site, voters,
 };
 
 /// The exit code of a subcommand that has worked, and has found trouble. 1 is a failure, 2 an invalid command line.
@@ -54,6 +54,8 @@ enum Task {
     RecoverMetadata(recover_metadata::Args),
     /// Lets a partition go on without damaged offsets that no replica has any more
     AcceptLoss(accept_loss::Args),
+    /// Prints a settings file for Kafka's server.properties (exit code 3 if you must complete it)
+    Convert(convert::Args),
 }
 
 impl Task {
@@ -73,6 +75,7 @@ impl Task {
             Task::FailOver(args) => fail_over::run(&args),
             Task::FinishUpgrade(args) => finish_upgrade::run(&args),
             Task::RecoverMetadata(args) => recover_metadata::run(&args),
+            Task::Convert(args) => convert::run(&args),
         }
     }
 }

@@ -1,1 +1,80 @@
-//! Coming from Apache Kafka.
+//! Coming from Apache Kafka: converted settings start brokers. `cargo xtask clients` tests MirrorMaker.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use kafka_protocol::messages::MetadataRequest;
+
+use crate::support::broker::{Broker, Options, free_port};
+use crate::support::clients::Output;
+use crate::support::load::{LIMIT, Record, create_topic, produce, read_all};
+use crate::support::page::Page;
+use crate::support::temporary_folder;
+
+/// Saves the properties as Windows does, and converts them. Returns the command's output and the settings file.
+fn convert(folder: &Path, name: &str, properties: &str) -> (Output, PathBuf) {
+    let (input, settings) = (folder.join(format!("{name}.properties")), folder.join(format!("{name}.toml")));
+    fs::write(&input, format!("\u{feff}{}", properties.replace('\n', "\r\n"))).unwrap();
+    let output =
+        Page::open("migration.md", "").with("FILE", input.display()).shell(r#"chronik-server convert "$FILE""#);
+    fs::write(&settings, &output.stdout).unwrap();
+    (output, settings)
+}
+
+/// Starts the broker with nothing but the file.
+fn start(broker: &mut Broker, settings: &Path) {
+    let mut command = std::process::Command::new(broker.command.get_program());
+    command.env_clear().arg("--config").arg(settings).arg("run");
+    broker.command = command;
+    harness::process::Process::start(broker).expect("the server binary runs");
+}
+
+#[test]
+fn converted_files_start_a_cluster_that_leaves_kafkas_directories_alone() {
+    let folder = temporary_folder("convert-");
+    let mut brokers = [1, 2, 3].map(|node| (node, free_port(), Broker::new(Options::default())));
+    let voters = brokers.each_ref().map(|(node, port, _)| format!("{node}@localhost:{port}")).join(",");
+    for (node, controller_port, broker) in &mut brokers {
+        let kafkas = folder.path().join(format!("kafka-{node}"));
+        fs::create_dir(&kafkas).unwrap();
+        let properties = format!(
+            "process.roles=broker,controller\nnode.id={node}\ncontroller.quorum.voters={voters}\n\
+             listeners=PLAINTEXT://localhost:{},CONTROLLER://localhost:{controller_port}\n\
+             controller.listener.names=CONTROLLER\nbroker.rack=rack-{node}\nlog.dirs={}\nnum.io.threads=8\n",
+            broker.port(),
+            kafkas.display()
+        );
+        let (output, settings) = convert(folder.path(), &format!("server-{node}"), &properties);
+        assert!(output.status.success() && output.stderr.contains("num.io.threads (line 8)"), "{}", output.stderr);
+        start(broker, &settings);
+    }
+    brokers.iter_mut().for_each(|(_, _, broker)| broker.await_ready());
+
+    let first = &brokers[0].2;
+    create_topic(&first.bootstrap(), "t", 1, &[]);
+    produce(&first.bootstrap(), "t", 0, &[], &[Record::of("x")]);
+    assert_eq!(read_all(&first.bootstrap(), "t", 0).len(), 1);
+    let told = first.connect().ask(&MetadataRequest::default(), 9).brokers;
+    for (node, _, broker) in &brokers {
+        let told = told.iter().find(|told| told.node_id == *node).expect("it has joined");
+        assert_eq!((told.port, told.rack.as_deref()), (broker.port().into(), Some(format!("rack-{node}").as_str())));
+        assert_eq!(fs::read_dir(folder.path().join(format!("kafka-{node}"))).unwrap().count(), 0);
+        assert!(folder.path().join(format!("kafka-{node}-chronik/meta.properties")).exists());
+    }
+}
+
+#[test]
+fn neither_kafkas_file_nor_an_incomplete_conversion_starts_a_broker() {
+    let folder = temporary_folder("convert-");
+    let properties = "node.id=1\nlisteners=SSL://localhost:9093\nssl.key.password=hush\n";
+    let (Output { status, stdout, stderr }, settings) = convert(folder.path(), "server", properties);
+    assert_eq!(status.code(), Some(3), "{stderr}");
+    assert!(stderr.contains("NO TLS") && !(stdout + &stderr).contains("hush"), "{stderr}");
+
+    let renamed = folder.path().join("kafka.conf");
+    fs::write(&renamed, properties).unwrap();
+    for (file, remedy) in [(settings, "replace FILL IN"), (renamed, "chronik-server convert")] {
+        let (status, said) = Broker::run_to_end(&["--config", file.to_str().unwrap(), "run"], LIMIT);
+        assert!(status.code() == Some(2) && said.contains(remedy), "{said}");
+    }
+}

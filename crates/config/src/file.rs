@@ -10,20 +10,55 @@ use std::path::Path;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-use super::{ConfigError, Given, Origin};
+use super::process::ProcessSettings;
+use super::{ConfigError, Given, Origin, broker};
+
+/// What `chronik-server convert` writes in place of a value that it cannot know.
+const GAP: &str = "FILL IN";
+const CONVERT: &str = "chronik-server convert FILE > chronik.toml";
 
 /// Parses the text of a file. `path` is only for messages.
 pub(crate) fn read(path: &Path, text: &str) -> Result<Vec<Given>, ConfigError> {
-    let table = DeTable::parse(text).map_err(|error| ConfigError::Syntax {
-        path: path.into(),
-        line: line_of(text, error.span().map_or(0, |span| span.start)),
-        why: error.message().to_owned(),
+    let parsed = DeTable::parse(text);
+    if let Some(line) = line_of_kafkas(text, parsed.is_ok()) {
+        let why = format!("this is Kafka's server.properties, and settings must be TOML; convert it: {CONVERT}");
+        return Err(ConfigError::Syntax { path: path.into(), line, why });
+    }
+    let table = parsed.map_err(|error| {
+        let line = line_of(text, error.span().map_or(0, |span| span.start));
+        let why = match text.lines().nth(line - 1).unwrap_or_default() {
+            written if written.contains(GAP) => format!("replace {GAP} by a value; the comment above it says which"),
+            written if broker::setting(key_of(written)).is_some() => {
+                format!("{}; if this is Kafka's server.properties, convert it: {CONVERT}", error.message())
+            }
+            _ => error.message().to_owned(),
+        };
+        ConfigError::Syntax { path: path.into(), line, why }
     })?;
     let mut reader = Reader { path, text, found: Vec::new() };
     reader.table("", table.get_ref())?;
     // The parser orders a table by key, but errors should be in the order of the file.
     reader.found.sort_by_key(|(line, _)| *line);
     Ok(reader.found.into_iter().map(|(_, given)| given).collect())
+}
+
+/// The first line that shows the file to be Kafka's: it has none of our own keys, and one that only Kafka has. A file
+/// with nothing but numbers is TOML too; it counts as Kafka's only if it sets the node's id as Kafka's files do.
+fn line_of_kafkas(text: &str, is_toml: bool) -> Option<usize> {
+    if text.lines().any(|line| ProcessSettings::TABLE.iter().any(|setting| setting.name == key_of(line))) {
+        return None;
+    }
+    let is_kafkas = |line: &str| match key_of(line) {
+        "zookeeper.connect" => true,
+        "node.id" | "broker.id" if line.contains(".id=") => true,
+        key => !is_toml && broker::refusal(key).is_some(),
+    };
+    text.lines().position(is_kafkas).map(|index| index + 1)
+}
+
+/// The key of a line in a properties file.
+fn key_of(line: &str) -> &str {
+    line.trim_start_matches(['\u{feff}', ' ', '\t']).split(['=', ':', ' ', '\t']).next().unwrap_or_default()
 }
 
 struct Reader<'a> {
@@ -120,5 +155,20 @@ mod tests {
         let error = read(Path::new("c.toml"), "\nd = 2020-01-01\n").expect_err("a date").to_string();
         assert_eq!(error, "c.toml:2: d: a date is no value of any setting");
         read(Path::new("c.toml"), "a = 99999999999999999999").expect_err("too large");
+    }
+
+    #[test]
+    fn kafkas_file_is_refused_with_the_command_that_converts_it() {
+        let error = |text| read(Path::new("c.toml"), text).expect_err("refused").to_string();
+        for text in [
+            "\u{feff}process.roles=broker\r\n",
+            "broker.id=1\nnum.partitions=3\n",
+            "! old\nzookeeper.connect : z:2181\n",
+            "log.dirs=/data\n",
+        ] {
+            assert!(error(text).contains("chronik-server convert"), "{text}");
+        }
+        assert!(!error("node-id = 1\nnum.io.threads = = 2\n").contains("convert"));
+        assert!(error("node-id = 1\npeers = FILL IN\n").starts_with("c.toml:2: replace FILL IN"));
     }
 }

@@ -1,0 +1,107 @@
+//! The result of a conversion while it is made: settings, gaps, and what is dropped.
+//!
+//! *Invariants*: after [`Draft::validate`], the broker accepts every value that is left.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use config::process::{Machine, ProcessSettings};
+use config::{Config, ConfigError, Given, Origin, Setting, Sources, broker};
+
+use super::properties::Property;
+
+#[derive(Debug, Default)]
+pub(super) struct Draft {
+    pub entries: Vec<Entry>,
+    /// The properties that are dropped, by reason.
+    pub dropped: BTreeMap<String, Vec<String>>,
+    /// The protections that Kafka had, each with the properties and listeners that show it.
+    pub unprotected: BTreeMap<Protection, BTreeSet<String>>,
+    /// Commands that the operator must run in the new cluster.
+    pub commands: Vec<String>,
+    pub notes: Vec<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Protection {
+    Encryption,
+    Authentication,
+    Authorization,
+}
+
+#[derive(Debug)]
+pub(super) struct Entry {
+    pub setting: &'static Setting,
+    pub content: Content,
+}
+
+#[derive(Debug)]
+pub(super) enum Content {
+    /// `from` says where the value comes from.
+    Value { text: String, from: String },
+    /// The operator must give the value. The example stands in for it while the other settings are validated.
+    Gap { why: String, example: Option<String> },
+}
+
+impl Draft {
+    pub(super) fn set(&mut self, name: &str, text: impl Into<String>, from: impl Into<String>) {
+        self.put(name, Content::Value { text: text.into(), from: from.into() });
+    }
+
+    pub(super) fn gap(&mut self, name: &str, why: impl Into<String>, example: Option<&str>) {
+        self.put(name, Content::Gap { why: why.into(), example: example.map(str::to_owned) });
+    }
+
+    fn put(&mut self, name: &str, content: Content) {
+        let setting = setting(name).expect("only our settings are converted to");
+        match self.entries.iter_mut().find(|entry| entry.setting.name == name) {
+            Some(entry) => entry.content = content,
+            None => self.entries.push(Entry { setting, content }),
+        }
+    }
+
+    pub(super) fn discard(&mut self, property: &Property, why: &str) {
+        self.dropped.entry(why.to_owned()).or_default().push(property.origin());
+    }
+
+    /// Whether the operator has nothing more to do.
+    pub(super) fn is_complete(&self) -> bool {
+        self.gaps().next().is_none() && self.commands.is_empty()
+    }
+
+    pub(super) fn gaps(&self) -> impl Iterator<Item = &Entry> {
+        self.entries.iter().filter(|entry| matches!(entry.content, Content::Gap { .. }))
+    }
+
+    /// Loads the settings as a broker would, and turns each one that it refuses into a gap.
+    pub(super) fn validate(&mut self) {
+        while let Some((name, why)) = self.refusal() {
+            self.gap(name, why, None);
+        }
+    }
+
+    /// The first refusal of a setting that is not a gap yet.
+    fn refusal(&self) -> Option<(&'static str, String)> {
+        let given = |entry: &Entry| {
+            let (Content::Value { text, .. } | Content::Gap { example: Some(text), .. }) = &entry.content else {
+                return None;
+            };
+            let name = entry.setting.name.to_owned();
+            Some(Given { origin: Origin::Flag(name.clone()), name, text: text.clone() })
+        };
+        let sources = Sources { flags: self.entries.iter().filter_map(given).collect(), ..Sources::default() };
+        // The file is for another machine, whose size is not known.
+        let errors = Config::load(&sources, &Machine::with_processors(2)).err()?;
+        errors.0.into_iter().find_map(|error| {
+            let ConfigError::Invalid { origin, why } = error else { return None };
+            // A conflict begins with the name of its setting, which may have its default.
+            let name = if let Origin::Flag(name) = &origin { name } else { why.split(':').next()? };
+            let name = setting(name)?.name;
+            let why = why.strip_prefix(&format!("{name}: ")).unwrap_or(&why).to_owned();
+            self.gaps().all(|gap| gap.setting.name != name).then_some((name, why))
+        })
+    }
+}
+
+fn setting(name: &str) -> Option<&'static Setting> {
+    ProcessSettings::TABLE.iter().find(|setting| setting.name == name).or_else(|| broker::setting(name))
+}

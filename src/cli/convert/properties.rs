@@ -1,0 +1,137 @@
+//! Reads a Java properties file, in whatever encoding an editor has saved it.
+//!
+//! *Invariants*: as in Kafka, the last of several lines with one name counts, and blanks around a value do not. No
+//! error quotes the file, because any line may hold a password.
+
+use std::collections::BTreeMap;
+
+use java_properties::{LineContent, PropertiesIter};
+
+use super::draft::Draft;
+
+#[derive(Clone, Debug)]
+pub(super) struct Property {
+    pub name: String,
+    /// Counted from 1.
+    pub line: usize,
+    text: String,
+}
+
+impl Property {
+    /// The value, or why it cannot be used.
+    pub(super) fn value(&self) -> Result<&str, String> {
+        let has = |marks: &[&str]| marks.iter().any(|mark| self.text.contains(mark));
+        let why = if has(&["${", "$(", "{{", "<%"]) || self.text.starts_with('$') {
+            "has a placeholder, which is not resolved here"
+        } else if has(&[" #", "\t#"]) {
+            "has a comment after its value, which Kafka reads as part of the value"
+        } else if has(&["="]) || self.text.contains(char::is_control) {
+            // No value that is carried over has these, and the next line may be a password.
+            "has a stray backslash or `=`, so its value may include the next line"
+        } else {
+            return Ok(&self.text);
+        };
+        Err(format!("{} {why}", self.origin()))
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.text.is_empty()
+    }
+
+    /// The name and the line. A line that has lost its continuation may be part of a key or password, so only what
+    /// looks like a setting is named.
+    pub(super) fn origin(&self) -> String {
+        let is_plain = self.name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte));
+        let is_dotted =
+            self.name.split_once('.').is_some_and(|(first, _)| first.bytes().all(|byte| byte.is_ascii_lowercase()));
+        match super::settings::is_kafkas(&self.name) || (is_plain && is_dotted && !self.is_empty()) {
+            true => format!("{} (line {})", self.name, self.line),
+            false => format!("line {}", self.line),
+        }
+    }
+}
+
+/// The properties that no step of the conversion has taken yet.
+pub(super) struct Properties(BTreeMap<String, Property>);
+
+impl Properties {
+    pub(super) fn read(bytes: &[u8], draft: &mut Draft) -> Result<Properties, String> {
+        let text = decode(bytes)?.replace("\r\n", "\n").replace('\r', "\n");
+        let lines: Vec<&str> = text.lines().collect();
+        // The parser reads UTF-8 only after a byte order mark, and loses a last line that ends with a backslash.
+        let input = format!("\u{feff}{}\n\n", mend_continuations(&lines).join("\n"));
+        let mut properties = BTreeMap::new();
+        for parsed in PropertiesIter::new(input.as_bytes()) {
+            let (line, content) = match parsed {
+                Ok(parsed) => (parsed.line_number(), parsed.consume_content()),
+                Err(error) => match error.line_number().unwrap_or(1) {
+                    // Unlike Java, the parser also looks for escapes in comments.
+                    line if lines.get(line - 1).is_some_and(|it| it.trim_start().starts_with(['#', '!'])) => continue,
+                    line => return Err(format!("line {line}: `\\u` begins no character; write a backslash as `\\\\`")),
+                },
+            };
+            let LineContent::KVPair(name, text) = content else { continue };
+            let property = Property { name: name.clone(), line, text: text.trim().to_owned() };
+            if let Some(earlier) = properties.insert(name, property) {
+                draft.discard(&earlier, "a later line sets it again");
+            }
+        }
+        Ok(Properties(properties))
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Property> {
+        self.0.values()
+    }
+
+    /// An empty value means that a property is not set, and stays to be listed as dropped.
+    pub(super) fn take(&mut self, name: &str) -> Option<Property> {
+        self.0.get(name).filter(|property| !property.is_empty())?;
+        self.0.remove(name)
+    }
+
+    /// Takes the first of these properties that is set, and drops the others.
+    pub(super) fn take_first(&mut self, names: &[&str], draft: &mut Draft) -> Option<Property> {
+        let mut given = names.iter().filter_map(|name| self.take(name));
+        let first = given.next()?;
+        given.for_each(|other| draft.discard(&other, &format!("{} overrides it, as in Kafka", first.name)));
+        Some(first)
+    }
+
+    /// The rest, in the order of the file.
+    pub(super) fn into_rest(self) -> Vec<Property> {
+        let mut rest: Vec<Property> = self.0.into_values().collect();
+        rest.sort_by_key(|property| property.line);
+        rest
+    }
+}
+
+/// Splits a list of Kafka's.
+pub(super) fn items(list: &str) -> impl Iterator<Item = &str> {
+    list.split(',').map(str::trim).filter(|item| !item.is_empty())
+}
+
+/// Reads UTF-16, UTF-8 or else Latin-1, and removes the invisible characters that come with copying from web pages.
+fn decode(bytes: &[u8]) -> Result<String, String> {
+    let utf16 = |unit: fn([u8; 2]) -> u16| {
+        String::from_utf16_lossy(&bytes.as_chunks().0.iter().copied().map(unit).collect::<Vec<_>>())
+    };
+    let text = match bytes {
+        [0xff, 0xfe, ..] | [1..=0xff, 0, ..] => utf16(u16::from_le_bytes),
+        [0xfe, 0xff, ..] | [0, 1..=0xff, ..] => utf16(u16::from_be_bytes),
+        _ => {
+            let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
+            str::from_utf8(bytes).map_or_else(|_| bytes.iter().copied().map(char::from).collect(), str::to_owned)
+        }
+    };
+    let text = text.trim_end_matches(['\0', '\u{1a}']);
+    if text.contains('\0') {
+        return Err("it is not text in UTF-8, UTF-16 or Latin-1; name a broker's server.properties".into());
+    }
+    Ok(text.replace(['\u{feff}', '\u{200b}'], "").replace('\u{a0}', " "))
+}
+
+/// Removes blanks after a backslash if the next line is indented: they would cut a list short.
+fn mend_continuations<'a>(lines: &[&'a str]) -> Vec<&'a str> {
+    let is_indented = |index: usize| lines.get(index).is_some_and(|line| line.starts_with([' ', '\t']));
+    lines.iter().enumerate().map(|(index, line)| if is_indented(index + 1) { line.trim_end() } else { line }).collect()
+}

@@ -1,0 +1,139 @@
+//! Converts the properties that keep their names, and says why the others are dropped.
+//!
+//! *Invariants*: a setting that is added to the broker's table is carried over without a change here, unless
+//! [`SECURITY`] matches it: whoever removes a row there must keep its passwords out of the output.
+
+use config::broker;
+use config::value::{Kind, Value};
+
+use super::draft::{Draft, Protection};
+use super::properties::{Properties, Property};
+
+/// Words in the names of settings that protect a cluster. Such settings also come with the prefix of a listener or of a
+/// vendor.
+const SECURITY: [(&str, Protection); 8] = [
+    ("sasl", Protection::Authentication),
+    ("delegation.token", Protection::Authentication),
+    ("principal.builder", Protection::Authentication),
+    ("ssl", Protection::Encryption),
+    ("authorizer", Protection::Authorization),
+    ("super.users", Protection::Authorization),
+    ("allow.everyone.if.no.acl.found", Protection::Authorization),
+    ("acl", Protection::Authorization),
+];
+
+/// Settings for one value, in order of precedence.
+const FAMILIES: [&[&str]; 2] =
+    [&["log.retention.ms", "log.retention.minutes", "log.retention.hours"], &["log.roll.ms", "log.roll.hours"]];
+
+/// Settings of earlier releases, each with those that replace it unless they are set themselves.
+const RENAMED: [(&str, &[&str]); 1] = [(
+    "log.message.timestamp.difference.max.ms",
+    &["log.message.timestamp.before.max.ms", "log.message.timestamp.after.max.ms"],
+)];
+
+/// Kafka reads every negative value of these as "no limit"; this broker takes only -1.
+const UNLIMITED_IF_NEGATIVE: [&str; 3] = ["log.retention.", "connections.max.idle.ms", "queued.max.request.bytes"];
+
+/// Settings that this broker takes only from a running cluster's metadata.
+const RUN_TIME: [&str; 2] = ["log.cleanup.policy", "unclean.leader.election.enable"];
+
+const ZOOKEEPER: &str = "there is no ZooKeeper: the brokers agree on metadata themselves";
+const FORMAT: &str = "there is one format of records, and one protocol between brokers";
+
+/// Beginnings of the names that Kafka 4 does not have any more, or that are a plugin's, with the reason to drop them.
+const OBSOLETE: [(&str, &str); 10] = [
+    ("zookeeper.", ZOOKEEPER),
+    ("broker.id.generation.enable", ZOOKEEPER),
+    ("reserved.broker.max.id", ZOOKEEPER),
+    ("inter.broker.protocol.version", FORMAT),
+    ("log.message.format.version", FORMAT),
+    ("log.message.downconversion.enable", FORMAT),
+    ("replica.lag.max.messages", "Kafka ignores it, but here it would take healthy followers out of the ISR"),
+    ("config.providers", "config providers cannot be loaded into this broker"),
+    ("listener.name.", "listeners have no settings of their own"),
+    ("confluent.", "it is a setting of Confluent's broker"),
+];
+
+/// Whether Kafka has or had a broker setting of this name.
+pub(super) fn is_kafkas(name: &str) -> bool {
+    broker::names().any(|known| known == name) || ["zookeeper.connect", "port"].contains(&name)
+}
+
+pub(super) fn drop_security(properties: &mut Properties, draft: &mut Draft) {
+    let protection = |property: &Property| {
+        let name = format!(".{}.", property.name.to_lowercase());
+        let row = SECURITY.iter().find(|(word, _)| name.contains(&format!(".{word}.")));
+        row.filter(|_| !name.starts_with(".zookeeper.")).map(|(_, protection)| (property.name.clone(), *protection))
+    };
+    for (name, protection) in properties.iter().filter_map(protection).collect::<Vec<_>>() {
+        if let Some(property) = properties.take(&name) {
+            draft.unprotected.entry(protection).or_default().insert(property.origin());
+        }
+    }
+}
+
+/// Takes all properties that are left.
+pub(super) fn convert(mut properties: Properties, draft: &mut Draft) {
+    for family in FAMILIES {
+        if let Some(property) = properties.take_first(family, draft) {
+            carry_over(&property, &property.name, draft);
+        }
+    }
+    // Before the rest, so that the newer names override these values.
+    for (older, newer) in RENAMED {
+        if let Some(property) = properties.take(older) {
+            newer.iter().for_each(|name| carry_over(&property, name, draft));
+        }
+    }
+    for property in properties.into_rest() {
+        match reason_to_drop(&property) {
+            Some(why) => draft.discard(&property, why),
+            None => carry_over(&property, &property.name, draft),
+        }
+    }
+}
+
+fn reason_to_drop(property: &Property) -> Option<&'static str> {
+    let name = property.name.as_str();
+    if let Some((_, why)) = OBSOLETE.iter().find(|(beginning, _)| name.starts_with(beginning)) {
+        return Some(why);
+    }
+    match broker::setting(name) {
+        // An empty list is a value: `log.cleanup.policy=` keeps records for ever.
+        Some(setting) if !property.is_empty() || matches!(setting.kind, Kind::ListOf(_)) => None,
+        _ if property.is_empty() && is_kafkas(name) => Some("it is empty"),
+        _ => {
+            let refusal = broker::refused().find(|(refused, _)| *refused == name);
+            Some(refusal.map_or("neither Kafka 4 nor this broker has such a setting", |(_, why)| why))
+        }
+    }
+}
+
+fn carry_over(property: &Property, name: &str, draft: &mut Draft) {
+    let setting = broker::setting(name).expect("the tables name the broker's settings");
+    let value = property.value().and_then(|text| {
+        let is_unlimited = UNLIMITED_IF_NEGATIVE.iter().any(|beginning| name.starts_with(beginning))
+            && text.parse().is_ok_and(|number: i64| number < 0);
+        // The parser's own message would quote the value.
+        let parsed = setting.kind.parse(name, if is_unlimited { "-1" } else { text });
+        parsed.map_err(|_| {
+            format!("{} has a value that this broker refuses; allowed: {}", property.origin(), setting.kind)
+        })
+    });
+    match value {
+        Ok(value) if RUN_TIME.contains(&name) && Some(value.to_string().as_str()) != setting.default => {
+            draft.commands.push(command(name, &value));
+        }
+        Ok(value) => draft.set(name, value.to_string(), property.origin()),
+        Err(why) => draft.gap(name, why, None),
+    }
+}
+
+fn command(name: &str, value: &Value) -> String {
+    let value = if matches!(value, Value::List(_)) { format!("[{value}]") } else { value.to_string() };
+    format!(
+        "kafka-configs.sh --bootstrap-server \"$CHRONIK\" --alter --entity-type brokers --entity-default \
+         --add-config '{name}={value}'"
+    )
+}
