@@ -13,6 +13,8 @@ use super::properties::{Properties, Property, items};
 const KAFKA_PORT: u16 = 9092;
 const PEER_PORT: u16 = 9192;
 const PLAINTEXT: &str = "PLAINTEXT";
+const UNPROTECTED: &str =
+    "Kafka was protected, and this broker is not: give an address that only trusted machines reach";
 /// Kafka's security protocols, with the protections that they give.
 const PROTOCOLS: [(&str, &[Protection]); 4] = [
     (PLAINTEXT, &[]),
@@ -40,7 +42,7 @@ pub(super) struct Listeners {
 
 impl Listeners {
     pub(super) fn convert(properties: &mut Properties, draft: &mut Draft) -> Listeners {
-        let mut names = |name| properties.take(name).map(|it| it.value().unwrap_or_default().to_uppercase());
+        let mut names = |name| properties.take_words(name, draft);
         let controllers = names("controller.listener.names").unwrap_or_else(|| "CONTROLLER".into());
         let internal = names("inter.broker.listener.name");
         let protocols = names("listener.security.protocol.map").unwrap_or_default();
@@ -50,7 +52,7 @@ impl Listeners {
 
         let known = bound.iter().chain(advertised.iter().flatten()).flatten();
         for listener in known {
-            for protection in protections(&listener.name, &protocols) {
+            for protection in protections(&listener.name, &protocols).unwrap_or_default() {
                 draft.unprotected.entry(*protection).or_default().insert(format!("listener {}", listener.name));
             }
         }
@@ -58,7 +60,7 @@ impl Listeners {
         let all = bound.as_deref().unwrap_or_default();
         let for_clients = || all.iter().filter(|listener| !is_controller(listener));
         let client = for_clients()
-            .min_by_key(|it| (!protections(&it.name, &protocols).is_empty(), Some(&it.name) == internal.as_ref()));
+            .min_by_key(|it| (protections(&it.name, &protocols) != Some(&[]), Some(&it.name) == internal.as_ref()));
         for other in for_clients().filter(|other| client.is_some_and(|client| !std::ptr::eq(client, *other))) {
             let dropped = draft.dropped.entry("there is only one listener for clients".into()).or_default();
             dropped.push(format!("listener {} on port {}", other.name, other.port));
@@ -75,7 +77,13 @@ impl Listeners {
             }
         };
         if !draft.unprotected.is_empty() {
-            let why = "Kafka was protected, and this broker is not: give an address that only trusted clients reach";
+            draft.gap("bind-addr", UNPROTECTED, Some("10.0.0.1"));
+        } else if let Some(unknown) = for_clients().find(|it| protections(&it.name, &protocols).is_none()) {
+            let why = format!(
+                "the protocol of listener {} is not known, and this broker has neither TLS nor SASL: give an address \
+                 that only trusted machines reach",
+                unknown.name
+            );
             draft.gap("bind-addr", why, Some("10.0.0.1"));
         }
         Listeners { client: client.cloned(), controller: all.iter().find(is_controller).cloned(), advertised_host }
@@ -100,6 +108,9 @@ impl Listeners {
             return draft.gap("raft-addr", "the listeners are not known", Some("0.0.0.0:9192"));
         };
         match bind_address(&peer, self.advertised_host.as_deref()) {
+            Ok(ip) if ip.is_unspecified() && !draft.unprotected.is_empty() => {
+                draft.gap("raft-addr", UNPROTECTED, Some(&format!("10.0.0.1:{}", peer.port)));
+            }
             Ok(ip) => draft.set("raft-addr", SocketAddr::new(ip, peer.port).to_string(), peer.origin),
             Err(why) => draft.gap("raft-addr", why, Some(&format!("0.0.0.0:{}", peer.port))),
         }
@@ -144,11 +155,12 @@ fn bind_address(listener: &Listener, advertised_host: Option<&str>) -> Result<Ip
     }
 }
 
-/// `protocols` is `listener.security.protocol.map`. A listener that it lacks is named after its protocol.
-fn protections(listener: &str, protocols: &str) -> &'static [Protection] {
+/// `protocols` is `listener.security.protocol.map`. A listener that it lacks is named after its protocol. `None`:
+/// the protocol is not known.
+fn protections(listener: &str, protocols: &str) -> Option<&'static [Protection]> {
     let mapped = items(protocols).filter_map(|pair| pair.split_once(':')).find(|(name, _)| name.trim() == listener);
     let protocol = mapped.map_or(listener, |(_, protocol)| protocol.trim());
-    PROTOCOLS.iter().find(|(name, _)| *name == protocol).map_or(&[], |(_, protections)| protections)
+    PROTOCOLS.iter().find(|(name, _)| *name == protocol).map(|(_, protections)| *protections)
 }
 
 /// Reads a list of listeners, or else the host and port that stood for it before Kafka 3. `None`: neither is set.

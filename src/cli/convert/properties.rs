@@ -25,6 +25,8 @@ impl Property {
             "has a placeholder, which is not resolved here"
         } else if has(&[" #", "\t#"]) {
             "has a comment after its value, which Kafka reads as part of the value"
+        } else if self.text.starts_with(['"', '\'']) {
+            "is in quotes, which Kafka reads as part of the value"
         } else if has(&["="]) || self.text.contains(char::is_control) {
             // No value that is carried over has these, and the next line may be a password.
             "has a stray backslash or `=`, so its value may include the next line"
@@ -87,6 +89,13 @@ impl Properties {
     pub(super) fn take(&mut self, name: &str) -> Option<Property> {
         self.0.get(name).filter(|property| !property.is_empty())?;
         self.0.remove(name)
+    }
+
+    /// Takes a property that only guides the conversion, and returns its value in capitals. Drops it if it has no usable
+    /// value.
+    pub(super) fn take_words(&mut self, name: &str, draft: &mut Draft) -> Option<String> {
+        let words = self.take(name)?.value().map(str::to_uppercase);
+        words.map_err(|why| draft.notes.push(format!("{why}. It is ignored: check the addresses and peers."))).ok()
     }
 
     /// Takes the first of these properties that is set, and drops the others.

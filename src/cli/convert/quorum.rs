@@ -15,12 +15,9 @@ const PEERS_EXAMPLE: &str = "1@kafka1.example.com:9192,2@kafka2.example.com:9192
 
 pub(super) fn convert(properties: &mut Properties, listeners: &Listeners, draft: &mut Draft) {
     let id = convert_id(properties, draft);
-    let roles = properties.take("process.roles");
-    let lacks_role = |role| {
-        let roles = roles.as_ref().and_then(|roles| roles.value().ok());
-        roles.is_some_and(|roles| items(roles).all(|given| given != role))
-    };
-    if lacks_role("broker") {
+    let roles = properties.take_words("process.roles", draft);
+    let lacks_role = |role| roles.as_ref().is_some_and(|roles| items(roles).all(|given| given != role));
+    if lacks_role("BROKER") {
         let note = "Kafka's node is only a controller, but every node here is a broker too. Usually you need only \
                     the files of Kafka's brokers.";
         draft.notes.push(note.into());
@@ -34,7 +31,7 @@ pub(super) fn convert(properties: &mut Properties, listeners: &Listeners, draft:
             controllers.inspect(|it| draft.discard(it, "the voters here are brokers"));
             Err(format!("{} does not name the brokers", zookeeper.origin()))
         }
-        (None, Some(controllers)) if lacks_role("controller") => {
+        (None, Some(controllers)) if lacks_role("CONTROLLER") => {
             Err(format!("{} names separate controllers, and the voters here are brokers", controllers.origin()))
         }
         (None, Some(controllers)) => peers(&controllers, id, listeners).map(|peers| (peers, controllers.origin())),

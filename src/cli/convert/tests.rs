@@ -107,11 +107,13 @@ fn lost_security_is_loud_and_keeps_the_broker_from_starting() {
     let converted = Converted::of(SECURED);
     converted.says("NO TLS").says("NO SASL").says("NO ACLs").says("listener OUTSIDE").says("super.users (line 14)");
     converted.has(&["node-id = 7", "kafka-port = 9094", r#"advertised-addr = "kafka7.example.com:443""#]);
-    assert_eq!(converted.gaps, ["bind-addr", "peers", "bootstrap"]);
+    assert_eq!(converted.gaps, ["bind-addr", "raft-addr", "peers", "bootstrap"]);
     assert!(converted.summary.ends_with("!!!\n") && converted.file.lines().nth(3).unwrap().contains("WARNING"));
     for lines in ["listeners=ssl://localhost:9093", "authorizer.class.name=a.B", "sasl.enabled.mechanisms=${M}"] {
         assert_eq!(Converted::with(lines).says("WARNING").gaps, ["bind-addr"], "{lines}");
     }
+    let hidden = Converted::with("listeners=A://localhost:1\nlistener.security.protocol.map=${MAP}");
+    assert_eq!(hidden.says("protocol of listener A is not known").says("placeholder").gaps, ["bind-addr"]);
     assert!(Converted::with("authorizer.class.name=").says("it is empty").gaps.is_empty());
 }
 
@@ -163,7 +165,8 @@ fn an_id_that_is_missing_or_ambiguous_is_a_gap() {
 #[test]
 fn listeners_of_every_form_are_converted() {
     Converted::with("listeners=PLAINTEXT://[::1]:9095").has(&[r#"bind-addr = "::1""#, r#"advertised-addr = "::1""#]);
-    let two = "listeners=A://10.0.0.1:1,B://10.0.0.2:2\ninter.broker.listener.name=a";
+    let two = "listeners=A://10.0.0.1:1,B://10.0.0.2:2\ninter.broker.listener.name=a\n\
+               listener.security.protocol.map=A:PLAINTEXT,b:plaintext";
     Converted::with(two).has(&["kafka-port = 2"]).says("listener A on port 1");
     let older = Converted::of("broker.id=1\nport=9099\nadvertised.host.name=a");
     older.has(&["kafka-port = 9099", r#"advertised-addr = "a""#]);
@@ -194,7 +197,7 @@ fn values_mean_what_they_mean_in_kafka() {
         .has(&[r#""log.message.timestamp.after.max.ms" = 1"#, r#""log.message.timestamp.before.max.ms" = 2"#]);
     Converted::with("log.cleanup.policy=compact, delete").says("--add-config 'log.cleanup.policy=[compact,delete]'");
     Converted::with("unclean.leader.election.enable=TRUE").says("'unclean.leader.election.enable=true'");
-    for lines in ["num.partitions=0", "num.partitions=3 # three", "num.partitions=${N}"] {
+    for lines in ["num.partitions=0", "num.partitions=3 # three", "num.partitions=${N}", "num.partitions='3'"] {
         assert_eq!(Converted::with(lines).gaps, ["num.partitions"], "{lines}");
     }
 }
