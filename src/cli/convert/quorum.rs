@@ -64,8 +64,9 @@ fn convert_id(properties: &mut Properties, draft: &mut Draft) -> Option<i32> {
     let ids = ids.map(|ids| ids.into_iter().filter(|(id, _)| *id >= 0).collect::<Vec<_>>());
     let why = match ids.as_deref() {
         Ok([(one, first), (other, second)]) if one != other => format!("{first} and {second} differ"),
-        Ok([(id, from), ..]) => {
-            draft.set("node-id", id.to_string(), from);
+        Ok(ids @ [(id, _), ..]) => {
+            let from: Vec<&str> = ids.iter().map(|(_, from)| from.as_str()).collect();
+            draft.set("node-id", id.to_string(), from.join(", "));
             return Some(*id);
         }
         Ok([]) => "the file has no id; give each broker its own".into(),
