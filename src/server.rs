@@ -89,7 +89,7 @@ pub fn run(mut config: Config) -> ExitCode {
         Ok(executors) => executors,
         Err(error) => return fail(&error.to_string()),
     };
-    warn_of_replicas(&setup.config);
+    setup.config.doubts().iter().for_each(|doubt| tracing::warn!("{doubt}"));
     let signal = runtime::wait_for_stop_signal();
     tracing::info!("{signal:?}: stopping");
     stop.raise();
@@ -102,18 +102,6 @@ pub fn run(mut config: Config) -> ExitCode {
     admin.stop();
     tracing::info!("stopped");
     ExitCode::SUCCESS
-}
-
-/// Warns if a standalone broker has a `default.replication.factor` above 1, probably from a cluster's
-/// `server.properties`: creating topics with the default would fail.
-fn warn_of_replicas(config: &Config) {
-    let replicas = config.broker.default_replication_factor;
-    if config.process.cluster.is_none() && replicas > 1 {
-        tracing::warn!(
-            "default.replication.factor is {replicas}, but this broker runs standalone: creating a topic fails \
-             unless the request asks for one replica"
-        );
-    }
 }
 
 /// Limits the size of journal files according to the available memory. Warns the operator if there is too little memory

@@ -117,3 +117,21 @@ fn run_refuses_a_clusters_directory_without_its_settings_and_loses_nothing() {
     cluster.await_in_sync(&[1, 2]);
     assert_eq!(read_all(&cluster[1].bootstrap(), "t", 0).len(), 1);
 }
+
+#[test]
+fn a_standalone_brokers_directory_bootstraps_no_cluster_and_loses_nothing() {
+    let mut cluster = Cluster::new(2, &Options::default());
+    let broker = &mut cluster[1];
+    let in_cluster = std::mem::take(&mut broker.options);
+    broker.launch();
+    create_topic(&broker.bootstrap(), "t", 1, &[]);
+    produce(&broker.bootstrap(), "t", 0, &[], &[Record::of("kept")]);
+    broker.stop(LIMIT);
+    broker.options = in_cluster;
+    broker.launch_only();
+    assert!(!broker.wait(LIMIT).success() && broker.log().contains("is from a standalone broker"));
+    broker.options = Options::with(&["min.insync.replicas=2"]);
+    broker.launch();
+    broker.await_logged("keep it at or below default.replication.factor");
+    assert_eq!(read_all(&broker.bootstrap(), "t", 0).len(), 1);
+}

@@ -81,6 +81,14 @@ pub(super) async fn form(
             data_dir.path().display()
         ));
     }
+    // Brokers that have each run standalone would otherwise stay separate clusters, without a word.
+    if initial.voters.len() == 1 && node.is_alone() && cluster.is_some_and(|it| it.bootstrap && !it.peers.is_empty()) {
+        return Err(format!(
+            "{} is from a standalone broker, so --bootstrap cannot create a cluster with it: move it away. To keep \
+             its records, leave --bootstrap out on all brokers, and give the others empty directories",
+            data_dir.path().display()
+        ));
+    }
     data_dir.join_cluster(&initial.cluster_id).await.map_err(text)?;
     let mut peers = peers(&Local { cluster_id: Some(initial.cluster_id), ..local });
     if let Some(address) = &me.peer {
