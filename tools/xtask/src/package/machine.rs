@@ -88,7 +88,8 @@ impl Machine {
 impl Drop for Machine {
     fn drop(&mut self) {
         if let Some(supervisor) = &mut self.supervisor {
-            // SAFETY: plain system call on our own child, which has not been waited for. SIGTERM powers the machine off.
+            // SIGTERM makes nspawn power the machine off.
+            // SAFETY: plain system call on our own child, which has not been waited for.
             unsafe { libc::kill(supervisor.id().cast_signed(), libc::SIGTERM) };
             let _ended = supervisor.wait();
         }

@@ -30,9 +30,9 @@ pub(super) fn run(deb: &Path, tarball: &Path) -> Result<()> {
     let mut machine = Machine::fresh()?;
     fs::copy(deb, machine.root.join("opt/chronik.deb"))?;
     fs::copy(tarball, machine.root.join("opt/chronik.tar.gz"))?;
-    machine.shell("dpkg --install /opt/chronik.deb")?;
+    machine.shell("unshare --net apt-get install --yes /opt/chronik.deb")?;
     machine.expect("command -v cargo rustc || stat -c %U /var/lib/chronik", "chronik")?;
-    println!("ok: the .deb installs in a chroot without Rust");
+    println!("ok: the .deb installs in a chroot without Rust or a network");
     machine.boot()?;
     for (what, step) in STEPS {
         step(&machine).with_context(|| format!("failed: {what}"))?;
@@ -77,8 +77,8 @@ fn confined(machine: &Machine) -> Result<()> {
     let rules = profile["syscalls"].as_array().context("the profile has no rules")?;
     let names = rules.iter().filter_map(|rule| rule["names"].as_array()).flatten().filter_map(|name| name.as_str());
     let calls = names.collect::<Vec<_>>().join(" ");
-    let settings =
-        "CHRONIK_DATA_DIR=/disk1/chronik CHRONIK_RAFT_ADDR=127.0.0.1:9192 CHRONIK_BOOTSTRAP=true CHRONIK_PIN=true";
+    let settings = "CHRONIK_DATA_DIR=/disk1/chronik CHRONIK_RAFT_ADDR=127.0.0.1:9192 \
+                    CHRONIK_BOOTSTRAP=true CHRONIK_PIN=true";
     machine.shell(&format!(
         "install -d -o chronik -g chronik /disk1/chronik
          mkdir /run/systemd/system/chronik.service.d
