@@ -191,6 +191,11 @@ pub fn parse(
     let file = match config_file(&levels, &variables)? {
         Some(path) => match fs::read_to_string(&path) {
             Ok(text) => Some((path, text)),
+            Err(error) if error.kind() == std::io::ErrorKind::InvalidData => {
+                let why = "it is not UTF-8: save it as UTF-8. If it is Kafka's server.properties, convert it: \
+                           chronik-server convert FILE > chronik.toml";
+                return Err(CliError::File { path, error: std::io::Error::other(why) });
+            }
             Err(error) => return Err(CliError::File { path, error }),
         },
         None => None,

@@ -23,8 +23,6 @@ use config::Config;
 use super::{flag, operator};
 
 pub(super) const NAME: &str = "check";
-/// As for the operator's other subcommands.
-const FAILURE_EXIT_CODE: u8 = 3;
 
 /// The subcommand, without the flags of a broker.
 pub(super) fn command() -> Command {
@@ -51,6 +49,6 @@ impl Check {
         let mut report = judge::all(&self.config, &facts);
         report.is_coloured = std::io::stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none();
         operator::print(&report, self.as_json);
-        if report.failures == 0 { ExitCode::SUCCESS } else { ExitCode::from(FAILURE_EXIT_CODE) }
+        if report.failures == 0 { ExitCode::SUCCESS } else { ExitCode::from(super::operator::TROUBLE_EXIT_CODE) }
     }
 }

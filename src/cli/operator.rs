@@ -22,7 +22,7 @@ use super::{
 };
 
 /// The exit code of a subcommand that has worked, and has found trouble. 1 is a failure, 2 an invalid command line.
-const TROUBLE_EXIT_CODE: u8 = 3;
+pub(super) const TROUBLE_EXIT_CODE: u8 = 3;
 
 #[derive(Debug, clap::Subcommand)]
 enum Task {

@@ -13,8 +13,7 @@ use super::broker::{BrokerConfig, ReadPolicy};
 use super::cluster::Peer;
 use super::process::{Conflict, ProcessConfig};
 
-/// The controller creates no more partitions for one request.
-const NEW_PARTITIONS_MAX: i32 = 10_000;
+const NEW_PARTITIONS_MAX: i32 = metadata::controller::PARTITIONS_PER_REQUEST_MAX as i32;
 
 /// A setting that probably does not do what the operator wants.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -73,7 +73,7 @@ pub(crate) use voters::BindVoterError;
 pub use voters::{bind_voter, promote_if_due, set_vote};
 
 /// Maximum number of partitions that one request may create (Kafka's `MAX_PARTITIONS_PER_BATCH`).
-pub(crate) const PARTITIONS_PER_REQUEST_MAX: usize = 10_000;
+pub const PARTITIONS_PER_REQUEST_MAX: usize = 10_000;
 
 /// The settings that decisions depend on, and the functions that validate configs.
 #[derive(Clone, Copy)]

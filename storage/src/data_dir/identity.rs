@@ -73,6 +73,11 @@ pub(super) fn parse(text: &[u8]) -> Result<Identity, Mismatch> {
     };
     let required = |wanted: &str| value(wanted).ok_or_else(|| Mismatch::Damaged(format!("{wanted} is missing")));
     let wrong = |wanted: &str| Mismatch::Damaged(format!("{wanted} has no valid value"));
+    if value("chronik.format.version").is_none() && value("version").is_some() {
+        let why =
+            "it is Apache Kafka's, whose files this broker cannot read: use an empty directory (see docs/migration.md)";
+        return Err(Mismatch::Damaged(why.to_owned()));
+    }
     let format: u32 = required("chronik.format.version")?.parse().map_err(|_| wrong("chronik.format.version"))?;
     if format > FORMAT_VERSION {
         return Err(Mismatch::NewerFormat { found: format });
@@ -113,6 +118,7 @@ mod tests {
         assert_eq!(refused(other_node, &text), "it belongs to broker 3, this is broker 4");
         let other_cluster = Identity { cluster_id: Some("c2".to_owned()), ..identity() };
         assert_eq!(refused(other_cluster, &text), "it belongs to cluster c1, this broker is of cluster c2");
+        assert!(refused(identity(), "version=1\nnode.id=3\n").contains("Apache Kafka's"));
         let newer = text.replace("format.version=1", "format.version=2");
         assert!(refused(identity(), &newer).contains("newer release"));
         for (broken, what) in [("node.id=3", "node.id is missing"), ("directory.id=", "directory.id is missing")] {

@@ -7,6 +7,7 @@
 //!   they need third-party clients; the gate prints their count last.
 
 mod needs;
+mod scripts;
 mod tally;
 
 use std::process::Command;
@@ -41,6 +42,8 @@ enum Step {
     Tidy,
     /// Check that clippy finds nothing.
     Clippy,
+    /// Check the types of the status page's script, and lint it.
+    Scripts,
     /// Run unit tests and the examples in the docs.
     Test,
     /// Check that the docs build without a warning.
@@ -55,10 +58,11 @@ enum Step {
     Fuzz,
 }
 
-const ALL: [Step; 10] = [
+const ALL: [Step; 11] = [
     Step::Fmt,
     Step::Tidy,
     Step::Tools,
+    Step::Scripts,
     Step::Clippy,
     Step::Test,
     Step::Doc,
@@ -110,6 +114,7 @@ fn execute(step: Step, tally: &mut Tally) -> Result<()> {
         Step::Fmt => run_command(&mut cargo(["fmt", "--all", "--check"])),
         Step::Tidy => tidy::run(),
         Step::Tools => install::all(),
+        Step::Scripts => scripts::check(),
         Step::Clippy => run_command(gate_cargo("clippy").args(["--quiet", "--all-targets", "--", "-D", "warnings"])),
         Step::Test => {
             let tests = |targets: &[&str], packages: &[&str]| {

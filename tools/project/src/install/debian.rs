@@ -38,7 +38,7 @@ enum Probe {
     Package(&'static str),
 }
 
-const PACKAGES: [(Need, &str, Probe); 31] = [
+const PACKAGES: &[(Need, &str, Probe)] = &[
     (Need::Build, "git", Probe::Program("git")),
     (Need::Build, "make", Probe::Program("make")),
     (Need::Build, "gcc", Probe::Program("gcc")),
@@ -60,13 +60,18 @@ const PACKAGES: [(Need, &str, Probe); 31] = [
     (Need::Clients, "chromium", Probe::Program("chromium")),
     (Need::Clients, "chromium-driver", Probe::Program("chromedriver")),
     (Need::Clients, "prometheus", Probe::Program("prometheus")),
+    (Need::Clients, "shellcheck", Probe::Program("shellcheck")),
+    (Need::Clients, "fonts-dejavu-core", Probe::Package("fonts-dejavu-core")),
     (Need::Clients, "systemd", Probe::Program("systemd-analyze")),
     (Need::Packages, "debootstrap", Probe::File("/usr/sbin/debootstrap")),
+    (Need::Packages, "systemd-container", Probe::Program("systemd-nspawn")),
+    (Need::Packages, "dpkg-dev", Probe::Program("dpkg-shlibdeps")),
+    (Need::Packages, "xz-utils", Probe::Program("xz")),
     (Need::Profiles, "linux-perf", Probe::Program("perf")),
     (Need::Suites, "rapidjson-dev", Probe::File("/usr/include/rapidjson/rapidjson.h")),
     (Need::Suites, "default-jdk-headless", Probe::Program("javac")),
     (Need::Clients, "golang-go", Probe::Program("go")),
-    (Need::Suites, "npm", Probe::Program("npm")),
+    (Need::Clients, "npm", Probe::Program("npm")),
     (Need::PowerCut, "user-mode-linux", Probe::Program("linux.uml")),
     (Need::PowerCut, "dmsetup", Probe::File("/sbin/dmsetup")),
     (Need::FileSystems, "xfsprogs", Probe::File("/sbin/mkfs.xfs")),

@@ -53,9 +53,9 @@ fn every_metric_of_the_metadata_core_moves() {
     world.register(&node);
     world.create(&node, names("t", 0..3));
     // These stay 0 here: this node has id 0, leads every partition and has nothing to balance. Tests of clusters cover them.
-    let still = ["chronik_raft_leader_id", "chronik_offline_partitions"];
+    let still = ["raft_leader_id", "offline_partitions", "moving_partitions", "isr_", "unclean_", "balancer_"];
     for (metric, reading) in MetadataMetrics::TABLE.iter().zip(metrics.read()) {
-        if still.contains(&metric.name) || metric.name.starts_with("chronik_balancer_") {
+        if still.iter().any(|name| metric.name.starts_with(&format!("chronik_{name}"))) {
             assert_eq!(reading, Reading::Number(0));
             continue;
         }
@@ -63,6 +63,7 @@ fn every_metric_of_the_metadata_core_moves() {
             Reading::Number(value) => *value > 0,
             Reading::Labelled(values) => values.iter().any(|(_, value)| *value > 0),
             Reading::Histogram(histogram) => histogram.counts.iter().sum::<u64>() == 2,
+            Reading::Histograms(_) => false,
         };
         assert!(moved, "{} is {reading:?}", metric.name);
     }
