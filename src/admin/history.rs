@@ -53,6 +53,8 @@ pub(super) struct Sample {
     pub(super) records: f64,
     /// Seconds of processor time.
     pub(super) busy: f64,
+    /// The number of connections that were refused, or could not be accepted.
+    pub(super) refused: u64,
     pub(super) queue: Times,
     pub(super) append: Times,
     pub(super) acks: Times,
@@ -67,6 +69,7 @@ impl Sample {
             consumed: shard.fetch_bytes.get() as f64,
             records: shard.produce_records.get() as f64,
             busy: shard.cpu.read().as_secs_f64(),
+            refused: 0,
             queue: Times::of(&shard.stage_queue),
             append: Times::of(&shard.stage_append),
             acks: Times::of(&shard.stage_acks),
@@ -81,6 +84,7 @@ impl Sample {
             consumed: rate(self.consumed, earlier.consumed).round(),
             records: rate(self.records, earlier.records),
             busy: rate(self.busy, earlier.busy),
+            refused: 0,
             queue: self.queue - earlier.queue,
             append: self.append - earlier.append,
             acks: self.acks - earlier.acks,
@@ -95,6 +99,7 @@ impl Sample {
             sum.consumed += more.consumed;
             sum.records += more.records;
             sum.busy += more.busy;
+            sum.refused += more.refused;
             sum.queue += more.queue;
             sum.append += more.append;
             sum.acks += more.acks;
@@ -108,6 +113,7 @@ pub(super) struct History {
     taken: Instant,
     /// Of each shard, at that time.
     totals: Vec<Sample>,
+    refused: u64,
     /// The last interval of each shard.
     pub(super) shards: Vec<Sample>,
     /// Of the whole broker, the newest first.
@@ -117,7 +123,7 @@ pub(super) struct History {
 impl History {
     pub(super) fn new(shards: usize, now: Instant) -> History {
         let empty = vec![Sample::default(); shards];
-        History { taken: now, totals: empty.clone(), shards: empty, samples: VecDeque::new() }
+        History { taken: now, totals: empty.clone(), refused: 0, shards: empty, samples: VecDeque::new() }
     }
 
     pub(super) fn sample(&mut self, metrics: &Metrics, now: Instant) {
@@ -126,8 +132,10 @@ impl History {
             let totals = Sample::totals(shard);
             *last = totals.since(&std::mem::replace(before, totals), time);
         }
+        let refused = metrics.process.connections_refused.get() + metrics.process.accept_errors.get();
+        let refused = refused - std::mem::replace(&mut self.refused, refused);
         self.samples.truncate(SAMPLES_MAX - 1);
-        self.samples.push_front(Sample::sum(&self.shards));
+        self.samples.push_front(Sample { refused, ..Sample::sum(&self.shards) });
     }
 }
 

@@ -77,6 +77,8 @@ async fn ask(shared: &Shared, broker: BrokerId, is_fenced: bool, question: &Ques
 
 fn page(view: &View<'_>, history: &[Sample]) -> Markup {
     let troubles = troubles::find(view);
+    let silent = view.image.live_brokers().filter(|broker| view.report(broker.id).is_none());
+    let silent: Vec<String> = silent.map(|broker| broker.id.0.to_string()).collect();
     html! {
         (DOCTYPE)
         html lang="en" {
@@ -99,6 +101,7 @@ fn page(view: &View<'_>, history: &[Sample]) -> Markup {
                         "Cluster " code { (view.image.cluster_id()) } ", as broker " (view.me.0) " sees it · version " (program::BUILD)
                     }
                     (troubles::section(view, &troubles))
+                    @if !silent.is_empty() { p .note { "Rates, disks and groups lack the figures of broker " (silent.join(", ")) "." } }
                     @if view.wish.topic.is_some() {
                         (tables::topic(view))
                     } @else {

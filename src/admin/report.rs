@@ -122,7 +122,7 @@ impl Reporter {
     }
 
     pub(super) fn report(&mut self, question: &Question, lists: &Lists) -> Report {
-        let (groups, group_count) = self.progress.most_behind(lists, &question.filter, now());
+        let groups = self.progress.look(lists, &question.filter, now());
         let (topics, metrics) = (self.topics(question, lists), &self.metrics);
         let shards = metrics.shards.iter().zip(&self.history.shards).map(|(shard, last)| Shard {
             busy: last.busy,
@@ -147,10 +147,10 @@ impl Reporter {
             history: self.history.samples.iter().copied().collect(),
             topics,
             replicas: replicas(question, lists),
-            groups,
-            group_count,
+            groups: groups.shown,
+            group_count: groups.matching,
         };
-        report.troubles = troubles::find(self.me, &report, metrics, lists);
+        report.troubles = troubles::find(self.me, &report, &groups.stuck, metrics, lists);
         report
     }
 

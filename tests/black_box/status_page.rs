@@ -109,3 +109,13 @@ fn ten_thousand_partitions_make_a_small_page_that_can_be_searched() {
     browser.await_text("#partitions tbody tr:first-child", &["wide-50", "\t0\t3\t"]);
     assert_eq!(browser.complaints(), serde_json::json!([]));
 }
+
+#[test]
+fn refused_connections_are_a_trouble() {
+    let broker = Broker::start_with(Options::with(&["max.connections=2"]));
+    let _open = [broker.connect(), broker.connect()];
+    eventually(LIMIT, "the page shows it", || {
+        drop(broker.connect());
+        broker.admin_get("/").filter(|page| page.contains("Broker 1 refuses connections"))
+    });
+}

@@ -153,7 +153,7 @@ requests! {
     /// Logs that were reported as failed work again.
     since 4: ReportRepairedLogs { broker: BrokerId, epoch: BrokerEpoch, logs: Vec<FailedLog> } -> Accepted;
     /// Asks any broker for its part of the status page. Both texts are JSON, so that builds may differ in their fields.
-    since 4: DescribeBroker { question: String } -> Option<String>;
+    since 5: DescribeBroker { question: String } -> Option<String>;
 }
 
 /// Whether a broker's request was accepted; the metadata shows what has changed.

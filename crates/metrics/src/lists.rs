@@ -68,10 +68,10 @@ impl Readable<'_> {
         Some(end.saturating_sub(committed.max(*start)).max(0))
     }
 
-    /// The group's lag over the partitions whose ends are known.
-    pub fn total_lag(&self, group: &GroupStatus) -> i64 {
-        let each = group.offsets.iter().filter_map(|(topic, partition, offset)| self.lag(topic, *partition, *offset));
-        each.fold(0, i64::saturating_add)
+    /// The group's lag over the partitions whose ends are known, and whether those are all.
+    pub fn total_lag(&self, group: &GroupStatus) -> (i64, bool) {
+        let each = group.offsets.iter().map(|(topic, partition, offset)| self.lag(topic, *partition, *offset));
+        each.fold((0, true), |(sum, is_whole), lag| (sum.saturating_add(lag.unwrap_or(0)), is_whole && lag.is_some()))
     }
 }
 

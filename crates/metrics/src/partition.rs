@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use model::{BrokerId, Monotonic};
+use runtime::Rt;
 
 use super::followers::{ByFollower, MsSinceByFollower};
 use super::instrument::{Counter, Gauge, Type};
@@ -63,7 +64,7 @@ metric_set! {
         is_under_min: Gauge;
         /// Committed records that no replica in another site has flushed.
         failover_loss: Gauge;
-        /// When the oldest of them was appended, ns on the monotonic clock; 0: there is none, or that is not known.
+        /// When the oldest of them was appended, ns on the monotonic clock; 0: there is none.
         failover_loss_since: Gauge;
     }
 }
@@ -89,7 +90,10 @@ impl LeaderMetrics {
     /// Sets what the loss of this broker's site would cost: so many records, the oldest of which was appended `since`.
     pub fn set_failover_loss(&self, records: i64, since: Option<Monotonic>) {
         self.failover_loss.set(records);
-        self.failover_loss_since.set(since.filter(|_| records > 0).map_or(0, |since| since.0.cast_signed()));
+        // A new leader does not know when the records were appended. They are at least as old as its first look.
+        let known = Some(self.failover_loss_since.get()).filter(|since| *since != 0);
+        let since = || since.map(|it| it.0.cast_signed()).or(known).unwrap_or_else(|| Rt::Ring.now().0.cast_signed());
+        self.failover_loss_since.set(if records > 0 { since() } else { 0 });
     }
 
     /// The age of the oldest record that a failover would lose.
@@ -165,5 +169,22 @@ pub struct PartitionMetrics {
 impl PartitionMetrics {
     pub fn new(topic: Arc<str>, partition: i32) -> PartitionMetrics {
         PartitionMetrics { topic, partition, counters: PartitionCounters::default(), leader: LeaderMetrics::default() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn records_of_unknown_age_grow_older_until_the_other_site_has_them() {
+        let (leader, later) = (LeaderMetrics::default(), Rt::Ring.now().after(Duration::from_secs(60)));
+        leader.set_failover_loss(80, None);
+        leader.set_failover_loss(80, None);
+        assert!((50_000..=60_000).contains(&leader.failover_loss_ms(later)));
+        leader.set_failover_loss(0, None);
+        assert_eq!(leader.failover_loss_ms(later), 0);
     }
 }

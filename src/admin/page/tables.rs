@@ -2,8 +2,6 @@
 //!
 //! *Invariants*: a figure that a silent broker would have to supply is a dash, never a zero.
 
-use std::cmp::Reverse;
-
 use cluster::quorum::Unanswered;
 use maud::{Markup, html};
 use metadata::image::{Broker, DRAINING};
@@ -233,7 +231,7 @@ pub(super) fn moves(view: &View<'_>) -> Markup {
 pub(super) fn groups(view: &View<'_>) -> Markup {
     let all = view.answers().flat_map(|(broker, report)| report.groups.iter().map(move |group| (broker, group)));
     let mut rows: Vec<_> = all.collect();
-    rows.sort_by_key(|(_, group)| (Reverse(group.lag), &group.id));
+    rows.sort_by_key(|(_, group)| group.rank());
     rows.truncate(GROUPS_MAX);
     let groups = Excerpt { rows, skipped: 0, total: view.answers().map(|(_, report)| report.group_count).sum() };
     let rows = groups.rows.iter().map(|(broker, group)| {
@@ -241,7 +239,7 @@ pub(super) fn groups(view: &View<'_>) -> Markup {
             td .name { bdi { (group.id) } }
             td { (group.state) @if group.stuck_seconds.is_some() { " " (badge("warning", "stuck")) } }
             (figure(Some(number(group.members))))
-            (figure(Some(number(group.lag))))
+            (figure(Some(format!("{}{}", if group.may_lag_more { "at least " } else { "" }, number(group.lag)))))
             (figure(Some(broker.0.to_string())))
         }
     });

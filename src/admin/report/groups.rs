@@ -11,13 +11,15 @@ use serde::{Deserialize, Serialize};
 
 /// Maximum number of groups in a report, and on the page.
 pub(in crate::admin) const GROUPS_MAX: usize = 25;
+/// Maximum number of stuck groups that a broker names as troubles.
+const STUCK_MAX: usize = 3;
 /// Longer ids are cut.
 const ID_CHARS_MAX: usize = 200;
-/// A group counts as stuck if its lag grows while it commits nothing new for this long: three times the clients' default
-/// interval between commits.
-const STUCK_AFTER: Duration = Duration::from_secs(15);
-/// A group's progress is forgotten if no page has shown it for this long.
-const PROGRESS_KEPT: Duration = Duration::from_secs(120);
+/// A group counts as stuck if its lag grows while it commits nothing new for this long. Kafka Connect commits every
+/// minute.
+const STUCK_AFTER: Duration = Duration::from_secs(150);
+/// The same for a group without members.
+const ABANDONED_AFTER: Duration = Duration::from_secs(15);
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -26,52 +28,80 @@ pub(in crate::admin) struct Group {
     pub(in crate::admin) state: String,
     pub(in crate::admin) members: usize,
     pub(in crate::admin) lag: i64,
+    /// The ends of some of its partitions are not known, so it may lag more.
+    pub(in crate::admin) may_lag_more: bool,
     /// For how long it has been seen to commit nothing new, if it is stuck.
     pub(in crate::admin) stuck_seconds: Option<u64>,
 }
 
-/// When each group that pages show has last committed something new.
+impl Group {
+    /// The order of the page: the worst first.
+    pub(in crate::admin) fn rank(&self) -> impl Ord + use<> {
+        (self.stuck_seconds.is_none(), Reverse(self.lag), self.id.clone())
+    }
+}
+
+/// When each group with a lag has last committed something new, as far as pages have looked.
 #[derive(Default)]
 pub(super) struct Progress(HashMap<Arc<str>, Mark>);
 
+#[derive(Clone, Copy)]
 struct Mark {
     /// The sum of the committed offsets.
     committed: i64,
     since: Instant,
     lag_then: i64,
-    shown: Instant,
+}
+
+/// The groups of a report.
+pub(super) struct Found {
+    /// The worst that match the filter.
+    pub(super) shown: Vec<Group>,
+    pub(super) matching: usize,
+    /// Whatever the filter, the worst first.
+    pub(super) stuck: Vec<Group>,
 }
 
 impl Progress {
-    /// Returns the groups that match `filter` and lag most, and the number of all that match.
-    pub(super) fn most_behind(&mut self, lists: &Lists, filter: &str, now: Instant) -> (Vec<Group>, usize) {
-        self.0.retain(|_, mark| now - mark.shown < PROGRESS_KEPT);
-        let readable = lists.readable();
-        let matching = lists.groups().filter(|it| filter.is_empty() || it.group_id.to_lowercase().contains(filter));
-        let mut groups: Vec<_> = matching.map(|group| (group, readable.total_lag(group))).collect();
-        groups.sort_unstable_by_key(|(group, lag)| (Reverse(*lag), &group.group_id));
-        (groups.iter().take(GROUPS_MAX).map(|(group, lag)| self.describe(group, *lag, now)).collect(), groups.len())
+    pub(super) fn look(&mut self, lists: &Lists, filter: &str, now: Instant) -> Found {
+        let (readable, before) = (lists.readable(), std::mem::take(&mut self.0));
+        let mut all = Vec::from_iter(lists.groups().map(|group| {
+            let lag = readable.total_lag(group);
+            (group, lag, self.follow(group, lag, before.get(&group.group_id).copied(), now))
+        }));
+        all.sort_unstable_by_key(|(group, (lag, _), stuck)| (stuck.is_none(), Reverse(*lag), &group.group_id));
+        let matching = all.iter().filter(|it| filter.is_empty() || it.0.group_id.to_lowercase().contains(filter));
+        Found {
+            shown: matching.clone().take(GROUPS_MAX).map(describe).collect(),
+            matching: matching.count(),
+            stuck: all.iter().take_while(|it| it.2.is_some()).take(STUCK_MAX).map(describe).collect(),
+        }
     }
 
-    fn describe(&mut self, group: &GroupStatus, lag: i64, now: Instant) -> Group {
+    /// Keeps the group's mark. Returns for how many seconds the group has been stuck, if it is.
+    fn follow(
+        &mut self,
+        group: &GroupStatus,
+        (lag, is_whole): (i64, bool),
+        mark: Option<Mark>,
+        now: Instant,
+    ) -> Option<u64> {
+        if lag == 0 || !is_whole {
+            return None;
+        }
         let committed = group.offsets.iter().fold(0_i64, |sum, (_, _, offset)| sum.wrapping_add(*offset));
-        let fresh = || Mark { committed, since: now, lag_then: lag, shown: now };
-        let mark = self.0.entry(group.group_id.clone()).or_insert_with(fresh);
-        // A group without lag has nothing to commit.
-        if mark.committed != committed || lag == 0 {
-            *mark = fresh();
-        }
-        mark.shown = now;
-        let idle = now - mark.since;
-        let is_cut = group.group_id.chars().nth(ID_CHARS_MAX).is_some();
-        Group {
-            id: group.group_id.chars().take(ID_CHARS_MAX).chain(is_cut.then_some('…')).collect(),
-            state: group.state.name().to_owned(),
-            members: group.members,
-            lag,
-            stuck_seconds: (idle >= STUCK_AFTER && lag > mark.lag_then).then_some(idle.as_secs()),
-        }
+        let mark = mark.filter(|it| it.committed == committed).unwrap_or(Mark { committed, since: now, lag_then: lag });
+        self.0.insert(group.group_id.clone(), mark);
+        let (idle, patience) = (now - mark.since, if group.members == 0 { ABANDONED_AFTER } else { STUCK_AFTER });
+        (idle >= patience && lag > mark.lag_then).then_some(idle.as_secs())
     }
+}
+
+fn describe(&(group, (lag, is_whole), stuck_seconds): &(&GroupStatus, (i64, bool), Option<u64>)) -> Group {
+    let is_cut = group.group_id.chars().nth(ID_CHARS_MAX).is_some();
+    let id = group.group_id.chars().take(ID_CHARS_MAX).chain(is_cut.then_some('…')).collect();
+    let (state, members) = (group.state.name().to_owned(), group.members);
+    Group { id, state, members, lag, may_lag_more: !is_whole, stuck_seconds }
 }
 
 #[cfg(test)]
@@ -80,16 +110,22 @@ mod tests {
 
     use super::*;
 
+    /// The lag over some of the partitions.
+    const UNKNOWN: i64 = 7;
+
     #[test]
     fn a_group_is_stuck_only_while_its_lag_grows_and_it_commits_nothing() {
         let (mut progress, start) = (Progress::default(), Instant::now());
-        let mut look = |seconds, committed, lag| {
+        let mut look = |seconds, members, committed, lag| {
             let offsets = vec![("t".into(), 0, committed)];
-            let group = GroupStatus { group_id: "g".into(), state: GroupState::Stable, members: 1, offsets };
-            progress.describe(&group, lag, start + Duration::from_secs(seconds)).stuck_seconds
+            let group = GroupStatus { group_id: "g".into(), state: GroupState::Stable, members, offsets };
+            let mark = progress.0.remove("g");
+            progress.follow(&group, (lag, lag != UNKNOWN), mark, start + Duration::from_secs(seconds))
         };
-        assert_eq!([look(0, 5, 10), look(10, 5, 20), look(20, 5, 30)], [None, None, Some(20)]);
-        assert_eq!([look(22, 6, 29), look(60, 6, 29)], [None, None], "nothing new has arrived");
-        assert_eq!([look(70, 35, 0), look(100, 35, 0), look(102, 35, 1)], [None; 3], "it was idle");
+        assert_eq!([look(0, 1, 5, 10), look(60, 1, 5, 20), look(160, 1, 5, 30)], [None, None, Some(160)]);
+        assert_eq!([look(170, 0, 6, 29), look(200, 0, 6, 29)], [None, None], "nothing new has arrived");
+        assert_eq!(look(202, 0, 6, 30), Some(32), "a group without members gets less patience");
+        assert_eq!([look(210, 0, 36, 0), look(300, 0, 36, 0), look(302, 0, 36, 1)], [None; 3], "it was idle");
+        assert_eq!([look(310, 0, 37, UNKNOWN), look(400, 0, 37, 400)], [None; 2], "a leader has returned");
     }
 }

@@ -6,7 +6,7 @@ use model::BrokerId;
 use runtime::Rt;
 use serde::{Deserialize, Serialize};
 
-use super::Report;
+use super::{Group, Report};
 use crate::admin::history::Sample;
 use crate::admin::page::units::{self, count};
 
@@ -19,8 +19,6 @@ const SLOW_FLUSH_MS: f64 = 100.0;
 const RECENT_SAMPLES: usize = 5;
 /// An asynchronous site is far behind if it lacks records of this age.
 const FAILOVER_LOSS_MS: i64 = 30_000;
-/// Number of stuck groups that are named one by one.
-const STUCK_GROUPS_MAX: usize = 3;
 
 /// The worst comes first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -46,7 +44,13 @@ impl Severity {
     }
 }
 
-pub(super) fn find(BrokerId(me): BrokerId, report: &Report, metrics: &Metrics, lists: &Lists) -> Vec<Trouble> {
+pub(super) fn find(
+    BrokerId(me): BrokerId,
+    report: &Report,
+    stuck: &[Group],
+    metrics: &Metrics,
+    lists: &Lists,
+) -> Vec<Trouble> {
     let mut found = Vec::new();
     let mut add = |severity: Severity, what: String, remedy: &str| found.push(severity.trouble(what, remedy));
     let sum = |gauge: fn(&ShardMetrics) -> &Gauge| metrics.shards.iter().map(|it| gauge(it).get()).sum::<i64>();
@@ -66,8 +70,12 @@ pub(super) fn find(BrokerId(me): BrokerId, report: &Report, metrics: &Metrics, l
         let remedy = "Other brokers take over its partitions where they can. See its log, and `dmesg` on its machine.";
         add(Severity::Critical, format!("A disk of broker {me} stalls, is full or cannot be read"), remedy);
     }
-    let flush_ms = Sample::sum(report.history.iter().take(RECENT_SAMPLES)).flush.mean_ms();
-    if let Some(ms) = flush_ms.filter(|ms| *ms > SLOW_FLUSH_MS) {
+    let recent = Sample::sum(report.history.iter().take(RECENT_SAMPLES));
+    if recent.refused > 0 {
+        let remedy = "Its log names the limit: `max.connections`, open files, or memory.";
+        add(Severity::Critical, format!("Broker {me} refuses connections of clients"), remedy);
+    }
+    if let Some(ms) = recent.flush.mean_ms().filter(|ms| *ms > SLOW_FLUSH_MS) {
         let remedy =
             "Producers with acks=-1 wait for it. Look for other programs on that disk, or for a failing device.";
         add(Severity::Warning, format!("The disk of broker {me} is slow: a flush takes {}", units::millis(ms)), remedy);
@@ -93,13 +101,17 @@ pub(super) fn find(BrokerId(me): BrokerId, report: &Report, metrics: &Metrics, l
             format!("Broker {me} has no processor time left on {busy} of {}", count(report.shards.len(), "shard"));
         add(Severity::Warning, what, "Spread the load over more partitions, let producers batch more, or add brokers.");
     }
+    let is_full = |used: i64, max: i64| max > 0 && used as f64 >= FULL_SHARE * max as f64;
+    // Each shard has its own budgets for groups, and refuses new groups from three quarters on.
+    let is_any_full = |budget: fn(&ShardMetrics) -> [&Gauge; 2]| {
+        metrics.shards.iter().map(|it| budget(it)).any(|[used, max]| is_full(used.get(), max.get() / 4 * 3))
+    };
     let budgets = [
-        ("partitions", sum(|it| &it.partition_memory), sum(|it| &it.partition_memory_max)),
-        // New groups and their members are refused from three quarters on.
-        ("consumer groups", sum(|it| &it.group_memory), sum(|it| &it.group_memory_max) / 4 * 3),
-        ("members of groups", sum(|it| &it.member_memory), sum(|it| &it.member_memory_max) / 4 * 3),
+        ("partitions", is_full(sum(|it| &it.partition_memory), sum(|it| &it.partition_memory_max))),
+        ("consumer groups", is_any_full(|it| [&it.group_memory, &it.group_memory_max])),
+        ("members of groups", is_any_full(|it| [&it.member_memory, &it.member_memory_max])),
     ];
-    for (name, ..) in budgets.iter().filter(|(_, used, max)| *max > 0 && *used as f64 >= FULL_SHARE * *max as f64) {
+    for (name, _) in budgets.iter().filter(|(_, is_full)| *is_full) {
         let remedy = "It refuses new ones at the limit. Delete unused ones, or give the broker more memory.";
         add(Severity::Warning, format!("Broker {me} has little memory left for {name}"), remedy);
     }
@@ -112,7 +124,7 @@ pub(super) fn find(BrokerId(me): BrokerId, report: &Report, metrics: &Metrics, l
         let what = format!("{} cannot leave a draining or lost broker", count(stuck, "replica"));
         add(Severity::Warning, what, "`chronik-server plan` says why.");
     }
-    for (group, seconds) in report.groups.iter().filter_map(|it| Some((it, it.stuck_seconds?))).take(STUCK_GROUPS_MAX) {
+    for (group, seconds) in stuck.iter().filter_map(|it| Some((it, it.stuck_seconds?))) {
         let (time, lag) = (units::duration(seconds), count(group.lag, "record"));
         let remedy = if group.members == 0 {
             "It has no members: start its consumers."

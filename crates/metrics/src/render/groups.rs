@@ -61,7 +61,7 @@ fn label(group_id: &str) -> String {
 /// The groups to show. If there are too many for a page, only those with the largest lag.
 fn most_behind<'a>(mut groups: Vec<&'a GroupStatus>, readable: &Readable<'_>) -> Vec<&'a GroupStatus> {
     if groups.len() > limits::GROUPS_SHOWN_MAX {
-        groups.sort_by_cached_key(|group| (std::cmp::Reverse(readable.total_lag(group)), group.group_id.clone()));
+        groups.sort_by_cached_key(|group| (std::cmp::Reverse(readable.total_lag(group).0), group.group_id.clone()));
         groups.truncate(limits::GROUPS_SHOWN_MAX);
     }
     groups.sort_unstable_by(|one, other| one.group_id.cmp(&other.group_id));
