@@ -14,10 +14,10 @@ use crate::support::temporary_folder;
 /// Saves the properties as Windows does, and converts them. Returns the command's output and the settings file.
 fn convert(folder: &Path, name: &str, properties: &str) -> (Output, PathBuf) {
     let (input, settings) = (folder.join(format!("{name}.properties")), folder.join(format!("{name}.toml")));
-    fs::write(&input, format!("\u{feff}{}", properties.replace('\n', "\r\n"))).unwrap();
+    fs::write(&input, format!("\u{feff}{}", properties.replace('\n', "\r\n"))).expect("it can be written");
     let output =
         Page::open("migration.md", "").with("FILE", input.display()).shell(r#"chronik-server convert "$FILE""#);
-    fs::write(&settings, &output.stdout).unwrap();
+    fs::write(&settings, &output.stdout).expect("it can be written");
     (output, settings)
 }
 

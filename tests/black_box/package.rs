@@ -41,12 +41,19 @@ fn systemd_accepts_the_unit_and_rates_it_as_confined() {
 fn settings_of(file: &str) -> Vec<String> {
     let folder = temporary_folder("settings-");
     let path = folder.path().join("chronik.toml");
-    fs::write(&path, file).unwrap();
+    fs::write(&path, file).expect("it can be written");
     let unit = read("chronik.service");
-    let line = unit.lines().find_map(|line| line.strip_prefix("ExecStart=/usr/bin/chronik-server ")).unwrap();
-    let words = line.split(' ').map(|word| if word.ends_with(".toml") { path.to_str().unwrap() } else { word });
+    let line = unit
+        .lines()
+        .find_map(|line| line.strip_prefix("ExecStart=/usr/bin/chronik-server "))
+        .expect("the unit starts the server");
+    let words = line.split(' ').map(|word| if word.ends_with(".toml") { path.to_str().expect("text") } else { word });
     let printed = server(&words.chain(["--print-config"]).collect::<Vec<_>>());
-    printed.lines().filter(|line| !line.starts_with('#')).map(|line| line.split(' ').next().unwrap().into()).collect()
+    printed
+        .lines()
+        .filter(|line| !line.starts_with('#'))
+        .map(|line| line.split(' ').next().expect("a word").into())
+        .collect()
 }
 
 /// A setting that is commented out has no space after its `#`.
@@ -90,7 +97,7 @@ fn the_seccomp_profile_allows_io_uring_and_refuses_by_default() {
 
 /// The first word of each entry that `--help` lists under a heading, without the short form of a flag.
 fn listed(help: &str, heading: &str) -> Vec<String> {
-    let entries = help.split_once(heading).unwrap().1.lines().skip(1);
+    let entries = help.split_once(heading).expect("the help has the heading").1.lines().skip(1);
     let entries = entries.take_while(|line| line.is_empty() || line.starts_with(' '));
     let names = entries.filter(|line| !line.starts_with(&" ".repeat(7)));
     names.filter_map(|line| line.split_whitespace().find(|word| !word.ends_with(',')).map(str::to_owned)).collect()

@@ -40,15 +40,15 @@ impl Prometheus {
             _ => format!("{line}\n"),
         };
         let rules: String = read("monitoring/alerts.yml").lines().map(hurry).collect();
-        std::fs::write(folder.path().join("prometheus.yml"), config).unwrap();
-        std::fs::write(folder.path().join("alerts.yml"), rules).unwrap();
+        std::fs::write(folder.path().join("prometheus.yml"), config).expect("it can be written");
+        std::fs::write(folder.path().join("alerts.yml"), rules).expect("it can be written");
 
         let mut command = program("prometheus");
         command.args(["--config.file=prometheus.yml", "--storage.tsdb.path=data"]).current_dir(folder.path());
         command.arg(format!("--web.listen-address=127.0.0.1:{port}"));
-        let mut process = Process::new(command, folder.path().join("prometheus.log")).unwrap();
-        process.start().unwrap();
-        process.await_until(|| get(port, "rules").is_some()).unwrap();
+        let mut process = Process::new(command, folder.path().join("prometheus.log")).expect("the log can be written");
+        process.start().expect("Prometheus runs");
+        process.await_until(|| get(port, "rules").is_some()).expect("Prometheus gets ready");
         Self { process, port, _folder: folder }
     }
 
@@ -81,7 +81,7 @@ impl Prometheus {
         let mut active = BTreeSet::new();
         for rule in response["data"]["groups"][0]["rules"].as_array().expect("the rules are loaded") {
             assert!(rule["health"] != "err" && !rule.to_string().contains("error expanding template"), "{rule}");
-            let (name, state) = (rule["name"].as_str().unwrap(), rule["state"].as_str().unwrap());
+            let (name, state) = (rule["name"].as_str().expect("a label"), rule["state"].as_str().expect("a label"));
             if state != "inactive" && !OF_THE_MACHINE.contains(&name) {
                 active.insert(format!("{name} {state}"));
             }
