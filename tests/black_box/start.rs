@@ -135,3 +135,14 @@ fn a_standalone_brokers_directory_bootstraps_no_cluster_and_loses_nothing() {
     broker.await_logged("keep it at or below default.replication.factor");
     assert_eq!(read_all(&broker.bootstrap(), "t", 0).len(), 1);
 }
+
+#[test]
+fn log_lines_for_the_journal_begin_with_their_priority() {
+    let script = r#"JOURNAL_STREAM=$(stat -Lc %d:%i /proc/$$/fd/2) exec "$@""#;
+    let broker =
+        Broker::start_with(Options::with(&["default.replication.factor=3"]).launcher(&["sh", "-c", script, "sh"]));
+    broker.await_logged("default.replication.factor");
+    for (level, priority) in [(" INFO ", "<6>"), (" WARN ", "<4>")] {
+        assert!(broker.log().lines().find(|line| line.contains(level)).is_some_and(|line| line.starts_with(priority)));
+    }
+}

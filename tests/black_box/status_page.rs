@@ -21,7 +21,7 @@ fn url(broker: &Broker) -> String {
 
 #[test]
 fn an_open_page_follows_the_whole_cluster_into_trouble() {
-    let mut cluster = Cluster::with(&["offsets.topic.num.partitions=3"]);
+    let mut cluster = Cluster::with(&["offsets.topic.num.partitions=3", "log.retention.ms=-1"]);
     let (browser, bootstrap) = (Browser::start(), cluster.bootstrap());
     browser.open(&url(&cluster[1]));
     browser.await_text("#troubles", &["3 brokers, 0 topics"]);
@@ -39,7 +39,7 @@ fn an_open_page_follows_the_whole_cluster_into_trouble() {
         let found = Some(cluster[1].connect().ask(&find, 3)).filter(|found| found.error_code == 0)?;
         (cluster[found.node_id.0].connect().commit(&commit) == 0).then_some(())
     });
-    browser.await_text("#groups tr", &[MARKUP, "\t0\t5\t"]);
+    browser.await_text("#groups tr", &[MARKUP, "\tquiet\t0\t5\t"]);
     assert!(browser.texts("main img, main script").is_empty());
 
     assert_eq!(cluster.create_topic(1, "busy"), 0);
@@ -48,7 +48,10 @@ fn an_open_page_follows_the_whole_cluster_into_trouble() {
         let values = browser.texts("figcaption b");
         (values[0] != "0 B/s" && values[4] != "0 ms").then_some(())
     });
-    browser.await_text("#topics tr", &["busy", "kB/s"]);
+    eventually(LIMIT, "the topic shows it", || {
+        let produced = browser.texts("#topics tbody tr:first-child td:nth-child(5)");
+        (!["–", "0 B/s"].contains(&produced[0].as_str())).then_some(())
+    });
     pump.finish();
 
     cluster.kill(&[3]);

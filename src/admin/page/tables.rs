@@ -238,6 +238,7 @@ pub(super) fn groups(view: &View<'_>) -> Markup {
         html! {
             td .name { bdi { (group.id) } }
             td { (group.state) @if group.stuck_seconds.is_some() { " " (badge("warning", "stuck")) } }
+            td .name { (group.topics) }
             (figure(Some(number(group.members))))
             (figure(Some(format!("{}{}", if group.may_lag_more { "at least " } else { "" }, number(group.lag)))))
             (figure(Some(broker.0.to_string())))
@@ -247,7 +248,7 @@ pub(super) fn groups(view: &View<'_>) -> Markup {
         "groups",
         "Consumer groups",
         &extent(&groups, None),
-        &["Group", "State", ">Members", ">Lag", ">Coordinator"],
+        &["Group", "State", "Topics", ">Members", ">Lag", ">Coordinator"],
         rows,
     )
 }

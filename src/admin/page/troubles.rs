@@ -56,7 +56,7 @@ fn of_controller(view: &View<'_>) -> Option<Trouble> {
         return Some(Severity::Critical.trouble("This broker has not joined its cluster yet".into(), remedy));
     }
     let remedy = "It reaches no majority of the voters: start them, or mend the network. Until then no leader can change, \
-                  and this page shows the last metadata that the broker knew.";
+                  and this page shows the last metadata that the broker knew. Try the page of another broker.";
     view.image
         .controller()
         .is_none()
@@ -77,13 +77,16 @@ fn of_broker(view: &View<'_>, broker: &Broker) -> Option<Trouble> {
         }
         Ok(report) => (Severity::Notice, format!("is {}", report.state), "Wait until it is ready."),
         Err(Unanswered::EarlierBuild) if broker.is_live() => return None,
-        Err(_) if broker.leaving.is_some() => {
-            (Severity::Warning, "was stopped".into(), "Start it again, or remove it with `chronik-server remove-node`.")
-        }
+        Err(_) if broker.leaving.is_some() => (
+            Severity::Warning,
+            "was stopped".into(),
+            "Start it again; if it does not come back, see `journalctl -u chronik` on its machine.",
+        ),
         Err(_) if broker.fenced => (
             Severity::Warning,
             "is down or cut off".into(),
-            "On its machine, see `systemctl status chronik` and `journalctl -u chronik`.",
+            "If its own page answers, it is cut off: check the network and the firewall of its peer port. Otherwise see \
+             `journalctl -u chronik` on its machine.",
         ),
         Err(_) => (
             Severity::Warning,

@@ -29,7 +29,7 @@ pub(super) fn short(value: f64) -> String {
     if decimals == 0 { text } else { text.trim_end_matches('0').trim_end_matches('.').to_owned() }
 }
 
-pub(super) fn bytes(bytes: f64) -> String {
+pub(in crate::admin) fn bytes(bytes: f64) -> String {
     let units = [("TB", 1e12), ("GB", 1e9), ("MB", 1e6), ("kB", 1e3)];
     let (unit, size) = units.into_iter().find(|(_, size)| bytes >= size * 0.9995).unwrap_or(("B", 1.0));
     format!("{} {unit}", short(if size == 1.0 { bytes.round() } else { bytes / size }))

@@ -13,6 +13,8 @@ use serde::{Deserialize, Serialize};
 pub(in crate::admin) const GROUPS_MAX: usize = 25;
 /// Maximum number of stuck groups that a broker names as troubles.
 const STUCK_MAX: usize = 3;
+/// Maximum number of topics that are named for a group.
+const TOPICS_MAX: usize = 3;
 /// Longer ids are cut.
 const ID_CHARS_MAX: usize = 200;
 /// A group counts as stuck if its lag grows while it commits nothing new for this long. Kafka Connect commits every
@@ -27,6 +29,8 @@ pub(in crate::admin) struct Group {
     pub(in crate::admin) id: String,
     pub(in crate::admin) state: String,
     pub(in crate::admin) members: usize,
+    /// The first few in which it has committed offsets.
+    pub(in crate::admin) topics: String,
     pub(in crate::admin) lag: i64,
     /// The ends of some of its partitions are not known, so it may lag more.
     pub(in crate::admin) may_lag_more: bool,
@@ -101,7 +105,10 @@ fn describe(&(group, (lag, is_whole), stuck_seconds): &(&GroupStatus, (i64, bool
     let is_cut = group.group_id.chars().nth(ID_CHARS_MAX).is_some();
     let id = group.group_id.chars().take(ID_CHARS_MAX).chain(is_cut.then_some('…')).collect();
     let (state, members) = (group.state.name().to_owned(), group.members);
-    Group { id, state, members, lag, may_lag_more: !is_whole, stuck_seconds }
+    let mut names = group.offsets.chunk_by(|one, other| one.0 == other.0).map(|of_topic| &*of_topic[0].0);
+    let named = Vec::from_iter(names.by_ref().take(TOPICS_MAX)).join(", ");
+    let topics = if names.next().is_some() { named + ", …" } else { named };
+    Group { id, state, members, topics, lag, may_lag_more: !is_whole, stuck_seconds }
 }
 
 #[cfg(test)]

@@ -54,9 +54,16 @@ pub(super) fn find(
     let mut found = Vec::new();
     let mut add = |severity: Severity, what: String, remedy: &str| found.push(severity.trouble(what, remedy));
     let sum = |gauge: fn(&ShardMetrics) -> &Gauge| metrics.shards.iter().map(|it| gauge(it).get()).sum::<i64>();
+    let stored: i64 = lists.partitions().map(|it| it.counters.size.get()).sum();
     for disk in &report.disks {
         let (name, share) = (format!("{} on broker {me}", disk.path), units::percent(disk.used_share()));
-        let make_room = "Delete topics or records, shorten retention, move replicas, or add space.";
+        let make_room = match stored < (disk.size - disk.free) / 2 {
+            true => &format!(
+                "The broker's replicas take only {}: look for other files on that file system.",
+                units::bytes(stored as f64)
+            ),
+            false => "Delete topics or records, shorten retention, move replicas, or add space.",
+        };
         if disk.has_failed {
             let remedy = "Its replicas are offline. The broker's log says why; mend or replace the disk, then restart the broker.";
             add(Severity::Critical, format!("{name} has failed"), remedy);
@@ -133,7 +140,10 @@ pub(super) fn find(
         };
         add(
             Severity::Warning,
-            format!("Group “{}” has committed nothing for {time} or more, and is {lag} behind", group.id),
+            format!(
+                "Group “{}” has committed nothing for {time} or more, and is {lag} behind in {}",
+                group.id, group.topics
+            ),
             remedy,
         );
     }

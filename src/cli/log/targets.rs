@@ -4,8 +4,9 @@
 
 use std::borrow::Cow;
 use std::fmt;
+use std::os::unix::fs::MetadataExt;
 
-use tracing::{Event, Subscriber};
+use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::filter::{FilterFn, ParseError, Targets, filter_fn};
 use tracing_subscriber::fmt::FmtContext;
 use tracing_subscriber::fmt::format::{FormatEvent, FormatFields, Writer};
@@ -49,7 +50,18 @@ pub(super) fn filter(
 }
 
 /// Formats a line as `TIME LEVEL TARGET: MESSAGE`.
-pub(super) struct Line;
+pub(super) struct Line {
+    /// Whether it begins with its priority, which systemd's journal takes off and uses for `journalctl -p`.
+    has_priority: bool,
+}
+
+impl Line {
+    pub(super) fn for_standard_error() -> Line {
+        // The variable is inherited, also by programs whose output goes elsewhere.
+        let own = std::fs::metadata("/proc/self/fd/2").map(|file| format!("{}:{}", file.dev(), file.ino()));
+        Line { has_priority: own.is_ok_and(|own| std::env::var("JOURNAL_STREAM") == Ok(own)) }
+    }
+}
 
 impl<S, F> FormatEvent<S, F> for Line
 where
@@ -57,6 +69,11 @@ where
     F: for<'a> FormatFields<'a> + 'static,
 {
     fn format_event(&self, context: &FmtContext<'_, S, F>, mut out: Writer<'_>, event: &Event<'_>) -> fmt::Result {
+        if self.has_priority {
+            let levels = [(Level::ERROR, 3), (Level::WARN, 4), (Level::INFO, 6)];
+            let priority = levels.iter().find(|(level, _)| level == event.metadata().level()).map_or(7, |it| it.1);
+            write!(out, "<{priority}>")?;
+        }
         SystemTime.format_time(&mut out)?;
         write!(out, " {:>5} {}: ", event.metadata().level(), target_of(event.metadata().target()))?;
         context.format_fields(out.by_ref(), event)?;
