@@ -8,6 +8,7 @@
 
 #![allow(clippy::disallowed_methods, reason = "this is the interface to the real system")]
 
+mod compute;
 pub mod local;
 mod memory;
 mod process;
@@ -24,6 +25,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use model::Monotonic;
 use uuid::Uuid;
 
+pub use compute::{Urgency, compute, start_compute_threads};
 pub use process::block_stop_signals;
 pub use process::{Limits, allowed_cpus, raise_limits, usable_processors, wait_for_stop_signal};
 pub use reactor::probe_io_uring;

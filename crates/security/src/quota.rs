@@ -1,0 +1,1 @@
+//! Quotas: whom they apply to.

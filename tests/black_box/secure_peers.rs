@@ -1,0 +1,1 @@
+//! TLS between brokers, and the protected admin listener.

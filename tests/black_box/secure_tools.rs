@@ -1,0 +1,1 @@
+//! `init-secure`, and the operator's subcommands on a secure cluster.
