@@ -28,7 +28,11 @@ pub(crate) struct Wire(harness::wire::Wire);
 
 impl Wire {
     pub(crate) fn connect(bootstrap: &str) -> Self {
-        Self(harness::wire::Wire::open(bootstrap, CLIENT_ID).expect("the broker listens"))
+        Self::connect_as(bootstrap, CLIENT_ID)
+    }
+
+    pub(crate) fn connect_as(bootstrap: &str, client_id: &'static str) -> Self {
+        Self(harness::wire::Wire::open(bootstrap, client_id).expect("the broker listens"))
     }
 
     /// Sends a request; returns its correlation id.

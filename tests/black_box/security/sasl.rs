@@ -1,0 +1,1 @@
+//! Logins with PLAIN and SCRAM, and their renewal.
