@@ -40,16 +40,22 @@ pub struct FrameReader {
     frame_bytes_max: usize,
     /// Size of the next read: doubles whenever a read fills it.
     read_bytes: usize,
+    /// Whether the buffer may hold on to more memory than the first reads need.
+    has_grown: bool,
 }
 
 impl FrameReader {
     /// Reads frames of at most `frame_bytes_max` bytes from `stream`.
     pub fn new(stream: ReadHalf, frame_bytes_max: usize) -> FrameReader {
-        FrameReader { stream, buffer: BytesMut::new(), frame_bytes_max, read_bytes: READ_BYTES_MIN }
+        FrameReader { stream, buffer: BytesMut::new(), frame_bytes_max, read_bytes: READ_BYTES_MIN, has_grown: false }
     }
 
     /// The next frame's length; `None`: the peer closed the stream between frames.
     pub async fn next_length(&mut self) -> Result<Option<usize>, FrameError> {
+        // TLS takes memory of its own, so such a connection gives its large buffer back before it waits.
+        if self.has_grown && self.stream.is_tls() && self.would_wait_for(1) {
+            (self.buffer, self.read_bytes, self.has_grown) = (BytesMut::new(), READ_BYTES_MIN, false);
+        }
         if self.buffer.is_empty() && self.fill(0).await? == 0 {
             return Ok(None);
         }
@@ -110,6 +116,7 @@ impl FrameReader {
             self.buffer.reserve(missing.max(self.read_bytes));
         }
         let room = self.buffer.capacity() - self.buffer.len();
+        self.has_grown |= self.buffer.capacity() > READ_BYTES_MIN;
         let bytes = self.stream.read_buf(&mut self.buffer).await?;
         if bytes == room && room >= self.read_bytes {
             self.read_bytes = (2 * self.read_bytes).min(READ_BYTES_MAX);

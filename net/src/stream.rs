@@ -1,16 +1,18 @@
-//! TCP, real or simulated.
+//! TCP, real or simulated, with or without TLS.
 //!
 //! *Which core*: a listener or connection belongs to the executor that created or bound it; only an [`Accepted`] moves
 //! between executors.
-//! *Invariants*: bytes are copied only into the caller's buffer. A connection closes when both halves are dropped.
+//! *Invariants*: without TLS, bytes are copied only into the caller's buffer. A connection closes when both halves are dropped.
 //! *Not here*: frames (`frame`), time-outs and limits (the server's).
 //! *Why own system calls*: one `recv` reads into spare capacity, and one `sendmsg` writes all slices; the ring is used
 //! only to wait.
 
 #![allow(clippy::disallowed_methods, reason = "this is the interface to the real system")]
 
+mod plain;
 pub mod sim;
 mod socket;
+pub mod tls;
 
 use std::io;
 use std::net::SocketAddr;
@@ -18,8 +20,10 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 
+use plain::{PlainRead, PlainWrite};
 use sim::{SimAccepted, SimHost, SimListener, SimReadHalf, SimWriteHalf};
 use socket::{RingAccepted, RingListener, RingReadHalf, RingWriteHalf};
+use tls::{TlsAccepted, TlsRead, TlsWrite};
 
 /// A network. Cheap to clone.
 #[derive(Clone)]
@@ -39,6 +43,8 @@ pub enum Listener {
 pub enum Accepted {
     Ring(RingAccepted),
     Sim(SimAccepted),
+    /// A connection that was unbound after its TLS handshake.
+    Tls(Box<TlsAccepted>),
 }
 
 /// A connection's reading side. One task reads while another writes.
@@ -47,13 +53,13 @@ pub struct ReadHalf(ReadSide);
 pub struct WriteHalf(WriteSide);
 
 enum ReadSide {
-    Ring(RingReadHalf),
-    Sim(SimReadHalf),
+    Plain(PlainRead),
+    Tls(TlsRead),
 }
 
 enum WriteSide {
-    Ring(RingWriteHalf),
-    Sim(SimWriteHalf),
+    Plain(PlainWrite),
+    Tls(TlsWrite),
 }
 
 impl Net {
@@ -77,11 +83,11 @@ impl Net {
 }
 
 fn halves((read, write): (RingReadHalf, RingWriteHalf)) -> (ReadHalf, WriteHalf) {
-    (ReadHalf(ReadSide::Ring(read)), WriteHalf(WriteSide::Ring(write)))
+    plain::halves(PlainRead::Ring(read), PlainWrite::Ring(write))
 }
 
 fn sim_halves((read, write): (SimReadHalf, SimWriteHalf)) -> (ReadHalf, WriteHalf) {
-    (ReadHalf(ReadSide::Sim(read)), WriteHalf(WriteSide::Sim(write)))
+    plain::halves(PlainRead::Sim(read), PlainWrite::Sim(write))
 }
 
 impl Listener {
@@ -108,6 +114,7 @@ impl Accepted {
         match self {
             Accepted::Ring(accepted) => accepted.peer_address(),
             Accepted::Sim(accepted) => accepted.peer_address(),
+            Accepted::Tls(accepted) => accepted.transport.peer_address(),
         }
     }
 
@@ -120,6 +127,7 @@ impl Accepted {
                 accepted.end_when_silent();
                 Ok(())
             }
+            Accepted::Tls(accepted) => accepted.transport.end_when_silent(),
         }
     }
 
@@ -128,16 +136,18 @@ impl Accepted {
         match self {
             Accepted::Ring(accepted) => accepted.bind().map(halves),
             Accepted::Sim(accepted) => Ok(sim_halves(accepted.bind())),
+            Accepted::Tls(accepted) => accepted.bind(),
         }
     }
 
     /// The reverse of [`Accepted::bind`]: releases a connection from this executor, so that another can bind it. Bytes
-    /// that were read and not used do not move with it. No task may be waiting on the connection.
+    /// that the caller has read do not move with it; the state of TLS and its buffers do. No task may be waiting on the
+    /// connection.
     pub fn unbind(read: ReadHalf, write: WriteHalf) -> io::Result<Accepted> {
         match (read.0, write.0) {
-            (ReadSide::Ring(read), WriteSide::Ring(write)) => RingAccepted::unbind(read, write).map(Accepted::Ring),
-            (ReadSide::Sim(read), WriteSide::Sim(write)) => Ok(Accepted::Sim(SimAccepted::unbind(read, write))),
-            _ => unreachable!("two halves of one connection are of one world"),
+            (ReadSide::Plain(read), WriteSide::Plain(write)) => plain::unbind(read, write),
+            (ReadSide::Tls(read), WriteSide::Tls(write)) => TlsAccepted::unbind(read, write),
+            _ => unreachable!("both halves of a connection use TLS, or neither"),
         }
     }
 }
@@ -148,44 +158,48 @@ impl ReadHalf {
     pub async fn read_buf(&mut self, buffer: &mut BytesMut) -> io::Result<usize> {
         assert!(buffer.capacity() > buffer.len(), "a read without room would look like the end");
         match &mut self.0 {
-            ReadSide::Ring(half) => half.read_buf(buffer).await,
-            ReadSide::Sim(half) => half.read_buf(buffer).await,
+            ReadSide::Plain(half) => half.read_buf(buffer).await,
+            ReadSide::Tls(half) => half.read_buf(buffer).await,
         }
+    }
+
+    pub fn is_tls(&self) -> bool {
+        matches!(self.0, ReadSide::Tls(_))
     }
 
     /// Whether the last read took all available bytes. If so, the next one most likely waits for the peer.
     pub(crate) fn is_drained(&self) -> bool {
         match &self.0 {
-            ReadSide::Ring(half) => half.is_drained(),
-            ReadSide::Sim(half) => half.is_drained(),
+            ReadSide::Plain(half) => half.is_drained(),
+            ReadSide::Tls(half) => half.is_drained(),
         }
     }
 }
 
 impl WriteHalf {
-    /// Writes all bytes of all slices, with one `sendmsg` if the kernel takes them at once. After an error, or if the
-    /// future is dropped before it ends, an unknown part was written: the connection can only be shut down
+    /// Writes all bytes of all slices; without TLS, with one `sendmsg` if the kernel takes them at once. After an error,
+    /// or if the future is dropped before it ends, an unknown part was written: the connection can only be shut down
     /// ([`WriteHalf::shutdown`]).
     pub async fn write_all_vectored(&mut self, slices: &[&[u8]]) -> io::Result<()> {
-        match &mut self.0 {
-            WriteSide::Ring(half) => half.write_all_vectored(slices).await,
-            WriteSide::Sim(half) => half.write_all_vectored(slices).await,
+        match &self.0 {
+            WriteSide::Plain(half) => half.write_all_vectored(slices).await,
+            WriteSide::Tls(half) => half.write_all_vectored(slices).await,
         }
     }
 
     /// The round-trip time to the peer, as the kernel has measured it; zero if it is not known.
     pub fn round_trip(&self) -> Duration {
         match &self.0 {
-            WriteSide::Ring(half) => half.round_trip(),
-            WriteSide::Sim(_) => Duration::ZERO,
+            WriteSide::Plain(half) => half.round_trip(),
+            WriteSide::Tls(half) => half.round_trip(),
         }
     }
 
     /// Shuts down both directions now (FIN), whatever the read half is doing: a pending read returns 0.
     pub fn shutdown(&self) {
         match &self.0 {
-            WriteSide::Ring(half) => half.shutdown(),
-            WriteSide::Sim(half) => half.shutdown(),
+            WriteSide::Plain(half) => half.shutdown(),
+            WriteSide::Tls(half) => half.shutdown(),
         }
     }
 }

@@ -173,18 +173,45 @@ impl RingReadHalf {
     }
 
     pub(super) async fn read_buf(&mut self, buffer: &mut BytesMut) -> io::Result<usize> {
+        loop {
+            self.readable().await?;
+            if let Some(bytes) = self.try_read(buffer, usize::MAX)? {
+                return Ok(bytes);
+            }
+        }
+    }
+
+    pub(super) async fn peek(&mut self) -> io::Result<Option<u8>> {
+        let mut byte = BytesMut::with_capacity(1);
+        loop {
+            self.readable().await?;
+            match receive(self.connection.fd(), &mut byte, 1, libc::MSG_PEEK) {
+                Ok(_) => return Ok(byte.first().copied()),
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => self.is_drained = true,
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    pub(super) async fn readable(&mut self) -> io::Result<()> {
         if self.is_drained {
             reactor::readable(&self.connection.socket).await?;
             self.is_drained = false;
         }
+        Ok(())
+    }
+
+    pub(super) fn try_read(&mut self, buffer: &mut BytesMut, bytes_max: usize) -> io::Result<Option<usize>> {
         loop {
-            match receive(self.connection.fd(), buffer) {
+            match receive(self.connection.fd(), buffer, bytes_max, 0) {
                 Ok((bytes, room)) => {
                     self.is_drained = bytes < room;
-                    return Ok(bytes);
+                    return Ok(Some(bytes));
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    reactor::readable(&self.connection.socket).await?;
+                    self.is_drained = true;
+                    return Ok(None);
                 }
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) => return Err(error),
@@ -194,11 +221,11 @@ impl RingReadHalf {
 }
 
 /// Receives into the spare capacity. Returns how many bytes came, and how many there was room for.
-fn receive(fd: RawFd, buffer: &mut BytesMut) -> io::Result<(usize, usize)> {
+fn receive(fd: RawFd, buffer: &mut BytesMut, bytes_max: usize, flags: libc::c_int) -> io::Result<(usize, usize)> {
     let spare = buffer.spare_capacity_mut();
-    let room = spare.len();
+    let room = spare.len().min(bytes_max);
     // SAFETY: the kernel writes at most `room` bytes into memory that is ours alone during the call.
-    let result = unsafe { libc::recv(fd, spare.as_mut_ptr().cast(), room, libc::MSG_DONTWAIT) };
+    let result = unsafe { libc::recv(fd, spare.as_mut_ptr().cast(), room, libc::MSG_DONTWAIT | flags) };
     let bytes = usize::try_from(result).map_err(|_| io::Error::last_os_error())?;
     // SAFETY: the kernel has initialised the first `bytes` of the spare capacity.
     unsafe { buffer.set_len(buffer.len() + bytes) };
@@ -206,7 +233,7 @@ fn receive(fd: RawFd, buffer: &mut BytesMut) -> io::Result<(usize, usize)> {
 }
 
 impl RingWriteHalf {
-    pub(super) async fn write_all_vectored(&mut self, slices: &[&[u8]]) -> io::Result<()> {
+    pub(super) async fn write_all_vectored(&self, slices: &[&[u8]]) -> io::Result<()> {
         let mut slices: SmallVec<[IoSlice<'_>; 16]> =
             slices.iter().filter(|slice| !slice.is_empty()).map(|slice| IoSlice::new(slice)).collect();
         let mut rest = &mut slices[..];
@@ -221,6 +248,10 @@ impl RingWriteHalf {
             }
         }
         Ok(())
+    }
+
+    pub(super) fn offer(&self, bytes: &[u8]) {
+        _ = send(self.connection.fd(), &[IoSlice::new(bytes)]);
     }
 
     pub(super) fn round_trip(&self) -> Duration {

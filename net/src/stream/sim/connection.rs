@@ -323,6 +323,23 @@ impl SimReadHalf {
         poll_fn(|cx| lock(shared).poll_read(*id, *side, buffer, cx)).await
     }
 
+    /// Waits until a read would not wait. Returns the next byte without consuming it, if there is one.
+    pub(in crate::stream) async fn peek(&self) -> Option<u8> {
+        let Handle { shared, id, side, .. } = &*self.0;
+        poll_fn(|cx| {
+            let mut network = lock(shared);
+            let Some(connection) = network.connections.get_mut(id) else { return Poll::Ready(None) };
+            let end = &mut connection.ends[*side];
+            let next = end.incoming.arrived.first().copied();
+            if next.is_some() || end.is_closed || end.failure.is_some() || end.incoming.has_ended {
+                return Poll::Ready(next);
+            }
+            end.reader = Some(cx.waker().clone());
+            Poll::Pending
+        })
+        .await
+    }
+
     pub(in crate::stream) fn is_drained(&self) -> bool {
         let Handle { shared, id, side, .. } = &*self.0;
         lock(shared).connections.get(id).is_none_or(|connection| connection.ends[*side].incoming.arrived.is_empty())
@@ -330,7 +347,7 @@ impl SimReadHalf {
 }
 
 impl SimWriteHalf {
-    pub(in crate::stream) async fn write_all_vectored(&mut self, slices: &[&[u8]]) -> io::Result<()> {
+    pub(in crate::stream) async fn write_all_vectored(&self, slices: &[&[u8]]) -> io::Result<()> {
         let Handle { shared, id, side, .. } = &*self.0;
         for slice in slices {
             let mut rest = *slice;

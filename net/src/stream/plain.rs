@@ -1,0 +1,126 @@
+//! The halves of a TCP connection, real or simulated: what a stream without TLS is, and what TLS runs over.
+
+use std::io;
+use std::time::Duration;
+
+use bytes::BytesMut;
+use futures_util::FutureExt;
+
+use super::sim::{SimAccepted, SimReadHalf, SimWriteHalf};
+use super::socket::{RingAccepted, RingReadHalf, RingWriteHalf};
+use super::{Accepted, ReadHalf, ReadSide, WriteHalf, WriteSide};
+
+pub(super) enum PlainRead {
+    Ring(RingReadHalf),
+    Sim(SimReadHalf),
+}
+
+pub(super) enum PlainWrite {
+    Ring(RingWriteHalf),
+    Sim(SimWriteHalf),
+}
+
+pub(super) fn halves(read: PlainRead, write: PlainWrite) -> (ReadHalf, WriteHalf) {
+    (ReadHalf(ReadSide::Plain(read)), WriteHalf(WriteSide::Plain(write)))
+}
+
+/// The reverse of [`halves`].
+pub(super) fn parts((read, write): (ReadHalf, WriteHalf)) -> (PlainRead, PlainWrite) {
+    match (read.0, write.0) {
+        (ReadSide::Plain(read), WriteSide::Plain(write)) => (read, write),
+        _ => unreachable!("TLS does not run inside TLS"),
+    }
+}
+
+pub(super) fn unbind(read: PlainRead, write: PlainWrite) -> io::Result<Accepted> {
+    match (read, write) {
+        (PlainRead::Ring(read), PlainWrite::Ring(write)) => RingAccepted::unbind(read, write).map(Accepted::Ring),
+        (PlainRead::Sim(read), PlainWrite::Sim(write)) => Ok(Accepted::Sim(SimAccepted::unbind(read, write))),
+        _ => unreachable!("two halves of one connection are of one world"),
+    }
+}
+
+impl PlainRead {
+    pub(super) async fn read_buf(&mut self, buffer: &mut BytesMut) -> io::Result<usize> {
+        match self {
+            PlainRead::Ring(half) => half.read_buf(buffer).await,
+            PlainRead::Sim(half) => half.read_buf(buffer).await,
+        }
+    }
+
+    /// Waits for the next byte, and leaves it in the stream; `None`: the stream has ended.
+    pub(super) async fn peek(&mut self) -> io::Result<Option<u8>> {
+        match self {
+            PlainRead::Ring(half) => half.peek().await,
+            PlainRead::Sim(half) => Ok(half.peek().await),
+        }
+    }
+
+    /// Waits, without a buffer, until [`Self::try_read`] is worth calling. If it is at once, other tasks may run first.
+    pub(super) async fn readable(&mut self) -> io::Result<()> {
+        match self {
+            PlainRead::Ring(half) if half.is_drained() => half.readable().await?,
+            PlainRead::Ring(_) => reactor::yield_if_needed().await,
+            PlainRead::Sim(half) => _ = half.peek().await,
+        }
+        Ok(())
+    }
+
+    /// Reads at most `bytes_max` bytes into the spare capacity, without waiting; `None`: nothing has arrived.
+    pub(super) fn try_read(&mut self, buffer: &mut BytesMut, bytes_max: usize) -> io::Result<Option<usize>> {
+        match self {
+            PlainRead::Ring(half) => half.try_read(buffer, bytes_max),
+            PlainRead::Sim(half) => {
+                let mut piece = BytesMut::with_capacity(bytes_max);
+                let outcome = half.read_buf(&mut piece).now_or_never().transpose();
+                buffer.extend_from_slice(&piece);
+                outcome
+            }
+        }
+    }
+
+    pub(super) fn is_drained(&self) -> bool {
+        match self {
+            PlainRead::Ring(half) => half.is_drained(),
+            PlainRead::Sim(half) => half.is_drained(),
+        }
+    }
+}
+
+impl PlainWrite {
+    pub(super) async fn write_all_vectored(&self, slices: &[&[u8]]) -> io::Result<()> {
+        match self {
+            PlainWrite::Ring(half) => half.write_all_vectored(slices).await,
+            PlainWrite::Sim(half) => half.write_all_vectored(slices).await,
+        }
+    }
+
+    /// Sends as much as fits without waiting. For the last bytes of a connection, which may be lost.
+    pub(super) fn offer(&self, bytes: &[u8]) {
+        match self {
+            PlainWrite::Ring(half) => half.offer(bytes),
+            PlainWrite::Sim(half) => _ = half.write_all_vectored(&[bytes]).now_or_never(),
+        }
+    }
+
+    /// Lets other tasks run if this one has had its turn. Work takes no time in simulations.
+    pub(super) async fn yield_if_needed(&self) {
+        if let PlainWrite::Ring(_) = self {
+            reactor::yield_if_needed().await;
+        }
+    }
+
+    pub(super) fn round_trip(&self) -> Duration {
+        match self {
+            PlainWrite::Ring(half) => half.round_trip(),
+            PlainWrite::Sim(_) => Duration::ZERO,
+        }
+    }
+
+    pub(super) fn shutdown(&self) {
+        match self {
+            PlainWrite::Ring(half) => half.shutdown(),
+            PlainWrite::Sim(half) => half.shutdown(),
+        }
+    }
+}
