@@ -11,9 +11,11 @@
 use model::{BrokerId, Id};
 use prost::Message;
 
+mod access;
 mod check;
 mod members;
 
+pub use access::{AclRecord, ChangeAccess, CredentialRecord, QuotaRecord};
 pub(super) use check::{broker as check_broker, topic as check_topic};
 pub use members::{ChangeMember, MemberStep};
 
@@ -32,7 +34,7 @@ pub struct Change {
     #[prost(uint32, tag = "1")]
     pub format: u32,
     /// Always present in what [`Change::from_bytes`] returns.
-    #[prost(oneof = "Action", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 21, 22, 23, 35")]
+    #[prost(oneof = "Action", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 21, 22, 23, 35, 40")]
     pub action: Option<Action>,
 }
 
@@ -86,6 +88,9 @@ pub enum Action {
     /// Forgets a broker that has no replicas, with its configs and defaults.
     #[prost(int32, tag = "23")]
     UnregisterBroker(i32),
+    /// Changes users' credentials, ACLs and client quotas.
+    #[prost(message, tag = "40")]
+    ChangeAccess(ChangeAccess),
 }
 
 /// A config's name and value; without a value, the config is removed and its default applies again.

@@ -17,6 +17,7 @@ use model::injected::InjectedFaults;
 use crate::change::{Action, Change};
 use crate::image::Configs;
 
+mod access;
 pub mod balancer;
 mod brokers;
 mod capacity;
@@ -42,6 +43,8 @@ mod topics;
 mod upgrade;
 mod voters;
 
+pub use access::{AccessError, CredentialAlteration, QuotaAlteration};
+pub use access::{alter_credentials, alter_quotas, create_acls, delete_acls};
 pub(crate) use brokers::{AllocateProducerIdsError, RegisterBrokerError};
 pub use brokers::{
     BrokerRegistration, ProducerIdBlock, allocate_producer_ids, fence_brokers, recompute_leaders, register_broker,

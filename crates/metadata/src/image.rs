@@ -18,22 +18,28 @@ use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 use uuid::Uuid;
 
+mod access;
+mod acls;
 mod apply;
 mod balance;
 mod defaults;
 mod delta;
 mod members;
 mod ordered_map;
+mod quotas;
 mod recover;
 mod sites;
 mod snapshot;
 
+use access::Access;
+pub use acls::Acls;
 pub use balance::DRAINING;
 pub(crate) use balance::is_true;
 pub use delta::Delta;
 pub use members::Member;
 use members::Members;
 pub(crate) use ordered_map::OrderedMap;
+pub use quotas::Quotas;
 pub use sites::{ACTIVE_SITE, PLACEMENT, Placement, SiteReplicas, site_of};
 pub use snapshot::ImageError;
 
@@ -189,6 +195,7 @@ pub struct Image {
     is_assigned_by_hand: bool,
     next_producer_id: i64,
     features: Arc<BTreeMap<String, i16>>,
+    access: Access,
     partition_count: usize,
     /// Number of partitions that each broker leads. Derived from `topics`, like `partition_count`.
     leader_counts: Arc<BTreeMap<BrokerId, usize>>,
@@ -212,6 +219,7 @@ impl Image {
             is_assigned_by_hand: false,
             next_producer_id: 0,
             features: Arc::default(),
+            access: Access::default(),
             partition_count: 0,
             leader_counts: Arc::default(),
             moving: OrderedMap::default(),

@@ -15,3 +15,16 @@ pub const PEER_BACKOFF_MAX: Duration = Duration::from_secs(1);
 
 /// Maximum number of brokers in a cluster. Each has a connection to every other, and the controller sends its log to all.
 pub const MEMBERS_MAX: usize = 500;
+
+/// Every broker keeps all ACLs, SCRAM credentials and client quotas in memory, and writes them into each snapshot.
+pub const ACLS_MAX: usize = 200_000;
+/// A user has one credential for each SCRAM mechanism that it uses.
+pub const CREDENTIALS_MAX: usize = 50_000;
+pub const QUOTAS_MAX: usize = 50_000;
+/// Longest user name, principal, resource name, host or client id in any of them.
+pub const ACCESS_NAME_BYTES_MAX: usize = 512;
+pub const SALT_BYTES_MAX: usize = 512;
+/// Maximum number of ACLs, users or entities that one request may change (Kafka's `MAX_RECORDS_PER_USER_OP`).
+pub const ACCESS_ITEMS_PER_REQUEST_MAX: usize = 10_000;
+/// Maximum number of ACLs that the controller reads for the filters of one request. Raft waits meanwhile.
+pub const ACLS_READ_PER_REQUEST_MAX: usize = 5 * ACLS_MAX;

@@ -8,17 +8,18 @@
 pub mod wire;
 
 use model::{BrokerEpoch, BrokerId, IsrAnswer, IsrProposal, LostReplica, ReplicationDefaults};
+use security::acl::{Acl, AclFilter};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use self::wire::Since;
 use crate::controller::balancer::{BalanceReport, LoadReport};
 use crate::controller::{
-    AllocateProducerIdsError, AlterConfigsError, Applicant, BindVoterError, BrokerRegistration, Claim,
-    ConfigAlteration, ConfigTarget, CreatePartitionsError, CreateTopicError, CreatedTopic, DeleteTopicError,
-    DeletedTopic, ElectLeadersOutcome, Election, FailedLog, HeartbeatReply, IncarnationError, MembersError, MissingLog,
-    NewTopic, OffsetsTopic, PartitionIncrease, PartitionName, ProducerIdBlock, ReassignError, Reassignment,
-    RegisterBrokerError, TopicRef,
+    AccessError, AllocateProducerIdsError, AlterConfigsError, Applicant, BindVoterError, BrokerRegistration, Claim,
+    ConfigAlteration, ConfigTarget, CreatePartitionsError, CreateTopicError, CreatedTopic, CredentialAlteration,
+    DeleteTopicError, DeletedTopic, ElectLeadersOutcome, Election, FailedLog, HeartbeatReply, IncarnationError,
+    MembersError, MissingLog, NewTopic, OffsetsTopic, PartitionIncrease, PartitionName, ProducerIdBlock,
+    QuotaAlteration, ReassignError, Reassignment, RegisterBrokerError, TopicRef,
 };
 
 /// A request whose type determines the type of its reply.
@@ -154,6 +155,10 @@ requests! {
     since 4: ReportRepairedLogs { broker: BrokerId, epoch: BrokerEpoch, logs: Vec<FailedLog> } -> Accepted;
     /// Asks any broker for its part of the status page. Both texts are JSON, so that builds may differ in their fields.
     since 5: DescribeBroker { question: String } -> Option<String>;
+    since 5: CreateAcls { acls: Vec<Acl> } -> Vec<Result<(), AccessError>>;
+    since 5: DeleteAcls { filters: Vec<AclFilter> } -> Vec<Result<Vec<Acl>, AccessError>>;
+    since 5: AlterCredentials { alterations: Vec<CredentialAlteration> } -> Vec<Result<(), AccessError>>;
+    since 5: AlterQuotas { alterations: Vec<QuotaAlteration>, validate_only: bool } -> Vec<Result<(), AccessError>>;
 }
 
 /// Whether a broker's request was accepted; the metadata shows what has changed.

@@ -14,6 +14,7 @@
 //! | 4 | no commands; every broker compacts logs, and topics can enable it |
 //! | 5 | topics can be renamed, and their directories can have other names than the topics |
 //! | 6 | `__consumer_offsets` is compacted; unclean elections and brokers' defaults are recorded; leaders step down; partitions have a budget; partitions and brokers have strides; replicas can be reassigned; brokers join and leave; replicas can be asynchronous |
+//! | 7 | users' SCRAM credentials, ACLs and client quotas |
 
 pub const FEATURE: &str = "chronik.version";
 /// The level of a cluster whose image has no level.
@@ -50,5 +51,7 @@ pub const BALANCE: u32 = 6;
 pub const REPAIR: u32 = 6;
 /// From this level on, every broker knows which replicas are asynchronous.
 pub const SITES: u32 = 6;
+/// From this level on, the metadata holds credentials, ACLs and quotas. Earlier builds would drop them.
+pub const SECURITY: u32 = 7;
 /// The newest level that this build supports.
-pub const NEWEST: u32 = COMPACTED_OFFSETS;
+pub const NEWEST: u32 = SECURITY;

@@ -1,1 +1,63 @@
-//! Quotas: whom they apply to.
+//! Client quotas: which rates can be limited, and for whom.
+//!
+//! *Not here*: finding a client's quota (`metadata::image`), and enforcing it.
+
+use serde::{Deserialize, Serialize};
+
+/// The discriminants are stored in the metadata.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum Rate {
+    Produce = 1,
+    Consume = 2,
+}
+
+impl Rate {
+    pub const ALL: [Rate; 2] = [Rate::Produce, Rate::Consume];
+
+    /// Kafka's name for the quota.
+    pub fn key(self) -> &'static str {
+        match self {
+            Rate::Produce => "producer_byte_rate",
+            Rate::Consume => "consumer_byte_rate",
+        }
+    }
+}
+
+/// A user or a client id that a quota is set for.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum Name {
+    /// Every name without a quota of its own. Each of them gets its own allowance.
+    Default,
+    Exact(String),
+}
+
+impl Name {
+    /// The name as Kafka's protocol has it, where null is the default.
+    pub fn of(name: Option<&str>) -> Name {
+        name.map_or(Name::Default, |name| Name::Exact(name.to_owned()))
+    }
+
+    /// The inverse of [`Name::of`]. The results have the order of the names.
+    pub fn exact(&self) -> Option<&str> {
+        match self {
+            Name::Default => None,
+            Name::Exact(name) => Some(name),
+        }
+    }
+}
+
+/// The clients that a quota is set for. At least one field is present.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Entity {
+    /// A principal without `User:`.
+    pub user: Option<Name>,
+    pub client_id: Option<Name>,
+}
+
+/// The quota of one client. On each broker, all clients with equal `user` and `client_id` share one allowance.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Quota {
+    pub bytes_per_second: f64,
+    pub user: Option<String>,
+    pub client_id: Option<String>,
+}

@@ -6,18 +6,19 @@ use std::collections::BTreeMap;
 
 use metadata::controller::balancer::Balancer;
 use metadata::controller::{
-    Build, Decision, Liveness, MembersError, Rules, allocate_producer_ids, alter_configs, alter_isr, bind_voter,
-    check_member, create_offsets_topic, create_partitions, create_topics, declare_defaults, delete_topics,
-    elect_leaders, hand_over, hand_over_damaged, hand_over_replicas, heartbeat, join, raise_level, reassign_partitions,
-    register_broker, release_replica, report_failed_logs, report_lost_replicas, report_missing_logs,
-    report_repaired_logs, set_vote, step_down, unregister_broker,
+    Build, Decision, Liveness, MembersError, Rules, allocate_producer_ids, alter_configs, alter_credentials, alter_isr,
+    alter_quotas, bind_voter, check_member, create_acls, create_offsets_topic, create_partitions, create_topics,
+    declare_defaults, delete_acls, delete_topics, elect_leaders, hand_over, hand_over_damaged, hand_over_replicas,
+    heartbeat, join, raise_level, reassign_partitions, register_broker, release_replica, report_failed_logs,
+    report_lost_replicas, report_missing_logs, report_repaired_logs, set_vote, step_down, unregister_broker,
 };
 use metadata::image::Image;
 use metadata::request::{
-    AllocateProducerIds, AlterConfigs, AlterIsr, BindVoter, CreateOffsetsTopic, CreatePartitions, CreateTopics,
-    DeclareDefaults, DeleteTopics, ElectLeaders, HandOver, HandOverDamaged, HandOverReplicas, Join, Quorum, RaiseLevel,
-    ReassignPartitions, RegisterBroker, ReleaseReplica, Reply, ReportFailedLogs, ReportLostReplicas, ReportMissingLogs,
-    ReportRepairedLogs, Request, SetVote, StepDown, UnregisterBroker,
+    AllocateProducerIds, AlterConfigs, AlterCredentials, AlterIsr, AlterQuotas, BindVoter, CreateAcls,
+    CreateOffsetsTopic, CreatePartitions, CreateTopics, DeclareDefaults, DeleteAcls, DeleteTopics, ElectLeaders,
+    HandOver, HandOverDamaged, HandOverReplicas, Join, Quorum, RaiseLevel, ReassignPartitions, RegisterBroker,
+    ReleaseReplica, Reply, ReportFailedLogs, ReportLostReplicas, ReportMissingLogs, ReportRepairedLogs, Request,
+    SetVote, StepDown, UnregisterBroker,
 };
 use model::{BrokerEpoch, BrokerId, Monotonic, TopicId};
 
@@ -125,6 +126,14 @@ pub(super) fn decide(request: &Request, inputs: &DecisionInputs<'_>) -> Decision
         }
         Request::RaiseLevel(RaiseLevel { level, validate_only }) => {
             without_changes_if(*validate_only, raise_level(image, *level, builds).map(Reply::RaiseLevel))
+        }
+        Request::CreateAcls(CreateAcls { acls }) => create_acls(image, acls).map(Reply::CreateAcls),
+        Request::DeleteAcls(DeleteAcls { filters }) => delete_acls(image, filters).map(Reply::DeleteAcls),
+        Request::AlterCredentials(AlterCredentials { alterations }) => {
+            alter_credentials(image, alterations).map(Reply::AlterCredentials)
+        }
+        Request::AlterQuotas(AlterQuotas { alterations, validate_only }) => {
+            without_changes_if(*validate_only, alter_quotas(image, alterations).map(Reply::AlterQuotas))
         }
         // Only the shards know, and this broker has not started them yet.
         Request::DescribeBroker(_) => Decision { outcome: Reply::DescribeBroker(None), changes: Vec::new() },

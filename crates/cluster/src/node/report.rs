@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use metadata::change::{Action, Change, ChangeMember, MemberStep, PartitionChange, Reason};
+use metadata::change::{Action, Change, ChangeAccess, ChangeMember, MemberStep, PartitionChange, Reason};
 use metadata::image::{Image, PLACEMENT, Partition};
 use model::{BrokerId, Id, PartitionId};
 
@@ -81,6 +81,7 @@ pub(super) fn report(before: &Image, after: &Image, change: &Change) {
             return;
         }
         Action::DeclareDefaults(declare) => return report_defaults(after, BrokerId(declare.broker)),
+        Action::ChangeAccess(change) => return report_access(after, change),
         Action::ChangeMember(change) => return report_member(after, change),
         Action::UnregisterBroker(broker) => return tracing::info!("broker {broker} is removed from the cluster"),
         Action::SetConfigs(set) if set.changes.iter().flat_map(|it| &it.configs).any(|it| it.name == PLACEMENT) => {
@@ -91,6 +92,20 @@ pub(super) fn report(before: &Image, after: &Image, change: &Change) {
     partitions.iter().take(LINES_MAX).for_each(|change| report_partition(before, after, change, why));
     if partitions.len() > LINES_MAX {
         tracing::info!("{} more partitions have changed: {why}", partitions.len() - LINES_MAX);
+    }
+}
+
+/// Logs only counts: the audit log has the names.
+fn report_access(image: &Image, change: &ChangeAccess) {
+    for (what, changed, total) in [
+        ("ACLs created", change.acls_created.len(), image.acls().len()),
+        ("ACLs deleted", change.acls_deleted.len(), image.acls().len()),
+        ("SCRAM credentials changed", change.credentials.len(), image.credential_count()),
+        ("client quotas changed", change.quotas.len(), image.quotas().len()),
+    ] {
+        if changed > 0 {
+            tracing::info!("{what}: {changed}; the cluster has {total}");
+        }
     }
 }
 

@@ -10,7 +10,7 @@
 //! | 2 | followers report what they have deleted; brokers can ask for other leaders while their disk does not work |
 //! | 3 | leaders report followers that have lost records; brokers can request the topic of committed offsets |
 //! | 4 | followers can object to a truncation, and report a disk at its limit; leaders can step down, and say which tombstones all replicas have; replicas repair each other; brokers declare their defaults, join and leave; a broker answers a hello that names no broker id (DNS discovery); followers serve consumers |
-//! | 5 | brokers report on themselves for the status page |
+//! | 5 | brokers report on themselves for the status page, and pass on changes of users, ACLs and quotas |
 
 use model::level;
 

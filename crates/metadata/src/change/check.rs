@@ -36,6 +36,7 @@ pub(super) fn change(change: &Change) -> Result<(), ChangeError> {
             broker_ids("members", &[member.node])?;
             broker_ids("seats", &member.seats)
         }
+        Action::ChangeAccess(access) => access.check().map_err(ChangeError::Invalid),
         Action::HoldBalancer(_) => Ok(()),
         Action::BindVoter(bind) => id(&bind.directory_id),
         Action::FenceBrokers(fence) => {

@@ -73,6 +73,7 @@ impl Image {
                 delta.broker_configs.insert(None);
                 self.declare_defaults(declare)
             }
+            Action::ChangeAccess(change) => self.access.change(change),
             Action::BindVoter(bind) => self.bind_voter(bind),
             Action::ChangeMember(change) => self.change_member(change),
             Action::UnregisterBroker(broker) => self.unregister(BrokerId(*broker), delta),

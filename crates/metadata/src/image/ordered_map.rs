@@ -55,6 +55,26 @@ impl<K, V> OrderedMap<K, V> {
         Some((key, value))
     }
 
+    /// The keys for which `order` returns `Equal`; see [`OrderedMap::find`].
+    pub(crate) fn equal_range(&self, order: impl Fn(&K) -> Ordering) -> impl Iterator<Item = &K> {
+        let (chunk, slot) = self.partition_point(|key| order(key).is_lt());
+        let first = self.chunks.get(chunk).map_or(&[][..], |entries| &entries[slot..]);
+        let later = self.chunks.iter().skip(chunk + 1).flat_map(|entries| entries.iter());
+        first.iter().chain(later).map(|(key, _)| key).take_while(move |key| order(key).is_eq())
+    }
+
+    /// The last entry for which `holds` is true. It must be true for all keys up to some point, and for none after it.
+    pub(crate) fn last_while(&self, holds: impl Fn(&K) -> bool) -> Option<&(K, V)> {
+        let (chunk, slot) = self.partition_point(holds);
+        self.chunks.get(chunk)?.get(slot.checked_sub(1)?)
+    }
+
+    /// The (chunk, slot) just behind the entry that [`OrderedMap::last_while`] returns.
+    fn partition_point(&self, holds: impl Fn(&K) -> bool) -> (usize, usize) {
+        let chunk = self.chunks.partition_point(|chunk| holds(&chunk[0].0)).saturating_sub(1);
+        (chunk, self.chunks.get(chunk).map_or(0, |entries| entries.partition_point(|(key, _)| holds(key))))
+    }
+
     /// Whether both are the same version of the same map. Different versions may still have equal content.
     pub(crate) fn same_version(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.chunks, &other.chunks)

@@ -13,7 +13,9 @@ use model::{BrokerEpoch, BrokerId, Id};
 use prost::Message;
 
 use super::{Broker, Configs, Image, Member, Topic, apply};
-use crate::change::{self, ConfigChange, ConfigOwner, ConfigRecord, DeclareDefaults, RegisterBroker, TopicRecord};
+use crate::change::{
+    self, ChangeAccess, ConfigChange, ConfigOwner, ConfigRecord, DeclareDefaults, RegisterBroker, TopicRecord,
+};
 
 /// The version of the format that this build writes, and the newest that it reads.
 const IMAGE_FORMAT: u32 = 1;
@@ -49,6 +51,8 @@ struct ImageRecord {
     learners: Vec<MemberRecord>,
     #[prost(int32, repeated, tag = "12")]
     seats: Vec<i32>,
+    #[prost(message, optional, tag = "15")]
+    access: Option<ChangeAccess>,
 }
 
 #[derive(Clone, Copy, PartialEq, prost::Message)]
@@ -131,6 +135,7 @@ impl Image {
                 .collect(),
             defaults: self.defaults.iter().map(|(broker, defaults)| DeclareDefaults::of(*broker, *defaults)).collect(),
             is_assigned_by_hand: self.is_assigned_by_hand,
+            access: self.access_record(),
             next_producer_id: self.next_producer_id,
             features: self
                 .features
@@ -174,6 +179,7 @@ impl ImageRecord {
             features.insert(name, i16::try_from(level).map_err(|_| format!("feature level {level}"))?);
         }
         self.defaults.iter().try_for_each(|declare| image.declare_defaults(declare))?;
+        self.access.iter().try_for_each(|access| image.access.change(access))?;
         image.version = self.version;
         image.next_producer_id = self.next_producer_id;
         if image.next_producer_id < 0 { Err(format!("next producer id {}", image.next_producer_id)) } else { Ok(image) }
