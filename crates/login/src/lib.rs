@@ -1,1 +1,20 @@
 //! The client's side of TLS and SASL, for this project's own programs.
+//!
+//! [`Settings`] come from a client's properties file, written for Kafka's tools or for librdkafka. [`Stream::open`]
+//! turns a TCP connection into one that is encrypted and logged in.
+//!
+//! *Invariants*: no secret shows in a `Debug` or an error. Every wait is bounded by the socket's timeouts.
+//! *Not here*: the formats of keys and certificates (`keys`), fetching tokens from an identity provider, Kerberos.
+
+mod error;
+mod jaas;
+mod mechanism;
+mod properties;
+mod session;
+mod settings;
+mod stream;
+
+pub use error::{Error, explain_length};
+pub use mechanism::{Conversation, Credentials, Token};
+pub use settings::Settings;
+pub use stream::Stream;

@@ -15,6 +15,7 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, RequestHeader, ResponseHeader};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
+use login::{Settings, Stream};
 
 /// Largest response that is accepted.
 const FRAME_BYTES_MAX: usize = 128 << 20;
@@ -26,7 +27,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 pub type Versions = BTreeMap<i16, (i16, i16)>;
 
 pub struct Wire {
-    stream: TcpStream,
+    stream: Stream,
     client_id: &'static str,
     /// Empty unless the connection was made by [`Wire::greet`].
     versions: Versions,
@@ -38,13 +39,24 @@ pub struct Wire {
 impl Wire {
     /// Connects to `host:port`, and sends nothing.
     pub fn open(address: &str, client_id: &'static str) -> Result<Self> {
-        Self::over(connect(address, TIMEOUT).with_context(|| format!("cannot connect to {address}"))?, client_id)
+        Self::open_with(address, client_id, &Settings::default())
+    }
+
+    /// Connects to `host:port`, with TLS and a login if `settings` have them. A refusal is a [`login::Error`].
+    pub fn open_with(address: &str, client_id: &'static str, settings: &Settings) -> Result<Self> {
+        let stream = secure(address, TIMEOUT, client_id, settings);
+        Ok(Self::over(stream.with_context(|| format!("cannot connect to {address}"))?, client_id))
     }
 
     /// Connects to the first of `host:port,...` that answers, and asks for its API versions.
     pub fn greet(addresses: &str, client_id: &'static str) -> Result<Self> {
+        Self::greet_with(addresses, client_id, &Settings::default())
+    }
+
+    /// As [`Wire::greet`], with TLS and a login if `settings` have them.
+    pub fn greet_with(addresses: &str, client_id: &'static str, settings: &Settings) -> Result<Self> {
         let greet = |address| {
-            let mut wire = Self::over(connect(address, CONNECT_TIMEOUT)?, client_id)?;
+            let mut wire = Self::over(secure(address, CONNECT_TIMEOUT, client_id, settings)?, client_id);
             let response = wire.ask(&ApiVersionsRequest::default(), 0)?;
             ensure!(response.error_code == 0, "ApiVersions: {}", error_name(response.error_code));
             wire.versions.extend(response.api_keys.iter().map(|api| (api.api_key, (api.min_version, api.max_version))));
@@ -60,15 +72,23 @@ impl Wire {
         Err(last)
     }
 
-    fn over(stream: TcpStream, client_id: &'static str) -> Result<Self> {
-        stream.set_read_timeout(Some(TIMEOUT))?;
-        stream.set_write_timeout(Some(TIMEOUT))?;
-        Ok(Self { stream, client_id, versions: Versions::new(), correlation_id: 0, version: 0 })
+    fn over(stream: Stream, client_id: &'static str) -> Self {
+        Self { stream, client_id, versions: Versions::new(), correlation_id: 0, version: 0 }
+    }
+
+    /// For the state of TLS and of the login, and to log in again.
+    pub fn stream(&mut self) -> &mut Stream {
+        &mut self.stream
+    }
+
+    /// See [`Stream::explain_close`].
+    pub fn explain_close(self) -> Option<login::Error> {
+        self.stream.explain_close(self.client_id)
     }
 
     /// Changes how long a read may wait.
     pub fn set_limit(&self, limit: Duration) {
-        self.stream.set_read_timeout(Some(limit)).expect("the limit is not zero");
+        self.stream.socket().set_read_timeout(Some(limit)).expect("the limit is not zero");
     }
 
     pub fn versions(&self) -> &Versions {
@@ -77,7 +97,8 @@ impl Wire {
 
     /// Sends bytes unchanged.
     pub fn send_raw(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.stream.write_all(bytes)
+        self.stream.write_all(bytes)?;
+        self.stream.flush()
     }
 
     /// Reads the next response, without its length prefix.
@@ -102,8 +123,12 @@ impl Wire {
         self.receive_last::<R>()
     }
 
-    /// Sends a request in the highest version up to `version_max` that both sides know.
+    /// Sends a request in the highest version up to `version_max` that both sides know. It first renews a session
+    /// that is about to expire, so no other request may be outstanding then.
     pub fn send_agreed<R: Request>(&mut self, request: &R, version_max: i16) -> Result<()> {
+        if self.stream.is_expiring() {
+            self.stream.renew()?;
+        }
         let version = agreed_version(&self.versions, R::KEY, R::VERSIONS.min, R::VERSIONS.max.min(version_max))?;
         self.send(request, version).map(drop)
     }
@@ -122,7 +147,7 @@ impl Wire {
 
 impl AsRawFd for Wire {
     fn as_raw_fd(&self) -> RawFd {
-        self.stream.as_raw_fd()
+        self.stream.socket().as_raw_fd()
     }
 }
 
@@ -139,6 +164,14 @@ pub fn connect(address: &str, limit: Duration) -> Result<TcpStream> {
         }
     }
     Err(last.map_or_else(|| anyhow!("{address} has no address"), Into::into))
+}
+
+/// Connects within `limit`, then does the TLS handshake and logs in if `settings` ask for that.
+pub fn secure(address: &str, limit: Duration, client_id: &'static str, settings: &Settings) -> Result<Stream> {
+    let socket = connect(address, limit)?;
+    socket.set_read_timeout(Some(TIMEOUT))?;
+    socket.set_write_timeout(Some(TIMEOUT))?;
+    Ok(Stream::open(socket, address, client_id, settings)?)
 }
 
 /// The highest version of an API within `min..=max` that the broker offers.
@@ -183,6 +216,9 @@ fn codec_version<R: Request>(version: i16) -> i16 {
 
 /// Decodes a frame's four-byte length prefix. Fails if the length is out of range.
 pub fn frame_length(prefix: [u8; 4]) -> io::Result<usize> {
+    if let Some(refusal) = login::explain_length(prefix) {
+        return Err(refusal.into());
+    }
     let length = i32::from_be_bytes(prefix);
     let wrong = || io::Error::new(ErrorKind::InvalidData, format!("not a Kafka response: a frame of {length} bytes"));
     usize::try_from(length).ok().filter(|length| (4..=FRAME_BYTES_MAX).contains(length)).ok_or_else(wrong)

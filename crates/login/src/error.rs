@@ -1,0 +1,73 @@
+//! Why a connection could not be secured, with the remedy.
+
+use std::io::{self, ErrorKind};
+
+use rustls::{AlertDescription, CertificateError};
+
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The settings, or a file that they name, cannot be used.
+    #[error("{0}")]
+    Settings(String),
+    /// The broker has refused this client, or this client the broker. Trying again will not help.
+    #[error("{0}")]
+    Refused(String),
+    /// The connection has failed. Trying again may help.
+    #[error(transparent)]
+    Io(io::Error),
+}
+
+impl Error {
+    pub fn is_final(&self) -> bool {
+        !matches!(self, Error::Io(_))
+    }
+}
+
+/// A [`crate::Stream`] reports refusals as I/O errors. This conversion finds them again.
+impl From<io::Error> for Error {
+    fn from(error: io::Error) -> Error {
+        error.downcast::<Error>().unwrap_or_else(Error::Io)
+    }
+}
+
+impl From<Error> for io::Error {
+    fn from(error: Error) -> io::Error {
+        match error {
+            Error::Io(error) => error,
+            refusal => io::Error::new(ErrorKind::InvalidData, refusal),
+        }
+    }
+}
+
+impl From<rustls::Error> for Error {
+    fn from(error: rustls::Error) -> Error {
+        use AlertDescription::{
+            BadCertificate, CertificateExpired, CertificateRequired, CertificateUnknown, UnknownCA,
+        };
+        let remedy = match &error {
+            rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature) => {
+                "the broker's certificate is not trusted: name its CA in ssl.truststore.location or ssl.ca.location"
+            }
+            rustls::Error::InvalidCertificate(
+                CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
+            ) => "the broker's certificate is for another host: connect by a name that it has",
+            rustls::Error::InvalidCertificate(_) => "the broker's certificate cannot be used",
+            rustls::Error::AlertReceived(CertificateRequired) => {
+                "the broker asks for a client certificate: set ssl.keystore.location"
+            }
+            rustls::Error::AlertReceived(BadCertificate | CertificateExpired | CertificateUnknown | UnknownCA) => {
+                "the broker refuses this client's certificate: check ssl.keystore.location"
+            }
+            rustls::Error::InvalidMessage(_) => "the listener does not speak TLS: check the port and security.protocol",
+            _ => "TLS has failed",
+        };
+        Error::Refused(format!("{remedy} ({error})"))
+    }
+}
+
+/// Recognises a TLS alert in the four bytes that should be the length of a response.
+pub fn explain_length(prefix: [u8; 4]) -> Option<Error> {
+    const ALERT: u8 = 0x15;
+    let remedy = "the listener expects TLS: give --command-config a file with security.protocol=SSL or SASL_SSL";
+    matches!(prefix, [ALERT, 3, ..]).then(|| Error::Refused(remedy.to_owned()))
+}

@@ -1,0 +1,100 @@
+//! Reads a client's properties file, in whatever encoding an editor has saved it.
+//!
+//! Kafka's tools read Java's format, with escapes and continued lines. librdkafka's tools take each line as it is, so
+//! a backslash in the value of a name that only they know is an ordinary character.
+//!
+//! *Invariants*: no error quotes the file, because any line may hold a password.
+
+/// The names, or their beginnings, that only librdkafka has.
+const LITERAL: [&str; 6] =
+    ["sasl.username", "sasl.password", "ssl.ca.location", "ssl.certificate.location", "ssl.key.location", "enable."];
+
+/// The names and values, in the order of the file.
+pub(crate) fn parse(bytes: &[u8]) -> Result<Vec<(String, String)>, String> {
+    let text = decode(bytes).replace("\r\n", "\n").replace('\r', "\n");
+    let mut lines = text.lines().map(str::trim_start).zip(1..);
+    let mut pairs = Vec::new();
+    while let Some((line, number)) = lines.next() {
+        if line.is_empty() || line.starts_with(['#', '!']) {
+            continue;
+        }
+        let (name, rest) = line.split_at(line.find(['=', ':', ' ', '\t']).unwrap_or(line.len()));
+        let rest = rest.trim_start();
+        let mut value = rest.strip_prefix(['=', ':']).unwrap_or(rest).to_owned();
+        if !LITERAL.iter().any(|literal| name.starts_with(literal)) {
+            while value.bytes().rev().take_while(|byte| *byte == b'\\').count() % 2 == 1 {
+                value.pop();
+                value += lines.next().map_or("", |(line, _)| line);
+            }
+            value = unescape(&value).ok_or_else(|| format!("line {number} has a \\u without four hex digits"))?;
+        }
+        pairs.push((name.to_owned(), value.trim().to_owned()));
+    }
+    Ok(pairs)
+}
+
+/// UTF-16 after its byte order mark, else UTF-8, else Latin-1, which is what Java reads.
+fn decode(bytes: &[u8]) -> String {
+    let utf16 = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
+        String::from_utf16_lossy(&rest.as_chunks().0.iter().copied().map(unit).collect::<Vec<_>>())
+    };
+    match bytes {
+        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
+        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
+        [0xef, 0xbb, 0xbf, rest @ ..] | rest => {
+            str::from_utf8(rest).map_or_else(|_| rest.iter().copied().map(char::from).collect(), str::to_owned)
+        }
+    }
+}
+
+fn unescape(text: &str) -> Option<String> {
+    // In UTF-16, because a character beyond 16 bits is escaped as two halves.
+    let (mut units, mut characters) = (Vec::new(), text.chars());
+    while let Some(character) = characters.next() {
+        let character = match if character == '\\' { characters.next() } else { None } {
+            None => character,
+            Some('n') => '\n',
+            Some('r') => '\r',
+            Some('t') => '\t',
+            Some('f') => '\x0c',
+            Some('u') => {
+                let (digits, rest) = characters.as_str().split_at_checked(4)?;
+                units.push(u16::from_str_radix(digits, 16).ok()?);
+                characters = rest.chars();
+                continue;
+            }
+            Some(other) => other,
+        };
+        units.extend_from_slice(character.encode_utf16(&mut [0; 2]));
+    }
+    Some(String::from_utf16_lossy(&units))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn values(bytes: &[u8]) -> Vec<String> {
+        parse(bytes).unwrap().into_iter().map(|(name, value)| format!("{name}|{value}")).collect()
+    }
+
+    #[test]
+    fn separators_comments_and_continued_lines_are_javas() {
+        let text = "# a \\\n! b\n\n a = 1 \r\nb:2\rc 3\nd=x \\\r\n   y\\\\\ne\nf=\\u00e4\\=\\ud83d\\ude00\ng=z\\";
+        assert_eq!(values(text.as_bytes()), ["a|1", "b|2", "c|3", "d|x y\\", "e|", "f|ä=😀", "g|z"]);
+        assert_eq!(parse(b"\na=C:\\users").unwrap_err(), "line 2 has a \\u without four hex digits");
+    }
+
+    #[test]
+    fn librdkafkas_values_have_no_escapes() {
+        assert_eq!(values(b"sasl.password=a\\u#=\\\nb=1"), ["sasl.password|a\\u#=\\", "b|1"]);
+    }
+
+    #[test]
+    fn every_encoding_of_an_editor_is_read() {
+        let utf16 = |bytes: fn(u16) -> [u8; 2]| "\u{feff}a=ä".encode_utf16().flat_map(bytes).collect::<Vec<_>>();
+        for bytes in [&utf16(u16::to_le_bytes)[..], &utf16(u16::to_be_bytes), "\u{feff}a=ä".as_bytes(), b"a=\xe4"] {
+            assert_eq!(values(bytes), ["a|ä"]);
+        }
+    }
+}

@@ -1,0 +1,146 @@
+//! Logs in with SaslHandshake and SaslAuthenticate, and again before the session expires (KIP-368).
+//!
+//! *Invariants*: the socket blocks, and no other request is outstanding.
+
+use std::io::{self, ErrorKind, Read, Write};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::{RequestHeader, ResponseHeader, SaslAuthenticateRequest, SaslHandshakeRequest};
+use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
+
+use crate::{Conversation, Credentials, Error, Stream, explain_length};
+
+/// Of both requests: the first version in which a session can expire. Kafka has it since 2.2.
+const VERSION: i16 = 1;
+/// Java's client reserves the highest ids for SASL too.
+const CORRELATION_ID: i32 = i32::MAX;
+const RESPONSE_BYTES_MAX: u32 = 1 << 20;
+/// SCRAM and a refused token take two.
+const MESSAGES_MAX: usize = 2;
+/// The share of a session's lifetime after which it is renewed.
+const RENEW_AFTER: f64 = 0.8;
+/// Brokers refuse to renew a session more often.
+const RENEW_PAUSE_MIN: Duration = Duration::from_secs(1);
+
+pub(crate) struct Session {
+    credentials: Credentials,
+    client_id: &'static str,
+    lifetime: Option<Duration>,
+    /// The broker has started the session between these two times.
+    asked: Instant,
+    granted: Instant,
+}
+
+impl Stream {
+    pub(crate) fn log_in(&mut self, credentials: Credentials, client_id: &'static str) -> Result<(), Error> {
+        let (asked, name) = (Instant::now(), credentials.mechanism().name());
+        match self.handshake(name, client_id)? {
+            Some(offered) if offered.iter().any(|it| it == name) => {}
+            Some(offered) => {
+                let offered = offered.join(", ");
+                return Err(Error::Refused(format!(
+                    "the listener has no {name}: set sasl.mechanism to one of {offered}"
+                )));
+            }
+            None => {
+                return Err(Error::Refused("the listener has no SASL: check the port and security.protocol".into()));
+            }
+        }
+        let (mut conversation, mut message) = Conversation::start(&credentials)?;
+        for _ in 0..MESSAGES_MAX {
+            let response = self.ask(&SaslAuthenticateRequest::default().with_auth_bytes(message.into()), client_id)?;
+            if let Some(error) = ResponseError::try_from_code(response.error_code) {
+                let why = response.error_message.map_or_else(|| error.to_string(), |text| text.to_string());
+                return Err(Error::Refused(format!("the broker refuses the login with {name}: {why}")));
+            }
+            let Some(next) = conversation.answer(&response.auth_bytes)? else {
+                let lifetime = u64::try_from(response.session_lifetime_ms).ok().filter(|ms| *ms > 0);
+                let lifetime = lifetime.map(Duration::from_millis);
+                self.session = Some(Session { credentials, client_id, lifetime, asked, granted: Instant::now() });
+                return Ok(());
+            };
+            message = next;
+        }
+        Err(Error::Refused(format!("the broker does not end the login with {name}")))
+    }
+
+    /// How long the last login holds; `None` if it does not expire.
+    pub fn session_lifetime(&self) -> Option<Duration> {
+        self.session.as_ref()?.lifetime
+    }
+
+    /// Whether the next request needs [`Stream::renew`] first, or a new connection.
+    pub fn is_expiring(&self) -> bool {
+        let Some(Session { lifetime: Some(lifetime), asked, .. }) = &self.session else { return false };
+        asked.elapsed() >= lifetime.mul_f64(RENEW_AFTER)
+    }
+
+    /// Logs in again. The socket must block, and no request may be outstanding.
+    pub fn renew(&mut self) -> Result<(), Error> {
+        let Some(session) = &self.session else { return Ok(()) };
+        std::thread::sleep(RENEW_PAUSE_MIN.saturating_sub(session.granted.elapsed()));
+        self.log_in(session.credentials.clone(), session.client_id)
+    }
+
+    /// A listener with SASL closes the connection of a client that has not logged in, and gives no reason. This asks
+    /// on a new connection whether that was the reason. The stream is of no use afterwards.
+    pub fn explain_close(mut self, client_id: &'static str) -> Option<Error> {
+        let offered =
+            if self.session.is_none() { self.handshake("SCRAM-SHA-512", client_id).ok()?? } else { return None };
+        let (protocol, offered) = (if self.is_encrypted() { "SASL_SSL" } else { "SASL_PLAINTEXT" }, offered.join(", "));
+        Some(Error::Refused(format!(
+            "the listener expects a login: give --command-config a file with security.protocol={protocol}, a \
+             sasl.mechanism ({offered}) and sasl.jaas.config"
+        )))
+    }
+
+    /// The listener's mechanisms; `None` if it has no SASL.
+    fn handshake(&mut self, mechanism: &'static str, client_id: &'static str) -> Result<Option<Vec<String>>, Error> {
+        let request = SaslHandshakeRequest::default().with_mechanism(StrBytes::from_static_str(mechanism));
+        let response = self.ask(&request, client_id)?;
+        let has_sasl = response.error_code != ResponseError::IllegalSaslState.code();
+        Ok(has_sasl.then(|| response.mechanisms.iter().map(|name| name.to_string()).collect()))
+    }
+
+    fn ask<R: Request>(&mut self, request: &R, client_id: &'static str) -> Result<R::Response, Error> {
+        let header = RequestHeader::default()
+            .with_request_api_key(R::KEY)
+            .with_request_api_version(VERSION)
+            .with_correlation_id(CORRELATION_ID)
+            .with_client_id(Some(StrBytes::from_static_str(client_id)));
+        let mut frame = vec![0; 4];
+        header.encode(&mut frame, R::header_version(VERSION)).map_err(io::Error::other)?;
+        request.encode(&mut frame, VERSION).map_err(io::Error::other)?;
+        let length = u32::try_from(frame.len() - 4).map_err(io::Error::other)?;
+        frame[..4].copy_from_slice(&length.to_be_bytes());
+        let mut frame = self.transfer(&frame).map_err(|error| match error.kind() {
+            ErrorKind::UnexpectedEof => {
+                io::Error::new(error.kind(), "the broker closed the connection during the login")
+            }
+            _ => error,
+        })?;
+        let header = ResponseHeader::decode(&mut frame, R::Response::header_version(VERSION));
+        if header.map_err(io::Error::other)?.correlation_id != CORRELATION_ID {
+            return Err(io::Error::other("the response belongs to another request").into());
+        }
+        Ok(R::Response::decode(&mut frame, VERSION).map_err(io::Error::other)?)
+    }
+
+    fn transfer(&mut self, frame: &[u8]) -> io::Result<Bytes> {
+        self.write_all(frame)?;
+        self.flush()?;
+        let mut prefix = [0; 4];
+        self.read_exact(&mut prefix)?;
+        let length = u32::from_be_bytes(prefix);
+        if length > RESPONSE_BYTES_MAX {
+            return Err(
+                explain_length(prefix).map_or_else(|| io::Error::other("this is not a Kafka listener"), Into::into)
+            );
+        }
+        let mut response = vec![0; length as usize];
+        self.read_exact(&mut response)?;
+        Ok(response.into())
+    }
+}
