@@ -6,6 +6,9 @@
 //! The first rule whose pattern matches the whole subject decides. `DEFAULT` keeps the subject. Patterns and replacements
 //! are written as in Java, because users bring them from Kafka. Look-around and back references are refused.
 
+#[cfg(test)]
+mod tests;
+
 use regex::Regex;
 
 #[derive(Clone, Debug)]

@@ -10,11 +10,15 @@ mod oauth_bearer;
 mod passwords;
 mod plain;
 mod scram;
+#[cfg(test)]
+mod tests;
 mod users;
 
 pub use key_set::KeySet;
 pub use passwords::Passwords;
 pub use users::{FileUsers, Users};
+
+use base64::prelude::{BASE64_STANDARD, Engine};
 
 use crate::credential::ScramHash;
 use crate::settings::{Mechanism, OAuth};
@@ -57,7 +61,8 @@ pub struct Exchange {
 /// Which message comes next.
 enum State {
     Plain,
-    ScramFirst(ScramHash, [u8; 24]),
+    /// With the broker's nonce.
+    ScramFirst(ScramHash, String),
     ScramFinal(Box<scram::Challenged>),
     Token,
     /// The client acknowledges that its token was refused (RFC 7628, 3.2.3).
@@ -87,7 +92,7 @@ impl Exchange {
     pub fn new(mechanism: Mechanism, nonce: [u8; 24]) -> Exchange {
         let state = match mechanism {
             Mechanism::Plain => State::Plain,
-            Mechanism::Scram(hash) => State::ScramFirst(hash, nonce),
+            Mechanism::Scram(hash) => State::ScramFirst(hash, BASE64_STANDARD.encode(nonce)),
             Mechanism::OAuthBearer => State::Token,
         };
         Exchange { state, lacks_key: false }

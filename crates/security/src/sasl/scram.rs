@@ -35,7 +35,7 @@ pub(super) struct Challenged {
 
 pub(super) fn challenge(
     hash: ScramHash,
-    nonce: &[u8],
+    nonce: &str,
     message: &str,
     known: &Known,
 ) -> Result<(Challenged, String), Failure> {
@@ -56,7 +56,7 @@ pub(super) fn challenge(
     }
 
     let (credential, exists) = known.passwords.credential(known.users, &user, hash);
-    let combined_nonce = format!("{client_nonce}{}", BASE64_STANDARD.encode(nonce));
+    let combined_nonce = format!("{client_nonce}{nonce}");
     let salt = BASE64_STANDARD.encode(&credential.salt);
     let challenge = format!("r={combined_nonce},s={salt},i={}", credential.iterations);
     let challenged = Challenged {

@@ -1,0 +1,64 @@
+//! Rules as users bring them from Kafka.
+
+use super::Rules;
+
+fn map(rules: &str, subject: &str) -> Option<String> {
+    Rules::parse(rules).unwrap().apply(subject)
+}
+
+#[test]
+fn the_first_rule_that_matches_decides() {
+    let rules = "RULE:^CN=(.*?),OU=Jobs.*$/$1/L,\n  RULE:^CN=([^,]*),O=([^,]{1,9})$/$1@$2/U , DEFAULT";
+    assert_eq!(map(rules, "CN=Billing,OU=Jobs,O=Shop").unwrap(), "billing");
+    assert_eq!(map(rules, "CN=Jörg,O=Shop").unwrap(), "JÖRG@SHOP");
+    assert_eq!(map(rules, "O=Other").unwrap(), "O=Other");
+    assert_eq!(map(" ", "CN=a").unwrap(), "CN=a");
+}
+
+#[test]
+fn a_pattern_must_match_the_whole_subject() {
+    for subject in ["CN=admin,O=Other", "O=Other,CN=admin", "CN=admin\n", "CN=rooted"] {
+        assert_eq!(map("RULE:CN=admin|CN=root/admin/", subject), None, "{subject:?}");
+    }
+    assert_eq!(map("RULE:CN=(a|ab)/$1/", "CN=ab").unwrap(), "ab");
+}
+
+#[test]
+fn replacements_and_escapes_mean_what_they_mean_in_java() {
+    for (rules, subject, name) in [
+        ("RULE:CN=(.*)/$1_app/", "CN=a", "a_app"),
+        ("RULE:CN=(.*)/$10/", "CN=a", "a0"),
+        ("RULE:CN=(.*)/$1$2/", "CN=a", "a$2"),
+        ("RULE:CN=(.*)/$0/", "CN=a", "CN=a"),
+        ("RULE:CN=(?<who>.*)/${who}/", "CN=a", "a"),
+        ("RULE:CN=(x)?(.*)/$1$2/", "CN=a", "a"),
+        (r"RULE:CN=(.*)\/(.*)/\$$1\/$2\\/", "CN=a/b", r"$a/b\"),
+        (r"RULE:CN=(.*)\\\, Inc/$1,Inc/", r"CN=Shop\, Inc", "Shop,Inc"),
+        (r"RULE:CN=\Qa.b\E\<([\w-]+)\>/$1/", "CN=a.b<c-d>", "c-d"),
+    ] {
+        assert_eq!(map(rules, subject).as_deref(), Some(name), "{rules}");
+    }
+    assert_eq!(map(r"RULE:CN=(\w+)/$1/", "CN=Jörg"), None);
+}
+
+#[test]
+fn a_name_is_neither_empty_nor_has_control_characters() {
+    assert_eq!(map("RULE:CN=(.*)/$1/,DEFAULT", "CN="), None);
+    assert_eq!(map("DEFAULT", "CN=a\nb"), None);
+}
+
+#[test]
+fn an_error_names_the_rule_and_the_cause() {
+    for (rule, cause) in [
+        ("default", "write DEFAULT or RULE:"),
+        ("RULE:a/b", "write DEFAULT or RULE:"),
+        ("RULE:a/b/l", "L or U"),
+        ("RULE:a)|(b/c/", "unopened group"),
+        ("RULE:(?!a).*/b/", "look-around"),
+        ("RULE:a/$/", "must name a group"),
+        ("RULE:a/${b}/", "no group named"),
+    ] {
+        let error = Rules::parse(&format!("DEFAULT,{rule}")).unwrap_err();
+        assert!(error.starts_with("rule 2: ") && error.contains(cause), "{rule}: {error}");
+    }
+}
