@@ -55,7 +55,7 @@ impl<'a> Identity<'a> {
         Identity::pair(&with_keys.keys, key_origin, &contents.certificates, origin)
     }
 
-    fn pair(
+    pub(crate) fn pair(
         keys: &[PrivateKeyDer],
         key_origin: &Origin,
         certificates: &[Certificate],

@@ -38,14 +38,22 @@ impl Authority {
     }
 
     pub fn open(own: &Issued) -> Result<Authority, KeyError> {
-        let key = KeyPair::from_pem(own.key.expose())
-            .map_err(|_| KeyError("the CA's key is not PKCS#8 in PEM".to_owned()))?;
-        let blocks = pem::blocks(&own.certificate).unwrap_or_default();
-        let mut certificates = blocks.into_iter().filter_map(|block| Certificate::parse(block.der?).ok());
-        let certificate = certificates
+        Ok(Authority::read(&format!("{}{}", own.certificate, own.key.expose()))?.0)
+    }
+
+    /// Reads PEM with a certificate and its key. Also returns the certificate alone, as PEM.
+    pub fn read(text: &str) -> Result<(Authority, String), KeyError> {
+        let blocks = pem::blocks(text).unwrap_or_default();
+        let all =
+            |label: &'static str| blocks.iter().filter(move |it| it.label == label).filter_map(|it| it.der.clone());
+        let key = all("PRIVATE KEY").find_map(|der| KeyPair::try_from(der).ok());
+        let key = key.ok_or_else(|| KeyError("the CA's key is missing or damaged".to_owned()))?;
+        let certificate = all("CERTIFICATE")
+            .filter_map(|der| Certificate::parse(der).ok())
             .find(|it| it.public_key == key.subject_public_key_info())
-            .ok_or_else(|| KeyError("the CA's certificate is damaged, or does not match its key".to_owned()))?;
-        Ok(Authority(Issuer::from_ca_cert_der(&certificate.der, key).map_err(failed)?))
+            .ok_or_else(|| KeyError("the CA's certificate is missing, or does not match its key".to_owned()))?;
+        let issuer = Issuer::from_ca_cert_der(&certificate.der, key).map_err(failed)?;
+        Ok((Authority(issuer), pem::encode("CERTIFICATE", &certificate.der)))
     }
 
     /// A certificate for servers and clients, with `hosts` (names or addresses) as its alternative names.

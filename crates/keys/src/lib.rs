@@ -15,6 +15,8 @@ mod pem;
 mod pkcs12;
 mod subject;
 mod suites;
+#[cfg(test)]
+mod tests;
 mod trust;
 mod verify;
 

@@ -48,3 +48,8 @@ pub(crate) fn base64(text: &str) -> Option<Vec<u8>> {
     text.retain(|it| !it.is_whitespace() && it != '\\');
     STANDARD.decode(text).ok()
 }
+
+pub(crate) fn encode(label: &str, der: &[u8]) -> String {
+    let lines: String = der.chunks(48).map(|line| STANDARD.encode(line) + "\n").collect();
+    format!("{BEGIN}{label}{DASHES}\n{lines}-----END {label}{DASHES}\n")
+}
