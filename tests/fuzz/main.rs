@@ -9,6 +9,7 @@
 //! Why not coverage-guided: that needs a nightly compiler. The inputs get their structure from slightly mutated valid
 //! samples.
 
+mod logins;
 mod memory;
 mod mutate;
 mod peers;
@@ -25,6 +26,11 @@ const BYTES_AT_LEAST: usize = 256 << 10;
 
 /// Calls `decode` with damaged copies of `samples` for `CHRONIK_FUZZ_MS`, or once with the seed in `CHRONIK_FUZZ_SEED`.
 fn run(samples: &[Vec<u8>], decode: impl Fn(&[u8])) {
+    run_with_memory(BYTES_AT_LEAST, samples, decode);
+}
+
+/// As [`run`], for a decoder that needs more than `BYTES_AT_LEAST` whatever the input.
+fn run_with_memory(bytes_at_least: usize, samples: &[Vec<u8>], decode: impl Fn(&[u8])) {
     let time = Duration::from_millis(from_environment("CHRONIK_FUZZ_MS").unwrap_or(100));
     let once = from_environment("CHRONIK_FUZZ_SEED");
     let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970").as_nanos();
@@ -39,18 +45,18 @@ fn run(samples: &[Vec<u8>], decode: impl Fn(&[u8])) {
         if once.is_some() {
             println!("{}", hex(&input));
         }
-        check(&input, seed, &decode);
+        check(&input, seed, bytes_at_least, &decode);
         inputs += 1;
     }
     println!("{inputs} inputs");
 }
 
-fn check(input: &[u8], seed: u64, decode: &impl Fn(&[u8])) {
+fn check(input: &[u8], seed: u64, bytes_at_least: usize, decode: &impl Fn(&[u8])) {
     let again = || format!("again by CHRONIK_FUZZ_SEED={seed}; the input: {}", hex(input));
     memory::working_on(seed);
     let (outcome, taken) = memory::peak_of(|| catch_unwind(AssertUnwindSafe(|| decode(input))));
     assert!(outcome.is_ok(), "{}", again());
-    let allowed = BYTES_AT_LEAST + input.len() * BYTES_FOR_EACH;
+    let allowed = bytes_at_least + input.len() * BYTES_FOR_EACH;
     assert!(taken <= allowed, "{taken} bytes taken for an input of {}; {}", input.len(), again());
 }
 
