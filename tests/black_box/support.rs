@@ -2,6 +2,7 @@
 //!
 //! Not here: any test.
 
+pub(crate) mod access;
 pub(crate) mod bad_disk;
 pub(crate) mod broker;
 pub(crate) mod cgroup;

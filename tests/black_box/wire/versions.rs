@@ -5,6 +5,7 @@
 
 mod admin;
 mod groups;
+mod security;
 
 use bytes::Bytes;
 use harness::requests::{self, text, topic_name};
@@ -148,6 +149,15 @@ impl Client {
             ApiKey::ListConfigResources => self.list_config_resources(),
             ApiKey::AlterPartitionReassignments => self.alter_partition_reassignments(),
             ApiKey::ListPartitionReassignments => self.list_partition_reassignments(),
+            ApiKey::SaslHandshake => self.sasl_handshake(),
+            ApiKey::SaslAuthenticate => self.sasl_authenticate(),
+            ApiKey::DescribeAcls => self.describe_acls(),
+            ApiKey::CreateAcls => self.create_acls(),
+            ApiKey::DeleteAcls => self.delete_acls(),
+            ApiKey::DescribeUserScramCredentials => self.describe_user_scram_credentials(),
+            ApiKey::AlterUserScramCredentials => self.alter_user_scram_credentials(),
+            ApiKey::DescribeClientQuotas => self.describe_client_quotas(),
+            ApiKey::AlterClientQuotas => self.alter_client_quotas(),
             other => self.exchange_about_groups(other),
         }
     }

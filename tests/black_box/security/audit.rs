@@ -1,0 +1,71 @@
+//! The audit log says who has done what, in one JSON object a line.
+
+use kafka_protocol::messages::MetadataRequest;
+use serde_json::Value;
+
+use super::rig::{ACLS, SASL, Secured};
+use crate::support::access::Kind::Topic;
+use crate::support::access::Operation::Write;
+use crate::support::access::{DENY, LOGIN_FAILED, TOPIC_DENIED, allow};
+use crate::support::cluster::LIMIT;
+use crate::support::eventually;
+
+const KEYS: [&str; 11] =
+    ["time", "event", "listener", "address", "principal", "client_id", "api", "operation", "resource", "result", "acl"];
+
+/// The complete lines that have all these texts, each in the value of its key.
+fn entries(broker: &Secured, file: &str, wanted: &[(&str, &str)]) -> Vec<Value> {
+    let text = std::fs::read_to_string(broker.files.path(file)).unwrap_or_default();
+    let lines = text.split_inclusive('\n').filter(|line| line.ends_with('\n'));
+    let entries = lines.map(|line| serde_json::from_str::<Value>(line).unwrap_or_else(|_| panic!("not JSON: {line}")));
+    let has = |entry: &Value, (key, text): &(&str, &str)| entry[key].as_str().is_some_and(|value| value.contains(text));
+    entries.filter(|entry| wanted.iter().all(|pair| has(entry, pair))).collect()
+}
+
+fn await_entry(broker: &Secured, wanted: &[(&str, &str)]) -> Value {
+    eventually(LIMIT, &format!("the audit log has {wanted:?}"), || entries(broker, "audit.log", wanted).pop())
+}
+
+#[test]
+fn logins_denials_changes_and_first_uses_are_recorded_also_after_a_rotation() {
+    let broker = Secured::new(SASL).with(&ACLS).with(&["audit.log.file={files}/audit.log"]).shards(1).started();
+    let (mut admin, mut alice) = (broker.login("admin"), broker.login("alice"));
+    assert_eq!(broker.connect().try_login("mallory", "guess"), Some(LOGIN_FAILED));
+    ["hers", "forbidden", "filtered"]
+        .iter()
+        .for_each(|topic| assert_eq!(admin.create_topic(topic, 1, 1).error_code, 0));
+    let deny = allow("alice", Write, Topic, "forbidden").with_permission_type(DENY);
+    admin.set_acls("alice", &[allow("alice", Write, Topic, "hers"), deny]);
+    (0..20).for_each(|_| assert_eq!(alice.write_code("hers"), 0));
+    assert_eq!(alice.ask(&MetadataRequest::default().with_topics(None), 12).topics.len(), 1);
+    assert_eq!(alice.write_code("forbidden"), TOPIC_DENIED);
+
+    let by_alice = [("principal", "User:alice"), ("listener", "CLIENTS"), ("address", "127.0.0.1")];
+    let of_alice = |more: &[(&'static str, &'static str)]| [&by_alice[..], more].concat();
+    let write = [("client_id", "black-box"), ("api", "Produce"), ("operation", "Write")];
+    let denied =
+        await_entry(&broker, &[of_alice(&write), vec![("resource", "forbidden"), ("acl", "forbidden")]].concat());
+    let allowed =
+        entries(&broker, "audit.log", &[of_alice(&write), vec![("resource", "hers"), ("acl", "hers")]].concat());
+    assert_eq!(allowed.len(), 1, "once for a session and a topic: {allowed:?}");
+    assert_ne!(denied["result"], allowed[0]["result"]);
+    assert!(KEYS.iter().all(|key| !denied[key].is_null()), "{denied}");
+    assert!(
+        entries(&broker, "audit.log", &of_alice(&[("resource", "filtered")])).is_empty(),
+        "filters are not recorded"
+    );
+
+    let login = await_entry(&broker, &of_alice(&[("event", "login")]));
+    let failed = await_entry(&broker, &[("event", "login"), ("principal", "mallory")]);
+    assert_eq!([&login["result"], &failed["result"]], [&allowed[0]["result"], &denied["result"]]);
+    for api in ["CreateTopics", "CreateAcls"] {
+        await_entry(&broker, &[("principal", "User:admin"), ("api", api)]);
+    }
+
+    std::fs::rename(broker.files.path("audit.log"), broker.files.path("audit.log.1")).expect("our own folder");
+    eventually(LIMIT, "the broker writes to a new file", || {
+        broker.login("bob");
+        entries(&broker, "audit.log", &[("principal", "User:bob")]).pop()
+    });
+    assert!(entries(&broker, "audit.log.1", &[]).contains(&denied));
+}

@@ -1,0 +1,168 @@
+//! The resources that a request names, what can be seen of them, and the record of a request about them.
+
+use std::fmt::{self, Debug};
+use std::path::PathBuf;
+
+use bytes::Bytes;
+use harness::requests::{text, topic_name};
+use kafka_protocol::messages::create_acls_request::AclCreation;
+use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
+use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
+use kafka_protocol::messages::*;
+use kafka_protocol::protocol::{Request, StrBytes};
+use uuid::Uuid;
+
+use super::case::{Case, Grant};
+use crate::support::access::{self, CLUSTER, Kind, Operation, allow};
+use crate::support::broker::Broker;
+use crate::support::cluster::LIMIT;
+use crate::support::wire::{BROKER, FETCH_VERSION, TOPIC, Wire, batch, fetch_request};
+use crate::support::{commits, eventually, fresh_name};
+
+/// Every name and value that a client without ACLs must not learn begins with this.
+pub(super) const HIDDEN: &str = "hidden";
+/// A user with a password, an ACL and a quota.
+pub(super) const BYSTANDER: &str = "hidden-user";
+/// The standalone broker.
+pub(super) const NODE: i32 = 1;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Setup {
+    /// A topic with one record, and an empty group with an offset for it.
+    Usual,
+    NoTopic,
+    /// The group also has a member.
+    Member,
+    /// The user also has an ACL.
+    Acl,
+}
+
+pub(super) struct Scene {
+    /// Of the topic, the group, the transactional id and the user.
+    pub name: String,
+    pub id: Uuid,
+    pub member: StrBytes,
+    pub generation: i32,
+    pub log_dir: PathBuf,
+}
+
+/// Creates what all scenes share.
+pub(super) fn populate(admin: &mut Wire) {
+    admin.create_user(BYSTANDER, "password");
+    admin.set_acls(BYSTANDER, &[allow(BYSTANDER, Operation::Read, Kind::Topic, "hidden-topic")]);
+    admin.set_quota(&[("user", Some(BYSTANDER))], "producer_byte_rate", Some(1e6));
+    eventually(LIMIT, "groups are served", || {
+        admin.ask(&FindCoordinatorRequest::default().with_key(text("g")), 3);
+        admin.committed("g", "t").ok()
+    });
+}
+
+impl Scene {
+    /// A scene of which nothing exists.
+    pub(super) fn imagined(broker: &Broker) -> Self {
+        let (name, member) = (fresh_name(HIDDEN), StrBytes::default());
+        Self { name, id: Uuid::new_v4(), member, generation: 1, log_dir: broker.data_dir() }
+    }
+
+    pub(super) fn create(broker: &Broker, admin: &mut Wire, setup: Setup) -> Self {
+        let mut scene = Self::imagined(broker);
+        let name = scene.name.clone();
+        if setup == Setup::NoTopic {
+            return scene;
+        }
+        scene.id = admin.create_topic(&name, 1, 1).topic_id;
+        assert_eq!(admin.produce(&name, 0, -1, batch(&[b"hidden-record"])).error_code, 0);
+        assert_eq!(admin.commit(&commits::commit(&name, &name, 0..1, 1, "hidden-note")), 0);
+        match setup {
+            Setup::Member => scene.join(admin),
+            Setup::Acl => admin.set_acls(&name, &[scene.acl(&name, (Operation::Read, Kind::Topic))]),
+            Setup::Usual | Setup::NoTopic => {}
+        }
+        scene
+    }
+
+    fn join(&mut self, admin: &mut Wire) {
+        let joined = admin.ask(&self.join_request(), 3);
+        (self.member, self.generation) = (joined.member_id, joined.generation_id);
+        let share = SyncGroupRequestAssignment::default().with_member_id(self.member.clone());
+        let share = share.with_assignment(Bytes::from_static(b"hidden-assignment"));
+        assert_eq!(admin.ask(&self.sync_request().with_assignments(vec![share]), 3).error_code, 0);
+    }
+
+    pub(super) fn join_request(&self) -> JoinGroupRequest {
+        JoinGroupRequest::default()
+            .with_group_id(self.group())
+            .with_session_timeout_ms(300_000)
+            .with_rebalance_timeout_ms(30_000)
+            .with_protocol_type(text("test"))
+            .with_protocols(vec![JoinGroupRequestProtocol::default().with_name(text("p"))])
+    }
+
+    pub(super) fn sync_request(&self) -> SyncGroupRequest {
+        let request = SyncGroupRequest::default().with_group_id(self.group());
+        request.with_generation_id(self.generation).with_member_id(self.member.clone())
+    }
+
+    pub(super) fn topic(&self) -> TopicName {
+        topic_name(&self.name)
+    }
+
+    pub(super) fn group(&self) -> GroupId {
+        GroupId(text(&self.name))
+    }
+
+    pub(super) fn acl(&self, user: &str, (operation, kind): Grant) -> AclCreation {
+        allow(user, operation, kind, if kind == Kind::Cluster { CLUSTER } else { &self.name })
+    }
+
+    /// All that a request about this scene could change.
+    pub(super) fn state(&self, admin: &mut Wire) -> Vec<String> {
+        let name = self.name.as_str();
+        let topics = admin.ask(&MetadataRequest::default().with_topics(None), 12).topics;
+        let partitions: usize = topics.iter().map(|topic| topic.partitions.len()).sum();
+        let parts: [&dyn Debug; 9] = [
+            &partitions,
+            &admin.ask(&fetch_request(name, [0], 0, 1 << 20), FETCH_VERSION),
+            &admin.describe_configs((TOPIC, name), Some(&["retention.ms"])),
+            &admin.describe_configs((BROKER, &NODE.to_string()), Some(&["max.connections"])),
+            &admin.committed(name, name),
+            &admin.ask(&DescribeGroupsRequest::default().with_groups(vec![self.group()]), 5),
+            &admin.acl_count(name),
+            &admin.ask(&access::describe_user(name), 0),
+            &admin.ask(&access::describe_quotas(&[("user", Some(name))]), 1),
+        ];
+        parts.iter().map(|part| format!("{part:?}")).collect()
+    }
+}
+
+/// The requests of one case in one version, and their responses.
+pub(super) struct Call<'a> {
+    pub wire: &'a mut Wire,
+    pub version: i16,
+    pub scene: &'a Scene,
+    pub requests: String,
+    pub responses: String,
+}
+
+impl<'a> Call<'a> {
+    pub(super) fn new(wire: &'a mut Wire, version: i16, scene: &'a Scene) -> Self {
+        Self { wire, version, scene, requests: String::new(), responses: String::new() }
+    }
+
+    pub(super) fn run(&mut self, case: &Case) -> Option<i16> {
+        (case.ask)(self)
+    }
+
+    pub(super) fn ask<R: Request<Response: Debug> + Debug>(&mut self, request: &R) -> Option<R::Response> {
+        self.requests += &format!("{request:?}");
+        let response = self.wire.try_ask(request, self.version)?;
+        self.responses += &format!("{response:?}");
+        Some(response)
+    }
+}
+
+impl fmt::Display for Call<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "\n{}\n{}", self.requests, self.responses)
+    }
+}
