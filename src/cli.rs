@@ -14,6 +14,7 @@ mod convert;
 mod fail_over;
 mod finish_upgrade;
 mod health;
+mod init_secure;
 pub mod log;
 mod moves;
 mod operator;

@@ -1,11 +1,11 @@
 //! A blocking Kafka client for the operator's subcommands.
 //!
 //! *Invariants*: every wait has a time limit; a frame's length is checked before it is read. A request is sent once:
-//! the caller knows whether it may be repeated. After a failure the next call connects again.
+//! the caller knows whether it may be repeated. After a failure the next call connects again, and so does a call
+//! whose session is about to expire. A refused certificate, login or ACL is a final failure.
 //! *Not here*: finding the controller. Every broker passes requests on to it.
 
 use std::collections::BTreeMap;
-use std::error::Error;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::time::{Duration, Instant};
@@ -17,12 +17,15 @@ use kafka_protocol::messages::{
     ApiKey, ApiVersionsRequest, IncrementalAlterConfigsRequest, RequestHeader, ResponseHeader,
 };
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
+use login::{Settings, Stream};
 use metadata::request::SubmitError;
 
 use super::operator::{Failure, pause};
 
-/// How long a broker may take to accept a connection, and again to name its APIs. A frozen broker costs no more.
+/// How long a broker may take to accept a connection, and again for each answer until it has named its APIs. A frozen
+/// broker costs no more.
 const GREETING_TIME_MAX: Duration = Duration::from_secs(3);
+const CLIENT_ID: &str = "chronik-server";
 const FRAME_BYTES_MAX: u32 = 128 << 20;
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 const BROKER_RESOURCE: i8 = 4;
@@ -35,11 +38,12 @@ pub(super) const NO_CONTROLLER: &str = "no controller: the broker that answers r
 pub(super) struct Client {
     addresses: Vec<String>,
     timeout: Duration,
+    settings: Settings,
     connection: Option<Connection>,
 }
 
 struct Connection {
-    stream: TcpStream,
+    stream: Stream,
     /// The lowest and highest version of each API, by key.
     versions: BTreeMap<i16, (i16, i16)>,
     correlation_id: i32,
@@ -47,18 +51,19 @@ struct Connection {
 
 impl Client {
     /// Connects at the first call. `timeout` applies to each response.
-    pub(super) fn new(addresses: Vec<String>, timeout: Duration) -> Client {
-        Client { addresses, timeout, connection: None }
+    pub(super) fn new(addresses: Vec<String>, timeout: Duration, settings: Settings) -> Client {
+        Client { addresses, timeout, settings, connection: None }
     }
 
-    /// A client for one broker, with the same timeout.
+    /// A client for one broker, with the same timeout and login.
     pub(super) fn to(&self, address: &str) -> Client {
-        Client::new(vec![address.to_owned()], self.timeout)
+        Client::new(vec![address.to_owned()], self.timeout, self.settings.clone())
     }
 
     /// Sends a request in the highest version that both sides know, and waits for the response.
     pub(super) fn call<R: Request>(&mut self, request: &R) -> Result<R::Response, Failure> {
-        let mut connection = self.connection.take().map_or_else(|| self.connect(), Ok)?;
+        let mut connection =
+            self.connection.take().filter(|it| !it.stream.is_expiring()).map_or_else(|| self.connect(), Ok)?;
         let address = &self.addresses[0];
         let api = ApiKey::try_from(R::KEY).map_or_else(|_| format!("API {}", R::KEY), |key| format!("{key:?}"));
         let offered = connection.versions.get(&R::KEY);
@@ -66,13 +71,27 @@ impl Client {
         let Some(&(_, max)) = shared else {
             return Err(Failure::Final(format!("the broker at {address} does not support {api}: upgrade it first")));
         };
-        match connection.exchange(request, max.min(R::VERSIONS.max), self.timeout) {
+        match connection.exchange(request, max.min(R::VERSIONS.max), self.timeout).map_err(login::Error::from) {
             Ok(response) => {
                 self.connection = Some(connection);
                 Ok(response)
             }
-            Err(error) => Err(Failure::Transient(format!("{api} to {address}: {error}"))),
+            Err(error) => Err(match self.find_missing_login(&error).unwrap_or(error) {
+                refusal if refusal.is_final() => Failure::Final(format!("{address}: {refusal}")),
+                error => Failure::Transient(format!("{api} to {address}: {}", describe(&error, self.timeout))),
+            }),
         }
+    }
+
+    /// Asks whether the broker has closed the connection because this client has not logged in.
+    fn find_missing_login(&self, error: &login::Error) -> Option<login::Error> {
+        let login::Error::Io(error) = error else { return None };
+        let is_closed = matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset);
+        if !is_closed || self.settings.credentials().is_some() {
+            return None;
+        }
+        let connection = Connection::open(&self.addresses[0], self.timeout.min(GREETING_TIME_MAX), &self.settings);
+        connection.ok()?.stream.explain_close(CLIENT_ID)
     }
 
     /// Repeats `attempt` while it fails for a passing reason, until the timeout is over.
@@ -121,68 +140,68 @@ impl Client {
 
     /// Leaves the address that has answered at the front.
     fn connect(&mut self) -> Result<Connection, Failure> {
-        let mut errors = Vec::new();
+        let (mut errors, mut refusal, timeout) = (Vec::new(), None, self.timeout.min(GREETING_TIME_MAX));
         for _ in 0..self.addresses.len() {
-            match Connection::open(&self.addresses[0], self.timeout.min(GREETING_TIME_MAX)) {
+            let address = &self.addresses[0];
+            match Connection::open(address, timeout, &self.settings) {
                 Ok(connection) => return Ok(connection),
-                Err(error) => errors.push(format!("{}: {error}", self.addresses[0])),
+                Err(error) if error.is_final() => refusal = Some(Failure::Final(format!("{address}: {error}"))),
+                Err(error) => errors.push(format!("{address}: {}", describe(&error, timeout))),
             }
             self.addresses.rotate_left(1);
         }
-        Err(Failure::Transient(format!("no broker answers at {}", errors.join("; "))))
+        Err(refusal.unwrap_or_else(|| Failure::Transient(format!("no broker answers at {}", errors.join("; ")))))
     }
 }
 
 impl Connection {
-    fn open(address: &str, timeout: Duration) -> Result<Connection, Box<dyn Error>> {
-        let mut stream = Err(io::Error::other("the name has no address"));
+    fn open(address: &str, timeout: Duration, settings: &Settings) -> Result<Connection, login::Error> {
+        let mut socket = Err(io::Error::other("the name has no address"));
         for resolved in address.to_socket_addrs()? {
-            stream = stream.or_else(|_| TcpStream::connect_timeout(&resolved, timeout));
+            socket = socket.or_else(|_| TcpStream::connect_timeout(&resolved, timeout));
         }
-        let mut connection = Connection { stream: stream?, versions: BTreeMap::new(), correlation_id: 0 };
+        let socket = socket?;
+        // The last message of the TLS handshake and the first request are two small writes.
+        socket.set_nodelay(true)?;
+        limit(&socket, timeout)?;
+        let stream = Stream::open(socket, address, CLIENT_ID, settings)?;
+        let mut connection = Connection { stream, versions: BTreeMap::new(), correlation_id: 0 };
         let apis = connection.exchange(&ApiVersionsRequest::default(), 0, timeout)?.api_keys;
         connection.versions.extend(apis.iter().map(|api| (api.api_key, (api.min_version, api.max_version))));
         Ok(connection)
     }
 
-    fn exchange<R: Request>(
-        &mut self,
-        request: &R,
-        version: i16,
-        timeout: Duration,
-    ) -> Result<R::Response, Box<dyn Error>> {
+    fn exchange<R: Request>(&mut self, request: &R, version: i16, timeout: Duration) -> io::Result<R::Response> {
         self.correlation_id = self.correlation_id.wrapping_add(1);
         let header = RequestHeader::default()
             .with_request_api_key(R::KEY)
             .with_request_api_version(version)
             .with_correlation_id(self.correlation_id)
-            .with_client_id(Some(StrBytes::from_static_str("chronik-server")));
+            .with_client_id(Some(StrBytes::from_static_str(CLIENT_ID)));
         let mut frame = Vec::new();
         frame.put_u32(0);
-        header.encode(&mut frame, R::header_version(version))?;
-        request.encode(&mut frame, version)?;
-        let length = u32::try_from(frame.len() - 4)?;
+        header.encode(&mut frame, R::header_version(version)).map_err(io::Error::other)?;
+        request.encode(&mut frame, version).map_err(io::Error::other)?;
+        let length = u32::try_from(frame.len() - 4).map_err(io::Error::other)?;
         frame[..4].copy_from_slice(&length.to_be_bytes());
-        let mut frame = self.transfer(&frame, timeout).map_err(|error| match error.kind() {
-            ErrorKind::WouldBlock | ErrorKind::TimedOut => format!("no response within {} s", timeout.as_secs()),
-            ErrorKind::UnexpectedEof => "the connection was closed".to_owned(),
-            _ => error.to_string(),
-        })?;
-        if ResponseHeader::decode(&mut frame, R::Response::header_version(version))?.correlation_id
-            != self.correlation_id
-        {
-            return Err("the response belongs to another request".into());
+        let mut frame = self.transfer(&frame, timeout)?;
+        let header = ResponseHeader::decode(&mut frame, R::Response::header_version(version));
+        if header.map_err(io::Error::other)?.correlation_id != self.correlation_id {
+            return Err(io::Error::other("the response belongs to another request"));
         }
-        Ok(R::Response::decode(&mut frame, version)?)
+        R::Response::decode(&mut frame, version).map_err(io::Error::other)
     }
 
     /// Writes a frame, and reads the next one without its length.
     fn transfer(&mut self, frame: &[u8], timeout: Duration) -> io::Result<Bytes> {
-        self.stream.set_write_timeout(Some(timeout))?;
-        self.stream.set_read_timeout(Some(timeout))?;
+        limit(self.stream.socket(), timeout)?;
         self.stream.write_all(frame)?;
+        self.stream.flush()?;
         let mut length = [0; 4];
         self.stream.read_exact(&mut length)?;
+        if let Some(refusal) = login::explain_length(length) {
+            return Err(refusal.into());
+        }
         let length = u32::from_be_bytes(length);
         if length > FRAME_BYTES_MAX {
             return Err(io::Error::other("this is not a Kafka listener"));
@@ -193,8 +212,37 @@ impl Connection {
     }
 }
 
+fn limit(socket: &TcpStream, timeout: Duration) -> io::Result<()> {
+    socket.set_write_timeout(Some(timeout))?;
+    socket.set_read_timeout(Some(timeout))
+}
+
+fn describe(error: &login::Error, timeout: Duration) -> String {
+    let login::Error::Io(error) = error else { return error.to_string() };
+    match error.kind() {
+        ErrorKind::WouldBlock | ErrorKind::TimedOut => format!("no response within {} s", timeout.as_secs()),
+        ErrorKind::UnexpectedEof => "the connection was closed".to_owned(),
+        _ => error.to_string(),
+    }
+}
+
+/// Fails if an error code of a response says that an ACL is missing.
+pub(super) fn check_allowed(what: &str, code: i16) -> Result<(), Failure> {
+    let resource = match ResponseError::try_from_code(code) {
+        Some(ResponseError::ClusterAuthorizationFailed) => "the cluster",
+        Some(ResponseError::TopicAuthorizationFailed) => "the topic",
+        Some(ResponseError::GroupAuthorizationFailed) => "the group",
+        _ => return Ok(()),
+    };
+    Err(Failure::Final(format!(
+        "{what}: this user lacks an ACL on {resource}. Add it with kafka-acls.sh, or give --command-config the file of \
+         a super user"
+    )))
+}
+
 /// Turns an error code of a response into a failure. `what` names what was asked for.
 pub(super) fn check(what: &str, code: i16, message: Option<&StrBytes>) -> Result<(), Failure> {
+    check_allowed(what, code)?;
     let Some(error) = ResponseError::try_from_code(code) else { return Ok(()) };
     let text = match message.filter(|message| !message.is_empty()) {
         // Every broker passes requests on, so this is no reason to ask another one.

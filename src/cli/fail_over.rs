@@ -104,7 +104,10 @@ fn check_lost(client: &Client, survey: &Survey, Args { from, to, .. }: &Args) ->
     [from, to].into_iter().try_for_each(|site| sites::check_exists(survey, site))?;
     for broker in survey.brokers.iter().filter(|broker| survey.site(broker.id) == Some(from)) {
         let is_heard = survey.controller.is_some() && !broker.fenced;
-        if is_heard || client.to(&broker.address).call(&ApiVersionsRequest::default()).is_ok() {
+        // A broker that refuses this client's login or certificate is alive too.
+        let is_silent =
+            || matches!(client.to(&broker.address).call(&ApiVersionsRequest::default()), Err(Failure::Transient(_)));
+        if is_heard || !is_silent() {
             let id = broker.id;
             return Err(Failure::Final(format!(
                 "{from} is not lost: broker {id} answers. Stop it, or use switch-site"

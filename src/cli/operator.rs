@@ -2,7 +2,7 @@
 //!
 //! *Which core*: the main thread of a process that runs no broker.
 //! *Invariants*: results go to standard output, progress and errors to standard error. What changes the cluster goes
-//! through Kafka's admin APIs, never through the admin listener, which authenticates nobody.
+//! through Kafka's admin APIs, never through the admin listener.
 //!
 //! To add a subcommand, write a file beside this one with `Args` and `run`, and add a variant to [`Task`] and an arm to
 //! [`Task::run`].
@@ -17,7 +17,7 @@ use serde::Serialize;
 use super::client::Client;
 use super::table::printable;
 use super::{
-    accept_loss, balance, brokers, convert, fail_over, finish_upgrade, health, moves, partitions, plan,
+    accept_loss, balance, brokers, convert, fail_over, finish_upgrade, health, init_secure, moves, partitions, plan,
     recover_metadata, remove_node, switch_site, voters,
 };
 
@@ -56,6 +56,8 @@ enum Task {
     AcceptLoss(accept_loss::Args),
     /// Prints a settings file for Kafka's server.properties (exit code 3 if you must complete it)
     Convert(convert::Args),
+    /// Writes keys, a first user and settings for a secure broker or cluster
+    InitSecure(init_secure::Args),
 }
 
 impl Task {
@@ -76,6 +78,7 @@ impl Task {
             Task::FinishUpgrade(args) => finish_upgrade::run(&args),
             Task::RecoverMetadata(args) => recover_metadata::run(&args),
             Task::Convert(args) => convert::run(&args),
+            Task::InitSecure(args) => init_secure::run(&args),
         }
     }
 }
@@ -142,6 +145,9 @@ pub(super) struct Common {
     /// How long to wait for each response
     #[arg(long, value_name = "SECONDS", default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     timeout: u64,
+    /// A client's properties file with the settings for TLS and SASL, in Java's or librdkafka's form
+    #[arg(long, value_name = "FILE", value_parser = |path: &str| login::Settings::read(path.as_ref()))]
+    command_config: Option<login::Settings>,
     /// Prints the result as JSON
     #[arg(long)]
     json: bool,
@@ -149,7 +155,8 @@ pub(super) struct Common {
 
 impl Common {
     pub(super) fn client(&self) -> Client {
-        Client::new(self.bootstrap_server.clone(), Duration::from_secs(self.timeout))
+        let settings = self.command_config.clone().unwrap_or_default();
+        Client::new(self.bootstrap_server.clone(), Duration::from_secs(self.timeout), settings)
     }
 
     pub(super) fn print(&self, result: &(impl Serialize + Display)) {

@@ -18,7 +18,7 @@ use metadata::controller::balancer::BalanceReport;
 use metadata::image::site_of;
 use serde::Serialize;
 
-use super::client::{Client, check, text};
+use super::client::{Client, check, check_allowed, text};
 use super::operator::{Failure, note};
 use crate::api::{ASYNCHRONOUS_TAG, AT_LIMIT_TAG, BALANCE_TAG};
 use crate::damage::DamagedOffsets;
@@ -229,7 +229,9 @@ fn partitions(client: &mut Client) -> Result<Vec<Partition>, Failure> {
 
 fn stored(client: &mut Client) -> Result<Stored, Failure> {
     let mut stored = Stored::default();
-    for directory in client.call(&DescribeLogDirsRequest::default().with_topics(None))?.results {
+    let response = client.call(&DescribeLogDirsRequest::default().with_topics(None))?;
+    check_allowed("cannot describe the data directories", response.error_code)?;
+    for directory in response.results {
         if directory.error_code != 0 {
             stored.failed_directories.push(directory.log_dir.to_string());
         }
@@ -251,6 +253,7 @@ fn stored(client: &mut Client) -> Result<Stored, Failure> {
 
 fn damage(client: &mut Client) -> Result<Vec<DamagedOffsets>, Failure> {
     let response = client.call(&DescribeLogDirsRequest::default().with_topics(Some(Vec::new())))?;
+    check_allowed("cannot describe the data directories", response.error_code)?;
     DamagedOffsets::from_fields(&response.unknown_tagged_fields).map_err(|error| Failure::Final(error.to_string()))
 }
 
@@ -271,6 +274,7 @@ pub(super) fn configs<T>(
     for topics in Vec::from_iter(topics).chunks(TOPICS_PER_REQUEST) {
         let request = DescribeConfigsRequest::default().with_resources(topics.iter().map(resource).collect());
         for result in client.call(&request)?.results {
+            check_allowed(&format!("cannot read {name} of {}", result.resource_name.as_str()), result.error_code)?;
             let value = result.configs.first().and_then(|config| parse(config.value.as_ref()?));
             values.extend(value.map(|value| (result.resource_name.to_string(), value)));
         }

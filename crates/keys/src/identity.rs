@@ -14,6 +14,7 @@ use crate::error::{KeyError, Origin};
 
 pub(crate) struct Identity<'a> {
     pub(crate) key: Arc<CertifiedKey>,
+    pub(crate) der: PrivateKeyDer<'static>,
     pub(crate) leaf: Certificate,
     /// Of the certificates.
     pub(crate) origin: Origin<'a>,
@@ -61,17 +62,18 @@ impl<'a> Identity<'a> {
         certificates: &[Certificate],
         origin: &Origin<'a>,
     ) -> Result<Identity<'a>, KeyError> {
-        let mut pairs = Vec::new();
-        for key in keys {
-            let key = any_supported_type(key).map_err(|_| key_origin.error(unsupported(key)))?;
+        let mut pairs: Vec<(&PrivateKeyDer, _, &Certificate)> = Vec::new();
+        for der in keys {
+            let key = any_supported_type(der).map_err(|_| key_origin.error(unsupported(der)))?;
             let public_key = key.public_key();
             let own = certificates.iter().filter(|it| Some(&it.public_key[..]) == public_key.as_deref());
             // A renewed certificate may stand beside the old one.
             let leaf = own.max_by_key(|it| it.expires_ms());
-            pairs.extend(leaf.filter(|leaf| pairs.iter().all(|(_, other)| other != leaf)).map(|leaf| (key, leaf)));
+            let is_new = |leaf: &&Certificate| pairs.iter().all(|(.., other)| other != leaf);
+            pairs.extend(leaf.filter(is_new).map(|leaf| (der, key, leaf)));
         }
-        let (key, leaf) = match &pairs[..] {
-            [(key, leaf)] => (key.clone(), *leaf),
+        let (der, key, leaf) = match &pairs[..] {
+            [(der, key, leaf)] => (der.clone_key(), key.clone(), *leaf),
             [] => {
                 return Err(key_origin.error(format!(
                     "holds a key that does not match the certificate {} or any other in {}; use the key that the \
@@ -81,7 +83,7 @@ impl<'a> Identity<'a> {
                 )));
             }
             several => {
-                let names: Vec<String> = several.iter().map(|(_, leaf)| leaf.name()).collect();
+                let names: Vec<String> = several.iter().map(|(.., leaf)| leaf.name()).collect();
                 return Err(key_origin.error(format!(
                     "holds several keys, for {}; keep one, in a Java key store with `keytool -delete -keystore {{file}} -alias NAME`",
                     names.join(" and ")
@@ -97,7 +99,7 @@ impl<'a> Identity<'a> {
         }
         let (chain, expires_ms) = chain(leaf, certificates);
         let key = Arc::new(CertifiedKey::new(chain, key));
-        Ok(Identity { key, leaf: leaf.clone(), origin: origin.clone(), expires_ms })
+        Ok(Identity { key, der, leaf: leaf.clone(), origin: origin.clone(), expires_ms })
     }
 
     pub(crate) fn resolver(&self) -> Arc<SingleCertAndKey> {

@@ -8,6 +8,7 @@ mod configs;
 mod contents;
 mod der;
 mod error;
+pub mod export;
 mod identity;
 pub mod issue;
 mod java;

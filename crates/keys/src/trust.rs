@@ -14,7 +14,7 @@ use crate::error::{KeyError, Origin};
 pub(crate) struct Trusted {
     /// Never empty.
     pub(crate) roots: Arc<RootCertStore>,
-    certificates: Vec<Certificate>,
+    pub(crate) certificates: Vec<Certificate>,
 }
 
 impl Trusted {
