@@ -1,6 +1,9 @@
 //! Tests of changes and their encoding.
 
 use proptest::prelude::*;
+use security::acl::{Acl, Operation, Pattern, Permission, ResourceType};
+use security::credential::{Credential, ScramHash};
+use security::quota::{Entity, Name, Rate};
 
 use super::*;
 
@@ -73,7 +76,30 @@ fn samples() -> Vec<Action> {
         Action::ChangePartitions(ChangePartitions { partitions: vec![failed], reason: Reason::LogsFailed.into() }),
         Action::RenameTopic(RenameTopic { id: id(7), name: "u".into() }),
         Action::CreateTopics(CreateTopics { topics: vec![elsewhere] }),
+        Action::ChangeAccess(access()),
     ]
+}
+
+fn access() -> ChangeAccess {
+    let acl = |name: &str| {
+        AclRecord::of(&Acl {
+            resource_type: ResourceType::TransactionalId,
+            pattern: Pattern::Prefixed,
+            name: name.into(),
+            principal: "User:a".into(),
+            host: "*".into(),
+            operation: Operation::Describe,
+            permission: Permission::Deny,
+        })
+    };
+    let credential = Credential { salt: vec![1], iterations: 4096, stored_key: vec![2], server_key: vec![3] };
+    let entity = Entity { user: Some(Name::Default), client_id: Some(Name::Exact(String::new())) };
+    ChangeAccess {
+        acls_created: vec![acl("c")],
+        acls_deleted: vec![acl("d")],
+        credentials: [Some(&credential), None].map(|it| CredentialRecord::of("a", ScramHash::Sha512, it)).into(),
+        quotas: [Some(7), None].map(|value| QuotaRecord::of(&entity, Rate::Consume, value)).into(),
+    }
 }
 
 #[test]

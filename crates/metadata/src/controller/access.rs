@@ -3,6 +3,8 @@
 //! *Which core*: metadata. Pure.
 //! *Invariants*: nothing is written below [`level::SECURITY`], because earlier builds would drop it from their
 //! snapshots. No error shows a credential.
+//! *Why* a success without effect still proposes a change: a controller that was replaced without knowing it could
+//! otherwise confirm that no ACL matches a filter, while its successor has created one.
 //! *Not here*: whether the client may ask. The broker that received the request has checked that.
 
 use model::level;
@@ -60,9 +62,13 @@ fn decide_each<I, T, R: Clone>(
         ))),
         _ => decide_item(item, &mut records),
     };
-    let outcome = items.iter().map(decide).collect();
+    let outcome: Vec<_> = items.iter().map(decide).collect();
     let change = |records: &[R]| Change::new(Action::ChangeAccess(change_of(records.to_vec())));
-    Decision { outcome, changes: records.chunks(RECORDS_PER_CHANGE_MAX).map(change).collect() }
+    let mut changes: Vec<Change> = records.chunks(RECORDS_PER_CHANGE_MAX).map(change).collect();
+    if changes.is_empty() && outcome.iter().any(Result::is_ok) {
+        changes.push(change(&[]));
+    }
+    Decision { outcome, changes }
 }
 
 fn check_length(what: &str, text: &str) -> Result<(), String> {

@@ -26,8 +26,16 @@ fn the_encoding_of_requests_and_replies_does_not_change() {
 }
 
 fn lines<T: Serialize + DeserializeOwned>(since: &BTreeMap<&str, u32>) -> String {
-    let mut lines = String::new();
+    let (mut lines, mut shown) = (String::new(), BTreeSet::new());
     for (variants, value) in samples::all::<T>() {
+        // The enums of an ACL have hundreds of combinations. One line for each of their variants is enough.
+        if let Some(request) = variants.iter().find(|name| name.ends_with("Acls")) {
+            let before = shown.len();
+            shown.extend(variants.iter().map(|variant| (*request, *variant)));
+            if shown.len() == before {
+                continue;
+            }
+        }
         let mut seen = BTreeSet::new();
         for version in *variants.iter().find_map(|name| since.get(name)).unwrap_or(&1)..100 {
             let bytes = encode(&value, version);

@@ -47,6 +47,7 @@ impl<'de> Deserializer<'de> for Sampler<'_> {
 
     answers! { self, visitor;
         deserialize_any() => visitor.visit_u64(self.field.bytes().map(u64::from).sum());
+        deserialize_u8() => visitor.visit_u8(self.field.bytes().fold(0, u8::wrapping_add));
         deserialize_bool() => visitor.visit_bool(self.field.len() % 2 == 1);
         deserialize_string() => visitor.visit_str(self.field);
         deserialize_bytes() => visitor.visit_bytes(&self.field.repeat(16).as_bytes()[..16]);
@@ -65,7 +66,7 @@ impl<'de> Deserializer<'de> for Sampler<'_> {
     }
 
     serde::forward_to_deserialize_any! {
-        i8 i16 i32 i64 u8 u16 u32 u64 f32 f64 char str byte_buf unit_struct tuple_struct identifier ignored_any
+        i8 i16 i32 i64 u16 u32 u64 f32 f64 char str byte_buf unit_struct tuple_struct identifier ignored_any
     }
 
     fn is_human_readable(&self) -> bool {
