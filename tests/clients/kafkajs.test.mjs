@@ -1,6 +1,7 @@
 // What applications do with kafkajs: produce, share a group's work, go on after a commit, administer.
 import assert from 'node:assert/strict'
 import { randomUUID } from 'node:crypto'
+import { readFileSync } from 'node:fs'
 import { after, test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import kafkajs from 'kafkajs'
@@ -8,7 +9,9 @@ import kafkajs from 'kafkajs'
 const PARTITIONS = 6
 const MS_MAX = 60_000
 
-const kafka = new kafkajs.Kafka({ brokers: process.env.BOOTSTRAP.split(','), logLevel: kafkajs.logLevel.NOTHING })
+const { PROTOCOL, CA_FILE, SASL_USER: username, SASL_PASSWORD: password } = process.env
+const security = PROTOCOL === 'SASL_SSL' && { ssl: { ca: readFileSync(CA_FILE) }, sasl: { mechanism: 'scram-sha-512', username, password } }
+const kafka = new kafkajs.Kafka({ ...security, brokers: process.env.BOOTSTRAP.split(','), logLevel: kafkajs.logLevel.NOTHING })
 const admin = kafka.admin()
 await admin.connect()
 after(() => admin.disconnect())

@@ -1,6 +1,7 @@
 // What applications do with @platformatic/kafka: produce, share a group's work, go on after a commit, administer.
 import assert from 'node:assert/strict'
 import { randomUUID } from 'node:crypto'
+import { readFileSync } from 'node:fs'
 import { after, test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Admin, Consumer, ListOffsetTimestamps, Producer, stringDeserializers, stringSerializers } from '@platformatic/kafka'
@@ -9,7 +10,9 @@ const PARTITIONS = 6
 const MS_MAX = 60_000
 const TOPIC = 2
 
-const base = { clientId: 'tests', bootstrapBrokers: process.env.BOOTSTRAP.split(',') }
+const { PROTOCOL, CA_FILE, SASL_USER: username, SASL_PASSWORD: password } = process.env
+const security = PROTOCOL === 'SASL_SSL' && { tls: { ca: readFileSync(CA_FILE) }, sasl: { mechanism: 'SCRAM-SHA-256', username, password } }
+const base = { ...security, clientId: 'tests', bootstrapBrokers: process.env.BOOTSTRAP.split(',') }
 const admin = new Admin(base)
 after(() => admin.close())
 

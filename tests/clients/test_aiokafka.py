@@ -2,6 +2,7 @@
 import asyncio
 import functools
 import os
+import ssl
 import uuid
 from contextlib import asynccontextmanager
 
@@ -10,7 +11,11 @@ from aiokafka import AIOKafkaConsumer, AIOKafkaProducer
 from aiokafka.admin import AIOKafkaAdminClient, NewPartitions, NewTopic
 from aiokafka.admin.config_resource import ConfigResource, ConfigResourceType
 
-BOOTSTRAP = os.environ["BOOTSTRAP"]
+SERVERS = {"bootstrap_servers": os.environ["BOOTSTRAP"]}
+if os.environ["PROTOCOL"] == "SASL_SSL":
+    SERVERS |= {"security_protocol": "SASL_SSL", "ssl_context": ssl.create_default_context(cafile=os.environ["CA_FILE"]),
+                "sasl_mechanism": "SCRAM-SHA-256", "sasl_plain_username": os.environ["SASL_USER"],
+                "sasl_plain_password": os.environ["SASL_PASSWORD"]}
 PARTITIONS = 6
 SECONDS_MAX = 60
 
@@ -26,7 +31,7 @@ def asynchronous(test):
 @asynccontextmanager
 async def fresh_topic():
     name = f"aiokafka-{uuid.uuid4()}"
-    admin = AIOKafkaAdminClient(bootstrap_servers=BOOTSTRAP)
+    admin = AIOKafkaAdminClient(**SERVERS)
     await admin.start()
     try:
         created = await admin.create_topics([NewTopic(name, PARTITIONS, 1)])
@@ -38,13 +43,13 @@ async def fresh_topic():
 
 
 async def produce(topic, values, **settings):
-    async with AIOKafkaProducer(bootstrap_servers=BOOTSTRAP, enable_idempotence=True, **settings) as producer:
+    async with AIOKafkaProducer(**SERVERS, enable_idempotence=True, **settings) as producer:
         sent = [await producer.send(topic, value.encode(), key=value.encode()) for value in values]
         await asyncio.gather(*sent)
 
 
 def member(topic, group):
-    return AIOKafkaConsumer(topic, bootstrap_servers=BOOTSTRAP, group_id=group, auto_offset_reset="earliest",
+    return AIOKafkaConsumer(topic, **SERVERS, group_id=group, auto_offset_reset="earliest",
                             enable_auto_commit=False, heartbeat_interval_ms=500, metadata_max_age_ms=1000)
 
 
@@ -119,7 +124,7 @@ async def test_topics_and_groups_are_administered():
 async def test_a_reader_sees_what_is_written_without_transactions(isolation_level):
     async with fresh_topic() as (_, topic):
         await produce(topic, ["x"])
-        reader = AIOKafkaConsumer(topic, bootstrap_servers=BOOTSTRAP, auto_offset_reset="earliest",
+        reader = AIOKafkaConsumer(topic, **SERVERS, auto_offset_reset="earliest",
                                   isolation_level=isolation_level)
         async with reader:
             assert (await asyncio.wait_for(reader.getone(), SECONDS_MAX)).value == b"x"

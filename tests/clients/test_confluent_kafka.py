@@ -8,6 +8,9 @@ from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, KafkaError, 
 from confluent_kafka.admin import AdminClient, ConfigResource, NewPartitions, NewTopic, OffsetSpec
 
 SERVERS = {"bootstrap.servers": os.environ["BOOTSTRAP"]}
+if os.environ["PROTOCOL"] == "SASL_SSL":
+    SERVERS |= {"security.protocol": "SASL_SSL", "ssl.ca.location": os.environ["CA_FILE"], "sasl.mechanism": "PLAIN",
+                "sasl.username": os.environ["SASL_USER"], "sasl.password": os.environ["SASL_PASSWORD"]}
 PARTITIONS = 6
 SECONDS_MAX = 60
 

@@ -1,3 +1,5 @@
+import java.io.StringReader;
+import java.util.Properties;
 import org.apache.flink.api.common.eventtime.WatermarkStrategy;
 import org.apache.flink.api.common.functions.MapFunction;
 import org.apache.flink.api.common.serialization.SimpleStringSchema;
@@ -13,8 +15,11 @@ import org.apache.flink.streaming.api.environment.StreamExecutionEnvironment;
 public final class CopyLines {
     public static void main(String[] arguments) throws Exception {
         String servers = arguments[0];
+        Properties security = new Properties();
+        security.load(new StringReader(System.getenv("JAVA_PROPERTIES")));
         KafkaSource<String> source = KafkaSource.<String>builder()
             .setBootstrapServers(servers)
+            .setProperties(security)
             .setTopics("lines")
             .setGroupId("flink")
             .setStartingOffsets(OffsetsInitializer.earliest())
@@ -22,6 +27,7 @@ public final class CopyLines {
             .build();
         KafkaSink<String> sink = KafkaSink.<String>builder()
             .setBootstrapServers(servers)
+            .setKafkaProducerConfig(security)
             .setDeliveryGuarantee(DeliveryGuarantee.AT_LEAST_ONCE)
             .setRecordSerializer(KafkaRecordSerializationSchema.builder()
                 .setTopic("copies")

@@ -1,3 +1,5 @@
+import java.io.IOException;
+import java.io.StringReader;
 import java.util.List;
 import java.util.Properties;
 import org.apache.kafka.clients.consumer.ConsumerConfig;
@@ -10,12 +12,13 @@ import org.apache.kafka.streams.kstream.Materialized;
 
 /** Counts the words of the topic NAME-lines, and writes each new count into NAME-counts. */
 public final class WordCount {
-    public static void main(String[] arguments) {
+    public static void main(String[] arguments) throws IOException {
         String servers = arguments[0];
         String name = arguments[1];
         String state = arguments[2];
 
         Properties settings = new Properties();
+        settings.load(new StringReader(System.getenv("JAVA_PROPERTIES")));
         settings.put(StreamsConfig.BOOTSTRAP_SERVERS_CONFIG, servers);
         settings.put(StreamsConfig.APPLICATION_ID_CONFIG, name);
         settings.put(StreamsConfig.STATE_DIR_CONFIG, state);

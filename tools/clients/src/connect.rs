@@ -56,6 +56,10 @@ fn copy(bootstrap: &str) -> Result<()> {
 }
 
 fn worker(bootstrap: &str) -> String {
+    // The worker's own clients and those of its tasks are set up separately.
+    let for_each_client = |line| ["", "producer.", "consumer.", "admin."].map(|prefix| format!("{prefix}{line}\n"));
+    let properties = crate::security::java_properties();
+    let security: String = properties.lines().flat_map(for_each_client).collect();
     // Shortens timeouts and intervals whose defaults (up to five minutes) would only slow the test down.
     format!(
         "bootstrap.servers={bootstrap}
@@ -74,7 +78,7 @@ offset.flush.interval.ms=1000
 session.timeout.ms=6000
 heartbeat.interval.ms=1000
 scheduled.rebalance.max.delay.ms=0
-"
+{security}"
     )
 }
 

@@ -9,12 +9,14 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use harness::broker::Broker;
+use harness::secrets::USER;
 use project::command::{command, output, quietly};
 use project::install::{Need, ensure_packages};
 use project::workspace;
 use serde_json::{Value, json};
 
 use super::{Outcome, Skip, Test, brokers, brokers_with, logs, run_suite};
+use crate::security::{self, Protocol, secrets};
 
 /// A module whose tests need a broker.
 pub(crate) struct Module {
@@ -62,6 +64,10 @@ pub(crate) fn run_franz(_client: &str, skips: &[Skip]) -> Result<Vec<Test>> {
     FRANZ.run(skips, |test| {
         // The default, half a million records, is meant for faster machines.
         test.env("KGO_SEEDS", cluster.bootstrap()).env("KGO_TEST_RECORDS", "50000").env("KGO_LOG_LEVEL", "none");
+        if security::protocol() == Protocol::SaslSsl {
+            test.env("KGO_TEST_TLS", format!("ca:{}", secrets().path("ca.pem")));
+            test.env("KGO_TEST_SCRAM", format!("{USER}:{}:512", secrets().password));
+        }
     })
 }
 
@@ -75,7 +81,7 @@ pub(crate) fn install_sarama(_client: &str) -> Result<String> {
 /// Runs sarama's tests.
 pub(crate) fn run_sarama(_client: &str, skips: &[Skip]) -> Result<Vec<Test>> {
     let settings = ["group.initial.rebalance.delay.ms=0", "auto.create.topics.enable=false"];
-    let cluster = brokers_with(PROXY_PORTS.len().try_into()?, &settings, |node, options| {
+    let cluster = brokers_with(Protocol::Plaintext, PROXY_PORTS.len().try_into()?, &settings, |node, options| {
         options.arguments(&["--advertised-addr", &format!("127.0.0.1:{}", i32::from(PROXY_PORTS.start) + node - 1)])
     })?;
     let routes = (1..).zip(PROXY_PORTS).zip(&cluster.brokers);

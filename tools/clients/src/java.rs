@@ -60,7 +60,7 @@ pub(crate) fn empty_folder(client: &str) -> Result<PathBuf> {
 pub(crate) fn start(client: &str, class: &str, arguments: &[&str]) -> Result<Process> {
     static STARTED: AtomicUsize = AtomicUsize::new(0);
     let mut java = program(client, class)?;
-    java.args(arguments);
+    java.args(arguments).envs(super::security::variables());
     let number = STARTED.fetch_add(1, Ordering::Relaxed) + 1;
     let mut process = Process::new(java, logs(client)?.join(format!("program-{number}.log")))?;
     process.start()?;

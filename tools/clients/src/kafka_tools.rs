@@ -10,7 +10,7 @@ use project::install::{Need, ensure_packages, kafka};
 use serde_json::Value;
 
 use super::checks::{Check, run_checks};
-use super::{Skip, Test, logs};
+use super::{Skip, Test, logs, security};
 
 const NAME: &str = "kafka-tools";
 const RECORDS: usize = 20_000;
@@ -82,7 +82,7 @@ fn performance(bootstrap: &str) -> Result<()> {
 
 /// Fails unless a group has committed the end offset of every partition that it has read.
 pub(crate) fn ensure_all_committed(bootstrap: &str, group: &str) -> Result<()> {
-    let mut command = kafka::tool("consumer.group.ConsumerGroupCommand", bootstrap)?;
+    let mut command = security::tool("consumer.group.ConsumerGroupCommand", bootstrap)?;
     let described = capture(command.args(["--group", group, "--describe"]))?;
     let rows = described.lines().filter(|line| line.starts_with(group));
     let lags: Vec<&str> = rows.filter_map(|row| row.split_whitespace().nth(5)).collect();
@@ -102,7 +102,7 @@ fn count(printed: &str, kind: &str, field: Option<&str>) -> Result<usize> {
 }
 
 fn tool(class: &str, bootstrap: &str, topic: &str) -> Result<Command> {
-    let mut tool = kafka::tool(class, bootstrap)?;
+    let mut tool = security::tool(class, bootstrap)?;
     tool.args(["--topic", topic]);
     Ok(tool)
 }

@@ -46,6 +46,6 @@ pub(crate) fn read(bootstrap: &str, topic: &str, format: &str) -> Result<String>
 
 pub(crate) fn kcat(bootstrap: &str, arguments: &[&str]) -> Command {
     let mut kcat = command("kcat", ["-b", bootstrap]);
-    kcat.args(arguments);
+    kcat.args(crate::security::kcat_arguments()).args(arguments);
     kcat
 }

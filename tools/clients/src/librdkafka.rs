@@ -4,6 +4,7 @@
 //! librdkafka's mock broker are left out: they do not test our broker.
 
 pub(crate) mod quick;
+mod security;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -15,7 +16,9 @@ use project::install::{Need, ensure_packages, kafka, once};
 use project::workspace;
 use serde_json::Value;
 
+use self::security::{Access, protocol_of};
 use super::{Outcome, Skip, Test, brokers_with, logs};
+use crate::security::{ACLS, Protocol};
 
 const NAME: &str = "librdkafka";
 const CRATE: &str = "rdkafka-sys";
@@ -24,6 +27,8 @@ const AT_ONCE: usize = 4;
 const SECONDS_MAX: &str = "600";
 /// The tests expect these settings. The delay lets both members of a new group join its first generation.
 const SETTINGS: [&str; 2] = ["num.partitions=4", "group.initial.rebalance.delay.ms=500"];
+/// Test 0142 needs sessions that expire. All other tests with SASL then renew theirs too.
+const SHORT_LOGINS: &str = "connections.max.reauth.ms=10000";
 /// Tests that depend on timing. They also fail now and then against Apache Kafka, so they get a second attempt.
 const TRIED_TWICE: [&str; 8] = ["0026", "0030", "0041", "0084", "0086", "0091", "0093", "0102"];
 
@@ -77,12 +82,20 @@ pub(crate) fn run(_client: &str, skips: &[Skip]) -> Result<Vec<Test>> {
     let mut results = Vec::new();
     for scenario in ["default", "noautocreate"] {
         let creates = format!("auto.create.topics.enable={}", scenario == "default");
-        // Test 0101 reads from a follower, and expects these racks.
-        let cluster = brokers_with(3, &[SETTINGS[0], SETTINGS[1], &creates], |node, options| {
-            options.arguments(&["--set", &format!("broker.rack=RACK{node}")])
-        })?;
         let jobs = jobs(&numbers(&listed, scenario), skips, |number| parts(&tests, number))?;
-        results.extend(run_all(jobs, &home(), scenario, &cluster.bootstrap())?);
+        for (protocol, own) in
+            [(Protocol::Ssl, &[][..]), (Protocol::SaslSsl, &[SHORT_LOGINS]), (Protocol::Plaintext, &ACLS)]
+        {
+            let jobs: Vec<Job> = jobs.iter().filter(|job| protocol_of(job) == protocol).cloned().collect();
+            if jobs.is_empty() {
+                continue;
+            }
+            // Test 0101 reads from a follower, and expects these racks.
+            let cluster = brokers_with(protocol, 3, &[&SETTINGS[..], &[&creates], own].concat(), |node, options| {
+                options.arguments(&["--set", &format!("broker.rack=RACK{node}")])
+            })?;
+            results.extend(run_all(jobs, &home(), scenario, &cluster.bootstrap(), &Access::to(protocol)?)?);
+        }
     }
     Ok(results)
 }
@@ -162,11 +175,14 @@ fn parts_in(source: &str) -> Vec<String> {
 }
 
 /// Runs the test program of this build, with a process for each job.
-fn run_all(jobs: Vec<Job>, build: &Path, scenario: &str, bootstrap: &str) -> Result<Vec<Test>> {
+fn run_all(jobs: Vec<Job>, build: &Path, scenario: &str, bootstrap: &str, access: &Access) -> Result<Vec<Test>> {
     let configuration = logs(NAME)?.join("test.conf");
     fs::write(
         &configuration,
-        format!("bootstrap.servers={bootstrap}\ntest.topic.random=true\ntest.timeout.multiplier=3\n"),
+        format!(
+            "bootstrap.servers={bootstrap}\ntest.topic.random=true\ntest.timeout.multiplier=3\n{}",
+            access.properties
+        ),
     )?;
     let scripts = kafka::scripts()?;
     let run_one = |job: &Job, attempt: &str| -> Result<Test> {
@@ -179,6 +195,7 @@ fn run_all(jobs: Vec<Job>, build: &Path, scenario: &str, bootstrap: &str) -> Res
         test.current_dir(build.join("tests")).env("LD_LIBRARY_PATH", "../src:../src-cpp");
         test.env("RDKAFKA_TEST_CONF", &configuration).env("TEST_KAFKA_VERSION", "4.0.0");
         test.env("KAFKA_PATH", &scripts).env("BROKERS", bootstrap).env("TESTS", &job.number);
+        test.envs(access.variables.iter().cloned());
         if let Some(part) = &job.part {
             // The text printed for a part begins with `function:line`.
             let is_function = !part.contains(' ');

@@ -19,6 +19,7 @@ mod mirror;
 mod network;
 mod node;
 mod python;
+mod security;
 mod skips;
 mod streams;
 mod table;
@@ -33,10 +34,11 @@ use anyhow::{Context, Result, ensure};
 use clap::Parser;
 use clap::builder::PossibleValuesParser;
 use harness::broker;
-use harness::cluster::Cluster;
+use harness::cluster::{Cluster, ports};
 use project::command::build_server;
 use project::workspace;
 
+use security::Protocol;
 use skips::Skip;
 
 /// Port of the first broker. It is free, because the tests run in a separate network namespace.
@@ -56,6 +58,9 @@ struct Options {
     /// Run only those tests of librdkafka that take seconds, as the gate does. The table is not changed.
     #[arg(long, conflicts_with = "only")]
     quick: bool,
+    /// Connect over SASL_SSL, with ACLs and with TLS between the brokers. The results get rows of their own.
+    #[arg(long, conflicts_with = "quick")]
+    secure: bool,
 }
 
 /// A client and its tests.
@@ -88,6 +93,9 @@ const SUITES: [Suite; 13] = [
     Suite { client: "sarama", about: OWN, install: go::install_sarama, run: go::run_sarama },
     Suite { client: "franz-go", about: OWN, install: |_| go::FRANZ.install(), run: go::run_franz },
 ];
+
+/// Sarama's tests have no setting for a login, and the migration guide's commands are for plain text.
+const ONLY_PLAIN: [&str; 2] = ["sarama", "mirror-maker"];
 
 /// A test that has run.
 struct Test {
@@ -123,12 +131,16 @@ fn main() -> ExitCode {
 /// Runs the suites, and updates the table in the docs for each suite that passed.
 fn run(options: &Options) -> Result<()> {
     build_server()?;
+    security::prepare(options.secure)?;
     if options.quick {
         return run_quick();
     }
+    let can_run = |client: &str| !options.secure || !ONLY_PLAIN.contains(&client);
+    ensure!(options.only.iter().all(|name| can_run(name)), "{} run without --secure only", ONLY_PLAIN.join(" and "));
     let chosen =
         SUITES.iter().filter(|suite| options.only.is_empty() || options.only.iter().any(|name| name == suite.client));
     let installed: Vec<(&Suite, String)> = chosen
+        .filter(|suite| can_run(suite.client))
         .map(|suite| {
             Ok((suite, (suite.install)(suite.client).with_context(|| format!("installing {}", suite.client))?))
         })
@@ -157,7 +169,7 @@ fn run(options: &Options) -> Result<()> {
         );
         if bad.is_empty() {
             table::write(&table::Row {
-                client: suite.client,
+                client: &[suite.client, if options.secure { ", SASL_SSL" } else { "" }].concat(),
                 about: suite.about,
                 version: &version,
                 passed,
@@ -190,6 +202,7 @@ fn run_suite(
 ) -> Result<Vec<Test>> {
     let log = logs(client)?.join("tests.log");
     let output = File::create(&log)?;
+    program.envs(security::variables());
     let status = program.stdout(output.try_clone()?).stderr(output).status().with_context(|| client.to_owned())?;
     let printed = fs::read(&log)?;
     let verdicts = verdicts(&String::from_utf8_lossy(&printed)).into_iter();
@@ -202,14 +215,27 @@ fn run_suite(
 
 /// Starts brokers with these settings; several brokers form a cluster.
 fn brokers(nodes: u16, settings: &[&str]) -> Result<Cluster> {
-    brokers_with(nodes, settings, |_, options| options)
+    brokers_with(security::protocol(), nodes, settings, |_, options| options)
 }
 
-/// As [`brokers`], with the options that `adapt` returns for each node id.
-fn brokers_with(nodes: u16, settings: &[&str], adapt: fn(i32, broker::Options) -> broker::Options) -> Result<Cluster> {
+/// As [`brokers`], with this protocol, and the options that `adapt` returns for each node id.
+fn brokers_with(
+    protocol: Protocol,
+    nodes: u16,
+    settings: &[&str],
+    adapt: fn(i32, broker::Options) -> broker::Options,
+) -> Result<Cluster> {
     let folder = workspace::empty_folder(workspace::target().join("client-brokers"))?;
-    let options = broker::Options::with(&[settings, &[LONG_SESSIONS]].concat());
-    Cluster::chronik(&workspace::server(), &folder, PORT, nodes, |node| adapt(node, options.clone()))
+    let options = |node| {
+        let mut options = broker::Options::with(&[settings, &[LONG_SESSIONS]].concat());
+        let (_, port) = ports(PORT, nodes).find(|(id, _)| *id == node).expect("a node of this cluster");
+        options.settings.extend(protocol.settings(port));
+        if protocol != Protocol::Plaintext && nodes > 1 {
+            options.settings.extend(security::secrets().peer_settings());
+        }
+        adapt(node, options)
+    };
+    Cluster::chronik(&workspace::server(), &folder, PORT, nodes, options)
 }
 
 /// The folder for the output of a suite's tests.

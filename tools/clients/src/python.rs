@@ -10,7 +10,8 @@ use project::install::python::{environment, pip};
 use project::install::{Need, ensure_packages};
 use project::workspace;
 
-use super::{Outcome, Skip, Test, brokers, run_suite};
+use super::{Outcome, PORT, Skip, Test, brokers, brokers_with, run_suite};
+use crate::security::{ACLS, Protocol, secrets};
 
 const REQUIREMENTS: &str = "tests/clients/requirements.txt";
 const ENVIRONMENT: &str = "python-clients";
@@ -19,9 +20,14 @@ const ENVIRONMENT: &str = "python-clients";
 pub(crate) fn install_kafka_python(client: &str) -> Result<String> {
     let version = install(client)?;
     let sources = sources(&version);
-    if sources.join("test/service.py").exists() {
-        return Ok(version);
+    if !sources.join("test/__init__.py").exists() {
+        unpack(&version)?;
     }
+    fs::copy(workspace::root().join("tests/clients/service.py"), sources.join("test/service.py"))?;
+    Ok(version)
+}
+
+fn unpack(version: &str) -> Result<()> {
     let downloads = workspace::target().join("kafka-python");
     fs::create_dir_all(&downloads)?;
     let mut download = pip(&python(), "download");
@@ -30,20 +36,25 @@ pub(crate) fn install_kafka_python(client: &str) -> Result<String> {
     let archive = downloads.join(format!("kafka_python-{version}.tar.gz"));
     quietly(command("tar", ["xzf"]).arg(archive).arg("-C").arg(&downloads))?;
     // Without this file Python would import its own package `test` instead.
-    fs::write(sources.join("test/__init__.py"), "")?;
-    fs::copy(workspace::root().join("tests/clients/service.py"), sources.join("test/service.py"))?;
-    Ok(version)
+    Ok(fs::write(sources(version).join("test/__init__.py"), "")?)
 }
 
 /// Runs kafka-python's own tests.
 pub(crate) fn run_kafka_python(client: &str, skips: &[Skip]) -> Result<Vec<Test>> {
     // Some members in these tests have a session timeout of 3 s, which is less than the default minimum.
     let settings = ["num.partitions=4", "group.initial.rebalance.delay.ms=0", "group.min.session.timeout.ms=1000"];
-    let cluster = brokers(1, &settings)?;
+    // Some tests ask for a listener with a certain protocol.
+    let ports = || ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"].into_iter().zip(PORT..);
+    let listeners: Vec<String> = ports().map(|(protocol, port)| format!("{protocol}://127.0.0.1:{port}")).collect();
+    let own = [vec![format!("listeners={}", listeners.join(","))], secrets().tls_settings(), secrets().sasl_settings()];
+    let settings: Vec<&str> = own.iter().flatten().map(String::as_str).chain(settings).chain(ACLS).collect();
+    let _cluster = brokers_with(Protocol::Plaintext, 1, &settings, |_, options| options)?;
+    fs::copy(secrets().path("ca.pem"), secrets().path("ca-cert"))?;
     let version = install(client)?;
     let folder = sources(&version);
     let mut pytest = pytest(&folder);
-    pytest.env("KAFKA_URI", format!("kafka://{}", cluster.bootstrap())).env("KAFKA_VERSION", "4.2.0");
+    pytest.envs(ports().map(|(protocol, port)| (format!("PORT_{protocol}"), port.to_string())));
+    pytest.args(["-p", "test.service"]).env("KAFKA_VERSION", "4.2.0");
     // The tests require KAFKA_ROOT, but do not start a broker from it.
     pytest.env("KAFKA_ROOT", &folder).env("PYTHONPATH", &folder);
     run(pytest.arg("test/integration"), client, skips)

@@ -5,7 +5,6 @@ use std::collections::HashMap;
 use anyhow::{Result, ensure};
 use harness::process::Process;
 use project::command::capture;
-use project::install::kafka;
 
 use super::checks::{Check, run_checks};
 use super::java;
@@ -115,7 +114,8 @@ fn internal_topics(bootstrap: &str) -> Result<()> {
     })?;
     word_count.close()?;
     for (topic, policy) in [("tidy-counts-changelog", "compact"), (repartition, "delete")] {
-        let described = capture(kafka::tool("TopicCommand", bootstrap)?.args(["--describe", "--topic", topic]))?;
+        let described =
+            capture(crate::security::tool("TopicCommand", bootstrap)?.args(["--describe", "--topic", topic]))?;
         ensure!(described.contains(&format!("cleanup.policy={policy}")), "{described}");
     }
     Ok(())

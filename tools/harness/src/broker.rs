@@ -82,9 +82,11 @@ impl Options {
             [] => command.arg("standalone"),
             given => command.args(given),
         };
-        command
-            .args(["--kafka-port", &port.to_string(), "--data-dir"])
-            .arg(self.data_dir.as_deref().unwrap_or(data_dir));
+        // Named listeners replace the flag. The first of them must have `port`.
+        if !self.settings.iter().any(|setting| setting.starts_with("listeners=")) {
+            command.args(["--kafka-port", &port.to_string()]);
+        }
+        command.arg("--data-dir").arg(self.data_dir.as_deref().unwrap_or(data_dir));
         if let Some(host) = self.host {
             command.args(["--advertised-addr", &host.to_string(), "--admin-bind-addr", &host.to_string()]);
         }

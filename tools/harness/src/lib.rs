@@ -2,7 +2,7 @@
 //!
 //! Map: `wire` is a blocking Kafka client, and `requests` builds common requests. `process` runs a program in the
 //! background, `broker` adds a broker's command line and admin listener, and `cluster` starts several on fixed ports.
-//! `kafka` starts Apache Kafka likewise.
+//! `kafka` starts Apache Kafka likewise. `secrets` makes the keys and the user of a secure cluster.
 //! Invariants: every wait has a time limit; no process outlives the one that started it.
 //! Not here: the broker's own crates, and librdkafka. chronik-bench, which is shipped, uses `wire` and `requests`.
 
@@ -11,6 +11,7 @@ pub mod cluster;
 pub mod kafka;
 pub mod process;
 pub mod requests;
+pub mod secrets;
 pub mod wire;
 
 use std::time::{Duration, Instant};

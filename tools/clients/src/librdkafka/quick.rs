@@ -12,7 +12,7 @@ use project::command::{command, quietly};
 use project::install::{Need, ensure_packages, kafka};
 use project::workspace;
 
-use super::{CRATE, Job, SETTINGS, Test, run_all};
+use super::{Access, CRATE, Job, SETTINGS, Test, run_all};
 use crate::brokers;
 
 const NUMBERS: [&str; 22] = [
@@ -68,7 +68,7 @@ pub(crate) fn install() -> Result<()> {
 pub(crate) fn run() -> Result<Vec<Test>> {
     let cluster = brokers(3, &SETTINGS)?;
     let jobs = NUMBERS.map(|number| Job { number: number.to_owned(), part: None });
-    run_all(jobs.to_vec(), &home(), "default", &cluster.bootstrap())
+    run_all(jobs.to_vec(), &home(), "default", &cluster.bootstrap(), &Access::default())
 }
 
 fn home() -> PathBuf {

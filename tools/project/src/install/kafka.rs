@@ -73,16 +73,19 @@ pub fn tool(class: &str, bootstrap: &str) -> Result<Command> {
     Ok(java)
 }
 
-/// Creates a folder with `bin/kafka-topics.sh`, as in Kafka's own distribution: other projects' tests call that script.
+/// Creates a folder with `bin/kafka-topics.sh` and `bin/kafka-acls.sh`, as in Kafka's own distribution: other projects'
+/// tests call these scripts. They log in with the file that the variable `COMMAND_CONFIG` names, if it is set.
 pub fn scripts() -> Result<PathBuf> {
-    let home = jars().join("scripts");
-    let script = home.join("bin/kafka-topics.sh");
-    fs::create_dir_all(script.parent().expect("it lies in bin"))?;
-    let (jars, class) = (jars().display().to_string(), "org.apache.kafka.tools.TopicCommand");
+    const LOGIN: &str = r#"${COMMAND_CONFIG:+--command-config "$COMMAND_CONFIG"}"#;
+    let (home, jars) = (jars().join("scripts"), jars().display().to_string());
+    fs::create_dir_all(home.join("bin"))?;
     let java = format!(
         "java -Xmx256m -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Dlog4j2.configurationFile={jars}/log4j2.properties"
     );
-    fs::write(&script, format!("#!/bin/sh\nexec {java} -cp '{jars}/*' {class} \"$@\"\n"))?;
-    fs::set_permissions(&script, fs::Permissions::from_mode(0o755))?;
+    for (name, class) in [("bin/kafka-topics.sh", "TopicCommand"), ("bin/kafka-acls.sh", "AclCommand")] {
+        let text = format!("#!/bin/sh\nexec {java} -cp '{jars}/*' org.apache.kafka.tools.{class} {LOGIN} \"$@\"\n");
+        fs::write(home.join(name), text)?;
+        fs::set_permissions(home.join(name), fs::Permissions::from_mode(0o755))?;
+    }
     Ok(home)
 }
