@@ -42,9 +42,14 @@ pub(crate) fn build() -> Result<()> {
 
 /// Runs chronik-bench once, with arguments that are separated by spaces.
 pub(crate) fn run(bootstrap: &str, arguments: &str) -> Result<Figures> {
+    run_with(bootstrap, arguments, &[])
+}
+
+/// As [`run`], with further arguments that may contain spaces.
+pub(crate) fn run_with(bootstrap: &str, arguments: &str, further: &[&str]) -> Result<Figures> {
     let program = std::env::var_os(PREBUILT).map_or_else(|| workspace::release_binary("chronik-bench"), Into::into);
     let mut bench = command(program, arguments.split_whitespace());
-    bench.args(["--bootstrap-servers", bootstrap, "--quiet", "--json", "-"]);
+    bench.args(further).args(["--bootstrap-servers", bootstrap, "--quiet", "--json", "-"]);
     let figures = parse(&capture(&mut bench)?)?;
     ensure!(figures.number("failed")? == 0.0, "records failed: {}", figures.0);
     Ok(figures)

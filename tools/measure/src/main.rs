@@ -12,6 +12,7 @@ mod kafka;
 mod matrix;
 mod producer_performance;
 mod ratio;
+mod security;
 mod soak;
 mod statistics;
 mod topics;
@@ -35,6 +36,8 @@ enum Task {
     Versus(versus::Options),
     /// Runs a named benchmark of this broker, and stores the result in bench-results/.
     Bench(bench::Options),
+    /// Measures what TLS, logins and ACLs cost, and stores the results in bench-results/.
+    Security(security::Options),
     /// Draws a flame graph of a loaded broker.
     Flamegraph(flamegraph::Options),
     /// Kills or stops the leader of a loaded cluster again and again: measures how long clients wait.
@@ -48,6 +51,7 @@ fn main() -> ExitCode {
         Task::Matrix(options) => matrix::run(&options),
         Task::Versus(options) => versus::run(&options),
         Task::Bench(options) => bench::run(&options),
+        Task::Security(options) => security::run(&options),
         Task::Flamegraph(options) => flamegraph::run(&options),
         Task::Failover(options) => failover::run(&options),
         Task::Soak(options) => soak::run(&options),

@@ -82,6 +82,16 @@ pub(crate) fn paired(first: &[Option<f64>], second: &[Option<f64>]) -> Option<Sp
     Spread::of(first.iter().zip(second).filter_map(ratio).collect())
 }
 
+pub(crate) fn print(title: &str, rounds: u32, ratios: &[Ratio]) {
+    println!("\n{title}, median of {rounds} paired rounds (min to max)");
+    for ratio in ratios {
+        println!(
+            "  {:<20} {:>12.2} {:>12.2}   x {:.2}  ({:.2} to {:.2})",
+            ratio.what, ratio.first, ratio.second, ratio.ratio, ratio.min, ratio.max
+        );
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -25,7 +25,7 @@ use serde_json::json;
 
 use crate::disk::{self, Disk, Mounted};
 use crate::kafka;
-use crate::ratio::{self, Ratio, Turn};
+use crate::ratio::{self, Turn};
 use crate::topics::Topics;
 use load::{Load, Outcome};
 
@@ -135,7 +135,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     }
     let [baseline, chronik] = sides.each_ref().map(|side| side.name);
     let ratios = ratio::of(&rows[0], &rows[1]);
-    print_ratios(baseline, chronik, options.rounds, &ratios);
+    ratio::print(&format!("{chronik} over {baseline}"), options.rounds, &ratios);
     let result = json!({ "bench": "versus", "peer": baseline, "options": options, "ratios": ratios, "rounds": rows });
     if options.no_store { Ok(()) } else { results::store_if_clean("versus", result) }
 }
@@ -203,14 +203,4 @@ fn turn(options: &Options, cluster: &Cluster, round: u32) -> Result<Turn> {
     };
     topics.delete(&topic)?;
     Ok(row)
-}
-
-fn print_ratios(first: &str, second: &str, rounds: u32, ratios: &[Ratio]) {
-    println!("\n{second} over {first}, median of {rounds} paired rounds (min to max)");
-    for ratio in ratios {
-        println!(
-            "  {:<20} {:>12.2} {:>12.2}   x {:.2}  ({:.2} to {:.2})",
-            ratio.what, ratio.first, ratio.second, ratio.ratio, ratio.min, ratio.max
-        );
-    }
 }
