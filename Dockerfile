@@ -9,9 +9,9 @@ ARG BUILD_COMMIT
 RUN cargo build --release --locked --bin chronik-server --bin chronik-bench --bin chronik-log
 
 FROM debian:bookworm-slim
-# The certificates are for a metadata archive behind TLS.
+# The certificates are for a metadata archive behind TLS. libssl is for librdkafka in chronik-bench.
 RUN apt-get update \
-    && apt-get install -y --no-install-recommends ca-certificates \
+    && apt-get install -y --no-install-recommends ca-certificates libssl3 \
     && rm -rf /var/lib/apt/lists/* \
     && groupadd --gid 10001 chronik \
     && useradd --uid 10001 --gid chronik --home-dir /var/lib/chronik --shell /usr/sbin/nologin chronik \

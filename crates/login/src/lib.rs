@@ -8,6 +8,7 @@
 
 mod error;
 mod jaas;
+mod librdkafka;
 mod mechanism;
 mod properties;
 mod session;

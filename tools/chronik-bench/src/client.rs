@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use anyhow::Result;
 use harness::wire::Wire;
+use login::Settings;
 
 use crate::audit::Ledger;
 use crate::figures::SharedRecorder;
@@ -22,8 +23,19 @@ use crate::topic::Topic;
 pub(crate) const CLIENT_ID: &str = "chronik-bench";
 
 /// Connects to the first of `host:port,...` that answers, for occasional requests.
-pub(crate) fn connect(addresses: &str) -> Result<Wire> {
-    Wire::greet(addresses, CLIENT_ID)
+pub(crate) fn connect(addresses: &str, login: &Settings) -> Result<Wire> {
+    Wire::greet_with(addresses, CLIENT_ID, login)
+}
+
+/// Connects to a bootstrap server.
+pub(crate) fn bootstrap(options: &Options) -> Result<Wire> {
+    connect(&options.bootstrap_servers, &options.login())
+}
+
+/// Returns the reason if the bootstrap servers refuse to serve a client that does not log in, else `error`.
+pub(crate) fn explain(error: anyhow::Error, options: &Options) -> anyhow::Error {
+    let wire = options.login().credentials().is_none().then(|| bootstrap(options).ok()).flatten();
+    wire.and_then(Wire::explain_close).map_or(error, Into::into)
 }
 
 /// The data that all threads of a run share.

@@ -47,21 +47,27 @@ const PROTOCOL: StrBytes = StrBytes::from_static_str("range");
 const RETRY: Duration = Duration::from_millis(5);
 
 /// Open connections, by their address or comma-separated list of addresses.
-#[derive(Default)]
-pub(crate) struct Connections(BTreeMap<String, Wire>);
+pub(crate) struct Connections {
+    open: BTreeMap<String, Wire>,
+    login: login::Settings,
+}
 
 impl Connections {
+    pub(crate) fn new(options: &Options) -> Self {
+        Self { open: BTreeMap::new(), login: options.login() }
+    }
+
     /// Returns the connection to this address; connects if there is none.
     pub(crate) fn to(&mut self, address: &str) -> Result<&mut Wire> {
-        if !self.0.contains_key(address) {
-            self.0.insert(address.to_owned(), connect(address)?);
+        if !self.open.contains_key(address) {
+            self.open.insert(address.to_owned(), connect(address, &self.login)?);
         }
-        Ok(self.0.get_mut(address).expect("it was just made"))
+        Ok(self.open.get_mut(address).expect("it was just made"))
     }
 
     /// Closes the connection to this address, because it is broken.
     pub(crate) fn close(&mut self, address: &str) {
-        self.0.remove(address);
+        self.open.remove(address);
     }
 }
 
@@ -175,7 +181,7 @@ impl Member {
                 Ok(Some(coordinator)) => return Ok(coordinator),
                 Ok(None) => {}
                 // A broker is unreachable, but the error does not say which one, so drop all connections and reconnect.
-                Err(_) => *connections = Connections::default(),
+                Err(_) => *connections = Connections::new(options),
             }
             ensure!(Instant::now() < until, "group {} has no coordinator", self.group_id.as_str());
             std::thread::sleep(RETRY);

@@ -6,6 +6,7 @@
 //! Not here: the syntax of single values (`values`), the examples of `--help` (`help`).
 //! Why a later flag overrides an earlier one: a sweep runs the same command line with the swept flag added at the end.
 
+mod command_config;
 mod help;
 mod target;
 pub(crate) mod values;
@@ -14,6 +15,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use clap::{ArgAction, Parser, ValueEnum};
+use command_config::CommandConfig;
 use help::{ABOUT, EXAMPLES, LONG_ABOUT};
 use serde::Serialize;
 pub(crate) use target::{TARGETS_MAX, Target};
@@ -50,7 +52,7 @@ pub(crate) enum Mode {
 pub(crate) enum ClientKind {
     /// The library behind most languages' clients; uses as much CPU as real clients do.
     Librdkafka,
-    /// Batches encoded once and sent over plain sockets; uses almost no CPU.
+    /// Batches encoded once and sent over bare sockets; uses almost no CPU.
     Raw,
 }
 
@@ -96,6 +98,10 @@ pub(crate) struct Options {
     #[arg(long = "target", value_name = "NAME=HOST:PORT,..", action = ArgAction::Append, conflicts_with = "bootstrap_servers")]
     #[serde(skip)]
     pub targets: Vec<Target>,
+    /// TLS and SASL: a properties file as for Kafka's tools or for librdkafka; its other settings are ignored
+    #[arg(long, value_name = "FILE")]
+    #[serde(rename = "security", skip_serializing_if = "Option::is_none")]
+    pub command_config: Option<CommandConfig>,
 
     /// What to do
     #[arg(long, value_enum, default_value = "produce", help_heading = "What to run")]
@@ -311,6 +317,11 @@ impl Options {
             }
         }
         Ok(())
+    }
+
+    /// How every connection is secured.
+    pub(crate) fn login(&self) -> login::Settings {
+        self.command_config.clone().map(|config| config.0).unwrap_or_default()
     }
 
     /// Whether each record must carry its identity.

@@ -13,7 +13,7 @@ use crate::figures::Figures;
 use crate::options::{ClientKind, Mode, Options};
 
 /// How the report names the raw client.
-const RAW_NOTE: &str = "raw (pre-encoded batches over plain sockets; not what a real client gets)";
+const RAW_NOTE: &str = "raw (pre-encoded batches over bare sockets; not what a real client gets)";
 
 /// Where the output goes. JSON goes to a file or to standard output; the report goes to standard output, or to standard
 /// error if JSON is on standard output.
@@ -146,7 +146,8 @@ fn heading(options: &Options) -> String {
     let mode = if options.mode == Mode::EndToEnd { "end-to-end, " } else { "" };
     let partitions = options.partitions.map_or_else(String::new, |count| format!(", {count} partitions"));
     let target = options.targets.first().map_or_else(String::new, |target| format!("{}: ", target.name));
-    let mut text = format!("{target}{mode}{load}; client {client}\n  topic {}{partitions}", options.topic);
+    let security = options.command_config.as_ref().map_or_else(String::new, |config| format!("; {config}"));
+    let mut text = format!("{target}{mode}{load}; client {client}{security}\n  topic {}{partitions}", options.topic);
     if matches!(options.mode, Mode::Produce | Mode::EndToEnd) {
         let _ = write!(text, ", {} B, acks {}", options.message_size, options.acks);
         match options.client {

@@ -30,7 +30,7 @@ pub(crate) fn run(options: &Options, arguments: &[String]) -> Result<bool> {
     let mut results = Results {
         flag: options.sweep.as_ref().map(|sweep| sweep.flag.clone()),
         values: options.sweep.as_ref().map_or_else(|| vec![String::new()], |sweep| sweep.values.clone()),
-        clusters: clusters(options)?,
+        clusters: clusters(&steps[0])?,
         runs: Vec::new(),
     };
     let mut output = Output::open(options)?;
@@ -70,8 +70,8 @@ fn clusters(options: &Options) -> Result<Vec<Cluster>> {
     let unnamed = [Target { name: servers.clone(), bootstrap_servers: servers.clone() }];
     let targets = if options.targets.is_empty() { &unnamed[..] } else { &options.targets[..] };
     let contact = |target: &Target| {
-        let brokers =
-            topic::count_brokers(&target.bootstrap_servers).with_context(|| format!("target {}", target.name))?;
+        let options = Options { bootstrap_servers: target.bootstrap_servers.clone(), ..options.clone() };
+        let brokers = topic::count_brokers(&options).with_context(|| format!("target {}", target.name))?;
         Ok(Cluster { target: target.clone(), brokers })
     };
     targets.iter().map(contact).collect()

@@ -17,7 +17,7 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{ApiKey, MetadataRequest, MetadataResponse};
 pub(crate) use offsets::{At, offsets};
 
-use crate::client::connect;
+use crate::client::{bootstrap, connect, explain};
 use crate::options::{Mode, Options, PARTITIONS_DEFAULT};
 
 /// Later versions identify topics by id as well; this one has all fields that are needed here.
@@ -48,9 +48,9 @@ impl Topic {
 
 /// Looks up the topic, creates it if it is missing, and waits until every partition has a leader that answers for it.
 pub(crate) fn prepare(options: &Options) -> Result<Topic> {
-    let mut wire = connect(&options.bootstrap_servers)?;
+    let mut wire = bootstrap(options)?;
     let mut auto_create = false;
-    if lookup(&mut wire, &options.topic, false)?.is_none() {
+    if lookup(&mut wire, &options.topic, false).map_err(|error| explain(error, options))?.is_none() {
         ensure!(options.mode != Mode::Consume, "topic {} does not exist: nothing to consume", options.topic);
         auto_create = !create(&mut wire, options)?;
     }
@@ -132,7 +132,7 @@ fn create(wire: &mut Wire, options: &Options) -> Result<bool> {
 
 /// Deletes the topic, and waits until it is gone.
 pub(crate) fn delete(options: &Options) -> Result<()> {
-    let mut wire = connect(&options.bootstrap_servers)?;
+    let mut wire = bootstrap(options)?;
     let request = requests::delete_topic(&options.topic);
     let response = at_controller(&mut wire, options)?.call(&request, DELETE_VERSION_MAX)?;
     for result in &response.responses {
@@ -147,8 +147,8 @@ pub(crate) fn delete(options: &Options) -> Result<()> {
 }
 
 /// Asks a cluster how many brokers it has.
-pub(crate) fn count_brokers(bootstrap_servers: &str) -> Result<usize> {
-    Ok(cluster(&mut connect(bootstrap_servers)?)?.brokers.len())
+pub(crate) fn count_brokers(options: &Options) -> Result<usize> {
+    Ok(cluster(&mut bootstrap(options)?).map_err(|error| explain(error, options))?.brokers.len())
 }
 
 fn cluster(wire: &mut Wire) -> Result<MetadataResponse> {
@@ -160,8 +160,8 @@ fn at_controller(wire: &mut Wire, options: &Options) -> Result<Wire> {
     let metadata = cluster(wire)?;
     let controller = metadata.brokers.iter().find(|broker| broker.node_id == metadata.controller_id);
     match controller {
-        Some(broker) => connect(&format!("{}:{}", broker.host.as_str(), broker.port)),
-        None => connect(&options.bootstrap_servers),
+        Some(broker) => connect(&format!("{}:{}", broker.host.as_str(), broker.port), &options.login()),
+        None => bootstrap(options),
     }
 }
 

@@ -12,29 +12,36 @@ use anyhow::{Context, Result};
 pub(crate) use consume::{Reader, Reading};
 pub(crate) use produce::Producer;
 use rdkafka::ClientConfig;
+use rdkafka::client::OAuthToken;
 use rdkafka::config::RDKafkaLogLevel;
 use rdkafka::error::KafkaError;
 
 use crate::client::CLIENT_ID;
+use crate::clock::unix_ms;
 use crate::options::Options;
 
 /// Maximum number of librdkafka's log messages that are printed.
 const COMPLAINTS_MAX: u32 = 20;
+/// librdkafka asks for a token again before this time is over. The broker knows when it really expires.
+const TOKEN_MS: i64 = 10_000;
 static COMPLAINTS: AtomicU32 = AtomicU32::new(0);
 
 /// Settings shared by producers and consumers.
-fn config(options: &Options) -> ClientConfig {
+fn config(options: &Options) -> Result<ClientConfig> {
     let mut config = ClientConfig::new();
     config.set("bootstrap.servers", &options.bootstrap_servers);
     config.set("client.id", CLIENT_ID);
     config.set("socket.nagle.disable", "true");
     config.set_log_level(RDKafkaLogLevel::Warning);
-    config
+    for (name, value) in options.login().for_librdkafka()? {
+        config.set(name, value.expose());
+    }
+    Ok(config)
 }
 
 /// Settings of a producer. The user's settings (`--property`) override these.
-fn producer_config(options: &Options) -> ClientConfig {
-    let mut config = config(options);
+fn producer_config(options: &Options) -> Result<ClientConfig> {
+    let mut config = config(options)?;
     // librdkafka's queue holds all outstanding records. It must have room for an open loop that falls behind.
     let queue_messages = (options.concurrency() * 2).clamp(1_000_000, 10_000_000);
     config.set("acks", options.acks.code().to_string());
@@ -53,12 +60,12 @@ fn producer_config(options: &Options) -> ClientConfig {
     if let Some(requests) = options.in_flight {
         config.set("max.in.flight.requests.per.connection", requests.to_string());
     }
-    with_properties(config, options)
+    Ok(with_properties(config, options))
 }
 
 /// Settings of a consumer whose partitions are assigned by the caller. It commits no offsets.
-fn consumer_config(options: &Options) -> ClientConfig {
-    let mut config = config(options);
+fn consumer_config(options: &Options) -> Result<ClientConfig> {
+    let mut config = config(options)?;
     config.set("group.id", CLIENT_ID);
     config.set("enable.auto.commit", "false");
     config.set("enable.auto.offset.store", "false");
@@ -67,7 +74,7 @@ fn consumer_config(options: &Options) -> ClientConfig {
     config.set("auto.offset.reset", "error");
     config.set("check.crcs", "true");
     config.set("fetch.message.max.bytes", (u64::from(options.message_size.max) * 2).max(1_048_576).to_string());
-    config
+    Ok(config)
 }
 
 /// Adds the user's settings (`--property`), which override the others.
@@ -76,6 +83,13 @@ fn with_properties(mut config: ClientConfig, options: &Options) -> ClientConfig 
         config.set(&property.name, &property.value);
     }
     config
+}
+
+/// Answers librdkafka's request for a token.
+fn token(config: Option<&str>) -> Result<OAuthToken, Box<dyn std::error::Error>> {
+    let token = login::Token::from_librdkafka(config.ok_or("give a token with --command-config")?).read()?;
+    let (token, principal_name) = (token.expose().to_owned(), CLIENT_ID.to_owned());
+    Ok(OAuthToken { token, principal_name, lifetime_ms: unix_ms() + TOKEN_MS })
 }
 
 /// Returns the name under which this error is counted in the results.
@@ -96,8 +110,8 @@ fn complain(what: &str) {
 /// Refuses settings that librdkafka does not know, before anything is measured.
 pub(crate) fn check_properties(options: &Options) -> Result<()> {
     let config = match options.mode {
-        crate::options::Mode::Consume => with_properties(consumer_config(options), options),
-        _ => producer_config(options),
+        crate::options::Mode::Consume => with_properties(consumer_config(options)?, options),
+        _ => producer_config(options)?,
     };
     config.create_native_config().context("librdkafka refuses a setting")?;
     Ok(())

@@ -31,7 +31,7 @@ use self::request::Produce;
 use self::routes::Routes;
 use super::{Finished, Plan};
 use crate::audit::Ledger;
-use crate::client::{CLIENT_ID, connect};
+use crate::client::{CLIENT_ID, bootstrap};
 use crate::clock::{nanoseconds, now_ns, unix_ms};
 use crate::figures::SharedRecorder;
 use crate::load::{Load, Step};
@@ -89,7 +89,7 @@ impl Client {
     /// Encodes the batches and connects to every broker that leads a partition.
     pub(crate) fn connect(plan: &Arc<Plan>, thread: u32) -> Result<Self> {
         let options = &plan.options;
-        let wire = connect(&options.bootstrap_servers)?;
+        let wire = bootstrap(options)?;
         let (min, max) = (request::VERSION_MIN, request::VERSION_MAX);
         let produce = Produce {
             version: wire::agreed_version(wire.versions(), ApiKey::Produce as i16, min, max)?,
@@ -124,7 +124,8 @@ impl Client {
             let have = self.connections.iter().filter(|connection| connection.broker == *broker).count();
             for _ in have..self.plan.options.connections as usize {
                 let lane = self.lanes.next().context("connected too often")?;
-                self.connections.push(Connection::connect(address, *broker, lane, self.plan.topic.partitions())?);
+                let stream = wire::secure(address, wire::CONNECT_TIMEOUT, CLIENT_ID, &self.plan.options.login())?;
+                self.connections.push(Connection::new(stream, *broker, lane, self.plan.topic.partitions())?);
             }
         }
         Ok(())
@@ -218,7 +219,7 @@ impl Client {
     /// Looks up the leaders and opens any missing connections. Blocks, with a timeout. If it fails, the main loop
     /// retries after a pause.
     fn refresh(&mut self) {
-        let found = connect(&self.plan.options.bootstrap_servers)
+        let found = bootstrap(&self.plan.options)
             .and_then(|mut wire| topic::lookup(&mut wire, &self.plan.topic.name, false))
             .ok()
             .flatten()

@@ -42,6 +42,9 @@ Examples:
     chronik-bench --bootstrap-servers localhost:9092 --client raw --mode commit
     chronik-bench --bootstrap-servers localhost:9092 --client raw --mode rebalance --concurrency 100 --records 20
 
+  A cluster with TLS or SASL, with the file that Kafka's tools or kcat use
+    chronik-bench --bootstrap-servers localhost:9092 --command-config client.properties
+
   For scripts: one line of JSON with configuration and figures on standard output, the report on standard error
     chronik-bench --bootstrap-servers localhost:9092 --json -
 

@@ -144,6 +144,11 @@ impl Serialize for Acks {
     }
 }
 
+/// Whether the setting of librdkafka with this name holds a secret.
+pub(crate) fn is_secret(name: &str) -> bool {
+    ["password", "passphrase", "secret", "key.pem", "oauthbearer.config"].iter().any(|part| name.contains(part))
+}
+
 /// A name and a value, written as `name=value`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Pair {
@@ -164,7 +169,7 @@ impl FromStr for Pair {
 
 impl fmt::Display for Pair {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}={}", self.name, self.value)
+        write!(f, "{}={}", self.name, if is_secret(&self.name) { "HIDDEN" } else { &self.value })
     }
 }
 
@@ -226,6 +231,12 @@ mod tests {
         for wrong in ["", "9-3", "-5", "1GiB", "99999999999999999999", "20000000000GiB"] {
             assert!(wrong.parse::<SizeRange>().is_err(), "{wrong}");
         }
+    }
+
+    #[test]
+    fn reports_hide_secret_properties() {
+        let shown = |text: &str| serde_json::to_value(text.parse::<Pair>().unwrap()).unwrap();
+        assert_eq!([shown("sasl.password=a"), shown("acks=1")], ["sasl.password=HIDDEN", "acks=1"]);
     }
 
     #[test]

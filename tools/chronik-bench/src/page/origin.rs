@@ -4,10 +4,8 @@
 
 use std::fs;
 
+use crate::options::values::is_secret;
 use crate::{clock, sys};
-
-/// Parts of the names of librdkafka's settings that hold secrets.
-const SECRETS: [&str; 5] = ["password", "passphrase", "secret", "key.pem", "oauthbearer.config"];
 
 pub(crate) struct Origin {
     pub command: String,
@@ -32,7 +30,7 @@ fn command(arguments: &[String]) -> String {
     for argument in arguments {
         let is_property = previous == "--property" || argument.starts_with("--property=");
         let pair = argument.strip_prefix("--property=").unwrap_or(argument).split_once('=');
-        words.push(match pair.filter(|(name, _)| is_property && SECRETS.iter().any(|part| name.contains(part))) {
+        words.push(match pair.filter(|(name, _)| is_property && is_secret(name)) {
             Some((_, secret)) => quoted(&format!("{}HIDDEN", &argument[..argument.len() - secret.len()])),
             None => quoted(argument),
         });

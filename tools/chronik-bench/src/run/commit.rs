@@ -36,7 +36,6 @@ struct Group {
 }
 
 /// A set of connections that carries at most one outstanding commit.
-#[derive(Default)]
 struct Lane {
     connections: Connections,
     waits_for: Option<Waiting>,
@@ -92,14 +91,16 @@ impl Lane {
 impl<'a> Committers<'a> {
     /// Creates the groups, each with one member. The members join concurrently, one per lane.
     fn join(plan: &'a Plan) -> Result<Self> {
-        let (options, mut connections) = (&plan.options, Connections::default());
+        let (options, mut connections) = (&plan.options, Connections::new(&plan.options));
         let group = |number| {
             let member = Member::new(&format!("{}-{:x}-{number}", plan.topic.name, plan.run));
             let coordinator = member.find_coordinator(options, &mut connections)?;
             Ok(Group { member, coordinator })
         };
         let mut groups = (0..options.groups()).map(group).collect::<Result<Vec<_>>>()?;
-        let mut lanes: Vec<Lane> = (0..options.concurrency()).map(|_| Lane::default()).collect();
+        let mut lanes: Vec<Lane> = (0..options.concurrency())
+            .map(|_| Lane { connections: Connections::new(options), waits_for: None })
+            .collect();
         for some in groups.chunks_mut(lanes.len()) {
             let mut each = |act: fn(&mut Member, &mut Wire, &Topic) -> Result<()>| {
                 let mut pairs = some.iter_mut().zip(&mut lanes);

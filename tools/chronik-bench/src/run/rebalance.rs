@@ -23,10 +23,10 @@ use crate::topic::Topic;
 pub(crate) fn run(plan: &Plan) -> Result<Figures> {
     let options = &plan.options;
     let group_id = format!("{}-{:x}", plan.topic.name, plan.run);
-    let coordinator = Member::new(&group_id).find_coordinator(options, &mut Connections::default())?;
+    let coordinator = Member::new(&group_id).find_coordinator(options, &mut Connections::new(options))?;
     let mut members = Vec::new();
     for _ in 0..options.concurrency() {
-        members.push((Member::new(&group_id), connect(&coordinator)?));
+        members.push((Member::new(&group_id), connect(&coordinator, &options.login())?));
         let newest = members.len() - 1;
         rebalance(&mut members, newest, &plan.topic)?;
     }

@@ -33,6 +33,7 @@ fn settings(options: &Options) -> Vec<String> {
         ClientKind::Raw => "client raw".to_owned(),
         ClientKind::Librdkafka => "client librdkafka".to_owned(),
     });
+    all.extend(options.command_config.as_ref().map(ToString::to_string));
     all.extend((options.threads > 1).then(|| format!("{} threads", options.threads)));
     all.extend(options.partitions.map(|partitions| count(partitions.unsigned_abs().into(), "partition")));
     all.extend((options.replication_factor > 0).then(|| format!("replication factor {}", options.replication_factor)));

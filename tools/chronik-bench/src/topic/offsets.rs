@@ -15,7 +15,7 @@ use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListO
 use kafka_protocol::messages::{BrokerId, ListOffsetsRequest, ListOffsetsResponse};
 
 use super::{LEADERS_TIMEOUT, RETRY, Topic, lookup};
-use crate::client::connect;
+use crate::client::{bootstrap, connect};
 use crate::options::Options;
 
 const VERSION_MAX: i16 = 6;
@@ -43,12 +43,12 @@ pub(crate) fn offsets(options: &Options, topic: &Topic, at: At) -> Result<Vec<i6
     let until = Instant::now() + LEADERS_TIMEOUT;
     let mut topic = topic.clone();
     loop {
-        if let Some(offsets) = ask_leaders(&topic, at)? {
+        if let Some(offsets) = ask_leaders(options, &topic, at)? {
             return Ok(offsets);
         }
         ensure!(Instant::now() < until, "topic {} has partitions whose leaders do not answer for them", topic.name);
         std::thread::sleep(RETRY);
-        let mut wire = connect(&options.bootstrap_servers)?;
+        let mut wire = bootstrap(options)?;
         if let Some(found) = lookup(&mut wire, &topic.name, false)? {
             topic = found;
         }
@@ -57,12 +57,12 @@ pub(crate) fn offsets(options: &Options, topic: &Topic, at: At) -> Result<Vec<i6
 
 /// Asks each leader once. Returns `None` if one of them does not lead its partition at the moment, or cannot be
 /// reached.
-fn ask_leaders(topic: &Topic, at: At) -> Result<Option<Vec<i64>>> {
+fn ask_leaders(options: &Options, topic: &Topic, at: At) -> Result<Option<Vec<i64>>> {
     let mut offsets = BTreeMap::new();
     for broker in topic.leaders.iter().collect::<BTreeSet<_>>() {
         let address = topic.brokers.get(broker).context("a leader without an address")?;
         // The leader may have been killed. The next lookup then names another one.
-        let Ok(mut wire) = connect(address) else { return Ok(None) };
+        let Ok(mut wire) = connect(address, &options.login()) else { return Ok(None) };
         let response = wire.call(&request(topic, *broker, at), VERSION_MAX)?;
         if !collect(&response, &mut offsets)? {
             return Ok(None);

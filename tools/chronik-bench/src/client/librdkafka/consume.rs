@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use rdkafka::ClientContext;
+use rdkafka::client::OAuthToken;
 use rdkafka::config::RDKafkaLogLevel;
 use rdkafka::consumer::{BaseConsumer, Consumer, ConsumerContext};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
@@ -39,6 +40,12 @@ pub(crate) enum Reading<'a> {
 struct Logged;
 
 impl ClientContext for Logged {
+    const ENABLE_REFRESH_OAUTH_TOKEN: bool = true;
+
+    fn generate_oauth_token(&self, config: Option<&str>) -> Result<OAuthToken, Box<dyn std::error::Error>> {
+        super::token(config)
+    }
+
     fn log(&self, level: RDKafkaLogLevel, facility: &str, message: &str) {
         if (level as i32) <= RDKafkaLogLevel::Error as i32 {
             complain(&format!("{facility}: {message}"));
@@ -59,7 +66,7 @@ impl ConsumerContext for Logged {}
 impl Reader {
     /// Creates a consumer without partitions.
     pub(crate) fn connect(options: &Options, topic: &Topic) -> Result<Self> {
-        let mut config = consumer_config(options);
+        let mut config = consumer_config(options)?;
         if options.mode == Mode::Consume {
             config = with_properties(config, options);
         }

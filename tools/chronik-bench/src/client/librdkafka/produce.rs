@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use rdkafka::ClientContext;
+use rdkafka::client::OAuthToken;
 use rdkafka::config::RDKafkaLogLevel;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::message::Message;
@@ -76,9 +77,11 @@ struct Sending {
 impl Producer {
     /// Creates a producer and fetches the topic's metadata.
     pub(crate) fn connect(plan: &Arc<Plan>, thread: u32) -> Result<Self> {
-        let producer: BaseProducer<Answers> = producer_config(&plan.options)
+        let producer: BaseProducer<Answers> = producer_config(&plan.options)?
             .create_with_context(Answers { job: OnceLock::new() })
             .context("cannot make a librdkafka producer")?;
+        // With OAUTHBEARER, librdkafka does not connect before a poll has given it the token.
+        producer.poll(POLL);
         producer
             .client()
             .fetch_metadata(Some(&plan.topic.name), Duration::from_secs(10))
@@ -260,6 +263,12 @@ impl Job {
 }
 
 impl ClientContext for Answers {
+    const ENABLE_REFRESH_OAUTH_TOKEN: bool = true;
+
+    fn generate_oauth_token(&self, config: Option<&str>) -> Result<OAuthToken, Box<dyn std::error::Error>> {
+        super::token(config)
+    }
+
     fn log(&self, level: RDKafkaLogLevel, facility: &str, message: &str) {
         if (level as i32) <= RDKafkaLogLevel::Error as i32 {
             complain(&format!("{facility}: {message}"));

@@ -1,16 +1,16 @@
-//! One plain socket: it sends requests in order, receives response frames, and knows which requests are not answered
+//! One socket: it sends requests in order, receives response frames, and knows which requests are not answered
 //! yet.
 //!
-//! Invariants: reads and writes never block. If a response arrives out of request order, the connection is dropped.
+//! Invariants: reads and writes never block, except while an idle connection renews its session. If a response arrives out of request order, the connection is dropped.
 
 use std::collections::VecDeque;
 use std::io::{ErrorKind, IoSlice, Read, Write};
-use std::net::TcpStream;
 use std::os::fd::AsRawFd;
 
 use anyhow::{Result, bail, ensure};
 use bytes::{Buf, Bytes, BytesMut};
 use harness::wire;
+use login::Stream;
 
 use crate::sys;
 
@@ -64,7 +64,7 @@ pub(crate) struct Part {
 
 /// A connection to one broker.
 pub(crate) struct Connection {
-    stream: TcpStream,
+    stream: Stream,
     pub broker: i32,
     /// Id of the ordered stream of records that this connection sends.
     pub lane: u32,
@@ -82,10 +82,8 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    /// Connects to the broker, with a timeout.
-    pub(crate) fn connect(address: &str, broker: i32, lane: u32, partitions: u32) -> Result<Self> {
-        let stream = wire::connect(address, wire::CONNECT_TIMEOUT)?;
-        stream.set_nonblocking(true)?;
+    pub(crate) fn new(stream: Stream, broker: i32, lane: u32, partitions: u32) -> Result<Self> {
+        stream.socket().set_nonblocking(true)?;
         Ok(Self {
             stream,
             broker,
@@ -113,13 +111,27 @@ impl Connection {
         self.in_flight.push_back(InFlight { correlation_id, due_ns, kind, end_position: self.queued_position });
     }
 
+    /// Whether the session must be renewed before the next request. [`Self::write`] does that once all are answered.
+    pub(crate) fn is_expiring(&self) -> bool {
+        self.stream.is_expiring()
+    }
+
+    fn has_output(&self) -> bool {
+        !self.output.is_empty() || self.stream.has_unsent()
+    }
+
     /// Writes as much as the socket accepts.
     pub(crate) fn write(&mut self) -> Result<()> {
-        while !self.output.is_empty() && !self.full {
+        if self.in_flight.is_empty() && self.is_expiring() {
+            self.stream.socket().set_nonblocking(false)?;
+            self.stream.renew()?;
+            self.stream.socket().set_nonblocking(true)?;
+        }
+        while self.has_output() && !self.full {
             let slices: Vec<IoSlice<'_>> =
                 self.output.iter().take(SLICES_MAX).map(|piece| IoSlice::new(piece)).collect();
             match self.stream.write_vectored(&slices) {
-                Ok(0) => bail!("the broker takes no more"),
+                Ok(0) if !slices.is_empty() => bail!("the broker takes no more"),
                 Ok(written) => self.on_written(written),
                 Err(error) if error.kind() == ErrorKind::WouldBlock => self.full = true,
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
@@ -153,7 +165,8 @@ impl Connection {
                 Ok(0) => bail!("the broker closed the connection"),
                 Ok(read) => {
                     self.input.extend_from_slice(&scratch[..read]);
-                    if read < scratch.len() {
+                    // TLS returns a record at a time, and may hold more although the socket is empty.
+                    if read < scratch.len() && !self.stream.is_encrypted() {
                         return Ok(());
                     }
                 }
@@ -186,11 +199,15 @@ impl Connection {
     /// For acks=0: returns the oldest request, if it is completely written.
     pub(crate) fn next_written(&mut self) -> Option<InFlight> {
         let is_written = self.in_flight.front().is_some_and(|request| request.end_position <= self.written_position);
-        if is_written { self.in_flight.pop_front() } else { None }
+        if is_written && (self.in_flight.len() > 1 || !self.stream.has_unsent()) {
+            self.in_flight.pop_front()
+        } else {
+            None
+        }
     }
 
     /// The socket events to wait for.
     pub(crate) fn interest(&self) -> sys::Interest {
-        sys::interest(self.stream.as_raw_fd(), !self.output.is_empty())
+        sys::interest(self.stream.socket().as_raw_fd(), self.has_output())
     }
 }

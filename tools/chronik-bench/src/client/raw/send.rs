@@ -52,7 +52,7 @@ impl Client {
     }
 
     fn has_room(&self, connection: &Connection) -> bool {
-        connection.in_flight.len() < self.in_flight_max
+        connection.in_flight.len() < self.in_flight_max && !connection.is_expiring()
     }
 
     fn send(&mut self, index: usize, due_ns: u64) {
