@@ -15,6 +15,7 @@ use metadata::controller::balancer::Mode;
 use model::ReplicationDefaults;
 
 use super::process::Derived;
+use super::security::{self, ListenerSettings, SecuritySettings};
 use super::setting::{Setting, settings};
 use super::value::{Kind, Value, at_least, between};
 use super::{suggest, topic};
@@ -351,12 +352,17 @@ pub(crate) fn refused_groups() -> &'static [(&'static str, &'static [&'static st
 
 /// The table's row for a setting that has an effect here.
 pub fn setting(name: &str) -> Option<&'static Setting> {
-    BrokerConfig::TABLE.iter().find(|setting| setting.name == name)
+    BrokerConfig::TABLE.iter().find(|setting| setting.name == name).or_else(|| security::setting(name))
+}
+
+/// The rows of all settings with names like Kafka's.
+pub(crate) fn table() -> impl Iterator<Item = &'static Setting> {
+    BrokerConfig::TABLE.iter().chain(SecuritySettings::TABLE).chain(ListenerSettings::TABLE)
 }
 
 /// Every name in Kafka's configuration, for suggestions and environment variables.
 pub fn names() -> impl Iterator<Item = &'static str> {
-    let acting = BrokerConfig::TABLE.iter().map(|setting| setting.name);
+    let acting = table().map(|setting| setting.name);
     acting.chain(refused().map(|(name, _)| name))
 }
 
@@ -382,7 +388,9 @@ pub(crate) fn check_at_start(name: &str, text: &str) -> Result<Value, String> {
 
 /// Why a Kafka setting is refused; `None` if it is not refused.
 pub(super) fn refusal(name: &str) -> Option<String> {
-    let (_, why) = refused().find(|(refused, _)| *refused == name)?;
+    let (_, why) = refused().find(|(refused, _)| {
+        *refused == name || (name.starts_with("listener.name.") && name.ends_with(&format!(".{refused}")))
+    })?;
     Some(format!("{name} is a setting of Kafka's that does nothing here: {why}"))
 }
 
@@ -403,9 +411,13 @@ mod tests {
 
     use super::*;
 
-    /// Settings that are not in Kafka's configuration file: it lacks them, or takes them only at run time.
-    const OURS: [&str; 20] = [
+    /// Settings that are not in Kafka's configuration file: it lacks them, or takes them only at run time or in
+    /// its authorizer.
+    const OURS: [&str; 28] = [
         "active.site",
+        "admin.authentication",
+        "allow.everyone.if.no.acl.found",
+        "audit.log.file",
         "balance.absence.ms",
         "balance.copies.per.broker",
         "balance.interval.ms",
@@ -419,12 +431,17 @@ mod tests {
         "log.scrub.bytes.per.second",
         "log.scrub.interval.ms",
         "metadata.log.max.entries.between.snapshots",
+        "peer.ssl.allowed.names",
+        "peer.tls",
         "record.validation.enable",
         "replica.alter.log.dirs.io.max.bytes.per.second",
         "replica.catch.up.bytes.per.second.max",
         "replica.lag.max.messages",
         "replica.lag.slow.ms",
         "replica.placement",
+        "sasl.users.file",
+        "ssl.key.location",
+        "super.users",
     ];
 
     fn why_not(name: &str, text: &str) -> String {

@@ -12,6 +12,7 @@ use super::address::Advertised;
 use super::broker::{BrokerConfig, ReadPolicy};
 use super::cluster::Peer;
 use super::process::{Conflict, ProcessConfig};
+use super::security::Listener;
 
 const NEW_PARTITIONS_MAX: i32 = metadata::controller::PARTITIONS_PER_REQUEST_MAX as i32;
 
@@ -56,18 +57,26 @@ impl Review {
 
     fn ports(&mut self, process: &ProcessConfig, is_given: impl Fn(&str) -> bool) {
         let admin = if is_given("admin-port") { "admin-port" } else { "admin-port (kafka-port + 4000)" };
-        let (kafka, admin) = (("kafka-port", process.kafka_bind), (admin, process.admin_bind));
-        let mut pairs = vec![(("admin-port", process.admin_bind), kafka)];
-        let peer = process.cluster.as_ref().map(|cluster| ("raft-addr", cluster.raft_bind));
-        pairs.extend(peer.into_iter().flat_map(|peer| [(peer, kafka), (peer, admin)]));
-        for ((name, address), (other, _)) in pairs.into_iter().filter(|((_, one), (_, other))| overlap(*one, *other)) {
-            self.refuse(name, format!("port {} is also {other}", address.port()), "give each listener its own");
+        let named = |it: &Listener| {
+            if is_given("listeners") {
+                ("listeners", format!("listener {}", it.name))
+            } else {
+                ("kafka-port", "kafka-port".into())
+            }
+        };
+        let mut all = Vec::from_iter(process.listeners.iter().map(|it| (named(it), it.bind)));
+        all.push((("admin-port", admin.into()), process.admin_bind));
+        all.extend(process.cluster.as_ref().map(|cluster| (("raft-addr", "raft-addr".into()), cluster.raft_bind)));
+        for (index, ((name, _), address)) in all.iter().enumerate() {
+            for ((_, other), _) in all[..index].iter().filter(|(_, other)| overlap(*address, *other)) {
+                self.refuse(name, format!("port {} is also {other}", address.port()), "give each listener its own");
+            }
         }
     }
 
     fn peers(&mut self, process: &ProcessConfig) {
         let Some(cluster) = &process.cluster else { return };
-        let (advertised, port) = (&process.advertised, cluster.raft_bind.port());
+        let (advertised, port) = (process.advertised(), cluster.raft_bind.port());
         let is_loopback = |peer: &Peer| Advertised { host: peer.host.clone(), port: None }.is_loopback();
         let is_at = |peer: &Peer, host: &str, port| peer.host.eq_ignore_ascii_case(host) && peer.port == port;
         // A peer with another port may be on this machine, under the machine's name.
@@ -76,7 +85,7 @@ impl Review {
             let why = format!("clients of broker {} on {} are sent to {advertised}", peer.id.0, peer.host);
             let remedy = "give the name by which other machines reach this one";
             // Containers with forwarded ports advertise loopback on purpose, and listen on all interfaces.
-            let is_cut_off = peer.port == port && process.kafka_bind.ip().is_loopback();
+            let is_cut_off = peer.port == port && process.kafka_bind().ip().is_loopback();
             let report = if is_cut_off { Review::refuse } else { Review::doubt };
             report(self, "advertised-addr", why, remedy);
         }

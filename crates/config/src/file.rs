@@ -51,6 +51,7 @@ fn line_of_kafkas(text: &str, is_toml: bool) -> Option<usize> {
     let is_kafkas = |line: &str| match key_of(line) {
         "zookeeper.connect" => true,
         "node.id" | "broker.id" if line.contains(".id=") => true,
+        "listeners" | "advertised.listeners" => !is_toml && !line.contains(['"', '\'']),
         key => !is_toml && broker::refusal(key).is_some(),
     };
     text.lines().position(is_kafkas).map(|index| index + 1)
@@ -77,7 +78,8 @@ impl Reader<'_> {
                 continue;
             }
             let origin = Origin::File { path: self.path.into(), line };
-            match text_of(value) {
+            // Names from certificates contain commas.
+            match text_of(value, if name == "super.users" { ";" } else { "," }) {
                 Ok(text) => self.found.push((line, Given { name, text, origin })),
                 Err(why) => return Err(ConfigError::Invalid { origin, why: format!("{name}: {why}") }),
             }
@@ -87,7 +89,7 @@ impl Reader<'_> {
 }
 
 /// Converts a TOML value to the text that would be given on the command line.
-fn text_of(value: &Spanned<DeValue<'_>>) -> Result<String, String> {
+fn text_of(value: &Spanned<DeValue<'_>>, separator: &str) -> Result<String, String> {
     match value.get_ref() {
         DeValue::String(text) => Ok(text.to_string()),
         DeValue::Integer(number) => i64::from_str_radix(number.as_str(), number.radix())
@@ -96,8 +98,8 @@ fn text_of(value: &Spanned<DeValue<'_>>) -> Result<String, String> {
         DeValue::Float(number) => Ok(number.as_str().to_owned()),
         DeValue::Boolean(value) => Ok(value.to_string()),
         DeValue::Array(values) => {
-            let words: Result<Vec<String>, String> = values.iter().map(text_of).collect();
-            Ok(words?.join(","))
+            let words: Result<Vec<String>, String> = values.iter().map(|value| text_of(value, separator)).collect();
+            Ok(words?.join(separator))
         }
         DeValue::Datetime(_) => Err("a date is no value of any setting".into()),
         DeValue::Table(_) => Err("a table is no value of any setting".into()),

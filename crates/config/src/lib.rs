@@ -19,6 +19,7 @@ pub mod process;
 pub mod reference;
 mod rules;
 pub mod running;
+pub mod security;
 mod setting;
 mod suggest;
 pub mod topic;
@@ -33,6 +34,7 @@ use model::ReplicationDefaults;
 use model::injected::InjectedFaults;
 use runtime::Options;
 
+use self::security::{Refusal, Security};
 use broker::BrokerConfig;
 use cluster::Mode;
 use combinations::Review;
@@ -50,6 +52,7 @@ pub struct Config {
     pub process: ProcessConfig,
     /// The settings that have Kafka's names.
     pub broker: BrokerConfig,
+    pub security: Security,
     /// Injected faults. No setting enables one: only the simulator does.
     pub injected: InjectedFaults,
     /// Bounds of the shards' journals. No setting changes them.
@@ -61,7 +64,7 @@ pub struct Config {
 /// A setting, its value and where it comes from.
 #[derive(Clone, Debug, PartialEq)]
 struct Line {
-    name: &'static str,
+    name: String,
     value: Option<String>,
     origin: Origin,
 }
@@ -171,6 +174,25 @@ impl Config {
         layers.finish(sources.mode, machine)
     }
 
+    /// Looks up the hosts that listeners bind to. Returns the first that has no address.
+    pub fn resolve_hosts(&mut self, resolve: impl Fn(&str) -> Option<std::net::IpAddr>) -> Result<(), String> {
+        for listener in &mut self.process.listeners {
+            let Some(host) = listener.bind_host.take() else { continue };
+            listener.bind.set_ip(resolve(&host).ok_or(host)?);
+        }
+        Ok(())
+    }
+
+    /// Whether any listener has TLS or asks for credentials.
+    pub fn is_protected(&self) -> bool {
+        let Security { peer, admin_tls, admin_asks_password, .. } = &self.security;
+        let mut listeners = self.process.listeners.iter();
+        peer.is_some()
+            || admin_tls.is_some()
+            || *admin_asks_password
+            || listeners.any(|it| it.tls.is_some() || it.sasl.is_some())
+    }
+
     pub fn executor_options(&self) -> Options {
         Options { spin_before_park: self.process.spin_before_park }
     }
@@ -229,7 +251,8 @@ impl Default for Config {
 struct Layers {
     process: ProcessSettings,
     broker: BrokerConfig,
-    origins: BTreeMap<&'static str, (String, Origin)>,
+    security: security::Values,
+    origins: BTreeMap<String, (String, Origin)>,
     errors: Vec<ConfigError>,
 }
 
@@ -249,28 +272,50 @@ impl Layers {
 
     fn assign(&mut self, given: &Given) -> Result<(), String> {
         let own = ProcessSettings::TABLE.iter().find(|setting| setting.name == given.name);
-        let (setting, value) = if let Some(setting) = own {
+        let value = if let Some(setting) = own {
             let value = setting.kind.parse(setting.name, &given.text)?;
             self.process.assign(setting.name, value.clone());
-            (setting, value)
+            value
+        } else if let Some(setting) = security::setting(&given.name) {
+            let value = setting.kind.parse(&given.name, &given.text)?;
+            self.security.assign(&given.name, value.clone(), &given.origin);
+            value
         } else if let Some(setting) = broker::setting(&given.name) {
             let value = broker::check_at_start(&given.name, &given.text)?;
             self.broker.assign(setting.name, value.clone());
-            (setting, value)
+            value
         } else {
             // Suggestions for an unknown name include our own settings.
             return Err(broker::refusal(&given.name).unwrap_or_else(|| broker::unknown(&given.name, names())));
         };
-        self.origins.insert(setting.name, (value.to_string(), given.origin.clone()));
+        self.origins.insert(given.name.clone(), (value.to_string(), given.origin.clone()));
         Ok(())
     }
 
     fn finish(mut self, mode: Option<Mode>, machine: &Machine) -> Result<Config, ConfigErrors> {
+        let listeners = match self.security.listeners(&mut self.process, |name| self.origins.contains_key(name)) {
+            Ok(listeners) => listeners,
+            Err(_) if !self.errors.is_empty() => return Err(ConfigErrors(self.errors)),
+            Err(refusal) => return Err(self.refuse([refusal])),
+        };
         let resolved = process::resolve(&self.process, mode.unwrap_or(Mode::implied_by(&self.process)), machine);
         let (mut process, mut derived) = match resolved {
             Ok(resolved) if self.errors.is_empty() => resolved,
             Ok(_) => return Err(ConfigErrors(self.errors)),
-            Err(conflict) => return Err(self.refuse(vec![conflict])),
+            Err(conflict) => return Err(self.refuse([conflict.into()])),
+        };
+        if let Some(listeners) = listeners {
+            let values = [
+                ("kafka-port", self.process.kafka_port.to_string()),
+                ("advertised-addr", self.process.advertised_addr.clone()),
+                ("bind-addr", listeners[0].bind.ip().to_string()),
+            ];
+            derived.extend(values.map(|(name, value)| Derived { name, value, from: "the first of listeners".into() }));
+            process.listeners = listeners;
+        }
+        let (security, open_doors) = match self.security.resolve(&process) {
+            Ok(resolved) => resolved,
+            Err(refusal) => return Err(self.refuse([refusal])),
         };
         if let Some(text) = &self.broker.log_dirs {
             process.set_log_dirs(text, &mut derived);
@@ -279,32 +324,41 @@ impl Layers {
         derived.extend(self.broker.derive(voters, |name| self.origins.contains_key(name)));
         let Review { conflicts, doubts } = Review::of(&process, &self.broker, |name| self.origins.contains_key(name));
         if !conflicts.is_empty() {
-            return Err(self.refuse(conflicts));
+            return Err(self.refuse(conflicts.into_iter().map(Refusal::from)));
         }
-        let settings = ProcessSettings::TABLE.iter().chain(BrokerConfig::TABLE);
-        let lines = settings.map(|setting| line(setting, &self.origins, &derived)).collect();
+        let settings = ProcessSettings::TABLE.iter().chain(broker::table());
+        let mut lines: Vec<Line> = settings.map(|setting| line(setting, &self.origins, &derived)).collect();
+        self.origins.retain(|name, _| lines.iter().all(|line| line.name != *name));
+        lines.extend(self.origins.into_iter().map(|(name, (value, origin))| Line { name, value: Some(value), origin }));
         Ok(Config {
             process,
             broker: self.broker,
+            security,
             injected: InjectedFaults::default(),
             journal: JournalBounds::default(),
             lines,
-            doubts,
+            doubts: [doubts, open_doors].concat(),
         })
     }
 
-    fn refuse(mut self, conflicts: Vec<Conflict>) -> ConfigErrors {
-        for Conflict { name, why } in conflicts {
-            let origin = self.origins.get(name).map_or(Origin::Default, |(_, origin)| origin.clone());
+    fn refuse(mut self, refusals: impl IntoIterator<Item = Refusal>) -> ConfigErrors {
+        for (name, why) in refusals {
+            let origin = self.origins.get(&name).map_or(Origin::Default, |(_, origin)| origin.clone());
             self.errors.push(ConfigError::Invalid { origin, why: format!("{name}: {why}") });
         }
         ConfigErrors(self.errors)
     }
 }
 
-fn line(setting: &'static Setting, origins: &BTreeMap<&str, (String, Origin)>, derived: &[Derived]) -> Line {
-    let name = setting.name;
-    if let Some((value, origin)) = origins.get(name) {
+impl From<Conflict> for Refusal {
+    fn from(Conflict { name, why }: Conflict) -> Refusal {
+        (name.into(), why)
+    }
+}
+
+fn line(setting: &'static Setting, origins: &BTreeMap<String, (String, Origin)>, derived: &[Derived]) -> Line {
+    let name = setting.name.to_owned();
+    if let Some((value, origin)) = origins.get(&name) {
         return Line { name, value: Some(value.clone()), origin: origin.clone() };
     }
     match derived.iter().find(|derived| derived.name == name) {

@@ -14,6 +14,7 @@ use runtime::topology::{Placement, Topology};
 
 use super::address::{Advertised, parse_bind};
 use super::cluster::{self, ClusterConfig, Mode};
+use super::security::Listener;
 use super::setting::settings;
 use super::value::{Kind, between};
 
@@ -40,7 +41,8 @@ settings! {
         bind_addr: Option<String> = "bind-addr", Kind::Text(check_bind), None;
         /// Port of metrics, health and the status page; 0: any free one. Default: the Kafka port plus 4000.
         admin_port: Option<u16> = "admin-port", PORT, None;
-        /// Address that the admin listener binds to. Its connections are not authenticated.
+        /// Address that the admin listener binds to. Its connections are not authenticated, unless
+        /// `admin.authentication` is set.
         admin_bind_addr: String = "admin-bind-addr", Kind::Text(check_bind), Some("127.0.0.1");
         /// Directory for the metadata, and for all replicas unless `log.dirs` is set. Only one process can use it at a
         /// time. Default: `./data`, in a cluster `./data/node-<node-id>`; with `log.dirs`, one of those.
@@ -114,10 +116,8 @@ impl Machine {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProcessConfig {
     pub node_id: BrokerId,
-    /// Address of the listener for Kafka clients.
-    pub kafka_bind: SocketAddr,
-    /// The address that clients are told to connect to.
-    pub advertised: Advertised,
+    /// The listeners for clients; at least one.
+    pub listeners: Vec<Listener>,
     /// Address of the admin listener.
     pub admin_bind: SocketAddr,
     /// The data directory that holds the metadata, as given; may be relative.
@@ -142,6 +142,16 @@ pub struct ProcessConfig {
 }
 
 impl ProcessConfig {
+    /// The address of the first listener for clients.
+    pub fn kafka_bind(&self) -> SocketAddr {
+        self.listeners[0].bind
+    }
+
+    /// What the clients of the first listener are told to connect to. Other brokers are told its host.
+    pub fn advertised(&self) -> &Advertised {
+        &self.listeners[0].advertised
+    }
+
     /// All data directories; the first holds the metadata.
     pub fn data_dirs(&self) -> impl Iterator<Item = &PathBuf> {
         std::iter::once(&self.data_dir).chain(self.log_dirs.iter().filter(|path| **path != self.data_dir))
@@ -232,8 +242,7 @@ pub(crate) fn resolve(
     let admin_addr = parse_bind(&given.admin_bind_addr).expect("checked by its kind");
     let config = ProcessConfig {
         node_id: BrokerId(given.node_id),
-        kafka_bind: SocketAddr::new(bind_addr, given.kafka_port),
-        advertised,
+        listeners: vec![Listener::plain(SocketAddr::new(bind_addr, given.kafka_port), advertised)],
         admin_bind: SocketAddr::new(admin_addr, admin_port),
         log_dirs: vec![PathBuf::from(&data_dir)],
         data_dir: PathBuf::from(data_dir),
@@ -344,7 +353,7 @@ mod tests {
     #[test]
     fn without_settings_a_broker_listens_on_loopback_with_one_shard() {
         let config = resolved(|_| {}, &machine(2));
-        assert_eq!(config.kafka_bind.to_string(), "127.0.0.1:9092");
+        assert_eq!(config.kafka_bind().to_string(), "127.0.0.1:9092");
         assert_eq!(config.admin_bind.to_string(), "127.0.0.1:13092");
         assert_eq!((config.shards, config.node_id), (1, BrokerId(1)));
         assert_eq!((config.data_dir, config.cluster), (PathBuf::from("./data"), None));
@@ -431,7 +440,7 @@ mod tests {
     #[test]
     fn kafka_port_0_makes_the_admin_port_0_too() {
         let config = resolved(|given| given.kafka_port = 0, &machine(2));
-        assert_eq!((config.kafka_bind.port(), config.admin_bind.port()), (0, 0));
+        assert_eq!((config.kafka_bind().port(), config.admin_bind.port()), (0, 0));
     }
 
     #[test]

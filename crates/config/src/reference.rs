@@ -10,6 +10,7 @@ use metadata::controller::CLUSTER_WIDE;
 
 use super::broker::{self, BrokerConfig, RUN_TIME_ONLY};
 use super::process::ProcessSettings;
+use super::security::{ListenerSettings, SecuritySettings};
 use super::topic::{self, Status};
 use super::value::Kind;
 use super::{CONFIG_VARIABLE, Setting, running};
@@ -65,11 +66,44 @@ fn kafkas_settings(text: &mut String) {
         };
         row(text, &[&name, &variable, &takes(setting), &default, changes, setting.doc]);
     }
-    text.push_str("\nEvery other setting of Kafka's does nothing here and is refused:\n\n");
+    security_settings(text);
+    text.push_str("\n### Refused settings\n\nEvery other setting of Kafka's does nothing here and is refused:\n\n");
     table(text, &["Why", "Names"]);
     for (why, names) in broker::refused_groups() {
         let names: Vec<String> = names.iter().map(|name| code(name)).collect();
         row(text, &[why, &names.join(", ")]);
+    }
+}
+
+fn security_settings(text: &mut String) {
+    let tables = [
+        (
+            "Listeners and security",
+            "See [Security](security.md). A relative path in the file begins at that file's folder.",
+            SecuritySettings::TABLE,
+        ),
+        (
+            "TLS and SASL",
+            "`listener.name.NAME.` before one of these, or before `max.connections`, sets it for one listener. `peer.` before those of \
+             the key and trust stores sets it for the peer listener, and `admin.` before those of the key store turns on HTTPS.",
+            ListenerSettings::TABLE,
+        ),
+    ];
+    for (title, introduction, settings) in tables {
+        let _ = write!(text, "\n### {title}\n\n{introduction}\n\n");
+        table(text, &["Name", "Variable", "Takes", "Default", "What it does"]);
+        for setting in settings {
+            row(
+                text,
+                &[
+                    &code(setting.name),
+                    &code(&setting.variable()),
+                    &takes(setting),
+                    &default(setting.default),
+                    setting.doc,
+                ],
+            );
+        }
     }
 }
 

@@ -88,6 +88,15 @@ impl Field for Vec<String> {
     }
 }
 
+impl Field for security::settings::Secret {
+    fn of(value: Option<Value>) -> Self {
+        match value {
+            Some(Value::Secret(secret)) => secret,
+            other => mismatch(&other),
+        }
+    }
+}
+
 impl<T: Field> Field for Option<T> {
     fn of(value: Option<Value>) -> Self {
         value.map(|value| T::of(Some(value)))

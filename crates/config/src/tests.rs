@@ -38,7 +38,7 @@ fn flags_win_over_environment_and_environment_over_file() {
     let config = load(file, &variables, &[("kafka-port", "300"), ("num.partitions", "400")]);
     assert_eq!(config.process.node_id.0, 1);
     assert_eq!(config.process.shards, 20);
-    assert_eq!(config.process.kafka_bind.port(), 300);
+    assert_eq!(config.process.kafka_bind().port(), 300);
     assert_eq!(config.broker.num_partitions, 400);
     assert_eq!(config.configured("num.partitions"), Some("400"));
     assert_eq!(config.configured("min.insync.replicas"), None);

@@ -6,6 +6,8 @@
 
 use std::fmt;
 
+use security::settings::Secret;
+
 use crate::topic::loss::LostOffsets;
 
 /// A setting's type and the values that it takes.
@@ -32,6 +34,8 @@ pub enum Kind {
     OffsetRanges,
     /// Text that passes the check.
     Text(fn(&str) -> Result<(), String>),
+    /// Text that is never shown.
+    Secret,
 }
 
 /// Bounds, both inclusive.
@@ -63,6 +67,7 @@ pub enum Value {
     /// A value of [`Kind::OneOf`] or [`Kind::Text`].
     Text(String),
     List(Vec<String>),
+    Secret(Secret),
 }
 
 /// The type of a config in DescribeConfigs (KIP-569).
@@ -74,6 +79,7 @@ pub enum ConfigType {
     Long = 5,
     Double = 6,
     List = 7,
+    Password = 9,
 }
 
 impl Kind {
@@ -113,6 +119,7 @@ impl Kind {
                 Some(why) => Err(invalid(&why)),
                 None => Ok(Value::List(split(text))),
             },
+            Kind::Secret => Ok(Value::Secret(Secret::new(text))),
             Kind::Text(check) => match check(text) {
                 Ok(()) => Ok(Value::Text(text.into())),
                 Err(why) => Err(invalid(&why)),
@@ -128,6 +135,7 @@ impl Kind {
             Kind::Long(_) | Kind::LongOrMinusOne(_) => ConfigType::Long,
             Kind::Double(_) => ConfigType::Double,
             Kind::OneOf(_) | Kind::Text(_) => ConfigType::String,
+            Kind::Secret => ConfigType::Password,
             Kind::ListOf(_) | Kind::ThrottledReplicas | Kind::OffsetRanges => ConfigType::List,
         }
     }
@@ -146,6 +154,7 @@ impl fmt::Display for Kind {
             Kind::ThrottledReplicas => f.write_str("`*` or list of partition:broker"),
             Kind::OffsetRanges => f.write_str("list of partition:first-last"),
             Kind::Text(_) => f.write_str("text"),
+            Kind::Secret => f.write_str("secret text"),
         }
     }
 }
@@ -186,7 +195,7 @@ impl<T: fmt::Display> fmt::Display for Range<T> {
     }
 }
 
-/// Formats the value as in a configuration file; [`Kind::parse`] reads it back.
+/// Formats the value as in a configuration file; [`Kind::parse`] reads it back, unless it is a secret.
 impl fmt::Display for Value {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -196,6 +205,7 @@ impl fmt::Display for Value {
             Value::Double(value) => write!(f, "{value:?}"),
             Value::Text(value) => f.write_str(value),
             Value::List(words) => f.write_str(&words.join(",")),
+            Value::Secret(secret) => write!(f, "{secret:?}"),
         }
     }
 }

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
 use super::process::ProcessSettings;
-use super::{CONFIG_VARIABLE, ConfigError, Given, Origin, VARIABLE_PREFIX, broker, setting, suggest};
+use super::{CONFIG_VARIABLE, ConfigError, Given, Origin, VARIABLE_PREFIX, broker, security, setting, suggest};
 
 const PROTOCOLS: [&str; 3] = ["tcp", "udp", "sctp"];
 
@@ -26,8 +26,10 @@ pub(super) fn read(variables: &[(String, String)]) -> (Vec<Given>, Vec<ConfigErr
     });
     for (variable, text) in ours {
         let origin = Origin::Environment(variable.clone());
-        if let Some(name) = known.get(variable) {
-            given.push(Given { name: (*name).into(), text: text.clone(), origin });
+        if let Some(name) =
+            known.get(variable).map(|name| (*name).into()).or_else(|| security::name_of_variable(variable))
+        {
+            given.push(Given { name, text: text.clone(), origin });
         } else {
             let why = format!("there is no such variable{}", hint(variable, &known));
             unknown.push(ConfigError::Invalid { origin, why });

@@ -8,6 +8,7 @@ use super::{Overrides, Status, TABLE, TopicSetting, given};
 use crate::broker::BrokerConfig;
 use crate::process::ProcessConfig;
 use crate::running::{self, Running};
+use crate::security::Listener;
 use crate::{ConfigType, Setting};
 
 /// Where a value comes from. The discriminants are the codes used in Kafka's protocol.
@@ -50,6 +51,13 @@ pub struct Described {
     pub documentation: &'static str,
 }
 
+impl Described {
+    /// The value of such a config is never described.
+    pub fn is_sensitive(&self) -> bool {
+        self.config_type == ConfigType::Password
+    }
+}
+
 /// Every config of a topic, ordered by name.
 pub fn topic(overrides: &Overrides, running: &Running<'_>) -> Vec<Described> {
     let shown = TABLE.iter().filter(|setting| setting.status != Status::Internal);
@@ -59,9 +67,10 @@ pub fn topic(overrides: &Overrides, running: &Running<'_>) -> Vec<Described> {
 /// Describes the broker settings, ordered by name. Includes every setting that has an effect, and the Kafka settings
 /// that this broker replaces with flags.
 pub fn broker(running: &Running<'_>) -> Vec<Described> {
-    let settings = BrokerConfig::TABLE.iter().filter(|setting| setting.name != "log.dirs");
+    let by_flags = by_flags(&running.started_with.process);
+    let settings = crate::broker::table().filter(|setting| by_flags.iter().all(|it| it.name != setting.name));
     let mut all: Vec<Described> = settings.map(|setting| of_broker(setting, running)).collect();
-    all.extend(by_flags(&running.started_with.process));
+    all.extend(by_flags);
     all.sort_unstable_by_key(|described| described.name);
     all
 }
@@ -78,12 +87,13 @@ pub fn all_brokers(running: &Running<'_>) -> Vec<Described> {
 }
 
 fn of_broker(setting: &'static Setting, running: &Running<'_>) -> Described {
-    let synonyms = running.values(setting.name);
-    let first = synonyms.first();
+    let mut synonyms = running.values(setting.name);
+    let source = synonyms.first().map_or(Source::Default, |synonym| synonym.source);
+    synonyms.retain(|_| setting.kind.config_type() != ConfigType::Password);
     Described {
         name: setting.name,
-        value: first.map(|synonym| synonym.value.clone()),
-        source: first.map_or(Source::Default, |synonym| synonym.source),
+        value: synonyms.first().map(|synonym| synonym.value.clone()),
+        source,
         read_only: !running::is_changeable(setting.name),
         synonyms,
         config_type: setting.kind.config_type(),
@@ -94,7 +104,9 @@ fn of_broker(setting: &'static Setting, running: &Running<'_>) -> Described {
 /// Describes the Kafka settings that this broker replaces with flags. Tools read a broker's addresses and directories
 /// from these settings.
 fn by_flags(process: &ProcessConfig) -> [Described; 5] {
-    let advertised = process.advertised.with_default_port(process.kafka_bind.port());
+    let list = |address: fn(&Listener) -> String| {
+        Vec::from_iter(process.listeners.iter().map(|it| format!("{}://{}", it.name, address(it)))).join(",")
+    };
     let id = process.node_id.0.to_string();
     let describe = |name, value: String, config_type, documentation| Described {
         name,
@@ -108,15 +120,15 @@ fn by_flags(process: &ProcessConfig) -> [Described; 5] {
     [
         describe(
             "advertised.listeners",
-            format!("PLAINTEXT://{advertised}"),
+            list(|it| it.advertised.with_default_port(it.bind.port()).to_string()),
             ConfigType::List,
-            "What clients are told to connect to: --advertised-addr.",
+            "What clients are told to connect to.",
         ),
         describe(
             "listeners",
-            format!("PLAINTEXT://{}", process.kafka_bind),
+            list(|it| it.bind.to_string()),
             ConfigType::List,
-            "Where the broker listens for clients: --bind-addr and --kafka-port.",
+            "Where the broker listens for clients.",
         ),
         describe("broker.id", id.clone(), ConfigType::Int, "Number of this broker in its cluster: --node-id."),
         describe("node.id", id, ConfigType::Int, "Number of this broker in its cluster: --node-id."),
