@@ -3,26 +3,36 @@
 //! *Which core*: the shard that owns the connection.
 //! *Invariants*: the broker advertises exactly the APIs that it implements: both come from the rows of `apis!`. Kafka's
 //! wire structs are not used below this module. A request's lengths are checked against its size before it is decoded.
+//! A request can be decoded only through its rule of authorization, so an API without one does not compile.
 //! *Not here*: sockets, order of responses (`connection`), partitions (`shard`).
 
+mod acls;
 mod add_raft_voter;
+mod alter_client_quotas;
 mod alter_configs;
 mod alter_partition_reassignments;
 mod alter_replica_log_dirs;
+mod alter_user_scram_credentials;
 mod api_versions;
+mod authorize;
 mod authorized_operations;
 mod context;
+mod create_acls;
 mod create_partitions;
 mod create_topics;
+mod delete_acls;
 mod delete_groups;
 mod delete_records;
 mod delete_topics;
+mod describe_acls;
+mod describe_client_quotas;
 mod describe_cluster;
 mod describe_configs;
 mod describe_groups;
 mod describe_log_dirs;
 mod describe_quorum;
 mod describe_topic_partitions;
+mod describe_user_scram_credentials;
 mod elect_leaders;
 mod error;
 mod fetch;
@@ -39,6 +49,7 @@ mod list_config_resources;
 mod list_groups;
 mod list_offsets;
 mod list_partition_reassignments;
+pub(crate) mod login;
 mod members;
 mod metadata;
 mod offset_commit;
@@ -48,10 +59,13 @@ mod offset_for_leader_epoch;
 mod produce;
 mod remove_raft_voter;
 mod response;
+mod sasl_authenticate;
+mod sasl_handshake;
 mod schemas;
 mod session;
 pub mod shape;
 mod sync_group;
+mod throttle;
 mod unregister_broker;
 mod update_features;
 
@@ -65,12 +79,13 @@ use kafka_protocol::messages::{ApiKey, RequestHeader};
 use kafka_protocol::protocol::Decodable;
 
 use crate::broker::Broker;
+use authorize::Authorize;
 use context::{Header, RequestContext};
 pub(crate) use describe_cluster::BALANCE_TAG;
 pub(crate) use describe_log_dirs::AT_LIMIT_TAG;
 pub(crate) use describe_topic_partitions::ASYNCHRONOUS_TAG;
-pub(crate) use response::EncodedResponse;
 use response::Response;
+pub(crate) use response::{CloseAfter, EncodedResponse};
 pub(crate) use session::Session;
 
 /// An API that this broker serves, and its first and last version.
@@ -97,7 +112,7 @@ macro_rules! apis {
         async fn call_handler(context: RequestContext, body: Bytes) -> Result<Pending, Close> {
             let header = context.header;
             match header.key {
-                $(ApiKey::$early => $start(context, header.decode(body)?).await,)*
+                $(ApiKey::$early => authorize::serve(&context, body, $start).await?,)*
                 $(ApiKey::$key => Ok(in_turn(context, body, $run)),)*
                 key => Err(Close::NotServed { key: key as i16, version: header.version }),
             }
@@ -109,6 +124,8 @@ macro_rules! apis {
 apis! {
     pipelined {
         Produce 3..=13 => produce::start,
+        SaslHandshake 0..=1 => sasl_handshake::start,
+        SaslAuthenticate 0..=2 => sasl_authenticate::start,
     }
     in_turn {
         Fetch 4..=18 => fetch::run,
@@ -129,6 +146,9 @@ apis! {
         DeleteRecords 0..=2 => delete_records::run,
         InitProducerId 0..=5 => init_producer_id::run,
         OffsetForLeaderEpoch 2..=4 => offset_for_leader_epoch::run,
+        DescribeAcls 1..=3 => describe_acls::run,
+        CreateAcls 1..=3 => create_acls::run,
+        DeleteAcls 1..=3 => delete_acls::run,
         DescribeConfigs 1..=4 => describe_configs::run,
         AlterConfigs 0..=2 => alter_configs::run,
         AlterReplicaLogDirs 1..=2 => alter_replica_log_dirs::run,
@@ -140,6 +160,10 @@ apis! {
         AlterPartitionReassignments 0..=1 => alter_partition_reassignments::run,
         ListPartitionReassignments 0..=0 => list_partition_reassignments::run,
         OffsetDelete 0..=0 => offset_delete::run,
+        DescribeClientQuotas 0..=1 => describe_client_quotas::run,
+        AlterClientQuotas 0..=1 => alter_client_quotas::run,
+        DescribeUserScramCredentials 0..=0 => describe_user_scram_credentials::run,
+        AlterUserScramCredentials 0..=0 => alter_user_scram_credentials::run,
         DescribeQuorum 0..=2 => describe_quorum::run,
         UpdateFeatures 0..=2 => update_features::run,
         DescribeCluster 0..=2 => describe_cluster::run,
@@ -157,6 +181,9 @@ apis! {
 pub(crate) async fn dispatch(broker: &Rc<Broker>, session: &Rc<Session>, mut frame: Bytes) -> Result<Pending, Close> {
     let &[k0, k1, v0, v1, c0, c1, c2, c3, ..] = &frame[..] else { return Err(Close::NoHeader(frame.len())) };
     let (key, version) = (i16::from_be_bytes([k0, k1]), i16::from_be_bytes([v0, v1]));
+    if broker.config.process.listeners[session.listener].sasl.is_some() {
+        session.login.admits(key, &broker.rt)?;
+    }
     let api = TABLE.iter().find(|api| api.key as i16 == key).ok_or(Close::NotServed { key, version })?;
     let header = Header { key: api.key, version, correlation_id: i32::from_be_bytes([c0, c1, c2, c3]) };
     if version < api.min || version > api.max {
@@ -179,15 +206,15 @@ pub(crate) async fn dispatch(broker: &Rc<Broker>, session: &Rc<Session>, mut fra
 
 /// Decodes and handles a request once all earlier responses on its connection are ready, so that these requests run one
 /// at a time, as in Kafka.
-fn in_turn<R: Decodable + 'static, T: Response + 'static>(
+fn in_turn<R: Authorize<Answer: Response> + 'static>(
     context: RequestContext,
     body: Bytes,
-    handler: impl AsyncFnOnce(&RequestContext, R) -> T + 'static,
+    handler: impl AsyncFnOnce(&RequestContext, R) -> R::Answer + 'static,
 ) -> Pending {
     Pending::InTurn(Box::pin(async move {
         let (broker, header) = (&context.broker, context.header);
         let begun = broker.rt.now();
-        let response = handler(&context, header.decode(body)?).await.into_encoded(broker, header);
+        let response = authorize::serve(&context, body, handler).await?.into_encoded(broker, header);
         broker.metrics.request_time.observe(header.key as i16, broker.rt.now().since(begun));
         response
     }))
@@ -230,6 +257,15 @@ pub(crate) enum Close {
     /// A batch with acks=0 was refused. There is no response, so closing is the only way to report it.
     #[error("an acks=0 batch was refused")]
     RefusedWithoutAcks,
+    #[error("it has sent a request before logging in: this listener needs SASL")]
+    NoLogin,
+    /// The client has been told, or the log has a line of its own.
+    #[error("its login has failed")]
+    LoginFailed,
+    #[error("its login has expired, and was not renewed (connections.max.reauth.ms, or the life of its token)")]
+    LoginExpired,
+    #[error("too many logins wait")]
+    TooManyLogins,
     /// A bug: our own codec cannot write a response.
     #[error("the response could not be encoded: {0}")]
     Encode(String),

@@ -25,8 +25,10 @@ use runtime::Rt;
 use runtime::local::Budget;
 
 use crate::limits;
+use crate::log_limit::LogLimit;
 use crate::mesh::{Caller, Mesh, ReplyFuture};
 use crate::message::{Call, Core, FetchOutcome, ShardFetch, ShardRequest, SharedImage};
+use crate::security::Security;
 use crate::shard::Shard;
 
 pub(crate) use crate::mesh::Stopping;
@@ -59,6 +61,10 @@ pub(crate) struct Broker {
     pub small_bytes: Budget,
     /// Memory budget for responses that have not been written yet.
     pub response_bytes: Budget,
+    pub security: Arc<Security>,
+    /// For failed logins, and for connections that the broker closes.
+    pub login_lines: LogLimit,
+    pub closing_lines: LogLimit,
 }
 
 impl Broker {

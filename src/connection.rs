@@ -7,6 +7,7 @@
 //! *Why* two tasks: the reader dispatches produce requests while earlier ones are still being flushed. Kafka handles
 //! one request at a time per connection.
 
+mod authenticate;
 mod body;
 mod reader;
 mod responses;
@@ -14,11 +15,11 @@ mod writer;
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
+use std::time::Duration;
 
 use futures_lite::future::or;
 use model::Monotonic;
 use net::frame::FrameError;
-use net::stream::Accepted;
 use runtime::Rt;
 use runtime::local::{Budget, Notify};
 use slab::Slab;
@@ -26,12 +27,15 @@ use slab::Slab;
 use crate::api::{Close, Session};
 use crate::broker::Broker;
 use crate::limits::{self, ShardMemory};
+use crate::message::ClientConnection;
+use authenticate::Newcomers;
 use body::RequestMemory;
 use responses::Responses;
 
 /// The open connections of one shard, and the memory budgets that they share.
 pub(crate) struct Connections {
     open: RefCell<Slab<Rc<Connection>>>,
+    newcomers: Newcomers,
     request_memory: RequestMemory,
     closing: Cell<bool>,
 }
@@ -64,12 +68,14 @@ enum Closed {
         limits::REQUEST_PIECE_MAX.as_millis()
     )]
     TooSlow,
+    #[error("it has not finished its handshake and login within {} s", .0.as_secs())]
+    NoLoginInTime(Duration),
 }
 
 impl Connections {
     pub(crate) fn new(memory: &ShardMemory) -> Connections {
         let request_memory = RequestMemory::new(memory);
-        Connections { open: RefCell::default(), request_memory, closing: Cell::new(false) }
+        Connections { open: RefCell::default(), newcomers: Newcomers::new(), request_memory, closing: Cell::new(false) }
     }
 
     /// Returns the memory currently used by requests and its limit, in bytes.
@@ -136,24 +142,27 @@ impl Connection {
     /// Logs why the connection was closed. Uses debug level unless the operator or the client's owner can act on it.
     fn on_closed(&self, broker: &Broker, why: &Closed) {
         match why {
-            Closed::Frame(FrameError::Io(_)) | Closed::Request(Close::Stopping | Close::Stale) => {
+            Closed::Frame(FrameError::Io(_)) | Closed::Request(Close::Stopping | Close::Stale | Close::LoginFailed) => {
                 tracing::debug!("closed the connection of {}: {why}", self.session);
             }
             Closed::Request(Close::Encode(_)) => {
                 tracing::error!("closed the connection of {}: {why}", self.session);
             }
-            Closed::Frame(_) | Closed::Request(_) | Closed::TooSlow => {
+            Closed::Frame(_) | Closed::Request(_) | Closed::TooSlow | Closed::NoLoginInTime(_) => {
                 broker.metrics.connection_refused_request();
-                tracing::info!("closed the connection of {}: {why}", self.session);
+                if let Some(left_out) = broker.closing_lines.admit(broker.rt.now()) {
+                    tracing::info!("closed the connection of {}: {why}{left_out}", self.session);
+                }
             }
         }
     }
 }
 
 /// Serves a connection until the client disconnects, violates the protocol or is idle for too long.
-pub(crate) async fn serve(broker: Rc<Broker>, connections: Rc<Connections>, accepted: Accepted) {
-    let session = Rc::new(Session::new(accepted.peer_address()));
-    let (read, mut write) = match accepted.bind() {
+pub(crate) async fn serve(broker: Rc<Broker>, connections: Rc<Connections>, client: ClientConnection) {
+    let ClientConnection { accepted, listener } = client;
+    let session = Rc::new(Session::new(listener, accepted.peer_address()));
+    let halves = match accepted.bind() {
         Ok(halves) => halves,
         Err(error) => {
             tracing::debug!("the connection of {session} was lost before it was served: {error}");
@@ -166,14 +175,14 @@ pub(crate) async fn serve(broker: Rc<Broker>, connections: Rc<Connections>, acce
     if connections.closing.get() {
         connection.responses.stop_reading();
     }
-    let reading = reader::run(broker.clone(), connections.clone(), connection.clone(), read);
-    let writing = writer::run(&broker, &connection, &mut write);
-    // The reader is a separate task, so that it notices when the client leaves while the writer waits for a long poll.
-    broker.rt.spawn(reading);
-    or(writing, connection.end.notified()).await;
-    connection.end();
-    connection.responses.close();
-    write.shutdown();
+    if let Some((frames, mut write)) = connections.newcomers.admit(&broker, &connection, halves).await {
+        // The reader is a separate task, so that it notices when the client leaves while the writer waits for a long poll.
+        broker.rt.spawn(reader::run(broker.clone(), connections.clone(), connection.clone(), frames));
+        or(writer::run(&broker, &connection, &mut write), connection.end.notified()).await;
+        connection.end();
+        connection.responses.close();
+        write.shutdown();
+    }
     connections.open.borrow_mut().remove(key);
     broker.metrics.connection_closed();
 }

@@ -6,6 +6,7 @@
 //! server, cli, admin   the process and its executors; the command line; metrics and health over HTTP
 //! connection           reads requests within the memory budgets, and writes responses in their order
 //! api, broker          one file for each Kafka API; what those files may ask of the shards and the controller
+//! security             what all cores share to admit clients: keys, users, allowances, the audit log
 //! shard                a core's partitions
 //! message, mesh        the calls between cores, and the queues that carry them
 //! ```
@@ -19,7 +20,9 @@ pub mod cli;
 mod connection;
 mod damage;
 mod limits;
+mod log_limit;
 pub mod mesh;
 mod message;
+pub mod security;
 pub mod server;
 mod shard;

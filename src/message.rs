@@ -147,7 +147,7 @@ calls! {
         /// Start the shard. This is the first request to the executor.
         Begin(Box<ShardStart>) -> (),
         /// The shard takes over a client's connection, and replies when the connection ends.
-        Connection(net::stream::Accepted) -> (),
+        Connection(ClientConnection) -> (),
         /// Finish what is in flight, flush, write checkpoints, then reply.
         Stop(Stop) -> (),
     }
@@ -292,3 +292,9 @@ pub(crate) enum Core {
 
 /// The cluster's metadata, shared by all cores.
 pub(crate) type SharedImage = Arc<Image>;
+
+pub struct ClientConnection {
+    pub accepted: net::stream::Accepted,
+    /// An index into the listeners of the settings.
+    pub listener: usize,
+}

@@ -15,7 +15,7 @@ pub mod data_dirs;
 pub mod metadata_core;
 pub mod shard_core;
 
-use std::net::SocketAddr;
+use std::net::{SocketAddr, ToSocketAddrs};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,6 +31,7 @@ use storage::disk::Disk;
 use crate::admin::{self, Link};
 use crate::limits::ShardMemory;
 use crate::mesh::{self, MeshEnds};
+use crate::security::Security;
 
 /// An executor's runtime, disk and network: real or simulated.
 #[derive(Clone)]
@@ -49,6 +50,7 @@ pub struct Setup {
     pub stop: StopFlag,
     pub shards: usize,
     pub admin: Arc<Link>,
+    pub security: Arc<Security>,
 }
 
 /// Time limit for a graceful shutdown, after which the process exits regardless. It is below the 10 s after which
@@ -65,21 +67,28 @@ pub fn run(mut config: Config) -> ExitCode {
     let shards = config.process.shards;
     let (topology, memory_mib) = (Topology::of_this_process(), Rt::Ring.memory_bytes() >> 20);
     tracing::info!("{topology}, memory: {memory_mib} MiB; {}", config.process.placement);
+    if let Err(host) = config.resolve_hosts(|host| Some((host, 0).to_socket_addrs().ok()?.next()?.ip())) {
+        return fail(&format!("listeners: {host} has no address; give an IP address, or no host for all interfaces"));
+    }
     fit_memory(&mut config);
     config.process.cluster.iter().filter_map(|cluster| cluster.dns_server).for_each(net::dns::use_server);
     let (stop, stop_flag) = runtime::stop_pair();
-    let setup = Setup {
-        metrics: Arc::new(Metrics::new(shards)),
-        stop: stop_flag.clone(),
-        shards,
-        config: Arc::new(config),
-        admin: Arc::default(),
+    let (metrics, random) = (Arc::new(Metrics::new(shards)), std::array::from_fn(|_| Rt::Ring.random_u64() as u8));
+    let security = match Security::start(&config, &metrics.security, random) {
+        Ok(security) => security,
+        Err(reason) => return fail(&reason),
     };
-    // The executors open this listener later, but its address is checked here: a second broker on the same ports would
+    if config.is_protected() {
+        runtime::start_compute_threads();
+    }
+    let setup =
+        Setup { metrics, security, stop: stop_flag.clone(), shards, config: Arc::new(config), admin: Arc::default() };
+    // The executors open these listeners later, but their addresses are checked here: a second broker on the same ports would
     // otherwise fail on the admin port first, with a less clear error.
-    let address = setup.config.process.kafka_bind;
-    if let Err(error) = wait_until_free(address) {
-        return fail(&format!("cannot listen on {address}: {error} (--kafka-port, --bind-addr)"));
+    for address in setup.config.process.listeners.iter().map(|listener| listener.bind) {
+        if let Err(error) = wait_until_free(address) {
+            return fail(&cannot_listen(&setup.config, address, &error));
+        }
     }
     let admin = match admin::start(&setup.config, setup.metrics.clone(), setup.admin.clone()) {
         Ok(admin) => admin,
@@ -100,6 +109,7 @@ pub fn run(mut config: Config) -> ExitCode {
     });
     executors.join();
     admin.stop();
+    setup.security.audit.iter().for_each(|audit| audit.flush());
     tracing::info!("stopped");
     ExitCode::SUCCESS
 }
@@ -133,6 +143,11 @@ fn wait_until_free(address: SocketAddr) -> std::io::Result<()> {
         }
     }
     std::net::TcpListener::bind(address).map(drop)
+}
+
+fn cannot_listen(config: &Config, address: SocketAddr, error: &std::io::Error) -> String {
+    let settings = if config.configured("listeners").is_some() { "listeners" } else { "--kafka-port, --bind-addr" };
+    format!("cannot listen on {address}: {error} ({settings})")
 }
 
 fn fail(message: &str) -> ExitCode {

@@ -1,5 +1,6 @@
-//! The operations that a client may perform on a resource, for requests that ask for them (KIP-430). There are no ACLs,
-//! so these are all operations that Kafka defines for the resource (`AclEntry.supportedOperations`).
+//! The operations that a client may perform on a resource, for requests that ask for them (KIP-430). These are all
+//! operations that Kafka defines for the resource (`AclEntry.supportedOperations`); `authorize` removes those that the ACLs
+//! deny.
 //!
 //! Bit n stands for the operation with code n in Kafka's `AclOperation`.
 

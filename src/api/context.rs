@@ -3,14 +3,16 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use bytes::Bytes;
+use config::security::Listener;
 use kafka_protocol::messages::ApiKey;
-use kafka_protocol::protocol::{Decodable, StrBytes};
+use kafka_protocol::protocol::{Encodable, HeaderVersion, StrBytes};
 use metadata::image::{Image, Topic};
 use model::TopicId;
 use uuid::Uuid;
 
-use crate::api::{Close, Session};
+use crate::api::error::ErrorCodes;
+use crate::api::response::{CloseAfter, EncodedResponse};
+use crate::api::{Close, Pending, Session};
 use crate::broker::Broker;
 
 pub(super) struct RequestContext {
@@ -19,6 +21,26 @@ pub(super) struct RequestContext {
     pub(super) header: Header,
     /// The client id in this request's header. It may differ between the requests of a session.
     pub(super) client_id: Option<StrBytes>,
+}
+
+impl RequestContext {
+    /// The listener that the client has connected to.
+    pub(super) fn listener(&self) -> &Listener {
+        &self.broker.config.process.listeners[self.session.listener]
+    }
+
+    /// The response of a pipelined API that has nothing to wait for.
+    pub(super) fn answer_now(
+        &self,
+        response: &(impl Encodable + HeaderVersion + ErrorCodes),
+        closes: bool,
+    ) -> Result<Pending, Close> {
+        let close_after = if closes { CloseAfter::Yes } else { CloseAfter::No };
+        Ok(Pending::Ready(EncodedResponse {
+            close_after,
+            ..EncodedResponse::new(&self.broker, self.header, response, &[])?
+        }))
+    }
 }
 
 /// The fields of a request's header that its response needs.
@@ -30,11 +52,6 @@ pub(super) struct Header {
 }
 
 impl Header {
-    /// Decodes a request whose shape has been checked.
-    pub(super) fn decode<R: Decodable>(self, mut body: Bytes) -> Result<R, Close> {
-        R::decode(&mut body, self.codec_version()).map_err(|error| self.malformed(error))
-    }
-
     pub(super) fn malformed(self, reason: impl ToString) -> Close {
         Close::Malformed { api: self.key, version: self.version, reason: reason.to_string() }
     }

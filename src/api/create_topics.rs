@@ -142,7 +142,7 @@ fn configs(broker: &Broker, created: &CreatedTopic) -> Vec<CreatableTopicConfigs
         .collect()
 }
 
-fn refusal(name: TopicName, code: Code, message: String) -> CreatableTopicResult {
+pub(super) fn refusal(name: TopicName, code: Code, message: String) -> CreatableTopicResult {
     CreatableTopicResult::default()
         .with_name(name)
         .with_error_code(code)

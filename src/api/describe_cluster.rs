@@ -15,7 +15,6 @@ use metadata::request::DescribeBalance;
 use crate::api::RequestContext;
 use crate::api::authorized_operations::{NOT_ASKED, ON_CLUSTER};
 use crate::api::error::KafkaCode;
-use crate::api::metadata::{host, port};
 use crate::broker::UNTIMED_WAIT;
 
 /// Far above the tags that Kafka assigns. In a response, the field holds JSON.
@@ -49,11 +48,13 @@ pub(super) async fn run(context: &RequestContext, request: DescribeClusterReques
         }
     }
     let image = context.broker.image();
-    let brokers = image.brokers().values().filter(|b| !b.fenced || request.include_fenced_brokers).map(|registered| {
+    let brokers = image.brokers().values().filter(|b| !b.fenced || request.include_fenced_brokers);
+    let reachable = brokers.filter_map(|registered| Some((registered, registered.endpoint(&context.listener().name)?)));
+    let brokers = reachable.map(|(registered, endpoint)| {
         DescribeClusterBroker::default()
             .with_broker_id(registered.id.0.into())
-            .with_host(StrBytes::from_string(host(registered)))
-            .with_port(port(registered))
+            .with_host(StrBytes::from_string(endpoint.host.clone()))
+            .with_port(endpoint.port.into())
             .with_is_fenced(registered.fenced && context.header.version >= 2)
             .with_rack(registered.rack.clone().map(StrBytes::from_string))
     });

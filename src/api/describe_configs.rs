@@ -79,6 +79,7 @@ fn wire(config: Described, synonyms: bool, documentation: bool) -> DescribeConfi
         .with_name(text(config.name))
         .with_synonyms(synonyms.collect())
         .with_read_only(config.read_only)
+        .with_is_sensitive(config.is_sensitive())
         .with_config_source(config.source as i8)
         .with_config_type(config.config_type as i8)
         .with_documentation(documentation.then(|| text(config.documentation)))

@@ -18,7 +18,7 @@ use metadata::image::{Image, Partition, Topic};
 
 use crate::api::RequestContext;
 use crate::api::authorized_operations::ON_TOPIC;
-use crate::api::metadata::{leader_code, offline_replicas, unknown_topic, wire, wire_all, wire_leader};
+use crate::api::metadata::{leader, offline_replicas, unknown_topic, wire, wire_all};
 use crate::limits;
 
 /// The tag of a field of our own: the ids of the asynchronous replicas, four bytes each, big-endian.
@@ -48,7 +48,7 @@ pub(super) async fn run(
     for name in wanted.range(from..) {
         match image.topic_by_name(name) {
             _ if page.next.is_some() => break,
-            Some(topic) => page.add(&image, topic, if *name == from { first } else { 0 }),
+            Some(topic) => page.add(context, &image, topic, if *name == from { first } else { 0 }),
             None => page.topics.push(refusal(name, unknown_topic(name))),
         }
     }
@@ -64,9 +64,9 @@ struct Page {
 
 impl Page {
     /// Adds a topic's partitions from `first` on, as many as there is room for.
-    fn add(&mut self, image: &Image, topic: &Topic, first: usize) {
+    fn add(&mut self, context: &RequestContext, image: &Image, topic: &Topic, first: usize) {
         let rest = topic.partitions.iter().skip(first).take(self.room);
-        let partitions: Vec<_> = rest.map(|(index, partition)| describe(image, *index, partition)).collect();
+        let partitions: Vec<_> = rest.map(|(index, partition)| describe(context, image, *index, partition)).collect();
         self.room -= partitions.len();
         let end = first + partitions.len();
         if end < topic.partitions.len() {
@@ -86,14 +86,20 @@ impl Page {
     }
 }
 
-fn describe(image: &Image, index: i32, partition: &Partition) -> DescribeTopicPartitionsResponsePartition {
+fn describe(
+    context: &RequestContext,
+    image: &Image,
+    index: i32,
+    partition: &Partition,
+) -> DescribeTopicPartitionsResponsePartition {
     let asynchronous: Vec<u8> = partition.asynchronous.iter().flat_map(|broker| broker.0.to_be_bytes()).collect();
     let own_field = (!asynchronous.is_empty()).then(|| (ASYNCHRONOUS_TAG, asynchronous.into()));
+    let (code, leader) = leader(context, image, partition);
     DescribeTopicPartitionsResponsePartition::default()
         .with_unknown_tagged_fields(own_field.into_iter().collect())
-        .with_error_code(leader_code(partition))
+        .with_error_code(code)
         .with_partition_index(index)
-        .with_leader_id(wire_leader(partition))
+        .with_leader_id(leader)
         .with_leader_epoch(partition.leader_epoch.0)
         .with_replica_nodes(wire_all(&partition.replicas))
         .with_isr_nodes(wire_all(&partition.isr))
@@ -103,7 +109,7 @@ fn describe(image: &Image, index: i32, partition: &Partition) -> DescribeTopicPa
         .with_offline_replicas(offline_replicas(image, partition).map(wire).collect())
 }
 
-fn refusal(topic: &str, error: ResponseError) -> DescribeTopicPartitionsResponseTopic {
+pub(super) fn refusal(topic: &str, error: ResponseError) -> DescribeTopicPartitionsResponseTopic {
     DescribeTopicPartitionsResponseTopic::default()
         .with_name(Some(name(topic)))
         .with_error_code(error.code())

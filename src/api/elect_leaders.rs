@@ -12,28 +12,21 @@ use kafka_protocol::protocol::StrBytes;
 use metadata::controller::{Election, PartitionName};
 use metadata::request::ElectLeaders;
 
+use crate::api::RequestContext;
 use crate::api::error::{self, Code, KafkaCode};
-use crate::api::{Header, RequestContext};
 use crate::broker::timeout;
 
 /// The result for one partition; `None`: its leader was elected.
 type Outcome = (PartitionName, Option<(Code, String)>);
 
 pub(super) async fn run(context: &RequestContext, request: ElectLeadersRequest) -> ElectLeadersResponse {
-    let header = context.header;
-    let partitions: Option<Vec<PartitionName>> = request.topic_partitions.map(|topics| {
-        let named = topics.into_iter().flat_map(|of| {
-            let topic = of.topic.to_string();
-            of.partitions.into_iter().map(move |partition| (topic.clone(), partition))
-        });
-        named.collect()
-    });
+    let (version, partitions) = (context.header.version, partitions_of(&request));
     let election = match request.election_type {
         0 => Election::Preferred,
         1 => Election::Unclean,
         other => {
             let code = ResponseError::InvalidRequest.code();
-            return refuse(header, partitions, code, &format!("there is no election of type {other}"));
+            return refuse(version, partitions, code, &format!("there is no election of type {other}"));
         }
     };
     let change = ElectLeaders { partitions: partitions.clone(), election };
@@ -42,25 +35,36 @@ pub(super) async fn run(context: &RequestContext, request: ElectLeadersRequest) 
             let refusals = outcomes
                 .into_iter()
                 .map(|(name, outcome)| (name, outcome.err().map(|error| (error.code(), error.to_string()))));
-            respond(header, error::NONE, &refusals.collect::<Vec<_>>())
+            respond(version, error::NONE, &refusals.collect::<Vec<_>>())
         }
-        Err(error) => refuse(header, partitions, error.code(), &error.to_string()),
+        Err(error) => refuse(version, partitions, error.code(), &error.to_string()),
     }
 }
 
-fn refuse(header: Header, partitions: Option<Vec<PartitionName>>, code: Code, reason: &str) -> ElectLeadersResponse {
+/// The partitions that a request names; `None`: all.
+pub(super) fn partitions_of(request: &ElectLeadersRequest) -> Option<Vec<PartitionName>> {
+    let topics = request.topic_partitions.as_ref()?.iter();
+    Some(topics.flat_map(|of| of.partitions.iter().map(|partition| (of.topic.to_string(), *partition))).collect())
+}
+
+pub(super) fn refuse(
+    version: i16,
+    partitions: Option<Vec<PartitionName>>,
+    code: Code,
+    reason: &str,
+) -> ElectLeadersResponse {
     let refused = partitions.into_iter().flatten().map(|name| (name, Some((code, reason.to_owned()))));
-    respond(header, code, &refused.collect::<Vec<_>>())
+    respond(version, code, &refused.collect::<Vec<_>>())
 }
 
 /// `code` is the error of the whole request; version 0 has no field for it.
-fn respond(header: Header, code: Code, outcomes: &[Outcome]) -> ElectLeadersResponse {
+fn respond(version: i16, code: Code, outcomes: &[Outcome]) -> ElectLeadersResponse {
     let topics = outcomes.chunk_by(|(a, _), (b, _)| a.0 == b.0).map(|of_topic| {
         let topic = TopicName(StrBytes::from_string(of_topic[0].0.0.clone()));
         ReplicaElectionResult::default().with_topic(topic).with_partition_result(of_topic.iter().map(result).collect())
     });
     ElectLeadersResponse::default()
-        .with_error_code(if header.version >= 1 { code } else { error::NONE })
+        .with_error_code(if version >= 1 { code } else { error::NONE })
         .with_replica_election_results(topics.collect())
 }
 

@@ -85,7 +85,8 @@ impl KafkaCode for ResponseError {
 
 /// Codes that a later version of an API added, as (API, version, code, replacement). Clients of older versions get the
 /// replacement, because they treat a code that they do not know as a permanent error.
-const NEWER_CODES: [(ApiKey, i16, ResponseError, ResponseError); 4] = [
+const NEWER_CODES: [(ApiKey, i16, ResponseError, ResponseError); 5] = [
+    (ApiKey::Metadata, 6, ResponseError::ListenerNotFound, ResponseError::LeaderNotAvailable),
     (ApiKey::Produce, 4, ResponseError::KafkaStorageError, ResponseError::NotLeaderOrFollower),
     (ApiKey::Fetch, 6, ResponseError::KafkaStorageError, ResponseError::NotLeaderOrFollower),
     (ApiKey::ListOffsets, 5, ResponseError::OffsetNotAvailable, ResponseError::LeaderNotAvailable),

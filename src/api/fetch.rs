@@ -22,14 +22,17 @@ use kafka_protocol::messages::fetch_response::{
     EpochEndOffset, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
 };
 use kafka_protocol::messages::{FetchRequest, FetchResponse};
-use metadata::image::Image;
+use metadata::image::Topic;
 use model::{LeaderEpoch, Monotonic, PartitionId, ShardId};
 use runtime::local::Permit;
+use security::acl::Operation;
+use security::quota::Rate;
 
 use crate::api::error::{self, Code};
 use crate::api::frame::LARGE_FIELD_BYTES_MIN;
 use crate::api::leader_hint::LeaderHints;
 use crate::api::response::{CloseAfter, EncodedResponse, Response};
+use crate::api::throttle::Metered;
 use crate::api::{Close, Header, RequestContext};
 use crate::broker::{Broker, Stopping};
 use crate::limits;
@@ -53,13 +56,13 @@ pub(super) async fn run(context: &RequestContext, request: FetchRequest) -> Resu
     let deadline = broker.rt.now().after(wait);
     let bytes_min = usize::try_from(request.min_bytes).unwrap_or(0);
     let bytes_max = usize::try_from(request.max_bytes).unwrap_or(0).min(broker.config.broker.fetch_max_bytes);
-    let image = broker.image();
-    let mut targets: Vec<Target> = request
-        .topics
-        .iter()
-        .flat_map(|topic| topic.partitions.iter().map(|partition| target(&image, header, topic, partition)))
-        .collect();
-    drop(image);
+    let quota = context.metered(Rate::Consume);
+    let Some(allowed_bytes) = quota.as_ref().map_or(Some(bytes_max), Metered::readable_bytes) else {
+        let pause_ms = quota.map_or(0, |quota| quota.charge(0));
+        return FetchResponse::default().with_throttle_time_ms(pause_ms).into_encoded(broker, header);
+    };
+    let bytes_max = bytes_max.min(allowed_bytes);
+    let (mut targets, version) = targets(context, &request);
     let policy = broker.config.broker.read_policy();
     let rack = (!request.rack_id.is_empty() && policy != ReadPolicy::None).then(|| Arc::from(request.rack_id.as_str()));
     if rack.is_some() && policy == ReadPolicy::Safe {
@@ -67,6 +70,7 @@ pub(super) async fn run(context: &RequestContext, request: FetchRequest) -> Resu
     }
     let read = wait_and_read(broker, &targets, rack, (bytes_min, bytes_max), deadline).await;
     let (outcomes, held) = read.map_err(|Stopping| Close::Stopping)?;
+    refuse_revoked(context, &request, version, &mut targets);
     let (mut bytes, mut records) = (0, 0);
     for (part, fetched) in read_parts(&targets, &outcomes) {
         bytes += fetched.records.len();
@@ -74,11 +78,12 @@ pub(super) async fn run(context: &RequestContext, request: FetchRequest) -> Resu
     }
     broker.metrics.fetched(records, bytes);
     let close_after = redirects(broker, &targets);
-    let leaders = leaders(broker, header, &targets, &outcomes);
+    let leaders = leaders(context, &targets, &outcomes);
     let all_records = read_parts(&targets, &outcomes).map(|(_, fetched)| &fetched.records);
     let large: Vec<Bytes> = all_records.filter(|records| records.len() >= LARGE_FIELD_BYTES_MIN).cloned().collect();
     let is_backlog = read_parts(&targets, &outcomes).any(|(_, fetched)| fetched.is_backlog);
     let response = respond(header, request.topics, targets, outcomes, leaders);
+    let response = response.with_throttle_time_ms(quota.map_or(0, |quota| quota.charge(bytes)));
     Ok(EncodedResponse { held, close_after, is_backlog, ..EncodedResponse::new(broker, header, &response, &large)? })
 }
 
@@ -218,14 +223,31 @@ async fn watch(
     .await
 }
 
-fn target(image: &Image, header: Header, topic: &FetchTopic, partition: &FetchPartition) -> Target {
-    let found = header.topic(image, topic.topic.as_str(), topic.topic_id).ok_or_else(|| {
-        if header.version >= 13 {
-            ResponseError::UnknownTopicId.code()
-        } else {
-            ResponseError::UnknownTopicOrPartition.code()
-        }
-    })?;
+/// The request's partitions in order, and the version of the metadata in which they were looked up.
+fn targets(context: &RequestContext, request: &FetchRequest) -> (Vec<Target>, u64) {
+    let image = context.broker.shard.cx.view.borrow_image();
+    let unknown = if context.header.version >= 13 {
+        ResponseError::UnknownTopicId
+    } else {
+        ResponseError::UnknownTopicOrPartition
+    };
+    let all = request.topics.iter().flat_map(|topic| {
+        let found = context.access().topic(&image, Operation::Read, &topic.topic, topic.topic_id);
+        let found = found.and_then(|found| found.ok_or(unknown)).map_err(|error| error.code());
+        topic.partitions.iter().map(move |partition| target(found?, partition))
+    });
+    (all.collect(), image.version())
+}
+
+/// An ACL may have been deleted while the request has waited for records.
+fn refuse_revoked(context: &RequestContext, request: &FetchRequest, version: u64, earlier: &mut [Target]) {
+    if context.broker.security.watches_requests() && context.broker.shard.cx.view.borrow_image().version() != version {
+        let changed = earlier.iter_mut().zip(targets(context, request).0);
+        changed.filter(|(_, now)| now.is_err()).for_each(|(earlier, now)| *earlier = now);
+    }
+}
+
+fn target(found: &Topic, partition: &FetchPartition) -> Target {
     if found.partition(partition.partition).is_none() {
         return Err(ResponseError::UnknownTopicOrPartition.code());
     }
@@ -248,14 +270,15 @@ pub(super) fn epoch(number: i32) -> Option<LeaderEpoch> {
 /// asked the wrong broker or sent an outdated leader epoch. The second list has the addresses of those leaders.
 type Leaders = (Vec<LeaderIdAndEpoch>, Vec<NodeEndpoint>);
 
-fn leaders(broker: &Broker, header: Header, targets: &[Target], outcomes: &[Option<FetchOutcome>]) -> Leaders {
+fn leaders(context: &RequestContext, targets: &[Target], outcomes: &[Option<FetchOutcome>]) -> Leaders {
+    let (broker, header) = (&context.broker, context.header);
     let error = |outcome: &Option<FetchOutcome>| outcome.as_ref().and_then(|outcome| outcome.as_ref().err().copied());
     let wants_one = |error| matches!(error, Some(FetchError::NotLeader | FetchError::FencedLeaderEpoch));
     if header.version < LEADER_HINTS_SINCE || !outcomes.iter().any(|outcome| wants_one(error(outcome))) {
         return Leaders::default();
     }
     let image = broker.image();
-    let mut hints = LeaderHints::new(&image, broker.shard.cx.me);
+    let mut hints = LeaderHints::new(&image, broker, context.session.listener);
     let each = targets.iter().zip(outcomes).map(|(target, outcome)| {
         let hint = target.ok().and_then(|part| match error(outcome)? {
             FetchError::NotLeader => hints.elsewhere(image.partition(part.partition)?),

@@ -6,17 +6,16 @@
 //! Transactional ids are refused with the same code as in InitProducerId.
 //! *Versions*: 0 to 6. From 4 on a request has several keys.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use ::metadata::controller::{CONSUMER_OFFSETS, OffsetsTopic, keeps_offsets, offsets_topic};
-use ::metadata::image::Broker as RegisteredBroker;
+use ::metadata::image::Endpoint;
 use ::metadata::request::CreateOffsetsTopic;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
 use kafka_protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
 use kafka_protocol::protocol::StrBytes;
-use model::level;
+use model::{BrokerId, level};
 
 use crate::api::{RequestContext, groups, metadata};
 use crate::broker::Broker;
@@ -26,7 +25,7 @@ use crate::broker::Broker;
 const CREATION_WAIT: Duration = Duration::from_secs(1);
 
 const GROUP: i8 = 0;
-const TRANSACTION: i8 = 1;
+pub(super) const TRANSACTION: i8 = 1;
 
 pub(super) async fn run(context: &RequestContext, request: FindCoordinatorRequest) -> FindCoordinatorResponse {
     let broker = &context.broker;
@@ -36,14 +35,20 @@ pub(super) async fn run(context: &RequestContext, request: FindCoordinatorReques
         _ => Err(ResponseError::InvalidRequest),
     };
     let find = |key: StrBytes| {
-        let found = ready.and_then(|()| leader_of(broker, &key).ok_or(ResponseError::CoordinatorNotAvailable));
+        let found = ready.and_then(|()| leader_of(context, &key).ok_or(ResponseError::CoordinatorNotAvailable));
         describe(key, found)
     };
     if context.header.version >= 4 {
         return FindCoordinatorResponse::default()
             .with_coordinators(request.coordinator_keys.into_iter().map(find).collect());
     }
-    let Coordinator { node_id, host, port, error_code, error_message, .. } = find(request.key);
+    single(find(request.key))
+}
+
+/// The response of the versions before 4.
+pub(super) fn single(
+    Coordinator { node_id, host, port, error_code, error_message, .. }: Coordinator,
+) -> FindCoordinatorResponse {
     FindCoordinatorResponse::default()
         .with_node_id(node_id)
         .with_host(host)
@@ -81,19 +86,20 @@ async fn ensure_offsets_topic(broker: &Broker) -> Result<(), ResponseError> {
     }
 }
 
-fn leader_of(broker: &Broker, group_id: &str) -> Option<Arc<RegisteredBroker>> {
-    let image = broker.image();
+fn leader_of(context: &RequestContext, group_id: &str) -> Option<(BrokerId, Endpoint)> {
+    let image = context.broker.image();
     let leader = image.partition(groups::partition_of(&image, group_id)?)?.leader?;
-    image.brokers().get(&leader).filter(|registered| !registered.fenced).cloned()
+    let registered = image.brokers().get(&leader).filter(|registered| !registered.fenced)?;
+    Some((leader, registered.endpoint(&context.listener().name)?.clone()))
 }
 
-fn describe(key: StrBytes, found: Result<Arc<RegisteredBroker>, ResponseError>) -> Coordinator {
+pub(super) fn describe(key: StrBytes, found: Result<(BrokerId, Endpoint), ResponseError>) -> Coordinator {
     match found {
-        Ok(registered) => Coordinator::default()
+        Ok((leader, endpoint)) => Coordinator::default()
             .with_key(key)
-            .with_node_id(metadata::wire(registered.id))
-            .with_host(StrBytes::from_string(metadata::host(&registered)))
-            .with_port(metadata::port(&registered)),
+            .with_node_id(metadata::wire(leader))
+            .with_host(StrBytes::from_string(endpoint.host))
+            .with_port(endpoint.port.into()),
         Err(error) => Coordinator::default()
             .with_key(key)
             .with_node_id((-1).into())

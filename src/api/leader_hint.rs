@@ -11,16 +11,21 @@ use kafka_protocol::protocol::StrBytes;
 use metadata::image::{Image, Partition};
 use model::{BrokerId, LeaderEpoch};
 
+use crate::broker::Broker;
+
 /// The leaders that a response names, and their addresses.
 pub(super) struct LeaderHints<'a> {
     image: &'a Image,
     me: BrokerId,
+    listener: &'a str,
     endpoints: BTreeMap<BrokerId, (StrBytes, i32)>,
 }
 
 impl<'a> LeaderHints<'a> {
-    pub(super) fn new(image: &'a Image, me: BrokerId) -> LeaderHints<'a> {
-        LeaderHints { image, me, endpoints: BTreeMap::new() }
+    /// `listener` is the index of the client's.
+    pub(super) fn new(image: &'a Image, broker: &'a Broker, listener: usize) -> LeaderHints<'a> {
+        let (me, listener) = (broker.shard.cx.me, &broker.config.process.listeners[listener].name);
+        LeaderHints { image, me, listener, endpoints: BTreeMap::new() }
     }
 
     /// Returns the leader and its leader epoch, unless the leader is this broker.
@@ -31,7 +36,7 @@ impl<'a> LeaderHints<'a> {
     /// Returns the leader and its leader epoch, even if the leader is this broker.
     pub(super) fn anywhere(&mut self, partition: &Partition) -> Option<(KafkaBrokerId, i32)> {
         let leader = partition.leader?;
-        let endpoint = self.image.brokers().get(&leader)?.endpoints.first()?;
+        let endpoint = self.image.brokers().get(&leader)?.endpoint(self.listener)?;
         let host = StrBytes::from_string(endpoint.host.clone());
         self.endpoints.insert(leader, (host, endpoint.port.into()));
         let LeaderEpoch(epoch) = partition.leader_epoch;

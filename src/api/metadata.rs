@@ -17,21 +17,19 @@ use kafka_protocol::messages::metadata_response::{
 use kafka_protocol::messages::{BrokerId as WireBrokerId, MetadataRequest, MetadataResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use metadata::controller::{is_internal_topic, topic_name_fault};
-use metadata::image::{Broker as RegisteredBroker, Image, Partition, Topic};
+use metadata::image::{Image, Partition, Topic};
 use model::{BrokerId, TopicId};
 
 use crate::api::authorized_operations::{NOT_ASKED, ON_CLUSTER, ON_TOPIC};
 use crate::api::error::{self, Code};
-use crate::api::{Close, Header, RequestContext, create_topics};
+use crate::api::{Close, RequestContext, create_topics};
 use crate::broker::Broker;
 
 pub(super) async fn run(context: &RequestContext, request: MetadataRequest) -> Result<MetadataResponse, Close> {
     let (broker, header) = (&context.broker, context.header);
+    let may_create = may_create(context, &request);
     // In version 0 an empty list means all topics, in later versions null does.
     let wanted = request.topics.filter(|topics| header.version > 0 || !topics.is_empty());
-    // Versions before 4 always allow the creation of topics.
-    let is_allowed = request.allow_auto_topic_creation || header.version < 4;
-    let may_create = is_allowed && broker.config.broker.auto_create_topics_enable;
     let missing = wanted.as_ref().filter(|_| may_create).map_or(Vec::new(), |topics| missing(&broker.image(), topics));
     let refused = if missing.is_empty() { Vec::new() } else { create_topics::automatically(broker, missing).await };
     let leads = |topic: &Topic, leader| topic.partitions.iter().any(|(_, partition)| partition.leader == Some(leader));
@@ -45,14 +43,20 @@ pub(super) async fn run(context: &RequestContext, request: MetadataRequest) -> R
     }
     let image = broker.image();
     let mut topics: Vec<MetadataResponseTopic> = match wanted {
-        None => image.topics().map(|topic| describe(&image, topic)).collect(),
-        Some(topics) => topics.into_iter().map(|topic| find(&image, header, topic, &refused)).collect(),
+        None => image.topics().map(|topic| describe(context, &image, topic)).collect(),
+        Some(topics) => topics.into_iter().map(|topic| find(context, &image, topic, &refused)).collect(),
     };
     if request.include_topic_authorized_operations {
         topics.iter_mut().for_each(|topic| topic.topic_authorized_operations = ON_TOPIC);
     }
     let on_cluster = if request.include_cluster_authorized_operations { ON_CLUSTER } else { NOT_ASKED };
-    Ok(respond(&image, topics).with_cluster_authorized_operations(on_cluster))
+    Ok(respond(context, &image, topics).with_cluster_authorized_operations(on_cluster))
+}
+
+/// Whether the request creates missing topics. Versions before 4 always allow that.
+pub(super) fn may_create(context: &RequestContext, request: &MetadataRequest) -> bool {
+    (request.allow_auto_topic_creation || context.header.version < 4)
+        && context.broker.config.broker.auto_create_topics_enable
 }
 
 /// Whether this broker has probably lost its leaderships without learning of it. Its outdated Metadata response would
@@ -74,23 +78,29 @@ fn missing(image: &Image, topics: &[MetadataRequestTopic]) -> Vec<String> {
     missing.filter(may_be_created).map(String::from).collect()
 }
 
-fn respond(image: &Image, topics: Vec<MetadataResponseTopic>) -> MetadataResponse {
-    let brokers = image.brokers().values().filter(|registered| !registered.fenced).map(|registered| {
-        MetadataResponseBroker::default()
+/// Brokers without the client's listener are left out.
+fn respond(context: &RequestContext, image: &Image, topics: Vec<MetadataResponseTopic>) -> MetadataResponse {
+    let listener = &context.listener().name;
+    let brokers = image.brokers().values().filter(|registered| !registered.fenced).filter_map(|registered| {
+        let endpoint = registered.endpoint(listener)?;
+        let broker = MetadataResponseBroker::default()
             .with_node_id(wire(registered.id))
-            .with_host(StrBytes::from_string(host(registered)))
-            .with_port(port(registered))
-            .with_rack(registered.rack.clone().map(StrBytes::from_string))
+            .with_host(StrBytes::from_string(endpoint.host.clone()))
+            .with_port(endpoint.port.into());
+        Some(broker.with_rack(registered.rack.clone().map(StrBytes::from_string)))
     });
+    // Every broker passes requests on to the controller.
+    let controller =
+        image.controller().map(|id| if lacks_listener(context, image, id) { context.broker.shard.cx.me } else { id });
     MetadataResponse::default()
         .with_brokers(brokers.collect())
         .with_cluster_id(Some(StrBytes::from_string(image.cluster_id().to_string())))
-        .with_controller_id(image.controller().map_or_else(|| WireBrokerId(-1), wire))
+        .with_controller_id(controller.map_or_else(|| WireBrokerId(-1), wire))
         .with_topics(topics)
 }
 
 /// Looks up a requested topic by name or by id.
-fn named<'a>(image: &'a Image, wanted: &MetadataRequestTopic) -> Option<&'a Arc<Topic>> {
+pub(super) fn named<'a>(image: &'a Image, wanted: &MetadataRequestTopic) -> Option<&'a Arc<Topic>> {
     match &wanted.name {
         Some(name) if wanted.topic_id.is_nil() => image.topic_by_name(name.as_str()),
         _ => image.topic(TopicId(wanted.topic_id)),
@@ -99,13 +109,13 @@ fn named<'a>(image: &'a Image, wanted: &MetadataRequestTopic) -> Option<&'a Arc<
 
 /// Builds the response for one topic. `refused`: names that the controller did not accept.
 fn find(
+    context: &RequestContext,
     image: &Image,
-    header: Header,
     wanted: MetadataRequestTopic,
     refused: &[(String, Code)],
 ) -> MetadataResponseTopic {
     if let Some(topic) = named(image, &wanted) {
-        return describe(image, topic);
+        return describe(context, image, topic);
     }
     let MetadataRequestTopic { topic_id: id, name, .. } = wanted;
     let code = match &name {
@@ -120,7 +130,7 @@ fn find(
         .with_topic_id(id)
         .with_is_internal(name.as_ref().is_some_and(|name| is_internal_topic(name)))
         // In versions before 12 the name cannot be null.
-        .with_name(name.or_else(|| (header.version < 12).then(TopicName::default)))
+        .with_name(name.or_else(|| (context.header.version < 12).then(TopicName::default)))
 }
 
 /// Chooses the error for a topic name that was not found. Clients give up on an invalid name, but retry for a topic
@@ -132,12 +142,13 @@ pub(super) fn unknown_topic(name: &str) -> ResponseError {
     }
 }
 
-fn describe(image: &Image, topic: &Topic) -> MetadataResponseTopic {
+fn describe(context: &RequestContext, image: &Image, topic: &Topic) -> MetadataResponseTopic {
     let partitions = topic.partitions.iter().map(|(index, partition)| {
+        let (code, leader) = leader(context, image, partition);
         MetadataResponsePartition::default()
-            .with_error_code(leader_code(partition))
+            .with_error_code(code)
             .with_partition_index(*index)
-            .with_leader_id(wire_leader(partition))
+            .with_leader_id(leader)
             .with_leader_epoch(partition.leader_epoch.0)
             .with_replica_nodes(wire_all(&partition.replicas))
             .with_isr_nodes(wire_all(&partition.isr))
@@ -150,9 +161,17 @@ fn describe(image: &Image, topic: &Topic) -> MetadataResponseTopic {
         .with_partitions(partitions.collect())
 }
 
-/// The error code of a partition in the response.
-pub(super) fn leader_code(partition: &Partition) -> Code {
-    if partition.leader.is_some() { error::NONE } else { ResponseError::LeaderNotAvailable.code() }
+fn lacks_listener(context: &RequestContext, image: &Image, broker: BrokerId) -> bool {
+    image.brokers().get(&broker).is_some_and(|registered| registered.endpoint(&context.listener().name).is_none())
+}
+
+/// The error code of a partition in the response, and its leader if the client can reach that.
+pub(super) fn leader(context: &RequestContext, image: &Image, partition: &Partition) -> (Code, WireBrokerId) {
+    match partition.leader {
+        Some(leader) if !lacks_listener(context, image, leader) => (error::NONE, wire(leader)),
+        Some(_) => (context.header.code(&ResponseError::ListenerNotFound), WireBrokerId(-1)),
+        None => (ResponseError::LeaderNotAvailable.code(), WireBrokerId(-1)),
+    }
 }
 
 /// Replicas on brokers that are fenced or unknown, and those whose logs have failed.
@@ -168,18 +187,4 @@ pub(super) fn wire(id: BrokerId) -> WireBrokerId {
 
 pub(super) fn wire_all(ids: &[BrokerId]) -> Vec<WireBrokerId> {
     ids.iter().copied().map(wire).collect()
-}
-
-pub(super) fn wire_leader(partition: &Partition) -> WireBrokerId {
-    partition.leader.map_or(WireBrokerId(-1), wire)
-}
-
-/// The host of a broker's client listener.
-pub(super) fn host(broker: &RegisteredBroker) -> String {
-    broker.endpoints.first().map(|endpoint| endpoint.host.clone()).unwrap_or_default()
-}
-
-/// The port of a broker's client listener.
-pub(super) fn port(broker: &RegisteredBroker) -> i32 {
-    broker.endpoints.first().map_or(-1, |endpoint| i32::from(endpoint.port))
 }

@@ -12,6 +12,7 @@ use kafka_protocol::messages::offset_fetch_response::{
 };
 use kafka_protocol::messages::{GroupId, OffsetFetchRequest, OffsetFetchResponse, TopicName};
 
+use crate::api::error::Code;
 use crate::api::groups::{ask, outcome, text};
 use crate::api::{Header, RequestContext};
 use crate::broker::Broker;
@@ -36,7 +37,7 @@ pub(super) async fn run(context: &RequestContext, request: OffsetFetchRequest) -
             OffsetFetchResponse::default().with_topics(found.iter().map(|topic| old_topic(header, topic)).collect())
         }
         Err(error) if header.version >= 2 => OffsetFetchResponse::default().with_error_code(error.code()),
-        Err(error) => OffsetFetchResponse::default().with_topics(refused(topics, error)),
+        Err(error) => OffsetFetchResponse::default().with_topics(refused(topics, error.code())),
     }
 }
 
@@ -84,13 +85,13 @@ fn old_partition(header: Header, found: &FetchedOffset) -> OffsetFetchResponsePa
 }
 
 /// Sets the error on every requested partition, because version 1 has no top-level error code.
-fn refused(topics: Wanted, error: groups::Error) -> Vec<OffsetFetchResponseTopic> {
+pub(super) fn refused(topics: Wanted, code: Code) -> Vec<OffsetFetchResponseTopic> {
     let refuse = |partition| {
         OffsetFetchResponsePartition::default()
             .with_partition_index(partition)
             .with_committed_offset(-1)
             .with_metadata(Some(Default::default()))
-            .with_error_code(error.code())
+            .with_error_code(code)
     };
     let of_topic = |(name, partitions): (TopicName, Vec<i32>)| {
         let partitions = partitions.into_iter().map(refuse).collect();

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::Pin;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -24,6 +25,8 @@ use metadata::controller::is_internal_topic;
 use metadata::image::{Image, Topic};
 use model::{PartitionId, ShardId};
 use replication::Acks;
+use security::acl::Operation;
+use security::quota::Rate;
 use storage::batch::ProducedError;
 
 use crate::api::error::{self, Code, KafkaCode};
@@ -41,6 +44,7 @@ const LEADER_HINTS_SINCE: i16 = 10;
 /// A produce request that has handed its batches to their shards and is waiting for the acknowledgements.
 pub(crate) struct Pending {
     broker: Rc<Broker>,
+    listener: usize,
     header: Header,
     /// With acks=0 there is no response. The request waits all the same, so that it holds its memory while its batches
     /// are queued for other shards.
@@ -90,8 +94,8 @@ impl Refusal {
 }
 
 /// Checks the batches and hands them to their shards.
-pub(super) async fn start(context: RequestContext, request: ProduceRequest) -> Result<super::Pending, Close> {
-    let RequestContext { broker, session, header, .. } = context;
+pub(super) async fn start(context: &RequestContext, request: ProduceRequest) -> Result<super::Pending, Close> {
+    let (broker, session, header) = (&context.broker, &context.session, context.header);
     let received = broker.rt.now();
     let parts: usize = request.topic_data.iter().map(|topic| topic.partition_data.len()).sum();
     if parts > limits::PRODUCE_PARTS_MAX {
@@ -105,6 +109,10 @@ pub(super) async fn start(context: RequestContext, request: ProduceRequest) -> R
     };
     let mut by_shard = BTreeMap::<ShardId, ShardParts>::new();
     let mut response = ProduceResponse::default();
+    if let Some(quota) = context.metered(Rate::Produce) {
+        let batches = request.topic_data.iter().flat_map(|topic| &topic.partition_data).flat_map(|it| &it.records);
+        response.throttle_time_ms = quota.charge(batches.map(|batch| batch.len()).sum());
+    }
     let mut refused = false;
     let mut slice = TimeSlice::new(&broker.rt, received);
     // The metadata of a new topic may arrive a moment later, so the request waits for it. If this batch were refused
@@ -112,7 +120,10 @@ pub(super) async fn start(context: RequestContext, request: ProduceRequest) -> R
     let metadata_deadline = received.after(limits::LEADERSHIP_AWAITED_MAX);
     for topic_data in request.topic_data {
         let mut topic_response = TopicProduceResponse::default().with_topic_id(topic_data.topic_id);
-        let find = |image: &Image| header.topic(image, topic_data.name.as_str(), topic_data.topic_id).cloned();
+        let find = |image: &Image| {
+            let found = context.access().topic(image, Operation::Write, &topic_data.name, topic_data.topic_id);
+            found.map(Option::<&Arc<Topic>>::cloned).transpose()
+        };
         let topic = broker.shard.cx.view.await_metadata(metadata_deadline, find).await;
         for partition_data in topic_data.partition_data.iter() {
             let slot = (response.responses.len(), topic_response.partition_responses.len());
@@ -122,10 +133,10 @@ pub(super) async fn start(context: RequestContext, request: ProduceRequest) -> R
                 .with_log_append_time_ms(-1);
             let located = acks
                 .ok_or_else(|| Refusal::new(ResponseError::InvalidRequiredAcks, "acks must be -1, 0 or 1"))
-                .and_then(|_| locate(topic.as_deref(), &topic_data, partition_data, header.version));
+                .and_then(|_| locate(&topic, &topic_data, partition_data, header.version));
             let checked = match located {
                 Ok((topic, id)) => {
-                    check(&broker, &mut slice, topic, id, partition_data, &request.transactional_id).await
+                    check(broker, &mut slice, topic, id, partition_data, &request.transactional_id).await
                 }
                 Err(refusal) => Err(refusal),
             };
@@ -158,16 +169,23 @@ pub(super) async fn start(context: RequestContext, request: ProduceRequest) -> R
     if acks == Acks::None && refused {
         return Err(Close::RefusedWithoutAcks);
     }
-    Ok(super::Pending::Produce(Pending { broker, header, acks, response, calls }))
+    Ok(super::Pending::Produce(Pending {
+        broker: broker.clone(),
+        listener: session.listener,
+        header,
+        acks,
+        response,
+        calls,
+    }))
 }
 
 fn locate<'a>(
-    topic: Option<&'a Topic>,
+    topic: &'a Option<Result<Arc<Topic>, ResponseError>>,
     topic_data: &TopicProduceData,
     partition_data: &PartitionProduceData,
     version: i16,
 ) -> Result<(&'a Topic, PartitionId), Refusal> {
-    let topic = topic.ok_or_else(|| {
+    let topic = topic.as_ref().ok_or_else(|| {
         if version >= 13 {
             Refusal::new(ResponseError::UnknownTopicId, format!("there is no topic with id {}", topic_data.topic_id))
         } else {
@@ -175,6 +193,7 @@ fn locate<'a>(
             Refusal::new(ResponseError::UnknownTopicOrPartition, format!("there is no topic {name}"))
         }
     })?;
+    let topic = topic.as_ref().map_err(|denial| Refusal::new(*denial, "no ACL allows writing to this topic"))?;
     if is_internal_topic(&topic.name) {
         let message = format!("only coordinators write to {}", topic.name);
         return Err(Refusal::new(ResponseError::InvalidTopicException, message));
@@ -248,7 +267,7 @@ impl Pending {
     /// Names the leader of each partition that this broker does not lead (KIP-951).
     fn hint_at_leaders(&mut self) {
         let image = self.broker.image();
-        let mut hints = LeaderHints::new(&image, self.broker.shard.cx.me);
+        let mut hints = LeaderHints::new(&image, &self.broker, self.listener);
         for topic in &mut self.response.responses {
             for response in &mut topic.partition_responses {
                 if response.error_code != ResponseError::NotLeaderOrFollower.code() {

@@ -9,6 +9,8 @@ super::shape::requests! {
             name 3..=12: Text, topic_id 13..=13: Fixed(16), partition_data: Array { index: Fixed(4), records: Blob },
         },
     }
+    SaslHandshake { mechanism: Text }
+    SaslAuthenticate { auth_bytes: Blob }
     Fetch {
         cluster_id 12..=18 tag 0: Text, replica_id 4..=14: Fixed(4),
         replica_state 15..=18 tag 1: Struct { replica_id: Fixed(4), replica_epoch: Fixed(8) }, max_wait_ms: Fixed(4),
@@ -104,6 +106,22 @@ super::shape::requests! {
             partitions: Array { partition: Fixed(4), current_leader_epoch: Fixed(4), leader_epoch: Fixed(4) },
         },
     }
+    DescribeAcls {
+        resource_type_filter: Fixed(1), resource_name_filter: Text, pattern_type_filter: Fixed(1),
+        principal_filter: Text, host_filter: Text, operation: Fixed(1), permission_type: Fixed(1),
+    }
+    CreateAcls {
+        creations: Array {
+            resource_type: Fixed(1), resource_name: Text, resource_pattern_type: Fixed(1), principal: Text, host: Text,
+            operation: Fixed(1), permission_type: Fixed(1),
+        },
+    }
+    DeleteAcls {
+        filters: Array {
+            resource_type_filter: Fixed(1), resource_name_filter: Text, pattern_type_filter: Fixed(1),
+            principal_filter: Text, host_filter: Text, operation: Fixed(1), permission_type: Fixed(1),
+        },
+    }
     DescribeConfigs {
         resources: Array { resource_type: Fixed(1), resource_name: Text, configuration_keys: TextArray },
         include_synonyms: Fixed(1), include_documentation 3..=4: Fixed(1),
@@ -138,6 +156,23 @@ super::shape::requests! {
     }
     ListPartitionReassignments { timeout_ms: Fixed(4), topics: Array { name: Text, partition_indexes: FixedArray(4) } }
     OffsetDelete { group_id: Text, topics: Array { name: Text, partitions: Array { partition_index: Fixed(4) } } }
+    DescribeClientQuotas {
+        components: Array { entity_type: Text, match_type: Fixed(1), match: Text }, strict: Fixed(1),
+    }
+    AlterClientQuotas {
+        entries: Array {
+            entity: Array { entity_type: Text, entity_name: Text },
+            ops: Array { key: Text, value: Fixed(8), remove: Fixed(1) },
+        },
+        validate_only: Fixed(1),
+    }
+    DescribeUserScramCredentials { users: Array { name: Text } }
+    AlterUserScramCredentials {
+        deletions: Array { name: Text, mechanism: Fixed(1) },
+        upsertions: Array {
+            name: Text, mechanism: Fixed(1), iterations: Fixed(4), salt: Blob, salted_password: Blob,
+        },
+    }
     DescribeQuorum { topics: Array { topic_name: Text, partitions: Array { partition_index: Fixed(4) } } }
     UpdateFeatures {
         timeout_ms: Fixed(4),
@@ -165,6 +200,8 @@ super::shape::requests! {
 
 super::error::responses! {
     ProduceResponse: responses.partition_responses.error_code;
+    SaslHandshakeResponse: error_code;
+    SaslAuthenticateResponse: error_code;
     FetchResponse: error_code, responses.partitions.error_code;
     ListOffsetsResponse: topics.partitions.error_code;
     MetadataResponse: topics.error_code, topics.partitions.error_code, error_code;
@@ -186,6 +223,9 @@ super::error::responses! {
     DeleteRecordsResponse: topics.partitions.error_code;
     InitProducerIdResponse: error_code;
     OffsetForLeaderEpochResponse: topics.partitions.error_code;
+    DescribeAclsResponse: error_code;
+    CreateAclsResponse: results.error_code;
+    DeleteAclsResponse: filter_results.error_code, filter_results.matching_acls.error_code;
     DescribeConfigsResponse: results.error_code;
     AlterConfigsResponse: responses.error_code;
     AlterReplicaLogDirsResponse: results.partitions.error_code;
@@ -197,6 +237,10 @@ super::error::responses! {
     AlterPartitionReassignmentsResponse: error_code, responses.partitions.error_code;
     ListPartitionReassignmentsResponse: error_code;
     OffsetDeleteResponse: error_code, topics.partitions.error_code;
+    DescribeClientQuotasResponse: error_code;
+    AlterClientQuotasResponse: entries.error_code;
+    DescribeUserScramCredentialsResponse: error_code, results.error_code;
+    AlterUserScramCredentialsResponse: results.error_code;
     DescribeQuorumResponse: error_code, topics.partitions.error_code;
     UpdateFeaturesResponse: error_code, results.error_code;
     DescribeClusterResponse: error_code;

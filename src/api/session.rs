@@ -4,19 +4,75 @@ use std::cell::{Cell, OnceCell};
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 
+use super::authorize::AllowedTopics;
+use super::login::Login;
+use super::throttle::Throttle;
+use crate::broker::Broker;
+use crate::security::audit::Event;
+
+/// The principal of a client without credentials.
+const ANONYMOUS: &str = "User:ANONYMOUS";
+
 /// Longest client id in a log line, in characters; longer ones are cut.
 const ID_CHARS_MAX: usize = 100;
 
 /// Displayed as the client's address and, after its first request, its client id.
 pub(crate) struct Session {
+    /// An index into the listeners of the settings.
+    pub(crate) listener: usize,
     address: SocketAddr,
+    /// Set by the first login; a later one cannot change it.
+    principal: OnceCell<Box<str>>,
+    pub(crate) login: Login,
+    pub(crate) throttle: Throttle,
+    pub(super) allowed_topics: AllowedTopics,
     id: OnceCell<Box<str>>,
     produces_remotely: Cell<bool>,
 }
 
 impl Session {
-    pub(crate) fn new(address: SocketAddr) -> Session {
-        Session { address, id: OnceCell::new(), produces_remotely: Cell::new(false) }
+    pub(crate) fn new(listener: usize, address: SocketAddr) -> Session {
+        let (principal, login, throttle, allowed_topics, id, produces_remotely) = Default::default();
+        Session { listener, address, principal, login, throttle, allowed_topics, id, produces_remotely }
+    }
+
+    pub(super) fn principal(&self) -> &str {
+        self.principal.get().map_or(ANONYMOUS, |principal| principal)
+    }
+
+    /// Records a login. Returns false, and records nothing, if the session belongs to another user.
+    pub(crate) fn log_in(&self, broker: &Broker, user: &str, method: &str) -> bool {
+        let principal = format!("User:{user}");
+        if **self.principal.get_or_init(|| principal.as_str().into()) != *principal {
+            return false;
+        }
+        broker.metrics.logins.add(1);
+        broker.security.record(|| Event { operation: Some(method.into()), ..self.event(broker, "login", "ok") });
+        true
+    }
+
+    /// Counts and logs a login that has failed. `user` is the name that the client has given.
+    pub(crate) fn on_failed_login(&self, broker: &Broker, user: Option<&str>, reason: &str) {
+        let user = user.map(crate::security::audit::cut);
+        broker.metrics.logins_failed.add(1);
+        if let Some(left_out) = broker.login_lines.admit(broker.rt.now()) {
+            let listener = &broker.config.process.listeners[self.listener].name;
+            let as_user = user.as_ref().map_or(String::new(), |user| format!(" as {user:?}"));
+            tracing::info!("{self} has failed to log in{as_user} at listener {listener}: {reason}{left_out}");
+        }
+        let principal = user.map(|user| format!("User:{user}"));
+        broker.security.record(|| Event {
+            principal,
+            reason: Some(reason.into()),
+            ..self.event(broker, "login", "failed")
+        });
+    }
+
+    /// An event of this client, for the audit log.
+    pub(super) fn event(&self, broker: &Broker, event: &'static str, result: &'static str) -> Event {
+        let listener = &broker.config.process.listeners[self.listener].name;
+        let client_id = self.id.get().map(ToString::to_string);
+        Event { client_id, ..Event::of_client(event, result, listener, self.address, self.principal()) }
     }
 
     pub(crate) fn ip(&self) -> IpAddr {
@@ -63,7 +119,7 @@ mod tests {
     use super::*;
 
     fn shown(requests: &[&[u8]]) -> String {
-        let session = Session::new(SocketAddr::from(([10, 0, 0, 7], 4711)));
+        let session = Session::new(0, SocketAddr::from(([10, 0, 0, 7], 4711)));
         requests.iter().for_each(|request| session.on_request(request));
         session.to_string()
     }

@@ -46,7 +46,7 @@ fn text(text: &str) -> StrBytes {
 
 impl Rig {
     fn context(&self, key: ApiKey, version: i16) -> RequestContext {
-        let session = Rc::new(Session::new(([127, 0, 0, 1], 1).into()));
+        let session = Rc::new(Session::new(0, ([127, 0, 0, 1], 1).into()));
         let header = Header { key, version, correlation_id: 1 };
         RequestContext { broker: self.broker.clone(), session, header, client_id: None }
     }

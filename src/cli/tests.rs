@@ -49,7 +49,7 @@ fn a_flag_means_the_same_before_and_after_the_subcommand() {
     let before = run_in("--kafka-port 19092 --set num.partitions=3 --no-pin standalone", &[]);
     let after = run_in("standalone --kafka-port 19092 --set num.partitions=3 --no-pin", &[]);
     assert_eq!(before, after);
-    assert_eq!((before.process.kafka_bind.port(), before.broker.num_partitions), (19092, 3));
+    assert_eq!((before.process.kafka_bind().port(), before.broker.num_partitions), (19092, 3));
     let both = run_in("--set num.partitions=3 standalone --set min.insync.replicas=2", &[]);
     assert_eq!((both.broker.num_partitions, both.broker.min_insync_replicas), (3, 2));
 }
@@ -133,7 +133,7 @@ fn the_file_may_be_named_by_flag_or_variable() {
     for config in
         [run_in(&format!("standalone --config {path}"), &[]), run_in("standalone", &[("CHRONIK_CONFIG", path)])]
     {
-        assert_eq!((config.process.kafka_bind.port(), config.broker.log_retention_ms), (1234, Some(5)));
+        assert_eq!((config.process.kafka_bind().port(), config.broker.log_retention_ms), (1234, Some(5)));
     }
     assert!(refused("standalone --config /nowhere/at/all").starts_with("/nowhere/at/all: "));
 }

@@ -6,7 +6,6 @@ use bytes::Buf;
 use futures_lite::future::or;
 use kafka_protocol::messages::ApiKey;
 use net::frame::{FrameError, FrameReader};
-use net::stream::ReadHalf;
 
 use crate::api::{self, Close};
 use crate::broker::Broker;
@@ -15,9 +14,12 @@ use crate::connection::{Closed, Connection, Connections};
 use crate::limits;
 
 /// Reads and dispatches requests until the client leaves, the connection fails or reading is stopped.
-pub(super) async fn run(broker: Rc<Broker>, connections: Rc<Connections>, connection: Rc<Connection>, read: ReadHalf) {
-    let frame_bytes_max = broker.config.broker.socket_request_max_bytes;
-    let mut frames = FrameReader::new(read, frame_bytes_max);
+pub(super) async fn run(
+    broker: Rc<Broker>,
+    connections: Rc<Connections>,
+    connection: Rc<Connection>,
+    mut frames: FrameReader,
+) {
     let ended = or(read_all(&broker, &connections, &connection, &mut frames), async {
         connection.responses.reading_stopped().await;
         Ok(())
@@ -67,6 +69,7 @@ async fn read_one(
     if bytes < 8 {
         return Err(Close::NoHeader(bytes).into());
     }
+    connection.session.throttle.pause(broker, &connection.session).await;
     let is_produce = frames.peek(2).await?.get_i16() == ApiKey::Produce as i16;
     let max = connections.request_memory.request_bytes_max(is_produce);
     if bytes > max {

@@ -6,9 +6,12 @@
 //! *Why* not SO_REUSEPORT: the kernel would distribute connections by hash, and could put a few large producers on the
 //! same core.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use cluster::node::Node;
 use config::Config;
@@ -19,7 +22,7 @@ use runtime::Rt;
 
 use crate::limits::{self, ShardMemory};
 use crate::mesh::Mesh;
-use crate::message::Core;
+use crate::message::{ClientConnection, Core};
 use crate::server::metadata_core::BlockedShards;
 use crate::server::{Setup, World};
 
@@ -37,6 +40,8 @@ struct Bounds {
 impl Bounds {
     fn new(world: &World, setup: &Setup, node: Rc<Node>) -> Bounds {
         let memory = ShardMemory::new(world.rt.memory_bytes(), setup.shards).connections * setup.shards;
+        // The state of TLS takes as much again as the rest of a connection.
+        let memory = if setup.config.process.listeners.iter().any(|it| it.tls.is_some()) { memory / 2 } else { memory };
         let (me, config) = (setup.config.process.node_id, setup.config.clone());
         let dirs = setup.config.process.data_dirs().count();
         Bounds { rt: world.rt.clone(), node, me, shards: setup.shards, dirs, config, memory }
@@ -62,6 +67,10 @@ impl Bounds {
 enum Bound {
     #[error("max.connections sets this limit")]
     Configured,
+    #[error("the max.connections of its listener sets this limit")]
+    Listener,
+    #[error("max.connections.per.ip sets this limit for its address")]
+    Address,
     #[error("RLIMIT_NOFILE is {0}, and the broker needs the rest for files; raise it (LimitNOFILE=, ulimit -n)")]
     OpenFiles(u64),
     #[error("there is no memory for more")]
@@ -82,65 +91,134 @@ impl LogThrottle {
     }
 }
 
-/// Accepts client connections for as long as the broker runs.
-pub(crate) async fn run(
+/// The open connections.
+struct Open {
+    by_shard: Vec<usize>,
+    by_listener: Vec<usize>,
+    by_ip: BTreeMap<IpAddr, usize>,
+}
+
+/// What the loops of all listeners share.
+struct Acceptor {
     world: World,
     setup: Setup,
     mesh: Mesh,
-    listener: Listener,
+    blocked: BlockedShards,
+    bounds: Bounds,
+    open: RefCell<Open>,
+    /// The time by which `max.connection.creation.rate` allows for the connections so far.
+    paced_until: Cell<Monotonic>,
+}
+
+/// Accepts client connections for as long as the broker runs. `listeners` are in the order of the settings.
+pub(crate) fn start(
+    world: &World,
+    setup: &Setup,
+    mesh: &Mesh,
+    listeners: Vec<Listener>,
     node: Rc<Node>,
     blocked: BlockedShards,
 ) {
-    let open = Rc::new(RefCell::new(vec![0usize; setup.shards]));
-    let bounds = Bounds::new(&world, &setup, node);
+    let bounds = Bounds::new(world, setup, node);
     let (connections_max, why) = bounds.smallest();
     if connections_max < limits::CONNECTIONS_MIN && !matches!(why, Bound::Configured) {
         tracing::warn!("at most {connections_max} connections of clients are accepted: {why}");
     }
-    let (mut refusal_line, mut failure_line) = (LogThrottle::default(), LogThrottle::default());
-    let mut backoff = limits::ACCEPT_BACKOFF_MIN;
-    while !setup.stop.is_raised() {
-        // `accept` does not wait while connections are queued, and raft runs on this core too.
-        world.rt.yield_if_needed().await;
-        let accepted = match listener.accept().await {
-            Ok(accepted) => accepted,
-            Err(error) => {
-                // EMFILE and similar errors return at once, again and again, for as long as the shortage lasts.
-                if failure_line.is_due(world.rt.now()) {
-                    tracing::warn!("cannot accept connections, retrying: {error}");
+    let open = RefCell::new(Open {
+        by_shard: vec![0; setup.shards],
+        by_listener: vec![0; listeners.len()],
+        by_ip: BTreeMap::new(),
+    });
+    let (setup, mesh, paced_until) = (setup.clone(), mesh.clone(), Cell::new(Monotonic(0)));
+    let acceptor = Rc::new(Acceptor { world: world.clone(), setup, mesh, blocked, bounds, open, paced_until });
+    for (index, listener) in listeners.into_iter().enumerate() {
+        world.rt.spawn(acceptor.clone().run(index, listener));
+    }
+}
+
+impl Acceptor {
+    async fn run(self: Rc<Self>, index: usize, listener: Listener) {
+        let (rt, metrics) = (&self.world.rt, &self.setup.metrics.process);
+        let (mut refusal_line, mut failure_line) = (LogThrottle::default(), LogThrottle::default());
+        let mut backoff = limits::ACCEPT_BACKOFF_MIN;
+        while !self.setup.stop.is_raised() {
+            // `accept` does not wait while connections are queued, and raft runs on this core too.
+            rt.yield_if_needed().await;
+            let accepted = match listener.accept().await {
+                Ok(accepted) => accepted,
+                Err(error) => {
+                    // EMFILE and similar errors return at once, again and again, for as long as the shortage lasts.
+                    if failure_line.is_due(rt.now()) {
+                        tracing::warn!("cannot accept connections, retrying: {error}");
+                    }
+                    metrics.accept_failed();
+                    rt.sleep(backoff).await;
+                    backoff = (backoff * 2).min(limits::ACCEPT_BACKOFF_MAX);
+                    continue;
                 }
-                setup.metrics.process.accept_failed();
-                world.rt.sleep(backoff).await;
-                backoff = (backoff * 2).min(limits::ACCEPT_BACKOFF_MAX);
-                continue;
+            };
+            backoff = limits::ACCEPT_BACKOFF_MIN;
+            self.keep_pace().await;
+            let client = accepted.peer_address();
+            match self.exceeded(index, client.ip()) {
+                None => self.hand_on(ClientConnection { accepted, listener: index }),
+                Some((open_count, why)) => {
+                    metrics.connection_refused();
+                    if refusal_line.is_due(rt.now()) {
+                        tracing::warn!("refused the connection of {client}, {open_count} are open: {why}");
+                    }
+                }
             }
-        };
-        backoff = limits::ACCEPT_BACKOFF_MIN;
-        let open_count = open.borrow().iter().sum::<usize>();
-        let (connections_max, why) = bounds.smallest();
-        if open_count >= connections_max {
-            setup.metrics.process.connection_refused();
-            if refusal_line.is_due(world.rt.now()) {
-                let client = accepted.peer_address();
-                tracing::warn!("refused the connection of {client}, {open_count} are open: {why}");
-            }
-            continue;
         }
-        let shard = fewest(&open.borrow(), &blocked);
-        if blocked.contains(ShardId(shard)) && setup.config.process.cluster.is_some() {
+    }
+
+    /// Waits as long as `max.connection.creation.rate` demands. A second's worth may come at once.
+    async fn keep_pace(&self) {
+        const BURST: Duration = Duration::from_secs(1);
+        let Some(rate) = self.setup.config.security.connections_per_second else { return };
+        let rt = &self.world.rt;
+        self.paced_until.set(self.paced_until.get().max(rt.now()).after(BURST.div_f64(rate as f64)));
+        rt.sleep_until(self.paced_until.get().before(BURST)).await;
+    }
+
+    /// The bound that another connection would exceed, and how many count against it.
+    fn exceeded(&self, listener: usize, ip: IpAddr) -> Option<(usize, Bound)> {
+        let (open, config) = (self.open.borrow(), &self.setup.config);
+        let of_ip = config.security.connections_of_ip.get(&ip).copied().unwrap_or(config.security.connections_per_ip);
+        let all = [
+            (open.by_shard.iter().sum(), self.bounds.smallest()),
+            (open.by_listener[listener], (config.process.listeners[listener].max_connections, Bound::Listener)),
+            (open.by_ip.get(&ip).copied().unwrap_or(0), (of_ip, Bound::Address)),
+        ];
+        all.into_iter().find(|(count, (max, _))| count >= max).map(|(count, (_, why))| (count, why))
+    }
+
+    fn hand_on(self: &Rc<Self>, client: ClientConnection) {
+        let (metrics, shard) = (&self.setup.metrics.process, fewest(&self.open.borrow().by_shard, &self.blocked));
+        if self.blocked.contains(ShardId(shard)) && self.setup.config.process.cluster.is_some() {
             // The client would wait for its timeout. Without the connection, it asks another broker at once.
-            setup.metrics.process.connection_refused();
-            continue;
+            return metrics.connection_refused();
         }
-        setup.metrics.process.connection_accepted();
-        open.borrow_mut()[shard] += 1;
-        let ended = mesh.call(Core::Shard(ShardId(shard)), accepted);
-        let open = open.clone();
-        world.rt.spawn(async move {
+        metrics.connection_accepted();
+        let (acceptor, place) = (self.clone(), (shard, client.listener, client.accepted.peer_address().ip()));
+        self.open.borrow_mut().count(place, 1);
+        let ended = self.mesh.call(Core::Shard(ShardId(shard)), client);
+        self.world.rt.spawn(async move {
             // An error means that the shard has stopped, which also closes the connection.
             let _ended = ended.await;
-            open.borrow_mut()[shard] -= 1;
+            acceptor.open.borrow_mut().count(place, -1);
         });
+    }
+}
+
+impl Open {
+    fn count(&mut self, (shard, listener, ip): (usize, usize, IpAddr), change: isize) {
+        for count in [&mut self.by_shard[shard], &mut self.by_listener[listener], self.by_ip.entry(ip).or_default()] {
+            *count = count.saturating_add_signed(change);
+        }
+        if self.by_ip[&ip] == 0 {
+            self.by_ip.remove(&ip);
+        }
     }
 }
 

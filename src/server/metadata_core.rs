@@ -26,6 +26,7 @@ use std::time::Duration;
 
 use cluster::node::{Node, NodeFailure};
 use cluster::quorum::Control;
+use config::security::PLAINTEXT;
 use futures_lite::future::or;
 use futures_util::future::join_all;
 use metadata::controller::BrokerRegistration;
@@ -33,6 +34,7 @@ use metadata::image::{Endpoint, Image, PeerAddress};
 use metadata::request as metadata_request;
 use metrics::State;
 use model::{BrokerId, ShardId};
+use net::stream::Listener;
 use runtime::Rt;
 use storage::data_dir::DataDir;
 use storage::data_dir::identity::Identity;
@@ -43,7 +45,7 @@ use crate::mesh::{Caller, Mesh, MeshEnds};
 use crate::message::{
     AskLeader, AwaitCurrent, Copied, Core, EndCompaction, ListMoves, MetadataRequest, MoveReplicas, Request, Stop,
 };
-use crate::server::{Setup, World, accept, end_with_a_failed_flush};
+use crate::server::{Setup, World, accept, cannot_listen, end_with_a_failed_flush};
 use crate::shard::placement::ShardMap;
 use compactions::Compactions;
 use directories::Directories;
@@ -115,14 +117,13 @@ async fn stop_shards(mesh: &Mesh, shards: usize) {
 
 async fn start(world: &World, setup: &Setup, mesh: &Mesh, control: &OnceCell<Served>) -> Result<Running, String> {
     // This comes first: a second broker on this port must fail before it changes any file.
-    let address = setup.config.process.kafka_bind;
-    let listener = world
-        .net
-        .listen(address, limits::LISTEN_BACKLOG)
-        .map_err(|error| format!("cannot listen on {address}: {error} (--kafka-port, --bind-addr)"))?;
+    let listen = |it: &config::security::Listener| {
+        world.net.listen(it.bind, limits::LISTEN_BACKLOG).map_err(|error| cannot_listen(&setup.config, it.bind, &error))
+    };
+    let listeners = setup.config.process.listeners.iter().map(listen).collect::<Result<Vec<_>, _>>()?;
     directories::check_metadata_is_not_lost(world, setup).await?;
     let mut data_dir = open_data_dir(world, setup).await?;
-    let me = registration(setup, data_dir.identity(), listener.local_address().port());
+    let me = registration(setup, data_dir.identity(), &listeners);
     let Group { node, control: forwarding, peer_listener, initial_voters } =
         group::form(world, setup, &mut data_dir, &me).await?;
     world.rt.spawn(exit_on_failure(node.clone(), world.rt.clone()));
@@ -159,14 +160,21 @@ async fn start(world: &World, setup: &Setup, mesh: &Mesh, control: &OnceCell<Ser
         world.rt.spawn(load::report(world.rt.clone(), setup.clone(), mesh.clone(), node.clone(), forwarding));
         session.unfenced().await;
     }
+    let addresses =
+        Vec::from_iter(setup.config.process.listeners.iter().zip(&listeners).map(
+            |(it, listener)| match it.protocol() {
+                PLAINTEXT => listener.local_address().to_string(),
+                protocol => format!("{} ({protocol})", listener.local_address()),
+            },
+        ));
     tracing::info!(
         topics = image.topic_count(),
         partitions = image.partition_count(),
         "broker {} serves Kafka clients on {}",
         identity.node_id,
-        listener.local_address()
+        addresses.join(", ")
     );
-    world.rt.spawn(accept::run(world.clone(), setup.clone(), mesh.clone(), listener, node.clone(), blocked));
+    accept::start(world, setup, mesh, listeners, node.clone(), blocked);
     Ok(Running { node, session, directories })
 }
 
@@ -240,20 +248,24 @@ async fn exit_on_failure(node: Rc<Node>, rt: Rt) {
     rt.die(&failure.to_string());
 }
 
-fn registration(setup: &Setup, identity: &Identity, port: u16) -> BrokerRegistration {
+fn registration(setup: &Setup, identity: &Identity, listeners: &[Listener]) -> BrokerRegistration {
     let process = &setup.config.process;
-    // Behind a forwarded port, clients connect to a port other than the listener's.
-    let port = process.advertised.port.unwrap_or(port);
-    let endpoint = Endpoint { listener: "PLAINTEXT".into(), host: process.advertised.host.clone(), port };
+    let mut endpoints = Vec::from_iter(process.listeners.iter().zip(listeners).map(|(it, listener)| {
+        // Behind a forwarded port, clients connect to a port other than the listener's.
+        let port = it.advertised.port.unwrap_or(listener.local_address().port());
+        Endpoint { listener: it.name.clone(), host: it.advertised.host.clone(), port }
+    }));
+    // Earlier builds tell their clients the first.
+    endpoints.sort_by_key(|endpoint| endpoint.listener != PLAINTEXT);
     BrokerRegistration {
         broker: BrokerId(identity.node_id),
         directory_id: identity.directory_id,
-        endpoints: vec![endpoint],
+        endpoints,
         rack: setup.config.broker.broker_rack.clone(),
         peer: process
             .cluster
             .as_ref()
-            .map(|cluster| PeerAddress { host: process.advertised.host.clone(), port: cluster.raft_bind.port() }),
+            .map(|cluster| PeerAddress { host: process.advertised().host.clone(), port: cluster.raft_bind.port() }),
         shards: u32::try_from(setup.shards).unwrap_or(u32::MAX),
     }
 }

@@ -5,7 +5,6 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use model::ShardId;
-use net::stream::Accepted;
 use runtime::StopFlag;
 use runtime::local::{Budget, Notify};
 
@@ -13,7 +12,7 @@ use crate::broker::{BatchChecks, Broker, ProducerIds};
 use crate::connection::{self, Connections};
 use crate::limits::{self, ShardMemory};
 use crate::mesh::{Caller, Mesh, MeshEnds};
-use crate::message::{Request, ShardCoreRequest, ShardStart, Stop};
+use crate::message::{ClientConnection, Request, ShardCoreRequest, ShardStart, Stop};
 use crate::server::{Setup, World, end_with_a_failed_flush};
 use crate::shard::{Host, Shard};
 
@@ -64,11 +63,11 @@ impl ShardCore {
                 self.begin(*start).await;
                 caller.reply::<Box<ShardStart>>(());
             }),
-            Request::ShardCore(ShardCoreRequest::Connection(accepted)) => {
+            Request::ShardCore(ShardCoreRequest::Connection(client)) => {
                 let (broker, connections) = (self.broker().clone(), self.connections.clone());
                 rt.spawn(async move {
-                    connection::serve(broker, connections, accepted).await;
-                    caller.reply::<Accepted>(());
+                    connection::serve(broker, connections, client).await;
+                    caller.reply::<ClientConnection>(());
                 });
             }
             Request::ShardCore(ShardCoreRequest::Stop(Stop)) => rt.spawn(async move {
@@ -113,6 +112,9 @@ impl ShardCore {
             batch_checks,
             small_bytes,
             response_bytes,
+            security: self.setup.security.clone(),
+            login_lines: Default::default(),
+            closing_lines: Default::default(),
         };
         assert!(self.broker.set(Rc::new(broker)).is_ok(), "a shard begins once");
         self.world.rt.spawn(sweep(self.broker().clone(), self.connections.clone()));

@@ -48,7 +48,7 @@ impl View {
     }
 
     /// For short looks on a data path: all cores write to the count of an image's references.
-    pub(super) fn borrow_image(&self) -> Ref<'_, SharedImage> {
+    pub(crate) fn borrow_image(&self) -> Ref<'_, SharedImage> {
         self.image.borrow()
     }
 

@@ -175,6 +175,11 @@ pub struct Broker {
 }
 
 impl Broker {
+    /// Its address for the clients of a listener; `None`: it has no listener of that name.
+    pub fn endpoint(&self, listener: &str) -> Option<&Endpoint> {
+        self.endpoints.iter().find(|endpoint| endpoint.listener == listener)
+    }
+
     /// Whether the broker may lead and be in sync. Live brokers also get new replicas first.
     pub fn is_live(&self) -> bool {
         !self.fenced && self.leaving.is_none()

@@ -18,6 +18,7 @@ mod names;
 mod partition;
 mod process;
 mod render;
+mod security;
 mod shard;
 mod system;
 pub mod table;
@@ -32,6 +33,7 @@ pub(crate) use partition::{LeaderMetrics, PartitionCounters};
 pub(crate) use process::ProcessMetrics;
 pub use process::State;
 pub use render::Renderer;
+pub use security::{SecurityMetrics, StoreMetrics};
 pub use shard::ShardMetrics;
 
 use groups::OF_GROUPS;
@@ -45,6 +47,7 @@ pub struct Metrics {
     pub shards: Vec<Arc<ShardMetrics>>,
     pub metadata: Arc<MetadataMetrics>,
     pub process: Arc<ProcessMetrics>,
+    pub security: Arc<SecurityMetrics>,
     /// Set once the data directories are open.
     pub directories: OnceLock<Vec<Arc<DirectoryMetrics>>>,
 }
@@ -56,6 +59,7 @@ impl Metrics {
             shards: (0..shards).map(|_| Arc::default()).collect(),
             metadata: Arc::default(),
             process: Arc::default(),
+            security: Arc::default(),
             directories: OnceLock::new(),
         }
     }
@@ -88,7 +92,7 @@ const OF_PAGE: [Metric; 3] = [
 
 /// Every metric that is rendered, in groups. Each group has a title, the labels that all its metrics share, and its
 /// metrics.
-pub fn tables() -> [(&'static str, &'static str, &'static [Metric]); 12] {
+pub fn tables() -> [(&'static str, &'static str, &'static [Metric]); 14] {
     [
         ("Requests, produce, flush, memory", "gauges: `shard`", ShardMetrics::TABLE),
         (
@@ -110,6 +114,8 @@ pub fn tables() -> [(&'static str, &'static str, &'static [Metric]); 12] {
         ("Data directories", "`dir`", DirectoryMetrics::TABLE),
         ("Metadata", "", MetadataMetrics::TABLE),
         ("Connections", "", ProcessMetrics::TABLE),
+        ("Keys and users", "`store`", StoreMetrics::TABLE),
+        ("Audit log", "", SecurityMetrics::TABLE),
         ("Process", "", system::TABLE),
         ("Shards", "", &[system::SHARD_CPU]),
         ("This page", "", &OF_PAGE),

@@ -15,6 +15,7 @@ use super::directory::DirectoryMetrics;
 use super::instrument::{HistogramReading, Reading, Type};
 use super::lists::Lists;
 use super::process::State;
+use super::security::{SecurityMetrics, StoreMetrics};
 use super::table::{Metric, MetricSet};
 use super::{
     Metrics, OF_PAGE, OF_PROCESS, metadata::MetadataMetrics, process::ProcessMetrics, shard::ShardMetrics, system,
@@ -56,6 +57,13 @@ impl Renderer {
             let label = format!("dir=\"{}\"", partitions::escaped(&directory.path));
             let readings = DirectoryMetrics::TABLE.iter().zip(directory.read());
             readings.for_each(|(metric, reading)| page.reading(metric, &label, &reading));
+        }
+        render_set(&mut page, SecurityMetrics::TABLE, &[metrics.security.read()], false);
+        StoreMetrics::TABLE.iter().for_each(|metric| _ = page.family(metric));
+        for store in metrics.security.stores.get().into_iter().flatten() {
+            // A file of users has no certificate.
+            let readings = StoreMetrics::TABLE.iter().zip(store.read()).skip(usize::from(store.expires.get() == 0));
+            readings.for_each(|(metric, reading)| page.reading(metric, &format!("store=\"{}\"", store.name), &reading));
         }
         for (metric, number) in system::TABLE.iter().zip(system::read()) {
             if let Some(number) = number {

@@ -29,6 +29,14 @@ metric_set! {
         errors: ByError = "chronik_errors_total";
         /// Connections closed because of a client's request: it was invalid, too large or too slow.
         requests_malformed: Counter = "chronik_requests_malformed_total";
+        /// Logins of clients with SASL or a certificate, renewals included.
+        logins: Counter = "chronik_logins_total";
+        /// Logins and TLS handshakes of clients that have failed.
+        logins_failed: Counter = "chronik_logins_failed_total";
+        /// Operations that the ACLs have denied.
+        denials: Counter = "chronik_denials_total";
+        /// Requests after which a client had to pause because of its quota.
+        throttled: Counter = "chronik_requests_throttled_total";
         /// Parts of clients' requests that were passed to another shard. Each takes two messages between cores.
         cross_shard_calls: Counter = "chronik_cross_shard_calls_total";
         /// Bytes received from clients.

@@ -88,6 +88,9 @@ impl Rig {
         assert!(served.set(shard.clone()).is_ok());
         let broker = Rc::new(Broker {
             batch_checks: BatchChecks::new(true),
+            security: crate::security::Security::start(&config, &Arc::default(), [0; 32]).expect("there are no files"),
+            login_lines: Default::default(),
+            closing_lines: Default::default(),
             rt,
             shard,
             mesh,

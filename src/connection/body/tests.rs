@@ -53,7 +53,7 @@ impl Rig {
             let (_client_read, write) = accepted.expect("it connects").bind().expect("it is ours");
             rt.spawn(send(rt.clone(), write, bytes, piece));
             let begun = rt.now();
-            let connection = Connection::new(Rc::new(Session::new(address)), begun);
+            let connection = Connection::new(Rc::new(Session::new(0, address)), begun);
             let mut frames = FrameReader::new(read, usize::MAX);
             let read = memory.read(&rt, &connection, &mut frames, (true, bytes)).await;
             let read = read.map(|(body, _permit)| assert_eq!(body.len(), bytes));

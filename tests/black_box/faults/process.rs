@@ -69,7 +69,15 @@ fn wrong_settings_are_refused_with_a_helpful_error() {
 }
 
 /// Metrics that change only when something fails, or that may stay zero in this test.
-const STILL: [&str; 56] = [
+const STILL: &[&str] = &[
+    "chronik_logins_total",
+    "chronik_logins_failed_total",
+    "chronik_denials_total",
+    "chronik_requests_throttled_total",
+    "chronik_audit_dropped_total",
+    "chronik_certificate_expiry_seconds",
+    "chronik_reload_failed",
+    "chronik_peer_connections",
     "chronik_moving_partitions",
     "chronik_isr_shrinks_total",
     "chronik_isr_expands_total",

@@ -49,7 +49,10 @@ impl Broker {
             let metrics = Arc::new(Metrics::new(shards));
             self.running.replace(Some(metrics.clone()));
             let (_, stop) = stop_pair();
-            let setup = Setup { config: Arc::new(self.config(shards)), metrics, stop, shards, admin: Arc::default() };
+            let config = Arc::new(self.config(shards));
+            let security =
+                chronik::security::Security::start(&config, &metrics.security, [0; 32]).expect("it has no files");
+            let setup = Setup { config, metrics, stop, shards, admin: Arc::default(), security };
             for (executor, (rt, ends)) in executors.into_iter().zip(mesh::full_mesh(shards)).enumerate() {
                 let world = server::World { rt: rt.clone(), disk: disk.clone(), net: net.clone() };
                 match executor.checked_sub(1) {

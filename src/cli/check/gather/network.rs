@@ -25,9 +25,9 @@ const ADDRESSES_MAX: usize = 4;
 pub(super) fn gather(process: &ProcessConfig) -> Network {
     let cluster = process.cluster.as_ref();
     cluster.and_then(|cluster| cluster.dns_server).into_iter().for_each(net::dns::use_server);
-    let listeners = [(Listener::Kafka, process.kafka_bind), (Listener::Admin, process.admin_bind)];
+    let listeners = [(Listener::Kafka, process.kafka_bind()), (Listener::Admin, process.admin_bind)];
     let listeners = listeners.into_iter().chain(cluster.map(|cluster| (Listener::Peer, cluster.raft_bind)));
-    let advertised = resolve(&process.advertised.host).map(|addresses| {
+    let advertised = resolve(&process.advertised().host).map(|addresses| {
         let is_local = addresses.iter().any(|ip| UdpSocket::bind((*ip, 0)).is_ok());
         Resolved { addresses, is_local }
     });

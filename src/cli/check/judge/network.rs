@@ -48,7 +48,7 @@ fn port(Port { listener, address, state }: &Port, broker_pid: Option<u32>) -> Fi
 /// Only warns: what counts is how the name resolves where the clients and the peers are.
 fn advertised(config: &Config, resolved: &Result<Resolved, String>) -> Finding {
     const SUBJECT: &str = "advertised";
-    let advertised = &config.process.advertised;
+    let advertised = config.process.advertised();
     let remedy = "set advertised-addr to the name by which clients and peers reach this machine";
     let Resolved { addresses, is_local } = match resolved {
         _ if advertised.is_loopback() => {

@@ -1,0 +1,34 @@
+//! Metrics of the files with keys and users, and of the audit log.
+//!
+//! *Which core*: written by the threads that reload those files and write that log.
+
+use std::sync::{Arc, OnceLock};
+
+use super::instrument::{Counter, Gauge};
+use super::table::metric_set;
+
+metric_set! {
+    /// The keys of a listener, or its file of users.
+    pub struct StoreMetrics {
+        /// When the certificate in use expires, seconds since 1970.
+        expires: Gauge = "chronik_certificate_expiry_seconds";
+        /// 1 while changed files cannot be used, so that the earlier ones stay in use. The log says why.
+        reload_failed: Gauge = "chronik_reload_failed";
+    }
+    also {
+        /// Such as `peer`, `listener SSL` or `users of SASL_SSL`.
+        name: String;
+    }
+}
+
+metric_set! {
+    /// Counters of the audit log, and the stores.
+    pub struct SecurityMetrics {
+        /// Events that the audit log has lost, because they came too fast or its file could not be written.
+        audit_dropped: Counter = "chronik_audit_dropped_total";
+    }
+    also {
+        /// Set at the start.
+        stores: OnceLock<Vec<Arc<StoreMetrics>>>;
+    }
+}

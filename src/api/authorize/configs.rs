@@ -1,0 +1,49 @@
+//! The rules of the APIs for configs: those of a topic or group need its ACL, all others the cluster's.
+
+use kafka_protocol::messages::*;
+use security::acl::Operation;
+
+use super::{
+    Access, Authorize, CLUSTER_DENIED, GROUP_DENIED, Resource, THE_CLUSTER, TOPIC_DENIED, group, message, take_denied,
+    topic,
+};
+use crate::api::describe_configs::TOPIC;
+use crate::api::error::Code;
+
+const GROUP: i8 = 32;
+
+/// The resource that a request names, and the code of its denial.
+fn owner(kind: i8, name: &str) -> (Resource<'_>, Code) {
+    match kind {
+        TOPIC => (topic(name), TOPIC_DENIED),
+        GROUP => (group(name), GROUP_DENIED),
+        _ => (THE_CLUSTER, CLUSTER_DENIED),
+    }
+}
+
+macro_rules! by_resource {
+    ($($request:ident => $response:ident.$rows:ident of $row:path: $operation:ident;)+) => {$(
+        impl Authorize for $request {
+            type Answer = $response;
+
+            async fn guard(mut self, access: Access<'_>, serve: impl AsyncFnOnce(Self) -> $response) -> $response {
+                let denied = take_denied(&mut self.resources, |it| {
+                    access.permits(Operation::$operation, owner(it.resource_type, &it.resource_name).0)
+                });
+                let mut response = serve(self).await;
+                response.$rows.extend(denied.into_iter().map(|it| {
+                    let row = <$row>::default().with_error_code(owner(it.resource_type, "").1).with_error_message(message());
+                    row.with_resource_type(it.resource_type).with_resource_name(it.resource_name)
+                }));
+                response
+            }
+        }
+    )+};
+}
+
+by_resource! {
+    DescribeConfigsRequest => DescribeConfigsResponse.results of describe_configs_response::DescribeConfigsResult: DescribeConfigs;
+    AlterConfigsRequest => AlterConfigsResponse.responses of alter_configs_response::AlterConfigsResourceResponse: AlterConfigs;
+    IncrementalAlterConfigsRequest => IncrementalAlterConfigsResponse.responses
+        of incremental_alter_configs_response::AlterConfigsResourceResponse: AlterConfigs;
+}

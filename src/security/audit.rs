@@ -1,0 +1,207 @@
+//! The audit log: one JSON object a line.
+//!
+//! *Which core*: any thread records; a thread of its own writes.
+//! *Invariants*: recording never waits. Events that find no room are counted, and the count is written. A file that was
+//! moved away is replaced by a new one.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, Write};
+use std::net::SocketAddr;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use metrics::SecurityMetrics;
+use serde::Serialize;
+use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
+
+const EVENTS_MAX: usize = 8192;
+/// Within this time, the repeats of an event are only counted.
+const WINDOW: Duration = Duration::from_secs(1);
+/// Longer names from clients are cut.
+const TEXT_CHARS_MAX: usize = 512;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub(crate) struct Event {
+    /// `login`, `access`, `reload` or `dropped`.
+    pub(crate) event: &'static str,
+    pub(crate) listener: Option<String>,
+    pub(crate) address: Option<SocketAddr>,
+    pub(crate) principal: Option<String>,
+    pub(crate) client_id: Option<String>,
+    pub(crate) api: Option<String>,
+    pub(crate) operation: Option<String>,
+    pub(crate) resource: Option<String>,
+    /// `ok`, `failed`, `allowed` or `denied`.
+    pub(crate) result: &'static str,
+    pub(crate) acl: Option<String>,
+    pub(crate) reason: Option<String>,
+}
+
+impl Event {
+    pub(crate) fn new(event: &'static str, result: &'static str) -> Event {
+        Event { event, result, ..Event::default() }
+    }
+
+    pub(crate) fn of_client(
+        event: &'static str,
+        result: &'static str,
+        listener: &str,
+        address: SocketAddr,
+        principal: &str,
+    ) -> Event {
+        Event {
+            listener: Some(listener.into()),
+            address: Some(address),
+            principal: Some(cut(principal)),
+            ..Event::new(event, result)
+        }
+    }
+}
+
+pub(crate) fn cut(text: &str) -> String {
+    text.chars().take(TEXT_CHARS_MAX).collect()
+}
+
+#[derive(Serialize)]
+struct Line<'a> {
+    time: String,
+    #[serde(flatten)]
+    event: &'a Event,
+    /// How many events the line stands for.
+    count: u64,
+}
+
+enum Message {
+    Event(Box<Event>),
+    /// Write what is counted, and answer.
+    Flush(flume::Sender<()>),
+}
+
+#[derive(Clone)]
+pub(crate) struct Audit {
+    queue: flume::Sender<Message>,
+    dropped: Arc<AtomicU64>,
+}
+
+impl Audit {
+    pub(super) fn start(path: &Path, metrics: Arc<SecurityMetrics>) -> Result<Audit, String> {
+        let failed = |error| {
+            format!("audit.log.file: {}: {error}; the broker's user must be able to write there", path.display())
+        };
+        let ((queue, queued), dropped) = (flume::bounded(EVENTS_MAX), Arc::<AtomicU64>::default());
+        let (file, path) = (open(path).map_err(failed)?, path.to_owned());
+        let writer = Writer {
+            path,
+            file,
+            has_failed: false,
+            repeats: BTreeMap::new(),
+            dropped: dropped.clone(),
+            unwritten: 0,
+            metrics,
+        };
+        std::thread::Builder::new().name("audit".into()).spawn(move || writer.run(&queued)).map_err(failed)?;
+        Ok(Audit { queue, dropped })
+    }
+
+    pub(crate) fn record(&self, event: Event) {
+        if self.queue.try_send(Message::Event(Box::new(event))).is_err() {
+            self.dropped.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    /// Waits a moment until all events are written. For the end of the process.
+    pub(crate) fn flush(&self) {
+        let (done, flushed) = flume::bounded(1);
+        if self.queue.send_timeout(Message::Flush(done), WINDOW / 4).is_ok() {
+            _ = flushed.recv_timeout(WINDOW / 4);
+        }
+    }
+}
+
+fn open(path: &Path) -> io::Result<File> {
+    File::options().append(true).create(true).mode(0o600).open(path)
+}
+
+struct Writer {
+    path: PathBuf,
+    file: File,
+    has_failed: bool,
+    /// The events of this window, each with the number of its repeats.
+    repeats: BTreeMap<Event, u64>,
+    dropped: Arc<AtomicU64>,
+    /// The number of lost events that the file does not tell of yet.
+    unwritten: u64,
+    metrics: Arc<SecurityMetrics>,
+}
+
+impl Writer {
+    #[expect(clippy::disallowed_methods, reason = "simulated brokers have no audit log")]
+    fn run(mut self, queued: &flume::Receiver<Message>) {
+        let mut window_end = Instant::now() + WINDOW;
+        while !queued.is_disconnected() {
+            let message = queued.recv_deadline(window_end).ok();
+            if Instant::now() >= window_end || self.repeats.len() >= EVENTS_MAX {
+                self.end_window();
+                window_end = Instant::now() + WINDOW;
+            }
+            match message {
+                Some(Message::Event(event)) => self.on_event(*event),
+                Some(Message::Flush(done)) => {
+                    self.end_window();
+                    _ = done.send(());
+                }
+                None => {}
+            }
+        }
+    }
+
+    fn on_event(&mut self, event: Event) {
+        if let Some(repeats) = self.repeats.get_mut(&event) {
+            *repeats += 1;
+        } else {
+            self.write_or_count(&event, 1);
+            self.repeats.insert(event, 0);
+        }
+    }
+
+    fn end_window(&mut self) {
+        for (event, repeats) in std::mem::take(&mut self.repeats).into_iter().filter(|(_, repeats)| *repeats > 0) {
+            self.write_or_count(&event, repeats);
+        }
+        let dropped = self.dropped.swap(0, Ordering::Relaxed);
+        self.metrics.audit_dropped.add(dropped);
+        self.unwritten += dropped;
+        if self.unwritten > 0 && self.write(&Event::new("dropped", "failed"), self.unwritten).is_ok() {
+            self.unwritten = 0;
+        }
+    }
+
+    fn write_or_count(&mut self, event: &Event, count: u64) {
+        let outcome = self.write(event, count);
+        if let Err(error) = &outcome {
+            self.dropped.fetch_add(count, Ordering::Relaxed);
+            if !self.has_failed {
+                tracing::error!("the audit log {} cannot be written, and loses events: {error}", self.path.display());
+            }
+        }
+        self.has_failed = outcome.is_err();
+    }
+
+    fn write(&mut self, event: &Event, count: u64) -> io::Result<()> {
+        let identity = |found: io::Result<std::fs::Metadata>| found.map(|file| (file.dev(), file.ino())).ok();
+        if identity(self.path.metadata()) != identity(self.file.metadata()) {
+            self.file = open(&self.path)?;
+        }
+        let mut time = String::new();
+        SystemTime
+            .format_time(&mut tracing_subscriber::fmt::format::Writer::new(&mut time))
+            .map_err(io::Error::other)?;
+        let mut line = serde_json::to_vec(&Line { time, event, count })?;
+        line.push(b'\n');
+        self.file.write_all(&line)
+    }
+}
