@@ -206,12 +206,13 @@ pub fn parse(
         Some(RAFT_CLUSTER) => Some(Mode::Cluster),
         _ => None,
     };
+    let settings_file = file.as_ref().map(|(path, _)| path.clone());
     let config = Config::load(&Sources { file, variables, flags: flags(&levels)?, mode }, machine)?;
     if asks("print-config") {
         return Ok(Action::Print(config.print()));
     }
     if let Some(matches) = matches.subcommand_matches(check::NAME) {
-        return Ok(Action::Operate(Tool::Check(Box::new(Check::new(config, matches)))));
+        return Ok(Action::Operate(Tool::Check(Box::new(Check::new(config, settings_file, matches)))));
     }
     if matches.subcommand().is_none() {
         let why = "say what to run: `chronik-server standalone`, `raft-cluster`, or `run` for either (see --help)";

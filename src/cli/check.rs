@@ -15,6 +15,7 @@ mod report;
 mod tests;
 
 use std::io::IsTerminal;
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{ArgMatches, Command};
@@ -35,17 +36,23 @@ pub(super) fn command() -> Command {
 #[derive(Debug)]
 pub struct Check {
     config: Config,
+    settings_file: Option<PathBuf>,
     tests_disks: bool,
     as_json: bool,
 }
 
 impl Check {
-    pub(super) fn new(config: Config, matches: &ArgMatches) -> Check {
-        Check { config, tests_disks: !matches.get_flag("no-disk-test"), as_json: matches.get_flag("json") }
+    pub(super) fn new(config: Config, settings_file: Option<PathBuf>, matches: &ArgMatches) -> Check {
+        Check {
+            config,
+            settings_file,
+            tests_disks: !matches.get_flag("no-disk-test"),
+            as_json: matches.get_flag("json"),
+        }
     }
 
     pub(super) fn run(self) -> ExitCode {
-        let facts = gather::all(&self.config, self.tests_disks);
+        let facts = gather::all(&self.config, self.settings_file.as_deref(), self.tests_disks);
         let mut report = judge::all(&self.config, &facts);
         report.is_coloured = std::io::stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none();
         operator::print(&report, self.as_json);

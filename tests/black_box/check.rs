@@ -157,3 +157,43 @@ fn the_ways_in_which_a_peer_is_not_reached_are_told_apart() {
     checked.has("peer 4", "failure", "firewall");
     checked.has("peer 5", "failure", "does not resolve");
 }
+
+#[test]
+fn keys_users_and_the_ports_of_all_listeners_are_examined() {
+    let (folder, (_held, port)) = (temporary_folder("check-"), listener());
+    let shell = |script: &str| clients::succeed(clients::program("sh").args(["-ec", script]).current_dir(&folder));
+    shell(
+        "openssl req -x509 -newkey ed25519 -nodes -subj /CN=a -addext subjectAltName=DNS:a -days 10 -keyout key -out ca
+         cat ca key > both; echo a:hush > users; chmod 600 key both; chmod 644 users",
+    );
+    let settings = format!(
+        "listeners = 'SASL_SSL://localhost:0,SSL://localhost:{port}'\nssl.keystore.location = 'both'\n\
+         sasl.users.file = 'users'\ndata-dir = '{}/data'\n",
+        folder.path().display()
+    );
+    let check = |more: &str| {
+        let file = folder.path().join("chronik.toml");
+        fs::write(&file, format!("{settings}{more}")).unwrap();
+        let (_, said) =
+            Broker::run_to_end(&["check", "--json", NO_DISK_TEST, "--config", file.to_str().unwrap()], LIMIT);
+        assert!(!said.contains("hush"), "{said}");
+        Checked(serde_json::from_str(&said).unwrap_or_else(|_| panic!("{said}")))
+    };
+    let checked = check("");
+    checked.has("port SASL_SSL", "ok", "is free");
+    checked.has("port SSL", "failure", "its port in listeners");
+    checked.has("certificate", "warning", "expires in 9 days");
+    checked.has("users", "ok", "/users");
+    checked.has("secret", "warning", "/users");
+
+    let peers = "raft-addr = '127.0.0.1:PORT'\npeers = '1@localhost:PORT'\npeer.tls = 'require'\n\
+                 peer.ssl.keystore.location = 'both'\npeer.ssl.truststore.location = 'ca'\n\
+                 ssl.client.auth = 'required'\nssl.truststore.location = 'ca'\n";
+    check(&peers.replace("PORT", &free_port().to_string())).has("peers' CA", "failure", "listener SSL trusts it too");
+
+    shell("cp ca both; echo hush > users; chmod 600 users; chmod 644 chronik.toml");
+    let checked = check("ssl.key.password = 'hush'");
+    checked.has("certificate", "failure", "holds no private key");
+    checked.has("users", "failure", "line 1");
+    checked.has("secret", "warning", "chronik.toml");
+}

@@ -10,6 +10,25 @@ pub(super) struct Facts {
     pub(super) layout_error: Option<String>,
     pub(super) directories: Vec<Directory>,
     pub(super) network: Network,
+    pub(super) keys: Keys,
+}
+
+#[derive(Default)]
+pub(super) struct Keys {
+    pub(super) certificates: Vec<Certificate>,
+    /// A listener whose clients' certificates the peer listener would accept.
+    pub(super) admits_peers: Option<String>,
+    /// Each file of users, and why it cannot be used.
+    pub(super) users: Vec<(PathBuf, Result<(), String>)>,
+    /// The files with keys or passwords that every user may read.
+    pub(super) exposed: Vec<PathBuf>,
+}
+
+pub(super) struct Certificate {
+    /// Its listener.
+    pub(super) owner: String,
+    /// The time until it expires, or why the listener's stores cannot be used.
+    pub(super) left_ms: Result<i64, String>,
 }
 
 pub(super) struct Host {
@@ -127,7 +146,8 @@ pub(super) struct Speed {
 
 pub(super) struct Network {
     pub(super) ports: Vec<Port>,
-    pub(super) advertised: Result<Resolved, String>,
+    /// For each listener for clients.
+    pub(super) advertised: Vec<Result<Resolved, String>>,
     pub(super) peers: Vec<Peer>,
 }
 
@@ -137,9 +157,10 @@ pub(super) struct Port {
     pub(super) state: PortState,
 }
 
-#[derive(Clone, Copy)]
 pub(super) enum Listener {
     Kafka,
+    /// One of `listeners`.
+    Named(String),
     Admin,
     Peer,
 }
@@ -150,6 +171,8 @@ pub(super) enum PortState {
     Held(Option<(u32, String)>),
     /// No interface of this machine has the address.
     NotLocal,
+    /// The host that it binds to has no address.
+    Unresolved(String),
     Privileged,
     Other(String),
 }

@@ -5,14 +5,17 @@
 mod directory;
 mod disk_test;
 mod host;
+mod keys;
 mod network;
+
+use std::path::Path;
 
 use config::Config;
 
 use super::facts::Facts;
 use crate::server::data_dirs;
 
-pub(super) fn all(config: &Config, tests_disks: bool) -> Facts {
+pub(super) fn all(config: &Config, settings_file: Option<&Path>, tests_disks: bool) -> Facts {
     let host = host::gather(config.process.shards + 1);
     let mut process = config.process.clone();
     let layout_error = data_dirs::resolve(&mut process).err();
@@ -20,10 +23,11 @@ pub(super) fn all(config: &Config, tests_disks: bool) -> Facts {
     if tests_disks {
         disk_test::run_all(&mut directories, config.broker.log_dir_usage_max_percent);
     }
-    Facts { host, layout_error, directories, network: network::gather(&process) }
+    let network = network::gather(&process, config.configured("listeners").is_some());
+    Facts { host, layout_error, directories, network, keys: keys::gather(config, settings_file) }
 }
 
 /// The text of a file in /proc or /sys, without its line break.
-fn read(path: impl AsRef<std::path::Path>) -> Option<String> {
+fn read(path: impl AsRef<Path>) -> Option<String> {
     Some(std::fs::read_to_string(path).ok()?.trim().to_owned())
 }

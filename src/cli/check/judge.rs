@@ -2,6 +2,7 @@
 
 mod directory;
 mod host;
+mod keys;
 mod network;
 
 use std::time::Duration;
@@ -22,6 +23,7 @@ pub(super) fn all(config: &Config, facts: &Facts) -> Report {
     }
     let broker_pid = facts.directories.iter().find_map(|directory| directory.broker_pid);
     sections.push(section("Network", network::judge(config, &facts.network, broker_pid)));
+    sections.extend(Some(section("Keys and users", keys::judge(&facts.keys))).filter(|it| !it.findings.is_empty()));
     Report::of(sections)
 }
 

@@ -56,10 +56,10 @@ fn good_machine() -> Facts {
     };
     let network = Network {
         ports: vec![Port { listener: Listener::Kafka, address: ([0; 4], 9092).into(), state: PortState::Free }],
-        advertised: Ok(Resolved { addresses: vec![[192, 0, 2, 1].into()], is_local: true }),
+        advertised: vec![Ok(Resolved { addresses: vec![[192, 0, 2, 1].into()], is_local: true })],
         peers: vec![Peer { id: Some(2), address: "b:9192".into(), reach: Reach::Connected(Duration::ZERO) }],
     };
-    Facts { host, layout_error: None, directories: vec![directory], network }
+    Facts { host, layout_error: None, directories: vec![directory], network, keys: Keys::default() }
 }
 
 fn measured(bytes_per_second: f64, latency_us: u64) -> Option<DiskTest> {
@@ -178,9 +178,22 @@ fn only_the_broker_of_the_data_directory_may_hold_its_ports() {
 
 #[test]
 fn the_advertised_host_and_the_settings_are_only_warned_of() {
-    finds("advertised", Warning, "DNS", |it| it.network.advertised = Err("unknown".into()));
-    finds("advertised", Warning, "NAT", |it| it.network.advertised.as_mut().unwrap().is_local = false);
+    finds("advertised", Warning, "DNS", |it| it.network.advertised[0] = Err("unknown".into()));
+    finds("advertised", Warning, "NAT", |it| it.network.advertised[0].as_mut().unwrap().is_local = false);
     finds_with("max.connections = 0", ("setting", Warning, "max.connections"), |_| {});
+}
+
+#[test]
+fn a_certificate_is_warned_of_for_its_last_30_days() {
+    for (hours, level, says) in [
+        (721, Fine, "30 days"),
+        (719, Warning, "29 days"),
+        (1, Warning, "less than a day"),
+        (-25, Failure, "1 day ago"),
+    ] {
+        let certificate = Certificate { owner: "listener SSL".into(), left_ms: Ok(hours * 3_600_000) };
+        finds("certificate", level, says, |it| it.keys.certificates.push(certificate));
+    }
 }
 
 #[test]

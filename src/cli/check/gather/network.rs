@@ -4,7 +4,7 @@
 
 use std::fs;
 use std::io::ErrorKind;
-use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream, UdpSocket};
+use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream, ToSocketAddrs, UdpSocket};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -22,18 +22,26 @@ const CONNECT_TIME_MAX: Duration = Duration::from_secs(2);
 /// Addresses of one host that are tried.
 const ADDRESSES_MAX: usize = 4;
 
-pub(super) fn gather(process: &ProcessConfig) -> Network {
+pub(super) fn gather(process: &ProcessConfig, has_named_listeners: bool) -> Network {
     let cluster = process.cluster.as_ref();
     cluster.and_then(|cluster| cluster.dns_server).into_iter().for_each(net::dns::use_server);
-    let listeners = [(Listener::Kafka, process.kafka_bind()), (Listener::Admin, process.admin_bind)];
-    let listeners = listeners.into_iter().chain(cluster.map(|cluster| (Listener::Peer, cluster.raft_bind)));
-    let advertised = resolve(&process.advertised().host).map(|addresses| {
-        let is_local = addresses.iter().any(|ip| UdpSocket::bind((*ip, 0)).is_ok());
-        Resolved { addresses, is_local }
+    let port = |listener, address| Port { listener, address, state: port_state(address) };
+    let of_clients = process.listeners.iter().map(|it| {
+        let listener = if has_named_listeners { Listener::Named(it.name.clone()) } else { Listener::Kafka };
+        let Some(host) = &it.bind_host else { return port(listener, it.bind) };
+        match (&**host, it.bind.port()).to_socket_addrs().ok().and_then(|mut all| all.next()) {
+            Some(address) => port(listener, address),
+            None => Port { listener, address: it.bind, state: PortState::Unresolved(host.clone()) },
+        }
+    });
+    let of_peers = cluster.map(|cluster| port(Listener::Peer, cluster.raft_bind));
+    let advertised = process.listeners.iter().map(|listener| {
+        let addresses = resolve(&listener.advertised.host)?;
+        Ok(Resolved { is_local: addresses.iter().any(|ip| UdpSocket::bind((*ip, 0)).is_ok()), addresses })
     });
     Network {
-        ports: listeners.map(|(listener, address)| Port { listener, address, state: port_state(address) }).collect(),
-        advertised,
+        ports: of_clients.chain([port(Listener::Admin, process.admin_bind)]).chain(of_peers).collect(),
+        advertised: advertised.collect(),
         peers: cluster.map(peers).unwrap_or_default(),
     }
 }

@@ -1,6 +1,7 @@
 //! Judges the broker's ports, its advertised host and its peers.
 
 use config::Config;
+use config::address::Advertised;
 
 use super::milliseconds;
 use crate::cli::check::facts::{Listener, Network, Peer, Port, PortState, Reach, Resolved};
@@ -9,12 +10,16 @@ use crate::cli::check::report::Finding;
 /// `broker_pid` is the broker that already runs on the data directory.
 pub(super) fn judge(config: &Config, network: &Network, broker_pid: Option<u32>) -> Vec<Finding> {
     let ports = network.ports.iter().map(|it| port(it, broker_pid));
-    ports.chain([advertised(config, &network.advertised)]).chain(network.peers.iter().map(peer)).collect()
+    let setting = if config.configured("listeners").is_some() { "advertised.listeners" } else { "advertised-addr" };
+    let told = config.process.listeners.iter().zip(&network.advertised);
+    let told = told.map(|(listener, resolved)| advertised(setting, &listener.advertised, resolved));
+    ports.chain(told).chain(network.peers.iter().map(peer)).collect()
 }
 
 fn port(Port { listener, address, state }: &Port, broker_pid: Option<u32>) -> Finding {
     let (subject, port_setting, address_setting) = match listener {
         Listener::Kafka => ("Kafka port", "kafka-port", "bind-addr"),
+        Listener::Named(name) => (&*format!("port {name}"), "its port in listeners", "its host in listeners"),
         Listener::Admin => ("admin port", "admin-port", "admin-bind-addr"),
         Listener::Peer => ("peer port", "raft-addr", "raft-addr"),
     };
@@ -38,6 +43,11 @@ fn port(Port { listener, address, state }: &Port, broker_pid: Option<u32>) -> Fi
             "is no address of this machine",
             format!("set {address_setting} to one of `ip address`, or to 0.0.0.0"),
         ),
+        PortState::Unresolved(host) => Finding::failure(
+            subject,
+            format!("{host} has no address"),
+            format!("set {address_setting} to an IP address"),
+        ),
         PortState::Privileged => {
             failure("is not allowed for this user", format!("set {port_setting} to 1024 or above"))
         }
@@ -46,10 +56,9 @@ fn port(Port { listener, address, state }: &Port, broker_pid: Option<u32>) -> Fi
 }
 
 /// Only warns: what counts is how the name resolves where the clients and the peers are.
-fn advertised(config: &Config, resolved: &Result<Resolved, String>) -> Finding {
+fn advertised(setting: &str, advertised: &Advertised, resolved: &Result<Resolved, String>) -> Finding {
     const SUBJECT: &str = "advertised";
-    let advertised = config.process.advertised();
-    let remedy = "set advertised-addr to the name by which clients and peers reach this machine";
+    let remedy = format!("set {setting} to the name by which clients and peers reach this machine");
     let Resolved { addresses, is_local } = match resolved {
         _ if advertised.is_loopback() => {
             return Finding::ok(SUBJECT, format!("{advertised}: only clients on this machine can connect"));
