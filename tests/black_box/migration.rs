@@ -1,15 +1,16 @@
 //! Coming from Apache Kafka: converted settings start brokers. `cargo xtask clients` tests MirrorMaker.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use kafka_protocol::messages::MetadataRequest;
 
 use crate::support::broker::{Broker, Options, free_port};
-use crate::support::clients::Output;
+use crate::support::clients::{self, Output};
 use crate::support::load::{LIMIT, Record, create_topic, produce, read_all};
 use crate::support::page::Page;
-use crate::support::temporary_folder;
+use crate::support::{eventually, temporary_folder};
 
 /// Saves the properties as Windows does, and converts them. Returns the command's output and the settings file.
 fn convert(folder: &Path, name: &str, properties: &str) -> (Output, PathBuf) {
@@ -69,7 +70,10 @@ fn neither_kafkas_file_nor_an_incomplete_conversion_starts_a_broker() {
     let properties = "node.id=1\nlisteners=SSL://localhost:9093\nssl.key.password=hush\n";
     let (Output { status, stdout, stderr }, settings) = convert(folder.path(), "server", properties);
     assert_eq!(status.code(), Some(3), "{stderr}");
-    assert!(stderr.contains("NO TLS") && !(stdout + &stderr).contains("hush"), "{stderr}");
+    assert!(
+        stderr.contains("ssl.keystore.location") && !stderr.contains("hush") && stdout.contains("hush"),
+        "{stderr}"
+    );
 
     let renamed = folder.path().join("kafka.conf");
     fs::write(&renamed, properties).unwrap();
@@ -77,4 +81,36 @@ fn neither_kafkas_file_nor_an_incomplete_conversion_starts_a_broker() {
         let (status, said) = Broker::run_to_end(&["--config", file.to_str().unwrap(), "run"], LIMIT);
         assert!(status.code() == Some(2) && said.contains(remedy), "{said}");
     }
+}
+
+#[test]
+fn a_converted_broker_keeps_its_key_store_and_asks_clients_for_certificates() {
+    let (folder, mut broker) = (temporary_folder("convert-"), Broker::new(Options::default()));
+    let (path, port) = (folder.path().display(), broker.port());
+    let properties = format!(
+        "node.id=1\nlisteners=OUT://localhost:{port}\nlistener.security.protocol.map=OUT:SSL\nlog.dirs={path}/kafka\n\
+         ssl.keystore.location={path}/keys.p12\nssl.keystore.password=hush #=1\nssl.truststore.location={path}/own.pem\n\
+         ssl.client.auth=required\n"
+    );
+    fs::write(folder.path().join("server.properties"), properties).unwrap();
+    let script = r#"cd "$FOLDER"; umask 022
+        openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=localhost -keyout own.key -out own.pem
+        openssl pkcs12 -export -in own.pem -inkey own.key -passout 'pass:hush #=1' -out keys.p12
+        chronik-server convert server.properties > chronik.toml"#;
+    let output = Page::open("migration.md", "").with("FOLDER", &path).shell(script);
+    assert!(output.status.success() && !output.stderr.contains("hush"), "{}", output.stderr);
+    let settings = folder.path().join("chronik.toml");
+    assert_eq!(fs::metadata(&settings).unwrap().permissions().mode() & 0o777, 0o640);
+    start(&mut broker, &settings);
+    broker.await_ready();
+
+    let lists = |more: &str| {
+        let arguments =
+            format!("-L -m 1 -b localhost:{port} -X security.protocol=SSL -X ssl.ca.location=own.pem {more}");
+        let mut kcat = clients::program("kcat");
+        clients::run(kcat.args(arguments.split_whitespace()).current_dir(&folder), b"", LIMIT).status.success()
+    };
+    let certificate = "-X ssl.certificate.location=own.pem -X ssl.key.location=own.key";
+    eventually(LIMIT, "a client with a certificate gets in", || lists(certificate).then_some(()));
+    assert!(!lists(""));
 }

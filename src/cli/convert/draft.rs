@@ -5,33 +5,46 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use config::process::{Machine, ProcessSettings};
+use config::value::Kind;
 use config::{Config, ConfigError, Given, Origin, Setting, Sources, broker};
 
 use super::properties::Property;
+use super::security::EXAMPLES;
 
 #[derive(Debug, Default)]
 pub(super) struct Draft {
     pub entries: Vec<Entry>,
     /// The properties that are dropped, by reason.
     pub dropped: BTreeMap<String, Vec<String>>,
-    /// The protections that Kafka had, each with the properties and listeners that show it.
-    pub unprotected: BTreeMap<Protection, BTreeSet<String>>,
+    /// What is not carried over, each with the properties and listeners that show it.
+    pub lost: BTreeMap<Loss, BTreeSet<String>>,
     /// Commands that the operator must run in the new cluster.
     pub commands: Vec<String>,
     pub notes: Vec<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Protection {
-    Encryption,
-    Authentication,
-    Authorization,
+pub(super) enum Loss {
+    Kerberos,
+    Users,
+    Acls,
+    Peers,
+    /// Plugins, delegation tokens and vendors' settings.
+    Other,
 }
 
 #[derive(Debug)]
 pub(super) struct Entry {
-    pub setting: &'static Setting,
+    /// With its prefix, if it has one.
+    pub name: String,
+    pub kind: Kind,
     pub content: Content,
+}
+
+impl Entry {
+    fn is_secret(&self) -> bool {
+        matches!((self.kind, &self.content), (Kind::Secret, Content::Value { .. }))
+    }
 }
 
 #[derive(Debug)]
@@ -52,11 +65,38 @@ impl Draft {
     }
 
     fn put(&mut self, name: &str, content: Content) {
-        let setting = setting(name).expect("only our settings are converted to");
-        match self.entries.iter_mut().find(|entry| entry.setting.name == name) {
+        let kind = setting(name).expect("only our settings are converted to").kind;
+        match self.entries.iter_mut().find(|entry| entry.name == name) {
             Some(entry) => entry.content = content,
-            None => self.entries.push(Entry { setting, content }),
+            None => self.entries.push(Entry { name: name.to_owned(), kind, content }),
         }
+    }
+
+    /// Whether the setting has a value or is a gap.
+    pub(super) fn has(&self, name: &str) -> bool {
+        self.entries.iter().any(|entry| entry.name == name)
+    }
+
+    pub(super) fn value(&self, name: &str) -> Option<&str> {
+        match &self.entries.iter().find(|entry| entry.name == name)?.content {
+            Content::Value { text, .. } => Some(text),
+            Content::Gap { .. } => None,
+        }
+    }
+
+    pub(super) fn has_secrets(&self) -> bool {
+        self.entries.iter().any(Entry::is_secret)
+    }
+
+    pub(super) fn hide_secrets(&mut self) {
+        for entry in self.entries.iter_mut().filter(|entry| entry.is_secret()) {
+            let why = "it is not shown on a terminal: convert again with `> chronik.toml`".into();
+            entry.content = Content::Gap { why, example: None };
+        }
+    }
+
+    pub(super) fn lose(&mut self, loss: Loss, evidence: impl Into<String>) {
+        self.lost.entry(loss).or_default().insert(evidence.into());
     }
 
     pub(super) fn discard(&mut self, property: &Property, why: &str) {
@@ -65,7 +105,7 @@ impl Draft {
 
     /// Whether the operator has nothing more to do.
     pub(super) fn is_complete(&self) -> bool {
-        self.gaps().next().is_none() && self.commands.is_empty()
+        self.gaps().next().is_none() && self.commands.is_empty() && self.lost.is_empty()
     }
 
     pub(super) fn gaps(&self) -> impl Iterator<Item = &Entry> {
@@ -75,17 +115,22 @@ impl Draft {
     /// Loads the settings as a broker would, and turns each one that it refuses into a gap.
     pub(super) fn validate(&mut self) {
         while let Some((name, why)) = self.refusal() {
-            self.gap(name, why, None);
+            // If one setting needs another, the missing one is the gap.
+            match EXAMPLES.iter().find(|(needed, _)| why.contains(needed) && !self.has(needed) && !why.contains("both"))
+            {
+                Some((needed, example)) => self.gap(needed, why, Some(example)),
+                None => self.gap(&name, why, None),
+            }
         }
     }
 
     /// The first refusal of a setting that is not a gap yet.
-    fn refusal(&self) -> Option<(&'static str, String)> {
+    fn refusal(&self) -> Option<(String, String)> {
         let given = |entry: &Entry| {
             let (Content::Value { text, .. } | Content::Gap { example: Some(text), .. }) = &entry.content else {
                 return None;
             };
-            let name = entry.setting.name.to_owned();
+            let name = entry.name.clone();
             Some(Given { origin: Origin::Flag(name.clone()), name, text: text.clone() })
         };
         let sources = Sources { flags: self.entries.iter().filter_map(given).collect(), ..Sources::default() };
@@ -95,9 +140,13 @@ impl Draft {
             let ConfigError::Invalid { origin, why } = error else { return None };
             // A conflict begins with the name of its setting, which may have its default.
             let name = if let Origin::Flag(name) = &origin { name } else { why.split(':').next()? };
-            let name = setting(name)?.name;
+            setting(name)?;
+            // Which settings have an effect is not known before the listeners are.
+            if why.contains("has no effect") && self.value("listeners").is_none() {
+                return None;
+            }
             let why = why.strip_prefix(&format!("{name}: ")).unwrap_or(&why).to_owned();
-            self.gaps().all(|gap| gap.setting.name != name).then_some((name, why))
+            self.gaps().all(|gap| gap.name != name).then(|| (name.to_owned(), why))
         })
     }
 }

@@ -1,27 +1,22 @@
-//! Converts Kafka's listeners to the one listener for clients, and finds the address for the peer listener.
+//! Converts Kafka's listeners for clients, and finds the address for the peer listener.
 //!
-//! *Invariants*: the broker listens on no more interfaces than Kafka did. If Kafka had any protection, `bind-addr` is a
-//! gap, so that no open broker starts by accident.
+//! *Invariants*: the broker listens on no more interfaces than Kafka did, and each listener keeps its protocol. A protocol
+//! that is not known is a gap, so that no open broker starts by accident.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use config::address::Advertised;
 
-use super::draft::{Draft, Protection};
+use super::draft::Draft;
 use super::properties::{Properties, Property, items};
+use super::security::is_about_security;
 
 const KAFKA_PORT: u16 = 9092;
 const PEER_PORT: u16 = 9192;
 const PLAINTEXT: &str = "PLAINTEXT";
-const UNPROTECTED: &str =
-    "Kafka was protected, and this broker is not: give an address that only trusted machines reach";
-/// Kafka's security protocols, with the protections that they give.
-const PROTOCOLS: [(&str, &[Protection]); 4] = [
-    (PLAINTEXT, &[]),
-    ("SSL", &[Protection::Encryption]),
-    ("SASL_PLAINTEXT", &[Protection::Authentication]),
-    ("SASL_SSL", &[Protection::Encryption, Protection::Authentication]),
-];
+const PROTOCOLS: [&str; 4] = [PLAINTEXT, "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
+const PROTOCOL_MAP: &str = "listener.security.protocol.map";
+const OWN_NAME: &str = "Kafka tells clients the name of its machine, which is not in the file";
 
 #[derive(Clone, Debug)]
 struct Listener {
@@ -33,60 +28,126 @@ struct Listener {
     origin: String,
 }
 
-/// What the conversion of the quorum needs to know.
+impl Listener {
+    fn is_everywhere(&self) -> bool {
+        self.host.is_empty() || self.host.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified())
+    }
+
+    /// What its clients are told.
+    fn told<'a>(&'a self, advertised: &'a [Listener]) -> &'a Listener {
+        advertised.iter().find(|told| told.name == self.name).unwrap_or(self)
+    }
+}
+
+/// What the conversions of security and of the quorum need to know.
 pub(super) struct Listeners {
-    client: Option<Listener>,
+    /// The one between Kafka's brokers comes first, because other brokers are told the host of the first.
+    clients: Vec<Listener>,
     controller: Option<Listener>,
     advertised_host: Option<String>,
+    /// `listener.security.protocol.map` in capitals; `None`: it cannot be read.
+    protocols: Option<String>,
 }
 
 impl Listeners {
     pub(super) fn convert(properties: &mut Properties, draft: &mut Draft) -> Listeners {
+        let has_map = properties.iter().any(|it| it.name == PROTOCOL_MAP && !it.is_empty());
         let mut names = |name| properties.take_words(name, draft);
         let controllers = names("controller.listener.names").unwrap_or_else(|| "CONTROLLER".into());
-        let internal = names("inter.broker.listener.name");
-        let protocols = names("listener.security.protocol.map").unwrap_or_default();
+        let internal = names("inter.broker.listener.name").or_else(|| names("security.inter.broker.protocol"));
+        let protocols = names(PROTOCOL_MAP).or((!has_map).then(String::new));
         let bound = read(properties, "listeners", ["host.name", "port"]);
         let bound = bound.unwrap_or_else(|| Ok(vec![plaintext("", KAFKA_PORT, "Kafka's default".into())]));
         let advertised = read(properties, "advertised.listeners", ["advertised.host.name", "advertised.port"]);
+        let advertised = advertised.unwrap_or(Ok(Vec::new()));
 
-        let known = bound.iter().chain(advertised.iter().flatten()).flatten();
-        for listener in known {
-            for protection in protections(&listener.name, &protocols).unwrap_or_default() {
-                draft.unprotected.entry(*protection).or_default().insert(format!("listener {}", listener.name));
-            }
-        }
-        let is_controller = |listener: &&Listener| items(&controllers).any(|name| name == listener.name);
-        let all = bound.as_deref().unwrap_or_default();
-        let for_clients = || all.iter().filter(|listener| !is_controller(listener));
-        let client = for_clients()
-            .min_by_key(|it| (protections(&it.name, &protocols) != Some(&[]), Some(&it.name) == internal.as_ref()));
-        for other in for_clients().filter(|other| client.is_some_and(|client| !std::ptr::eq(client, *other))) {
-            let dropped = draft.dropped.entry("there is only one listener for clients".into()).or_default();
-            dropped.push(format!("listener {} on port {}", other.name, other.port));
-        }
+        let (controllers, mut clients): (Vec<Listener>, Vec<Listener>) =
+            bound.iter().flatten().cloned().partition(|it| items(&controllers).any(|name| name == it.name));
+        clients.sort_by_key(|it| it.name != internal.as_deref().unwrap_or(PLAINTEXT));
+        let told = clients.first().zip(advertised.as_ref().ok()).map(|(first, all)| first.told(all));
+        let advertised_host = told.filter(|told| !told.is_everywhere()).map(|told| told.host.clone());
+        let listeners = Listeners { clients, controller: controllers.first().cloned(), advertised_host, protocols };
 
-        let advertised_host = match client {
-            Some(client) => convert_client(client, advertised, draft),
-            None => {
+        let has_own_limit = properties.iter().any(|it| it.name.ends_with(".max.connections"));
+        match &listeners.clients[..] {
+            [] => {
                 let why = bound.as_ref().err().map_or("Kafka's node has no listener for clients", String::as_str);
-                draft.gap("kafka-port", why, Some("9092"));
-                draft.gap("bind-addr", why, Some("0.0.0.0"));
-                draft.gap("advertised-addr", why, Some("kafka1.example.com"));
-                None
+                if properties.iter().any(is_about_security) || listeners.was_protected() {
+                    draft.gap("listeners", why, Some("SASL_SSL://kafka1.example.com:9092"));
+                } else {
+                    draft.gap("kafka-port", why, Some("9092"));
+                    draft.gap("bind-addr", why, Some("0.0.0.0"));
+                    draft.gap("advertised-addr", why, Some("kafka1.example.com"));
+                }
             }
-        };
-        if !draft.unprotected.is_empty() {
-            draft.gap("bind-addr", UNPROTECTED, Some("10.0.0.1"));
-        } else if let Some(unknown) = for_clients().find(|it| protections(&it.name, &protocols).is_none()) {
-            let why = format!(
-                "the protocol of listener {} is not known, and this broker has neither TLS nor SASL: give an address \
-                 that only trusted machines reach",
-                unknown.name
-            );
-            draft.gap("bind-addr", why, Some("10.0.0.1"));
+            [only] if listeners.protocol(only) == Some(PLAINTEXT) && !has_own_limit => {
+                convert_single(only, &advertised, listeners.advertised_host.as_deref(), draft);
+            }
+            _ => listeners.convert_named(&advertised, draft),
         }
-        Listeners { client: client.cloned(), controller: all.iter().find(is_controller).cloned(), advertised_host }
+        listeners
+    }
+
+    fn convert_named(&self, advertised: &Result<Vec<Listener>, String>, draft: &mut Draft) {
+        let list = |item: &dyn Fn(&Listener) -> String| self.clients.iter().map(item).collect::<Vec<_>>().join(",");
+        let url =
+            |it: &Listener| format!("{}://{}", it.name, Advertised { host: it.host.clone(), port: Some(it.port) });
+        draft.set("listeners", list(&url), &self.clients[0].origin);
+
+        let known = advertised.as_deref().unwrap_or_default();
+        let told = list(&|it| match it.told(known) {
+            told if told.is_everywhere() => url(&Listener { host: "kafka1.example.com".into(), ..told.clone() }),
+            told => url(told),
+        });
+        match advertised {
+            Err(why) => draft.gap("advertised.listeners", why, Some(&told)),
+            Ok(_) if self.clients.iter().any(|it| it.told(known).is_everywhere()) => {
+                draft.gap("advertised.listeners", OWN_NAME, Some(&told));
+            }
+            Ok(_) => draft.set("advertised.listeners", told, &self.clients[0].told(known).origin),
+        }
+
+        let map = list(&|it| format!("{}:{}", it.name, self.protocol(it).unwrap_or("SASL_SSL")));
+        match self.clients.iter().find(|it| self.protocol(it).is_none()) {
+            Some(it) => {
+                draft.gap(PROTOCOL_MAP, format!("the protocol of listener {} is not known", it.name), Some(&map))
+            }
+            None if self.clients.iter().all(|it| self.protocol(it) == Some(&it.name)) => {}
+            None => draft.set(PROTOCOL_MAP, map, PROTOCOL_MAP),
+        }
+        for open in self.clients.iter().filter(|it| self.protocol(it) == Some(PLAINTEXT) && self.was_protected()) {
+            let note =
+                format!("Listener {} is open, as in Kafka. Remove it if only Kafka's brokers used it.", open.name);
+            draft.notes.push(note);
+        }
+    }
+
+    /// A listener that the map lacks is named after its protocol. `None`: the protocol is not known.
+    fn protocol(&self, listener: &Listener) -> Option<&'static str> {
+        let mut pairs = items(self.protocols.as_ref()?).filter_map(|pair| pair.split_once(':'));
+        let mapped = pairs.find(|(name, _)| name.trim() == listener.name);
+        let protocol = mapped.map_or(&*listener.name, |(_, protocol)| protocol.trim());
+        PROTOCOLS.into_iter().find(|known| *known == protocol)
+    }
+
+    /// Whether any of Kafka's listeners had TLS or SASL, or may have had.
+    pub(super) fn was_protected(&self) -> bool {
+        // Kafka's controller listener is in plain text unless the map says otherwise.
+        let of_controller = self.controller.iter().filter_map(|it| self.protocol(it).map(Some));
+        self.protocols.is_none()
+            || self.clients.iter().map(|it| self.protocol(it)).chain(of_controller).any(|it| it != Some(PLAINTEXT))
+    }
+
+    /// Whether a listener for clients, or the one of this name, may have a protocol with this word in it.
+    pub(super) fn may_have(&self, name: Option<&str>, word: &str) -> bool {
+        let mut named = self.clients.iter().filter(|it| name.is_none_or(|name| name == it.name.to_lowercase()));
+        self.clients.is_empty() || named.any(|it| self.protocol(it).is_none_or(|protocol| protocol.contains(word)))
+    }
+
+    /// The names of the listeners for clients that have SASL.
+    pub(super) fn with_sasl(&self) -> impl Iterator<Item = &str> {
+        let has_sasl = |it: &&Listener| self.protocol(it).is_some_and(|protocol| protocol.starts_with("SASL"));
+        self.clients.iter().filter(has_sasl).map(|it| &*it.name)
     }
 
     /// Whether this address of a controller is that of the node's own controller listener.
@@ -100,50 +161,42 @@ impl Listeners {
     /// Sets `raft-addr`: the controller's listener, or else another port beside the listener for clients.
     pub(super) fn convert_peer_listener(&self, draft: &mut Draft) {
         let beside = |client: &Listener| Listener {
-            port: if client.port == PEER_PORT { PEER_PORT + 1 } else { PEER_PORT },
+            port: (PEER_PORT..u16::MAX)
+                .find(|port| self.clients.iter().all(|it| it.port != *port))
+                .unwrap_or(PEER_PORT),
             origin: "new: Kafka's node has no controller listener".into(),
             ..client.clone()
         };
-        let Some(peer) = self.controller.clone().or_else(|| self.client.as_ref().map(beside)) else {
+        let Some(peer) = self.controller.clone().or_else(|| self.clients.first().map(beside)) else {
             return draft.gap("raft-addr", "the listeners are not known", Some("0.0.0.0:9192"));
         };
         match bind_address(&peer, self.advertised_host.as_deref()) {
-            Ok(ip) if ip.is_unspecified() && !draft.unprotected.is_empty() => {
-                draft.gap("raft-addr", UNPROTECTED, Some(&format!("10.0.0.1:{}", peer.port)));
-            }
             Ok(ip) => draft.set("raft-addr", SocketAddr::new(ip, peer.port).to_string(), peer.origin),
             Err(why) => draft.gap("raft-addr", why, Some(&format!("0.0.0.0:{}", peer.port))),
         }
     }
 }
 
-/// Returns the advertised host, if it is known.
-fn convert_client(
+/// One listener in plain text needs no name.
+fn convert_single(
     client: &Listener,
-    advertised: Option<Result<Vec<Listener>, String>>,
+    advertised: &Result<Vec<Listener>, String>,
+    advertised_host: Option<&str>,
     draft: &mut Draft,
-) -> Option<String> {
+) {
     draft.set("kafka-port", client.port.to_string(), &client.origin);
-    let told = advertised.unwrap_or(Ok(Vec::new())).and_then(|all| {
-        let told = all.into_iter().find(|told| told.name == client.name).unwrap_or_else(|| client.clone());
-        match told.host.is_empty() || told.host.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified()) {
-            true => Err("Kafka tells clients the name of its machine, which is not in the file".into()),
-            false => Ok(told),
-        }
-    });
-    let host = told.as_ref().ok().map(|told| told.host.clone());
-    match bind_address(client, host.as_deref()) {
+    match bind_address(client, advertised_host) {
         Ok(ip) => draft.set("bind-addr", ip.to_string(), &client.origin),
         Err(why) => draft.gap("bind-addr", why, Some("0.0.0.0")),
     }
-    match told {
+    match advertised.as_ref().map(|all| client.told(all)) {
+        Ok(told) if told.is_everywhere() => draft.gap("advertised-addr", OWN_NAME, Some("kafka1.example.com")),
         Ok(Listener { host, port, origin, .. }) => {
-            let port = Some(port).filter(|port| ![0, client.port].contains(port));
-            draft.set("advertised-addr", Advertised { host, port }.to_string(), origin);
+            let port = Some(*port).filter(|port| ![0, client.port].contains(port));
+            draft.set("advertised-addr", Advertised { host: host.clone(), port }.to_string(), origin);
         }
         Err(why) => draft.gap("advertised-addr", why, Some("kafka1.example.com")),
     }
-    host
 }
 
 fn bind_address(listener: &Listener, advertised_host: Option<&str>) -> Result<IpAddr, String> {
@@ -153,14 +206,6 @@ fn bind_address(listener: &Listener, advertised_host: Option<&str>) -> Result<Ip
         host if host.eq_ignore_ascii_case("localhost") => Ok(Ipv4Addr::LOCALHOST.into()),
         host => host.parse().map_err(|_| format!("Kafka binds to the name {host}: give its IP address")),
     }
-}
-
-/// `protocols` is `listener.security.protocol.map`. A listener that it lacks is named after its protocol. `None`:
-/// the protocol is not known.
-fn protections(listener: &str, protocols: &str) -> Option<&'static [Protection]> {
-    let mapped = items(protocols).filter_map(|pair| pair.split_once(':')).find(|(name, _)| name.trim() == listener);
-    let protocol = mapped.map_or(listener, |(_, protocol)| protocol.trim());
-    PROTOCOLS.iter().find(|(name, _)| *name == protocol).map(|(_, protections)| *protections)
 }
 
 /// Reads a list of listeners, or else the host and port that stood for it before Kafka 3. `None`: neither is set.

@@ -9,6 +9,9 @@ use java_properties::{LineContent, PropertiesIter};
 
 use super::draft::Draft;
 
+const PLACEHOLDERS: [&str; 3] = ["${", "{{", "<%"];
+const UNRESOLVED: &str = "has a placeholder, which is not resolved here";
+
 #[derive(Clone, Debug)]
 pub(super) struct Property {
     pub name: String,
@@ -21,19 +24,27 @@ impl Property {
     /// The value, or why it cannot be used.
     pub(super) fn value(&self) -> Result<&str, String> {
         let has = |marks: &[&str]| marks.iter().any(|mark| self.text.contains(mark));
-        let why = if has(&["${", "$(", "{{", "<%"]) || self.text.starts_with('$') {
-            "has a placeholder, which is not resolved here"
+        let why = if has(&PLACEHOLDERS) || has(&["$("]) || self.text.starts_with('$') {
+            UNRESOLVED
         } else if has(&[" #", "\t#"]) {
             "has a comment after its value, which Kafka reads as part of the value"
         } else if self.text.starts_with(['"', '\'']) {
             "is in quotes, which Kafka reads as part of the value"
         } else if has(&["="]) || self.text.contains(char::is_control) {
-            // No value that is carried over has these, and the next line may be a password.
+            // Only free text has these, and the next line may be a password.
             "has a stray backslash or `=`, so its value may include the next line"
         } else {
             return Ok(&self.text);
         };
         Err(format!("{} {why}", self.origin()))
+    }
+
+    /// For passwords, keys, principals and rules, in which any character may stand.
+    pub(super) fn free_text(&self) -> Result<&str, String> {
+        match PLACEHOLDERS.iter().any(|mark| self.text.contains(mark)) {
+            true => Err(format!("{} {UNRESOLVED}", self.origin())),
+            false => Ok(&self.text),
+        }
     }
 
     pub(super) fn is_empty(&self) -> bool {

@@ -1,11 +1,11 @@
 //! Prints a draft: the settings file, and the summary for standard error.
 //!
-//! *Invariants*: the warning about lost protection is first in the file and last on the terminal, where each is read
-//! first. Text from Kafka's file stays inside its comment or string.
+//! *Invariants*: the warning about what is not carried over is first in the file and last on the terminal, where each is read
+//! first. The summary has no values. Text from Kafka's file stays inside its comment or string.
 
 use config::value::Kind;
 
-use super::draft::{Content, Draft, Entry, Protection};
+use super::draft::{Content, Draft, Entry, Loss};
 use crate::cli::table::printable;
 
 /// Not TOML, so that no setting takes it for a value. `--config` knows it.
@@ -17,7 +17,7 @@ const RULE: &str = "!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!
 pub(super) fn file(draft: &Draft) -> String {
     let title = vec!["Settings for chronik-server, converted from Kafka's server.properties.".to_owned()];
     let comment = |lines: Vec<String>| lines.iter().map(|line| format!("# {}", printable(line))).collect();
-    let (own, kafkas): (Vec<&Entry>, _) = draft.entries.iter().partition(|entry| !entry.setting.name.contains('.'));
+    let (own, kafkas): (Vec<&Entry>, _) = draft.entries.iter().partition(|entry| !entry.name.contains('.'));
     let settings = |entries: Vec<&Entry>| entries.into_iter().map(assignment).collect();
     paragraphs([
         comment(title),
@@ -31,16 +31,16 @@ pub(super) fn file(draft: &Draft) -> String {
 }
 
 pub(super) fn summary(draft: &Draft) -> String {
-    let gaps = draft.gaps().filter_map(|entry| Some(format!("{}: {}", entry.setting.name, advice(&entry.content)?)));
+    let gaps = draft.gaps().filter_map(|entry| Some(format!("{}: {}", entry.name, advice(&entry.content)?)));
     let gaps = section(&format!("No broker starts until you replace each {GAP}:"), gaps);
     paragraphs([dropped(draft), notes(draft), commands(draft), gaps, warning(draft)])
 }
 
-fn assignment(Entry { setting, content }: &Entry) -> String {
-    let key = if setting.name.contains('.') { quoted(setting.name) } else { setting.name.to_owned() };
+fn assignment(Entry { name, kind, content }: &Entry) -> String {
+    let key = if name.contains('.') { quoted(name) } else { name.clone() };
     match content {
         Content::Value { text, from } => {
-            let is_text = matches!(setting.kind, Kind::Text(_) | Kind::OneOf(_) | Kind::ListOf(_));
+            let is_text = matches!(kind, Kind::Text(_) | Kind::Secret | Kind::OneOf(_) | Kind::ListOf(_));
             let assignment = format!("{key} = {}", if is_text { quoted(text) } else { text.clone() });
             format!("{assignment:COLUMN$} # {}", printable(from))
         }
@@ -60,18 +60,22 @@ fn advice(content: &Content) -> Option<String> {
 }
 
 fn warning(draft: &Draft) -> Vec<String> {
-    if draft.unprotected.is_empty() {
+    if draft.lost.is_empty() {
         return Vec::new();
     }
-    let losses = draft.unprotected.iter().flat_map(|(protection, evidence)| {
-        let loss = match protection {
-            Protection::Encryption => "NO TLS: records cross the network in plain text. Dropped:",
-            Protection::Authentication => "NO SASL: clients and brokers are not authenticated. Dropped:",
-            Protection::Authorization => "NO ACLs: every client can read, write and delete every topic. Dropped:",
+    let losses = draft.lost.iter().flat_map(|(loss, evidence)| {
+        let loss = match loss {
+            Loss::Kerberos => "NO KERBEROS: its clients must change to SCRAM, OAUTHBEARER or certificates. See:",
+            Loss::Users => {
+                "NO USERS: put those of JAAS into sasl.users.file, and create SCRAM users again with kafka-configs.sh. See:"
+            }
+            Loss::Acls => "NO ACLs YET: Kafka keeps them in its metadata. Create them again with kafka-acls.sh. See:",
+            Loss::Peers => "PEER PORT: without peer.tls, whoever reaches it can read and change everything. See:",
+            Loss::Other => "NO PLUGINS OR DELEGATION TOKENS: check whether your protection depends on these. Dropped:",
         };
         section(loss, evidence.iter().cloned())
     });
-    let title = "WARNING: KAFKA'S SECURITY IS NOT CARRIED OVER. Protect this broker's ports by the network.";
+    let title = "WARNING: PART OF KAFKA'S SECURITY IS NOT CARRIED OVER.";
     [RULE.to_owned(), title.to_owned()].into_iter().chain(losses).chain([RULE.to_owned()]).collect()
 }
 

@@ -1,26 +1,13 @@
 //! Converts the properties that keep their names, and says why the others are dropped.
 //!
-//! *Invariants*: a setting that is added to the broker's table is carried over without a change here, unless
-//! [`SECURITY`] matches it: whoever removes a row there must keep its passwords out of the output.
+//! *Invariants*: a setting that is added to the broker's table is carried over without a change here. Those of
+//! security, which may be secret, have been taken before.
 
 use config::broker;
 use config::value::{Kind, Value};
 
-use super::draft::{Draft, Protection};
+use super::draft::Draft;
 use super::properties::{Properties, Property};
-
-/// Words in the names of settings that protect a cluster. Such settings also come with the prefix of a listener or of a
-/// vendor.
-const SECURITY: [(&str, Protection); 8] = [
-    ("sasl", Protection::Authentication),
-    ("delegation.token", Protection::Authentication),
-    ("principal.builder", Protection::Authentication),
-    ("ssl", Protection::Encryption),
-    ("authorizer", Protection::Authorization),
-    ("super.users", Protection::Authorization),
-    ("allow.everyone.if.no.acl.found", Protection::Authorization),
-    ("acl", Protection::Authorization),
-];
 
 /// Settings for one value, in order of precedence.
 const FAMILIES: [&[&str]; 2] =
@@ -42,7 +29,7 @@ const ZOOKEEPER: &str = "there is no ZooKeeper: the brokers agree on metadata th
 const FORMAT: &str = "there is one format of records, and one protocol between brokers";
 
 /// Beginnings of the names that Kafka 4 does not have any more, or that are a plugin's, with the reason to drop them.
-const OBSOLETE: [(&str, &str); 10] = [
+const OBSOLETE: [(&str, &str); 9] = [
     ("zookeeper.", ZOOKEEPER),
     ("broker.id.generation.enable", ZOOKEEPER),
     ("reserved.broker.max.id", ZOOKEEPER),
@@ -51,26 +38,12 @@ const OBSOLETE: [(&str, &str); 10] = [
     ("log.message.downconversion.enable", FORMAT),
     ("replica.lag.max.messages", "Kafka ignores it, but here it would take healthy followers out of the ISR"),
     ("config.providers", "config providers cannot be loaded into this broker"),
-    ("listener.name.", "listeners have no settings of their own"),
     ("confluent.", "it is a setting of Confluent's broker"),
 ];
 
 /// Whether Kafka has or had a broker setting of this name.
 pub(super) fn is_kafkas(name: &str) -> bool {
     broker::names().any(|known| known == name) || ["zookeeper.connect", "port"].contains(&name)
-}
-
-pub(super) fn drop_security(properties: &mut Properties, draft: &mut Draft) {
-    let protection = |property: &Property| {
-        let name = format!(".{}.", property.name.to_lowercase());
-        let row = SECURITY.iter().find(|(word, _)| name.contains(&format!(".{word}.")));
-        row.filter(|_| !name.starts_with(".zookeeper.")).map(|(_, protection)| (property.name.clone(), *protection))
-    };
-    for (name, protection) in properties.iter().filter_map(protection).collect::<Vec<_>>() {
-        if let Some(property) = properties.take(&name) {
-            draft.unprotected.entry(protection).or_default().insert(property.origin());
-        }
-    }
 }
 
 /// Takes all properties that are left.

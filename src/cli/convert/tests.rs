@@ -1,24 +1,25 @@
 //! Converts files of each kind of node, and loads the results as a broker does.
 
+mod security;
+
 use config::process::Machine;
 use config::{Config, Sources, broker};
 
 use super::*;
 
 const COMBINED: &str = include_str!("testdata/combined.properties");
-const SECURED: &str = include_str!("testdata/secured.properties");
 const SINGLE: &str = "node.id=1\nlisteners=PLAINTEXT://localhost:9092\n";
 
 struct Converted {
     file: String,
     summary: String,
-    gaps: Vec<&'static str>,
+    gaps: Vec<String>,
 }
 
 impl Converted {
     fn of(input: impl AsRef<[u8]>) -> Converted {
         let draft = convert(input.as_ref()).expect("it is converted");
-        let gaps = draft.gaps().map(|gap| gap.setting.name).collect();
+        let gaps = draft.gaps().map(|gap| gap.name.clone()).collect();
         let converted = Converted { file: report::file(&draft), summary: report::summary(&draft), gaps };
         match load(&converted.file) {
             Ok(_) => assert!(converted.gaps.is_empty(), "{}", converted.file),
@@ -103,36 +104,6 @@ fn the_way_a_file_is_saved_changes_nothing() {
 }
 
 #[test]
-fn lost_security_is_loud_and_keeps_the_broker_from_starting() {
-    let converted = Converted::of(SECURED);
-    converted.says("NO TLS").says("NO SASL").says("NO ACLs").says("listener OUTSIDE").says("super.users (line 14)");
-    converted.has(&["node-id = 7", "kafka-port = 9094", r#"advertised-addr = "kafka7.example.com:443""#]);
-    assert_eq!(converted.gaps, ["bind-addr", "raft-addr", "peers", "bootstrap"]);
-    assert!(converted.summary.ends_with("!!!\n") && converted.file.lines().nth(3).unwrap().contains("WARNING"));
-    for lines in ["listeners=ssl://localhost:9093", "authorizer.class.name=a.B", "sasl.enabled.mechanisms=${M}"] {
-        assert_eq!(Converted::with(lines).says("WARNING").gaps, ["bind-addr"], "{lines}");
-    }
-    let hidden = Converted::with("listeners=A://localhost:1\nlistener.security.protocol.map=${MAP}");
-    assert_eq!(hidden.says("protocol of listener A is not known").says("placeholder").gaps, ["bind-addr"]);
-    assert!(Converted::with("authorizer.class.name=").says("it is empty").gaps.is_empty());
-}
-
-#[test]
-fn no_secret_is_printed() {
-    for lines in [
-        SECURED,
-        &SECURED.replace(" \\\n", "\n"),
-        "broker.rack=a\\\nssl.key.password=hush",
-        "num.partitions=1\\\nssl.key.password hush",
-        "ssl.keystore.key=-----BEGIN\nMIIhush+/a==\nhush.hush\nhush",
-        "log.dirs=${env:DIRS:-hush}\nvendor.token=hush\nvendor.token=hush",
-    ] {
-        let converted = Converted::with(lines);
-        assert!(!(converted.file + &converted.summary).contains("hush"), "{lines}");
-    }
-}
-
-#[test]
 fn peers_are_a_gap_unless_the_file_names_this_node_as_a_voter() {
     let node = |roles: &str, lines: &str| {
         let listeners = "listeners=PLAINTEXT://:9092,CONTROLLER://:9093\nadvertised.listeners=PLAINTEXT://a:9092";
@@ -165,9 +136,11 @@ fn an_id_that_is_missing_or_ambiguous_is_a_gap() {
 #[test]
 fn listeners_of_every_form_are_converted() {
     Converted::with("listeners=PLAINTEXT://[::1]:9095").has(&[r#"bind-addr = "::1""#, r#"advertised-addr = "::1""#]);
-    let two = "listeners=A://10.0.0.1:1,B://10.0.0.2:2\ninter.broker.listener.name=a\n\
+    let two = "listeners=A://10.0.0.1:1,B://10.0.0.2:2\ninter.broker.listener.name=b\n\
                listener.security.protocol.map=A:PLAINTEXT,b:plaintext";
-    Converted::with(two).has(&["kafka-port = 2"]).says("listener A on port 1");
+    Converted::with(two).has(&[r#"listeners = "B://10.0.0.2:2,A://10.0.0.1:1""#]);
+    let unnamed = Converted::with("listeners=PLAINTEXT://:1\nlistener.name.plaintext.max.connections=5");
+    assert_eq!(unnamed.has(&[r#""listener.name.plaintext.max.connections" = 5"#]).gaps, ["advertised.listeners"]);
     let older = Converted::of("broker.id=1\nport=9099\nadvertised.host.name=a");
     older.has(&["kafka-port = 9099", r#"advertised-addr = "a""#]);
     assert_eq!(Converted::of("broker.id=1").gaps, ["advertised-addr"]);
@@ -204,10 +177,13 @@ fn values_mean_what_they_mean_in_kafka() {
 
 #[test]
 fn every_known_setting_is_carried_over_or_listed() {
-    for name in broker::names().filter(|name| !name.contains("listener") && *name != "process.roles") {
-        let value = broker::setting(name).and_then(|setting| setting.default).unwrap_or("1");
+    for name in broker::names().filter(|name| {
+        !name.contains("listener") && !["process.roles", "security.inter.broker.protocol"].contains(name)
+    }) {
+        let value = broker::setting(name).and_then(|setting| setting.default);
+        let value = value.filter(|text| !text.is_empty()).unwrap_or("1");
         let converted = Converted::with(&format!("{name}={value}"));
-        assert!(converted.file.contains(&format!("{name} (line 3)")), "{}", converted.file);
+        assert!(converted.file.contains(&format!("{name} (line 3)")), "{name}: {}", converted.file);
     }
 }
 
