@@ -1,1 +1,154 @@
 //! `init-secure`, and the operator's subcommands on a secure cluster.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use crate::support::broker::{Broker, Options};
+use crate::support::clients::{self, Output, kafka_tool, kcat, program};
+use crate::support::load::LIMIT;
+use crate::support::{eventually, temporary_folder};
+
+/// A working directory, in which `init-secure` writes to `keys`.
+struct Site {
+    folder: tempfile::TempDir,
+    brokers: Vec<Broker>,
+}
+
+impl Site {
+    fn new(brokers: usize) -> Site {
+        Site {
+            folder: temporary_folder("secure-"),
+            brokers: (0..brokers).map(|_| Broker::new(Options::default())).collect(),
+        }
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.folder.path().join("keys").join(name)
+    }
+
+    fn command(&self, words: &str) -> Command {
+        let mut command = Command::new(self.brokers[0].command.get_program());
+        command.env_clear().current_dir(self.folder.path()).args(words.split_whitespace());
+        command
+    }
+
+    fn run(&self, words: &str) -> Output {
+        clients::run(&mut self.command(words), b"", LIMIT)
+    }
+
+    /// Returns the instructions.
+    fn init(&self, flags: &str) -> String {
+        let Output { status, stdout, stderr } = self.run(&format!("init-secure keys {flags}"));
+        assert!(status.success(), "{stderr}");
+        assert!(!format!("{stdout}{stderr}").contains(&self.password()), "the password is on the terminal");
+        stdout
+    }
+
+    fn password(&self) -> String {
+        fs::read_to_string(self.path("admin.password")).expect("it was written").trim().to_owned()
+    }
+
+    fn address(&self, index: usize) -> String {
+        format!("localhost:{}", self.brokers[index].port())
+    }
+
+    /// Runs the start command that `instructions` has for this broker.
+    fn start(&mut self, index: usize, instructions: &str) {
+        let mut commands = instructions.lines().filter_map(|line| line.strip_prefix("  chronik-server --config "));
+        let words = commands.nth(index).unwrap_or_else(|| panic!("{instructions}"));
+        self.brokers[index].command = self.command(&format!("--config {words} --shards 1"));
+        harness::process::Process::start(&mut self.brokers[index]).expect("the server binary runs");
+    }
+
+    fn await_healthy(&self, index: usize) {
+        let health = format!("health -b {} --command-config keys/client.properties", self.address(index));
+        eventually(LIMIT, "the cluster is healthy", || self.run(&health).status.success().then_some(()));
+    }
+
+    fn files(&self) -> BTreeMap<PathBuf, String> {
+        let list = clients::succeed(program("find").arg(self.path("")).args(["-type", "f"]));
+        list.lines().map(|path| (path.into(), fs::read_to_string(path).expect("it is text"))).collect()
+    }
+}
+
+fn text(path: &Path) -> &str {
+    path.to_str().expect("it is text")
+}
+
+#[test]
+fn a_standalone_broker_admits_the_generated_files_and_nothing_else() {
+    let mut site = Site::new(1);
+    let instructions = site.init(&format!("--port {}", site.brokers[0].port()));
+    site.start(0, &instructions);
+    site.await_healthy(0);
+
+    let (address, conf, ca) = (site.address(0), site.path("kcat.conf"), site.path("ca.pem"));
+    let create = format!("--command-config {} --create --topic t", text(&site.path("client.properties")));
+    clients::succeed(&mut kafka_tool("TopicCommand", &format!("--bootstrap-server {address} {create}")));
+    kcat(&["-F", text(&conf), "-P", "-t", "t"], b"secret\n");
+    assert_eq!(kcat(&["-F", text(&conf), "-C", "-t", "t", "-e", "-q"], b""), "secret\n");
+
+    let without_login = format!("-b {address} -X security.protocol=SSL -X ssl.ca.location={}", text(&ca));
+    for arguments in [format!("-b {address}"), without_login] {
+        let refused = clients::run(program("kcat").args(arguments.split(' ')).args(["-L", "-m", "1"]), b"", LIMIT);
+        assert!(!refused.status.success() && !refused.stdout.contains("topic"), "{arguments}: {}", refused.stdout);
+    }
+    let refused = site.run(&format!("health -b {address}"));
+    assert!(refused.status.code() == Some(1) && refused.stderr.contains("--command-config"), "{}", refused.stderr);
+    let wrong = fs::read_to_string(site.path("client.properties")).unwrap().replace(&site.password(), "wrong");
+    fs::write(site.path("wrong.properties"), wrong).unwrap();
+    let refused = site.run(&format!("health -b {address} --command-config keys/wrong.properties"));
+    assert!(refused.status.code() == Some(1) && refused.stderr.contains("password"), "{}", refused.stderr);
+
+    let metrics = format!("https://localhost:{}/metrics", site.brokers[0].port() + 4000);
+    let status = |login: &[&str]| {
+        let mut curl = program("curl");
+        curl.args(["-s", "--noproxy", "*", "-o", "/dev/null", "-w", "%{http_code}", "--cacert", text(&ca), &metrics]);
+        clients::succeed(curl.args(login))
+    };
+    assert_eq!([status(&[]), status(&["-u", &format!("admin:{}", site.password())])], ["401", "200"]);
+}
+
+#[test]
+fn a_second_run_adds_a_broker_that_joins_the_running_cluster() {
+    let mut site = Site::new(4);
+    let instructions = site.init(&format!("--hosts {}", [0, 1, 2].map(|index| site.address(index)).join(",")));
+    (0..3).for_each(|index| site.start(index, &instructions));
+    site.await_healthy(0);
+
+    let mut before = site.files();
+    before.remove(&site.path("brokers.txt"));
+    let instructions = site.init(&format!("--hosts {}", site.address(3)));
+    let after = site.files();
+    assert!(before.iter().all(|(path, text)| after[path] == *text), "a file was overwritten");
+    site.start(3, &instructions);
+    site.await_healthy(3);
+    assert!(kcat(&["-F", text(&site.path("kcat.conf")), "-L"], b"").contains("4 brokers"));
+}
+
+#[test]
+fn secrets_are_private_and_a_lost_ca_is_never_replaced() {
+    let site = Site::new(1);
+    site.init("--hosts a.example.com,192.0.2.1");
+    let files = site.files();
+    let secrets: Vec<_> =
+        files.iter().filter(|(_, text)| text.contains("PRIVATE KEY") || text.contains(&site.password())).collect();
+    assert_eq!(secrets.len(), 11);
+    for (path, _) in secrets {
+        assert_eq!(fs::metadata(path).unwrap().permissions().mode() & 0o777, 0o600, "{path:?}");
+    }
+
+    fs::remove_file(site.path("node-2/broker.pem")).unwrap();
+    assert!(site.init("").starts_with("Added to keys/: node-2/broker.pem\n"));
+    let mut verify = program("openssl");
+    verify.current_dir(site.path("")).args("verify -x509_strict -CAfile ca.pem -verify_ip 192.0.2.1".split(' '));
+    clients::succeed(verify.arg("node-2/broker.pem"));
+
+    fs::remove_file(site.path("ca/peers.pem")).unwrap();
+    let (before, refused) = (site.files(), site.run("init-secure keys --hosts c.example.com"));
+    assert!(refused.status.code() == Some(1) && refused.stderr.contains("peers.pem is missing"), "{}", refused.stderr);
+    assert_eq!(site.files(), before);
+}
