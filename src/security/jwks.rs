@@ -20,7 +20,6 @@ const DOCUMENT_BYTES_MAX: usize = 1024 * 1024;
 const FETCH_TIME_MAX: Duration = Duration::from_secs(10);
 /// After a fetch for an unknown key, and between attempts during an outage.
 const FETCH_PAUSE: Duration = Duration::from_secs(10);
-const REFRESH_MIN: Duration = Duration::from_millis(100);
 /// How long a start waits for the first keys. Clients do not retry a refused token, so they should not arrive before those.
 const START_WAIT_MAX: Duration = Duration::from_secs(3);
 
@@ -41,7 +40,7 @@ impl Jwks {
         }
         let (unknown_key, requests) = flume::bounded(1);
         let jwks = Arc::new(Jwks { keys: ArcSwap::default(), unknown_key });
-        let refresh = Duration::from_millis(settings.jwks_refresh_ms).max(REFRESH_MIN);
+        let refresh = Duration::from_millis(settings.jwks_refresh_ms);
         let mut fetcher = Fetcher { jwks: Arc::downgrade(&jwks), source, refresh, last: None };
 
         let (tried, first_attempt) = flume::bounded::<()>(0);

@@ -1,6 +1,7 @@
 //! Fuzzes every version of every supported request: checks the request's shape, and decodes it if that check passes.
 
 mod groups;
+mod security;
 
 use std::collections::BTreeMap;
 
@@ -183,6 +184,7 @@ fn samples() -> Samples {
     });
     add_for_tools(&mut samples);
     groups::add(&mut samples);
+    security::add(&mut samples);
     samples
 }
 
