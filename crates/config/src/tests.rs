@@ -83,7 +83,8 @@ fn an_unknown_setting_in_a_flag_is_refused_with_a_suggestion() {
 
 #[test]
 fn a_setting_without_effect_is_refused_in_every_layer() {
-    let why = "ssl.protocol is a setting of Kafka's that does nothing here: TLS is not built into this broker yet";
+    let why =
+        "ssl.protocol is a setting of Kafka's that does nothing here: TLS comes from rustls, which has no such option";
     assert_eq!(refused("ssl.protocol = \"TLSv1.3\"", &[], &[]), format!("chronik.toml:1: {why}"));
     assert_eq!(refused("", &[("CHRONIK_SSL_PROTOCOL", "x")], &[]), format!("environment CHRONIK_SSL_PROTOCOL: {why}"));
     assert_eq!(refused("", &[], &[("ssl.protocol", "x")]), format!("flag --set ssl.protocol: {why}"));
@@ -135,7 +136,8 @@ fn a_setting_that_is_refused_is_never_suggested() {
 #[test]
 fn settings_that_cannot_change_dynamically_are_accepted_in_the_file() {
     let mut followed = 0;
-    for name in broker::names() {
+    // Those of security work only together, and have their own tests.
+    for name in broker::names().filter(|name| security::setting(name).is_none()) {
         let example = if name == "replica.selector.class" { broker::LEADER_SELECTOR } else { "1" };
         let value = broker::setting(name).and_then(|setting| setting.default).unwrap_or(example);
         if running::check(name, value).is_err_and(|why| why.contains("set it in the configuration file")) {

@@ -40,7 +40,7 @@ pub(super) const GROUPS: &[(&str, &[&str])] = &[
         ],
     ),
     (
-        "users come from sasl.users.file and kafka-configs.sh; there is no JAAS and no Kerberos, and brokers know each other by peer.tls",
+        "users come from sasl.users.file and the admin API; there is no JAAS and no Kerberos, and brokers know each other by peer.tls",
         &[
             "sasl.client.callback.handler.class",
             "sasl.jaas.config",

@@ -12,6 +12,8 @@ use crate::address::{Advertised, check_name};
 /// The name of the listener of a broker without `listeners`.
 pub const PLAINTEXT: &str = "PLAINTEXT";
 const PROTOCOLS: [&str; 4] = [PLAINTEXT, "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
+/// For settings that have only `advertised.listeners`.
+const KAFKAS_DEFAULT: &str = "PLAINTEXT://:9092";
 const LISTENERS_MAX: usize = 16;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,7 +56,7 @@ struct Entry<'a> {
 }
 
 pub(super) fn parse(settings: &SecuritySettings, values: &Values) -> Result<Vec<Listener>, Refusal> {
-    let bound = entries("listeners", &settings.listeners)?;
+    let bound = entries("listeners", settings.listeners.as_deref().unwrap_or(KAFKAS_DEFAULT))?;
     let advertised = entries("advertised.listeners", &settings.advertised_listeners)?;
     if !(1..=LISTENERS_MAX).contains(&bound.len()) {
         return Err(("listeners".into(), format!("give 1 to {LISTENERS_MAX} listeners")));

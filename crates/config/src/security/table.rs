@@ -20,7 +20,7 @@ settings! {
     pub struct SecuritySettings {
         /// Listeners for clients, as `NAME://HOST:PORT`, separated by commas; no host: all interfaces. They replace
         /// `--kafka-port`, `--bind-addr` and `--advertised-addr`. Other brokers are told the advertised host of the first.
-        listeners: String = "listeners", TEXT, Some("PLAINTEXT://:9092");
+        listeners: Option<String> = "listeners", TEXT, None;
         /// What the clients of each listener are told to connect to. Default: its own host and port; `localhost` if it
         /// binds to all interfaces.
         advertised_listeners: String = "advertised.listeners", TEXT, Some("");
