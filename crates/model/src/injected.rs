@@ -70,6 +70,10 @@ pub struct InjectedFaults {
     pub elect_asynchronous: bool,
     /// Brokers create a cluster with those that DNS happens to name, however few.
     pub trust_partial_answer: bool,
+    /// Snapshots of the metadata leave out the ACLs.
+    pub snapshot_without_acls: bool,
+    /// The controller confirms the deletion of ACLs, and keeps them.
+    pub keep_deleted_acls: bool,
 }
 
 /// Deliberate faults of a log.

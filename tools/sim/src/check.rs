@@ -2,6 +2,7 @@
 //!
 //! *Not here*: what clients do (`client`), and when the disks are examined (`audit`).
 
+pub(crate) mod access;
 pub(crate) mod availability;
 pub(crate) mod balance;
 pub(crate) mod by_time;
@@ -48,6 +49,7 @@ pub(crate) enum Checker {
     OneOwner,
     CommittedOffsets,
     OneHistory,
+    Access,
     Availability,
     Progress,
     NoCrash,

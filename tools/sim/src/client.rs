@@ -2,6 +2,7 @@
 //!
 //! *Not here*: what each kind of client does (the submodules).
 
+mod access;
 mod commit;
 mod consume;
 mod drain;
@@ -18,7 +19,7 @@ mod requests;
 mod switch;
 mod vote;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::fmt;
 use std::net::SocketAddr;
 use std::rc::Rc;
@@ -40,6 +41,7 @@ use leaders::Leaders;
 use member::Member;
 
 const MEMBERS: usize = 4;
+const GUESTS: usize = 2;
 
 /// What the clients of a run share.
 pub(crate) struct Clients {
@@ -48,6 +50,8 @@ pub(crate) struct Clients {
     pub topics: Vec<Rc<Topic>>,
     /// The addresses of all brokers.
     pub addresses: Vec<SocketAddr>,
+    /// When the newest process of each broker started.
+    pub started_ns: Vec<Rc<Cell<u64>>>,
     pub status: Status,
 }
 
@@ -113,6 +117,15 @@ impl Clients {
             }
             if self.mix.removes_brokers() {
                 client(plain, "remover".into()).spawn(Phase::Calm, drain::remove);
+            }
+            if self.mix.has(Feature::Security) {
+                let ledger = access::Ledger::new(&self.addresses, &self.started_ns);
+                client(plain, "operator".into()).spawn(Phase::Calm, |it| access::administer(it, ledger.clone()));
+                for number in 0..GUESTS {
+                    client(plain, format!("guest {number}"))
+                        .spawn(Phase::Calm, |it| access::visit_often(it, ledger.clone()));
+                }
+                client(plain, "last guest".into()).spawn(Phase::LastRead, |it| access::visit_last(it, ledger));
             }
             if self.mix.has(Feature::TopicDeletion) {
                 client(plain, "recreator".into()).spawn(Phase::Calm, recreate::run);

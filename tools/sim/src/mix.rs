@@ -70,6 +70,8 @@ pub(crate) enum Feature {
     Dns,
     /// Bits flip in the sealed segments of a cluster.
     BitRot,
+    /// Brokers have an authorizer and a listener with SASL. Users and ACLs come and go, and snapshots are frequent.
+    Security,
     /// A cluster of three gets a single fault, and must stay available.
     LoneFault,
     /// All brokers restart when the clients have written everything.
@@ -81,6 +83,8 @@ pub(crate) const EAST_BROKERS: usize = 3;
 /// With [`Feature::Sites`]. Whichever site is active, two replicas are synchronous.
 pub(crate) const PLACEMENTS: [&str; 5] =
     ["east:3,west:2:async", "east:2,west:2:async", "west:2,east:2:async", "east:2,west:2", ""];
+
+pub(crate) const SNAPSHOT_ENTRIES: &str = "metadata.log.max.entries.between.snapshots";
 
 /// The features with which a broker loses records that it has flushed.
 const LOSSES: [Feature; 3] = [Feature::Restore, Feature::LostDirectory, Feature::LostDisk];
@@ -221,6 +225,10 @@ impl Mix {
         }
         if mix.has(Feature::FollowerReads) {
             mix.set("follower.read.policy", pick(dice, &["unsafe", "safe"]));
+        }
+        // The checker for a lost directory needs every entry of the metadata log.
+        if mix.has(Feature::Security) && !mix.has(Feature::LostDirectory) {
+            mix.set(SNAPSHOT_ENTRIES, pick(dice, &["10", "40", "100000"]));
         }
         if mix.has(Feature::Sites) {
             mix.distance_ms = pick(dice, &[1, 20, 50]);

@@ -1,6 +1,6 @@
 //! A broker's process in the simulated world, with the executors, mesh and settings that `chronik-server` would use.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -17,6 +17,7 @@ use crate::replicas::journal;
 use crate::world::{Boot, Process};
 
 pub(crate) const KAFKA_PORT: u16 = 9092;
+pub(crate) const SASL_PORT: u16 = 9093;
 pub(crate) const PEER_PORT: u16 = 9192;
 
 /// The metrics of a machine's current or most recent process.
@@ -34,10 +35,14 @@ pub(crate) struct Broker {
     pub rack: Option<String>,
     /// Whether it finds its peers by DNS.
     pub uses_dns: bool,
+    /// Whether it has an authorizer and a second listener, with SASL. Clients of the first are super users.
+    pub is_secure: bool,
     /// Settings in addition to those of every simulated broker.
     pub settings: Vec<(&'static str, &'static str)>,
     pub injected: InjectedFaults,
     pub running: Running,
+    /// When its newest process started.
+    pub started_ns: Rc<Cell<u64>>,
 }
 
 impl Broker {
@@ -48,6 +53,7 @@ impl Broker {
             let shards = executors.len() - 1;
             let metrics = Arc::new(Metrics::new(shards));
             self.running.replace(Some(metrics.clone()));
+            self.started_ns.set(executors[0].now().0);
             let (_, stop) = stop_pair();
             let config = Arc::new(self.config(shards));
             let security =
@@ -67,17 +73,27 @@ impl Broker {
         let given = |name: &str, text: &str| Given { name: name.into(), text: text.into(), origin: Origin::Default };
         let mut flags = vec![
             given("data-dir", "/data"),
-            given("bind-addr", "0.0.0.0"),
             given("pin", "false"),
             given("shards", &shards.to_string()),
             given("log.segment.bytes", "1048576"),
-            given("advertised-addr", &format!("10.0.0.{}", self.number)),
             // The broker checks often, so that it also deletes records and forgets idempotent producers while the clock
             // is wrong.
             given("log.retention.check.interval.ms", "1000"),
             given("group.min.session.timeout.ms", "1000"),
             given("group.initial.rebalance.delay.ms", "0"),
         ];
+        let host = format!("10.0.0.{}", self.number);
+        if self.is_secure {
+            let listeners = |host| format!("PLAINTEXT://{host}:{KAFKA_PORT},SASL_PLAINTEXT://{host}:{SASL_PORT}");
+            flags.extend([
+                given("listeners", &listeners("0.0.0.0")),
+                given("advertised.listeners", &listeners(&host)),
+                given("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+                given("super.users", "User:ANONYMOUS"),
+            ]);
+        } else {
+            flags.extend([given("bind-addr", "0.0.0.0"), given("advertised-addr", &host)]);
+        }
         if self.count > 1 {
             flags.extend([
                 given("node-id", &self.number.to_string()),

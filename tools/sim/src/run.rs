@@ -4,6 +4,7 @@
 //! *Not here*: what a run contains (`mix`), what must hold (`check`).
 
 use std::any::Any;
+use std::cell::Cell;
 use std::net::SocketAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
@@ -82,18 +83,28 @@ impl Run {
         let (mix, status) = (Rc::new(mix), Status::default());
         let (disk, net) = (injected.of_disk(mix.disk.clone()), injected.of_net(SimNetOptions::default()));
         let mut world = World::new(seed, WorldOptions { net, disk, steps_max, reuses_removed: mix.removes_brokers() });
+        let started_ns: Vec<Rc<Cell<u64>>> = (0..mix.brokers).map(|_| Rc::default()).collect();
         let brokers: Vec<MachineId> = (1..=mix.brokers)
             .map(|number| {
-                let settings = mix.settings.clone();
-                let (count, latecomers) = (mix.brokers, mix.brokers - mix.founders());
-                let (rack, uses_dns, running) = (mix.rack(number), mix.has(Feature::Dns), Running::default());
-                let broker = Broker { number, count, latecomers, rack, uses_dns, settings, injected, running };
+                let broker = Broker {
+                    number,
+                    count: mix.brokers,
+                    latecomers: mix.brokers - mix.founders(),
+                    rack: mix.rack(number),
+                    uses_dns: mix.has(Feature::Dns),
+                    is_secure: mix.has(Feature::Security),
+                    settings: mix.settings.clone(),
+                    injected,
+                    running: Running::default(),
+                    started_ns: started_ns[number - 1].clone(),
+                };
                 world.add_machine(&format!("broker {number}"), broker.boot())
             })
             .collect();
         let topics: Vec<Rc<Topic>> = mix.topics().map(Topic::new).collect();
         let addresses = brokers.iter().map(|id| SocketAddr::new(world.ip(*id), KAFKA_PORT)).collect();
-        let clients = Clients { mix: mix.clone(), topics: topics.clone(), addresses, status: status.clone() };
+        let clients =
+            Clients { mix: mix.clone(), topics: topics.clone(), addresses, started_ns, status: status.clone() };
         let clients = world.add_machine("clients", clients.boot(world.trace.clone()));
         let audit = Audit::new(mix.clone(), brokers.clone(), topics);
         Run { world, mix, brokers, clients, status, audit }

@@ -385,7 +385,9 @@ impl Machine {
         let term = store.term_of(index).filter(|_| newer && self.keep_above.is_none())?;
         let conf_state = store.conf_state().clone();
         self.keep_above = Some(index);
-        Some((self.image.clone(), SnapshotImage { index, term, conf_state, image: Default::default() }))
+        let is_faulty = self.rules.injected.snapshot_without_acls;
+        let image = if is_faulty { Arc::new(self.image.without_acls()) } else { self.image.clone() };
+        Some((image, SnapshotImage { index, term, conf_state, image: Default::default() }))
     }
 
     /// Completes the snapshot started by [`Machine::begin_snapshot`]; `snapshot` is `None` if it could not be written.

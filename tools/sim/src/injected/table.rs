@@ -4,7 +4,7 @@
 use super::Bug;
 use crate::check::Checker::*;
 use crate::mix::Feature::*;
-use crate::mix::{Aim, Mix, Sizes};
+use crate::mix::{Aim, Mix, SNAPSHOT_ENTRIES, Sizes};
 use crate::nemesis::Strike::*;
 use crate::world::MS;
 use storage::disk::FaultOn;
@@ -69,6 +69,18 @@ pub(crate) const BUGS: &[Bug] = &[
         inject: |faults| faults.broker.trust_partial_answer = true,
         aim: Aim { features: &[Cluster, Dns], strikes: &[HideNames], tune: as_drawn },
         checkers: &[OneHistory],
+    },
+    Bug {
+        name: "snapshot-without-acls",
+        inject: |faults| faults.broker.snapshot_without_acls = true,
+        aim: Aim { features: &[Security], strikes: &[Kill], tune: with_many_snapshots },
+        checkers: &[Access],
+    },
+    Bug {
+        name: "keep-deleted-acls",
+        inject: |faults| faults.broker.keep_deleted_acls = true,
+        aim: Aim { features: &[Security], strikes: &[Kill], tune: with_many_snapshots },
+        checkers: &[Access],
     },
     Bug {
         name: "acknowledge-early",
@@ -430,6 +442,12 @@ fn with_time_to_recover(mix: &mut Mix) {
 fn audited_between_flushes(mix: &mut Mix) {
     (mix.audit_pause_ms, mix.disk.flush_ns, mix.strike_pause_ms, mix.down_ms_max) = (50, 20 * MS..=40 * MS, 4_000, 200);
     (mix.records.pause_ms_max, mix.records.consumers) = (200, 0);
+}
+
+/// The topic is nearly idle.
+fn with_many_snapshots(mix: &mut Mix) {
+    mix.set(SNAPSHOT_ENTRIES, "10");
+    (mix.strike_pause_ms, mix.down_ms_max, mix.records.pause_ms_max, mix.records.consumers) = (2_000, 200, 500, 0);
 }
 
 fn with_one_copy(mix: &mut Mix) {
