@@ -2,9 +2,10 @@
 //!
 //! *Which core*: a thread of its own, unpinned, with a runtime of its own; nothing here may run on an executor.
 //! *Invariants*: it reads atomics and waits for no shard; connections are bounded in number and age.
-//! *Not here*: what the numbers mean (`metrics`). There is no authentication, so it binds to loopback by default.
+//! *Not here*: what the numbers mean (`metrics`). It asks for no password by default, so it then binds to loopback.
 
 mod bounded;
+mod guard;
 mod history;
 mod link;
 mod page;
@@ -17,11 +18,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use axum::Router;
 use axum::extract::{RawQuery, State};
 use axum::http::{StatusCode, header};
 use axum::response::{Html, IntoResponse};
 use axum::routing::get;
+use axum::{Router, middleware};
 use config::Config;
 use config::running::Running;
 use metadata::image::Image;
@@ -30,7 +31,8 @@ use runtime::Rt;
 use tokio::sync::oneshot;
 
 use crate::limits;
-use bounded::Bounded;
+use crate::security::Security;
+use bounded::{Bounded, Client};
 pub use link::Link;
 pub(crate) use link::ToPeer;
 use report::{Question, Report, Reporter};
@@ -63,6 +65,7 @@ struct Shared {
     histories: Mutex<history::Reported>,
     config: Config,
     link: Arc<Link>,
+    security: Arc<Security>,
     image: Mutex<Option<Arc<Image>>>,
 }
 
@@ -96,28 +99,43 @@ const PAGE_POLICY: &str =
 const OBSTACLES_NAMED_MAX: usize = 100;
 
 /// Starts a thread that serves requests. The address is bound when this returns.
-pub fn start(config: &Config, metrics: Arc<Metrics>, link: Arc<Link>) -> Result<Admin, AdminError> {
+pub fn start(
+    config: &Config,
+    metrics: Arc<Metrics>,
+    link: Arc<Link>,
+    security: Arc<Security>,
+) -> Result<Admin, AdminError> {
     let address = config.process.admin_bind;
     let bound = TcpListener::bind(address).and_then(|listener| {
         listener.set_nonblocking(true)?;
         Ok((listener.local_addr()?, listener))
     });
     let (local_addr, listener) = bound.map_err(|error| AdminError::Bind { address, error })?;
-    if !local_addr.ip().is_loopback() {
-        tracing::info!(%local_addr, "the admin listener is open to other machines, and does not authenticate connections");
+    let has_tls = security.admin_tls.is_some();
+    match (local_addr.ip().is_loopback(), config.security.admin_asks_password, has_tls) {
+        (true, ..) | (false, true, true) => {}
+        (false, false, _) => tracing::info!(
+            %local_addr,
+            "the admin listener is open to other machines, and does not authenticate connections (admin.authentication)"
+        ),
+        (false, true, false) => tracing::warn!(
+            %local_addr,
+            "the admin listener asks other machines for passwords without TLS: set admin.ssl.keystore.location"
+        ),
     }
     let page_bytes = limits::metrics_page_bytes(Rt::Ring.memory_bytes());
     let renderer = Mutex::new(Renderer::new(metrics.clone(), config.process.partition_metrics, page_bytes));
     let reporter = Mutex::new(Reporter::new(metrics.clone(), config.process.node_id));
     let (histories, image) = Default::default();
-    let shared = Arc::new(Shared { metrics, renderer, reporter, histories, config: config.clone(), link, image });
+    let shared =
+        Arc::new(Shared { metrics, renderer, reporter, histories, config: config.clone(), link, security, image });
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(AdminError::Thread)?;
     let (stop, stopped) = oneshot::channel();
     let thread = thread::Builder::new()
         .name("admin".into())
         .spawn(move || runtime.block_on(serve(listener, shared, stopped)))
         .map_err(AdminError::Thread)?;
-    tracing::info!("admin listener on http://{local_addr}");
+    tracing::info!("admin listener on {}://{local_addr}", if has_tls { "https" } else { "http" });
     Ok(Admin { local_addr, stop, thread })
 }
 
@@ -138,13 +156,14 @@ impl Admin {
 
 async fn serve(listener: TcpListener, shared: Arc<Shared>, stopped: oneshot::Receiver<()>) {
     let listener = match tokio::net::TcpListener::from_std(listener) {
-        Ok(listener) => Bounded::new(listener),
+        Ok(listener) => Bounded::new(listener, shared.security.admin_tls.clone()),
         Err(error) => return tracing::error!(%error, "the admin listener does not work"),
     };
     tokio::spawn(keep_history(shared.clone()));
     tokio::spawn(answer_peers(shared.clone()));
     let (drain, draining) = oneshot::channel::<()>();
-    let served = axum::serve(listener, router(shared)).with_graceful_shutdown(async {
+    let service = router(shared).into_make_service_with_connect_info::<Client>();
+    let served = axum::serve(listener, service).with_graceful_shutdown(async {
         // An error means that `drain` was dropped, which starts the shutdown.
         let _ = draining.await;
     });
@@ -178,6 +197,7 @@ fn router(shared: Arc<Shared>) -> Router {
         .route("/live", get(|| async { "live\n" }))
         .route("/ready", get(ready))
         .route("/stoppable", get(stoppable))
+        .layer(middleware::from_fn_with_state(shared.clone(), guard::guard))
         .with_state(shared)
 }
 

@@ -17,9 +17,11 @@ pub mod shard_core;
 
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::process::ExitCode;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster::peer::PeerTls;
 use config::{Config, JournalBounds};
 use metrics::Metrics;
 use model::ShardId;
@@ -51,6 +53,19 @@ pub struct Setup {
     pub shards: usize,
     pub admin: Arc<Link>,
     pub security: Arc<Security>,
+}
+
+impl Setup {
+    /// `peer.tls` for the calling executor; `None`: it is off.
+    fn peer_tls(&self) -> Option<PeerTls> {
+        let (settings, keys) = self.config.security.peer.as_ref().zip(self.security.peer.as_ref())?;
+        let (for_server, for_client) = (keys.clone(), keys.clone());
+        Some(PeerTls {
+            is_required: settings.is_required,
+            server: Rc::new(move || for_server.get().server.clone()),
+            client: Rc::new(move || for_client.get().client.clone()),
+        })
+    }
 }
 
 /// Time limit for a graceful shutdown, after which the process exits regardless. It is below the 10 s after which
@@ -90,7 +105,7 @@ pub fn run(mut config: Config) -> ExitCode {
             return fail(&cannot_listen(&setup.config, address, &error));
         }
     }
-    let admin = match admin::start(&setup.config, setup.metrics.clone(), setup.admin.clone()) {
+    let admin = match admin::start(&setup.config, setup.metrics.clone(), setup.admin.clone(), setup.security.clone()) {
         Ok(admin) => admin,
         Err(error) => return fail(&error.to_string()),
     };

@@ -38,11 +38,11 @@ mod view;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use cluster::peer::Dialer;
 use cluster::peer::hello::Purpose;
 use futures_lite::future::or;
 use hashbrown::HashMap;
 use model::BrokerId;
-use net::stream::Net;
 use replication::Leader;
 use runtime::local::Flag;
 use storage::data_dir::places::Places;
@@ -91,7 +91,7 @@ pub(crate) struct Shard {
 
 impl Shard {
     /// Makes a shard without partitions and starts its tasks.
-    pub(crate) async fn start(host: Host, disk: Disk, net: Net, start: ShardStart) -> Rc<Shard> {
+    pub(crate) async fn start(host: Host, disk: Disk, dialer: Dialer, start: ShardStart) -> Rc<Shard> {
         let cx = Rc::new(Context::new(host, BrokerId(start.dirs[0].identity.node_id), start.image));
         let dirs = Rc::new(LogDirs::attach(&cx, &disk, start.dirs).await);
         let replicas = Rc::new(Replicas::new(cx.clone()));
@@ -99,7 +99,7 @@ impl Shard {
         let reads = Reads::new(cx.clone(), replicas.clone());
         let coordinators = Rc::new(Coordinators::new(cx.clone(), replicas.clone()));
         let leaders = Rc::new(Leaders::new(cx.clone(), replicas.clone(), logs.clone()));
-        let followers = Rc::new(Followers::new(cx.clone(), net.clone(), replicas.clone(), logs.clone()));
+        let followers = Rc::new(Followers::new(cx.clone(), dialer.clone(), replicas.clone(), logs.clone()));
         let assigner = Rc::new(Assigner {
             cx: cx.clone(),
             replicas: replicas.clone(),
@@ -109,7 +109,7 @@ impl Shard {
             coordinators: coordinators.clone(),
             assigning: Default::default(),
         });
-        let repairs = Rc::new(Repairs::new(cx.clone(), net, replicas.clone(), logs.clone(), assigner.clone()));
+        let repairs = Rc::new(Repairs::new(cx.clone(), dialer, replicas.clone(), logs.clone(), assigner.clone()));
         let housekeeping = Rc::new(Housekeeping::new(cx.clone(), replicas.clone(), logs.clone()));
 
         let scrubber = Scrubber::new(cx.clone(), replicas.clone());

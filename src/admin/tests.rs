@@ -15,6 +15,11 @@ fn config() -> Config {
     config
 }
 
+fn start(config: &Config, metrics: Arc<Metrics>, link: Arc<Link>) -> Result<Admin, AdminError> {
+    let security = Security::start(config, &metrics.security, [0; 32]).expect("there are no files");
+    super::start(config, metrics, link, security)
+}
+
 fn started() -> (Admin, Arc<Metrics>) {
     let metrics = Arc::new(Metrics::new(1));
     (start(&config(), metrics.clone(), Arc::default()).expect("a free port"), metrics)

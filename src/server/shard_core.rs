@@ -4,6 +4,7 @@ use std::cell::OnceCell;
 use std::rc::Rc;
 use std::time::Duration;
 
+use cluster::peer::Dialer;
 use model::ShardId;
 use runtime::StopFlag;
 use runtime::local::{Budget, Notify};
@@ -96,7 +97,7 @@ impl ShardCore {
             config: config.clone(),
             metrics: metrics.clone(),
         };
-        let shard = Shard::start(host, disk, net, start).await;
+        let shard = Shard::start(host, disk, Dialer { net, tls: self.setup.peer_tls() }, start).await;
         let producer_ids = ProducerIds::default();
         let batch_checks = BatchChecks::new(config.broker.record_validation_enable);
         let small_bytes = self.connections.small_request_bytes();

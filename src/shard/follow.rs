@@ -21,12 +21,11 @@ use std::rc::Rc;
 
 use cluster::peer::hello::{Hello, PEER_FORMAT, Purpose};
 use cluster::peer::supported::Supported;
-use cluster::peer::{self, Connection};
+use cluster::peer::{Connection, Dialer};
 use config::broker::ReadPolicy;
 use futures_lite::future::or;
 use metadata::image::Image;
 use model::{BrokerId, PartitionId};
-use net::stream::Net;
 
 use super::context::Context;
 use super::logs::Logs;
@@ -40,7 +39,7 @@ pub(crate) use truncate::Truncation;
 
 pub(crate) struct Followers {
     cx: Rc<Context>,
-    net: Net,
+    dialer: Dialer,
     replicas: Rc<Replicas>,
     logs: Rc<Logs>,
     /// Replication streams from leaders on other brokers to followers on this shard.
@@ -51,9 +50,9 @@ pub(crate) struct Followers {
 }
 
 impl Followers {
-    pub(super) fn new(cx: Rc<Context>, net: Net, replicas: Rc<Replicas>, logs: Rc<Logs>) -> Followers {
+    pub(super) fn new(cx: Rc<Context>, dialer: Dialer, replicas: Rc<Replicas>, logs: Rc<Logs>) -> Followers {
         let (streams, truncations, paused) = Default::default();
-        Followers { cx, net, replicas, logs, streams, truncations, paused }
+        Followers { cx, dialer, replicas, logs, streams, truncations, paused }
     }
 
     /// The stream on which `leader` replicates a partition; `None`: the address of its broker is not known.
@@ -170,8 +169,7 @@ async fn dial(followers: &Followers, stream: &StreamToLeader) -> Result<Connecti
         introduction: None,
     };
     let frame_bytes_max = limits::REPLICA_FRAME_BYTES + followers.cx.config.broker.socket_request_max_bytes;
-    let dialed =
-        peer::dial(&followers.cx.rt, &followers.net, (&address.host, address.port), &hello, frame_bytes_max).await;
+    let dialed = followers.dialer.dial(&followers.cx.rt, (&address.host, address.port), &hello, frame_bytes_max).await;
     dialed.map_err(|error| error.to_string())
 }
 

@@ -19,10 +19,10 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
+use cluster::peer::Dialer;
 use config::topic::loss;
 use futures_lite::future::or;
 use model::{BrokerEpoch, BrokerId, Monotonic, PartitionId};
-use net::stream::Net;
 
 use super::assign::Assigner;
 use super::context::Context;
@@ -37,7 +37,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) struct Repairs {
     cx: Rc<Context>,
-    net: Net,
+    dialer: Dialer,
     replicas: Rc<Replicas>,
     logs: Rc<Logs>,
     assigner: Rc<Assigner>,
@@ -69,12 +69,12 @@ struct Circumstances {
 impl Repairs {
     pub(super) fn new(
         cx: Rc<Context>,
-        net: Net,
+        dialer: Dialer,
         replicas: Rc<Replicas>,
         logs: Rc<Logs>,
         assigner: Rc<Assigner>,
     ) -> Repairs {
-        Repairs { cx, net, replicas, logs, assigner }
+        Repairs { cx, dialer, replicas, logs, assigner }
     }
 
     /// Runs for as long as the shard lives.

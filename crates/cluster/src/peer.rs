@@ -1,4 +1,5 @@
-//! Connections between brokers: each process has one listener for them, and each connection begins with a hello.
+//! Connections between brokers: each process has one listener for them, and each connection begins with a hello,
+//! after the TLS handshake if there is one.
 //!
 //! *Which core*: any core may dial; the metadata core accepts connections, and passes a replication stream on to its
 //! shard.
@@ -10,10 +11,15 @@ mod dial;
 pub mod excerpt;
 pub mod hello;
 mod listener;
+mod newcomers;
+mod repeats;
 pub mod replica;
 pub mod supported;
+mod tls;
 
-pub(crate) use dial::DialError;
-pub use dial::{Connection, dial};
+pub use dial::{Connection, DialError, Dialer};
 pub use listener::receive;
 pub use listener::{Incoming, IncomingError, Local};
+pub use newcomers::{Newcomer, Newcomers};
+pub use repeats::Repeats;
+pub use tls::PeerTls;

@@ -1,16 +1,16 @@
 //! Metrics of the process as a whole, and its health.
 //!
-//! *Which core*: only the acceptor writes the counters of connections; any thread may set the health; the admin thread
+//! *Which core*: only the metadata core, which accepts them, writes the metrics of connections; any thread may set the health; the admin thread
 //! reads.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU8, Ordering};
 
-use super::instrument::Counter;
+use super::instrument::{Counter, Gauge};
 use super::table::metric_set;
 
 metric_set! {
-    /// Counters of the process. Only the acceptor writes them.
+    /// The connections of the process. Only the metadata core writes these.
     #[repr(align(128))]
     pub struct ProcessMetrics {
         /// Connections accepted.
@@ -19,6 +19,10 @@ metric_set! {
         connections_refused: Counter = "chronik_connections_refused_total";
         /// Failures to accept, such as too many open files.
         accept_errors: Counter = "chronik_connections_accept_errors_total";
+        /// Open connections that other brokers have made to this one, without and with TLS.
+        peer_connections_plain: Gauge = "chronik_peer_connections{security=\"plain\"}";
+        /// Open connections that other brokers have made to this one, without and with TLS.
+        peer_connections_tls: Gauge = "chronik_peer_connections{security=\"tls\"}";
     }
     also {
         /// The broker's state, for health checks.
@@ -37,6 +41,10 @@ impl ProcessMetrics {
 
     pub fn accept_failed(&self) {
         self.accept_errors.add(1);
+    }
+
+    pub fn peer_connections(&self, is_tls: bool) -> &Gauge {
+        if is_tls { &self.peer_connections_tls } else { &self.peer_connections_plain }
     }
 
     pub fn set_state(&self, state: State) {

@@ -1,7 +1,7 @@
 //! The troubles that a broker finds in itself. Those that the metadata shows are found by the page.
 
 use metrics::instrument::Gauge;
-use metrics::{Lists, Metrics, ShardMetrics};
+use metrics::{Lists, Metrics, ShardMetrics, StoreMetrics};
 use model::BrokerId;
 use runtime::Rt;
 use serde::{Deserialize, Serialize};
@@ -19,6 +19,9 @@ const SLOW_FLUSH_MS: f64 = 100.0;
 const RECENT_SAMPLES: usize = 5;
 /// An asynchronous site is far behind if it lacks records of this age.
 const FAILOVER_LOSS_MS: i64 = 30_000;
+/// A certificate is a warning from this time before it expires on, and critical from the second.
+const EXPIRY_WARNING_SECONDS: i64 = 14 * 86_400;
+const EXPIRY_CRITICAL_SECONDS: i64 = 86_400;
 
 /// The worst comes first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -147,5 +150,25 @@ pub(super) fn find(
             remedy,
         );
     }
+    found.extend(metrics.security.stores.get().into_iter().flatten().flat_map(|store| of_store(me, store)));
     found
+}
+
+fn of_store(me: i32, store: &StoreMetrics) -> impl Iterator<Item = Trouble> {
+    let failed = (store.reload_failed.get() > 0).then(|| {
+        let remedy =
+            "It goes on with the earlier ones, but would not start again. Its log names the file and the fault.";
+        Severity::Warning.trouble(format!("Broker {me} cannot use the changed files of “{}”", store.name), remedy)
+    });
+    // A file of users has no time of expiry.
+    let left = Some(store.expires.get()).filter(|at| *at > 0).map(|at| at - Rt::Ring.wall_ms() / 1000);
+    let expiring = left.filter(|left| *left < EXPIRY_WARNING_SECONDS).map(|left| {
+        let when =
+            u64::try_from(left).map_or("has expired".into(), |left| format!("expires in {}", units::duration(left)));
+        let severity = if left < EXPIRY_CRITICAL_SECONDS { Severity::Critical } else { Severity::Warning };
+        let remedy =
+            "No new connection succeeds with an expired one. Replace its files: the broker loads them by itself.";
+        severity.trouble(format!("The certificate of “{}” on broker {me} {when}", store.name), remedy)
+    });
+    failed.into_iter().chain(expiring)
 }

@@ -52,6 +52,7 @@ pub(super) async fn form(
     let discovery = cluster.and_then(|it| Some(Discovery::new(it.service.clone()?, it.initial_voters)));
     let peers = |local: &Local| {
         Peers::new(world.rt.clone(), world.net.clone(), local.clone(), listed(cluster))
+            .with_tls(setup.peer_tls())
             .with_discovery(discovery.clone())
     };
     let may_create = data_dir.identity().cluster_id.is_none()

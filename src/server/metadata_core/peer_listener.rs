@@ -2,16 +2,18 @@
 //! receiver.
 //!
 //! *Which core*: metadata; a follower's stream is handed to the leader's shard.
-//! *Invariants*: at most [`limits::PEER_CONNECTIONS_MAX`] connections at once; a peer that connects too early is told
+//! *Invariants*: at most [`limits::PEER_CONNECTIONS_MAX`] connections at once, and far fewer without a hello; a peer that connects too early is told
 //! so, and retries.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::net::SocketAddr;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use cluster::peer::hello::Purpose;
-use cluster::peer::{Incoming, IncomingError, Local, receive};
+use cluster::peer::{Incoming, IncomingError, Local, Newcomer, Newcomers, PeerTls, Repeats, receive};
 use cluster::quorum::{Bootstrap, Control, Transport};
+use metrics::Metrics;
 use model::ShardId;
 use net::stream::{Accepted, Listener, Net};
 use runtime::Rt;
@@ -24,12 +26,15 @@ use crate::server::{Setup, World};
 pub(super) struct PeerListener {
     rt: Rt,
     net: Net,
+    tls: Option<PeerTls>,
+    metrics: Arc<Metrics>,
     shards: usize,
     local: RefCell<Local>,
     bootstrap: Rc<Bootstrap>,
     group: OnceCell<(Rc<Transport>, Rc<Control>)>,
     mesh: OnceCell<Mesh>,
     connections: Cell<usize>,
+    logged: RefCell<Repeats>,
 }
 
 impl PeerListener {
@@ -48,12 +53,15 @@ impl PeerListener {
         let peer_listener = Rc::new(PeerListener {
             rt: world.rt.clone(),
             net: world.net.clone(),
+            tls: setup.peer_tls(),
+            metrics: setup.metrics.clone(),
             shards: setup.shards,
             local: RefCell::new(local),
             bootstrap,
             group: OnceCell::new(),
             mesh: OnceCell::new(),
             connections: Cell::new(0),
+            logged: RefCell::default(),
         });
         world.rt.spawn(peer_listener.clone().accept(listener));
         Ok(peer_listener)
@@ -72,23 +80,25 @@ impl PeerListener {
 
     async fn accept(self: Rc<Self>, listener: Listener) {
         let mut backoff = limits::ACCEPT_BACKOFF_MIN;
+        let newcomers = Newcomers::new(self.rt.clone());
         loop {
             match listener.accept().await {
                 Ok(accepted) if self.connections.get() < limits::PEER_CONNECTIONS_MAX => {
                     backoff = limits::ACCEPT_BACKOFF_MIN;
                     self.connections.set(self.connections.get() + 1);
-                    let peer_listener = self.clone();
+                    let (peer_listener, newcomer) = (self.clone(), newcomers.admit().await);
                     self.rt.spawn(async move {
                         let from = accepted.peer_address();
-                        if let Err(error) = peer_listener.serve(accepted).await {
-                            tracing::debug!("closed the connection of peer {from}: {error}");
+                        if let Err(error) = peer_listener.greet(accepted, newcomer).await {
+                            peer_listener.log_closed(from, &error);
                         }
                         peer_listener.connections.set(peer_listener.connections.get() - 1);
                     });
                 }
-                Ok(_) => {
+                Ok(_) if self.is_due("full") => {
                     tracing::warn!("refused a peer's connection: {} are already open", limits::PEER_CONNECTIONS_MAX)
                 }
+                Ok(_) => {}
                 Err(error) => {
                     tracing::warn!(
                         "cannot accept connections of peers, retrying in {} ms: {error}",
@@ -101,9 +111,41 @@ impl PeerListener {
         }
     }
 
-    async fn serve(&self, accepted: Accepted) -> Result<(), IncomingError> {
-        let local = self.local.borrow().clone();
-        let incoming = receive(&self.rt, accepted, &local).await?;
+    fn is_due(&self, subject: &str) -> bool {
+        self.logged.borrow_mut().is_due(subject, self.rt.now())
+    }
+
+    fn log_closed(&self, from: SocketAddr, error: &IncomingError) {
+        let line = format!("closed a connection from {} to the peer port: {error}", from.ip());
+        match error {
+            IncomingError::Tls(_) | IncomingError::LacksTls if self.is_due(&line) => tracing::warn!("{line}"),
+            // This is expected while the brokers change to `prefer`.
+            IncomingError::TlsIsOff if self.is_due(&line) => tracing::info!("{line}"),
+            _ => tracing::debug!("closed the connection of peer {from}: {error}"),
+        }
+    }
+
+    async fn greet(&self, accepted: Accepted, newcomer: Newcomer) -> Result<(), IncomingError> {
+        let (local, from) = (self.local.borrow().clone(), accepted.peer_address().ip());
+        let Some(received) = newcomer.until_displaced(receive(&self.rt, accepted, &local, self.tls.as_ref())).await
+        else {
+            if self.is_due("crowded") {
+                tracing::warn!(
+                    "too many connections to the peer port send no hello, so the oldest are closed, such as one from \
+                     {from}. Let only brokers reach that port (--raft-addr)"
+                );
+            }
+            return Ok(());
+        };
+        let incoming = received?;
+        let open = self.metrics.process.peer_connections(incoming.is_tls());
+        open.add(1);
+        let served = self.serve(incoming, local).await;
+        open.add(-1);
+        served
+    }
+
+    async fn serve(&self, incoming: Incoming, local: Local) -> Result<(), IncomingError> {
         match incoming.hello.purpose {
             Purpose::Bootstrap => self.serve_bootstrap(incoming, &local).await,
             Purpose::Raft => self.serve_raft(incoming, &local).await,

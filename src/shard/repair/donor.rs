@@ -5,10 +5,10 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use cluster::peer::Connection;
 use cluster::peer::excerpt::{ExcerptRequest, decode_answer};
 use cluster::peer::hello::{Hello, PEER_FORMAT, Purpose};
 use cluster::peer::supported::Supported;
-use cluster::peer::{self, Connection};
 use futures_lite::future::or;
 use model::{BrokerId, PartitionId};
 use net::peer_frame;
@@ -89,8 +89,7 @@ impl<'a> Peer<'a> {
             introduction: None,
         };
         let frame_bytes_max = limits::REPLICA_FRAME_BYTES + cx.config.broker.socket_request_max_bytes;
-        let dialed =
-            peer::dial(&cx.rt, &self.repairs.net, (&address.host, address.port), &hello, frame_bytes_max).await;
+        let dialed = self.repairs.dialer.dial(&cx.rt, (&address.host, address.port), &hello, frame_bytes_max).await;
         dialed.map_err(|error| error.to_string())
     }
 }

@@ -379,7 +379,7 @@ async fn accept(rt: Rt, listener: Listener, mesh: Mesh, broker: i32) {
     while let Ok(accepted) = listener.accept().await {
         let (rt_of_task, mesh, local) = (rt.clone(), mesh.clone(), local.clone());
         rt.spawn(async move {
-            let Ok(incoming) = peer::receive(&rt_of_task, accepted, &local).await else { return };
+            let Ok(incoming) = peer::receive(&rt_of_task, accepted, &local, None).await else { return };
             let hello = incoming.hello.clone();
             let (Purpose::Replication { to_shard, .. } | Purpose::Repair { to_shard }) = hello.purpose else { return };
             let Ok((read, write)) = incoming.welcome(&local).await else { return };

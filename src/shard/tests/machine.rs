@@ -64,7 +64,7 @@ pub(crate) async fn start_shard(host: Host, broker: i32, disk: Disk, net: Net, i
         checkpoints: (loaded.generation, loaded.checkpoints.into_iter().filter(|(id, _)| is_mine(id)).collect()),
         epochs: (replayed.generation, replayed.changes.into_iter().filter(|(id, _)| is_mine(id)).collect()),
     };
-    Shard::start(host, disk, net, ShardStart { dirs: vec![start], image }).await
+    Shard::start(host, disk, cluster::peer::Dialer::plain(net), ShardStart { dirs: vec![start], image }).await
 }
 
 /// Spawns a future on an executor, and runs the simulation until the future completes.

@@ -1,65 +1,12 @@
 //! Connections to the peer listener that do not come from the cluster's brokers: they are refused with a reason or
 //! closed, and the cluster continues.
 
-use std::io::{ErrorKind, Read, Write};
-use std::net::TcpStream;
-
 use cluster::peer::hello::{HELLO_BYTES_MAX, Hello, HelloReply, PEER_FORMAT, Purpose};
 use cluster::peer::supported::Supported;
 use model::BrokerId;
 
-use crate::support::cluster::{Cluster, LIMIT};
-
-struct Peer(TcpStream);
-
-impl Peer {
-    fn connect(cluster: &Cluster, node: i32) -> Self {
-        let stream = TcpStream::connect(("127.0.0.1", cluster.raft_port(node))).expect("it listens");
-        stream.set_read_timeout(Some(LIMIT)).expect("a socket option");
-        Self(stream)
-    }
-
-    /// Errors are ignored: the broker may have closed the connection already.
-    fn send(&mut self, bytes: &[u8]) {
-        let _cut_off = self.0.write_all(bytes);
-    }
-
-    fn say(&mut self, hello: &Hello) -> HelloReply {
-        self.send(&frame(&hello.to_bytes()));
-        let mut head = [0; 8];
-        self.0.read_exact(&mut head).expect("an answer");
-        let mut body = vec![0; u32::from_be_bytes([head[0], head[1], head[2], head[3]]) as usize];
-        self.0.read_exact(&mut body).expect("all of it");
-        HelloReply::from_bytes(&body).expect("an answer to a hello")
-    }
-
-    /// Whether the broker closes the connection without sending anything.
-    fn is_cut_off(&mut self) -> bool {
-        match self.0.read(&mut [0; 64]) {
-            Ok(bytes) => bytes == 0,
-            Err(error) => !matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut),
-        }
-    }
-}
-
-fn frame(body: &[u8]) -> Vec<u8> {
-    [&net::peer_frame::header(&[body])[..], body].concat()
-}
-
-/// The hello that another broker of the cluster would send to `to`, but with a different directory id.
-fn hello(cluster: &Cluster, to: i32, purpose: Purpose) -> Hello {
-    Hello {
-        format: PEER_FORMAT,
-        cluster_id: cluster.metadata(to).cluster_id.map(|id| id.to_string()),
-        node: BrokerId(to % 3 + 1),
-        directory_id: uuid::Uuid::from_u128(7),
-        broker_epoch: None,
-        to: BrokerId(to),
-        purpose,
-        supports: Supported::OURS,
-        introduction: None,
-    }
-}
+use crate::secure_peers::stranger::{Peer, frame, hello};
+use crate::support::cluster::Cluster;
 
 #[test]
 fn a_refused_peer_gets_the_reason() {

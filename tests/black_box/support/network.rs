@@ -19,6 +19,7 @@ const LIMIT: Duration = Duration::from_secs(30);
 /// The test's own address on the bridge.
 const TEST: u8 = 254;
 /// Matches the first packet of a Raft connection by the format and purpose fields that follow the 8-byte frame header.
+/// With `peer.tls` they are encrypted, and nothing matches.
 const RAFT_HELLO: &str = "@ih,64,32 0x08011001";
 
 /// A network namespace for one broker.
@@ -114,7 +115,7 @@ impl Network {
     }
 
     /// Drops all raft messages that one broker sends to the other from now on. Replication, heartbeats and requests to
-    /// the controller still arrive.
+    /// the controller still arrive. The brokers must not use `peer.tls`.
     pub(crate) fn cut_raft(&self, from: i32, to: i32) {
         let rule = format!("add rule ip cuts input ip saddr {} ct mark 1 drop", self.machine(from).address);
         nft(&self.machine(to).namespace, &rule);

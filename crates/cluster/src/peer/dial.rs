@@ -1,22 +1,36 @@
-//! Dials a peer: connects, sends a hello, and checks the answer.
+//! Dials a peer: connects, does the TLS handshake, sends a hello, and checks the answer.
 //!
 //! *Which core*: any.
 //! *Invariants*: dialing ends within [`limits::PEER_HELLO_MAX`]; it succeeds only if the intended broker answers
-//! with a welcome, which it sends only to brokers of its own cluster (or to any while a cluster is created).
+//! with a welcome, which it sends only to brokers of its own cluster (or to any while a cluster is created). A
+//! failure of TLS is never [`DialError::NobodyListens`], which fences the peer.
 //! *Not here*: when to try again (the caller backs off).
 
 use std::io;
 use std::net::SocketAddr;
+use std::sync::{Mutex, PoisonError};
 
 use futures_lite::future::or;
 use model::BrokerId;
 use net::peer_frame::{self, PeerFrameError, PeerFrameReader};
-use net::stream::{Net, WriteHalf};
-use runtime::Rt;
+use net::stream::{Net, ReadHalf, WriteHalf};
+use runtime::{Rt, Urgency};
 
 use super::hello::{ANY_BROKER, HELLO_BYTES_MAX, Hello, HelloReply, InvalidHello, PEER_FORMAT, Refusal, Welcome};
+use super::repeats::Repeats;
 use super::supported::Supported;
+use super::tls::{self, PeerTls};
 use crate::limits;
+
+/// The warnings about connections that have fallen back to plain text. All executors dial the same peers.
+static FALLBACKS: Mutex<Repeats> = Mutex::new(Repeats::new());
+
+/// How an executor reaches peers.
+#[derive(Clone)]
+pub struct Dialer {
+    pub net: Net,
+    pub tls: Option<PeerTls>,
+}
 
 /// A connection to a peer that has completed the handshake.
 pub struct Connection {
@@ -42,6 +56,11 @@ pub enum DialError {
     Unknown(BrokerId),
     #[error("no answer within {} ms", limits::PEER_HELLO_MAX.as_millis())]
     TimedOut,
+    #[error("TLS has failed: {0}")]
+    Tls(String),
+    /// A broker listens there, and tells nothing more without TLS.
+    #[error("refused: {}", tls::REQUIRED)]
+    NeedsTls,
     /// The process at the peer's address did not answer like a broker.
     #[error("the peer's reply is not a broker's: {0}")]
     Stranger(String),
@@ -70,34 +89,79 @@ impl From<InvalidHello> for DialError {
     }
 }
 
-/// Connects to a host, given by name or address, and sends `hello`. After the welcome, frames from the peer may have up
-/// to `frame_bytes_max` bytes.
-///
-/// # Errors
-/// See [`DialError`]; the connection is closed.
-pub async fn dial(
-    rt: &Rt,
-    net: &Net,
-    (host, port): (&str, u16),
-    hello: &Hello,
-    frame_bytes_max: usize,
-) -> Result<Connection, DialError> {
-    let late = async {
-        rt.sleep(limits::PEER_HELLO_MAX).await;
-        Err(DialError::TimedOut)
-    };
-    let each_in_turn = async {
-        let mut failed = Vec::new();
-        for ip in net.resolve(host).await? {
-            match connect(net, SocketAddr::new(ip, port), hello, frame_bytes_max).await {
-                // A host name may resolve to addresses that the peer does not listen on, such as IPv6 addresses.
-                Err(DialError::Io(error)) => failed.push(error),
-                outcome => return outcome,
+impl Dialer {
+    /// Without TLS.
+    pub fn plain(net: Net) -> Dialer {
+        Dialer { net, tls: None }
+    }
+
+    /// Connects to a host, given by name or address, and sends `hello`. After the welcome, frames from the peer may have
+    /// up to `frame_bytes_max` bytes.
+    ///
+    /// # Errors
+    /// See [`DialError`]; the connection is closed.
+    pub async fn dial(
+        &self,
+        rt: &Rt,
+        (host, port): (&str, u16),
+        hello: &Hello,
+        frame_bytes_max: usize,
+    ) -> Result<Connection, DialError> {
+        let late = async {
+            rt.sleep(limits::PEER_HELLO_MAX).await;
+            Err(DialError::TimedOut)
+        };
+        let each_in_turn = async {
+            let mut failed = Vec::new();
+            for ip in self.net.resolve(host).await? {
+                match self.connect(rt, host, SocketAddr::new(ip, port), hello, frame_bytes_max).await {
+                    // A host name may resolve to addresses that the peer does not listen on, such as IPv6 addresses.
+                    Err(DialError::Io(error)) => failed.push(error),
+                    outcome => return outcome,
+                }
             }
+            Err(most_telling_error(failed))
+        };
+        or(each_in_turn, late).await
+    }
+
+    async fn connect(
+        &self,
+        rt: &Rt,
+        host: &str,
+        address: SocketAddr,
+        hello: &Hello,
+        frame_bytes_max: usize,
+    ) -> Result<Connection, DialError> {
+        let halves = self.net.connect(address).await?;
+        let Some(tls) = &self.tls else { return greet(halves, hello, frame_bytes_max).await };
+        // Every dial tries TLS first, so the connections to a peer are encrypted as soon as it has restarted with TLS.
+        let failure = match net::stream::tls::connect(rt, halves, (tls.client)(), host, Urgency::Peer).await {
+            Err(error) => tls::explain(&error),
+            Ok(halves) => match greet(halves, hello, frame_bytes_max).await {
+                // The peer refuses a certificate only after this side has finished its handshake.
+                Err(DialError::Io(error)) if tls::cause_of(&error).is_some() => tls::explain(&error),
+                outcome => return outcome,
+            },
+        };
+        if tls.is_required {
+            return Err(DialError::Tls(failure));
         }
-        Err(most_telling_error(failed))
-    };
-    or(each_in_turn, late).await
+        let plain = async { greet(self.net.connect(address).await?, hello, frame_bytes_max).await };
+        let connection = plain.await.map_err(|error| match error {
+            DialError::Io(_) | DialError::NeedsTls => DialError::Tls(failure.clone()),
+            other => other,
+        })?;
+        let line = format!(
+            "connections to broker {} at {host}:{} are not encrypted (peer.tls=prefer), because TLS has failed: {failure}",
+            connection.peer.node.0,
+            address.port()
+        );
+        if FALLBACKS.lock().unwrap_or_else(PoisonError::into_inner).is_due(&line, rt.now()) {
+            tracing::warn!("{line}");
+        }
+        Ok(connection)
+    }
 }
 
 /// Chooses the error to return when connecting has failed for all of a peer's addresses.
@@ -112,18 +176,17 @@ fn most_telling_error(mut failed: Vec<io::Error>) -> DialError {
     DialError::Io(failed.pop().unwrap_or_else(|| io::ErrorKind::NotFound.into()))
 }
 
-async fn connect(
-    net: &Net,
-    address: SocketAddr,
+async fn greet(
+    (mut reader, mut writer): (ReadHalf, WriteHalf),
     hello: &Hello,
     frame_bytes_max: usize,
 ) -> Result<Connection, DialError> {
-    let (mut reader, mut writer) = net.connect(address).await?;
     peer_frame::write(&mut writer, &[&hello.to_bytes()]).await?;
     let answer = peer_frame::read_exactly(&mut reader, HELLO_BYTES_MAX).await?;
     let answer = answer.ok_or_else(|| io::Error::from(io::ErrorKind::UnexpectedEof))?;
     match HelloReply::from_bytes(&answer)? {
         HelloReply::Refused(Refusal { reason, is_removed: true }) => Err(DialError::Removed(reason)),
+        HelloReply::Refused(Refusal { reason, .. }) if reason == tls::REQUIRED => Err(DialError::NeedsTls),
         HelloReply::Refused(Refusal { reason, .. }) => Err(DialError::Refused(reason)),
         HelloReply::Welcome(welcome) if welcome.format != PEER_FORMAT => Err(DialError::Stranger(format!(
             "the peer uses format {}, this broker format {PEER_FORMAT}",

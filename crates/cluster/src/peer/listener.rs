@@ -1,8 +1,9 @@
-//! The listening side: reads the hello of a new connection, and welcomes or refuses the peer.
+//! The listening side: does the TLS handshake of a new connection, reads its hello, and welcomes or refuses the peer.
 //!
 //! *Which core*: metadata. *Invariants*: reading a hello has a size limit and a timeout. Nothing after the hello is
 //! read here, so that another core can take over the connection. If a peer has a different cluster or format, or wants
-//! to reach a different broker, it is told why it is refused and its connection is closed.
+//! to reach a different broker, it is told why it is refused and its connection is closed. If TLS is required, a hello
+//! without it is not decoded.
 //! *Not here*: accepting connections (server), what they are used for.
 
 use std::io;
@@ -12,13 +13,14 @@ use futures_lite::future::or;
 use model::BrokerId;
 use net::peer_frame::{self, PeerFrameError};
 use net::stream::{Accepted, ReadHalf, WriteHalf};
-use runtime::Rt;
+use runtime::{Rt, Urgency};
 use uuid::Uuid;
 
 use super::hello::{
     ANY_BROKER, HELLO_BYTES_MAX, Hello, HelloReply, InvalidHello, PEER_FORMAT, Purpose, Refusal, Welcome,
 };
 use super::supported::Supported;
+use super::tls::{self, PeerTls};
 use crate::limits;
 
 #[derive(Clone, Debug)]
@@ -51,6 +53,18 @@ pub enum IncomingError {
     Silent,
     #[error("no hello within {} ms", limits::PEER_HELLO_MAX.as_millis())]
     TimedOut,
+    #[error("TLS has failed: {0}")]
+    Tls(String),
+    #[error(
+        "it has no TLS, and this broker has peer.tls=require. If it is a broker, set peer.tls and peer.ssl.* there; \
+         a client has the wrong port"
+    )]
+    LacksTls,
+    #[error(
+        "it begins with TLS, and this broker has peer.tls=off. A broker with peer.tls=prefer goes on without TLS; \
+         for one with require, set peer.tls and peer.ssl.* here"
+    )]
+    TlsIsOff,
     /// The peer did not send a hello.
     #[error(transparent)]
     NotABroker(#[from] InvalidHello),
@@ -69,19 +83,45 @@ impl From<io::Error> for IncomingError {
 ///
 /// # Errors
 /// See [`IncomingError`]; the connection is closed.
-pub async fn receive(rt: &Rt, accepted: Accepted, local: &Local) -> Result<Incoming, IncomingError> {
+pub async fn receive(
+    rt: &Rt,
+    accepted: Accepted,
+    local: &Local,
+    tls: Option<&PeerTls>,
+) -> Result<Incoming, IncomingError> {
     let late = async {
         rt.sleep(limits::PEER_HELLO_MAX).await;
         Err(IncomingError::TimedOut)
     };
-    or(read_hello(accepted, local), late).await
+    or(read_hello(rt, accepted, local, tls), late).await
 }
 
-async fn read_hello(accepted: Accepted, local: &Local) -> Result<Incoming, IncomingError> {
+async fn read_hello(
+    rt: &Rt,
+    accepted: Accepted,
+    local: &Local,
+    tls: Option<&PeerTls>,
+) -> Result<Incoming, IncomingError> {
     accepted.end_when_silent()?;
     let source = accepted.peer_address().ip();
-    let (mut read, write) = accepted.bind()?;
-    let bytes = peer_frame::read_exactly(&mut read, HELLO_BYTES_MAX).await?.ok_or(IncomingError::Silent)?;
+    let (mut read, mut write) = accepted.bind()?;
+    if net::stream::tls::is_offered(&mut read).await?.ok_or(IncomingError::Silent)? {
+        let config = (tls.ok_or(IncomingError::TlsIsOff)?.server)();
+        let secured = net::stream::tls::accept(rt, (read, write), config, Urgency::Peer).await;
+        (read, write, _) = secured.map_err(|error| match tls::cause_of(&error) {
+            Some(_) => IncomingError::Tls(tls::explain(&error)),
+            None => error.into(),
+        })?;
+    }
+    let frame = peer_frame::read_exactly(&mut read, HELLO_BYTES_MAX).await;
+    if !read.is_tls() && tls.is_some_and(|tls| tls.is_required) {
+        if frame.is_ok() {
+            _ = peer_frame::write(&mut write, &[&HelloReply::Refused(tls::REQUIRED.to_owned().into()).to_bytes()])
+                .await;
+        }
+        return Err(IncomingError::LacksTls);
+    }
+    let bytes = frame?.ok_or(IncomingError::Silent)?;
     let incoming = Incoming { hello: Hello::from_bytes(&bytes)?, source, read, write };
     match local.refusal_reason(&incoming.hello) {
         None => Ok(incoming),
@@ -136,6 +176,10 @@ impl Incoming {
     /// The protocol version that both ends speak.
     pub fn version(&self) -> u32 {
         Supported::OURS.version_with(&self.hello.supports).expect("a peer without a common version is refused")
+    }
+
+    pub fn is_tls(&self) -> bool {
+        self.read.is_tls()
     }
 
     /// Accepts the connection.

@@ -50,7 +50,7 @@ impl Discovery {
     pub async fn run(self: Rc<Self>, peers: Rc<Peers>) {
         let mut targets = Vec::new();
         loop {
-            let lookup_error = peers.net.lookup_service(&self.name).await.map(|found| targets = found).err();
+            let lookup_error = peers.dialer.net.lookup_service(&self.name).await.map(|found| targets = found).err();
             let lookup_error = lookup_error.map(|error| error.to_string());
             let addresses =
                 targets.iter().take(MEMBERS_MAX).map(|(host, port)| PeerAddress { host: host.clone(), port: *port });

@@ -17,11 +17,11 @@ use uuid::Uuid;
 use super::Discovery;
 use crate::peer::hello::{HELLO_BYTES_MAX, Hello, Introduction, PEER_FORMAT, Purpose};
 use crate::peer::supported::Supported;
-use crate::peer::{Connection, DialError, Local, dial};
+use crate::peer::{Connection, DialError, Dialer, Local, PeerTls};
 
 pub struct Peers {
     pub rt: Rt,
-    pub net: Net,
+    pub(super) dialer: Dialer,
     pub local: Local,
     /// The peer listeners that `--peers` names.
     pub listed: BTreeMap<BrokerId, PeerAddress>,
@@ -35,12 +35,27 @@ pub struct Peers {
 
 impl Peers {
     pub fn new(rt: Rt, net: Net, local: Local, listed: BTreeMap<BrokerId, PeerAddress>) -> Peers {
-        Peers { rt, net, local, listed, discovery: None, learnt: RefCell::default(), introduction: RefCell::default() }
+        let dialer = Dialer::plain(net);
+        Peers {
+            rt,
+            dialer,
+            local,
+            listed,
+            discovery: None,
+            learnt: RefCell::default(),
+            introduction: RefCell::default(),
+        }
     }
 
     #[must_use]
     pub fn with_discovery(self, discovery: Option<Rc<Discovery>>) -> Peers {
         Peers { discovery, ..self }
+    }
+
+    #[must_use]
+    pub fn with_tls(mut self, tls: Option<PeerTls>) -> Peers {
+        self.dialer.tls = tls;
+        self
     }
 
     /// The other brokers that `--peers` names or leads to.
@@ -118,6 +133,6 @@ impl Peers {
             supports: Supported { memory_bytes: Some(self.rt.memory_bytes()), ..self.local.supports() },
             introduction: self.introduction.borrow().clone().filter(|_| purpose == Purpose::Raft),
         };
-        dial(&self.rt, &self.net, (&address.host, address.port), &hello, frame_bytes_max).await
+        self.dialer.dial(&self.rt, (&address.host, address.port), &hello, frame_bytes_max).await
     }
 }

@@ -236,7 +236,7 @@ async fn listen(rt: Rt, net: net::stream::Net, local: Local, transport: Rc<Trans
     while let Ok(accepted) = listener.accept().await {
         let (transport, control, local, on) = (transport.clone(), control.clone(), local.clone(), rt.clone());
         rt.spawn(async move {
-            let Ok(incoming) = receive(&on, accepted, &local).await else { return };
+            let Ok(incoming) = receive(&on, accepted, &local, None).await else { return };
             match (incoming.hello.purpose, transport.admit(&incoming.hello)) {
                 (Purpose::Control, _) => {
                     let version = incoming.version();
