@@ -491,6 +491,54 @@ tests:
         exp_samples:
           - {labels: '{alertname="ChronikFewDescriptors", cluster="bad"}', value: 1}
 
+  - name: a certificate expires in an hour
+    interval: 1m
+    input_series:
+      - *scraped
+      - {series: 'chronik_certificate_expiry_seconds{cluster="bad", instance="1", store="peer"}', values: 3600x10}
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="ChronikCertificateExpired", cluster="bad"}', value: 1}
+
+  - name: a certificate expires in 13 days; one with 15 days left is no trouble
+    interval: 1m
+    input_series:
+      - *scraped
+      - {series: 'chronik_certificate_expiry_seconds{cluster="bad", instance="1", store="peer"}', values: 1123200x10}
+      - {series: 'chronik_certificate_expiry_seconds{cluster="good", instance="1", store="peer"}', values: 1296000x10}
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="ChronikCertificateExpiring", cluster="bad"}', value: 1}
+
+  - name: changed files stay unusable; a key that follows its certificate is no trouble
+    interval: 1m
+    input_series:
+      - *scraped
+      - {series: 'chronik_reload_failed{cluster="bad", instance="1", store="peer"}', values: 1x10}
+      - {series: 'chronik_reload_failed{cluster="good", instance="1", store="peer"}', values: 0 1 1 0x7}
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="ChronikReloadFailed", cluster="bad"}', value: 1}
+
+  - name: many logins fail, spread over the brokers; a few are no trouble
+    interval: 1m
+    input_series:
+      - *scraped
+      - {series: 'chronik_logins_failed_total{cluster="bad", instance="1"}', values: 0+40x20}
+      - {series: 'chronik_logins_failed_total{cluster="bad", instance="2"}', values: 0+40x20}
+      - {series: 'chronik_logins_failed_total{cluster="good", instance="1"}', values: 0+30x20}
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="ChronikLoginsFailing", cluster="bad"}', value: 1}
+
   - name: a lag grows while the coordinator changes; a lag that shrinks or is small is no trouble
     interval: 1m
     input_series:

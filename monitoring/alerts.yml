@@ -295,6 +295,39 @@ groups:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its file descriptors"
           runbook: docs/troubleshooting.md#chronikfewdescriptors
 
+      - alert: ChronikCertificateExpired
+        expr: chronik_certificate_expiry_seconds - time() < 86400
+        labels: {severity: critical}
+        annotations:
+          summary: "The certificate of {{ $labels.store }} on {{ $labels.instance }} has expired, or does within a day"
+          runbook: docs/troubleshooting.md#chronikcertificateexpired
+
+      - alert: ChronikCertificateExpiring
+        expr: |
+          chronik_certificate_expiry_seconds - time() < 14 * 86400
+          unless on (cluster, instance, store) ALERTS{alertname="ChronikCertificateExpired"}
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate of {{ $labels.store }} on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          runbook: docs/troubleshooting.md#chronikcertificateexpiring
+
+      # A certificate and its key may be replaced a moment apart.
+      - alert: ChronikReloadFailed
+        expr: chronik_reload_failed > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot use the changed files of {{ $labels.store }}, and would not start with them"
+          runbook: docs/troubleshooting.md#chronikreloadfailed
+
+      - alert: ChronikLoginsFailing
+        expr: sum by (cluster) (rate(chronik_logins_failed_total[5m])) > 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value | humanize }} logins fail each second"
+          runbook: docs/troubleshooting.md#chronikloginsfailing
+
       # The series of a group moves with its coordinator, so the broker's labels are dropped before the comparison.
       - alert: ChronikGroupLagGrows
         expr: |
