@@ -118,7 +118,7 @@ fn fuzz_no_key_set_admits_a_forged_token() {
     let broker = Broker::new();
     let tokens = [forged(HEADER, 64), forged(r#"{"alg":"RS256"}"#, 256)];
     crate::run(&[key_set(&[9; 64])], |input| {
-        let Ok(keys) = KeySet::parse(input) else { return };
+        let keys = KeySet::parse(input).unwrap_or_default();
         assert!(!tokens.iter().any(|token| broker.admits(Mechanism::OAuthBearer, &keys, &[token])));
     });
 }
@@ -138,9 +138,10 @@ fn fuzz_principal_rules_are_applied_or_refused() {
     let samples = [r"RULE:CN=(?<n>\w+),O=\Qä.b\E/${n}\/$10/L, DEFAULT", r"RULE:^CN=([a-zö]*)\\,(\d?)$/\$$2$1/U"];
     // Compiling a pattern builds tables for Unicode. Only the operator writes rules.
     crate::run_with_memory(32 << 20, &samples.map(Vec::from), |input| {
-        let Ok(rules) = Rules::parse(&String::from_utf8_lossy(input)) else { return };
+        let rules = Rules::parse(&String::from_utf8_lossy(input));
         for subject in ["CN=alice,O=ä.b", r"CN=jörg\,7", ""] {
-            assert!(rules.apply(subject).is_none_or(|name| !name.is_empty() && !name.contains(char::is_control)));
+            let name = rules.as_ref().ok().and_then(|rules| rules.apply(subject));
+            assert!(name.is_none_or(|name| !name.is_empty() && !name.contains(char::is_control)));
         }
     });
 }
