@@ -179,7 +179,7 @@ impl KafkaCode for ProducedError {
             ProducedError::TooLarge { .. } | ProducedError::TooLargeDecompressed { .. } => {
                 ResponseError::MessageTooLarge
             }
-            ProducedError::Transactional => ResponseError::InvalidTxnState,
+            ProducedError::Transactional => ResponseError::TransactionalIdAuthorizationFailed,
             ProducedError::Timestamp { .. } | ProducedError::LogAppendTime => ResponseError::InvalidTimestamp,
         };
         error.code()

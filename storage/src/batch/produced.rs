@@ -47,7 +47,7 @@ pub enum ProducedError {
     /// Only coordinators write control batches.
     #[error("a control batch from a client")]
     Control,
-    #[error("transactions are not supported")]
+    #[error("a transactional batch needs a transactional id in its request")]
     Transactional,
     /// A timestamp outside `message.timestamp.before.max.ms` and `message.timestamp.after.max.ms`.
     #[error("timestamp {timestamp} is outside {min} to {max}")]
