@@ -72,7 +72,7 @@ fn producers_and_consumers_are_held_to_their_rates_over_all_shards() {
     const RECORD: usize = 10_000;
     /// For each of two connections. With an allowance for each shard they would take half a second.
     const RECORDS: usize = 3 * RATE / 2 / RECORD;
-    /// Both move what the rate allows in three seconds. The first second is the burst, and their last requests are free.
+    /// Both move what the rate allows in three seconds. The first second is the burst; the last requests are free.
     const AT_LEAST: Duration = Duration::from_millis(1500);
 
     let broker = start();

@@ -9,6 +9,8 @@ mod groups;
 mod scene;
 mod topics;
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
 use chronik::api::{Api, TABLE};
 
 use self::case::{Case, Grant};
@@ -47,20 +49,14 @@ fn every_request_before_a_login_closes_the_connection() {
 fn every_request_needs_exactly_kafkas_acls() {
     let settings = ["group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=1"];
     let broker = Secured::new(SASL).with(&ACLS).with(&settings).shards(1).started();
-    let mut trial = Trial { admin: broker.login("admin"), alice: broker.login("alice"), broker: &broker };
-    scene::populate(&mut trial.admin);
-    for (api, case) in cases() {
-        // libtest shows this only if the test fails.
-        println!("{:?} {}", api.key, case.name);
-        let mut scene = Scene::create(&broker, &mut trial.admin, case.setup);
-        trial.refuses(api, &case, &scene);
-        for grants in case.sufficient() {
-            trial.grant(&scene, &grants);
-            for version in case.versions(api) {
-                trial.serves(&case, version, &mut scene, &grants);
-            }
-        }
-    }
+    scene::populate(&mut broker.login("admin"));
+    // One run shows all cases that fail.
+    let fails = |(api, case): &(&Api, Case)| {
+        let trial = Trial { admin: broker.login("admin"), alice: broker.login("alice"), broker: &broker };
+        catch_unwind(AssertUnwindSafe(|| trial.run(api, case))).is_err()
+    };
+    let failed: Vec<_> = cases().filter(fails).map(|(api, case)| (api.key, case.name)).collect();
+    assert!(failed.is_empty(), "{failed:?}");
 }
 
 /// `admin` prepares and observes, and `alice` asks.
@@ -71,6 +67,15 @@ struct Trial<'a> {
 }
 
 impl Trial<'_> {
+    fn run(mut self, api: &Api, case: &Case) {
+        let mut scene = Scene::create(self.broker, &mut self.admin, case.setup);
+        self.refuses(api, case, &scene);
+        for grants in case.sufficient() {
+            self.grant(&scene, &grants);
+            case.versions(api).for_each(|version| self.serves(case, version, &mut scene, &grants));
+        }
+    }
+
     fn grant(&mut self, scene: &Scene, grants: &[Grant]) {
         let acls: Vec<_> = grants.iter().map(|grant| scene.acl("alice", *grant)).collect();
         self.admin.set_acls("alice", &acls);
