@@ -28,7 +28,7 @@ fn await_entry(broker: &Secured, wanted: &[(&str, &str)]) -> Value {
 
 #[test]
 fn logins_denials_changes_and_first_uses_are_recorded_also_after_a_rotation() {
-    let broker = Secured::new(SASL).with(&ACLS).with(&["audit.log.file={files}/audit.log"]).shards(1).started();
+    let mut broker = Secured::new(SASL).with(&ACLS).with(&["audit.log.file={files}/audit.log"]).shards(1).started();
     let (mut admin, mut alice) = (broker.login("admin"), broker.login("alice"));
     assert_eq!(broker.connect().try_login("mallory", "guess"), Some(LOGIN_FAILED));
     ["hers", "forbidden", "filtered"]
@@ -41,25 +41,16 @@ fn logins_denials_changes_and_first_uses_are_recorded_also_after_a_rotation() {
     assert_eq!(alice.write_code("forbidden"), TOPIC_DENIED);
 
     let by_alice = [("principal", "User:alice"), ("listener", "CLIENTS"), ("address", "127.0.0.1")];
-    let of_alice = |more: &[(&'static str, &'static str)]| [&by_alice[..], more].concat();
-    let write = [("client_id", "black-box"), ("api", "Produce"), ("operation", "Write")];
-    let denied =
-        await_entry(&broker, &[of_alice(&write), vec![("resource", "forbidden"), ("acl", "forbidden")]].concat());
-    let allowed =
-        entries(&broker, "audit.log", &[of_alice(&write), vec![("resource", "hers"), ("acl", "hers")]].concat());
-    assert_eq!(allowed.len(), 1, "once for a session and a topic: {allowed:?}");
-    assert_ne!(denied["result"], allowed[0]["result"]);
-    assert!(KEYS.iter().all(|key| !denied[key].is_null()), "{denied}");
-    assert!(
-        entries(&broker, "audit.log", &of_alice(&[("resource", "filtered")])).is_empty(),
-        "filters are not recorded"
-    );
-
-    let login = await_entry(&broker, &of_alice(&[("event", "login")]));
-    let failed = await_entry(&broker, &[("event", "login"), ("principal", "mallory")]);
-    assert_eq!([&login["result"], &failed["result"]], [&allowed[0]["result"], &denied["result"]]);
+    let write = |topic, result| {
+        let request = [("event", "access"), ("client_id", "black-box"), ("api", "Produce"), ("operation", "Write")];
+        [&by_alice[..], &request, &[("resource", topic), ("acl", topic), ("result", result)]].concat()
+    };
+    let denied = await_entry(&broker, &write("forbidden", "denied"));
+    assert!(KEYS.iter().all(|key| denied[key].is_string()), "{denied}");
+    await_entry(&broker, &[&by_alice[..], &[("event", "login"), ("result", "ok")]].concat());
+    await_entry(&broker, &[("event", "login"), ("principal", "mallory"), ("result", "failed")]);
     for api in ["CreateTopics", "CreateAcls"] {
-        await_entry(&broker, &[("principal", "User:admin"), ("api", api)]);
+        await_entry(&broker, &[("principal", "User:admin"), ("api", api), ("result", "allowed")]);
     }
 
     std::fs::rename(broker.files.path("audit.log"), broker.files.path("audit.log.1")).expect("our own folder");
@@ -67,5 +58,13 @@ fn logins_denials_changes_and_first_uses_are_recorded_also_after_a_rotation() {
         broker.login("bob");
         entries(&broker, "audit.log", &[("principal", "User:bob")]).pop()
     });
-    assert!(entries(&broker, "audit.log.1", &[]).contains(&denied));
+    (0..9).for_each(|_| assert_eq!(alice.write_code("forbidden"), TOPIC_DENIED));
+    assert!(broker.stop(LIMIT).success());
+    let count = |wanted: &[(&str, &str)]| -> u64 {
+        let all = ["audit.log.1", "audit.log"].into_iter().flat_map(|file| entries(&broker, file, wanted));
+        all.map(|entry| entry["count"].as_u64().expect("a count")).sum()
+    };
+    assert_eq!(count(&write("forbidden", "denied")), 10, "every denial is counted");
+    assert_eq!(count(&write("hers", "allowed")), 1, "once for a session and a topic");
+    assert_eq!(count(&[by_alice[0], ("resource", "filtered")]), 0, "a filter is no denial");
 }

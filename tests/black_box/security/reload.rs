@@ -45,13 +45,16 @@ fn certificates_and_users_are_reloaded_and_unusable_files_are_not() {
     await_warning(&broker, "HALF.pem");
     await_warning(&broker, "EARLY.");
     assert!(shows("HALF", "old") && shows("EARLY", "old"));
+    await_failed(&broker, &["listener EARLY", "listener HALF"]);
 
     std::fs::write(files.path("HALF.pem"), &new).expect("our own folder");
     files.write("EARLY.key", &files.read("new.key"));
     files.write("users", "a line without a colon\n");
     eventually(LIMIT, "completed files are in use", || (shows("HALF", "new") && shows("EARLY", "new")).then_some(()));
     await_warning(&broker, &files.path("users").display().to_string());
+    await_failed(&broker, &["users of SASL"]);
     assert_eq!(login("alice", "with:colons"), Some(0));
+    assert!(broker.metric("chronik_certificate_expiry_seconds{store=\"listener HALF\"}") > Some(0.0));
 
     assert!(open.is_served_with(files, "old"), "an open connection stays");
     assert_eq!(bob.create_topic("still", 1, 1).error_code, 0, "so does the session of a removed user");
@@ -99,5 +102,15 @@ fn mount(files: &Files, name: &str) {
 fn await_warning(broker: &Secured, file: &str) {
     eventually(LIMIT, &format!("the broker warns of {file}"), || {
         broker.log().lines().any(|line| line.contains("WARN") && line.contains(file)).then_some(())
+    });
+}
+
+/// Waits until the metrics say that exactly these stores could not be reloaded.
+fn await_failed(broker: &Secured, stores: &[&str]) {
+    let expected: Vec<_> = stores.iter().map(|store| format!("chronik_reload_failed{{store=\"{store}\"}}")).collect();
+    eventually(LIMIT, &format!("only {stores:?} have failed"), || {
+        let failed =
+            broker.scrape().into_iter().filter(|(series, value)| series.contains("reload_failed") && *value > 0.0);
+        failed.map(|(series, _)| series).eq(expected.iter().cloned()).then_some(())
     });
 }

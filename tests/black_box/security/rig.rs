@@ -95,6 +95,8 @@ impl Broker {
         let addresses = format!("listeners={}", addresses.collect::<Vec<_>>().join(","));
         let protocols: Vec<String> = listeners.iter().map(|(name, protocol)| format!("{name}:{protocol}")).collect();
         self.set(&[&addresses, &format!("listener.security.protocol.map={}", protocols.join(","))], files);
+        // The records of `batch` are years old, and must outlast the first check of retention.
+        self.set(&["log.retention.ms=-1"], files);
         if listeners.iter().any(|(_, protocol)| protocol.starts_with("SASL")) {
             files.write_users(&USERS);
             self.set(

@@ -45,7 +45,7 @@ fn with_secrets() -> Secured {
         &key,
         &chain,
         "listener.name.store.ssl.keystore.location={files}/broker.p12",
-        "listener.name.store.ssl.keystore.password=store-Sesame",
+        "ssl.keystore.password=store-Sesame",
         "listener.name.locked.ssl.keystore.location={files}/broker.pem",
         "listener.name.locked.ssl.key.location={files}/locked.key",
         "listener.name.locked.ssl.key.password=key-Sesame",
@@ -93,7 +93,7 @@ fn no_secret_appears_in_logs_pages_or_responses() {
 
     let configs = admin.describe_configs((BROKER, "1"), None).configs;
     assert_no_secret(&broker, "DescribeConfigs", &format!("{configs:#?}"));
-    let secret = configs.iter().find(|config| config.name.as_str() == "listener.name.store.ssl.keystore.password");
+    let secret = configs.iter().find(|config| config.name.as_str() == "ssl.keystore.password");
     assert_eq!(secret.map(|config| (config.is_sensitive, config.value.clone())), Some((true, None)));
     assert_no_secret(&broker, "a described user", &format!("{:?}", admin.ask(&describe_user("carol"), 0)));
     for page in ["/", "/metrics", "/ready", "/stoppable"] {

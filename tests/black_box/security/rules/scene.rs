@@ -99,8 +99,12 @@ impl Scene {
     }
 
     pub(super) fn sync_request(&self) -> SyncGroupRequest {
-        let request = SyncGroupRequest::default().with_group_id(self.group());
-        request.with_generation_id(self.generation).with_member_id(self.member.clone())
+        SyncGroupRequest::default()
+            .with_group_id(self.group())
+            .with_generation_id(self.generation)
+            .with_member_id(self.member.clone())
+            .with_protocol_type(Some(text("test")))
+            .with_protocol_name(Some(text("p")))
     }
 
     pub(super) fn topic(&self) -> TopicName {
