@@ -1,8 +1,12 @@
 //! Why a connection could not be secured, with the remedy.
 
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, Read, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::time::Duration;
 
 use rustls::{AlertDescription, CertificateError};
+
+const PROBE_TIME_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -70,4 +74,14 @@ pub fn explain_length(prefix: [u8; 4]) -> Option<Error> {
     const ALERT: u8 = 0x15;
     let remedy = "the listener expects TLS: give --command-config a file with security.protocol=SSL or SASL_SSL";
     matches!(prefix, [ALERT, 3, ..]).then(|| Error::Refused(remedy.to_owned()))
+}
+
+/// A listener with TLS may close the connection of a client in plain text without a word. This asks on a new connection
+/// whether that was the reason: such a listener answers a misplaced handshake message with an alert.
+pub(crate) fn explain_silence(listener: SocketAddr) -> Option<Error> {
+    const HELLO_REQUEST: [u8; 9] = [0x16, 3, 3, 0, 4, 0, 0, 0, 0];
+    let (mut socket, mut answer) = (TcpStream::connect_timeout(&listener, PROBE_TIME_MAX).ok()?, [0; 4]);
+    socket.set_read_timeout(Some(PROBE_TIME_MAX)).ok()?;
+    socket.write_all(&HELLO_REQUEST).and_then(|()| socket.read_exact(&mut answer)).ok()?;
+    explain_length(answer)
 }

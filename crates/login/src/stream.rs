@@ -6,11 +6,12 @@
 //! may be waiting to be read although the socket has none.
 
 use std::io::{self, BufReader, ErrorKind, IoSlice, Read, Write};
-use std::net::TcpStream;
+use std::net::{SocketAddr, TcpStream};
 
 use rustls::ClientConnection;
 use rustls::pki_types::ServerName;
 
+use crate::error::explain_silence;
 use crate::session::Session;
 use crate::{Error, Settings};
 
@@ -24,9 +25,16 @@ pub struct Stream {
     socket: BufReader<TcpStream>,
     tls: Option<Box<ClientConnection>>,
     pub(crate) session: Option<Session>,
+    /// The listener's address, until it has answered a client in plain text. It may be one that expects TLS.
+    unheard: Option<SocketAddr>,
 }
 
 impl Stream {
+    /// Passes bytes on, and does nothing else.
+    pub fn plain(socket: TcpStream) -> Stream {
+        Stream { socket: BufReader::with_capacity(0, socket), tls: None, session: None, unheard: None }
+    }
+
     /// Does the TLS handshake and logs in, as far as `settings` ask for that. `socket` must have timeouts. The broker's
     /// certificate must be for the host of `address`, which is `host:port`.
     pub fn open(
@@ -35,8 +43,7 @@ impl Stream {
         client_id: &'static str,
         settings: &Settings,
     ) -> Result<Stream, Error> {
-        let capacity = if settings.tls.is_some() { RECEIVE_BYTES_MAX } else { 0 };
-        let mut stream = Stream { socket: BufReader::with_capacity(capacity, socket), tls: None, session: None };
+        let mut stream = Stream::plain(socket);
         if let Some(tls) = &settings.tls {
             let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
             let name = ServerName::try_from(host.to_owned()).map_err(|_| {
@@ -44,8 +51,11 @@ impl Stream {
             })?;
             let mut connection = ClientConnection::new(tls.config.clone(), name)?;
             connection.set_buffer_limit(Some(SEND_BYTES_MAX));
+            stream.socket = BufReader::with_capacity(RECEIVE_BYTES_MAX, stream.socket.into_inner());
             shake_hands(&mut connection, &mut stream.socket).map_err(explain_handshake)?;
             stream.tls = Some(Box::new(connection));
+        } else {
+            stream.unheard = stream.socket().peer_addr().ok();
         }
         if let Some(credentials) = settings.credentials() {
             stream.log_in(credentials.clone(), client_id)?;
@@ -70,6 +80,16 @@ impl Stream {
     /// Whether `flush` has something to send.
     pub fn has_unsent(&self) -> bool {
         self.tls.as_ref().is_some_and(|tls| tls.wants_write())
+    }
+
+    fn read_plain(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let outcome = self.socket.get_mut().read(buffer);
+        match outcome.as_ref().map_err(io::Error::kind) {
+            Ok(0) | Err(ErrorKind::ConnectionReset) => {
+                self.unheard.take().and_then(explain_silence).map_or(outcome, |refusal| Err(refusal.into()))
+            }
+            _ => outcome.inspect(|_| self.unheard = None),
+        }
     }
 }
 
@@ -118,7 +138,7 @@ fn receive(tls: &mut ClientConnection, socket: &mut BufReader<TcpStream>) -> io:
 
 impl Read for Stream {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let Some(tls) = &mut self.tls else { return self.socket.get_mut().read(buffer) };
+        let Some(tls) = &mut self.tls else { return self.read_plain(buffer) };
         loop {
             match tls.reader().read(buffer) {
                 Err(error) if error.kind() == ErrorKind::WouldBlock => receive(tls, &mut self.socket)?,

@@ -20,7 +20,7 @@ static RUN: OnceLock<(Secrets, Protocol)> = OnceLock::new();
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Protocol {
     Plaintext,
-    /// With client certificates.
+    /// With client certificates, which are requested.
     Ssl,
     SaslSsl,
 }
@@ -40,7 +40,7 @@ impl Protocol {
             Self::Plaintext => return Vec::new(),
             Self::Ssl => {
                 let trusted = format!("ssl.truststore.location={}", secrets().path("ca.pem"));
-                vec!["ssl.client.auth=required".to_owned(), trusted]
+                vec!["ssl.client.auth=requested".to_owned(), trusted]
             }
             Self::SaslSsl => secrets().sasl_settings(),
         };

@@ -39,7 +39,8 @@ pub struct Wire {
 impl Wire {
     /// Connects to `host:port`, and sends nothing.
     pub fn open(address: &str, client_id: &'static str) -> Result<Self> {
-        Self::open_with(address, client_id, &Settings::default())
+        let socket = connect_for_requests(address, TIMEOUT).with_context(|| format!("cannot connect to {address}"))?;
+        Ok(Self::over(Stream::plain(socket), client_id))
     }
 
     /// Connects to `host:port`, with TLS and a login if `settings` have them. A refusal is a [`login::Error`].
@@ -168,10 +169,14 @@ pub fn connect(address: &str, limit: Duration) -> Result<TcpStream> {
 
 /// Connects within `limit`, then does the TLS handshake and logs in if `settings` ask for that.
 pub fn secure(address: &str, limit: Duration, client_id: &'static str, settings: &Settings) -> Result<Stream> {
+    Ok(Stream::open(connect_for_requests(address, limit)?, address, client_id, settings)?)
+}
+
+fn connect_for_requests(address: &str, limit: Duration) -> Result<TcpStream> {
     let socket = connect(address, limit)?;
     socket.set_read_timeout(Some(TIMEOUT))?;
     socket.set_write_timeout(Some(TIMEOUT))?;
-    Ok(Stream::open(socket, address, client_id, settings)?)
+    Ok(socket)
 }
 
 /// The highest version of an API within `min..=max` that the broker offers.

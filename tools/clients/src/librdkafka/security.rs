@@ -43,6 +43,8 @@ impl Access {
     fn with_certificate(properties: &str) -> Result<Self> {
         let (path, password) = (|name| secrets().path(name), &secrets().password);
         let mut variables = vec![("SSL_password", password.clone()), ("SSL_all_cas_pem", path("ca.pem"))];
+        // With `required`, the test insists on the alert with which Java refuses a missing certificate in TLS 1.2.
+        variables.push(("SSL_client_auth", "requested".to_owned()));
         for (name, conversion) in [
             ("SSL_pkcs", "pkcs12 -export -in client.pem -certfile ca.pem -passout env:PASSWORD"),
             ("SSL_pub_pem", "x509 -in client.pem"),
