@@ -321,7 +321,9 @@ groups:
           runbook: docs/troubleshooting.md#chronikreloadfailed
 
       - alert: ChronikLoginsFailing
-        expr: sum by (cluster) (rate(chronik_logins_failed_total[5m])) > 1
+        expr: |
+          sum by (cluster) (rate(chronik_logins_failed_total[5m])) > 1
+            or sum by (cluster) (rate(chronik_admin_logins_failed_total[5m])) > 1
         for: 5m
         labels: {severity: warning}
         annotations:

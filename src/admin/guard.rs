@@ -2,7 +2,7 @@
 //!
 //! *Invariants*: a route is protected unless it is one of the probes. These need neither, so that a supervisor's checks
 //! work unchanged on a protected port; they tell only the broker's state.
-//! *Not here*: checking passwords and ACLs, and counting failures (`security`).
+//! *Not here*: checking passwords and ACLs (`security`).
 
 use std::sync::Arc;
 
@@ -44,7 +44,13 @@ async fn refusal(shared: &Shared, client: &Client, headers: &HeaderMap) -> Optio
         return None;
     }
     let verdict = match credentials(headers) {
-        Some((user, password)) => shared.security.admits_admin(shared.image(), client.address(), user, password).await,
+        Some((user, password)) => {
+            let verdict = shared.security.admits_admin(shared.image(), client.address(), user, password).await;
+            if verdict == AdminVerdict::Unknown {
+                on_failed_login(shared, client).await;
+            }
+            verdict
+        }
         None => AdminVerdict::Unknown,
     };
     Some(match verdict {
@@ -61,6 +67,20 @@ async fn refusal(shared: &Shared, client: &Client, headers: &HeaderMap) -> Optio
             (StatusCode::SERVICE_UNAVAILABLE, [(header::RETRY_AFTER, "1")], text).into_response()
         }
     })
+}
+
+/// Counts the failure and delays its response. Ever fewer failures are logged, so that a client cannot fill the log.
+async fn on_failed_login(shared: &Shared, client: &Client) {
+    let failures = &shared.metrics.security.admin_logins_failed;
+    failures.add(1);
+    if failures.get().is_power_of_two() {
+        tracing::info!(
+            "{} has failed to log in at the admin listener ({} failures so far)",
+            client.address(),
+            failures.get()
+        );
+    }
+    tokio::time::sleep(shared.config.security.failed_login_delay).await;
 }
 
 /// The user and password of basic authentication (RFC 7617).

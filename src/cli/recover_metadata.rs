@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::sync::mpsc;
 
 use cluster::archive::Archive;
-use cluster::peer::Local;
+use cluster::peer::{DialError, Local};
 use cluster::quorum::Peers;
 use cluster::raft_log::recovery::Survivor;
 use cluster::raft_log::{self, open};
@@ -136,9 +136,14 @@ async fn check_silent(
     let addresses = brokers().filter_map(|broker| Some((broker.id, broker.peer.clone()?)));
     let peers = Peers::new(rt.clone(), Net::Ring, local, addresses.collect());
     for broker in brokers() {
-        if peers.directory_of(broker.id).await.is_ok_and(|found| found == broker.directory_id) {
-            return Err(failure(format!("broker {} is not lost: it answers, with its data directory", broker.id.0)));
-        }
+        let why = match peers.directory_of(broker.id).await {
+            Ok(found) if found == broker.directory_id => "is not lost: it answers, with its data directory",
+            Err(DialError::NeedsTls) => {
+                "may not be lost: a broker with peer.tls=require answers at its address. Stop it first"
+            }
+            _ => continue,
+        };
+        return Err(failure(format!("broker {} {why}", broker.id.0)));
     }
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! Metrics of the files with keys and users, and of the audit log.
 //!
-//! *Which core*: written by the threads that reload those files and write that log.
+//! *Which core*: written by the threads that reload those files and write that log, and by the admin thread.
 
 use std::sync::{Arc, OnceLock};
 
@@ -22,10 +22,12 @@ metric_set! {
 }
 
 metric_set! {
-    /// Counters of the audit log, and the stores.
+    /// Counters of the audit log and the admin listener, and the stores.
     pub struct SecurityMetrics {
         /// Events that the audit log has lost, because they came too fast or its file could not be written.
         audit_dropped: Counter = "chronik_audit_dropped_total";
+        /// Requests to the admin listener with a wrong name or password.
+        admin_logins_failed: Counter = "chronik_admin_logins_failed_total";
     }
     also {
         /// Set at the start.

@@ -74,6 +74,7 @@ const STILL: &[&str] = &[
     "chronik_logins_failed_total",
     "chronik_denials_total",
     "chronik_requests_throttled_total",
+    "chronik_admin_logins_failed_total",
     "chronik_audit_dropped_total",
     "chronik_certificate_expiry_seconds",
     "chronik_reload_failed",

@@ -70,6 +70,7 @@ fn all_routes_but_the_probes_need_https_a_password_and_an_acl() {
     {
         assert_eq!(status(&https(&broker, "/metrics", wrong)), "401", "{wrong}");
     }
+    assert!(https(&broker, "/metrics", &admin).contains("\nchronik_admin_logins_failed_total 2\n"));
     for probe in ["/live", "/ready"] {
         assert_eq!([status(&https(&broker, probe, "")), status(&get(connect(&broker), probe, ""))], ["200"; 2]);
     }
