@@ -180,8 +180,7 @@ fn every_known_setting_is_carried_over_or_listed() {
     for name in broker::names().filter(|name| {
         !name.contains("listener") && !["process.roles", "security.inter.broker.protocol"].contains(name)
     }) {
-        let value = broker::setting(name).and_then(|setting| setting.default);
-        let value = value.filter(|text| !text.is_empty()).unwrap_or("1");
+        let value = broker::setting(name).and_then(|setting| setting.default).unwrap_or("1");
         let converted = Converted::with(&format!("{name}={value}"));
         assert!(converted.file.contains(&format!("{name} (line 3)")), "{name}: {}", converted.file);
     }
