@@ -186,7 +186,7 @@ fn keys_users_and_the_ports_of_all_listeners_are_examined() {
     checked.has("users", "ok", "/users");
     checked.has("secret", "warning", "/users");
 
-    let peers = "raft-addr = '127.0.0.1:PORT'\npeers = '1@localhost:PORT'\npeer.tls = 'require'\n\
+    let peers = "raft-addr = '127.0.0.1:PORT'\npeers = '1@localhost:PORT'\nbootstrap = true\npeer.tls = 'require'\n\
                  peer.ssl.keystore.location = 'both'\npeer.ssl.truststore.location = 'ca'\n\
                  ssl.client.auth = 'required'\nssl.truststore.location = 'ca'\n";
     check(&peers.replace("PORT", &free_port().to_string())).has("peers' CA", "failure", "listener SSL trusts it too");
