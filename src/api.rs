@@ -201,7 +201,8 @@ pub(crate) async fn dispatch(broker: &Rc<Broker>, session: &Rc<Session>, mut fra
         RequestHeader::decode(&mut frame, header_version).map_err(|error| header.malformed(error))?.client_id;
     broker.metrics.requests(key);
     shape::check(api.key, version, &frame).map_err(|error| header.malformed(error))?;
-    call_handler(RequestContext { broker: broker.clone(), session: session.clone(), header, client_id }, frame).await
+    let (broker, session) = (broker.clone(), session.clone());
+    call_handler(RequestContext { broker, session, header, client_id, denials: 0.into() }, frame).await
 }
 
 /// Decodes and handles a request once all earlier responses on its connection are ready, so that these requests run one
@@ -214,6 +215,7 @@ fn in_turn<R: Authorize<Answer: Response> + 'static>(
     Pending::InTurn(Box::pin(async move {
         let (broker, header) = (&context.broker, context.header);
         let begun = broker.rt.now();
+        context.session.login.still_admits(begun)?;
         let response = authorize::serve(&context, body, handler).await?.into_encoded(broker, header);
         broker.metrics.request_time.observe(header.key as i16, broker.rt.now().since(begun));
         response

@@ -281,7 +281,9 @@ fn flag_value(level: &ArgMatches, setting: &Setting) -> Option<(String, String)>
 
 /// Parses `name=value` of `--set`. Only for Kafka's settings: the others have flags.
 fn set(pair: &str) -> Result<Given, CliError> {
-    let usage = |why: String| command().error(clap::error::ErrorKind::InvalidValue, format!("--set {pair}: {why}"));
+    // The rest may be a password.
+    let shown = pair.split(['=', ':', ' ']).next().unwrap_or_default();
+    let usage = |why: String| command().error(clap::error::ErrorKind::InvalidValue, format!("--set {shown}: {why}"));
     let (name, text) = pair.split_once('=').ok_or_else(|| usage("give it as NAME=VALUE".into()))?;
     let name = name.trim();
     if ProcessSettings::TABLE.iter().any(|setting| setting.name == name) {

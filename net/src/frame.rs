@@ -74,6 +74,17 @@ impl FrameReader {
         Ok(&self.buffer[..bytes])
     }
 
+    /// Resolves when the stream ends or fails; what was received stays to be read. To see the end, this reads ahead, so
+    /// it never resolves behind `ahead_max` bytes. It may be cancelled.
+    pub async fn until_ended(&mut self, ahead_max: usize) {
+        while self.buffer.len() < ahead_max {
+            if !self.fill(0).await.is_ok_and(|bytes| bytes > 0) {
+                return;
+            }
+        }
+        std::future::pending().await
+    }
+
     /// Number of bytes received but not yet consumed. Some of them may belong to later frames.
     pub fn buffered(&self) -> usize {
         self.buffer.len()

@@ -9,7 +9,7 @@ use model::level;
 use security::acl::{AclFilter, Operation, Pattern, PatternFilter, Permission, ResourceType};
 
 use crate::api::RequestContext;
-use crate::api::error::{Code, KafkaCode, NONE};
+use crate::api::error::{Code, NONE};
 use crate::api::members::{Outcome, refusal};
 use crate::broker::UNTIMED_WAIT;
 
@@ -90,18 +90,4 @@ pub(super) fn outcome(result: Result<(), Outcome>) -> Outcome {
 
 pub(super) fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
-}
-
-impl KafkaCode for AccessError {
-    fn code(&self) -> Code {
-        let error = match self {
-            AccessError::LevelTooLow => ResponseError::UnsupportedVersion,
-            AccessError::InvalidRequest(_) => ResponseError::InvalidRequest,
-            AccessError::OverLimit(_) => ResponseError::PolicyViolation,
-            AccessError::UnacceptableCredential(_) => ResponseError::UnacceptableCredential,
-            AccessError::DuplicateUser => ResponseError::DuplicateResource,
-            AccessError::NoCredential => ResponseError::ResourceNotFound,
-        };
-        error.code()
-    }
 }

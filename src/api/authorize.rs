@@ -32,6 +32,8 @@ use crate::security::audit::{Event, cut};
 
 /// Maximum number of topics whose decisions a connection keeps.
 const ALLOWED_TOPICS_MAX: usize = 1024;
+/// Maximum number of denials of one request in the audit log.
+const DENIALS_RECORDED_MAX: usize = 32;
 
 const TOPIC_DENIED: Code = 29;
 const GROUP_DENIED: Code = 30;
@@ -165,11 +167,13 @@ impl<'a> Access<'a> {
         affected: Resource<'_>,
         is_notable: bool,
     ) -> bool {
-        let RequestContext { broker, session, header, client_id } = self.0;
+        let RequestContext { broker, session, header, client_id, denials } = self.0;
         let image = broker.shard.cx.view.borrow_image();
         let decision = broker.security.decide(&image, self.client(), operation, deciding);
         broker.metrics.denials.add((!decision.is_allowed).into());
-        if is_notable || !decision.is_allowed {
+        denials.update(|count| count + usize::from(!decision.is_allowed));
+        let is_recorded = if decision.is_allowed { is_notable } else { denials.get() <= DENIALS_RECORDED_MAX };
+        if is_recorded {
             broker.security.record(|| Event {
                 client_id: client_id.as_deref().map(cut),
                 api: Some(format!("{:?}", header.key)),

@@ -1,5 +1,6 @@
 //! What a handler knows besides the body of its request.
 
+use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -21,6 +22,8 @@ pub(super) struct RequestContext {
     pub(super) header: Header,
     /// The client id in this request's header. It may differ between the requests of a session.
     pub(super) client_id: Option<StrBytes>,
+    /// How many of its parts the ACLs have denied.
+    pub(super) denials: Cell<usize>,
 }
 
 impl RequestContext {

@@ -2,6 +2,7 @@
 //!
 //! *Behaviour*: returns the brokers, the controller, the cluster's id, and the authorized operations if the client asks
 //! for them. Endpoints of controllers (KIP-919) are not served: endpoint type 2 is refused.
+//! A broker without the client's listener is listed only beside the fenced ones, and with no address.
 //! A request with the tagged field [`BALANCE_TAG`] gets the balancer's report in the same field of the response, or an
 //! error if the controller does not answer. Kafka has no API for that report, and its brokers ignore unknown tags.
 //! *Versions*: 0 to 2.
@@ -49,12 +50,13 @@ pub(super) async fn run(context: &RequestContext, request: DescribeClusterReques
     }
     let image = context.broker.image();
     let brokers = image.brokers().values().filter(|b| !b.fenced || request.include_fenced_brokers);
-    let reachable = brokers.filter_map(|registered| Some((registered, registered.endpoint(&context.listener().name)?)));
-    let brokers = reachable.map(|(registered, endpoint)| {
+    let brokers = brokers.map(|registered| (registered, registered.endpoint(&context.listener().name)));
+    let listed = brokers.filter(|(_, endpoint)| endpoint.is_some() || request.include_fenced_brokers);
+    let brokers = listed.map(|(registered, endpoint)| {
         DescribeClusterBroker::default()
             .with_broker_id(registered.id.0.into())
-            .with_host(StrBytes::from_string(endpoint.host.clone()))
-            .with_port(endpoint.port.into())
+            .with_host(endpoint.map(|it| StrBytes::from_string(it.host.clone())).unwrap_or_default())
+            .with_port(endpoint.map_or(-1, |it| it.port.into()))
             .with_is_fenced(registered.fenced && context.header.version >= 2)
             .with_rack(registered.rack.clone().map(StrBytes::from_string))
     });

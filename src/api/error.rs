@@ -35,8 +35,8 @@
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;
 use metadata::controller::{
-    AlterConfigsError, CreatePartitionsError, CreateTopicError, DeleteTopicError, ElectLeaderError, MembersError,
-    ReassignError,
+    AccessError, AlterConfigsError, CreatePartitionsError, CreateTopicError, DeleteTopicError, ElectLeaderError,
+    MembersError, ReassignError,
 };
 use metadata::request::SubmitError;
 use storage::batch::{BatchError, ProducedError};
@@ -161,6 +161,20 @@ impl KafkaCode for BatchError {
             }
             BatchError::Magic(_) | BatchError::Count { .. } => ResponseError::InvalidRecord,
             BatchError::Codec(_) => ResponseError::UnsupportedCompressionType,
+        };
+        error.code()
+    }
+}
+
+impl KafkaCode for AccessError {
+    fn code(&self) -> Code {
+        let error = match self {
+            AccessError::LevelTooLow => ResponseError::UnsupportedVersion,
+            AccessError::InvalidRequest(_) => ResponseError::InvalidRequest,
+            AccessError::OverLimit(_) => ResponseError::PolicyViolation,
+            AccessError::UnacceptableCredential(_) => ResponseError::UnacceptableCredential,
+            AccessError::DuplicateUser => ResponseError::DuplicateResource,
+            AccessError::NoCredential => ResponseError::ResourceNotFound,
         };
         error.code()
     }

@@ -9,7 +9,6 @@
 //! *Not here*: what may be read (`replication`), reading it (`shard::reads`).
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -36,7 +35,7 @@ use crate::api::throttle::Metered;
 use crate::api::{Close, Header, RequestContext};
 use crate::broker::{Broker, Stopping};
 use crate::limits;
-use crate::message::{ConfirmReads, FetchError, FetchOutcome, FetchPart, Fetched, ShardFetch, ShardWatch};
+use crate::message::{ConfirmReads, FetchError, FetchOutcome, FetchPart, Fetched, Location, ShardFetch, ShardWatch};
 
 /// First version whose responses name the leader if it is another broker.
 const LEADER_HINTS_SINCE: i16 = 16;
@@ -64,11 +63,12 @@ pub(super) async fn run(context: &RequestContext, request: FetchRequest) -> Resu
     let bytes_max = bytes_max.min(allowed_bytes);
     let (mut targets, version) = targets(context, &request);
     let policy = broker.config.broker.read_policy();
-    let rack = (!request.rack_id.is_empty() && policy != ReadPolicy::None).then(|| Arc::from(request.rack_id.as_str()));
-    if rack.is_some() && policy == ReadPolicy::Safe {
+    let location = (!request.rack_id.is_empty() && policy != ReadPolicy::None)
+        .then(|| Location { rack: request.rack_id.as_str().into(), listener: context.session.listener });
+    if location.is_some() && policy == ReadPolicy::Safe {
         confirm(broker, &mut targets).await.map_err(|Stopping| Close::Stopping)?;
     }
-    let read = wait_and_read(broker, &targets, rack, (bytes_min, bytes_max), deadline).await;
+    let read = wait_and_read(broker, &targets, location, (bytes_min, bytes_max), deadline).await;
     let (outcomes, held) = read.map_err(|Stopping| Close::Stopping)?;
     refuse_revoked(context, &request, version, &mut targets);
     let (mut bytes, mut records) = (0, 0);
@@ -116,7 +116,7 @@ fn redirects(broker: &Broker, targets: &[Target]) -> CloseAfter {
 async fn wait_and_read(
     broker: &Broker,
     targets: &[Target],
-    rack: Option<Arc<str>>,
+    location: Option<Location>,
     (bytes_min, bytes_max): (usize, usize),
     deadline: Monotonic,
 ) -> Result<(Vec<Option<FetchOutcome>>, Option<Permit>), Stopping> {
@@ -127,7 +127,7 @@ async fn wait_and_read(
         let share = (broker.response_bytes.left() / 8).max(limits::RESPONSE_BYTES_MIN);
         let bytes_max = bytes_max.min(share);
         let mut held = broker.response_bytes.try_acquire(bytes_max.min(wanted));
-        let outcomes = read(broker, targets, &rack, bytes_max).await?;
+        let outcomes = read(broker, targets, &location, bytes_max).await?;
         let found: usize = outcomes.iter().flatten().flatten().map(|fetched| fetched.records.len()).sum();
         held.iter_mut().for_each(|held| held.shrink_to(found));
         let failed = targets.iter().any(Result::is_err) || outcomes.iter().flatten().any(is_urgent);
@@ -143,7 +143,7 @@ async fn wait_and_read(
             read_parts(targets, &outcomes).map(|(part, fetched)| (part.partition, fetched.next_offset)).collect();
         // A stopping broker does not wait for more records: the consumer gets what there is.
         let woken =
-            broker.shard.wait_until_stop(watch(broker, ends, rack.is_some(), bytes_min - found, deadline)).await;
+            broker.shard.wait_until_stop(watch(broker, ends, location.is_some(), bytes_min - found, deadline)).await;
         let Some(Ok(())) = woken else { return Ok((outcomes, None)) };
     }
 }
@@ -169,7 +169,7 @@ fn is_urgent(outcome: &FetchOutcome) -> bool {
 async fn read(
     broker: &Broker,
     targets: &[Target],
-    rack: &Option<Arc<str>>,
+    location: &Option<Location>,
     bytes_max: usize,
 ) -> Result<Vec<Option<FetchOutcome>>, Stopping> {
     let mut outcomes: Vec<Option<FetchOutcome>> = targets.iter().map(|_| None).collect();
@@ -185,7 +185,8 @@ async fn read(
     }
     for (shard, parts) in by_shard {
         let (slots, parts): (Vec<usize>, Vec<FetchPart>) = parts.into_iter().unzip();
-        let call = ShardFetch { parts, bytes_max: bytes_left, first_batch_always: !found_any, rack: rack.clone() };
+        let call =
+            ShardFetch { parts, bytes_max: bytes_left, first_batch_always: !found_any, location: location.clone() };
         for (slot, outcome) in slots.into_iter().zip(broker.fetch(shard, call).await?) {
             let bytes = outcome.as_ref().map_or(0, |fetched| fetched.records.len());
             bytes_left = bytes_left.saturating_sub(bytes);

@@ -24,6 +24,8 @@ use crate::broker::Broker;
 
 /// The least time between two renewals.
 const RENEWAL_PAUSE: Duration = Duration::from_secs(1);
+/// For how long after the end of a login its queued requests still begin: a client renews only with its next request.
+const QUEUED_GRACE: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
 pub(crate) struct Login {
@@ -80,6 +82,16 @@ impl Login {
             (_, Some(_)) => Ok(()),
             (Phase::Idle, None) if is(ApiKey::ApiVersions) => Ok(()),
             (_, None) => Err(Close::NoLogin),
+        }
+    }
+
+    /// Whether a request that was admitted may still begin. It may have waited for long behind others.
+    pub(super) fn still_admits(&self, now: Monotonic) -> Result<(), Close> {
+        let expires = self.grant.get().and_then(|grant| grant.expires);
+        if expires.is_some_and(|expires| now >= expires.after(QUEUED_GRACE)) {
+            Err(Close::LoginExpired)
+        } else {
+            Ok(())
         }
     }
 
@@ -153,6 +165,14 @@ fn lifetime(reauth_ms: u64, token_expires_ms: Option<i64>, now_ms: i64) -> Optio
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_queued_request_does_not_begin_long_after_its_login_has_ended() {
+        let (login, at) = (Login::default(), |seconds: u64| Monotonic(seconds * 1_000_000_000));
+        assert_eq!(login.still_admits(at(100)), Ok(()));
+        login.grant.set(Some(Grant { mechanism: Mechanism::Plain, expires: Some(at(10)), renewed: None }));
+        assert_eq!([11, 15].map(|seconds| login.still_admits(at(seconds))), [Ok(()), Err(Close::LoginExpired)]);
+    }
 
     #[test]
     fn a_login_holds_for_the_shorter_of_setting_and_token() {

@@ -92,13 +92,19 @@ impl Survey {
     pub(super) fn take(client: &mut Client) -> Result<Survey, Failure> {
         let cluster = client.call(&DescribeClusterRequest::default().with_include_fenced_brokers(true))?;
         check("cannot describe the cluster", cluster.error_code, cluster.error_message.as_ref())?;
+        if let Some(hidden) = cluster.brokers.iter().find(|broker| broker.host.is_empty() && !broker.is_fenced) {
+            let id = hidden.broker_id.0;
+            return Err(Failure::Final(format!(
+                "broker {id} lacks this listener: connect to one that all brokers have"
+            )));
+        }
         let brokers = cluster.brokers.iter().map(|broker| {
             let host = broker.host.as_str();
             let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
             let rack = broker.rack.as_ref().map(|rack| rack.to_string());
             Broker {
                 id: broker.broker_id.0,
-                address: format!("{host}:{}", broker.port),
+                address: if host.is_empty() { "-".into() } else { format!("{host}:{}", broker.port) },
                 rack,
                 fenced: broker.is_fenced,
             }

@@ -13,6 +13,9 @@ use crate::connection::responses::InFlight;
 use crate::connection::{Closed, Connection, Connections};
 use crate::limits;
 
+/// How much is read ahead during the pause of a quota.
+const PAUSED_BYTES_MAX: usize = 16 << 10;
+
 /// Reads and dispatches requests until the client leaves, the connection fails or reading is stopped.
 pub(super) async fn run(
     broker: Rc<Broker>,
@@ -69,7 +72,8 @@ async fn read_one(
     if bytes < 8 {
         return Err(Close::NoHeader(bytes).into());
     }
-    connection.session.throttle.pause(broker, &connection.session).await;
+    // A client that has left must not keep its place among the connections for the rest of a pause.
+    or(connection.session.throttle.pause(broker, &connection.session), frames.until_ended(PAUSED_BYTES_MAX)).await;
     let is_produce = frames.peek(2).await?.get_i16() == ApiKey::Produce as i16;
     let max = connections.request_memory.request_bytes_max(is_produce);
     if bytes > max {

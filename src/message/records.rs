@@ -70,8 +70,16 @@ pub struct ShardFetch {
     /// Whether the first batch is returned even if it exceeds `bytes_max`. True until a shard has returned records for
     /// the request.
     pub first_batch_always: bool,
-    /// The consumer's rack, if it may read from followers (KIP-392).
-    pub rack: Option<Arc<str>>,
+    /// Set if the consumer may read from followers (KIP-392).
+    pub location: Option<Location>,
+}
+
+/// Where a consumer is.
+#[derive(Clone)]
+pub struct Location {
+    pub rack: Arc<str>,
+    /// The index of its listener in this broker's settings. It reaches only brokers with a listener of that name.
+    pub listener: usize,
 }
 
 /// A read of one partition.

@@ -18,6 +18,10 @@ const ALLOWANCES_MAX: usize = 100_000;
 /// Allowances that are whole again are removed at most this often.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 
+/// Earlier requests cost a later one at most this pause. A client that connects anew escapes its pauses, and would
+/// otherwise run up a debt of hours for all who share its quota.
+const DEBT_MAX: Duration = Duration::from_secs(20);
+
 /// A token bucket, kept as the time at which its debt is paid.
 pub(crate) struct Allowance {
     bytes_per_second: f64,
@@ -29,7 +33,8 @@ impl Allowance {
     /// Returns for how long the client must pause afterwards.
     pub(crate) fn charge(&self, bytes: usize, now: Monotonic) -> Duration {
         let (cost_ns, whole_ns) = ((bytes as f64 / self.bytes_per_second * 1e9) as i64, self.whole_ns(now));
-        let charged = |paid_ns: i64| paid_ns.max(whole_ns).saturating_add(cost_ns);
+        let charged =
+            |paid_ns: i64| paid_ns.clamp(whole_ns, now.after(DEBT_MAX).0.cast_signed()).saturating_add(cost_ns);
         let (Ok(before) | Err(before)) =
             self.paid_ns.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |it| Some(charged(it)));
         Duration::from_nanos(charged(before).saturating_sub(now.0.cast_signed()).max(0).cast_unsigned())
@@ -93,6 +98,7 @@ mod tests {
         assert_eq!([charge("a", 100.0, 1000, 0), charge("a", 100.0, 3000, 0), charge("b", 100.0, 1000, 0)], [0, 30, 0]);
         assert_eq!([charge("a", 100.0, 0, 20), charge("a", 200.0, 0, 20)], [10, 0]);
         assert_eq!(charge("a", 100.0, 1500, 1000), 5);
+        assert_eq!([0; 3].map(|_| charge("a", 100.0, 3000, 1000)), [35, 50, 50]);
         assert_eq!(all.table.lock().unwrap().all.len(), 1, "the others were whole again");
     }
 }

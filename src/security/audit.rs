@@ -108,7 +108,9 @@ impl Audit {
     }
 
     pub(crate) fn record(&self, event: Event) {
-        if self.queue.try_send(Message::Event(Box::new(event))).is_err() {
+        // Anyone can cause failures and denials. They must not crowd out the record of a change.
+        let has_room = event.result == "allowed" || self.queue.len() < EVENTS_MAX / 2;
+        if !has_room || self.queue.try_send(Message::Event(Box::new(event))).is_err() {
             self.dropped.fetch_add(1, Ordering::Relaxed);
         }
     }

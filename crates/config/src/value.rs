@@ -86,7 +86,13 @@ impl Kind {
     /// Parses a value like Kafka: spaces around it are ignored.
     pub fn parse(&self, name: &str, text: &str) -> Result<Value, String> {
         let text = text.trim_matches(|c| c <= ' ');
-        let invalid = |why: &str| format!("Invalid value {text} for configuration {name}: {why}");
+        let invalid = |why: &str| {
+            let may_have_password = text.contains("://") && text.contains('@');
+            format!(
+                "Invalid value {} for configuration {name}: {why}",
+                if may_have_password { "(hidden)" } else { text }
+            )
+        };
         match self {
             Kind::Bool if text.eq_ignore_ascii_case("true") => Ok(Value::Bool(true)),
             Kind::Bool if text.eq_ignore_ascii_case("false") => Ok(Value::Bool(false)),

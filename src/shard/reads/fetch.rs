@@ -12,7 +12,7 @@ use storage::batch::ForConsumers;
 use storage::log::ReadError;
 
 use super::Reads;
-use crate::message::{FetchError, FetchOutcome, FetchPart, Fetched, ShardFetch};
+use crate::message::{FetchError, FetchOutcome, FetchPart, Fetched, Location, ShardFetch};
 use crate::shard::replicas::{LocalReplica, Read, Role};
 
 /// What is left of a call's limit.
@@ -29,7 +29,7 @@ impl Reads {
         let mut outcomes = Vec::with_capacity(call.parts.len());
         let mut limit = Limit { bytes: call.bytes_max, at_least_one: call.first_batch_always };
         for part in call.parts {
-            let outcome = self.fetch_records(part, limit, call.rack.as_deref()).await;
+            let outcome = self.fetch_records(part, limit, call.location.as_ref()).await;
             if let Ok(fetched) = &outcome {
                 limit.bytes = limit.bytes.saturating_sub(fetched.records.len());
                 limit.at_least_one &= fetched.records.is_empty();
@@ -41,9 +41,9 @@ impl Reads {
 
     /// Reads from one partition, and keeps reading while the result has only batches that compaction has emptied. The
     /// client gets such a batch only if no record follows below the high watermark.
-    async fn fetch_records(&self, mut part: FetchPart, limit: Limit, rack: Option<&str>) -> FetchOutcome {
+    async fn fetch_records(&self, mut part: FetchPart, limit: Limit, from: Option<&Location>) -> FetchOutcome {
         loop {
-            let mut fetched = self.fetch_part(part, limit, rack).await?;
+            let mut fetched = self.fetch_part(part, limit, from).await?;
             match ForConsumers::of(std::mem::take(&mut fetched.records)) {
                 ForConsumers::OnlyOffsets(_) if fetched.next_offset < fetched.high_watermark => {
                     (part.offset, part.last_fetched_epoch) = (fetched.next_offset, None);
@@ -55,8 +55,8 @@ impl Reads {
         }
     }
 
-    async fn fetch_part(&self, part: FetchPart, limit: Limit, rack: Option<&str>) -> FetchOutcome {
-        let (empty, read) = self.plan(&part, limit, rack)?;
+    async fn fetch_part(&self, part: FetchPart, limit: Limit, from: Option<&Location>) -> FetchOutcome {
+        let (empty, read) = self.plan(&part, limit, from)?;
         let Some(read) = read else { return Ok(empty) };
         let (is_backlog, dir) = (read.is_backlog(), read.dir.clone());
         let done = match read.execute_paced().await {
@@ -70,7 +70,7 @@ impl Reads {
                     tracing::error!("{name} cannot be read at offset {offset}; the consumer gets an error: {error}");
                 }
                 let table = &mut *self.replicas.table_mut();
-                return self.on_unread(table.get_mut(part.partition).filter(|_| rack.is_some()), empty, error);
+                return self.on_unread(table.get_mut(part.partition).filter(|_| from.is_some()), empty, error);
             }
         };
         if let Some(replica) = self.replicas.table_mut().get_mut(part.partition) {
@@ -84,8 +84,13 @@ impl Reads {
     }
 
     /// Returns the result without its records, and the read for those if one is needed.
-    fn plan(&self, part: &FetchPart, limit: Limit, rack: Option<&str>) -> Result<(Fetched, Option<Read>), FetchError> {
-        let may_follow = rack.is_some_and(|rack| self.is_near(rack));
+    fn plan(
+        &self,
+        part: &FetchPart,
+        limit: Limit,
+        from: Option<&Location>,
+    ) -> Result<(Fetched, Option<Read>), FetchError> {
+        let may_follow = from.is_some_and(|from| self.is_near(&from.rack));
         let replica = &mut *match self.replicas.readable(part.partition, part.current_leader_epoch, may_follow) {
             // The consumer may have been sent to a follower here that has since been moved away, or has failed.
             Err(error @ (FetchError::NotLeader | FetchError::Storage)) if may_follow => {
@@ -108,7 +113,7 @@ impl Reads {
             Role::Leader(_) if part.offset < log_start_offset || part.offset > log_end => {
                 return Err(FetchError::OffsetOutOfRange { log_start_offset, high_watermark });
             }
-            Role::Leader(leading) => rack.and_then(|rack| self.nearer_follower(leading, part, rack)),
+            Role::Leader(leading) => from.and_then(|from| self.nearer_follower(leading, part, from)),
             Role::Follower(following) if diverging.is_none() && self.follower_serves(following, part) => {
                 following.readers(part.partition);
                 None

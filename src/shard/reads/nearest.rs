@@ -1,6 +1,7 @@
 //! Decides which replica a consumer with a rack reads from (KIP-392).
 //!
-//! *Invariants*: a leader names only a follower that is nearer to the consumer than it is, and that is current. A
+//! *Invariants*: a leader names only a follower that is nearer to the consumer than it is, that is current, and that has the consumer's listener.
+//! A
 //! follower names only its leader. Only a leader says that an offset is out of range.
 //! *Why* a follower names its leader, where Kafka returns an error: franz-go stays with the follower after an error, and
 //! sarama passes OFFSET_NOT_AVAILABLE on to the application. All clients follow a preferred replica.
@@ -9,7 +10,7 @@ use metadata::image::{Image, site_of};
 use model::{BrokerId, PartitionId};
 
 use super::Reads;
-use crate::message::{FetchError, FetchPart};
+use crate::message::{FetchError, FetchPart, Location};
 use crate::shard::replicas::{Following, Leading};
 
 /// From a consumer to a broker; the nearest comes first.
@@ -35,7 +36,8 @@ impl Reads {
     }
 
     /// The follower that should serve a read in this leader's place.
-    pub(super) fn nearer_follower(&self, leading: &Leading, part: &FetchPart, rack: &str) -> Option<BrokerId> {
+    pub(super) fn nearer_follower(&self, leading: &Leading, part: &FetchPart, from: &Location) -> Option<BrokerId> {
+        let (rack, listener) = (&*from.rack, &self.cx.config.process.listeners[from.listener].name);
         let (image, now, id) = (self.cx.view.borrow_image(), self.cx.rt.now(), part.partition);
         let (status, offsets) = (leading.leader.replica_status(), leading.leader.offsets());
         let own = distance(&image, rack, self.cx.me);
@@ -43,7 +45,9 @@ impl Reads {
         let willing = leading.streams.iter().filter(|stream| stream.takes_readers(id, now)).map(|stream| stream.broker);
         let current =
             willing.filter(|broker| status.is_current(*broker, offsets.log_end().0, now) && has_offset(*broker));
-        let nearer = current.map(|broker| (distance(&image, rack, broker), broker)).filter(|(to, _)| *to < own);
+        let reachable =
+            current.filter(|broker| image.brokers().get(broker).is_some_and(|it| it.endpoint(listener).is_some()));
+        let nearer = reachable.map(|broker| (distance(&image, rack, broker), broker)).filter(|(to, _)| *to < own);
         // The order of the replicas differs from one partition to the next, which spreads the consumers.
         let place = |broker| image.partition(id).and_then(|it| it.replicas.iter().position(|other| *other == broker));
         nearer.min_by_key(|(to, broker)| (*to, place(*broker))).map(|(_, broker)| broker)

@@ -153,7 +153,7 @@ impl Rig {
             current_leader_epoch: None,
             last_fetched_epoch: None,
         };
-        let call = ShardFetch { parts: vec![part], bytes_max, first_batch_always: true, rack: None };
+        let call = ShardFetch { parts: vec![part], bytes_max, first_batch_always: true, location: None };
         let shard = self.shard.clone();
         let outcome = self.run(async move { shard.reads.fetch(call).await }).pop().expect("one part, one outcome");
         outcome.expect("it can be read")

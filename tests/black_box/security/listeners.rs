@@ -33,7 +33,7 @@ fn a_client_is_told_the_addresses_of_its_own_listener() {
     let cluster = start_cluster(|node, broker| {
         let listeners = [("INSIDE", "PLAINTEXT"), ("OUTSIDE", "SASL_PLAINTEXT")];
         broker.secure(&listeners[..if node == 3 { 1 } else { 2 }], &files);
-        broker.set(&["offsets.topic.num.partitions=3"], &files);
+        broker.set(&["offsets.topic.num.partitions=3", &format!("broker.rack=r{node}")], &files);
         if let Some(address) = outside.get(&node) {
             broker.set(&[&format!("advertised.listeners=INSIDE://{},OUTSIDE://{address}", broker.bootstrap())], &files);
         }
@@ -60,6 +60,16 @@ fn a_client_is_told_the_addresses_of_its_own_listener() {
         let partition = outsider.ask(&requests::metadata(topic, false), version).topics.remove(0).partitions.remove(0);
         assert_eq!((partition.error_code, partition.leader_id.0), expected, "{topic} in version {version}");
     }
+
+    insider.create_topic_on("followed", &[1, 3], &[]);
+    let fetch = fetch_request("followed", [0], 0, 1).with_rack_id("r3".into());
+    let preferred = |wire: &mut Wire| wire.ask(&fetch, 12).responses[0].partitions[0].preferred_read_replica.0;
+    eventually(LIMIT, "the follower takes readers", || (preferred(&mut insider) == 3).then_some(()));
+    assert_eq!(preferred(&mut outsider), -1, "it could not reach that follower");
+
+    // The subcommands ask so, and must not take a part of the cluster for the whole.
+    let all = outsider.ask(&DescribeClusterRequest::default().with_include_fenced_brokers(true), 2).brokers;
+    assert_eq!(addresses!(all, broker_id)[&3], ":-1");
 }
 
 /// The coordinators of many groups, and whether a group has none.

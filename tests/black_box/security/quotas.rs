@@ -126,3 +126,16 @@ fn a_fetch_is_capped_at_the_burst_but_gets_one_batch() {
         assert_eq!((bytes / 20_000, throttle_time_ms > 5000), expected, "{user}");
     }
 }
+
+#[test]
+fn a_client_that_leaves_during_a_pause_frees_its_connection_and_loses_no_request() {
+    let broker = start();
+    let (mut admin, user) = (broker.login("admin"), [("user", Some("bob"))]);
+    admin.set_quota(&user, PRODUCE, Some(100.0));
+    let mut bob = broker.login("bob");
+    bob.await_quota(&user, PRODUCE, Some(100.0));
+    assert!(produce(&mut bob, 500_000) > 1_000_000);
+    bob.send(&produce_request("t", 0, 0, batch(&[b"last"])), PRODUCE_VERSION);
+    drop(bob);
+    fetch(&mut admin, 1, 1000);
+}

@@ -100,6 +100,12 @@ impl Control {
             // stalls, because the node cannot apply the change during a stall.
             let late = self.peers.rt.sleep(limits::CONTROL_WAIT_MAX);
             or(self.node.reached(version), or(late, self.node.disk_has_stalled())).await;
+            // A broker must not confirm a revocation while it still admits the client.
+            let is_about_access =
+                matches!(request, Request::CreateAcls(_) | Request::DeleteAcls(_) | Request::AlterCredentials(_));
+            if is_about_access && self.node.acted_on() < version {
+                return Err(SubmitError::Unknown);
+            }
         }
         outcome
     }

@@ -151,6 +151,7 @@ fn check_store_type(text: &str) -> Result<(), String> {
 
 fn check_jwks_url(text: &str) -> Result<(), String> {
     match url::Url::parse(text) {
+        Ok(url) if url.password().is_some() => Err("give a URL without a password: its keys are public".into()),
         Ok(url) if ["https", "file"].contains(&url.scheme()) => Ok(()),
         Ok(_) | Err(_) => Err("give a URL that begins with https:// or file://".into()),
     }

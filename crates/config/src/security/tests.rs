@@ -68,6 +68,7 @@ fn what_protects_nothing_or_cannot_work_is_refused() {
         ("'listener.name.x.max.connections' = 1", "no listener of that name"),
         (&format!("{sasl}'listener.name.sasl_plaintext.ssl.client.auth' = 'required'"), "that listener has no TLS"),
         (&format!("{sasl}'sasl.enabled.mechanisms' = 'OAUTHBEARER'"), "needs sasl.oauthbearer.jwks.endpoint.url"),
+        (&format!("{sasl}'sasl.oauthbearer.jwks.endpoint.url' = 'https://u:p@a'"), "Invalid value (hidden)"),
         (&format!("{sasl}'sasl.oauthbearer.jwks.endpoint.url' = 'http://a'"), "https:// or file://"),
         (&format!("{sasl}'listener.name.sasl_plaintext.plain.sasl.jaas.config' = 'hunter2'"), "sasl.users.file"),
         ("'peer.tls' = 'require'\n'peer.ssl.keystore.location' = 'a'", "set peer.ssl.truststore.location"),
