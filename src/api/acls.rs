@@ -9,7 +9,7 @@ use model::level;
 use security::acl::{AclFilter, Operation, Pattern, PatternFilter, Permission, ResourceType};
 
 use crate::api::RequestContext;
-use crate::api::error::{Code, NONE};
+use crate::api::error::NONE;
 use crate::api::members::{Outcome, refusal};
 use crate::broker::UNTIMED_WAIT;
 

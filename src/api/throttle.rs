@@ -66,11 +66,15 @@ impl Metered<'_> {
         pause_ms
     }
 
-    /// How much a fetch may read; `None`: nothing, because the quota is in debt. A connection that has paused gets its
-    /// turn in any case, or others that share the quota could starve it.
+    /// How much a fetch may read; `None`: nothing, because the quota is in debt. A connection that has paused gets one
+    /// batch in any case, or others that share the quota could starve it.
     pub(super) fn readable_bytes(&self) -> Option<usize> {
         let is_in_debt = self.allowance.charge(0, self.context.broker.rt.now()).as_millis() > 0;
-        (!is_in_debt || self.context.session.throttle.has_waited.get()).then(|| self.allowance.burst_bytes())
+        if is_in_debt {
+            self.context.session.throttle.has_waited.get().then_some(1)
+        } else {
+            Some(self.allowance.burst_bytes())
+        }
     }
 }
 

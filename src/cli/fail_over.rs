@@ -63,6 +63,7 @@ pub(super) fn run(args: &Args) -> Outcome {
     let (client, Args { from, to, .. }) = (&mut args.common.client(), args);
     let before = Survey::take(client)?;
     check_lost(client, &before, args)?;
+    before.check_whole(client)?;
     let is_lost = |broker: &i32| before.site(*broker) == Some(from);
     let can_lead = |it: &Partition, broker: &i32| before.site(*broker) == Some(to) && !it.offline.contains(broker);
     let (orphans, stranded): (Vec<&Partition>, Vec<&Partition>) =

@@ -11,7 +11,8 @@ use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData
 use kafka_protocol::messages::describe_topic_partitions_request::Cursor;
 use kafka_protocol::messages::{
     BrokerId, DescribeClusterRequest, DescribeConfigsRequest, DescribeLogDirsRequest, DescribeQuorumRequest,
-    DescribeTopicPartitionsRequest, ListPartitionReassignmentsRequest, TopicName, describe_quorum_response,
+    DescribeTopicPartitionsRequest, ListConfigResourcesRequest, ListPartitionReassignmentsRequest, TopicName,
+    describe_quorum_response,
 };
 use metadata::controller::CLUSTER_METADATA;
 use metadata::controller::balancer::BalanceReport;
@@ -115,6 +116,17 @@ impl Survey {
             brokers: brokers.collect(),
             partitions: partitions(client)?,
         })
+    }
+
+    /// Fails if ACLs have hidden topics from this user.
+    pub(super) fn check_whole(&self, client: &mut Client) -> Result<(), Failure> {
+        let all = client.call(&ListConfigResourcesRequest::default().with_resource_types(vec![TOPIC_RESOURCE]))?;
+        check("cannot list the topics", all.error_code, None)?;
+        let seen: BTreeSet<&str> = self.partitions.iter().map(|it| it.topic.as_str()).collect();
+        if all.config_resources.iter().all(|topic| seen.contains(topic.resource_name.as_str())) {
+            return Ok(());
+        }
+        Err(Failure::Final("this user may not describe all topics: log in as a super user".into()))
     }
 
     pub(super) fn broker(&self, id: i32) -> Option<&Broker> {
