@@ -113,8 +113,13 @@ impl Rig<'_> {
     /// Starts the server under test. The load uses a listener with `protocol`.
     fn start(&self, side: usize, protocol: &str, settings: &[&str]) -> Result<Side> {
         let port = PORTS[side];
-        let mut all = [self.secrets.tls_settings(), self.secrets.sasl_settings()].concat();
-        all.push(format!("listeners={}", listeners(port, protocol)));
+        let mut all = vec![format!("listeners={}", listeners(port, protocol))];
+        if protocol.ends_with("SSL") {
+            all.extend(self.secrets.tls_settings());
+        }
+        if protocol.starts_with("SASL") {
+            all.extend(self.secrets.sasl_settings());
+        }
         all.extend(settings.iter().map(ToString::to_string));
         self.side(start(&workspace::server(), side, &all)?, protocol)
     }
