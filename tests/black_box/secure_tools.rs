@@ -101,7 +101,7 @@ fn a_standalone_broker_admits_the_generated_files_and_nothing_else() {
     let wrong = fs::read_to_string(site.path("client.properties")).unwrap().replace(&site.password(), "wrong");
     fs::write(site.path("wrong.properties"), wrong).unwrap();
     let refused = site.run(&format!("health -b {address} --command-config keys/wrong.properties"));
-    assert!(refused.status.code() == Some(1) && refused.stderr.contains("password"), "{}", refused.stderr);
+    assert!(refused.status.code() == Some(1) && refused.stderr.contains("refuses the login"), "{}", refused.stderr);
 
     let metrics = format!("https://localhost:{}/metrics", site.brokers[0].port() + 4000);
     let status = |login: &[&str]| {
