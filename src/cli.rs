@@ -59,7 +59,7 @@ pub enum Action {
 pub enum Tool {
     /// Takes the settings of a broker.
     Check(Box<Check>),
-    Other(Operation),
+    Other(Box<Operation>),
 }
 
 impl Tool {
@@ -180,7 +180,7 @@ pub fn parse(
             let why = format!("--{flag} is for running a broker; give a subcommand's flags after its name");
             return Err(command().error(clap::error::ErrorKind::ArgumentConflict, why).into());
         }
-        return Ok(Action::Operate(Tool::Other(operation?)));
+        return Ok(Action::Operate(Tool::Other(Box::new(operation?))));
     }
     let levels: Vec<&ArgMatches> =
         [Some(&matches), matches.subcommand().map(|(_, after)| after)].into_iter().flatten().collect();

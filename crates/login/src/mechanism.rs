@@ -33,7 +33,10 @@ pub enum Token {
 
 /// The result of the last PBKDF2. All connections of a program get the same salt, so they need it only once.
 #[derive(Clone, Default)]
-pub struct LastSalted(Arc<Mutex<Option<(Credential, Vec<u8>)>>>);
+pub struct LastSalted(Arc<Mutex<Option<Salted>>>);
+
+/// A credential, and the salted password that it comes from.
+type Salted = (Credential, Vec<u8>);
 
 impl std::fmt::Debug for LastSalted {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {

@@ -83,11 +83,10 @@ impl Trial<'_> {
 
     /// Without ACLs, and with every ACL but a needed one, the request is refused and changes nothing.
     fn refuses(&mut self, api: &Api, case: &Case, scene: &Scene) {
-        let Some(first) = case.needs.first() else { return };
         let before = scene.state(&mut self.admin);
         self.grant(scene, &[]);
-        for version in case.versions(api) {
-            self.hides(case, version, scene, first.error);
+        if let Some(first) = case.needs.first() {
+            case.versions(api).for_each(|version| self.hides(case, version, scene, first.error));
         }
         for need in &case.needs {
             self.grant(scene, &need.all_others());

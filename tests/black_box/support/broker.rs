@@ -61,9 +61,7 @@ impl Broker {
 
     /// The command of the next launch.
     pub(crate) fn next_command(&self) -> Command {
-        let command = self.options.to_command(&server(), self.port(), &self.data_dir());
-        let has_listeners = self.options.settings.iter().any(|setting| setting.starts_with("listeners="));
-        without_test_variables(if has_listeners { without_kafka_port(&command) } else { command })
+        without_test_variables(self.options.to_command(&server(), self.port(), &self.data_dir()))
     }
 
     pub(crate) fn await_ready(&mut self) {
@@ -182,17 +180,6 @@ pub(super) fn without_test_variables(mut command: Command) -> Command {
         command.env_remove(name);
     }
     command
-}
-
-/// A broker refuses `--kafka-port` together with `listeners`.
-fn without_kafka_port(command: &Command) -> Command {
-    let mut arguments: Vec<_> = command.get_args().collect();
-    if let Some(at) = arguments.iter().position(|argument| *argument == "--kafka-port") {
-        arguments.drain(at..at + 2);
-    }
-    let mut shorter = Command::new(command.get_program());
-    shorter.args(arguments);
-    shorter
 }
 
 /// The server under test.
