@@ -228,15 +228,21 @@ fn describe(error: &login::Error, timeout: Duration) -> String {
 
 /// Fails if an error code of a response says that an ACL is missing.
 pub(super) fn check_allowed(what: &str, code: i16) -> Result<(), Failure> {
-    let resource = match ResponseError::try_from_code(code) {
-        Some(ResponseError::ClusterAuthorizationFailed) => "the cluster",
-        Some(ResponseError::TopicAuthorizationFailed) => "the topic",
-        Some(ResponseError::GroupAuthorizationFailed) => "the group",
+    let (resource, needed) = match ResponseError::try_from_code(code) {
+        Some(ResponseError::ClusterAuthorizationFailed) => {
+            ("the cluster", "Describe to look at it; also Alter, AlterConfigs and DescribeConfigs to change it")
+        }
+        Some(ResponseError::TopicAuthorizationFailed) => {
+            ("the topic", "Describe and DescribeConfigs to look at it; also AlterConfigs to change it")
+        }
+        Some(ResponseError::GroupAuthorizationFailed) => {
+            ("the group", "Describe to look at it; Read to change its offsets")
+        }
         _ => return Ok(()),
     };
     Err(Failure::Final(format!(
-        "{what}: this user lacks an ACL on {resource}. Add it with kafka-acls.sh, or give --command-config the file of \
-         a super user"
+        "{what}: this user lacks an ACL on {resource} ({needed}). \"ACLs\" in docs/security.md lists what each \
+         subcommand needs. Add it with kafka-acls.sh, or give --command-config the file of a super user"
     )))
 }
 

@@ -90,10 +90,15 @@ fn write(args: &Args) -> Result<String, String> {
     folder.create("ca.pem", PUBLIC, &clients_certificate)?;
     folder.create("client.properties", PRIVATE, &texts::client_properties(&layout, &clients_certificate, &password))?;
     folder.create("kcat.conf", PRIVATE, &texts::kcat_conf(&layout, &folder.absolute("ca.pem"), &password))?;
+    // The operator may have edited the users since the first run, and all brokers need the same.
+    let users = layout.nodes.iter().map(|node| format!("{}/users", node.folder())).find(|name| folder.has(name));
     for node in &layout.nodes {
         let name = |file: &str| format!("{}/{file}", node.folder());
         folder.create(&name("chronik.toml"), PRIVATE, &texts::settings(node, &layout))?;
-        folder.create(&name("users"), PRIVATE, &texts::users(&password))?;
+        match &users {
+            Some(original) => folder.copy(original, &name("users"), PRIVATE)?,
+            None => folder.create(&name("users"), PRIVATE, &texts::users(&password))?,
+        }
         // The admin listener has this certificate too, and is asked on loopback.
         folder.create(&name("broker.pem"), PRIVATE, &identity(&clients, node, true)?)?;
         if node.role != Role::Standalone {

@@ -138,8 +138,9 @@ pub(super) enum Failure {
 // The flags of every subcommand that talks to a cluster. (A doc comment would replace the subcommand's help.)
 #[derive(Debug, clap::Args)]
 pub(super) struct Common {
-    /// Kafka listeners of one or more brokers; the first that answers is used
-    #[arg(short, long, value_name = "HOST:PORT,..", default_value = "localhost:9092")]
+    /// Kafka listeners of one or more brokers; the first that answers is used [default: bootstrap.servers of
+    /// --command-config, else localhost:9092]
+    #[arg(short, long, value_name = "HOST:PORT,..")]
     #[arg(value_delimiter = ',', value_parser = address)]
     bootstrap_server: Vec<String>,
     /// How long to wait for each response
@@ -156,7 +157,11 @@ pub(super) struct Common {
 impl Common {
     pub(super) fn client(&self) -> Client {
         let settings = self.command_config.clone().unwrap_or_default();
-        Client::new(self.bootstrap_server.clone(), Duration::from_secs(self.timeout), settings)
+        let addresses = match (&self.bootstrap_server[..], settings.bootstrap_servers()) {
+            ([], []) => vec!["localhost:9092".to_owned()],
+            ([], given) | (given, _) => given.to_vec(),
+        };
+        Client::new(addresses, Duration::from_secs(self.timeout), settings)
     }
 
     pub(super) fn print(&self, result: &(impl Serialize + Display)) {

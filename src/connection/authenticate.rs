@@ -130,7 +130,11 @@ async fn shake_hands(
         tls::accept(&broker.rt, halves, config, Urgency::Client).await.map_err(|error| {
             // A load balancer's check connects and leaves.
             if error.kind() == io::ErrorKind::InvalidData {
-                fail(None, &format!("TLS: {error}"))
+                let words = match tls::HandshakeError::of(&error) {
+                    Some(tls::HandshakeError::Tls(cause)) => keys::explain(cause),
+                    _ => None,
+                };
+                fail(None, &format!("TLS: {}", words.map_or_else(|| error.to_string(), str::to_owned)))
             } else {
                 FrameError::Io(error).into()
             }

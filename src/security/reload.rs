@@ -1,7 +1,8 @@
 //! Keys and users from files, which are read again when they change.
 //!
 //! *Which core*: a thread of its own reads; any thread takes the present value without a lock.
-//! *Invariants*: files that cannot be used leave the earlier value in place. Open connections are not affected.
+//! *Invariants*: files that cannot be used leave the earlier value in place, and so does a certificate outside its dates.
+//! Open connections are not affected.
 //! *Why* contents are compared, by path: events of the kernel miss a swapped symlink, and times can stay the same.
 
 use std::fs::File;
@@ -13,6 +14,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use keys::{Loaded, PeerConfigs};
 use metrics::{SecurityMetrics, StoreMetrics};
+use runtime::Rt;
 use rustls::ServerConfig;
 use security::credential::ScramHash;
 use security::sasl::FileUsers;
@@ -41,9 +43,17 @@ struct Watched {
     files: Vec<PathBuf>,
     /// Of the contents that were tried last.
     digests: Vec<Option<Vec<u8>>>,
+    /// When to try the same contents again.
+    retry_ms: Option<i64>,
     /// Returns the new time of expiry.
-    reload: Box<dyn Fn() -> Result<i64, String> + Send>,
+    reload: Box<dyn Fn() -> Result<i64, Unusable> + Send>,
     metrics: Arc<StoreMetrics>,
+}
+
+struct Unusable {
+    why: String,
+    /// When the certificate becomes valid, if it is not yet.
+    until_ms: Option<i64>,
 }
 
 impl Watcher {
@@ -70,7 +80,7 @@ impl Watcher {
             });
             let users = text.and_then(|text| FileUsers::parse(&text, random));
             let users = users.map_err(|why| format!("{setting}: {}: {why}", path.display()))?;
-            Ok(Loaded { config: Arc::new(users), expires_ms: 0 })
+            Ok(Loaded::without_certificate(users))
         })
     }
 
@@ -83,17 +93,24 @@ impl Watcher {
         let files: Vec<PathBuf> = files.iter().map(PathBuf::from).collect();
         // Taken first, so that a change during the load is noticed.
         let digests = digests(&files);
-        let Loaded { config, expires_ms } = load()?;
+        let loaded = load()?;
+        // The broker starts anyway: its other listeners work, and it loads a renewed file by itself.
+        if let Err(why) = loaded.check_dates(Rt::Ring.wall_ms()) {
+            tracing::error!("{name}: TLS handshakes will fail: {why}. The broker needs no restart for that");
+        }
+        let Loaded { config, expires_ms, .. } = loaded;
         let (value, metrics) =
             (Arc::new(Reloaded(ArcSwap::new(config))), StoreMetrics { name, ..StoreMetrics::default() });
         metrics.expires.set(expires_ms / 1000);
         let shared = value.clone();
         let reload = Box::new(move || {
-            let Loaded { config, expires_ms } = load()?;
-            shared.0.store(config);
-            Ok(expires_ms)
+            let (loaded, now_ms) = (load().map_err(|why| Unusable { why, until_ms: None })?, Rt::Ring.wall_ms());
+            let until_ms = Some(loaded.starts_ms).filter(|starts_ms| *starts_ms > now_ms);
+            loaded.check_dates(now_ms).map_err(|why| Unusable { why: why.to_string(), until_ms })?;
+            shared.0.store(loaded.config);
+            Ok(loaded.expires_ms)
         });
-        self.0.push(Watched { files, digests, reload, metrics: Arc::new(metrics) });
+        self.0.push(Watched { files, digests, retry_ms: None, reload, metrics: Arc::new(metrics) });
         Ok(value)
     }
 
@@ -109,7 +126,7 @@ impl Watcher {
                 std::thread::sleep(INTERVAL);
                 for watched in &mut self.0 {
                     let found = digests(&watched.files);
-                    if found != watched.digests {
+                    if found != watched.digests || watched.retry_ms.is_some_and(|at| at <= Rt::Ring.wall_ms()) {
                         std::thread::sleep(SETTLING);
                         watched.reload_if_still(found, audit.as_ref());
                     }
@@ -127,6 +144,8 @@ impl Watched {
         }
         self.digests = found;
         let (outcome, name) = ((self.reload)(), &self.metrics.name);
+        self.retry_ms = outcome.as_ref().err().and_then(|unusable| unusable.until_ms);
+        let outcome = outcome.map_err(|unusable| unusable.why);
         self.metrics.reload_failed.set(outcome.is_err().into());
         match &outcome {
             Ok(expires_ms) => {

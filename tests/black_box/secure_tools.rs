@@ -1,5 +1,7 @@
 //! `init-secure`, and the operator's subcommands on a secure cluster.
 
+mod certificates;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -85,6 +87,9 @@ fn a_standalone_broker_admits_the_generated_files_and_nothing_else() {
     site.start(0, &instructions);
     site.await_healthy(0);
 
+    let without_flag = site.run("brokers --command-config keys/client.properties");
+    assert!(without_flag.status.success(), "bootstrap.servers is not used: {}", without_flag.stderr);
+
     let (address, conf, ca) = (site.address(0), site.path("kcat.conf"), site.path("ca.pem"));
     let create = format!("--command-config {} --create --topic t", text(&site.path("client.properties")));
     clients::succeed(&mut kafka_tool("TopicCommand", &format!("--bootstrap-server {address} {create}")));
@@ -151,4 +156,29 @@ fn secrets_are_private_and_a_lost_ca_is_never_replaced() {
     let (before, refused) = (site.files(), site.run("init-secure keys --hosts c.example.com"));
     assert!(refused.status.code() == Some(1) && refused.stderr.contains("peers.pem is missing"), "{}", refused.stderr);
     assert_eq!(site.files(), before);
+}
+
+#[test]
+fn another_loopback_address_is_another_broker_and_gets_the_edited_users() {
+    let site = Site::new(1);
+    site.init("--hosts 127.0.0.11,127.0.0.12,127.0.0.13");
+    fs::write(site.path("node-1/users"), "admin:changed\r\nshop:other\r\n").unwrap();
+    let instructions = site.init("--hosts 127.0.0.14");
+    let ports = "node-4: clients 127.0.0.14:9095, other brokers 127.0.0.14:9195, admin localhost:13095";
+    assert!(instructions.contains(ports), "{instructions}");
+    assert_eq!(fs::read(site.path("node-4/users")).unwrap(), fs::read(site.path("node-1/users")).unwrap());
+    assert!(site.init("--hosts 127.0.0.14,127.0.0.12").contains("nothing was changed"));
+}
+
+#[test]
+fn a_subcommand_names_the_acl_that_its_user_lacks() {
+    let mut site = Site::new(1);
+    let instructions = site.init(&format!("--port {}", site.brokers[0].port()));
+    fs::write(site.path("node-1/users"), format!("admin:{0}\nshop:{0}\n", site.password())).unwrap();
+    let properties = fs::read_to_string(site.path("client.properties")).unwrap();
+    fs::write(site.path("shop.properties"), properties.replace("\"admin\"", "\"shop\"")).unwrap();
+    site.start(0, &instructions);
+    site.await_healthy(0);
+    let refused = site.run("balance off --command-config keys/shop.properties").stderr;
+    assert!(refused.contains("AlterConfigs") && refused.contains("docs/security.md"), "{refused}");
 }

@@ -31,7 +31,7 @@ pub fn server(tls: &Tls) -> Result<Loaded<ServerConfig>, KeyError> {
         Arc::new(verifier)
     });
     let provider = CryptoProvider { cipher_suites, ..crate::provider() };
-    Ok(Loaded { config: accepting(provider, &versions, &identity, verifier), expires_ms: identity.expires_ms })
+    Ok(Loaded::of(accepting(provider, &versions, &identity, verifier), &identity))
 }
 
 /// Mutual TLS 1.3. Each end checks the other's names against the allowed ones, and the dialer also checks the host.
@@ -57,7 +57,7 @@ pub fn peer(tls: &PeerTls) -> Result<Loaded<PeerConfigs>, KeyError> {
     let verifier = Arc::new(verifier);
     let server = accepting(crate::provider(), &[&TLS13], &identity, Some(verifier.clone()));
     let client = dialing(&[&TLS13], Some(&identity), verifier);
-    Ok(Loaded { config: Arc::new(PeerConfigs { server, client }), expires_ms: identity.expires_ms })
+    Ok(Loaded::of(Arc::new(PeerConfigs { server, client }), &identity))
 }
 
 /// Without `trusted`, the system's roots are trusted.

@@ -1,8 +1,9 @@
 //! How a client connects: the security settings of Kafka's Java client and of librdkafka, under either's names.
 //!
 //! *Invariants*: all files have been read and checked, except that a token's is read again for each login. Settings
-//! that have nothing to do with security are ignored, because the file is shared with other programs. As in Kafka's
-//! tools, a relative path starts at the working directory; if nothing is there, at the directory of the file.
+//! that have nothing to do with security are ignored, except `bootstrap.servers`, because the file is shared with other
+//! programs. As in Kafka's tools, a relative path starts at the working directory; if nothing is there, at the directory
+//! of the file.
 
 #[cfg(test)]
 mod tests;
@@ -22,6 +23,7 @@ use crate::{Credentials, Error, Token, jaas, properties};
 pub struct Settings {
     pub(crate) tls: Option<Tls>,
     credentials: Option<Credentials>,
+    bootstrap_servers: Vec<String>,
 }
 
 #[derive(Clone)]
@@ -71,9 +73,14 @@ impl Settings {
         self.credentials.as_ref()
     }
 
+    /// The `HOST:PORT` of `bootstrap.servers`; empty if it is not set.
+    pub fn bootstrap_servers(&self) -> &[String] {
+        &self.bootstrap_servers
+    }
+
     /// The same TLS, but no login.
     pub fn without_login(&self) -> Settings {
-        Settings { tls: self.tls.clone(), credentials: None }
+        Settings { credentials: None, ..self.clone() }
     }
 }
 
@@ -100,7 +107,17 @@ impl<'a> Given<'a> {
             Some(_) => return Err("security.protocol must be PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL".to_owned()),
         };
         let credentials = has_sasl.then(|| self.credentials()).transpose()?;
-        Ok(Settings { tls: has_tls.then(|| self.tls()).transpose()?, credentials })
+        Ok(Settings { tls: has_tls.then(|| self.tls()).transpose()?, credentials, bootstrap_servers: self.servers() })
+    }
+
+    /// Clients also take `PROTOCOL://HOST:PORT`, and librdkafka a host without a port.
+    fn servers(&self) -> Vec<String> {
+        let list = self.text(&["bootstrap.servers", "metadata.broker.list"]).unwrap_or_default();
+        let server = |entry: &str| match entry.split_once("://").map_or(entry, |(_, address)| address) {
+            host if !host.contains(':') || host.ends_with(']') => format!("{host}:9092"),
+            address => address.to_owned(),
+        };
+        list.split([',', ' ', '\t']).filter(|entry| !entry.is_empty()).map(server).collect()
     }
 
     fn tls(&self) -> Result<Tls, String> {

@@ -16,6 +16,10 @@ pub(super) struct Facts {
 #[derive(Default)]
 pub(super) struct Keys {
     pub(super) certificates: Vec<Certificate>,
+    /// Why other brokers would refuse this broker's certificate.
+    pub(super) refused_by_peers: Vec<String>,
+    /// Each listener whose certificate lacks its advertised host, and the error.
+    pub(super) refused_by_clients: Vec<(String, String)>,
     /// A listener whose clients' certificates the peer listener would accept.
     pub(super) admits_peers: Option<String>,
     /// Each file of users, and why it cannot be used.

@@ -49,13 +49,22 @@ impl Folder {
         }
     }
 
+    /// Does nothing if `name` exists.
+    pub(super) fn copy(&mut self, original: &str, name: &str, mode: u32) -> Result<(), String> {
+        if self.has(name) {
+            return Ok(());
+        }
+        let path = self.path(original);
+        self.create(name, mode, &fs::read(&path).map_err(|error| format!("cannot read {}: {error}", path.display()))?)
+    }
+
     /// Does nothing if the file exists.
-    pub(super) fn create(&mut self, name: &str, mode: u32, text: &str) -> Result<(), String> {
+    pub(super) fn create(&mut self, name: &str, mode: u32, text: &(impl AsRef<[u8]> + ?Sized)) -> Result<(), String> {
         if self.has(name) {
             return Ok(());
         }
         let mut file = self.open(name, OpenOptions::new().write(true).create_new(true).mode(mode))?;
-        if let Err(error) = file.write_all(text.as_bytes()).and_then(|()| file.sync_all()) {
+        if let Err(error) = file.write_all(text.as_ref()).and_then(|()| file.sync_all()) {
             // The next run would keep half a file.
             let _ = fs::remove_file(self.path(name));
             return Err(self.failure(name, &error));

@@ -4,6 +4,7 @@
 //! machine have the same port.
 
 use std::fmt;
+use std::net::IpAddr;
 
 use config::address::Advertised;
 
@@ -42,8 +43,21 @@ impl Node {
         Advertised { host: self.address.host.clone(), port: Some(self.port() + offset) }
     }
 
+    fn has_host(&self, host: &Advertised) -> bool {
+        canonical(&self.address) == canonical(host)
+    }
+
+    /// Brokers on different loopback addresses need different ports too: their admin listeners share 127.0.0.1.
     fn is_on(&self, host: &Advertised) -> bool {
-        self.address.host.eq_ignore_ascii_case(&host.host) || (self.address.is_loopback() && host.is_loopback())
+        self.has_host(host) || (self.address.is_loopback() && host.is_loopback())
+    }
+}
+
+/// One spelling for each host.
+fn canonical(address: &Advertised) -> String {
+    match address.host.trim_end_matches('.').to_ascii_lowercase() {
+        name if name == "localhost" => "127.0.0.1".to_owned(),
+        name => name.parse::<IpAddr>().map_or(name, |ip| ip.to_string()),
     }
 }
 
@@ -83,7 +97,7 @@ impl Layout {
         let voters = if self.nodes.is_empty() { (hosts.len() - 1).min(VOTERS_MAX - 1) / 2 * 2 + 1 } else { 0 };
         let mut unnamed: Vec<usize> = (0..self.nodes.len()).collect();
         for host in hosts {
-            let is_same = |node: &Node| node.is_on(host) && host.port.is_none_or(|port| port == node.port());
+            let is_same = |node: &Node| node.has_host(host) && host.port.is_none_or(|port| port == node.port());
             match unnamed.iter().position(|&index| is_same(&self.nodes[index])) {
                 Some(position) => drop(unnamed.remove(position)),
                 None => {

@@ -119,6 +119,18 @@ pub(super) fn instructions(folder: &Folder, layout: &Layout) -> String {
             format!("  chronik-server --config {}/chronik.toml run    # on {}\n", node.folder(), node.address.host)
         }
     };
+    let ports = |node: &Node| {
+        let peers = match node.role {
+            Role::Standalone => String::new(),
+            Role::Voter | Role::Joiner => format!(", other brokers {}", node.at(PEER_OFFSET)),
+        };
+        format!(
+            "  {}: clients {}{peers}, admin localhost:{}\n",
+            node.folder(),
+            node.address,
+            node.port() + ADMIN_OFFSET
+        )
+    };
     let (how, own) = match (first.address.is_loopback(), layout.nodes.len()) {
         (true, 1) => ("Start the broker", path(&first.folder())),
         (true, _) => ("Start each broker in a terminal of its own", path(&first.folder())),
@@ -129,6 +141,8 @@ pub(super) fn instructions(folder: &Folder, layout: &Layout) -> String {
     format!(
         r#"{done}
 
+Addresses and ports:
+{ports}
 {how}. It keeps its data in ./data:
 {starts}
 Or run it as the packaged service, one broker for each machine:
@@ -137,7 +151,7 @@ Or run it as the packaged service, one broker for each machine:
   sudo systemctl enable --now chronik
 
 Connect as the super user admin, whose password is in {password}:
-  chronik-server health -b {server} --command-config {properties}
+  chronik-server health --command-config {properties}
   kafka-topics.sh --bootstrap-server {server} --command-config {properties} --list
   kcat -F {kcat} -L
   curl --cacert {ca} -u admin https://localhost:{admin_port}/metrics    # on the broker's machine
@@ -145,6 +159,7 @@ Connect as the super user admin, whose password is in {password}:
 Keep {keys} secret and safe: its keys admit brokers. Certificates last {CERTIFICATE_DAYS} days. To renew one, delete
 its broker.pem or peer.pem here, run this command again, and give the broker the new file; it needs no restart.
 "#,
+        ports = layout.nodes.iter().map(ports).collect::<String>(),
         starts = layout.nodes.iter().map(start).collect::<String>(),
         password = path(super::PASSWORD),
         server = quoted(&first.address.to_string()),

@@ -36,11 +36,15 @@ const EXIT_UNUSABLE: u8 = 2;
 fn main() -> ExitCode {
     program::print_docs_if_asked(Options::command);
     let options = Options::parse();
-    match measure(&options) {
+    match options.clone().with_servers().and_then(|options| measure(&options)) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
         Err(error) => {
-            eprintln!("chronik-bench: {error:#}");
+            let error = format!("{error:#}");
+            eprintln!("chronik-bench: {error}");
+            if let Some(remedy) = report::missing_acls(&error, &options) {
+                eprintln!("chronik-bench: {remedy}");
+            }
             ExitCode::from(EXIT_UNUSABLE)
         }
     }

@@ -90,15 +90,15 @@ impl Compression {
 #[command(name = "chronik-bench", version = program::BUILD, about = ABOUT, long_about = LONG_ABOUT, after_long_help = EXAMPLES)]
 #[command(args_override_self = true, max_term_width = 120)]
 pub(crate) struct Options {
-    /// Brokers to start from, host:port, comma-separated
-    #[arg(long, value_name = "HOST:PORT,..", required_unless_present = "targets")]
+    /// Brokers to start from, host:port, comma-separated [default: bootstrap.servers of --command-config]
+    #[arg(long, value_name = "HOST:PORT,..", required_unless_present_any = ["targets", "command_config"])]
     #[arg(default_value = "", hide_default_value = true)]
     pub bootstrap_servers: String,
     /// Instead of --bootstrap-servers: a named broker or cluster (repeatable); the targets are measured in turns
     #[arg(long = "target", value_name = "NAME=HOST:PORT,..", action = ArgAction::Append, conflicts_with = "bootstrap_servers")]
     #[serde(skip)]
     pub targets: Vec<Target>,
-    /// TLS and SASL: a properties file as for Kafka's tools or for librdkafka; its other settings are ignored
+    /// TLS and SASL: a properties file as for Kafka's tools or for librdkafka; of its other settings, only bootstrap.servers counts
     #[arg(long, value_name = "FILE")]
     #[serde(rename = "security", skip_serializing_if = "Option::is_none")]
     pub command_config: Option<CommandConfig>,
@@ -317,6 +317,18 @@ impl Options {
             }
         }
         Ok(())
+    }
+
+    /// Takes the brokers from `--command-config`, unless a flag names them.
+    pub(crate) fn with_servers(mut self) -> Result<Self> {
+        if self.bootstrap_servers.is_empty() && self.targets.is_empty() {
+            self.bootstrap_servers = self.login().bootstrap_servers().join(",");
+            ensure!(
+                !self.bootstrap_servers.is_empty(),
+                "give --bootstrap-servers, or set bootstrap.servers in the file of --command-config"
+            );
+        }
+        Ok(self)
     }
 
     /// How every connection is secured.

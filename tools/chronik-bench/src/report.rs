@@ -15,6 +15,17 @@ use crate::options::{ClientKind, Mode, Options};
 /// How the report names the raw client.
 const RAW_NOTE: &str = "raw (pre-encoded batches over bare sockets; not what a real client gets)";
 
+/// The remedy, if `error` is a refusal by ACLs, in the protocol's spelling or in librdkafka's.
+pub(crate) fn missing_acls(error: &str, options: &Options) -> Option<String> {
+    error.to_ascii_lowercase().replace(' ', "").contains("authorizationfailed").then(|| {
+        format!(
+            "this user needs ACLs: Create, Write and Read on the topic {}, Delete to remove it, and Read on the \
+             run's groups. Add them with kafka-acls.sh, or name a topic that the user may use with --topic",
+            options.topic
+        )
+    })
+}
+
 /// Where the output goes. JSON goes to a file or to standard output; the report goes to standard output, or to standard
 /// error if JSON is on standard output.
 pub(crate) struct Output {
@@ -114,6 +125,9 @@ pub(crate) fn text(options: &Options, figures: &Figures) -> String {
     line(if figures.failed > 0 { "FAILED" } else { "failed" }, thousands(figures.failed));
     for (code, count) in &figures.errors {
         line("", format!("{} {code}", thousands(*count)));
+    }
+    if let Some(remedy) = figures.errors.keys().find_map(|code| missing_acls(code, options)) {
+        line("", remedy);
     }
     if figures.messages == 0 {
         line("NOTHING", "was measured".to_owned());

@@ -21,7 +21,7 @@ use raft::eraftpb::{Message, MessageType};
 use runtime::local::{Notify, Pulse};
 
 use super::message;
-use super::outage::Outage;
+use super::outage::{Cause, Outage};
 use super::peers::Peers;
 use crate::limits;
 use crate::node::{Node, NodeFailure};
@@ -154,7 +154,7 @@ impl MemberStream {
         }
     }
 
-    async fn connect(&self) -> Result<Connection, String> {
+    async fn connect(&self) -> Result<Connection, (Cause, String)> {
         let before = self.node.member_to_dial(self.member.raft_id);
         let dialed = self.peers.dial(self.member.node_id, Purpose::Raft, HELLO_BYTES_MAX).await;
         match &dialed {
@@ -163,16 +163,21 @@ impl MemberStream {
             Err(DialError::Removed(reason)) => self.node.fail(NodeFailure::Removed(reason.clone())),
             Err(_) => {}
         }
-        let connection = dialed.map_err(|error| error.to_string())?;
+        let connection = dialed.map_err(|error| match error {
+            DialError::NobodyListens => (Cause::NobodyListens, error.to_string()),
+            DialError::Tls(_) | DialError::NeedsTls => (Cause::Tls, error.to_string()),
+            _ => (Cause::Other, error.to_string()),
+        })?;
         let bound = self.node.image().member(self.member.raft_id).unwrap_or(&self.member).directory_id;
-        match bound {
+        let checked = match bound {
             Some(bound) if bound != connection.peer.directory_id => {
                 Err(format!("its data directory is {}, the member's is {bound}", connection.peer.directory_id))
             }
             Some(_) | None => {
                 self.node.check_level(self.member.node_id, &connection.peer.supports).map(|()| connection)
             }
-        }
+        };
+        checked.map_err(|error| (Cause::Other, error))
     }
 
     async fn send_over(self: &Rc<Self>, connection: Connection) {

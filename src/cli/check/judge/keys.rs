@@ -4,6 +4,7 @@ use crate::cli::check::facts::{Certificate, Keys};
 use crate::cli::check::report::Finding;
 use crate::cli::table::count;
 
+const SUBJECT: &str = "certificate";
 const DAY_MS: u64 = 86_400_000;
 const WARNING_DAYS: u64 = 30;
 
@@ -27,17 +28,30 @@ pub(super) fn judge(keys: &Keys) -> Vec<Finding> {
             "name the brokers in peer.ssl.allowed.names, or give them a CA of their own",
         )
     });
-    keys.certificates.iter().map(certificate).chain(shared).chain(users).chain(exposed).collect()
+    let by_peers = keys.refused_by_peers.iter().map(|why| {
+        let (found, remedy) = split(why);
+        Finding::failure(SUBJECT, format!("peer listener: {found}"), remedy)
+    });
+    // Clients may be set not to check the host.
+    let by_clients = keys.refused_by_clients.iter().map(|(owner, why)| {
+        let (found, remedy) = split(why);
+        Finding::warning(SUBJECT, format!("{owner}: {found}"), remedy)
+    });
+    let certificates = keys.certificates.iter().map(certificate).chain(by_peers).chain(by_clients);
+    certificates.chain(shared).chain(users).chain(exposed).collect()
+}
+
+/// The loader's errors end with their remedy.
+fn split(error: &str) -> (&str, &str) {
+    error.split_once("; ").unwrap_or((error, "correct that, and check again"))
 }
 
 fn certificate(Certificate { owner, left_ms }: &Certificate) -> Finding {
-    const SUBJECT: &str = "certificate";
     const RENEW: &str = "renew it, or its issuer's; a running broker loads the new file within seconds";
     let left_ms = match left_ms {
         Ok(left_ms) => *left_ms,
         Err(why) => {
-            // The loader's errors end with their remedy.
-            let (found, remedy) = why.split_once("; ").unwrap_or((why, "correct that, and check again"));
+            let (found, remedy) = split(why);
             return Finding::failure(SUBJECT, format!("{owner}: {found}"), remedy);
         }
     };
