@@ -9,13 +9,12 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use harness::broker::Broker;
-use harness::secrets::USER;
 use project::command::{command, output, quietly};
 use project::install::{Need, ensure_packages};
 use project::workspace;
 use serde_json::{Value, json};
 
-use super::{Outcome, Skip, Test, brokers, brokers_with, logs, run_suite};
+use super::{Outcome, Skip, Test, brokers_with, logs, run_suite};
 use crate::security::{self, Protocol, secrets};
 
 /// A module whose tests need a broker.
@@ -59,14 +58,14 @@ const PROXY_API: u16 = 8474;
 const PROXY_PORTS: std::ops::Range<u16> = 29_091..29_096;
 
 /// Runs franz-go's tests.
-pub(crate) fn run_franz(_client: &str, skips: &[Skip]) -> Result<Vec<Test>> {
-    let cluster = brokers(3, &["group.initial.rebalance.delay.ms=0"])?;
+pub(crate) fn run_franz(client: &str, skips: &[Skip]) -> Result<Vec<Test>> {
+    let protocol = security::protocol_for(client);
+    let cluster = brokers_with(protocol, 3, &["group.initial.rebalance.delay.ms=0"], |_, options| options)?;
     FRANZ.run(skips, |test| {
         // The default, half a million records, is meant for faster machines.
         test.env("KGO_SEEDS", cluster.bootstrap()).env("KGO_TEST_RECORDS", "50000").env("KGO_LOG_LEVEL", "none");
-        if security::protocol() == Protocol::SaslSsl {
+        if protocol == Protocol::Ssl {
             test.env("KGO_TEST_TLS", format!("ca:{}", secrets().path("ca.pem")));
-            test.env("KGO_TEST_SCRAM", format!("{USER}:{}:512", secrets().password));
         }
     })
 }

@@ -74,7 +74,8 @@ fn performance(bootstrap: &str) -> Result<()> {
     let printed = capture(producer.args(["--num-records", &records, "--record-size", "1000", "--throughput", "-1"]))?;
     ensure!(printed.contains(&format!("{records} records sent")), "{printed}");
     let mut consumer = tool("ConsumerPerformance", bootstrap, "performance")?;
-    let printed = capture(consumer.args(["--num-records", &records]))?;
+    // By default it gives up after 10 s, which a busy machine may need to log in and join the group.
+    let printed = capture(consumer.args(["--num-records", &records, "--timeout", "60000"]))?;
     let row = printed.lines().last().with_context(|| printed.clone())?;
     ensure!(row.split(", ").nth(4) == Some(records.as_str()), "{printed}");
     Ok(())

@@ -16,9 +16,8 @@ use project::install::{Need, ensure_packages, kafka, once};
 use project::workspace;
 use serde_json::Value;
 
-use self::security::{Access, protocol_of};
+use self::security::{Access, RIGS, rig_of};
 use super::{Outcome, Skip, Test, brokers_with, logs};
-use crate::security::{ACLS, Protocol};
 
 const NAME: &str = "librdkafka";
 const CRATE: &str = "rdkafka-sys";
@@ -27,8 +26,6 @@ const AT_ONCE: usize = 4;
 const SECONDS_MAX: &str = "600";
 /// The tests expect these settings. The delay lets both members of a new group join its first generation.
 const SETTINGS: [&str; 2] = ["num.partitions=4", "group.initial.rebalance.delay.ms=500"];
-/// Test 0142 needs sessions that expire. All other tests with SASL then renew theirs too.
-const SHORT_LOGINS: &str = "connections.max.reauth.ms=10000";
 /// Tests that depend on timing. They also fail now and then against Apache Kafka, so they get a second attempt.
 const TRIED_TWICE: [&str; 8] = ["0026", "0030", "0041", "0084", "0086", "0091", "0093", "0102"];
 
@@ -83,10 +80,8 @@ pub(crate) fn run(_client: &str, skips: &[Skip]) -> Result<Vec<Test>> {
     for scenario in ["default", "noautocreate"] {
         let creates = format!("auto.create.topics.enable={}", scenario == "default");
         let jobs = jobs(&numbers(&listed, scenario), skips, |number| parts(&tests, number))?;
-        for (protocol, own) in
-            [(Protocol::Ssl, &[][..]), (Protocol::SaslSsl, &[SHORT_LOGINS]), (Protocol::Plaintext, &ACLS)]
-        {
-            let jobs: Vec<Job> = jobs.iter().filter(|job| protocol_of(job) == protocol).cloned().collect();
+        for rig @ (protocol, own) in RIGS {
+            let jobs: Vec<Job> = jobs.iter().filter(|job| rig_of(job) == rig).cloned().collect();
             if jobs.is_empty() {
                 continue;
             }

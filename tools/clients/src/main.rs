@@ -168,8 +168,12 @@ fn run(options: &Options) -> Result<()> {
             skips.len()
         );
         if bad.is_empty() {
+            let client = match security::protocol_for(suite.client) {
+                Protocol::Plaintext => suite.client.to_owned(),
+                protocol => format!("{}, {}", suite.client, protocol.name()),
+            };
             table::write(&table::Row {
-                client: &[suite.client, if options.secure { ", SASL_SSL" } else { "" }].concat(),
+                client: &client,
                 about: suite.about,
                 version: &version,
                 passed,

@@ -68,6 +68,11 @@ pub(crate) fn protocol() -> Protocol {
     RUN.get().expect("prepared").1
 }
 
+/// The protocol of a client's suite in this run. The clients in franz-go's tests can use TLS, but not log in.
+pub(crate) fn protocol_for(client: &str) -> Protocol {
+    if is_secure() && client == "franz-go" { Protocol::Ssl } else { protocol() }
+}
+
 fn is_secure() -> bool {
     protocol() != Protocol::Plaintext
 }

@@ -4,18 +4,31 @@ use anyhow::Result;
 use project::command::{command, quietly};
 
 use super::Job;
-use crate::security::{self, Protocol, secrets};
+use crate::security::{self, ACLS, Protocol, secrets};
 
-/// These tests skip themselves, wholly or in part, with any other protocol. So they use this one in every run.
-const PINNED: [(Protocol, &[&str]); 3] = [
-    (Protocol::Plaintext, &["0016", "0052", "0075", "0109", "0115", "0119"]),
-    (Protocol::Ssl, &["0097"]),
-    (Protocol::SaslSsl, &["0081", "0135", "0142"]),
+/// A cluster's protocol, and its further settings.
+type Rig = (Protocol, &'static [&'static str]);
+
+const PLAIN: Rig = (Protocol::Plaintext, &ACLS);
+const SSL: Rig = (Protocol::Ssl, &[]);
+const SASL: Rig = (Protocol::SaslSsl, &[]);
+/// Only for the test of logins that expire. librdkafka renews one a second before its end, which is too late for a
+/// producer that has more than a second of requests under way.
+const SHORT_LOGINS: Rig = (Protocol::SaslSsl, &["connections.max.reauth.ms=10000"]);
+pub(super) const RIGS: [Rig; 4] = [SASL, SHORT_LOGINS, SSL, PLAIN];
+
+/// These tests skip themselves, wholly or in part, or fail on any other cluster. So they get this one in every run.
+const PINNED: [(Rig, &[&str]); 4] = [
+    (PLAIN, &["0016", "0049", "0052", "0068", "0075", "0109", "0115", "0119"]),
+    (SSL, &["0097"]),
+    (SASL, &["0081", "0135"]),
+    (SHORT_LOGINS, &["0142"]),
 ];
 
-pub(super) fn protocol_of(job: &Job) -> Protocol {
+pub(super) fn rig_of(job: &Job) -> Rig {
+    let usual = if security::protocol() == Protocol::Plaintext { PLAIN } else { SASL };
     let pinned = PINNED.iter().find(|(_, numbers)| numbers.contains(&job.number.as_str()));
-    pinned.map_or_else(security::protocol, |(protocol, _)| *protocol)
+    pinned.map_or(usual, |(rig, _)| *rig)
 }
 
 /// What the test program needs for a protocol.
