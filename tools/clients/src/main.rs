@@ -150,7 +150,11 @@ fn run(options: &Options) -> Result<()> {
     for (suite, version) in installed {
         println!("\n== {} {version}", suite.client);
         let started = Instant::now();
-        let skips = skips::of(suite.client)?;
+            let client = match security::protocol_for(suite.client) {
+                Protocol::Plaintext => suite.client.to_owned(),
+                protocol => format!("{}, {}", suite.client, protocol.name()),
+            };
+        let skips = skips::of(&[suite.client, &client])?;
         let tests = match (suite.run)(suite.client, &skips) {
             Ok(tests) => tests,
             Err(error) => {
@@ -168,10 +172,6 @@ fn run(options: &Options) -> Result<()> {
             skips.len()
         );
         if bad.is_empty() {
-            let client = match security::protocol_for(suite.client) {
-                Protocol::Plaintext => suite.client.to_owned(),
-                protocol => format!("{}, {}", suite.client, protocol.name()),
-            };
             table::write(&table::Row {
                 client: &client,
                 about: suite.about,

@@ -17,10 +17,10 @@ pub(crate) struct Skip {
     pub reason: String,
 }
 
-/// The skipped tests of one client.
-pub(crate) fn of(client: &str) -> Result<Vec<Skip>> {
+/// The skipped tests that are listed under one of these names.
+pub(crate) fn of(names: &[&str]) -> Result<Vec<Skip>> {
     let mut skips = parse(&workspace::read(FILE)?).context(FILE)?;
-    skips.retain(|skip| skip.client == client);
+    skips.retain(|skip| names.contains(&skip.client.as_str()));
     Ok(skips)
 }
 
