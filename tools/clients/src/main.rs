@@ -150,10 +150,10 @@ fn run(options: &Options) -> Result<()> {
     for (suite, version) in installed {
         println!("\n== {} {version}", suite.client);
         let started = Instant::now();
-            let client = match security::protocol_for(suite.client) {
-                Protocol::Plaintext => suite.client.to_owned(),
-                protocol => format!("{}, {}", suite.client, protocol.name()),
-            };
+        let client = match security::protocol_for(suite.client) {
+            Protocol::Plaintext => suite.client.to_owned(),
+            protocol => format!("{}, {}", suite.client, protocol.name()),
+        };
         let skips = skips::of(&[suite.client, &client])?;
         let tests = match (suite.run)(suite.client, &skips) {
             Ok(tests) => tests,
