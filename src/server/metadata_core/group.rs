@@ -83,7 +83,8 @@ pub(super) async fn form(
         ));
     }
     // Brokers that have each run standalone would otherwise stay separate clusters, without a word.
-    if initial.voters.len() == 1 && node.is_alone() && cluster.is_some_and(|it| it.bootstrap && !it.peers.is_empty()) {
+    let wants_others = cluster.is_some_and(|it| it.bootstrap && it.initial_voters > 1);
+    if initial.voters.len() == 1 && node.is_alone() && wants_others {
         return Err(format!(
             "{} is from a standalone broker, so --bootstrap cannot create a cluster with it: move it away. To keep \
              its records, leave --bootstrap out on all brokers, and give the others empty directories",
