@@ -128,7 +128,7 @@ impl FrameReader {
         }
         let room = self.buffer.capacity() - self.buffer.len();
         self.has_grown |= self.buffer.capacity() > READ_BYTES_MIN;
-        let bytes = self.stream.read_buf(&mut self.buffer).await?;
+        let bytes = self.stream.read_towards(&mut self.buffer, missing).await?;
         if bytes == room && room >= self.read_bytes {
             self.read_bytes = (2 * self.read_bytes).min(READ_BYTES_MAX);
         }

@@ -156,10 +156,15 @@ impl ReadHalf {
     /// Reads some bytes into the spare capacity of `buffer`, which must have some; 0: the peer has closed the
     /// connection. Dropping the future loses nothing.
     pub async fn read_buf(&mut self, buffer: &mut BytesMut) -> io::Result<usize> {
+        self.read_towards(buffer, 1).await
+    }
+
+    /// As [`Self::read_buf`], for a reader that can do nothing before `awaited` more bytes have come. It may wait for them.
+    pub(crate) async fn read_towards(&mut self, buffer: &mut BytesMut, awaited: usize) -> io::Result<usize> {
         assert!(buffer.capacity() > buffer.len(), "a read without room would look like the end");
         match &mut self.0 {
             ReadSide::Plain(half) => half.read_buf(buffer).await,
-            ReadSide::Tls(half) => half.read_buf(buffer).await,
+            ReadSide::Tls(half) => half.read_buf(buffer, awaited).await,
         }
     }
 

@@ -57,9 +57,13 @@ impl PlainRead {
     }
 
     /// Waits, without a buffer, until [`Self::try_read`] is worth calling. If it is at once, other tasks may run first.
-    pub(super) async fn readable(&mut self) -> io::Result<()> {
+    /// The peer must be about to send `bytes` bytes at least.
+    pub(super) async fn readable(&mut self, bytes: usize) -> io::Result<()> {
         match self {
-            PlainRead::Ring(half) if half.is_drained() => half.readable().await?,
+            PlainRead::Ring(half) if half.is_drained() => {
+                half.wake_at(bytes)?;
+                half.readable().await?;
+            }
             PlainRead::Ring(_) => reactor::yield_if_needed().await,
             PlainRead::Sim(half) => _ = half.peek().await,
         }

@@ -49,6 +49,8 @@ pub(super) struct RingReadHalf {
     connection: Rc<Connection>,
     /// Whether the last read took all available bytes.
     is_drained: bool,
+    /// The socket's `SO_RCVLOWAT`.
+    wakes_at: usize,
 }
 
 pub(super) struct RingWriteHalf {
@@ -92,7 +94,7 @@ fn end_when_silent(socket: &Socket) -> io::Result<()> {
 
 fn split(socket: Socket) -> io::Result<(RingReadHalf, RingWriteHalf)> {
     let connection = Rc::new(Connection { socket, is_handed_on: Cell::new(false) });
-    Ok((RingReadHalf { connection: connection.clone(), is_drained: false }, RingWriteHalf { connection }))
+    Ok((RingReadHalf { connection: connection.clone(), is_drained: false, wakes_at: 1 }, RingWriteHalf { connection }))
 }
 
 fn ip_address(address: &socket2::SockAddr) -> io::Result<SocketAddr> {
@@ -136,7 +138,8 @@ impl RingAccepted {
         split(self.socket)
     }
 
-    pub(super) fn unbind(read: RingReadHalf, write: RingWriteHalf) -> io::Result<RingAccepted> {
+    pub(super) fn unbind(mut read: RingReadHalf, write: RingWriteHalf) -> io::Result<RingAccepted> {
+        read.wake_at(1)?;
         assert!(Rc::ptr_eq(&read.connection, &write.connection), "the halves are of one connection");
         let socket = read.connection.socket.try_clone()?;
         let peer_address = ip_address(&socket.peer_addr()?)?;
@@ -192,6 +195,21 @@ impl RingReadHalf {
                 Err(error) => return Err(error),
             }
         }
+    }
+
+    /// From now on, a wait ends only when this many bytes have arrived, the window is full, or the stream ends.
+    pub(super) fn wake_at(&mut self, bytes: usize) -> io::Result<()> {
+        if bytes != self.wakes_at {
+            let value = libc::c_int::try_from(bytes).unwrap_or(libc::c_int::MAX);
+            let (place, size) = ((&raw const value).cast(), size_of_val(&value) as libc::socklen_t);
+            // SAFETY: the kernel reads `size` bytes of `value`.
+            if unsafe { libc::setsockopt(self.connection.fd(), libc::SOL_SOCKET, libc::SO_RCVLOWAT, place, size) } != 0
+            {
+                return Err(io::Error::last_os_error());
+            }
+            self.wakes_at = bytes;
+        }
+        Ok(())
     }
 
     pub(super) async fn readable(&mut self) -> io::Result<()> {

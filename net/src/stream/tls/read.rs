@@ -24,11 +24,14 @@ pub(in crate::stream) struct TlsRead {
 }
 
 impl TlsRead {
-    pub(in crate::stream) async fn read_buf(&mut self, buffer: &mut BytesMut) -> io::Result<usize> {
+    pub(in crate::stream) async fn read_buf(&mut self, buffer: &mut BytesMut, awaited: usize) -> io::Result<usize> {
         let before = buffer.len();
         loop {
             if !self.shared.session.borrow().has_news() {
-                self.transport.readable().await?;
+                // Clients write each record by itself, and a wake-up costs more than decrypting one.
+                let missing = awaited.saturating_sub(self.shared.session.borrow().input.len());
+                let bytes = if missing > RECORD_BYTES { missing.min(RECEIVE_BYTES_MAX) } else { 1 };
+                self.transport.readable(bytes).await?;
             }
             let session = &mut *self.shared.session.borrow_mut();
             session.take_plaintext(buffer);

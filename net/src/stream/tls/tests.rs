@@ -135,6 +135,28 @@ fn slices_of_any_size_arrive_in_order_and_leave_no_buffer_behind() {
 }
 
 #[test]
+fn a_reader_that_awaits_large_frames_gets_their_last_bytes_and_the_small_frames_between() {
+    reactor::block_on(async {
+        let ((_, mut write), (read, _write)) = pair().await;
+        let mut frames = crate::frame::FrameReader::new(read, 1 << 20);
+        for bytes in [1 << 20, 1, RECORD_BYTES + 1, 300_000, 2 * RECORD_BYTES - 4, 5] {
+            let frame = [&(bytes as u32).to_be_bytes()[..], &pattern(bytes)].concat();
+            let sending = async {
+                for piece in frame.chunks(10_000) {
+                    write.write_all_vectored(&[piece]).await.expect("it is open");
+                    reactor::sleep(std::time::Duration::from_micros(200)).await;
+                }
+            };
+            let receiving = async {
+                assert_eq!(frames.next_length().await.expect("it is open"), Some(bytes));
+                frames.body(bytes).await.expect("it is open")
+            };
+            assert!(join(sending, receiving).await.1 == frame[4..]);
+        }
+    });
+}
+
+#[test]
 fn small_slices_are_gathered_into_full_records() {
     reactor::block_on(async {
         let ((_read, mut write), (read, _write)) = pair().await;
