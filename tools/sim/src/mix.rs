@@ -226,8 +226,10 @@ impl Mix {
         if mix.has(Feature::FollowerReads) {
             mix.set("follower.read.policy", pick(dice, &["unsafe", "safe"]));
         }
-        // The checker for a lost directory needs every entry of the metadata log.
-        if mix.has(Feature::Security) && !mix.has(Feature::LostDirectory) {
+        // The checker for a lost disk needs every entry of the metadata log.
+        let loses_disk =
+            [Feature::LostDirectory, Feature::LostDisk, Feature::Restore].into_iter().any(|it| mix.has(it));
+        if mix.has(Feature::Security) && !loses_disk {
             mix.set(SNAPSHOT_ENTRIES, pick(dice, &["10", "40", "100000"]));
         }
         if mix.has(Feature::Sites) {

@@ -62,6 +62,8 @@ impl Admission {
         Ok(match at_known {
             _ if applicant.replaces => Claim::Good,
             Ok(_) => Claim::Good,
+            // The first dial has failed by chance: the second one has reached the applicant at the same address.
+            Err(_) if self.peers.known_address(node).as_ref() == Some(address) => Claim::Good,
             Err(DialError::NobodyListens) => Claim::None,
             Err(_) => Claim::Unproven,
         })

@@ -101,7 +101,7 @@ impl Peers {
         Err(failure.unwrap_or(DialError::Unknown(to)))
     }
 
-    fn known_address(&self, node: BrokerId) -> Option<PeerAddress> {
+    pub(super) fn known_address(&self, node: BrokerId) -> Option<PeerAddress> {
         self.learnt.borrow().get(&node).or(self.listed.get(&node)).cloned()
     }
 

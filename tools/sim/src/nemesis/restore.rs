@@ -2,7 +2,7 @@
 //!
 //! *Invariants*: that happens only at a moment when it need not lose anything. For every partition, another broker is
 //! in sync, and the other voters are a majority. Before a restore, all other brokers have every metadata entry that this
-//! one has.
+//! one has, and the metadata level lets replicas defend their records.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -123,6 +123,7 @@ fn is_safe(world: &World, brokers: &[MachineId], victim: usize, loss: Loss) -> O
         |image: &Image| image.level() >= level::MEMBERS && (image.voters().len() >= 3 || !image.seats().contains(&id));
     Some(match loss {
         Loss::FirstDisk => is_held && images.iter().all(is_replaceable),
+        Loss::SinceCopy if images.iter().any(|image| image.level() < level::RESTORES) => false,
         Loss::SinceCopy | Loss::SecondDisk => is_held && last_entries.iter().all(|last| *last == last_entries[victim]),
     })
 }
