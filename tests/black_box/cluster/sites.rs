@@ -93,8 +93,9 @@ fn after_a_failover_each_log_is_a_prefix_and_groups_go_on() {
     let page = page.replacing("/var/lib/chronik", pair.cluster[4].data_dir().display());
     assert!(page.try_run("Fail over", 1).stderr.contains("east is not lost"));
     pair.cluster.kill(&EAST);
-    pair.network.heal();
+    // West stops first: the kernel would still deliver what the killed brokers have sent.
     WEST.iter().for_each(|node| _ = pair.cluster[*node].stop(LIMIT));
+    pair.network.heal();
     page.run("Fail over");
     pair.cluster.launch(&WEST);
     let output = page.try_run("Fail over", 1);
@@ -104,7 +105,10 @@ fn after_a_failover_each_log_is_a_prefix_and_groups_go_on() {
     let printed = |partition| words.windows(2).find(|it| it[0] == format!("orders-{partition}"))?[1].parse().ok();
     let ends: Vec<i64> = (0..2).map(|partition| printed(partition).expect("the offset is printed")).collect();
     for (partition, index) in [(0, 0), (1, 1)] {
-        assert!((replicated[index]..acknowledged[index]).contains(&ends[index]), "{}", output.stdout);
+        assert!(
+            (replicated[index]..acknowledged[index]).contains(&ends[index]),
+            "{replicated:?} {acknowledged:?} {ends:?}"
+        );
         audit(&west, "orders", partition, 0, ends[index]);
     }
     for (group, offset) in [("behind", behind), ("ahead", ends[0])] {
