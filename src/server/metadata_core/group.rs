@@ -83,7 +83,7 @@ pub(super) async fn form(
         ));
     }
     // Brokers that have each run standalone would otherwise stay separate clusters, without a word.
-    let wants_others = cluster.is_some_and(|it| it.bootstrap && it.initial_voters > 1);
+    let wants_others = has_state && cluster.is_some_and(|it| it.bootstrap && it.initial_voters > 1);
     if initial.voters.len() == 1 && node.is_alone() && wants_others {
         return Err(format!(
             "{} is from a standalone broker, so --bootstrap cannot create a cluster with it: move it away. To keep \
