@@ -295,9 +295,11 @@ impl Coordinator {
             let Some(effect) = self.state.borrow_mut().effects.pop() else { break };
             match effect {
                 Effect::Answer { ticket, response, after } => self.answer(coordinators, ticket, response, after),
-                Effect::Write { id, records } => self.write(coordinators, id, &records),
-                Effect::Report(removal) => removals.push(removal),
-                Effect::OverBudget { group_id, budget } => coordinators.on_group_refused(&group_id, budget),
+                Effect::Write { id, records, .. } => self.write(coordinators, id, &records),
+                Effect::Act(groups::Notice::Removal(removal)) => removals.push(removal),
+                Effect::Act(groups::Notice::OverBudget { group_id, budget }) => {
+                    coordinators.on_group_refused(&group_id, budget)
+                }
             }
         }
         report(&removals);

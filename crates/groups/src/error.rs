@@ -1,5 +1,7 @@
 //! Errors that are returned to clients, and the reasons why a write can fail.
 
+use model::coordinator::WriteError;
+
 /// An error of Kafka's protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, thiserror::Error)]
 pub enum Error {
@@ -87,25 +89,6 @@ impl Error {
             Error::GroupSubscribedToTopic => 86,
         }
     }
-}
-
-/// Why a batch was not appended, or not replicated.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
-pub enum WriteError {
-    /// Too few replicas are in sync, before or after the append.
-    #[error("too few replicas are in sync")]
-    NotEnoughReplicas,
-    #[error("the batch was not replicated in time")]
-    TimedOut,
-    #[error("the partition does not exist")]
-    UnknownPartition,
-    #[error("this broker does not lead the partition")]
-    NotLeader,
-    #[error("the log is offline")]
-    Storage,
-    /// The batch is larger than `max.message.bytes`.
-    #[error("the batch is too large")]
-    TooLarge,
 }
 
 impl From<WriteError> for Error {

@@ -38,10 +38,11 @@ mod settings;
 pub mod subscription;
 
 pub use coordinator::{GroupStatus, Groups, Rebalances};
-pub use effects::{Effect, Effects, Missed, Now, Record, Removal, Ticket, WriteId};
-pub use error::{Error, WriteError};
+pub use effects::{Effect, Effects, Missed, Notice, Removal};
+pub use error::Error;
 pub use hash::partition_for;
 pub use memory::{Allowance, Budget, Memory};
+pub use model::coordinator::{Now, Record, Ticket, WriteError, WriteId};
 pub use request::{
     CommitOffsets, DeleteOffsets, FetchOffsets, Heartbeat, Join, Leave, LeavingMember, ListGroups, MemberAssignment,
     OffsetToCommit, Protocol, Sync, TopicOffsets, TopicPartitions,

@@ -15,6 +15,7 @@
 //! | 5 | topics can be renamed, and their directories can have other names than the topics |
 //! | 6 | `__consumer_offsets` is compacted; unclean elections and brokers' defaults are recorded; leaders step down; partitions have a budget; partitions and brokers have strides; replicas can be reassigned; brokers join and leave; replicas can be asynchronous |
 //! | 7 | users' SCRAM credentials, ACLs and client quotas |
+//! | 8 | transactions and `__transaction_state`; groups of KIP-848, and configs of groups |
 
 pub const FEATURE: &str = "chronik.version";
 /// The level of a cluster whose image has no level.
@@ -53,5 +54,9 @@ pub const REPAIR: u32 = 6;
 pub const SITES: u32 = 6;
 /// From this level on, the metadata holds credentials, ACLs and quotas. Earlier builds would drop them.
 pub const SECURITY: u32 = 7;
+/// From this level on, every broker knows markers. Earlier builds would serve aborted records as committed ones.
+pub const TRANSACTIONS: u32 = 8;
+/// From this level on, every broker coordinates groups of KIP-848, and the metadata holds their configs.
+pub const CONSUMER_GROUPS: u32 = 8;
 /// The newest level that this build supports.
-pub const NEWEST: u32 = SECURITY;
+pub const NEWEST: u32 = TRANSACTIONS;

@@ -2,6 +2,7 @@
 //!
 //! *Which core*: any. *Not here*: behaviour.
 
+pub mod coordinator;
 mod defaults;
 pub mod epochs;
 mod ids;
@@ -10,6 +11,7 @@ mod isr;
 pub mod level;
 pub mod replication;
 mod time;
+pub mod transaction;
 
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;

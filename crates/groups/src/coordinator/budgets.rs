@@ -1,6 +1,7 @@
 //! Refuses requests that would exceed a memory budget.
 
 use super::Groups;
+use crate::effects::Notices;
 use crate::memory::{GROUP_BYTES, offset_bytes};
 use crate::{Allowance, Budget, Effects, Error, Join, Memory, OffsetToCommit, Sync};
 

@@ -3,6 +3,7 @@
 use super::{Group, Member, Phase};
 use crate::Missed;
 use crate::context::Context;
+use crate::effects::Notices;
 
 impl Group {
     /// Handles all expired deadlines.

@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use super::{Group, InitialDelay, Member, Parked, Phase, refuse};
 use crate::context::{Context, Purpose};
+use crate::effects::Notices;
 use crate::{Error, Joined, JoinedMember, Missed, Response, limits};
 
 impl Group {

@@ -99,9 +99,9 @@ impl Broker {
                     self.answer(ticket, response)
                 }
                 Effect::Answer { ticket, response, after } => self.waiting.push((ticket, response, after)),
-                Effect::Write { id, records } => self.write(id, records),
-                Effect::Report(removal) => self.done.push(Done::Reported(removal)),
-                Effect::OverBudget { budget, .. } => self.done.push(Done::OverBudget(budget)),
+                Effect::Write { id, records, .. } => self.write(id, records),
+                Effect::Act(groups::Notice::Removal(removal)) => self.done.push(Done::Reported(removal)),
+                Effect::Act(groups::Notice::OverBudget { budget, .. }) => self.done.push(Done::OverBudget(budget)),
             }
         }
     }
