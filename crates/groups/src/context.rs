@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::group::StaticJoin;
+use crate::classic::StaticJoin;
 use crate::{Effects, Memory, Now, Rebalances, Record, Response, Settings, Ticket, TopicResult, WriteId, limits};
 
 /// The current time, the settings, and the buffers that collect the call's effects.

@@ -1,6 +1,6 @@
 //! The groups of one partition of `__consumer_offsets`: handles their requests and timers.
 //!
-//! *Owns*: the table of groups, and when each group's next deadline is due. `group` handles the requests to a group.
+//! *Owns*: the table of groups, and when each group's next deadline is due. `classic` handles the requests to a group.
 //! *Invariants*: a group is in the table while the log has a record of it or a client uses it. The time stored for a
 //! group in `deadlines` is never later than the group's next deadline.
 
@@ -23,8 +23,8 @@ use deadlines::Deadlines;
 use load::TopicIds;
 use unreplicated::Unreplicated;
 
+use crate::classic::{Group, left};
 use crate::context::{Context, Writes};
-use crate::group::{Group, left};
 use crate::offsets::{Offsets, TopicNames};
 use crate::{
     Allowance, Effects, Error, Heartbeat, Join, JoinRefused, Leave, ListGroups, Memory, Now, Response, Settings, Sync,

@@ -22,11 +22,11 @@
 
 #![cfg_attr(not(test), warn(clippy::disallowed_methods))]
 
+mod classic;
 mod context;
 mod coordinator;
 mod effects;
 mod error;
-mod group;
 mod hash;
 mod limits;
 mod memory;

@@ -9,8 +9,8 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use super::{Entry, Groups, Stage};
+use crate::classic::UnusedSince;
 use crate::context::Purpose;
-use crate::group::UnusedSince;
 use crate::offsets::{CommittedOffset, Tombstones};
 use crate::record::Key;
 use crate::{Effects, Now, limits};

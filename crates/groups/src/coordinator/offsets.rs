@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use super::Groups;
+use crate::classic::Subscriptions;
 use crate::context::Purpose;
 use crate::effects::Notices;
-use crate::group::Subscriptions;
 use crate::offsets::{CommittedOffset, Tombstones, fetched};
 use crate::record::{Key, OffsetValue};
 use crate::{
