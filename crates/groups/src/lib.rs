@@ -22,6 +22,7 @@
 
 #![cfg_attr(not(test), warn(clippy::disallowed_methods))]
 
+pub mod assignor;
 mod classic;
 mod context;
 mod coordinator;
@@ -31,6 +32,7 @@ mod hash;
 mod limits;
 mod memory;
 mod offsets;
+pub mod pattern;
 pub mod record;
 mod request;
 mod response;
