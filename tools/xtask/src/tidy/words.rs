@@ -9,8 +9,14 @@ use super::Finding;
 use super::source::Source;
 
 /// Crates that must be pure state machines. Their manifests offer no runtime, randomness or logging.
-const PURE: [&str; 5] =
-    ["crates/model/src", "crates/security/src", "crates/replication/src", "crates/metadata/src", "crates/groups/src"];
+const PURE: [&str; 6] = [
+    "crates/model/src",
+    "crates/security/src",
+    "crates/replication/src",
+    "crates/metadata/src",
+    "crates/groups/src",
+    "crates/transactions/src",
+];
 
 /// What the language and `std` would still offer them.
 const IMPURE: [&str; 5] = ["async", "await", "Instant", "SystemTime", "thread"];

@@ -1,0 +1,48 @@
+//! What happens without a request: transactions time out, idle ids expire, and waiting requests are tried again.
+//!
+//! Timeouts and expiry count from timestamps in the records, so that a new coordinator goes on where the last one was.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::{Stage, Transactions};
+use crate::limits::IDS_PER_TIMER;
+use crate::{Effects, Now, record};
+
+impl Transactions {
+    /// When to call [`Transactions::on_timer`], in monotonic milliseconds; `None`: not before the next call.
+    pub fn next_deadline(&self) -> Option<u64> {
+        let stored = self.table.by_due().next().map(|(due_ms, _)| {
+            let left_ms = u64::try_from(due_ms.saturating_sub(self.clock.wall_ms)).unwrap_or(0);
+            self.clock.monotonic_ms.saturating_add(left_ms).max(self.paused_until_ms)
+        });
+        let parked = self.parked.by_time().next().map(|(wake_ms, _)| *wake_ms);
+        stored.into_iter().chain(parked).min().filter(|_| self.stage == Stage::Loaded)
+    }
+
+    /// Handles a limited number of ids. If more are due, `next_deadline` stays in the past. An early call is harmless.
+    pub fn on_timer(&mut self, now: Now, effects: &mut Effects) {
+        self.clock = now;
+        if self.stage != Stage::Loaded {
+            return;
+        }
+        let woken = self.parked.by_time().take_while(|(wake_ms, _)| *wake_ms <= now.monotonic_ms);
+        let mut active: BTreeSet<Arc<str>> = woken.take(IDS_PER_TIMER).map(|(_, id)| id.clone()).collect();
+        let mut tombstones = Vec::new();
+        let may_write = now.monotonic_ms >= self.paused_until_ms;
+        let due = self.table.by_due().take_while(|(due_ms, _)| may_write && *due_ms <= now.wall_ms);
+        for (_, id) in due.take(IDS_PER_TIMER) {
+            if self.table.get(id).is_some_and(|entry| entry.state.is_unfinished()) || self.parked.count(id) > 0 {
+                active.insert(id.clone());
+            } else {
+                tombstones.push(record::encode(id, None));
+            }
+        }
+        for id in active {
+            self.advance(now, &id, None, effects);
+        }
+        if !tombstones.is_empty() {
+            self.write(tombstones, Vec::new(), effects);
+        }
+    }
+}
