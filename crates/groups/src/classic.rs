@@ -171,6 +171,20 @@ impl Group {
         Ok(())
     }
 
+    /// Checks a commit within a transaction. Older producers name no member, and a rebalance refuses nothing.
+    pub(crate) fn check_transactional_commit(
+        &self,
+        member_id: &str,
+        instance_id: Option<&str>,
+        generation: i32,
+    ) -> Result<(), Error> {
+        if generation < 0 && (self.is_empty() || (member_id.is_empty() && instance_id.is_none())) {
+            return Ok(());
+        }
+        self.members.check(member_id, instance_id)?;
+        if generation == self.generation { Ok(()) } else { Err(Error::IllegalGeneration) }
+    }
+
     /// Extends the member's session, unless the member has a parked request. In that case the session deadline is
     /// ignored or, for a new member, limits how long its join may stay parked.
     fn touch(&mut self, cx: &mut Context<'_>, member_id: &str) {

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use model::transaction::Producer;
+
 use crate::classic::StaticJoin;
 use crate::{Effects, Memory, Now, Rebalances, Record, Response, Settings, Ticket, TopicResult, WriteId, limits};
 
@@ -69,10 +71,20 @@ pub(crate) struct Writes {
 
 impl Writes {
     pub(crate) fn start(&mut self, records: Vec<Record>, purpose: Purpose, effects: &mut Effects) -> WriteId {
+        self.start_in(None, records, purpose, effects)
+    }
+
+    pub(crate) fn start_in(
+        &mut self,
+        transaction: Option<Producer>,
+        records: Vec<Record>,
+        purpose: Purpose,
+        effects: &mut Effects,
+    ) -> WriteId {
         self.last_id += 1;
         let id = WriteId(self.last_id);
         self.purposes.insert(id, purpose);
-        effects.write(id, records);
+        effects.write_in(transaction, id, records);
         id
     }
 

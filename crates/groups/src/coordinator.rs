@@ -11,6 +11,7 @@ mod load;
 mod observe;
 mod offsets;
 mod outcome;
+mod transactional;
 mod unreplicated;
 
 use std::collections::BTreeMap;
@@ -26,6 +27,7 @@ use unreplicated::Unreplicated;
 use crate::classic::{Group, left};
 use crate::context::{Context, Writes};
 use crate::offsets::{Offsets, TopicNames};
+use crate::pending::Pending;
 use crate::{
     Allowance, Effects, Error, Heartbeat, Join, JoinRefused, Leave, ListGroups, Memory, Now, Response, Settings, Sync,
     Ticket, limits,
@@ -37,6 +39,7 @@ pub struct Groups {
     settings: Settings,
     stage: Stage,
     entries: BTreeMap<Arc<str>, Box<Entry>>,
+    pending: Pending,
     topic_names: TopicNames,
     loaded_topic_ids: TopicIds,
     unreplicated: Unreplicated,
@@ -78,6 +81,7 @@ impl Groups {
             settings,
             stage: Stage::Loading,
             entries: BTreeMap::new(),
+            pending: Pending::default(),
             topic_names: TopicNames::default(),
             loaded_topic_ids: TopicIds::default(),
             unreplicated: Unreplicated::default(),

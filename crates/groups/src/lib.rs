@@ -4,7 +4,7 @@
 //! *Owns*: the groups whose ids hash to that partition ([`partition_for`]), their members, and their committed offsets.
 //! *Invariants*: only [`Groups::replay`] changes durable state, both during and after loading; each [`Ticket`] is
 //! answered exactly once; the same calls give the same effects, in the same order.
-//! *Not here*: the wire format, the log, a clock, randomness, KIP-848 groups, and offsets committed by transactions.
+//! *Not here*: the wire format, the log, a clock, randomness, and KIP-848 groups.
 //!
 //! How the owner of the partition uses it:
 //!
@@ -33,6 +33,7 @@ mod limits;
 mod memory;
 mod offsets;
 pub mod pattern;
+mod pending;
 pub mod record;
 mod request;
 mod response;

@@ -91,6 +91,7 @@ pub(crate) fn fetched(partition: i32, committed: Option<&CommittedOffset>) -> Fe
         offset: committed.map_or(-1, |committed| committed.offset),
         leader_epoch: committed.map_or(-1, |committed| committed.leader_epoch),
         metadata: committed.map_or(Arc::default(), |committed| committed.metadata.clone()),
+        is_unstable: false,
     }
 }
 

@@ -123,6 +123,8 @@ pub struct FetchedOffset {
     pub leader_epoch: i32,
     /// What the client committed with the offset.
     pub metadata: Arc<str>,
+    /// Whether an open transaction may replace the offset.
+    pub is_unstable: bool,
 }
 
 /// The phase of a group's rebalance.

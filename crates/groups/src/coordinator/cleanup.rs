@@ -115,7 +115,20 @@ impl Groups {
         if !is_done || self.cleanup.is_writing {
             self.cleanup.pass = Some(pass);
         } else {
+            self.keep_held_up(now, pass.deleted_topics);
             self.topic_names.trim();
+        }
+    }
+
+    /// Leaves those deleted topics to a later pass whose offsets open transactions have kept, or may bring back.
+    fn keep_held_up(&mut self, now: Now, deleted_topics: DeletedTopics) {
+        for ((group_id, topic, partition), pending) in self.pending.iter() {
+            let Some(end_offset) = deleted_topics.get(topic) else { continue };
+            let committed = self.entries.get(group_id).and_then(|entry| entry.offsets.get(topic.clone(), *partition));
+            if committed.into_iter().chain([pending]).any(|it| it.record_offset < *end_offset) {
+                self.cleanup.deleted_topics.entry(topic.clone()).or_insert(*end_offset);
+                self.cleanup.resume_at = now.monotonic_ms.saturating_add_signed(limits::RETRY_MS);
+            }
         }
     }
 
@@ -135,7 +148,9 @@ impl Groups {
         let mut is_used = !entry.group.is_unused();
         for (topic, partition, committed) in entry.offsets.iter() {
             let deleted = pass.deleted_topics.get(topic);
-            if deleted.is_some_and(|end_offset| committed.record_offset < *end_offset) || is_expired(topic, committed) {
+            let is_due = deleted.is_some_and(|end| committed.record_offset < *end) || is_expired(topic, committed);
+            // A tombstone would also delete the offset of an open transaction.
+            if is_due && !self.pending.has(group_id, topic, partition) {
                 batch.add(Key::Offset { group_id, topic, partition })?;
             } else {
                 is_used = true;

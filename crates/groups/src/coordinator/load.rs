@@ -49,6 +49,8 @@ impl Groups {
     ) {
         if committed.is_some() {
             self.create(group_id);
+        } else if !self.pending.is_empty() {
+            self.change_pending(|pending| pending.delete(&(group_id.into(), topic.into(), partition)));
         }
         let Some(entry) = self.entries.get_mut(group_id) else { return };
         entry.end_offset = record_offset + 1;
@@ -139,6 +141,6 @@ impl Groups {
             self.rebalances.failed += u64::from(entry.group.is_rebalancing());
             entry.group.unload(effects);
         }
-        (self.deadlines, self.topic_names, self.unreplicated, self.memory) = Default::default();
+        (self.deadlines, self.pending, self.topic_names, self.unreplicated, self.memory) = Default::default();
     }
 }

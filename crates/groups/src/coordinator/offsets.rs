@@ -2,11 +2,14 @@
 
 use std::sync::Arc;
 
+use model::transaction::Producer;
+
 use super::Groups;
 use crate::classic::Subscriptions;
 use crate::context::Purpose;
 use crate::effects::Notices;
 use crate::offsets::{CommittedOffset, Tombstones, fetched};
+use crate::pending::pending_bytes;
 use crate::record::{Key, OffsetValue};
 use crate::{
     Budget, CommitOffsets, DeleteOffsets, Effects, Error, FetchOffsets, FetchedTopic, Now, OffsetToCommit,
@@ -17,7 +20,19 @@ impl Groups {
     /// Commits offsets. The response comes when they are replicated.
     pub fn commit_offsets(&mut self, now: Now, ticket: Ticket, request: &CommitOffsets<'_>, effects: &mut Effects) {
         let check = self.check_commit(now, request, effects);
-        let (mut records, mut taken) = (Vec::new(), 0);
+        self.commit(now, ticket, (request, None), check, effects);
+    }
+
+    /// `check` is the result for the request as a whole.
+    pub(super) fn commit(
+        &mut self,
+        now: Now,
+        ticket: Ticket,
+        (request, transaction): (&CommitOffsets<'_>, Option<Producer>),
+        check: Result<(), Error>,
+        effects: &mut Effects,
+    ) {
+        let (mut records, mut taken, mut pending) = (Vec::new(), 0, 0);
         let mut commit = |topic: &TopicOffsets<'_>, asked: &OffsetToCommit<'_>| {
             check?;
             topic.topic_id.ok_or(Error::UnknownTopicOrPartition)?;
@@ -25,6 +40,10 @@ impl Groups {
                 return Err(Error::OffsetMetadataTooLarge);
             }
             self.afford_offset(request.group_id, topic.topic, asked, &mut taken)?;
+            if transaction.is_some() {
+                pending += pending_bytes(request.group_id, asked.metadata);
+                self.allowance.lets_grow(Budget::Groups, pending).then_some(()).ok_or(Error::PolicyViolation)?;
+            }
             records.push(record(now, request, topic, asked));
             Ok(())
         };
@@ -43,7 +62,7 @@ impl Groups {
         if records.is_empty() {
             effects.answer(ticket, Response::CommitOffsets(topics));
         } else {
-            self.writes.start(records, Purpose::CommitOffsets { ticket, topics }, effects);
+            self.writes.start_in(transaction, records, Purpose::CommitOffsets { ticket, topics }, effects);
         }
     }
 
@@ -73,8 +92,15 @@ impl Groups {
     }
 
     pub fn fetch_offsets(&self, ticket: Ticket, request: &FetchOffsets<'_>, effects: &mut Effects) {
-        let result = self.check_loaded().map(|()| self.fetch(request));
+        let result = self.check_loaded().map(|()| self.mark_unstable(request.group_id, self.fetch(request)));
         effects.answer_after(ticket, Response::FetchOffsets(result), self.read_at(Some(request.group_id)));
+    }
+
+    fn mark_unstable(&self, group_id: &str, mut topics: Vec<FetchedTopic>) -> Vec<FetchedTopic> {
+        for FetchedTopic { topic, partitions } in &mut topics {
+            partitions.iter_mut().for_each(|it| it.is_unstable = self.pending.has(group_id, topic, it.partition));
+        }
+        topics
     }
 
     fn fetch(&self, request: &FetchOffsets<'_>) -> Vec<FetchedTopic> {
@@ -157,7 +183,7 @@ impl Groups {
     /// batch is replicated.
     fn delete_whole(&mut self, ticket: Ticket, group_id: &str, effects: &mut Effects) -> Result<(), Error> {
         let entry = self.entries.get(group_id).ok_or(Error::GroupIdNotFound)?;
-        if !entry.group.is_empty() {
+        if !entry.group.is_empty() || self.pending.has_group(entry.group.id()) {
             return Err(Error::NonEmptyGroup);
         }
         let mut batch = Tombstones::default();

@@ -8,4 +8,5 @@ mod consumers;
 mod known_faults;
 mod random;
 mod replay;
+mod transactional;
 mod transcripts;

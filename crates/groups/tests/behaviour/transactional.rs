@@ -1,0 +1,85 @@
+//! Offsets in transactions count from their markers on, in the order of their records.
+
+use groups::record::{Key, OffsetValue};
+use groups::{Effect, Effects, FetchOffsets, Groups, Now, Response, Settings, Ticket, TopicPartitions};
+use model::ProducerId;
+use model::transaction::{Marker, Outcome, Producer};
+
+/// A record for the one partition of these tests.
+#[derive(Clone, Copy, Debug)]
+enum Logged {
+    Plain(i64),
+    Tombstone,
+    /// A producer, and its offset.
+    Pending(i64, i64),
+    End(i64, Outcome),
+}
+use Logged::{End, Pending, Plain, Tombstone};
+use Outcome::{Abort, Commit};
+
+fn load(log: &[Logged]) -> Groups {
+    let (mut groups, key) = (Groups::new(Settings::default()), Key::Offset { group_id: "g", topic: "t", partition: 0 });
+    let value = |offset| {
+        let (expire_timestamp_ms, topic_id) = (None, None);
+        OffsetValue { offset, leader_epoch: -1, metadata: "", commit_timestamp_ms: 0, expire_timestamp_ms, topic_id }
+            .write()
+    };
+    let key = key.write();
+    for (at, logged) in (0..).zip(log) {
+        match *logged {
+            Plain(offset) => groups.replay(at, &key, Some(&value(offset))).unwrap(),
+            Tombstone => groups.replay(at, &key, None).unwrap(),
+            Pending(id, offset) => groups.replay_pending(at, ProducerId(id), &key, Some(&value(offset))).unwrap(),
+            End(id, outcome) => groups.replay_marker(at, &marker(id, outcome)),
+        }
+    }
+    groups.on_loaded(Now::default(), &mut Effects::new());
+    groups
+}
+
+fn marker(id: i64, outcome: Outcome) -> Marker {
+    Marker { producer: Producer { id: ProducerId(id), epoch: 0 }, coordinator_epoch: 0, outcome }
+}
+
+/// The offset, and whether it is unstable.
+fn fetch(groups: &Groups) -> (i64, bool) {
+    let (mut effects, topics) = (Effects::new(), Some(vec![TopicPartitions { topic: "t", partitions: vec![0] }]));
+    groups.fetch_offsets(Ticket(1), &FetchOffsets { group_id: "g", topics }, &mut effects);
+    let Some(Effect::Answer { response: Response::FetchOffsets(Ok(topics)), .. }) = effects.pop() else { panic!() };
+    (topics[0].partitions[0].offset, topics[0].partitions[0].is_unstable)
+}
+
+#[test]
+fn the_last_record_that_counts_decides() {
+    let cases: [(&[Logged], (i64, bool)); 8] = [
+        (&[Pending(1, 5)], (-1, true)),
+        (&[Plain(3), Pending(1, 5)], (3, true)),
+        (&[Plain(3), Pending(1, 5), Pending(1, 6), End(1, Commit)], (6, false)),
+        (&[Plain(3), Pending(1, 5), End(1, Abort), End(1, Commit)], (3, false)),
+        (&[Pending(1, 5), Plain(3), End(1, Commit)], (3, false)),
+        (&[Pending(1, 5), Pending(2, 7), End(2, Commit)], (7, true)),
+        (&[Pending(1, 5), Pending(2, 7), End(2, Commit), End(1, Commit)], (7, false)),
+        (&[Pending(1, 5), Tombstone, End(1, Commit)], (-1, false)),
+    ];
+    for (log, expected) in cases {
+        let groups = load(log);
+        assert_eq!(fetch(&groups), expected, "{log:?}");
+        if !expected.1 {
+            let alike: &[Logged] = if expected.0 < 0 { &[] } else { &[Plain(0)] };
+            assert_eq!(groups.memory(), load(alike).memory(), "{log:?}");
+        }
+    }
+}
+
+#[test]
+fn an_open_transaction_keeps_offsets_from_expiring_and_brings_back_none_of_a_deleted_topic() {
+    let (mut groups, mut effects) = (load(&[Plain(3), Pending(1, 5)]), Effects::new());
+    let in_years = |years: u32| Now { monotonic_ms: u64::from(years) << 35, wall_ms: i64::from(years) << 35 };
+    groups.on_timer(in_years(1), &mut effects);
+    groups.on_topic_deleted(in_years(2), "t", &mut effects);
+    assert!(effects.is_empty(), "a tombstone would delete the pending offset");
+    groups.replay_marker(2, &marker(1, Commit));
+    assert_eq!(fetch(&groups), (-1, false));
+    groups.on_timer(in_years(3), &mut effects);
+    assert!(matches!(effects.pop(), Some(Effect::Write { records, .. }) if records[0].value.is_none()));
+}
