@@ -449,6 +449,19 @@ tests:
           - {labels: '{alertname="ChronikMemoryBudget", cluster="groups"}', value: 1}
           - {labels: '{alertname="ChronikMemoryBudget", cluster="partitions"}', value: 1}
 
+  - name: a transaction stays open beyond every timeout
+    interval: 1m
+    input_series:
+      - *scraped
+      - {series: 'chronik_transaction_oldest_ms{cluster="bad", instance="1", shard="0"}', values: 0+60000x20}
+      - {series: 'chronik_transaction_oldest_ms{cluster="bad", instance="1", shard="1"}', values: 0x20}
+      - {series: 'chronik_transaction_oldest_ms{cluster="good", instance="1", shard="0"}', values: 0x4 0+60000x15}
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="ChronikTransactionOpen", cluster="bad"}', value: 1}
+
   - name: producers are forgotten
     interval: 1m
     input_series:

@@ -270,6 +270,15 @@ groups:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory budget for {{ $labels.budget }}"
           runbook: docs/troubleshooting.md#chronikmemorybudget
 
+      # Longer than the default of transaction.max.timeout.ms. Raise both together.
+      - alert: ChronikTransactionOpen
+        expr: max by (cluster, instance) (chronik_transaction_oldest_ms) / 1000 > 900
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} coordinates a transaction that has been open for {{ $value | humanizeDuration }}"
+          runbook: docs/troubleshooting.md#chroniktransactionopen
+
       - alert: ChronikProducersForgotten
         expr: increase(chronik_producers_forgotten_total[1h]) > 0
         labels: {severity: info}

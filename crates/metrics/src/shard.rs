@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use groups::{Allowance, GroupStatus, Rebalances};
+use transactions::{Ended, Summary};
 
 use super::instrument::{Amount, ByApi, ByError, Counter, Gauge, LatencyMs, SecondsByApi, SizeBytes};
 use super::latest::Latest;
@@ -89,6 +90,18 @@ metric_set! {
         /// failed: a member was missing or the assignment was not stored, so that another rebalance began; or another
         /// broker became the coordinator.
         rebalances_failed: Counter = "chronik_group_rebalances_total{result=\"failed\"}";
+        /// Transactions that this broker's coordinators have ended, by outcome: committed or aborted.
+        transactions_committed: Counter = "chronik_transactions_total{outcome=\"committed\"}";
+        /// aborted: by the producer, by its successor, or because of its timeout.
+        transactions_aborted: Counter = "chronik_transactions_total{outcome=\"aborted\"}";
+        /// Transactions that were aborted because they were open for longer than their `transaction.timeout.ms`.
+        transactions_timed_out: Counter = "chronik_transactions_timed_out_total";
+        /// Transactions that are ongoing, or whose markers are not all written.
+        transactions_open: Gauge = "chronik_transactions_open";
+        /// Age of the oldest of them, ms. Consumers with read_committed wait for it.
+        transaction_age: Gauge = "chronik_transaction_oldest_ms";
+        /// Transactional ids that this broker coordinates.
+        transactional_ids: Gauge = "chronik_transactional_ids";
         /// Bytes of record batches appended for leaders on other brokers.
         replicated_in: Counter = "chronik_replication_in_bytes_total";
         /// Bytes sent to followers on other brokers.
@@ -255,6 +268,19 @@ impl ShardMetrics {
         self.rebalances_started.add(more.started);
         self.rebalances_completed.add(more.completed);
         self.rebalances_failed.add(more.failed);
+    }
+
+    pub fn transactions_ended(&self, more: Ended) {
+        self.transactions_committed.add(more.committed);
+        self.transactions_aborted.add(more.aborted);
+    }
+
+    /// Shows the sum of this shard's coordinators.
+    pub fn set_transactions(&self, summaries: &[Summary], wall_ms: i64) {
+        self.transactional_ids.set_size(summaries.iter().map(|summary| summary.ids).sum());
+        self.transactions_open.set_size(summaries.iter().map(|summary| summary.open).sum());
+        let started_ms = summaries.iter().filter_map(|summary| summary.oldest_started_ms).min().unwrap_or(wall_ms);
+        self.transaction_age.set_size(usize::try_from(wall_ms - started_ms).unwrap_or(0));
     }
 
     /// Counts batches that were received from a leader on another broker.
