@@ -404,7 +404,7 @@ impl Node {
     fn fresh_ids(&self, request: &Request) -> Vec<TopicId> {
         let count = match request {
             Request::CreateTopics(CreateTopics { topics, .. }) => topics.len(),
-            Request::CreateOffsetsTopic(_) => 1,
+            Request::CreateOffsetsTopic(_) | Request::CreateTransactionsTopic(_) => 1,
             _ => return Vec::new(),
         };
         let dash = |id: &uuid::Uuid| id.as_bytes()[0] >> 2 == 62;

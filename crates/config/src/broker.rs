@@ -215,6 +215,20 @@ settings! {
         replica_selector_class: Option<String> = "replica.selector.class", Kind::OneOf(&[RACK_SELECTOR, LEADER_SELECTOR]), None;
         /// Largest request, bytes; a connection that sends more is closed.
         socket_request_max_bytes: usize = "socket.request.max.bytes", Kind::Int(at_least(1)), Some("104857600");
+        /// Longest `transaction.timeout.ms` that a producer may ask for, ms.
+        transaction_max_timeout_ms: i32 = "transaction.max.timeout.ms", Kind::Int(at_least(1)), Some("900000");
+        /// `min.insync.replicas` of the topic of transactions, when it is created. Default: that of other topics.
+        transaction_state_log_min_isr: Option<i32> = "transaction.state.log.min.isr", Kind::Int(at_least(1)), None;
+        /// Partitions of the topic of transactions, when it is created.
+        transaction_state_log_num_partitions: i32 = "transaction.state.log.num.partitions", Kind::Int(at_least(1)), Some("50");
+        /// Replicas of the topic of transactions, when it is created. Default: `offsets.topic.replication.factor`.
+        transaction_state_log_replication_factor: Option<i16> =
+            "transaction.state.log.replication.factor", Kind::Int(between(1, i16::MAX as i64)), None;
+        /// Size at which a segment of the topic of transactions is rolled, bytes.
+        transaction_state_log_segment_bytes: i32 =
+            "transaction.state.log.segment.bytes", Kind::Int(at_least(1 << 20)), Some("104857600");
+        /// How long a transactional id without a transaction is kept, ms.
+        transactional_id_expiration_ms: i64 = "transactional.id.expiration.ms", Kind::Int(at_least(1)), Some("604800000");
         /// Whether a replica that is not in sync may lead if no other can, in topics that do not say.
         unclean_leader_election_enable: bool = "unclean.leader.election.enable", Kind::Bool, Some("false");
     }
@@ -275,6 +289,15 @@ impl BrokerConfig {
             offsets_retention_check_interval_ms: self.offsets_retention_check_interval_ms,
             offset_metadata_max_bytes: self.offset_metadata_max_bytes,
             bug_take_any_commit: false,
+        }
+    }
+
+    /// The settings of the coordinators of transactions.
+    pub fn transactions(&self) -> transactions::Settings {
+        transactions::Settings {
+            max_timeout_ms: self.transaction_max_timeout_ms,
+            id_expiration_ms: self.transactional_id_expiration_ms,
+            ..transactions::Settings::default()
         }
     }
 
@@ -505,7 +528,7 @@ mod tests {
 
     #[test]
     fn defaults_match_kafka_except_for_the_listed_settings() {
-        const OTHER_DEFAULTS: [&str; 7] = [
+        const OTHER_DEFAULTS: [&str; 9] = [
             "broker.heartbeat.interval.ms",
             "broker.session.timeout.ms",
             "leader.imbalance.check.interval.seconds",
@@ -513,6 +536,8 @@ mod tests {
             "metadata.log.max.record.bytes.between.snapshots",
             "offsets.topic.replication.factor",
             "replica.lag.time.max.ms",
+            "transaction.state.log.min.isr",
+            "transaction.state.log.replication.factor",
         ];
         let config = BrokerConfig::default();
         assert_eq!((config.num_partitions, config.message_max_bytes), (1, 1_048_588));

@@ -141,6 +141,11 @@ impl Review {
                     broker.offsets_topic_replication_factor,
                     "consumer groups fail unless their topic exists already",
                 ),
+                (
+                    "transaction.state.log.replication.factor",
+                    broker.transaction_state_log_replication_factor.unwrap_or(1),
+                    "transactions fail unless their topic exists already",
+                ),
             ] {
                 if replicas > 1 {
                     let why = format!("{replicas} replicas, but this broker runs standalone: {effect}");
@@ -225,6 +230,7 @@ mod tests {
             (&CLUSTER.replace("3@c", "3@b"), "brokers 2 and 3 have the same address"),
             ("default.replication.factor = 3", "creating a topic fails"),
             ("offsets.topic.replication.factor = 3", "consumer groups fail"),
+            ("transaction.state.log.replication.factor = 3", "transactions fail"),
             ("min.insync.replicas = 2", "new topics have 1"),
             ("log.cleaner.min.compaction.lag.ms = 2; log.cleaner.max.compaction.lag.ms = 1", "cannot be kept"),
             ("log.dir.usage.policy = 'delete-oldest'", "set log.dir.usage.max.percent"),

@@ -40,6 +40,7 @@ mod reassign;
 mod refusals;
 mod succession;
 mod topics;
+mod transactions_topic;
 mod upgrade;
 mod voters;
 
@@ -62,7 +63,9 @@ pub use isr::alter_isr;
 pub use liveness::Liveness;
 pub use lost::{report_lost_replicas, step_down};
 pub use members::{Applicant, Claim, MembersError, check_member, join, unregister_broker};
-pub use names::{CLUSTER_METADATA, CONSUMER_OFFSETS, is_internal_topic, topic_name_fault};
+pub use names::{
+    CLUSTER_METADATA, CONSUMER_OFFSETS, TRANSACTION_STATE, has_coordinators, is_internal_topic, topic_name_fault,
+};
 pub use offline::{FailedLog, hand_over_damaged, report_failed_logs, report_repaired_logs};
 pub use offsets_topic::{OffsetsTopic, compact_offsets_topic, create_offsets_topic, keeps_offsets, offsets_topic};
 pub use partitions::create_partitions;
@@ -71,6 +74,7 @@ pub use reassign::{ReassignError, Reassignment, advance_reassignments, reassign_
 pub use refusals::Refusals;
 pub use topics::{CreateTopicError, CreatedTopic, DeleteTopicError, DeletedTopic, ManualAssignment, TopicRef};
 pub use topics::{NewTopic, create_topics, delete_topics};
+pub use transactions_topic::{TransactionsTopic, create_transactions_topic, transactions_topic};
 pub use upgrade::{Build, raise_level, raise_level_if_due};
 pub(crate) use voters::BindVoterError;
 pub use voters::{bind_voter, promote_if_due, set_vote};

@@ -19,7 +19,7 @@ use crate::controller::{
     ConfigAlteration, ConfigTarget, CreatePartitionsError, CreateTopicError, CreatedTopic, CredentialAlteration,
     DeleteTopicError, DeletedTopic, ElectLeadersOutcome, Election, FailedLog, HeartbeatReply, IncarnationError,
     MembersError, MissingLog, NewTopic, OffsetsTopic, PartitionIncrease, PartitionName, ProducerIdBlock,
-    QuotaAlteration, ReassignError, Reassignment, RegisterBrokerError, TopicRef,
+    QuotaAlteration, ReassignError, Reassignment, RegisterBrokerError, TopicRef, TransactionsTopic,
 };
 
 /// A request whose type determines the type of its reply.
@@ -159,6 +159,8 @@ requests! {
     since 5: DeleteAcls { filters: Vec<AclFilter> } -> Vec<Result<Vec<Acl>, AccessError>>;
     since 5: AlterCredentials { alterations: Vec<CredentialAlteration> } -> Vec<Result<(), AccessError>>;
     since 5: AlterQuotas { alterations: Vec<QuotaAlteration>, validate_only: bool } -> Vec<Result<(), AccessError>>;
+    /// Creates the topic of transactions, unless it exists.
+    since 6: CreateTransactionsTopic { topic: TransactionsTopic } -> Result<(), CreateTopicError>;
 }
 
 /// Whether a broker's request was accepted; the metadata shows what has changed.

@@ -10,7 +10,7 @@
 use std::time::Duration;
 
 use cluster::peer::replica::Remedy;
-use metadata::controller::CONSUMER_OFFSETS;
+use metadata::controller::has_coordinators;
 use metadata::image::Partition;
 use model::{BrokerId, PartitionId};
 use replication::Effects;
@@ -25,8 +25,9 @@ const REFUSAL_LASTS: Duration = limits::DISK_CHECK_INTERVAL.saturating_mul(4);
 const LOGGED_EVERY: Duration = Duration::from_secs(60);
 
 impl Replicas {
+    /// Whether the partition holds the state of groups or transactions, which goes on while the disk is at its limit.
     pub(super) fn keeps_offsets(&self, id: PartitionId) -> bool {
-        self.cx.view.borrow_image().topic(id.topic_id).is_some_and(|topic| *topic.name == *CONSUMER_OFFSETS)
+        self.cx.view.borrow_image().topic(id.topic_id).is_some_and(|topic| has_coordinators(&topic.name))
     }
 
     fn may_delete(&self, id: PartitionId) -> bool {

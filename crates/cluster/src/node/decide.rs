@@ -8,17 +8,18 @@ use metadata::controller::balancer::Balancer;
 use metadata::controller::{
     Build, Decision, Liveness, MembersError, Rules, allocate_producer_ids, alter_configs, alter_credentials, alter_isr,
     alter_quotas, bind_voter, check_member, create_acls, create_offsets_topic, create_partitions, create_topics,
-    declare_defaults, delete_acls, delete_topics, elect_leaders, hand_over, hand_over_damaged, hand_over_replicas,
-    heartbeat, join, raise_level, reassign_partitions, register_broker, release_replica, report_failed_logs,
-    report_lost_replicas, report_missing_logs, report_repaired_logs, set_vote, step_down, unregister_broker,
+    create_transactions_topic, declare_defaults, delete_acls, delete_topics, elect_leaders, hand_over,
+    hand_over_damaged, hand_over_replicas, heartbeat, join, raise_level, reassign_partitions, register_broker,
+    release_replica, report_failed_logs, report_lost_replicas, report_missing_logs, report_repaired_logs, set_vote,
+    step_down, unregister_broker,
 };
 use metadata::image::Image;
 use metadata::request::{
     AllocateProducerIds, AlterConfigs, AlterCredentials, AlterIsr, AlterQuotas, BindVoter, CreateAcls,
-    CreateOffsetsTopic, CreatePartitions, CreateTopics, DeclareDefaults, DeleteAcls, DeleteTopics, ElectLeaders,
-    HandOver, HandOverDamaged, HandOverReplicas, Join, Quorum, RaiseLevel, ReassignPartitions, RegisterBroker,
-    ReleaseReplica, Reply, ReportFailedLogs, ReportLostReplicas, ReportMissingLogs, ReportRepairedLogs, Request,
-    SetVote, StepDown, UnregisterBroker,
+    CreateOffsetsTopic, CreatePartitions, CreateTopics, CreateTransactionsTopic, DeclareDefaults, DeleteAcls,
+    DeleteTopics, ElectLeaders, HandOver, HandOverDamaged, HandOverReplicas, Join, Quorum, RaiseLevel,
+    ReassignPartitions, RegisterBroker, ReleaseReplica, Reply, ReportFailedLogs, ReportLostReplicas, ReportMissingLogs,
+    ReportRepairedLogs, Request, SetVote, StepDown, UnregisterBroker,
 };
 use model::{BrokerEpoch, BrokerId, Monotonic, TopicId};
 
@@ -46,6 +47,9 @@ pub(super) fn decide(request: &Request, inputs: &DecisionInputs<'_>) -> Decision
         }
         Request::CreateOffsetsTopic(CreateOffsetsTopic { topic }) => {
             create_offsets_topic(image, topic, ids[0], rules).map(Reply::CreateOffsetsTopic)
+        }
+        Request::CreateTransactionsTopic(CreateTransactionsTopic { topic }) => {
+            create_transactions_topic(image, topic, ids[0], rules).map(Reply::CreateTransactionsTopic)
         }
         Request::DeleteTopics(DeleteTopics { topics }) => delete_topics(image, topics).map(Reply::DeleteTopics),
         Request::CreatePartitions(CreatePartitions { topics, validate_only }) => {

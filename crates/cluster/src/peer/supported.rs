@@ -11,6 +11,7 @@
 //! | 3 | leaders report followers that have lost records; brokers can request the topic of committed offsets |
 //! | 4 | followers can object to a truncation, and report a disk at its limit; leaders can step down, and say which tombstones all replicas have; replicas repair each other; brokers declare their defaults, join and leave; a broker answers a hello that names no broker id (DNS discovery); followers serve consumers |
 //! | 5 | brokers report on themselves for the status page, and pass on changes of users, ACLs and quotas |
+//! | 6 | brokers can request the topic of transactions |
 
 use model::level;
 
@@ -26,7 +27,7 @@ pub const TELLS_FULL: u32 = 4;
 pub const TELLS_READS: u32 = 4;
 
 /// The newest version that this build supports.
-const NEWEST_VERSION: u32 = 5;
+const NEWEST_VERSION: u32 = 6;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Supported {

@@ -197,23 +197,20 @@ pub(super) const GROUPS: &[(&str, &[&str])] = &[
         ],
     ),
     (
-        "transactions are not built into this broker yet",
+        "a coordinator of transactions lets requests wait, has a timer for each id, and sizes its own reads",
         &[
             "add.partitions.to.txn.retry.backoff.max.ms",
             "add.partitions.to.txn.retry.backoff.ms",
             "transaction.abort.timed.out.transaction.cleanup.interval.ms",
-            "transaction.max.timeout.ms",
-            "transaction.partition.verification.enable",
             "transaction.remove.expired.transaction.cleanup.interval.ms",
             "transaction.state.log.load.buffer.size",
-            "transaction.state.log.min.isr",
-            "transaction.state.log.num.partitions",
-            "transaction.state.log.replication.factor",
-            "transaction.state.log.segment.bytes",
-            "transaction.two.phase.commit.enable",
-            "transactional.id.expiration.ms",
         ],
     ),
+    (
+        "leaders always verify that a partition belongs to the transaction",
+        &["transaction.partition.verification.enable"],
+    ),
+    ("two-phase commit (KIP-939) is not built into this broker", &["transaction.two.phase.commit.enable"]),
     (
         "tiered storage is not built into this broker",
         &[

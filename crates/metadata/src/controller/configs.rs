@@ -10,9 +10,10 @@ use model::{BrokerId, level};
 use serde::{Deserialize, Serialize};
 
 use super::drain;
-use super::names::CONSUMER_OFFSETS;
+use super::names::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use super::offsets_topic::CLEANUP_POLICY;
 use super::succession::{self, Policy};
+use super::transactions_topic::FIXED;
 use super::{CLUSTER_WIDE, ConfigCheck, Decision, Rules, duplicates};
 use crate::change::{Action, Change, ConfigChange, ConfigOwner, ConfigRecord, PartitionChange, Reason, SetConfigs};
 use crate::image::{ACTIVE_SITE, Configs, Image, PLACEMENT, Placement};
@@ -160,6 +161,14 @@ fn alter(image: &Image, request: &ConfigAlteration, rules: &Rules) -> Result<Con
             let text = format!(
                 "{CLEANUP_POLICY} of {CONSUMER_OFFSETS} cannot include delete: groups would lose their offsets."
             );
+            return Err(AlterConfigsError::InvalidConfig(text));
+        }
+    }
+    if request.target == ConfigTarget::Topic(TRANSACTION_STATE.to_owned()) {
+        // Resets are ignored here too. An ordinary topic of this name cannot get these configs.
+        if let Some((name, _)) = FIXED.into_iter().find(|(name, _)| configs.remove(*name).flatten().is_some()) {
+            let text =
+                format!("{name} of {TRANSACTION_STATE} cannot be changed: transactions could lose their outcomes.");
             return Err(AlterConfigsError::InvalidConfig(text));
         }
     }

@@ -9,9 +9,11 @@ pub const CLUSTER_METADATA: &str = "__cluster_metadata";
 
 /// The topic in which the coordinators of consumer groups keep their state.
 pub const CONSUMER_OFFSETS: &str = "__consumer_offsets";
+/// The topic in which the coordinators of transactions keep their state.
+pub const TRANSACTION_STATE: &str = "__transaction_state";
 /// The topics in which coordinators keep their state. Clients cannot create them, because in an ordinary topic
 /// retention would delete the state.
-const INTERNAL: [&str; 3] = [CONSUMER_OFFSETS, "__transaction_state", "__share_group_state"];
+const INTERNAL: [&str; 3] = [CONSUMER_OFFSETS, TRANSACTION_STATE, "__share_group_state"];
 
 /// The reason why a topic cannot have this name, if there is one.
 pub fn topic_name_fault(name: &str) -> Option<String> {
@@ -33,6 +35,11 @@ pub fn topic_name_fault(name: &str) -> Option<String> {
 /// Whether this is the name of one of Kafka's internal topics (Kafka's `Topic.isInternal`).
 pub fn is_internal_topic(name: &str) -> bool {
     INTERNAL.contains(&name)
+}
+
+/// Whether coordinators of this broker use the topic of this name.
+pub fn has_coordinators(name: &str) -> bool {
+    [CONSUMER_OFFSETS, TRANSACTION_STATE].contains(&name)
 }
 
 /// Whether clients are forbidden to create a topic with this name.

@@ -23,11 +23,6 @@ use crate::change::{
 use crate::image::{Image, Topic};
 
 pub(super) const CLEANUP_POLICY: &str = "cleanup.policy";
-/// The new name of the ordinary topic; a number is appended if that name is taken.
-const RENAMED: &str = "__consumer_offsets-before-groups";
-/// The prefix of the new topic's partition directories when an ordinary topic already uses the default prefix. The '+'
-/// ensures that it cannot collide with a topic name.
-const OTHER_DIRECTORY: &str = "__consumer_offsets+groups";
 
 /// Settings for the topic of committed offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -73,8 +68,7 @@ pub fn create_offsets_topic(
     id: TopicId,
     rules: &Rules,
 ) -> Decision<Result<(), CreateTopicError>> {
-    let present = image.topic_by_name(CONSUMER_OFFSETS);
-    match present {
+    match image.topic_by_name(CONSUMER_OFFSETS) {
         Some(topic) if keeps_offsets(image, topic) => return Decision::nothing(Ok(())),
         Some(topic) if !is_ordinary(topic) => return Decision::propose(Ok(()), keep_offsets(image, topic)),
         Some(_) if image.level() < level::RENAMING => {
@@ -91,11 +85,28 @@ pub fn create_offsets_topic(
         assignments: Vec::new(),
         configs: configs.into_iter().map(|(name, value)| (name.to_owned(), Some(value))).collect(),
     };
-    let record = match create_topic(image, &request, id, rules, &mut Placer::new(image)) {
-        Ok(record) => TopicRecord { directory: other_directory(image), ..record },
+    create_internal(image, &request, "groups", id, rules)
+}
+
+/// Creates the internal topic of a `feature`. An ordinary topic that has its name becomes `NAME-before-FEATURE`.
+pub(super) fn create_internal(
+    image: &Image,
+    request: &NewTopic,
+    feature: &str,
+    id: TopicId,
+    rules: &Rules,
+) -> Decision<Result<(), CreateTopicError>> {
+    let name = &request.name;
+    // An ordinary topic may use the default prefix of directories. With a '+', the other cannot be a topic's name.
+    let directory = image.topics().any(|topic| *topic.directory == **name).then(|| format!("{name}+{feature}"));
+    let record = match create_topic(image, request, id, rules, &mut Placer::new(image)) {
+        Ok(record) => TopicRecord { directory, ..record },
         Err(error) => return Decision::nothing(Err(error)),
     };
-    let rename = present.map(|topic| Action::RenameTopic(RenameTopic { id: topic.id.into(), name: free_name(image) }));
+    let rename = image.topic_by_name(name).map(|topic| {
+        let name = free_name(image, &format!("{name}-before-{feature}"));
+        Action::RenameTopic(RenameTopic { id: topic.id.into(), name })
+    });
     let create = Action::CreateTopics(CreateTopics { topics: vec![record] });
     Decision { outcome: Ok(()), changes: rename.into_iter().chain([create]).map(Change::new).collect() }
 }
@@ -106,14 +117,9 @@ fn keep_offsets(image: &Image, topic: &Topic) -> Action {
     Action::SetConfigs(SetConfigs { changes: vec![change] })
 }
 
-fn free_name(image: &Image) -> String {
-    let numbered = (2..).map(|number| format!("{RENAMED}-{number}"));
-    let mut names = std::iter::once(RENAMED.to_owned()).chain(numbered);
+/// Appends a number to `wanted` if that name is taken.
+fn free_name(image: &Image, wanted: &str) -> String {
+    let numbered = (2..).map(|number| format!("{wanted}-{number}"));
+    let mut names = std::iter::once(wanted.to_owned()).chain(numbered);
     names.find(|name| image.topic_like(name).is_none()).expect("there are more numbers than topics")
-}
-
-/// Returns the directory prefix for the new topic, or `None` if the default prefix is available.
-fn other_directory(image: &Image) -> Option<String> {
-    let is_taken = image.topics().any(|topic| *topic.directory == *CONSUMER_OFFSETS);
-    is_taken.then(|| OTHER_DIRECTORY.to_owned())
 }

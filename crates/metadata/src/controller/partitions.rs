@@ -94,9 +94,11 @@ fn increase(
     placer: &mut Placer,
 ) -> Result<NewPartitions, CreatePartitionsError> {
     let topic = image.topic_by_name(&request.name).ok_or(CreatePartitionsError::UnknownTopic)?;
-    if request.name == names::CONSUMER_OFFSETS {
-        let text = "The number of its partitions decides which broker coordinates a group, and never changes.";
-        return Err(CreatePartitionsError::InvalidRequest(text.to_owned()));
+    if names::has_coordinators(&request.name) {
+        let what = if request.name == names::CONSUMER_OFFSETS { "group" } else { "transaction" };
+        let text =
+            format!("The number of its partitions decides which broker coordinates a {what}, and never changes.");
+        return Err(CreatePartitionsError::InvalidRequest(text));
     }
     let present = topic.partition_count();
     if request.count == present {

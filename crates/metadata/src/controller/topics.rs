@@ -330,6 +330,10 @@ fn delete_topic(
         TopicRef::Name(name) => image.topic_by_name(name).ok_or(DeleteTopicError::UnknownName)?,
         TopicRef::Id(id) => image.topic(*id).ok_or(DeleteTopicError::UnknownId)?,
     };
+    if super::transactions_topic(image).is_some_and(|internal| internal.id == topic.id) {
+        let text = "This topic cannot be deleted: partitions would refuse the markers of its successor.";
+        return Err(DeleteTopicError::InvalidRequest(text.to_owned()));
+    }
     if !ids.insert(topic.id) {
         let text = "The provided topic name maps to an ID that was already supplied.";
         return Err(DeleteTopicError::InvalidRequest(text.to_owned()));

@@ -10,7 +10,7 @@ use smallvec::SmallVec;
 
 use super::loads::Load;
 use super::planner::{Goal, Move, Situation, Standing};
-use crate::controller::{CONSUMER_OFFSETS, elections};
+use crate::controller::{elections, has_coordinators};
 use crate::image::Partition;
 
 /// Replicas leave a disk that is fuller than this.
@@ -26,7 +26,7 @@ pub(super) struct Layout {
     pub(super) nodes: Vec<Node>,
     pub(super) parts: Vec<Part>,
     /// The topics, as ranges of `parts`, in two classes that are balanced apart: the users' topics, and
-    /// `__consumer_offsets`, whose many idle partitions would hide an imbalance of a few busy ones.
+    /// those of coordinators, whose many idle partitions would hide an imbalance of a few busy ones.
     pub(super) classes: [Vec<Range<usize>>; 2],
     replicas_max: usize,
 }
@@ -89,7 +89,7 @@ impl Layout {
                 let (has_leader, is_settled) = (partition.leader.is_some(), is_settled(partition));
                 parts.push(Part { id, replicas, load, has_leader, is_placed, is_settled, changed: None });
             }
-            classes[usize::from(*topic.name == *CONSUMER_OFFSETS)].push(first..parts.len());
+            classes[usize::from(has_coordinators(&topic.name))].push(first..parts.len());
         }
         Layout { nodes, parts, classes, replicas_max: situation.replicas_max }
     }

@@ -87,6 +87,7 @@ impl Stage {
             }
             "create" => self.create(&items),
             "create_offsets" => self.create_offsets(),
+            "create_transactions" => self.create_transactions(),
             "compact_offsets" => {
                 let changes = compact_offsets_topic(&self.image).into_iter().collect();
                 self.conclude(Decision { outcome: String::new(), changes })
@@ -272,7 +273,21 @@ impl Stage {
     fn create_offsets(&mut self) -> String {
         let request = OffsetsTopic { partitions: 2, replication_factor: 1, segment_bytes: 1 << 20 };
         let id = self.next_id();
-        let decision = create_offsets_topic(&self.image, &request, id, &rules());
+        self.created(create_offsets_topic(&self.image, &request, id, &rules()))
+    }
+
+    fn create_transactions(&mut self) -> String {
+        let request = TransactionsTopic {
+            partitions: 2,
+            replication_factor: 1,
+            segment_bytes: 1 << 20,
+            min_insync_replicas: None,
+        };
+        let id = self.next_id();
+        self.created(create_transactions_topic(&self.image, &request, id, &rules()))
+    }
+
+    fn created(&mut self, decision: Decision<Result<(), CreateTopicError>>) -> String {
         self.conclude(decision.map(|result| match result {
             Ok(()) => "there is one\n".to_owned(),
             Err(error) => format!("{error:?}\n"),
@@ -528,7 +543,11 @@ pub(crate) fn rules() -> Rules {
         memory_bytes: u64::MAX,
         check_topic_config: check,
         check_topic_configs: |configs, _| match configs.len() {
-            3.. => Err("more configs than a topic in a transcript may have".to_owned()),
+            3.. if !configs.contains_key("segment.bytes")
+                || !configs.contains_key("unclean.leader.election.enable") =>
+            {
+                Err("more configs than a topic in a transcript may have".to_owned())
+            }
             _ => Ok(()),
         },
         check_broker_config: check,
