@@ -56,7 +56,7 @@ use crate::message::{
 };
 use assign::Assigner;
 use context::Context;
-use coordinator::Coordinators;
+use coordinator::GroupCoordinators;
 use follow::Followers;
 use housekeeping::{Cleaner, Housekeeping};
 use lead::Leaders;
@@ -79,7 +79,7 @@ pub(crate) struct Shard {
     pub(crate) replicas: Rc<Replicas>,
     logs: Rc<Logs>,
     pub(crate) reads: Reads,
-    coordinators: Rc<Coordinators>,
+    coordinators: Rc<GroupCoordinators>,
     leaders: Rc<Leaders>,
     pub(crate) followers: Rc<Followers>,
     assigner: Rc<Assigner>,
@@ -97,7 +97,7 @@ impl Shard {
         let replicas = Rc::new(Replicas::new(cx.clone()));
         let logs = Rc::new(Logs::new(cx.clone(), dirs.clone(), replicas.clone()));
         let reads = Reads::new(cx.clone(), replicas.clone());
-        let coordinators = Rc::new(Coordinators::new(cx.clone(), replicas.clone()));
+        let coordinators = Rc::new(GroupCoordinators::new(cx.clone(), replicas.clone(), Default::default()));
         let leaders = Rc::new(Leaders::new(cx.clone(), replicas.clone(), logs.clone()));
         let followers = Rc::new(Followers::new(cx.clone(), dialer.clone(), replicas.clone(), logs.clone()));
         let assigner = Rc::new(Assigner {
@@ -127,7 +127,7 @@ impl Shard {
         cx.rt.spawn(leaders.clone().send_offsets());
         cx.rt.spawn(followers.clone().send_log_starts());
         cx.rt.spawn(logs.clone().watch_disks());
-        cx.rt.spawn(coordinators.clone().track_leaderships());
+        cx.rt.spawn(track_leaderships(replicas.clone(), coordinators.clone()));
         cx.rt.spawn(coordinators.clone().keep_time());
         cx.rt.spawn(coordinators.clone().track_remote_offsets());
         let waiting_is_over = Flag::default();
@@ -171,7 +171,7 @@ impl Shard {
                 ShardLoad { space, replicas: shard.replicas.loads() }
             }),
             ShardRequest::DescribeDamage(_) => caller.reply::<DescribeDamage>(self.repairs.describe()),
-            ShardRequest::CoordinateGroup(call) => self.coordinators.coordinate(call, caller),
+            ShardRequest::CoordinateGroup(call) => self.coordinators.coordinate(call.partition, call.ask, caller),
             ShardRequest::DeleteRecords(call) => {
                 self.serve_in_task(caller, call, async |shard, call| {
                     shard.leaders.delete_records(call.parts, call.timeout).await
@@ -255,5 +255,13 @@ impl Shard {
     pub(crate) async fn stop(&self) {
         self.cx.begin_stop();
         self.logs.stop().await;
+    }
+}
+
+/// Starts and ends coordinators with the leaderships of their partitions.
+async fn track_leaderships(replicas: Rc<Replicas>, groups: Rc<GroupCoordinators>) {
+    loop {
+        replicas.leaderships_changed.notified().await;
+        groups.track_leaderships();
     }
 }

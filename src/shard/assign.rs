@@ -25,7 +25,7 @@ use replication::{AckError, Effects, Leader};
 use storage::epoch_journal::EpochChange;
 
 use super::context::Context;
-use super::coordinator::Coordinators;
+use super::coordinator::GroupCoordinators;
 use super::follow::Followers;
 use super::lead::Leaders;
 use super::log_dir::NotOpened;
@@ -40,7 +40,7 @@ pub(super) struct Assigner {
     pub(super) logs: Rc<Logs>,
     pub(super) leaders: Rc<Leaders>,
     pub(super) followers: Rc<Followers>,
-    pub(super) coordinators: Rc<Coordinators>,
+    pub(super) coordinators: Rc<GroupCoordinators>,
     /// Held while partitions are opened and closed.
     pub(super) assigning: Mutex<()>,
 }

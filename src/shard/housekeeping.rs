@@ -16,7 +16,7 @@ use futures_lite::future::or;
 
 use super::assign::Assigner;
 use super::context::Context;
-use super::coordinator::{Coordinators, Published};
+use super::coordinator::{GroupCoordinators, Published};
 use super::logs::Logs;
 use super::replicas::Replicas;
 use crate::limits;
@@ -37,11 +37,11 @@ impl Housekeeping {
     }
 
     /// Runs until the shard stops.
-    pub(super) async fn run(self: Rc<Self>, assigner: Rc<Assigner>, coordinators: Rc<Coordinators>) {
+    pub(super) async fn run(self: Rc<Self>, assigner: Rc<Assigner>, coordinators: Rc<GroupCoordinators>) {
         or(self.keep_up(&assigner, &coordinators), self.apply_retention()).await;
     }
 
-    async fn keep_up(&self, assigner: &Assigner, coordinators: &Coordinators) {
+    async fn keep_up(&self, assigner: &Assigner, coordinators: &GroupCoordinators) {
         let mut published = Published::default();
         for round in (0..).take_while(|_| !self.cx.is_stopping()) {
             self.cx.rt.sleep(limits::HOUSEKEEPING_INTERVAL).await;

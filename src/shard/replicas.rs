@@ -35,6 +35,7 @@ use crate::message::FetchError;
 use outbox::Outbox;
 
 pub(super) use damage::Missing;
+pub(super) use produce::Awaited;
 pub(super) use readers::Readers;
 pub(super) use replica::{BeginOffset, Following, Leading, LocalReplica, Read, Refused, Role};
 pub(super) use table::Table;

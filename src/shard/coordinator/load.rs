@@ -11,10 +11,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_lite::future::or;
-use groups::record::TopicId;
-use storage::batch::batches;
+use storage::batch::{batches, read_marker};
 use storage::records::Records;
 
+use super::machine::{Event, Machine, Unserved};
 use super::{Coordinator, Coordinators};
 
 /// Number of bytes to read at a time; a batch may be larger.
@@ -31,15 +31,15 @@ const REQUESTS_WAIT: Duration = Duration::from_secs(1);
 /// A load that takes this much longer is logged.
 const SLOW_LOAD: Duration = Duration::from_secs(10);
 
-/// Loads the groups, and then serves the requests that have waited for that.
-pub(super) async fn run(coordinators: Rc<Coordinators>, coordinator: Rc<Coordinator>) {
+/// Loads the machine, and then serves the requests that have waited for that.
+pub(super) async fn run<M: Machine>(coordinators: Rc<Coordinators<M>>, coordinator: Rc<Coordinator<M>>) {
     let if_slow = async {
         coordinators.cx.rt.sleep(REQUESTS_WAIT).await;
-        coordinator.refuse_early(groups::Error::CoordinatorLoadInProgress);
+        coordinator.refuse_early(Unserved::Loading);
         coordinators.cx.rt.sleep(SLOW_LOAD).await;
-        let name = coordinators.cx.name_of(coordinator.partition);
+        let (what, name) = (M::NAME, coordinators.cx.name_of(coordinator.partition));
         tracing::warn!(
-            "the consumer groups of {name} are still loading, and are unavailable: the log is large or cannot be read, or \
+            "the {what} of {name} are still loading, and are unavailable: the log is large or cannot be read, or \
              fewer than min.insync.replicas replicas are in sync"
         );
         pending().await
@@ -50,10 +50,10 @@ pub(super) async fn run(coordinators: Rc<Coordinators>, coordinator: Rc<Coordina
     }
 }
 
-/// Tries to load the groups until that succeeds or the leadership ends.
-async fn load_with_retries(coordinators: &Rc<Coordinators>, coordinator: &Rc<Coordinator>) {
+/// Tries to load the machine until that succeeds or the leadership ends.
+async fn load_with_retries<M: Machine>(coordinators: &Rc<Coordinators<M>>, coordinator: &Rc<Coordinator<M>>) {
     let begun = coordinators.cx.rt.now();
-    let name = coordinators.cx.name_of(coordinator.partition);
+    let (what, name) = (M::NAME, coordinators.cx.name_of(coordinator.partition));
     let mut pause = RETRY_PAUSE_MIN;
     let Replayed { records, foreign } = loop {
         match coordinator.load(coordinators).await {
@@ -61,20 +61,20 @@ async fn load_with_retries(coordinators: &Rc<Coordinators>, coordinator: &Rc<Coo
             // Another broker leads the partition by now.
             Ok(None) => return,
             Err(reason) => tracing::error!(
-                "cannot load the consumer groups of {name}, which are unavailable; the next attempt is in {pause:?}: {reason}"
+                "cannot load the {what} of {name}, which are unavailable; the next attempt is in {pause:?}: {reason}"
             ),
         }
-        coordinator.state.borrow_mut().groups = coordinators.new_groups();
+        coordinator.state.borrow_mut().machine = M::create(&coordinators.cx, coordinator.leader_epoch);
         coordinators.cx.rt.sleep(pause).await;
         pause = (pause * 2).min(RETRY_PAUSE_MAX);
     };
     let took_ms = coordinators.cx.rt.now().since(begun).as_millis();
     if pause > RETRY_PAUSE_MIN {
-        tracing::info!("the consumer groups of {name} are available again after {took_ms} ms");
+        tracing::info!("the {what} of {name} are available again after {took_ms} ms");
     }
-    tracing::debug!("the groups of {name} are loaded: {records} records in {took_ms} ms");
+    tracing::debug!("the {what} of {name} are loaded: {records} records in {took_ms} ms");
     if foreign > 0 {
-        tracing::warn!("{name}: skipped {foreign} records that no group coordinator wrote");
+        tracing::warn!("{name}: skipped {foreign} records that no coordinator of {what} wrote");
     }
 }
 
@@ -86,12 +86,14 @@ struct Replayed {
     foreign: u64,
 }
 
-impl Coordinator {
+impl<M: Machine> Coordinator<M> {
     /// Reads and applies all records of the partition. Returns `None` if the leadership ends first.
-    async fn load(self: &Rc<Self>, coordinators: &Rc<Coordinators>) -> Result<Option<Replayed>, String> {
+    async fn load(self: &Rc<Self>, coordinators: &Rc<Coordinators<M>>) -> Result<Option<Replayed>, String> {
         let (mut offset, mut replayed) = (0, Replayed::default());
         loop {
-            let Some(log_end) = coordinators.log_end_in(self.partition, self.leader_epoch) else { return Ok(None) };
+            let Some(log_end) = self.of_leader(coordinators, |leader| leader.offsets().log_end().0) else {
+                return Ok(None);
+            };
             let planned = {
                 let table = &mut *coordinators.replicas.table_mut();
                 let replica = table.get_mut(self.partition).expect("it is led here");
@@ -120,25 +122,27 @@ impl Coordinator {
             }
             coordinators.cx.rt.sleep(HIGH_WATERMARK_POLL).await;
         }
-        let image = coordinators.cx.image();
-        let id_of = |name: &str| image.topic_by_name(name).map(|topic| TopicId(topic.id.0.into_bytes()));
-        self.act(coordinators, |groups, now, effects| groups.on_loaded(now, effects));
-        self.act(coordinators, |groups, now, effects| groups.forget_deleted_topics(now, id_of, effects));
+        self.is_loaded.set(true);
+        self.tell(coordinators, Event::Loaded);
+        self.tell(coordinators, Event::Started);
         Ok(Some(replayed))
     }
 
     fn replay(&self, from_offset: i64, bytes: &[u8], replayed: &mut Replayed) -> Result<(), String> {
-        let groups = &mut self.state.borrow_mut().groups;
+        let machine = &mut self.state.borrow_mut().machine;
         for batch in batches(bytes) {
             let (header, batch) = batch.map_err(|error| error.to_string())?;
             if header.is_control() {
+                read_marker(batch).iter().for_each(|marker| machine.apply_marker(header.base_offset, marker));
                 continue;
             }
+            let transaction = header.is_transactional().then_some(header.producer_id);
             let records = Records::of(batch, BATCH_BYTES_MAX).map_err(|error| error.to_string())?;
             for record in records.iter() {
                 let record = record.map_err(|error| error.to_string())?;
                 if record.offset >= from_offset {
-                    let is_ours = groups.replay(record.offset, record.key.unwrap_or_default(), record.value).is_ok();
+                    let is_ours =
+                        machine.apply(record.offset, transaction, record.key.unwrap_or_default(), record.value);
                     replayed.records += 1;
                     replayed.foreign += u64::from(!is_ours);
                 }

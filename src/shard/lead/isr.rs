@@ -27,7 +27,7 @@ impl Leaders {
         while !self.cx.is_stopping() {
             self.replicas.until_timer_is_wanted().await;
             loop {
-                let is_produce_waiting = self.replicas.produces_waiting() > 0;
+                let is_produce_waiting = self.replicas.has_waiters();
                 let pause = if is_produce_waiting { limits::PRODUCE_TIMEOUT_SWEEP } else { limits::ISR_CHECK_INTERVAL };
                 self.cx.rt.sleep(pause).await;
                 if !self.tick(controller_timeout) && !is_produce_waiting {

@@ -4,8 +4,10 @@
 //! until this shard becomes leader (`early`). Each batch of a [`ShardProduce`] gets exactly one outcome.
 
 mod early;
+mod own;
 mod skipped;
 
+use std::ops::Range;
 use std::time::Duration;
 
 use model::{Monotonic, PartitionId};
@@ -14,6 +16,7 @@ use replication::produce_waiters::Waiter;
 use replication::{AckError, Acks, Effects, ProduceTicket};
 use slab::Slab;
 use smallvec::{SmallVec, smallvec};
+use storage::batch::BatchHeader;
 use storage::log::AppendError;
 use storage::producers::{ProducerVerdict, SequenceError};
 
@@ -22,6 +25,7 @@ use crate::limits;
 use crate::mesh::Caller;
 use crate::message::{ProduceError, ProduceOutcome, ProducePart, ShardProduce};
 use early::Early;
+pub(crate) use own::Awaited;
 use skipped::Skipped;
 
 /// Number of low bits of a ticket that hold the index of a part within its [`ShardProduce`]. The other bits hold the
@@ -46,9 +50,18 @@ struct AppendOptions {
 #[derive(Default)]
 pub(super) struct Produces {
     pending: Slab<PendingProduce>,
+    /// How many of them are no produces.
+    others: usize,
     /// Batches for partitions that this shard is about to lead.
     early: Vec<Early>,
     skipped: Skipped,
+}
+
+impl Produces {
+    fn insert(&mut self, pending: PendingProduce) -> usize {
+        self.others += usize::from(!pending.is_produce);
+        self.pending.insert(pending)
+    }
 }
 
 /// A call whose parts are not all finished.
@@ -58,12 +71,20 @@ struct PendingProduce {
     caller: Caller,
     received: Monotonic,
     begun: Monotonic,
+    /// False for most waits of this broker itself; see [`Awaited`].
+    is_produce: bool,
 }
 
 impl Replicas {
-    /// Number of calls that wait for an answer.
+    /// Number of produce calls that wait for an answer.
     pub(crate) fn produces_waiting(&self) -> usize {
-        self.produces.borrow().pending.len()
+        let produces = self.produces.borrow();
+        produces.pending.len() - produces.others
+    }
+
+    /// Whether anything waits for a flush or for replicas, and so has a deadline.
+    pub(crate) fn has_waiters(&self) -> bool {
+        !self.produces.borrow().pending.is_empty()
     }
 
     /// Appends the batches of a call, and replies when the `acks` of all are met.
@@ -72,11 +93,17 @@ impl Replicas {
         self.cx.metrics.stage_queue(begun.since(call.received));
         let parts = call.parts.len();
         assert!(parts > 0 && parts <= limits::PRODUCE_PARTS_MAX, "a call of {parts} parts");
-        let pending =
-            PendingProduce { open: parts, outcomes: smallvec![None; parts], caller, received: call.received, begun };
+        let pending = PendingProduce {
+            open: parts,
+            outcomes: smallvec![None; parts],
+            caller,
+            received: call.received,
+            begun,
+            is_produce: true,
+        };
         let options =
             AppendOptions { acks: call.acks, deadline: call.deadline, now: begun, now_ms: self.cx.rt.wall_ms() };
-        let (key, mut dir) = (self.produces.borrow_mut().pending.insert(pending), None);
+        let (key, mut dir) = (self.produces.borrow_mut().insert(pending), None);
         self.update(|table, effects| {
             for (index, part) in call.parts.into_iter().enumerate() {
                 dir = dir.take().or_else(|| table.get(part.partition).map(|replica| replica.dir.clone()));
@@ -94,7 +121,7 @@ impl Replicas {
         if let Some(dir) = dir {
             dir.cycles.on_produce();
         }
-        if self.produces_waiting() > 0 {
+        if self.has_waiters() {
             self.wake_timer();
         }
     }
@@ -110,10 +137,7 @@ impl Replicas {
     ) -> Result<(), ProduceError> {
         let AppendOptions { acks, deadline, now, .. } = options;
         let replica = table.get_mut(part.partition).ok_or_else(|| self.not_led(part.partition))?;
-        // Requests that time out release their memory budget, but their batches stay in memory until they are written.
-        if replica.dir.has_stalled(now, FLUSH_WAIT) {
-            return Err(ProduceError::Storage);
-        }
+        self.admit(replica, acks, now)?;
         let Appended { base_offset, end_offset, log_append_time_ms } = self.append(replica, part, options)?;
         let leader = replica.role.leader_mut().expect("only a leader's log is appended to here");
         let flush_deadline = now.after(FLUSH_WAIT).max(deadline);
@@ -122,19 +146,27 @@ impl Replicas {
         Ok(())
     }
 
-    /// Appends one batch. For a duplicate, returns where the original batch is.
+    /// Whether the replica takes a batch now.
+    fn admit(&self, replica: &LocalReplica, acks: Acks, now: Monotonic) -> Result<(), ProduceError> {
+        // Requests that time out release their memory budget, but their batches stay in memory until they are written.
+        if replica.dir.has_stalled(now, FLUSH_WAIT) {
+            return Err(ProduceError::Storage);
+        }
+        match replica.role.leader() {
+            None => Err(self.not_led(replica.id)),
+            Some(leader) if !leader.serves() => Err(ProduceError::NotLeader),
+            Some(leader) => leader.admit(acks).map_err(|_| ProduceError::NotEnoughReplicas),
+        }
+    }
+
+    /// Appends a producer's batch. For a duplicate, returns where the original batch is.
     fn append(
         &self,
         replica: &mut LocalReplica,
         part: &ProducePart,
         options: AppendOptions,
     ) -> Result<Appended, ProduceError> {
-        let (AppendOptions { acks, now, now_ms, .. }, skipped) = (options, &mut self.produces.borrow_mut().skipped);
-        let Role::Leader(leading) = &mut replica.role else { return Err(self.not_led(part.partition)) };
-        if !leading.leader.serves() {
-            return Err(ProduceError::NotLeader);
-        }
-        leading.leader.admit(acks).map_err(|_| ProduceError::NotEnoughReplicas)?;
+        let (AppendOptions { now, now_ms, .. }, skipped) = (options, &mut self.produces.borrow_mut().skipped);
         let of_append = |time_ms: i64| part.header.is_log_append_time().then_some(time_ms);
         let verdict = replica.log.producers().check(&part.header);
         if let Ok(ProducerVerdict::First) | Err(SequenceError::OutOfOrderSequence { .. }) = verdict
@@ -147,22 +179,34 @@ impl Replicas {
                 if self.cx.config.injected.answer_duplicates_at_once { base_offset } else { last_offset + 1 };
             return Ok(Appended { base_offset, end_offset, log_append_time_ms: of_append(timestamp) });
         }
-        if (replica.dir.is_at_limit() || now < leading.follower_full_until) && !self.keeps_offsets(part.partition) {
+        if replica.dir.is_at_limit() || matches!(&replica.role, Role::Leader(it) if now < it.follower_full_until) {
             return Err(ProduceError::Storage);
         }
-        let epoch = leading.leader.leader_epoch();
-        let header = part.header.appended_at(&part.batch, now_ms);
-        let appended = replica.log.append(&part.batch, &header, epoch, now_ms)?;
+        let offsets = self.write(replica, &part.batch, &part.header, now, now_ms)?;
         skipped.on_appended(part.partition, &part.header);
+        Ok(Appended { base_offset: offsets.start, end_offset: offsets.end, log_append_time_ms: of_append(now_ms) })
+    }
+
+    /// Gives an admitted batch its offsets, and wakes the flush cycles and the followers' streams.
+    fn write(
+        &self,
+        replica: &mut LocalReplica,
+        batch: &[u8],
+        header: &BatchHeader,
+        now: Monotonic,
+        now_ms: i64,
+    ) -> Result<Range<i64>, ProduceError> {
+        let Role::Leader(leading) = &mut replica.role else { return Err(ProduceError::NotLeader) };
+        let appended =
+            replica.log.append(batch, &header.appended_at(batch, now_ms), leading.leader.leader_epoch(), now_ms)?;
         leading.leader.on_appended(LogEndOffset(appended.last_offset + 1), now);
-        leading.on_grown(part.partition);
-        let (records, bytes) = (part.header.record_count.max(0) as usize, part.batch.len());
-        self.cx.metrics.produced(records, bytes);
+        leading.on_grown(replica.id);
+        let records = header.record_count.max(0) as usize;
+        self.cx.metrics.produced(records, batch.len());
         replica.metrics.counters.records_in.add(records as u64);
-        replica.metrics.counters.bytes_in.add(bytes as u64);
+        replica.metrics.counters.bytes_in.add(batch.len() as u64);
         replica.mark_dirty();
-        let (base_offset, end_offset) = (appended.base_offset, appended.last_offset + 1);
-        Ok(Appended { base_offset, end_offset, log_append_time_ms: of_append(now_ms) })
+        Ok(appended.base_offset..appended.last_offset + 1)
     }
 
     /// Why nothing can be appended to a partition that is not led here.
@@ -184,15 +228,19 @@ impl Replicas {
     pub(super) fn finish_part(&self, ticket: ProduceTicket, outcome: ProduceOutcome) {
         let key = (ticket.0 >> PART_BITS) as usize;
         let index = (ticket.0 & ((1 << PART_BITS) - 1)) as usize;
-        let all = &mut self.produces.borrow_mut().pending;
+        let Produces { pending: all, others, .. } = &mut *self.produces.borrow_mut();
         let pending = all.get_mut(key).expect("a ticket names a call that is not finished");
         assert!(pending.outcomes[index].replace(outcome).is_none(), "part {index} was finished twice");
         pending.open -= 1;
         if pending.open == 0 {
-            let PendingProduce { outcomes, caller, received, begun, .. } = all.remove(key);
+            let PendingProduce { outcomes, caller, received, begun, is_produce, .. } = all.remove(key);
             let now = self.cx.rt.now();
-            self.cx.metrics.stage_total(now.since(received));
-            if outcomes.iter().flatten().any(Result::is_ok) {
+            if is_produce {
+                self.cx.metrics.stage_total(now.since(received));
+            } else {
+                *others -= 1;
+            }
+            if is_produce && outcomes.iter().flatten().any(Result::is_ok) {
                 self.cx.metrics.stage_acks(now.since(begun));
             }
             caller.reply::<ShardProduce>(outcomes.into_iter().flatten().collect());

@@ -5,25 +5,19 @@
 //! other brokers fail.
 
 use groups::{Allowance, Budget, Memory};
-use metadata::controller::offsets_topic;
-use model::PartitionId;
 
-use super::{Coordinators, shortened};
+use super::{GroupCoordinators, shortened};
 
-impl Coordinators {
+impl GroupCoordinators {
     pub(super) fn allowance(&self) -> Allowance {
-        Allowance { used: self.memory_used.get(), limit: self.memory_limit.get() }
+        Allowance { used: self.shared.memory_used.get(), limit: self.shared.memory_limit.get() }
     }
 
     /// Sets the limits for a shard that leads `led` partitions of `__consumer_offsets`.
     pub(super) fn limit_groups(&self, led: usize) {
-        let (image, table) = (self.cx.image(), self.replicas.table());
-        let ids = offsets_topic(&image).into_iter().flat_map(|topic| {
-            topic.partitions.iter().map(|(index, _)| PartitionId { topic_id: topic.id, partition: *index })
-        });
-        let replicas = ids.filter(|id| table.get(*id).is_some()).count().max(1);
+        let replicas = self.partitions().iter().filter(|id| self.replicas.table().get(**id).is_some()).count().max(1);
         let Memory { groups, members } = self.cx.budgets.memory.groups;
-        self.memory_limit.set(Memory { groups: groups / replicas * led, members: members / replicas * led });
+        self.shared.memory_limit.set(Memory { groups: groups / replicas * led, members: members / replicas * led });
     }
 
     pub(super) fn on_group_refused(&self, group_id: &str, budget: Budget) {

@@ -13,12 +13,12 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use model::{BrokerId, PartitionId};
 
-use super::Coordinators;
+use super::GroupCoordinators;
 use crate::message::AskLeader;
 
 const INTERVAL: Duration = Duration::from_secs(3);
 
-impl Coordinators {
+impl GroupCoordinators {
     /// Runs for as long as the shard lives.
     pub(crate) async fn track_remote_offsets(self: Rc<Self>) {
         let mut known: BTreeMap<PartitionId, Range<i64>> = BTreeMap::new();
@@ -40,7 +40,7 @@ impl Coordinators {
 
     /// The partitions with committed offsets and without an in-sync replica on this broker.
     async fn remote_partitions(&self) -> BTreeSet<PartitionId> {
-        let (image, shown, mut remote) = (self.cx.image(), self.shown.borrow().clone(), BTreeSet::new());
+        let (image, shown, mut remote) = (self.cx.image(), self.shared.shown.borrow().clone(), BTreeSet::new());
         for group in shown.iter().flat_map(|groups| groups.iter()) {
             for of_topic in group.offsets.chunk_by(|one, other| one.0 == other.0) {
                 let Some(topic) = image.topic_by_name(&of_topic[0].0) else { continue };

@@ -6,10 +6,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use groups::{GroupStatus, Rebalances};
+use groups::{GroupStatus, Groups, Rebalances};
 use model::{LeaderEpoch, Monotonic, PartitionId};
 
-use super::{Coordinator, Coordinators};
+use super::{Coordinator, GroupCoordinators};
 use crate::limits;
 
 /// The status that was shown last.
@@ -33,7 +33,7 @@ struct Mark {
     rebalances: Rebalances,
 }
 
-impl Coordinators {
+impl GroupCoordinators {
     /// Publishes the groups' status to the metrics, if it has changed.
     pub(crate) async fn update_metrics(&self, published: &mut Published) {
         self.cx.metrics.set_group_memory(self.allowance());
@@ -58,18 +58,18 @@ impl Coordinators {
             published.by_partition.insert(coordinator.partition, now);
         }
         if has_changed {
-            self.shown.replace(published.by_partition.values().map(|(_, groups)| groups.clone()).collect());
-            self.cx.metrics.groups.put(self.shown.borrow().clone());
+            self.shared.shown.replace(published.by_partition.values().map(|(_, groups)| groups.clone()).collect());
+            self.cx.metrics.groups.put(self.shared.shown.borrow().clone());
         }
         let now = self.cx.rt.now();
         published.next = now.after(now.since(begun) * limits::GROUPS_SHOWN_PAUSE);
     }
 
-    async fn group_statuses(&self, coordinator: &Coordinator) -> Vec<GroupStatus> {
+    async fn group_statuses(&self, coordinator: &Coordinator<Groups>) -> Vec<GroupStatus> {
         let mut all: Vec<GroupStatus> = Vec::new();
         loop {
             let after = all.last().map(|group| group.group_id.clone());
-            let some = coordinator.state.borrow().groups.statuses(after.as_deref(), limits::GROUP_OFFSETS_PER_LOOK);
+            let some = coordinator.state.borrow().machine.statuses(after.as_deref(), limits::GROUP_OFFSETS_PER_LOOK);
             if some.is_empty() {
                 return all;
             }
@@ -79,9 +79,9 @@ impl Coordinators {
     }
 }
 
-impl Coordinator {
+impl Coordinator<Groups> {
     fn mark(&self) -> Mark {
-        let groups = &self.state.borrow().groups;
+        let groups = &self.state.borrow().machine;
         Mark { leader_epoch: self.leader_epoch, end_offset: groups.end_offset(), rebalances: groups.rebalances() }
     }
 }
