@@ -30,6 +30,7 @@ mod describe_cluster;
 mod describe_configs;
 mod describe_groups;
 mod describe_log_dirs;
+mod describe_producers;
 mod describe_quorum;
 mod describe_topic_partitions;
 mod describe_user_scram_credentials;
@@ -66,8 +67,10 @@ mod session;
 pub mod shape;
 mod sync_group;
 mod throttle;
+mod txn_offset_commit;
 mod unregister_broker;
 mod update_features;
+mod write_txn_markers;
 
 use std::future::Future;
 use std::pin::Pin;
@@ -146,6 +149,8 @@ apis! {
         DeleteRecords 0..=2 => delete_records::run,
         InitProducerId 0..=5 => init_producer_id::run,
         OffsetForLeaderEpoch 2..=4 => offset_for_leader_epoch::run,
+        WriteTxnMarkers 1..=1 => write_txn_markers::run,
+        TxnOffsetCommit 0..=5 => txn_offset_commit::run,
         DescribeAcls 1..=3 => describe_acls::run,
         CreateAcls 1..=3 => create_acls::run,
         DeleteAcls 1..=3 => delete_acls::run,
@@ -167,6 +172,7 @@ apis! {
         DescribeQuorum 0..=2 => describe_quorum::run,
         UpdateFeatures 0..=2 => update_features::run,
         DescribeCluster 0..=2 => describe_cluster::run,
+        DescribeProducers 0..=0 => describe_producers::run,
         UnregisterBroker 0..=0 => unregister_broker::run,
         ListConfigResources 0..=1 => list_config_resources::run,
         DescribeTopicPartitions 0..=0 => describe_topic_partitions::run,

@@ -119,7 +119,7 @@ impl Mesh {
         mesh
     }
 
-    /// Calls another executor. The message is queued when this returns, so calls keep their order.
+    /// Calls an executor, which may be this one. The message is queued when this returns, so calls keep their order.
     pub(crate) fn call<C: Call>(&self, to: Core, call: C) -> ReplyFuture<C> {
         let (sender, receiver) = local::oneshot();
         let (from, number) = (self.0.index, self.0.calls.borrow_mut().insert(sender));
@@ -127,7 +127,6 @@ impl Mesh {
             Core::Metadata => 0,
             Core::Shard(shard) => 1 + shard.0,
         };
-        assert_ne!(to, from, "an executor must not call itself");
         self.send(to, Envelope::Call { from, number, request: call.into_request().into() });
         ReplyFuture(receiver, PhantomData)
     }

@@ -6,6 +6,7 @@
 
 mod directories;
 mod records;
+mod transactions;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,6 +31,8 @@ pub(crate) use directories::{
     OldestSegments, PauseFollowing, ResumeFollowing, TakeOver,
 };
 pub(crate) use records::*;
+
+pub(crate) use self::transactions::*;
 
 /// A call to an executor, from another or from itself. Its type determines the receiver and the type of the reply.
 pub trait Call: 'static {
@@ -108,6 +111,14 @@ calls! {
         EpochEnds(EpochEnds) -> Vec<EpochEndOutcome>,
         /// Pass a request to the coordinator of a consumer group.
         CoordinateGroup(CoordinateGroup) -> Result<groups::Response, groups::Error>,
+        /// Pass a commit of offsets to the coordinator of a group, once its partition belongs to the open transaction.
+        CommitInTransaction(CommitInTransaction) -> Result<Result<groups::Response, groups::Error>, ProduceError>,
+        /// Pass a request to the coordinator of a transactional id.
+        CoordinateTransaction(CoordinateTransaction) -> Result<::transactions::Response, ::transactions::Error>,
+        /// End a transaction in one partition, and reply when the marker is replicated.
+        WriteMarker(WriteMarker) -> Result<(), ProduceError>,
+        /// List the producers that leaders know.
+        DescribeProducers(DescribeProducers) -> Vec<Result<Vec<storage::producers::ProducerState>, FetchError>>,
         /// Report the sizes of this shard's logs.
         DescribeLogs(DescribeLogs) -> Vec<LogSize>,
         /// Report the sizes and the traffic of this shard's logs, and the disk space.
@@ -138,7 +149,7 @@ calls! {
         PauseFollowing(PauseFollowing) -> Option<LeaderEpoch>,
         /// Follow again. If the replica's directory has changed, it begins there with an empty log.
         ResumeFollowing(ResumeFollowing) -> (),
-        /// The shard takes over a follower's replication stream or a repair's connection, and replies when it ends.
+        /// The shard takes over a follower's replication stream, or a connection for repairs or calls, and replies when it ends.
         ReplicaStream(ReplicaStream) -> (),
     }
 

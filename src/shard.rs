@@ -9,7 +9,8 @@
 //! repair, scrub                   repairs damaged logs from other replicas; looks for damage
 //! assign                          applies new metadata: opens and closes replicas, and sets their roles
 //! lead, follow                    replication, on the leaders' side and on the followers'
-//! logs, reads, coordinator        flushes and maintains the logs; reads them for consumers; consumer groups
+//! logs, reads, coordinator        flushes and maintains the logs; reads them for consumers; groups and transactions
+//! calls                           calls between the coordinators of transactions and leaders, also on other brokers
 //! replicas                        the table of replicas; appends; the requests that wait for a replica
 //! log_dirs, log_dir, streams      the data directories, their flush cycles and pacers; what is queued for other brokers
 //! context                         the shard's ids, runtime and settings, and its view of the cluster
@@ -17,6 +18,7 @@
 
 mod assign;
 mod budgets;
+mod calls;
 mod context;
 mod coordinator;
 mod follow;
@@ -51,12 +53,13 @@ use storage::disk::Disk;
 use crate::limits::{self, MemoryLeft};
 use crate::mesh::Caller;
 use crate::message::{
-    Call, CheckDirectories, DescribeDamage, DescribeLogs, EpochEnds, MetadataHealth, ShardLoad, ShardRequest,
-    ShardStart,
+    Call, CheckDirectories, DescribeDamage, DescribeLogs, DescribeProducers, EpochEnds, MetadataHealth, ShardLoad,
+    ShardRequest, ShardStart,
 };
 use assign::Assigner;
+use calls::Calls;
 use context::Context;
-use coordinator::GroupCoordinators;
+use coordinator::{GroupCoordinators, TransactionCoordinators};
 use follow::Followers;
 use housekeeping::{Cleaner, Housekeeping};
 use lead::Leaders;
@@ -80,6 +83,8 @@ pub(crate) struct Shard {
     logs: Rc<Logs>,
     pub(crate) reads: Reads,
     coordinators: Rc<GroupCoordinators>,
+    transactions: Rc<TransactionCoordinators>,
+    calls: Rc<Calls>,
     leaders: Rc<Leaders>,
     pub(crate) followers: Rc<Followers>,
     assigner: Rc<Assigner>,
@@ -98,6 +103,8 @@ impl Shard {
         let logs = Rc::new(Logs::new(cx.clone(), dirs.clone(), replicas.clone()));
         let reads = Reads::new(cx.clone(), replicas.clone());
         let coordinators = Rc::new(GroupCoordinators::new(cx.clone(), replicas.clone(), Default::default()));
+        let calls = Rc::new(Calls::new(cx.clone(), dialer.clone()));
+        let transactions = Rc::new(TransactionCoordinators::new(cx.clone(), replicas.clone(), calls.clone().into()));
         let leaders = Rc::new(Leaders::new(cx.clone(), replicas.clone(), logs.clone()));
         let followers = Rc::new(Followers::new(cx.clone(), dialer.clone(), replicas.clone(), logs.clone()));
         let assigner = Rc::new(Assigner {
@@ -127,7 +134,9 @@ impl Shard {
         cx.rt.spawn(leaders.clone().send_offsets());
         cx.rt.spawn(followers.clone().send_log_starts());
         cx.rt.spawn(logs.clone().watch_disks());
-        cx.rt.spawn(track_leaderships(replicas.clone(), coordinators.clone()));
+        cx.rt.spawn(track_leaderships(replicas.clone(), coordinators.clone(), transactions.clone()));
+        cx.rt.spawn(transactions.clone().keep_time());
+        cx.rt.spawn(calls.clone().enlist_newcomers(replicas.clone()));
         cx.rt.spawn(coordinators.clone().keep_time());
         cx.rt.spawn(coordinators.clone().track_remote_offsets());
         let waiting_is_over = Flag::default();
@@ -138,6 +147,8 @@ impl Shard {
             logs,
             reads,
             coordinators,
+            transactions,
+            calls,
             leaders,
             followers,
             assigner,
@@ -172,6 +183,15 @@ impl Shard {
             }),
             ShardRequest::DescribeDamage(_) => caller.reply::<DescribeDamage>(self.repairs.describe()),
             ShardRequest::CoordinateGroup(call) => self.coordinators.coordinate(call.partition, call.ask, caller),
+            ShardRequest::CommitInTransaction(call) => self.serve_in_task(caller, call, async |shard, call| {
+                shard.coordinators.commit_in_transaction(call, &shard.calls).await
+            }),
+            ShardRequest::CoordinateTransaction(call) => self.transactions.coordinate(call.partition, call.ask, caller),
+            ShardRequest::WriteMarker(call) => {
+                self.serve_in_task(caller, call, async |shard, call| shard.coordinators.write_marker(call).await)
+            }
+            ShardRequest::DescribeProducers(call) => caller
+                .reply::<DescribeProducers>(call.0.iter().map(|id| self.replicas.describe_producers(*id)).collect()),
             ShardRequest::DeleteRecords(call) => {
                 self.serve_in_task(caller, call, async |shard, call| {
                     shard.leaders.delete_records(call.parts, call.timeout).await
@@ -209,6 +229,7 @@ impl Shard {
             ShardRequest::ReplicaStream(call) => {
                 self.serve_in_task(caller, call, async |shard, call| match call.hello.purpose {
                     Purpose::Repair { .. } => shard.repairs.serve(call.connection, call.hello.node).await,
+                    Purpose::Calls { .. } => shard.calls.serve(call.connection, call.hello.node).await,
                     _ => shard.leaders.serve_follower(call.connection, call.hello).await,
                 });
             }
@@ -259,9 +280,14 @@ impl Shard {
 }
 
 /// Starts and ends coordinators with the leaderships of their partitions.
-async fn track_leaderships(replicas: Rc<Replicas>, groups: Rc<GroupCoordinators>) {
+async fn track_leaderships(
+    replicas: Rc<Replicas>,
+    groups: Rc<GroupCoordinators>,
+    transactions: Rc<TransactionCoordinators>,
+) {
     loop {
         replicas.leaderships_changed.notified().await;
         groups.track_leaderships();
+        transactions.track_leaderships();
     }
 }

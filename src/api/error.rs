@@ -39,6 +39,7 @@ use metadata::controller::{
     MembersError, ReassignError,
 };
 use metadata::request::SubmitError;
+use model::transaction::EnlistError;
 use storage::batch::{BatchError, ProducedError};
 
 use crate::api::Header;
@@ -85,7 +86,9 @@ impl KafkaCode for ResponseError {
 
 /// Codes that a later version of an API added, as (API, version, code, replacement). Clients of older versions get the
 /// replacement, because they treat a code that they do not know as a permanent error.
-const NEWER_CODES: [(ApiKey, i16, ResponseError, ResponseError); 5] = [
+const NEWER_CODES: [(ApiKey, i16, ResponseError, ResponseError); 7] = [
+    (ApiKey::Produce, 11, ResponseError::TransactionAbortable, ResponseError::InvalidTxnState),
+    (ApiKey::TxnOffsetCommit, 4, ResponseError::TransactionAbortable, ResponseError::InvalidTxnState),
     (ApiKey::Metadata, 6, ResponseError::ListenerNotFound, ResponseError::LeaderNotAvailable),
     (ApiKey::Produce, 4, ResponseError::KafkaStorageError, ResponseError::NotLeaderOrFollower),
     (ApiKey::Fetch, 6, ResponseError::KafkaStorageError, ResponseError::NotLeaderOrFollower),
@@ -115,6 +118,13 @@ impl KafkaCode for ProduceError {
             ProduceError::OutOfOrderSequence => ResponseError::OutOfOrderSequenceNumber,
             ProduceError::InvalidProducerEpoch => ResponseError::InvalidProducerEpoch,
             ProduceError::Storage => ResponseError::KafkaStorageError,
+            // Producers would not repeat a batch after an error about coordinators.
+            ProduceError::NotEnlisted(EnlistError::Unavailable) => ResponseError::NotEnoughReplicas,
+            ProduceError::NotEnlisted(EnlistError::Fenced) => ResponseError::InvalidProducerEpoch,
+            ProduceError::NotEnlisted(EnlistError::WrongProducer) => ResponseError::InvalidProducerIdMapping,
+            ProduceError::NotEnlisted(EnlistError::NotAdded | EnlistError::OverLimit)
+            | ProduceError::TooManyTransactions => ResponseError::TransactionAbortable,
+            ProduceError::CoordinatorFenced => ResponseError::TransactionCoordinatorFenced,
         };
         error.code()
     }

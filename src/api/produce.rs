@@ -27,7 +27,7 @@ use model::{PartitionId, ShardId};
 use replication::Acks;
 use security::acl::Operation;
 use security::quota::Rate;
-use storage::batch::ProducedError;
+use storage::batch::{ProducedError, ProducedLimits};
 
 use crate::api::error::{self, Code, KafkaCode};
 use crate::api::leader_hint::LeaderHints;
@@ -36,10 +36,12 @@ use crate::api::{Close, Header, RequestContext};
 use crate::broker::{Broker, TimeSlice};
 use crate::limits;
 use crate::mesh::ReplyFuture;
-use crate::message::{ProduceOutcome, ProducePart, ShardProduce};
+use crate::message::{InTransaction, ProduceOutcome, ProducePart, ShardProduce};
 
 /// First version whose responses name the leader if it is another broker.
 const LEADER_HINTS_SINCE: i16 = 10;
+/// First version in which a transactional batch adds its partition to the transaction (KIP-890).
+const ADDS_PARTITIONS_SINCE: i16 = 12;
 
 /// A produce request that has handed its batches to their shards and is waiting for the acknowledgements.
 pub(crate) struct Pending {
@@ -113,6 +115,8 @@ pub(super) async fn start(context: &RequestContext, request: ProduceRequest) -> 
         let batches = request.topic_data.iter().flat_map(|topic| &topic.partition_data).flat_map(|it| &it.records);
         response.throttle_time_ms = quota.charge(batches.map(|batch| batch.len()).sum());
     }
+    let is_v2 = header.version >= ADDS_PARTITIONS_SINCE;
+    let transaction = request.transactional_id.as_ref().map(|id| InTransaction { id: id.as_str().into(), is_v2 });
     let mut refused = false;
     let mut slice = TimeSlice::new(&broker.rt, received);
     // The metadata of a new topic may arrive a moment later, so the request waits for it. If this batch were refused
@@ -135,9 +139,7 @@ pub(super) async fn start(context: &RequestContext, request: ProduceRequest) -> 
                 .ok_or_else(|| Refusal::new(ResponseError::InvalidRequiredAcks, "acks must be -1, 0 or 1"))
                 .and_then(|_| locate(&topic, &topic_data, partition_data, header.version));
             let checked = match located {
-                Ok((topic, id)) => {
-                    check(broker, &mut slice, topic, id, partition_data, &request.transactional_id).await
-                }
+                Ok((topic, id)) => check(broker, &mut slice, topic, id, partition_data, &transaction).await,
                 Err(refusal) => Err(refusal),
             };
             match checked {
@@ -213,14 +215,12 @@ async fn check(
     topic: &Topic,
     partition: PartitionId,
     data: &PartitionProduceData,
-    transactional_id: &Option<kafka_protocol::messages::TransactionalId>,
+    transaction: &Option<InTransaction>,
 ) -> Result<ProducePart, Refusal> {
-    if transactional_id.is_some() {
-        return Err(Refusal::new(ResponseError::InvalidTxnState, "transactions are not supported"));
-    }
     let batch = data.records.clone().unwrap_or_default();
     let gone = || Refusal::new(ResponseError::UnknownTopicOrPartition, "the topic is being deleted");
     let (allowed, codec) = broker.shard.cx.view.batch_limits(topic.id, broker.rt.wall_ms()).ok_or_else(gone)?;
+    let allowed = ProducedLimits { is_transactional: transaction.is_some(), ..allowed };
     let refuse = |error: ProducedError| {
         if let ProducedError::Timestamp { .. } = error {
             broker.shard.housekeeping.on_timestamps_refused(&topic.name, &batch);
@@ -228,7 +228,7 @@ async fn check(
         Refusal { code: error.code(), message: error.to_string(), records: error.records().to_vec() }
     };
     let (batch, header) = broker.batch_checks.admit(slice, &batch, allowed, codec).await.map_err(refuse)?;
-    Ok(ProducePart { partition, batch, header })
+    Ok(ProducePart { partition, batch, header, transaction: transaction.clone() })
 }
 
 impl Pending {

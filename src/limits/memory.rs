@@ -80,6 +80,7 @@ pub(crate) struct StoredMemory {
     /// The shard's share of [`partitions_bytes`], which the controller enforces for the whole broker.
     pub partitions: usize,
     pub groups: groups::Memory,
+    pub transactions: usize,
 }
 
 impl StoredMemory {
@@ -87,7 +88,7 @@ impl StoredMemory {
     pub(crate) fn new(memory_bytes: u64, shards: usize) -> StoredMemory {
         let share = usize::try_from(memory_bytes).unwrap_or(usize::MAX) / shards.max(1);
         let groups = groups::Memory { groups: share / 8, members: share / 16 };
-        StoredMemory { partitions: partitions_bytes(memory_bytes) / shards.max(1), groups }
+        StoredMemory { partitions: partitions_bytes(memory_bytes) / shards.max(1), groups, transactions: share / 32 }
     }
 }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use model::transaction::EnlistError;
 use model::{BrokerId, LeaderEpoch, Monotonic, PartitionId};
 use replication::offsets::ReplicaOffsets;
 use replication::{Acknowledged, Acks};
@@ -26,6 +27,8 @@ pub struct ProducePart {
     pub batch: Bytes,
     /// The header with which the batch is stored.
     pub header: BatchHeader,
+    /// Set exactly if the batch is transactional.
+    pub transaction: Option<super::InTransaction>,
 }
 
 /// The result of a produce request for one partition.
@@ -59,6 +62,14 @@ pub enum ProduceError {
     /// The disk is full, or the log is offline.
     #[error("storage error")]
     Storage,
+    /// The coordinator has not confirmed that the partition belongs to the batch's transaction; nothing was written.
+    #[error(transparent)]
+    NotEnlisted(#[from] EnlistError),
+    #[error("the partition has too many open transactions")]
+    TooManyTransactions,
+    /// A marker comes from an earlier coordinator than the producer's last one.
+    #[error("fenced by a newer coordinator")]
+    CoordinatorFenced,
 }
 
 /// A read of partitions of one shard.

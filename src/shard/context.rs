@@ -4,6 +4,8 @@
 use std::cell::Cell;
 use std::sync::Arc;
 
+use cluster::peer::hello::{Hello, PEER_FORMAT, Purpose};
+use cluster::peer::supported::Supported;
 use config::Config;
 use config::running::Running;
 use futures_lite::future::or;
@@ -18,7 +20,7 @@ use super::placement::ShardMap;
 use super::view::View;
 use crate::limits::{self, ShardMemory, StoredMemory};
 use crate::mesh::{Mesh, ReplyFuture};
-use crate::message::{AwaitCurrent, Call, Core, MetadataRequest, SharedImage};
+use crate::message::{AwaitCurrent, Call, Core, MetadataRequest, ShardRequest, SharedImage};
 
 /// What a shard gets from the executor that runs it.
 pub(crate) struct Host {
@@ -112,6 +114,28 @@ impl Context {
     /// The call is queued when this returns.
     pub(super) fn ask_metadata_core<C: Call<To = MetadataRequest>>(&self, call: C) -> ReplyFuture<C> {
         self.mesh.call(Core::Metadata, call)
+    }
+
+    /// Calls the shard that owns a partition. If that is this one, the call too begins only later.
+    pub(super) fn ask_owner<C: Call<To = ShardRequest>>(&self, id: PartitionId, call: C) -> ReplyFuture<C> {
+        self.mesh.call(Core::Shard(self.shard_of(id)), call)
+    }
+
+    /// The first message on a connection from this shard to another broker.
+    pub(super) fn hello(&self, to: BrokerId, purpose: Purpose) -> Result<Hello, &'static str> {
+        let image = self.image();
+        let me = image.brokers().get(&self.me).ok_or("this broker is not registered")?;
+        Ok(Hello {
+            format: PEER_FORMAT,
+            cluster_id: Some(image.cluster_id().to_owned()),
+            node: self.me,
+            directory_id: me.directory_id,
+            broker_epoch: Some(me.epoch),
+            to,
+            purpose,
+            supports: Supported::OURS,
+            introduction: None,
+        })
     }
 
     /// Waits until this shard has applied all changes of leaders that were committed before the call. Returns false if

@@ -11,6 +11,7 @@ mod effects;
 mod groups;
 mod load;
 mod machine;
+mod transactions;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -31,6 +32,7 @@ use crate::mesh::Caller;
 use machine::{Ask, Effects, Event, Machine, Unserved};
 
 pub(super) use self::groups::{GroupCoordinators, Published};
+pub(super) use self::transactions::TransactionCoordinators;
 
 /// The coordinators of one kind on a shard.
 pub(super) struct Coordinators<M: Machine> {
@@ -50,6 +52,8 @@ pub(super) struct Coordinator<M: Machine> {
     leader_epoch: LeaderEpoch,
     state: RefCell<State<M>>,
     is_loaded: Cell<bool>,
+    /// Whether a task waits for the machine's awaited offset.
+    is_watched: Cell<bool>,
     /// What the shard's sums and metrics have counted of this coordinator.
     counted: Cell<M::Counts>,
 }
@@ -124,6 +128,11 @@ impl<M: Machine> Coordinators<M> {
         topic.partitions.iter().map(|(index, _)| PartitionId { topic_id: topic.id, partition: *index }).collect()
     }
 
+    /// How many of them have a replica on this shard; at least 1.
+    fn local_partitions(&self) -> usize {
+        self.partitions().iter().filter(|id| self.replicas.table().get(**id).is_some()).count().max(1)
+    }
+
     fn leads_in(&self, id: PartitionId) -> Option<LeaderEpoch> {
         self.replicas.table().leader(id).filter(|leader| leader.serves()).map(Leader::leader_epoch)
     }
@@ -155,7 +164,14 @@ impl<M: Machine> Coordinators<M> {
 impl<M: Machine> Coordinator<M> {
     fn new(partition: PartitionId, leader_epoch: LeaderEpoch, machine: M) -> Self {
         let state = State { machine, effects: Effects::<M>::new(), callers: Slab::new(), early: Some(Vec::new()) };
-        Coordinator { partition, leader_epoch, state: state.into(), is_loaded: false.into(), counted: Cell::default() }
+        Coordinator {
+            partition,
+            leader_epoch,
+            state: state.into(),
+            is_loaded: false.into(),
+            is_watched: false.into(),
+            counted: Cell::default(),
+        }
     }
 
     fn next_deadline(&self) -> u64 {
@@ -189,4 +205,9 @@ impl<M: Machine> Coordinator<M> {
     fn refuse_early(&self, why: Unserved) {
         self.take_early().into_iter().for_each(|(_, caller)| caller.reply::<M::Call>(Err(M::error(why))));
     }
+}
+
+/// Names come from clients, and may be long.
+fn shortened(name: &str) -> &str {
+    &name[..name.floor_char_boundary(100)]
 }

@@ -18,6 +18,7 @@ mod space;
 mod table;
 mod tails;
 mod tombstones;
+mod transactions;
 mod watch;
 
 use std::cell::{Cell, Ref, RefCell, RefMut};
@@ -32,13 +33,14 @@ use storage::log::ReadCache;
 use super::context::Context;
 use crate::limits::MemoryLeft;
 use crate::message::FetchError;
-use outbox::Outbox;
 
 pub(super) use damage::Missing;
-pub(super) use produce::Awaited;
+pub(super) use outbox::Outbox;
+pub(super) use produce::{Awaited, Newcomer};
 pub(super) use readers::Readers;
 pub(super) use replica::{BeginOffset, Following, Leading, LocalReplica, Read, Refused, Role};
 pub(super) use table::Table;
+pub(super) use transactions::Guard;
 
 pub(crate) struct Replicas {
     cx: Rc<Context>,
@@ -67,6 +69,8 @@ pub(crate) struct Replicas {
     pub(super) proposals: Outbox<IsrProposal>,
     /// Followers that have deleted records, and whose leaders must be told.
     pub(super) trimmed: Outbox<PartitionId>,
+    /// Partitions for the coordinators of transactions to confirm.
+    pub(super) newcomers: Outbox<Newcomer>,
     /// Notified when this shard may have begun or stopped leading partitions.
     pub(super) leaderships_changed: Notify,
 }
@@ -89,6 +93,7 @@ impl Replicas {
             last_session: Cell::new(0),
             proposals: Outbox::default(),
             trimmed: Outbox::default(),
+            newcomers: Outbox::default(),
             leaderships_changed: Notify::default(),
             cx,
         }

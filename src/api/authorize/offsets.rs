@@ -8,11 +8,11 @@ use kafka_protocol::messages::offset_fetch_response::{
     OffsetFetchResponseGroup, OffsetFetchResponsePartitions, OffsetFetchResponseTopics,
 };
 use kafka_protocol::messages::*;
-use security::acl::Operation;
+use security::acl::{Operation, ResourceType};
 
-use super::{Access, Authorize, GROUP_DENIED, TOPIC_DENIED, group, take_denied, topic};
+use super::{Access, Authorize, GROUP_DENIED, TOPIC_DENIED, TRANSACTIONAL_ID_DENIED, group, take_denied, topic};
 use crate::api::error::Code;
-use crate::api::offset_fetch;
+use crate::api::{offset_fetch, txn_offset_commit};
 
 impl Authorize for OffsetCommitRequest {
     type Answer = OffsetCommitResponse;
@@ -37,6 +37,25 @@ fn refuse_commits(
         let partitions = topic.partitions.iter().map(|it| refuse(it.partition_index)).collect();
         OffsetCommitResponseTopic::default().with_name(topic.name).with_partitions(partitions)
     })
+}
+
+impl Authorize for TxnOffsetCommitRequest {
+    type Answer = TxnOffsetCommitResponse;
+
+    async fn guard(mut self, access: Access<'_>, serve: impl AsyncFnOnce(Self) -> Self::Answer) -> Self::Answer {
+        let refuse =
+            |topics: &[_], code| topics.iter().map(|it| txn_offset_commit::refuse(it, code)).collect::<Vec<_>>();
+        if !access.permits(Operation::Write, (ResourceType::TransactionalId, &self.transactional_id)) {
+            return TxnOffsetCommitResponse::default().with_topics(refuse(&self.topics, TRANSACTIONAL_ID_DENIED));
+        }
+        if !access.permits(Operation::Read, group(&self.group_id)) {
+            return TxnOffsetCommitResponse::default().with_topics(refuse(&self.topics, GROUP_DENIED));
+        }
+        let denied = take_denied(&mut self.topics, |it| access.permits(Operation::Read, topic(&it.name)));
+        let mut response = serve(self).await;
+        response.topics.extend(refuse(&denied, TOPIC_DENIED));
+        response
+    }
 }
 
 impl Authorize for OffsetDeleteRequest {

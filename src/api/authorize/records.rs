@@ -10,14 +10,14 @@ use security::acl::{Operation, ResourceType};
 use super::{
     Access, Authorize, CLUSTER_DENIED, THE_CLUSTER, TOPIC_DENIED, TRANSACTIONAL_ID_DENIED, take_denied, topic, whole,
 };
-use crate::api::{Close, EncodedResponse, Pending};
+use crate::api::{Close, EncodedResponse, Pending, describe_producers, write_txn_markers};
 
 // Its handler asks `Access::topic`. `replica_id` gives no right: followers do not fetch.
 whole! {
     FetchRequest => Result<EncodedResponse, Close>: nothing;
 }
 
-/// Its handler asks [`Access::topic`], and refuses a transactional batch in a request without a transactional id.
+/// Its handler asks [`Access::topic`], and admits a transactional batch only in a request with a transactional id.
 impl Authorize for ProduceRequest {
     type Answer = Result<Pending, Close>;
 
@@ -118,5 +118,26 @@ impl Authorize for DeleteRecordsRequest {
             DeleteRecordsTopicResult::default().with_name(topic.name).with_partitions(partitions)
         }));
         response
+    }
+}
+
+impl Authorize for DescribeProducersRequest {
+    type Answer = DescribeProducersResponse;
+
+    async fn guard(mut self, access: Access<'_>, serve: impl AsyncFnOnce(Self) -> Self::Answer) -> Self::Answer {
+        let denied = take_denied(&mut self.topics, |it| access.permits(Operation::Read, topic(&it.name)));
+        let mut response = serve(self).await;
+        response.topics.extend(denied.iter().map(|topic| describe_producers::refuse(topic, TOPIC_DENIED)));
+        response
+    }
+}
+
+impl Authorize for WriteTxnMarkersRequest {
+    type Answer = WriteTxnMarkersResponse;
+
+    async fn guard(self, access: Access<'_>, serve: impl AsyncFnOnce(Self) -> Self::Answer) -> Self::Answer {
+        let is_allowed =
+            access.sees(Operation::ClusterAction, THE_CLUSTER) || access.permits(Operation::Alter, THE_CLUSTER);
+        if is_allowed { serve(self).await } else { write_txn_markers::refuse(&self, CLUSTER_DENIED) }
     }
 }

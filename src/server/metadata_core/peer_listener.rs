@@ -156,7 +156,7 @@ impl PeerListener {
                 control.clone().serve(read, write, version).await;
                 Ok(())
             }
-            Purpose::Replication { to_shard, .. } | Purpose::Repair { to_shard } => {
+            Purpose::Replication { to_shard, .. } | Purpose::Repair { to_shard } | Purpose::Calls { to_shard } => {
                 self.pass_to_shard(incoming, &local, to_shard as usize).await
             }
         }

@@ -115,13 +115,28 @@ impl<M: Machine> Coordinator<M> {
                 return this.tell(&all, Event::Replicated(id));
             };
             this.tell(&all, Event::NotReplicated(id, write_error(error)));
-            // The newest batch stands for all earlier ones.
-            let is_newest = |leader: &replication::Leader| leader.offsets().log_end().0 == end_offset;
-            while this.of_leader(&all, is_newest) == Some(true) && this.high_watermark(&all) < Some(end_offset) {
+            this.watch(&all).await;
+        });
+    }
+
+    /// Calls the machine whenever the high watermark passes its awaited offset, until it has none.
+    pub(super) async fn watch(self: &Rc<Self>, all: &Rc<Coordinators<M>>) {
+        if self.is_watched.replace(true) {
+            return;
+        }
+        let awaited = || self.high_watermark(all).and(self.state.borrow().machine.awaited_offset());
+        while let Some(offset) = awaited() {
+            if all
+                .replicas
+                .until_replicated(self.partition, self.leader_epoch, offset + 1, Awaited::Shown)
+                .await
+                .is_err()
+            {
                 all.cx.rt.sleep(LATE_PAUSE).await;
             }
-            this.act(&all, |_, _, _| {});
-        });
+            self.act(all, |_, _, _| {});
+        }
+        self.is_watched.set(false);
     }
 }
 

@@ -3,6 +3,7 @@
 mod budgets;
 mod lag;
 mod metrics;
+mod transactional;
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -16,7 +17,7 @@ use model::transaction::Marker;
 use model::{LeaderEpoch, ProducerId};
 
 use super::machine::{Event, Machine, Unserved};
-use super::{Coordinator, Coordinators};
+use super::{Coordinator, Coordinators, shortened};
 use crate::message::CoordinateGroup;
 use crate::shard::context::Context;
 
@@ -142,8 +143,4 @@ fn report(removals: &[Removal]) {
     if removals.len() > GROUPS_MAX {
         tracing::info!("{} more groups removed members", removals.len() - GROUPS_MAX);
     }
-}
-
-fn shortened(name: &str) -> &str {
-    &name[..name.floor_char_boundary(100)]
 }

@@ -48,6 +48,7 @@ pub(super) async fn run<M: Machine>(coordinators: Rc<Coordinators<M>>, coordinat
     for (ask, caller) in coordinator.take_early() {
         coordinator.ask(&coordinators, ask, caller);
     }
+    coordinator.watch(&coordinators).await;
 }
 
 /// Tries to load the machine until that succeeds or the leadership ends.

@@ -36,10 +36,14 @@ pub(in crate::shard) trait Machine: Sized + 'static {
     fn create(cx: &Context, leader_epoch: LeaderEpoch) -> Self;
     /// Applies a record, which may belong to a transaction. Returns false if no coordinator has written it.
     fn apply(&mut self, offset: i64, transaction: Option<ProducerId>, key: &[u8], value: Option<&[u8]>) -> bool;
-    fn apply_marker(&mut self, offset: i64, marker: &Marker);
+    fn apply_marker(&mut self, _offset: i64, _marker: &Marker) {}
     fn on(&mut self, event: Event, cx: &Context, now: Now, effects: &mut Effects<Self>);
     /// When [`Event::Timer`] is due, in monotonic ms.
     fn next_deadline(&self) -> Option<u64>;
+    /// The machine waits for the high watermark to pass this offset, even if its write has failed or was not its own.
+    fn awaited_offset(&self) -> Option<i64> {
+        None
+    }
     /// The shard now leads this many partitions of the topic.
     fn on_leaderships(all: &Coordinators<Self>, led: usize);
     /// Runs before each call.

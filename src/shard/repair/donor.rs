@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use cluster::peer::Connection;
 use cluster::peer::excerpt::{ExcerptRequest, decode_answer};
-use cluster::peer::hello::{Hello, PEER_FORMAT, Purpose};
-use cluster::peer::supported::Supported;
+use cluster::peer::hello::Purpose;
 use futures_lite::future::or;
 use model::{BrokerId, PartitionId};
 use net::peer_frame;
@@ -74,20 +73,10 @@ impl<'a> Peer<'a> {
     async fn dial(&self) -> Result<Connection, String> {
         let (cx, id) = (&self.repairs.cx, self.partition);
         let image = cx.image();
-        let me = image.brokers().get(&cx.me).ok_or("this broker is not registered")?;
         let other = image.brokers().get(&self.broker).ok_or("it is not registered")?;
         let address = other.peer.as_ref().ok_or("it has no address for peers")?;
-        let hello = Hello {
-            format: PEER_FORMAT,
-            cluster_id: Some(image.cluster_id().to_owned()),
-            node: cx.me,
-            directory_id: me.directory_id,
-            broker_epoch: Some(me.epoch),
-            to: self.broker,
-            purpose: Purpose::Repair { to_shard: ShardMap::of(other).shard_of(id, image.partition(id)).0 as u32 },
-            supports: Supported::OURS,
-            introduction: None,
-        };
+        let to_shard = ShardMap::of(other).shard_of(id, image.partition(id)).0 as u32;
+        let hello = cx.hello(self.broker, Purpose::Repair { to_shard })?;
         let frame_bytes_max = limits::REPLICA_FRAME_BYTES + cx.config.broker.socket_request_max_bytes;
         let dialed = self.repairs.dialer.dial(&cx.rt, (&address.host, address.port), &hello, frame_bytes_max).await;
         dialed.map_err(|error| error.to_string())

@@ -1,9 +1,11 @@
 //! Appends producers' batches, and answers each request when its `acks` are met.
 //!
 //! *Invariants*: when [`Replicas::produce`] returns, each batch has its offsets, unless it was refused or is queued
-//! until this shard becomes leader (`early`). Each batch of a [`ShardProduce`] gets exactly one outcome.
+//! until this shard becomes leader (`early`), or until a transaction's coordinator has answered (`enlisting`).
+//! Each batch of a [`ShardProduce`] gets exactly one outcome.
 
 mod early;
+mod enlisting;
 mod own;
 mod skipped;
 
@@ -25,6 +27,8 @@ use crate::limits;
 use crate::mesh::Caller;
 use crate::message::{ProduceError, ProduceOutcome, ProducePart, ShardProduce};
 use early::Early;
+use enlisting::Enlisting;
+pub(crate) use enlisting::Newcomer;
 pub(crate) use own::Awaited;
 use skipped::Skipped;
 
@@ -41,6 +45,7 @@ const FLUSH_WAIT: Duration = Duration::from_secs(30);
 #[derive(Clone, Copy)]
 struct AppendOptions {
     acks: Acks,
+    received: Monotonic,
     deadline: Monotonic,
     now: Monotonic,
     now_ms: i64,
@@ -54,6 +59,7 @@ pub(super) struct Produces {
     others: usize,
     /// Batches for partitions that this shard is about to lead.
     early: Vec<Early>,
+    enlisting: Enlisting,
     skipped: Skipped,
 }
 
@@ -101,20 +107,19 @@ impl Replicas {
             begun,
             is_produce: true,
         };
-        let options =
-            AppendOptions { acks: call.acks, deadline: call.deadline, now: begun, now_ms: self.cx.rt.wall_ms() };
+        let options = AppendOptions {
+            acks: call.acks,
+            received: call.received,
+            deadline: call.deadline,
+            now: begun,
+            now_ms: self.cx.rt.wall_ms(),
+        };
         let (key, mut dir) = (self.produces.borrow_mut().insert(pending), None);
         self.update(|table, effects| {
             for (index, part) in call.parts.into_iter().enumerate() {
                 dir = dir.take().or_else(|| table.get(part.partition).map(|replica| replica.dir.clone()));
                 let ticket = ProduceTicket((key << PART_BITS | index) as u64);
-                match self.append_batch(table, &part, ticket, options, effects) {
-                    Ok(()) => {}
-                    Err(ProduceError::NotLeader) if self.is_about_to_lead(table, part.partition) => {
-                        self.produces.borrow_mut().early.push(Early::new(part, ticket, options));
-                    }
-                    Err(error) => self.refuse_part(&part, ticket, error),
-                }
+                self.place(table, (part, ticket, options), None, effects);
             }
         });
         self.cx.metrics.stage_append(self.cx.rt.now().since(begun));
@@ -123,6 +128,24 @@ impl Replicas {
         }
         if self.has_waiters() {
             self.wake_timer();
+        }
+    }
+
+    /// Appends a part, or lets it wait, or refuses it. `confirmed` is what a coordinator has just confirmed.
+    fn place(
+        &self,
+        table: &mut Table,
+        (part, ticket, options): (ProducePart, ProduceTicket, AppendOptions),
+        confirmed: Option<&Newcomer>,
+        effects: &mut Effects,
+    ) {
+        let Some(part) = self.hold_back(table, (part, ticket, options), confirmed) else { return };
+        match self.append_batch(table, &part, ticket, options, effects) {
+            Ok(()) => {}
+            Err(ProduceError::NotLeader) if self.is_about_to_lead(table, part.partition) => {
+                self.produces.borrow_mut().early.push(Early::new(part, ticket, options));
+            }
+            Err(error) => self.refuse_part(&part, ticket, error),
         }
     }
 
@@ -173,6 +196,11 @@ impl Replicas {
             && let Some(error) = skipped.error_of_skipped(part.partition, &part.header, now)
         {
             return Err(error);
+        }
+        // Each transaction of version 2 begins at 0, so an earlier batch is still on its way.
+        let is_v2 = part.transaction.as_ref().is_some_and(|transaction| transaction.is_v2);
+        if is_v2 && verdict == Ok(ProducerVerdict::First) && part.header.base_sequence != 0 {
+            return Err(ProduceError::OutOfOrderSequence);
         }
         if let ProducerVerdict::Duplicate { base_offset, last_offset, timestamp } = verdict? {
             let end_offset =

@@ -24,6 +24,7 @@ use storage::log::{Log, ReadDone, ReadError, ReadPlan};
 
 use super::readers::Readers;
 use super::tombstones::LeaderTombstones;
+use super::transactions::Markers;
 use crate::limits;
 use crate::shard::log_dir::LogDir;
 use crate::shard::streams::to_follower::Urgency;
@@ -71,6 +72,7 @@ pub(crate) struct Leading {
     /// The last proposed change of in-sync replicas, to log each change once.
     pub(crate) logged_proposal: Option<IsrProposal>,
     pub(crate) tombstones: LeaderTombstones,
+    pub(super) markers: Markers,
     /// Until then, the disk of an in-sync follower counts as at its limit.
     pub(super) follower_full_until: Monotonic,
     /// The log start offsets that followers have reported.
@@ -263,6 +265,7 @@ impl Leading {
             sent,
             logged_proposal: None,
             tombstones: LeaderTombstones::default(),
+            markers: Markers::default(),
             follower_full_until: Monotonic(0),
             log_starts,
             begins,

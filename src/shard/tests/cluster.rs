@@ -211,7 +211,7 @@ impl Cluster {
         let batch = values.iter().fold(BatchBuilder::new(0), |batch, value| batch.with(NewRecord::value(value)));
         let bytes = batch.build();
         let header = batch::validate(&bytes).expect("a valid batch");
-        let part = ProducePart { partition: id(partition), batch: Bytes::from(bytes), header };
+        let part = ProducePart { partition: id(partition), batch: Bytes::from(bytes), header, transaction: None };
         let (received, deadline) = (self.driver.now(), self.driver.now().after(Duration::from_secs(30)));
         let (caller, reply) = Caller::here();
         let call = ShardProduce { acks, deadline, received, parts: vec![part] };

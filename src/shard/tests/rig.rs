@@ -126,7 +126,7 @@ impl Rig {
     pub(super) fn begin_append(&self, partition: i32, batch: BatchBuilder) -> ReplyFuture<ShardProduce> {
         let bytes = batch.build();
         let header = batch::validate(&bytes).expect("a valid batch");
-        let part = ProducePart { partition: id(partition), batch: Bytes::from(bytes), header };
+        let part = ProducePart { partition: id(partition), batch: Bytes::from(bytes), header, transaction: None };
         let (received, deadline) = (self.rt.now(), self.rt.now().after(Duration::from_secs(60)));
         let (caller, reply) = Caller::here();
         let call = ShardProduce { acks: Acks::All, deadline, received, parts: vec![part] };

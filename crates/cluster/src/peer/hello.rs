@@ -76,6 +76,8 @@ pub enum Purpose {
     /// Requests for the records that a damaged replica lacks, and their answers. Builds before protocol version 4 close
     /// such a connection.
     Repair { to_shard: u32 },
+    /// Calls between the coordinators of transactions and the leaders of partitions, from protocol version 6 on.
+    Calls { to_shard: u32 },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -121,7 +123,7 @@ struct HelloRecord {
     format: u32,
     /// Encoded right after `format`, at a fixed position, so that tools that monitor or partition the network can tell
     /// connections apart.
-    #[prost(oneof = "PurposeRecord", tags = "2, 3, 4, 5, 40")]
+    #[prost(oneof = "PurposeRecord", tags = "2, 3, 4, 5, 40, 41")]
     purpose: Option<PurposeRecord>,
     #[prost(string, optional, tag = "6")]
     cluster_id: Option<String>,
@@ -166,6 +168,8 @@ enum PurposeRecord {
     Replication(ReplicationRecord),
     #[prost(uint32, tag = "40")]
     Repair(u32),
+    #[prost(uint32, tag = "41")]
+    Calls(u32),
 }
 
 #[derive(Clone, Copy, PartialEq, prost::Message)]
@@ -227,6 +231,7 @@ impl Hello {
             Purpose::Control => PurposeRecord::Control(true),
             Purpose::Bootstrap => PurposeRecord::Bootstrap(true),
             Purpose::Repair { to_shard } => PurposeRecord::Repair(to_shard),
+            Purpose::Calls { to_shard } => PurposeRecord::Calls(to_shard),
             Purpose::Replication { from_shard, to_shard, window_bytes, serves_reads } => {
                 PurposeRecord::Replication(ReplicationRecord { from_shard, to_shard, window_bytes, serves_reads })
             }
@@ -257,6 +262,7 @@ impl Hello {
                 PurposeRecord::Control(_) => Purpose::Control,
                 PurposeRecord::Bootstrap(_) => Purpose::Bootstrap,
                 PurposeRecord::Repair(to_shard) => Purpose::Repair { to_shard },
+                PurposeRecord::Calls(to_shard) => Purpose::Calls { to_shard },
                 PurposeRecord::Replication(ReplicationRecord { from_shard, to_shard, window_bytes, serves_reads }) => {
                     Purpose::Replication { from_shard, to_shard, window_bytes, serves_reads }
                 }
@@ -341,7 +347,12 @@ mod tests {
     fn encoded_messages_decode_to_the_same() {
         let replication =
             |window_bytes| Purpose::Replication { from_shard: 0, to_shard: 3, window_bytes, serves_reads: false };
-        let streams = [replication(None), replication(Some(1 << 20)), Purpose::Repair { to_shard: 0 }];
+        let streams = [
+            replication(None),
+            replication(Some(1 << 20)),
+            Purpose::Repair { to_shard: 0 },
+            Purpose::Calls { to_shard: 2 },
+        ];
         for purpose in [Purpose::Raft, Purpose::Control, Purpose::Bootstrap].into_iter().chain(streams) {
             let said = hello(purpose);
             assert_eq!(Hello::from_bytes(&said.to_bytes()).unwrap(), said);

@@ -15,7 +15,7 @@ impl GroupCoordinators {
 
     /// Sets the limits for a shard that leads `led` partitions of `__consumer_offsets`.
     pub(super) fn limit_groups(&self, led: usize) {
-        let replicas = self.partitions().iter().filter(|id| self.replicas.table().get(**id).is_some()).count().max(1);
+        let replicas = self.local_partitions();
         let Memory { groups, members } = self.cx.budgets.memory.groups;
         self.shared.memory_limit.set(Memory { groups: groups / replicas * led, members: members / replicas * led });
     }

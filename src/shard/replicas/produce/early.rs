@@ -46,11 +46,7 @@ impl Replicas {
         let (now, now_ms) = (self.cx.rt.now(), self.cx.rt.wall_ms());
         self.update(|table, effects| {
             for Early { part, ticket, options, .. } in waiting {
-                if let Err(error) =
-                    self.append_batch(table, &part, ticket, AppendOptions { now, now_ms, ..options }, effects)
-                {
-                    self.refuse_part(&part, ticket, error);
-                }
+                self.place(table, (part, ticket, AppendOptions { now, now_ms, ..options }), None, effects);
             }
         });
     }

@@ -14,6 +14,7 @@
 use std::time::Duration;
 
 use hashbrown::HashMap;
+use model::transaction::EnlistError;
 use model::{Monotonic, PartitionId};
 use storage::batch::BatchHeader;
 use storage::producers::sequence_distance;
@@ -50,9 +51,13 @@ impl Skipped {
             ProduceError::NotLeader
             | ProduceError::UnknownPartition
             | ProduceError::NotEnoughReplicas
+            | ProduceError::NotEnlisted(EnlistError::Unavailable)
             | ProduceError::Storage => true,
             ProduceError::NotEnoughReplicasAfterAppend
             | ProduceError::TimedOut
+            | ProduceError::NotEnlisted(_)
+            | ProduceError::TooManyTransactions
+            | ProduceError::CoordinatorFenced
             | ProduceError::OutOfOrderSequence
             | ProduceError::InvalidProducerEpoch => false,
         };

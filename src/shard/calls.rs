@@ -1,0 +1,182 @@
+//! Calls to the leader of any partition, on this broker or another: leaders ask the coordinators of transactions, and
+//! coordinators send markers to leaders.
+//!
+//! *Invariants*: each attempt looks up the leader anew, and ends when the metadata names another one. No call waits for
+//! another, so a partition without a leader delays only its own.
+//! *Why* not the replication streams: they exist only between shards that share partitions, and queue behind data.
+
+mod link;
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use cluster::peer::Dialer;
+use futures_lite::future::or;
+use metadata::controller::transactions_topic;
+use metadata::image::Image;
+use model::transaction::{Enlist, EnlistError, Enlisted, Marker, Producer};
+use model::{BrokerId, LeaderEpoch, Monotonic, PartitionId};
+use serde::{Deserialize, Serialize};
+
+use super::context::Context;
+use super::replicas::{Newcomer, Replicas};
+use crate::message::{CoordinateTransaction, InTransaction, ProduceError, TransactionRequest, WriteMarker};
+use link::Link;
+
+/// The first and the longest pause before another attempt; it doubles each time.
+const PAUSE_MIN: Duration = Duration::from_millis(2);
+const PAUSE_MAX: Duration = Duration::from_millis(250);
+/// How long a marker's attempt may take. The leader answers sooner, unless its disk is slow.
+const MARKER_WAIT: Duration = Duration::from_secs(10);
+
+/// The encoding of these two is part of the protocol between brokers: see [`metadata::request::wire`].
+#[derive(Serialize, Deserialize)]
+enum Question {
+    /// For the leader of this partition of `__transaction_state`.
+    Enlist(PartitionId, Enlist),
+    WriteMarker(WriteMarker),
+}
+
+#[derive(Serialize, Deserialize)]
+enum Answer {
+    Enlist(Result<Enlisted, EnlistError>),
+    /// Whether the transaction has ended in the partition. If not, another attempt may succeed.
+    WriteMarker(bool),
+}
+
+pub(super) struct Calls {
+    cx: Rc<Context>,
+    dialer: Dialer,
+    links: RefCell<BTreeMap<BrokerId, Rc<Link>>>,
+}
+
+fn leader_of(image: &Image, id: PartitionId) -> Option<(BrokerId, LeaderEpoch)> {
+    image.partition(id).and_then(|partition| Some((partition.leader?, partition.leader_epoch)))
+}
+
+impl Calls {
+    pub(super) fn new(cx: Rc<Context>, dialer: Dialer) -> Calls {
+        Calls { cx, dialer, links: RefCell::default() }
+    }
+
+    /// Asks the coordinators about the partitions whose batches wait, for as long as the shard lives.
+    pub(super) async fn enlist_newcomers(self: Rc<Self>, replicas: Rc<Replicas>) {
+        loop {
+            replicas.newcomers.filled().await;
+            let mut by_producer = BTreeMap::<(InTransaction, Producer), Vec<Newcomer>>::new();
+            for newcomer in replicas.newcomers.take() {
+                by_producer.entry((newcomer.transaction.clone(), newcomer.producer)).or_default().push(newcomer);
+            }
+            for ((transaction, producer), newcomers) in by_producer {
+                let (calls, replicas) = (self.clone(), replicas.clone());
+                self.cx.rt.spawn(async move {
+                    let partitions = newcomers.iter().map(|it| it.partition).collect();
+                    let epoch_min = newcomers.iter().map(|it| it.guard.coordinator_epoch).max().unwrap_or(-1);
+                    let answer =
+                        calls.enlist((&transaction, producer), partitions, epoch_min, newcomers[0].until).await;
+                    newcomers.iter().for_each(|newcomer| replicas.on_enlisted(newcomer, answer));
+                });
+            }
+        }
+    }
+
+    /// Has a coordinator of at least `epoch_min` confirm that the partitions belong to the producer's open transaction.
+    pub(super) async fn enlist(
+        self: &Rc<Self>,
+        (transaction, producer): (&InTransaction, Producer),
+        partitions: Vec<PartitionId>,
+        epoch_min: i32,
+        until: Monotonic,
+    ) -> Result<(), EnlistError> {
+        let enlist =
+            Enlist { transactional_id: transaction.id.to_string(), producer, partitions, is_v2: transaction.is_v2 };
+        let find = |image: &Image| {
+            let topic = transactions_topic(image)?;
+            Some(PartitionId {
+                topic_id: topic.id,
+                partition: groups::partition_for(&transaction.id, topic.partition_count()),
+            })
+        };
+        // Without the topic, no coordinator can have given out this producer's id.
+        let coordinator = self.cx.view.await_metadata(until, find).await.ok_or(EnlistError::Unavailable)?;
+        let mut pause = PAUSE_MIN;
+        while self.cx.rt.now() < until {
+            match self.ask_leader(coordinator, until, |_| Question::Enlist(coordinator, enlist.clone())).await {
+                Some(Answer::Enlist(Ok(enlisted))) if enlisted.coordinator_epoch >= epoch_min => return Ok(()),
+                Some(Answer::Enlist(Err(error))) if error != EnlistError::Unavailable => return Err(error),
+                _ => self.pause(&mut pause).await,
+            }
+        }
+        Err(EnlistError::Unavailable)
+    }
+
+    /// Ends a transaction in a partition. Tries until the marker is replicated, the topic is deleted, or the marker is not
+    /// wanted any more; returns false in the last case.
+    pub(super) async fn write_marker(
+        self: &Rc<Self>,
+        partition: PartitionId,
+        (marker, is_v2, prepare_offset): (Marker, bool, i64),
+        is_wanted: impl Fn() -> bool,
+    ) -> bool {
+        let (prepare_offset, mut pause) = (Some(prepare_offset), PAUSE_MIN);
+        let question = |leader_epoch| {
+            Question::WriteMarker(WriteMarker { partition, leader_epoch, marker, is_v2, prepare_offset })
+        };
+        while is_wanted() {
+            if self.cx.view.borrow_image().topic(partition.topic_id).is_none() {
+                return true;
+            }
+            match self.ask_leader(partition, self.cx.rt.now().after(MARKER_WAIT), question).await {
+                Some(Answer::WriteMarker(true)) => return true,
+                _ => self.pause(&mut pause).await,
+            }
+        }
+        false
+    }
+
+    async fn pause(&self, pause: &mut Duration) {
+        or(self.cx.rt.sleep(*pause), self.cx.view.changed.next()).await;
+        *pause = (*pause * 2).min(PAUSE_MAX);
+    }
+
+    /// One attempt; `None`: it has no answer, but may have had its effect.
+    async fn ask_leader(
+        self: &Rc<Self>,
+        id: PartitionId,
+        until: Monotonic,
+        question: impl FnOnce(LeaderEpoch) -> Question,
+    ) -> Option<Answer> {
+        let leader = leader_of(&self.cx.view.borrow_image(), id)?;
+        let asked = async {
+            match (leader.0 == self.cx.me, question(leader.1)) {
+                (true, question) => Some(self.answer(question).await),
+                (false, question) => self.link(leader.0).ask(question).await,
+            }
+        };
+        let is_replaced = |image: &Image| (leader_of(image, id) != Some(leader)).then_some(());
+        or(asked, async { self.cx.view.await_metadata(until, is_replaced).await.and(None) }).await
+    }
+
+    /// Passes a question to the shard of this broker that owns its partition.
+    async fn answer(&self, question: Question) -> Answer {
+        match question {
+            Question::Enlist(partition, enlist) => {
+                let ask: TransactionRequest = Box::new(move |transactions, image, now, ticket, effects| {
+                    let names = |id| image.topic(id).map(|topic| topic.name.clone());
+                    transactions.add(now, ticket, &enlist, &names, effects);
+                });
+                Answer::Enlist(match self.cx.ask_owner(partition, CoordinateTransaction { partition, ask }).await {
+                    Ok(Ok(transactions::Response::Enlist(answer))) => answer,
+                    _ => Err(EnlistError::Unavailable),
+                })
+            }
+            Question::WriteMarker(call) => {
+                // A newer epoch of the producer begins only when this transaction has ended everywhere.
+                let written = self.cx.ask_owner(call.partition, call).await;
+                Answer::WriteMarker(matches!(written, Ok(Ok(()) | Err(ProduceError::InvalidProducerEpoch))))
+            }
+        }
+    }
+}

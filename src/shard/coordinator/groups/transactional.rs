@@ -1,0 +1,46 @@
+//! Offsets in transactions. Their partition of `__consumer_offsets` takes part as any other does, but its batches and
+//! markers pass through the group's coordinator, whose state follows the log.
+
+use std::rc::Rc;
+
+use groups::{Error, Response};
+use model::transaction::EnlistError;
+
+use super::GroupCoordinators;
+use crate::limits;
+use crate::mesh::Caller;
+use crate::message::{CommitInTransaction, CoordinateGroup, ProduceError, WriteMarker};
+use crate::shard::calls::Calls;
+
+impl GroupCoordinators {
+    pub(in crate::shard) async fn commit_in_transaction(
+        self: &Rc<Self>,
+        CommitInTransaction { commit, transaction, producer }: CommitInTransaction,
+        calls: &Rc<Calls>,
+    ) -> Result<Result<Response, Error>, ProduceError> {
+        let (partition, until) = (commit.partition, self.cx.rt.now().after(limits::ENLISTING_MAX));
+        let mut confirmed = None;
+        while let Some(guard) = self.replicas.guard(partition, producer)?.filter(|guard| confirmed != Some(*guard)) {
+            calls.enlist((&transaction, producer), vec![partition], guard.coordinator_epoch, until).await?;
+            confirmed = Some(guard);
+        }
+        // No marker comes between here and the append: a commit waits only for a load, during which markers are refused.
+        let (caller, reply) = Caller::here::<CoordinateGroup>();
+        self.coordinate(partition, commit.ask, caller);
+        reply.await.map_err(|_| ProduceError::NotEnlisted(EnlistError::Unavailable))
+    }
+
+    /// Writes a marker to any partition that this shard leads.
+    pub(in crate::shard) async fn write_marker(self: &Rc<Self>, call: WriteMarker) -> Result<(), ProduceError> {
+        let has_groups =
+            metadata::controller::offsets_topic(&self.cx.image()).is_some_and(|it| it.id == call.partition.topic_id);
+        let loaded =
+            || self.current(call.partition).ok().filter(|it| it.is_loaded.get()).ok_or(ProduceError::NotLeader);
+        let coordinator = has_groups.then(loaded).transpose()?;
+        let (offset, replicated) = self.replicas.write_marker(&call)?;
+        if let Some((coordinator, offset)) = coordinator.zip(offset) {
+            coordinator.act(self, |groups, _, _| groups.replay_marker(offset, &call.marker));
+        }
+        replicated.await
+    }
+}
