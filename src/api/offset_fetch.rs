@@ -1,18 +1,20 @@
 //! OffsetFetch (API 9).
 //!
 //! *Behaviour*: a partition without a committed offset is reported with offset -1 and no error.
+//! With `require_stable`, an offset that an open transaction may replace gets UNSTABLE_OFFSET_COMMIT (KIP-447).
 //! *Versions*: 1 to 9. From 8 on a request has several groups. The codec does not have version 10, which names topics
 //! by id.
 
 use futures_util::future::join_all;
 use groups::{FetchOffsets, FetchedOffset, FetchedTopic, TopicPartitions};
+use kafka_protocol::ResponseError;
 use kafka_protocol::messages::offset_fetch_response::{
     OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions, OffsetFetchResponseTopic,
     OffsetFetchResponseTopics,
 };
 use kafka_protocol::messages::{GroupId, OffsetFetchRequest, OffsetFetchResponse, TopicName};
 
-use crate::api::error::Code;
+use crate::api::error::{Code, NONE};
 use crate::api::groups::{ask, outcome, text};
 use crate::api::{Header, RequestContext};
 use crate::broker::Broker;
@@ -21,18 +23,18 @@ use crate::broker::Broker;
 type Wanted = Option<Vec<(TopicName, Vec<i32>)>>;
 
 pub(super) async fn run(context: &RequestContext, request: OffsetFetchRequest) -> OffsetFetchResponse {
-    let (broker, header) = (&context.broker, context.header);
+    let (broker, header, wants_stable) = (&context.broker, context.header, request.require_stable);
     if header.version >= 8 {
         let groups = request.groups.into_iter().map(|group| {
             let topics =
                 group.topics.map(|topics| topics.into_iter().map(|one| (one.name, one.partition_indexes)).collect());
-            of_group(broker, group.group_id, topics)
+            of_group(broker, group.group_id, topics, wants_stable)
         });
         return OffsetFetchResponse::default().with_groups(join_all(groups).await);
     }
     // In version 1 an empty list means no partitions; from 2 on null means all.
     let topics = request.topics.map(|topics| topics.into_iter().map(|one| (one.name, one.partition_indexes)).collect());
-    match fetch(broker, &request.group_id, topics.clone()).await {
+    match fetch(broker, &request.group_id, topics.clone(), wants_stable).await {
         Ok(found) => {
             OffsetFetchResponse::default().with_topics(found.iter().map(|topic| old_topic(header, topic)).collect())
         }
@@ -41,15 +43,20 @@ pub(super) async fn run(context: &RequestContext, request: OffsetFetchRequest) -
     }
 }
 
-async fn of_group(broker: &Broker, group_id: GroupId, topics: Wanted) -> OffsetFetchResponseGroup {
-    let response = match fetch(broker, &group_id, topics).await {
+async fn of_group(broker: &Broker, group_id: GroupId, topics: Wanted, wants_stable: bool) -> OffsetFetchResponseGroup {
+    let response = match fetch(broker, &group_id, topics, wants_stable).await {
         Ok(found) => OffsetFetchResponseGroup::default().with_topics(found.iter().map(topic).collect()),
         Err(error) => OffsetFetchResponseGroup::default().with_error_code(error.code()),
     };
     response.with_group_id(group_id)
 }
 
-async fn fetch(broker: &Broker, group_id: &str, topics: Wanted) -> Result<Vec<FetchedTopic>, groups::Error> {
+async fn fetch(
+    broker: &Broker,
+    group_id: &str,
+    topics: Wanted,
+    wants_stable: bool,
+) -> Result<Vec<FetchedTopic>, groups::Error> {
     let id = group_id.to_owned();
     let found = ask(broker, group_id, move |groups, _, ticket, effects| {
         let topics = topics.as_ref().map(|topics| {
@@ -57,7 +64,18 @@ async fn fetch(broker: &Broker, group_id: &str, topics: Wanted) -> Result<Vec<Fe
         });
         groups.fetch_offsets(ticket, &FetchOffsets { group_id: &id, topics }, effects);
     });
-    outcome!(found.await, FetchOffsets)
+    let mut found: Result<Vec<FetchedTopic>, _> = outcome!(found.await, FetchOffsets);
+    for offset in found.iter_mut().flatten().flat_map(|topic| &mut topic.partitions).filter(|it| it.is_unstable) {
+        offset.is_unstable = wants_stable;
+        if wants_stable {
+            (offset.offset, offset.leader_epoch, offset.metadata) = (-1, -1, Default::default());
+        }
+    }
+    found
+}
+
+fn code(found: &FetchedOffset) -> Code {
+    if found.is_unstable { ResponseError::UnstableOffsetCommit.code() } else { NONE }
 }
 
 fn topic(found: &FetchedTopic) -> OffsetFetchResponseTopics {
@@ -67,6 +85,7 @@ fn topic(found: &FetchedTopic) -> OffsetFetchResponseTopics {
             .with_committed_offset(partition.offset)
             .with_committed_leader_epoch(partition.leader_epoch)
             .with_metadata(Some(text(&partition.metadata)))
+            .with_error_code(code(partition))
     });
     OffsetFetchResponseTopics::default().with_partitions(partitions.collect()).with_name(TopicName(text(&found.topic)))
 }
@@ -82,6 +101,7 @@ fn old_partition(header: Header, found: &FetchedOffset) -> OffsetFetchResponsePa
         .with_committed_offset(found.offset)
         .with_committed_leader_epoch(if header.version >= 5 { found.leader_epoch } else { -1 })
         .with_metadata(Some(text(&found.metadata)))
+        .with_error_code(code(found))
 }
 
 /// Sets the error on every requested partition, because version 1 has no top-level error code.
