@@ -197,6 +197,7 @@ impl KafkaCode for ProducedError {
             ProducedError::Several(_)
             | ProducedError::Gaps { .. }
             | ProducedError::Control
+            | ProducedError::NotTransactional
             | ProducedError::Records(_)
             | ProducedError::NoKey(_)
             | ProducedError::Producer(_) => ResponseError::InvalidRecord,

@@ -82,6 +82,7 @@ impl View {
             timestamp_max: wall_ms.saturating_add(config.message_timestamp_after_max_ms),
             needs_keys: config.compaction.is_some(),
             is_log_append_time: config.is_log_append_time,
+            is_transactional: false,
         };
         Some((limits, config.compression_type))
     }

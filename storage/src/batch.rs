@@ -19,6 +19,7 @@ mod build;
 mod check;
 mod empty;
 mod iterate;
+mod marker;
 pub mod produced;
 mod recompress;
 
@@ -27,6 +28,7 @@ pub use check::{Checked, RecordCheck};
 pub use empty::ForConsumers;
 pub(crate) use empty::{begin_gap_at, write_gap_within};
 pub use iterate::{BadBatch, Batches, batches};
+pub use marker::{marker, read_marker};
 pub(crate) use produced::correct;
 pub use produced::{Produced, ProducedError, ProducedLimits};
 pub use recompress::recompress;

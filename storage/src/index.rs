@@ -5,7 +5,8 @@
 //! *Invariants*: in an offset index, offsets and positions rise strictly. In a time index, timestamps rise strictly,
 //! and offsets never fall. The number of entries is bounded. A file that breaks these rules is refused as a whole: an
 //! index can always be rebuilt.
-//! *Not here*: when the files are written, and what is kept in memory of the active segment (`log`).
+//! *Not here*: when the files are written, and what is kept in memory of the active segment (`log`); the third
+//! index, of aborted transactions (`aborts`).
 //! *Why* an entry pairs a batch's *last* offset with its start position: Kafka's tools expect that. Lookups are still
 //! correct: an entry at or below the target offset never points past the batch that holds the target.
 //!
@@ -14,9 +15,11 @@
 //! .timeindex  timestamp i64 | offset minus the segment's base offset u32               big-endian, 12 bytes an entry
 //! ```
 
+mod aborts;
 mod offsets;
 mod times;
 
+pub use aborts::{AbortEntry, AbortIndex, AbortIndexError};
 pub use offsets::{OffsetEntry, OffsetIndex};
 pub use times::{TimeEntry, TimeIndex};
 

@@ -20,6 +20,7 @@
 //! [`Log::needs_flush`]: if it is true, the log must be part of the next flush cycle. Once a plan has started
 //! executing, it must run to completion.
 
+mod aborts;
 mod allocate;
 mod append;
 mod cache;
@@ -63,6 +64,7 @@ mod times;
 mod truncate;
 mod walk;
 
+pub use aborts::Aborted;
 pub use append::{AppendError, Appended, FollowError};
 pub use cache::ReadCache;
 pub use clock::Now;
@@ -95,6 +97,7 @@ use model::epochs::EpochCache;
 
 use crate::data_dir::home::Home;
 use crate::disk::{Disk, DiskError};
+use crate::index::AbortIndex;
 use crate::producers::ProducerTable;
 use clock::Moment;
 use compact::Compacted;
@@ -133,6 +136,7 @@ pub struct Log {
     journalled: Journalled,
     log_end_offset: i64,
     producers: ProducerTable,
+    aborts: AbortIndex,
     epochs: EpochCache,
     offline: Option<DiskError>,
     /// The shortage (space, descriptors or memory) that stopped the last flush. Appends are refused until a flush

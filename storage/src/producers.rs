@@ -1,10 +1,10 @@
 //! Idempotent producers: remembers the last batches of each, to recognise retries and to refuse gaps (KIP-98, KIP-360).
 //!
 //! *Which core*: that of the log's shard.
-//! *Invariants*: a table changes only together with its log. Every producer has at least one batch. All tables of a
+//! *Invariants*: a table changes only together with its log. All tables of a
 //! shard share one memory budget; when it is used up, the producers that have been idle longest are forgotten
 //! (`budget`).
-//! *Not here*: which clients may write, transactions.
+//! *Not here*: which clients may write; markers and open transactions (`transactions`).
 //! *Why* an unknown producer may begin with any sequence number: its records may have been deleted, or it may have been
 //! forgotten after a long idle time. Kafka accepts this since 2.5 (KIP-360), and no longer returns
 //! `UNKNOWN_PRODUCER_ID`.
@@ -14,6 +14,7 @@ mod clock;
 mod snapshot;
 #[cfg(test)]
 mod tests;
+mod transactions;
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -23,11 +24,13 @@ use smallvec::SmallVec;
 
 pub use budget::{BYTES_MAX, Usage, limit_memory, usage};
 pub use snapshot::SnapshotError;
+pub use transactions::ProducerState;
 
 use crate::batch::BatchHeader;
 use budget::Budget;
 use clock::Clock;
 use model::ProducerId;
+use transactions::{NO_COORDINATOR_EPOCH, Transactional, Transactions};
 
 /// Number of batches remembered per producer, which equals the number that a client may have in flight.
 pub(crate) const BATCHES_REMEMBERED: usize = 5;
@@ -53,7 +56,10 @@ impl Batch {
 #[derive(Clone, Debug)]
 struct Producer {
     epoch: i16,
-    /// Oldest first. Many producers write a single batch, which is stored inline.
+    coordinator_epoch: i32,
+    transactional: Option<Box<Transactional>>,
+    /// Those of this epoch, oldest first. Many producers write a single batch, which is stored inline. Only a
+    /// transactional producer may have none.
     batches: SmallVec<[Batch; 1]>,
     /// Time of the last write, by the table's clock.
     last_written_ms: i64,
@@ -63,7 +69,36 @@ struct Producer {
 
 impl Producer {
     fn new(epoch: i16) -> Producer {
-        Producer { epoch, batches: SmallVec::new(), last_written_ms: 0, last_written_order: 0 }
+        Producer {
+            epoch,
+            coordinator_epoch: NO_COORDINATOR_EPOCH,
+            transactional: None,
+            batches: SmallVec::new(),
+            last_written_ms: 0,
+            last_written_order: 0,
+        }
+    }
+
+    /// Sequence numbers begin anew with each epoch.
+    fn begin_epoch(&mut self, epoch: i16) {
+        if self.epoch != epoch {
+            (self.epoch, self.batches) = (epoch, SmallVec::new());
+        }
+    }
+
+    fn add(&mut self, header: &BatchHeader) {
+        self.begin_epoch(header.producer_epoch);
+        if header.base_sequence >= 0 {
+            self.push(Batch {
+                base_sequence: header.base_sequence,
+                last_offset: header.last_offset(),
+                offset_delta: header.last_offset_delta,
+                timestamp: header.max_timestamp,
+            });
+        }
+        if self.transactional.is_some() || is_of_transaction(header) {
+            self.transactional.get_or_insert_default().last_timestamp_ms = header.max_timestamp;
+        }
     }
 
     fn push(&mut self, batch: Batch) {
@@ -84,7 +119,8 @@ impl Producer {
     /// Memory used by this producer. Its map entry counts double, because a map's capacity can be twice its length.
     fn bytes(&self) -> usize {
         let batches = if self.batches.spilled() { self.batches.capacity() * size_of::<Batch>() } else { 0 };
-        2 * size_of::<(i64, Producer)>() + batches
+        let transactional = if self.transactional.is_some() { 2 * size_of::<Transactional>() } else { 0 };
+        2 * size_of::<(i64, Producer)>() + batches + transactional
     }
 }
 
@@ -94,6 +130,9 @@ struct Known {
     producers: HashMap<i64, Producer, foldhash::fast::FixedState>,
     bytes: usize,
     clock: Clock,
+    transactions: Option<Box<Transactions>>,
+    /// Markers below this offset are known to be replicated.
+    high_watermark: i64,
 }
 
 impl Known {
@@ -101,30 +140,29 @@ impl Known {
         self.clock.now_ms().saturating_sub(producer.last_written_ms)
     }
 
-    /// Returns the producers that may be evicted when idle, with their ids. Currently all producers qualify, because
-    /// transactions are not supported; a producer with an open transaction would have to be excluded.
+    /// Returns the producers that may be evicted when idle, with their ids.
     fn forgettable(&self) -> impl Iterator<Item = (i64, &Producer)> {
-        self.producers.iter().map(|(id, producer)| (*id, producer))
+        self.producers.iter().filter(|(_, producer)| producer.open_since().is_none()).map(|(id, it)| (*id, it))
     }
 
-    /// Adds a batch. Returns the producer's memory usage before and after.
-    fn push(&mut self, header: &BatchHeader, order: u64) -> (usize, usize) {
-        let (id, epoch) = (header.producer_id.0, header.producer_epoch);
+    /// Notes that a producer writes. Returns it, and the memory that it took before.
+    fn touch(&mut self, id: i64, epoch: i16, order: u64) -> (&mut Producer, usize) {
         let before = self.producers.get(&id).map_or(0, Producer::bytes);
         let producer = self.producers.entry(id).or_insert_with(|| Producer::new(epoch));
-        if producer.epoch != epoch {
-            *producer = Producer::new(epoch);
-        }
-        producer.push(Batch {
-            base_sequence: header.base_sequence,
-            last_offset: header.last_offset(),
-            offset_delta: header.last_offset_delta,
-            timestamp: header.max_timestamp,
-        });
         (producer.last_written_ms, producer.last_written_order) = (self.clock.now_ms(), order);
-        let after = producer.bytes();
-        self.bytes = self.bytes + after - before;
-        (before, after)
+        (producer, before)
+    }
+
+    /// Adds a known producer's batch that is part of a transaction.
+    fn add(&mut self, header: &BatchHeader) {
+        if let Some(producer) = self.producers.get_mut(&header.producer_id.0) {
+            producer.add(header);
+        }
+        if header.is_transactional() {
+            self.open(header.producer_id.0, header.base_offset);
+        } else {
+            self.transactions_from(header.base_offset);
+        }
     }
 
     /// Removes these producers and returns the number of bytes freed.
@@ -208,6 +246,14 @@ pub enum SequenceError {
     /// A newer epoch of this producer has written already.
     #[error("producer {producer_id:?} has epoch {found}, epoch {current} has written already")]
     InvalidProducerEpoch { producer_id: ProducerId, found: i16, current: i16 },
+    /// The batch is not transactional, and its producer has an open transaction.
+    #[error("producer {producer_id:?} sent a batch outside its open transaction")]
+    InTransaction { producer_id: ProducerId },
+}
+
+/// Only a coordinator writes a producer's batch without a sequence number. Compaction may have cleared its flag.
+fn is_of_transaction(header: &BatchHeader) -> bool {
+    header.is_transactional() || header.base_sequence < 0
 }
 
 /// Advances `sequence` by `count`. Sequence numbers wrap from 2^31 - 1 to 0.
@@ -238,11 +284,11 @@ impl ProducerTable {
         self.len() == 0
     }
 
-    /// The last offset of each producer.
-    pub(crate) fn last_offsets(&self) -> std::collections::HashMap<i64, i64> {
+    /// The last offsets of each producer's last batch and last marker. Its state can be rebuilt from those two.
+    pub(crate) fn last_offsets(&self) -> std::collections::HashSet<i64> {
         let table = self.known.borrow();
-        let last = |(id, producer): (&i64, &Producer)| Some((*id, producer.batches.last()?.last_offset));
-        table.producers.iter().filter_map(last).collect()
+        let last = |it: &Producer| [it.batches.last().map(|batch| batch.last_offset), it.last_marker_offset()];
+        table.producers.values().flat_map(last).flatten().collect()
     }
 
     /// May this batch be appended? Changes nothing.
@@ -252,7 +298,10 @@ impl ProducerTable {
             return Ok(ProducerVerdict::NotIdempotent);
         }
         let table = self.known.borrow();
-        let Some(known) = table.producers.get(&producer_id.0) else { return Ok(ProducerVerdict::First) };
+        let has_sequence = batch.base_sequence >= 0;
+        let Some(known) = table.producers.get(&producer_id.0) else {
+            return Ok(if has_sequence { ProducerVerdict::First } else { ProducerVerdict::Append });
+        };
         if batch.producer_epoch < known.epoch {
             let (found, current) = (batch.producer_epoch, known.epoch);
             return Err(SequenceError::InvalidProducerEpoch { producer_id, found, current });
@@ -264,23 +313,52 @@ impl ProducerTable {
                 let base_offset = last_offset - i64::from(offset_delta);
                 return Ok(ProducerVerdict::Duplicate { base_offset, last_offset, timestamp });
             }
-            expected = known.batches.last().map_or(found, |last| sequence_after(last.last_sequence(), 1));
+            expected = known.batches.last().map_or(0, |last| sequence_after(last.last_sequence(), 1));
         }
-        if found != expected {
+        if !batch.is_transactional() && known.open_since().is_some() {
+            return Err(SequenceError::InTransaction { producer_id });
+        }
+        if has_sequence && found != expected {
             return Err(SequenceError::OutOfOrderSequence { producer_id, found, expected });
         }
         Ok(ProducerVerdict::Append)
     }
 
     /// Records a batch that is being appended; its header has the final offsets. `now_ms` is used only to rate-limit a
-    /// warning, so it may come from any clock.
+    /// warning, so it may come from any clock. Ignores markers: see [`ProducerTable::apply`].
     pub fn advance(&mut self, batch: &BatchHeader, now_ms: i64) {
         if batch.producer_id.0 < 0 || batch.is_control() {
             return;
         }
-        let (before, after) = self.known.borrow_mut().push(batch, self.budget.next_order());
-        self.budget.resize(before, after);
+        if is_of_transaction(batch) {
+            self.write(batch.producer_id.0, batch.producer_epoch, |known| known.add(batch));
+        } else {
+            self.write_plain(batch);
+        }
         self.budget.report(now_ms);
+    }
+
+    /// As [`ProducerTable::write`], with fewer lookups: most batches come this way.
+    fn write_plain(&mut self, batch: &BatchHeader) {
+        let mut known = self.known.borrow_mut();
+        let (producer, before) = known.touch(batch.producer_id.0, batch.producer_epoch, self.budget.next_order());
+        producer.add(batch);
+        let after = producer.bytes();
+        known.bytes = known.bytes + after - before;
+        drop(known);
+        self.budget.resize(before, after);
+    }
+
+    /// Lets `change` alter the producer `id`, which begins with `epoch` if it is new, and charges the budget.
+    fn write<T>(&mut self, id: i64, epoch: i16, change: impl FnOnce(&mut Known) -> T) -> T {
+        let mut known = self.known.borrow_mut();
+        let (_, before) = known.touch(id, epoch, self.budget.next_order());
+        let result = change(&mut known);
+        let after = known.producers.get(&id).map_or(0, Producer::bytes);
+        known.bytes = known.bytes + after - before;
+        drop(known);
+        self.budget.resize(before, after);
+        result
     }
 
     /// Forgets producers that have not written for `expiration_ms` (`producer.id.expiration.ms`). Must be called at
@@ -295,10 +373,14 @@ impl ProducerTable {
 
     /// Call this when the log was truncated to `end_offset`: forgets the batches beyond it. Returns false if a producer
     /// has no batch left in the table, although the log may still hold older ones. The table must then be rebuilt from
-    /// a snapshot and the log, or a retry of such a batch would be taken for a new one.
+    /// a snapshot and the log, or a retry of such a batch would be taken for a new one. The same holds, and nothing is
+    /// changed, if the log has transactions: without its marker, a transaction is open again.
     #[must_use = "false means that the table must be rebuilt"]
     pub fn truncate_to(&mut self, end_offset: i64) -> bool {
         let known = &mut *self.known.borrow_mut();
+        if known.transactions.is_some() {
+            return false;
+        }
         known.producers.values_mut().for_each(|producer| producer.truncate_to(end_offset));
         let is_gone = |(_, producer): &(&i64, &Producer)| producer.batches.is_empty();
         let gone: Vec<i64> = known.producers.iter().filter(is_gone).map(|(id, _)| *id).collect();

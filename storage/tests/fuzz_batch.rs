@@ -29,6 +29,7 @@ const LIMITS: ProducedLimits = ProducedLimits {
     timestamp_max: i64::MAX,
     needs_keys: false,
     is_log_append_time: false,
+    is_transactional: false,
 };
 const TARGETS: [fn(&mut SmallRng); 7] =
     [a_produced_batch, a_piece_of_log, records, indexes, a_producer_snapshot, an_epoch_checkpoint, compressed];

@@ -289,6 +289,7 @@ impl From<SequenceError> for ProduceError {
         match error {
             SequenceError::OutOfOrderSequence { .. } => ProduceError::OutOfOrderSequence,
             SequenceError::InvalidProducerEpoch { .. } => ProduceError::InvalidProducerEpoch,
+            SequenceError::InTransaction { .. } => ProduceError::InvalidTransactionState,
         }
     }
 }

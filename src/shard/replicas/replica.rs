@@ -170,6 +170,7 @@ impl LocalReplica {
     /// The log is durable up to `flushed_end`.
     pub(crate) fn on_flushed(&mut self, flushed_end: i64, effects: &mut Effects) {
         let id = self.id;
+        self.log.on_high_watermark(self.role.offsets().high_watermark().0);
         match &mut self.role {
             Role::Leader(leading) => {
                 leading.leader.on_flushed(FlushedEndOffset(flushed_end), effects);

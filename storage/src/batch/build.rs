@@ -1,8 +1,9 @@
 //! Builds batches for compaction, and for tools, tests and coordinators.
 
+use model::transaction::Producer;
 use model::{LeaderEpoch, ProducerId};
 
-use super::{BatchHeader, CRC_START, Compression, HEADER_BYTES, LENGTH_PREFIX_BYTES};
+use super::{BatchHeader, CRC_START, Compression, HEADER_BYTES, LENGTH_PREFIX_BYTES, TRANSACTIONAL};
 use crate::{compression, records};
 
 /// A record to put into a batch.
@@ -74,6 +75,13 @@ impl BatchBuilder {
     pub fn producer(mut self, producer_id: ProducerId, producer_epoch: i16, base_sequence: i32) -> BatchBuilder {
         (self.producer_id, self.producer_epoch, self.base_sequence) = (producer_id, producer_epoch, base_sequence);
         self
+    }
+
+    /// Makes this a transactional batch without a sequence number, as a coordinator writes them. Only its producer's
+    /// epoch is checked.
+    pub fn in_transaction(mut self, producer: Producer) -> BatchBuilder {
+        self.attributes |= TRANSACTIONAL;
+        self.producer(producer.id, producer.epoch, -1)
     }
 
     pub fn compression(mut self, compression: Compression) -> BatchBuilder {

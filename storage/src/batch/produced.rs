@@ -23,6 +23,8 @@ pub struct ProducedLimits {
     pub needs_keys: bool,
     /// Records get the time of the append instead of the producer's timestamps (`message.timestamp.type`).
     pub is_log_append_time: bool,
+    /// The request has a transactional id. Then its batches must be transactional; otherwise they must not be.
+    pub is_transactional: bool,
 }
 
 /// Why a producer's batch is refused.
@@ -49,6 +51,8 @@ pub enum ProducedError {
     Control,
     #[error("a transactional batch needs a transactional id in its request")]
     Transactional,
+    #[error("a request with a transactional id has a batch that is not transactional")]
+    NotTransactional,
     /// A timestamp outside `message.timestamp.before.max.ms` and `message.timestamp.after.max.ms`.
     #[error("timestamp {timestamp} is outside {min} to {max}")]
     Timestamp { timestamp: i64, min: i64, max: i64, records: Vec<i32> },
@@ -125,8 +129,11 @@ impl<'a> Produced<'a> {
         if header.is_control() {
             return Err(ProducedError::Control);
         }
-        if header.is_transactional() {
-            return Err(ProducedError::Transactional);
+        match (header.is_transactional(), limits.is_transactional) {
+            (true, false) => return Err(ProducedError::Transactional),
+            (false, true) => return Err(ProducedError::NotTransactional),
+            (true, true) if header.producer_id.0 < 0 => return Err(ProducedError::Producer(header.producer_id.0)),
+            (true, true) | (false, false) => {}
         }
         if header.is_log_append_time() && max_timestamp_field(bytes) == -1 {
             return Err(ProducedError::LogAppendTime);

@@ -10,6 +10,7 @@ const LIMITS: ProducedLimits = ProducedLimits {
     timestamp_max: 9_000,
     needs_keys: false,
     is_log_append_time: false,
+    is_transactional: false,
 };
 const CODECS: [Compression; 5] =
     [Compression::None, Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd];

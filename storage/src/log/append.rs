@@ -1,7 +1,8 @@
 //! Appends batches. Only an append gives offsets to records.
 //!
 //! *Which core*: the log's.
-//! *Invariants*: offsets are dense; leader epochs never decrease; each append also updates the producer table.
+//! *Invariants*: offsets are dense; leader epochs never decrease; each append also updates the producer table and
+//! the aborted transactions, on followers too.
 //! *Not here*: checking a producer's batch (`batch::produced`) and its sequence numbers (`producers`): the caller does
 //! that first.
 
@@ -120,7 +121,10 @@ impl Log {
         active.grow(header);
         self.saved.bytes_since += bytes.len() as u64;
         self.epochs.assign(header.leader_epoch, header.base_offset);
-        self.producers.advance(header, now_ms);
+        let marker = if header.is_control() { batch::read_marker(bytes) } else { None };
+        if let Some(entry) = self.producers.apply(header, marker, now_ms) {
+            self.aborts.insert(entry);
+        }
         self.log_end_offset = header.end_offset();
         self.assert_offsets();
     }

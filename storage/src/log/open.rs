@@ -205,6 +205,7 @@ impl Log {
             journalled: Journalled::default(),
             log_end_offset: end_offset,
             producers,
+            aborts: crate::index::AbortIndex::default(),
             epochs,
             offline: None,
             shortage: None,

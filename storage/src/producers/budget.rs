@@ -2,7 +2,7 @@
 //!
 //! *Which core*: a shard is a thread, so each thread has its own budget. In a simulation all shards share one.
 //! *Invariants*: after every change, the producers take no more than the budget. Those that have been idle longest are
-//! forgotten first.
+//! forgotten first. Those with an open transaction stay even beyond the budget: leaders must bound their number.
 //! *Why* producers are evicted in bulk: finding the idlest ones requires a scan of all producers on the shard.
 
 use std::cell::{Cell, RefCell};

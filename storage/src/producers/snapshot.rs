@@ -3,11 +3,17 @@
 //! ```text
 //! version i16 = 1 | crc32c u32 of what follows | count i32 | per producer, by rising id:
 //!     id i64 | epoch i16 | last_sequence i32 | last_offset i64 | offset_delta i32 | timestamp i64 |   its newest batch
-//!     coordinator_epoch i32 = -1 | open_transaction_offset i64 = -1
-//! ours_version u8 = 1 | per producer, in the same order:
+//!     coordinator_epoch i32 | open_transaction_offset i64                                            -1: none
+//! ours_version u8 = 1 or 2 | per producer, in the same order:
 //!     last_written_ms i64 | count u8 | per older batch, oldest first:
 //!         last_sequence i32 | last_offset i64 | offset_delta i32 | timestamp i64
+//! only in version 2, which a log has from its first transaction on:
+//!     transactions_start i64 | per producer, in the same order: is_transactional u8 | if 1:
+//!         last_marker_offset i64 | last_timestamp i64
+//!     count u32 | per transaction whose marker may not be replicated: first_offset i64 | marker_offset i64
 //! ```
+//! A producer without a batch has -1, -1, 0 and its last timestamp in place of one, as in Kafka.
+//!
 //! All big-endian. The first part is Kafka's own format; Kafka's tools read it and skip the rest. *Why* a second part:
 //! Kafka's format has one batch for each producer, but we promise to recognise the last five after a restart, too.
 //!
@@ -17,20 +23,21 @@
 
 use super::budget;
 use super::clock::Clock;
+use super::transactions::{Ended, Transactional, Transactions};
 use super::{BATCHES_REMEMBERED, Batch, Known, Producer, ProducerTable, sequence_after};
 
 /// Version of Kafka's part.
 const VERSION: i16 = 1;
 /// Version of our part.
 const OURS_VERSION: u8 = 1;
+const OURS_WITH_TRANSACTIONS: u8 = 2;
 /// Combined size of the version and the checksum.
 const PREFIX_BYTES: usize = 6;
 /// Minimum encoded size of one producer, counting both parts of the snapshot.
 const PRODUCER_BYTES_MIN: usize = 55;
-/// No coordinator has written for the producer.
-const NO_COORDINATOR_EPOCH: i32 = -1;
-/// The producer has no open transaction.
-const NO_TRANSACTION: i64 = -1;
+const NO_OFFSET: i64 = -1;
+/// Last sequence, last offset and offset delta of a producer without a batch.
+const NO_BATCH: [u8; 16] = [255, 255, 255, 255, 255, 255, 255, 255, 255, 255, 255, 255, 0, 0, 0, 0];
 
 /// Why a snapshot cannot be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -61,6 +68,18 @@ impl Reader<'_> {
         Ok(*head)
     }
 
+    fn offset(&mut self) -> Result<Option<i64>, SnapshotError> {
+        match i64::from_be_bytes(self.take()?) {
+            NO_OFFSET => Ok(None),
+            offset @ 0.. => Ok(Some(offset)),
+            _ => Err(SnapshotError::Content),
+        }
+    }
+
+    fn newest_batch(&mut self) -> Result<Option<Batch>, SnapshotError> {
+        if self.0.starts_with(&NO_BATCH) { self.take::<24>().map(|_| None) } else { self.batch().map(Some) }
+    }
+
     fn batch(&mut self) -> Result<Batch, SnapshotError> {
         let last_sequence = i32::from_be_bytes(self.take()?);
         let last_offset = i64::from_be_bytes(self.take()?);
@@ -87,8 +106,7 @@ impl ProducerTable {
         let mut producers: Vec<(i64, &Producer)> =
             known.producers.iter().map(|(id, producer)| (*id, producer)).collect();
         producers.sort_unstable_by_key(|(id, _)| *id);
-        let newest = |producer: &Producer| *producer.batches.last().expect("every producer has a batch");
-        let newest_timestamp = producers.iter().map(|(_, producer)| newest(producer).timestamp).max().unwrap_or(0);
+        let newest_timestamp = producers.iter().map(|(id, it)| it.state(*id).last_timestamp_ms).max().unwrap_or(0);
         let newest_written_ms = producers.iter().map(|(_, producer)| producer.last_written_ms).max().unwrap_or(0);
         let mut out = Vec::with_capacity(PREFIX_BYTES + 5 + producers.len() * (PRODUCER_BYTES_MIN + 24));
         out.extend(VERSION.to_be_bytes());
@@ -97,17 +115,23 @@ impl ProducerTable {
         for (id, producer) in &producers {
             out.extend(id.to_be_bytes());
             out.extend(producer.epoch.to_be_bytes());
-            put_batch(&mut out, &newest(producer));
-            out.extend(NO_COORDINATOR_EPOCH.to_be_bytes());
-            out.extend(NO_TRANSACTION.to_be_bytes());
+            match producer.batches.last() {
+                Some(newest) => put_batch(&mut out, newest),
+                None => out.extend(NO_BATCH.into_iter().chain(producer.state(*id).last_timestamp_ms.to_be_bytes())),
+            }
+            out.extend(producer.coordinator_epoch.to_be_bytes());
+            out.extend(producer.open_since().unwrap_or(NO_OFFSET).to_be_bytes());
         }
-        out.push(OURS_VERSION);
+        out.push(if known.transactions.is_some() { OURS_WITH_TRANSACTIONS } else { OURS_VERSION });
         for (_, producer) in &producers {
             let older = producer.batches.split_last().map_or(&[][..], |(_, older)| older);
             let idle_longer_ms = newest_written_ms.saturating_sub(producer.last_written_ms);
             out.extend(newest_timestamp.saturating_sub(idle_longer_ms).to_be_bytes());
             out.push(older.len() as u8);
             older.iter().for_each(|batch| put_batch(&mut out, batch));
+        }
+        if let Some(transactions) = &known.transactions {
+            put_transactions(&mut out, transactions, &producers);
         }
         let crc = crc32c::crc32c(&out[PREFIX_BYTES..]);
         out[2..PREFIX_BYTES].copy_from_slice(&crc.to_be_bytes());
@@ -132,18 +156,33 @@ impl ProducerTable {
         let mut newest = Vec::with_capacity(count);
         for _ in 0..count {
             let (id, epoch) = (i64::from_be_bytes(reader.take()?), i16::from_be_bytes(reader.take()?));
-            newest.push((id, epoch, reader.batch()?));
-            reader.take::<12>()?;
+            let batch = reader.newest_batch()?;
+            let coordinator_epoch = i32::from_be_bytes(reader.take()?);
+            let open = |offset| Box::new(Transactional { open_since: Some(offset), ..Transactional::default() });
+            let transactional = reader.offset()?.map(open);
+            newest.push((id, Producer { coordinator_epoch, transactional, ..Producer::new(epoch) }, batch));
         }
         if !newest.is_sorted_by(|a, b| a.0 < b.0) || newest.first().is_some_and(|(id, ..)| *id < 0) {
             return Err(SnapshotError::Content);
         }
-        if reader.take().map_err(|_| SnapshotError::Version)? != [OURS_VERSION] {
+        let Ok([version @ (OURS_VERSION | OURS_WITH_TRANSACTIONS)]) = reader.take() else {
             return Err(SnapshotError::Version);
+        };
+        let mut producers = Vec::with_capacity(count);
+        for (id, producer, newest) in newest {
+            producers.push((id, with_batches(&mut reader, producer, newest)?));
         }
         let mut known = Known::default();
-        for (id, epoch, newest) in newest {
-            known.producers.insert(id, producer(&mut reader, epoch, newest)?);
+        if version == OURS_WITH_TRANSACTIONS {
+            known.transactions = Some(Box::new(transactions(&mut reader, &mut producers)?));
+        }
+        for (id, producer) in producers {
+            let is_whole =
+                if producer.transactional.is_some() { version != OURS_VERSION } else { !producer.batches.is_empty() };
+            if !is_whole {
+                return Err(SnapshotError::Content);
+            }
+            known.producers.insert(id, producer);
         }
         if !reader.0.is_empty() {
             return Err(SnapshotError::Length);
@@ -153,8 +192,44 @@ impl ProducerTable {
     }
 }
 
-fn producer(reader: &mut Reader<'_>, epoch: i16, newest: Batch) -> Result<Producer, SnapshotError> {
-    let mut producer = Producer::new(epoch);
+fn put_transactions(out: &mut Vec<u8>, transactions: &Transactions, producers: &[(i64, &Producer)]) {
+    out.extend(transactions.start_offset.to_be_bytes());
+    for (_, producer) in producers {
+        out.push(u8::from(producer.transactional.is_some()));
+        if let Some(transactional) = &producer.transactional {
+            out.extend(transactional.last_marker_offset.unwrap_or(NO_OFFSET).to_be_bytes());
+            out.extend(transactional.last_timestamp_ms.to_be_bytes());
+        }
+    }
+    out.extend((transactions.ended.len() as u32).to_be_bytes());
+    for ended in &transactions.ended {
+        out.extend(ended.first_offset.to_be_bytes());
+        out.extend(ended.marker_offset.to_be_bytes());
+    }
+}
+
+fn transactions(reader: &mut Reader<'_>, producers: &mut [(i64, Producer)]) -> Result<Transactions, SnapshotError> {
+    let mut transactions = Transactions { start_offset: i64::from_be_bytes(reader.take()?), ..Transactions::default() };
+    for (id, producer) in producers {
+        if reader.take()? != [0] {
+            let transactional = producer.transactional.get_or_insert_default();
+            transactional.last_marker_offset = reader.offset()?;
+            transactional.last_timestamp_ms = i64::from_be_bytes(reader.take()?);
+        }
+        transactions.open.extend(producer.open_since().map(|first_offset| (first_offset, *id)));
+    }
+    for _ in 0..u32::from_be_bytes(reader.take()?) {
+        let (first_offset, marker_offset) = (i64::from_be_bytes(reader.take()?), i64::from_be_bytes(reader.take()?));
+        transactions.ended.push_back(Ended { first_offset, marker_offset });
+    }
+    Ok(transactions)
+}
+
+fn with_batches(
+    reader: &mut Reader<'_>,
+    mut producer: Producer,
+    newest: Option<Batch>,
+) -> Result<Producer, SnapshotError> {
     producer.last_written_ms = i64::from_be_bytes(reader.take()?);
     let [older] = reader.take::<1>()?;
     if usize::from(older) >= BATCHES_REMEMBERED {
@@ -163,7 +238,7 @@ fn producer(reader: &mut Reader<'_>, epoch: i16, newest: Batch) -> Result<Produc
     for _ in 0..older {
         producer.push(reader.batch()?);
     }
-    producer.push(newest);
+    newest.into_iter().for_each(|batch| producer.push(batch));
     let rises = producer.batches.is_sorted_by(|a, b| a.last_offset < b.last_offset);
     if rises { Ok(producer) } else { Err(SnapshotError::Content) }
 }

@@ -6,7 +6,7 @@
 //! stay unchanged. Batches keep their offsets, producer fields and codec.
 //! *Not here*: I/O. This code runs on another thread than the log.
 
-use std::collections::HashMap;
+use std::collections::HashSet;
 use std::ops::Range;
 
 use model::LeaderEpoch;
@@ -24,8 +24,8 @@ pub(super) struct Filter {
     /// Tombstones at or above this offset stay, whatever their age.
     pub(super) tombstones_end: i64,
     pub(super) delete_retention_ms: i64,
-    /// The last offset of each active producer.
-    pub(super) producers: HashMap<i64, i64>,
+    /// The last offsets of each active producer's last batch and last marker.
+    pub(super) producers: HashSet<i64>,
     /// An injected fault: [`model::injected::LogFaults::compact_latest`].
     pub(super) forgets_latest: bool,
 }
@@ -126,7 +126,7 @@ impl Filter {
         if header.is_control() {
             return Rest::All;
         }
-        let is_last_of_producer = self.producers.get(&header.producer_id.0) == Some(&header.last_offset());
+        let is_last_of_producer = self.producers.contains(&header.last_offset());
         let without_records = || match is_last_of_producer {
             true => Rest::Batch(header.emptied(), Vec::new()),
             false => Rest::Nothing,

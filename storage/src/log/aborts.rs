@@ -1,0 +1,40 @@
+//! What a reader of committed records needs: the last stable offset, and the aborted transactions.
+//!
+//! *Which core*: the log's.
+//! *Invariants*: every aborted record in the log has an abort entry. No entry outlives its marker: a consumer would
+//! drop the producer's later commits.
+//! *Not here*: open transactions (`producers`), the format of the files (`index`).
+//! *Why* all entries are in memory: a fetch takes them in the same step as its read plan, and aborts are rare.
+
+use std::ops::Range;
+
+use model::ProducerId;
+
+use super::Log;
+
+/// An aborted transaction, as a fetch response lists it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Aborted {
+    pub producer_id: ProducerId,
+    pub first_offset: i64,
+}
+
+impl Log {
+    /// The end of the records whose transactions have a marker below `high_watermark`, but at least the log start.
+    pub fn last_stable_offset(&self, high_watermark: i64) -> i64 {
+        self.producers.stable_offset(high_watermark).max(self.log_start_offset.min(high_watermark))
+    }
+
+    /// The aborted transactions that may have records among `offsets`. Call this when the read is planned: compaction
+    /// may remove entries while the read still has the old segment.
+    pub fn aborted(&self, offsets: Range<i64>) -> Vec<Aborted> {
+        let entries = self.aborts.overlapping(offsets);
+        entries.map(|entry| Aborted { producer_id: entry.producer_id, first_offset: entry.first_offset }).collect()
+    }
+
+    /// Frees what the log remembers of markers below `high_watermark`. They count as replicated from then on, whatever
+    /// [`Log::last_stable_offset`] is told.
+    pub fn on_high_watermark(&mut self, high_watermark: i64) {
+        self.producers.on_high_watermark(high_watermark.min(self.log_end_offset));
+    }
+}
