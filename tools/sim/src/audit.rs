@@ -84,7 +84,8 @@ impl Audit {
     }
 
     pub(crate) fn check_availability(&mut self, world: &World) -> Result<(), Breach> {
-        self.partitions().into_iter().try_for_each(|(topic, index)| {
+        // One open transaction, or a coordinator that moves, holds back the records of other transactions.
+        self.partitions().into_iter().filter(|(topic, _)| !topic.mix.is_transactional).try_for_each(|(topic, index)| {
             let (name, end) = (topic.name_of(index), topic.history(index).borrow().acknowledged_end());
             let availability = self.availability.entry(name.clone()).or_default();
             Checker::Availability.of(&name, availability.check(end, world.now_ns() / MS))
@@ -203,23 +204,29 @@ impl Audit {
 
     fn check_partition(&self, world: &World, stored: &Stored) -> Result<(), Breach> {
         let name = stored.topic.name_of(stored.index);
-        let history = &mut *stored.topic.history(stored.index).borrow_mut();
+        let history = stored.topic.history(stored.index);
         if self.mix.has(Feature::Retention) {
             // Retention may have deleted records since a client last asked for the log start.
-            stored.logs.iter().for_each(|log| history.deleted.on_trimmed(log.start_offset));
+            stored.logs.iter().for_each(|log| history.borrow_mut().deleted.on_trimmed(log.start_offset));
         }
+        let complete = || {
+            let all = stored.brokers.iter().zip(&stored.logs);
+            let complete = all.filter(|((broker, may_lead), _)| *may_lead && self.restored != Some(*broker));
+            complete.map(|((broker, _), log)| (format!("{name} on {}", world.name(*broker)), log))
+        };
+        for (replica, log) in complete() {
+            log.transactions.check_outcomes(&stored.topic, stored.index, &replica)?;
+        }
+        let history = &*history.borrow();
         if let Some(retention_ms) = stored.topic.mix.retention_ms_min() {
             Checker::Retention.of(&name, deleted::check_retention(history, retention_ms, world.latest_wall_ms()))?;
         }
-        for ((broker, may_lead), log) in stored.brokers.iter().zip(&stored.logs) {
-            if *may_lead && self.restored != Some(*broker) {
-                let replica = format!("{name} on {}", world.name(*broker));
-                Checker::NewestValue.of(&replica, keys::check_newest(history, &log.table, log.end_offset))?;
-                Checker::InSync.of(&replica, check_complete(history, log))?;
-                Checker::LeaderEpochs.of(&replica, check_epochs(history, log))?;
-                let revived = keys::revived(history, &log.table, log.end_offset);
-                Checker::DeletedKeys.of(&replica, keys::check_none_revived(history, revived.first()))?;
-            }
+        for (replica, log) in complete() {
+            Checker::NewestValue.of(&replica, keys::check_newest(history, &log.table, log.end_offset))?;
+            Checker::InSync.of(&replica, check_complete(history, log))?;
+            Checker::LeaderEpochs.of(&replica, check_epochs(history, log))?;
+            let revived = keys::revived(history, &log.table, log.end_offset);
+            Checker::DeletedKeys.of(&replica, keys::check_none_revived(history, revived.first()))?;
         }
         let copies_min = self.mix.min_insync_replicas - usize::from(self.restored.is_some());
         Checker::EnoughCopies.of(&name, check_copies(history, &stored.logs, copies_min))
@@ -258,6 +265,7 @@ impl Stored {
                 return Err(Checker::EqualReplicas.breach(format_args!("{replica} is not in sync")));
             }
             Checker::EqualReplicas.of(&replica, check_complete(&history, log))?;
+            Checker::TransactionsEnd.of(&replica, log.transactions.check_ended(deleted_end))?;
             // A stale batch there could have the expected offset after the next crash.
             if log.has_remains {
                 return Err(Checker::CleanTail.breach(format_args!("{replica}: not only zeros follow the last batch")));

@@ -17,6 +17,7 @@ pub(crate) mod one_history;
 pub(crate) mod placed;
 pub(crate) mod replicas;
 pub(crate) mod sequence;
+pub(crate) mod transactions;
 
 use std::fmt;
 
@@ -48,6 +49,12 @@ pub(crate) enum Checker {
     DeletedTopics,
     OneOwner,
     CommittedOffsets,
+    AbortedReads,
+    WholeTransactions,
+    Fencing,
+    ExactlyOnce,
+    CommittedView,
+    TransactionsEnd,
     OneHistory,
     Access,
     Availability,

@@ -17,6 +17,7 @@ mod recreate;
 mod relocate;
 mod requests;
 mod switch;
+mod transactions;
 mod vote;
 
 use std::cell::{Cell, RefCell};
@@ -78,7 +79,14 @@ impl Clients {
                 for number in 0..topic.mix.consumers {
                     client(topic, format!("{name} consumer {number}")).spawn(Phase::LastRead, consume::run);
                 }
-                if self.mix.has(Feature::FollowerReads) {
+                if topic.mix.is_transactional {
+                    for (index, id) in transactions::IDS.into_iter().enumerate() {
+                        client(topic, id.into()).spawn(Phase::Calm, |it| transactions::run(it, index));
+                    }
+                    client(topic, "rival".into()).spawn(Phase::Calm, transactions::rival);
+                    client(topic, "sampler".into()).spawn(Phase::LastRead, transactions::sample::run);
+                    client(topic, "auditor".into()).spawn(Phase::LastRead, transactions::check_last_offset);
+                } else if self.mix.has(Feature::FollowerReads) {
                     client(topic, format!("{name} rack consumer")).spawn(Phase::Calm, nearby::run);
                 }
                 if self.mix.moves_between_dirs {
@@ -96,9 +104,9 @@ impl Clients {
                     client(plain, format!("member {number}")).spawn(Phase::Calm, run);
                 }
                 client(plain, "committer".into()).spawn(Phase::LastRead, commit::run);
-                if self.mix.has(Feature::TinySegments) {
-                    client(plain, "offsets admin".into()).spawn(Phase::Calm, reconfigure::shrink_offsets_topic);
-                }
+            }
+            for topic in self.mix.internal_topics().filter(|_| self.mix.has(Feature::TinySegments)) {
+                client(plain, format!("{topic} admin")).spawn(Phase::Calm, |it| reconfigure::shrink(it, topic));
             }
             if self.mix.has(Feature::Reassignment) {
                 client(plain, "mover".into()).spawn(Phase::Calm, reassign::run);
@@ -171,7 +179,11 @@ impl Client {
     }
 
     async fn connect_to_coordinator(&self, group: &str) -> Result<Wire> {
-        let request = FindCoordinatorRequest::default().with_key(requests::text(group));
+        self.connect_to_coordinator_of(0, group).await
+    }
+
+    async fn connect_to_coordinator_of(&self, key_type: i8, key: &str) -> Result<Wire> {
+        let request = FindCoordinatorRequest::default().with_key_type(key_type).with_key(requests::text(key));
         let found = self.connect_to_any().await?.ask(&request, 2).await?;
         ensure!(found.error_code == 0, "FindCoordinator: error {}", found.error_code);
         self.connect_to(SocketAddr::new(found.host.parse()?, u16::try_from(found.port)?)).await

@@ -76,6 +76,8 @@ pub(crate) enum Feature {
     LoneFault,
     /// All brokers restart when the clients have written everything.
     FinalRestart,
+    /// A topic with transactional producers and read_committed consumers.
+    Transactions,
 }
 
 /// With [`Feature::Sites`], this many brokers are in the east: the first ones.
@@ -97,6 +99,7 @@ impl Feature {
             Feature::TinySegments | Feature::FinalRestart => 0.5,
             Feature::LoneFault | Feature::Dns => 0.15,
             Feature::Sites => 0.2,
+            Feature::Transactions => 0.0,
             Feature::LostDisk | Feature::Growth | Feature::VoterChanges => 0.25,
             _ => 0.3,
         }
@@ -132,6 +135,10 @@ pub(crate) struct Mix {
     pub records: TopicMix,
     /// The compacted topic. It exists only with [`Feature::Compaction`].
     pub table: TopicMix,
+    /// The topic with transactions. It exists only with [`Feature::Transactions`].
+    pub payments: TopicMix,
+    /// The version of the transaction protocol, 1 or 2, of each regular transactional producer.
+    pub transaction_versions: [u8; 3],
     pub disk: SimDiskOptions,
     /// The faults to draw from; each entry is equally likely.
     pub strikes: Vec<Strike>,
@@ -198,8 +205,13 @@ impl Mix {
             moves_between_dirs: false,
             distance_ms: 0,
             audit_pause_ms: 2_000,
+            payments: TopicMix::transactional(dice, &features),
+            transaction_versions: [1, 2, pick(dice, &[1, 2])],
             features,
         };
+        if mix.has(Feature::Transactions) {
+            mix.set("transaction.state.log.num.partitions", pick(dice, &["1", "2"]));
+        }
         if mix.has(Feature::SeveralDirectories) {
             mix.set("log.dirs", pick(dice, &["/data,/more", "/more,/data", "/more"]));
             // Either would be a further fault.
@@ -234,7 +246,7 @@ impl Mix {
         }
         if mix.has(Feature::Sites) {
             mix.distance_ms = pick(dice, &[1, 20, 50]);
-            [&mut mix.records, &mut mix.table]
+            [&mut mix.records, &mut mix.table, &mut mix.payments]
                 .into_iter()
                 .for_each(|it| it.set(PLACEMENT, &[pick(dice, &PLACEMENTS[..4])]));
         }
@@ -269,7 +281,15 @@ impl Mix {
     }
 
     pub(crate) fn topics(&self) -> impl Iterator<Item = &TopicMix> {
-        std::iter::once(&self.records).chain(self.has(Feature::Compaction).then_some(&self.table))
+        let others = [(Feature::Compaction, &self.table), (Feature::Transactions, &self.payments)];
+        std::iter::once(&self.records).chain(others.into_iter().filter(|(it, _)| self.has(*it)).map(|(_, topic)| topic))
+    }
+
+    /// The topics of the coordinators that the clients use.
+    pub(crate) fn internal_topics(&self) -> impl Iterator<Item = &'static str> {
+        let has_transactions = self.has(Feature::Transactions);
+        let offsets = (has_transactions || self.has(Feature::Groups)).then_some("__consumer_offsets");
+        offsets.into_iter().chain(has_transactions.then_some("__transaction_state"))
     }
 
     pub(crate) fn replication_factor(&self) -> i16 {
@@ -435,7 +455,7 @@ mod tests {
     #[test]
     fn any_two_features_meet_in_a_few_hundred_seeds() {
         let mixes: Vec<Mix> = (1..300).map(|seed| Mix::draw(seed, &Constraints::default())).collect();
-        let features = || Feature::value_variants().iter().filter(|feature| **feature != Feature::LoneFault);
+        let features = || Feature::value_variants().iter().filter(|it| **it != Feature::LoneFault && it.share() > 0.0);
         for (one, other) in features().flat_map(|one| features().map(move |other| (*one, *other))) {
             assert!(mixes.iter().any(|mix| mix.has(one) && mix.has(other)), "{one} never meets {other}");
         }

@@ -22,6 +22,7 @@ use storage::disk::{BLOCK_BYTES, Disk, SimDisk, SimDiskOptions, sim_block_on};
 use storage::epoch_journal::{self, EpochChange, EpochChanges};
 
 use crate::check::keys::Table;
+use crate::check::transactions::stored::Scan;
 use crate::record::Record;
 use crate::world::{DATA_DIRS, MachineId, World};
 use journal::Journal;
@@ -87,8 +88,11 @@ pub(crate) struct ReplicaLog {
     pub active_base_offset: i64,
     pub end_offset: i64,
     pub batches: Vec<Batch>,
+    /// Without markers.
     pub records: BTreeMap<i64, Record>,
+    /// Without aborted records.
     pub table: Table,
+    pub transactions: Scan,
     /// Whether anything but zeros follows the last batch in its file.
     pub has_remains: bool,
     /// The leader epochs that `leader-epoch-checkpoint` or the epoch journals name.
@@ -133,15 +137,22 @@ impl ReplicaLog {
             while let Some(header) = whole_batch(&rest).filter(|header| header.base_offset == log.end_offset) {
                 let bytes = rest.split_to(header.batch_bytes);
                 let batch = Batch { end_offset: header.end_offset(), leader_epoch: header.leader_epoch.0, bytes };
-                log.add(Record::all_of(&header, batch.bytes.clone())?, batch);
+                let records = Record::all_of(&header, batch.bytes.clone())?;
+                log.transactions.add(&header, &records);
+                log.add(if header.is_control() { Vec::new() } else { records }, batch);
             }
             log.has_remains = !rest.chunks(BLOCK_BYTES).all(is_zeros);
         }
-        Ok(log)
+        Ok(log.with_table())
+    }
+
+    fn with_table(mut self) -> ReplicaLog {
+        let unaborted = self.records.iter().filter(|(offset, _)| !self.transactions.is_aborted(**offset));
+        unaborted.for_each(|(offset, record)| self.table.add(*offset, record));
+        self
     }
 
     fn add(&mut self, records: Vec<(i64, Record)>, batch: Batch) {
-        records.iter().for_each(|(offset, record)| self.table.add(*offset, record));
         self.records.extend(records);
         self.end_offset = batch.end_offset;
         self.batches.push(batch);
@@ -160,7 +171,7 @@ impl ReplicaLog {
             let batch = Batch { end_offset: offset + 1, leader_epoch: 0, bytes: Bytes::from((*text).to_owned()) };
             log.add(vec![(offset, Record::parse(text))], batch);
         }
-        log
+        log.with_table()
     }
 }
 

@@ -9,18 +9,21 @@ use anyhow::{Result, ensure};
 
 use super::deleted::Deleted;
 use super::keys::Keys;
+use super::transactions::Ledger;
 use crate::mix::TopicMix;
 use crate::record::Record;
 
 /// A topic of the run, with the histories of its partitions.
 pub(crate) struct Topic {
     pub mix: TopicMix,
+    pub ledger: RefCell<Ledger>,
     partitions: Vec<RefCell<History>>,
 }
 
 impl Topic {
     pub(crate) fn new(mix: &TopicMix) -> Rc<Topic> {
-        Rc::new(Topic { mix: mix.clone(), partitions: (0..mix.partitions).map(|_| RefCell::default()).collect() })
+        let partitions = (0..mix.partitions).map(|_| RefCell::default()).collect();
+        Rc::new(Topic { mix: mix.clone(), ledger: RefCell::default(), partitions })
     }
 
     pub(crate) fn history(&self, partition: i32) -> &RefCell<History> {
@@ -34,7 +37,7 @@ impl Topic {
 
 #[derive(Default)]
 pub(crate) struct History {
-    /// The records that were acknowledged or consumed, by offset.
+    /// The records that were acknowledged or consumed, by offset. Those of a transaction count once it is committed.
     told: BTreeMap<i64, Record>,
     /// For each offset of `told`: what may have been deleted when a client first heard of the record.
     deleted_ends: BTreeMap<i64, i64>,

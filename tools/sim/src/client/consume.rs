@@ -1,10 +1,13 @@
-//! Consumers: each reads every partition from the start, repeatedly, and reports all records to the checkers.
+//! Consumers: each reads every partition from the start, repeatedly, and reports all records to the checkers. In
+//! the topic with transactions they use read_committed, and the last stable offset takes the high watermark's place.
 
 use anyhow::{Result, anyhow, ensure};
-use bytes::Bytes;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::fetch_response::PartitionData;
 use storage::batch::batches;
 
+use super::requests::READ_COMMITTED;
+use super::transactions::sample;
 use super::{Client, inspect, requests};
 use crate::check::Checker;
 use crate::check::keys::{self, Table};
@@ -76,7 +79,9 @@ impl Read<'_> {
             .with_fetch_offset(before)
             .with_partition_max_bytes(if client.topic.mix.sizes == Sizes::Small { 10_000 } else { 60_000 });
         let topic = FetchTopic::default().with_topic(client.topic_name());
-        let part = requests::fetch(wire, topic, wanted, FETCH_VERSION).await?;
+        let isolation_level = if client.topic.mix.is_transactional { READ_COMMITTED } else { 0 };
+        let part = requests::fetch(wire, topic, wanted, FETCH_VERSION, isolation_level).await?;
+        let end = if client.topic.mix.is_transactional { part.last_stable_offset } else { part.high_watermark };
         if part.error_code == OFFSET_OUT_OF_RANGE {
             let log_start = inspect::log_start(client, wire, partition).await?;
             if log_start > before {
@@ -89,30 +94,36 @@ impl Read<'_> {
             client.check(Checker::Offsets, partition, Err(breach));
         }
         ensure!(part.error_code == 0, "error {}", part.error_code);
-        client.check(Checker::Offsets, partition, offsets.on_fetched(part.log_start_offset, part.high_watermark));
+        client.check(Checker::Offsets, partition, offsets.on_fetched(part.log_start_offset, end));
         client.on_log_start(partition, part.log_start_offset, deleted_end);
-        self.high_watermark = self.high_watermark.max(part.high_watermark);
-        let taken = self.take(&part.records.unwrap_or_default(), offsets);
+        self.high_watermark = self.high_watermark.max(end);
+        let taken = self.take(&part, offsets);
         client.check(Checker::OneValue, partition, taken);
-        client.log(format_args!("{partition}: {before} to {} of {}", self.due, part.high_watermark));
+        client.log(format_args!("{partition}: {before} to {} of {end}", self.due));
         client.check(Checker::ReaderEnds, partition, offsets.on_advanced(before, self.due));
-        if self.due == before && before < part.high_watermark {
+        if self.due == before && before < end {
             client.pause(200).await;
         }
-        Ok(self.due < part.high_watermark)
+        Ok(self.due < end)
     }
 
     /// Reports the records of a response. Fails if one cannot be decoded, or is not what other clients were told.
-    fn take(&mut self, fetched: &Bytes, offsets: &FetchedOffsets) -> Result<()> {
+    fn take(&mut self, part: &PartitionData, offsets: &FetchedOffsets) -> Result<()> {
         let Read { client, partition, due: before, .. } = *self;
         let (history, is_compacted) = (client.topic.history(partition), client.topic.mix.is_compacted);
-        for batch in batches(fetched) {
+        let fetched = part.records.clone().unwrap_or_default();
+        let mut filter = sample::filter_of(client, partition, part);
+        for batch in batches(&fetched) {
             let (header, batch) = batch?;
-            for (offset, record) in Record::all_of(&header, fetched.slice_ref(batch))? {
+            let records = Record::all_of(&header, fetched.slice_ref(batch))?;
+            let is_admitted = sample::admits(client, partition, &mut filter, &header, &records, before);
+            for (offset, record) in records {
                 if offset >= before {
                     client.check(Checker::Offsets, partition, offsets.on_record(offset, self.due, is_compacted));
-                    history.borrow_mut().on_told(offset, &record)?;
-                    self.table.add(offset, &record);
+                    if is_admitted {
+                        history.borrow_mut().on_told(offset, &record)?;
+                        self.table.add(offset, &record);
+                    }
                     self.due = offset + 1;
                 }
             }

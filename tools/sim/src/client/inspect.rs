@@ -19,7 +19,7 @@ const EARLIEST: i64 = -2;
 
 /// Searches for records by time if there is only one broker. Sometimes deletes records, if the clients may do that.
 pub(super) async fn run(client: &Client, partition: i32) -> Result<()> {
-    let searches = client.mix.brokers == 1 && !client.topic.mix.is_compacted;
+    let searches = client.mix.brokers == 1 && !client.topic.mix.is_compacted && !client.topic.mix.is_transactional;
     let deletes = client.mix.has(Feature::DeleteRecords) && client.random(3) == 0;
     if !searches && !deletes {
         return Ok(());

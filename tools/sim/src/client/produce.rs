@@ -14,7 +14,7 @@ use storage::batch::{BatchBuilder, NewRecord};
 use super::Client;
 use super::requests::{self, PRODUCE_VERSION};
 use crate::check::Checker;
-use crate::mix::{RECORD_AGE_MS, Sizes};
+use crate::mix::Sizes;
 use crate::record::Record;
 use crate::status::Phase;
 use crate::world::MS;
@@ -62,7 +62,7 @@ pub(super) async fn run(client: Client, number: i32) {
         number,
         is_idempotent: number < client.topic.mix.idempotent_producers,
         partition: number % client.topic.mix.partitions,
-        epoch_ms: client.rt.wall_ms() - RECORD_AGE_MS,
+        epoch_ms: client.rt.wall_ms() - client.topic.mix.record_age_ms(),
         client,
         producer: None,
         pending: VecDeque::new(),

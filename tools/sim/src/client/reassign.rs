@@ -21,7 +21,7 @@ pub(super) async fn run(client: Client) {
     for topic in client.mix.topics() {
         partitions.extend((0..topic.partitions).map(|index| (topic.name, index, replicas_min)));
     }
-    partitions.extend(client.mix.has(Feature::Groups).then_some(("__consumer_offsets", 0, 2)));
+    partitions.extend(client.mix.internal_topics().map(|topic| (topic, 0, 2)));
     while client.status.phase() == Phase::Faults {
         let (topic, index, replicas_min) = partitions[client.random(partitions.len() as u64) as usize];
         // Requests in quick succession replace each other, and bring back replicas that have only just gone.

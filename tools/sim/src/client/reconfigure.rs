@@ -25,10 +25,9 @@ pub(super) async fn run(client: Client) {
     }
 }
 
-/// Gives the topic of committed offsets segments of a few dozen commits, as soon as it exists.
-pub(super) async fn shrink_offsets_topic(client: Client) {
-    while let Err(error) = set(&client, (TOPIC_RESOURCE, "__consumer_offsets"), "internal.segment.bytes", "2000").await
-    {
+/// Gives the topic of a coordinator segments of a few dozen records, as soon as it exists.
+pub(super) async fn shrink(client: Client, topic: &str) {
+    while let Err(error) = set(&client, (TOPIC_RESOURCE, topic), "internal.segment.bytes", "2000").await {
         client.back_off(&error).await;
     }
 }

@@ -78,7 +78,7 @@ impl Recreator {
 
     async fn check(&self, wire: &mut Wire, id: TopicId) -> Result<()> {
         let wanted = FetchPartition::default().with_partition_max_bytes(60_000);
-        let part = requests::fetch(wire, FetchTopic::default().with_topic_id(id.0), wanted, FETCH_VERSION).await?;
+        let part = requests::fetch(wire, FetchTopic::default().with_topic_id(id.0), wanted, FETCH_VERSION, 0).await?;
         ensure!(part.error_code == 0, "Fetch: error {}", part.error_code);
         let sets = RecordBatchDecoder::decode_all(&mut part.records.unwrap_or_default())?;
         let outcome = sets.into_iter().flat_map(|set| set.records).try_for_each(|record| {

@@ -21,6 +21,7 @@ use crate::wire::Wire;
 pub(super) const PRODUCE_VERSION: i16 = 8;
 pub(super) const OFFSET_COMMIT_VERSION: i16 = 7;
 pub(super) const TIMEOUT_MS: i32 = 2_000;
+pub(super) const READ_COMMITTED: i8 = 1;
 const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
 const TOPIC_ALREADY_EXISTS: i16 = 36;
 
@@ -85,8 +86,10 @@ pub(super) async fn fetch(
     topic: FetchTopic,
     wanted: FetchPartition,
     version: i16,
+    isolation_level: i8,
 ) -> Result<PartitionData> {
     let request = FetchRequest::default()
+        .with_isolation_level(isolation_level)
         .with_max_wait_ms(300)
         .with_min_bytes(1)
         .with_max_bytes(wanted.partition_max_bytes)

@@ -42,6 +42,8 @@ pub(crate) struct TopicMix {
     pub name: &'static str,
     /// Whether records have keys. The topic is then compacted, unless a config change has turned that off.
     pub is_compacted: bool,
+    /// Whether it also has transactional producers. Its consumers then use read_committed.
+    pub is_transactional: bool,
     pub partitions: i32,
     pub idempotent_producers: i32,
     /// Producers with acks=1, which never retry.
@@ -66,6 +68,7 @@ impl TopicMix {
         let mut topic = TopicMix {
             name: "records",
             is_compacted: false,
+            is_transactional: false,
             partitions: pick(dice, &[2, 3]),
             idempotent_producers: 3,
             plain_producers: 1,
@@ -85,6 +88,7 @@ impl TopicMix {
         let mut topic = TopicMix {
             name: "table",
             is_compacted: true,
+            is_transactional: false,
             partitions: pick(dice, &[1, 1, 2]),
             idempotent_producers: 2,
             plain_producers: 0,
@@ -111,6 +115,32 @@ impl TopicMix {
         topic.settle(features)
     }
 
+    /// Half of these topics are compacted, if the mix has compaction.
+    pub(super) fn transactional(dice: &mut SmallRng, features: &BTreeSet<Feature>) -> TopicMix {
+        let is_compacted = features.contains(&Feature::Compaction) && dice.random();
+        let like = if is_compacted { TopicMix::compacted(dice, features) } else { TopicMix::plain(dice, features) };
+        let mut topic = TopicMix {
+            name: "payments",
+            is_transactional: true,
+            partitions: 2,
+            idempotent_producers: 1,
+            plain_producers: 0,
+            consumers: 1,
+            pause_ms_max: pick(dice, &[200, 600]),
+            sizes: Sizes::Small,
+            ..like
+        };
+        topic.draw_segments(dice, features, if is_compacted { &[400, 2_000] } else { &[500, 3_000, WEEK_MS] });
+        // The wall clock may be set back.
+        topic.set("message.timestamp.after.max.ms", &[i64::MAX]);
+        topic.settle(features)
+    }
+
+    /// The age of a new record, by its timestamp. Markers have the broker's time, so the records between them do too.
+    pub(crate) fn record_age_ms(&self) -> i64 {
+        if self.is_transactional { 0 } else { RECORD_AGE_MS }
+    }
+
     fn draw_segments(&mut self, dice: &mut SmallRng, features: &BTreeSet<Feature>, ages_ms: &[i64]) {
         let bytes = self.sizes.segment_bytes();
         if features.contains(&Feature::TinySegments) {
@@ -119,7 +149,9 @@ impl TopicMix {
         self.draw(dice, "segment.ms", ages_ms);
         self.draw(dice, "index.interval.bytes", &[100, 4_096]);
         if features.contains(&Feature::Retention) {
-            self.draw(dice, "retention.ms", &[RECORD_AGE_MS + 2_000, RECORD_AGE_MS + 8_000, WEEK_MS]);
+            let age_ms = self.record_age_ms();
+            self.draw(dice, "retention.ms", &[age_ms + 2_000, age_ms + 8_000, WEEK_MS]);
+            self.configs.remove("retention.bytes");
             if dice.random() {
                 self.draw(dice, "retention.bytes", &[4 * bytes, 16 * bytes, -1]);
             }

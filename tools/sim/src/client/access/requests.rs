@@ -115,6 +115,6 @@ async fn authenticate(wire: &mut Wire, message: String) -> Result<Option<String>
 /// A broker authorizes before it looks for the partition, so every other answer shows that the fetch was allowed.
 pub(super) async fn may_fetch(wire: &mut Wire, topic: &str) -> Result<bool> {
     let topic = FetchTopic::default().with_topic(topic_name(topic));
-    let answer = fetch(wire, topic, FetchPartition::default().with_partition_max_bytes(1), 12).await?;
+    let answer = fetch(wire, topic, FetchPartition::default().with_partition_max_bytes(1), 12, 0).await?;
     Ok(answer.error_code != TOPIC_AUTHORIZATION_FAILED)
 }

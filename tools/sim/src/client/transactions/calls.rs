@@ -1,0 +1,147 @@
+//! The requests of a transactional producer. Their versions select the version of the transaction protocol.
+
+use anyhow::{Context, Result};
+use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
+use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
+use kafka_protocol::messages::txn_offset_commit_request::{
+    TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
+};
+use kafka_protocol::messages::{
+    AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, EndTxnRequest, GroupId,
+    InitProducerIdRequest, OffsetFetchRequest, OffsetFetchResponse, ProduceRequest, ProduceResponse, TransactionalId,
+    TxnOffsetCommitRequest, TxnOffsetCommitResponse,
+};
+use model::ProducerId;
+use model::transaction::{Outcome, Producer};
+use storage::batch::{BatchBuilder, NewRecord};
+
+use super::link::{GROUP, Link, Peer};
+use crate::check::transactions::{BatchId, Number};
+use crate::client::requests::{self, text};
+use crate::record::Record;
+
+/// The attribute of a batch that belongs to a transaction.
+const TRANSACTIONAL: i16 = 0x10;
+/// The partition whose offset counts the copier's inputs.
+const INPUT: i32 = 0;
+
+pub(super) struct Calls {
+    pub link: Link,
+    pub is_v2: bool,
+}
+
+impl Calls {
+    fn id(&self) -> TransactionalId {
+        TransactionalId(text(self.link.transactional_id))
+    }
+
+    fn version(&self, of_v1: i16, of_v2: i16) -> i16 {
+        if self.is_v2 { of_v2 } else { of_v1 }
+    }
+
+    /// Gets a new epoch: as the `previous` producer, or as a new one that fences all others.
+    pub(super) async fn init(&mut self, previous: Option<Producer>, timeout_ms: u64) -> Result<Producer> {
+        // Another producer may have committed offsets since this connection proved to be up to date.
+        self.link.disconnect(Peer::GroupCoordinator);
+        let request = InitProducerIdRequest::default()
+            .with_transactional_id(Some(self.id()))
+            .with_transaction_timeout_ms(timeout_ms.try_into()?)
+            .with_producer_id(previous.map_or(-1, |it| it.id.0).into())
+            .with_producer_epoch(previous.map_or(-1, |it| it.epoch));
+        let answer = self.link.ask(Peer::Coordinator, request, self.version(4, 5), |it| Some(it.error_code)).await?;
+        Ok(Producer { id: ProducerId(answer.producer_id.0), epoch: answer.producer_epoch })
+    }
+
+    pub(super) async fn add_partition(&mut self, producer: Producer, partition: i32) -> Result<()> {
+        let topic = AddPartitionsToTxnTopic::default().with_name(self.link.client.topic_name());
+        let request = AddPartitionsToTxnRequest::default()
+            .with_v3_and_below_transactional_id(self.id())
+            .with_v3_and_below_producer_id(producer.id.0.into())
+            .with_v3_and_below_producer_epoch(producer.epoch)
+            .with_v3_and_below_topics(vec![topic.with_partitions(vec![partition])]);
+        let code_of = |it: &AddPartitionsToTxnResponse| {
+            Some(it.results_by_topic_v3_and_below.first()?.results_by_partition.first()?.partition_error_code)
+        };
+        self.link.ask(Peer::Coordinator, request, 3, code_of).await.map(drop)
+    }
+
+    /// Returns the base offset of each batch.
+    pub(super) async fn produce(&mut self, partition: i32, batches: &[(BatchId, Vec<Record>)]) -> Result<Vec<i64>> {
+        let all: Vec<_> = batches.iter().map(|batch| self.produce_request(batch)).collect();
+        let code_of = |it: &ProduceResponse| Some(it.responses.first()?.partition_responses.first()?.error_code);
+        let answers = self.link.ask_all(Peer::Leader(partition), &all, self.version(11, 12), code_of).await?;
+        answers.into_iter().map(|answer| Ok(requests::produced(answer)?.base_offset)).collect()
+    }
+
+    pub(super) fn produce_late(&mut self, batch: &(BatchId, Vec<Record>)) {
+        self.link.send_late(Peer::Leader(batch.0.partition), self.produce_request(batch), self.version(11, 12));
+    }
+
+    fn produce_request(&self, (id, records): &(BatchId, Vec<Record>)) -> ProduceRequest {
+        let BatchId { partition, producer, base_sequence } = *id;
+        let base_ms = records.first().map_or(-1, |first| first.timestamp_ms);
+        let mut builder =
+            BatchBuilder::new(base_ms).producer(producer.id, producer.epoch, base_sequence).attributes(TRANSACTIONAL);
+        for Record { key, value, timestamp_ms } in records {
+            let (key, value) = (key.as_deref(), value.as_deref());
+            builder.push(NewRecord { timestamp_delta: timestamp_ms - base_ms, key, value, ..NewRecord::default() });
+        }
+        let request = requests::produce(self.link.client.topic.mix.name, partition, builder.build(), -1);
+        request.with_transactional_id(Some(self.id()))
+    }
+
+    pub(super) async fn commit_offset(&mut self, producer: Producer, number: Number, offset: i64) -> Result<()> {
+        if !self.is_v2 {
+            let request = AddOffsetsToTxnRequest::default()
+                .with_transactional_id(self.id())
+                .with_producer_id(producer.id.0.into())
+                .with_producer_epoch(producer.epoch)
+                .with_group_id(GroupId(text(GROUP)));
+            self.link.ask(Peer::Coordinator, request, 3, |it| Some(it.error_code)).await?;
+        }
+        let partition = TxnOffsetCommitRequestPartition::default()
+            .with_partition_index(INPUT)
+            .with_committed_offset(offset)
+            .with_committed_metadata(Some(text(&number.0.to_string())));
+        let topic = TxnOffsetCommitRequestTopic::default().with_name(self.link.client.topic_name());
+        let request = TxnOffsetCommitRequest::default()
+            .with_transactional_id(self.id())
+            .with_group_id(GroupId(text(GROUP)))
+            .with_producer_id(producer.id.0.into())
+            .with_producer_epoch(producer.epoch)
+            .with_topics(vec![topic.with_partitions(vec![partition])]);
+        let code_of = |it: &TxnOffsetCommitResponse| Some(it.topics.first()?.partitions.first()?.error_code);
+        self.link.ask(Peer::GroupCoordinator, request, self.version(3, 5), code_of).await.map(drop)
+    }
+
+    /// Fetches the group's offset with `require_stable`, and reports it to the checkers; -1: there is none.
+    pub(super) async fn stable_offset(&mut self) -> Result<i64> {
+        let client = self.link.client.clone();
+        let topic = OffsetFetchRequestTopic::default().with_name(client.topic_name());
+        let request = OffsetFetchRequest::default()
+            .with_group_id(GroupId(text(GROUP)))
+            .with_topics(Some(vec![topic.with_partition_indexes(vec![INPUT])]))
+            .with_require_stable(true);
+        let code_of = |it: &OffsetFetchResponse| match it.error_code {
+            0 => Some(it.topics.first()?.partitions.first()?.error_code),
+            code => Some(code),
+        };
+        let topics = self.link.ask(Peer::GroupCoordinator, request, 7, code_of).await?.topics;
+        let found = topics.into_iter().flat_map(|topic| topic.partitions).next().context("no partition")?;
+        let (offset, metadata) = (found.committed_offset, found.metadata.unwrap_or_default());
+        client.status.note(client.topic.ledger.borrow_mut().on_group_offset(&client.topic, offset, &metadata));
+        Ok(offset)
+    }
+
+    /// Returns the id and epoch for the next transaction.
+    pub(super) async fn end(&mut self, producer: Producer, outcome: Outcome) -> Result<Producer> {
+        let request = EndTxnRequest::default()
+            .with_transactional_id(self.id())
+            .with_producer_id(producer.id.0.into())
+            .with_producer_epoch(producer.epoch)
+            .with_committed(outcome == Outcome::Commit);
+        let answer = self.link.ask(Peer::Coordinator, request, self.version(3, 5), |it| Some(it.error_code)).await?;
+        let next = Producer { id: ProducerId(answer.producer_id.0), epoch: answer.producer_epoch };
+        Ok(if self.is_v2 { next } else { producer })
+    }
+}

@@ -1,0 +1,143 @@
+//! A transactional producer's connections. Requests are retried for a while, and copies of some arrive again later, as
+//! they would from a connection that the client has abandoned.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::rc::Rc;
+
+use anyhow::{Context, Result, anyhow, ensure};
+use kafka_protocol::ResponseError;
+use kafka_protocol::protocol::Request;
+
+use crate::client::Client;
+use crate::client::requests::{self, OFFSET_COMMIT_VERSION};
+use crate::status::Phase;
+use crate::wire::Wire;
+
+/// The copier's group.
+pub(super) const GROUP: &str = "copiers";
+const ATTEMPTS_MAX: u32 = 12;
+/// One in this many requests arrives again.
+const REPEATED_ONE_IN: u64 = 12;
+const LATE_MS_MAX: u64 = 400;
+const TRANSACTION_KEY: i8 = 1;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Peer {
+    Coordinator,
+    GroupCoordinator,
+    Leader(i32),
+}
+
+pub(super) struct Link {
+    pub client: Rc<Client>,
+    pub transactional_id: &'static str,
+    /// Whether a request may still be on its way.
+    pub has_strays: bool,
+    wires: BTreeMap<Peer, Wire>,
+}
+
+impl Link {
+    pub(super) fn new(client: Rc<Client>, transactional_id: &'static str) -> Link {
+        Link { client, transactional_id, has_strays: false, wires: BTreeMap::new() }
+    }
+
+    pub(super) fn disconnect(&mut self, peer: Peer) {
+        self.wires.remove(&peer);
+        if let Peer::Leader(partition) = peer {
+            self.client.on_lost(partition);
+        }
+    }
+
+    pub(super) async fn ask<R: Request + Clone + 'static>(
+        &mut self,
+        peer: Peer,
+        request: R,
+        version: i16,
+        code_of: fn(&R::Response) -> Option<i16>,
+    ) -> Result<R::Response> {
+        self.ask_all(peer, &[request], version, code_of).await?.pop().context("no answer")
+    }
+
+    /// Sends the requests together, and repeats them from the first that fails. `code_of` finds an answer's error code.
+    pub(super) async fn ask_all<R: Request + Clone + 'static>(
+        &mut self,
+        peer: Peer,
+        requests: &[R],
+        version: i16,
+        code_of: fn(&R::Response) -> Option<i16>,
+    ) -> Result<Vec<R::Response>> {
+        let (mut answers, mut attempts) = (Vec::new(), 0);
+        while let Err(error) = self.attempt(peer, requests, version, code_of, &mut answers).await {
+            self.disconnect(peer);
+            let refusal = error.downcast_ref::<ResponseError>();
+            self.has_strays |= refusal.is_none() || answers.len() + 1 < requests.len();
+            let is_final = refusal.is_some_and(|it| !it.is_retriable() && *it != ResponseError::ConcurrentTransactions);
+            let error = error.context(format!("API {} to {peer:?}", R::KEY));
+            attempts += 1;
+            if is_final || attempts == ATTEMPTS_MAX {
+                return Err(error);
+            }
+            self.client.back_off(&error).await;
+        }
+        if self.client.status.phase() == Phase::Faults && self.client.random(REPEATED_ONE_IN) == 0 {
+            self.send_late(peer, requests[0].clone(), version);
+        }
+        Ok(answers)
+    }
+
+    async fn attempt<R: Request>(
+        &mut self,
+        peer: Peer,
+        requests: &[R],
+        version: i16,
+        code_of: fn(&R::Response) -> Option<i16>,
+        answers: &mut Vec<R::Response>,
+    ) -> Result<()> {
+        let wire = match self.wires.entry(peer) {
+            Entry::Occupied(open) => open.into_mut(),
+            Entry::Vacant(closed) => closed.insert(connect(&self.client, self.transactional_id, peer).await?),
+        };
+        for request in &requests[answers.len()..] {
+            wire.send(request, version).await?;
+        }
+        while answers.len() < requests.len() {
+            let answer = wire.receive::<R>(version).await?;
+            if let Some(error) = ResponseError::try_from_code(code_of(&answer).context("no partition")?) {
+                return Err(anyhow!(error));
+            }
+            answers.push(answer);
+        }
+        Ok(())
+    }
+
+    /// Sends a request a little later, on a connection of its own, and ignores the answer.
+    pub(super) fn send_late<R: Request + 'static>(&mut self, peer: Peer, request: R, version: i16) {
+        self.has_strays = true;
+        let (client, transactional_id) = (self.client.clone(), self.transactional_id);
+        self.client.rt.spawn(async move {
+            client.pause(LATE_MS_MAX).await;
+            if let Ok(mut wire) = connect(&client, transactional_id, peer).await {
+                client.log(format_args!("API {} to {peer:?} arrives late", R::KEY));
+                _ = wire.ask(&request, version).await;
+            }
+        });
+    }
+}
+
+async fn connect(client: &Client, transactional_id: &str, peer: Peer) -> Result<Wire> {
+    match peer {
+        Peer::Leader(partition) => client.connect(partition).await,
+        Peer::Coordinator => client.connect_to_coordinator_of(TRANSACTION_KEY, transactional_id).await,
+        Peer::GroupCoordinator => {
+            // A coordinator that was replaced may return old offsets, as in Kafka. One that accepts a commit, here for
+            // a partition that is no input, knows all earlier transactions.
+            let mut wire = client.connect_to_coordinator(GROUP).await?;
+            let proof = requests::commit(GROUP, client.topic.mix.name, &[(1, 0)]);
+            let topics = wire.ask(&proof, OFFSET_COMMIT_VERSION).await?.topics;
+            let code = topics.iter().flat_map(|topic| &topic.partitions).next().context("no partition")?.error_code;
+            ensure!(code == 0, "OffsetCommit: error {code}");
+            Ok(wire)
+        }
+    }
+}
