@@ -117,6 +117,7 @@ impl KafkaCode for ProduceError {
             ProduceError::TimedOut => ResponseError::RequestTimedOut,
             ProduceError::OutOfOrderSequence => ResponseError::OutOfOrderSequenceNumber,
             ProduceError::InvalidProducerEpoch => ResponseError::InvalidProducerEpoch,
+            ProduceError::InvalidTransactionState => ResponseError::InvalidTxnState,
             ProduceError::Storage => ResponseError::KafkaStorageError,
             // Producers would not repeat a batch after an error about coordinators.
             ProduceError::NotEnlisted(EnlistError::Unavailable) => ResponseError::NotEnoughReplicas,

@@ -59,6 +59,9 @@ pub enum ProduceError {
     /// A producer with the same id and a newer producer epoch has already written to the partition.
     #[error("fenced by a newer producer epoch")]
     InvalidProducerEpoch,
+    /// A batch outside its producer's open transaction, or an operator's marker without an open transaction.
+    #[error("invalid transaction state")]
+    InvalidTransactionState,
     /// The disk is full, or the log is offline.
     #[error("storage error")]
     Storage,

@@ -59,7 +59,8 @@ impl Skipped {
             | ProduceError::TooManyTransactions
             | ProduceError::CoordinatorFenced
             | ProduceError::OutOfOrderSequence
-            | ProduceError::InvalidProducerEpoch => false,
+            | ProduceError::InvalidProducerEpoch
+            | ProduceError::InvalidTransactionState => false,
         };
         if batch.producer_id.0 < 0 || !passes || self.error_of_skipped(id, batch, now).is_some() {
             return;
