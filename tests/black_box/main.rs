@@ -31,5 +31,6 @@ mod security;
 mod start;
 mod status_page;
 mod support;
+mod transactions;
 mod upgrade;
 mod wire;
