@@ -29,7 +29,7 @@ pub(super) async fn run(context: &RequestContext, request: AlterConfigsRequest) 
 
 /// Builds an alteration that replaces the resource's configs with those in the request.
 fn replacement(image: &Image, resource: &AlterConfigsResource) -> Result<ConfigAlteration, String> {
-    let target = target(resource.resource_type, &resource.resource_name)?;
+    let target = target(image, resource.resource_type, &resource.resource_name)?;
     let set = resource.configs.iter().map(|config| ConfigOperation {
         name: config.name.to_string(),
         verb: ConfigVerb::Set,
@@ -49,6 +49,7 @@ fn configs_of<'a>(image: &'a Image, target: &ConfigTarget) -> Option<&'a Configs
     match target {
         ConfigTarget::Topic(name) => image.topic_by_name(name).map(|topic| &*topic.configs),
         ConfigTarget::Broker(id) => image.broker_configs(Some(*id)).map(|configs| &**configs),
+        ConfigTarget::Group(id) => image.group_configs(id),
         ConfigTarget::AllBrokers => image.broker_configs(None).map(|configs| &**configs),
     }
 }

@@ -1,6 +1,6 @@
 //! DescribeConfigs (API 32).
 //!
-//! *Behaviour*: returns every config of a topic or of this broker, with its value, the value's source and its
+//! *Behaviour*: returns every config of a topic, a group or this broker, with its value, the value's source and its
 //! documentation. A broker resource with an empty name stands for all brokers: the response then has only the configs
 //! that clients have changed.
 //! *Versions*: 1 to 4.
@@ -23,6 +23,8 @@ use crate::broker::Broker;
 pub(super) const TOPIC: i8 = 2;
 /// Resource type of a broker.
 pub(super) const BROKER: i8 = 4;
+/// Resource type of a group.
+pub(super) const GROUP: i8 = 32;
 
 pub(super) async fn run(context: &RequestContext, request: DescribeConfigsRequest) -> DescribeConfigsResponse {
     let (synonyms, documentation) = (request.include_synonyms, request.include_documentation);
@@ -63,6 +65,8 @@ fn describe(broker: &Broker, resource: &DescribeConfigsResource) -> Result<Vec<D
         BROKER => {
             Err((ResponseError::InvalidRequest, format!("this is broker {}, not '{name}'", broker.shard.cx.me.0)))
         }
+        GROUP if name.is_empty() => Err((ResponseError::InvalidRequest, "The group id is empty.".to_owned())),
+        GROUP => Ok(config::group::describe(image.group_configs(name), &broker.running(&image))),
         other => Err((ResponseError::InvalidRequest, format!("resource type {other} has no configs here"))),
     }
 }

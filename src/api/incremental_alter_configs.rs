@@ -1,6 +1,6 @@
 //! IncrementalAlterConfigs (API 44).
 //!
-//! *Behaviour*: sets and deletes topic and broker configs, and adds or removes elements of list-valued configs. All
+//! *Behaviour*: sets and deletes topic, broker and group configs, and adds or removes elements of list-valued configs. All
 //! values are validated first: either all changes to a resource are made, or none. If a request names a resource more
 //! than once, all entries for that resource are refused.
 //! *Versions*: 0 and 1.
@@ -13,11 +13,12 @@ use kafka_protocol::messages::incremental_alter_configs_response::AlterConfigsRe
 use kafka_protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
 use kafka_protocol::protocol::StrBytes;
 use metadata::controller::{ConfigAlteration, ConfigOperation, ConfigTarget, ConfigVerb};
+use metadata::image::Image;
 use metadata::request::{AlterConfigs, SubmitError};
-use model::BrokerId;
+use model::{BrokerId, level};
 
 use crate::api::RequestContext;
-use crate::api::describe_configs::{BROKER, TOPIC};
+use crate::api::describe_configs::{BROKER, GROUP, TOPIC};
 use crate::api::error::{self, Code, KafkaCode};
 use crate::broker::{Broker, UNTIMED_WAIT};
 
@@ -25,7 +26,7 @@ pub(super) async fn run(
     context: &RequestContext,
     request: IncrementalAlterConfigsRequest,
 ) -> IncrementalAlterConfigsResponse {
-    let changes = request.resources.iter().map(alteration).collect();
+    let changes = request.resources.iter().map(|resource| alteration(&context.broker.image(), resource)).collect();
     let outcomes = alter(&context.broker, changes, request.validate_only).await;
     let responses = request.resources.into_iter().zip(outcomes).map(|(resource, (code, message))| {
         AlterConfigsResourceResponse::default()
@@ -68,8 +69,8 @@ pub(super) async fn alter(
     outcomes.map(|outcome| outcome.err().map_or((error::NONE, None), describe)).collect()
 }
 
-/// The topic or broker whose configs a request names.
-pub(super) fn target(resource_type: i8, name: &str) -> Result<ConfigTarget, String> {
+/// The topic, broker or group whose configs a request names.
+pub(super) fn target(image: &Image, resource_type: i8, name: &str) -> Result<ConfigTarget, String> {
     match resource_type {
         TOPIC => Ok(ConfigTarget::Topic(name.to_owned())),
         BROKER if name.is_empty() => Ok(ConfigTarget::AllBrokers),
@@ -77,12 +78,17 @@ pub(super) fn target(resource_type: i8, name: &str) -> Result<ConfigTarget, Stri
             let id = name.parse().map_err(|_| format!("'{name}' is not a broker id"))?;
             Ok(ConfigTarget::Broker(BrokerId(id)))
         }
+        // An older controller could not decode the request.
+        GROUP if image.level() < level::CONSUMER_GROUPS => {
+            Err("configs of groups are refused until the upgrade of the cluster is complete".to_owned())
+        }
+        GROUP => Ok(ConfigTarget::Group(name.to_owned())),
         other => Err(format!("resource type {other} has no configs here")),
     }
 }
 
-fn alteration(resource: &AlterConfigsResource) -> Result<ConfigAlteration, String> {
-    let target = target(resource.resource_type, &resource.resource_name)?;
+fn alteration(image: &Image, resource: &AlterConfigsResource) -> Result<ConfigAlteration, String> {
+    let target = target(image, resource.resource_type, &resource.resource_name)?;
     let operation = |config: &AlterableConfig| {
         let verb = match config.config_operation {
             0 => ConfigVerb::Set,

@@ -1,6 +1,6 @@
 //! ListConfigResources (API 74).
 //!
-//! *Behaviour*: lists topics and brokers, the resources that can have configs. Version 0 asks only for client metrics
+//! *Behaviour*: lists all topics and brokers, and the groups that have configs. Version 0 asks only for client metrics
 //! (KIP-714), which are not supported: its list is empty.
 //! *Versions*: 0 and 1.
 
@@ -9,7 +9,7 @@ use kafka_protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesRe
 use kafka_protocol::protocol::StrBytes;
 
 use crate::api::RequestContext;
-use crate::api::describe_configs::{BROKER, TOPIC};
+use crate::api::describe_configs::{BROKER, GROUP, TOPIC};
 
 pub(super) async fn run(context: &RequestContext, request: ListConfigResourcesRequest) -> ListConfigResourcesResponse {
     if context.header.version == 0 {
@@ -22,5 +22,6 @@ pub(super) async fn run(context: &RequestContext, request: ListConfigResourcesRe
     };
     let topics = image.topics().filter(|_| is_wanted(TOPIC)).map(|topic| resource(TOPIC, topic.name.to_string()));
     let brokers = image.brokers().keys().filter(|_| is_wanted(BROKER)).map(|id| resource(BROKER, id.0.to_string()));
-    ListConfigResourcesResponse::default().with_config_resources(topics.chain(brokers).collect())
+    let groups = image.configured_groups().filter(|_| is_wanted(GROUP)).map(|(id, _)| resource(GROUP, id.to_owned()));
+    ListConfigResourcesResponse::default().with_config_resources(topics.chain(brokers).chain(groups).collect())
 }

@@ -82,6 +82,24 @@ settings! {
         follower_read_policy: String = "follower.read.policy", Kind::OneOf(&["none", "unsafe", "safe"]), Some("unsafe");
         /// Bytes per second that this broker receives for its replicas outside the ISR, from all leaders together.
         follower_replication_throttled_rate: u64 = "follower.replication.throttled.rate", Kind::Long(at_least(1)), Some(NO_LIMIT);
+        /// Time between two heartbeats of a member with `group.protocol=consumer`, ms.
+        group_consumer_heartbeat_interval_ms: i32 =
+            "group.consumer.heartbeat.interval.ms", Kind::Int(at_least(1)), Some("5000");
+        /// Longest `consumer.heartbeat.interval.ms` that a group may have.
+        group_consumer_max_heartbeat_interval_ms: i32 =
+            "group.consumer.max.heartbeat.interval.ms", Kind::Int(at_least(1)), Some("15000");
+        /// Longest `consumer.session.timeout.ms` that a group may have.
+        group_consumer_max_session_timeout_ms: i32 =
+            "group.consumer.max.session.timeout.ms", Kind::Int(at_least(1)), Some("60000");
+        /// Shortest `consumer.heartbeat.interval.ms` that a group may have.
+        group_consumer_min_heartbeat_interval_ms: i32 =
+            "group.consumer.min.heartbeat.interval.ms", Kind::Int(at_least(1)), Some("5000");
+        /// Shortest `consumer.session.timeout.ms` that a group may have.
+        group_consumer_min_session_timeout_ms: i32 =
+            "group.consumer.min.session.timeout.ms", Kind::Int(at_least(1)), Some("45000");
+        /// Time without a heartbeat after which a member with `group.protocol=consumer` is removed, ms.
+        group_consumer_session_timeout_ms: i32 =
+            "group.consumer.session.timeout.ms", Kind::Int(at_least(1)), Some("45000");
         /// How long an empty group waits for more members after the first has joined, ms.
         group_initial_rebalance_delay_ms: i32 = "group.initial.rebalance.delay.ms", Kind::Int(at_least(0)), Some("3000");
         /// Longest `session.timeout.ms` that a member of a group may have.

@@ -8,6 +8,8 @@
 use std::fmt;
 use std::net::SocketAddr;
 
+use metadata::controller::group_configs::{Bounded, GroupBounds};
+
 use super::address::Advertised;
 use super::broker::{BrokerConfig, ReadPolicy};
 use super::cluster::Peer;
@@ -120,10 +122,41 @@ impl Review {
             let remedy = "keep group.min.session.timeout.ms below group.max.session.timeout.ms";
             self.refuse(given_of("group.max.session.timeout.ms", "group.min.session.timeout.ms"), why, remedy);
         }
+        self.consumer_groups(broker, &is_given);
         let (min, max) = (broker.log_cleaner_min_compaction_lag_ms, broker.log_cleaner_max_compaction_lag_ms);
         if min > max {
             let why = format!("{max} ms cannot be kept, because no record is compacted before {min} ms");
             self.doubt("log.cleaner.max.compaction.lag.ms", why, "lower log.cleaner.min.compaction.lag.ms");
+        }
+    }
+
+    fn consumer_groups(&mut self, broker: &BrokerConfig, is_given: impl Fn(&str) -> bool) {
+        const HEARTBEAT: [&str; 3] = [
+            "group.consumer.heartbeat.interval.ms",
+            "group.consumer.min.heartbeat.interval.ms",
+            "group.consumer.max.heartbeat.interval.ms",
+        ];
+        const SESSION: [&str; 3] = [
+            "group.consumer.session.timeout.ms",
+            "group.consumer.min.session.timeout.ms",
+            "group.consumer.max.session.timeout.ms",
+        ];
+        let given_of = |one, other| if is_given(one) { one } else { other };
+        let GroupBounds { session_timeout_ms: session, heartbeat_interval_ms: heartbeat } = broker.group_bounds();
+        for ([name, lower, upper], Bounded { min, default, max }) in [(HEARTBEAT, heartbeat), (SESSION, session)] {
+            if !(min..=max).contains(&default) {
+                let bound = if default < min { lower } else { upper };
+                let why = format!("groups would get {default} ms, but may only have {min} to {max} ms");
+                self.refuse(given_of(name, bound), why, &format!("set both {name} and {bound}"));
+            }
+        }
+        if session.default <= heartbeat.default {
+            let why = format!("a session of {} ms ends before the member's next heartbeat", session.default);
+            self.refuse(
+                given_of(SESSION[0], HEARTBEAT[0]),
+                why,
+                &format!("keep {} below {}", HEARTBEAT[0], SESSION[0]),
+            );
         }
     }
 
@@ -213,6 +246,7 @@ mod tests {
             ("raft-addr = '0.0.0.0:9192'; peers = '2@b:9192'", "clients of broker 2 on b are sent to localhost"),
             (&format!("{CLUSTER}; broker.session.timeout.ms = 100"), "c.toml:4: broker.session.timeout.ms"),
             (&format!("{CLUSTER}; broker.heartbeat.interval.ms = 3000"), "c.toml:4: broker.heartbeat.interval.ms"),
+            ("group.consumer.session.timeout.ms = 9000", "and group.consumer.min.session.timeout.ms"),
             ("group.max.session.timeout.ms = 5000", "c.toml:1: group.max.session.timeout.ms: no consumer can join"),
         ] {
             assert!(review(lines).is_err_and(|why| why.contains(says)), "{lines}: {:?}", review(lines));

@@ -13,6 +13,7 @@ pub mod broker;
 pub mod cluster;
 mod combinations;
 mod file;
+pub mod group;
 mod journal;
 mod print;
 pub mod process;

@@ -32,6 +32,7 @@ impl Config {
             check_topic_config: topic::validate,
             check_topic_configs,
             check_broker_config: running::check,
+            group_bounds: broker.group_bounds(),
             list_default: topic::list_default,
             injected: self.injected,
         }

@@ -261,7 +261,7 @@ pub enum Reason {
     Repaired = 41,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, prost::Oneof)]
+#[derive(Clone, PartialEq, Eq, prost::Oneof)]
 pub enum ConfigOwner {
     #[prost(message, tag = "1")]
     Topic(Id),
@@ -270,12 +270,15 @@ pub enum ConfigOwner {
     /// The defaults for all brokers: they apply where a broker has no config of its own.
     #[prost(bool, tag = "3")]
     AllBrokers(bool),
+    /// From [`model::level::CONSUMER_GROUPS`] on.
+    #[prost(string, tag = "5")]
+    Group(String),
 }
 
-/// Changes to the configs of one topic or broker: the resulting values, not the operations that the client sent.
+/// Changes to the configs of one topic, broker or group: the resulting values, not the operations that the client sent.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct ConfigChange {
-    #[prost(oneof = "ConfigOwner", tags = "1, 2, 3")]
+    #[prost(oneof = "ConfigOwner", tags = "1, 2, 3, 5")]
     pub owner: Option<ConfigOwner>,
     /// The configs that are set or removed.
     #[prost(message, repeated, tag = "4")]

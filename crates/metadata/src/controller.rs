@@ -26,6 +26,7 @@ mod defaults;
 mod directories;
 mod drain;
 mod elections;
+pub mod group_configs;
 mod hand_over;
 mod isr;
 mod liveness;
@@ -106,6 +107,7 @@ pub struct Rules {
     pub check_topic_configs: fn(&Configs, u32) -> Result<(), String>,
     /// Checks one dynamic config of a broker.
     pub check_broker_config: ConfigCheck,
+    pub group_bounds: group_configs::GroupBounds,
     /// The default of a config whose type is a list; `None` for other types.
     pub list_default: fn(&str) -> Option<&'static str>,
     /// Faults that the simulator injects into decisions.

@@ -24,6 +24,7 @@ mod apply;
 mod balance;
 mod defaults;
 mod delta;
+mod group_configs;
 mod members;
 mod ordered_map;
 mod quotas;
@@ -196,6 +197,7 @@ pub struct Image {
     topics: OrderedMap<TopicId, Arc<Topic>>,
     names: OrderedMap<TopicName, TopicId>,
     broker_configs: Arc<BTreeMap<Option<BrokerId>, Arc<Configs>>>,
+    group_configs: OrderedMap<Arc<str>, Arc<Configs>>,
     defaults: Arc<BTreeMap<BrokerId, ReplicationDefaults>>,
     is_assigned_by_hand: bool,
     next_producer_id: i64,
@@ -220,6 +222,7 @@ impl Image {
             topics: OrderedMap::default(),
             names: OrderedMap::default(),
             broker_configs: Arc::default(),
+            group_configs: OrderedMap::default(),
             defaults: Arc::default(),
             is_assigned_by_hand: false,
             next_producer_id: 0,

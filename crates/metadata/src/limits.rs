@@ -16,6 +16,10 @@ pub const PEER_BACKOFF_MAX: Duration = Duration::from_secs(1);
 /// Maximum number of brokers in a cluster. Each has a connection to every other, and the controller sends its log to all.
 pub const MEMBERS_MAX: usize = 500;
 
+/// Maximum number of groups with configs of their own, which every broker keeps in memory.
+pub const CONFIGURED_GROUPS_MAX: usize = 20_000;
+pub const CONFIGURED_GROUP_ID_BYTES_MAX: usize = 512;
+
 /// Every broker keeps all ACLs, SCRAM credentials and client quotas in memory, and writes them into each snapshot.
 pub const ACLS_MAX: usize = 200_000;
 /// A user has one credential for each SCRAM mechanism that it uses.

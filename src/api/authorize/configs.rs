@@ -7,10 +7,8 @@ use super::{
     Access, Authorize, CLUSTER_DENIED, GROUP_DENIED, Resource, THE_CLUSTER, TOPIC_DENIED, group, message, take_denied,
     topic,
 };
-use crate::api::describe_configs::TOPIC;
+use crate::api::describe_configs::{GROUP, TOPIC};
 use crate::api::error::Code;
-
-const GROUP: i8 = 32;
 
 /// The resource that a request names, and the code of its denial.
 fn owner(kind: i8, name: &str) -> (Resource<'_>, Code) {

@@ -67,6 +67,7 @@ fn rules() -> Rules {
         check_topic_config: |_, _| Ok(()),
         check_topic_configs: |_, _| Ok(()),
         check_broker_config: |_, _| Ok(()),
+        group_bounds: Default::default(),
         list_default: |_| None,
         injected: InjectedFaults::default(),
     }

@@ -24,6 +24,8 @@ pub enum Source {
     /// `min.insync.replicas` is derived from the number of brokers.
     StaticBroker = 4,
     Default = 5,
+    /// Set on the group.
+    DynamicGroup = 8,
 }
 
 /// One of the values that apply to a config, under the name by which it was set.
@@ -36,7 +38,7 @@ pub struct Synonym {
     pub source: Source,
 }
 
-/// A config of a topic or of the broker.
+/// A config of a topic, a group or the broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Described {
     pub name: &'static str,

@@ -137,6 +137,7 @@ fn configs(change: &ConfigChange) -> Result<(), ChangeError> {
         Some(ConfigOwner::Topic(topic)) => id(topic)?,
         Some(ConfigOwner::Broker(broker)) => ensure(*broker >= 0, || format!("configs of broker {broker}"))?,
         Some(ConfigOwner::AllBrokers(all)) => ensure(*all, || "configs of not all brokers".to_owned())?,
+        Some(ConfigOwner::Group(id)) => ensure(!id.is_empty(), || "configs of a group without id".to_owned())?,
         None => return Err(ChangeError::Invalid("configs of nobody".to_owned())),
     }
     ensure(change.configs.iter().all(|config| !config.name.is_empty()), || "a config without a name".to_owned())

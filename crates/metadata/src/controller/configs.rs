@@ -1,4 +1,4 @@
-//! Changing configs of topics and brokers, incrementally (KIP-339).
+//! Changing configs of topics, brokers and groups, incrementally (KIP-339).
 //!
 //! *Which core*: metadata. Pure.
 //! *Invariants*: the operations on one resource succeed or fail together; a change holds the resulting values, so that
@@ -9,16 +9,16 @@ use std::collections::BTreeMap;
 use model::{BrokerId, level};
 use serde::{Deserialize, Serialize};
 
-use super::drain;
 use super::names::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use super::offsets_topic::CLEANUP_POLICY;
 use super::succession::{self, Policy};
 use super::transactions_topic::FIXED;
 use super::{CLUSTER_WIDE, ConfigCheck, Decision, Rules, duplicates};
+use super::{drain, group_configs};
 use crate::change::{Action, Change, ConfigChange, ConfigOwner, ConfigRecord, PartitionChange, Reason, SetConfigs};
 use crate::image::{ACTIVE_SITE, Configs, Image, PLACEMENT, Placement};
 
-/// The topic or broker whose configs a client changes.
+/// The topic, broker or group whose configs a client changes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum ConfigTarget {
     /// A topic, by name.
@@ -26,6 +26,8 @@ pub enum ConfigTarget {
     Broker(BrokerId),
     /// The defaults for all brokers.
     AllBrokers,
+    /// A group, by id. Brokers send this only from [`level::CONSUMER_GROUPS`] on.
+    Group(String),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -76,11 +78,12 @@ pub fn alter_configs(image: &Image, requests: &[ConfigAlteration], rules: &Rules
     let twice = duplicates(requests.iter().map(|request| &request.target));
     let (mut answered, mut changes) = (std::collections::BTreeSet::new(), Vec::new());
     let (mut outcome, mut drains) = (Vec::with_capacity(requests.len()), Vec::new());
+    let mut groups_added = 0;
     for request in requests.iter().filter(|request| answered.insert(&request.target)) {
         let result = if twice.contains(&&request.target) {
             Err(AlterConfigsError::InvalidRequest("Each resource must appear at most once.".to_owned()))
         } else {
-            alter(image, request, rules).and_then(|change| {
+            alter(image, request, rules, &mut groups_added).and_then(|change| {
                 drain::check(image, &change, &mut drains).map_err(AlterConfigsError::InvalidConfig).map(|()| change)
             })
         };
@@ -117,7 +120,7 @@ fn check_reach(image: &Image, target: &ConfigTarget, name: &str) -> Result<(), A
         ConfigTarget::AllBrokers if image.level() < level::DEFAULTS => {
             format!("for all brokers until the cluster's metadata level is {}", level::DEFAULTS)
         }
-        ConfigTarget::AllBrokers | ConfigTarget::Topic(_) => return Ok(()),
+        ConfigTarget::AllBrokers | ConfigTarget::Topic(_) | ConfigTarget::Group(_) => return Ok(()),
     };
     Err(AlterConfigsError::InvalidConfig(format!("{name} cannot be set {why}")))
 }
@@ -133,7 +136,12 @@ fn check_sites(image: &Image, changed: &BTreeMap<String, Option<String>>) -> Res
     placement.map_or(Ok(()), |placement| placement.check(image, |broker| !image.is_draining(broker)))
 }
 
-fn alter(image: &Image, request: &ConfigAlteration, rules: &Rules) -> Result<ConfigChange, AlterConfigsError> {
+fn alter(
+    image: &Image,
+    request: &ConfigAlteration,
+    rules: &Rules,
+    groups_added: &mut usize,
+) -> Result<ConfigChange, AlterConfigsError> {
     let none = Configs::new();
     let (owner, present, check) = match &request.target {
         ConfigTarget::Topic(name) => {
@@ -149,6 +157,7 @@ fn alter(image: &Image, request: &ConfigAlteration, rules: &Rules) -> Result<Con
             let present = image.broker_configs(None).map_or(&none, |configs| configs);
             (ConfigOwner::AllBrokers(true), present, rules.check_broker_config)
         }
+        ConfigTarget::Group(id) => return alter_group(image, id, &request.operations, rules, groups_added),
     };
     let mut configs = results(&request.operations, present, check, rules)?;
     let mut cluster_wide = configs.keys().filter(|name| CLUSTER_WIDE.contains(&name.as_str()));
@@ -178,6 +187,25 @@ fn alter(image: &Image, request: &ConfigAlteration, rules: &Rules) -> Result<Con
         let mut together = present.clone();
         change.apply_to(&mut together);
         (rules.check_topic_configs)(&together, image.level()).map_err(AlterConfigsError::InvalidConfig)?;
+    }
+    Ok(change)
+}
+
+fn alter_group(
+    image: &Image,
+    id: &str,
+    operations: &[ConfigOperation],
+    rules: &Rules,
+    groups_added: &mut usize,
+) -> Result<ConfigChange, AlterConfigsError> {
+    let mut together = image.group_configs(id).cloned().unwrap_or_default();
+    let changed = results(operations, &together, |_, _| Ok(()), rules)?;
+    let configs = changed.into_iter().map(|(name, value)| ConfigRecord { name, value }).collect();
+    let change = ConfigChange { owner: Some(ConfigOwner::Group(id.to_owned())), configs };
+    change.apply_to(&mut together);
+    if !together.is_empty() {
+        rules.group_bounds.check(&together).map_err(AlterConfigsError::InvalidConfig)?;
+        group_configs::admit(image, id, groups_added).map_err(AlterConfigsError::InvalidRequest)?;
     }
     Ok(change)
 }

@@ -218,13 +218,17 @@ impl Image {
     }
 
     fn set_configs(&mut self, change: &ConfigChange, delta: &mut Delta) -> Result<(), String> {
-        let owner = match change.owner.ok_or("configs of nobody")? {
+        let owner = match *change.owner.as_ref().ok_or("configs of nobody")? {
             ConfigOwner::Topic(id) => {
                 delta.topics_changed.insert(id.into());
                 return self.change_topic(id.into(), |topic| {
                     change.apply_to(Arc::make_mut(&mut topic.configs));
                     Ok(())
                 });
+            }
+            ConfigOwner::Group(ref id) => {
+                self.set_group_configs(id, change);
+                return Ok(());
             }
             ConfigOwner::Broker(broker) => Some(BrokerId(broker)),
             ConfigOwner::AllBrokers(_) => None,

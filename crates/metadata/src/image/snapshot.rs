@@ -53,6 +53,8 @@ struct ImageRecord {
     seats: Vec<i32>,
     #[prost(message, optional, tag = "15")]
     access: Option<ChangeAccess>,
+    #[prost(message, repeated, tag = "16")]
+    group_configs: Vec<ConfigChange>,
 }
 
 #[derive(Clone, Copy, PartialEq, prost::Message)]
@@ -131,7 +133,11 @@ impl Image {
             broker_configs: self
                 .broker_configs
                 .iter()
-                .map(|(owner, configs)| broker_configs(*owner, configs))
+                .map(|(owner, configs)| config_record(owner.map_or(ConfigOwner::AllBrokers(true), Into::into), configs))
+                .collect(),
+            group_configs: self
+                .configured_groups()
+                .map(|(id, configs)| config_record(ConfigOwner::Group(id.to_owned()), configs))
                 .collect(),
             defaults: self.defaults.iter().map(|(broker, defaults)| DeclareDefaults::of(*broker, *defaults)).collect(),
             is_assigned_by_hand: self.is_assigned_by_hand,
@@ -174,6 +180,12 @@ impl ImageRecord {
             let configs = record.configs.into_iter().filter_map(value).collect();
             owners.insert(broker_owner(record.owner)?, Arc::new(configs));
         }
+        for record in &self.group_configs {
+            let Some(ConfigOwner::Group(id)) = &record.owner else {
+                return Err("group configs of no group".to_owned());
+            };
+            image.set_group_configs(id, record);
+        }
         let features = Arc::make_mut(&mut image.features);
         for (name, level) in self.features {
             features.insert(name, i16::try_from(level).map_err(|_| format!("feature level {level}"))?);
@@ -190,15 +202,14 @@ fn broker_owner(owner: Option<ConfigOwner>) -> Result<Option<BrokerId>, String> 
     match owner {
         Some(ConfigOwner::Broker(broker)) => Ok(Some(BrokerId(broker))),
         Some(ConfigOwner::AllBrokers(true)) => Ok(None),
-        Some(ConfigOwner::Topic(_) | ConfigOwner::AllBrokers(false)) | None => {
+        Some(ConfigOwner::Topic(_) | ConfigOwner::Group(_) | ConfigOwner::AllBrokers(false)) | None => {
             Err("broker configs of no broker".to_owned())
         }
     }
 }
 
-fn broker_configs(owner: Option<BrokerId>, configs: &Configs) -> ConfigChange {
+fn config_record(owner: ConfigOwner, configs: &Configs) -> ConfigChange {
     let record = |(name, value): (&String, &String)| ConfigRecord { name: name.clone(), value: Some(value.clone()) };
-    let owner = owner.map_or(ConfigOwner::AllBrokers(true), ConfigOwner::from);
     ConfigChange { owner: Some(owner), configs: configs.iter().map(record).collect() }
 }
 

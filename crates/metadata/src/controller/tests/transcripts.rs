@@ -396,6 +396,7 @@ fn describe(change: &Change, text: &mut String) {
                 let owner = match change.owner.as_ref().unwrap() {
                     ConfigOwner::Topic(id) => format!("#{}", id.low),
                     ConfigOwner::Broker(id) => format!("broker {id}"),
+                    ConfigOwner::Group(id) => format!("group {id}"),
                     ConfigOwner::AllBrokers(_) => "brokers".to_owned(),
                 };
                 for config in &change.configs {
@@ -551,6 +552,7 @@ pub(crate) fn rules() -> Rules {
             _ => Ok(()),
         },
         check_broker_config: check,
+        group_bounds: Default::default(),
         list_default: |name| (name == "cleanup.policy").then_some("delete"),
         injected: InjectedFaults::default(),
     }

@@ -41,6 +41,7 @@ impl Rig {
             balancer,
             balance_interval: Some(INTERVAL),
             check_broker_config: |_, _| Ok(()),
+            group_bounds: Default::default(),
             ..transcripts::rules()
         };
         let (loads, disks, now) = (BTreeMap::new(), BTreeMap::new(), Monotonic(0));
