@@ -306,7 +306,7 @@ impl BrokerConfig {
             offsets_retention_minutes: self.offsets_retention_minutes,
             offsets_retention_check_interval_ms: self.offsets_retention_check_interval_ms,
             offset_metadata_max_bytes: self.offset_metadata_max_bytes,
-            bug_take_any_commit: false,
+            ..groups::Settings::default()
         }
     }
 

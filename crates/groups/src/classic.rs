@@ -12,6 +12,7 @@
 //! *Not here*: offsets.
 
 mod deadline;
+mod handover;
 mod join;
 mod leave;
 mod members;
@@ -28,15 +29,16 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 pub(crate) use leave::left;
+pub(crate) use members::Member;
 pub(crate) use static_member::StaticJoin;
 pub(crate) use view::{Subscriptions, UnusedSince};
 
 use crate::context::Context;
 use crate::{Effects, Error, GroupState, Heartbeat, JoinRefused, Response, Ticket, WriteId};
-use members::{Member, Members, Parked};
+use members::{Members, Parked};
 
 /// The protocol type whose subscriptions name topics.
-const CONSUMER: &str = "consumer";
+pub(crate) const CONSUMER: &str = "consumer";
 
 #[derive(Debug)]
 pub(crate) struct Group {

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use model::transaction::Producer;
 
 use crate::classic::StaticJoin;
-use crate::{Effects, Memory, Now, Rebalances, Record, Response, Settings, Ticket, TopicResult, WriteId, limits};
+use crate::{
+    Effects, Memory, Missed, Now, Rebalances, Record, Response, Settings, Ticket, TopicResult, WriteId, limits,
+};
 
 /// The current time, the settings, and the buffers that collect the call's effects.
 pub(crate) struct Context<'a> {
@@ -56,10 +58,31 @@ pub(crate) enum Purpose {
     Assignment { group_id: Arc<str> },
     /// A static member's new member id.
     StaticJoin(Box<StaticJoin>),
-    /// The record of a group whose last member has left. No request waits for it.
+    /// The record of a classic group whose last member has left, or the tombstones of an empty KIP-848 group. No request
+    /// waits for them.
     EmptyGroup,
     /// Tombstones of offsets that have expired or whose topic was deleted.
     Cleanup,
+    /// Records of a KIP-848 group, or those that change a group's protocol.
+    Consumer(Box<Written>),
+}
+
+/// What follows a write of a KIP-848 group.
+#[derive(Debug)]
+pub(crate) struct Written {
+    pub(crate) group_id: Arc<str>,
+    /// The response, if the batch is replicated.
+    pub(crate) answer: Option<(Ticket, Response)>,
+    /// From the group's config. The group may exist only once the batch is replayed.
+    pub(crate) session_timeout_ms: Option<i32>,
+    /// The members that the batch removes for a missed deadline.
+    pub(crate) removed: Vec<(Missed, Arc<str>)>,
+}
+
+impl Written {
+    pub(crate) fn new(group_id: &str) -> Written {
+        Written { group_id: group_id.into(), answer: None, session_timeout_ms: None, removed: Vec::new() }
+    }
 }
 
 /// The batches whose outcome is not known yet.

@@ -1,11 +1,13 @@
 //! The groups of one partition of `__consumer_offsets`: handles their requests and timers.
 //!
-//! *Owns*: the table of groups, and when each group's next deadline is due. `classic` handles the requests to a group.
+//! *Owns*: the table of groups, and when each group's next deadline is due. `classic` and `consumer` handle the requests to a
+//! group.
 //! *Invariants*: a group is in the table while the log has a record of it or a client uses it. The time stored for a
 //! group in `deadlines` is never later than the group's next deadline.
 
 mod budgets;
 mod cleanup;
+mod consumers;
 mod deadlines;
 mod load;
 mod observe;
@@ -24,8 +26,9 @@ use deadlines::Deadlines;
 use load::TopicIds;
 use unreplicated::Unreplicated;
 
-use crate::classic::{Group, left};
+use crate::classic::left;
 use crate::context::{Context, Writes};
+use crate::group::Group;
 use crate::offsets::{Offsets, TopicNames};
 use crate::pending::Pending;
 use crate::{
@@ -95,14 +98,19 @@ impl Groups {
         }
     }
 
-    /// Handles a JoinGroup request. The response may be delayed until a rebalance completes.
+    /// Handles a JoinGroup request. The response may be delayed until a rebalance completes. A KIP-848 group with members
+    /// refuses it: see [`Groups::join_with_catalog`].
     pub fn join(&mut self, now: Now, ticket: Ticket, request: &Join<'_>, effects: &mut Effects) {
         if let Err(error) = self.check_join(request).and_then(|()| self.afford_join(request, effects)) {
             let refused = JoinRefused { error, member_id: request.member_id.into() };
             return effects.answer(ticket, Response::Join(Err(refused)));
         }
+        if self.has_consumers(request.group_id) {
+            return effects.answer(ticket, Response::Join(Err(Error::InconsistentGroupProtocol.into())));
+        }
+        self.give_way(request.group_id, effects);
         self.create(request.group_id);
-        self.call(request.group_id, now, effects, |group, cx| group.join(cx, ticket, request));
+        self.call(request.group_id, now, effects, |group, cx| group.classic.join(cx, ticket, request));
     }
 
     /// A member asks for its assignment; the leader's request contains the assignments of all members.
@@ -113,7 +121,8 @@ impl Groups {
             Err(error) => error,
             Ok(()) if request.must_name_protocol && !names_protocol => Error::InconsistentGroupProtocol,
             Ok(()) => {
-                let handled = self.call(request.group_id, now, effects, |group, cx| group.sync(cx, ticket, request));
+                let handled =
+                    self.call(request.group_id, now, effects, |group, cx| group.classic.sync(cx, ticket, request));
                 if handled.is_some() {
                     return;
                 }
@@ -138,17 +147,21 @@ impl Groups {
 
     /// Handles a LeaveGroup request, from a member or from an administrator who removes members.
     pub fn leave(&mut self, now: Now, ticket: Ticket, request: &Leave<'_>, effects: &mut Effects) {
+        if self.has_consumers(request.group_id) {
+            return self.leave_consumers(ticket, request, effects);
+        }
         let result = self.check_member_request(request.group_id).map(|()| {
-            let members = self.call(request.group_id, now, effects, |group, cx| group.leave(cx, request));
+            let members = self.call(request.group_id, now, effects, |group, cx| group.classic.leave(cx, request));
             let unknown = || request.members.iter().map(|member| left(member, Err(Error::UnknownMemberId))).collect();
             members.unwrap_or_else(unknown)
         });
         effects.answer(ticket, Response::Leave(result));
     }
 
+    /// Handles DescribeGroups for one group. A KIP-848 group is not found.
     pub fn describe_group(&self, ticket: Ticket, group_id: &str, effects: &mut Effects) {
-        let entry = self.check_loaded().and_then(|()| self.entries.get(group_id).ok_or(Error::GroupIdNotFound));
-        let result = entry.map(|entry| entry.group.describe());
+        let entry = self.entries.get(group_id).filter(|entry| entry.group.consumer().is_none());
+        let result = self.check_loaded().and(entry.ok_or(Error::GroupIdNotFound)).map(|it| it.group.classic.describe());
         effects.answer_after(ticket, Response::DescribeGroup(result), self.read_at(Some(group_id)));
     }
 
@@ -158,7 +171,7 @@ impl Groups {
             |names: &[&str], name| names.is_empty() || names.iter().any(|asked| asked.eq_ignore_ascii_case(name));
         let result = self.check_loaded().map(|()| {
             let groups = self.entries.values().map(|entry| entry.group.list());
-            let groups = groups.filter(|_| matches(&request.types, "classic"));
+            let groups = groups.filter(|group| matches(&request.types, group.group_type.name()));
             groups.filter(|group| matches(&request.states, group.state.name())).collect()
         });
         effects.answer_after(ticket, Response::ListGroups(result), self.read_at(None));
@@ -268,7 +281,7 @@ impl Groups {
     /// Sets the group's entry in `deadlines` to its next deadline.
     fn rearm(&mut self, group_id: &str) {
         if let Some(entry) = self.entries.get_mut(group_id) {
-            let deadline = entry.group.next_deadline();
+            let deadline = entry.group.next_deadline(&self.settings);
             self.deadlines.set(entry.group.id(), &mut entry.armed_at, deadline);
         }
     }

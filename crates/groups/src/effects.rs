@@ -39,6 +39,8 @@ pub enum Missed {
     Join,
     /// No SyncGroup arrived within the rebalance timeout.
     Sync,
+    /// A member of a KIP-848 group did not give up partitions within its rebalance timeout.
+    Revocation,
 }
 
 impl fmt::Display for Missed {
@@ -48,6 +50,7 @@ impl fmt::Display for Missed {
             Missed::FirstJoin => "waited too long for their first rebalance",
             Missed::Join => "did not rejoin in time",
             Missed::Sync => "did not sync in time",
+            Missed::Revocation => "did not give up their partitions in time",
         })
     }
 }

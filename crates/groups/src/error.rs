@@ -40,7 +40,10 @@ pub enum Error {
     /// The member must rejoin.
     #[error("REBALANCE_IN_PROGRESS")]
     RebalanceInProgress,
-    /// A string in the request is longer than the log format allows.
+    /// A member of a KIP-848 group has sent an OffsetCommit before version 9.
+    #[error("UNSUPPORTED_VERSION")]
+    UnsupportedVersion,
+    /// A string in the request is longer than the log format allows, or the request contradicts itself.
     #[error("INVALID_REQUEST")]
     InvalidRequest,
     /// The offset does not fit into [`crate::Budget::Groups`].
@@ -62,6 +65,38 @@ pub enum Error {
     /// A member of the group is subscribed to the topic.
     #[error("GROUP_SUBSCRIBED_TO_TOPIC")]
     GroupSubscribedToTopic,
+    /// The member must give up its partitions and join again.
+    #[error("FENCED_MEMBER_EPOCH")]
+    FencedMemberEpoch,
+    /// Another member holds the group instance id, and has not left.
+    #[error("UNRELEASED_INSTANCE_ID")]
+    UnreleasedInstanceId,
+    #[error("UNSUPPORTED_ASSIGNOR")]
+    UnsupportedAssignor,
+    /// The member must repeat its request with the epoch of its next heartbeat.
+    #[error("STALE_MEMBER_EPOCH")]
+    StaleMemberEpoch,
+    #[error("INVALID_REGULAR_EXPRESSION")]
+    InvalidRegularExpression,
+}
+
+/// An error, for a response that also has room for a message.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Refusal {
+    pub error: Error,
+    pub message: Option<String>,
+}
+
+impl Refusal {
+    pub fn new(error: Error, message: impl Into<String>) -> Refusal {
+        Refusal { error, message: Some(message.into()) }
+    }
+}
+
+impl From<Error> for Refusal {
+    fn from(error: Error) -> Refusal {
+        Refusal { error, message: None }
+    }
 }
 
 impl Error {
@@ -79,6 +114,7 @@ impl Error {
             Error::UnknownMemberId => 25,
             Error::InvalidSessionTimeout => 26,
             Error::RebalanceInProgress => 27,
+            Error::UnsupportedVersion => 35,
             Error::InvalidRequest => 42,
             Error::PolicyViolation => 44,
             Error::NonEmptyGroup => 68,
@@ -87,6 +123,11 @@ impl Error {
             Error::GroupMaxSizeReached => 81,
             Error::FencedInstanceId => 82,
             Error::GroupSubscribedToTopic => 86,
+            Error::FencedMemberEpoch => 110,
+            Error::UnreleasedInstanceId => 111,
+            Error::UnsupportedAssignor => 112,
+            Error::StaleMemberEpoch => 113,
+            Error::InvalidRegularExpression => 128,
         }
     }
 }

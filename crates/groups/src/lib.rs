@@ -1,10 +1,10 @@
-//! The coordinator of consumer groups (classic protocol): a pure state machine for one partition of
+//! The coordinator of consumer groups (classic and KIP-848): a pure state machine for one partition of
 //! `__consumer_offsets`.
 //!
 //! *Owns*: the groups whose ids hash to that partition ([`partition_for`]), their members, and their committed offsets.
 //! *Invariants*: only [`Groups::replay`] changes durable state, both during and after loading; each [`Ticket`] is
 //! answered exactly once; the same calls give the same effects, in the same order.
-//! *Not here*: the wire format, the log, a clock, randomness, and KIP-848 groups.
+//! *Not here*: the wire format, the log, a clock, and randomness.
 //!
 //! How the owner of the partition uses it:
 //!
@@ -23,11 +23,14 @@
 #![cfg_attr(not(test), warn(clippy::disallowed_methods))]
 
 pub mod assignor;
+mod catalog;
 mod classic;
+mod consumer;
 mod context;
 mod coordinator;
 mod effects;
 mod error;
+mod group;
 mod hash;
 mod limits;
 mod memory;
@@ -40,18 +43,20 @@ mod response;
 mod settings;
 pub mod subscription;
 
+pub use catalog::{Catalog, GroupConfig};
 pub use coordinator::{GroupStatus, Groups, Rebalances};
 pub use effects::{Effect, Effects, Missed, Notice, Removal};
-pub use error::Error;
+pub use error::{Error, Refusal};
 pub use hash::partition_for;
 pub use memory::{Allowance, Budget, Memory};
 pub use model::coordinator::{Now, Record, Ticket, WriteError, WriteId};
 pub use request::{
-    CommitOffsets, DeleteOffsets, FetchOffsets, Heartbeat, Join, Leave, LeavingMember, ListGroups, MemberAssignment,
-    OffsetToCommit, Protocol, Sync, TopicOffsets, TopicPartitions,
+    CommitOffsets, ConsumerHeartbeat, DeleteOffsets, FetchOffsets, Heartbeat, Join, Leave, LeavingMember, ListGroups,
+    MemberAssignment, OffsetToCommit, Protocol, Sync, TopicOffsets, TopicPartitions,
 };
 pub use response::{
-    DescribedGroup, DescribedMember, FetchedOffset, FetchedTopic, GroupState, JoinRefused, Joined, JoinedMember,
-    LeftMember, ListedGroup, PartitionResult, Response, Synced, TopicResult,
+    AssignedTopic, ConsumerBeat, DescribedConsumer, DescribedConsumerGroup, DescribedGroup, DescribedMember,
+    FetchedOffset, FetchedTopic, GroupState, GroupType, JoinRefused, Joined, JoinedMember, LeftMember, ListedGroup,
+    PartitionResult, Response, Synced, TopicResult,
 };
 pub use settings::Settings;

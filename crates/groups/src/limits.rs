@@ -30,3 +30,21 @@ pub(crate) const TOMBSTONE_BYTES: usize = 256 << 10;
 
 /// Delay before retrying a refused batch that no client is waiting for.
 pub(crate) const RETRY_MS: i64 = 5_000;
+
+/// Maximum charge for the members of one KIP-848 group. It also bounds the input of the assignor.
+pub(crate) const CONSUMER_GROUP_BYTES: usize = 64 << 20;
+
+/// Size limit for the targets in one batch, well below `max.message.bytes`. A batch may exceed it by one record.
+pub(crate) const TARGET_BYTES: usize = 256 << 10;
+
+/// After a run the assignor pauses one millisecond for this many partitions, members and subscribed topics.
+pub(crate) const ASSIGNED_PER_PAUSE_MS: u64 = 100;
+
+/// The longest pause of the assignor, which is Kafka's only one.
+pub(crate) const ASSIGNOR_PAUSE_MS: u64 = 1_000;
+
+/// Minimum time between two resolutions of a regular expression that find no change.
+pub(crate) const REGEX_PAUSE_MS: u64 = 1_000;
+
+/// The heartbeat interval of a small KIP-848 group while its partitions move.
+pub(crate) const SHORT_HEARTBEAT_MS: i32 = 200;

@@ -20,6 +20,14 @@ const MEMBER_BYTES_INCLUDED: usize = 1_536;
 /// The size of an assignment that is accepted whatever the budget, for each member.
 pub(crate) const ASSIGNMENT_BYTES_INCLUDED: usize = 1 << 10;
 
+/// The charge for each name that a KIP-848 group keeps in a set, besides its length.
+pub(crate) const NAME_BYTES: usize = 64;
+
+/// The charge for the partitions of a member of a KIP-848 group: as its target, as assigned, and as held.
+pub(crate) fn assignment_bytes(topics: usize, partitions: usize) -> usize {
+    topics * 384 + partitions * 96
+}
+
 pub(crate) fn offset_bytes(metadata: &str) -> usize {
     OFFSET_BYTES + metadata.len().saturating_sub(METADATA_BYTES_INCLUDED)
 }
@@ -67,6 +75,12 @@ impl Allowance {
     /// Whether a new group may take `bytes`. The last quarter of each budget is kept for the existing groups.
     pub(crate) fn lets_begin(&self, budget: Budget, bytes: usize) -> bool {
         self.used.of(budget) + bytes <= self.limit.of(budget) / 4 * 3
+    }
+
+    /// The most bytes that [`Allowance::lets_begin`] or [`Allowance::lets_grow`] accepts.
+    pub(crate) fn room(&self, budget: Budget, is_new: bool) -> usize {
+        let limit = self.limit.of(budget);
+        (if is_new { limit / 4 * 3 } else { limit }).saturating_sub(self.used.of(budget))
     }
 }
 

@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use bytes::Bytes;
+
 use crate::record::{Key, OffsetValue};
 use crate::{FetchedOffset, Record, limits};
 
@@ -105,10 +107,14 @@ pub(crate) struct Tombstones {
 impl Tombstones {
     /// Adds a tombstone. Returns `None` if the batch is full, in which case the tombstone must go into a later batch.
     pub(crate) fn add(&mut self, key: Key<'_>) -> Option<()> {
+        self.add_key(key.write())
+    }
+
+    /// As [`Tombstones::add`], for an encoded key.
+    pub(crate) fn add_key(&mut self, key: Bytes) -> Option<()> {
         if self.bytes >= limits::TOMBSTONE_BYTES {
             return None;
         }
-        let key = key.write();
         self.bytes += key.len();
         self.records.push(Record { key, value: None });
         Some(())

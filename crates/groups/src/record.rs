@@ -17,8 +17,9 @@
 //!
 //! *Invariants*: input is not trusted: a length is checked against the remaining bytes before memory is allocated for
 //! it.
-//! *Not here*: the keys of KIP-848, share and streams groups, which [`Key::read`] skips.
+//! *Not here*: the keys of KIP-848 groups ([`consumer`]), and of share and streams groups. [`Key::read`] skips them.
 
+pub mod consumer;
 mod reader;
 
 use bytes::Bytes;
@@ -238,11 +239,11 @@ impl<'a> MemberValue<'a> {
     }
 }
 
-fn put_i16(out: &mut Vec<u8>, value: i16) {
+pub(crate) fn put_i16(out: &mut Vec<u8>, value: i16) {
     out.extend_from_slice(&value.to_be_bytes());
 }
 
-fn put_i32(out: &mut Vec<u8>, value: i32) {
+pub(crate) fn put_i32(out: &mut Vec<u8>, value: i32) {
     out.extend_from_slice(&value.to_be_bytes());
 }
 
@@ -260,7 +261,7 @@ fn put_varint(out: &mut Vec<u8>, mut value: usize) {
 
 /// Writes a string, truncating it if its length does not fit into an `i16`. This is only a safeguard: requests with
 /// strings longer than [`crate::limits::TEXT_BYTES`] are refused.
-fn put_string(out: &mut Vec<u8>, text: &str) {
+pub(crate) fn put_string(out: &mut Vec<u8>, text: &str) {
     let text = &text[..text.floor_char_boundary(i16::MAX as usize)];
     put_i16(out, text.len() as i16);
     out.extend_from_slice(text.as_bytes());
@@ -274,7 +275,7 @@ fn put_nullable_string(out: &mut Vec<u8>, text: Option<&str>) {
 }
 
 /// Writes a length as an `i32`. It always fits: requests are far smaller than 2 GiB.
-fn put_length(out: &mut Vec<u8>, length: usize) {
+pub(crate) fn put_length(out: &mut Vec<u8>, length: usize) {
     put_i32(out, i32::try_from(length).unwrap_or(i32::MAX));
 }
 

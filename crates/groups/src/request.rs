@@ -1,5 +1,6 @@
 //! Requests, independent of protocol versions: where the version matters, a field says what the client supports.
 
+use crate::assignor::Assignment;
 use crate::record::TopicId;
 
 #[derive(Clone, Debug)]
@@ -74,6 +75,36 @@ pub struct Heartbeat<'a> {
     pub generation: i32,
 }
 
+/// ConsumerGroupHeartbeat (KIP-848). `None` means that a field has not changed since the last heartbeat.
+#[derive(Clone, Debug)]
+pub struct ConsumerHeartbeat<'a> {
+    pub group_id: &'a str,
+    /// Empty only at a join in version 0.
+    pub member_id: &'a str,
+    /// 0 joins, -1 leaves, and with -2 a static member leaves to return.
+    pub member_epoch: i32,
+    /// `group.instance.id` of a static member.
+    pub instance_id: Option<&'a str>,
+    pub rack_id: Option<&'a str>,
+    /// From the request header.
+    pub client_id: &'a str,
+    /// The client's address as Kafka writes it: `/1.2.3.4`.
+    pub client_host: &'a str,
+    /// How long the member may take to give up partitions; -1 if it has not changed.
+    pub rebalance_timeout_ms: i32,
+    /// The caller has checked that the member may describe them.
+    pub topics: Option<Vec<&'a str>>,
+    /// Empty for no regular expression.
+    pub regex: Option<&'a str>,
+    pub assignor: Option<&'a str>,
+    /// The partitions that the member consumes.
+    pub owned: Option<Assignment>,
+    /// A new random UUID: the member id, if the client has none.
+    pub fresh_uuid: &'a str,
+    /// The client chooses its member id (version 1 and later).
+    pub must_name_member: bool,
+}
+
 #[derive(Clone, Debug)]
 pub struct Leave<'a> {
     pub group_id: &'a str,
@@ -99,11 +130,11 @@ pub struct CommitOffsets<'a> {
     pub member_id: &'a str,
     /// `group.instance.id` of a static member.
     pub instance_id: Option<&'a str>,
-    /// -1 if the client manages its partitions itself.
+    /// In a KIP-848 group, the member epoch. -1 if the client manages its partitions itself.
     pub generation: i32,
     /// How long to keep the offsets (versions 2 to 4). `None` or -1 selects the configured retention.
     pub retention_ms: Option<i64>,
-    /// The client understands GROUP_ID_NOT_FOUND (version 9 and later).
+    /// The client understands GROUP_ID_NOT_FOUND and STALE_MEMBER_EPOCH (version 9 and later).
     pub understands_group_id_not_found: bool,
     pub topics: Vec<TopicOffsets<'a>>,
 }
@@ -155,6 +186,6 @@ pub struct DeleteOffsets<'a> {
 pub struct ListGroups<'a> {
     /// See [`crate::GroupState::name`].
     pub states: Vec<&'a str>,
-    /// All groups here are of type "classic".
+    /// See [`crate::GroupType::name`].
     pub types: Vec<&'a str>,
 }

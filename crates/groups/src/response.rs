@@ -3,8 +3,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use model::TopicId;
 
-use crate::Error;
+use crate::assignor::{Assignment, Assignor};
+use crate::record::consumer::Profile;
+use crate::{Error, Refusal};
 
 /// A response to the request of the same name.
 #[derive(Clone, Debug, PartialEq)]
@@ -28,6 +31,9 @@ pub enum Response {
     DescribeGroup(Result<DescribedGroup, Error>),
     /// ListGroups: sorted by group id.
     ListGroups(Result<Vec<ListedGroup>, Error>),
+    ConsumerHeartbeat(Result<ConsumerBeat, Refusal>),
+    /// ConsumerGroupDescribe, for one group.
+    DescribeConsumerGroup(Result<DescribedConsumerGroup, Error>),
 }
 
 /// A successful JoinGroup response.
@@ -136,6 +142,10 @@ pub enum GroupState {
     PreparingRebalance,
     /// All members have joined, and wait for the leader's assignment.
     CompletingRebalance,
+    /// The targets of a KIP-848 group are older than its members or topics.
+    Assigning,
+    /// Members of a KIP-848 group have not reached their targets yet.
+    Reconciling,
     /// Each member has an assignment.
     Stable,
 }
@@ -146,6 +156,8 @@ impl GroupState {
             GroupState::Empty => "Empty",
             GroupState::PreparingRebalance => "PreparingRebalance",
             GroupState::CompletingRebalance => "CompletingRebalance",
+            GroupState::Assigning => "Assigning",
+            GroupState::Reconciling => "Reconciling",
             GroupState::Stable => "Stable",
         }
     }
@@ -179,7 +191,61 @@ pub struct DescribedMember {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListedGroup {
     pub group_id: Arc<str>,
+    pub group_type: GroupType,
     /// Empty if the group never had members.
     pub protocol_type: Arc<str>,
     pub state: GroupState,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum GroupType {
+    Classic,
+    /// KIP-848.
+    Consumer,
+}
+
+impl GroupType {
+    pub fn name(self) -> &'static str {
+        match self {
+            GroupType::Classic => "classic",
+            GroupType::Consumer => "consumer",
+        }
+    }
+}
+
+/// A successful ConsumerGroupHeartbeat response.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ConsumerBeat {
+    pub member_id: Arc<str>,
+    pub member_epoch: i32,
+    pub heartbeat_interval_ms: i32,
+    /// `None` if the member knows its assignment.
+    pub assignment: Option<Assignment>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DescribedConsumerGroup {
+    pub state: GroupState,
+    pub group_epoch: i32,
+    pub assignment_epoch: i32,
+    pub assignor: Assignor,
+    pub members: Vec<DescribedConsumer>,
+}
+
+/// A member in a ConsumerGroupDescribe response.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DescribedConsumer {
+    pub member_id: Arc<str>,
+    pub member_epoch: i32,
+    /// Its client, its subscription, and whether it speaks the classic protocol.
+    pub profile: Arc<Profile>,
+    pub assignment: Vec<AssignedTopic>,
+    pub target: Vec<AssignedTopic>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AssignedTopic {
+    pub topic_id: TopicId,
+    pub topic: Arc<str>,
+    pub partitions: Vec<i32>,
 }

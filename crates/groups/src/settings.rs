@@ -11,6 +11,11 @@ pub struct Settings {
     pub initial_rebalance_delay_ms: i32,
     /// `group.max.size`
     pub max_group_size: i32,
+    /// `group.consumer.max.size`
+    pub consumer_max_size: i32,
+    /// `group.consumer.max.session.timeout.ms`. After a load it is the session timeout of a KIP-848 group, until a
+    /// heartbeat brings the group's config.
+    pub consumer_max_session_timeout_ms: i32,
     /// `offsets.retention.minutes`
     pub offsets_retention_minutes: i32,
     /// `offsets.retention.check.interval.ms`
@@ -19,6 +24,8 @@ pub struct Settings {
     pub offset_metadata_max_bytes: i32,
     /// Injected fault: accepts offset commits from any member and generation.
     pub bug_take_any_commit: bool,
+    /// Injected fault: gives a member of a KIP-848 group partitions that another member still holds.
+    pub bug_assign_before_revoke: bool,
 }
 
 impl Default for Settings {
@@ -29,10 +36,13 @@ impl Default for Settings {
             max_session_timeout_ms: 1_800_000,
             initial_rebalance_delay_ms: 3_000,
             max_group_size: i32::MAX,
+            consumer_max_size: i32::MAX,
+            consumer_max_session_timeout_ms: 60_000,
             offsets_retention_minutes: 7 * 24 * 60,
             offsets_retention_check_interval_ms: 600_000,
             offset_metadata_max_bytes: 4_096,
             bug_take_any_commit: false,
+            bug_assign_before_revoke: false,
         }
     }
 }

@@ -60,9 +60,7 @@ impl Group {
 
     /// Called when all records have been replayed: starts the members' sessions.
     pub(crate) fn on_loaded(&mut self, cx: &mut Context<'_>) {
-        for member in self.members.iter_mut() {
-            member.session_deadline = cx.deadline_in(member.session_timeout_ms);
-        }
+        self.settle(cx);
         if self.members.len() > cx.max_members() {
             self.rebalance(cx);
         }

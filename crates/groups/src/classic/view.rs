@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::{CONSUMER, Group, Phase};
-use crate::{DescribedGroup, DescribedMember, ListedGroup, subscription};
+use crate::{DescribedGroup, DescribedMember, GroupType, ListedGroup, subscription};
 
 /// The topics that the group consumes.
 #[derive(Debug, PartialEq, Eq)]
@@ -52,7 +52,12 @@ impl Group {
     }
 
     pub(crate) fn list(&self) -> ListedGroup {
-        ListedGroup { group_id: self.id.clone(), protocol_type: self.protocol_type.clone(), state: self.state() }
+        ListedGroup {
+            group_id: self.id.clone(),
+            group_type: GroupType::Classic,
+            protocol_type: self.protocol_type.clone(),
+            state: self.state(),
+        }
     }
 
     pub(crate) fn subscriptions(&self) -> Subscriptions {

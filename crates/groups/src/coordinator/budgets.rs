@@ -19,9 +19,8 @@ impl Groups {
     pub(super) fn afford_join(&self, request: &Join<'_>, effects: &mut Effects) -> Result<(), Error> {
         let (group_id, allowance) = (request.group_id, self.allowance);
         let exceeded = match self.entries.get(group_id) {
-            Some(entry) => {
-                (!allowance.lets_grow(Budget::Members, entry.group.growth_by_join(request))).then_some(Budget::Members)
-            }
+            Some(entry) => (!allowance.lets_grow(Budget::Members, entry.group.classic.growth_by_join(request)))
+                .then_some(Budget::Members),
             None => [(Budget::Groups, GROUP_BYTES + group_id.len()), (Budget::Members, request.member_bytes())]
                 .into_iter()
                 .find_map(|(budget, bytes)| (!allowance.lets_begin(budget, bytes)).then_some(budget)),
@@ -33,7 +32,7 @@ impl Groups {
     }
 
     pub(super) fn afford_sync(&self, request: &Sync<'_>, effects: &mut Effects) -> Result<(), Error> {
-        let growth = self.entries.get(request.group_id).map_or(0, |entry| entry.group.growth_by_sync(request));
+        let growth = self.entries.get(request.group_id).map_or(0, |entry| entry.group.classic.growth_by_sync(request));
         if self.allowance.lets_grow(Budget::Members, growth) {
             return Ok(());
         }

@@ -156,7 +156,7 @@ impl Groups {
                 is_used = true;
             }
         }
-        if pass.expires && !is_used { batch.add(Key::Group { group_id }) } else { Some(()) }
+        if pass.expires && !is_used { entry.group.delete(batch) } else { Some(()) }
     }
 
     /// Returns a function that tells whether an offset of the group has expired.

@@ -12,7 +12,7 @@ use super::unreplicated::Change;
 use super::{Cleanup, Groups, Stage, outcome};
 use crate::memory::offset_bytes;
 use crate::offsets::CommittedOffset;
-use crate::record::{GroupValue, Key, Malformed, OffsetValue, TopicId};
+use crate::record::{GroupValue, Key, Malformed, OffsetValue, TopicId, consumer};
 use crate::{Effects, Error, Now, Record};
 
 /// For each topic name in the loaded records: the ids that it had, each with the offset after its last record.
@@ -24,7 +24,11 @@ impl Groups {
     pub fn replay(&mut self, offset: i64, key: &[u8], value: Option<&[u8]>) -> Result<(), Malformed> {
         self.end_offset = offset + 1;
         match Key::read(key)? {
-            None => {}
+            None => {
+                if let Some((group_id, change)) = consumer::Change::read(key, value)? {
+                    self.replay_consumer(offset, group_id, change);
+                }
+            }
             Some(Key::Offset { group_id, topic, partition }) => {
                 let committed = value.map(OffsetValue::read).transpose()?;
                 self.replay_offset(offset, group_id, topic, partition, committed);
@@ -80,9 +84,25 @@ impl Groups {
         entry.end_offset = record_offset + 1;
         let before = entry.group.memory();
         match value {
-            Some((value, bytes)) => self.rebalances.completed += u64::from(entry.group.replay(&value, bytes)),
-            None => entry.group.replay_tombstone(),
+            Some((value, bytes)) => self.rebalances.completed += u64::from(entry.group.classic.replay(&value, bytes)),
+            None => {
+                // A KIP-848 group takes over.
+                self.rebalances.failed += u64::from(entry.group.classic.is_rebalancing());
+                entry.group.classic.replay_tombstone();
+            }
         }
+        self.memory = self.memory + entry.group.memory() - before;
+        if entry.is_vacant() {
+            self.remove(group_id);
+        }
+    }
+
+    fn replay_consumer(&mut self, record_offset: i64, group_id: &str, change: consumer::Change<'_>) {
+        self.create(group_id);
+        let Some(entry) = self.entries.get_mut(group_id) else { return };
+        entry.end_offset = record_offset + 1;
+        let before = entry.group.memory();
+        self.rebalances.completed += u64::from(entry.group.replay_consumer(record_offset, change));
         self.memory = self.memory + entry.group.memory() - before;
         if entry.is_vacant() {
             self.remove(group_id);
@@ -126,7 +146,7 @@ impl Groups {
                 let key = Key::Offset { group_id: entry.group.id(), topic, partition };
                 Record { key: key.write(), value: Some(committed.value().write()) }
             });
-            offsets.chain(entry.group.rebuilt_record())
+            offsets.chain(entry.group.rebuilt_records())
         })
     }
 
@@ -138,8 +158,8 @@ impl Groups {
             outcome::refuse(purpose, Error::NotCoordinator, effects);
         }
         for entry in std::mem::take(&mut self.entries).into_values() {
-            self.rebalances.failed += u64::from(entry.group.is_rebalancing());
-            entry.group.unload(effects);
+            self.rebalances.failed += entry.group.rebalances_under_way();
+            entry.group.classic.unload(effects);
         }
         (self.deadlines, self.pending, self.topic_names, self.unreplicated, self.memory) = Default::default();
     }

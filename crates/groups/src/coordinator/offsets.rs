@@ -71,14 +71,11 @@ impl Groups {
         if request.group_id.len() > limits::TEXT_BYTES {
             return Err(Error::InvalidGroupId);
         }
-        let CommitOffsets { member_id, instance_id, generation, .. } = *request;
-        let check = self.touch(request.group_id, now, effects, |group, cx| {
-            group.check_commit(cx, member_id, instance_id, generation)
-        });
+        let check = self.touch(request.group_id, now, effects, |group, cx| group.check_commit(cx, request));
         match check {
             Some(check) => check,
             // The group is created with its first offset.
-            None if generation < 0 => Ok(()),
+            None if request.generation < 0 => Ok(()),
             None if request.understands_group_id_not_found => Err(Error::GroupIdNotFound),
             None => Err(Error::IllegalGeneration),
         }
@@ -187,8 +184,9 @@ impl Groups {
             return Err(Error::NonEmptyGroup);
         }
         let mut batch = Tombstones::default();
-        let offsets = entry.offsets.iter().map(|(topic, partition, _)| Key::Offset { group_id, topic, partition });
-        let is_last = offsets.chain([Key::Group { group_id }]).try_for_each(|key| batch.add(key)).is_some();
+        let mut offsets = entry.offsets.iter().map(|(topic, partition, _)| Key::Offset { group_id, topic, partition });
+        let is_last =
+            offsets.try_for_each(|key| batch.add(key)).and_then(|()| entry.group.delete(&mut batch)).is_some();
         let purpose = Purpose::DeleteGroup { ticket, group_id: entry.group.id().clone(), is_last };
         self.writes.start(batch.into_records(), purpose, effects);
         Ok(())

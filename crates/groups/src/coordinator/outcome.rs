@@ -32,13 +32,17 @@ impl Groups {
     ) {
         match (self.writes.finish(write), outcome) {
             (None | Some(Purpose::EmptyGroup), _) => {}
+            (Some(Purpose::Consumer(written)), _) if was_appended => {
+                self.on_consumer_write(now, *written, outcome, effects);
+            }
+            (Some(Purpose::Consumer(written)), _) => written.finish(outcome.map_err(Error::from), effects),
             (Some(Purpose::Cleanup), _) => self.cleanup.on_outcome(now, was_appended),
             (Some(Purpose::Assignment { group_id }), _) => {
-                self.call(&group_id, now, effects, |group, cx| group.on_assignment(cx, write, outcome));
+                self.call(&group_id, now, effects, |group, cx| group.classic.on_assignment(cx, write, outcome));
             }
             (Some(Purpose::StaticJoin(join)), _) if self.entries.contains_key(&join.group_id) => {
                 let group_id = join.group_id.clone();
-                self.call(&group_id, now, effects, |group, cx| group.on_static_join(cx, *join, outcome));
+                self.call(&group_id, now, effects, |group, cx| group.classic.on_static_join(cx, *join, outcome));
             }
             (Some(Purpose::StaticJoin(join)), Ok(())) => refuse_join(join.ticket, Error::UnknownMemberId, effects),
             (Some(Purpose::CommitOffsets { ticket, topics }), Ok(())) => {
@@ -67,6 +71,7 @@ pub(super) fn refuse(purpose: Purpose, error: Error, effects: &mut Effects) {
         Purpose::DeleteOffsets { ticket, .. } => effects.answer(ticket, Response::DeleteOffsets(Err(error))),
         Purpose::DeleteGroup { ticket, .. } => effects.answer(ticket, Response::DeleteGroup(Err(error))),
         Purpose::StaticJoin(join) => refuse_join(join.ticket, error, effects),
+        Purpose::Consumer(written) => written.finish(Err(error), effects),
         // No request to answer here: SyncGroup requests that wait for the assignment are stored with their members.
         Purpose::Assignment { .. } | Purpose::EmptyGroup | Purpose::Cleanup => {}
     }

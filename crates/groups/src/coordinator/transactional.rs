@@ -22,9 +22,9 @@ impl Groups {
         (request, producer): (&CommitOffsets<'_>, Producer),
         effects: &mut Effects,
     ) {
-        let CommitOffsets { group_id, member_id, instance_id, generation, .. } = *request;
+        let CommitOffsets { group_id, generation, .. } = *request;
         let check = self.check_loaded().and_then(|()| match self.entries.get(group_id) {
-            Some(entry) => entry.group.check_transactional_commit(member_id, instance_id, generation),
+            Some(entry) => entry.group.check_transactional_commit(request),
             None if group_id.len() > limits::TEXT_BYTES => Err(Error::InvalidGroupId),
             None if generation < 0 => Ok(()),
             None => Err(Error::IllegalGeneration),

@@ -13,6 +13,11 @@ impl<'a> Reader<'a> {
         Reader { rest: bytes, is_flexible: false }
     }
 
+    /// For the contents of a tagged field.
+    pub(crate) fn flexible(bytes: &'a [u8]) -> Reader<'a> {
+        Reader { rest: bytes, is_flexible: true }
+    }
+
     /// Reads the version of a value, which must be from 0 to `flexible`. Only version `flexible` uses the flexible
     /// encoding.
     pub(crate) fn version(&mut self, flexible: i16) -> Result<i16, Malformed> {
@@ -49,6 +54,20 @@ impl<'a> Reader<'a> {
     pub(crate) fn bytes(&mut self) -> Result<&'a [u8], Malformed> {
         let length = if self.is_flexible { self.compact_length()? } else { self.i32()?.into() };
         self.take(length)
+    }
+
+    /// Reads bytes that may be null, in a version that is not flexible. Null gives no bytes.
+    pub(crate) fn bytes_or_none(&mut self) -> Result<&'a [u8], Malformed> {
+        let length = self.i32()?;
+        self.take(length.max(0).into())
+    }
+
+    /// Reads an array. `element` must consume at least one byte.
+    pub(crate) fn list<T, C: FromIterator<T>>(
+        &mut self,
+        mut element: impl FnMut(&mut Self) -> Result<T, Malformed>,
+    ) -> Result<C, Malformed> {
+        (0..self.array_length()?).map(|_| element(self)).collect()
     }
 
     /// Reads an array length. The caller must not preallocate from it, because the input may contain fewer elements.
@@ -96,7 +115,7 @@ impl<'a> Reader<'a> {
         Ok(taken)
     }
 
-    fn array<const N: usize>(&mut self) -> Result<[u8; N], Malformed> {
+    pub(crate) fn array<const N: usize>(&mut self) -> Result<[u8; N], Malformed> {
         let (taken, rest) = self.rest.split_first_chunk().ok_or(Malformed("it is too short"))?;
         self.rest = rest;
         Ok(*taken)

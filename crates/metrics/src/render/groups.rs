@@ -14,8 +14,14 @@ use crate::groups::OF_GROUPS;
 use crate::limits;
 use crate::lists::{Lists, Readable};
 
-const STATES: [GroupState; 4] =
-    [GroupState::Empty, GroupState::PreparingRebalance, GroupState::CompletingRebalance, GroupState::Stable];
+const STATES: [GroupState; 6] = [
+    GroupState::Empty,
+    GroupState::PreparingRebalance,
+    GroupState::CompletingRebalance,
+    GroupState::Assigning,
+    GroupState::Reconciling,
+    GroupState::Stable,
+];
 
 /// If `singly` is set, the offset and lag of each partition are rendered too.
 pub(super) fn render(page: &mut Page, lists: &Lists, singly: bool) {

@@ -44,6 +44,8 @@ fn response(response: &Response) -> String {
         | Response::DeleteGroup(Err(error))
         | Response::DescribeGroup(Err(error))
         | Response::ListGroups(Err(error)) => error.to_string(),
+        Response::ConsumerHeartbeat(beat) => format!("{beat:?}"),
+        Response::DescribeConsumerGroup(group) => format!("{group:?}"),
         Response::Heartbeat(Ok(())) => "alive".to_owned(),
         Response::Leave(Ok(members)) => {
             let members = members.iter().map(|member| {

@@ -1,0 +1,116 @@
+//! Turns a classic group into a KIP-848 group and back, in one batch each, while its members consume.
+//!
+//! *Invariants*: in both directions a member holds afterwards every partition that it may still be consuming.
+
+use std::sync::Arc;
+
+use super::member::{hold, includes, places};
+use super::mixed::{by_id, subscribing};
+use super::{Batch, FIRST_EPOCH, Group};
+use crate::assignor::Assignment;
+use crate::classic::{self, CONSUMER};
+use crate::record::consumer::{AssignmentEpoch, Change, ClassicProfile, Current, GroupEpoch, MemberState, Profile};
+use crate::record::{GroupValue, Key, MemberValue};
+use crate::subscription::{self, Subscription};
+use crate::{Catalog, Error, Now, Record, Refusal};
+
+impl Group {
+    /// Plans the records that replace `classic`, and returns the group that they will make.
+    pub(crate) fn from_classic(
+        classic: &classic::Group,
+        catalog: &dyn Catalog,
+        batch: &mut Batch,
+    ) -> Result<Group, Refusal> {
+        let mut group = Group::new(classic.id().clone());
+        if classic.is_vacant() {
+            return Ok(group);
+        }
+        let refuse =
+            |why| Refusal::new(Error::GroupIdNotFound, format!("the classic group cannot be converted: {why}"));
+        let (generation, members) = classic.handover().ok_or_else(|| refuse("its members are not consumers"))?;
+        let group_epoch = generation.max(FIRST_EPOCH);
+        let mut changes = vec![
+            Change::Epoch(Some(GroupEpoch { group_epoch, topics_hash: 0 })),
+            Change::AssignmentEpoch(Some(AssignmentEpoch { assignment_epoch: group_epoch, timestamp_ms: 0 })),
+        ];
+        for (member, assignment) in members {
+            let converted = converted(member, assignment, group_epoch, catalog);
+            changes.extend(converted.ok_or_else(|| refuse("its assignor has a format of its own"))?);
+        }
+        batch.push_record(Record { key: Key::Group { group_id: classic.id() }.write(), value: None });
+        for change in changes {
+            batch.push(&change);
+            group.replay(0, change);
+        }
+        Ok(group)
+    }
+
+    /// Plans the records that replace this group, whose members are all classic. The classic group has no leader, and
+    /// therefore begins with a rebalance.
+    pub(crate) fn to_classic(&self, now: Now, catalog: &dyn Catalog, batch: &mut Batch) {
+        let members = self.members.values().filter_map(|member| {
+            let mut held = Assignment::new();
+            for (topic, partition) in member.current.held() {
+                held.entry(topic).or_default().insert(partition);
+            }
+            Some((member, member.profile.classic.as_ref()?, member.classic_assignment(catalog, &held)))
+        });
+        let members: Vec<_> = members.collect();
+        let is_shared = |name: &&str| members.iter().all(|(_, classic, _)| classic.metadata(name).is_some());
+        let offered = members.iter().take(1).flat_map(|(_, classic, _)| &classic.protocols);
+        let protocol = offered.map(|(name, _)| &**name).find(is_shared).unwrap_or_default();
+        let values = members.iter().map(|(member, classic, assignment)| MemberValue {
+            member_id: &member.id,
+            instance_id: member.profile.instance_id.as_deref(),
+            client_id: &member.profile.client_id,
+            client_host: &member.profile.client_host,
+            rebalance_timeout_ms: member.profile.rebalance_timeout_ms,
+            session_timeout_ms: classic.session_timeout_ms,
+            subscription: classic.metadata(protocol).map_or(&[], |metadata| metadata),
+            assignment,
+        });
+        let value = GroupValue {
+            protocol_type: CONSUMER,
+            // The members commit with their own epoch before they rejoin.
+            generation: self.members.values().map(|member| member.current.member_epoch).fold(0, i32::max),
+            protocol: Some(protocol),
+            leader: None,
+            state_timestamp_ms: now.wall_ms,
+            members: values.collect(),
+        };
+        self.tombstones().for_each(|tombstone| batch.push_record(tombstone));
+        batch.push_record(Record { key: Key::Group { group_id: &self.id }.write(), value: Some(value.write()) });
+    }
+}
+
+/// The records of a classic member; `None` if the coordinator cannot do the work of the member's assignor.
+fn converted<'a>(
+    member: &'a classic::Member,
+    assignment: &[u8],
+    member_epoch: i32,
+    catalog: &dyn Catalog,
+) -> Option<[Change<'a>; 3]> {
+    let subscription = Subscription::read(&member.protocols.first()?.metadata).ok()?;
+    let target = by_id(catalog, &subscription::plainly_assigned(assignment)?);
+    let mut current = Current { member_epoch, previous_epoch: member_epoch, ..Current::default() };
+    places(&target).for_each(|place| hold(&mut current.assigned, place, member_epoch));
+    // A cooperative member may still consume what it owned when it joined.
+    for place in places(&by_id(catalog, &subscription.owned)).filter(|place| !includes(&target, *place)) {
+        hold(&mut current.revoking, place, member_epoch);
+        current.state = MemberState::Unrevoked;
+    }
+    let protocols = member.protocols.iter().map(|protocol| (protocol.name.clone(), protocol.metadata.clone()));
+    let profile = Profile {
+        instance_id: member.instance_id.clone(),
+        client_id: member.client_id.clone(),
+        client_host: member.client_host.clone(),
+        rebalance_timeout_ms: member.rebalance_timeout_ms,
+        classic: Some(ClassicProfile { session_timeout_ms: member.session_timeout_ms, protocols: protocols.collect() }),
+        ..subscribing(&subscription)
+    };
+    Some([
+        Change::Member(&member.id, Some(Arc::new(profile))),
+        Change::Target(&member.id, Some(Arc::new(target))),
+        Change::Current(&member.id, Some(Arc::new(current))),
+    ])
+}

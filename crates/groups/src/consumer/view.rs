@@ -1,0 +1,43 @@
+//! Reads the group's state for tools and for the expiry of offsets.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::member::without_epochs;
+use super::{Group, assign};
+use crate::assignor::Assignment;
+use crate::{AssignedTopic, Catalog, DescribedConsumer, DescribedConsumerGroup};
+
+impl Group {
+    pub(crate) fn describe(&self, catalog: &dyn Catalog) -> DescribedConsumerGroup {
+        let members = self.members.values().map(|member| DescribedConsumer {
+            member_id: member.id.clone(),
+            member_epoch: member.current.member_epoch,
+            profile: member.profile.clone(),
+            assignment: named(catalog, &without_epochs(&member.current.assigned)),
+            target: named(catalog, &member.target),
+        });
+        DescribedConsumerGroup {
+            state: self.state(),
+            group_epoch: self.group_epoch(),
+            assignment_epoch: self.assignment_epoch(),
+            assignor: assign::preferred(self.members.values()),
+            members: members.collect(),
+        }
+    }
+
+    /// The topics that the members subscribe to, by name or by regular expression.
+    pub(crate) fn topics(&self) -> BTreeSet<Arc<str>> {
+        let named = self.members.values().flat_map(|member| &member.profile.topics);
+        named.chain(self.regexes.values().flat_map(|regex| &regex.resolved.topics)).cloned().collect()
+    }
+}
+
+/// Leaves out the topics that have been deleted.
+pub(super) fn named(catalog: &dyn Catalog, assignment: &Assignment) -> Vec<AssignedTopic> {
+    let topics = assignment.iter().filter_map(|(id, partitions)| {
+        let partitions = partitions.iter().copied().collect();
+        Some(AssignedTopic { topic_id: *id, topic: catalog.name_of(*id)?.into(), partitions })
+    });
+    topics.collect()
+}
