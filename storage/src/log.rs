@@ -137,6 +137,8 @@ pub struct Log {
     log_end_offset: i64,
     producers: ProducerTable,
     aborts: AbortIndex,
+    /// A repair has changed abort entries below this offset, and their files are not written yet.
+    stale_aborts_end: i64,
     epochs: EpochCache,
     offline: Option<DiskError>,
     /// The shortage (space, descriptors or memory) that stopped the last flush. Appends are refused until a flush

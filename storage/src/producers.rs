@@ -280,6 +280,11 @@ impl ProducerTable {
         self.known.borrow().producers.len()
     }
 
+    /// Does the table differ from that of a new log?
+    pub(crate) fn needs_snapshot(&self) -> bool {
+        !self.is_empty() || self.transactions_start().is_some()
+    }
+
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }

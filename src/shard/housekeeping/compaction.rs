@@ -127,7 +127,7 @@ impl Cleaner {
         turn: &Turn<'_>,
     ) -> Result<(), CompactError> {
         // After a crash, a reader that stops at a lower high watermark would miss a key whose newer value lies above it.
-        if dir.recovery.high_watermark_of(id) < plan.end_offset() {
+        if dir.recovery.high_watermark_of(id) < plan.high_watermark_min() {
             self.logs.write_checkpoint(dir).await?;
         }
         let resumed = Cell::new(self.cx.rt.now());

@@ -13,7 +13,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use model::{LeaderEpoch, ProducerId};
 
-use super::{BatchHeader, CONTROL, HEADER_BYTES, TRANSACTIONAL};
+use super::{BatchHeader, HEADER_BYTES};
 
 impl BatchHeader {
     /// Whether this is a gap batch: a placeholder for offsets whose records compaction has removed.
@@ -26,7 +26,7 @@ impl BatchHeader {
     pub(crate) fn emptied(&self) -> BatchHeader {
         BatchHeader {
             batch_bytes: HEADER_BYTES,
-            attributes: self.attributes & (TRANSACTIONAL | CONTROL),
+            attributes: 0,
             base_timestamp: -1,
             max_timestamp: -1,
             record_count: 0,

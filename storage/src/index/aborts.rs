@@ -1,6 +1,7 @@
 //! The aborted transactions of a log, and Kafka's `.txnindex`, which holds those whose markers lie in one segment.
 //!
-//! *Invariants*: marker offsets rise strictly. No transaction begins below the `stable_offset` of an earlier entry, so
+//! *Invariants*: marker offsets rise strictly, and stable offsets never fall.
+//! No transaction begins below the `stable_offset` of an earlier entry, so
 //! a search can stop there.
 //! *Why* a trailer: unlike the other indexes, this one is no hint. A reader that misses an entry takes aborted records
 //! for committed ones. Kafka's tools ignore the trailer, because it is shorter than an entry.
@@ -47,25 +48,28 @@ pub struct AbortIndex {
 }
 
 impl AbortIndex {
-    /// Adds an entry, or lowers the first offset of the one with the same marker. Returns the offsets of the markers
-    /// whose entries have changed.
-    pub fn insert(&mut self, entry: AbortEntry) -> Range<i64> {
+    /// Adds an entry, or lowers the first offset of the one with the same marker. Returns whether anything changed.
+    pub fn insert(&mut self, mut entry: AbortEntry) -> bool {
         let index = self.index_of(entry.marker_offset);
-        let stable_max = self.entries.range(index..).find(|next| next.marker_offset > entry.marker_offset);
-        let stable_max = stable_max.map_or(i64::MAX, |next| next.first_offset.min(next.stable_offset));
-        match self.entries.get_mut(index).filter(|known| known.marker_offset == entry.marker_offset) {
-            Some(known) if known.first_offset <= entry.first_offset => return 0..0,
-            Some(known) => known.first_offset = entry.first_offset,
-            None => {
-                self.entries.insert(index, AbortEntry { stable_offset: entry.stable_offset.min(stable_max), ..entry })
+        match self.entries.get_mut(index) {
+            Some(known) if known.marker_offset == entry.marker_offset => {
+                if known.first_offset <= entry.first_offset {
+                    return false;
+                }
+                known.first_offset = entry.first_offset;
+            }
+            next => {
+                let stable_max = next.map_or(i64::MAX, |next| next.first_offset.min(next.stable_offset));
+                entry.stable_offset = entry.stable_offset.min(stable_max);
+                self.entries.insert(index, entry);
             }
         }
-        let mut changed = entry.marker_offset..entry.marker_offset + 1;
         let earlier = self.entries.range_mut(..index).rev();
-        for earlier in earlier.take_while(|earlier| earlier.stable_offset > entry.first_offset) {
-            (earlier.stable_offset, changed.start) = (entry.first_offset, earlier.marker_offset);
+        let stable_max = entry.first_offset.min(entry.stable_offset);
+        for earlier in earlier.take_while(|earlier| earlier.stable_offset > stable_max) {
+            earlier.stable_offset = stable_max;
         }
-        changed
+        true
     }
 
     /// The entries whose markers have one of these offsets.

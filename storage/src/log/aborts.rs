@@ -3,8 +3,14 @@
 //! *Which core*: the log's.
 //! *Invariants*: every aborted record in the log has an abort entry. No entry outlives its marker: a consumer would
 //! drop the producer's later commits.
-//! *Not here*: open transactions (`producers`), the format of the files (`index`).
+//! *Not here*: open transactions (`producers`), the format of the files (`index`), writing and reading them (`files`).
 //! *Why* all entries are in memory: a fetch takes them in the same step as its read plan, and aborts are rare.
+
+mod files;
+mod traces;
+
+pub(super) use files::{ABORTS_EXTENSION, AbortFiles, index_extensions, load};
+pub(super) use traces::Traces;
 
 use std::ops::Range;
 

@@ -1,7 +1,7 @@
 //! Compaction: removes all but the newest record of each key from a log's sealed segments.
 //!
 //! *Which core*: the log's; batches are decoded and encoded on another thread.
-//! *Invariants*: only segments below the high watermark and the recovery point are compacted, never the active one.
+//! *Invariants*: only segments below the last stable offset and the recovery point are compacted, never the active one.
 //! Records keep their offsets: an empty batch (`batch::empty`) covers a range whose records are removed. A new segment
 //! replaces old ones only once it is complete and durable, and then in one step (`replace`).
 //! *Not here*: when a log is compacted, and how fast (`plan`, and the shard); which records stay (`filter`).
@@ -30,6 +30,7 @@ use std::sync::Arc;
 
 use model::epochs::EpochCache;
 
+use super::aborts::AbortFiles;
 use super::deleted::Deleted;
 use super::file::{FileState, SegmentFile, segment_name};
 use super::maintenance::StepError;
@@ -108,12 +109,13 @@ pub struct CompactionPlan {
     compaction: Compaction,
     /// Keys are read from this offset on; everything before it is compacted already.
     from_offset: i64,
+    high_watermark_min: i64,
 }
 
 impl CompactionPlan {
-    /// Records below this offset may replace older ones.
-    pub fn end_offset(&self) -> i64 {
-        self.compaction.sources.back().map_or(self.from_offset, |source| source.end_offset)
+    /// A reader needs this high watermark to see the records that may replace older ones.
+    pub fn high_watermark_min(&self) -> i64 {
+        self.high_watermark_min
     }
 
     /// Memory that the table of keys and their newest offsets takes.
@@ -123,7 +125,7 @@ impl CompactionPlan {
 
     /// Finds the newest offset of each key, for as many keys as the table has room for.
     pub async fn read_keys(self, pace: &impl AsyncFn(usize) -> bool) -> Result<Compaction, CompactError> {
-        let CompactionPlan { mut compaction, from_offset } = self;
+        let CompactionPlan { mut compaction, from_offset, .. } = self;
         'sources: for source in compaction.sources.iter().filter(|source| source.end_offset > from_offset) {
             let mut pieces = Pieces::of(source).await?;
             while let Some(piece) = pieces.next(pace).await? {
@@ -220,6 +222,7 @@ impl Compaction {
             end_offset,
             deleted,
             author: Author::Compaction(self),
+            abort_files: AbortFiles::default(),
         })
     }
 

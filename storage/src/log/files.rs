@@ -40,6 +40,8 @@ pub(super) struct StoredSegment {
     /// `None`: the index is only on disk.
     pub(super) index: Option<SparseIndex>,
     pub(super) seen_ms: i64,
+    /// May the segment have a `.txnindex`?
+    pub(super) has_transactions: bool,
 }
 
 /// What a replica has of some offsets.
@@ -73,6 +75,7 @@ impl Log {
                 bytes: segment.flushed_bytes,
                 index: segment.index.clone(),
                 seen_ms: segment.seen_ms,
+                has_transactions: self.producers.transactions_start().is_some_and(|it| it < self.segment_end_offset(index)),
             }
         };
         LogFiles {

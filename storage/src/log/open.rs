@@ -12,6 +12,7 @@ use std::rc::Rc;
 
 use model::LeaderEpoch;
 
+use super::aborts::ABORTS_EXTENSION;
 use super::compact::{COMPACTED_NAME, Compacted};
 use super::deleted::DeletedByReason;
 use super::file::{PREPARED_NAME, parse_segment_name, segment_name};
@@ -89,6 +90,8 @@ pub(super) struct Found {
     pub(super) snapshots: Vec<i64>,
     /// Base offsets of the segments that have an offset index, ascending.
     pub(super) indexes: Vec<i64>,
+    /// Base offsets of the segments that have a `.txnindex`, ascending.
+    pub(super) abort_indexes: Vec<i64>,
     /// Base offsets in the names of marks (`oldest`).
     pub(super) marks: Vec<i64>,
     /// Base offsets of the segments whose time index is empty, meaning that none of their records has a timestamp.
@@ -115,6 +118,8 @@ impl Found {
                 found.indexes.push(base_offset);
             } else if let Some(base_offset) = parse_segment_name(&entry.name, "timeindex") {
                 found.without_timestamps.extend((entry.bytes == 0).then_some(base_offset));
+            } else if let Some(base_offset) = parse_segment_name(&entry.name, ABORTS_EXTENSION) {
+                found.abort_indexes.push(base_offset);
             } else if let Some(base_offset) = parse_segment_name(&entry.name, MARK_EXTENSION) {
                 found.marks.push(base_offset);
             } else if entry.name == PREPARED_NAME {
@@ -131,7 +136,7 @@ impl Found {
         }
         // An index file or a mark without its segment: the crash happened while the segment's files were removed.
         for entry in entries {
-            let kinds = ["index", "timeindex", MARK_EXTENSION];
+            let kinds = ["index", "timeindex", ABORTS_EXTENSION, MARK_EXTENSION];
             let base_offset = kinds.iter().find_map(|kind| parse_segment_name(&entry.name, kind));
             if base_offset.is_some_and(|base| found.segments.iter().all(|(known, _)| *known != base)) {
                 found.leftovers.push(entry.name.clone());
@@ -140,6 +145,8 @@ impl Found {
         found.segments.sort_unstable();
         found.snapshots.sort_unstable();
         found.indexes.sort_unstable();
+        found.abort_indexes.retain(|base| found.segments.binary_search_by_key(base, |(known, _)| *known).is_ok());
+        found.abort_indexes.sort_unstable();
         found.without_timestamps.sort_unstable();
         found
     }
@@ -174,7 +181,7 @@ impl Log {
         let has_compacted = found.has_compacted;
         let mut recovery = Recovery::new(disk, &dir, &config, &known, found, now_ms);
         recovery.run().await?;
-        let Recovery { segments, first_seen, saved, producers, mut epochs, end_offset, last_block, report, .. } =
+        let Recovery { segments, first_seen, saved, producers, aborts, mut epochs, end_offset, last_block, report, .. } =
             recovery;
         let first_offset = segments.front().map_or(end_offset, |segment| segment.base_offset);
         let written = saved.epochs.clone().unwrap_or_default();
@@ -205,7 +212,8 @@ impl Log {
             journalled: Journalled::default(),
             log_end_offset: end_offset,
             producers,
-            aborts: crate::index::AbortIndex::default(),
+            aborts,
+            stale_aborts_end: 0,
             epochs,
             offline: None,
             shortage: None,

@@ -11,7 +11,9 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 
 use model::epochs::EpochCache;
+use model::transaction::Marker;
 
+use super::aborts::{self, AbortFiles};
 use super::file::{FileState, PREPARED_NAME, SegmentFile, segment_name};
 use super::first_seen::{self, FirstSeen};
 use super::index_files::skip_to;
@@ -28,6 +30,7 @@ use crate::append_file::erase;
 use crate::batch::{BatchHeader, HEADER_BYTES};
 use crate::data_dir::home::Home;
 use crate::disk::{BLOCK_BYTES, Disk, DiskError, IoBuffer};
+use crate::index::AbortIndex;
 use crate::producers::ProducerTable;
 
 /// The state of a running recovery, and its result once it has finished.
@@ -41,6 +44,8 @@ pub(super) struct Recovery<'a> {
     /// Snapshots that are damaged, or lie beyond the log's end. They show that there were producers: without a valid
     /// snapshot, the producers' state is rebuilt from the batches.
     useless_snapshots: Vec<i64>,
+    /// The files of aborted transactions cannot be trusted, so the whole log is read.
+    rebuilds_aborts: bool,
     /// Batches from this offset on are added to the producer table.
     producers_from: i64,
     /// The scanner of the last segment, at the log's end.
@@ -49,6 +54,7 @@ pub(super) struct Recovery<'a> {
     pub(super) first_seen: FirstSeen,
     pub(super) saved: Saved,
     pub(super) producers: ProducerTable,
+    pub(super) aborts: AbortIndex,
     pub(super) epochs: EpochCache,
     pub(super) end_offset: i64,
     pub(super) last_block: Option<Chunk>,
@@ -72,12 +78,14 @@ impl<'a> Recovery<'a> {
             found,
             now_ms,
             useless_snapshots: Vec::new(),
+            rebuilds_aborts: false,
             producers_from: 0,
             scanner: None,
             segments: VecDeque::new(),
             first_seen: FirstSeen::new(),
             saved: Saved::default(),
             producers: ProducerTable::default(),
+            aborts: AbortIndex::default(),
             epochs: EpochCache::default(),
             end_offset: 0,
             last_block: None,
@@ -99,6 +107,11 @@ impl<'a> Recovery<'a> {
             }
         }
         self.epochs.truncate_from_end(self.end_offset + 1);
+        // An interrupted truncation may have left a file with entries beyond the end. It must be kept up to date.
+        let files = &self.found.abort_indexes;
+        if let Some(base_offset) = if self.rebuilds_aborts { files.first() } else { files.last() } {
+            self.producers.note_transactions_from(*base_offset);
+        }
         self.saved.snapshots = std::mem::take(&mut self.found.snapshots);
         self.saved.bytes_since = self.report.scanned_bytes;
         self.finish().await?;
@@ -116,7 +129,7 @@ impl<'a> Recovery<'a> {
         let recovery_point = self.known.recovery_point.max(first_offset);
         // If there is no snapshot at all, no producer was known at the recovery point.
         self.producers = ProducerTable::default();
-        self.producers_from = if self.useless_snapshots.is_empty() { recovery_point } else { first_offset };
+        self.producers_from = if self.must_save() { first_offset } else { recovery_point };
         while let Some(offset) = self.found.snapshots.last().copied().filter(|_| !self.config.injected.forget_producers)
         {
             let bytes = self.disk.read_small(&self.dir.join(segment_name(offset, "snapshot"))).await?;
@@ -134,11 +147,49 @@ impl<'a> Recovery<'a> {
                 }
             }
         }
+        self.begin_transactions(first_offset).await?;
         // Without a segment the log is empty. `refuse_to_lose` fails if the log should have records.
         let is_empty = self.found.segments.is_empty();
         self.end_offset =
             if is_empty { first_offset } else { recovery_point.min(self.producers_from).max(first_offset) };
         Ok(())
+    }
+
+    /// Loads the aborted transactions below `producers_from`, or gives up the snapshots so that the scan finds them.
+    async fn begin_transactions(&mut self, first_offset: i64) -> Result<(), OpenError> {
+        self.aborts = AbortIndex::default();
+        if self.producers_from < first_offset {
+            self.producers.forget_open();
+        }
+        if self.producers_from > first_offset && !self.config.injected.forget_producers {
+            match self.load_aborts().await? {
+                Ok(aborts) => self.aborts = aborts,
+                Err(reason) => {
+                    tracing::warn!("{}: {reason}; reading the whole log to find its transactions", self.dir.display());
+                    self.useless_snapshots.append(&mut self.found.snapshots);
+                    (self.producers, self.producers_from) = (ProducerTable::default(), first_offset);
+                    self.rebuilds_aborts = true;
+                }
+            }
+        }
+        self.producers.on_high_watermark(self.known.high_watermark);
+        Ok(())
+    }
+    async fn load_aborts(&self) -> Result<Result<AbortIndex, String>, DiskError> {
+        let has_files = self.found.abort_indexes.first().is_some_and(|base_offset| *base_offset < self.producers_from);
+        if self.found.snapshots.is_empty() && has_files {
+            return Ok(Err("there is no producer snapshot".to_owned()));
+        }
+        // Compaction may have removed markers since an older snapshot was taken.
+        let is_old = self.producers_from < self.known.recovery_point || !self.useless_snapshots.is_empty();
+        if is_old && self.found.has_compacted && self.producers.open_transactions() > 0 {
+            return Ok(Err("the newest producer snapshot cannot be used".to_owned()));
+        }
+        aborts::load(self.disk, self.dir, &self.found, &self.producers, self.producers_from).await
+    }
+    /// Must recovery write a new snapshot, because it has not used the newest one?
+    fn must_save(&self) -> bool {
+        self.rebuilds_aborts || !self.useless_snapshots.is_empty()
     }
 
     /// Scans the log to its end, beginning with the segment that holds `end_offset`. Older segments are added without a
@@ -212,7 +263,7 @@ impl<'a> Recovery<'a> {
         let scanned_from = scanner.position;
         let stop = loop {
             match scanner.next().await? {
-                Scanned::Batch(header) => self.on_batch(&header),
+                Scanned::Batch(header) => self.on_batch(&header, scanner.marker(&header).await?),
                 Scanned::Stop(stop) => break stop,
             }
         };
@@ -220,15 +271,18 @@ impl<'a> Recovery<'a> {
         self.scanner = Some(scanner);
         Ok(stop)
     }
-    fn on_batch(&mut self, header: &BatchHeader) {
+    fn on_batch(&mut self, header: &BatchHeader, marker: Option<Marker>) {
         let segment = self.segments.back_mut().expect("it lies in a segment");
         if segment.bytes == 0 {
             segment.begun = Begun::found(header.max_timestamp, self.now_ms);
         }
         segment.grow(header);
         self.epochs.assign(header.leader_epoch, header.base_offset);
-        if header.base_offset >= self.producers_from && !self.config.injected.forget_producers {
-            self.producers.advance(header, self.now_ms);
+        if header.base_offset >= self.producers_from
+            && !self.config.injected.forget_producers
+            && let Some(entry) = self.producers.apply(header, marker, self.now_ms)
+        {
+            self.aborts.insert(entry);
         }
         self.end_offset = header.end_offset();
         self.report.batches += u64::from(header.base_offset >= self.known.recovery_point);
@@ -369,9 +423,13 @@ impl<'a> Recovery<'a> {
     /// Removes the useless snapshots, but writes a valid one first: without any snapshot, the next recovery would
     /// assume that there were no producers.
     async fn replace_snapshots(&mut self) -> Result<(), OpenError> {
-        if self.useless_snapshots.is_empty() {
+        if !self.must_save() {
             return Ok(());
         }
+        let bases = || self.segments.iter().skip_while(|it| it.has_files).map(|segment| segment.base_offset);
+        let offsets = bases().zip(bases().skip(1).chain([self.end_offset])).map(|(start, end)| start..end);
+        let files = AbortFiles::of(&self.aborts, &self.producers, offsets);
+        files.write(self.disk, self.dir).await.map_err(StepError::into_disk_error)?;
         let snapshot = (segment_name(self.end_offset, "snapshot"), self.producers.to_bytes());
         small::replace(self.disk, self.dir, vec![snapshot]).await.map_err(StepError::into_disk_error)?;
         self.saved.snapshots.retain(|offset| *offset < self.end_offset);

@@ -13,15 +13,18 @@
 //! <base>.log                done
 //! ```
 
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use futures_channel::oneshot;
 
 use super::Log;
+use super::aborts::{ABORTS_EXTENSION, AbortFiles, Traces};
 use super::compact::{CompactError, Compaction, ProgressChange};
 use super::deleted::{DeleteReason, Deleted};
 use super::file::{FileState, SegmentFile, parse_segment_name, segment_name};
+use super::files::LogFiles;
 use super::maintenance::StepError;
 use super::segment::Segment;
 use super::segments::Claim;
@@ -38,6 +41,8 @@ pub struct Replacement {
     pub(super) end_offset: i64,
     pub(super) deleted: Deleted,
     pub(super) author: Author,
+    /// Holds for the old segments too, and must be durable before the replacement.
+    pub(super) abort_files: AbortFiles,
 }
 
 /// What has written a new segment.
@@ -45,14 +50,14 @@ pub(super) enum Author {
     /// The rest of the compaction. It is given back only when the new segment is in place, so it can neither run ahead
     /// nor go on after a failure.
     Compaction(Compaction),
-    Repair(Rc<Claim>, ProgressChange),
+    Repair(Rc<Claim>, ProgressChange, Traces),
 }
 
 impl Author {
     fn claim(&self) -> &Claim {
         match self {
             Author::Compaction(rest) => &rest.claim,
-            Author::Repair(claim, _) => claim,
+            Author::Repair(claim, ..) => claim,
         }
     }
 }
@@ -66,7 +71,7 @@ impl Replacement {
     /// Puts the new segment into the directory of a log that is not open.
     pub async fn install_in_closed(self) -> Result<(), CompactError> {
         let (disk, decided) = (&self.segment.file.disk, self.decided_path());
-        self.store_progress().await?;
+        self.prepare().await?;
         disk.rename(&self.temporary, &decided).await?;
         Ok(self.finish(&decided).await?)
     }
@@ -76,8 +81,10 @@ impl Replacement {
         segment.file.dir.join(format!("{:020}-{end_offset:020}.{REPLACEMENT_EXTENSION}", segment.base_offset))
     }
 
-    async fn store_progress(&self) -> Result<(), StepError> {
-        let Author::Repair(_, change) = &self.author else { return Ok(()) };
+    /// Writes what must be durable before the decision.
+    async fn prepare(&self) -> Result<(), StepError> {
+        self.abort_files.write(&self.segment.file.disk, &self.segment.file.dir).await?;
+        let Author::Repair(_, change, _) = &self.author else { return Ok(()) };
         let Some(progress) = change.to_store() else { return Ok(()) };
         progress.store(&self.segment.file.disk, &self.segment.file.dir).await
     }
@@ -86,7 +93,8 @@ impl Replacement {
         let (disk, dir) = (&self.segment.file.disk, &self.segment.file.dir);
         disk.sync_dir(dir).await.map_err(StepError::Flush)?;
         let old = self.old.iter().map(|file| file.base_offset.get());
-        finish(disk, dir, decided, self.segment.base_offset, self.end_offset, old).await
+        let offsets = self.segment.base_offset..self.end_offset;
+        finish(disk, dir, decided, offsets, old, !self.abort_files.is_empty()).await
     }
 }
 
@@ -98,6 +106,8 @@ pub(super) struct Replace {
     replacement: Replacement,
     /// False: the new segment is discarded.
     is_wanted: bool,
+    /// The segments after a repaired one, where its transactions may end.
+    later: Option<LogFiles>,
     reply: Option<oneshot::Sender<Outcome>>,
 }
 
@@ -115,9 +125,10 @@ impl Replace {
     }
 
     async fn install_or_discard(&mut self) -> Result<(), StepError> {
-        let Replacement { segment, temporary, old, .. } = &self.replacement;
-        let (disk, decided) = (&segment.file.disk, self.replacement.decided_path());
+        let decided = self.replacement.decided_path();
         let decision = if self.is_wanted { self.decide(&decided).await } else { Err(CompactError::Stopped) };
+        let Replacement { segment, temporary, old, .. } = &self.replacement;
+        let disk = &segment.file.disk;
         if let Err(error) = decision {
             old.iter().for_each(|file| file.keep_open_no_more());
             let removed = disk.remove_if_there(temporary).await;
@@ -135,7 +146,10 @@ impl Replace {
     }
 
     /// Renames the new segment to `decided`, if it is as long as what was written to it.
-    async fn decide(&self, decided: &Path) -> Result<(), CompactError> {
+    async fn decide(&mut self, decided: &Path) -> Result<(), CompactError> {
+        if let (Author::Repair(.., traces), Some(later)) = (&mut self.replacement.author, self.later.take()) {
+            traces.follow(&later).await?;
+        }
         let Replacement { segment, temporary, old, author, .. } = &self.replacement;
         let disk = &segment.file.disk;
         let bytes = disk.open(temporary, OpenMode::Read).await?.size().await?;
@@ -144,7 +158,7 @@ impl Replace {
             let reason = format!("the file ends there, but {} bytes were written", segment.bytes);
             return Err(CompactError::Corrupt { path: temporary.clone(), position: bytes, reason });
         }
-        self.replacement.store_progress().await?;
+        self.replacement.prepare().await?;
         for file in old {
             file.keep_open().await?;
         }
@@ -176,15 +190,19 @@ async fn finish(
     disk: &Disk,
     dir: &Path,
     decided: &Path,
-    base_offset: i64,
-    end_offset: i64,
+    offsets: Range<i64>,
     old: impl Iterator<Item = i64>,
+    has_transactions: bool,
 ) -> Result<(), StepError> {
-    for old_offset in old.filter(|offset| (base_offset..end_offset).contains(offset)) {
+    let base_offset = offsets.start;
+    for old_offset in old.filter(|offset| offsets.contains(offset)) {
         // The old index files must be gone before the new segment gets its name: they do not fit it. The first old
-        // segment's own file is replaced by the rename.
-        let extensions: &[&str] =
-            if old_offset == base_offset { &["index", "timeindex"] } else { &["index", "timeindex", "log"] };
+        // segment's own file is replaced by the rename, and its `.txnindex` is the new segment's already.
+        let extensions: &[&str] = match (old_offset == base_offset, has_transactions) {
+            (true, _) => &["index", "timeindex"],
+            (false, false) => &["index", "timeindex", "log"],
+            (false, true) => &["index", "timeindex", ABORTS_EXTENSION, "log"],
+        };
         for extension in extensions {
             disk.remove_if_there(&dir.join(segment_name(old_offset, extension))).await?;
         }
@@ -200,7 +218,8 @@ pub(super) async fn finish_left(disk: &Disk, dir: &Path, entries: &[DirEntry]) -
     for entry in entries {
         let Some((base_offset, end_offset)) = parse_decided(&entry.name) else { continue };
         let old = entries.iter().filter_map(|entry| parse_segment_name(&entry.name, "log"));
-        let finished = finish(disk, dir, &dir.join(&entry.name), base_offset, end_offset, old).await;
+        // Recovery removes each `.txnindex` that has lost its segment.
+        let finished = finish(disk, dir, &dir.join(&entry.name), base_offset..end_offset, old, false).await;
         finished.map_err(StepError::into_disk_error)?;
         any = true;
     }
@@ -219,19 +238,29 @@ impl Log {
     pub fn replace(&mut self, replacement: Replacement) -> impl Future<Output = Outcome> + use<> {
         let (sender, receiver) = oneshot::channel();
         let is_hasty = self.config.injected.install_unfinished_segment && self.maintenance_in_flight;
-        self.segments.queue(Replace { replacement, is_wanted: true, reply: (!is_hasty).then_some(sender) });
+        self.segments.queue(Replace { replacement, is_wanted: true, later: None, reply: (!is_hasty).then_some(sender) });
         self.has_chores = true;
         async move { receiver.await.unwrap_or(if is_hasty { Ok(None) } else { Err(CompactError::Stopped) }) }
     }
 
     pub(super) fn replace_due(&mut self) -> Option<Box<Replace>> {
         let mut replace = self.segments.take_replacement()?;
-        replace.is_wanted = !replace.claim().is_revoked() && self.segments.index_of(&replace.replacement.old).is_some();
+        let index = self.segments.index_of(&replace.replacement.old);
+        replace.is_wanted = !replace.claim().is_revoked() && index.is_some();
+        let Replacement { segment, end_offset, author, abort_files, .. } = &mut replace.replacement;
+        match author {
+            Author::Compaction(_) => {
+                *abort_files = AbortFiles::of(&self.aborts, &self.producers, Some(segment.base_offset..*end_offset));
+            }
+            Author::Repair(..) => {
+                replace.later = index.map(|index| self.files(index + 1..self.segments.len(), Rc::default()));
+            }
+        }
         Some(replace)
     }
     pub(super) fn on_replaced(&mut self, mut replace: Replace) {
         let Replacement { segment, old, end_offset, deleted, author, .. } = replace.replacement;
-        let injected = self.config.injected;
+        let (injected, offsets) = (self.config.injected, segment.base_offset..end_offset);
         if replace.is_wanted {
             old.iter().for_each(|file| self.cache.forget_file(file));
             segment.file.is_sealed.set(true);
@@ -250,7 +279,8 @@ impl Log {
                 self.compacted.on_compacted(end_offset.min(rest.known_end()));
                 rest.unless_complete()
             }
-            Author::Repair(_, change) => {
+            Author::Repair(_, change, traces) => {
+                self.on_traced(offsets, traces);
                 self.compacted.on_repaired(change);
                 None
             }

@@ -9,6 +9,7 @@
 
 use std::rc::Rc;
 
+use super::aborts::index_extensions;
 use super::clock::{Moment, Now};
 use super::deleted::DeleteReason;
 use super::file::{FileState, SegmentFile, segment_name};
@@ -20,13 +21,14 @@ use super::{Log, oldest};
 pub(super) struct Remove {
     file: Rc<SegmentFile>,
     end_offset: i64,
+    has_transactions: bool,
 }
 
 impl Remove {
     pub(super) async fn execute(&self) -> Result<(), StepError> {
         let (disk, dir, base_offset) = (&self.file.disk, &self.file.dir, self.file.base_offset.get());
         oldest::mark(disk, dir, base_offset, self.end_offset).await?;
-        for extension in ["log", "index", "timeindex", oldest::MARK_EXTENSION] {
+        for extension in [&["log"], index_extensions(self.has_transactions), &[oldest::MARK_EXTENSION]].concat() {
             disk.remove_if_there(&dir.join(segment_name(base_offset, extension))).await?;
         }
         // A late reader may have opened the file again, and a removed file takes space while it is open.
@@ -160,6 +162,7 @@ impl Log {
             }
             let next_base_offset = next.base_offset;
             let oldest = self.segments.pop_oldest();
+            self.aborts.remove(i64::MIN..next_base_offset);
             self.deleted.add(reason, next_base_offset - self.log_start_offset, oldest.bytes);
             self.move_log_start(next_base_offset);
         }
@@ -188,7 +191,8 @@ impl Log {
         if self.segments.next_outdated().is_none() {
             self.delete_segments();
         }
-        self.segments.next_outdated().map(|(file, end_offset)| Remove { file: Rc::clone(file), end_offset })
+        let (file, end_offset) = self.segments.next_outdated()?;
+        Some(Remove { file: Rc::clone(file), end_offset, has_transactions: self.has_transactions() })
     }
     pub(super) fn on_removed(&mut self) {
         self.segments.on_outdated_removed();

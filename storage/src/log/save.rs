@@ -1,4 +1,4 @@
-//! Saves producers and leader epochs as of one offset, so that recovery need not read the records below it.
+//! Saves producers, aborted transactions and leader epochs as of one offset, so that recovery need not read the records below it.
 //!
 //! *Which core*: the log's, in the background.
 //! *Invariants*: a snapshot is written only once the log is flushed up to its offset, so that recovery can trust every
@@ -11,6 +11,7 @@ use std::rc::Rc;
 use model::epochs::EpochCache;
 
 use super::Log;
+use super::aborts::AbortFiles;
 use super::clock::Moment;
 use super::file::{FileState, segment_name};
 use super::maintenance::StepError;
@@ -60,6 +61,7 @@ pub(super) struct Save {
     disk: Disk,
     dir: Rc<Home>,
     taken: Taken,
+    abort_files: AbortFiles,
     outdated: Vec<String>,
 }
 
@@ -74,6 +76,7 @@ impl Saved {
 
 impl Save {
     pub(super) async fn execute(&mut self) -> Result<(), StepError> {
+        self.abort_files.write(&self.disk, &self.dir).await?;
         small::replace(&self.disk, &self.dir, std::mem::take(&mut self.taken.files)).await?;
         for name in &self.outdated {
             self.disk.remove_if_there(&self.dir.join(name)).await?;
@@ -103,6 +106,7 @@ impl Log {
         Some(Save {
             disk: self.disk.clone(),
             dir: Rc::clone(&self.dir),
+            abort_files: self.abort_files([self.segment_of(taken.offset - 1)]),
             outdated: outdated.map(|offset| segment_name(*offset, "snapshot")).collect(),
             taken,
         })
@@ -131,7 +135,7 @@ impl Log {
         let mut files = Vec::new();
         // If older snapshots exist, write a new snapshot even if it is empty: otherwise recovery would load stale
         // producers.
-        let has_snapshot = !self.producers.is_empty() || !self.saved.snapshots.is_empty();
+        let has_snapshot = self.producers.needs_snapshot() || !self.saved.snapshots.is_empty();
         if has_snapshot {
             files.push((segment_name(offset, "snapshot"), self.producers.to_bytes()));
         }

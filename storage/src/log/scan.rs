@@ -7,8 +7,9 @@
 
 use model::LeaderEpoch;
 use model::epochs::EpochCache;
+use model::transaction::Marker;
 
-use crate::batch::{BatchHeader, CRC_START, HEADER_BYTES};
+use crate::batch::{self, BatchHeader, CRC_START, HEADER_BYTES};
 use crate::disk::{BLOCK_BYTES, DiskError, File, IoBuffer};
 
 /// Minimum and maximum size of the read window. Each window is twice as large as the previous one, and extends to the
@@ -100,6 +101,14 @@ impl Scanner {
         self.expected = header.end_offset();
         self.epoch = Some(header.leader_epoch);
         Ok(Scanned::Batch(header))
+    }
+
+    /// The marker in the batch that the scan has just passed, if it is one.
+    pub(super) async fn marker(&mut self, header: &BatchHeader) -> Result<Option<Marker>, DiskError> {
+        if !header.may_be_marker() {
+            return Ok(None);
+        }
+        Ok(batch::read_marker(self.bytes_at(self.position - header.batch_bytes as u64, header.batch_bytes).await?))
     }
 
     /// Returns the reason why `header` is not valid for the next batch, or `None` if it is valid.

@@ -8,6 +8,7 @@
 use std::rc::Rc;
 
 use super::Log;
+use super::aborts::AbortFiles;
 use super::file::{FileState, SegmentFile, segment_name};
 use super::maintenance::StepError;
 use super::scan::Scanner;
@@ -21,6 +22,7 @@ pub(super) struct Seal {
     interval_bytes: u64,
     /// The segment's index, if all of it is in memory.
     index: Option<SparseIndex>,
+    abort_files: AbortFiles,
 }
 
 impl Seal {
@@ -43,6 +45,7 @@ impl Seal {
             (segment_name(base_offset, "index"), offsets.to_bytes()),
             (segment_name(base_offset, "timeindex"), times.to_bytes()),
         ];
+        self.abort_files.write(&self.file.disk, &self.file.dir).await?;
         small::replace(&self.file.disk, &self.file.dir, files).await?;
         file.flush().await.map_err(StepError::Flush)?;
         self.file.close();
@@ -77,9 +80,11 @@ impl Log {
             end_offset,
             interval_bytes: self.config.index_interval_bytes,
             index: segment.index.clone(),
+            abort_files: self.abort_files(index..=index.max(self.segment_of(self.stale_aborts_end - 1))),
         })
     }
     pub(super) fn on_sealed(&mut self, sealed: &Seal, max_timestamp: i64) {
+        self.stale_aborts_end = 0;
         let mut segments = self.segments.iter_mut();
         if let Some(segment) = segments.find(|segment| Rc::ptr_eq(&segment.file, &sealed.file)) {
             segment.has_files = true;

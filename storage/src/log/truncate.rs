@@ -3,13 +3,16 @@
 //! *Which core*: the log's.
 //! *Invariants*: the steps have this order, and each is durable before the next begins: the caller's checkpoint lowers
 //! the recovery point; the segments after the new end are removed, last first; the rest of the last segment is zeroed;
-//! producers and epochs are written. Nothing is appended before all of that is done.
+//! aborted transactions, producers and epochs are written. Nothing is appended before all of that is done.
 //! *Not here*: which offset to truncate to (the partition's epochs), the checkpoint, the epoch journal.
+
+mod producers;
 
 use std::rc::Rc;
 
 use model::epochs::EpochCache;
 
+use super::aborts::{AbortFiles, index_extensions};
 use super::compact::Progress;
 use super::file::{FileState, SegmentFile, segment_name};
 use super::first_seen::FIRST_SEEN_NAME;
@@ -26,6 +29,7 @@ use super::{Log, LogConfig, next_key, small};
 use crate::append_file::erase;
 use crate::data_dir::home::Home;
 use crate::disk::{BLOCK_BYTES, Disk, DiskError};
+use crate::index::AbortIndex;
 use crate::producers::ProducerTable;
 
 /// Why a log can't be truncated now.
@@ -57,12 +61,17 @@ pub struct TruncatePlan {
     left: Left,
     /// Whether the producer table in `left` must be rebuilt, because it lacks producers whose batches stay in the log.
     rebuilds_producers: bool,
+    /// Markers below this offset may be deleted or compacted away.
+    markers_complete_from: i64,
+    /// How many of `kept`, from the oldest on, have their index files.
+    sealed_count: usize,
 }
 
 /// What remains after the truncation, apart from the segments.
 #[derive(Default)]
 struct Left {
     producers: ProducerTable,
+    aborts: AbortIndex,
     epochs: EpochCache,
     snapshots: Vec<i64>,
     progress: Progress,
@@ -98,7 +107,7 @@ impl TruncatePlan {
         let mut ended = self.find_end().await?;
         self.remove_segments().await?;
         self.zero_rest(&mut ended).await?;
-        self.truncate_producers(ended.end_offset).await?;
+        self.truncate_producers(&ended).await?;
         self.left.epochs.truncate_from_end(ended.end_offset);
         self.write_small(&ended).await?;
         Ok((ended, std::mem::take(&mut self.left)))
@@ -148,7 +157,7 @@ impl TruncatePlan {
                 continue;
             }
             self.disk.remove_if_there(&file.path()).await?;
-            for extension in ["index", "timeindex"] {
+            for extension in index_extensions(self.left.producers.transactions_start().is_some()) {
                 self.disk.remove_if_there(&self.dir.join(segment_name(file.base_offset.get(), extension))).await?;
             }
             self.disk.sync_dir(&self.dir).await.map_err(StepError::Flush)?;
@@ -181,48 +190,15 @@ impl TruncatePlan {
         Ok(())
     }
 
-    async fn truncate_producers(&mut self, end_offset: i64) -> Result<(), StepError> {
-        self.rebuilds_producers |= !self.left.producers.truncate_to(end_offset);
-        if !self.rebuilds_producers {
-            return Ok(());
-        }
-        let (mut table, mut from) = (ProducerTable::default(), i64::MIN);
-        for offset in self.left.snapshots.iter().rev().copied().filter(|offset| *offset <= end_offset) {
-            let bytes = self.disk.read_small(&self.dir.join(segment_name(offset, "snapshot"))).await?;
-            if let Ok(known) = ProducerTable::from_bytes(&bytes) {
-                (table, from) = (known, offset);
-                break;
-            }
-        }
-        for (index, (file, bytes)) in self.kept.iter().enumerate() {
-            let next_base = self.kept.get(index + 1).map_or(end_offset, |(next, _)| next.base_offset.get());
-            if next_base <= from || *bytes == 0 {
-                continue;
-            }
-            let handle = file.open().await?;
-            // An earlier attempt may have shortened the last file.
-            let bytes = handle.size().await?.min(*bytes);
-            let mut scanner = Scanner::new(handle, bytes, 0, file.base_offset.get());
-            while let Some(header) = scanner.next_intact(Some(next_base)).await?
-                && header.end_offset() <= end_offset
-            {
-                if header.base_offset >= from {
-                    table.advance(&header, self.now_ms);
-                }
-            }
-            file.close();
-        }
-        self.left.producers = table;
-        self.rebuilds_producers = false;
-        Ok(())
-    }
-
     /// Writes the producer snapshot at the new end before it removes the outdated ones: without any snapshot, recovery
     /// would assume that there were no producers.
     async fn write_small(&mut self, ended: &Ended) -> Result<(), StepError> {
         let (left, end_offset) = (&mut self.left, ended.end_offset);
+        let bases = || self.kept[self.sealed_count..].iter().map(|(file, _)| file.base_offset.get());
+        let offsets = bases().zip(bases().skip(1).chain([end_offset])).map(|(start, end)| start..end);
+        AbortFiles::of(&left.aborts, &left.producers, offsets).write(&self.disk, &self.dir).await?;
         let mut files = vec![(EPOCHS_NAME.to_owned(), left.epochs.to_text().into_bytes())];
-        if !left.producers.is_empty() || !left.snapshots.is_empty() {
+        if left.producers.needs_snapshot() || !left.snapshots.is_empty() {
             files.push((segment_name(end_offset, "snapshot"), left.producers.to_bytes()));
         }
         let has_snapshot = files.len() > 1;
@@ -272,6 +248,7 @@ impl Log {
         self.segments.begin_truncation(to_offset);
         let left = Left {
             producers: self.producers.clone(),
+            aborts: self.aborts.clone(),
             epochs: self.epochs.clone(),
             snapshots: self.saved.snapshots.clone(),
             progress: self.compacted.stored,
@@ -287,6 +264,8 @@ impl Log {
             removed: self.segments.range(last + 1..).map(|segment| Rc::clone(&segment.file)).collect(),
             left,
             rebuilds_producers: false,
+            markers_complete_from: self.segments[0].base_offset.max(self.compacted.current.compacted_end),
+            sealed_count: self.segments.range(..last).take_while(|segment| segment.has_files).count(),
         }))
     }
 
@@ -309,7 +288,7 @@ impl Log {
         self.journalled = Journalled::default();
         self.recovery_point = ended.end_offset;
         self.saved = Saved::at(self.saved.is_closing(), left.snapshots, left.epochs.clone());
-        (self.producers, self.epochs) = (left.producers, left.epochs);
+        (self.producers, self.aborts, self.epochs) = (left.producers, left.aborts, left.epochs);
         self.compacted.on_truncated(ended.end_offset);
         self.assert_offsets();
         Ok(self.log_end_offset)

@@ -9,11 +9,12 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use model::epochs::EpochCache;
+use model::transaction::Marker;
 
 use super::file::{FileState, SegmentFile};
 use super::files::StoredSegment;
 use super::scan::Scanner;
-use super::sparse::SparseIndex;
+use super::sparse::{IndexEntry, SparseIndex};
 use crate::batch::BatchHeader;
 use crate::disk::DiskError;
 
@@ -89,6 +90,11 @@ impl Walk {
         Ok(Some(Part::Hole(hole)))
     }
 
+    /// The marker in the batch that [`Walk::next`] has just returned, if it is one.
+    pub(super) async fn marker(&mut self, header: &BatchHeader) -> Result<Option<Marker>, DiskError> {
+        self.scanner.as_mut().expect("the batch is in a file").marker(header).await
+    }
+
     /// Appends the batch that [`Walk::next`] has just returned.
     pub(super) async fn copy(&mut self, header: &BatchHeader, out: &mut Vec<u8>) -> Result<(), DiskError> {
         let scanner = self.scanner.as_mut().expect("the batch is in a file");
@@ -117,13 +123,21 @@ pub(super) async fn scanner_near(
         Some(index) => index.lookup(offset - 1),
         None => SparseIndex::read(&segment.file, bytes, 1).await?.and_then(|index| index.lookup(offset - 1)),
     };
-    // The index is only a hint, and the batch that it names may be the damaged one.
-    if let Some(place) = place
-        && let Some(header) = scanner.header_at(place.position).await?
-        && header.last_offset() == place.last_offset
-        && (segment.offsets.start..offset).contains(&header.base_offset)
-    {
-        (scanner.position, scanner.expected) = (place.position, header.base_offset);
-    }
+    scanner.skip_towards(offset, place).await?;
     Ok(scanner)
+}
+
+impl Scanner {
+    /// Moves on to the indexed batch at `place`, if it is there and begins below `offset`.
+    pub(super) async fn skip_towards(&mut self, offset: i64, place: Option<IndexEntry>) -> Result<(), DiskError> {
+        // The index is only a hint, and the batch that it names may be the damaged one.
+        if let Some(place) = place
+            && let Some(header) = self.header_at(place.position).await?
+            && header.last_offset() == place.last_offset
+            && (self.expected..offset).contains(&header.base_offset)
+        {
+            (self.position, self.expected) = (place.position, header.base_offset);
+        }
+        Ok(())
+    }
 }

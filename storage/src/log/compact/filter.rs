@@ -2,18 +2,24 @@
 //!
 //! *Invariants*: as in Kafka, the newest record of each key stays. If it is a tombstone, it stays until its batch's
 //! delete horizon has passed; the first compaction that finds the tombstone sets that horizon (KIP-534). Unlike in Kafka,
-//! it also stays until every replica has it. Records without a key are removed. The last batch of each producer stays, even if it has no records left; control batches
-//! stay unchanged. Batches keep their offsets, producer fields and codec.
+//! it also stays until every replica has it. Records without a key are removed. The last batch of each producer stays,
+//! even if it has no records left. Batches keep their offsets, producer fields and codec.
+//!
+//! Aborted records are removed, and supersede nothing. Committed batches lose their transactional flag. No batch then
+//! needs its marker, so markers go as tombstones do, except the last one of each producer, which has its epochs.
+//! *Why* not keep the flag, as Kafka does: then whether a marker may go would depend on which of its transaction's
+//! records a replica has left, and a repair could not mix the batches of two replicas.
 //! *Not here*: I/O. This code runs on another thread than the log.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::ops::Range;
 
-use model::LeaderEpoch;
+use model::{LeaderEpoch, ProducerId};
 
 use super::latest::{KeyHasher, LatestOffsets};
-use crate::batch::{BadBatch, BatchHeader, DECOMPRESSED_BYTES_MAX, DELETE_HORIZON, batches};
+use crate::batch::{BadBatch, BatchHeader, DECOMPRESSED_BYTES_MAX, DELETE_HORIZON, HEADER_BYTES, batches};
 use crate::compression::compress;
+use crate::index::AbortEntry;
 use crate::records::{self, Record, Records};
 
 pub(super) struct Filter {
@@ -21,13 +27,34 @@ pub(super) struct Filter {
     pub(super) latest: LatestOffsets,
     /// `latest` covers the records below this offset. Records at or above it are always kept.
     pub(super) known_end: i64,
-    /// Tombstones at or above this offset stay, whatever their age.
+    pub(super) aborted: AbortedRanges,
+    /// Tombstones and markers at or above this offset stay, whatever their age.
     pub(super) tombstones_end: i64,
     pub(super) delete_retention_ms: i64,
     /// The last offsets of each active producer's last batch and last marker.
     pub(super) producers: HashSet<i64>,
     /// An injected fault: [`model::injected::LogFaults::compact_latest`].
     pub(super) forgets_latest: bool,
+}
+
+/// For each producer, the offsets of its aborted transactions, ascending.
+pub(super) struct AbortedRanges(HashMap<ProducerId, Vec<Range<i64>>>);
+
+impl AbortedRanges {
+    pub(super) fn of<'a>(entries: impl Iterator<Item = &'a AbortEntry>) -> AbortedRanges {
+        let mut ranges: HashMap<_, Vec<_>> = HashMap::new();
+        for entry in entries {
+            ranges.entry(entry.producer_id).or_default().push(entry.first_offset..entry.marker_offset);
+        }
+        AbortedRanges(ranges)
+    }
+    fn contain(&self, header: &BatchHeader) -> bool {
+        header.is_transactional()
+            && self.0.get(&header.producer_id).is_some_and(|ranges| {
+                let next = ranges.get(ranges.partition_point(|range| range.end <= header.base_offset));
+                next.is_some_and(|range| range.start <= header.base_offset)
+            })
+    }
 }
 
 /// The offsets of consecutive batches from which compaction has removed all records. They are written as one empty
@@ -74,7 +101,7 @@ impl Filter {
     pub(super) fn learn(&mut self, piece: &[u8], from_offset: i64) -> Result<bool, BadBatch> {
         for batch in batches(piece) {
             let (header, batch) = batch?;
-            if header.is_control() || header.last_offset() < from_offset {
+            if header.is_control() || header.last_offset() < from_offset || self.aborted.contain(&header) {
                 continue;
             }
             let Ok(records) = Records::of(batch, DECOMPRESSED_BYTES_MAX) else { continue };
@@ -104,7 +131,11 @@ impl Filter {
             let count_left = match rest {
                 Rest::All | Rest::Undecoded => {
                     carried.gap.end(&mut out);
-                    out.extend_from_slice(batch);
+                    if header.is_transactional() && !header.is_control() {
+                        header.outside_transaction().write(&batch[HEADER_BYTES..], &mut out);
+                    } else {
+                        out.extend_from_slice(batch);
+                    }
                     header.record_count
                 }
                 Rest::Batch(rest, compressed) => {
@@ -123,27 +154,33 @@ impl Filter {
     }
 
     fn rest_of(&self, header: &BatchHeader, batch: &[u8], now_ms: i64, keeps_tombstones: bool) -> Rest {
-        if header.is_control() {
+        let is_aborted = self.aborted.contain(header);
+        let header = &if header.is_control() { *header } else { header.outside_transaction() };
+        let is_last_of_producer = self.producers.contains(&header.last_offset());
+        if header.is_control() && is_last_of_producer {
             return Rest::All;
         }
-        let is_last_of_producer = self.producers.contains(&header.last_offset());
         let without_records = || match is_last_of_producer {
             true => Rest::Batch(header.emptied(), Vec::new()),
             false => Rest::Nothing,
         };
-        if header.record_count == 0 {
+        if header.record_count == 0 || is_aborted {
             return without_records();
         }
         let Ok(records) = Records::of(batch, DECOMPRESSED_BYTES_MAX) else { return Rest::Undecoded };
         let is_expired = !keeps_tombstones && header.delete_horizon_ms().is_some_and(|horizon_ms| now_ms >= horizon_ms);
         // The records are decoded again for each use, because a small batch may have millions of them.
-        let verdicts = records.iter().map(|record| record.map(|record| self.stays(&record, is_expired)));
+        let stays = |record: Record<'_>| match header.is_control() {
+            true => !is_expired || record.offset >= self.tombstones_end,
+            false => self.stays(&record, is_expired),
+        };
+        let verdicts = records.iter().map(|record| record.map(stays));
         let Ok(verdicts) = verdicts.collect::<Result<Vec<bool>, _>>() else { return Rest::Undecoded };
         let kept = || records.iter().flatten().zip(&verdicts).filter_map(|(record, stays)| stays.then_some(record));
         let Some(first) = kept().next() else { return without_records() };
         // Beyond `known_end`, the old values of a tombstone's key are not removed yet.
         let lacks_horizon = header.delete_horizon_ms().is_none() && header.end_offset() <= self.known_end;
-        let sets_horizon = lacks_horizon && kept().any(|record| record.value.is_none());
+        let sets_horizon = lacks_horizon && (header.is_control() || kept().any(|record| record.value.is_none()));
         let count = verdicts.iter().filter(|stays| **stays).count();
         if count == verdicts.len() && !sets_horizon {
             return Rest::All;

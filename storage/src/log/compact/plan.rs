@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use model::epochs::EpochCache;
 
-use super::filter::Filter;
+use super::filter::{AbortedRanges, Filter};
 use super::latest::{KeyHasher, LatestOffsets};
 use super::{Compaction, CompactionConfig, CompactionPlan, Source};
 use crate::log::Log;
@@ -15,7 +15,7 @@ use crate::log::segment::Segment;
 pub struct Replicated {
     /// Only records below this offset are compacted.
     pub high_watermark: i64,
-    /// All replicas, in sync or not, have flushed up to this offset. Tombstones from there on stay.
+    /// All replicas, in sync or not, have flushed up to this offset. Tombstones and markers from there on stay.
     pub everywhere_end: i64,
 }
 
@@ -80,7 +80,10 @@ impl Log {
         let from_offset = self.compacted.current.compacted_end.max(self.segments[0].base_offset);
         let known_end = sources.last().map(|source| source.end_offset).filter(|end| *end > from_offset)?;
         let tombstones_end = self.compacted.tombstones_end().min(replicated.everywhere_end);
+        // Earlier compactions have removed the records of these transactions, and this one may remove their markers.
+        self.aborts.remove(i64::MIN..self.compacted.current.compacted_end);
         let filter = Filter {
+            aborted: AbortedRanges::of(self.aborts.overlapping(i64::MIN..known_end)),
             hasher: KeyHasher::new(secret),
             latest: LatestOffsets::new(usize::try_from(known_end - from_offset).unwrap_or(usize::MAX), keys_bytes_max),
             known_end,
@@ -100,7 +103,9 @@ impl Log {
             filter: filter.into(),
             keeps_tombstones: false,
         };
-        Some(CompactionPlan { compaction, from_offset })
+        // The markers of the compacted records may lie anywhere below the high watermark.
+        let high_watermark_min = if self.has_transactions() { replicated.high_watermark } else { known_end };
+        Some(CompactionPlan { compaction, from_offset, high_watermark_min })
     }
 
     /// Must the compaction under way go on? Not if the log is offline, a truncation waits, or the topic is no longer
@@ -120,7 +125,8 @@ impl Log {
         if self.offline.is_some() || !(self.segments.is_settled() || is_hasty) {
             return 0;
         }
-        let limit = high_watermark.min(self.flushed_end_offset).min(self.recovery_point);
+        // Not `last_stable_offset`: an open transaction counts even below the log start, which may not be durable yet.
+        let limit = self.producers.stable_offset(high_watermark).min(self.flushed_end_offset).min(self.recovery_point);
         let is_old = |segment: &Segment| {
             let newest_ms =
                 || segment.newest_ms().is_some_and(|newest| now_ms.saturating_sub(newest) >= config.lag_min_ms);

@@ -12,6 +12,7 @@ use super::splice::Conflict;
 use super::{Donor, RepairError, STEP_BYTES, Sources};
 use crate::batch;
 use crate::disk::DiskError;
+use crate::log::aborts::{AbortFiles, Traces};
 use crate::log::compact::{CompactError, Output, Progress, ProgressChange};
 use crate::log::deleted::Deleted;
 use crate::log::file::{FileState, SegmentFile, segment_name};
@@ -50,13 +51,16 @@ pub(super) struct Written {
     temporary: PathBuf,
     old: Rc<SegmentFile>,
     end_offset: i64,
+    traces: Traces,
+    has_transactions: bool,
 }
 
 impl Written {
     pub(super) fn into_replacement(self, files: &LogFiles, change: ProgressChange) -> Replacement {
-        let Written { segment, temporary, old, end_offset } = self;
-        let author = Author::Repair(Rc::clone(&files.claim), change);
-        Replacement { segment, temporary, old: vec![old], end_offset, deleted: Deleted::default(), author }
+        let Written { segment, temporary, old, end_offset, traces, has_transactions } = self;
+        let abort_files = if has_transactions { AbortFiles::void(segment.base_offset) } else { AbortFiles::default() };
+        let author = Author::Repair(Rc::clone(&files.claim), change, traces);
+        Replacement { segment, temporary, old: vec![old], end_offset, deleted: Deleted::default(), author, abort_files }
     }
 }
 
@@ -73,11 +77,12 @@ impl Rewrite<'_> {
         }
         let file = SegmentFile::new(&old.disk, &old.dir, next_key(), offsets.start, FileState::Named);
         let temporary = old.dir.join(format!("{}.repair{TEMPORARY_SUFFIX}", segment_name(offsets.start, "log")));
+        let mut traces = Traces::default();
         let written = async {
             old.dir.make(&old.disk).await?;
             let segment = Segment::empty(file, self.files.config.index_interval_bytes, *seen_ms);
             let mut output = Output::create(&old.disk, &temporary, segment).await?;
-            let progress = self.write(&mut output, sources, pace).await?;
+            let progress = self.write(&mut output, &mut traces, sources, pace).await?;
             Ok((output.end().await?, progress))
         };
         let (segment, progress) = match written.await {
@@ -88,12 +93,14 @@ impl Rewrite<'_> {
                 return Err(failure);
             }
         };
-        Ok((Written { segment, temporary, old: Rc::clone(old), end_offset: offsets.end }, progress))
+        let has_transactions = self.segment.has_transactions || traces.start_offset.is_some();
+        Ok((Written { segment, temporary, old: Rc::clone(old), end_offset: offsets.end, traces, has_transactions }, progress))
     }
 
     async fn write<D: Donor>(
         &self,
         output: &mut Output,
+        traces: &mut Traces,
         sources: &mut Sources<'_, D>,
         pace: &impl AsyncFn(usize) -> bool,
     ) -> Result<Progress, Failure> {
@@ -103,7 +110,7 @@ impl Rewrite<'_> {
             let mut wanted = self.copy_own(&mut walk, &mut batches).await?;
             let kept = batches.split_off(wanted.at);
             loop {
-                self.add(output, &mut batches, &filler, pace).await?;
+                self.add(output, traces, &mut batches, &filler, pace).await?;
                 if wanted.offsets.is_empty() {
                     break;
                 }
@@ -111,7 +118,7 @@ impl Rewrite<'_> {
             }
             batches = kept;
             if walk.offsets().is_empty() {
-                self.add(output, &mut batches, &filler, pace).await?;
+                self.add(output, traces, &mut batches, &filler, pace).await?;
                 return filler.end();
             }
         }
@@ -150,14 +157,16 @@ impl Rewrite<'_> {
     async fn add(
         &self,
         output: &mut Output,
+        traces: &mut Traces,
         batches: &mut Vec<u8>,
         filler: &Filler<'_>,
         pace: &impl AsyncFn(usize) -> bool,
     ) -> Result<(), Failure> {
         // A large batch was read from the disk a second time, after the walk had checked it.
-        if let Some(error) = batch::batches(batches).find_map(Result::err) {
-            let (path, reason) = (self.segment.file.path(), error.to_string());
-            return Err(CompactError::Corrupt { path, position: 0, reason }.into());
+        for batch in batch::batches(batches) {
+            let corrupt = |reason| CompactError::Corrupt { path: self.segment.file.path(), position: 0, reason };
+            let (header, batch) = batch.map_err(|error| corrupt(error.to_string()))?;
+            traces.add(&header, batch);
         }
         if output.segment.bytes + batches.len() as u64 > i32::MAX as u64 {
             return Err(Failure::Error(RepairError::TooLarge));

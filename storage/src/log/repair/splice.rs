@@ -2,7 +2,7 @@
 //!
 //! Pure. *Invariants*: a log never has a value without the tombstone that deletes it.
 //! *Why* that needs care: each replica compacts by itself, so one may have removed a value and its tombstone while
-//! another has both. A mix of the two could have only the value.
+//! another has both. A mix of the two could have only the value. A transactional batch and its marker are such a pair.
 
 use std::ops::Range;
 

@@ -1,0 +1,100 @@
+//! Finds the transactions of a repaired segment.
+//!
+//! *Why*: replicas compact on their own. Another replica's batches may hold aborted records that this log never had, or
+//! lack a marker that it had.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use model::ProducerId;
+use model::transaction::{Marker, Outcome};
+
+use crate::batch::{self, BatchHeader};
+use crate::disk::DiskError;
+use crate::index::AbortEntry;
+use crate::log::Log;
+use crate::log::files::LogFiles;
+use crate::log::walk::{Part, Walk};
+
+/// The transactions that have batches in a new segment.
+#[derive(Default)]
+pub(in crate::log) struct Traces {
+    /// The offset of the first transactional batch.
+    pub(in crate::log) start_offset: Option<i64>,
+    /// The first offsets of those whose markers were not found yet.
+    open: BTreeMap<ProducerId, i64>,
+    aborted: Vec<AbortEntry>,
+    /// The offsets of the segment's markers.
+    markers: BTreeSet<i64>,
+}
+
+impl Traces {
+    /// Adds the segment's next batch.
+    pub(in crate::log) fn add(&mut self, header: &BatchHeader, batch: &[u8]) {
+        if !header.is_transactional() {
+            return;
+        }
+        self.start_offset.get_or_insert(header.base_offset);
+        if let Some(marker) = batch::read_marker(batch) {
+            self.markers.insert(header.base_offset);
+            self.end(&marker, header);
+        } else if !header.is_control() {
+            self.open.entry(header.producer_id).or_insert(header.base_offset);
+        }
+    }
+
+    fn end(&mut self, marker: &Marker, header: &BatchHeader) {
+        let (producer_id, marker_offset) = (marker.producer.id, header.base_offset);
+        if let Some(first_offset) = self.open.remove(&producer_id).filter(|_| marker.outcome == Outcome::Abort) {
+            // The index lowers this for the transactions that it gets later.
+            let stable_offset = header.end_offset();
+            self.aborted.push(AbortEntry { producer_id, first_offset, marker_offset, stable_offset });
+        }
+    }
+
+    /// Reads the segments after the new one, until each of its transactions has ended.
+    pub(in crate::log) async fn follow(&mut self, later: &LogFiles) -> Result<(), DiskError> {
+        for segment in &later.segments {
+            if self.open.is_empty() || segment.offsets.is_empty() {
+                break;
+            }
+            let mut walk = Walk::begin(segment, &later.epochs, segment.offsets.start).await?;
+            while !self.open.is_empty() {
+                match walk.next().await? {
+                    Some(Part::Batch(header)) => {
+                        if let Some(marker) = walk.marker(&header).await? {
+                            self.end(&marker, &header);
+                        }
+                    }
+                    // The markers may have been there, and later ones are not theirs.
+                    Some(Part::Hole(_)) => self.open.clear(),
+                    None => break,
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Log {
+    /// A repair has replaced the segment with these offsets.
+    pub(in crate::log) fn on_traced(&mut self, offsets: Range<i64>, traces: Traces) {
+        let markers = self.aborts.marked_in(offsets).map(|entry| entry.marker_offset);
+        let gone: Vec<i64> = markers.filter(|offset| !traces.markers.contains(offset)).collect();
+        gone.into_iter().for_each(|offset| self.aborts.remove(offset..offset + 1));
+        if let Some(start_offset) = traces.start_offset {
+            self.producers.note_transactions_from(start_offset);
+        }
+        for entry in traces.aborted {
+            if self.aborts.insert(entry) {
+                self.stale_aborts_end = self.stale_aborts_end.max(entry.marker_offset + 1);
+            }
+        }
+        for (id, first_offset) in traces.open {
+            // A later marker is not flushed yet.
+            if self.producers.last_marker_offset(id).is_none_or(|offset| offset < first_offset) {
+                self.producers.reopen(id, first_offset);
+            }
+        }
+    }
+}
