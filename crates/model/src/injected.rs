@@ -105,4 +105,14 @@ pub struct LogFaults {
     pub expire_tombstones_alone: bool,
     /// A repair leaves out damaged batches, and asks no other replica for them.
     pub drop_damaged_batches: bool,
+    /// Recovery forgets which transactions were aborted.
+    pub lose_abort_entries: bool,
+    /// A log forgets its open transactions when it rolls, as if their producers were evicted.
+    pub evict_open_transactions: bool,
+    /// A transaction stays closed when a truncation removes its marker.
+    pub keep_transaction_closed: bool,
+    /// Compaction lets an aborted record supersede the committed one with its key.
+    pub let_aborted_supersede: bool,
+    /// Compaction removes markers at once, whether the other replicas have them or not.
+    pub remove_markers_early: bool,
 }

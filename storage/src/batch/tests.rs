@@ -256,6 +256,15 @@ fn invalid_produced_batches_are_refused_with_the_matching_error() {
     let most = patched(patched(good.clone(), 57, &extremes), 23, &extremes);
     assert!(matches!(refusal(&most), ProducedError::Gaps { record_count: i32::MAX, last_offset_delta: i32::MAX }));
     assert_eq!(refusal(&patched(good.clone(), 22, &[0x20])), ProducedError::Control);
+    let with_id = |batch: &[u8]| Produced::new(batch, &ProducedLimits { is_transactional: true, ..LIMITS }).err();
+    let transactional = BatchBuilder::new(5_000).attributes(0x10).with(NewRecord::value(b"v"));
+    assert_eq!(with_id(&good), Some(ProducedError::NotTransactional));
+    assert_eq!(with_id(&transactional.build()), Some(ProducedError::Producer(-1)));
+    assert_eq!(
+        with_id(&transactional.clone().producer(ProducerId(1), 0, -1).build()),
+        Some(ProducedError::Producer(1))
+    );
+    assert_eq!(with_id(&transactional.producer(ProducerId(1), 0, 0).build()), None);
     assert_eq!(refusal(&patched(good.clone(), 22, &[0x10])), ProducedError::Transactional);
     let untimed = patched(patched(good.clone(), 22, &[0x08]), 35, &[0xff; 8]);
     assert_eq!(refusal(&untimed), ProducedError::LogAppendTime);

@@ -75,7 +75,10 @@ impl Log {
                 bytes: segment.flushed_bytes,
                 index: segment.index.clone(),
                 seen_ms: segment.seen_ms,
-                has_transactions: self.producers.transactions_start().is_some_and(|it| it < self.segment_end_offset(index)),
+                has_transactions: self
+                    .producers
+                    .transactions_start()
+                    .is_some_and(|it| it < self.segment_end_offset(index)),
             }
         };
         LogFiles {

@@ -28,6 +28,7 @@ use super::{Log, LogConfig, ReadCache, replace};
 use crate::data_dir::home::Home;
 use crate::disk::{DirEntry, Disk, DiskError};
 use crate::epoch_journal::{self, EpochChange};
+use crate::index::AbortIndex;
 use crate::staged_file::TEMPORARY_SUFFIX;
 
 /// What the last checkpoint and the epoch journal say about a log.
@@ -181,8 +182,9 @@ impl Log {
         let has_compacted = found.has_compacted;
         let mut recovery = Recovery::new(disk, &dir, &config, &known, found, now_ms);
         recovery.run().await?;
-        let Recovery { segments, first_seen, saved, producers, aborts, mut epochs, end_offset, last_block, report, .. } =
-            recovery;
+        let Recovery {
+            segments, first_seen, saved, producers, aborts, mut epochs, end_offset, last_block, report, ..
+        } = recovery;
         let first_offset = segments.front().map_or(end_offset, |segment| segment.base_offset);
         let written = saved.epochs.clone().unwrap_or_default();
         let unrecorded_epochs = epoch_journal::unrecorded(&written, &known.epoch_changes, &epochs);
@@ -212,7 +214,7 @@ impl Log {
             journalled: Journalled::default(),
             log_end_offset: end_offset,
             producers,
-            aborts,
+            aborts: if config.injected.lose_abort_entries { AbortIndex::default() } else { aborts },
             stale_aborts_end: 0,
             epochs,
             offline: None,

@@ -238,7 +238,12 @@ impl Log {
     pub fn replace(&mut self, replacement: Replacement) -> impl Future<Output = Outcome> + use<> {
         let (sender, receiver) = oneshot::channel();
         let is_hasty = self.config.injected.install_unfinished_segment && self.maintenance_in_flight;
-        self.segments.queue(Replace { replacement, is_wanted: true, later: None, reply: (!is_hasty).then_some(sender) });
+        self.segments.queue(Replace {
+            replacement,
+            is_wanted: true,
+            later: None,
+            reply: (!is_hasty).then_some(sender),
+        });
         self.has_chores = true;
         async move { receiver.await.unwrap_or(if is_hasty { Ok(None) } else { Err(CompactError::Stopped) }) }
     }

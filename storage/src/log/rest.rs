@@ -59,6 +59,10 @@ impl Log {
     /// Approximate memory of the log, in bytes.
     pub fn memory_bytes(&self) -> usize {
         let indexes: usize = self.segments.iter().filter_map(|segment| segment.index.as_ref()).map(|i| i.bytes()).sum();
-        size_of::<Log>() + self.tail.bytes() + indexes + self.aborts.memory_bytes() + self.segments.len() * size_of::<super::segment::Segment>()
+        size_of::<Log>()
+            + self.tail.bytes()
+            + indexes
+            + self.aborts.memory_bytes()
+            + self.segments.len() * size_of::<super::segment::Segment>()
     }
 }

@@ -44,6 +44,9 @@ impl Log {
             None => SegmentFile::new(&self.disk, &self.dir, next_key(), self.log_end_offset, FileState::Missing),
         };
         self.segments.push(Segment::empty(file, self.config.index_interval_bytes, now_ms));
+        if self.config.injected.evict_open_transactions {
+            self.producers.forget_open();
+        }
         self.has_chores = true;
         self.close_rolled();
     }

@@ -1,6 +1,7 @@
 //! Tests of the log on the simulated disk, with many crashes.
 
 mod basics;
+mod committed;
 mod compaction;
 mod faults;
 mod gaps;
@@ -10,3 +11,4 @@ mod model;
 mod repair;
 mod retention;
 pub(super) mod rig;
+mod transactions;

@@ -43,6 +43,46 @@ fn is_taken(result: Result<ProducerVerdict, SequenceError>) -> bool {
     matches!(result, Ok(ProducerVerdict::Append | ProducerVerdict::First))
 }
 
+fn in_transaction(header: BatchHeader) -> BatchHeader {
+    BatchHeader { attributes: 0x10, ..header }
+}
+
+fn end(table: &mut ProducerTable, epoch: i16, offset: i64) {
+    let producer = model::transaction::Producer { id: ProducerId(7), epoch };
+    let marker =
+        model::transaction::Marker { producer, coordinator_epoch: 3, outcome: model::transaction::Outcome::Commit };
+    table.apply(&BatchHeader { attributes: 0x30, ..batch(epoch, -1, 1, offset) }, Some(marker), 0);
+}
+
+#[test]
+fn sequences_go_on_after_a_marker_unless_it_raises_the_epoch() {
+    let mut table = table(&[in_transaction(batch(0, 0, 2, 0))]);
+    assert_eq!(table.check(&batch(0, 2, 1, 0)), Err(SequenceError::InTransaction { producer_id: ProducerId(7) }));
+    end(&mut table, 0, 2);
+    assert!(is_taken(table.check(&batch(0, 2, 1, 0))));
+    end(&mut table, 1, 3);
+    let table = ProducerTable::from_bytes(&table.to_bytes()).unwrap();
+    let (id, last_timestamp_ms) = (ProducerId(7), 1_003);
+    let state =
+        ProducerState { id, epoch: 1, last_sequence: -1, last_timestamp_ms, coordinator_epoch: 3, open_since: None };
+    assert_eq!(table.states(), [state]);
+    assert_eq!(expected_of(table.check(&in_transaction(batch(1, 2, 1, 0)))), Some(0));
+    assert_eq!(table.check(&in_transaction(batch(1, -1, 1, 0))), Ok(ProducerVerdict::Append), "a coordinator's batch");
+    assert!(matches!(
+        table.check(&in_transaction(batch(0, -1, 1, 0))),
+        Err(SequenceError::InvalidProducerEpoch { .. })
+    ));
+}
+
+#[test]
+fn a_producer_with_an_open_transaction_is_not_evicted() {
+    let (_budget, mut tables) = tables(1, 10 * Producer::new(0).bytes());
+    tables[0].advance(&in_transaction(batch(0, 0, 1, 0)), 0);
+    (10..100).for_each(|id| tables[0].advance(&of(id, 0, 0, 1, id), 0));
+    assert!(tables[0].len() <= 10);
+    assert_eq!(tables[0].state(ProducerId(7)).and_then(|state| state.open_since), Some(0));
+}
+
 #[test]
 fn a_retry_of_any_of_the_last_five_batches_is_a_duplicate_at_its_first_offsets() {
     let batches: Vec<_> = (0..6).map(|n| batch(0, n * 10, 10, i64::from(n) * 10 + 100)).collect();
@@ -178,7 +218,7 @@ fn a_restart_keeps_the_idle_time_of_each_producer() {
 }
 
 #[test]
-fn transaction_markers_do_not_change_the_producer_table() {
+fn control_batches_without_a_marker_do_not_change_the_producer_table() {
     let mut marker = batch(0, -1, 1, 10);
     marker.attributes = 0x30;
     let mut table = table(&[batch(0, 0, 10, 0)]);

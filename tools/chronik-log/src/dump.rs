@@ -3,6 +3,7 @@
 use std::io::Write;
 
 use anyhow::Result;
+use storage::batch::read_marker;
 use storage::records::Records;
 
 use crate::mapped::Mapped;
@@ -45,7 +46,7 @@ fn partition(partition: &Partition, options: &Dump, json: bool, out: &mut impl W
                 Step::Batch { .. } if left == 0 => break,
                 Step::Batch { position, header, bytes } => {
                     left -= 1;
-                    print::batch(out, json, &segment.path, position, &header)?;
+                    print::batch(out, json, &segment.path, position, &header, read_marker(bytes))?;
                     if options.records
                         && let Err(reason) = records(bytes, has_offsets && !header.is_control(), options, json, out)?
                     {

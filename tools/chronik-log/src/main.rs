@@ -17,6 +17,7 @@ mod print;
 mod stats;
 #[cfg(test)]
 mod tests;
+mod transactions;
 mod verify;
 mod walk;
 

@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 use std::io::{self, Write};
 use std::path::Path;
 
+use model::transaction::{Marker, Outcome};
 use serde_json::{Map, Value, json};
 use storage::batch::{BatchHeader, Compression};
 use storage::records::Record;
@@ -46,25 +47,30 @@ pub(crate) fn reason(bad: &Bad) -> String {
     reason
 }
 
-/// Prints a batch's header.
+/// Prints a batch's header, and its marker if it is one.
 pub(crate) fn batch(
     out: &mut impl Write,
     json: bool,
     file: &Path,
     position: usize,
     header: &BatchHeader,
+    marker: Option<Marker>,
 ) -> io::Result<()> {
+    let marker = marker.map(|it| (if it.outcome == Outcome::Commit { "COMMIT" } else { "ABORT" }, it.coordinator_epoch));
     let (base, last, epoch) = (header.base_offset, header.last_offset(), header.leader_epoch.0);
     let (count, bytes, codec) = (header.record_count, header.batch_bytes, codec(header));
     let (from, to) = (header.base_timestamp, header.max_timestamp);
     if json {
-        let object = json!({
+        let mut object = json!({
             "kind": "batch", "file": file.to_string_lossy(), "position": position, "base_offset": base, "last_offset": last,
             "records": count, "bytes": bytes, "leader_epoch": epoch, "compression": codec, "base_timestamp": from,
             "max_timestamp": to, "producer_id": header.producer_id.0, "producer_epoch": header.producer_epoch,
             "base_sequence": header.base_sequence, "transactional": header.is_transactional(),
             "control": header.is_control(), "crc": header.crc,
         });
+        if let Some((outcome, coordinator_epoch)) = marker {
+            object["marker"] = json!({"outcome": outcome, "coordinator_epoch": coordinator_epoch});
+        }
         return writeln!(out, "{object}");
     }
     write!(out, "byte {position}: offsets {base} to {last}, {count} records, {bytes} bytes, {codec}, epoch {epoch}")?;
@@ -76,6 +82,9 @@ pub(crate) fn batch(
     let flags = [(header.is_transactional(), ", transactional"), (header.is_control(), ", control")];
     for (_, flag) in flags.iter().filter(|(is_set, _)| *is_set) {
         write!(out, "{flag}")?;
+    }
+    if let Some((outcome, coordinator_epoch)) = marker {
+        write!(out, ", {outcome} by coordinator epoch {coordinator_epoch}")?;
     }
     writeln!(out)
 }

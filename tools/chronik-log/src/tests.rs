@@ -1,6 +1,7 @@
 //! Runs whole commands over generated files: intact, truncated at each byte, and with each byte changed.
 
 mod offsets;
+mod transactions;
 
 use std::fs;
 use std::path::{Path, PathBuf};

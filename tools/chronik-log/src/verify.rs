@@ -17,6 +17,7 @@ use crate::mapped::Mapped;
 use crate::options::Verify;
 use crate::partition::{Partition, SegmentFile, offset_in_name};
 use crate::print;
+use crate::transactions::Transactions;
 use crate::walk::{Step, Walk};
 
 /// Checks every path. Returns false if it finds corruption.
@@ -64,16 +65,20 @@ impl<W: Write> Check<'_, W> {
             self.companion(companion, &partition.segments)?;
         }
         // The last batch that was checked; `None` after a bad one, since the next offset and epoch are then unknown.
-        let mut last = None;
+        let (mut last, mut transactions) = (None, Transactions::default());
         for segment in &partition.segments {
-            last = self.segment(segment, last)?;
+            last = self.segment(segment, last, &mut transactions)?;
+            if last.is_none() {
+                // Markers may be among the batches that were not read.
+                transactions = Transactions::default();
+            }
         }
         Ok(())
     }
 
     /// Checks an index, snapshot or checkpoint file, as far as is possible without reading the segments.
     fn companion(&mut self, path: &Path, segments: &[SegmentFile]) -> Result<()> {
-        let index_of = offset_in_name(path, "index").or_else(|| offset_in_name(path, "timeindex"));
+        let index_of = ["index", "timeindex", "txnindex"].into_iter().find_map(|kind| offset_in_name(path, kind));
         let reason =
             if index_of.is_some_and(|offset| segments.iter().all(|segment| segment.base_offset != Some(offset))) {
                 Some("there is no segment of this name".to_owned())
@@ -95,7 +100,7 @@ impl<W: Write> Check<'_, W> {
 
     /// Checks a segment and its indexes. `last` is the batch that precedes the segment. Returns the last batch seen so
     /// far, or `None` if the segment is damaged.
-    fn segment(&mut self, segment: &SegmentFile, last: Option<BatchHeader>) -> Result<Option<BatchHeader>> {
+    fn segment(&mut self, segment: &SegmentFile, last: Option<BatchHeader>, transactions: &mut Transactions) -> Result<Option<BatchHeader>> {
         let (path, expected) = (&segment.path, last.map(|last| last.end_offset()));
         if let (Some(expected), Some(found)) = (expected, segment.base_offset)
             && expected != found
@@ -115,6 +120,9 @@ impl<W: Write> Check<'_, W> {
                     self.batches += 1;
                     self.records += u64::from(header.record_count.unsigned_abs());
                     self.records_of(path, position, bytes)?;
+                    if let Err(reason) = transactions.add(&header, bytes) {
+                        self.finding(path, position, reason)?;
+                    }
                     if contradiction.is_none() {
                         contradiction = self.epochs.as_ref().and_then(|epochs| check_epoch(epochs, &header).err());
                     }
@@ -132,6 +140,8 @@ impl<W: Write> Check<'_, W> {
         if segment.base_offset.is_some() {
             self.index(&path.with_extension("index"), |bytes| places.check_offsets(bytes))?;
             self.index(&path.with_extension("timeindex"), |bytes| places.check_times(bytes))?;
+            let end_offset = newest.map_or(0, |last| last.end_offset());
+            self.index(&path.with_extension("txnindex"), |bytes| transactions.check_index(bytes, end_offset))?;
         }
         Ok(newest)
     }

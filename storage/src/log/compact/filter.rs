@@ -14,6 +14,7 @@
 use std::collections::{HashMap, HashSet};
 use std::ops::Range;
 
+use model::injected::LogFaults;
 use model::{LeaderEpoch, ProducerId};
 
 use super::latest::{KeyHasher, LatestOffsets};
@@ -33,8 +34,7 @@ pub(super) struct Filter {
     pub(super) delete_retention_ms: i64,
     /// The last offsets of each active producer's last batch and last marker.
     pub(super) producers: HashSet<i64>,
-    /// An injected fault: [`model::injected::LogFaults::compact_latest`].
-    pub(super) forgets_latest: bool,
+    pub(super) injected: LogFaults,
 }
 
 /// For each producer, the offsets of its aborted transactions, ascending.
@@ -101,7 +101,8 @@ impl Filter {
     pub(super) fn learn(&mut self, piece: &[u8], from_offset: i64) -> Result<bool, BadBatch> {
         for batch in batches(piece) {
             let (header, batch) = batch?;
-            if header.is_control() || header.last_offset() < from_offset || self.aborted.contain(&header) {
+            let is_aborted = self.aborted.contain(&header) && !self.injected.let_aborted_supersede;
+            if header.is_control() || header.last_offset() < from_offset || is_aborted {
                 continue;
             }
             let Ok(records) = Records::of(batch, DECOMPRESSED_BYTES_MAX) else { continue };
@@ -171,7 +172,7 @@ impl Filter {
         let is_expired = !keeps_tombstones && header.delete_horizon_ms().is_some_and(|horizon_ms| now_ms >= horizon_ms);
         // The records are decoded again for each use, because a small batch may have millions of them.
         let stays = |record: Record<'_>| match header.is_control() {
-            true => !is_expired || record.offset >= self.tombstones_end,
+            true => (!is_expired || record.offset >= self.tombstones_end) && !self.injected.remove_markers_early,
             false => self.stays(&record, is_expired),
         };
         let verdicts = records.iter().map(|record| record.map(stays));
@@ -206,7 +207,7 @@ impl Filter {
         }
         let Some(key) = record.key else { return false };
         let latest = self.latest.get(self.hasher.hash(key));
-        let is_latest = latest.is_none_or(|latest| record.offset >= latest && !self.forgets_latest);
+        let is_latest = latest.is_none_or(|latest| record.offset >= latest && !self.injected.compact_latest);
         is_latest && (record.value.is_some() || !is_expired || record.offset >= self.tombstones_end)
     }
 }

@@ -90,7 +90,7 @@ impl Log {
             tombstones_end: if injected.expire_tombstones_alone { known_end } else { tombstones_end },
             delete_retention_ms: config.delete_retention_ms,
             producers: self.producers.last_offsets(),
-            forgets_latest: injected.compact_latest,
+            injected,
         };
         // Only an injected fault plans a compaction during another change.
         let claim = if self.segments.is_settled() { self.segments.claim() } else { Rc::default() };

@@ -94,7 +94,10 @@ impl Rewrite<'_> {
             }
         };
         let has_transactions = self.segment.has_transactions || traces.start_offset.is_some();
-        Ok((Written { segment, temporary, old: Rc::clone(old), end_offset: offsets.end, traces, has_transactions }, progress))
+        Ok((
+            Written { segment, temporary, old: Rc::clone(old), end_offset: offsets.end, traces, has_transactions },
+            progress,
+        ))
     }
 
     async fn write<D: Donor>(

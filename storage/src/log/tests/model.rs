@@ -1,5 +1,5 @@
 //! Random sequences of operations on a log, with power cuts in between: acknowledged records must still be there, byte
-//! for byte.
+//! for byte, and a consumer must get exactly the committed ones.
 
 use std::future::Future;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -24,6 +24,12 @@ enum Op {
         count: u8,
         bytes: u16,
         producer: u8,
+    },
+    /// A transactional batch, or a marker that commits or aborts.
+    Transact {
+        producer: u8,
+        bytes: u16,
+        commits: Option<bool>,
     },
     Flush,
     /// A flush and a step of maintenance at the same time, with appends while both run.
@@ -78,6 +84,8 @@ enum Op {
 fn op() -> impl Strategy<Value = Op> {
     prop_oneof![
         12 => (1..5_u8, 70..3000_u16, 0..4_u8).prop_map(|(count, bytes, producer)| Op::Append { count, bytes, producer }),
+        12 => (4..7_u8, 0..3000_u16, any::<Option<bool>>())
+            .prop_map(|(producer, bytes, commits)| Op::Transact { producer, bytes, commits }),
         8 => Just(Op::Flush),
         8 => (0..4_u8, any::<bool>()).prop_map(|(appends, journalled)| Op::Together { appends, journalled }),
         4 => Just(Op::Maintain),
@@ -193,6 +201,10 @@ impl Rig {
         self.now_ms += 7;
         match op {
             Op::Append { count, bytes, producer } => self.append_some(count, bytes, producer, fill),
+            Op::Transact { producer, bytes, commits: None } => self.append_record(producer, fill, bytes.into()),
+            Op::Transact { producer, bytes, commits: Some(commits) } => {
+                self.append_marker(producer, commits, bytes % 2 == 0)
+            }
             Op::Flush => drop(self.flush()),
             Op::Together { appends, journalled } => {
                 let work = self.together(journalled);
@@ -265,7 +277,9 @@ impl Rig {
 /// Runs all of `ops` and a last power cut on a log of tiny segments.
 fn run(seed: u64, options: SimDiskOptions, config: LogConfig, ops: Vec<Op>) {
     let mut rig = Rig::on(SimDisk::new(seed, options), config);
-    for (number, op) in ops.into_iter().enumerate() {
+    // Half of the logs have no transactions, and so neither their files nor their way of truncating.
+    let is_wanted = |op: &Op| seed % 2 == 1 || !matches!(op, Op::Transact { .. });
+    for (number, op) in ops.into_iter().filter(is_wanted).enumerate() {
         rig.apply(op, number);
     }
     rig.check();

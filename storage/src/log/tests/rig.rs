@@ -302,6 +302,7 @@ impl Rig {
         assert!(read == expected, "{} bytes read, {} appended", read.len(), expected.len());
         assert_eq!(self.log().tail.bytes(), self.log().tail.counted_bytes(), "the tail knows what it takes");
         self.check_producers();
+        self.check_transactions();
     }
     pub(crate) fn visible(&mut self) -> impl Iterator<Item = &Stored> {
         let start = self.log().offsets().log_start_offset;

@@ -14,7 +14,9 @@ impl TruncatePlan {
     pub(super) async fn truncate_producers(&mut self, ended: &Ended) -> Result<(), DiskError> {
         let end_offset = ended.end_offset;
         self.rebuilds_producers |= !self.left.producers.truncate_to(end_offset);
-        if !self.rebuilds_producers {
+        let stays_closed =
+            self.config.injected.keep_transaction_closed && self.left.producers.transactions_start().is_some();
+        if !self.rebuilds_producers || stays_closed {
             return Ok(());
         }
         let (mut table, from_offset) = self.snapshot_below(end_offset).await?;

@@ -1,0 +1,123 @@
+//! What the model allows but does not demand, and what it reaches too rarely.
+
+use model::ProducerId;
+
+use super::*;
+use crate::batch::read_marker;
+use crate::log::{Aborted, segment_name};
+
+impl Pair {
+    /// Appends plain records, which fill some segments, and replicates them.
+    fn fill(&mut self) {
+        (0..20).for_each(|_| self.apply(Op::Write { producer: 0, key: 255 }));
+        self.apply(Op::Replicate { percent: 100 });
+        self.apply(Op::Follow { percent: 100 });
+    }
+
+    /// Producer 1 aborts offset 0 and commits offset 2. Its third marker is its last.
+    fn with_three_markers() -> Pair {
+        let mut pair = Pair::new(LogFaults::default());
+        for commits in [false, true] {
+            pair.apply(Op::Write { producer: 1, key: 1 });
+            pair.apply(Op::End { producer: 1, commits, raises_epoch: true });
+        }
+        pair.apply(Op::End { producer: 1, commits: true, raises_epoch: true });
+        pair
+    }
+
+    fn markers(&mut self) -> Vec<i64> {
+        let bytes = self.rigs[LEADER].read_all(0, 1 << 20).expect("it can be read");
+        batches(&bytes).flatten().filter_map(|(header, batch)| read_marker(batch).map(|_| header.base_offset)).collect()
+    }
+}
+
+#[test]
+fn a_log_without_transactions_has_no_file_for_them() {
+    let mut pair = Pair::new(LogFaults::default());
+    pair.fill();
+    pair.apply(Op::Compact(LEADER, NO_CUT));
+    let rig = &pair.rigs[LEADER];
+    assert_eq!((rig.offsets_of_files("txnindex"), rig.offsets_of_files("snapshot")), (vec![], vec![]));
+}
+
+#[test]
+fn markers_go_once_all_replicas_have_them_except_the_last_of_a_producer() {
+    let mut pair = Pair::with_three_markers();
+    for _ in 0..4 {
+        (0..10).for_each(|_| pair.apply(Op::Write { producer: 0, key: 255 }));
+        pair.apply(Op::Replicate { percent: 100 });
+        pair.apply(Op::Compact(LEADER, NO_CUT));
+    }
+    assert_eq!(pair.markers(), [1, 3, 4], "the follower has nothing yet");
+    pair.fill();
+    pair.apply(Op::Compact(LEADER, NO_CUT));
+    pair.restart(LEADER, 0);
+    assert_eq!((pair.markers(), pair.rigs[LEADER].log().aborted(0..i64::MAX)), (vec![4], vec![]));
+    assert_eq!(pair.rigs[LEADER].consume(0, 5, 1 << 20), [2]);
+    assert_eq!(pair.rigs[FOLLOWER].log().producers().states(), pair.rigs[LEADER].log().producers().states());
+}
+
+#[test]
+fn only_a_missing_file_makes_a_start_read_the_log() {
+    let mut pair = Pair::with_three_markers();
+    pair.fill();
+    pair.rigs[LEADER].log().start_closing();
+    pair.maintain(LEADER, NO_CUT);
+    let rig = &mut pair.rigs[LEADER];
+    let scan = |rig: &mut Rig| {
+        rig.restart(0).expect("it recovers");
+        assert_eq!(rig.log().aborted(0..25), [Aborted { producer_id: ProducerId(1), first_offset: 0 }]);
+        rig.report.scanned_bytes
+    };
+    assert!(scan(rig) <= rig.config.segment_bytes);
+    for extension in ["txnindex", "snapshot"] {
+        for offset in rig.offsets_of_files(extension) {
+            sim_block_on(&rig.sim, rig.disk.remove_if_there(&rig.path(&segment_name(offset, extension)))).unwrap();
+        }
+        sim_block_on(&rig.sim, rig.disk.sync_dir(&rig.dir)).unwrap();
+        assert!(scan(rig) > 3 * rig.config.segment_bytes, "without any {extension}");
+        assert!(scan(rig) <= rig.config.segment_bytes, "the files are written again");
+    }
+}
+
+#[test]
+fn aborted_records_that_a_repair_brings_back_stay_aborted() {
+    for is_closed in [false, true] {
+        let mut pair = Pair::new(LogFaults::default());
+        pair.apply(Op::Write { producer: 1, key: 1 });
+        pair.fill();
+        pair.apply(Op::End { producer: 1, commits: false, raises_epoch: true });
+        for _ in 0..2 {
+            pair.fill();
+            pair.maintain(LEADER, NO_CUT);
+            let replicated = Replicated { high_watermark: pair.high_watermark, everywhere_end: 0 };
+            pair.rigs[LEADER].compact_some(replicated, &mut { u32::MAX });
+        }
+        assert_eq!(pair.rigs[LEADER].log().aborted(0..1), []);
+        pair.repair(LEADER, 0, is_closed, NO_CUT);
+        for _ in 0..2 {
+            assert_eq!(
+                pair.rigs[LEADER].log().aborted(0..1),
+                [Aborted { producer_id: ProducerId(1), first_offset: 0 }]
+            );
+            pair.check();
+            pair.restart(LEADER, 0);
+        }
+    }
+}
+
+#[test]
+fn a_transaction_stays_open_when_its_records_are_deleted_and_its_producer_is_idle() {
+    let mut pair = Pair::new(LogFaults::default());
+    pair.apply(Op::Write { producer: 1, key: 1 });
+    pair.fill();
+    pair.apply(Op::Trim { percent: 90 });
+    for _ in 0..4 {
+        pair.rigs[LEADER].now_ms += pair.rigs[LEADER].config.producer_expiration_ms;
+        pair.rigs[LEADER].look_over(21);
+        pair.maintain(LEADER, NO_CUT);
+    }
+    pair.restart(LEADER, 0);
+    let log = pair.rigs[LEADER].log();
+    assert_eq!((log.producers().open_since(), log.last_stable_offset(21)), (vec![(ProducerId(1), 0)], 18));
+}
