@@ -7,6 +7,8 @@
 //! *Not here*: sockets, order of responses (`connection`), partitions (`shard`).
 
 mod acls;
+mod add_offsets_to_txn;
+mod add_partitions_to_txn;
 mod add_raft_voter;
 mod alter_client_quotas;
 mod alter_configs;
@@ -33,8 +35,10 @@ mod describe_log_dirs;
 mod describe_producers;
 mod describe_quorum;
 mod describe_topic_partitions;
+mod describe_transactions;
 mod describe_user_scram_credentials;
 mod elect_leaders;
+mod end_txn;
 mod error;
 mod fetch;
 mod find_coordinator;
@@ -50,6 +54,7 @@ mod list_config_resources;
 mod list_groups;
 mod list_offsets;
 mod list_partition_reassignments;
+mod list_transactions;
 pub(crate) mod login;
 mod members;
 mod metadata;
@@ -67,6 +72,7 @@ mod session;
 pub mod shape;
 mod sync_group;
 mod throttle;
+mod transactions;
 mod txn_offset_commit;
 mod unregister_broker;
 mod update_features;
@@ -149,6 +155,9 @@ apis! {
         DeleteRecords 0..=2 => delete_records::run,
         InitProducerId 0..=5 => init_producer_id::run,
         OffsetForLeaderEpoch 2..=4 => offset_for_leader_epoch::run,
+        AddPartitionsToTxn 0..=3 => add_partitions_to_txn::run,
+        AddOffsetsToTxn 0..=4 => add_offsets_to_txn::run,
+        EndTxn 0..=5 => end_txn::run,
         WriteTxnMarkers 1..=1 => write_txn_markers::run,
         TxnOffsetCommit 0..=5 => txn_offset_commit::run,
         DescribeAcls 1..=3 => describe_acls::run,
@@ -174,6 +183,8 @@ apis! {
         DescribeCluster 0..=2 => describe_cluster::run,
         DescribeProducers 0..=0 => describe_producers::run,
         UnregisterBroker 0..=0 => unregister_broker::run,
+        DescribeTransactions 0..=0 => describe_transactions::run,
+        ListTransactions 0..=2 => list_transactions::run,
         ListConfigResources 0..=1 => list_config_resources::run,
         DescribeTopicPartitions 0..=0 => describe_topic_partitions::run,
         AddRaftVoter 0..=0 => add_raft_voter::run,

@@ -12,6 +12,7 @@ mod groups;
 mod offsets;
 mod records;
 mod topics;
+mod transactions;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

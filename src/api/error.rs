@@ -86,13 +86,17 @@ impl KafkaCode for ResponseError {
 
 /// Codes that a later version of an API added, as (API, version, code, replacement). Clients of older versions get the
 /// replacement, because they treat a code that they do not know as a permanent error.
-const NEWER_CODES: [(ApiKey, i16, ResponseError, ResponseError); 7] = [
+const NEWER_CODES: [(ApiKey, i16, ResponseError, ResponseError); 11] = [
     (ApiKey::Produce, 11, ResponseError::TransactionAbortable, ResponseError::InvalidTxnState),
     (ApiKey::TxnOffsetCommit, 4, ResponseError::TransactionAbortable, ResponseError::InvalidTxnState),
     (ApiKey::Metadata, 6, ResponseError::ListenerNotFound, ResponseError::LeaderNotAvailable),
     (ApiKey::Produce, 4, ResponseError::KafkaStorageError, ResponseError::NotLeaderOrFollower),
     (ApiKey::Fetch, 6, ResponseError::KafkaStorageError, ResponseError::NotLeaderOrFollower),
     (ApiKey::ListOffsets, 5, ResponseError::OffsetNotAvailable, ResponseError::LeaderNotAvailable),
+    (ApiKey::InitProducerId, 4, ResponseError::ProducerFenced, ResponseError::InvalidProducerEpoch),
+    (ApiKey::AddPartitionsToTxn, 2, ResponseError::ProducerFenced, ResponseError::InvalidProducerEpoch),
+    (ApiKey::AddOffsetsToTxn, 2, ResponseError::ProducerFenced, ResponseError::InvalidProducerEpoch),
+    (ApiKey::EndTxn, 2, ResponseError::ProducerFenced, ResponseError::InvalidProducerEpoch),
     (ApiKey::DeleteTopics, 3, ResponseError::TopicDeletionDisabled, ResponseError::InvalidRequest),
 ];
 

@@ -3,21 +3,24 @@
 //! *Behaviour*: the coordinator of a group is the leader of its partition of `__consumer_offsets`. The first request
 //! creates that topic; an ordinary topic of that name is renamed. While the partition has no leader, or a broker of the
 //! cluster runs a release without groups, the response is COORDINATOR_NOT_AVAILABLE: every client retries after it.
-//! Transactional ids are refused with the same code as in InitProducerId.
+//! The same holds for transactional ids and `__transaction_state`.
 //! *Versions*: 0 to 6. From 4 on a request has several keys.
 
 use std::time::Duration;
 
-use ::metadata::controller::{CONSUMER_OFFSETS, OffsetsTopic, keeps_offsets, offsets_topic};
+use ::metadata::controller::{
+    CONSUMER_OFFSETS, CreateTopicError, OffsetsTopic, TRANSACTION_STATE, TransactionsTopic, keeps_offsets,
+    offsets_topic, transactions_topic,
+};
 use ::metadata::image::Endpoint;
-use ::metadata::request::CreateOffsetsTopic;
+use ::metadata::request::{ControllerCall, CreateOffsetsTopic, CreateTransactionsTopic};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
 use kafka_protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
 use kafka_protocol::protocol::StrBytes;
 use model::{BrokerId, level};
 
-use crate::api::{RequestContext, groups, metadata};
+use crate::api::{RequestContext, groups, metadata, transactions};
 use crate::broker::Broker;
 
 /// How long a request waits for the creation of the topic. Then the client must retry, so that its later requests are
@@ -31,11 +34,12 @@ pub(super) async fn run(context: &RequestContext, request: FindCoordinatorReques
     let broker = &context.broker;
     let ready = match request.key_type {
         GROUP => ensure_offsets_topic(broker).await,
-        TRANSACTION => Err(ResponseError::TransactionalIdAuthorizationFailed),
+        TRANSACTION => ensure_transactions_topic(broker).await,
         _ => Err(ResponseError::InvalidRequest),
     };
     let find = |key: StrBytes| {
-        let found = ready.and_then(|()| leader_of(context, &key).ok_or(ResponseError::CoordinatorNotAvailable));
+        let found = ready
+            .and_then(|()| leader_of(context, request.key_type, &key).ok_or(ResponseError::CoordinatorNotAvailable));
         describe(key, found)
     };
     if context.header.version >= 4 {
@@ -57,7 +61,7 @@ pub(super) fn single(
         .with_error_message(error_message)
 }
 
-async fn ensure_offsets_topic(broker: &Broker) -> Result<(), ResponseError> {
+pub(super) async fn ensure_offsets_topic(broker: &Broker) -> Result<(), ResponseError> {
     let image = broker.image();
     if image.level() < level::GROUPS {
         return Err(ResponseError::CoordinatorNotAvailable);
@@ -76,19 +80,47 @@ async fn ensure_offsets_topic(broker: &Broker) -> Result<(), ResponseError> {
         replication_factor: broker.running(&image).replication.offsets_replication_factor,
         segment_bytes: config.offsets_topic_segment_bytes,
     };
-    match broker.change_metadata_within(CreateOffsetsTopic { topic }, CREATION_WAIT).await {
+    create(broker, CreateOffsetsTopic { topic }, "consumer groups", CONSUMER_OFFSETS).await
+}
+
+async fn ensure_transactions_topic(broker: &Broker) -> Result<(), ResponseError> {
+    let image = broker.image();
+    if image.level() < level::TRANSACTIONS {
+        return Err(ResponseError::CoordinatorNotAvailable);
+    }
+    if transactions_topic(&image).is_some() {
+        return Ok(());
+    }
+    let (config, of_offsets) = (&broker.config.broker, broker.running(&image).replication.offsets_replication_factor);
+    let topic = TransactionsTopic {
+        partitions: config.transaction_state_log_num_partitions,
+        replication_factor: config.transaction_state_log_replication_factor.unwrap_or(of_offsets),
+        segment_bytes: config.transaction_state_log_segment_bytes,
+        min_insync_replicas: config.transaction_state_log_min_isr,
+    };
+    create(broker, CreateTransactionsTopic { topic }, "transactions", TRANSACTION_STATE).await
+}
+
+async fn create(
+    broker: &Broker,
+    request: impl ControllerCall<Reply = Result<(), CreateTopicError>>,
+    feature: &str,
+    name: &str,
+) -> Result<(), ResponseError> {
+    match broker.change_metadata_within(request, CREATION_WAIT).await {
         Some(Ok(Ok(()))) => Ok(()),
         Some(Ok(Err(error))) => {
-            tracing::warn!("consumer groups are unavailable: {CONSUMER_OFFSETS} cannot be created yet: {error}");
+            tracing::warn!("{feature} are unavailable: {name} cannot be created yet: {error}");
             Err(ResponseError::CoordinatorNotAvailable)
         }
         Some(Err(_)) | None => Err(ResponseError::CoordinatorNotAvailable),
     }
 }
 
-fn leader_of(context: &RequestContext, group_id: &str) -> Option<(BrokerId, Endpoint)> {
+fn leader_of(context: &RequestContext, key_type: i8, key: &str) -> Option<(BrokerId, Endpoint)> {
     let image = context.broker.image();
-    let leader = image.partition(groups::partition_of(&image, group_id)?)?.leader?;
+    let partition_of = if key_type == TRANSACTION { transactions::partition_of } else { groups::partition_of };
+    let leader = image.partition(partition_of(&image, key)?)?.leader?;
     let registered = image.brokers().get(&leader).filter(|registered| !registered.fenced)?;
     Some((leader, registered.endpoint(&context.listener().name)?.clone()))
 }

@@ -106,6 +106,29 @@ super::shape::requests! {
             partitions: Array { partition: Fixed(4), current_leader_epoch: Fixed(4), leader_epoch: Fixed(4) },
         },
     }
+    AddPartitionsToTxn {
+        v3_and_below_transactional_id: Text, v3_and_below_producer_id: Fixed(8), v3_and_below_producer_epoch: Fixed(2),
+        v3_and_below_topics: Array { name: Text, partitions: FixedArray(4) },
+    }
+    AddOffsetsToTxn { transactional_id: Text, producer_id: Fixed(8), producer_epoch: Fixed(2), group_id: Text }
+    EndTxn { transactional_id: Text, producer_id: Fixed(8), producer_epoch: Fixed(2), committed: Fixed(1) }
+    WriteTxnMarkers {
+        markers: Array {
+            producer_id: Fixed(8), producer_epoch: Fixed(2), transaction_result: Fixed(1),
+            topics: Array { name: Text, partition_indexes: FixedArray(4) }, coordinator_epoch: Fixed(4),
+        },
+    }
+    TxnOffsetCommit {
+        transactional_id: Text, group_id: Text, producer_id: Fixed(8), producer_epoch: Fixed(2),
+        generation_id 3..=5: Fixed(4), member_id 3..=5: Text, group_instance_id 3..=5: Text,
+        topics: Array {
+            name: Text,
+            partitions: Array {
+                partition_index: Fixed(4), committed_offset: Fixed(8), committed_leader_epoch 2..=5: Fixed(4),
+                committed_metadata: Text,
+            },
+        },
+    }
     DescribeAcls {
         resource_type_filter: Fixed(1), resource_name_filter: Text, pattern_type_filter: Fixed(1),
         principal_filter: Text, host_filter: Text, operation: Fixed(1), permission_type: Fixed(1),
@@ -185,7 +208,13 @@ super::shape::requests! {
         include_cluster_authorized_operations: Fixed(1), endpoint_type 1..=2: Fixed(1),
         include_fenced_brokers 2..=2: Fixed(1),
     }
+    DescribeProducers { topics: Array { name: Text, partition_indexes: FixedArray(4) } }
     UnregisterBroker { broker_id: Fixed(4) }
+    DescribeTransactions { transactional_ids: TextArray }
+    ListTransactions {
+        state_filters: TextArray, producer_id_filters: FixedArray(8), duration_filter 1..=2: Fixed(8),
+        transactional_id_pattern 2..=2: Text,
+    }
     ListConfigResources { resource_types 1..=1: FixedArray(1) }
     DescribeTopicPartitions {
         topics: Array { name: Text }, response_partition_limit: Fixed(4),
@@ -223,6 +252,11 @@ super::error::responses! {
     DeleteRecordsResponse: topics.partitions.error_code;
     InitProducerIdResponse: error_code;
     OffsetForLeaderEpochResponse: topics.partitions.error_code;
+    AddPartitionsToTxnResponse: ;
+    AddOffsetsToTxnResponse: error_code;
+    EndTxnResponse: error_code;
+    WriteTxnMarkersResponse: markers.topics.partitions.error_code;
+    TxnOffsetCommitResponse: topics.partitions.error_code;
     DescribeAclsResponse: error_code;
     CreateAclsResponse: results.error_code;
     DeleteAclsResponse: filter_results.error_code, filter_results.matching_acls.error_code;
@@ -244,7 +278,10 @@ super::error::responses! {
     DescribeQuorumResponse: error_code, topics.partitions.error_code;
     UpdateFeaturesResponse: error_code, results.error_code;
     DescribeClusterResponse: error_code;
+    DescribeProducersResponse: topics.partitions.error_code;
     UnregisterBrokerResponse: error_code;
+    DescribeTransactionsResponse: transaction_states.error_code;
+    ListTransactionsResponse: error_code;
     ListConfigResourcesResponse: error_code;
     DescribeTopicPartitionsResponse: topics.error_code, topics.partitions.error_code;
     AddRaftVoterResponse: error_code;

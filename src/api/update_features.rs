@@ -1,6 +1,6 @@
 //! UpdateFeatures (API 57).
 //!
-//! *Behaviour*: raises `chronik.version`, the metadata level. Any other update is refused, and with it the whole request.
+//! *Behaviour*: raises `chronik.version`, the metadata level. Any other change is refused, and with it the whole request.
 //! *Versions*: 0 to 2.
 
 use std::time::Duration;
@@ -12,7 +12,7 @@ use metadata::request::{RaiseLevel, SubmitError};
 use model::level;
 
 use crate::api::RequestContext;
-use crate::api::api_versions::{KAFKA_4_2, METADATA_VERSION};
+use crate::api::api_versions::features_at;
 use crate::api::error::NONE;
 use crate::api::members::{Outcome, refusal};
 
@@ -32,11 +32,12 @@ pub(super) async fn run(context: &RequestContext, request: UpdateFeaturesRequest
 
 async fn update(context: &RequestContext, request: &UpdateFeaturesRequest) -> Outcome {
     let invalid = |message| refusal(&ResponseError::InvalidUpdateVersion, message);
-    let mut wanted = None;
+    let (mut wanted, current) = (None, context.broker.image().level());
     for update in &request.feature_updates {
+        let asked = (update.feature.as_str(), update.max_version_level);
         match u32::try_from(update.max_version_level) {
             Ok(level) if update.feature.as_str() == level::FEATURE && wanted.is_none() => wanted = Some(level),
-            _ if update.feature == METADATA_VERSION && update.max_version_level == KAFKA_4_2 => {}
+            _ if features_at(current).any(|feature| (feature.name, feature.version) == asked) => {}
             _ => return invalid(format!("only {} can be raised, to at most {}", level::FEATURE, level::NEWEST)),
         }
     }

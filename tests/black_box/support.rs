@@ -22,6 +22,7 @@ pub(crate) mod pump;
 pub(crate) mod reader;
 pub(crate) mod replicas;
 pub(crate) mod shared;
+pub(crate) mod transactional_ids;
 pub(crate) mod trimmer;
 pub(crate) mod wire;
 

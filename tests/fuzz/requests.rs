@@ -2,6 +2,7 @@
 
 mod groups;
 mod security;
+mod transactions;
 
 use std::collections::BTreeMap;
 
@@ -184,6 +185,7 @@ fn samples() -> Samples {
     });
     add_for_tools(&mut samples);
     groups::add(&mut samples);
+    transactions::add(&mut samples);
     security::add(&mut samples);
     samples
 }

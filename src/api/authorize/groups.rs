@@ -35,7 +35,7 @@ impl Authorize for FindCoordinatorRequest {
             return find_coordinator::single(find_coordinator::describe(self.key, Err(error)));
         }
         let denied = take_denied(&mut self.coordinator_keys, is_allowed);
-        // The handler would create the topic of offsets.
+        // The handler would create an internal topic.
         let is_left = access.version() < 4 || !self.coordinator_keys.is_empty();
         let mut response = if is_left { serve(self).await } else { FindCoordinatorResponse::default() };
         response.coordinators.extend(denied.into_iter().map(|key| find_coordinator::describe(key, Err(error))));

@@ -8,6 +8,7 @@ mod cluster;
 mod groups;
 mod scene;
 mod topics;
+mod transactions;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -23,6 +24,7 @@ use crate::support::wire::Wire;
 fn cases() -> impl Iterator<Item = (&'static Api, Case)> {
     TABLE.iter().flat_map(|api| {
         let cases = topics::cases(api.key).or_else(|| groups::cases(api.key)).or_else(|| cluster::cases(api.key));
+        let cases = cases.or_else(|| transactions::cases(api.key));
         let cases = cases.unwrap_or_else(|| panic!("{:?} is served, and no case says which ACLs it needs", api.key));
         assert!(cases[0].versions(api).eq(api.min..=api.max), "the first case of {:?} has all versions", api.key);
         cases.into_iter().map(move |case| (api, case))
@@ -47,7 +49,11 @@ fn every_request_before_a_login_closes_the_connection() {
 
 #[test]
 fn every_request_needs_exactly_kafkas_acls() {
-    let settings = ["group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=1"];
+    let settings = [
+        "group.initial.rebalance.delay.ms=0",
+        "offsets.topic.num.partitions=1",
+        "transaction.state.log.num.partitions=1",
+    ];
     let broker = Secured::new(SASL).with(&ACLS).with(&settings).shards(1).started();
     scene::populate(&mut broker.login("admin"));
     // One run shows all cases that fail.

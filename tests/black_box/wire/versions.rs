@@ -6,6 +6,7 @@
 mod admin;
 mod groups;
 mod security;
+mod transactions;
 
 use bytes::Bytes;
 use harness::requests::{self, text, topic_name};
@@ -158,6 +159,11 @@ impl Client {
             ApiKey::AlterUserScramCredentials => self.alter_user_scram_credentials(),
             ApiKey::DescribeClientQuotas => self.describe_client_quotas(),
             ApiKey::AlterClientQuotas => self.alter_client_quotas(),
+            ApiKey::AddPartitionsToTxn => self.add_partitions_to_txn(),
+            ApiKey::AddOffsetsToTxn => self.add_offsets_to_txn(),
+            ApiKey::EndTxn => self.end_txn(),
+            ApiKey::DescribeTransactions => self.describe_transactions(),
+            ApiKey::ListTransactions => self.list_transactions(),
             other => self.exchange_about_groups(other),
         }
     }
@@ -331,6 +337,10 @@ impl Client {
         let response = self.ask(&request);
         assert_eq!(response.error_code, 0);
         assert!(response.api_keys.len() >= TABLE.len());
+        for (name, level) in [("transaction.version", 2), ("group.version", 1)] {
+            let feature = response.finalized_features.iter().find(|feature| feature.name.as_str() == name);
+            assert_eq!(feature.map(|feature| feature.max_version_level), (self.version >= 3).then_some(level));
+        }
     }
 
     fn create_topics(&mut self) {
@@ -397,6 +407,7 @@ impl Client {
         assert_eq!((response.error_code, response.producer_epoch), (0, 0));
         assert!(response.producer_id.0 > self.producer_id, "{} after {}", response.producer_id.0, self.producer_id);
         self.producer_id = response.producer_id.0;
+        self.init_transactional_producer();
     }
 
     fn offset_for_leader_epoch(&mut self) {

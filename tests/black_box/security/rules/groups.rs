@@ -21,11 +21,9 @@ pub(super) fn cases(key: ApiKey) -> Option<Vec<Case>> {
     Some(match key {
         ApiKey::FindCoordinator => vec![
             on_group("of a group", Describe, |call| find_coordinator(call, 0)),
-            // Without transactions, the broker refuses every transactional id with the same code.
             Case::new("of a transaction", |call| find_coordinator(call, 1))
                 .since(1)
-                .needs(&[(Describe, TransactionalId)], TRANSACTION_DENIED)
-                .success(TRANSACTION_DENIED),
+                .needs(&[(Describe, TransactionalId)], TRANSACTION_DENIED),
         ],
         ApiKey::JoinGroup => vec![on_group("of a new member", Read, join).changes()],
         ApiKey::SyncGroup => vec![of_member(|call| Some(call.ask(&call.scene.sync_request())?.error_code))],

@@ -16,6 +16,7 @@ use super::case::{Case, Grant};
 use crate::support::access::{self, CLUSTER, Kind, Operation, allow};
 use crate::support::broker::Broker;
 use crate::support::cluster::LIMIT;
+use crate::support::transactional_ids::{Instance, codes};
 use crate::support::wire::{BROKER, FETCH_VERSION, TOPIC, Wire, batch, fetch_request};
 use crate::support::{commits, eventually, fresh_name};
 
@@ -25,6 +26,8 @@ pub(super) const HIDDEN: &str = "hidden";
 pub(super) const BYSTANDER: &str = "hidden-user";
 /// The standalone broker.
 pub(super) const NODE: i32 = 1;
+/// No transaction times out during a test.
+const TIMEOUT_MS: i32 = 900_000;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Setup {
@@ -35,6 +38,10 @@ pub(super) enum Setup {
     Member,
     /// The user also has an ACL.
     Acl,
+    /// The transactional id also has a producer.
+    Producer,
+    /// That producer has added the partition to its transaction.
+    Transaction,
 }
 
 pub(super) struct Scene {
@@ -43,6 +50,7 @@ pub(super) struct Scene {
     pub id: Uuid,
     pub member: StrBytes,
     pub generation: i32,
+    pub producer: Instance,
     pub log_dir: PathBuf,
 }
 
@@ -55,13 +63,15 @@ pub(super) fn populate(admin: &mut Wire) {
         admin.ask(&FindCoordinatorRequest::default().with_key(text("g")), 3);
         admin.committed("g", "t").ok()
     });
+    admin.start_instance("hidden-id", TIMEOUT_MS);
 }
 
 impl Scene {
     /// A scene of which nothing exists.
     pub(super) fn imagined(broker: &Broker) -> Self {
         let (name, member) = (fresh_name(HIDDEN), StrBytes::default());
-        Self { name, id: Uuid::new_v4(), member, generation: 1, log_dir: broker.data_dir() }
+        let producer = Instance::unknown(&name);
+        Self { name, id: Uuid::new_v4(), member, generation: 1, producer, log_dir: broker.data_dir() }
     }
 
     pub(super) fn create(broker: &Broker, admin: &mut Wire, setup: Setup) -> Self {
@@ -76,7 +86,11 @@ impl Scene {
         match setup {
             Setup::Member => scene.join(admin),
             Setup::Acl => admin.set_acls(&name, &[scene.acl(&name, (Operation::Read, Kind::Topic))]),
+            Setup::Producer | Setup::Transaction => scene.producer = admin.start_instance(&name, TIMEOUT_MS),
             Setup::Usual | Setup::NoTopic => {}
+        }
+        if setup == Setup::Transaction {
+            assert_eq!(codes(&admin.ask(&scene.producer.add(&name, &[0]), 3)), [0]);
         }
         scene
     }
@@ -124,13 +138,14 @@ impl Scene {
         let name = self.name.as_str();
         let topics = admin.ask(&MetadataRequest::default().with_topics(None), 12).topics;
         let partitions: usize = topics.iter().map(|topic| topic.partitions.len()).sum();
-        let parts: [&dyn Debug; 9] = [
+        let parts: [&dyn Debug; 10] = [
             &partitions,
             &admin.ask(&fetch_request(name, [0], 0, 1 << 20), FETCH_VERSION),
             &admin.describe_configs((TOPIC, name), Some(&["retention.ms"])),
             &admin.describe_configs((BROKER, &NODE.to_string()), Some(&["max.connections"])),
             &admin.committed(name, name),
             &admin.ask(&DescribeGroupsRequest::default().with_groups(vec![self.group()]), 5),
+            &admin.transaction_of(&self.producer),
             &admin.acl_count(name),
             &admin.ask(&access::describe_user(name), 0),
             &admin.ask(&access::describe_quotas(&[("user", Some(name))]), 1),

@@ -82,10 +82,9 @@ pub(super) fn cases(key: ApiKey) -> Option<Vec<Case>> {
         ApiKey::InitProducerId => vec![
             Case::new("idempotent", |call| init_producer_id(call, false))
                 .needs(&[(IdempotentWrite, Cluster), (Write, Topic)], CLUSTER_DENIED),
-            // Without transactions, the broker refuses every transactional id with the same code.
             Case::new("transactional", |call| init_producer_id(call, true))
                 .needs(&[(Write, TransactionalId)], TRANSACTION_DENIED)
-                .success(TRANSACTION_DENIED),
+                .changes(),
         ],
         _ => return None,
     })
