@@ -126,7 +126,7 @@ impl Shard {
             cx.rt.spawn(logs.clone().close_when_failed(dir.clone()));
         }
         cx.rt.spawn(leaders.clone().keep_time());
-        cx.rt.spawn(housekeeping.clone().run(assigner.clone(), coordinators.clone()));
+        cx.rt.spawn(housekeeping.clone().run(assigner.clone(), coordinators.clone(), transactions.clone()));
         cx.rt.spawn(Cleaner::new(cx.clone(), replicas.clone(), logs.clone()).run());
         cx.rt.spawn(repairs.clone().run());
         cx.rt.spawn(leaders.clone().propose());

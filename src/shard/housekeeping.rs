@@ -16,7 +16,7 @@ use futures_lite::future::or;
 
 use super::assign::Assigner;
 use super::context::Context;
-use super::coordinator::{GroupCoordinators, Published};
+use super::coordinator::{GroupCoordinators, Published, TransactionCoordinators};
 use super::logs::Logs;
 use super::replicas::Replicas;
 use crate::limits;
@@ -37,11 +37,16 @@ impl Housekeeping {
     }
 
     /// Runs until the shard stops.
-    pub(super) async fn run(self: Rc<Self>, assigner: Rc<Assigner>, coordinators: Rc<GroupCoordinators>) {
-        or(self.keep_up(&assigner, &coordinators), self.apply_retention()).await;
+    pub(super) async fn run(
+        self: Rc<Self>,
+        assigner: Rc<Assigner>,
+        groups: Rc<GroupCoordinators>,
+        transactions: Rc<TransactionCoordinators>,
+    ) {
+        or(self.keep_up(&assigner, &groups, &transactions), self.apply_retention()).await;
     }
 
-    async fn keep_up(&self, assigner: &Assigner, coordinators: &GroupCoordinators) {
+    async fn keep_up(&self, assigner: &Assigner, groups: &GroupCoordinators, transactions: &TransactionCoordinators) {
         let mut published = Published::default();
         for round in (0..).take_while(|_| !self.cx.is_stopping()) {
             self.cx.rt.sleep(limits::HOUSEKEEPING_INTERVAL).await;
@@ -52,7 +57,8 @@ impl Housekeeping {
             self.logs.dirs.working().for_each(|dir| dir.write_back_idle());
             self.log_refused();
             self.replicas.update_metrics(round);
-            coordinators.update_metrics(&mut published).await;
+            transactions.update_metrics();
+            groups.update_metrics(&mut published).await;
         }
     }
 }

@@ -91,6 +91,8 @@ impl Machine for Transactions {
     }
 
     fn finish(all: &Rc<TransactionCoordinators>, coordinator: &Rc<Coordinator<Transactions>>, actions: Vec<Action>) {
+        let ended = coordinator.state.borrow().machine.ended();
+        all.cx.metrics.transactions_ended(ended.since(coordinator.counted.replace(ended)));
         for action in actions {
             match action {
                 Action::SendMarkers { transactional_id, marker, is_v2, prepare_offset, partitions } => {
@@ -103,6 +105,7 @@ impl Machine for Transactions {
                     ));
                 }
                 Action::TimedOut { transactional_id, timeout_ms } => {
+                    all.cx.metrics.transactions_timed_out.add(1);
                     let id = shortened(&transactional_id);
                     tracing::info!("transaction {id:?} is aborted: it was open for longer than its {timeout_ms} ms");
                 }
@@ -114,6 +117,13 @@ impl Machine for Transactions {
                 }
             }
         }
+    }
+}
+
+impl TransactionCoordinators {
+    pub(in crate::shard) fn update_metrics(&self) {
+        let summaries: Vec<_> = self.all().iter().map(|it| it.state.borrow().machine.summary()).collect();
+        self.cx.metrics.set_transactions(&summaries, self.cx.rt.wall_ms());
     }
 }
 
