@@ -4,9 +4,11 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use groups::record::{Key, TopicId};
 use groups::{
-    Allowance, Budget, Effect, Effects, GroupState, Groups, Memory, Now, Record, Removal, Response, Settings, Ticket,
-    WriteError, WriteId,
+    Allowance, Budget, ConsumerHeartbeat, DescribedConsumerGroup, Effect, Effects, GroupConfig, GroupState, Groups,
+    Join, ListedGroup, Memory, Now, Record, Removal, Response, Settings, Sync, Ticket, WriteError, WriteId,
 };
+
+use super::catalog::{Topics, id_of};
 
 /// Wall time at monotonic time 0.
 pub(crate) const EPOCH_MS: i64 = 1_700_000_000_000;
@@ -29,6 +31,8 @@ pub(crate) struct Broker {
     pub memory_limit: Memory,
     /// How often each topic was deleted and created again.
     pub recreated: BTreeMap<String, u8>,
+    /// The topics that KIP-848 groups see.
+    pub topics: Topics,
     /// Responses that wait for the high watermark.
     waiting: Vec<(Ticket, Response, i64)>,
     issued: BTreeSet<Ticket>,
@@ -62,6 +66,7 @@ impl Broker {
             done: Vec::new(),
             memory_limit: Allowance::default().limit,
             recreated: BTreeMap::new(),
+            topics: Topics::default(),
             waiting: Vec::new(),
             issued: BTreeSet::new(),
             answered: BTreeSet::new(),
@@ -77,6 +82,25 @@ impl Broker {
 
     pub(crate) fn topic_id(&self, topic: &str) -> Option<TopicId> {
         topic_id(&self.recreated, topic)
+    }
+
+    pub(crate) fn id_of(&self, topic: &str) -> model::TopicId {
+        id_of(topic, self.recreated.get(topic).copied().unwrap_or(0))
+    }
+
+    pub(crate) fn beat(&mut self, request: &ConsumerHeartbeat<'_>, config: &GroupConfig) -> Ticket {
+        let topics = self.topics.clone();
+        self.request(|groups, now, ticket, fx| groups.consumer_heartbeat(now, ticket, request, &topics, config, fx))
+    }
+
+    pub(crate) fn join(&mut self, request: &Join<'_>) -> Ticket {
+        let topics = self.topics.clone();
+        self.request(|groups, now, ticket, effects| groups.join_with_catalog(now, ticket, request, &topics, effects))
+    }
+
+    pub(crate) fn sync(&mut self, request: &Sync<'_>) -> Ticket {
+        let topics = self.topics.clone();
+        self.request(|groups, now, ticket, effects| groups.sync_with_catalog(now, ticket, request, &topics, effects))
     }
 
     /// Sends a request with a new ticket.
@@ -227,10 +251,23 @@ impl Broker {
 
     /// The group's state. The request leaves no entry in `done`.
     pub(crate) fn state(&self, group_id: &str) -> Option<GroupState> {
+        self.listed(group_id).map(|group| group.state)
+    }
+
+    pub(crate) fn listed(&self, group_id: &str) -> Option<ListedGroup> {
         let mut effects = Effects::new();
-        self.groups.describe_group(Ticket(0), group_id, &mut effects);
+        self.groups.list_groups(Ticket(0), &Default::default(), &mut effects);
+        let Some(Effect::Answer { response: Response::ListGroups(Ok(groups)), .. }) = effects.pop() else {
+            return None;
+        };
+        groups.into_iter().find(|group| *group.group_id == *group_id)
+    }
+
+    pub(crate) fn consumer_group(&self, group_id: &str) -> Option<DescribedConsumerGroup> {
+        let mut effects = Effects::new();
+        self.groups.describe_consumer_group(Ticket(0), group_id, &self.topics, &mut effects);
         match effects.pop() {
-            Some(Effect::Answer { response: Response::DescribeGroup(Ok(group)), .. }) => Some(group.state),
+            Some(Effect::Answer { response: Response::DescribeConsumerGroup(group), .. }) => group.ok(),
             _ => None,
         }
     }
@@ -268,5 +305,5 @@ fn compacted(settings: &Settings, log: &[Record], keeps_tombstones: bool) -> Gro
 
 /// Every topic exists, except the one named `gone`.
 fn topic_id(recreated: &BTreeMap<String, u8>, topic: &str) -> Option<TopicId> {
-    (topic != "gone").then(|| TopicId([1 + recreated.get(topic).unwrap_or(&0); 16]))
+    (topic != "gone").then(|| TopicId(id_of(topic, recreated.get(topic).copied().unwrap_or(0)).0.into_bytes()))
 }

@@ -4,8 +4,11 @@
 
 mod bounds;
 mod broker;
+mod catalog;
 mod consumers;
 mod known_faults;
+mod large;
+mod moves;
 mod random;
 mod replay;
 mod transactional;

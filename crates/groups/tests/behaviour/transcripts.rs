@@ -11,7 +11,8 @@
 //! > heartbeat a-1 1 instance=i
 //! > leave a-1 b-2 instance=i
 //! > commit a-1 1 t:0=5 t:1=6,text         without a member: `commit - -1`; instance= retention= v9
-//! > fetch t:0 t:1 | fetch                 `fetch` alone: all offsets
+//! > commit a-1 1 t:0=5 txn                within a transaction
+//! > fetch t:0 t:1 | fetch                 `fetch` alone: all offsets; member= epoch=
 //! > delete-offsets t:0 | delete-group | describe | list | list states=stable types=classic
 //! > topic-deleted t | time 3000 | fail-over | unload
 //! > recreated t                           the topic gets a new id, unnoticed; no topic is named `gone`
@@ -22,9 +23,11 @@
 //! > set max=2 delay=3000 retention=10     settings of the next load; retention in minutes
 //! ```
 //!
+//! [`consumer`] has the inputs for KIP-848 groups.
 //! Each request is about the group `g`, or `group=`. `UPDATE_TRANSCRIPTS=1 cargo test -p groups transcripts` rewrites
 //! the files with the current behaviour; review the diff before you commit it.
 
+mod consumer;
 mod describe;
 
 use std::fmt::Write as _;
@@ -38,11 +41,12 @@ use groups::{
 };
 
 use super::broker::Broker;
+use super::catalog::{assignment, subscription};
 
 #[test]
 fn groups_match_the_transcripts() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/behaviour/transcripts");
-    ::transcripts::check(&folder, 19, Stage::default, |stage, input| stage.perform(&Input::new(input)));
+    ::transcripts::check(&folder, 27, Stage::default, |stage, input| stage.perform(&Input::new(input)));
 }
 
 /// Parses the words of an input.
@@ -123,6 +127,11 @@ impl Stage {
             "sync" => {
                 let assignments = input.words[2..].iter().filter_map(|word| word.split_once('='));
                 let assignments = assignments.filter(|(name, _)| name.contains('-'));
+                let encoded = |text: &str| match text.strip_prefix('@') {
+                    Some(partitions) => assignment(&consumer::partitions(broker, partitions)),
+                    None => text.as_bytes().to_vec(),
+                };
+                let assignments: Vec<_> = assignments.map(|(member_id, text)| (member_id, encoded(text))).collect();
                 let request = Sync {
                     group_id,
                     member_id: input.words[0],
@@ -132,13 +141,11 @@ impl Stage {
                     protocol: input.text("protocol"),
                     must_name_protocol: input.has("strict"),
                     assignments: assignments
-                        .map(|(member_id, assignment)| MemberAssignment {
-                            member_id,
-                            assignment: assignment.as_bytes(),
-                        })
+                        .iter()
+                        .map(|(member_id, assignment)| MemberAssignment { member_id, assignment })
                         .collect(),
                 };
-                broker.request(|groups, now, ticket, effects| groups.sync(now, ticket, &request, effects));
+                broker.sync(&request);
             }
             "heartbeat" => {
                 let generation = input.words[1].parse().unwrap();
@@ -168,12 +175,17 @@ impl Stage {
                     understands_group_id_not_found: input.has("v9"),
                     topics: topics.collect(),
                 };
-                broker.request(|groups, now, ticket, effects| groups.commit_offsets(now, ticket, &request, effects));
+                let producer = model::transaction::Producer { id: model::ProducerId(1), epoch: 0 };
+                broker.request(|groups, now, ticket, effects| match input.has("txn") {
+                    true => groups.commit_in_transaction(now, ticket, (&request, producer), effects),
+                    false => groups.commit_offsets(now, ticket, &request, effects),
+                });
             }
             "fetch" => {
                 let topics = Some(input.topics()).filter(|topics| !topics.is_empty());
                 let request = FetchOffsets { group_id, topics };
-                broker.request(|groups, _, ticket, effects| groups.fetch_offsets(ticket, &request, effects));
+                let member = (input.text("member").unwrap_or_default(), input.number("epoch", -1));
+                broker.request(|groups, _, ticket, fx| groups.fetch_member_offsets(ticket, &request, member, fx));
             }
             "delete-offsets" => {
                 let request = DeleteOffsets { group_id, topics: input.topics() };
@@ -184,6 +196,16 @@ impl Stage {
             }
             "describe" => {
                 broker.request(|groups, _, ticket, effects| groups.describe_group(ticket, group_id, effects));
+            }
+            "beat" => consumer::beat(broker, input),
+            "describe-consumers" => {
+                let topics = broker.topics.clone();
+                broker.request(|groups, _, ticket, fx| groups.describe_consumer_group(ticket, group_id, &topics, fx));
+            }
+            "topic" => broker.topics.set(broker.id_of(input.words[0]), input.words[1].parse().unwrap()),
+            "hide" => {
+                broker.topics.hidden.insert(input.words[0].to_owned());
+                broker.topics.version += 1;
             }
             "list" => {
                 let names = |name| input.text(name).into_iter().flat_map(|names| names.split(',')).collect();
@@ -214,6 +236,7 @@ impl Stage {
             "set" => {
                 let settings = &mut broker.settings;
                 settings.max_group_size = input.number("max", settings.max_group_size);
+                settings.consumer_max_size = settings.max_group_size;
                 settings.initial_rebalance_delay_ms = input.number("delay", settings.initial_rebalance_delay_ms);
                 settings.offsets_retention_minutes = input.number("retention", settings.offsets_retention_minutes);
             }
@@ -225,7 +248,10 @@ impl Stage {
         self.joins += 1;
         let metadata = match input.text("topics").unwrap_or("t") {
             "?" => b"private".to_vec(),
-            topics => subscription(topics),
+            topics => {
+                let owned = input.text("owned").map(|owned| consumer::partitions(&self.broker, owned));
+                subscription(&topics.split_terminator(',').collect::<Vec<_>>(), owned.as_ref())
+            }
         };
         let protocols = input.text("protocols").unwrap_or("range").split(',').filter(|name| !name.is_empty());
         let request = Join {
@@ -242,18 +268,6 @@ impl Stage {
             can_require_member_id: !input.has("old"),
             supports_skip_assignment: input.has("skip"),
         };
-        self.broker.request(|groups, now, ticket, effects| groups.join(now, ticket, &request, effects));
+        self.broker.join(&request);
     }
-}
-
-/// A subscription of protocol type "consumer", version 0.
-fn subscription(topics: &str) -> Vec<u8> {
-    let topics: Vec<_> = topics.split(',').filter(|topic| !topic.is_empty()).collect();
-    let mut metadata = vec![0, 0, 0, 0, 0, topics.len() as u8];
-    for topic in topics {
-        metadata.extend([0, topic.len() as u8]);
-        metadata.extend(topic.as_bytes());
-    }
-    metadata.extend([0xff; 4]);
-    metadata
 }

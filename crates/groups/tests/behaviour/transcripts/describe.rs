@@ -1,8 +1,9 @@
 //! Describes responses and records as short text.
 
 use groups::record::{GroupValue, Key, OffsetValue};
-use groups::{FetchedTopic, Record, Response, TopicResult};
+use groups::{FetchedTopic, Record, Refusal, Response, TopicResult};
 
+use super::consumer;
 use crate::broker::{Done, EPOCH_MS};
 
 pub(super) fn done(done: &Done) -> String {
@@ -33,7 +34,7 @@ fn response(response: &Response) -> String {
         }
         Response::Join(Err(refused)) => format!("{} id={}", refused.error, refused.member_id),
         Response::Sync(Ok(synced)) => {
-            let assignment = String::from_utf8_lossy(&synced.assignment);
+            let assignment = assignment(&synced.assignment);
             format!("assigned [{assignment}], {} {}", synced.protocol_type, synced.protocol)
         }
         Response::Sync(Err(error))
@@ -43,9 +44,13 @@ fn response(response: &Response) -> String {
         | Response::DeleteOffsets(Err(error))
         | Response::DeleteGroup(Err(error))
         | Response::DescribeGroup(Err(error))
+        | Response::DescribeConsumerGroup(Err(error))
         | Response::ListGroups(Err(error)) => error.to_string(),
-        Response::ConsumerHeartbeat(beat) => format!("{beat:?}"),
-        Response::DescribeConsumerGroup(group) => format!("{group:?}"),
+        Response::ConsumerHeartbeat(Ok(beat)) => consumer::response(beat),
+        Response::ConsumerHeartbeat(Err(Refusal { error, message })) => {
+            format!("{error}{}", message.as_ref().map_or(String::new(), |message| format!(": {message}")))
+        }
+        Response::DescribeConsumerGroup(Ok(group)) => consumer::described(group),
         Response::Heartbeat(Ok(())) => "alive".to_owned(),
         Response::Leave(Ok(members)) => {
             let members = members.iter().map(|member| {
@@ -60,7 +65,7 @@ fn response(response: &Response) -> String {
         Response::DeleteGroup(Ok(())) => "deleted".to_owned(),
         Response::DescribeGroup(Ok(group)) => {
             let members = group.members.iter().map(|member| {
-                let assignment = String::from_utf8_lossy(&member.assignment);
+                let assignment = assignment(&member.assignment);
                 format!("{}({} bytes, {assignment})", member.member_id, member.metadata.len())
             });
             let members = members.collect::<Vec<_>>().join(" ");
@@ -73,6 +78,14 @@ fn response(response: &Response) -> String {
             format!("groups [{}]", groups.collect::<Vec<_>>().join(" "))
         }
     }
+}
+
+/// The partitions of an assignment in the format of consumers; any other as it is.
+fn assignment(bytes: &[u8]) -> String {
+    let Ok(topics) = groups::subscription::assigned(bytes) else { return String::from_utf8_lossy(bytes).into_owned() };
+    let words =
+        topics.iter().flat_map(|(topic, partitions)| partitions.iter().map(move |index| format!("{topic}{index}")));
+    words.collect::<Vec<_>>().join(" ")
 }
 
 fn result(result: Result<(), groups::Error>, done: &str) -> String {
@@ -96,7 +109,8 @@ fn fetched(topics: &[FetchedTopic]) -> String {
 }
 
 fn record(record: &Record) -> String {
-    match (Key::read(&record.key).unwrap().unwrap(), &record.value) {
+    let Some(key) = Key::read(&record.key).unwrap() else { return consumer::record(record) };
+    match (key, &record.value) {
         (Key::Offset { group_id, topic, partition }, Some(value)) => {
             let value = OffsetValue::read(value).unwrap();
             let expires =
@@ -106,10 +120,8 @@ fn record(record: &Record) -> String {
         (Key::Offset { group_id, topic, partition }, None) => format!("{group_id} {topic}:{partition} deleted"),
         (Key::Group { group_id }, Some(value)) => {
             let value = GroupValue::read(value).unwrap();
-            let members = value
-                .members
-                .iter()
-                .map(|member| format!("{}({})", member.member_id, String::from_utf8_lossy(member.assignment)));
+            let members =
+                value.members.iter().map(|member| format!("{}({})", member.member_id, assignment(member.assignment)));
             let members = members.collect::<Vec<_>>().join(" ");
             let leader = value.leader.map_or(String::new(), |leader| format!(", leader {leader}"));
             format!("{group_id} generation {}{leader}, members [{members}]", value.generation)
