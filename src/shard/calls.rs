@@ -90,6 +90,9 @@ impl Calls {
         epoch_min: i32,
         until: Monotonic,
     ) -> Result<(), EnlistError> {
+        if self.cx.config.injected.skip_verification && !transaction.is_v2 {
+            return Ok(());
+        }
         let enlist =
             Enlist { transactional_id: transaction.id.to_string(), producer, partitions, is_v2: transaction.is_v2 };
         let find = |image: &Image| {

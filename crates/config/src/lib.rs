@@ -58,6 +58,8 @@ pub struct Config {
     pub injected: InjectedFaults,
     /// Bounds of the shards' journals. No setting changes them.
     pub journal: JournalBounds,
+    /// The first epoch of a new transactional id. Only the simulator raises it, so that its short runs reach the last.
+    pub first_producer_epoch: i16,
     lines: Vec<Line>,
     doubts: Vec<Doubt>,
 }
@@ -337,6 +339,7 @@ impl Layers {
             security,
             injected: InjectedFaults::default(),
             journal: JournalBounds::default(),
+            first_producer_epoch: 0,
             lines,
             doubts: [doubts, open_doors].concat(),
         })

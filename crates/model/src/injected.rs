@@ -74,6 +74,16 @@ pub struct InjectedFaults {
     pub snapshot_without_acls: bool,
     /// The controller confirms the deletion of ACLs, and keeps them.
     pub keep_deleted_acls: bool,
+    /// A new coordinator sends no markers for the transactions that its predecessor has decided.
+    pub no_markers_after_load: bool,
+    /// A coordinator sends markers before the transaction's outcome is replicated.
+    pub send_markers_early: bool,
+    /// The end of a transaction of version 2 does not raise the producer's epoch.
+    pub keep_producer_epoch: bool,
+    /// A leader appends a batch of version 1 without asking whether its transaction is still open.
+    pub skip_verification: bool,
+    /// OffsetFetch returns an offset that an open transaction may replace, even with `require_stable`.
+    pub ignore_require_stable: bool,
 }
 
 /// Deliberate faults of a log.

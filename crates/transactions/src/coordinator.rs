@@ -197,6 +197,7 @@ impl Transactions {
         let mut draft = Draft {
             state: entry.map(|entry| entry.state.clone()),
             wall_ms: now.wall_ms,
+            first_epoch: self.settings.first_epoch,
             refuses_id,
             free_bytes: self.memory_limit.saturating_sub(self.table.memory()),
             exceeded: None,
@@ -208,6 +209,7 @@ impl Transactions {
                 draft.fence(Some(entry.state.producer));
                 effects.act(Action::TimedOut { transactional_id: id.into(), timeout_ms: entry.state.timeout_ms });
             }
+            Some(entry) if entry.starts_after(now.wall_ms) => draft.restart_timeout(),
             _ => {}
         }
         draft

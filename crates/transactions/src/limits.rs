@@ -28,3 +28,7 @@ pub(crate) const IDS_PER_TIMER: usize = 50;
 
 /// Delay before the next write that no client waits for, after a write was refused.
 pub(crate) const RETRY_MS: u64 = 1_000;
+
+/// How far in the future a transaction may have started, by the clock of an earlier coordinator. Beyond that, its timeout
+/// begins again.
+pub(crate) const CLOCK_SKEW_MS: i64 = 1_000;

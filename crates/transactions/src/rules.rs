@@ -30,6 +30,7 @@ pub(crate) type Verdict<T> = Result<Poll<T>, Error>;
 pub(crate) struct Draft {
     pub(crate) state: Option<State>,
     pub(crate) wall_ms: i64,
+    pub(crate) first_epoch: i16,
     /// Why no new id can be stored, if that is so.
     pub(crate) refuses_id: Option<Limit>,
     pub(crate) free_bytes: usize,
@@ -43,7 +44,7 @@ impl Draft {
         let producer = match &self.state {
             None => match self.refuses_id {
                 Some(limit) => return Err(self.exceed(limit)),
-                None => fresh(request.spare_id)?,
+                None => Producer { epoch: self.first_epoch, ..fresh(request.spare_id)? },
             },
             Some(state) => {
                 let is_retry = request.current.is_some() && request.current == state.predecessor;
@@ -174,6 +175,11 @@ impl Draft {
             (state.producer, state.predecessor) = (raised(state.producer), predecessor);
             state.status = Status::Prepare(Outcome::Abort);
         });
+    }
+
+    /// Lets the ongoing transaction's timeout count from now.
+    pub(crate) fn restart_timeout(&mut self) {
+        self.change(|state| state.started_ms = state.updated_ms);
     }
 
     /// All markers of the prepared transaction are replicated.

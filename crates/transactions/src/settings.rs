@@ -7,6 +7,8 @@ pub struct Settings {
     pub max_timeout_ms: i32,
     /// `transactional.id.expiration.ms`
     pub id_expiration_ms: i64,
+    /// The first epoch of a new transactional id. Only tests raise it.
+    pub first_epoch: i16,
     /// Injected fault: the markers of transactions that an earlier coordinator has decided are not sent.
     pub bug_no_markers_after_load: bool,
     /// Injected fault: markers are sent before the outcome is replicated.
@@ -21,6 +23,7 @@ impl Default for Settings {
         Settings {
             max_timeout_ms: 900_000,
             id_expiration_ms: 7 * 24 * 3_600_000,
+            first_epoch: 0,
             bug_no_markers_after_load: false,
             bug_send_markers_early: false,
             bug_keep_epoch: false,

@@ -9,7 +9,7 @@ use metadata::controller::transactions_topic;
 use metadata::image::{Image, Topic};
 use model::transaction::Marker;
 use model::{LeaderEpoch, PartitionId, ProducerId};
-use transactions::{Action, Effects, Ended, Error, Now, Response, Transactions};
+use transactions::{Action, Effects, Ended, Error, Now, Response, Settings, Transactions};
 
 use super::machine::{Event, Machine, Unserved};
 use super::{Coordinator, Coordinators, shortened};
@@ -54,7 +54,14 @@ impl Machine for Transactions {
     }
 
     fn create(cx: &Context, leader_epoch: LeaderEpoch) -> Transactions {
-        Transactions::new(cx.config.broker.transactions(), leader_epoch.0)
+        let settings = Settings {
+            first_epoch: cx.config.first_producer_epoch,
+            bug_no_markers_after_load: cx.config.injected.no_markers_after_load,
+            bug_send_markers_early: cx.config.injected.send_markers_early,
+            bug_keep_epoch: cx.config.injected.keep_producer_epoch,
+            ..cx.config.broker.transactions()
+        };
+        Transactions::new(settings, leader_epoch.0)
     }
 
     fn apply(&mut self, offset: i64, _: Option<ProducerId>, key: &[u8], value: Option<&[u8]>) -> bool {

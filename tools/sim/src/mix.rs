@@ -139,6 +139,8 @@ pub(crate) struct Mix {
     pub payments: TopicMix,
     /// The version of the transaction protocol, 1 or 2, of each regular transactional producer.
     pub transaction_versions: [u8; 3],
+    /// After epoch 32,766, a transactional id gets a new producer id.
+    pub first_producer_epoch: i16,
     pub disk: SimDiskOptions,
     /// The faults to draw from; each entry is equally likely.
     pub strikes: Vec<Strike>,
@@ -207,6 +209,7 @@ impl Mix {
             audit_pause_ms: 2_000,
             payments: TopicMix::transactional(dice, &features),
             transaction_versions: [1, 2, pick(dice, &[1, 2])],
+            first_producer_epoch: pick(dice, &[0, 32_740, 32_760]),
             features,
         };
         if mix.has(Feature::Transactions) {

@@ -40,6 +40,7 @@ pub(crate) struct Broker {
     /// Settings in addition to those of every simulated broker.
     pub settings: Vec<(&'static str, &'static str)>,
     pub injected: InjectedFaults,
+    pub first_producer_epoch: i16,
     pub running: Running,
     /// When its newest process started.
     pub started_ns: Rc<Cell<u64>>,
@@ -110,6 +111,7 @@ impl Broker {
         let loaded = Config::load(&Sources { flags, ..Sources::default() }, &machine);
         let mut config = loaded.unwrap_or_else(|errors| panic!("{errors}"));
         config.injected = self.injected.broker;
+        config.first_producer_epoch = self.first_producer_epoch;
         config.journal = journal::BOUNDS;
         config
     }

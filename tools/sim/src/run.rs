@@ -95,6 +95,7 @@ impl Run {
                     is_secure: mix.has(Feature::Security),
                     settings: mix.settings.clone(),
                     injected,
+                    first_producer_epoch: mix.first_producer_epoch,
                     running: Running::default(),
                     started_ns: started_ns[number - 1].clone(),
                 };

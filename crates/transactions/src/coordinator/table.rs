@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use crate::limits::CLOCK_SKEW_MS;
 use crate::{State, Status};
 
 #[derive(Debug, Default)]
@@ -30,6 +31,11 @@ pub(super) struct Entry {
 impl Entry {
     pub(super) fn has_timed_out(&self, wall_ms: i64) -> bool {
         self.state.status == Status::Ongoing && wall_ms >= self.timeout_at_ms()
+    }
+
+    /// Whether the clock was set back during the transaction, which would then block consumers for that much longer.
+    pub(super) fn starts_after(&self, wall_ms: i64) -> bool {
+        self.state.status == Status::Ongoing && self.state.started_ms > wall_ms.saturating_add(CLOCK_SKEW_MS)
     }
 
     fn timeout_at_ms(&self) -> i64 {
@@ -69,6 +75,13 @@ impl Table {
 
     pub(super) fn by_due(&self) -> impl Iterator<Item = &(i64, Arc<str>)> {
         self.by_due.iter()
+    }
+
+    /// See [`Entry::starts_after`].
+    pub(super) fn starting_after(&self, wall_ms: i64) -> impl Iterator<Item = &Arc<str>> {
+        let skewed_ms = wall_ms.saturating_add(CLOCK_SKEW_MS);
+        let later = self.unfinished.iter().rev().take_while(move |(started_ms, _)| *started_ms > skewed_ms);
+        later.map(|(_, id)| id).filter(move |id| self.entries[*id].starts_after(wall_ms))
     }
 
     pub(super) fn unfinished(&self) -> &BTreeSet<(i64, Arc<str>)> {

@@ -17,7 +17,9 @@ impl Transactions {
             self.clock.monotonic_ms.saturating_add(left_ms).max(self.paused_until_ms)
         });
         let parked = self.parked.by_time().next().map(|(wake_ms, _)| *wake_ms);
-        stored.into_iter().chain(parked).min().filter(|_| self.stage == Stage::Loaded)
+        let set_back = self.table.starting_after(self.clock.wall_ms).next();
+        let set_back = set_back.map(|_| self.clock.monotonic_ms.max(self.paused_until_ms));
+        stored.into_iter().chain(parked).chain(set_back).min().filter(|_| self.stage == Stage::Loaded)
     }
 
     /// Handles a limited number of ids. If more are due, `next_deadline` stays in the past. An early call is harmless.
@@ -30,6 +32,7 @@ impl Transactions {
         let mut active: BTreeSet<Arc<str>> = woken.take(IDS_PER_TIMER).map(|(_, id)| id.clone()).collect();
         let mut tombstones = Vec::new();
         let may_write = now.monotonic_ms >= self.paused_until_ms;
+        active.extend(self.table.starting_after(now.wall_ms).take_while(|_| may_write).take(IDS_PER_TIMER).cloned());
         let due = self.table.by_due().take_while(|(due_ms, _)| may_write && *due_ms <= now.wall_ms);
         for (_, id) in due.take(IDS_PER_TIMER) {
             if self.table.get(id).is_some_and(|entry| entry.state.is_unfinished()) || self.parked.count(id) > 0 {

@@ -85,3 +85,15 @@ fn only_so_many_requests_wait() {
     let refused = (0..2_000).find_map(|index| Some((index, add(&mut broker, "t", vec![partition(b'a', index)])?)));
     assert_eq!(refused, Some((1_024, Response::AddPartitions(Err(Error::ConcurrentTransactions)))));
 }
+
+#[test]
+fn a_clock_that_is_set_back_delays_an_abort_by_one_timeout_at_most() {
+    let mut broker = Broker::new();
+    init(&mut broker, "t");
+    add(&mut broker, "t", vec![partition(1, 0)]);
+    broker.now.wall_ms -= 600_000;
+    broker.pass(1_999);
+    assert!(broker.markers.is_empty());
+    broker.pass(1);
+    assert_eq!(broker.markers.values().map(|(_, marker)| marker.outcome).collect::<Vec<_>>(), [Outcome::Abort]);
+}

@@ -314,6 +314,36 @@ pub(crate) const BUGS: &[Bug] = &[
         aim: Aim { features: &[Cluster, BitRot, TinySegments], strikes: &[RemoveOldest], tune: every_second },
         checkers: &[Repaired, crate::check::Checker::Retention],
     },
+    Bug {
+        name: "no-markers-after-load",
+        inject: |faults| faults.broker.no_markers_after_load = true,
+        aim: Aim { features: &[Transactions, SlowFlushes], strikes: &[Kill], tune: with_slow_markers },
+        checkers: &[TransactionsEnd, Progress],
+    },
+    Bug {
+        name: "send-markers-early",
+        inject: |faults| faults.broker.send_markers_early = true,
+        aim: Aim { features: &[Cluster, Transactions], strikes: &[StallDisk, Power], tune: with_slow_outcomes },
+        checkers: &[WholeTransactions, CommittedView, ExactlyOnce],
+    },
+    Bug {
+        name: "keep-producer-epoch",
+        inject: |faults| faults.broker.keep_producer_epoch = true,
+        aim: Aim { features: &[Transactions], strikes: &[Reset], tune: in_version::<2> },
+        checkers: &[AbortedReads, WholeTransactions, CommittedView],
+    },
+    Bug {
+        name: "skip-verification",
+        inject: |faults| faults.broker.skip_verification = true,
+        aim: Aim { features: &[Transactions], strikes: &[Reset], tune: in_version::<1> },
+        checkers: &[AbortedReads, CommittedView, TransactionsEnd],
+    },
+    Bug {
+        name: "ignore-require-stable",
+        inject: |faults| faults.broker.ignore_require_stable = true,
+        aim: Aim { features: &[Transactions, SlowFlushes], strikes: &[Reset], tune: with_slow_markers },
+        checkers: &[ExactlyOnce],
+    },
 ];
 
 fn as_drawn(_: &mut Mix) {}
@@ -463,4 +493,28 @@ fn with_safe_reads(mix: &mut Mix) {
 fn led_in_the_west(mix: &mut Mix) {
     mix.strike_pause_ms = 4_000;
     mix.records.set("replica.placement", &["west:2,east:2:async"]);
+}
+
+/// A short run with little else than transactions.
+fn transacting(mix: &mut Mix) {
+    (mix.records.idempotent_producers, mix.records.plain_producers, mix.records.consumers) = (0, 0, 0);
+    (mix.payments.idempotent_producers, mix.payments.pause_ms_max) = (0, 200);
+    (mix.faults_ms, mix.strike_pause_ms, mix.down_ms_max) = (10_000, 1_000, 200);
+}
+
+fn in_version<const VERSION: u8>(mix: &mut Mix) {
+    transacting(mix);
+    mix.transaction_versions = [VERSION; 3];
+}
+
+/// Transactions stay prepared for long.
+fn with_slow_markers(mix: &mut Mix) {
+    transacting(mix);
+    (mix.disk.flush_ns, mix.payments.pause_ms_max) = (20 * MS..=40 * MS, 20);
+}
+
+/// Outcomes take long to replicate, and coordinators fail meanwhile.
+fn with_slow_outcomes(mix: &mut Mix) {
+    transacting(mix);
+    mix.faults_ms = 20_000;
 }
