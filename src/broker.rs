@@ -6,6 +6,7 @@
 //! *Not here*: Kafka's wire structs (`api`), partitions (`shard`).
 
 mod batch_checks;
+mod fetch_sessions;
 mod producer_ids;
 
 use std::collections::BTreeMap;
@@ -33,6 +34,7 @@ use crate::shard::Shard;
 
 pub(crate) use crate::mesh::Stopping;
 pub(crate) use batch_checks::{BatchChecks, TimeSlice};
+pub(crate) use fetch_sessions::{FetchSessions, SessionMemory};
 pub(crate) use producer_ids::ProducerIds;
 
 /// How long a change of metadata waits for a controller if the client gives no timeout.
@@ -61,6 +63,7 @@ pub(crate) struct Broker {
     pub small_bytes: Budget,
     /// Memory budget for responses that have not been written yet.
     pub response_bytes: Budget,
+    pub fetch_sessions: FetchSessions,
     pub security: Arc<Security>,
     /// For failed logins, and for connections that the broker closes.
     pub login_lines: LogLimit,

@@ -88,6 +88,13 @@ pub(crate) const FETCH_WAIT_MAX: Duration = Duration::from_secs(300);
 /// the memory.
 pub(crate) const FETCH_WAIT_CROWDED_MAX: Duration = Duration::from_secs(1);
 
+/// Per-shard memory budget for fetch sessions: about 130,000 partitions.
+pub(crate) const SESSION_BYTES_PER_SHARD_MAX: usize = 64 << 20;
+/// What a fetch session is charged for each partition and each topic.
+pub(crate) const SESSION_ENTRY_BYTES: usize = 512;
+/// What a fetch session is charged for itself, and for each shard that may have one of its partitions.
+pub(crate) const SESSION_SHARD_BYTES: usize = 2 << 10;
+
 /// Interval of checks for produce requests that have timed out. There are no checks while no request waits.
 pub(crate) const PRODUCE_TIMEOUT_SWEEP: Duration = Duration::from_millis(20);
 /// Maximum time that a produce request waits when this shard is about to become the leader. Later requests on the

@@ -6,6 +6,7 @@
 
 mod directories;
 mod records;
+mod subscriptions;
 mod transactions;
 
 use std::collections::BTreeMap;
@@ -31,6 +32,7 @@ pub(crate) use directories::{
     OldestSegments, PauseFollowing, ResumeFollowing, TakeOver,
 };
 pub(crate) use records::*;
+pub(crate) use subscriptions::*;
 
 pub(crate) use self::transactions::*;
 
@@ -105,6 +107,11 @@ calls! {
         ConfirmReads(ConfirmReads) -> Vec<bool>,
         /// Reply as soon as more can be read, or at the deadline.
         Watch(ShardWatch) -> (),
+        /// Note the changes of these partitions for a fetch session.
+        Subscribe(Subscribe) -> (),
+        /// Report the partitions that have changed since the last report.
+        TakeChanges(TakeChanges) -> Changes,
+        Unsubscribe(Unsubscribe) -> (),
         /// Find offsets by timestamp, or the start or end of a log.
         ListOffsets(ListOffsets) -> Vec<ListOffsetsOutcome>,
         /// Find the end offsets of leader epochs.

@@ -54,7 +54,7 @@ use crate::limits::{self, MemoryLeft};
 use crate::mesh::Caller;
 use crate::message::{
     Call, CheckDirectories, DescribeDamage, DescribeLogs, DescribeProducers, EpochEnds, MetadataHealth, ShardLoad,
-    ShardRequest, ShardStart,
+    ShardRequest, ShardStart, Subscribe, Unsubscribe,
 };
 use assign::Assigner;
 use calls::Calls;
@@ -171,6 +171,17 @@ impl Shard {
             }
             ShardRequest::Watch(call) => {
                 self.serve_in_task(caller, call, async |shard, call| shard.replicas.watch(call).await)
+            }
+            ShardRequest::Subscribe(call) => {
+                self.replicas.subscribe(call);
+                caller.reply::<Subscribe>(());
+            }
+            ShardRequest::TakeChanges(call) => {
+                self.serve_in_task(caller, call, async |shard, call| shard.replicas.take_changes(call).await);
+            }
+            ShardRequest::Unsubscribe(call) => {
+                self.replicas.unsubscribe(call.0);
+                caller.reply::<Unsubscribe>(());
             }
             ShardRequest::ListOffsets(call) => {
                 self.serve_in_task(caller, call, async |shard, call| shard.reads.list_offsets(call.0).await);

@@ -3,6 +3,7 @@
 //! *Behaviour*: returns the earliest offset (-2), the latest offset (-1: the high watermark), the offset of the record
 //! with the largest timestamp (-3, KIP-734), or the offset of the first record at or after a given time. There is no
 //! tiered storage, so of the queries for it, -4 returns the earliest offset, and -5 and -6 find nothing.
+//! Under `read_committed`, the last stable offset takes the place of the high watermark in all queries.
 //! *Versions*: 1 to 11. Each special value needs a minimum version. A partition that is named twice gets
 //! INVALID_REQUEST.
 
@@ -14,7 +15,7 @@ use kafka_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use model::PartitionId;
 
 use crate::api::error::Code;
-use crate::api::fetch::epoch;
+use crate::api::fetch::{epoch, isolation};
 use crate::api::{Header, RequestContext};
 use crate::message::{ListOffsets, ListOffsetsOutcome, ListOffsetsPart, OffsetQuery};
 
@@ -30,6 +31,7 @@ pub(super) async fn run(context: &RequestContext, request: ListOffsetsRequest) -
     let mut slots = Vec::new();
     let mut parts = Vec::new();
     let image = broker.image();
+    let isolation = isolation(request.isolation_level);
     let twice = named_twice(&request);
     for topic in &request.topics {
         let found = image.topic_by_name(topic.name.as_str());
@@ -46,8 +48,8 @@ pub(super) async fn run(context: &RequestContext, request: ListOffsetsRequest) -
                 (Some(found), Ok(Some(query))) => {
                     let partition_id = PartitionId { topic_id: found.id, partition: index };
                     let current_leader_epoch = epoch(partition.current_leader_epoch);
-                    parts
-                        .push((partition_id, ListOffsetsPart { partition: partition_id, query, current_leader_epoch }));
+                    let part = ListOffsetsPart { partition: partition_id, query, isolation, current_leader_epoch };
+                    parts.push((partition_id, part));
                     Slot::Asked
                 }
             };

@@ -5,6 +5,7 @@ use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 
 use super::authorize::AllowedTopics;
+use super::fetch::SessionPlace;
 use super::login::Login;
 use super::throttle::Throttle;
 use crate::broker::Broker;
@@ -26,14 +27,15 @@ pub(crate) struct Session {
     pub(crate) login: Login,
     pub(crate) throttle: Throttle,
     pub(super) allowed_topics: AllowedTopics,
+    pub(super) fetch_session: SessionPlace,
     id: OnceCell<Box<str>>,
     produces_remotely: Cell<bool>,
 }
 
 impl Session {
     pub(crate) fn new(listener: usize, address: SocketAddr) -> Session {
-        let (principal, login, throttle, allowed_topics, id, produces_remotely) = Default::default();
-        Session { listener, address, principal, login, throttle, allowed_topics, id, produces_remotely }
+        let (principal, login, throttle, allowed_topics, fetch_session, id, produces_remotely) = Default::default();
+        Session { listener, address, principal, login, throttle, allowed_topics, fetch_session, id, produces_remotely }
     }
 
     pub(super) fn principal(&self) -> &str {

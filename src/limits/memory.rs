@@ -15,7 +15,7 @@ use super::{
     ARRIVING_BYTES_PER_SHARD_MAX, CONNECTIONS_PER_SHARD_MAX, CONTROL_BYTES_PER_SHARD_MAX, METRICS_PAGE_BYTES_MAX,
     PRODUCE_BYTES_MIN, PRODUCE_BYTES_PER_SHARD_MAX, READ_CACHE_BYTES_PER_SHARD, READS_AHEAD_MAX,
     REPLICA_BYTES_PER_SHARD_MAX, REPLICA_WINDOW_BYTES_MAX, REPLICA_WINDOW_BYTES_MIN, RESPONSE_BYTES_PER_SHARD_MAX,
-    SMALL_BYTES_PER_SHARD_MAX, TAIL_BYTES_PER_SHARD_MAX,
+    SESSION_BYTES_PER_SHARD_MAX, SMALL_BYTES_PER_SHARD_MAX, TAIL_BYTES_PER_SHARD_MAX,
 };
 
 const MIB: usize = 1 << 20;
@@ -67,6 +67,8 @@ pub(crate) struct ShardMemory {
     pub kept_buffers: usize,
     /// Budget for the state of idempotent producers.
     pub producers: usize,
+    /// Budget for the fetch sessions of the shard's connections.
+    pub fetch_sessions: usize,
     pub produce_request_max: usize,
     /// Maximum size of a non-produce request.
     pub control_request_max: usize,
@@ -121,6 +123,7 @@ const LARGE: ShardMemory = ShardMemory {
     tails: TAIL_BYTES_PER_SHARD_MAX,
     kept_buffers: storage::disk::KEPT_BYTES_MAX,
     producers: storage::producers::BYTES_MAX,
+    fetch_sessions: SESSION_BYTES_PER_SHARD_MAX,
     // Only `socket.request.max.bytes` limits the request size. A request that is larger than the budget for produce
     // requests takes the whole budget.
     produce_request_max: usize::MAX,
@@ -149,6 +152,7 @@ impl ShardMemory {
             tails: LARGE.tails.min(share / 8),
             kept_buffers: LARGE.kept_buffers.min(share / 32),
             producers: LARGE.producers.min(share / 16),
+            fetch_sessions: LARGE.fetch_sessions.min(share / 32),
             produce_request_max: if memory == LARGE { LARGE.produce_request_max } else { memory.produces },
             control_request_max: memory.control,
             connections: LARGE.connections.min(share / 8 / CONNECTION_BYTES),

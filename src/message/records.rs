@@ -5,9 +5,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use model::transaction::EnlistError;
 use model::{BrokerId, LeaderEpoch, Monotonic, PartitionId};
-use replication::offsets::ReplicaOffsets;
 use replication::{Acknowledged, Acks};
 use storage::batch::BatchHeader;
+use storage::log::Aborted;
 
 /// Batches for partitions of one shard.
 pub struct ShardProduce {
@@ -84,12 +84,22 @@ pub struct ShardFetch {
     /// Whether the first batch is returned even if it exceeds `bytes_max`. True until a shard has returned records for
     /// the request.
     pub first_batch_always: bool,
+    pub isolation: Isolation,
     /// Set if the consumer may read from followers (KIP-392).
     pub location: Option<Location>,
 }
 
+/// How far a consumer may read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Isolation {
+    /// Up to the high watermark.
+    ReadUncommitted,
+    /// Up to the last stable offset.
+    ReadCommitted,
+}
+
 /// Where a consumer is.
-#[derive(Clone)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct Location {
     pub rack: Arc<str>,
     /// The index of its listener in this broker's settings. It reaches only brokers with a listener of that name.
@@ -119,10 +129,14 @@ pub(crate) type FetchOutcome = Result<Fetched, FetchError>;
 pub struct Fetched {
     /// First offset the client may not see.
     pub high_watermark: i64,
+    /// First offset that may belong to an open transaction.
+    pub last_stable_offset: i64,
     /// First offset in the log.
     pub log_start_offset: i64,
     /// Whole batches; they may begin before the requested offset.
     pub records: Bytes,
+    /// Under `read_committed`: the transactions whose records the client must drop.
+    pub aborted: Vec<Aborted>,
     /// Where the next read continues; the requested offset if nothing was read.
     pub next_offset: i64,
     /// Set if the client's log has diverged: the leader epoch and the offset to which it must truncate (KIP-595).
@@ -134,17 +148,37 @@ pub struct Fetched {
 }
 
 impl Fetched {
-    /// A result without records, for a read at `offset`.
-    pub(crate) fn empty(offsets: &ReplicaOffsets, offset: i64) -> Fetched {
+    /// A result without records, for a read at `offset`. Clients take -1 for an offset that the broker does not know.
+    pub(crate) fn unknown(offset: i64) -> Fetched {
         Fetched {
-            high_watermark: offsets.high_watermark().0,
-            log_start_offset: offsets.log_start().0,
+            high_watermark: -1,
+            last_stable_offset: -1,
+            log_start_offset: -1,
             records: Bytes::new(),
+            aborted: Vec::new(),
             next_offset: offset,
             diverging: None,
             preferred_replica: None,
             is_backlog: false,
         }
+    }
+
+    /// The first offset that the client may not read.
+    pub(crate) fn end_offset(&self, isolation: Isolation) -> i64 {
+        match isolation {
+            Isolation::ReadUncommitted => self.high_watermark,
+            Isolation::ReadCommitted => self.last_stable_offset,
+        }
+    }
+
+    /// Whether the read has stopped before the end of what the client may read.
+    pub(crate) fn has_more(&self, isolation: Isolation) -> bool {
+        self.next_offset < self.end_offset(isolation)
+    }
+
+    /// Whether the client must go on at another offset, or with another replica.
+    pub(crate) fn redirects(&self) -> bool {
+        self.diverging.is_some() || self.preferred_replica.is_some()
     }
 }
 
@@ -185,6 +219,7 @@ pub struct ShardWatch {
     pub parts: Vec<(PartitionId, i64)>,
     /// Reply as soon as this many more bytes can be read, over all parts.
     pub bytes_min: usize,
+    pub isolation: Isolation,
     /// Whether to wait for followers too. Otherwise the reply comes at once if a partition is not led here.
     pub may_follow: bool,
     /// Reply at this time at the latest.
@@ -196,7 +231,7 @@ pub struct ShardWatch {
 pub enum OffsetQuery {
     /// The log's start (-2).
     Earliest,
-    /// The high watermark (-1).
+    /// The end of what the client may read (-1).
     Latest,
     /// The record with the largest timestamp (-3, KIP-734).
     MaxTimestamp,
@@ -209,6 +244,7 @@ pub enum OffsetQuery {
 pub struct ListOffsetsPart {
     pub partition: PartitionId,
     pub query: OffsetQuery,
+    pub isolation: Isolation,
     /// The leader epoch that the client knows, if it sent one.
     pub current_leader_epoch: Option<LeaderEpoch>,
 }

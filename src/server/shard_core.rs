@@ -9,7 +9,7 @@ use model::ShardId;
 use runtime::StopFlag;
 use runtime::local::{Budget, Notify};
 
-use crate::broker::{BatchChecks, Broker, ProducerIds};
+use crate::broker::{BatchChecks, Broker, FetchSessions, ProducerIds};
 use crate::connection::{self, Connections};
 use crate::limits::{self, ShardMemory};
 use crate::mesh::{Caller, Mesh, MeshEnds};
@@ -103,6 +103,7 @@ impl ShardCore {
         let small_bytes = self.connections.small_request_bytes();
         let response_bytes = Budget::new(self.memory.responses);
         let broker = Broker {
+            fetch_sessions: FetchSessions::new(shard.clone()),
             rt,
             shard,
             mesh,

@@ -15,6 +15,7 @@ mod produce;
 mod readers;
 mod replica;
 mod space;
+mod subscriptions;
 mod table;
 mod tails;
 mod tombstones;
@@ -30,9 +31,10 @@ use runtime::local::Notify;
 use slab::Slab;
 use storage::log::ReadCache;
 
+use super::Map;
 use super::context::Context;
 use crate::limits::MemoryLeft;
-use crate::message::FetchError;
+use crate::message::{FetchError, Subscriber};
 
 pub(super) use damage::Missing;
 pub(super) use outbox::Outbox;
@@ -41,6 +43,7 @@ pub(super) use readers::Readers;
 pub(super) use replica::{BeginOffset, Following, Leading, LocalReplica, Read, Refused, Role};
 pub(super) use table::Table;
 pub(super) use transactions::Guard;
+pub(super) use watch::Waiter;
 
 pub(crate) struct Replicas {
     cx: Rc<Context>,
@@ -51,7 +54,9 @@ pub(crate) struct Replicas {
     failing: Notify,
     pub(super) damage: damage::Damage,
     produces: RefCell<produce::Produces>,
-    watches: RefCell<Slab<Rc<Notify>>>,
+    /// By the tickets that leaders know them by.
+    watches: RefCell<Slab<Waiter>>,
+    subscriptions: RefCell<Map<Subscriber, subscriptions::Subscription>>,
     /// The memory for the tails of all logs.
     tails: RefCell<tails::Tails>,
     /// Data that was read from disk, for all logs.
@@ -84,6 +89,7 @@ impl Replicas {
             damage: Default::default(),
             produces: RefCell::default(),
             watches: RefCell::default(),
+            subscriptions: RefCell::default(),
             tails: RefCell::new(tails::Tails::new(cx.memory.tails)),
             read_cache: ReadCache::new(cx.memory.read_cache),
             effects: Cell::default(),

@@ -8,4 +8,5 @@ mod librdkafka;
 mod metadata;
 mod python;
 mod segments;
+mod sessions;
 mod tools;

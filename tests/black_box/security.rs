@@ -17,4 +17,5 @@ pub(crate) mod rig;
 mod rules;
 mod sasl;
 mod secrets;
+mod sessions;
 mod tools;

@@ -21,6 +21,7 @@ pub(crate) mod page;
 pub(crate) mod pump;
 pub(crate) mod reader;
 pub(crate) mod replicas;
+pub(crate) mod session;
 pub(crate) mod shared;
 pub(crate) mod transactional_ids;
 pub(crate) mod trimmer;

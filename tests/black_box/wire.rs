@@ -10,4 +10,5 @@ mod fetches;
 mod order;
 mod records;
 mod requests;
+mod sessions;
 mod versions;

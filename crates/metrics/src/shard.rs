@@ -52,6 +52,12 @@ metric_set! {
         fetch_records: Counter = "chronik_fetch_records_total";
         /// Bytes of record batches sent to consumers.
         fetch_bytes: Counter = "chronik_fetch_bytes_total";
+        /// Partitions that fetches have looked at. In a fetch session, only those that have changed count.
+        fetch_partitions: Counter = "chronik_fetch_partitions_total";
+        /// Open fetch sessions.
+        fetch_sessions: Gauge = "chronik_fetch_sessions";
+        /// Fetch sessions that were declined or closed for lack of memory. Their consumers go on with full fetches.
+        fetch_sessions_declined: Counter = "chronik_fetch_sessions_declined_total";
         /// Time of a produce request on the partitions' shard, from its arrival until its answer.
         produce: LatencyMs = "chronik_produce_ms";
         /// Time of a produce request by stage. queue: from its last byte until the partitions' shard handles it.
@@ -123,6 +129,10 @@ metric_set! {
         request_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"requests\"}";
         /// Memory that blocks of logs may hold now, bytes. It grows with demand; a full cache is normal.
         cache_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"read_cache\"}";
+        /// Memory that fetch sessions are charged, bytes.
+        session_memory: Gauge = "chronik_memory_used_bytes{budget=\"fetch_sessions\"}";
+        /// New fetch sessions are declined above this, bytes.
+        session_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"fetch_sessions\"}";
         /// Memory that the state of idempotent producers takes, bytes.
         producer_memory: Gauge = "chronik_memory_used_bytes{budget=\"producers\"}";
         /// Most memory that this state may take, bytes.

@@ -56,6 +56,8 @@ pub struct InjectedFaults {
     pub answer_commits_early: bool,
     /// Group coordinators accept commits from members that have left the group.
     pub take_any_commit: bool,
+    /// A fetch session stops reading a partition whose records did not fit into a response.
+    pub session_drops_unread: bool,
     /// Lookups by timestamp return records below the log start offset.
     pub find_deleted_records: bool,
     /// The scrubber leaves out the logs of followers.

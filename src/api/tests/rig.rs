@@ -22,7 +22,7 @@ use runtime::sim::SimRuntime;
 use storage::disk::{Disk, SimDisk, SimDiskOptions};
 use uuid::Uuid;
 
-use crate::broker::{BatchChecks, Broker, ProducerIds};
+use crate::broker::{BatchChecks, Broker, FetchSessions, ProducerIds};
 use crate::limits;
 use crate::mesh::{self, Mesh};
 use crate::message::{Core, MetadataRequest, Request};
@@ -87,6 +87,7 @@ impl Rig {
         let (config, metrics) = (shard.cx.config.clone(), shard.cx.metrics.clone());
         assert!(served.set(shard.clone()).is_ok());
         let broker = Rc::new(Broker {
+            fetch_sessions: FetchSessions::new(shard.clone()),
             batch_checks: BatchChecks::new(true),
             security: crate::security::Security::start(&config, &Arc::default(), [0; 32]).expect("there are no files"),
             login_lines: Default::default(),

@@ -11,7 +11,7 @@ use cluster::quorum::Control;
 use model::{PartitionId, ShardId};
 
 use crate::mesh::Mesh;
-use crate::message::{Core, ListOffsets, ListOffsetsOutcome, ListOffsetsPart, OffsetQuery};
+use crate::message::{Core, Isolation, ListOffsets, ListOffsetsOutcome, ListOffsetsPart, OffsetQuery};
 use crate::shard::placement::ShardMap;
 
 pub(super) fn serve(control: &Control, mesh: Mesh, node: Rc<Node>, map: ShardMap) {
@@ -35,6 +35,7 @@ fn start_and_end(partition: PartitionId) -> [ListOffsetsPart; 2] {
     [OffsetQuery::Earliest, OffsetQuery::Latest].map(|query| ListOffsetsPart {
         partition,
         query,
+        isolation: Isolation::ReadUncommitted,
         current_leader_epoch: None,
     })
 }

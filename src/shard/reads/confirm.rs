@@ -17,7 +17,7 @@ use runtime::local::Notify;
 
 use super::Reads;
 use crate::limits;
-use crate::shard::replicas::{Readers, Table};
+use crate::shard::replicas::{Readers, Table, Waiter};
 
 /// How far the confirmation of one partition is.
 enum Proof {
@@ -36,7 +36,7 @@ impl Reads {
         let deadline = self.cx.rt.now().after(limits::CONFIRMATION_MAX);
         let mut proofs: Vec<Proof> = ids.iter().map(|id| self.begin_proof(*id)).collect();
         let (changed, parked) = (Rc::new(Notify::default()), Vec::from_iter(proofs.iter().filter_map(Proof::readers)));
-        parked.iter().for_each(|readers| readers.park(&changed));
+        parked.iter().for_each(|readers| readers.park(Waiter::Task(changed.clone())));
         let is_current = proofs.iter().any(|proof| matches!(proof, Proof::Led)) && self.cx.await_current().await;
         loop {
             let steps = ids.iter().zip(proofs);
@@ -47,7 +47,7 @@ impl Reads {
             }
             or(changed.notified(), self.cx.rt.sleep_until(deadline)).await;
         }
-        parked.iter().for_each(|readers| readers.unpark(&changed));
+        parked.iter().for_each(|readers| readers.unpark(&Waiter::Task(changed.clone())));
         proofs.iter().map(|proof| matches!(proof, Proof::Ended(true))).collect()
     }
 

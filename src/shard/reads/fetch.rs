@@ -1,18 +1,16 @@
 //! Reads records for consumers.
 //!
-//! *Invariants*: nothing at or above the high watermark is served; a batch read from disk is checked before it is
-//! served.
+//! *Invariants*: nothing at or above the high watermark is served, and under `read_committed` nothing at or above the
+//! last stable offset; a batch read from disk is checked before it is served.
 //! *Why* read ahead: a consumer requests the next records only after it has processed the last ones, and the disk would
 //! be idle until then. Copying and checking the next response ahead, too, would gain at most 2 %.
 
-use bytes::Bytes;
-use model::BrokerId;
 use model::replication::ReadNotice;
 use storage::batch::ForConsumers;
 use storage::log::ReadError;
 
 use super::Reads;
-use crate::message::{FetchError, FetchOutcome, FetchPart, Fetched, Location, ShardFetch};
+use crate::message::{FetchError, FetchOutcome, FetchPart, Fetched, Isolation, ShardFetch};
 use crate::shard::replicas::{LocalReplica, Read, Role};
 
 /// What is left of a call's limit.
@@ -28,8 +26,8 @@ impl Reads {
     pub(crate) async fn fetch(&self, call: ShardFetch) -> Vec<FetchOutcome> {
         let mut outcomes = Vec::with_capacity(call.parts.len());
         let mut limit = Limit { bytes: call.bytes_max, at_least_one: call.first_batch_always };
-        for part in call.parts {
-            let outcome = self.fetch_records(part, limit, call.location.as_ref()).await;
+        for part in &call.parts {
+            let outcome = self.fetch_records(*part, limit, &call).await;
             if let Ok(fetched) = &outcome {
                 limit.bytes = limit.bytes.saturating_sub(fetched.records.len());
                 limit.at_least_one &= fetched.records.is_empty();
@@ -40,12 +38,12 @@ impl Reads {
     }
 
     /// Reads from one partition, and keeps reading while the result has only batches that compaction has emptied. The
-    /// client gets such a batch only if no record follows below the high watermark.
-    async fn fetch_records(&self, mut part: FetchPart, limit: Limit, from: Option<&Location>) -> FetchOutcome {
+    /// client gets such a batch only if no record follows that it may read.
+    async fn fetch_records(&self, mut part: FetchPart, limit: Limit, call: &ShardFetch) -> FetchOutcome {
         loop {
-            let mut fetched = self.fetch_part(part, limit, from).await?;
+            let mut fetched = self.fetch_part(part, limit, call).await?;
             match ForConsumers::of(std::mem::take(&mut fetched.records)) {
-                ForConsumers::OnlyOffsets(_) if fetched.next_offset < fetched.high_watermark => {
+                ForConsumers::OnlyOffsets(_) if fetched.has_more(call.isolation) => {
                     (part.offset, part.last_fetched_epoch) = (fetched.next_offset, None);
                 }
                 ForConsumers::Records(records) | ForConsumers::OnlyOffsets(records) => {
@@ -55,8 +53,8 @@ impl Reads {
         }
     }
 
-    async fn fetch_part(&self, part: FetchPart, limit: Limit, from: Option<&Location>) -> FetchOutcome {
-        let (empty, read) = self.plan(&part, limit, from)?;
+    async fn fetch_part(&self, part: FetchPart, limit: Limit, call: &ShardFetch) -> FetchOutcome {
+        let (mut empty, read) = self.plan(&part, limit, call)?;
         let Some(read) = read else { return Ok(empty) };
         let (is_backlog, dir) = (read.is_backlog(), read.dir.clone());
         let done = match read.execute_paced().await {
@@ -70,7 +68,7 @@ impl Reads {
                     tracing::error!("{name} cannot be read at offset {offset}; the consumer gets an error: {error}");
                 }
                 let table = &mut *self.replicas.table_mut();
-                return self.on_unread(table.get_mut(part.partition).filter(|_| from.is_some()), empty, error);
+                return self.on_unread(table.get_mut(part.partition).filter(|_| call.location.is_some()), empty, error);
             }
         };
         if let Some(replica) = self.replicas.table_mut().get_mut(part.partition) {
@@ -80,28 +78,27 @@ impl Reads {
         if let Some(ahead) = done.ahead {
             dir.read_ahead(ahead, false);
         }
+        empty.aborted.retain(|aborted| aborted.first_offset < done.next_offset);
         Ok(Fetched { records: done.records, next_offset: done.next_offset, is_backlog, ..empty })
     }
 
     /// Returns the result without its records, and the read for those if one is needed.
-    fn plan(
-        &self,
-        part: &FetchPart,
-        limit: Limit,
-        from: Option<&Location>,
-    ) -> Result<(Fetched, Option<Read>), FetchError> {
+    fn plan(&self, part: &FetchPart, limit: Limit, call: &ShardFetch) -> Result<(Fetched, Option<Read>), FetchError> {
+        let from = call.location.as_ref();
         let may_follow = from.is_some_and(|from| self.is_near(&from.rack));
         let replica = &mut *match self.replicas.readable(part.partition, part.current_leader_epoch, may_follow) {
             // The consumer may have been sent to a follower here that has since been moved away, or has failed.
             Err(error @ (FetchError::NotLeader | FetchError::Storage)) if may_follow => {
                 let leader = self.leader_of(part.partition).map_err(|_| error)?;
-                return Ok((without_replica(part.offset, leader), None));
+                return Ok((Fetched { preferred_replica: Some(leader), ..Fetched::unknown(part.offset) }, None));
             }
             replica => replica?,
         };
-        let (empty, log_end) =
-            (Fetched::empty(replica.role.offsets(), part.offset), replica.role.offsets().log_end().0);
-        let Fetched { high_watermark, log_start_offset, .. } = empty;
+        let offsets = replica.role.offsets();
+        let (log_start_offset, high_watermark, log_end) =
+            (offsets.log_start().0, offsets.high_watermark().0, offsets.log_end().0);
+        let last_stable_offset = self.replicas.readable_end(replica, Isolation::ReadCommitted);
+        let empty = Fetched { high_watermark, last_stable_offset, log_start_offset, ..Fetched::unknown(part.offset) };
         // KIP-595: the client's last record may be one that this log does not have.
         let diverging = part.last_fetched_epoch.and_then(|last_fetched| {
             let known = replica.log.epochs().end_offset_for(last_fetched, log_end);
@@ -123,8 +120,14 @@ impl Reads {
         if preferred_replica.is_some() || part.offset > log_end {
             return Ok((Fetched { preferred_replica, ..empty }, None));
         }
-        let end_offset = if self.cx.config.injected.serve_unreplicated { log_end } else { high_watermark };
+        let end_offset =
+            if self.cx.config.injected.serve_unreplicated { log_end } else { empty.end_offset(call.isolation) };
         match replica.plan_read(part.offset..end_offset, part.bytes_max.min(limit.bytes), limit.at_least_one) {
+            // The list belongs to the plan: compaction may replace the segment during the read.
+            Ok(read) if call.isolation == Isolation::ReadCommitted && part.offset < read.end_offset_max() => {
+                let aborted = replica.log.aborted(part.offset..read.end_offset_max());
+                Ok((Fetched { aborted, ..empty }, Some(read)))
+            }
             Ok(read) => Ok((empty, Some(read))),
             Err(error) => Ok((self.on_unread(Some(replica), empty, error)?, None)),
         }
@@ -137,19 +140,6 @@ impl Reads {
         };
         following.tell_leader(*id, ReadNotice::Unreadable);
         Ok(Fetched { preferred_replica: Some(self.leader_of(*id)?), ..empty })
-    }
-}
-
-/// Sends a consumer to the leader. Clients take -1 for an offset that the broker does not know.
-fn without_replica(offset: i64, leader: BrokerId) -> Fetched {
-    Fetched {
-        high_watermark: -1,
-        log_start_offset: -1,
-        records: Bytes::new(),
-        next_offset: offset,
-        diverging: None,
-        preferred_replica: Some(leader),
-        is_backlog: false,
     }
 }
 

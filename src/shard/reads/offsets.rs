@@ -24,14 +24,15 @@ impl Reads {
         let (plan, log_start, high_watermark) = {
             let replica = &mut *self.replicas.led(part.partition, part.current_leader_epoch)?;
             let (log_start, high) = (replica.role.offsets().log_start().0, replica.role.offsets().high_watermark().0);
+            let end = self.replicas.readable_end(replica, part.isolation);
             let plan = match part.query {
                 OffsetQuery::Earliest => return Ok(Some(end_of(replica, log_start))),
                 OffsetQuery::Latest if !replica.role.leader().is_some_and(Leader::knows_high_watermark) => {
                     return Err(ListOffsetsError::OffsetNotAvailable);
                 }
-                OffsetQuery::Latest => return Ok(Some(end_of(replica, high))),
-                OffsetQuery::MaxTimestamp => replica.log.max_timestamp_plan(high),
-                OffsetQuery::AtOrAfter(timestamp) => replica.log.timestamp_plan(timestamp, high),
+                OffsetQuery::Latest => return Ok(Some(end_of(replica, end))),
+                OffsetQuery::MaxTimestamp => replica.log.max_timestamp_plan(end),
+                OffsetQuery::AtOrAfter(timestamp) => replica.log.timestamp_plan(timestamp, end),
             };
             (plan.map_err(|error| read_error(error, log_start, high))?, log_start, high)
         };

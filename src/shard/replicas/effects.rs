@@ -22,7 +22,7 @@ impl Replicas {
                 Effect::Answer { ticket, outcome } => self.finish_part(ticket, outcome.map_err(ProduceError::from)),
                 Effect::Wake(ticket) => {
                     if let Some(watch) = self.watches.borrow().get(ticket.0 as usize) {
-                        watch.notify();
+                        watch.wake();
                     }
                 }
                 Effect::ProposeIsr(proposal) => self.proposals.push(*proposal),

@@ -10,14 +10,13 @@ use std::time::Duration;
 
 use model::replication::{Confirmation, ReadNotice};
 use model::{Monotonic, PartitionId};
-use runtime::local::Notify;
 
-use super::{Following, Replicas};
+use super::{Following, Replicas, Waiter};
 
 #[derive(Default)]
 pub(crate) struct Readers {
     /// Fetches that wait for the high watermark, or for a confirmation.
-    waiting: RefCell<Vec<Rc<Notify>>>,
+    waiting: RefCell<Vec<Waiter>>,
     /// The number of the latest question to the leader.
     asked: Cell<u64>,
     confirmed: Cell<Confirmation>,
@@ -26,13 +25,13 @@ pub(crate) struct Readers {
 }
 
 impl Readers {
-    /// Notifies `waiter` of each change, until [`Readers::unpark`].
-    pub(crate) fn park(&self, waiter: &Rc<Notify>) {
-        self.waiting.borrow_mut().push(waiter.clone());
+    /// Wakes `waiter` of each change, until [`Readers::unpark`].
+    pub(crate) fn park(&self, waiter: Waiter) {
+        self.waiting.borrow_mut().push(waiter);
     }
 
-    pub(crate) fn unpark(&self, waiter: &Rc<Notify>) {
-        self.waiting.borrow_mut().retain(|other| !Rc::ptr_eq(other, waiter));
+    pub(crate) fn unpark(&self, waiter: &Waiter) {
+        self.waiting.borrow_mut().retain(|other| !other.is(waiter));
     }
 
     /// The leader's answer to this question, or to a later one.
@@ -84,13 +83,13 @@ impl Following {
         self.wake_readers();
     }
 
-    fn behind_since(&self) -> Option<Monotonic> {
+    pub(super) fn behind_since(&self) -> Option<Monotonic> {
         let (offset, since) = self.readers.as_ref()?.chased.get()?;
         (self.follower.offsets().high_watermark().0 < offset).then_some(since)
     }
 
     pub(crate) fn wake_readers(&self) {
-        self.readers.iter().for_each(|readers| readers.waiting.borrow().iter().for_each(|waiter| waiter.notify()));
+        self.readers.iter().for_each(|readers| readers.waiting.borrow().iter().for_each(Waiter::wake));
     }
 }
 

@@ -224,6 +224,10 @@ impl Read {
     pub(crate) fn is_backlog(&self) -> bool {
         !self.plan.is_ready()
     }
+    /// The read ends at this offset at the latest.
+    pub(crate) fn end_offset_max(&self) -> i64 {
+        self.plan.end_offset_max()
+    }
     pub(crate) async fn execute(self) -> Result<ReadDone, ReadError> {
         self.plan.execute().await
     }

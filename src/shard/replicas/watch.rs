@@ -6,8 +6,33 @@ use futures_lite::future::or;
 use replication::FetchTicket;
 use runtime::local::Notify;
 
-use super::{Readers, Replicas, Role};
-use crate::message::ShardWatch;
+use super::subscriptions::Changed;
+use super::{LocalReplica, Readers, Replicas, Role};
+use crate::message::{Isolation, ShardWatch, Slot};
+
+/// What a replica wakes when its offsets move or its role ends.
+pub(crate) enum Waiter {
+    Task(Rc<Notify>),
+    /// One partition of a subscription.
+    Session(Rc<Changed>, Slot),
+}
+
+impl Waiter {
+    pub(super) fn wake(&self) {
+        match self {
+            Waiter::Task(moved) => moved.notify(),
+            Waiter::Session(changed, slot) => changed.add(*slot),
+        }
+    }
+
+    pub(super) fn is(&self, other: &Waiter) -> bool {
+        match (self, other) {
+            (Waiter::Task(one), Waiter::Task(other)) => Rc::ptr_eq(one, other),
+            (Waiter::Session(one, slot), Waiter::Session(other, same)) => Rc::ptr_eq(one, other) && slot == same,
+            (Waiter::Task(_) | Waiter::Session(..), _) => false,
+        }
+    }
+}
 
 /// A watch that is registered with its partitions. Dropping it ends the registration.
 struct Parked<'a> {
@@ -36,10 +61,25 @@ impl Replicas {
         }
     }
 
+    /// The size of what a consumer can read from `offset` on; `None`: the read would fail.
+    pub(super) fn readable_bytes(&self, replica: &LocalReplica, offset: i64, isolation: Isolation) -> Option<usize> {
+        let is_readable = offset >= replica.role.offsets().log_start().0 && replica.log.is_offline().is_none();
+        is_readable.then(|| replica.log.readable_bytes(offset, self.readable_end(replica, isolation)))
+    }
+
+    /// The first offset that a consumer may not read. A follower goes by its own high watermark.
+    pub(crate) fn readable_end(&self, replica: &LocalReplica, isolation: Isolation) -> i64 {
+        let high_watermark = replica.role.offsets().high_watermark().0;
+        match isolation {
+            Isolation::ReadUncommitted => high_watermark,
+            Isolation::ReadCommitted => replica.log.last_stable_offset(high_watermark),
+        }
+    }
+
     fn park<'a>(&'a self, call: &'a ShardWatch) -> Parked<'a> {
         let table = &mut *self.table_mut();
         let moved = Rc::new(Notify::default());
-        let ticket = FetchTicket(self.watches.borrow_mut().insert(moved.clone()) as u64);
+        let ticket = FetchTicket(self.watches.borrow_mut().insert(Waiter::Task(moved.clone())) as u64);
         let mut on_followers = Vec::new();
         for (partition, offset) in &call.parts {
             match table.get_mut(*partition).map(|replica| &mut replica.role) {
@@ -50,7 +90,7 @@ impl Replicas {
                 Some(Role::Follower(_)) | None => {}
             }
         }
-        on_followers.iter().for_each(|readers| readers.park(&moved));
+        on_followers.iter().for_each(|readers| readers.park(Waiter::Task(moved.clone())));
         Parked { replicas: self, call, ticket, moved, on_followers }
     }
 }
@@ -66,12 +106,9 @@ impl Parked<'_> {
                     self.call.may_follow && self.replicas.serves_readers(*partition, following)
                 }
             });
-            let Some((replica, offsets)) = served.map(|replica| (replica, replica.role.offsets())) else { return true };
-            if *offset < offsets.log_start().0 || replica.log.is_offline().is_some() {
-                return true;
-            }
-            if *offset < offsets.high_watermark().0 {
-                bytes += replica.log.readable_bytes(*offset, offsets.high_watermark().0);
+            match served.and_then(|replica| self.replicas.readable_bytes(replica, *offset, self.call.isolation)) {
+                Some(readable) => bytes += readable,
+                None => return true,
             }
         }
         bytes >= self.call.bytes_min.max(1)
@@ -81,7 +118,7 @@ impl Parked<'_> {
 impl Drop for Parked<'_> {
     fn drop(&mut self) {
         let table = &mut *self.replicas.table_mut();
-        self.on_followers.iter().for_each(|readers| readers.unpark(&self.moved));
+        self.on_followers.iter().for_each(|readers| readers.unpark(&Waiter::Task(self.moved.clone())));
         self.replicas.watches.borrow_mut().remove(self.ticket.0 as usize);
         for (partition, _) in &self.call.parts {
             if let Some(leader) = table.get_mut(*partition).and_then(|replica| replica.role.leader_mut()) {

@@ -21,7 +21,7 @@ use uuid::Uuid;
 
 use super::machine::{host, run, start_shard};
 use crate::mesh::{self, Caller, Mesh, ReplyFuture};
-use crate::message::{FetchPart, Fetched, ProducePart, ShardFetch, ShardProduce};
+use crate::message::{FetchPart, Fetched, Isolation, ProducePart, ShardFetch, ShardProduce};
 use crate::shard::Shard;
 
 /// The simulated machine, and the shard on it.
@@ -153,7 +153,13 @@ impl Rig {
             current_leader_epoch: None,
             last_fetched_epoch: None,
         };
-        let call = ShardFetch { parts: vec![part], bytes_max, first_batch_always: true, location: None };
+        let call = ShardFetch {
+            parts: vec![part],
+            bytes_max,
+            first_batch_always: true,
+            isolation: Isolation::ReadUncommitted,
+            location: None,
+        };
         let shard = self.shard.clone();
         let outcome = self.run(async move { shard.reads.fetch(call).await }).pop().expect("one part, one outcome");
         outcome.expect("it can be read")

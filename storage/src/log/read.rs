@@ -88,6 +88,13 @@ impl ReadPlan {
             Kind::Disk(read) => read.execute(pause).await,
         }
     }
+    /// The read ends at this offset at the latest.
+    pub fn end_offset_max(&self) -> i64 {
+        match &self.kind {
+            Kind::Done(done) => done.next_offset,
+            Kind::Disk(read) => read.limit_end,
+        }
+    }
     /// Did the read find everything in memory, so that it returns at once?
     pub fn is_ready(&self) -> bool {
         matches!(self.kind, Kind::Done(_))

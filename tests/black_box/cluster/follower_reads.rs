@@ -3,8 +3,10 @@
 //! Each broker has a rack of its own. The topic has one partition.
 
 mod clients;
+mod committed;
 mod figures;
 mod routing;
+mod sessions;
 mod stale;
 
 use harness::requests::text;

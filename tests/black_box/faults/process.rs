@@ -94,6 +94,8 @@ const STILL: &[&str] = &[
     "chronik_connections_idle_closed_total",
     "chronik_cross_shard_calls_total",
     "chronik_memory_used_bytes",
+    "chronik_fetch_sessions",
+    "chronik_fetch_sessions_declined_total",
     "chronik_producers_forgotten_total",
     "chronik_transactions_total",
     "chronik_transactions_timed_out_total",

@@ -36,6 +36,8 @@ pub(crate) enum Feature {
     ConfigChanges,
     /// A consumer group, and offsets that are committed without one.
     Groups,
+    /// Consumers begin each read in a fetch session.
+    FetchSessions,
     /// A topic is deleted and created again, repeatedly.
     TopicDeletion,
     /// Segments of a few batches.

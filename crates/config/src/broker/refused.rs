@@ -296,7 +296,7 @@ pub(super) const GROUPS: &[(&str, &[&str])] = &[
         "sockets are sized by the kernel, and the backlog by the broker",
         &["socket.listen.backlog.size", "socket.receive.buffer.bytes", "socket.send.buffer.bytes"],
     ),
-    ("fetch sessions are declined and keep no cache", &["max.incremental.fetch.session.cache.slots"]),
+    ("fetch sessions are limited by their memory, not by their number", &["max.incremental.fetch.session.cache.slots"]),
     (
         "the metadata log has its own format, with snapshots by its size (metadata.log.max.record.bytes.between.snapshots)",
         &[

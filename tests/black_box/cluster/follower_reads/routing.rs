@@ -4,7 +4,7 @@ use kafka_protocol::ResponseError::{NotLeaderOrFollower, OffsetOutOfRange};
 use kafka_protocol::messages::FetchRequest;
 
 use super::Answer::{self, Empty, Error, ReadFrom, Records};
-use super::{FAR, LEADER, NEAR, TOPIC, WAIT_MS, await_serving, fetch, rack, request, start};
+use super::{FAR, LEADER, NEAR, TOPIC, WAIT_MS, await_serving, fetch, rack, request, sessions, start};
 use crate::support::cluster::{Cluster, LIMIT};
 use crate::support::eventually;
 use crate::support::wire::FETCH_VERSION;
@@ -29,7 +29,10 @@ fn assert_served_in_rack(policy: &str) {
     assert_leader_redirects(&cluster);
     assert_follower_sends_back(&cluster);
     assert_long_polls_wake(&cluster);
-    assert_former_follower_sends_back(&cluster);
+    let session = sessions::assert_follower_wakes(&cluster, RECORDS, policy == "safe");
+    assert_former_follower_sends_back(&cluster, RECORDS + 2);
+    sessions::assert_sent_back(session);
+    sessions::assert_former_leader_refuses(&cluster, RECORDS + 2);
 }
 
 fn assert_leader_redirects(cluster: &Cluster) {
@@ -67,9 +70,9 @@ fn assert_long_polls_wake(cluster: &Cluster) {
 }
 
 /// franz-go would stay with this broker after an error.
-fn assert_former_follower_sends_back(cluster: &Cluster) {
+fn assert_former_follower_sends_back(cluster: &Cluster, records: i64) {
     let (mut consumer, near) = (cluster[NEAR].connect(), rack(NEAR));
-    let id = consumer.send(&request(&near, RECORDS, WAIT_MS), FETCH_VERSION);
+    let id = consumer.send(&request(&near, records, WAIT_MS), FETCH_VERSION);
     cluster.reassign(LEADER, TOPIC, 0, &[LEADER, FAR]);
     let response = consumer.receive::<FetchRequest>(FETCH_VERSION, id);
     assert_eq!(Answer::of(&response.responses[0].partitions[0]), ReadFrom(LEADER));

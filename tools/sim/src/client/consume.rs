@@ -1,6 +1,8 @@
 //! Consumers: each reads every partition from the start, repeatedly, and reports all records to the checkers. In
 //! the topic with transactions they use read_committed, and the last stable offset takes the high watermark's place.
 
+mod session;
+
 use anyhow::{Result, anyhow, ensure};
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
@@ -12,7 +14,7 @@ use super::{Client, inspect, requests};
 use crate::check::Checker;
 use crate::check::keys::{self, Table};
 use crate::check::offsets::FetchedOffsets;
-use crate::mix::Sizes;
+use crate::mix::{Feature, Sizes};
 use crate::record::Record;
 use crate::wire::Wire;
 
@@ -23,6 +25,8 @@ const OFFSET_OUT_OF_RANGE: i16 = 1;
 struct Read<'a> {
     client: &'a Client,
     partition: i32,
+    /// The leader epoch that the client knew when the read began.
+    leader_epoch: i32,
     /// The offset of the next fetch.
     due: i64,
     /// The highest high watermark that a leader has returned.
@@ -38,14 +42,19 @@ pub(super) async fn run(client: Client) {
     let mut revived: Vec<Revived> = vec![None; client.topic.mix.partitions as usize];
     loop {
         let is_last = client.await_turn().await;
-        for (partition, revived) in (0..).zip(&mut revived) {
-            let mut read = Read { client: &client, partition, due: 0, high_watermark: 0, table: Table::default() };
-            let leader_epoch = client.leader_epoch(partition);
+        let mut reads: Vec<Read> = (0..client.topic.mix.partitions).map(|it| Read::new(&client, it)).collect();
+        if client.mix.has(Feature::FetchSessions)
+            && let Err(error) = session::read_together(&client, &mut reads).await
+        {
+            client.log(format_args!("{error:#}"));
+        }
+        for (mut read, revived) in reads.into_iter().zip(&mut revived) {
+            let partition = read.partition;
             while let Err(error) = read.continue_to_end(is_last).await {
                 client.on_lost(partition);
                 client.back_off(&error.context(partition)).await;
             }
-            read.check_keys(leader_epoch, revived);
+            read.check_keys(revived);
             if !is_last && let Err(error) = inspect::run(&client, partition).await {
                 client.log(format_args!("{partition}: {error:#}"));
             }
@@ -57,7 +66,21 @@ pub(super) async fn run(client: Client) {
     }
 }
 
+fn isolation_level(client: &Client) -> i8 {
+    if client.topic.mix.is_transactional { READ_COMMITTED } else { 0 }
+}
+
+/// The first offset that the consumer may not read.
+fn end_of(client: &Client, part: &PartitionData) -> i64 {
+    if client.topic.mix.is_transactional { part.last_stable_offset } else { part.high_watermark }
+}
+
 impl Read<'_> {
+    fn new(client: &Client, partition: i32) -> Read<'_> {
+        let leader_epoch = client.leader_epoch(partition);
+        Read { client, partition, leader_epoch, due: 0, high_watermark: 0, table: Table::default() }
+    }
+
     async fn continue_to_end(&mut self, is_last: bool) -> Result<()> {
         let mut wire = self.client.connect(self.partition).await?;
         let mut offsets = FetchedOffsets::default();
@@ -69,19 +92,37 @@ impl Read<'_> {
         Ok(())
     }
 
+    fn wanted(&self) -> FetchPartition {
+        FetchPartition::default()
+            .with_partition(self.partition)
+            .with_current_leader_epoch(self.client.leader_epoch(self.partition))
+            .with_fetch_offset(self.due)
+            .with_partition_max_bytes(if self.client.topic.mix.sizes == Sizes::Small { 10_000 } else { 60_000 })
+    }
+
     /// Sends one fetch. Returns whether there are more records.
     async fn fetch(&mut self, wire: &mut Wire, offsets: &mut FetchedOffsets) -> Result<bool> {
         let Read { client, partition, due: before, .. } = *self;
         let deleted_end = client.deleted_end(partition);
-        let wanted = FetchPartition::default()
-            .with_partition(partition)
-            .with_current_leader_epoch(client.leader_epoch(partition))
-            .with_fetch_offset(before)
-            .with_partition_max_bytes(if client.topic.mix.sizes == Sizes::Small { 10_000 } else { 60_000 });
         let topic = FetchTopic::default().with_topic(client.topic_name());
-        let isolation_level = if client.topic.mix.is_transactional { READ_COMMITTED } else { 0 };
-        let part = requests::fetch(wire, topic, wanted, FETCH_VERSION, isolation_level).await?;
-        let end = if client.topic.mix.is_transactional { part.last_stable_offset } else { part.high_watermark };
+        let part = requests::fetch(wire, topic, self.wanted(), FETCH_VERSION, isolation_level(client)).await?;
+        let has_more = self.on_fetched(wire, part, offsets, deleted_end).await?;
+        if has_more && self.due == before {
+            client.pause(200).await;
+        }
+        Ok(has_more)
+    }
+
+    /// Takes a response. `deleted_end` is as of the request. Returns whether there are more records.
+    async fn on_fetched(
+        &mut self,
+        wire: &mut Wire,
+        part: PartitionData,
+        offsets: &mut FetchedOffsets,
+        deleted_end: i64,
+    ) -> Result<bool> {
+        let Read { client, partition, due: before, .. } = *self;
+        let end = end_of(client, &part);
         if part.error_code == OFFSET_OUT_OF_RANGE {
             let log_start = inspect::log_start(client, wire, partition).await?;
             if log_start > before {
@@ -101,9 +142,6 @@ impl Read<'_> {
         client.check(Checker::OneValue, partition, taken);
         client.log(format_args!("{partition}: {before} to {} of {end}", self.due));
         client.check(Checker::ReaderEnds, partition, offsets.on_advanced(before, self.due));
-        if self.due == before && before < end {
-            client.pause(200).await;
-        }
         Ok(self.due < end)
     }
 
@@ -134,11 +172,11 @@ impl Read<'_> {
         Ok(())
     }
 
-    /// Checks the keys of a finished read, which began in `leader_epoch`. One read may see a value just before
+    /// Checks the keys of a finished read. One read may see a value just before
     /// compaction removes it, and then be too slow for its tombstone. The next read of the same replica cannot see that
     /// value again.
-    fn check_keys(&self, leader_epoch: i32, earlier: &mut Revived) {
-        let Read { client, partition, due, .. } = *self;
+    fn check_keys(&self, earlier: &mut Revived) {
+        let Read { client, partition, leader_epoch, due, .. } = *self;
         let history = &*client.topic.history(partition).borrow();
         client.check(Checker::NewestValue, partition, keys::check_newest(history, &self.table, due));
         let is_of_one_leader = client.leader_epoch(partition) == leader_epoch;

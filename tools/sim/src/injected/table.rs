@@ -47,6 +47,12 @@ pub(crate) const BUGS: &[Bug] = &[
         checkers: &[OneHistory, Balanced],
     },
     Bug {
+        name: "session-drops-unread",
+        inject: |faults| faults.broker.session_drops_unread = true,
+        aim: Aim { features: &[FetchSessions], strikes: &[Kill], tune: with_time_to_recover },
+        checkers: &[ReaderEnds],
+    },
+    Bug {
         name: "confirm-without-read-index",
         inject: |faults| faults.broker.confirm_without_read_index = true,
         aim: Aim { features: &[Cluster, FollowerReads], strikes: &[LongIsolate], tune: with_safe_reads },

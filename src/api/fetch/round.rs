@@ -1,0 +1,159 @@
+//! Reads some partitions once, on all their shards, and decides whether that is enough for a response.
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use metadata::image::Topic;
+use model::{PartitionId, ShardId};
+use runtime::local::Permit;
+use security::acl::Operation;
+
+use super::{Terms, epoch};
+use crate::api::RequestContext;
+use crate::api::error::Code;
+use crate::broker::{Broker, Stopping};
+use crate::limits;
+use crate::message::{ConfirmReads, FetchOutcome, FetchPart, Fetched, ShardFetch};
+
+/// A partition of the request, or the code with which it is refused before any shard is asked.
+pub(super) type Target = Result<FetchPart, Code>;
+
+pub(super) struct Round {
+    pub(super) topics: Vec<FetchTopic>,
+    /// One for each partition of `topics`, in order.
+    pub(super) targets: Vec<Target>,
+    /// One for each target, after a read; `None` for those that were refused.
+    pub(super) outcomes: Vec<Option<FetchOutcome>>,
+    /// The memory for the records.
+    pub(super) held: Option<Permit>,
+    /// The version of the metadata in which the targets were looked up.
+    version: u64,
+}
+
+impl Round {
+    pub(super) fn new(context: &RequestContext, topics: Vec<FetchTopic>) -> Round {
+        let version = context.broker.shard.cx.view.borrow_image().version();
+        Round { targets: targets(context, &topics), topics, outcomes: Vec::new(), held: None, version }
+    }
+
+    /// Waits until the replicas have what was acknowledged before now, and marks those that cannot prove it.
+    pub(super) async fn confirm(&mut self, broker: &Broker) -> Result<(), Stopping> {
+        let ids = self.targets.iter().flatten().map(|part| (part.partition, part.partition)).collect();
+        let proven = broker.ask_each(ids, ConfirmReads).await?;
+        self.targets.iter_mut().flatten().zip(proven).for_each(|(part, is_proven)| part.is_in_doubt = !is_proven);
+        Ok(())
+    }
+
+    /// Returns the number of bytes for which the request must still wait; `None`: it must be answered now.
+    pub(super) async fn read(&mut self, broker: &Broker, terms: &Terms) -> Result<Option<usize>, Stopping> {
+        let wanted = self.targets.iter().flatten().fold(0, |sum: usize, part| sum.saturating_add(part.bytes_max));
+        // Clients that do not read their responses use up the response budget, so responses shrink as the budget runs
+        // low.
+        let bytes_max = terms.bytes_max.min((broker.response_bytes.left() / 8).max(limits::RESPONSE_BYTES_MIN));
+        let mut held = broker.response_bytes.try_acquire(bytes_max.min(wanted));
+        let found = self.read_shards(broker, terms, bytes_max).await?;
+        broker.metrics.fetch_partitions.add(self.targets.len() as u64);
+        let failed = self.targets.iter().any(Result::is_err) || self.outcomes.iter().flatten().any(is_urgent);
+        // A client that lags does not wait: the read stopped at a size limit or at a segment's end, not at the end of
+        // the log.
+        let lags = || self.fetched().any(|(_, fetched)| fetched.has_more(terms.isolation));
+        if found < terms.bytes_min.min(bytes_max) && !failed && !lags() && broker.rt.now() < terms.deadline {
+            return Ok(Some(terms.bytes_min - found));
+        }
+        held.iter_mut().for_each(|held| held.shrink_to(found));
+        self.held = held;
+        Ok(None)
+    }
+
+    /// Reads up to `bytes_max` in total, and returns the number of bytes. The shards are called one at a time, starting
+    /// with the owner of the first partition. Clients and sessions rotate the partitions, so none is starved (KIP-74).
+    async fn read_shards(&mut self, broker: &Broker, terms: &Terms, bytes_max: usize) -> Result<usize, Stopping> {
+        self.outcomes.clear();
+        self.outcomes.resize_with(self.targets.len(), || None);
+        let mut by_shard: Vec<(ShardId, Vec<(usize, FetchPart)>)> = Vec::new();
+        for (index, part) in self.targets.iter().enumerate().filter_map(|(index, target)| Some((index, target.ok()?))) {
+            let shard = broker.shard_of(part.partition);
+            match by_shard.iter_mut().find(|(known, _)| *known == shard) {
+                Some((_, parts)) => parts.push((index, part)),
+                None => by_shard.push((shard, vec![(index, part)])),
+            }
+        }
+        let mut found = 0;
+        for (shard, parts) in by_shard {
+            let (indices, parts): (Vec<usize>, Vec<FetchPart>) = parts.into_iter().unzip();
+            let call = ShardFetch {
+                parts,
+                bytes_max: bytes_max.saturating_sub(found),
+                first_batch_always: found == 0,
+                isolation: terms.isolation,
+                location: terms.location.clone(),
+            };
+            for (index, outcome) in indices.into_iter().zip(broker.fetch(shard, call).await?) {
+                found += outcome.as_ref().map_or(0, |fetched| fetched.records.len());
+                self.outcomes[index] = Some(outcome);
+            }
+        }
+        Ok(found)
+    }
+
+    /// An ACL may have been deleted while the request has waited.
+    pub(super) fn refuse_revoked(&mut self, context: &RequestContext) {
+        let broker = &context.broker;
+        if broker.security.watches_requests() && broker.shard.cx.view.borrow_image().version() != self.version {
+            let changed = self.targets.iter_mut().zip(targets(context, &self.topics));
+            changed.filter(|(_, now)| now.is_err()).for_each(|(earlier, now)| *earlier = now);
+        }
+    }
+
+    /// For each target, what was read; `None`: it has an error.
+    pub(super) fn results(&self) -> impl Iterator<Item = Option<(&FetchPart, &Fetched)>> {
+        self.targets.iter().zip(&self.outcomes).map(|(target, outcome)| match (target, outcome) {
+            (Ok(part), Some(Ok(fetched))) => Some((part, fetched)),
+            _ => None,
+        })
+    }
+
+    pub(super) fn fetched(&self) -> impl Iterator<Item = (&FetchPart, &Fetched)> {
+        self.results().flatten()
+    }
+
+    /// Records are counted by their offsets.
+    pub(super) fn records_and_bytes(&self) -> (u64, usize) {
+        self.fetched().fold((0, 0), |(records, bytes), (part, fetched)| {
+            (records + u64::try_from(fetched.next_offset - part.offset).unwrap_or(0), bytes + fetched.records.len())
+        })
+    }
+}
+
+/// Must the client get this outcome without waiting for more records?
+fn is_urgent(outcome: &FetchOutcome) -> bool {
+    outcome.as_ref().map_or(true, Fetched::redirects)
+}
+
+fn targets(context: &RequestContext, topics: &[FetchTopic]) -> Vec<Target> {
+    let image = context.broker.shard.cx.view.borrow_image();
+    let unknown = if context.header.version >= 13 {
+        ResponseError::UnknownTopicId
+    } else {
+        ResponseError::UnknownTopicOrPartition
+    };
+    let all = topics.iter().flat_map(|topic| {
+        let found = context.access().topic(&image, Operation::Read, &topic.topic, topic.topic_id);
+        let found = found.and_then(|found| found.ok_or(unknown)).map_err(|error| error.code());
+        topic.partitions.iter().map(move |partition| target(found?, partition))
+    });
+    all.collect()
+}
+
+fn target(found: &Topic, partition: &FetchPartition) -> Target {
+    if found.partition(partition.partition).is_none() {
+        return Err(ResponseError::UnknownTopicOrPartition.code());
+    }
+    Ok(FetchPart {
+        partition: PartitionId { topic_id: found.id, partition: partition.partition },
+        offset: partition.fetch_offset,
+        bytes_max: usize::try_from(partition.partition_max_bytes).unwrap_or(0),
+        current_leader_epoch: epoch(partition.current_leader_epoch),
+        last_fetched_epoch: epoch(partition.last_fetched_epoch),
+        is_in_doubt: false,
+    })
+}
