@@ -18,6 +18,9 @@ mod alter_user_scram_credentials;
 mod api_versions;
 mod authorize;
 mod authorized_operations;
+mod catalog;
+mod consumer_group_describe;
+mod consumer_group_heartbeat;
 mod context;
 mod create_acls;
 mod create_partitions;
@@ -185,6 +188,8 @@ apis! {
         UnregisterBroker 0..=0 => unregister_broker::run,
         DescribeTransactions 0..=0 => describe_transactions::run,
         ListTransactions 0..=2 => list_transactions::run,
+        ConsumerGroupHeartbeat 0..=1 => consumer_group_heartbeat::run,
+        ConsumerGroupDescribe 0..=1 => consumer_group_describe::run,
         ListConfigResources 0..=1 => list_config_resources::run,
         DescribeTopicPartitions 0..=0 => describe_topic_partitions::run,
         AddRaftVoter 0..=0 => add_raft_voter::run,

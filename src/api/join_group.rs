@@ -10,7 +10,8 @@ use kafka_protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 use kafka_protocol::protocol::StrBytes;
 
 use crate::api::RequestContext;
-use crate::api::groups::{ask, maybe_text, outcome, text};
+use crate::api::catalog::Topics;
+use crate::api::groups::{ask_with_image, maybe_text, outcome, text};
 
 pub(super) async fn run(context: &RequestContext, request: JoinGroupRequest) -> JoinGroupResponse {
     let broker = &context.broker;
@@ -19,7 +20,7 @@ pub(super) async fn run(context: &RequestContext, request: JoinGroupRequest) -> 
     let client_host = format!("/{}", context.session.ip());
     let fresh_uuid = broker.rt.random_uuid().to_string();
     let group_id = request.group_id.to_string();
-    let joined = ask(broker, &group_id, move |groups, now, ticket, effects| {
+    let joined = ask_with_image(broker, &group_id, move |groups, image, now, ticket, effects| {
         let protocols = request.protocols.iter();
         let join = Join {
             group_id: &request.group_id,
@@ -35,7 +36,7 @@ pub(super) async fn run(context: &RequestContext, request: JoinGroupRequest) -> 
             can_require_member_id: version >= 4,
             supports_skip_assignment: version >= 9,
         };
-        groups.join(now, ticket, &join, effects);
+        groups.join_with_catalog(now, ticket, &join, &Topics::of(image), effects);
     });
     match outcome!(joined.await, Join) {
         Ok(joined) => respond(version, joined),

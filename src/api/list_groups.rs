@@ -60,5 +60,5 @@ fn describe(header: Header, group: &groups::ListedGroup) -> ListedGroup {
         .with_group_id(text(&group.group_id).into())
         .with_protocol_type(text(&group.protocol_type))
         .with_group_state(StrBytes::from_static_str(state))
-        .with_group_type(StrBytes::from_static_str(if header.version >= 5 { "classic" } else { "" }))
+        .with_group_type(StrBytes::from_static_str(if header.version >= 5 { group.group_type.name() } else { "" }))
 }

@@ -13,6 +13,7 @@ use kafka_protocol::messages::offset_fetch_response::{
     OffsetFetchResponseTopics,
 };
 use kafka_protocol::messages::{GroupId, OffsetFetchRequest, OffsetFetchResponse, TopicName};
+use kafka_protocol::protocol::StrBytes;
 
 use crate::api::error::{Code, NONE};
 use crate::api::groups::{ask, outcome, text};
@@ -22,19 +23,23 @@ use crate::broker::Broker;
 /// Topics by name, with their partitions; `None`: all partitions that have offsets.
 type Wanted = Option<Vec<(TopicName, Vec<i32>)>>;
 
+/// The id and epoch of a member of a KIP-848 group, from version 9 on. Other clients send the epoch -1.
+type Member = (StrBytes, i32);
+
 pub(super) async fn run(context: &RequestContext, request: OffsetFetchRequest) -> OffsetFetchResponse {
     let (broker, header, wants_stable) = (&context.broker, context.header, request.require_stable);
     if header.version >= 8 {
         let groups = request.groups.into_iter().map(|group| {
             let topics =
                 group.topics.map(|topics| topics.into_iter().map(|one| (one.name, one.partition_indexes)).collect());
-            of_group(broker, group.group_id, topics, wants_stable)
+            let member = (group.member_id.unwrap_or_default(), group.member_epoch);
+            of_group(broker, group.group_id, member, topics, wants_stable)
         });
         return OffsetFetchResponse::default().with_groups(join_all(groups).await);
     }
     // In version 1 an empty list means no partitions; from 2 on null means all.
     let topics = request.topics.map(|topics| topics.into_iter().map(|one| (one.name, one.partition_indexes)).collect());
-    match fetch(broker, &request.group_id, topics.clone(), wants_stable).await {
+    match fetch(broker, &request.group_id, (StrBytes::default(), -1), topics.clone(), wants_stable).await {
         Ok(found) => {
             OffsetFetchResponse::default().with_topics(found.iter().map(|topic| old_topic(header, topic)).collect())
         }
@@ -43,8 +48,14 @@ pub(super) async fn run(context: &RequestContext, request: OffsetFetchRequest) -
     }
 }
 
-async fn of_group(broker: &Broker, group_id: GroupId, topics: Wanted, wants_stable: bool) -> OffsetFetchResponseGroup {
-    let response = match fetch(broker, &group_id, topics, wants_stable).await {
+async fn of_group(
+    broker: &Broker,
+    group_id: GroupId,
+    member: Member,
+    topics: Wanted,
+    wants_stable: bool,
+) -> OffsetFetchResponseGroup {
+    let response = match fetch(broker, &group_id, member, topics, wants_stable).await {
         Ok(found) => OffsetFetchResponseGroup::default().with_topics(found.iter().map(topic).collect()),
         Err(error) => OffsetFetchResponseGroup::default().with_error_code(error.code()),
     };
@@ -54,6 +65,7 @@ async fn of_group(broker: &Broker, group_id: GroupId, topics: Wanted, wants_stab
 async fn fetch(
     broker: &Broker,
     group_id: &str,
+    (member_id, member_epoch): Member,
     topics: Wanted,
     wants_stable: bool,
 ) -> Result<Vec<FetchedTopic>, groups::Error> {
@@ -62,7 +74,12 @@ async fn fetch(
         let topics = topics.as_ref().map(|topics| {
             topics.iter().map(|(topic, partitions)| TopicPartitions { topic, partitions: partitions.clone() }).collect()
         });
-        groups.fetch_offsets(ticket, &FetchOffsets { group_id: &id, topics }, effects);
+        groups.fetch_member_offsets(
+            ticket,
+            &FetchOffsets { group_id: &id, topics },
+            (&member_id, member_epoch),
+            effects,
+        );
     });
     let mut found: Result<Vec<FetchedTopic>, _> = outcome!(found.await, FetchOffsets);
     for offset in found.iter_mut().flatten().flat_map(|topic| &mut topic.partitions).filter(|it| it.is_unstable) {

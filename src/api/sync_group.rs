@@ -8,12 +8,13 @@ use groups::{MemberAssignment, Sync};
 use kafka_protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 
 use crate::api::RequestContext;
-use crate::api::groups::{ask, outcome, text};
+use crate::api::catalog::Topics;
+use crate::api::groups::{ask_with_image, outcome, text};
 
 pub(super) async fn run(context: &RequestContext, request: SyncGroupRequest) -> SyncGroupResponse {
     let version = context.header.version;
     let group_id = request.group_id.to_string();
-    let synced = ask(&context.broker, &group_id, move |groups, now, ticket, effects| {
+    let synced = ask_with_image(&context.broker, &group_id, move |groups, image, now, ticket, effects| {
         let assignments = request.assignments.iter();
         let sync = Sync {
             group_id: &request.group_id,
@@ -27,7 +28,7 @@ pub(super) async fn run(context: &RequestContext, request: SyncGroupRequest) -> 
                 .map(|to| MemberAssignment { member_id: &to.member_id, assignment: &to.assignment })
                 .collect(),
         };
-        groups.sync(now, ticket, &sync, effects);
+        groups.sync_with_catalog(now, ticket, &sync, &Topics::of(image), effects);
     });
     let synced: Result<_, groups::Error> = outcome!(synced.await, Sync);
     match synced {

@@ -6,6 +6,7 @@
 
 use std::time::{Duration, Instant};
 
+mod consumer;
 mod first_release;
 mod internal;
 mod stored;

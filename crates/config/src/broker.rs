@@ -91,6 +91,8 @@ settings! {
         /// Longest `consumer.session.timeout.ms` that a group may have.
         group_consumer_max_session_timeout_ms: i32 =
             "group.consumer.max.session.timeout.ms", Kind::Int(at_least(1)), Some("60000");
+        /// Most members of a group that has members with `group.protocol=consumer`; never more than 5,000.
+        group_consumer_max_size: i32 = "group.consumer.max.size", Kind::Int(at_least(1)), Some("2147483647");
         /// Shortest `consumer.heartbeat.interval.ms` that a group may have.
         group_consumer_min_heartbeat_interval_ms: i32 =
             "group.consumer.min.heartbeat.interval.ms", Kind::Int(at_least(1)), Some("5000");
@@ -303,6 +305,8 @@ impl BrokerConfig {
             max_session_timeout_ms: self.group_max_session_timeout_ms,
             initial_rebalance_delay_ms: self.group_initial_rebalance_delay_ms,
             max_group_size: self.group_max_size,
+            consumer_max_size: self.group_consumer_max_size,
+            consumer_max_session_timeout_ms: self.group_consumer_max_session_timeout_ms,
             offsets_retention_minutes: self.offsets_retention_minutes,
             offsets_retention_check_interval_ms: self.offsets_retention_check_interval_ms,
             offset_metadata_max_bytes: self.offset_metadata_max_bytes,

@@ -2,7 +2,7 @@
 //!
 //! *Which core*: any. *Not here*: checking and storing a client's change (`metadata::controller`).
 
-use metadata::controller::group_configs::{Bounded, GroupBounds};
+use metadata::controller::group_configs::{Bounded, GroupBounds, HEARTBEAT_INTERVAL, SESSION_TIMEOUT};
 use metadata::image::Configs;
 
 use crate::ConfigType;
@@ -11,6 +11,15 @@ use crate::running::Running;
 use crate::topic::describe::{Described, Source, Synonym};
 
 impl BrokerConfig {
+    /// What is in force for a group. `stored` is what clients have set.
+    pub fn group_config(&self, stored: Option<&Configs>) -> groups::GroupConfig {
+        let (bounds, stored) = (self.group_bounds(), |name| stored?.get(name));
+        groups::GroupConfig {
+            session_timeout_ms: bounds.session_timeout_ms.in_force(stored(SESSION_TIMEOUT)),
+            heartbeat_interval_ms: bounds.heartbeat_interval_ms.in_force(stored(HEARTBEAT_INTERVAL)),
+        }
+    }
+
     pub fn group_bounds(&self) -> GroupBounds {
         GroupBounds {
             session_timeout_ms: Bounded {

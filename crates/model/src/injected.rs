@@ -58,6 +58,8 @@ pub struct InjectedFaults {
     pub take_any_commit: bool,
     /// A fetch session stops reading a partition whose records did not fit into a response.
     pub session_drops_unread: bool,
+    /// A member of a KIP-848 group gets partitions that their owner has not revoked yet.
+    pub assign_before_revoke: bool,
     /// Lookups by timestamp return records below the log start offset.
     pub find_deleted_records: bool,
     /// The scrubber leaves out the logs of followers.

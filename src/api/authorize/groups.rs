@@ -1,11 +1,15 @@
 //! The rules of the APIs for the members of groups, and for finding, describing and deleting groups.
 
+use std::collections::BTreeSet;
+
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::StrBytes;
 use security::acl::{Operation, ResourceType};
 
-use super::{Access, Authorize, GROUP_DENIED, Resource, THE_CLUSTER, group, take_denied, whole};
+use super::{
+    Access, Authorize, GROUP_DENIED, Resource, THE_CLUSTER, TOPIC_DENIED, group, message, take_denied, topic, whole,
+};
 use crate::api::find_coordinator::{self, TRANSACTION};
 
 whole! {
@@ -53,6 +57,46 @@ impl Authorize for DescribeGroupsRequest {
         let refuse =
             |id| describe_groups_response::DescribedGroup::default().with_group_id(id).with_error_code(GROUP_DENIED);
         response.groups.extend(denied.into_iter().map(refuse));
+        response
+    }
+}
+
+/// The coordinator filters what a regular expression matches (`catalog`).
+impl Authorize for ConsumerGroupHeartbeatRequest {
+    type Answer = ConsumerGroupHeartbeatResponse;
+
+    async fn guard(self, access: Access<'_>, serve: impl AsyncFnOnce(Self) -> Self::Answer) -> Self::Answer {
+        let refuse = |code| Self::Answer::default().with_error_code(code).with_error_message(message());
+        if !access.permits(Operation::Read, group(&self.group_id)) {
+            return refuse(GROUP_DENIED);
+        }
+        if !self.subscribed_topic_names.iter().flatten().all(|name| access.permits(Operation::Describe, topic(name))) {
+            return refuse(TOPIC_DENIED);
+        }
+        serve(self).await
+    }
+}
+
+impl Authorize for ConsumerGroupDescribeRequest {
+    type Answer = ConsumerGroupDescribeResponse;
+
+    async fn guard(mut self, access: Access<'_>, serve: impl AsyncFnOnce(Self) -> Self::Answer) -> Self::Answer {
+        let refuse = |id, code| {
+            let refused = consumer_group_describe_response::DescribedGroup::default().with_group_id(id);
+            refused.with_error_code(code).with_error_message(message())
+        };
+        let denied = take_denied(&mut self.group_ids, |id| access.permits(Operation::Describe, group(id)));
+        let mut response = serve(self).await;
+        for described in &mut response.groups {
+            let assignments = described.members.iter().flat_map(|it| [&it.assignment, &it.target_assignment]);
+            let names = BTreeSet::from_iter(assignments.flat_map(|it| &it.topic_partitions).map(|it| &it.topic_name));
+            if names.into_iter().all(|name| access.permits(Operation::Describe, topic(name))) {
+                access.restrict(&mut described.authorized_operations, group(&described.group_id));
+            } else {
+                *described = refuse(described.group_id.clone(), TOPIC_DENIED);
+            }
+        }
+        response.groups.extend(denied.into_iter().map(|id| refuse(id, GROUP_DENIED)));
         response
     }
 }

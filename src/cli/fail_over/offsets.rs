@@ -8,12 +8,13 @@ use std::collections::BTreeMap;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::leave_group_request::MemberIdentity;
+use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use kafka_protocol::messages::offset_fetch_response::OffsetFetchResponsePartitions;
 use kafka_protocol::messages::{
-    DescribeGroupsRequest, GroupId, LeaveGroupRequest, ListGroupsRequest, OffsetCommitRequest, OffsetFetchRequest,
-    TopicName,
+    ConsumerGroupDescribeRequest, DescribeGroupsRequest, GroupId, LeaveGroupRequest, ListGroupsRequest,
+    OffsetCommitRequest, OffsetFetchRequest, TopicName,
 };
 use metadata::controller::PartitionName;
 use serde::Serialize;
@@ -43,7 +44,7 @@ pub(super) fn lower(client: &mut Client, lost_epochs: &BTreeMap<PartitionName, i
         let listed = coordinator.call(&ListGroupsRequest::default())?;
         check("cannot list the groups", listed.error_code, None)?;
         for group in listed.groups {
-            groups.push((broker.address.clone(), commits(coordinator, &group.group_id)?, group.group_id));
+            groups.push((broker.address.clone(), commits(coordinator, &group.group_id)?, group));
         }
     }
     // The ends are read after the commits, so that a group which is running cannot have passed them.
@@ -57,11 +58,13 @@ pub(super) fn lower(client: &mut Client, lost_epochs: &BTreeMap<PartitionName, i
             is_beyond && it.committed_leader_epoch <= epochs[name]
         });
         if !commits.is_empty() {
-            commit(&mut client.to(&address), &group, &commits, &ends)?;
+            let coordinator = &mut client.to(&address);
+            remove_members(coordinator, &group)?;
+            commit(coordinator, &group.group_id, &commits, &ends)?;
         }
         lowered.extend(commits.into_iter().map(|(name, it)| {
             let (to, (topic, partition)) = (ends[&name], name);
-            Lowered { group: group.to_string(), topic, partition, from: it.committed_offset, to }
+            Lowered { group: group.group_id.to_string(), topic, partition, from: it.committed_offset, to }
         }));
     }
     Ok(lowered)
@@ -79,17 +82,28 @@ fn commits(coordinator: &mut Client, group: &GroupId) -> Result<Commits, Failure
     Ok(commits)
 }
 
+/// LeaveGroup removes members of either protocol.
+fn remove_members(coordinator: &mut Client, group: &ListedGroup) -> Result<(), Failure> {
+    let member = |id, instance_id| MemberIdentity::default().with_member_id(id).with_group_instance_id(instance_id);
+    let ids = vec![group.group_id.clone()];
+    let members = if &*group.group_type == groups::GroupType::Consumer.name() {
+        let described = coordinator.call(&ConsumerGroupDescribeRequest::default().with_group_ids(ids))?.groups;
+        described.into_iter().flat_map(|it| it.members).map(|it| member(it.member_id, it.instance_id)).collect()
+    } else {
+        let described = coordinator.call(&DescribeGroupsRequest::default().with_groups(ids))?.groups;
+        described.into_iter().flat_map(|it| it.members).map(|it| member(it.member_id, it.group_instance_id)).collect()
+    };
+    coordinator
+        .call(&LeaveGroupRequest::default().with_group_id(group.group_id.clone()).with_members(members))
+        .map(drop)
+}
+
 fn commit(
     coordinator: &mut Client,
     group: &GroupId,
     commits: &Commits,
     ends: &BTreeMap<PartitionName, i64>,
 ) -> Result<(), Failure> {
-    let described = coordinator.call(&DescribeGroupsRequest::default().with_groups(vec![group.clone()]))?;
-    let members = described.groups.into_iter().flat_map(|it| it.members);
-    let members = members
-        .map(|it| MemberIdentity::default().with_member_id(it.member_id).with_group_instance_id(it.group_instance_id));
-    coordinator.call(&LeaveGroupRequest::default().with_group_id(group.clone()).with_members(members.collect()))?;
     let topics = commits.iter().map(|(name, it)| {
         let partition = OffsetCommitRequestPartition::default()
             .with_partition_index(name.1)

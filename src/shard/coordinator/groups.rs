@@ -57,8 +57,11 @@ impl Machine for Groups {
     }
 
     fn create(cx: &Context, _: LeaderEpoch) -> Groups {
-        let bug_take_any_commit = cx.config.injected.take_any_commit;
-        Groups::new(groups::Settings { bug_take_any_commit, ..cx.config.broker.groups() })
+        Groups::new(groups::Settings {
+            bug_take_any_commit: cx.config.injected.take_any_commit,
+            bug_assign_before_revoke: cx.config.injected.assign_before_revoke,
+            ..cx.config.broker.groups()
+        })
     }
 
     fn apply(&mut self, offset: i64, transaction: Option<ProducerId>, key: &[u8], value: Option<&[u8]>) -> bool {

@@ -12,7 +12,7 @@ use crate::support::access::Operation::{self, *};
 use crate::support::access::{CLUSTER, DENY, PREFIXED, TOPIC_DENIED, TRANSACTION_DENIED, allow};
 use crate::support::cluster::LIMIT;
 use crate::support::wire::*;
-use crate::support::{commits, eventually};
+use crate::support::{commits, eventually, heartbeats};
 
 const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
 const UNKNOWN_TOPIC_ID: i16 = 100;
@@ -203,4 +203,23 @@ fn a_denied_batch_is_not_written_whatever_the_request_says() {
     alice.send(&produce_request("other", 0, 0, batch(&[b"value"])), PRODUCE_VERSION);
     assert!(alice.is_closed());
     assert_eq!(admin.produce("other", 0, -1, batch(&[b"value"])).base_offset, 0);
+}
+
+#[test]
+fn a_regex_matches_only_the_topics_that_the_member_may_describe() {
+    let (broker, mut admin, mut alice) = start(&[], &["t-open", "t-secret"]);
+    let mut acls = vec![allow("alice", Read, Group, "g"), allow("alice", Describe, Topic, "t-open")];
+    admin.set_acls("alice", &acls);
+    eventually(LIMIT, "the group is served", || {
+        admin.ask(&FindCoordinatorRequest::default().with_key(text("g")), 3);
+        (alice.ask(&heartbeats::join_by_regex("g", "m", "t-.*"), 1).error_code == 0).then_some(())
+    });
+    let mut await_topics = |expected: &[&str]| {
+        let mut observer = broker.login("admin");
+        eventually(LIMIT, "it has them", || (alice.assigned_topics("g", &mut observer) == expected).then_some(()));
+    };
+    await_topics(&["t-open"]);
+    acls.push(allow("alice", Describe, Topic, "t-secret"));
+    admin.set_acls("alice", &acls);
+    await_topics(&["t-open", "t-secret"]);
 }

@@ -179,12 +179,23 @@ impl Group {
         &self.name
     }
 
+    /// Adds a member with the classic protocol.
     pub(crate) fn join(&self) -> Member {
+        let strategy = ("partition.assignment.strategy", self.strategy.as_str());
+        self.join_with(&[strategy, ("session.timeout.ms", "20000"), ("heartbeat.interval.ms", "200")])
+    }
+
+    /// Adds a member with KIP-848's protocol.
+    pub(crate) fn join_with_assignor(&self, assignor: &str) -> Member {
+        self.join_with(&[("group.protocol", "consumer"), ("group.remote.assignor", assignor)])
+    }
+
+    fn join_with(&self, settings: &[(&str, &str)]) -> Member {
         let member = self.next_member.fetch_add(1, Ordering::SeqCst);
         let mut config = config(&self.bootstrap);
-        config.set("group.id", &self.name).set("partition.assignment.strategy", &self.strategy);
+        config.set("group.id", &self.name);
+        settings.iter().for_each(|(name, value)| _ = config.set(*name, *value));
         config.set("enable.auto.commit", "false").set("auto.offset.reset", "earliest");
-        config.set("session.timeout.ms", "20000").set("heartbeat.interval.ms", "200");
         config.set("reconnect.backoff.ms", "20").set("reconnect.backoff.max.ms", "200");
         let context = Context { is_closing: AtomicBool::new(false), member, ledger: Arc::clone(&self.ledger) };
         let consumer: BaseConsumer<Context> = config.create_with_context(context).expect("the settings are valid");

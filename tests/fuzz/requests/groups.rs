@@ -39,6 +39,16 @@ pub(super) fn add(samples: &mut Samples) {
             .with_member_id(member())
             .with_assignments(vec![assignment; 3])
     });
+    samples.add(|version| {
+        let owned = consumer_group_heartbeat_request::TopicPartitions::default().with_partitions(vec![0, 1]);
+        ConsumerGroupHeartbeatRequest::default()
+            .with_group_id(group())
+            .with_member_id(member())
+            .with_subscribed_topic_names(Some(vec![topic(); 2]))
+            .with_subscribed_topic_regex((version >= 1).then(|| text("t.*")))
+            .with_topic_partitions(Some(vec![owned; 2]))
+    });
+    samples.add(|_| ConsumerGroupDescribeRequest::default().with_group_ids(vec![group(); 2]));
     samples.add(|_| HeartbeatRequest::default().with_group_id(group()).with_member_id(member()));
     samples.add(|version| {
         let request = LeaveGroupRequest::default().with_group_id(group());

@@ -108,6 +108,16 @@ impl Feature {
     }
 }
 
+/// What the members of the group speak, with [`Feature::Groups`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum GroupProtocol {
+    Classic,
+    /// KIP-848.
+    Consumer,
+    /// Both, by turns.
+    Changing,
+}
+
 /// How a seed's mix is narrowed down.
 #[derive(Clone, Default)]
 pub(crate) struct Constraints {
@@ -157,6 +167,7 @@ pub(crate) struct Mix {
     pub fails_after_restart: Option<(FaultOn, &'static str)>,
     /// Whether replicas are moved between the data directories of their brokers.
     pub moves_between_dirs: bool,
+    pub group_protocol: GroupProtocol,
     /// How long a packet takes from one site to the other.
     pub distance_ms: u64,
     /// The time between two examinations of the disks.
@@ -207,6 +218,7 @@ impl Mix {
             down_ms_max: pick(dice, &[200, 2_000, 2_000]),
             fails_after_restart: None,
             moves_between_dirs: false,
+            group_protocol: GroupProtocol::Classic,
             distance_ms: 0,
             audit_pause_ms: 2_000,
             payments: TopicMix::transactional(dice, &features),
@@ -262,6 +274,10 @@ impl Mix {
             (aim.tune)(&mut mix);
         } else if mix.strikes.contains(&Strike::BreakDisk) {
             mix.fails_after_restart = Some((pick(dice, &[FaultOn::Flush, FaultOn::Write]), "/partitions/"));
+        }
+        if mix.has(Feature::Groups) && constraints.aim.is_none() {
+            mix.group_protocol =
+                pick(dice, &[GroupProtocol::Classic, GroupProtocol::Consumer, GroupProtocol::Changing]);
         }
         mix
     }
@@ -441,6 +457,9 @@ impl fmt::Display for Mix {
         self.features.iter().try_for_each(|feature| write!(f, " {feature}"))?;
         write!(f, "\n  brokers: {brokers}, shards {shards:?}, min.insync.replicas={min_insync_replicas}")?;
         self.settings.iter().try_for_each(|(name, value)| write!(f, " {name}={value}"))?;
+        if self.has(Feature::Groups) {
+            write!(f, "\n  group protocol: {:?}", self.group_protocol)?;
+        }
         self.topics().try_for_each(|topic| write!(f, "\n  {topic}"))?;
         let SimDiskOptions { sector_bytes, has_fua, write_ns, flush_ns, sync_dir_ns, .. } = &self.disk;
         let [write, flush, directory] = [write_ns, flush_ns, sync_dir_ns].map(|ns| *ns.end() as f64 / MS as f64);

@@ -81,6 +81,11 @@ impl Broker {
             // is wrong.
             given("log.retention.check.interval.ms", "1000"),
             given("group.min.session.timeout.ms", "1000"),
+            given("group.consumer.session.timeout.ms", "1500"),
+            given("group.consumer.max.session.timeout.ms", "3000"),
+            given("group.consumer.min.session.timeout.ms", "1500"),
+            given("group.consumer.heartbeat.interval.ms", "400"),
+            given("group.consumer.min.heartbeat.interval.ms", "400"),
             given("group.initial.rebalance.delay.ms", "0"),
         ];
         let host = format!("10.0.0.{}", self.number);

@@ -118,17 +118,17 @@ pub(super) const GROUPS: &[(&str, &[&str])] = &[
         ],
     ),
     (
-        "the newer protocol of consumer groups (KIP-848) is not built into this broker yet",
+        "the coordinator paces its assignors by the size of the group, and matches expressions when topics or ACLs change",
         &[
             "group.consumer.assignment.interval.ms",
-            "group.consumer.assignors",
             "group.consumer.max.assignment.interval.ms",
-            "group.consumer.max.size",
-            "group.consumer.migration.policy",
             "group.consumer.min.assignment.interval.ms",
             "group.consumer.regex.refresh.interval.ms",
-            "group.coordinator.rebalance.protocols",
         ],
+    ),
+    (
+        "groups may always use both protocols and change between them, and the assignors are uniform and range",
+        &["group.consumer.assignors", "group.consumer.migration.policy", "group.coordinator.rebalance.protocols"],
     ),
     (
         "share groups are not built into this broker",

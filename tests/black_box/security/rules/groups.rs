@@ -11,7 +11,7 @@ use super::scene::{Call, Setup};
 use crate::support::access::Kind::{Cluster, Group, Topic, TransactionalId};
 use crate::support::access::Operation::*;
 use crate::support::access::{GROUP_DENIED, TOPIC_DENIED, TRANSACTION_DENIED};
-use crate::support::commits;
+use crate::support::{commits, heartbeats};
 
 const MEMBER_ID_REQUIRED: i16 = 79;
 
@@ -42,6 +42,18 @@ pub(super) fn cases(key: ApiKey) -> Option<Vec<Case>> {
                 .needs(&[(Describe, Topic)], LEFT_OUT),
         ],
         ApiKey::DescribeGroups => vec![on_group("with a member", Describe, describe).setup(Setup::Member)],
+        ApiKey::ConsumerGroupHeartbeat => {
+            vec![
+                on_group("of a new member", Read, join_as_consumer).needs(&[(Describe, Topic)], TOPIC_DENIED).changes(),
+            ]
+        }
+        ApiKey::ConsumerGroupDescribe => vec![
+            on_group("with a member", Describe, |call| {
+                Some(call.ask(&heartbeats::describe(&call.scene.name))?.groups[0].error_code)
+            })
+            .needs(&[(Describe, Topic)], TOPIC_DENIED)
+            .setup(Setup::Consumer),
+        ],
         ApiKey::DeleteGroups => vec![on_group("without members", Delete, delete).changes()],
         ApiKey::ListGroups => vec![Case::new("all", list).needs(&[(Describe, Cluster), (Describe, Group)], LEFT_OUT)],
         _ => return None,
@@ -62,6 +74,11 @@ fn join(call: &mut Call) -> Option<i16> {
         return Some(call.ask(&call.scene.join_request().with_member_id(response.member_id))?.error_code);
     }
     Some(response.error_code)
+}
+
+fn join_as_consumer(call: &mut Call) -> Option<i16> {
+    let name = &call.scene.name;
+    Some(call.ask(&heartbeats::join(name, "member", &[name]))?.error_code)
 }
 
 fn heartbeat(call: &mut Call) -> Option<i16> {

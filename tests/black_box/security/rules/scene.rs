@@ -18,7 +18,7 @@ use crate::support::broker::Broker;
 use crate::support::cluster::LIMIT;
 use crate::support::transactional_ids::{Instance, codes};
 use crate::support::wire::{BROKER, FETCH_VERSION, TOPIC, Wire, batch, fetch_request};
-use crate::support::{commits, eventually, fresh_name};
+use crate::support::{commits, eventually, fresh_name, heartbeats};
 
 /// Every name and value that a client without ACLs must not learn begins with this.
 pub(super) const HIDDEN: &str = "hidden";
@@ -36,6 +36,8 @@ pub(super) enum Setup {
     NoTopic,
     /// The group also has a member.
     Member,
+    /// The group also has a member with KIP-848's protocol.
+    Consumer,
     /// The user also has an ACL.
     Acl,
     /// The transactional id also has a producer.
@@ -85,6 +87,9 @@ impl Scene {
         assert_eq!(admin.commit(&commits::commit(&name, &name, 0..1, 1, "hidden-note")), 0);
         match setup {
             Setup::Member => scene.join(admin),
+            Setup::Consumer => {
+                assert_eq!(admin.ask(&heartbeats::join(&name, "hidden-member", &[&name]), 1).error_code, 0)
+            }
             Setup::Acl => admin.set_acls(&name, &[scene.acl(&name, (Operation::Read, Kind::Topic))]),
             Setup::Producer | Setup::Transaction => scene.producer = admin.start_instance(&name, TIMEOUT_MS),
             Setup::Usual | Setup::NoTopic => {}

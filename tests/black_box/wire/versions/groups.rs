@@ -12,7 +12,7 @@ use kafka_protocol::messages::*;
 use kafka_protocol::protocol::StrBytes;
 
 use super::{Client, INVALID_REQUEST, NO_OPERATIONS, NO_PARTITION, UNKNOWN_TOPIC_OR_PARTITION, text};
-use crate::support::{commits, fresh_name};
+use crate::support::{commits, fresh_name, heartbeats};
 
 const UNKNOWN_MEMBER_ID: i16 = 25;
 const INVALID_SESSION_TIMEOUT: i16 = 26;
@@ -47,6 +47,8 @@ impl Client {
             ApiKey::DeleteGroups => self.delete_groups(),
             ApiKey::DescribeGroups => self.describe_groups(),
             ApiKey::ListGroups => self.list_groups(),
+            ApiKey::ConsumerGroupHeartbeat => self.consumer_group_heartbeat(),
+            ApiKey::ConsumerGroupDescribe => self.consumer_group_describe(),
             other => panic!("{other:?} is served, and nobody asks for it here"),
         }
     }
@@ -225,6 +227,40 @@ impl Client {
             (dead.error_code, &*dead.group_state),
             (if self.version >= 6 { GROUP_ID_NOT_FOUND } else { 0 }, "Dead")
         );
+    }
+
+    fn consumer_group_heartbeat(&mut self) {
+        // From version 1 on, the client chooses its member id.
+        let (group, member) = (fresh_name("consumers"), if self.version == 0 { "" } else { "chosen" });
+        let joined = self.ask(&heartbeats::join(&group, member, &[&self.name]));
+        assert_eq!(joined.error_code, 0);
+        assert_eq!(joined.assignment.expect("a join gets one").topic_partitions[0].topic_id, self.id);
+        let id = joined.member_id.expect("an id");
+        assert!(!id.is_empty() && id.starts_with(member));
+        let steady = self.ask(&heartbeats::steady(&group, &id, joined.member_epoch));
+        assert_eq!(
+            (steady.error_code, steady.member_epoch, steady.heartbeat_interval_ms),
+            (0, joined.member_epoch, 5_000)
+        );
+        assert_eq!(steady.assignment, None);
+        assert_eq!(self.ask(&heartbeats::steady(&group, &id, -1)).member_epoch, -1);
+    }
+
+    fn consumer_group_describe(&mut self) {
+        let (group, (classic, _)) = (fresh_name("consumers"), self.synced(3));
+        assert_eq!(self.wire.ask(&heartbeats::join(&group, "m", &[&self.name]), 1).error_code, 0);
+        let names = vec![group_id(&group), classic.group, group_id("no-such-group")];
+        let described = self.ask(&ConsumerGroupDescribeRequest::default().with_group_ids(names)).groups;
+        assert_eq!(
+            Vec::from_iter(described.iter().map(|it| it.error_code)),
+            [0, GROUP_ID_NOT_FOUND, GROUP_ID_NOT_FOUND]
+        );
+        let (stable, member) = (&described[0], &described[0].members[0]);
+        assert_eq!((&*stable.group_state, &*stable.assignor_name), ("Stable", "uniform"));
+        assert_eq!(stable.authorized_operations, NO_OPERATIONS);
+        assert_eq!((&*member.member_id, member.member_type), ("m", if self.version >= 1 { 1 } else { -1 }));
+        assert_eq!(member.assignment.topic_partitions[0].topic_name.as_str(), self.name);
+        assert_eq!(member.assignment, member.target_assignment);
     }
 
     fn list_groups(&mut self) {

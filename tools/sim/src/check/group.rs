@@ -1,10 +1,12 @@
 //! The checkers of consumer groups.
 //!
-//! `one-owner`: in a generation, each partition belongs to the member that the group's leader assigned it to.
+//! `one-owner`: in a generation, each partition belongs to the member that the group's leader assigned it to. With
+//! KIP-848, no two members own a partition at the same time by their own view, while their sessions last.
 //! `committed-offsets`: a member that continues from the offsets that the coordinator returns never commits an offset
 //! below one that was acknowledged before.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use anyhow::{Result, ensure};
 
@@ -15,6 +17,8 @@ pub(crate) struct Ledger {
     named: BTreeSet<(i32, String, Vec<i32>)>,
     /// By generation and partition: the member that received the partition.
     owners: BTreeMap<(i32, i32), String>,
+    /// By partition: the client that owns it, and the time at which its session may end.
+    leases: BTreeMap<i32, (String, u64)>,
     /// By partition: the highest offset whose commit was acknowledged.
     committed: BTreeMap<i32, i64>,
     /// The partitions with a commit that was acknowledged after the last fault.
@@ -40,6 +44,23 @@ impl Ledger {
             );
         }
         Ok(())
+    }
+
+    /// A member owns a partition during `lease_ns`, which begins now, unless it releases the partition earlier.
+    pub(crate) fn on_claimed(&mut self, partition: i32, client: &str, lease_ns: &Range<u64>) -> Result<()> {
+        if !lease_ns.is_empty()
+            && let Some((owner, end_ns)) = self.leases.insert(partition, (client.to_owned(), lease_ns.end))
+        {
+            ensure!(
+                owner == client || end_ns <= lease_ns.start,
+                "partition {partition} belongs to {owner} and {client}"
+            );
+        }
+        Ok(())
+    }
+
+    pub(crate) fn on_released(&mut self, client: &str, is_released: impl Fn(i32) -> bool) {
+        self.leases.retain(|partition, (owner, _)| owner != client || !is_released(*partition));
     }
 
     /// The highest offset whose commit was acknowledged, or -1 if there is none.

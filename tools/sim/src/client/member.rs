@@ -1,26 +1,33 @@
 //! A group member: it joins, continues from the committed offsets, commits, and sometimes leaves, vanishes or pauses
-//! for longer than its session timeout.
+//! for longer than its session timeout. This file has the classic protocol, and what both protocols share.
 //!
 //! *Invariants*: a member continues from the offsets that the coordinator returns, and never commits lower ones.
+
+mod consumer;
 
 use std::cell::RefCell;
 use std::rc::Rc;
 
 use anyhow::{Result, ensure};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use kafka_protocol::messages::consumer_protocol_assignment::TopicPartition;
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::messages::leave_group_request::MemberIdentity;
 use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use kafka_protocol::messages::{
-    GroupId, HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, SyncGroupRequest,
+    ConsumerProtocolAssignment, ConsumerProtocolSubscription, GroupId, HeartbeatRequest, JoinGroupRequest,
+    JoinGroupResponse, LeaveGroupRequest, SyncGroupRequest,
 };
-use kafka_protocol::protocol::StrBytes;
+use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 
 use super::Client;
 use super::requests::{self, OFFSET_COMMIT_VERSION, text};
 use crate::check::Checker;
 use crate::check::group::Ledger;
+use crate::mix::GroupProtocol;
 use crate::status::Phase;
 use crate::wire::Wire;
+use crate::world::MS;
 
 const GROUP: &str = "group";
 const SESSION_MS: i32 = 1_500;
@@ -44,12 +51,27 @@ impl Member {
     pub(super) async fn run(self) {
         let mut id = StrBytes::default();
         while !self.is_done() {
-            match self.take_part(&mut id).await {
-                Ok(()) => id = StrBytes::default(),
-                Err(error) => self.client.log(format_args!("{error:#}")),
+            let is_classic = match self.client.mix.group_protocol {
+                GroupProtocol::Classic => true,
+                GroupProtocol::Consumer => false,
+                // The members mostly agree, so that the whole group changes its protocol in both directions.
+                GroupProtocol::Changing => (self.client.rt.now().0 / (6_000 * MS)).is_multiple_of(2),
+            };
+            if is_classic {
+                match self.take_part(&mut id).await {
+                    Ok(()) => id = StrBytes::default(),
+                    Err(error) => self.client.log(format_args!("{error:#}")),
+                }
+                self.release(|_| true);
+            } else {
+                self.live_as_consumer().await;
             }
             self.client.pause(300).await;
         }
+    }
+
+    fn is_all_classic(&self) -> bool {
+        self.client.mix.group_protocol == GroupProtocol::Classic
     }
 
     fn is_done(&self) -> bool {
@@ -68,11 +90,16 @@ impl Member {
         // A coordinator that was replaced may return outdated offsets, but then it also rejects commits.
         let mut positions =
             requests::committed(&mut membership.wire, GROUP, self.client.topic.mix.name, &partitions).await?;
+        let mut heartbeat_ns = None;
         while !self.is_done() {
-            // Some pauses are longer than the session timeout: then the group rebalances without this member.
-            self.client.pause(if self.client.random(30) == 0 { 4_000 } else { 400 }).await;
+            self.pause().await;
             positions.iter_mut().for_each(|(_, offset)| *offset += 1 + self.client.random(7) as i64);
-            self.commit(&mut membership, &positions, id).await?;
+            let Membership { wire, id: member_id, generation } = &mut membership;
+            let code = self.commit(wire, member_id, *generation, &positions, OFFSET_COMMIT_VERSION).await?;
+            check("OffsetCommit", code, id)?;
+            if let Some(sent_ns) = heartbeat_ns.replace(self.client.rt.now().0).filter(|_| !self.is_all_classic()) {
+                self.claim(partitions.iter().copied(), sent_ns);
+            }
             self.heartbeat(&mut membership, id).await?;
             match self.client.random(40) {
                 0 => break,
@@ -85,7 +112,9 @@ impl Member {
     }
 
     async fn join(&self, wire: &mut Wire, id: &mut StrBytes) -> Result<JoinGroupResponse> {
-        let protocol = JoinGroupRequestProtocol::default().with_name(text("range"));
+        let subscription = ConsumerProtocolSubscription::default().with_topics(vec![self.client.topic_name().0]);
+        let protocol =
+            JoinGroupRequestProtocol::default().with_name(text("range")).with_metadata(embed(&subscription)?);
         let mut request = JoinGroupRequest::default()
             .with_group_id(group())
             .with_session_timeout_ms(SESSION_MS)
@@ -93,15 +122,22 @@ impl Member {
             .with_protocol_type(text("consumer"))
             .with_protocols(vec![protocol])
             .with_member_id(id.clone());
-        let mut joined = wire.ask(&request, 5).await?;
+        let mut joined = wire.ask(&request, 5).await.inspect_err(|_| self.on_unanswered_join(id))?;
         if joined.error_code == MEMBER_ID_REQUIRED {
             id.clone_from(&joined.member_id);
             request.member_id = joined.member_id;
-            joined = wire.ask(&request, 5).await?;
+            joined = wire.ask(&request, 5).await.inspect_err(|_| self.on_unanswered_join(id))?;
         }
         check("JoinGroup", joined.error_code, id)?;
         id.clone_from(&joined.member_id);
         Ok(joined)
+    }
+
+    /// A join that arrives late would tell a group of KIP-848 that the member has revoked everything.
+    fn on_unanswered_join(&self, id: &mut StrBytes) {
+        if !self.is_all_classic() {
+            *id = StrBytes::default();
+        }
     }
 
     /// Sends SyncGroup, with the assignments of all members if this one is the group's leader. Returns this member's
@@ -119,9 +155,10 @@ impl Member {
                 let partitions: Vec<i32> =
                     (0..self.client.topic.mix.partitions).filter(|partition| partition % count == index).collect();
                 self.ledger.borrow_mut().on_named(membership.generation, &member.member_id, &partitions);
-                let bytes: Vec<u8> = partitions.iter().map(|partition| *partition as u8).collect();
+                let topic = TopicPartition::default().with_topic(self.client.topic_name()).with_partitions(partitions);
+                let bytes = embed(&ConsumerProtocolAssignment::default().with_assigned_partitions(vec![topic]))?;
                 let assignment = SyncGroupRequestAssignment::default().with_member_id(member.member_id.clone());
-                assignments.push(assignment.with_assignment(bytes.into()));
+                assignments.push(assignment.with_assignment(bytes));
             }
         }
         let request = SyncGroupRequest::default()
@@ -131,22 +168,34 @@ impl Member {
             .with_assignments(assignments);
         let synced = membership.wire.ask(&request, 3).await?;
         check("SyncGroup", synced.error_code, id)?;
-        let partitions: Vec<i32> = synced.assignment.iter().map(|partition| i32::from(*partition)).collect();
-        let given = self.ledger.borrow_mut().on_given(membership.generation, &membership.id, &partitions);
-        self.client.status.note(Checker::OneOwner.of(GROUP, given));
+        let partitions = assigned(synced.assignment)?;
+        // In a group of KIP-848 the coordinator assigns, and members get their partitions within a generation.
+        if self.is_all_classic() {
+            let given = self.ledger.borrow_mut().on_given(membership.generation, &membership.id, &partitions);
+            self.client.status.note(Checker::OneOwner.of(GROUP, given));
+        }
         Ok(partitions)
     }
 
-    /// Commits an offset for each partition in `positions`.
-    async fn commit(&self, membership: &mut Membership, positions: &[(i32, i64)], id: &mut StrBytes) -> Result<()> {
+    /// Commits an offset for each partition in `positions`. Returns the first error code, or 0.
+    async fn commit(
+        &self,
+        wire: &mut Wire,
+        id: &StrBytes,
+        epoch: i32,
+        positions: &[(i32, i64)],
+        version: i16,
+    ) -> Result<i16> {
         let before: Vec<i64> = positions.iter().map(|(index, _)| self.ledger.borrow().committed(*index)).collect();
         let request = requests::commit(GROUP, self.client.topic.mix.name, positions)
-            .with_generation_id_or_member_epoch(membership.generation)
-            .with_member_id(membership.id.clone());
-        let answer = membership.wire.ask(&request, OFFSET_COMMIT_VERSION).await?;
+            .with_generation_id_or_member_epoch(epoch)
+            .with_member_id(id.clone());
+        let answer = wire.ask(&request, version).await?;
         let codes = answer.topics.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.error_code);
         for (((partition, offset), before), code) in positions.iter().zip(before).zip(codes) {
-            check("OffsetCommit", code, id)?;
+            if code != 0 {
+                return Ok(code);
+            }
             let ledger = &mut *self.ledger.borrow_mut();
             self.client
                 .status
@@ -155,7 +204,27 @@ impl Member {
                 ledger.recovered.insert(*partition);
             }
         }
-        Ok(())
+        Ok(0)
+    }
+
+    /// Some pauses are longer than the session timeout: then the group rebalances without this member.
+    async fn pause(&self) {
+        self.client.pause(if self.client.random(30) == 0 { 4_000 } else { 400 }).await;
+    }
+
+    /// The heartbeat that was sent at `sent_ns` has left the member these partitions, and a commit after it has shown
+    /// that the coordinator was not deposed. So they are the member's for a session, unless it releases them.
+    fn claim(&self, partitions: impl Iterator<Item = i32>, sent_ns: u64) {
+        // The coordinator counts in whole ms.
+        let lease_ns = self.client.rt.now().0..sent_ns + (SESSION_MS as u64 - 2) * MS;
+        for partition in partitions {
+            let claimed = self.ledger.borrow_mut().on_claimed(partition, &self.client.name, &lease_ns);
+            self.client.status.note(Checker::OneOwner.of(GROUP, claimed));
+        }
+    }
+
+    fn release(&self, is_released: impl Fn(i32) -> bool) {
+        self.ledger.borrow_mut().on_released(&self.client.name, is_released);
     }
 
     async fn heartbeat(&self, membership: &mut Membership, id: &mut StrBytes) -> Result<()> {
@@ -168,6 +237,7 @@ impl Member {
 
     async fn leave(&self, membership: &mut Membership) -> Result<()> {
         self.client.log(format_args!("leaves"));
+        self.release(|_| true);
         let member = MemberIdentity::default().with_member_id(membership.id.clone());
         let request = LeaveGroupRequest::default().with_group_id(group()).with_members(vec![member]);
         membership.wire.ask(&request, 3).await?;
@@ -183,6 +253,20 @@ fn check(request: &str, code: i16, id: &mut StrBytes) -> Result<()> {
     }
     ensure!(code == 0, "{request}: error {code}");
     Ok(())
+}
+
+/// A subscription or an assignment, after its version.
+fn embed(message: &impl Encodable) -> Result<Bytes> {
+    let mut bytes = BytesMut::new();
+    bytes.put_i16(0);
+    message.encode(&mut bytes, 0)?;
+    Ok(bytes.freeze())
+}
+
+fn assigned(mut assignment: Bytes) -> Result<Vec<i32>> {
+    let Ok(version) = assignment.try_get_i16() else { return Ok(Vec::new()) };
+    let topics = ConsumerProtocolAssignment::decode(&mut assignment, version)?.assigned_partitions;
+    Ok(topics.into_iter().flat_map(|topic| topic.partitions).collect())
 }
 
 fn group() -> GroupId {

@@ -4,7 +4,7 @@
 use super::Bug;
 use crate::check::Checker::*;
 use crate::mix::Feature::*;
-use crate::mix::{Aim, Mix, SNAPSHOT_ENTRIES, Sizes};
+use crate::mix::{Aim, GroupProtocol, Mix, SNAPSHOT_ENTRIES, Sizes};
 use crate::nemesis::Strike::*;
 use crate::world::MS;
 use storage::disk::FaultOn;
@@ -261,6 +261,12 @@ pub(crate) const BUGS: &[Bug] = &[
         inject: |faults| faults.broker.take_any_commit = true,
         aim: Aim { features: &[Groups], strikes: &[Reset], tune: as_drawn },
         checkers: &[CommittedOffsets],
+    },
+    Bug {
+        name: "assign-before-revoke",
+        inject: |faults| faults.broker.assign_before_revoke = true,
+        aim: Aim { features: &[Groups], strikes: &[Reset], tune: |mix| mix.group_protocol = GroupProtocol::Consumer },
+        checkers: &[OneOwner, CommittedOffsets],
     },
     Bug {
         name: "install-unfinished-segment",
