@@ -215,6 +215,12 @@ super::shape::requests! {
         state_filters: TextArray, producer_id_filters: FixedArray(8), duration_filter 1..=2: Fixed(8),
         transactional_id_pattern 2..=2: Text,
     }
+    ConsumerGroupHeartbeat {
+        group_id: Text, member_id: Text, member_epoch: Fixed(4), instance_id: Text, rack_id: Text,
+        rebalance_timeout_ms: Fixed(4), subscribed_topic_names: TextArray, subscribed_topic_regex 1..=1: Text,
+        server_assignor: Text, topic_partitions: Array { topic_id: Fixed(16), partitions: FixedArray(4) },
+    }
+    ConsumerGroupDescribe { group_ids: TextArray, include_authorized_operations: Fixed(1) }
     ListConfigResources { resource_types 1..=1: FixedArray(1) }
     DescribeTopicPartitions {
         topics: Array { name: Text }, response_partition_limit: Fixed(4),
@@ -252,7 +258,7 @@ super::error::responses! {
     DeleteRecordsResponse: topics.partitions.error_code;
     InitProducerIdResponse: error_code;
     OffsetForLeaderEpochResponse: topics.partitions.error_code;
-    AddPartitionsToTxnResponse: ;
+    AddPartitionsToTxnResponse: results_by_topic_v3_and_below.results_by_partition.partition_error_code;
     AddOffsetsToTxnResponse: error_code;
     EndTxnResponse: error_code;
     WriteTxnMarkersResponse: markers.topics.partitions.error_code;
@@ -282,6 +288,8 @@ super::error::responses! {
     UnregisterBrokerResponse: error_code;
     DescribeTransactionsResponse: transaction_states.error_code;
     ListTransactionsResponse: error_code;
+    ConsumerGroupHeartbeatResponse: error_code;
+    ConsumerGroupDescribeResponse: groups.error_code;
     ListConfigResourcesResponse: error_code;
     DescribeTopicPartitionsResponse: topics.error_code, topics.partitions.error_code;
     AddRaftVoterResponse: error_code;

@@ -56,7 +56,8 @@ pub(crate) fn batch(
     header: &BatchHeader,
     marker: Option<Marker>,
 ) -> io::Result<()> {
-    let marker = marker.map(|it| (if it.outcome == Outcome::Commit { "COMMIT" } else { "ABORT" }, it.coordinator_epoch));
+    let marker =
+        marker.map(|it| (if it.outcome == Outcome::Commit { "COMMIT" } else { "ABORT" }, it.coordinator_epoch));
     let (base, last, epoch) = (header.base_offset, header.last_offset(), header.leader_epoch.0);
     let (count, bytes, codec) = (header.record_count, header.batch_bytes, codec(header));
     let (from, to) = (header.base_timestamp, header.max_timestamp);

@@ -100,7 +100,12 @@ impl<W: Write> Check<'_, W> {
 
     /// Checks a segment and its indexes. `last` is the batch that precedes the segment. Returns the last batch seen so
     /// far, or `None` if the segment is damaged.
-    fn segment(&mut self, segment: &SegmentFile, last: Option<BatchHeader>, transactions: &mut Transactions) -> Result<Option<BatchHeader>> {
+    fn segment(
+        &mut self,
+        segment: &SegmentFile,
+        last: Option<BatchHeader>,
+        transactions: &mut Transactions,
+    ) -> Result<Option<BatchHeader>> {
         let (path, expected) = (&segment.path, last.map(|last| last.end_offset()));
         if let (Some(expected), Some(found)) = (expected, segment.base_offset)
             && expected != found

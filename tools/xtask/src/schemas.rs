@@ -128,7 +128,7 @@ fn error_paths(of: &Schema, message: &Schema, versions: &Versions) -> Result<Vec
     for (field, own) in fields(of, message, versions)? {
         let name = snake_case(&field.name);
         paths.extend(error_paths(field, message, &own)?.iter().map(|path| format!("{name}.{path}")));
-        paths.extend((name == "error_code").then_some(name));
+        paths.extend(matches!(&*name, "error_code" | "partition_error_code").then_some(name));
     }
     Ok(paths)
 }

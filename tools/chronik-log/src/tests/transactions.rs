@@ -34,7 +34,12 @@ fn verify_compares_the_aborted_transactions_with_the_markers() {
     let verify = |marker_offsets: &[i64], cut: usize| {
         let mut index = AbortIndex::default();
         for &marker_offset in marker_offsets {
-            index.insert(AbortEntry { producer_id: ProducerId(5), first_offset: marker_offset - 1, marker_offset, stable_offset: 0 });
+            index.insert(AbortEntry {
+                producer_id: ProducerId(5),
+                first_offset: marker_offset - 1,
+                marker_offset,
+                stable_offset: 0,
+            });
         }
         fs::write(segment_path(dir.path(), 0).with_extension("txnindex"), &index.to_bytes(0..4)[cut..]).unwrap();
         run(&["verify"], dir.path())
