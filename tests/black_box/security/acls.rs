@@ -1,6 +1,5 @@
 //! How ACLs combine, and what a response leaves out. `rules` has the ACLs of each API.
 
-use bytes::Bytes;
 use harness::requests::{self, text, topic_name};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::*;
@@ -11,6 +10,7 @@ use crate::support::access::Kind::{Cluster, Group, Topic};
 use crate::support::access::Operation::{self, *};
 use crate::support::access::{CLUSTER, DENY, PREFIXED, TOPIC_DENIED, TRANSACTION_DENIED, allow};
 use crate::support::cluster::LIMIT;
+use crate::support::transactional_ids::Instance;
 use crate::support::wire::*;
 use crate::support::{commits, eventually, heartbeats};
 
@@ -25,15 +25,6 @@ fn start(settings: &[&str], topics: &[&str]) -> (Secured, Wire, Wire) {
     let (mut admin, alice) = (broker.login("admin"), broker.login("alice"));
     topics.iter().for_each(|topic| assert_eq!(admin.create_topic(topic, 1, 1).error_code, 0));
     (broker, admin, alice)
-}
-
-pub(super) fn transactional_batch() -> Bytes {
-    const ATTRIBUTES_LOW: usize = 22;
-    const PRODUCER_ID_EPOCH_AND_SEQUENCE: std::ops::Range<usize> = 43..57;
-    let mut batch = batch(&[b"value"]).to_vec();
-    batch[ATTRIBUTES_LOW] |= 0x10;
-    batch[PRODUCER_ID_EPOCH_AND_SEQUENCE].fill(0);
-    with_right_crc(batch).into()
 }
 
 impl Wire {
@@ -195,7 +186,7 @@ fn a_denied_batch_is_not_written_whatever_the_request_says() {
     let (_broker, mut admin, mut alice) = start(&[], &["hers", "other"]);
     admin.set_acls("alice", &[allow("alice", Write, Topic, "hers")]);
     // CVE-2018-17196: the batch is transactional, and the request has no transactional id.
-    assert_eq!(alice.produce("hers", 0, -1, transactional_batch()).error_code, TRANSACTION_DENIED);
+    assert_eq!(alice.produce("hers", 0, -1, Instance::unknown("id").batch(0, b"value")).error_code, TRANSACTION_DENIED);
 
     alice.send(&produce_request("hers", 0, 0, batch(&[b"value"])), PRODUCE_VERSION);
     assert_eq!(alice.produce("hers", 0, -1, batch(&[b"value"])).base_offset, 1);

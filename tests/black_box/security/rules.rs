@@ -115,7 +115,9 @@ impl Trial<'_> {
         }
         // Kafka tells an unknown id from a hidden one: an id cannot be guessed.
         if !call.requests.contains(&id) {
-            let (of_hidden, missing) = (call.responses, Scene::imagined(self.broker));
+            let (of_hidden, mut missing) = (call.responses, Scene::imagined(self.broker));
+            // A response may repeat the request's producer id.
+            missing.producer.id = scene.producer.id;
             let mut call = Call::new(&mut self.alice, version, &missing);
             call.run(case);
             assert_eq!(call.responses.replace(&missing.name, &scene.name), of_hidden, "{version}");

@@ -16,7 +16,7 @@ use super::case::{Case, Grant};
 use crate::support::access::{self, CLUSTER, Kind, Operation, allow};
 use crate::support::broker::Broker;
 use crate::support::cluster::LIMIT;
-use crate::support::transactional_ids::{Instance, codes};
+use crate::support::transactional_ids::Instance;
 use crate::support::wire::{BROKER, FETCH_VERSION, TOPIC, Wire, batch, fetch_request};
 use crate::support::{commits, eventually, fresh_name, heartbeats};
 
@@ -42,7 +42,7 @@ pub(super) enum Setup {
     Acl,
     /// The transactional id also has a producer.
     Producer,
-    /// That producer has added the partition to its transaction.
+    /// That producer has an open transaction, with a record in the topic and with the group.
     Transaction,
 }
 
@@ -95,7 +95,8 @@ impl Scene {
             Setup::Usual | Setup::NoTopic => {}
         }
         if setup == Setup::Transaction {
-            assert_eq!(codes(&admin.ask(&scene.producer.add(&name, &[0]), 3)), [0]);
+            admin.begin(&scene.producer, &name, 0, b"hidden-record");
+            assert_eq!(admin.ask(&scene.producer.add_offsets(&name), 3).error_code, 0);
         }
         scene
     }

@@ -11,7 +11,6 @@ use kafka_protocol::messages::*;
 
 use super::case::{Case, LEFT_OUT};
 use super::scene::{Call, NODE, Setup};
-use crate::security::acls::transactional_batch;
 use crate::support::access::Kind::{Cluster, Topic, TransactionalId};
 use crate::support::access::Operation::*;
 use crate::support::access::{CLUSTER_DENIED, TOPIC_DENIED, TRANSACTION_DENIED};
@@ -21,8 +20,6 @@ use crate::support::wire::*;
 
 const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
 const LEADER_NOT_AVAILABLE: i16 = 5;
-/// Transactions are not supported. Their ACLs are checked first.
-const INVALID_TXN_STATE: i16 = 48;
 
 pub(super) fn cases(key: ApiKey) -> Option<Vec<Case>> {
     let on_topic = |name, operation, ask| Case::new(name, ask).needs(&[(operation, Topic)], TOPIC_DENIED);
@@ -36,7 +33,8 @@ pub(super) fn cases(key: ApiKey) -> Option<Vec<Case>> {
             Case::new("in a transaction", |call| produce(call, true))
                 .needs(&[(Write, TransactionalId)], TRANSACTION_DENIED)
                 .needs(&[(Write, Topic)], TOPIC_DENIED)
-                .success(INVALID_TXN_STATE),
+                .setup(Setup::Transaction)
+                .changes(),
         ],
         ApiKey::Fetch => vec![
             on_topic("as a consumer", Read, |call| fetch(call, -1)),
@@ -91,9 +89,10 @@ pub(super) fn cases(key: ApiKey) -> Option<Vec<Case>> {
 }
 
 fn produce(call: &mut Call, is_transactional: bool) -> Option<i16> {
-    let records = if is_transactional { transactional_batch() } else { batch(&[b"value"]) };
-    let mut request = produce_request(&call.scene.name, 0, -1, records);
-    request.transactional_id = is_transactional.then(|| text(&call.scene.name).into());
+    let mut request = match is_transactional {
+        true => call.scene.producer.produce(&call.scene.name, 1, b"value"),
+        false => produce_request(&call.scene.name, 0, -1, batch(&[b"value"])),
+    };
     if call.version >= 13 {
         (request.topic_data[0].name, request.topic_data[0].topic_id) = (TopicName::default(), call.scene.id);
     }

@@ -1,13 +1,13 @@
-//! The cases of the APIs that a coordinator of transactions answers.
+//! The cases of the APIs of transactions.
 
 use kafka_protocol::messages::{ApiKey, ListTransactionsRequest};
 
 use super::case::{Case, LEFT_OUT};
 use super::scene::{Call, Setup};
-use crate::support::access::Kind::{Group, Topic, TransactionalId};
+use crate::support::access::Kind::{Cluster, Group, Topic, TransactionalId};
 use crate::support::access::Operation::*;
-use crate::support::access::{GROUP_DENIED, TOPIC_DENIED, TRANSACTION_DENIED};
-use crate::support::transactional_ids::codes;
+use crate::support::access::{CLUSTER_DENIED, GROUP_DENIED, TOPIC_DENIED, TRANSACTION_DENIED};
+use crate::support::transactional_ids::{codes, describe_producers};
 
 pub(super) fn cases(key: ApiKey) -> Option<Vec<Case>> {
     let open = |operation, error, ask| {
@@ -16,12 +16,20 @@ pub(super) fn cases(key: ApiKey) -> Option<Vec<Case>> {
     let write = |ask| open(Write, TRANSACTION_DENIED, ask).changes();
     Some(vec![match key {
         ApiKey::AddPartitionsToTxn => write(add).setup(Setup::Producer).needs(&[(Write, Topic)], TOPIC_DENIED),
-        ApiKey::AddOffsetsToTxn => write(add_offsets).needs(&[(Read, Group)], GROUP_DENIED),
+        ApiKey::AddOffsetsToTxn => write(add_offsets).setup(Setup::Producer).needs(&[(Read, Group)], GROUP_DENIED),
         ApiKey::EndTxn => write(|call| Some(call.ask(&call.scene.producer.end(true))?.error_code)),
         ApiKey::DescribeTransactions => {
             open(Describe, TRANSACTION_DENIED, describe).needs(&[(Describe, Topic)], LEFT_OUT)
         }
         ApiKey::ListTransactions => open(Describe, LEFT_OUT, list),
+        ApiKey::TxnOffsetCommit => open(Write, TRANSACTION_DENIED, commit_offset)
+            .needs(&[(Read, Group)], GROUP_DENIED)
+            .needs(&[(Read, Topic)], TOPIC_DENIED),
+        ApiKey::WriteTxnMarkers => Case::new("an abort", abort)
+            .setup(Setup::Transaction)
+            .needs(&[(Alter, Cluster), (ClusterAction, Cluster)], CLUSTER_DENIED)
+            .changes(),
+        ApiKey::DescribeProducers => Case::new("of a partition", producers).needs(&[(Read, Topic)], TOPIC_DENIED),
         _ => return None,
     }])
 }
@@ -32,6 +40,19 @@ fn add(call: &mut Call) -> Option<i16> {
 
 fn add_offsets(call: &mut Call) -> Option<i16> {
     Some(call.ask(&call.scene.producer.add_offsets(&call.scene.name))?.error_code)
+}
+
+fn commit_offset(call: &mut Call) -> Option<i16> {
+    let request = call.scene.producer.commit_offset(&call.scene.name, &call.scene.name, 2);
+    Some(call.ask(&request)?.topics[0].partitions[0].error_code)
+}
+
+fn abort(call: &mut Call) -> Option<i16> {
+    Some(call.ask(&call.scene.producer.marker(&call.scene.name, false))?.markers[0].topics[0].partitions[0].error_code)
+}
+
+fn producers(call: &mut Call) -> Option<i16> {
+    Some(call.ask(&describe_producers(&call.scene.name, &[0]))?.topics[0].partitions[0].error_code)
 }
 
 fn describe(call: &mut Call) -> Option<i16> {

@@ -1,21 +1,25 @@
-//! The APIs that a coordinator of transactions answers, in every version.
+//! The APIs of transactions, in every version.
 
 use kafka_protocol::messages::*;
 
 use super::{Client, NO_PARTITION, UNKNOWN_TOPIC_OR_PARTITION, text};
 use crate::support::load::LIMIT;
-use crate::support::transactional_ids::{Instance, codes};
-use crate::support::{eventually, fresh_name};
+use crate::support::transactional_ids::{Instance, codes, describe_producers};
+use crate::support::wire::Wire;
+use crate::support::{commits, eventually, fresh_name};
 
+const INVALID_REQUEST: i16 = 42;
 const INVALID_PRODUCER_EPOCH: i16 = 47;
 const INVALID_TXN_STATE: i16 = 48;
 const INVALID_TRANSACTION_TIMEOUT: i16 = 50;
 const OPERATION_NOT_ATTEMPTED: i16 = 55;
+const UNSTABLE_OFFSET_COMMIT: i16 = 88;
 const PRODUCER_FENCED: i16 = 90;
 const TRANSACTIONAL_ID_NOT_FOUND: i16 = 105;
 const INVALID_REGULAR_EXPRESSION: i16 = 128;
 
-const TIMEOUT_MS: i32 = 60_000;
+/// No transaction times out during the test.
+const TIMEOUT_MS: i32 = 900_000;
 
 impl Client {
     /// A fenced instance, and its successor.
@@ -74,6 +78,57 @@ impl Client {
         self.end_offset += 1;
         assert_eq!(self.ask(&current.end(true)), ended, "a retry");
         assert_eq!(self.ask(&current.end(false)).error_code, INVALID_TXN_STATE);
+    }
+
+    pub(super) fn txn_offset_commit(&mut self) {
+        let ([fenced, current], group, topic) = (self.two_instances(), fresh_name("group"), self.name.clone());
+        let mut wire = Wire::to_coordinator(&self.bootstrap, &group);
+        let mut commit = |by: &Instance| {
+            wire.ask(&by.commit_offset(&group, &topic, 7), self.version).topics[0].partitions[0].error_code
+        };
+        if self.version < 5 {
+            assert_eq!(self.wire.ask(&current.add_offsets(&group), 3).error_code, 0);
+        }
+        assert_eq!((commit(&current), commit(&fenced)), (0, INVALID_PRODUCER_EPOCH));
+        let stable = commits::fetch(&group, &topic).with_require_stable(true);
+        assert_eq!(wire.ask(&stable, 7).topics[0].partitions[0].error_code, UNSTABLE_OFFSET_COMMIT);
+        assert_eq!(wire.committed(&group, &topic), Ok(-1));
+        assert_eq!(self.ask(&current.end(true)).error_code, 0);
+        eventually(LIMIT, "the offset counts", || (wire.committed(&group, &topic) == Ok(7)).then_some(()));
+    }
+
+    /// The first offset of the instance's open transaction, or -1.
+    fn open_since(&mut self, instance: &Instance) -> i64 {
+        let response = self.wire.ask(&describe_producers(&self.name, &[0]), 0);
+        let mut producers = response.topics[0].partitions[0].active_producers.iter();
+        producers.find(|it| it.producer_id == instance.id).expect("the producer is listed").current_txn_start_offset
+    }
+
+    pub(super) fn write_txn_markers(&mut self) {
+        let ([fenced, current], topic) = (self.two_instances(), self.name.clone());
+        let first_offset = self.wire.begin(&current, &topic, 0, b"value");
+        for (by, commits, code, open_since) in [
+            (&current, true, INVALID_REQUEST, first_offset),
+            (&fenced, false, INVALID_PRODUCER_EPOCH, first_offset),
+            (&current, false, 0, -1),
+        ] {
+            assert_eq!(self.ask(&by.marker(&topic, commits)).markers[0].topics[0].partitions[0].error_code, code);
+            assert_eq!(self.open_since(&current), open_since);
+        }
+        self.end_offset += 2;
+    }
+
+    pub(super) fn describe_producers(&mut self) {
+        let ([_, current], topic) = (self.two_instances(), self.name.clone());
+        let first_offset = self.wire.begin(&current, &topic, 0, b"value");
+        let response = self.ask(&describe_producers(&topic, &[0, NO_PARTITION]));
+        let [known, unknown] = &response.topics[0].partitions[..] else { panic!("{response:?}") };
+        assert_eq!((known.error_code, unknown.error_code), (0, UNKNOWN_TOPIC_OR_PARTITION));
+        let ours = known.active_producers.iter().find(|it| it.producer_id == current.id).expect("listed");
+        assert_eq!((ours.producer_epoch, ours.last_sequence, ours.current_txn_start_offset), (1, 0, first_offset));
+        assert_eq!(self.wire.ask(&current.end(false), 3).error_code, 0);
+        eventually(LIMIT, "the marker is written", || (self.open_since(&current) == -1).then_some(()));
+        self.end_offset += 2;
     }
 
     pub(super) fn describe_transactions(&mut self) {
