@@ -116,6 +116,15 @@ impl Draft {
     }
 
     pub(crate) fn end_v1(&mut self, request: &EndTransaction) -> Verdict<Producer> {
+        // After a restart, Flink repeats a commit of TV2 with a producer that speaks TV1. It reports an error as lost data.
+        let has_committed = |state: &State| {
+            let is_commit =
+                matches!(state.status, Status::Prepare(Outcome::Commit) | Status::Complete(Outcome::Commit));
+            is_commit && state.predecessor == Some(request.producer)
+        };
+        if request.outcome == Outcome::Commit && self.state.as_ref().is_some_and(has_committed) {
+            return Ok(Poll::Ready(request.producer));
+        }
         match self.state_of(request.producer)?.status {
             Status::Ongoing => {
                 self.change(|state| (state.status, state.is_v2) = (Status::Prepare(request.outcome), false));
