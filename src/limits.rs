@@ -306,7 +306,9 @@ pub(crate) const ISR_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Longest pause before the next attempt to truncate a busy log.
 pub(crate) const TRUNCATE_RETRY_MAX: Duration = Duration::from_millis(100);
 
-/// How long the first batch of a transaction waits for its coordinator. Then the producer sends it again.
-pub(crate) const ENLISTING_MAX: Duration = Duration::from_secs(3);
+/// How long the first write of a transaction waits for its coordinator. Then the producer sends it again. Between these
+/// bounds a batch waits for its request's timeout: a busy cluster could miss a short limit at every attempt.
+pub(crate) const ENLISTING_MIN: Duration = Duration::from_secs(3);
+pub(crate) const ENLISTING_MAX: Duration = Duration::from_secs(30);
 /// The maximum number of open transactions in one partition. Their producers cannot be forgotten.
 pub(crate) const OPEN_TRANSACTIONS_MAX: usize = 20_000;

@@ -18,7 +18,7 @@ impl GroupCoordinators {
         CommitInTransaction { commit, transaction, producer }: CommitInTransaction,
         calls: &Rc<Calls>,
     ) -> Result<Result<Response, Error>, ProduceError> {
-        let (partition, until) = (commit.partition, self.cx.rt.now().after(limits::ENLISTING_MAX));
+        let (partition, until) = (commit.partition, self.cx.rt.now().after(limits::ENLISTING_MIN));
         let mut confirmed = None;
         while let Some(guard) = self.replicas.guard(partition, producer)?.filter(|guard| confirmed != Some(*guard)) {
             calls.enlist((&transaction, producer), vec![partition], guard.coordinator_epoch, until).await?;

@@ -51,7 +51,8 @@ impl Replicas {
         {
             return Some(part);
         }
-        let until = options.received.after(limits::ENLISTING_MAX);
+        let [earliest, latest] = [limits::ENLISTING_MIN, limits::ENLISTING_MAX].map(|it| options.received.after(it));
+        let until = options.deadline.clamp(earliest, latest);
         let error = match replica.guard(producer) {
             Ok(None) => return Some(part),
             Ok(Some(guard)) if confirmed.is_some_and(|it| (it.producer, it.guard) == (producer, guard)) => {
