@@ -105,3 +105,23 @@ test('topics and groups are administered', async () => {
   await admin.deleteTopics({ topics: [topic] })
   assert.ok(!(await admin.listTopics()).includes(topic))
 })
+
+test('only a committed transaction has records and offsets', async () => {
+  const topic = await createTopic()
+  const groupId = `workers-${topic}`
+  const producer = kafka.producer({ transactionalId: topic, maxInFlightRequests: 1, createPartitioner: kafkajs.Partitioners.DefaultPartitioner })
+  await producer.connect()
+  for (const [value, offset, end] of [['first', '1', 'commit'], ['aborted', '2', 'abort'], ['last', null, 'commit']]) {
+    const transaction = await producer.transaction()
+    await transaction.send({ topic, messages: [{ partition: 0, value }] })
+    if (offset) await transaction.sendOffsets({ consumerGroupId: groupId, topics: [{ topic, partitions: [{ partition: 0, offset }] }] })
+    await transaction[end]()
+  }
+  await producer.disconnect()
+  const reader = await join(topic, `reader-${topic}`)
+  await until(() => reader.values.includes('last'), () => `${reader.values} came`)
+  assert.deepEqual(reader.values, ['first', 'last'])
+  await reader.consumer.disconnect()
+  const [{ partitions }] = await admin.fetchOffsets({ groupId, topics: [topic] })
+  assert.equal(partitions.find(({ partition }) => partition === 0).offset, '1')
+})

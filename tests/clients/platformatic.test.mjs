@@ -29,11 +29,12 @@ async function produce (topic, values, options = {}) {
 }
 
 // A member of a group, with the values that it read.
-async function join (topic, groupId) {
-  const consumer = new Consumer({ ...base, groupId, deserializers: stringDeserializers, maxWaitTime: 200 })
+async function join (topic, groupId, groupProtocol = 'classic') {
+  const consumer = new Consumer({ ...base, groupId, groupProtocol, deserializers: stringDeserializers, maxWaitTime: 200 })
   const member = { consumer, values: [] }
   const options = { topics: [topic], mode: 'committed', fallbackMode: 'earliest', autocommit: 100 }
-  member.stream = await consumer.consume({ ...options, sessionTimeout: 10_000, heartbeatInterval: 300 })
+  const timing = groupProtocol === 'classic' && { sessionTimeout: 10_000, heartbeatInterval: 300 }
+  member.stream = await consumer.consume({ ...options, ...timing })
   member.stream.on('data', ({ value }) => member.values.push(value))
   member.stream.on('error', error => { member.error = error })
   return member
@@ -69,11 +70,11 @@ test('records come back with every codec', async () => {
   await leave(reader)
 })
 
-test('a group shares its partitions and goes on after its commits', async () => {
+async function shareAndGoOn (protocol) {
   const topic = await createTopic()
   const group = `workers-${topic}`
-  const first = await join(topic, group)
-  const second = await join(topic, group)
+  const first = await join(topic, group, protocol)
+  const second = await join(topic, group, protocol)
   const both = [first, second]
   await until(() => both.every(member => share(member) === PARTITIONS / 2), () => `shares: ${both.map(share)}`)
   const written = Array.from({ length: 1000 }, (_, n) => `before-${n}`)
@@ -85,11 +86,15 @@ test('a group shares its partitions and goes on after its commits', async () => 
   await until(() => share(first) === PARTITIONS, () => `left with ${share(first)}`)
   await leave(first)
   await produce(topic, ['after'])
-  const third = await join(topic, group)
+  const third = await join(topic, group, protocol)
   await until(() => third.values.length > 0, () => 'nothing came')
   assert.deepEqual(third.values, ['after'])
   await leave(third)
-})
+}
+
+for (const protocol of ['classic', 'consumer']) {
+  test(`a ${protocol} group shares its partitions and goes on after its commits`, () => shareAndGoOn(protocol))
+}
 
 test('topics and groups are administered', async () => {
   const topic = await createTopic()
@@ -113,4 +118,19 @@ test('topics and groups are administered', async () => {
   await admin.deleteGroups({ groups: [group] })
   await admin.deleteTopics({ topics: [topic] })
   assert.ok(!(await admin.listTopics()).includes(topic))
+})
+
+test('only a committed transaction has records', async () => {
+  const topic = await createTopic()
+  const producer = new Producer({ ...base, idempotent: true, transactionalId: topic, serializers: stringSerializers })
+  for (const [value, end] of [['first', 'commit'], ['aborted', 'abort'], ['last', 'commit']]) {
+    const transaction = await producer.beginTransaction()
+    await transaction.send({ messages: [{ topic, partition: 0, value }] })
+    await transaction[end]()
+  }
+  await producer.close()
+  const reader = await join(topic, `reader-${topic}`)
+  await until(() => reader.values.includes('last'), () => `${reader.values} came`)
+  assert.deepEqual(reader.values, ['first', 'last'])
+  await leave(reader)
 })

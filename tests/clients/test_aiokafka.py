@@ -7,7 +7,7 @@ import uuid
 from contextlib import asynccontextmanager
 
 import pytest
-from aiokafka import AIOKafkaConsumer, AIOKafkaProducer
+from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, TopicPartition
 from aiokafka.admin import AIOKafkaAdminClient, NewPartitions, NewTopic
 from aiokafka.admin.config_resource import ConfigResource, ConfigResourceType
 
@@ -128,3 +128,22 @@ async def test_a_reader_sees_what_is_written_without_transactions(isolation_leve
                                   isolation_level=isolation_level)
         async with reader:
             assert (await asyncio.wait_for(reader.getone(), SECONDS_MAX)).value == b"x"
+
+
+@asynchronous
+async def test_only_a_committed_transaction_has_records_and_offsets():
+    async with fresh_topic() as (_, topic):
+        group, partition = f"workers-{topic}", TopicPartition(topic, 0)
+        async with AIOKafkaProducer(**SERVERS, transactional_id=topic) as producer:
+            for value, offset, end in [(b"committed", 1, producer.commit_transaction), (b"aborted", 2, producer.abort_transaction)]:
+                await producer.begin_transaction()
+                await producer.send_and_wait(topic, value, partition=0)
+                await producer.send_offsets_to_transaction({partition: offset}, group)
+                await end()
+            async with producer.transaction():
+                await producer.send_and_wait(topic, b"last", partition=0)
+        async with AIOKafkaConsumer(**SERVERS, group_id=group, enable_auto_commit=False, isolation_level="read_committed") as reader:
+            reader.assign([partition])
+            reader.seek(partition, 0)
+            assert await poll_until([reader], lambda values: "last" in values) == ["committed", "last"]
+            assert await reader.committed(partition) == 1

@@ -38,7 +38,9 @@ def produce(topic, values, **settings):
 
 
 def member(topic, group, **settings):
-    defaults = {"auto.offset.reset": "earliest", "enable.auto.commit": False, "heartbeat.interval.ms": 500}
+    defaults = {"auto.offset.reset": "earliest", "enable.auto.commit": False}
+    if "group.protocol" not in settings:
+        defaults["heartbeat.interval.ms"] = 500
     consumer = Consumer({**SERVERS, **defaults, "group.id": group, **settings})
     consumer.subscribe([topic])
     return consumer
@@ -68,9 +70,14 @@ def test_records_come_back_in_order(topic, codec):
     reader.close()
 
 
-@pytest.mark.parametrize("strategy", ["range", "cooperative-sticky"])
-def test_a_group_shares_its_partitions_and_goes_on_after_its_commits(topic, strategy):
-    group, settings = f"workers-{topic}", {"partition.assignment.strategy": strategy}
+@pytest.mark.parametrize("settings", [
+    {"partition.assignment.strategy": "range"},
+    {"partition.assignment.strategy": "cooperative-sticky"},
+    {"group.protocol": "consumer", "group.remote.assignor": "uniform"},
+    {"group.protocol": "consumer", "group.remote.assignor": "range"},
+], ids=lambda settings: "-".join(settings.values()))
+def test_a_group_shares_its_partitions_and_goes_on_after_its_commits(topic, settings):
+    group = f"workers-{topic}"
     first = member(topic, group, **settings)
     poll_until([first], lambda _: len(first.assignment()) == PARTITIONS)
     second = member(topic, group, **settings)
@@ -120,3 +127,36 @@ def test_topics_are_administered(admin, topic):
     partitions = {TopicPartition(topic, n): OffsetSpec.latest() for n in range(PARTITIONS + 1)}
     ends = [found.result(30).offset for found in admin.list_offsets(partitions).values()]
     assert sorted(ends) == [0] * PARTITIONS + [1]
+
+
+@pytest.mark.parametrize("protocol", ["classic", "consumer"])
+def test_only_a_committed_transaction_has_records_and_offsets(topic, protocol):
+    group, settings = f"workers-{topic}", {**SERVERS, "transactional.id": topic}
+    reader = member(topic, group, **{"group.protocol": protocol})
+    produce(topic, ["first"])
+    poll_until([reader], lambda values: values)
+
+    def begin(producer, value, offset):
+        producer.begin_transaction()
+        producer.produce(topic, value=value, partition=0)
+        offsets = [TopicPartition(topic, 0, offset)]
+        producer.send_offsets_to_transaction(offsets, reader.consumer_group_metadata(), SECONDS_MAX)
+        assert producer.flush(SECONDS_MAX) == 0
+
+    first, second = Producer(settings), Producer(settings)
+    first.init_transactions(SECONDS_MAX)
+    begin(first, "fenced", 1)
+    second.init_transactions(SECONDS_MAX)
+    with pytest.raises(KafkaException) as refused:
+        first.commit_transaction(SECONDS_MAX)
+    assert refused.value.args[0].fatal()
+    begin(second, "committed", 2)
+    second.commit_transaction(SECONDS_MAX)
+    begin(second, "aborted", 3)
+    second.abort_transaction(SECONDS_MAX)
+    second.begin_transaction()
+    second.produce(topic, value="last", partition=0)
+    second.commit_transaction(SECONDS_MAX)
+    assert poll_until([reader], lambda values: "last" in values) == ["committed", "last"]
+    assert reader.committed([TopicPartition(topic, 0)], SECONDS_MAX)[0].offset == 2
+    reader.close()

@@ -10,7 +10,7 @@ import org.apache.kafka.streams.StreamsConfig;
 import org.apache.kafka.streams.kstream.Grouped;
 import org.apache.kafka.streams.kstream.Materialized;
 
-/** Counts the words of the topic NAME-lines, and writes each new count into NAME-counts. */
+/** Counts the words of the topic NAME-lines, and writes each new count into NAME-counts. A fourth argument is the guarantee. */
 public final class WordCount {
     public static void main(String[] arguments) throws IOException {
         String servers = arguments[0];
@@ -31,6 +31,11 @@ public final class WordCount {
         settings.put(StreamsConfig.REPARTITION_PURGE_INTERVAL_MS_CONFIG, 500);
         settings.put(ConsumerConfig.SESSION_TIMEOUT_MS_CONFIG, 6000);
         settings.put(ConsumerConfig.HEARTBEAT_INTERVAL_MS_CONFIG, 1000);
+        if (arguments.length > 3) {
+            settings.put(StreamsConfig.PROCESSING_GUARANTEE_CONFIG, arguments[3]);
+            // Without a cache every word of the input yields one record, so that a lost or repeated record shows.
+            settings.put(StreamsConfig.STATESTORE_CACHE_MAX_BYTES_CONFIG, 0);
+        }
 
         StreamsBuilder builder = new StreamsBuilder();
         builder.<String, String>stream(name + "-lines")

@@ -5,7 +5,7 @@ use std::fs;
 
 use anyhow::{Result, ensure};
 
-use super::{Outcome, Skip, Test, brokers, logs};
+use super::{Outcome, Skip, Test, brokers, logs, selection};
 
 /// A test with its name.
 pub(crate) type Check = (&'static str, fn(&str) -> Result<()>);
@@ -16,7 +16,7 @@ pub(crate) fn run_checks(client: &str, sizes: &[u16], checks: &[Check], skips: &
     let mut tests = Vec::new();
     for size in sizes {
         let cluster = brokers(*size, &["num.partitions=4"])?;
-        for (name, check) in checks {
+        for (name, check) in checks.iter().filter(|(name, _)| selection::includes(name)) {
             let log = logs(client)?.join(format!("failed-{}.log", tests.len() + 1));
             let outcome = match check(&cluster.bootstrap()) {
                 Ok(()) => Outcome::Passed,

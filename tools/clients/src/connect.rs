@@ -10,12 +10,14 @@ use serde_json::{Value, json};
 
 use super::checks::{Check, run_checks};
 use super::java;
-use super::lines::{Lines, ensure_arrived, eventually};
+use super::lines::{Lines, ensure_arrived, ensure_once, eventually};
 use super::{Skip, Test, kcat};
 
 const NAME: &str = "kafka-connect";
-const CHECKS: [Check; 1] =
-    [("every line of a file comes through a topic into another file, although the worker is killed", copy)];
+const CHECKS: [Check; 2] = [
+    ("every line of a file comes through a topic into another file, although the worker is killed", at_least_once),
+    ("an exactly-once source writes each line once, although the worker is killed", exactly_once),
+];
 
 /// Port of the worker's REST interface.
 const PORT: u16 = 8083;
@@ -24,24 +26,35 @@ pub(crate) fn run(client: &str, skips: &[Skip]) -> Result<Vec<Test>> {
     run_checks(client, &[1, 3], &CHECKS, skips)
 }
 
-fn copy(bootstrap: &str) -> Result<()> {
+fn at_least_once(bootstrap: &str) -> Result<()> {
+    copy(bootstrap, "plain", "disabled").map(drop)
+}
+
+fn exactly_once(bootstrap: &str) -> Result<()> {
+    let written = copy(bootstrap, "once", "enabled")?;
+    ensure_once(&written, &kcat::read(bootstrap, "once-lines", "%s")?)
+}
+
+/// Copies lines through the topic `NAME-lines`, and returns them.
+fn copy(bootstrap: &str, name: &str, exactly_once: &str) -> Result<Vec<String>> {
+    let topic = format!("{name}-lines");
     let folder = java::empty_folder(NAME)?;
     let (source, sink, settings) = (folder.join("source"), folder.join("sink"), folder.join("worker.properties"));
-    fs::write(&settings, worker(bootstrap))?;
+    fs::write(&settings, worker(bootstrap, name, exactly_once))?;
     let class = "org.apache.kafka.connect.cli.ConnectDistributed";
     let mut worker = java::start(NAME, class, &[&settings.display().to_string()])?;
 
     let mut lines = Lines::new(File::create(&source)?);
     let file = |class: &str, path: &Path| json!({ "connector.class": class, "tasks.max": 1, "file": path });
     let mut reader = file("FileStreamSource", &source);
-    reader["topic"] = "lines".into();
+    reader["topic"] = topic.as_str().into();
     reader["topic.creation.default.partitions"] = 4.into();
     reader["topic.creation.default.replication.factor"] = (-1).into();
-    lines.write_until(|| configure("source", &reader))?;
-    lines.write_until(|| kcat::read(bootstrap, "lines", "%s"))?;
+    lines.write_until(|| configure(&format!("{name}-source"), &reader))?;
+    lines.write_until(|| kcat::read(bootstrap, &topic, "%s"))?;
     let mut writer = file("FileStreamSink", &sink);
-    writer["topics"] = "lines".into();
-    lines.write_until(|| configure("sink", &writer))?;
+    writer["topics"] = topic.into();
+    lines.write_until(|| configure(&format!("{name}-sink"), &writer))?;
     let next = [lines.next()];
     lines.write_until(|| ensure_arrived(&next, &fs::read_to_string(&sink)?))?;
 
@@ -52,10 +65,10 @@ fn copy(bootstrap: &str) -> Result<()> {
     let (written, _) = lines.end();
     eventually(|| ensure_arrived(&written, &fs::read_to_string(&sink)?))?;
     worker.shut_down();
-    Ok(())
+    Ok(written)
 }
 
-fn worker(bootstrap: &str) -> String {
+fn worker(bootstrap: &str, name: &str, exactly_once: &str) -> String {
     // The worker's own clients and those of its tasks are set up separately.
     let for_each_client = |line| ["", "producer.", "consumer.", "admin."].map(|prefix| format!("{prefix}{line}\n"));
     let properties = crate::security::java_properties();
@@ -63,15 +76,16 @@ fn worker(bootstrap: &str) -> String {
     // Shortens timeouts and intervals whose defaults (up to five minutes) would only slow the test down.
     format!(
         "bootstrap.servers={bootstrap}
-group.id=connect
+group.id={name}
+exactly.once.source.support={exactly_once}
 listeners=http://127.0.0.1:{PORT}
 key.converter=org.apache.kafka.connect.storage.StringConverter
 value.converter=org.apache.kafka.connect.storage.StringConverter
-config.storage.topic=connect-configs
+config.storage.topic={name}-configs
 config.storage.replication.factor=-1
-offset.storage.topic=connect-offsets
+offset.storage.topic={name}-offsets
 offset.storage.replication.factor=-1
-status.storage.topic=connect-status
+status.storage.topic={name}-status
 status.storage.replication.factor=-1
 plugin.discovery=service_load
 offset.flush.interval.ms=1000

@@ -6,7 +6,7 @@ use project::workspace;
 
 use super::checks::{Check, run_checks};
 use super::java;
-use super::kafka_tools::ensure_all_committed;
+use super::kafka_tools::ensure_committed;
 use super::kcat::{self, Producer};
 use super::lines::{Lines, ensure_arrived, eventually};
 use super::{Skip, Test};
@@ -38,7 +38,7 @@ fn copy(bootstrap: &str) -> Result<()> {
     let (written, producer) = lines.end();
     producer.finish()?;
     eventually(|| ensure_arrived(&written, &kcat::read(bootstrap, "copies", "%s")?))?;
-    eventually(|| ensure_all_committed(bootstrap, NAME))?;
+    eventually(|| ensure_committed(bootstrap, NAME, "lines"))?;
     job.shut_down();
     Ok(())
 }

@@ -14,7 +14,7 @@ use project::install::{Need, ensure_packages};
 use project::workspace;
 use serde_json::{Value, json};
 
-use super::{Outcome, Skip, Test, brokers_with, logs, run_suite};
+use super::{Outcome, Skip, Test, brokers_with, logs, run_suite, selection};
 use crate::security::{self, Protocol, secrets};
 
 /// A module whose tests need a broker.
@@ -132,7 +132,7 @@ impl Module {
                 names.extend(tests_in(&fs::read_to_string(file.path())?, self.calls));
             }
         }
-        names.retain(|name| !skips.iter().any(|skip| skip.test == *name));
+        names.retain(|name| selection::includes(name) && !skips.iter().any(|skip| skip.test == *name));
         let names: Vec<String> = names.into_iter().collect();
         let mut tests = command(self.binary(), ["-test.v=test2json", "-test.timeout=20m"]);
         tests.args(["-test.run", &format!("^({})$", names.join("|"))]).current_dir(folder);

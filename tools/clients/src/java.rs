@@ -19,6 +19,9 @@ use super::logs;
 const STORED: &str = "stored";
 const TEMPORARY: &str = "temporary";
 
+/// For a JVM that starts quickly.
+pub(crate) const FLAGS: [&str; 3] = ["-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"];
+
 /// Fetches the jars if necessary, and compiles the programs. Returns the version of Kafka's jars.
 pub(crate) fn install(client: &str) -> Result<String> {
     ensure_packages(Need::Clients)?;
@@ -69,7 +72,7 @@ pub(crate) fn start(client: &str, class: &str, arguments: &[&str]) -> Result<Pro
 
 /// The command that runs a class of the client or of Kafka.
 pub(crate) fn program(client: &str, class: &str) -> Result<Command> {
-    let mut java = kafka::java(&["-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"], &class_path(client))?;
+    let mut java = kafka::java(&FLAGS, &class_path(client))?;
     java.arg(format!("-Djava.io.tmpdir={}", home(client).join(TEMPORARY).display())).arg(class);
     Ok(java)
 }

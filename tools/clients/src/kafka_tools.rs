@@ -1,5 +1,7 @@
-//! Apache Kafka's own programs, which use its Java client: console, verifiable and performance tools. The gate tests
-//! Kafka's admin tools (tests/black_box/clients).
+//! Apache Kafka's own programs, which use its Java client: console, verifiable, performance and transaction tools.
+//! The gate tests Kafka's other admin tools (tests/black_box/clients).
+
+mod transactions;
 
 use std::fs;
 use std::process::Command;
@@ -9,16 +11,22 @@ use project::command::capture;
 use project::install::{Need, ensure_packages, kafka};
 use serde_json::Value;
 
+use self::transactions::{abort, terminate};
 use super::checks::{Check, run_checks};
-use super::{Skip, Test, logs, security};
+use super::{Skip, Test, kcat, logs, security};
+use crate::lines::eventually;
 
 const NAME: &str = "kafka-tools";
 const RECORDS: usize = 20_000;
 
-const CHECKS: [Check; 3] = [
+const CHECKS: [Check; 7] = [
     ("what the console producer sends is what the console consumer prints", console),
-    ("verifiable consumers of a group go on where the one before has committed", verifiable),
+    ("verifiable consumers of a group go on where the one before has committed", |at| verifiable(at, "classic")),
+    ("so do verifiable consumers with the protocol of KIP-848", |at| verifiable(at, "consumer")),
     ("the performance tools write and read every record", performance),
+    ("the performance tool writes in transactions", transactional_performance),
+    ("kafka-transactions.sh shows an open transaction, and terminates it", terminate),
+    ("kafka-transactions.sh aborts a transaction in a partition", abort),
 ];
 
 pub(crate) fn install(_client: &str) -> Result<String> {
@@ -49,8 +57,9 @@ fn console(bootstrap: &str) -> Result<()> {
     Ok(())
 }
 
-fn verifiable(bootstrap: &str) -> Result<()> {
-    let mut producer = tool("VerifiableProducer", bootstrap, "verifiable")?;
+fn verifiable(bootstrap: &str, protocol: &str) -> Result<()> {
+    let name = &format!("verifiable-{protocol}");
+    let mut producer = tool("VerifiableProducer", bootstrap, name)?;
     let printed = capture(producer.args(["--max-messages", &RECORDS.to_string(), "--acks", "-1"]))?;
     ensure!(
         count(&printed, "producer_send_success", None)? == RECORDS,
@@ -58,14 +67,14 @@ fn verifiable(bootstrap: &str) -> Result<()> {
     );
     let mut read = 0;
     for _half in 0..2 {
-        let mut consumer = tool("VerifiableConsumer", bootstrap, "verifiable")?;
-        consumer.args(["--group-id", "verifiable", "--reset-policy", "earliest"]);
+        let mut consumer = tool("VerifiableConsumer", bootstrap, name)?;
+        consumer.args(["--group-id", name, "--group-protocol", protocol, "--reset-policy", "earliest"]);
         let printed = capture(consumer.args(["--max-messages", &(RECORDS / 2).to_string()]))?;
         ensure!(!printed.contains("\"success\":false"), "offsets were not committed:\n{printed}");
         read += count(&printed, "records_consumed", Some("count"))?;
     }
     ensure!(read == RECORDS, "{read} of {RECORDS} records were read");
-    ensure_all_committed(bootstrap, "verifiable")
+    ensure_committed(bootstrap, name, name)
 }
 
 fn performance(bootstrap: &str) -> Result<()> {
@@ -81,11 +90,22 @@ fn performance(bootstrap: &str) -> Result<()> {
     Ok(())
 }
 
-/// Fails unless a group has committed the end offset of every partition that it has read.
-pub(crate) fn ensure_all_committed(bootstrap: &str, group: &str) -> Result<()> {
+fn transactional_performance(bootstrap: &str) -> Result<()> {
+    let mut producer = tool("ProducerPerformance", bootstrap, "transactional")?;
+    producer.args(["--num-records", &RECORDS.to_string(), "--record-size", "100", "--throughput", "-1"]);
+    capture(producer.args(["--transactional-id", "performance", "--transaction-duration-ms", "20"]))?;
+    eventually(|| {
+        let read = kcat::read(bootstrap, "transactional", "%o")?.lines().count();
+        ensure!(read == RECORDS, "{read} of {RECORDS} records are committed");
+        Ok(())
+    })
+}
+
+/// Fails unless a group has committed the end offset of every partition of a topic that it has read.
+pub(crate) fn ensure_committed(bootstrap: &str, group: &str, topic: &str) -> Result<()> {
     let mut command = security::tool("consumer.group.ConsumerGroupCommand", bootstrap)?;
     let described = capture(command.args(["--group", group, "--describe"]))?;
-    let rows = described.lines().filter(|line| line.starts_with(group));
+    let rows = described.lines().filter(|line| line.split_whitespace().take(2).eq([group, topic]));
     let lags: Vec<&str> = rows.filter_map(|row| row.split_whitespace().nth(5)).collect();
     ensure!(!lags.is_empty() && lags.iter().all(|lag| *lag == "0"), "records are left:\n{described}");
     Ok(())

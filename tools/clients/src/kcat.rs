@@ -11,7 +11,13 @@ pub(crate) struct Producer(Child);
 
 impl Producer {
     pub(crate) fn start(bootstrap: &str, topic: &str) -> Result<Self> {
-        let mut kcat = kcat(bootstrap, &["-P", "-t", topic, "-X", "enable.idempotence=true"]);
+        Self::start_with(bootstrap, topic, &["enable.idempotence=true"])
+    }
+
+    /// With a `transactional.id`, all lines form one transaction, which [`Self::finish`] commits.
+    pub(crate) fn start_with(bootstrap: &str, topic: &str, settings: &[&str]) -> Result<Self> {
+        let mut kcat = kcat(bootstrap, &["-P", "-E", "-t", topic]);
+        kcat.args(settings.iter().flat_map(|setting| ["-X", setting]));
         Ok(Self(kcat.stdin(Stdio::piped()).spawn().context("kcat")?))
     }
 
@@ -21,6 +27,11 @@ impl Producer {
         let status = self.0.wait()?;
         ensure!(status.success(), "the producer ended with {status}");
         Ok(())
+    }
+
+    pub(crate) fn kill(mut self) -> Result<()> {
+        self.0.kill()?;
+        Ok(self.0.wait().map(drop)?)
     }
 
     fn input(&mut self) -> io::Result<&mut impl Write> {
@@ -38,10 +49,16 @@ impl Write for Producer {
     }
 }
 
-/// Reads all records currently in a topic, one per line. In `format`, `%k` is the key and `%s` the value.
+/// Reads all committed records currently in a topic, one per line. In `format`, `%k` is the key and `%s` the value.
 pub(crate) fn read(bootstrap: &str, topic: &str, format: &str) -> Result<String> {
     let format = format!("{format}\n");
     capture(&mut kcat(bootstrap, &["-C", "-t", topic, "-o", "beginning", "-e", "-q", "-f", &format]))
+}
+
+/// Counts the records in a topic, including those of aborted and open transactions.
+pub(crate) fn count_uncommitted(bootstrap: &str, topic: &str) -> Result<usize> {
+    let mut kcat = kcat(bootstrap, &["-C", "-t", topic, "-o", "beginning", "-e", "-q", "-f", "."]);
+    Ok(capture(kcat.args(["-X", "isolation.level=read_uncommitted"]))?.len())
 }
 
 pub(crate) fn kcat(bootstrap: &str, arguments: &[&str]) -> Command {

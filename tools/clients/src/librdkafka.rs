@@ -10,14 +10,14 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use project::command::{cargo, command, output, quietly};
 use project::install::{Need, ensure_packages, kafka, once};
 use project::workspace;
 use serde_json::Value;
 
 use self::security::{Access, RIGS, rig_of};
-use super::{Outcome, Skip, Test, brokers_with, logs};
+use super::{Outcome, Skip, Test, brokers_with, logs, selection};
 
 const NAME: &str = "librdkafka";
 const CRATE: &str = "rdkafka-sys";
@@ -27,31 +27,33 @@ const SECONDS_MAX: &str = "600";
 /// The tests expect these settings. The delay lets both members of a new group join its first generation.
 const SETTINGS: [&str; 2] = ["num.partitions=4", "group.initial.rebalance.delay.ms=500"];
 /// Tests that depend on timing. They also fail now and then against Apache Kafka, so they get a second attempt.
-const TRIED_TWICE: [&str; 8] = ["0026", "0030", "0041", "0084", "0086", "0091", "0093", "0102"];
+const TRIED_TWICE: [&str; 9] = ["0026", "0030", "0041", "0055", "0084", "0086", "0091", "0093", "0102"];
 
-/// Subtests that share one function, and must therefore be selected by the description that the test prints.
-const NAMED_PARTS: [(&str, &[&str]); 2] = [
-    (
-        "0055",
-        &[
-            "standard settings",
-            "low linger.ms",
-            "microsecond linger.ms",
-            "high linger.ms",
-            "linger.ms < 1000",
-            "no acks (0ms)",
-            "idempotence (10ms)",
-            "transactions (35ms)",
-        ],
-    ),
-    ("0061", &["lag without transactions", "lag with transactions"]),
-];
+/// Tests of consumer groups, which run a second time with the protocol of KIP-848.
+const BOTH_PROTOCOLS: [&str; 11] =
+    ["0018", "0033", "0045", "0056", "0069", "0081", "0102", "0103", "0113", "0118", "0122"];
+/// This test skips itself with the classic protocol.
+const ONLY_KIP_848: &str = "0153";
+/// Ends the name of a test that runs with that protocol.
+const KIP_848: &str = " KIP-848";
 
 /// One invocation of the test program. It runs either all tests with a given number, or a single subtest.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Job {
     number: String,
     part: Option<String>,
+    uses_kip_848: bool,
+}
+
+impl Job {
+    fn whole(number: &str) -> Self {
+        Self { number: number.to_owned(), part: None, uses_kip_848: false }
+    }
+
+    fn name(&self) -> String {
+        let part = self.part.as_ref().map(|part| format!("/{part}")).unwrap_or_default();
+        format!("{}{part}{}", self.number, if self.uses_kip_848 { KIP_848 } else { "" })
+    }
 }
 
 /// Builds the library and its tests; returns the version.
@@ -69,6 +71,7 @@ pub(crate) fn install(_client: &str) -> Result<String> {
         quietly(command("make", [&jobs, "libs"]).current_dir(home()))?;
         quietly(command("make", [&jobs, "-C", "tests", "build"]).current_dir(home()))
     })?;
+    quietly(command("chmod", ["+x", "tests/java/run-class.sh"]).current_dir(home()))?;
     Ok(version)
 }
 
@@ -79,7 +82,8 @@ pub(crate) fn run(_client: &str, skips: &[Skip]) -> Result<Vec<Test>> {
     let mut results = Vec::new();
     for scenario in ["default", "noautocreate"] {
         let creates = format!("auto.create.topics.enable={}", scenario == "default");
-        let jobs = jobs(&numbers(&listed, scenario), skips, |number| parts(&tests, number))?;
+        let mut jobs = jobs(&numbers(&listed, scenario), skips, |number| parts(&tests, number))?;
+        jobs.retain(|job| selection::includes(&job.name()));
         for rig @ (protocol, own) in RIGS {
             let jobs: Vec<Job> = jobs.iter().filter(|job| rig_of(job) == rig).cloned().collect();
             if jobs.is_empty() {
@@ -126,26 +130,34 @@ fn numbers(listed: &str, scenario: &str) -> Vec<String> {
     numbers
 }
 
-/// Returns one job per test number. If some subtests of a test are skipped, each remaining subtest gets its own job.
+/// Returns one job per test number and protocol. If some subtests of a test are skipped, each remaining subtest gets its own job.
 fn jobs(numbers: &[String], skips: &[Skip], parts: impl Fn(&str) -> Result<Vec<String>>) -> Result<Vec<Job>> {
-    let skipped = |test: &str| skips.iter().any(|skip| skip.test == test);
     let mut jobs = Vec::new();
-    for number in numbers.iter().filter(|number| !skipped(number)) {
-        if !skips.iter().any(|skip| skip.test.starts_with(&format!("{number}/"))) {
-            jobs.push(Job { number: number.clone(), part: None });
-            continue;
+    for uses_kip_848 in [false, true] {
+        let names = skips.iter().map(|skip| skip.test.as_str());
+        let skipped: Vec<&str> = names
+            .filter_map(|name| name.strip_suffix(KIP_848).map_or(Some(name), |it| uses_kip_848.then_some(it)))
+            .collect();
+        let runs = |number: &&str| match *number {
+            ONLY_KIP_848 => uses_kip_848,
+            _ => !uses_kip_848 || BOTH_PROTOCOLS.contains(number),
+        };
+        for number in numbers.iter().map(String::as_str).filter(runs).filter(|number| !skipped.contains(number)) {
+            let whole = Job { uses_kip_848, ..Job::whole(number) };
+            if !skipped.iter().any(|test| test.starts_with(&format!("{number}/"))) {
+                jobs.push(whole);
+                continue;
+            }
+            let left =
+                parts(number)?.into_iter().filter(|part| !skipped.contains(&format!("{number}/{part}").as_str()));
+            jobs.extend(left.map(|part| Job { part: Some(part), ..whole.clone() }));
         }
-        let left = parts(number)?.into_iter().filter(|part| !skipped(&format!("{number}/{part}")));
-        jobs.extend(left.map(|part| Job { number: number.clone(), part: Some(part) }));
     }
     Ok(jobs)
 }
 
-/// Returns the names of a test's subtests, from `NAMED_PARTS` or else from the functions in its source file.
+/// Returns the names of a test's subtests: the functions in its source file.
 fn parts(tests: &Path, number: &str) -> Result<Vec<String>> {
-    if let Some((_, parts)) = NAMED_PARTS.iter().find(|(named, _)| *named == number) {
-        return Ok(parts.iter().copied().map(str::to_owned).collect());
-    }
     for entry in fs::read_dir(tests)? {
         let path = entry?.path();
         let is_source = path.extension().is_some_and(|extension| extension == "c" || extension == "cpp");
@@ -166,6 +178,7 @@ fn parts_in(source: &str) -> Vec<String> {
             parts.push(function.to_owned());
         }
     }
+    parts.retain(|part| !part.ends_with("_mock"));
     parts
 }
 
@@ -180,8 +193,8 @@ fn run_all(jobs: Vec<Job>, build: &Path, scenario: &str, bootstrap: &str, access
         ),
     )?;
     let scripts = kafka::scripts()?;
-    let run_one = |job: &Job, attempt: &str| -> Result<Test> {
-        let mut name = job.part.as_ref().map_or_else(|| job.number.clone(), |part| format!("{}/{part}", job.number));
+    let run_one = |job: &Job, attempt: &str| -> Result<Option<Test>> {
+        let mut name = job.name();
         if scenario != "default" {
             name = format!("{name} {scenario}");
         }
@@ -190,24 +203,27 @@ fn run_all(jobs: Vec<Job>, build: &Path, scenario: &str, bootstrap: &str, access
         test.current_dir(build.join("tests")).env("LD_LIBRARY_PATH", "../src:../src-cpp");
         test.env("RDKAFKA_TEST_CONF", &configuration).env("TEST_KAFKA_VERSION", "4.0.0");
         test.env("KAFKA_PATH", &scripts).env("BROKERS", bootstrap).env("TESTS", &job.number);
+        test.env("TEST_CONSUMER_GROUP_PROTOCOL", if job.uses_kip_848 { "consumer" } else { "classic" });
         test.envs(access.variables.iter().cloned());
         if let Some(part) = &job.part {
             // The text printed for a part begins with `function:line`.
-            let is_function = !part.contains(' ');
-            test.env("SUBTESTS", if is_function { format!("{part}:") } else { part.clone() });
+            test.env("SUBTESTS", format!("{part}:"));
         }
         let output = fs::File::create(&log)?;
         let status = test.stdout(output.try_clone()?).stderr(output).status()?;
-        let printed = fs::read(&log)?;
-        Ok(Test { name, outcome: outcome(status.success(), &String::from_utf8_lossy(&printed)), log })
+        let printed = String::from_utf8_lossy(&fs::read(&log)?).into_owned();
+        let outcome = outcome(status.success(), &printed);
+        // A part that belongs to another scenario or protocol has not run, and does not count.
+        let has_run = job.part.as_ref().is_none_or(|part| printed.contains(&format!("[ {part}:")));
+        Ok((has_run || outcome != Outcome::Passed).then_some(Test { name, outcome, log }))
     };
     let (left, done) = (Mutex::new(jobs.into_iter()), Mutex::new(Vec::new()));
     let work = || -> Result<()> {
         while let Some(job) = { left.lock().expect("no test panics").next() } {
-            let mut test = run_one(&job, "")?;
+            let Some(mut test) = run_one(&job, "")? else { continue };
             if test.outcome == Outcome::Failed && TRIED_TWICE.contains(&job.number.as_str()) {
                 println!("librdkafka {}: failed, once more", test.name);
-                test = run_one(&job, "-again")?;
+                test = run_one(&job, "-again")?.unwrap_or(test);
             }
             println!("{NAME} {test}");
             done.lock().expect("no test panics").push(test);
@@ -219,7 +235,6 @@ fn run_all(jobs: Vec<Job>, build: &Path, scenario: &str, bootstrap: &str, access
         workers.into_iter().try_for_each(|worker| worker.join().expect("no test panics"))
     })?;
     let mut done = done.into_inner().expect("no test panics");
-    ensure!(!done.is_empty(), "no test ran");
     done.sort_by(|one, other| one.name.cmp(&other.name));
     Ok(done)
 }
@@ -275,10 +290,13 @@ struct test tests[] = {
     fn a_partly_skipped_test_runs_its_other_parts() {
         let skip = |test: &str| Skip { client: NAME.into(), test: test.into(), reason: "no ACLs".into() };
         let source = "static void do_acls(int n) {\n        SUB_TEST(\"%d\", n);\nstatic void do_topics(\n        int n) {\n  SUB_TEST_QUICK();\n";
-        let job = |number: &str, part: Option<&str>| Job { number: number.into(), part: part.map(str::to_owned) };
-        let numbers = ["0001", "0081", "0103"].map(str::to_owned);
-        let jobs = jobs(&numbers, &[skip("0081/do_acls"), skip("0103")], |_| Ok(parts_in(source))).expect("a source");
-        assert_eq!(jobs, [job("0001", None), job("0081", Some("do_topics"))]);
+        let numbers = ["0001", "0018", "0081", "0103", "0153"].map(str::to_owned);
+        let skips = ["0018/do_topics KIP-848", "0081/do_acls", "0103"].map(skip);
+        let jobs = jobs(&numbers, &skips, |_| Ok(parts_in(source))).expect("a source");
+        let names: Vec<String> = jobs.iter().map(Job::name).collect();
+        let expected =
+            ["0001", "0018", "0081/do_topics", "0018/do_acls KIP-848", "0081/do_topics KIP-848", "0153 KIP-848"];
+        assert_eq!(names, expected);
     }
 
     #[test]

@@ -61,7 +61,7 @@ impl<W: Write> Lines<W> {
 }
 
 /// Builds a line of two words: the first is unique, and the second repeats every 100 lines.
-fn line(number: usize) -> String {
+pub(crate) fn line(number: usize) -> String {
     format!("line-{number} word-{}", number % 100)
 }
 
@@ -79,9 +79,27 @@ pub(crate) fn ensure_arrived(wanted: &[String], arrived: &str) -> Result<()> {
     Ok(())
 }
 
+/// Fails unless `arrived` has each of these lines once, and no other.
+pub(crate) fn ensure_once(wanted: &[String], arrived: &str) -> Result<()> {
+    ensure_arrived(wanted, arrived)?;
+    let mut unseen: HashSet<&str> = wanted.iter().map(String::as_str).collect();
+    let extra: Vec<&str> = arrived.lines().filter(|line| !unseen.remove(line)).collect();
+    ensure!(extra.is_empty(), "{} lines are repeated or unexpected, the first is {:?}", extra.len(), extra[0]);
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_missing_a_repeated_and_an_unexpected_line_are_detected() {
+        let wanted = ["a", "b"].map(str::to_owned);
+        assert!(ensure_once(&wanted, "b\na\n").is_ok());
+        for arrived in ["a\n", "a\na\n", "a\nb\na\n", "a\nb\nc\n"] {
+            assert!(ensure_once(&wanted, arrived).is_err(), "{arrived:?}");
+        }
+    }
 
     #[test]
     fn lines_are_written_until_a_condition_holds() {

@@ -1,5 +1,5 @@
 //! Runs the clients' own test suites and our tests with other clients against this broker, and updates the table in
-//! docs/compatibility.md. `cargo xtask clients` forwards to this program.
+//! docs/compatibility.md. `cargo xtask clients` and `cargo xtask exactly-once` forward to this program.
 //!
 //! Owns: the list of suites, and the verdict. Each suite has a module, which installs and runs it.
 //! Invariants: every test must pass, unless `tests/clients/skips.txt` says why it is left out; only a suite that passed
@@ -8,6 +8,7 @@
 
 mod checks;
 mod connect;
+mod exactly_once;
 mod flink;
 mod go;
 mod java;
@@ -20,6 +21,7 @@ mod network;
 mod node;
 mod python;
 mod security;
+mod selection;
 mod skips;
 mod streams;
 mod table;
@@ -28,11 +30,12 @@ use std::fmt;
 use std::fs::{self, File};
 use std::path::PathBuf;
 use std::process::{Command, ExitCode};
+use std::sync::OnceLock;
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
-use clap::Parser;
 use clap::builder::PossibleValuesParser;
+use clap::{Parser, Subcommand};
 use harness::broker;
 use harness::cluster::{Cluster, ports};
 use project::command::build_server;
@@ -48,6 +51,9 @@ const PORT: u16 = 9092;
 /// not lose its leaderships.
 const LONG_SESSIONS: &str = "broker.session.timeout.ms=9000";
 
+/// Holds the keys and the brokers' data. Runs of different suites share no folder, so they can go on at the same time.
+static RUN_FOLDER: OnceLock<PathBuf> = OnceLock::new();
+
 /// Runs the clients' own test suites, and updates the table in docs/compatibility.md.
 #[derive(Parser)]
 #[command(name = "cargo xtask clients", bin_name = "cargo xtask clients")]
@@ -55,12 +61,24 @@ struct Options {
     /// Run only this client's suite (may be repeated).
     #[arg(long, value_name = "NAME", value_parser = PossibleValuesParser::new(SUITES.map(|suite| suite.client)))]
     only: Vec<String>,
+    /// Run only the tests whose names contain this text (may be repeated). The table is not changed.
+    #[arg(long, value_name = "TEXT", requires = "only")]
+    test: Vec<String>,
     /// Run only those tests of librdkafka that take seconds, as the gate does. The table is not changed.
     #[arg(long, conflicts_with = "only")]
     quick: bool,
     /// Connect over SASL_SSL, with ACLs and with TLS between the brokers. The results get rows of their own.
     #[arg(long, conflicts_with = "quick")]
     secure: bool,
+    #[command(subcommand)]
+    task: Option<Task>,
+}
+
+#[derive(Subcommand)]
+enum Task {
+    /// Kills brokers and transactional applications again and again: each input must be in the output exactly once.
+    #[command(hide = true, override_usage = "cargo xtask exactly-once [OPTIONS]")]
+    ExactlyOnce(exactly_once::Options),
 }
 
 /// A client and its tests.
@@ -131,7 +149,11 @@ fn main() -> ExitCode {
 /// Runs the suites, and updates the table in the docs for each suite that passed.
 fn run(options: &Options) -> Result<()> {
     build_server()?;
-    security::prepare(options.secure)?;
+    if let Some(Task::ExactlyOnce(options)) = &options.task {
+        return exactly_once::run(options);
+    }
+    begin(if options.quick { "quick" } else { options.only.first().map_or("all", String::as_str) }, options.secure)?;
+    selection::choose(&options.test);
     if options.quick {
         return run_quick();
     }
@@ -163,6 +185,7 @@ fn run(options: &Options) -> Result<()> {
                 continue;
             }
         };
+        ensure!(!tests.is_empty(), "{} has no such test", suite.client);
         let bad: Vec<&Test> = tests.iter().filter(|test| test.outcome != Outcome::Passed).collect();
         let (passed, seconds) = (tests.len() - bad.len(), started.elapsed().as_secs());
         println!(
@@ -171,7 +194,7 @@ fn run(options: &Options) -> Result<()> {
             bad.len(),
             skips.len()
         );
-        if bad.is_empty() {
+        if bad.is_empty() && options.test.is_empty() {
             table::write(&table::Row {
                 client: &client,
                 about: suite.about,
@@ -183,6 +206,14 @@ fn run(options: &Options) -> Result<()> {
         failures.extend(bad.into_iter().map(|test| format!("{} {test}", suite.client)));
     }
     ensure!(failures.is_empty(), "{} tests failed:\n{}", failures.len(), failures.join("\n"));
+    Ok(())
+}
+
+/// Makes the keys of this run, in a folder with this name.
+fn begin(run: &str, is_secure: bool) -> Result<()> {
+    let folder = workspace::empty_folder(workspace::target().join("client-runs").join(run))?;
+    security::prepare(&workspace::empty_folder(folder.join("secrets"))?, is_secure)?;
+    RUN_FOLDER.get_or_init(|| folder);
     Ok(())
 }
 
@@ -229,7 +260,7 @@ fn brokers_with(
     settings: &[&str],
     adapt: fn(i32, broker::Options) -> broker::Options,
 ) -> Result<Cluster> {
-    let folder = workspace::empty_folder(workspace::target().join("client-brokers"))?;
+    let folder = workspace::empty_folder(RUN_FOLDER.get().expect("the run has begun").join("brokers"))?;
     let options = |node| {
         let mut options = broker::Options::with(&[settings, &[LONG_SESSIONS]].concat());
         let (_, port) = ports(PORT, nodes).find(|(id, _)| *id == node).expect("a node of this cluster");

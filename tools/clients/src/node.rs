@@ -9,7 +9,7 @@ use project::install::{Need, ensure_packages, once};
 use project::workspace;
 use serde_json::Value;
 
-use super::{Outcome, Skip, Test, brokers, run_suite};
+use super::{Outcome, Skip, Test, brokers, run_suite, selection};
 
 /// The folder with the npm packages. The tests are copied into it, because Node.js looks for packages from the
 /// importing file's folder.
@@ -35,7 +35,8 @@ pub(crate) fn run(client: &str, skips: &[Skip]) -> Result<Vec<Test>> {
     let cluster = brokers(3, &["group.initial.rebalance.delay.ms=0"])?;
     let file = &format!("{client}.test.mjs");
     fs::copy(workspace::root().join("tests/clients").join(file), home().join(file)).context(file.to_owned())?;
-    let mut node = command("node", ["--test", "--test-reporter=tap", file]);
+    let mut node = command("node", ["--test", "--test-reporter=tap"]);
+    node.args(selection::texts().iter().map(|text| format!("--test-name-pattern={text}"))).arg(file);
     node.current_dir(home()).env("BOOTSTRAP", cluster.bootstrap());
     run_suite(client, &mut node, |printed| printed.lines().filter_map(outcome).collect())
 }
@@ -46,7 +47,8 @@ fn outcome(line: &str) -> Option<(String, Outcome)> {
         Some(rest) => (Outcome::Failed, rest),
         None => (Outcome::Passed, line),
     };
-    Some((rest.strip_prefix("ok ")?.split_once(" - ")?.1.to_owned(), outcome))
+    let (_, name) = rest.strip_prefix("ok ")?.split_once(" - ")?;
+    (!name.contains("# SKIP test name does not match")).then(|| (name.to_owned(), outcome))
 }
 
 #[cfg(test)]

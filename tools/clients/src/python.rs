@@ -10,7 +10,7 @@ use project::install::python::{environment, pip};
 use project::install::{Need, ensure_packages};
 use project::workspace;
 
-use super::{Outcome, PORT, Skip, Test, brokers, brokers_with, run_suite};
+use super::{Outcome, PORT, Skip, Test, brokers, brokers_with, run_suite, selection};
 use crate::security::{ACLS, Protocol, secrets};
 
 const REQUIREMENTS: &str = "tests/clients/requirements.txt";
@@ -97,6 +97,7 @@ fn run(pytest: &mut Command, client: &str, skips: &[Skip]) -> Result<Vec<Test>> 
     for skip in skips {
         pytest.args(["--deselect", &skip.test]);
     }
+    pytest.args(["-k", &selection::texts().join(" or ")]);
     run_suite(client, pytest, |printed| printed.lines().filter_map(outcome).collect())
 }
 

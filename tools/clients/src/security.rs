@@ -3,13 +3,13 @@
 //! Invariants: a secure cluster has no listener in plain text unless a suite adds one, and its brokers use mutual TLS
 //!   among themselves. ACLs are on, and allow what no ACL names, as the clients' own test rigs have it.
 
+use std::path::Path;
 use std::process::Command;
 use std::sync::OnceLock;
 
 use anyhow::Result;
 use harness::secrets::{AUTHORIZER, Secrets, USER};
 use project::install::kafka;
-use project::workspace;
 
 pub(crate) const ACLS: [&str; 2] = [AUTHORIZER, "allow.everyone.if.no.acl.found=true"];
 const JAVA_FILE: &str = "java.properties";
@@ -50,8 +50,8 @@ impl Protocol {
 }
 
 /// Makes the keys of this run. Must be called once, before the other functions.
-pub(crate) fn prepare(is_secure: bool) -> Result<()> {
-    let secrets = Secrets::create(&workspace::empty_folder(workspace::target().join("client-secrets"))?)?;
+pub(crate) fn prepare(folder: &Path, is_secure: bool) -> Result<()> {
+    let secrets = Secrets::create(folder)?;
     let protocol = if is_secure { Protocol::SaslSsl } else { Protocol::Plaintext };
     secrets.write(JAVA_FILE, &secrets.for_java(protocol.name()))?;
     secrets.write(KCAT_FILE, &secrets.for_librdkafka(protocol.name()))?;

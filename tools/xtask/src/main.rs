@@ -46,6 +46,9 @@ enum Task {
     Package(package::Options),
     /// Runs the clients' own test suites, and updates the table in docs/compatibility.md.
     Clients(Forwarded),
+    /// Kills brokers, Kafka Streams, Flink and Kafka's transactional copier again and again: each input must be in the
+    /// output exactly once.
+    ExactlyOnce(Forwarded),
     /// Simulates a broker and its clients on one thread from a seed. The arguments are passed to tools/sim.
     Sim(search::SimOptions),
     /// Runs every fuzz target for an equal share of the time.
@@ -119,7 +122,8 @@ fn main() -> std::process::ExitCode {
         Task::Schemas => schemas::run(),
         Task::Tools => install::all(),
         Task::Package(options) => package::run(&options),
-        Task::Clients(_) => clients(),
+        Task::Clients(_) => clients(2),
+        Task::ExactlyOnce(_) => clients(1),
         Task::Sim(options) => search::sim(&options),
         Task::Fuzz(options) => search::fuzz(&options),
         Task::Crash(options) => long_tests::crash(&options),
@@ -155,9 +159,9 @@ fn measure() -> Result<()> {
     forward(&build_release("measure")?, 1)
 }
 
-fn clients() -> Result<()> {
+fn clients(skipped: usize) -> Result<()> {
     run(gate_cargo("build").args(["--quiet", "--bin", "clients"]))?;
-    forward(&workspace::gate_binary("clients"), 2)
+    forward(&workspace::gate_binary("clients"), skipped)
 }
 
 /// Replaces this process with a tool, which gets all but the first `skipped` words of the command line.

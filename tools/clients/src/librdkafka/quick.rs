@@ -67,7 +67,7 @@ pub(crate) fn install() -> Result<()> {
 /// Runs the tests against a cluster.
 pub(crate) fn run() -> Result<Vec<Test>> {
     let cluster = brokers(3, &SETTINGS)?;
-    let jobs = NUMBERS.map(|number| Job { number: number.to_owned(), part: None });
+    let jobs = NUMBERS.map(Job::whole);
     run_all(jobs.to_vec(), &home(), "default", &cluster.bootstrap(), &Access::default())
 }
 

@@ -19,7 +19,7 @@ pub(super) const RIGS: [Rig; 4] = [SASL, SHORT_LOGINS, SSL, PLAIN];
 
 /// These tests skip themselves, wholly or in part, or fail on any other cluster. So they get this one in every run.
 const PINNED: [(Rig, &[&str]); 4] = [
-    (PLAIN, &["0016", "0049", "0052", "0068", "0075", "0109", "0115", "0119"]),
+    (PLAIN, &["0016", "0049", "0052", "0068", "0075", "0098", "0109", "0115", "0119"]),
     (SSL, &["0097"]),
     (SASL, &["0081", "0135"]),
     (SHORT_LOGINS, &["0142"]),

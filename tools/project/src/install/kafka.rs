@@ -73,8 +73,8 @@ pub fn tool(class: &str, bootstrap: &str) -> Result<Command> {
     Ok(java)
 }
 
-/// Creates a folder with `bin/kafka-topics.sh` and `bin/kafka-acls.sh`, as in Kafka's own distribution: other projects'
-/// tests call these scripts. They log in with the file that the variable `COMMAND_CONFIG` names, if it is set.
+/// Creates a folder with a few scripts and the client's jar, as in Kafka's own distribution: other projects' tests use
+/// them. The tools log in with the file that the variable `COMMAND_CONFIG` names, if it is set.
 pub fn scripts() -> Result<PathBuf> {
     const LOGIN: &str = r#"${COMMAND_CONFIG:+--command-config "$COMMAND_CONFIG"}"#;
     let (home, jars) = (jars().join("scripts"), jars().display().to_string());
@@ -82,10 +82,17 @@ pub fn scripts() -> Result<PathBuf> {
     let java = format!(
         "java -Xmx256m -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Dlog4j2.configurationFile={jars}/log4j2.properties"
     );
-    for (name, class) in [("bin/kafka-topics.sh", "TopicCommand"), ("bin/kafka-acls.sh", "AclCommand")] {
-        let text = format!("#!/bin/sh\nexec {java} -cp '{jars}/*' org.apache.kafka.tools.{class} {LOGIN} \"$@\"\n");
+    let tool = |class| format!("'{jars}/*' org.apache.kafka.tools.{class} {LOGIN}");
+    for (name, arguments) in [
+        ("bin/kafka-topics.sh", tool("TopicCommand")),
+        ("bin/kafka-acls.sh", tool("AclCommand")),
+        ("bin/kafka-run-class.sh", format!("\"$CLASSPATH\":'{jars}/*'")),
+    ] {
+        let text = format!("#!/bin/sh\nexec {java} -cp {arguments} \"$@\"\n");
         fs::write(home.join(name), text)?;
         fs::set_permissions(home.join(name), fs::Permissions::from_mode(0o755))?;
     }
+    let client = format!("kafka-clients-{}.jar", version()?);
+    fs::hard_link(Path::new(&jars).join(&client), workspace::empty_folder(home.join("libs"))?.join(&client))?;
     Ok(home)
 }
