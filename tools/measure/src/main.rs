@@ -10,12 +10,15 @@ mod failover;
 mod flamegraph;
 mod kafka;
 mod matrix;
+mod paired;
 mod producer_performance;
 mod ratio;
 mod security;
 mod soak;
+mod started;
 mod statistics;
 mod topics;
+mod transactions;
 mod versus;
 
 use std::process::ExitCode;
@@ -38,6 +41,8 @@ enum Task {
     Bench(bench::Options),
     /// Measures what TLS, logins and ACLs cost, and stores the results in bench-results/.
     Security(security::Options),
+    /// Measures transactions and fetch sessions beside Apache Kafka, and stores the results in bench-results/.
+    Transactions(transactions::Options),
     /// Draws a flame graph of a loaded broker.
     Flamegraph(flamegraph::Options),
     /// Kills or stops the leader of a loaded cluster again and again: measures how long clients wait.
@@ -52,6 +57,7 @@ fn main() -> ExitCode {
         Task::Versus(options) => versus::run(&options),
         Task::Bench(options) => bench::run(&options),
         Task::Security(options) => security::run(&options),
+        Task::Transactions(options) => transactions::run(&options),
         Task::Flamegraph(options) => flamegraph::run(&options),
         Task::Failover(options) => failover::run(&options),
         Task::Soak(options) => soak::run(&options),

@@ -7,7 +7,7 @@ use crate::statistics::{Spread, median};
 /// The results of one run against one broker. A field is `None` if the load does not report it.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 pub(crate) struct Turn {
-    /// Records per second.
+    /// Records per second; for loads of commits or transactions, those.
     pub msgs_per_s: Option<f64>,
     /// Throughput of record values, in MB (1,000,000 bytes) per second.
     pub mb_per_s: Option<f64>,

@@ -105,16 +105,24 @@ impl Offsets {
             .with_name(requests::topic_name(&self.topic))
             .with_partitions((0..self.partitions).map(partition).collect());
         let request = ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![topic]);
-        poll(LIMIT, PAUSE, &format!("every partition of {} has a leader that answers", self.topic), || {
-            // Loaded brokers answer late. Asking all before waiting keeps the answers close in time.
-            self.brokers.iter_mut().try_for_each(|broker| broker.send(&request, 2).map(drop))?;
-            let mut offsets = Vec::new();
-            for broker in &mut self.brokers {
-                let topics = broker.receive_last::<ListOffsetsRequest>()?.topics;
-                let led = topics.into_iter().flat_map(|topic| topic.partitions).filter(|found| found.error_code == 0);
-                offsets.extend(led.map(|found| found.offset));
-            }
-            Ok((offsets.len() == usize::try_from(self.partitions)?).then(|| offsets.iter().sum()))
-        })
+        // Kafka takes long to create thousands of logs, and frequent questions about them would slow it down.
+        let extra = Duration::from_millis(100) * self.partitions.try_into()?;
+        poll(
+            LIMIT + extra,
+            PAUSE + extra / 500,
+            &format!("every partition of {} has a leader that answers", self.topic),
+            || {
+                // Loaded brokers answer late. Asking all before waiting keeps the answers close in time.
+                self.brokers.iter_mut().try_for_each(|broker| broker.send(&request, 2).map(drop))?;
+                let mut offsets = Vec::new();
+                for broker in &mut self.brokers {
+                    let topics = broker.receive_last::<ListOffsetsRequest>()?.topics;
+                    let led =
+                        topics.into_iter().flat_map(|topic| topic.partitions).filter(|found| found.error_code == 0);
+                    offsets.extend(led.map(|found| found.offset));
+                }
+                Ok((offsets.len() == usize::try_from(self.partitions)?).then(|| offsets.iter().sum()))
+            },
+        )
     }
 }

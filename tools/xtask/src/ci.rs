@@ -42,7 +42,7 @@ enum Step {
     Tidy,
     /// Check that clippy finds nothing.
     Clippy,
-    /// Check the types of the status page's script, and lint it.
+    /// Check the types of the status page's script and of the benchmarks' Java clients, and lint them.
     Scripts,
     /// Run unit tests and the examples in the docs.
     Test,

@@ -91,6 +91,8 @@ enum Task {
     Bench(Forwarded),
     /// Measures what TLS, logins and ACLs cost, and stores the results in bench-results/.
     Security(Forwarded),
+    /// Measures transactions and fetch sessions beside Apache Kafka, and stores the results in bench-results/.
+    Transactions(Forwarded),
     /// Draws a flame graph of a loaded broker.
     Flamegraph(Forwarded),
     /// Kills or stops the leader of a loaded cluster again and again: measures how long clients wait.
@@ -140,7 +142,7 @@ fn main() -> std::process::ExitCode {
         Task::FollowerReads => long_tests::follower_reads(),
         Task::Damage(options) => long_tests::damage(&options),
         Task::Matrix(_) | Task::Versus(_) | Task::Bench(_) | Task::Flamegraph(_) => measure(),
-        Task::Security(_) | Task::Failover(_) | Task::Soak(_) => measure(),
+        Task::Security(_) | Task::Transactions(_) | Task::Failover(_) | Task::Soak(_) => measure(),
         Task::Upgrade(options) => upgrade::run(&options),
         Task::Powercut(options) => powercut::run(&options),
         Task::PowercutGuest(options) => powercut::run_guest(&options),

@@ -8,14 +8,15 @@ use std::rc::Rc;
 
 use anyhow::{Context, Result, ensure};
 use clap::ValueEnum;
+use harness::broker;
 use harness::cluster::Cluster;
-use harness::{PAUSE, broker, poll};
 use project::workspace;
 use serde::{Deserialize, Serialize};
 
 use super::Options;
 use crate::kafka;
-use crate::topics::{LIMIT, Topics};
+use crate::started::Started;
+use crate::topics::Topics;
 
 /// Both brokers check every five minutes by default, which is longer than a turn.
 const RETENTION_CHECK: &str = "log.retention.check.interval.ms=500";
@@ -59,15 +60,6 @@ pub(super) struct Brokers {
     started: Option<Rc<Started>>,
 }
 
-struct Started(Cluster);
-
-impl Drop for Started {
-    /// Kills the brokers: their data is not used again, and a clean stop of Kafka takes up to a minute.
-    fn drop(&mut self) {
-        self.0.brokers.iter_mut().for_each(|broker| broker.kill_if_running());
-    }
-}
-
 impl Brokers {
     /// Starts or reaches the brokers of all sides that have some.
     pub(super) fn of_each(sides: &[Side], options: &Options, folder: &Path, nodes: u16) -> Result<Vec<Self>> {
@@ -104,12 +96,8 @@ impl Brokers {
             true => kafka::start(&folder, port, nodes, &[&PROMPT_DELETION[..], &[RETENTION_CHECK]].concat())?,
             false => Cluster::chronik(&workspace::server(), &folder, port, nodes, |_| ours.clone())?,
         };
-        // Kafka listens before all brokers have registered.
-        let mut topics = Topics::at(&cluster.brokers[0])?;
-        let addresses = poll(LIMIT, PAUSE, "all brokers have registered", || {
-            Ok(Some(topics.brokers()?).filter(|addresses| addresses.len() == usize::from(nodes)))
-        })?;
-        Ok(Self { side, nodes, addresses, started: Some(Rc::new(Started(cluster))) })
+        let started = Started::new(cluster)?;
+        Ok(Self { side, nodes, addresses: started.addresses.clone(), started: Some(Rc::new(started)) })
     }
 
     /// The same brokers, with the topic configs of another side.
@@ -123,6 +111,6 @@ impl Brokers {
 
     /// The processes, if they run on this machine.
     pub(super) fn cluster(&self) -> Option<&Cluster> {
-        self.started.as_ref().map(|started| &started.0)
+        self.started.as_ref().map(|started| &started.cluster)
     }
 }

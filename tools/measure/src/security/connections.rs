@@ -38,23 +38,25 @@ pub(super) fn idle(rig: &Rig) -> Result<Value> {
 
 pub(super) fn logins(rig: &Rig) -> Result<Value> {
     let (side, settings, rates) = (rig.start(0, PROTOCOL, &[])?, settings(rig)?, RefCell::new(Vec::new()));
-    let mut result = rig.compare(["a producer beside 200 logins a second, over alone"], |with_logins| {
-        let (threads, started, is_over) =
-            (THREADS * u32::try_from(with_logins)?, Instant::now(), AtomicBool::new(false));
-        std::thread::scope(|scope| {
-            let (side, settings, is_over) = (&side, &settings, &is_over);
-            let spawn = |thread| scope.spawn(move || log_in_steadily(side, settings, started, thread, is_over));
-            let threads: Vec<_> = (0..threads).map(spawn).collect();
-            let figures = side.load(&rig.timed(STEADY));
-            is_over.store(true, Ordering::Relaxed);
-            let seconds = started.elapsed().as_secs_f64();
-            let counts = threads.into_iter().map(|thread| thread.join().map_err(|_| anyhow!("a thread panicked"))?);
-            let logins = counts.sum::<Result<u32>>()?;
-            rates.borrow_mut().extend((logins > 0).then(|| f64::from(logins) / seconds));
-            let figures = figures?;
-            Ok([Turn { p50_ms: figures.maybe("p50_ms"), p99_ms: figures.maybe("p99_ms"), ..Turn::default() }])
-        })
-    })?;
+    let mut result =
+        rig.options.paired.compare(["a producer beside 200 logins a second, over alone"], |with_logins| {
+            let (threads, started, is_over) =
+                (THREADS * u32::try_from(with_logins)?, Instant::now(), AtomicBool::new(false));
+            std::thread::scope(|scope| {
+                let (side, settings, is_over) = (&side, &settings, &is_over);
+                let spawn = |thread| scope.spawn(move || log_in_steadily(side, settings, started, thread, is_over));
+                let threads: Vec<_> = (0..threads).map(spawn).collect();
+                let figures = side.load(&rig.options.paired.timed(STEADY));
+                is_over.store(true, Ordering::Relaxed);
+                let seconds = started.elapsed().as_secs_f64();
+                let counts =
+                    threads.into_iter().map(|thread| thread.join().map_err(|_| anyhow!("a thread panicked"))?);
+                let logins = counts.sum::<Result<u32>>()?;
+                rates.borrow_mut().extend((logins > 0).then(|| f64::from(logins) / seconds));
+                let figures = figures?;
+                Ok([Turn { p50_ms: figures.maybe("p50_ms"), p99_ms: figures.maybe("p99_ms"), ..Turn::default() }])
+            })
+        })?;
     println!("  logins a second in each round: {:.0?}", rates.borrow());
     result["logins_per_s"] = json!(rates.into_inner());
     Ok(result)

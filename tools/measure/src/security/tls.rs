@@ -8,7 +8,8 @@ use anyhow::Result;
 use harness::process::Process;
 use serde_json::{Value, json};
 
-use super::{PORTS, Rig, Side, listeners};
+use super::{Rig, Side, listeners};
+use crate::paired::PORTS;
 use crate::ratio::Turn;
 use crate::topics::Topics;
 use crate::{disk, kafka};
@@ -27,7 +28,7 @@ pub(super) fn cpu(rig: &Rig) -> Result<Value> {
         warming.push([produced.cpu_s_per_gb, consumed.cpu_s_per_gb]);
     }
     let titles = ["produce over TLS: chronik over kafka", "consume over TLS: chronik over kafka"];
-    let mut result = rig.compare(titles, |side| turn(rig, &sides[side]))?;
+    let mut result = rig.options.paired.compare(titles, |side| turn(rig, &sides[side]))?;
     result["warm_up"] = json!({ "seconds": rig.options.warm_up, "cpu_s_per_gb": warming });
     Ok(result)
 }

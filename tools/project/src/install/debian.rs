@@ -72,7 +72,7 @@ const PACKAGES: &[(Need, &str, Probe)] = &[
     (Need::Packages, "xz-utils", Probe::Program("xz")),
     (Need::Profiles, "linux-perf", Probe::Program("perf")),
     (Need::Suites, "rapidjson-dev", Probe::File("/usr/include/rapidjson/rapidjson.h")),
-    (Need::Suites, "default-jdk-headless", Probe::Program("javac")),
+    (Need::Clients, "default-jdk-headless", Probe::Program("javac")),
     (Need::Clients, "golang-go", Probe::Program("go")),
     (Need::Clients, "npm", Probe::Program("npm")),
     (Need::PowerCut, "user-mode-linux", Probe::Program("linux.uml")),

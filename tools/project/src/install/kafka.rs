@@ -13,6 +13,7 @@ use crate::command::{command, exists, quietly};
 use crate::workspace;
 
 const POM: &str = "tests/kafka-tools/pom.xml";
+const LOADS: &str = "tools/measure/src/transactions/Loads.java";
 const COPY: &str = "org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy-dependencies";
 
 /// Kafka's tools log only warnings and errors, to standard error.
@@ -62,6 +63,18 @@ pub fn java(flags: &[&str], first: &str) -> Result<Command> {
     let (mut java, jars) = (command("java", flags), jars().display().to_string());
     java.arg(format!("-Dlog4j2.configurationFile={jars}/log4j2.properties")).args(["-cp", &format!("{first}{jars}/*")]);
     Ok(java)
+}
+
+/// Compiles the Java clients of `cargo xtask transactions`, and returns the folder with their classes. A warning of the
+/// compiler's lints is an error.
+pub fn compile_loads() -> Result<PathBuf> {
+    super::ensure_packages(super::Need::Clients)?;
+    install()?;
+    let classes = workspace::empty_folder(workspace::target().join("java-loads"))?;
+    // Two lints are off because they are about the manifests and annotations of the jars.
+    let mut compiler = command("javac", ["-proc:none", "-Xlint:all,-path,-classfile", "-Werror", "-d"]);
+    quietly(compiler.arg(&classes).arg("-cp").arg(jars().join("*")).arg(LOADS))?;
+    Ok(classes)
 }
 
 /// The command for one of Kafka's tools, with the JVM flags of `kafka-run-class.sh`. `class` is relative to

@@ -1,16 +1,18 @@
 //! Checks the status page's script with TypeScript's compiler, which reads its JSDoc types, and with a linter.
+//! Checks the Java clients of the benchmarks with the lints of their compiler.
 
 use std::fs;
 
 use anyhow::Result;
 use project::command::{command, quietly, run};
-use project::install::{Need, ensure_packages, once};
+use project::install::{Need, ensure_packages, kafka, once};
 use project::workspace;
 
 const FOLDER: &str = "src/admin/page";
 
 pub(super) fn check() -> Result<()> {
     ensure_packages(Need::Clients)?;
+    kafka::compile_loads()?;
     let (home, wanted) =
         (workspace::target().join("script-checkers"), workspace::read(format!("{FOLDER}/package.json"))?);
     once(&home, &wanted, || {
