@@ -3,12 +3,14 @@
 use std::time::{Duration, Instant};
 
 use harness::process::Process;
+use harness::requests::text;
+use kafka_protocol::messages::{FindCoordinatorRequest, ProduceRequest};
 use rdkafka::Message;
 use rdkafka::error::KafkaError;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 
 use crate::support::broker::Options;
-use crate::support::clients::{kafka_tool, run_tool};
+use crate::support::clients::kafka_tool;
 use crate::support::cluster::{Cluster, LIMIT, NODES};
 use crate::support::load::{self, Record};
 use crate::support::{eventually, temporary_folder};
@@ -85,60 +87,49 @@ fn only_committed_records_are_read_also_after_a_fence_and_a_restart() {
     });
 }
 
-/// The copier ends when it has copied what was there at its start.
-fn keep_running(copier: &mut Process) {
-    if !copier.is_running() {
-        copier.start().expect("it starts");
-    }
+#[test]
+fn a_first_batch_waits_for_a_slow_coordinator_as_long_as_its_request_allows() {
+    const STALL: Duration = Duration::from_millis(3500);
+    let state = ["transaction.state.log.num.partitions=1", "transaction.state.log.replication.factor=1"];
+    let cluster = Cluster::with(&[&state[..], &["broker.session.timeout.ms=30000"]].concat());
+    let find = FindCoordinatorRequest::default().with_key_type(1).with_key(text("shop"));
+    let coordinator = eventually(LIMIT, "the id has a coordinator", || {
+        let found = cluster[1].connect().ask(&find, 3);
+        (found.error_code == 0).then_some(found.node_id.0)
+    });
+    let instance = cluster[coordinator].connect().start_instance("shop", 60_000);
+    let leader = coordinator % 3 + 1;
+    let mut wire = cluster[leader].connect();
+    wire.create_topic_on("t", &[leader], &[]);
+    cluster.produce(leader, "t", 0, -1, b"plain");
+
+    cluster[coordinator].signal(libc::SIGSTOP);
+    let request = wire.send(&instance.produce("t", 0, b"first").with_timeout_ms(30_000), 12);
+    std::thread::sleep(STALL);
+    cluster[coordinator].signal(libc::SIGCONT);
+    let response = wire.receive::<ProduceRequest>(12, request);
+    assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
 }
 
-/// `CHRONIK_TEST_KILLS` makes this test longer.
+/// `cargo xtask exactly-once` also kills the copier and the brokers.
 #[test]
-fn kafkas_copier_copies_each_record_once_through_kills_of_brokers_and_of_itself() {
-    let kills: i32 = std::env::var("CHRONIK_TEST_KILLS").map_or(2, |kills| kills.parse().expect("a number"));
-    let (mut cluster, logs) = (start(&["in", "out"]), temporary_folder("copier-"));
+fn kafkas_copier_copies_each_record_once_although_it_aborts_transactions() {
+    let (cluster, logs) = (start(&["in", "out"]), temporary_folder("copier-"));
+    let written: Vec<String> = (0..200).map(|number| format!("{number:03}")).collect();
+    let records: Vec<Record> = written.iter().map(|value| Record::of(value.as_str())).collect();
+    load::produce(&cluster.bootstrap(), "in", 0, &[("enable.idempotence", "true")], &records);
     let arguments = format!(
-        "--broker-list {} --input-topic in --input-partition -1 --output-topic out --consumer-group copiers --group-mode \
-         --use-group-metadata --transactional-id copier --transaction-size 7 --enable-random-aborts",
+        "--broker-list {} --input-topic in --input-partition 0 --output-topic out --consumer-group copiers \
+         --use-group-metadata --transactional-id copier --transaction-size 5 --enable-random-aborts",
         cluster.bootstrap()
     );
     let mut copier =
-        Process::new(kafka_tool("TransactionalMessageCopier", &arguments), logs.path().join("log")).expect("it starts");
-    let mut written = Vec::new();
-    for round in 0..=kills {
-        let commits = |copier: &Process| copier.log().matches("ProcessLoop").count();
-        let before = commits(&copier);
-        for partition in 0..PARTITIONS {
-            let values: Vec<String> = (0..300).map(|number| format!("{round}-{partition}-{number}")).collect();
-            let records: Vec<Record> = values.iter().map(|value| Record::of(value.as_str())).collect();
-            load::produce(&cluster.bootstrap(), "in", partition, &[("enable.idempotence", "true")], &records);
-            written.extend(values);
-        }
-        eventually(4 * LIMIT, "the copier is at work", || {
-            keep_running(&mut copier);
-            (commits(&copier) > before).then_some(())
-        });
-        match round % 2 {
-            _ if round == kills => {}
-            0 => {
-                cluster.kill(&[1 + round / 2 % 3]);
-                cluster.launch(&[1 + round / 2 % 3]);
-            }
-            _ => copier.kill_if_running(),
-        }
-    }
-    let copied = eventually(4 * LIMIT, "all records are copied", || {
-        keep_running(&mut copier);
+        Process::new(kafka_tool("TransactionalMessageCopier", &arguments), logs.path().join("log")).expect("a log");
+    copier.start().expect("it starts");
+    assert!(copier.wait(4 * LIMIT).is_ok_and(|status| status.success()), "{}", copier.log_tail());
+    let copied = eventually(LIMIT, "all records are copied", || {
         Some(values(&cluster, "out", "read_committed")).filter(|copied| copied.len() >= written.len())
     });
-    written.sort();
-    assert!(copied == written, "{} of {} records: {}", copied.len(), written.len(), copier.log_tail());
+    assert_eq!(copied, written);
     assert!(values(&cluster, "out", "read_uncommitted").len() > written.len(), "no transaction was aborted");
-    copier.shut_down();
-    let bootstrap = cluster.bootstrap();
-    harness::poll(3 * LIMIT, Duration::from_secs(1), "no transaction is open", || {
-        let listed = run_tool("TransactionsCommand", &bootstrap, "list");
-        Ok((listed.contains("Complete") || listed.contains("Empty")).then_some(()))
-    })
-    .expect("the copier has ended its transaction");
 }

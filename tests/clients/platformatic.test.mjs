@@ -77,9 +77,13 @@ async function shareAndGoOn (protocol) {
   const second = await join(topic, group, protocol)
   const both = [first, second]
   await until(() => both.every(member => share(member) === PARTITIONS / 2), () => `shares: ${both.map(share)}`)
+  // A fetch from before the rebalance may still deliver another member's records. These records end such fetches.
+  await produce(topic, Array.from({ length: 100 }, (_, n) => `probe-${n}`))
+  const areProbed = () => both.every(member => member.values.length > 0) && new Set(both.flatMap(member => member.values)).size === 100
+  await until(areProbed, () => 'the probes have not come')
   const written = Array.from({ length: 1000 }, (_, n) => `before-${n}`)
   await produce(topic, written)
-  const values = () => both.flatMap(member => member.values)
+  const values = () => both.flatMap(member => member.values).filter(value => value.startsWith('before'))
   await until(() => values().length >= written.length, () => `${values().length} records came`)
   assert.deepEqual(values().toSorted(), written.toSorted())
   await leave(second)

@@ -11,6 +11,9 @@ use serde_json::Value;
 
 use super::{Outcome, Skip, Test, brokers, run_suite, selection};
 
+/// A failed test leaves its clients connected, which keeps Node.js running.
+const SECONDS_MAX: &str = "300";
+
 /// The folder with the npm packages. The tests are copied into it, because Node.js looks for packages from the
 /// importing file's folder.
 fn home() -> PathBuf {
@@ -35,7 +38,7 @@ pub(crate) fn run(client: &str, skips: &[Skip]) -> Result<Vec<Test>> {
     let cluster = brokers(3, &["group.initial.rebalance.delay.ms=0"])?;
     let file = &format!("{client}.test.mjs");
     fs::copy(workspace::root().join("tests/clients").join(file), home().join(file)).context(file.to_owned())?;
-    let mut node = command("node", ["--test", "--test-reporter=tap"]);
+    let mut node = command("timeout", [SECONDS_MAX, "node", "--test", "--test-reporter=tap"]);
     node.args(selection::texts().iter().map(|text| format!("--test-name-pattern={text}"))).arg(file);
     node.current_dir(home()).env("BOOTSTRAP", cluster.bootstrap());
     run_suite(client, &mut node, |printed| printed.lines().filter_map(outcome).collect())
