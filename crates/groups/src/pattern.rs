@@ -5,7 +5,7 @@
 //! Unicode, whose classes are large and slow to fold.
 
 use regex_automata::dfa::{Automaton, StartKind, dense};
-use regex_automata::nfa::thompson::{self, WhichCaptures};
+use regex_automata::nfa::thompson::{self, NFA, State, WhichCaptures};
 use regex_automata::util::start;
 use regex_automata::{Anchored, MatchKind};
 use regex_syntax::ParserBuilder;
@@ -14,8 +14,10 @@ use regex_syntax::hir::{Class, HirKind};
 const EXPRESSION_BYTES: usize = 8 << 10;
 const NFA_BYTES: usize = 256 << 10;
 const DFA_BYTES: usize = 1 << 20;
-/// Bounds the sets of NFA states that the DFA is built from, and with them the time.
+/// Bounds the sets of NFA states that the DFA is built from.
 const DETERMINIZE_BYTES: usize = 192 << 10;
+/// Bounds the time, which the library cannot do: visits of NFA states while the DFA is built, about.
+const STEPS: usize = 8 << 20;
 
 #[derive(Clone, Debug)]
 pub struct Pattern(dense::DFA<Vec<u32>>);
@@ -38,8 +40,10 @@ impl Pattern {
             // Otherwise `a|ab` would stop at its first alternative, and miss "ab".
             .match_kind(MatchKind::All)
             .accelerate(false)
-            .dfa_size_limit(Some(DFA_BYTES))
-            .determinize_size_limit(Some(DETERMINIZE_BYTES));
+            // Each transition, of four bytes, may follow every empty edge of the NFA.
+            .dfa_size_limit(Some(DFA_BYTES.min(STEPS / (1 + empty_edges(&nfa)) * 4)))
+            // Each set is gone through once for each class of bytes.
+            .determinize_size_limit(Some(DETERMINIZE_BYTES.min(STEPS / nfa.byte_classes().alphabet_len())));
         dense::Builder::new().configure(dfa).build_from_nfa(&nfa).map(Pattern).map_err(|_| too_complex())
     }
 
@@ -54,6 +58,16 @@ impl Pattern {
     pub fn heap_bytes(&self) -> usize {
         self.0.memory_usage()
     }
+}
+
+/// The edges that consume no input.
+fn empty_edges(nfa: &NFA) -> usize {
+    let edges = |state: &State| match state {
+        State::Union { alternates } => alternates.len(),
+        State::BinaryUnion { .. } => 2,
+        other => usize::from(other.is_epsilon()),
+    };
+    nfa.states().iter().map(edges).sum()
 }
 
 /// The parser's message draws the expression over several lines; the last one has the cause.
@@ -140,10 +154,13 @@ mod tests {
         let names: Vec<String> = (0..100).map(|number| format!("team-{}.orders.created.v1", number * 7919)).collect();
         let pattern = Pattern::compile(&names.join("|")).unwrap();
         assert!(names.iter().all(|name| pattern.matches(name)));
+        let prefixes: Vec<String> = names[..30].iter().map(|name| format!("(^{name}.*)")).collect();
+        assert!(Pattern::compile(&prefixes.join("|")).unwrap().matches("team-0.orders.created.v12"));
     }
 
     #[test]
     fn malformed_and_expensive_expressions_are_refused() {
+        let many_classes: String = (0..=255).step_by(2).map(|byte| format!(r"\x{byte:02X}")).collect();
         for (expression, cause) in [
             ("a(", "unclosed group"),
             ("a)|(b", "unopened group"),
@@ -155,6 +172,8 @@ mod tests {
             ("((a{1000}){1000}){1000}", "too complex"),
             (".*a.{40}", "too complex"),
             ("(.?){1000}", "too complex"),
+            // Its DFA is small, but each transition leads through thousands of NFA states.
+            (&format!("a{{0,100}}[^a](?:(?:b*){{1000}}){{3}}|[{many_classes}]"), "too complex"),
             (&format!("{}a{}", "(".repeat(2_000), ")".repeat(2_000)), "nested"),
             (&"a".repeat(10_000), "longer than"),
         ] {

@@ -1,7 +1,8 @@
 //! Subscriptions by regular expression. The group stores the topics that each expression matches.
 //!
-//! Only a member that subscribes with an expression resolves it, with its own permissions. Members with the same
-//! expression share the result, as in Kafka. The compiled form is not kept: it can be large, and is rarely needed.
+//! Members with the same expression share the result, as in Kafka. It has only topics that the resolving member may
+//! describe. So that members with different permissions do not undo each other's result, only the first of them by id
+//! resolves it again. The compiled form is not kept: it can be large, and is rarely needed.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,14 +19,14 @@ use crate::{Catalog, Error, Refusal, limits};
 pub(super) struct Regex {
     pub(super) resolved: Arc<Resolved>,
     /// The version of the catalog for which `resolved` is known to be right.
-    checked_version: Option<i64>,
+    checked_version: i64,
     /// The expression is not resolved again before this time.
     resolve_at: u64,
 }
 
 impl Regex {
     pub(super) fn new(resolved: Arc<Resolved>) -> Regex {
-        Regex { resolved, checked_version: None, resolve_at: 0 }
+        Regex { checked_version: resolved.catalog_version, resolved, resolve_at: 0 }
     }
 }
 
@@ -45,8 +46,11 @@ impl Group {
     ) -> Result<(), Refusal> {
         let Some(expression) = &draft.member.profile.regex else { return Ok(()) };
         let (known, catalog_version, now) = (self.regexes.get_mut(expression), catalog.version(), cx.now.monotonic_ms);
-        if known.as_ref().is_some_and(|known| known.checked_version == Some(catalog_version) || now < known.resolve_at)
-        {
+        if known.as_ref().is_some_and(|known| known.checked_version == catalog_version || now < known.resolve_at) {
+            return Ok(());
+        }
+        let mut earlier = self.members.range(..draft.member.id.clone());
+        if known.is_some() && earlier.any(|(_, member)| member.profile.regex.as_ref() == Some(expression)) {
             return Ok(());
         }
         let pattern = Pattern::compile(expression).map_err(|why| Refusal::new(Error::InvalidRegularExpression, why))?;
@@ -54,7 +58,7 @@ impl Group {
         let topics = names.map(Arc::from).collect();
         match known.filter(|known| known.resolved.topics == topics) {
             Some(known) => {
-                (known.checked_version, known.resolve_at) = (Some(catalog_version), now + limits::REGEX_PAUSE_MS);
+                (known.checked_version, known.resolve_at) = (catalog_version, now + limits::REGEX_PAUSE_MS);
             }
             None => draft.resolved = Some(Arc::new(Resolved { topics, catalog_version, timestamp_ms: cx.now.wall_ms })),
         }

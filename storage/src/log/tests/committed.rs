@@ -110,7 +110,8 @@ impl Rig {
         let stable_offset = self.log().last_stable_offset(high_watermark);
         assert!((min..=max).contains(&stable_offset), "the last stable offset is {stable_offset}, not {min} to {max}");
 
-        let readable = left.iter().filter(|(header, _)| header.record_count > 0 && header.base_offset < stable_offset);
+        // At the log start, the last stable offset may lie within a batch.
+        let readable = left.iter().filter(|(it, _)| it.record_count > 0 && it.last_offset() < stable_offset);
         let expected: Vec<i64> =
             readable.map(|(it, _)| it.base_offset).filter(|it| history.committed.contains(it)).collect();
         for bytes_max in [300, 1 << 20] {
