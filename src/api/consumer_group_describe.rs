@@ -12,7 +12,7 @@ use kafka_protocol::protocol::StrBytes;
 use crate::api::RequestContext;
 use crate::api::authorized_operations::{NOT_ASKED, ON_GROUP};
 use crate::api::catalog::Topics;
-use crate::api::groups::{ask_with_image, maybe_text, outcome, text};
+use crate::api::groups::{ask_with_image, each_once, maybe_text, outcome, text};
 
 /// The protocol that a member speaks.
 const CLASSIC: i8 = 0;
@@ -23,7 +23,7 @@ pub(super) async fn run(
     request: ConsumerGroupDescribeRequest,
 ) -> ConsumerGroupDescribeResponse {
     let operations = if request.include_authorized_operations { ON_GROUP } else { NOT_ASKED };
-    let groups = join_all(request.group_ids.into_iter().map(|group_id| describe(context, group_id))).await;
+    let groups = join_all(each_once(request.group_ids).map(|group_id| describe(context, group_id))).await;
     let groups = groups.into_iter().map(|group| group.with_authorized_operations(operations));
     ConsumerGroupDescribeResponse::default().with_groups(groups.collect())
 }

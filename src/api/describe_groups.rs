@@ -10,14 +10,14 @@ use kafka_protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse, Gr
 use kafka_protocol::protocol::StrBytes;
 
 use crate::api::authorized_operations::{NOT_ASKED, ON_GROUP};
-use crate::api::groups::{ask, maybe_text, outcome, text};
+use crate::api::groups::{ask, each_once, maybe_text, outcome, text};
 use crate::api::{Header, RequestContext};
 use crate::broker::Broker;
 
 pub(super) async fn run(context: &RequestContext, request: DescribeGroupsRequest) -> DescribeGroupsResponse {
     let operations = if request.include_authorized_operations { ON_GROUP } else { NOT_ASKED };
     let groups =
-        join_all(request.groups.into_iter().map(|group_id| describe(&context.broker, context.header, group_id))).await;
+        join_all(each_once(request.groups).map(|group_id| describe(&context.broker, context.header, group_id))).await;
     let groups = groups.into_iter().map(|group| group.with_authorized_operations(operations));
     DescribeGroupsResponse::default().with_groups(groups.collect())
 }

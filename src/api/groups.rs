@@ -11,9 +11,11 @@
 //! join_group::run      takes the outcome out of `Response::Join`, and builds Kafka's response
 //! ```
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use groups::{Effects, Error, Groups, Now, Response, Ticket};
+use kafka_protocol::messages::GroupId;
 use kafka_protocol::protocol::StrBytes;
 use metadata::controller::offsets_topic;
 use metadata::image::Image;
@@ -33,6 +35,12 @@ impl KafkaCode for Error {
 pub(super) fn partition_of(image: &Image, group_id: &str) -> Option<PartitionId> {
     let topic = offsets_topic(image)?;
     Some(PartitionId { topic_id: topic.id, partition: groups::partition_for(group_id, topic.partition_count()) })
+}
+
+/// Leaves out repetitions: a group's description may be large, and a request must not multiply it.
+pub(super) fn each_once(group_ids: Vec<GroupId>) -> impl Iterator<Item = GroupId> {
+    let mut seen = BTreeSet::new();
+    group_ids.into_iter().filter(move |id| seen.insert(id.clone()))
 }
 
 /// Sends a request to the coordinator of a group, if that is this broker. `ask` calls the method of [`Groups`] for the

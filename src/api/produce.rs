@@ -23,7 +23,7 @@ use kafka_protocol::messages::produce_response::{
 use kafka_protocol::protocol::StrBytes;
 use metadata::controller::is_internal_topic;
 use metadata::image::{Image, Topic};
-use model::{PartitionId, ShardId};
+use model::{PartitionId, ProducerId, ShardId};
 use replication::Acks;
 use security::acl::Operation;
 use security::quota::Rate;
@@ -117,7 +117,7 @@ pub(super) async fn start(context: &RequestContext, request: ProduceRequest) -> 
     }
     let is_v2 = header.version >= ADDS_PARTITIONS_SINCE;
     let transaction = request.transactional_id.as_ref().map(|id| InTransaction { id: id.as_str().into(), is_v2 });
-    let mut refused = false;
+    let (mut refused, mut producer) = (false, None);
     let mut slice = TimeSlice::new(&broker.rt, received);
     // The metadata of a new topic may arrive a moment later, so the request waits for it. If this batch were refused
     // and the next one accepted, their order would be wrong.
@@ -142,7 +142,7 @@ pub(super) async fn start(context: &RequestContext, request: ProduceRequest) -> 
                 Ok((topic, id)) => check(broker, &mut slice, topic, id, partition_data, &transaction).await,
                 Err(refusal) => Err(refusal),
             };
-            match checked {
+            match checked.and_then(|part| of_one_producer(part, &mut producer)) {
                 Ok(part) => {
                     let target = by_shard.entry(broker.shard_of(part.partition)).or_default();
                     target.slots.push(slot);
@@ -229,6 +229,21 @@ async fn check(
     };
     let (batch, header) = broker.batch_checks.admit(slice, &batch, allowed, codec).await.map_err(refuse)?;
     Ok(ProducePart { partition, batch, header, transaction: transaction.clone() })
+}
+
+/// A request in a transaction has a valid id and one producer, so it costs at most one question to the coordinator for
+/// each shard. `first` is the producer of its first batch.
+fn of_one_producer(part: ProducePart, first: &mut Option<(ProducerId, i16)>) -> Result<ProducePart, Refusal> {
+    let Some(transaction) = &part.transaction else { return Ok(part) };
+    if !transaction.has_valid_id() {
+        let message = format!("a transactional id has 1 to {} bytes", transactions::ID_BYTES);
+        return Err(Refusal::new(ResponseError::InvalidRequest, message));
+    }
+    let producer = (part.header.producer_id, part.header.producer_epoch);
+    if *first.get_or_insert(producer) != producer {
+        return Err(Refusal::new(ResponseError::InvalidRecord, "a transaction's batches have different producers"));
+    }
+    Ok(part)
 }
 
 impl Pending {

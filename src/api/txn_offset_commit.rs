@@ -58,6 +58,9 @@ async fn commit(context: &RequestContext, image: &Image, request: TxnOffsetCommi
     let producer = Producer { id: ProducerId(request.producer_id.0), epoch: request.producer_epoch };
     let transaction =
         InTransaction { id: request.transactional_id.as_str().into(), is_v2: header.version >= ADDS_GROUP_SINCE };
+    if !transaction.has_valid_id() {
+        return Err(ResponseError::InvalidRequest.code());
+    }
     let ask: GroupRequest = Box::new(move |groups, image, now, ticket, effects| {
         let commit = CommitOffsets {
             group_id: &request.group_id,

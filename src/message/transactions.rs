@@ -17,6 +17,13 @@ pub struct InTransaction {
     pub is_v2: bool,
 }
 
+impl InTransaction {
+    /// Checked before the id is sent to its coordinator.
+    pub(crate) fn has_valid_id(&self) -> bool {
+        (1..=transactions::ID_BYTES).contains(&self.id.len())
+    }
+}
+
 /// See [`super::ShardRequest::CoordinateTransaction`].
 pub struct CoordinateTransaction {
     /// The partition of `__transaction_state` that stores the transactional id.

@@ -11,4 +11,5 @@ mod order;
 mod records;
 mod requests;
 mod sessions;
+mod transactions;
 mod versions;

@@ -44,7 +44,7 @@ mod state;
 pub use coordinator::{Ended, Summary, Transactions};
 pub use effects::{Action, Effect, Effects, Limit};
 pub use error::Error;
-pub use limits::LAST_EPOCH;
+pub use limits::{ID_BYTES, LAST_EPOCH};
 pub use model::coordinator::{Now, Record, Ticket, WriteError, WriteId};
 pub use record::Malformed;
 pub use request::{AddPartitions, EndTransaction, InitProducer, ListTransactions, TopicNames};

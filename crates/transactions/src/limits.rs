@@ -4,7 +4,7 @@
 pub const LAST_EPOCH: i16 = i16::MAX - 1;
 
 /// Maximum length of a transactional id.
-pub(crate) const ID_BYTES: usize = 16_000;
+pub const ID_BYTES: usize = 16_000;
 
 /// Maximum number of transactional ids in one partition, which bounds its load time and a listing.
 pub(crate) const IDS: usize = 100_000;

@@ -88,12 +88,8 @@ impl<M: Machine> Coordinator<M> {
             batch = batch.in_transaction(producer);
         }
         let batch = batch.build();
-        if all
-            .cx
-            .view
-            .topic_config(self.partition.topic_id)
-            .is_some_and(|config| batch.len() > config.max_message_bytes)
-        {
+        let config = all.cx.view.topic_config(self.partition.topic_id);
+        if !M::BOUNDS_BATCHES && config.is_some_and(|config| batch.len() > config.max_message_bytes) {
             return Err(WriteError::TooLarge);
         }
         let offsets = all.replicas.append_own(self.partition, self.leader_epoch, &batch).map_err(write_error)?;

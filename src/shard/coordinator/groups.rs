@@ -43,6 +43,7 @@ impl Machine for Groups {
     type Counts = (Memory, Rebalances);
     const NAME: &str = "consumer groups";
     const HAS_PRODUCERS: bool = true;
+    const BOUNDS_BATCHES: bool = false;
 
     fn topic(image: &Image) -> Option<&Arc<Topic>> {
         offsets_topic(image)

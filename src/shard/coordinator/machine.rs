@@ -30,6 +30,8 @@ pub(in crate::shard) trait Machine: Sized + 'static {
     const NAME: &str;
     /// Whether the clients of its writes come back at once, as producers do, so that a flush cycle may wait for them.
     const HAS_PRODUCERS: bool;
+    /// Whether it bounds its batches by itself, so that `max.message.bytes` does not apply.
+    const BOUNDS_BATCHES: bool;
 
     fn topic(image: &Image) -> Option<&Arc<Topic>>;
     fn error(why: Unserved) -> Self::Error;

@@ -40,6 +40,8 @@ impl Machine for Transactions {
     type Counts = Ended;
     const NAME: &str = "transactions";
     const HAS_PRODUCERS: bool = false;
+    // With a lower limit, a transaction that has begun could never end.
+    const BOUNDS_BATCHES: bool = true;
 
     fn topic(image: &Image) -> Option<&Arc<Topic>> {
         transactions_topic(image)

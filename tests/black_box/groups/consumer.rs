@@ -2,7 +2,10 @@
 
 use harness::requests::{text, topic_name};
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
-use kafka_protocol::messages::{GroupId, ListConfigResourcesRequest, ListGroupsRequest, OffsetFetchRequest};
+use kafka_protocol::messages::{
+    ConsumerGroupDescribeRequest, DescribeGroupsRequest, GroupId, ListConfigResourcesRequest, ListGroupsRequest,
+    OffsetFetchRequest,
+};
 use rand::Rng;
 
 use super::{PARTITIONS, PAUSE, QUICK, coordinator, rounds};
@@ -182,5 +185,8 @@ fn bad_requests_get_kafkas_errors_and_change_nothing() {
         assert_eq!(wire.ask(&OffsetFetchRequest::default().with_groups(vec![fetch]), 9).groups[0].error_code, code);
     }
     assert_eq!(wire.describe_consumer_group(&group), before);
+    let thrice = vec![GroupId(text(&group)); 3];
+    assert_eq!(wire.ask(&ConsumerGroupDescribeRequest::default().with_group_ids(thrice.clone()), 0).groups.len(), 1);
+    assert_eq!(wire.ask(&DescribeGroupsRequest::default().with_groups(thrice), 5).groups.len(), 1);
     assert_eq!(before.members[0].subscribed_topic_names, [topic_name(&topic)]);
 }

@@ -56,7 +56,8 @@ fn members_that_join_together_share_one_run_of_the_assignor() {
     broker.topics.set(broker.id_of("t"), 1_000);
     (0..100).for_each(|number| join(&mut broker, &number.to_string()));
     let group = broker.consumer_group("g").unwrap();
-    assert_eq!((group.state, group.group_epoch, group.assignment_epoch), (GroupState::Assigning, 101, 2));
+    // The group exists only after the first join, so the pause begins with the second.
+    assert_eq!((group.state, group.group_epoch, group.assignment_epoch), (GroupState::Assigning, 101, 3));
     broker.advance_to(10);
     join(&mut broker, "0");
     let group = broker.consumer_group("g").unwrap();

@@ -1,0 +1,49 @@
+//! Transactional requests that no real client sends, and settings that must not stop a coordinator.
+
+use harness::requests::text;
+use kafka_protocol::messages::{ProduceRequest, ProducerId};
+
+use crate::support::broker::{Broker, Options};
+use crate::support::eventually;
+use crate::support::load::LIMIT;
+use crate::support::transactional_ids::{self, Instance};
+use crate::support::wire::Wire;
+
+const INVALID_REQUEST: i16 = 42;
+const INVALID_RECORD: i16 = 87;
+const ONE_PARTITION: [&str; 2] = ["offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1"];
+
+fn codes(wire: &mut Wire, request: &ProduceRequest) -> Vec<i16> {
+    let topics = wire.ask(request, 12).responses;
+    topics.iter().map(|topic| topic.partition_responses[0].error_code).collect()
+}
+
+#[test]
+fn a_request_has_a_valid_id_and_one_producer() {
+    let broker = Broker::start(Options::with(&ONE_PARTITION));
+    let mut wire = Wire::to_coordinator(&broker.bootstrap(), "g");
+    wire.create_topic("t", 1, 1);
+    let instance = wire.start_instance("id", 60_000);
+    for name in [String::new(), "x".repeat(16_001)] {
+        let misnamed = Instance { name: text(&name).into(), ..instance.clone() };
+        assert_eq!(codes(&mut wire, &misnamed.produce("t", 0, b"value")), [INVALID_REQUEST]);
+        let refused = wire.ask(&misnamed.commit_offset("g", "t", 1), 5);
+        assert_eq!(refused.topics[0].partitions[0].error_code, INVALID_REQUEST);
+    }
+    let other = Instance { id: ProducerId(instance.id.0 + 1), ..instance.clone() };
+    let mut request = instance.produce("t", 0, b"value");
+    request.topic_data.extend(other.produce("t", 0, b"value").topic_data);
+    assert_eq!(codes(&mut wire, &request), [0, INVALID_RECORD]);
+}
+
+#[test]
+fn a_transaction_times_out_though_its_records_exceed_max_message_bytes() {
+    let broker = Broker::start(Options::with(&[ONE_PARTITION[1], "message.max.bytes=200"]));
+    let mut wire = broker.connect();
+    wire.create_topic("t", 1, 1);
+    let instance = wire.start_instance(&"x".repeat(500), 1);
+    assert_eq!(transactional_ids::codes(&wire.ask(&instance.add("t", &[0]), 3)), [0]);
+    eventually(LIMIT, "it is aborted", || {
+        (wire.transaction_of(&instance).transaction_state.as_str() == "CompleteAbort").then_some(())
+    });
+}
