@@ -36,7 +36,7 @@ pub(super) async fn run(context: &RequestContext, mut request: ListTransactionsR
 
 async fn list(broker: &Broker, request: &ListTransactionsRequest) -> Result<Vec<TransactionState>, Code> {
     let expression = request.transactional_id_pattern.as_deref().filter(|expression| !expression.is_empty());
-    let pattern = expression.map(Pattern::compile).transpose().map_err(|_| INVALID_REGULAR_EXPRESSION)?;
+    let mut pattern = expression.map(Pattern::compile).transpose().map_err(|_| INVALID_REGULAR_EXPRESSION)?;
     let (image, me, filters) = (broker.image(), Some(broker.shard.cx.me), Arc::new(filters(request)));
     let led = transactions_topic(&image).into_iter().flat_map(|topic| {
         let led = topic.partitions.iter().filter(|(_, partition)| partition.leader == me);
@@ -48,14 +48,16 @@ async fn list(broker: &Broker, request: &ListTransactionsRequest) -> Result<Vec<
             transactions.list(now, ticket, &filters, effects);
         })
     });
-    let matches = |listed: &&Listed| pattern.as_ref().is_none_or(|pattern| pattern.matches(&listed.transactional_id));
     let mut states = Vec::new();
     for response in join_all(lists).await {
-        match outcome!(response, List) {
-            Ok(listed) => states.extend(listed.iter().filter(matches).map(describe)),
+        let all = match outcome!(response, List) {
             // Leadership of the partition has just moved. The new leader will list its ids.
-            Err(Error::NotCoordinator) => {}
-            Err(error) => return Err(error.code()),
+            Err(Error::NotCoordinator) => continue,
+            all => all.map_err(|error| error.code())?,
+        };
+        for listed in &all {
+            let matches = pattern.as_mut().map_or(Ok(true), |pattern| pattern.matches(&listed.transactional_id));
+            states.extend(matches.map_err(|_| INVALID_REGULAR_EXPRESSION)?.then(|| describe(listed)));
         }
     }
     Ok(states)

@@ -1,73 +1,69 @@
 //! The regular expressions that KIP-848 members subscribe with: RE2's syntax, matched against whole topic names.
 //!
-//! An expression becomes a DFA, so a match takes one step for each byte of the name, whatever a client has written.
-//! All other work is in `compile`, which gives up at the limits below. Topic names are ASCII, so the DFA knows no
-//! Unicode, whose classes are large and slow to fold.
+//! An expression becomes a lazy DFA: a transition is computed when a name first needs it, and costs one step from then
+//! on. A full DFA would be too large for ordinary expressions such as `.*-.{16}`. Topic names are ASCII, so the DFA
+//! knows no Unicode, whose classes are large and slow to fold.
 
-use regex_automata::dfa::{Automaton, StartKind, dense};
-use regex_automata::nfa::thompson::{self, NFA, State, WhichCaptures};
+use regex_automata::hybrid::dfa::{Cache, DFA};
+use regex_automata::nfa::thompson::{self, WhichCaptures};
 use regex_automata::util::start;
 use regex_automata::{Anchored, MatchKind};
 use regex_syntax::ParserBuilder;
-use regex_syntax::hir::{Class, HirKind};
+use regex_syntax::hir::{Class, Hir, HirKind, Look};
 
 const EXPRESSION_BYTES: usize = 8 << 10;
 const NFA_BYTES: usize = 256 << 10;
-const DFA_BYTES: usize = 1 << 20;
-/// Bounds the sets of NFA states that the DFA is built from.
-const DETERMINIZE_BYTES: usize = 192 << 10;
-/// Bounds the time, which the library cannot do: visits of NFA states while the DFA is built, about.
-const STEPS: usize = 8 << 20;
+/// Bounds the time for all names together. A new transition is charged one step for each state of the NFA.
+const STEPS: usize = 32 << 20;
 
-#[derive(Clone, Debug)]
-pub struct Pattern(dense::DFA<Vec<u32>>);
+/// Made for one pass over a list of names.
+#[derive(Debug)]
+pub struct Pattern {
+    dfa: DFA,
+    cache: Cache,
+    transitions_left: usize,
+}
 
 impl Pattern {
     /// # Errors
-    /// The message for the client, if the expression is malformed or too expensive.
+    /// The message for the client, if the expression is malformed or too large.
     pub fn compile(expression: &str) -> Result<Pattern, String> {
         if expression.len() > EXPRESSION_BYTES {
             return Err(format!("the regular expression is longer than {EXPRESSION_BYTES} bytes"));
         }
         let mut parser = ParserBuilder::new().unicode(false).utf8(false).octal(true).nest_limit(50).build();
         let syntax = parser.parse(&from_re2(expression)?).map_err(|error| malformed(&error))?;
-        let too_complex = || "the regular expression is too complex: use fewer repetitions or alternatives".to_owned();
+        let whole = Hir::concat(vec![syntax, Hir::look(Look::End)]);
         let nfa =
             thompson::Config::new().utf8(false).which_captures(WhichCaptures::None).nfa_size_limit(Some(NFA_BYTES));
-        let nfa = thompson::Compiler::new().configure(nfa).build_from_hir(&syntax).map_err(|_| too_complex())?;
-        let dfa = dense::Config::new()
-            .start_kind(StartKind::Anchored)
-            // Otherwise `a|ab` would stop at its first alternative, and miss "ab".
-            .match_kind(MatchKind::All)
-            .accelerate(false)
-            // Each transition, of four bytes, may follow every empty edge of the NFA.
-            .dfa_size_limit(Some(DFA_BYTES.min(STEPS / (1 + empty_edges(&nfa)) * 4)))
-            // Each set is gone through once for each class of bytes.
-            .determinize_size_limit(Some(DETERMINIZE_BYTES.min(STEPS / nfa.byte_classes().alphabet_len())));
-        dense::Builder::new().configure(dfa).build_from_nfa(&nfa).map(Pattern).map_err(|_| too_complex())
+        let nfa = thompson::Compiler::new().configure(nfa).build_from_hir(&whole).map_err(too_complex)?;
+        let transitions_left = STEPS / nfa.states().len();
+        let config = DFA::config().match_kind(MatchKind::All);
+        let dfa = DFA::builder().configure(config).build_from_nfa(nfa).map_err(too_complex)?;
+        Ok(Pattern { cache: dfa.create_cache(), dfa, transitions_left })
     }
 
-    pub fn matches(&self, topic: &str) -> bool {
-        let dfa = &self.0;
-        dfa.start_state(&start::Config::new().anchored(Anchored::Yes)).is_ok_and(|start| {
-            let end = topic.bytes().fold(start, |state, byte| dfa.next_state(state, byte));
-            dfa.is_match_state(dfa.next_eoi_state(end))
-        })
-    }
-
-    pub fn heap_bytes(&self) -> usize {
-        self.0.memory_usage()
+    /// # Errors
+    /// The message for the client, if the names so far have taken too long.
+    pub fn matches(&mut self, name: &str) -> Result<bool, String> {
+        let Pattern { dfa, cache, transitions_left } = self;
+        let mut state = dfa.start_state(cache, &start::Config::new().anchored(Anchored::Yes)).map_err(too_complex)?;
+        for byte in name.bytes() {
+            // No match ends before the name does, so only the dead state has a tag.
+            if state.is_tagged() {
+                return Ok(false);
+            }
+            if dfa.next_state_untagged(cache, state, byte).is_unknown() {
+                *transitions_left = transitions_left.checked_sub(1).ok_or_else(|| too_complex(()))?;
+            }
+            state = dfa.next_state(cache, state, byte).map_err(too_complex)?;
+        }
+        Ok(dfa.next_eoi_state(cache, state).map_err(too_complex)?.is_match())
     }
 }
 
-/// The edges that consume no input.
-fn empty_edges(nfa: &NFA) -> usize {
-    let edges = |state: &State| match state {
-        State::Union { alternates } => alternates.len(),
-        State::BinaryUnion { .. } => 2,
-        other => usize::from(other.is_epsilon()),
-    };
-    nfa.states().iter().map(edges).sum()
+fn too_complex<E>(_: E) -> String {
+    "the regular expression is too complex: use fewer repetitions or alternatives".to_owned()
 }
 
 /// The parser's message draws the expression over several lines; the last one has the cause.
@@ -82,7 +78,7 @@ fn from_re2(expression: &str) -> Result<String, String> {
     let mut rewritten = String::new();
     let mut rest = expression;
     while let Some(at) = rest.find('\\') {
-        rewritten.push_str(&rest[..at]);
+        rewritten.push_str(without_foreign_flags(&rest[..at])?);
         rest = &rest[at..];
         if let Some(quoted) = rest.strip_prefix(r"\Q") {
             let (literal, after) = quoted.split_once(r"\E").unwrap_or((quoted, ""));
@@ -100,13 +96,16 @@ fn from_re2(expression: &str) -> Result<String, String> {
         rewritten.push_str(&if is_class { ascii_part(escape)? } else { escape.to_owned() });
         rest = after;
     }
-    rewritten.push_str(rest);
-    // RE2 has neither flag. `u` would bring Unicode back, and after `x` white space could hide a `u`.
+    Ok(rewritten + without_foreign_flags(rest)?)
+}
+
+/// RE2 has neither flag. `u` would bring Unicode back, and after `x` white space could hide a `u`.
+fn without_foreign_flags(unescaped: &str) -> Result<&str, String> {
     let is_foreign = |after: &str| after.chars().take_while(char::is_ascii_alphabetic).any(|flag| "ux".contains(flag));
-    if rewritten.split("(?").skip(1).any(is_foreign) {
-        return Err("the regular expression is not valid: unrecognized flag".to_owned());
+    match unescaped.split("(?").skip(1).any(is_foreign) {
+        true => Err("the regular expression is not valid: unrecognized flag".to_owned()),
+        false => Ok(unescaped),
     }
-    Ok(rewritten)
 }
 
 /// The ASCII characters of a Unicode class, as a class in brackets. The parser allows those within other brackets.
@@ -142,25 +141,37 @@ mod tests {
             (r"\Qa.b\E-\w+", "a.b-x_1", "axb-x"),
             (r"\\Q|a\.b", "a.b", "Q"),
             (r"\p{Lu}[\pL\pN]+\PL", "Ab1-", "ab1-"),
+            (r"a\(?u", "au", "a"),
+            (".*orders.*|.*payments.*|.*users.*|.*invoices.*|.*refunds.*", "eu.users.v1", "eu.user.v1"),
+            (r".*-[\w-]{36}", "a-123e4567-e89b-12d3-a456-426614174000", "a-123e4567"),
+            (r"[\w.-]{1,100}\.[\w.-]{1,100}", "a.b", "ab"),
             (r"\p{Greek}|[[:alpha:]]\b.", "a-", "ab"),
         ] {
-            let pattern = Pattern::compile(expression).unwrap();
-            assert!(pattern.matches(matching) && !pattern.matches(other), "{expression}");
+            let mut pattern = Pattern::compile(expression).unwrap();
+            assert_eq!([matching, other].map(|name| pattern.matches(name)), [Ok(true), Ok(false)], "{expression}");
         }
     }
 
     #[test]
     fn a_long_list_of_names_is_not_too_expensive() {
         let names: Vec<String> = (0..100).map(|number| format!("team-{}.orders.created.v1", number * 7919)).collect();
-        let pattern = Pattern::compile(&names.join("|")).unwrap();
-        assert!(names.iter().all(|name| pattern.matches(name)));
-        let prefixes: Vec<String> = names[..30].iter().map(|name| format!("(^{name}.*)")).collect();
-        assert!(Pattern::compile(&prefixes.join("|")).unwrap().matches("team-0.orders.created.v12"));
+        let prefixes: Vec<String> = names.iter().map(|name| format!("(^{name}.*)")).collect();
+        for expression in [names.join("|"), prefixes.join("|")] {
+            let mut pattern = Pattern::compile(&expression).unwrap();
+            assert!(names.iter().all(|name| pattern.matches(name) == Ok(true)));
+            assert!((0..100_000).all(|number| pattern.matches(&format!("team-{number}.users")) == Ok(false)));
+        }
+    }
+
+    #[test]
+    fn matching_gives_up_when_names_keep_leading_to_new_states() {
+        let mut pattern = Pattern::compile(".*1.{30}|(?:x{1000}){8}").unwrap();
+        let refusal = (0..10_000_u64).find_map(|number| pattern.matches(&format!("{number:040b}")).err());
+        assert!(refusal.is_some_and(|message| message.contains("too complex")));
     }
 
     #[test]
     fn malformed_and_expensive_expressions_are_refused() {
-        let many_classes: String = (0..=255).step_by(2).map(|byte| format!(r"\x{byte:02X}")).collect();
         for (expression, cause) in [
             ("a(", "unclosed group"),
             ("a)|(b", "unopened group"),
@@ -170,10 +181,6 @@ mod tests {
             (r"\p{Nothing}", "not found"),
             (r"(?iu)[\w\W]", "unrecognized flag"),
             ("((a{1000}){1000}){1000}", "too complex"),
-            (".*a.{40}", "too complex"),
-            ("(.?){1000}", "too complex"),
-            // Its DFA is small, but each transition leads through thousands of NFA states.
-            (&format!("a{{0,100}}[^a](?:(?:b*){{1000}}){{3}}|[{many_classes}]"), "too complex"),
             (&format!("{}a{}", "(".repeat(2_000), ")".repeat(2_000)), "nested"),
             (&"a".repeat(10_000), "longer than"),
         ] {
@@ -187,7 +194,7 @@ mod tests {
         fn no_expression_panics(pieces in proptest::collection::vec(0..16_usize, 0..10)) {
             let all = ["\\", "p", "Q", "E", "{", "}", "L", "é", "[", "]", "(", "?", ")", "*", "|", "2"];
             let expression: String = pieces.into_iter().map(|at| all[at]).collect();
-            let _ = Pattern::compile(&expression).map(|pattern| pattern.matches("pL"));
+            let _ = Pattern::compile(&expression).map(|mut pattern| pattern.matches("pL"));
         }
     }
 }

@@ -36,6 +36,16 @@ impl Resolved {
     }
 }
 
+fn matching(expression: &str, catalog: &dyn Catalog) -> Result<BTreeSet<Arc<str>>, String> {
+    let (mut pattern, mut topics) = (Pattern::compile(expression)?, BTreeSet::new());
+    for name in catalog.names() {
+        if pattern.matches(name)? && catalog.may_describe(name) {
+            topics.insert(name.into());
+        }
+    }
+    Ok(topics)
+}
+
 impl Group {
     /// Resolves the sender's expression, if that is new or the catalog has changed.
     pub(super) fn resolve(
@@ -53,9 +63,7 @@ impl Group {
         if known.is_some() && earlier.any(|(_, member)| member.profile.regex.as_ref() == Some(expression)) {
             return Ok(());
         }
-        let pattern = Pattern::compile(expression).map_err(|why| Refusal::new(Error::InvalidRegularExpression, why))?;
-        let names = catalog.names().filter(|name| pattern.matches(name) && catalog.may_describe(name));
-        let topics = names.map(Arc::from).collect();
+        let topics = matching(expression, catalog).map_err(|why| Refusal::new(Error::InvalidRegularExpression, why))?;
         match known.filter(|known| known.resolved.topics == topics) {
             Some(known) => {
                 (known.checked_version, known.resolve_at) = (catalog_version, now + limits::REGEX_PAUSE_MS);
