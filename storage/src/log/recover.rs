@@ -107,6 +107,7 @@ impl<'a> Recovery<'a> {
             }
         }
         self.epochs.truncate_from_end(self.end_offset + 1);
+        self.rebuilds_aborts |= self.is_bare() && self.producers.transactions_start().is_some();
         // An interrupted truncation may have left a file with entries beyond the end. It must be kept up to date.
         let files = &self.found.abort_indexes;
         if let Some(base_offset) = if self.rebuilds_aborts { files.first() } else { files.last() } {
@@ -129,7 +130,7 @@ impl<'a> Recovery<'a> {
         let recovery_point = self.known.recovery_point.max(first_offset);
         // If there is no snapshot at all, no producer was known at the recovery point.
         self.producers = ProducerTable::default();
-        self.producers_from = if self.must_save() { first_offset } else { recovery_point };
+        self.producers_from = if self.must_save() || self.is_bare() { first_offset } else { recovery_point };
         while let Some(offset) = self.found.snapshots.last().copied().filter(|_| !self.config.injected.forget_producers)
         {
             let bytes = self.disk.read_small(&self.dir.join(segment_name(offset, "snapshot"))).await?;
@@ -186,6 +187,12 @@ impl<'a> Recovery<'a> {
             return Ok(Err("the newest producer snapshot cannot be used".to_owned()));
         }
         aborts::load(self.disk, self.dir, &self.found, &self.producers, self.producers_from).await
+    }
+    /// Are there only segments, as when an operator has deleted all that can be rebuilt? The lack of a snapshot then
+    /// proves nothing.
+    fn is_bare(&self) -> bool {
+        let Found { snapshots, indexes, abort_indexes, .. } = &self.found;
+        self.known.recovery_point > 0 && snapshots.is_empty() && indexes.is_empty() && abort_indexes.is_empty()
     }
     /// Must recovery write a new snapshot, because it has not used the newest one?
     fn must_save(&self) -> bool {

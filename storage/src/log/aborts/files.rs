@@ -10,7 +10,7 @@ use std::path::Path;
 
 use crate::disk::{Disk, DiskError};
 use crate::index::AbortIndex;
-use crate::log::file::segment_name;
+use crate::log::file::{SegmentFile, segment_name};
 use crate::log::maintenance::StepError;
 use crate::log::open::Found;
 use crate::log::{Log, small};
@@ -90,6 +90,15 @@ pub(in crate::log) async fn load(
         }
     }
     Ok(Ok(aborts))
+}
+
+/// The entries in one segment's file; none if it cannot be used.
+pub(in crate::log) async fn of_segment(file: &SegmentFile, base_offset: i64) -> Result<AbortIndex, DiskError> {
+    match file.disk.read_small(&file.dir.join(segment_name(base_offset, ABORTS_EXTENSION))).await {
+        Ok(bytes) => Ok(AbortIndex::from_bytes(&bytes).map(|(index, _)| index).unwrap_or_default()),
+        Err(error) if error.is_shortage() => Err(error),
+        Err(_) => Ok(AbortIndex::default()),
+    }
 }
 
 impl Log {

@@ -52,6 +52,11 @@ impl Traces {
         }
     }
 
+    /// Offsets are lost here. Markers may have been among them, and later ones are not theirs.
+    pub(in crate::log) fn on_loss(&mut self) {
+        self.open.clear();
+    }
+
     /// Reads the segments after the new one, until each of its transactions has ended.
     pub(in crate::log) async fn follow(&mut self, later: &LogFiles) -> Result<(), DiskError> {
         for segment in &later.segments {
@@ -66,8 +71,7 @@ impl Traces {
                             self.end(&marker, &header);
                         }
                     }
-                    // The markers may have been there, and later ones are not theirs.
-                    Some(Part::Hole(_)) => self.open.clear(),
+                    Some(Part::Hole(_)) => self.on_loss(),
                     None => break,
                 }
             }

@@ -6,11 +6,13 @@
 use std::ops::Range;
 
 use model::LeaderEpoch;
+use model::transaction::{Marker, Outcome, Producer};
 
 use super::rewrite::{Failure, Rewrite};
 use super::splice;
 use super::{Donor, Obstacle, RepairError, Sources};
 use crate::batch::{self, BatchHeader};
+use crate::index::AbortIndex;
 use crate::log::compact::Progress;
 use crate::log::files::{Excerpt, LogFiles};
 
@@ -25,11 +27,15 @@ pub(super) struct Filler<'a> {
     missing: Vec<Range<i64>>,
     /// Why a replica that may have missing offsets was not asked.
     no_answer: Option<String>,
+    /// What the segment's markers have aborted.
+    aborts: AbortIndex,
+    /// Set when the loss of offsets is accepted.
+    pub(super) has_lost: bool,
 }
 
 impl Filler<'_> {
-    pub(super) fn new<'a>(&Rewrite { files, progress, is_forced, .. }: &Rewrite<'a>) -> Filler<'a> {
-        Filler { files, progress, is_forced, missing: Vec::new(), no_answer: None }
+    pub(super) fn new<'a>(&Rewrite { files, progress, is_forced, .. }: &Rewrite<'a>, aborts: AbortIndex) -> Filler<'a> {
+        Filler { files, progress, is_forced, missing: Vec::new(), no_answer: None, aborts, has_lost: false }
     }
 
     /// Has every offset been supplied so far?
@@ -95,7 +101,8 @@ impl Filler<'_> {
             return Err(Failure::Conflict(conflict));
         }
         if let Some(accepted) = accepted.filter(|_| no_answer.is_none()) {
-            return Ok(self.gap(offsets.start..lacking_end.min(accepted.end), out));
+            self.has_lost = true;
+            return Ok(self.lost(offsets.start..lacking_end.min(accepted.end), out));
         }
         self.no_answer = self.no_answer.take().or(no_answer);
         match self.missing.last_mut().filter(|last| last.end == first) {
@@ -132,6 +139,21 @@ impl Filler<'_> {
     fn is_ours(&self, header: &BatchHeader, offset: i64) -> bool {
         let has_offset = (header.base_offset..header.end_offset()).contains(&offset);
         !has_offset || self.files.epochs.epoch_at(offset).is_none_or(|epoch| epoch == header.leader_epoch)
+    }
+
+    /// Appends a gap, and in it the abort markers that were there: consumers would otherwise take the aborted records for
+    /// committed ones. The markers' epochs are lost. Returns the end of `offsets`.
+    fn lost(&self, offsets: Range<i64>, out: &mut Vec<u8>) -> i64 {
+        let mut next = offsets.start;
+        for entry in self.aborts.marked_in(offsets.clone()) {
+            next = self.gap(next..entry.marker_offset, out);
+            let producer = Producer { id: entry.producer_id, epoch: 0 };
+            let mut marker = batch::marker(&Marker { producer, coordinator_epoch: 0, outcome: Outcome::Abort }, 0);
+            batch::assign(&mut marker, next, self.files.epochs.epoch_at(next).unwrap_or(LeaderEpoch(0)));
+            out.append(&mut marker);
+            next += 1;
+        }
+        self.gap(next..offsets.end, out)
     }
 
     /// Appends batches without records, one for each leader epoch. Returns the end of `offsets`.

@@ -12,7 +12,7 @@ use super::splice::Conflict;
 use super::{Donor, RepairError, STEP_BYTES, Sources};
 use crate::batch;
 use crate::disk::DiskError;
-use crate::log::aborts::{AbortFiles, Traces};
+use crate::log::aborts::{self, AbortFiles, Traces};
 use crate::log::compact::{CompactError, Output, Progress, ProgressChange};
 use crate::log::deleted::Deleted;
 use crate::log::file::{FileState, SegmentFile, segment_name};
@@ -108,12 +108,16 @@ impl Rewrite<'_> {
         pace: &impl AsyncFn(usize) -> bool,
     ) -> Result<Progress, Failure> {
         let mut walk = Walk::begin(self.segment, &self.files.epochs, self.segment.offsets.start).await?;
-        let (mut filler, mut batches) = (Filler::new(self), Vec::new());
+        let aborts = aborts::of_segment(&self.segment.file, self.segment.offsets.start).await?;
+        let (mut filler, mut batches) = (Filler::new(self, aborts), Vec::new());
         loop {
             let mut wanted = self.copy_own(&mut walk, &mut batches).await?;
             let kept = batches.split_off(wanted.at);
             loop {
                 self.add(output, traces, &mut batches, &filler, pace).await?;
+                if std::mem::take(&mut filler.has_lost) {
+                    traces.on_loss();
+                }
                 if wanted.offsets.is_empty() {
                     break;
                 }

@@ -70,12 +70,14 @@ fn only_a_missing_file_makes_a_start_read_the_log() {
         rig.report.scanned_bytes
     };
     assert!(scan(rig) <= rig.config.segment_bytes);
-    for extension in ["txnindex", "snapshot"] {
-        for offset in rig.offsets_of_files(extension) {
-            sim_block_on(&rig.sim, rig.disk.remove_if_there(&rig.path(&segment_name(offset, extension)))).unwrap();
+    for extensions in [&["txnindex"][..], &["snapshot"], &["txnindex", "snapshot", "index", "timeindex"]] {
+        for extension in extensions {
+            for offset in rig.offsets_of_files(extension) {
+                sim_block_on(&rig.sim, rig.disk.remove_if_there(&rig.path(&segment_name(offset, extension)))).unwrap();
+            }
         }
         sim_block_on(&rig.sim, rig.disk.sync_dir(&rig.dir)).unwrap();
-        assert!(scan(rig) > 3 * rig.config.segment_bytes, "without any {extension}");
+        assert!(scan(rig) > 3 * rig.config.segment_bytes, "without any {extensions:?}");
         assert!(scan(rig) <= rig.config.segment_bytes, "the files are written again");
     }
 }
@@ -103,6 +105,29 @@ fn aborted_records_that_a_repair_brings_back_stay_aborted() {
             pair.check();
             pair.restart(LEADER, 0);
         }
+    }
+}
+
+#[test]
+fn a_transaction_keeps_its_outcome_when_the_loss_of_its_marker_is_accepted() {
+    for (commits, kept) in [([false, true], 2), ([true, false], 0)] {
+        let mut pair = Pair::new(LogFaults::default());
+        for commits in commits {
+            pair.apply(Op::Write { producer: 1, key: 1 });
+            pair.apply(Op::End { producer: 1, commits, raises_epoch: true });
+        }
+        pair.fill();
+        pair.maintain(LEADER, NO_CUT);
+        let rig = &mut pair.rigs[LEADER];
+        let first = rig.stored[0].bytes.len() as u64;
+        assert!(rig.sim.flip_bit(&rig.segment_path(0), first + 30, 0));
+        rig.repair(0, &[], std::slice::from_ref(&(1..2))).expect("the loss is accepted");
+        pair.maintain(LEADER, NO_CUT);
+        let rig = &mut pair.rigs[LEADER];
+        assert_eq!(rig.consume(0, 4, 1 << 20), [kept]);
+        rig.log = None;
+        rig.open().expect("it opens");
+        assert_eq!(rig.consume(0, 4, 1 << 20), [kept]);
     }
 }
 
