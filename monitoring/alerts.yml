@@ -261,7 +261,7 @@ groups:
       - alert: ChronikMemoryBudget
         expr: |
           max by (cluster, instance, budget)
-            (chronik_memory_used_bytes{budget=~"groups|group_members"} / (chronik_memory_limit_bytes > 0)) > 0.6
+            (chronik_memory_used_bytes{budget=~"groups|group_members|transactions"} / (chronik_memory_limit_bytes > 0)) > 0.6
           or sum by (cluster, instance, budget) (chronik_memory_used_bytes{budget="partitions"})
             / sum by (cluster, instance, budget) (chronik_memory_limit_bytes) > 0.8
         for: 15m

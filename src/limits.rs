@@ -310,5 +310,8 @@ pub(crate) const TRUNCATE_RETRY_MAX: Duration = Duration::from_millis(100);
 /// bounds a batch waits for its request's timeout: a busy cluster could miss a short limit at every attempt.
 pub(crate) const ENLISTING_MIN: Duration = Duration::from_secs(3);
 pub(crate) const ENLISTING_MAX: Duration = Duration::from_secs(30);
+/// The most abort markers in one read of committed records. A read from disk lists its aborted transactions before it
+/// knows where it ends, and would otherwise list those of the whole segment.
+pub(crate) const ABORTS_PER_READ: usize = 1_024;
 /// The maximum number of open transactions in one partition. Their producers cannot be forgotten.
 pub(crate) const OPEN_TRANSACTIONS_MAX: usize = 20_000;

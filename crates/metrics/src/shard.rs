@@ -156,6 +156,10 @@ metric_set! {
         member_memory: Gauge = "chronik_memory_used_bytes{budget=\"group_members\"}";
         /// New members are refused above this, and those of new groups above three quarters of it, bytes.
         member_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"group_members\"}";
+        /// Memory that transactional ids and their transactions would be charged if each of the shard's partitions of `__transaction_state` were like its fullest, bytes.
+        transaction_memory: Gauge = "chronik_memory_used_bytes{budget=\"transactions\"}";
+        /// Transactions cannot grow above this, and new ids are refused above three quarters of it, bytes.
+        transaction_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"transactions\"}";
         /// Bytes that compaction has removed from logs.
         compaction_removed: Counter = "chronik_compaction_removed_bytes_total";
         /// 1 while the disk stalls, is full or cannot be read, so that other brokers should lead.

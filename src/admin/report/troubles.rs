@@ -112,7 +112,7 @@ pub(super) fn find(
         add(Severity::Warning, what, "Spread the load over more partitions, let producers batch more, or add brokers.");
     }
     let is_full = |used: i64, max: i64| max > 0 && used as f64 >= FULL_SHARE * max as f64;
-    // Each shard has its own budgets for groups, and refuses new groups from three quarters on.
+    // Each shard has its own budgets for groups and transactions, and refuses new ones from three quarters on.
     let is_any_full = |budget: fn(&ShardMetrics) -> [&Gauge; 2]| {
         metrics.shards.iter().map(|it| budget(it)).any(|[used, max]| is_full(used.get(), max.get() / 4 * 3))
     };
@@ -120,6 +120,7 @@ pub(super) fn find(
         ("partitions", is_full(sum(|it| &it.partition_memory), sum(|it| &it.partition_memory_max))),
         ("consumer groups", is_any_full(|it| [&it.group_memory, &it.group_memory_max])),
         ("members of groups", is_any_full(|it| [&it.member_memory, &it.member_memory_max])),
+        ("transactional ids", is_any_full(|it| [&it.transaction_memory, &it.transaction_memory_max])),
     ];
     for (name, _) in budgets.iter().filter(|(_, is_full)| *is_full) {
         let remedy = "It refuses new ones at the limit. Delete unused ones, or give the broker more memory.";

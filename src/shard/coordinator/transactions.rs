@@ -133,6 +133,9 @@ impl TransactionCoordinators {
     pub(in crate::shard) fn update_metrics(&self) {
         let summaries: Vec<_> = self.all().iter().map(|it| it.state.borrow().machine.summary()).collect();
         self.cx.metrics.set_transactions(&summaries, self.cx.rt.wall_ms());
+        let fullest = self.all().iter().map(|it| it.state.borrow().machine.memory()).max().unwrap_or(0);
+        self.cx.metrics.transaction_memory.set_size(fullest * self.local_partitions());
+        self.cx.metrics.transaction_memory_max.set_size(self.cx.budgets.memory.transactions);
     }
 }
 

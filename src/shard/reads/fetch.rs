@@ -10,6 +10,7 @@ use storage::batch::ForConsumers;
 use storage::log::ReadError;
 
 use super::Reads;
+use crate::limits;
 use crate::message::{FetchError, FetchOutcome, FetchPart, Fetched, Isolation, ShardFetch};
 use crate::shard::replicas::{LocalReplica, Read, Role};
 
@@ -78,7 +79,8 @@ impl Reads {
         if let Some(ahead) = done.ahead {
             dir.read_ahead(ahead, false);
         }
-        empty.aborted.retain(|aborted| aborted.first_offset < done.next_offset);
+        empty.aborted.retain(|aborted| aborted.first_offset < done.next_offset && !done.records.is_empty());
+        empty.aborted.shrink_to_fit();
         Ok(Fetched { records: done.records, next_offset: done.next_offset, is_backlog, ..empty })
     }
 
@@ -120,8 +122,11 @@ impl Reads {
         if preferred_replica.is_some() || part.offset > log_end {
             return Ok((Fetched { preferred_replica, ..empty }, None));
         }
-        let end_offset =
+        let mut end_offset =
             if self.cx.config.injected.serve_unreplicated { log_end } else { empty.end_offset(call.isolation) };
+        if call.isolation == Isolation::ReadCommitted {
+            end_offset = replica.log.end_within_aborts(part.offset..end_offset, limits::ABORTS_PER_READ);
+        }
         match replica.plan_read(part.offset..end_offset, part.bytes_max.min(limit.bytes), limit.at_least_one) {
             // The list belongs to the plan: compaction may replace the segment during the read.
             Ok(read) if call.isolation == Isolation::ReadCommitted && part.offset < read.end_offset_max() => {

@@ -72,7 +72,7 @@ impl Replicas {
         &self,
         call: &WriteMarker,
     ) -> Result<(Option<i64>, impl Future<Output = Result<(), ProduceError>> + use<>), ProduceError> {
-        let WriteMarker { partition: id, leader_epoch, marker, .. } = *call;
+        let WriteMarker { partition: id, leader_epoch, mut marker, .. } = *call;
         let wait = |end_offset| self.until_replicated(id, leader_epoch, end_offset, Awaited::Written);
         let origin = call.prepare_offset.map(|offset| (marker.coordinator_epoch, offset));
         let (last, state) = {
@@ -84,6 +84,10 @@ impl Replicas {
             return Ok((None, wait(last.end_offset)));
         }
         check(call, state)?;
+        if call.prepare_offset.is_none() {
+            // An operator's epoch must not fence the coordinator, whose markers would then be refused for ever.
+            marker.coordinator_epoch = state.map_or(0, |state| state.coordinator_epoch.max(0));
+        }
         let offsets = self.append_own(id, leader_epoch, &batch::marker(&marker, self.cx.rt.wall_ms()))?;
         let last = LastMarker { origin: origin.or(last.and_then(|last| last.origin)), end_offset: offsets.end };
         if let Some(LocalReplica { role: Role::Leader(leading), log, .. }) = self.table_mut().get_mut(id) {

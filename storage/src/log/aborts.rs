@@ -9,7 +9,7 @@
 mod files;
 mod traces;
 
-pub(super) use files::{ABORTS_EXTENSION, AbortFiles, index_extensions, load};
+pub(super) use files::{ABORTS_EXTENSION, AbortFiles, index_extensions, load, of_segment};
 pub(super) use traces::Traces;
 
 use std::ops::Range;
@@ -36,6 +36,12 @@ impl Log {
     pub fn aborted(&self, offsets: Range<i64>) -> Vec<Aborted> {
         let entries = self.aborts.overlapping(offsets);
         entries.map(|entry| Aborted { producer_id: entry.producer_id, first_offset: entry.first_offset }).collect()
+    }
+
+    /// Where a read of `offsets` must end to have at most `count` abort markers, which is at least 1.
+    pub fn end_within_aborts(&self, offsets: Range<i64>, count: usize) -> i64 {
+        let end_offset = offsets.end;
+        self.aborts.marked_in(offsets).nth(count - 1).map_or(end_offset, |entry| entry.marker_offset + 1)
     }
 
     /// Frees what the log remembers of markers below `high_watermark`. They count as replicated from then on, whatever

@@ -83,6 +83,7 @@ impl Instance {
     pub(crate) fn marker(&self, topic: &str, commits: bool) -> WriteTxnMarkersRequest {
         let topic = WritableTxnMarkerTopic::default().with_name(topic_name(topic)).with_partition_indexes(vec![0]);
         let marker = WritableTxnMarker::default().with_producer_id(self.id).with_producer_epoch(self.epoch);
+        let marker = marker.with_coordinator_epoch(99);
         WriteTxnMarkersRequest::default()
             .with_markers(vec![marker.with_transaction_result(commits).with_topics(vec![topic])])
     }

@@ -6,6 +6,7 @@ use kafka_protocol::messages::{ProduceRequest, ProducerId};
 use crate::support::broker::{Broker, Options};
 use crate::support::eventually;
 use crate::support::load::LIMIT;
+use crate::support::session::total;
 use crate::support::transactional_ids::{self, Instance};
 use crate::support::wire::Wire;
 
@@ -20,7 +21,7 @@ fn codes(wire: &mut Wire, request: &ProduceRequest) -> Vec<i16> {
 
 #[test]
 fn a_request_has_a_valid_id_and_one_producer() {
-    let broker = Broker::start(Options::with(&ONE_PARTITION));
+    let broker = Broker::start_with(Options::with(&ONE_PARTITION));
     let mut wire = Wire::to_coordinator(&broker.bootstrap(), "g");
     wire.create_topic("t", 1, 1);
     let instance = wire.start_instance("id", 60_000);
@@ -38,7 +39,7 @@ fn a_request_has_a_valid_id_and_one_producer() {
 
 #[test]
 fn a_transaction_times_out_though_its_records_exceed_max_message_bytes() {
-    let broker = Broker::start(Options::with(&[ONE_PARTITION[1], "message.max.bytes=200"]));
+    let broker = Broker::start_with(Options::with(&[ONE_PARTITION[1], "message.max.bytes=200"]));
     let mut wire = broker.connect();
     wire.create_topic("t", 1, 1);
     let instance = wire.start_instance(&"x".repeat(500), 1);
@@ -46,4 +47,6 @@ fn a_transaction_times_out_though_its_records_exceed_max_message_bytes() {
     eventually(LIMIT, "it is aborted", || {
         (wire.transaction_of(&instance).transaction_state.as_str() == "CompleteAbort").then_some(())
     });
+    let charged = || total(&broker, "chronik_memory_used_bytes{budget=\"transactions\"");
+    eventually(LIMIT, "the id counts in its budget", || (charged() > 500.0).then_some(()));
 }

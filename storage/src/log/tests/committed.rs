@@ -80,7 +80,8 @@ impl Rig {
     pub(super) fn consume(&mut self, mut offset: i64, high_watermark: i64, bytes_max: usize) -> Vec<i64> {
         let (stable_offset, mut kept) = (self.log().last_stable_offset(high_watermark), Vec::new());
         while offset < stable_offset {
-            let (records, next_offset) = self.read(offset, stable_offset, bytes_max).expect("it can be read");
+            let end_offset = self.log().end_within_aborts(offset..stable_offset, 3);
+            let (records, next_offset) = self.read(offset, end_offset, bytes_max).expect("it can be read");
             let (mut listed, mut aborting) = (self.log().aborted(offset..next_offset), BTreeSet::new());
             for (header, batch) in batches(&records).flatten().filter(|(header, _)| header.record_count > 0) {
                 let begun = listed.extract_if(.., |aborted| aborted.first_offset <= header.last_offset());

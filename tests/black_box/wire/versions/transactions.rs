@@ -115,7 +115,11 @@ impl Client {
             assert_eq!(self.ask(&by.marker(&topic, commits)).markers[0].topics[0].partitions[0].error_code, code);
             assert_eq!(self.open_since(&current), open_since);
         }
-        self.end_offset += 2;
+        assert_eq!(self.wire.ask(&current.end(false), 3).error_code, 0);
+        eventually(LIMIT, "the operator has not fenced the coordinator", || {
+            (self.wire.transaction_of(&current).transaction_state.as_str() == "CompleteAbort").then_some(())
+        });
+        self.end_offset += 3;
     }
 
     pub(super) fn describe_producers(&mut self) {
