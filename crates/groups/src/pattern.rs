@@ -93,7 +93,7 @@ fn from_re2(expression: &str) -> Result<String, String> {
             rest.char_indices().nth(if is_class { 3 } else { 2 }).map(|(at, _)| at)
         };
         let (escape, after) = rest.split_at(end.unwrap_or(rest.len()));
-        rewritten.push_str(&if is_class { ascii_part(escape)? } else { escape.to_owned() });
+        rewritten.push_str(&if is_class { ascii_part(&escape.replace(r"\p{^", r"\P{"))? } else { escape.to_owned() });
         rest = after;
     }
     Ok(rewritten + without_foreign_flags(rest)?)
@@ -141,6 +141,7 @@ mod tests {
             (r"\Qa.b\E-\w+", "a.b-x_1", "axb-x"),
             (r"\\Q|a\.b", "a.b", "Q"),
             (r"\p{Lu}[\pL\pN]+\PL", "Ab1-", "ab1-"),
+            (r"\p{^L}+", "12", "1a"),
             (r"a\(?u", "au", "a"),
             (".*orders.*|.*payments.*|.*users.*|.*invoices.*|.*refunds.*", "eu.users.v1", "eu.user.v1"),
             (r".*-[\w-]{36}", "a-123e4567-e89b-12d3-a456-426614174000", "a-123e4567"),

@@ -71,12 +71,9 @@ impl Calls {
         let mut connection =
             self.dialer.dial(&self.cx.rt, (&address.host, address.port), &hello, FRAME_BYTES_MAX).await?;
         let on_answer = |number, answer| {
-            link.callers
-                .borrow_mut()
-                .remove(&number)
-                .into_iter()
-                .zip([answer])
-                .for_each(|(caller, answer)| caller.send(answer))
+            if let Some(caller) = link.callers.borrow_mut().remove(&number) {
+                caller.send(answer);
+            }
         };
         or(send(&link.questions, &mut connection.writer), receive(&mut connection.reader, on_answer)).await
     }

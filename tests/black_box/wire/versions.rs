@@ -105,7 +105,8 @@ struct Client {
 impl Client {
     fn connect(bootstrap: &str) -> Client {
         let name = fresh_name("versions");
-        create_topic(bootstrap, &name, 1, &[]);
+        // The test's records have old timestamps.
+        create_topic(bootstrap, &name, 1, &[("retention.ms", "-1")]);
         let mut wire = Wire::connect(bootstrap);
         let found = wire.ask(&requests::metadata(&name, true), 12);
         let (id, broker) = (found.topics[0].topic_id, found.brokers[0].node_id);
