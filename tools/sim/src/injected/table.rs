@@ -4,7 +4,7 @@
 use super::Bug;
 use crate::check::Checker::*;
 use crate::mix::Feature::*;
-use crate::mix::{Aim, GroupProtocol, Mix, SNAPSHOT_ENTRIES, Sizes};
+use crate::mix::{Aim, GroupProtocol, Mix, SNAPSHOT_ENTRIES, Sizes, TopicMix};
 use crate::nemesis::Strike::*;
 use crate::world::MS;
 use storage::disk::FaultOn;
@@ -356,6 +356,36 @@ pub(crate) const BUGS: &[Bug] = &[
         aim: Aim { features: &[Transactions, SlowFlushes], strikes: &[Reset], tune: with_slow_markers },
         checkers: &[ExactlyOnce],
     },
+    Bug {
+        name: "lose-abort-entries",
+        inject: |faults| faults.broker.log.lose_abort_entries = true,
+        aim: Aim { features: &[Transactions], strikes: &[Kill], tune: transacting },
+        checkers: &[AbortedReads, WholeTransactions],
+    },
+    Bug {
+        name: "evict-open-transactions",
+        inject: |faults| faults.broker.log.evict_open_transactions = true,
+        aim: Aim { features: &[Transactions, TinySegments], strikes: &[Reset], tune: transacting },
+        checkers: &[AbortedReads, WholeTransactions],
+    },
+    Bug {
+        name: "keep-transaction-closed",
+        inject: |faults| faults.broker.log.keep_transaction_closed = true,
+        aim: Aim { features: &[Cluster, Transactions, FollowerReads], strikes: &[Isolate], tune: with_slow_outcomes },
+        checkers: &[AbortedReads, WholeTransactions, TransactionsEnd],
+    },
+    Bug {
+        name: "let-aborted-supersede",
+        inject: |faults| faults.broker.log.let_aborted_supersede = true,
+        aim: Aim { features: &[Transactions, TinySegments], strikes: &[Reset], tune: compacting_transactions },
+        checkers: &[NewestValue],
+    },
+    Bug {
+        name: "remove-markers-early",
+        inject: |faults| faults.broker.log.remove_markers_early = true,
+        aim: Aim { features: &[Cluster, Transactions, TinySegments], strikes: &[Absence], tune: missing_markers },
+        checkers: &[CommittedView, AbortedReads, WholeTransactions, TransactionsEnd],
+    },
 ];
 
 fn as_drawn(_: &mut Mix) {}
@@ -529,4 +559,18 @@ fn with_slow_markers(mix: &mut Mix) {
 fn with_slow_outcomes(mix: &mut Mix) {
     transacting(mix);
     mix.faults_ms = 20_000;
+}
+
+/// Transactions write keys, and compactions follow each other closely.
+fn compacting_transactions(mix: &mut Mix) {
+    compacting_eagerly(mix);
+    mix.payments = TopicMix { name: mix.payments.name, is_transactional: true, partitions: 2, ..mix.table.clone() };
+    mix.payments.set("internal.segment.bytes", &[2_000]);
+    transacting(mix);
+}
+
+/// A replica is away for so long that the others compact the markers of its open transactions.
+fn missing_markers(mix: &mut Mix) {
+    compacting_transactions(mix);
+    (mix.faults_ms, mix.strike_pause_ms) = (30_000, 8_000);
 }
