@@ -1,7 +1,7 @@
 //! Draining brokers get no replicas and end up empty, and the others end up even.
 
 use anyhow::{Result, ensure};
-use metadata::controller::CONSUMER_OFFSETS;
+use metadata::controller::has_coordinators;
 use metadata::image::{Image, Partition};
 
 /// Checks one change of the metadata. `before` is `None` for a new partition.
@@ -17,8 +17,8 @@ pub(crate) fn check_added(image: &Image, before: Option<&Partition>, after: &Par
 pub(crate) fn check_settled(image: &Image, is_assigned_by_hand: bool) -> Result<()> {
     ensure!(image.moving().next().is_none(), "a move does not end");
     let staying = image.brokers().keys().filter(|broker| !image.is_draining(**broker)).count();
-    for is_offsets in [false, true] {
-        let topics = || image.topics().filter(|topic| (*topic.name == *CONSUMER_OFFSETS) == is_offsets);
+    for is_internal in [false, true] {
+        let topics = || image.topics().filter(|topic| has_coordinators(&topic.name) == is_internal);
         let partitions = || topics().flat_map(|topic| topic.partitions.values());
         let mut counts = Vec::new();
         for broker in image.brokers().keys() {
