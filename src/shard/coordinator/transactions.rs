@@ -126,6 +126,10 @@ impl Machine for Transactions {
                 }
             }
         }
+        let has_unsent = || coordinator.state.borrow().machine.awaited_offset().is_some();
+        if all.cx.config.injected.send_markers_early && has_unsent() && coordinator.high_watermark(all).is_some() {
+            coordinator.act(all, |_, _, _| {});
+        }
     }
 }
 

@@ -150,6 +150,8 @@ pub(crate) struct Mix {
     pub payments: TopicMix,
     /// The version of the transaction protocol, 1 or 2, of each regular transactional producer.
     pub transaction_versions: [u8; 3],
+    /// While the faults last, each producer draws its timeout from these.
+    pub transaction_timeouts_ms: &'static [u64],
     /// After epoch 32,766, a transactional id gets a new producer id.
     pub first_producer_epoch: i16,
     pub disk: SimDiskOptions,
@@ -222,6 +224,7 @@ impl Mix {
             audit_pause_ms: 2_000,
             payments: TopicMix::transactional(dice, &features),
             transaction_versions: [1, 2, pick(dice, &[1, 2])],
+            transaction_timeouts_ms: &[300, 1_000, 3_000, 3_000],
             first_producer_epoch: pick(dice, &[0, 32_740, 32_760]),
             features,
         };

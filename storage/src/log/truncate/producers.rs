@@ -14,9 +14,11 @@ impl TruncatePlan {
     pub(super) async fn truncate_producers(&mut self, ended: &Ended) -> Result<(), DiskError> {
         let end_offset = ended.end_offset;
         self.rebuilds_producers |= !self.left.producers.truncate_to(end_offset);
-        let stays_closed =
-            self.config.injected.keep_transaction_closed && self.left.producers.transactions_start().is_some();
-        if !self.rebuilds_producers || stays_closed {
+        if !self.rebuilds_producers {
+            return Ok(());
+        }
+        if self.config.injected.keep_transaction_closed && self.left.producers.transactions_start().is_some() {
+            self.left.aborts.remove(end_offset..i64::MAX);
             return Ok(());
         }
         let (mut table, from_offset) = self.snapshot_below(end_offset).await?;

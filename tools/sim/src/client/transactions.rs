@@ -32,7 +32,6 @@ pub(super) const IDS: [&str; 3] = ["teller", "cashier", "copier"];
 const KEYS: u64 = 40;
 /// How many transactions each producer must commit after the last fault.
 const LAST_COMMITS: u32 = 2;
-const TIMEOUTS_MS: [u64; 4] = [300, 1_000, 3_000, 3_000];
 const CALM_TIMEOUT_MS: u64 = 5_000;
 /// How long an idle cluster may take to show that all transactions have ended.
 const ENDING_NS_MAX: u64 = 30 * SECOND;
@@ -176,8 +175,9 @@ impl Application {
         }
         // This creates the topic.
         self.client.connect(0).await.inspect_err(|_| self.client.on_lost(0))?;
+        let timeouts_ms = self.client.mix.transaction_timeouts_ms;
         self.timeout_ms = match self.client.status.phase() {
-            Phase::Faults => TIMEOUTS_MS[self.client.random(TIMEOUTS_MS.len() as u64) as usize],
+            Phase::Faults => timeouts_ms[self.client.random(timeouts_ms.len() as u64) as usize],
             _ => CALM_TIMEOUT_MS,
         };
         // If this fails, the next attempt is that of an application that has restarted.

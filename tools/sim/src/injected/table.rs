@@ -335,7 +335,7 @@ pub(crate) const BUGS: &[Bug] = &[
     Bug {
         name: "send-markers-early",
         inject: |faults| faults.broker.send_markers_early = true,
-        aim: Aim { features: &[Cluster, Transactions], strikes: &[StallDisk, Power], tune: with_slow_outcomes },
+        aim: Aim { features: &[Transactions], strikes: &[Power], tune: with_uneven_flushes },
         checkers: &[WholeTransactions, CommittedView, ExactlyOnce],
     },
     Bug {
@@ -353,7 +353,7 @@ pub(crate) const BUGS: &[Bug] = &[
     Bug {
         name: "ignore-require-stable",
         inject: |faults| faults.broker.ignore_require_stable = true,
-        aim: Aim { features: &[Transactions, SlowFlushes], strikes: &[Reset], tune: with_slow_markers },
+        aim: Aim { features: &[Cluster, Sites, Transactions], strikes: &[Reset], tune: with_distant_coordinators },
         checkers: &[ExactlyOnce],
     },
     Bug {
@@ -371,7 +371,7 @@ pub(crate) const BUGS: &[Bug] = &[
     Bug {
         name: "keep-transaction-closed",
         inject: |faults| faults.broker.log.keep_transaction_closed = true,
-        aim: Aim { features: &[Cluster, Transactions, FollowerReads], strikes: &[Isolate], tune: with_slow_outcomes },
+        aim: Aim { features: &[Cluster, Transactions, FollowerReads], strikes: &[Isolate], tune: with_lone_coordinators },
         checkers: &[AbortedReads, WholeTransactions, TransactionsEnd],
     },
     Bug {
@@ -384,7 +384,7 @@ pub(crate) const BUGS: &[Bug] = &[
         name: "remove-markers-early",
         inject: |faults| faults.broker.log.remove_markers_early = true,
         aim: Aim { features: &[Cluster, Transactions, TinySegments], strikes: &[Absence], tune: missing_markers },
-        checkers: &[CommittedView, AbortedReads, WholeTransactions, TransactionsEnd],
+        checkers: &[CommittedView, AbortedReads, WholeTransactions, NewestValue],
     },
 ];
 
@@ -555,10 +555,27 @@ fn with_slow_markers(mix: &mut Mix) {
     (mix.disk.flush_ns, mix.payments.pause_ms_max) = (20 * MS..=40 * MS, 20);
 }
 
-/// Outcomes take long to replicate, and coordinators fail meanwhile.
-fn with_slow_outcomes(mix: &mut Mix) {
+/// A power cut finds some shards flushed and others not, and lasts until transactions have timed out.
+fn with_uneven_flushes(mix: &mut Mix) {
     transacting(mix);
-    mix.faults_ms = 20_000;
+    (mix.shards, mix.disk.flush_ns, mix.payments.pause_ms_max) = (3..=3, MS..=30 * MS, 20);
+    (mix.disk.has_fua, mix.transaction_timeouts_ms) = (false, &[400]);
+    (mix.faults_ms, mix.down_ms_max) = (30_000, 800);
+}
+
+/// A coordinator needs no other broker to decide, so it also sends markers while it is cut off.
+fn with_lone_coordinators(mix: &mut Mix) {
+    transacting(mix);
+    mix.set("transaction.state.log.num.partitions", "3");
+    mix.set("transaction.state.log.replication.factor", "1");
+    mix.set("transaction.state.log.min.isr", "1");
+    (mix.faults_ms, mix.strike_pause_ms, mix.payments.pause_ms_max) = (20_000, 3_000, 20);
+}
+
+/// The answer to a commit is faster than its markers.
+fn with_distant_coordinators(mix: &mut Mix) {
+    transacting(mix);
+    (mix.distance_ms, mix.payments.pause_ms_max) = (50, 20);
 }
 
 /// Transactions write keys, and compactions follow each other closely.
