@@ -150,12 +150,12 @@ impl Application {
             return self.end(producer, number, Outcome::Abort).await.map(|()| false);
         }
         match plan {
-            Plan::Commit => self.end(producer, number, Outcome::Commit).await?,
+            Plan::Commit => return self.commit(producer, number).await,
             Plan::CommitLate => {
                 let left_ns = timeout_ns.saturating_sub(self.client.rt.now().0 + 20 * MS);
                 self.client.rt.sleep(Duration::from_nanos(left_ns)).await;
                 self.client.pause(60).await;
-                self.end(producer, number, Outcome::Commit).await?;
+                return self.commit(producer, number).await;
             }
             Plan::Abort | Plan::AbortEarly => self.end(producer, number, Outcome::Abort).await?,
             Plan::Vanish => {
@@ -234,6 +234,18 @@ impl Application {
         let value = format!("{number}-{sequence} {}", ".".repeat(client.random(100) as usize));
         let value = (key.is_none() || client.random(8) > 0).then(|| value.into());
         Record { key: key.map(Into::into), value, timestamp_ms: client.rt.wall_ms() }
+    }
+
+    /// Returns whether the commit was acknowledged. Applications often abort after a failed commit, and that must fail if
+    /// the commit has taken effect. In version 1 it need not: a late request may have begun another transaction.
+    async fn commit(&mut self, producer: Producer, number: Number) -> Result<bool> {
+        match self.end(producer, number, Outcome::Commit).await {
+            Err(error) if self.calls.is_v2 && self.client.random(4) > 0 => {
+                self.client.log(format_args!("{number}: {error:#}"));
+                self.end(producer, number, Outcome::Abort).await.map(|()| false)
+            }
+            ended => ended.map(|()| true),
+        }
     }
 
     async fn end(&mut self, producer: Producer, number: Number, outcome: Outcome) -> Result<()> {

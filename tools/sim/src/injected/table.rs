@@ -335,7 +335,7 @@ pub(crate) const BUGS: &[Bug] = &[
     Bug {
         name: "send-markers-early",
         inject: |faults| faults.broker.send_markers_early = true,
-        aim: Aim { features: &[Transactions], strikes: &[Power], tune: with_uneven_flushes },
+        aim: Aim { features: &[Transactions, SeveralDirectories], strikes: &[StallDisk, Power], tune: on_two_disks },
         checkers: &[WholeTransactions, CommittedView, ExactlyOnce],
     },
     Bug {
@@ -371,7 +371,11 @@ pub(crate) const BUGS: &[Bug] = &[
     Bug {
         name: "keep-transaction-closed",
         inject: |faults| faults.broker.log.keep_transaction_closed = true,
-        aim: Aim { features: &[Cluster, Transactions, FollowerReads], strikes: &[Isolate], tune: with_lone_coordinators },
+        aim: Aim {
+            features: &[Cluster, Transactions, FollowerReads],
+            strikes: &[Isolate],
+            tune: with_lone_coordinators,
+        },
         checkers: &[AbortedReads, WholeTransactions, TransactionsEnd],
     },
     Bug {
@@ -555,12 +559,12 @@ fn with_slow_markers(mix: &mut Mix) {
     (mix.disk.flush_ns, mix.payments.pause_ms_max) = (20 * MS..=40 * MS, 20);
 }
 
-/// A power cut finds some shards flushed and others not, and lasts until transactions have timed out.
-fn with_uneven_flushes(mix: &mut Mix) {
-    transacting(mix);
-    (mix.shards, mix.disk.flush_ns, mix.payments.pause_ms_max) = (3..=3, MS..=30 * MS, 20);
-    (mix.disk.has_fua, mix.transaction_timeouts_ms) = (false, &[400]);
-    (mix.faults_ms, mix.down_ms_max) = (30_000, 800);
+/// One disk loses an outcome and the other keeps a marker. The transaction then times out.
+fn on_two_disks(mix: &mut Mix) {
+    in_version::<2>(mix);
+    mix.set("log.dirs", "/data,/more");
+    (mix.shards, mix.payments.pause_ms_max, mix.transaction_timeouts_ms) = (1..=1, 1, &[300]);
+    (mix.faults_ms, mix.down_ms_max) = (20_000, 600);
 }
 
 /// A coordinator needs no other broker to decide, so it also sends markers while it is cut off.
