@@ -10,7 +10,7 @@ use harness::cluster::Cluster;
 use harness::wire::{Wire, error_name};
 use harness::{PAUSE, poll, requests};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use kafka_protocol::messages::{BrokerId, ListOffsetsRequest, MetadataRequest};
+use kafka_protocol::messages::{BrokerId, DescribeLogDirsRequest, ListOffsetsRequest, MetadataRequest};
 
 /// Longest wait for a cluster to reach an expected state.
 pub(crate) const LIMIT: Duration = Duration::from_secs(90);
@@ -73,6 +73,20 @@ impl Topics {
             Ok((led >= partitions).then_some(()))
         })
     }
+
+    /// Waits until this broker has a log for each partition of a topic, and knows all their replicas as in sync.
+    pub(crate) fn await_replicas(&mut self, topic: &str, partitions: usize) -> Result<()> {
+        // Kafka takes long to create thousands of logs, and frequent questions about them would slow it down.
+        let extra = Duration::from_millis(100) * partitions.try_into()?;
+        poll(LIMIT + extra, PAUSE + extra / 500, &format!("every replica of {topic} is in sync"), || {
+            let dirs = self.0.ask(&DescribeLogDirsRequest::default().with_topics(None), 2)?.results;
+            let stored = dirs.iter().flat_map(|dir| &dir.topics).filter(|found| found.name.as_str() == topic);
+            let logs: usize = stored.map(|found| found.partitions.len()).sum();
+            let known = self.0.ask(&requests::metadata(topic, false), 4)?.topics.remove(0).partitions;
+            let in_sync = known.iter().filter(|found| found.isr_nodes.len() == found.replica_nodes.len()).count();
+            Ok((logs == partitions && in_sync == partitions).then_some(()))
+        })
+    }
 }
 
 /// Reads a topic's offsets from its leaders, each summed over the partitions.
@@ -105,24 +119,16 @@ impl Offsets {
             .with_name(requests::topic_name(&self.topic))
             .with_partitions((0..self.partitions).map(partition).collect());
         let request = ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![topic]);
-        // Kafka takes long to create thousands of logs, and frequent questions about them would slow it down.
-        let extra = Duration::from_millis(100) * self.partitions.try_into()?;
-        poll(
-            LIMIT + extra,
-            PAUSE + extra / 500,
-            &format!("every partition of {} has a leader that answers", self.topic),
-            || {
-                // Loaded brokers answer late. Asking all before waiting keeps the answers close in time.
-                self.brokers.iter_mut().try_for_each(|broker| broker.send(&request, 2).map(drop))?;
-                let mut offsets = Vec::new();
-                for broker in &mut self.brokers {
-                    let topics = broker.receive_last::<ListOffsetsRequest>()?.topics;
-                    let led =
-                        topics.into_iter().flat_map(|topic| topic.partitions).filter(|found| found.error_code == 0);
-                    offsets.extend(led.map(|found| found.offset));
-                }
-                Ok((offsets.len() == usize::try_from(self.partitions)?).then(|| offsets.iter().sum()))
-            },
-        )
+        poll(LIMIT, PAUSE, &format!("every partition of {} has a leader that answers", self.topic), || {
+            // Loaded brokers answer late. Asking all before waiting keeps the answers close in time.
+            self.brokers.iter_mut().try_for_each(|broker| broker.send(&request, 2).map(drop))?;
+            let mut offsets = Vec::new();
+            for broker in &mut self.brokers {
+                let topics = broker.receive_last::<ListOffsetsRequest>()?.topics;
+                let led = topics.into_iter().flat_map(|topic| topic.partitions).filter(|found| found.error_code == 0);
+                offsets.extend(led.map(|found| found.offset));
+            }
+            Ok((offsets.len() == usize::try_from(self.partitions)?).then(|| offsets.iter().sum()))
+        })
     }
 }

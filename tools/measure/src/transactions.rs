@@ -251,11 +251,11 @@ impl<'a> Rig<'a> {
     }
 }
 
-/// Returns when all leaders serve, and all brokers know them.
+/// Returns when all replicas exist, and all leaders serve.
 fn create_topic(side: &Started, topic: &str, partitions: i32) -> Result<()> {
     let mut each = Topics::at_each(&side.cluster)?;
     each[0].create(topic, partitions, NODES)?;
-    each.iter_mut().try_for_each(|broker| broker.await_leaders(topic, partitions, harness::PAUSE))?;
+    each.iter_mut().try_for_each(|broker| broker.await_replicas(topic, partitions.try_into()?))?;
     Offsets::of(topic, partitions, &side.addresses)?.high_watermark().map(drop)
 }
 
