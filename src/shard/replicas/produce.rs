@@ -55,7 +55,7 @@ struct AppendOptions {
 #[derive(Default)]
 pub(super) struct Produces {
     pending: Slab<PendingProduce>,
-    /// How many of them are no produces.
+    /// How many of them are not [`PendingProduce::is_followed`].
     others: usize,
     /// Batches for partitions that this shard is about to lead.
     early: Vec<Early>,
@@ -65,8 +65,15 @@ pub(super) struct Produces {
 
 impl Produces {
     fn insert(&mut self, pending: PendingProduce) -> usize {
-        self.others += usize::from(!pending.is_produce);
+        self.others += usize::from(!pending.is_followed);
         self.pending.insert(pending)
+    }
+
+    /// The call begins a transaction in a partition. Its client will probably commit next, and a flush cycle that waited
+    /// for its next batch would delay that.
+    fn expect_commit_after(&mut self, ticket: ProduceTicket) {
+        let pending = &mut self.pending[(ticket.0 >> PART_BITS) as usize];
+        self.others += usize::from(std::mem::take(&mut pending.is_followed));
     }
 }
 
@@ -79,10 +86,12 @@ struct PendingProduce {
     begun: Monotonic,
     /// False for most waits of this broker itself; see [`Awaited`].
     is_produce: bool,
+    /// Whether the client will send another batch when it has the answer. Flush cycles count on that.
+    is_followed: bool,
 }
 
 impl Replicas {
-    /// Number of produce calls that wait for an answer.
+    /// Number of produce calls that wait for an answer, and whose clients will then send another.
     pub(crate) fn produces_waiting(&self) -> usize {
         let produces = self.produces.borrow();
         produces.pending.len() - produces.others
@@ -106,6 +115,7 @@ impl Replicas {
             received: call.received,
             begun,
             is_produce: true,
+            is_followed: true,
         };
         let options = AppendOptions {
             acks: call.acks,
@@ -261,13 +271,12 @@ impl Replicas {
         assert!(pending.outcomes[index].replace(outcome).is_none(), "part {index} was finished twice");
         pending.open -= 1;
         if pending.open == 0 {
-            let PendingProduce { outcomes, caller, received, begun, is_produce, .. } = all.remove(key);
+            let PendingProduce { outcomes, caller, received, begun, is_produce, is_followed, .. } = all.remove(key);
             let now = self.cx.rt.now();
             if is_produce {
                 self.cx.metrics.stage_total(now.since(received));
-            } else {
-                *others -= 1;
             }
+            *others -= usize::from(!is_followed);
             if is_produce && outcomes.iter().flatten().any(Result::is_ok) {
                 self.cx.metrics.stage_acks(now.since(begun));
             }

@@ -4,10 +4,15 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
+use model::ProducerId;
+use model::transaction::Producer;
+use storage::batch::{BatchBuilder, NewRecord};
 use storage::disk::SimDiskOptions;
 
-use super::rig::Rig;
+use super::rig::{Rig, id};
+use crate::message::InTransaction;
 use crate::shard::log_dir::FlushCycles;
+use crate::shard::replicas::Awaited;
 
 const CYCLE_TIME: Duration = Duration::from_micros(300);
 const WAIT_MAX: Duration = Duration::from_micros(100);
@@ -47,6 +52,32 @@ fn the_next_flush_cycle_waits_for_as_many_produces_as_were_answered() {
 #[test]
 fn the_next_flush_cycle_waits_only_briefly_for_missing_producers() {
     assert_eq!(waited(3, &[Duration::from_micros(20)]), WAIT_MAX);
+}
+
+#[test]
+fn a_commit_does_not_wait_for_a_second_batch_of_its_transaction() {
+    let (flush_ns, write_ns) = (600_000..=600_000, 50_000..=50_000);
+    let rig = Rig::on_disk(1, SimDiskOptions { flush_ns, write_ns, ..SimDiskOptions::default() });
+    rig.create_topic(1, 1, 1 << 20);
+    let record = || BatchBuilder::new(0).with(NewRecord::value(b"value"));
+    // The time that a coordinator's record takes from now.
+    let commit = || {
+        let (replicas, begun) = (&rig.shard.replicas, rig.now_ns());
+        let epoch = replicas.table().get(id(0)).expect("it is open").role.leader_epoch();
+        let end = replicas.append_own(id(0), epoch, &record().build()).expect("it leads").end;
+        rig.run(replicas.until_replicated(id(0), epoch, end, Awaited::Written)).expect("it is flushed");
+        Duration::from_nanos(rig.now_ns() - begun)
+    };
+    (0..100).for_each(|_| rig.produce(0, 10));
+    let after_produce = commit();
+
+    let producer = Producer { id: ProducerId(7), epoch: 0 };
+    let first = record().in_transaction(producer).producer(producer.id, producer.epoch, 0);
+    let reply = rig.begin_append_in(0, first, Some(InTransaction { id: "shop".into(), is_v2: true }));
+    rig.shard.replicas.newcomers.take().iter().for_each(|it| rig.shard.replicas.on_enlisted(it, Ok(())));
+    assert!(rig.run(reply).expect("it runs")[0].is_ok());
+    let after_first_batch = commit();
+    assert!(after_first_batch + WAIT_MAX < after_produce, "{after_first_batch:?} and {after_produce:?}");
 }
 
 /// Produces a record to each of `partitions` at this interval, on a disk with this range of flush times. Returns the

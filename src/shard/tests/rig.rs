@@ -21,7 +21,7 @@ use uuid::Uuid;
 
 use super::machine::{host, run, start_shard};
 use crate::mesh::{self, Caller, Mesh, ReplyFuture};
-use crate::message::{FetchPart, Fetched, Isolation, ProducePart, ShardFetch, ShardProduce};
+use crate::message::{FetchPart, Fetched, InTransaction, Isolation, ProducePart, ShardFetch, ShardProduce};
 use crate::shard::Shard;
 
 /// The simulated machine, and the shard on it.
@@ -124,9 +124,17 @@ impl Rig {
         self.begin_append(partition, BatchBuilder::new(0).with(NewRecord::value(&value)))
     }
     pub(super) fn begin_append(&self, partition: i32, batch: BatchBuilder) -> ReplyFuture<ShardProduce> {
+        self.begin_append_in(partition, batch, None)
+    }
+    pub(super) fn begin_append_in(
+        &self,
+        partition: i32,
+        batch: BatchBuilder,
+        transaction: Option<InTransaction>,
+    ) -> ReplyFuture<ShardProduce> {
         let bytes = batch.build();
         let header = batch::validate(&bytes).expect("a valid batch");
-        let part = ProducePart { partition: id(partition), batch: Bytes::from(bytes), header, transaction: None };
+        let part = ProducePart { partition: id(partition), batch: Bytes::from(bytes), header, transaction };
         let (received, deadline) = (self.rt.now(), self.rt.now().after(Duration::from_secs(60)));
         let (caller, reply) = Caller::here();
         let call = ShardProduce { acks: Acks::All, deadline, received, parts: vec![part] };

@@ -59,6 +59,7 @@ impl Replicas {
                 return Some(part);
             }
             Ok(Some(guard)) if options.now < until => {
+                self.produces.borrow_mut().expect_commit_after(ticket);
                 self.produces.borrow_mut().enlisting.insert((partition, producer.id), vec![(part, ticket, options)]);
                 self.newcomers.push(Newcomer { partition, transaction, producer, guard, until });
                 return None;

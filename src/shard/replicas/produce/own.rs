@@ -53,8 +53,15 @@ impl Replicas {
         let deadline = now.after(Duration::from_millis(self.cx.config.broker.offsets_commit_timeout_ms));
         let flush_deadline = if awaited == Awaited::Shown { deadline } else { now.after(FLUSH_WAIT).max(deadline) };
         let is_produce = awaited == Awaited::Produced;
-        let pending =
-            PendingProduce { open: 1, outcomes: smallvec![None], caller, received: now, begun: now, is_produce };
+        let pending = PendingProduce {
+            open: 1,
+            outcomes: smallvec![None],
+            caller,
+            received: now,
+            begun: now,
+            is_produce,
+            is_followed: is_produce,
+        };
         let ticket = ProduceTicket((self.produces.borrow_mut().insert(pending) << PART_BITS) as u64);
         self.update(|table, effects| {
             let replica = table.get_mut(id).filter(|it| it.role.leader_epoch() == leader_epoch);
