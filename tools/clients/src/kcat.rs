@@ -1,5 +1,6 @@
 //! Writes and reads topics with kcat, independently of the application under test.
 
+use std::fs::File;
 use std::io::{self, Write};
 use std::process::{Child, Command, Stdio};
 
@@ -18,6 +19,8 @@ impl Producer {
     pub(crate) fn start_with(bootstrap: &str, topic: &str, settings: &[&str]) -> Result<Self> {
         let mut kcat = kcat(bootstrap, &["-P", "-E", "-t", topic]);
         kcat.args(settings.iter().flat_map(|setting| ["-X", setting]));
+        // It reports each connection that a killed broker refuses.
+        kcat.stderr(File::create(crate::logs("kcat")?.join(format!("{topic}.log")))?);
         Ok(Self(kcat.stdin(Stdio::piped()).spawn().context("kcat")?))
     }
 
@@ -25,7 +28,7 @@ impl Producer {
     pub(crate) fn finish(mut self) -> Result<()> {
         drop(self.0.stdin.take());
         let status = self.0.wait()?;
-        ensure!(status.success(), "the producer ended with {status}");
+        ensure!(status.success(), "the producer ended with {status}, see {}", crate::logs("kcat")?.display());
         Ok(())
     }
 
