@@ -229,7 +229,7 @@ impl<'a> Recovery<'a> {
         loop {
             if let Some((base_offset, _)) = rest.next_if(|(base_offset, _)| *base_offset == self.end_offset) {
                 stop = Some(self.scan_segment(self.file(base_offset, FileState::Named), from_offset).await?);
-            } else if std::mem::take(&mut has_prepared) && self.prepared_continues().await? {
+            } else if std::mem::take(&mut has_prepared) && self.prepared_continues(rest.len() == 0).await? {
                 self.report.took_prepared = true;
                 stop = Some(self.scan_segment(self.file(self.end_offset, FileState::Prepared), from_offset).await?);
             } else {
@@ -296,8 +296,9 @@ impl<'a> Recovery<'a> {
     }
 
     /// Does `prepared.log` begin with the next batch of the log? If not, it may only hold zeros or the remains of a
-    /// torn write.
-    async fn prepared_continues(&mut self) -> Result<bool, OpenError> {
+    /// torn write. `is_last`: the scan has reached all other segments. If not, the damage is where it has ended, and the
+    /// caller reports that place, from which a repair begins.
+    async fn prepared_continues(&mut self, is_last: bool) -> Result<bool, OpenError> {
         let file = self.file(self.end_offset, FileState::Prepared);
         let handle = file.take_over().await?;
         let bytes = handle.size().await?;
@@ -308,7 +309,7 @@ impl<'a> Recovery<'a> {
         // `prepared.log` gets its first batch only when all older segments are durable. So a valid batch with an
         // unexpected offset means that earlier records were lost.
         let rest = Remains::examine(&mut scanner, FLUSH_BYTES_MAX as u64, Some(0)).await?;
-        match rest.stray {
+        match rest.stray.filter(|_| is_last) {
             Some(position) => {
                 let reason = format!("a batch that is not the one at offset {}, which comes next", self.end_offset);
                 Err(OpenError::Corrupt { path: file.path(), position, reason })

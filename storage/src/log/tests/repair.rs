@@ -230,6 +230,20 @@ fn logs_that_fail_to_open_repair_each_other() {
 }
 
 #[test]
+fn damage_in_an_old_segment_is_not_blamed_on_one_that_still_lacks_its_name() {
+    let (mut rig, other) = (replica(), replica());
+    rig.damage(2, 70);
+    (rig.log, rig.known.recovery_point) = (None, 0);
+    let (last, prepared) = (rig.segment_path(60), rig.dir.join("prepared.log"));
+    sim_block_on(&rig.sim, rig.disk.rename(&last, &prepared)).expect("it is there");
+    let Err(OpenError::Corrupt { path, .. }) = rig.try_open() else { panic!("the damage is not noticed") };
+    assert_eq!(closed_files(&rig).suspects_from(&path), [0, 20, 40, 60]);
+    assert_eq!(rig.repair(0, &[&other], &[]), Ok(()));
+    rig.try_open().expect("it is whole");
+    assert_eq!(rig.log().offsets().log_end_offset, END_OFFSET);
+}
+
+#[test]
 fn a_segment_that_is_missing_is_copied_into_the_one_before_it() {
     let (mut rig, other) = (replica(), replica());
     sim_block_on(&rig.sim, rig.disk.remove(&rig.segment_path(20))).expect("it is there");
