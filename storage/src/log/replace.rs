@@ -73,7 +73,14 @@ impl Replacement {
         let (disk, decided) = (&self.segment.file.disk, self.decided_path());
         self.prepare().await?;
         disk.rename(&self.temporary, &decided).await?;
-        Ok(self.finish(&decided).await?)
+        self.finish(&decided).await?;
+        // The repair's next step reads the progress from the disk, and would otherwise repeat this one forever.
+        if let Author::Repair(_, change, _) = &self.author
+            && change.to_store().is_some_and(|stored| stored != change.after)
+        {
+            change.after.store(disk, &self.segment.file.dir).await?;
+        }
+        Ok(())
     }
 
     fn decided_path(&self) -> PathBuf {
