@@ -79,6 +79,17 @@ fn a_tombstone_that_the_other_replica_has_removed_takes_its_value_with_it() {
 }
 
 #[test]
+fn the_repair_of_a_closed_log_takes_back_tombstones_of_several_segments() {
+    let (mut ahead, behind) = ahead_and_behind();
+    let base_offset = ahead.damage(VALUE);
+    ahead.rig.log = None;
+    let sources = Sources { donors: &mut [Other(Some(&behind.rig))], accepted: &[] };
+    assert_eq!(ahead.rig.repair_some(base_offset, sources, &mut 20_000), Some(Ok(())));
+    ahead.crash(0);
+    ahead.check_deleted();
+}
+
+#[test]
 fn if_each_replica_needs_what_the_other_lacks_the_operator_decides() {
     let (mut ahead, mut behind) = ahead_and_behind();
     let (of_ahead, of_behind) = (ahead.damage(50), behind.damage(TOMBSTONE));
