@@ -4,7 +4,7 @@
 //! behind it.
 //! *Versions*: 0 to 9.
 
-use groups::{Join, JoinRefused, Joined, Protocol};
+use groups::{Error, Join, JoinRefused, Joined, Protocol};
 use kafka_protocol::messages::join_group_response::JoinGroupResponseMember;
 use kafka_protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 use kafka_protocol::protocol::StrBytes;
@@ -14,6 +14,24 @@ use crate::api::catalog::Topics;
 use crate::api::groups::{ask_with_image, maybe_text, outcome, text};
 
 pub(super) async fn run(context: &RequestContext, request: JoinGroupRequest) -> JoinGroupResponse {
+    let version = context.header.version;
+    let joined = match join(context, request.clone()).await {
+        // librdkafka would pass this error on to the application.
+        Err(JoinRefused { error: Error::Converted, .. }) => join(context, request).await,
+        joined => joined,
+    };
+    match joined {
+        Ok(joined) => respond(version, joined),
+        Err(JoinRefused { error, member_id }) => JoinGroupResponse::default()
+            .with_error_code(error.code())
+            .with_generation_id(-1)
+            // Before version 7, the name must not be null: clients would treat the broker as broken.
+            .with_protocol_name((version < 7).then(StrBytes::default))
+            .with_member_id(text(&member_id)),
+    }
+}
+
+async fn join(context: &RequestContext, request: JoinGroupRequest) -> Result<Joined, JoinRefused> {
     let broker = &context.broker;
     let version = context.header.version;
     let client_id = context.client_id.clone().unwrap_or_default();
@@ -38,15 +56,7 @@ pub(super) async fn run(context: &RequestContext, request: JoinGroupRequest) -> 
         };
         groups.join_with_catalog(now, ticket, &join, &Topics::of(image), effects);
     });
-    match outcome!(joined.await, Join) {
-        Ok(joined) => respond(version, joined),
-        Err(JoinRefused { error, member_id }) => JoinGroupResponse::default()
-            .with_error_code(error.code())
-            .with_generation_id(-1)
-            // Before version 7, the name must not be null: clients would treat the broker as broken.
-            .with_protocol_name((version < 7).then(StrBytes::default))
-            .with_member_id(text(&member_id)),
-    }
+    outcome!(joined.await, Join)
 }
 
 fn respond(version: i16, joined: Joined) -> JoinGroupResponse {

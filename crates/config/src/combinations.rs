@@ -147,7 +147,7 @@ impl Review {
             if !(min..=max).contains(&default) {
                 let bound = if default < min { lower } else { upper };
                 let why = format!("groups would get {default} ms, but may only have {min} to {max} ms");
-                self.refuse(given_of(name, bound), why, &format!("set both {name} and {bound}"));
+                self.refuse(given_of(name, bound), why, &format!("set {name} between {lower} and {upper}"));
             }
         }
         if session.default <= heartbeat.default {

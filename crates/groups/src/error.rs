@@ -40,6 +40,9 @@ pub enum Error {
     /// The member must rejoin.
     #[error("REBALANCE_IN_PROGRESS")]
     RebalanceInProgress,
+    /// The group is changing its protocol, and the request must be repeated.
+    #[error("REBALANCE_IN_PROGRESS")]
+    Converted,
     /// A member of a KIP-848 group has sent an OffsetCommit before version 9.
     #[error("UNSUPPORTED_VERSION")]
     UnsupportedVersion,
@@ -113,7 +116,7 @@ impl Error {
             Error::InvalidGroupId => 24,
             Error::UnknownMemberId => 25,
             Error::InvalidSessionTimeout => 26,
-            Error::RebalanceInProgress => 27,
+            Error::RebalanceInProgress | Error::Converted => 27,
             Error::UnsupportedVersion => 35,
             Error::InvalidRequest => 42,
             Error::PolicyViolation => 44,

@@ -65,14 +65,14 @@ pub fn assigned(assignment: &[u8]) -> Result<Partitions<'_>, Malformed> {
     partitions(&mut reader)
 }
 
-/// As [`assigned`], but `None` if the assignment says more than partitions. No bytes mean no partitions.
-pub(crate) fn plainly_assigned(assignment: &[u8]) -> Option<Partitions<'_>> {
+/// As [`assigned`], but `None` if the assignment has user data that is needed. No bytes mean no partitions.
+pub(crate) fn plainly_assigned(assignment: &[u8], needs_user_data: bool) -> Option<Partitions<'_>> {
     if assignment.is_empty() {
         return Some(Vec::new());
     }
     let mut reader = Reader::new(assignment);
     let topics = reader.i16().and_then(|_| partitions(&mut reader)).ok()?;
-    reader.bytes_or_none().ok()?.is_empty().then_some(topics)
+    (reader.bytes_or_none().ok()?.is_empty() || !needs_user_data).then_some(topics)
 }
 
 fn partitions<'a>(reader: &mut Reader<'a>) -> Result<Partitions<'a>, Malformed> {

@@ -19,6 +19,8 @@ const SLOW_FLUSH_MS: f64 = 100.0;
 const RECENT_SAMPLES: usize = 5;
 /// An asynchronous site is far behind if it lacks records of this age.
 const FAILOVER_LOSS_MS: i64 = 30_000;
+/// A transaction is late from the default of `transaction.max.timeout.ms` on.
+const TRANSACTION_AGE_MS: i64 = 900_000;
 /// A certificate is a warning from this time before it expires on, and critical from the second.
 const EXPIRY_WARNING_SECONDS: i64 = 14 * 86_400;
 const EXPIRY_CRITICAL_SECONDS: i64 = 86_400;
@@ -131,6 +133,11 @@ pub(super) fn find(
         let what = format!("The other site is {} behind broker {me}", units::duration(ms.cast_unsigned() / 1000));
         add(Severity::Warning, what, "A failover would lose those records. Check the link and the brokers there.");
     }
+    if let Some(ms @ TRANSACTION_AGE_MS..) = metrics.shards.iter().map(|it| it.transaction_age.get()).max() {
+        let age = units::duration(ms.cast_unsigned() / 1000);
+        let remedy = "Consumers with read_committed wait for it. `kafka-transactions.sh list` finds it.";
+        add(Severity::Warning, format!("Broker {me} coordinates a transaction that has been open for {age}"), remedy);
+    }
     if let stuck @ 1.. = metrics.metadata.balancer_stuck_replicas.get() {
         let what = format!("{} cannot leave a draining or lost broker", count(stuck, "replica"));
         add(Severity::Warning, what, "`chronik-server plan` says why.");
@@ -140,7 +147,7 @@ pub(super) fn find(
         let remedy = if group.members == 0 {
             "It has no members: start its consumers."
         } else {
-            "See the logs of its consumers."
+            "See the logs of its consumers. If they show nothing, look for an open transaction."
         };
         add(
             Severity::Warning,

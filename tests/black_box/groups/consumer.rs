@@ -55,9 +55,12 @@ fn a_running_group_changes_its_protocol_in_both_directions() {
     create_topic(&bootstrap, "t", PARTITIONS as i32, &[]);
     let pump = Pump::start(&bootstrap, "t", PARTITIONS, random_from_environment("CHRONIK_CAMPAIGN_SEED").random());
     pump.set_pause(PAUSE);
-    for strategy in ["range", "cooperative-sticky"].into_iter().cycle().take(rounds(1) as usize) {
+    for strategy in ["range", "cooperative-sticky"].into_iter().cycle().take(rounds(2) as usize) {
         let mut group = Group::new(&bootstrap, "t", PARTITIONS, strategy);
-        let mut members = vec![group.join()];
+        // After a member has left, librdkafka's sticky assignor has user data in its assignments.
+        let mut members = vec![group.join(), group.join()];
+        group.await_owners(2);
+        members.pop();
         group.await_owners(1);
         for (is_classic, kind) in [(false, "consumer"), (true, "classic")] {
             members.push(if is_classic { group.join() } else { group.join_with_assignor("uniform") });

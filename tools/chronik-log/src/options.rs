@@ -11,7 +11,8 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 /// may follow the last batch: space that was prepared for writing. Each command takes directories and single segment
 /// files.
 ///
-/// Use it on a stopped broker or on a copy: a batch that a running broker is still writing looks damaged.
+/// Use it on a stopped broker or on a copy: a batch that a running broker is still writing looks damaged. Unless
+/// the broker was stopped cleanly, the newest records may be only in its journals, which this tool does not read.
 #[derive(Debug, Parser)]
 #[command(name = "chronik-log", version = program::BUILD, after_help = EXAMPLES)]
 pub(crate) struct Options {

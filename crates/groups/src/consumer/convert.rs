@@ -11,7 +11,7 @@ use crate::assignor::Assignment;
 use crate::classic::{self, CONSUMER};
 use crate::record::consumer::{AssignmentEpoch, Change, ClassicProfile, Current, GroupEpoch, MemberState, Profile};
 use crate::record::{GroupValue, Key, MemberValue};
-use crate::subscription::{self, Subscription};
+use crate::subscription::{self, Partitions, Subscription};
 use crate::{Catalog, Error, Now, Record, Refusal};
 
 impl Group {
@@ -27,14 +27,15 @@ impl Group {
         }
         let refuse =
             |why| Refusal::new(Error::GroupIdNotFound, format!("the classic group cannot be converted: {why}"));
-        let (generation, members) = classic.handover().ok_or_else(|| refuse("its members are not consumers"))?;
-        let group_epoch = generation.max(FIRST_EPOCH);
+        let handover = classic.handover().ok_or_else(|| refuse("its members are not consumers"))?;
+        let group_epoch = handover.generation.max(FIRST_EPOCH);
         let mut changes = vec![
             Change::Epoch(Some(GroupEpoch { group_epoch, topics_hash: 0 })),
             Change::AssignmentEpoch(Some(AssignmentEpoch { assignment_epoch: group_epoch, timestamp_ms: 0 })),
         ];
-        for (member, assignment) in members {
-            let converted = converted(member, assignment, group_epoch, catalog);
+        for (member, assignment) in handover.members {
+            let assigned = subscription::plainly_assigned(assignment, handover.needs_user_data);
+            let converted = assigned.and_then(|assigned| converted(member, &assigned, group_epoch, catalog));
             changes.extend(converted.ok_or_else(|| refuse("its assignor has a format of its own"))?);
         }
         batch.push_record(Record { key: Key::Group { group_id: classic.id() }.write(), value: None });
@@ -86,12 +87,12 @@ impl Group {
 /// The records of a classic member; `None` if the coordinator cannot do the work of the member's assignor.
 fn converted<'a>(
     member: &'a classic::Member,
-    assignment: &[u8],
+    assigned: &Partitions<'_>,
     member_epoch: i32,
     catalog: &dyn Catalog,
 ) -> Option<[Change<'a>; 3]> {
     let subscription = Subscription::read(&member.protocols.first()?.metadata).ok()?;
-    let target = by_id(catalog, &subscription::plainly_assigned(assignment)?);
+    let target = by_id(catalog, assigned);
     let mut current = Current { member_epoch, previous_epoch: member_epoch, ..Current::default() };
     places(&target).for_each(|place| hold(&mut current.assigned, place, member_epoch));
     // A cooperative member may still consume what it owned when it joined.

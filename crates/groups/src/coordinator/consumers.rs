@@ -126,8 +126,8 @@ impl Groups {
             }
             Some(group.join(cx, around, request, &mut batch).inspect_err(|_| batch.records.clear()))
         });
-        // The client repeats its join, which then finds the classic group.
-        let again = || Err(JoinRefused { error: Error::RebalanceInProgress, member_id: request.member_id.into() });
+        // The caller repeats the join, which then finds the classic group.
+        let again = || Err(JoinRefused { error: Error::Converted, member_id: request.member_id.into() });
         let response = Response::Join(result.flatten().unwrap_or_else(again));
         self.respond(ticket, response, batch, Written::new(request.group_id), effects);
     }

@@ -252,7 +252,7 @@ impl Client {
     fn fail(&mut self, error: Error) {
         self.next = Next::Full;
         match error {
-            Error::NotCoordinator | Error::CoordinatorNotAvailable | Error::RebalanceInProgress => {}
+            Error::NotCoordinator | Error::CoordinatorNotAvailable | Error::RebalanceInProgress | Error::Converted => {}
             Error::FencedMemberEpoch | Error::IllegalGeneration | Error::UnreleasedInstanceId => self.lose(),
             Error::UnknownMemberId | Error::FencedInstanceId => {
                 self.lose();
