@@ -14,8 +14,8 @@ use crate::check::Checker;
 use crate::check::offsets::check_fresh;
 use crate::check::transactions::BatchId;
 use crate::check::transactions::filter::Filter;
-use crate::client::Client;
 use crate::client::requests::{self, READ_COMMITTED, text};
+use crate::client::{Client, inspect};
 use crate::mix::Feature;
 use crate::record::Record;
 use crate::wire::Wire;
@@ -78,6 +78,8 @@ async fn sample(client: &Client, partition: i32, broker: Option<usize>) -> Resul
 
 /// Fails while a replica has an open transaction.
 async fn read_all_replicas(client: &Client, partition: i32, has_choice: bool) -> Result<()> {
+    // Retention goes on meanwhile, and a response with OFFSET_OUT_OF_RANGE does not tell the log start.
+    inspect::log_start(client, &mut client.connect(partition).await?, partition).await?;
     let metadata = requests::metadata(&mut client.connect_to_any().await?, client.topic.mix.name).await?;
     let mut partitions = metadata.into_iter().flat_map(|it| it.topics).flat_map(|topic| topic.partitions);
     let in_sync = partitions.find(|it| it.partition_index == partition).context("no partition")?.isr_nodes;
