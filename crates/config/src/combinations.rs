@@ -246,7 +246,7 @@ mod tests {
             ("raft-addr = '0.0.0.0:9192'; peers = '2@b:9192'", "clients of broker 2 on b are sent to localhost"),
             (&format!("{CLUSTER}; broker.session.timeout.ms = 100"), "c.toml:4: broker.session.timeout.ms"),
             (&format!("{CLUSTER}; broker.heartbeat.interval.ms = 3000"), "c.toml:4: broker.heartbeat.interval.ms"),
-            ("group.consumer.session.timeout.ms = 9000", "and group.consumer.min.session.timeout.ms"),
+            ("group.consumer.session.timeout.ms = 9000", "between group.consumer.min.session.timeout.ms and"),
             ("group.max.session.timeout.ms = 5000", "c.toml:1: group.max.session.timeout.ms: no consumer can join"),
         ] {
             assert!(review(lines).is_err_and(|why| why.contains(says)), "{lines}: {:?}", review(lines));
