@@ -42,6 +42,6 @@ pub(super) fn assert_former_leader_refuses(cluster: &Cluster, records: i64) {
     let mut session = caught_up(cluster, LEADER, "", records);
     session.send(LONG_MS);
     cluster.reassign(LEADER, TOPIC, 0, &[FAR, LEADER]);
-    cluster.elect_preferred(LEADER, TOPIC);
+    cluster.elect_preferred(FAR, TOPIC);
     assert_eq!(session.receive(), [(0, Error(NotLeaderOrFollower.code()))]);
 }
