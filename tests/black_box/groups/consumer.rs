@@ -170,6 +170,7 @@ fn bad_requests_get_kafkas_errors_and_change_nothing() {
         (steady(&group, "m", -3), INVALID_REQUEST),
         (joining(""), INVALID_REQUEST),
         (joining("n").with_rebalance_timeout_ms(-1), INVALID_REQUEST),
+        (joining("n").with_rebalance_timeout_ms(-1).with_topic_partitions(None), FENCED_MEMBER_EPOCH),
         (joining("n").with_subscribed_topic_names(None), INVALID_REQUEST),
         (joining("n").with_instance_id(Some(text("i"))), UNRELEASED_INSTANCE_ID),
         (joining("n").with_server_assignor(Some(text("sticky"))), UNSUPPORTED_ASSIGNOR),

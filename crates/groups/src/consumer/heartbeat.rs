@@ -15,6 +15,11 @@ use crate::{ConsumerBeat, ConsumerHeartbeat, Error, GroupConfig, Refusal, limits
 pub(crate) fn validate(request: &ConsumerHeartbeat<'_>) -> Result<(), Refusal> {
     let ConsumerHeartbeat { group_id, member_id, member_epoch, instance_id, rack_id, regex, assignor, .. } = *request;
     let joins = member_epoch == JOINS;
+    // librdkafka sends this if it subscribes just after it has left. Kafka's INVALID_REQUEST ends the consumer; after this
+    // error it joins properly.
+    if joins && request.rebalance_timeout_ms < 0 && request.owned.is_none() && request.topics.is_some() {
+        return Err(Error::FencedMemberEpoch.into());
+    }
     let mut texts = [group_id, member_id, request.client_id, request.client_host, request.fresh_uuid]
         .into_iter()
         .chain([instance_id, rack_id, assignor].into_iter().flatten())
