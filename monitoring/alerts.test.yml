@@ -453,9 +453,9 @@ tests:
     interval: 1m
     input_series:
       - *scraped
-      - {series: 'chronik_transaction_oldest_ms{cluster="bad", instance="1", shard="0"}', values: 0+60000x20}
-      - {series: 'chronik_transaction_oldest_ms{cluster="bad", instance="1", shard="1"}', values: 0x20}
-      - {series: 'chronik_transaction_oldest_ms{cluster="good", instance="1", shard="0"}', values: 0x4 0+60000x15}
+      - {series: 'chronik_transaction_oldest_seconds{cluster="bad", instance="1", shard="0"}', values: 0+60x20}
+      - {series: 'chronik_transaction_oldest_seconds{cluster="bad", instance="1", shard="1"}', values: 0x20}
+      - {series: 'chronik_transaction_oldest_seconds{cluster="good", instance="1", shard="0"}', values: 0x4 0+60x15}
     promql_expr_test:
       - expr: *fired
         eval_time: 20m

@@ -272,7 +272,7 @@ groups:
 
       # Longer than the default of transaction.max.timeout.ms. Raise both together.
       - alert: ChronikTransactionOpen
-        expr: max by (cluster, instance) (chronik_transaction_oldest_ms) / 1000 > 900
+        expr: max by (cluster, instance) (chronik_transaction_oldest_seconds) > 900
         for: 2m
         labels: {severity: warning}
         annotations:

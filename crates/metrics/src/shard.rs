@@ -104,8 +104,8 @@ metric_set! {
         transactions_timed_out: Counter = "chronik_transactions_timed_out_total";
         /// Transactions that are ongoing, or whose markers are not all written.
         transactions_open: Gauge = "chronik_transactions_open";
-        /// Age of the oldest of them, ms. Consumers with read_committed wait for it.
-        transaction_age: Gauge = "chronik_transaction_oldest_ms";
+        /// Age of the oldest of them, seconds. Consumers with read_committed wait for it.
+        transaction_age: Gauge = "chronik_transaction_oldest_seconds";
         /// Transactional ids that this broker coordinates.
         transactional_ids: Gauge = "chronik_transactional_ids";
         /// Bytes of record batches appended for leaders on other brokers.
@@ -294,7 +294,7 @@ impl ShardMetrics {
         self.transactional_ids.set_size(summaries.iter().map(|summary| summary.ids).sum());
         self.transactions_open.set_size(summaries.iter().map(|summary| summary.open).sum());
         let started_ms = summaries.iter().filter_map(|summary| summary.oldest_started_ms).min().unwrap_or(wall_ms);
-        self.transaction_age.set_size(usize::try_from(wall_ms - started_ms).unwrap_or(0));
+        self.transaction_age.set_size(usize::try_from((wall_ms - started_ms) / 1000).unwrap_or(0));
     }
 
     /// Counts batches that were received from a leader on another broker.

@@ -20,7 +20,7 @@ const RECENT_SAMPLES: usize = 5;
 /// An asynchronous site is far behind if it lacks records of this age.
 const FAILOVER_LOSS_MS: i64 = 30_000;
 /// A transaction is late from the default of `transaction.max.timeout.ms` on.
-const TRANSACTION_AGE_MS: i64 = 900_000;
+const TRANSACTION_AGE_SECONDS: i64 = 900;
 /// A certificate is a warning from this time before it expires on, and critical from the second.
 const EXPIRY_WARNING_SECONDS: i64 = 14 * 86_400;
 const EXPIRY_CRITICAL_SECONDS: i64 = 86_400;
@@ -133,8 +133,8 @@ pub(super) fn find(
         let what = format!("The other site is {} behind broker {me}", units::duration(ms.cast_unsigned() / 1000));
         add(Severity::Warning, what, "A failover would lose those records. Check the link and the brokers there.");
     }
-    if let Some(ms @ TRANSACTION_AGE_MS..) = metrics.shards.iter().map(|it| it.transaction_age.get()).max() {
-        let age = units::duration(ms.cast_unsigned() / 1000);
+    if let Some(age @ TRANSACTION_AGE_SECONDS..) = metrics.shards.iter().map(|it| it.transaction_age.get()).max() {
+        let age = units::duration(age.cast_unsigned());
         let remedy = "Consumers with read_committed wait for it. `kafka-transactions.sh list` finds it.";
         add(Severity::Warning, format!("Broker {me} coordinates a transaction that has been open for {age}"), remedy);
     }

@@ -100,7 +100,7 @@ const STILL: &[&str] = &[
     "chronik_transactions_total",
     "chronik_transactions_timed_out_total",
     "chronik_transactions_open",
-    "chronik_transaction_oldest_ms",
+    "chronik_transaction_oldest_seconds",
     "chronik_transactional_ids",
     "chronik_log_dir_failed",
     "chronik_log_dir_limit_bytes",
