@@ -15,7 +15,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use groups::{Effects, Error, Groups, Now, Response, Ticket};
-use kafka_protocol::messages::GroupId;
 use kafka_protocol::protocol::StrBytes;
 use metadata::controller::offsets_topic;
 use metadata::image::Image;
@@ -37,10 +36,10 @@ pub(super) fn partition_of(image: &Image, group_id: &str) -> Option<PartitionId>
     Some(PartitionId { topic_id: topic.id, partition: groups::partition_for(group_id, topic.partition_count()) })
 }
 
-/// Leaves out repetitions: a group's description may be large, and a request must not multiply it.
-pub(super) fn each_once(group_ids: Vec<GroupId>) -> impl Iterator<Item = GroupId> {
+/// Leaves out repetitions: a description may be large, and a request must not multiply it.
+pub(super) fn each_once<T: Ord + Clone>(ids: impl IntoIterator<Item = T>) -> impl Iterator<Item = T> {
     let mut seen = BTreeSet::new();
-    group_ids.into_iter().filter(move |id| seen.insert(id.clone()))
+    ids.into_iter().filter(move |id| seen.insert(id.clone()))
 }
 
 /// Sends a request to the coordinator of a group, if that is this broker. `ask` calls the method of [`Groups`] for the

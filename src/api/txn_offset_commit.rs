@@ -13,12 +13,12 @@ use kafka_protocol::messages::txn_offset_commit_response::{
 };
 use kafka_protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 use metadata::image::Image;
-use model::ProducerId;
-use model::transaction::{EnlistError, Producer};
+use model::transaction::EnlistError;
 
 use crate::api::RequestContext;
 use crate::api::error::Code;
 use crate::api::groups::{code, partition_of};
+use crate::api::transactions::producer;
 use crate::message::{CommitInTransaction, CoordinateGroup, GroupRequest, InTransaction, ProduceError};
 
 const ADDS_GROUP_SINCE: i16 = 5;
@@ -55,7 +55,7 @@ pub(super) fn refuse(topic: &TxnOffsetCommitRequestTopic, code: Code) -> TxnOffs
 async fn commit(context: &RequestContext, image: &Image, request: TxnOffsetCommitRequest) -> Result<Vec<Code>, Code> {
     let (broker, header) = (&context.broker, context.header);
     let partition = partition_of(image, &request.group_id).ok_or(Error::NotCoordinator.code())?;
-    let producer = Producer { id: ProducerId(request.producer_id.0), epoch: request.producer_epoch };
+    let producer = producer(request.producer_id, request.producer_epoch);
     let transaction =
         InTransaction { id: request.transactional_id.as_str().into(), is_v2: header.version >= ADDS_GROUP_SINCE };
     if !transaction.has_valid_id() {

@@ -10,11 +10,12 @@ use kafka_protocol::messages::write_txn_markers_response::{
     WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
 };
 use kafka_protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
-use model::transaction::{Marker, Outcome, Producer};
-use model::{PartitionId, ProducerId};
+use model::PartitionId;
+use model::transaction::{Marker, Outcome};
 
 use crate::api::RequestContext;
 use crate::api::error::{Code, KafkaCode, NONE};
+use crate::api::transactions::producer;
 use crate::broker::Broker;
 use crate::message::WriteMarker;
 
@@ -53,7 +54,7 @@ async fn abort(broker: &Broker, asked: &WritableTxnMarker, topic: &str, index: i
     let image = broker.image();
     let found = image.topic_by_name(topic).and_then(|topic| Some((topic.id, topic.partition(index)?.leader_epoch)));
     let (topic_id, leader_epoch) = found.ok_or(ResponseError::UnknownTopicOrPartition.code())?;
-    let producer = Producer { id: ProducerId(asked.producer_id.0), epoch: asked.producer_epoch };
+    let producer = producer(asked.producer_id, asked.producer_epoch);
     let marker = Marker { producer, coordinator_epoch: asked.coordinator_epoch, outcome: Outcome::Abort };
     let partition = PartitionId { topic_id, partition: index };
     let call = WriteMarker { partition, leader_epoch, marker, is_v2: false, prepare_offset: None };

@@ -135,9 +135,10 @@ impl Machine for Transactions {
 
 impl TransactionCoordinators {
     pub(in crate::shard) fn update_metrics(&self) {
-        let summaries: Vec<_> = self.all().iter().map(|it| it.state.borrow().machine.summary()).collect();
+        let all = self.all();
+        let summaries: Vec<_> = all.iter().map(|it| it.state.borrow().machine.summary()).collect();
         self.cx.metrics.set_transactions(&summaries, self.cx.rt.wall_ms());
-        let fullest = self.all().iter().map(|it| it.state.borrow().machine.memory()).max().unwrap_or(0);
+        let fullest = all.iter().map(|it| it.state.borrow().machine.memory()).max().unwrap_or(0);
         self.cx.metrics.transaction_memory.set_size(fullest * self.local_partitions());
         self.cx.metrics.transaction_memory_max.set_size(self.cx.budgets.memory.transactions);
     }

@@ -19,7 +19,7 @@ const BALANCING_STEPS: usize = 500_000;
 /// The index comes first in the order: a member gives up its last partitions, which are then of all its topics.
 type Partition = (i32, TopicId);
 
-/// Who has which partitions of one pool. A *seat* is an index into `subscribers`.
+/// The partitions of one pool that each of its subscribers holds. A *seat* is an index into `subscribers`.
 struct Shares {
     subscribers: Vec<usize>,
     /// By seat. Partitions that the member did not own before come last, and so are the first to move on.

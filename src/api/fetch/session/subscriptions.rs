@@ -1,7 +1,7 @@
 //! A fetch session's side of its subscriptions: it tells the shards which partitions to watch, and gets their reports.
 //!
-//! *Invariants*: each shard with a subscription has one call that waits for changes, also between fetches. Calls that
-//! nobody waits for are bounded, because a subscription is added only after a read on the same shard has returned.
+//! *Invariants*: each shard with a subscription has one call that waits for changes, also between fetches. The
+//! session does not await its other calls, but they cannot pile up: it subscribes only after that shard has answered a read.
 //! *Not here*: the shard's side (`shard::replicas::subscriptions`).
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,7 +1,8 @@
 //! The inputs of transcripts for KIP-848 groups, and their responses and records as short text.
 //!
 //! ```text
-//! > topic t 3 | hide t                    t has 3 partitions, or with 0 is deleted; nobody may describe t
+//! > topic t 3                             sets the partition count of t; 0 deletes t
+//! > hide t                                denies all clients Describe on t
 //! > beat a 0                              member a joins for topic t; `-` is no member id, for version 0 add `v0`
 //! > beat a 2 owned=t0,t1                  member epoch 2; topics= regex= assignor= instance= rebalance= session=
 //! > describe-consumers
