@@ -7,6 +7,10 @@
 //! *Why* flushed offsets: an acknowledged record is on the disk of every in-sync replica, so a power cut of all brokers
 //! at once loses nothing. Kafka also counts records that are only in the page cache.
 
+mod status;
+
+pub use status::{Progress, ReplicaStatus};
+
 use std::time::Duration;
 
 use model::injected::InjectedFaults;
@@ -18,7 +22,7 @@ use crate::limits;
 use crate::log_end_marks::LogEndMarks;
 use crate::offsets::{FlushedEndOffset, HighWatermark, ReplicaOffsets};
 use crate::pace::{Pace, Sample};
-use crate::replica::{Lag, LagLimits, Mode, Replica, ReplicationSession, View};
+use crate::replica::{LagLimits, Mode, Replica, ReplicationSession, View};
 
 /// The part of a partition's metadata that its leader needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,115 +74,6 @@ pub(crate) struct Isr {
     is_in_doubt: bool,
     not_before: Monotonic,
     injected: InjectedFaults,
-}
-
-/// The status of a partition's replicas, as its leader knows it.
-#[derive(Clone, Copy)]
-pub struct ReplicaStatus<'a>(&'a Isr);
-
-/// How far another broker's replica has flushed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Progress {
-    pub broker: BrokerId,
-    /// `None`: it has not acknowledged since it last opened a session.
-    pub flushed_end: Option<i64>,
-    /// Append time of the oldest record that the replica lacks. `None` if it has all records, or if nothing was
-    /// appended in this leader epoch.
-    pub lacking_since: Option<Monotonic>,
-}
-
-impl ReplicaStatus<'_> {
-    /// Includes the leader's replica.
-    pub fn replica_count(&self) -> usize {
-        1 + self.0.others.len()
-    }
-
-    /// Size of the committed ISR, which includes the leader.
-    pub fn isr_size(&self) -> usize {
-        self.0.count(|replica| replica.is_member)
-    }
-
-    /// Whether the committed ISR is too small for acks=-1.
-    pub fn is_under_min(&self) -> bool {
-        !self.0.meets_min(|replica| replica.is_member)
-    }
-
-    /// Whether a synchronous replica is out of sync, other than one that is being added.
-    pub fn is_under_replicated(&self) -> bool {
-        self.0.others.iter().any(|replica| !replica.is_member && !replica.is_adding && !replica.mode.is_asynchronous())
-    }
-
-    pub fn is_asynchronous(&self, broker: BrokerId) -> bool {
-        self.other(broker).is_some_and(|replica| replica.mode.is_asynchronous())
-    }
-
-    /// Whether consumers may be sent to this follower: it is in sync, or asynchronous and within the lag limit.
-    pub fn is_current(&self, broker: BrokerId, log_end: i64, now: Monotonic) -> bool {
-        let is_recent = |end| self.0.marks.caught_up_at(end).is_some_and(|at| now.since(at) <= self.0.lag_limits.time);
-        self.other(broker).filter(|replica| replica.is_eligible()).is_some_and(|replica| match replica.mode {
-            Mode::Local | Mode::Distant => replica.is_member && replica.is_caught_up,
-            Mode::Asynchronous => replica.flushed_end.is_some_and(|end| end >= log_end || is_recent(end)),
-            Mode::Copying => false,
-        })
-    }
-
-    /// The progress of the replica that would lead if this site were lost: the furthest one in another site.
-    pub fn standby(&self, log_end: i64) -> Option<Progress> {
-        let elsewhere = self.0.others.iter().filter(|replica| replica.mode != Mode::Local);
-        elsewhere.max_by_key(|replica| replica.flushed_end).map(|replica| self.0.progress(replica, log_end))
-    }
-
-    /// Whether the high watermark waits for this follower.
-    pub fn waits_for(&self, broker: BrokerId) -> bool {
-        self.other(broker).is_some_and(Replica::counts)
-    }
-
-    pub fn is_adding(&self, broker: BrokerId) -> bool {
-        self.other(broker).is_some_and(|replica| replica.is_adding)
-    }
-
-    /// Whether the broker's replica has asked for a session. The leader forgets a replica that is removed, or that may
-    /// have been removed and added again.
-    pub fn knows(&self, broker: BrokerId) -> bool {
-        self.other(broker).is_some_and(Replica::has_asked)
-    }
-
-    fn other(&self, broker: BrokerId) -> Option<&Replica> {
-        self.0.others.iter().find(|replica| replica.broker == broker)
-    }
-
-    /// Progress of the other replicas; `log_end` is the leader's log end offset.
-    pub fn others(&self, log_end: i64) -> impl Iterator<Item = Progress> {
-        self.0.others.iter().map(move |replica| self.0.progress(replica, log_end))
-    }
-
-    pub fn isr(&self) -> impl Iterator<Item = BrokerId> {
-        let others = self.0.others.iter().filter(|replica| replica.is_member).map(|replica| replica.broker);
-        std::iter::once(self.0.me.broker).chain(others)
-    }
-
-    /// The committed ISR, and the replicas whose proposed addition may have been committed by now.
-    pub fn possible_isr(&self) -> impl Iterator<Item = BrokerId> {
-        let others = self.0.others.iter().filter(|replica| replica.is_member || replica.may_be_member);
-        std::iter::once(self.0.me.broker).chain(others.map(|replica| replica.broker))
-    }
-
-    /// Why a replica is not caught up; `None`: it is.
-    pub fn lag(&self, broker: BrokerId, offsets: &ReplicaOffsets, now: Monotonic) -> Option<Lag> {
-        let replica = self.other(broker)?;
-        let lag = replica.why_not_caught_up(&view(&self.0.marks, self.0.lag_limits, offsets, now));
-        lag.or((!replica.is_caught_up && replica.pace.is_slow).then_some(Lag::Slow))
-    }
-
-    /// Flushed end offset of another broker's replica.
-    pub fn flushed_end(&self, broker: BrokerId) -> Option<i64> {
-        self.other(broker)?.flushed_end
-    }
-
-    /// A sample of the append times of records that end in `(flushed_end, up_to]`, without duplicates.
-    pub fn appended_between(&self, flushed_end: i64, up_to: i64) -> impl Iterator<Item = Monotonic> {
-        self.0.appended.between(flushed_end, up_to)
-    }
 }
 
 impl Isr {
