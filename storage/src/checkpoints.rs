@@ -35,6 +35,8 @@ pub struct Checkpoint {
     pub high_watermark: i64,
     /// The first offset that consumers may still read.
     pub log_start_offset: i64,
+    /// See [`crate::log::Log::has_saved_transactions`].
+    pub has_transactions: bool,
 }
 
 /// What [`load`] found in the files from earlier runs of the broker.

@@ -241,7 +241,7 @@ impl Followers {
         at_work.emptied().await;
         let (path, journalled) = (log.dir().to_owned(), log.last_journalled());
         drop(log);
-        dir.recovery.note(id, Checkpoint { recovery_point: 0, high_watermark: 0, log_start_offset: at.0 });
+        dir.recovery.note(id, Checkpoint { log_start_offset: at.0, ..Checkpoint::default() });
         let opening = async {
             dir.save_checkpoint().await?;
             let mark = dir.recovery.note_epoch(id, EpochChange::Truncate { end_offset: 0 });
@@ -278,5 +278,6 @@ fn lowered(checkpoint: Checkpoint, offset: i64) -> Checkpoint {
         recovery_point: checkpoint.recovery_point.min(offset),
         high_watermark: checkpoint.high_watermark.min(offset),
         log_start_offset: checkpoint.log_start_offset.min(offset),
+        ..checkpoint
     }
 }

@@ -30,11 +30,19 @@ impl Recovery {
 
     /// What the last checkpoint and the epoch journals say about a log that is about to be opened.
     pub(crate) fn known_of(&self, id: PartitionId, newest_epoch: LeaderEpoch) -> KnownPoints {
-        let Checkpoint { recovery_point, high_watermark, log_start_offset } =
+        let Checkpoint { recovery_point, high_watermark, log_start_offset, has_transactions } =
             self.checkpoints.get(id).unwrap_or_default();
         let epoch_changes = self.earlier_epochs.borrow().get(&id).cloned().unwrap_or_default();
         let newest_epoch = Some(newest_epoch);
-        KnownPoints { recovery_point, high_watermark, log_start_offset, newest_epoch, epoch_changes, has_donors: false }
+        KnownPoints {
+            recovery_point,
+            high_watermark,
+            log_start_offset,
+            has_transactions,
+            newest_epoch,
+            epoch_changes,
+            has_donors: false,
+        }
     }
 
     /// The high watermark with which a log would open after a crash.

@@ -198,6 +198,7 @@ impl LocalReplica {
             recovery_point: self.log.recovery_point(),
             high_watermark: offsets.high_watermark().0,
             log_start_offset: offsets.log_start().0,
+            has_transactions: self.log.has_saved_transactions(),
         }
     }
 

@@ -7,6 +7,9 @@
 //! 0 "CHRCKPT1"   8 count u32   12 count entries of 44 bytes   then crc32c u32 of everything before; all big-endian
 //! entry: 0 topic id, 16 bytes  16 partition i32  20 recovery point i64  28 high watermark i64  36 log start offset i64
 //! ```
+//!
+//! The highest bit of the partition says that the log has transactions. Releases without transactions refuse that bit, but
+//! it is never set while a broker can go back to one of them.
 
 use std::collections::BTreeMap;
 
@@ -19,6 +22,7 @@ use super::{Checkpoint, PARTITIONS_MAX};
 const MAGIC: &[u8; 8] = b"CHRCKPT1";
 const HEAD_BYTES: usize = 12;
 const ENTRY_BYTES: usize = 44;
+const HAS_TRANSACTIONS: i32 = i32::MIN;
 
 pub(super) fn encode(checkpoints: &BTreeMap<PartitionId, Checkpoint>) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(HEAD_BYTES + checkpoints.len() * ENTRY_BYTES + 4);
@@ -26,7 +30,8 @@ pub(super) fn encode(checkpoints: &BTreeMap<PartitionId, Checkpoint>) -> Vec<u8>
     bytes.extend_from_slice(&(checkpoints.len() as u32).to_be_bytes());
     for (id, checkpoint) in checkpoints {
         bytes.extend_from_slice(id.topic_id.0.as_bytes());
-        bytes.extend_from_slice(&id.partition.to_be_bytes());
+        let flags = if checkpoint.has_transactions { HAS_TRANSACTIONS } else { 0 };
+        bytes.extend_from_slice(&(id.partition | flags).to_be_bytes());
         for offset in [checkpoint.recovery_point, checkpoint.high_watermark, checkpoint.log_start_offset] {
             bytes.extend_from_slice(&offset.to_be_bytes());
         }
@@ -63,7 +68,8 @@ fn decode_entry(entry: &[u8]) -> Option<(PartitionId, Checkpoint)> {
         recovery_point: offsets.next()?,
         high_watermark: offsets.next()?,
         log_start_offset: offsets.next()?,
+        has_transactions: partition & HAS_TRANSACTIONS != 0,
     };
-    let id = PartitionId { topic_id: TopicId(Uuid::from_bytes(*topic_id)), partition };
-    (partition >= 0 && checkpoint.is_valid()).then_some((id, checkpoint))
+    let id = PartitionId { topic_id: TopicId(Uuid::from_bytes(*topic_id)), partition: partition & !HAS_TRANSACTIONS };
+    checkpoint.is_valid().then_some((id, checkpoint))
 }

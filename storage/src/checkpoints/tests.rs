@@ -20,7 +20,12 @@ fn id(partition: i32) -> PartitionId {
 }
 
 fn at(recovery_point: i64) -> Checkpoint {
-    Checkpoint { recovery_point, high_watermark: recovery_point + 1, log_start_offset: 2 }
+    Checkpoint {
+        recovery_point,
+        high_watermark: recovery_point + 1,
+        log_start_offset: 2,
+        has_transactions: recovery_point % 2 == 1,
+    }
 }
 
 async fn loaded(disk: &Disk) -> Loaded {

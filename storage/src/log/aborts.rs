@@ -44,6 +44,12 @@ impl Log {
         self.aborts.marked_in(offsets).nth(count - 1).map_or(end_offset, |entry| entry.marker_offset + 1)
     }
 
+    /// Whether the log had a transaction below its recovery point. The checkpoint keeps this: otherwise a log whose
+    /// snapshots and `.txnindex` files were all deleted would look like one that never had a transaction.
+    pub fn has_saved_transactions(&self) -> bool {
+        self.producers.transactions_start().is_some_and(|start_offset| start_offset < self.recovery_point)
+    }
+
     /// Frees what the log remembers of markers below `high_watermark`. They count as replicated from then on, whatever
     /// [`Log::last_stable_offset`] is told.
     pub fn on_high_watermark(&mut self, high_watermark: i64) {

@@ -40,6 +40,8 @@ pub struct KnownPoints {
     pub high_watermark: i64,
     /// First offset that is not deleted.
     pub log_start_offset: i64,
+    /// See [`Log::has_saved_transactions`].
+    pub has_transactions: bool,
     /// The partition's newest leader epoch: a batch with a later epoch is damaged. `None`: not known.
     pub newest_epoch: Option<LeaderEpoch>,
     /// Changes of the log's leader epochs since its `leader-epoch-checkpoint` was written, from the epoch journal.

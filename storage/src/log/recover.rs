@@ -178,7 +178,7 @@ impl<'a> Recovery<'a> {
     }
     async fn load_aborts(&self) -> Result<Result<AbortIndex, String>, DiskError> {
         let has_files = self.found.abort_indexes.first().is_some_and(|base_offset| *base_offset < self.producers_from);
-        if self.found.snapshots.is_empty() && has_files {
+        if self.found.snapshots.is_empty() && (has_files || self.known.has_transactions) {
             return Ok(Err("there is no producer snapshot".to_owned()));
         }
         // Compaction may have removed markers since an older snapshot was taken.

@@ -312,6 +312,7 @@ impl Rig {
     pub(crate) fn checkpoint(&mut self) {
         let (recovery_point, offsets) = (self.log().recovery_point(), self.log().offsets());
         self.known.recovery_point = recovery_point;
+        self.known.has_transactions = self.log().has_saved_transactions();
         self.known.high_watermark = self.acknowledged_end;
         self.known.log_start_offset = offsets.log_start_offset;
     }

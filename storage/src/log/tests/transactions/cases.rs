@@ -70,7 +70,8 @@ fn only_a_missing_file_makes_a_start_read_the_log() {
         rig.report.scanned_bytes
     };
     assert!(scan(rig) <= rig.config.segment_bytes);
-    for extensions in [&["txnindex"][..], &["snapshot"], &["txnindex", "snapshot", "index", "timeindex"]] {
+    let all = ["txnindex", "snapshot", "index", "timeindex"];
+    for extensions in [&all[..1], &all[1..2], &all[..2], &all] {
         for extension in extensions {
             for offset in rig.offsets_of_files(extension) {
                 sim_block_on(&rig.sim, rig.disk.remove_if_there(&rig.path(&segment_name(offset, extension)))).unwrap();
