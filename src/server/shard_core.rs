@@ -38,7 +38,7 @@ pub async fn run(world: World, setup: Setup, id: ShardId, ends: MeshEnds) {
         None => memory,
     };
     storage::disk::keep_buffers_up_to(memory.kept_buffers);
-    storage::producers::limit_memory(memory.producers);
+    storage::producers::limit_memory(setup.config.producer_bytes_max.unwrap_or(memory.producers));
     let core = Rc::new(ShardCore {
         world,
         setup,

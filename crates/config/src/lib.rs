@@ -60,6 +60,8 @@ pub struct Config {
     pub journal: JournalBounds,
     /// The first epoch of a new transactional id. Only the simulator raises it, so that its short runs reach the last.
     pub first_producer_epoch: i16,
+    /// Replaces each shard's budget for producers. Only the simulator sets it, because its runs have few producers.
+    pub producer_bytes_max: Option<usize>,
     lines: Vec<Line>,
     doubts: Vec<Doubt>,
 }
@@ -340,6 +342,7 @@ impl Layers {
             injected: InjectedFaults::default(),
             journal: JournalBounds::default(),
             first_producer_epoch: 0,
+            producer_bytes_max: None,
             lines,
             doubts: [doubts, open_doors].concat(),
         })

@@ -57,19 +57,23 @@ pub(crate) struct Clients {
 }
 
 impl Clients {
+    fn client(&self, process: &Process, trace: &Trace, topic: &Rc<Topic>, name: String) -> Client {
+        Client {
+            rt: process.executors[0].clone(),
+            net: process.net.clone(),
+            trace: trace.clone(),
+            name,
+            mix: self.mix.clone(),
+            status: self.status.clone(),
+            topic: topic.clone(),
+            leaders: RefCell::new(Leaders::new(self.addresses.clone())),
+        }
+    }
+
     /// The process that runs all clients of the mix, on one executor.
     pub(crate) fn boot(self, trace: Trace) -> Boot {
         Rc::new(move |process: Process| {
-            let client = |topic: &Rc<Topic>, name: String| Client {
-                rt: process.executors[0].clone(),
-                net: process.net.clone(),
-                trace: trace.clone(),
-                name,
-                mix: self.mix.clone(),
-                status: self.status.clone(),
-                topic: topic.clone(),
-                leaders: RefCell::new(Leaders::new(self.addresses.clone())),
-            };
+            let client = |topic: &Rc<Topic>, name: String| self.client(&process, &trace, topic, name);
             for topic in &self.topics {
                 let name = topic.mix.name;
                 for number in 0..topic.mix.idempotent_producers + topic.mix.plain_producers {

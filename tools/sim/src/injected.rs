@@ -3,6 +3,7 @@
 //! *Invariants*: a row of [`BUGS`] is the only way to inject a bug, and it is also the bug's test (`--find-injected`).
 
 mod table;
+mod tunes;
 
 pub(crate) use table::BUGS;
 

@@ -4,15 +4,16 @@
 //! several features together, and others need many faults of the same two kinds, which a run with everything would
 //! dilute.
 
+mod feature;
 mod topic;
 
+pub(crate) use feature::Feature;
 pub(crate) use topic::{RECORD_AGE_MS, Sizes, TopicMix};
 
 use std::collections::BTreeSet;
 use std::fmt;
 use std::ops::RangeInclusive;
 
-use clap::ValueEnum;
 use metadata::image::PLACEMENT;
 use rand::rngs::SmallRng;
 use rand::seq::{IndexedRandom, SliceRandom};
@@ -21,66 +22,7 @@ use storage::disk::{FaultOn, SimDiskOptions};
 
 use crate::nemesis::{self, Strike};
 use crate::world::MS;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
-pub(crate) enum Feature {
-    /// Three or five brokers instead of one.
-    Cluster,
-    /// A compacted topic beside the plain one.
-    Compaction,
-    /// Retention by time or size that deletes within seconds.
-    Retention,
-    /// Consumers send DeleteRecords.
-    DeleteRecords,
-    /// Topic configs change while the topics are in use.
-    ConfigChanges,
-    /// A consumer group, and offsets that are committed without one.
-    Groups,
-    /// Consumers begin each read in a fetch session.
-    FetchSessions,
-    /// A topic is deleted and created again, repeatedly.
-    TopicDeletion,
-    /// Segments of a few batches.
-    TinySegments,
-    /// Flushes of files take milliseconds.
-    SlowFlushes,
-    /// Flushes of directories take up to 200 ms.
-    SlowDirectoryFlushes,
-    /// Brokers stay down for longer than tombstones are kept.
-    LongAbsences,
-    /// One broker of a cluster gets an older copy of its data directory.
-    Restore,
-    /// Brokers have two data directories, on two disks. The second disk may fail as a whole.
-    SeveralDirectories,
-    /// One broker of a cluster gets a new, empty second disk.
-    LostDirectory,
-    /// Replicas move, also to more or fewer brokers; moves are replaced, cancelled and throttled.
-    Reassignment,
-    /// One broker of a cluster gets a new, empty disk for its metadata, and joins again.
-    LostDisk,
-    /// One of three brokers, or three of five, create the cluster. The others join during the faults.
-    Growth,
-    /// Brokers gain and lose votes.
-    VoterChanges,
-    /// The balancer moves replicas: brokers are drained, are down for too long, and get their share back.
-    Balance,
-    /// Consumers with racks read from followers.
-    FollowerReads,
-    /// Five brokers in two distant sites. Placements and the active site change, and the link is cut.
-    Sites,
-    /// Brokers find each other by DNS, whose answers are partial or missing at times.
-    Dns,
-    /// Bits flip in the sealed segments of a cluster.
-    BitRot,
-    /// Brokers have an authorizer and a listener with SASL. Users and ACLs come and go, and snapshots are frequent.
-    Security,
-    /// A cluster of three gets a single fault, and must stay available.
-    LoneFault,
-    /// All brokers restart when the clients have written everything.
-    FinalRestart,
-    /// A topic with transactional producers and read_committed consumers.
-    Transactions,
-}
+use feature::{LOSSES, draw_features};
 
 /// With [`Feature::Sites`], this many brokers are in the east: the first ones.
 pub(crate) const EAST_BROKERS: usize = 3;
@@ -89,23 +31,6 @@ pub(crate) const PLACEMENTS: [&str; 5] =
     ["east:3,west:2:async", "east:2,west:2:async", "west:2,east:2:async", "east:2,west:2", ""];
 
 pub(crate) const SNAPSHOT_ENTRIES: &str = "metadata.log.max.entries.between.snapshots";
-
-/// The features with which a broker loses records that it has flushed.
-const LOSSES: [Feature; 3] = [Feature::Restore, Feature::LostDirectory, Feature::LostDisk];
-
-impl Feature {
-    /// The share of the seeds that draw this feature.
-    fn share(self) -> f64 {
-        match self {
-            Feature::Cluster | Feature::Compaction => 0.6,
-            Feature::TinySegments | Feature::FinalRestart => 0.5,
-            Feature::LoneFault | Feature::Dns => 0.15,
-            Feature::Sites => 0.2,
-            Feature::LostDisk | Feature::Growth | Feature::VoterChanges => 0.25,
-            _ => 0.3,
-        }
-    }
-}
 
 /// What the members of the group speak, with [`Feature::Groups`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -154,6 +79,8 @@ pub(crate) struct Mix {
     pub transaction_timeouts_ms: &'static [u64],
     /// After epoch 32,766, a transactional id gets a new producer id.
     pub first_producer_epoch: i16,
+    /// A budget so small that brokers forget producers between their transactions. All brokers share it.
+    pub producer_bytes_max: Option<usize>,
     pub disk: SimDiskOptions,
     /// The faults to draw from; each entry is equally likely.
     pub strikes: Vec<Strike>,
@@ -226,6 +153,7 @@ impl Mix {
             transaction_versions: [1, 2, pick(dice, &[1, 2])],
             transaction_timeouts_ms: &[300, 1_000, 3_000, 3_000],
             first_producer_epoch: pick(dice, &[0, 32_740, 32_760]),
+            producer_bytes_max: None,
             features,
         };
         if mix.has(Feature::Transactions) {
@@ -280,6 +208,13 @@ impl Mix {
         if mix.has(Feature::Groups) && constraints.aim.is_none() {
             mix.group_protocol =
                 pick(dice, &[GroupProtocol::Classic, GroupProtocol::Consumer, GroupProtocol::Changing]);
+        }
+        if mix.has(Feature::Transactions) && constraints.aim.is_none() && dice.random_ratio(1, 4) {
+            mix.producer_bytes_max = Some(pick(dice, &[0, 2_000]));
+            // Outside a transaction, the retry of a forgotten producer is stored twice.
+            for topic in [&mut mix.records, &mut mix.table, &mut mix.payments] {
+                topic.idempotent_producers = 0;
+            }
         }
         mix
     }
@@ -338,67 +273,6 @@ impl Mix {
     }
 }
 
-fn draw_features(dice: &mut SmallRng, Constraints { with, without, aim }: &Constraints) -> BTreeSet<Feature> {
-    let all = Feature::value_variants().iter().copied();
-    let mut features: BTreeSet<Feature> = all.filter(|feature| dice.random_bool(feature.share())).collect();
-    if let Some(aim) = aim {
-        features = aim.features.iter().copied().collect();
-    }
-    features.retain(|feature| !without.contains(feature));
-    let of_clusters = [
-        Feature::FollowerReads,
-        Feature::Sites,
-        Feature::Dns,
-        Feature::Balance,
-        Feature::BitRot,
-        Feature::LostDisk,
-        Feature::Growth,
-        Feature::VoterChanges,
-        Feature::Restore,
-        Feature::LostDirectory,
-        Feature::Reassignment,
-        Feature::LoneFault,
-    ];
-    if with.iter().any(|feature| of_clusters.contains(feature)) {
-        features.insert(Feature::Cluster);
-    }
-    features.extend(with);
-    // Only sealed segments rot.
-    if features.contains(&Feature::BitRot) && !without.contains(&Feature::TinySegments) && dice.random_bool(0.8) {
-        features.insert(Feature::TinySegments);
-    }
-    if !features.contains(&Feature::Cluster) {
-        features.retain(|feature| !of_clusters.contains(feature));
-    }
-    // These would be further faults.
-    let not_lone = [
-        Feature::Sites,
-        Feature::Dns,
-        Feature::Reassignment,
-        Feature::BitRot,
-        Feature::LostDisk,
-        Feature::Growth,
-        Feature::VoterChanges,
-        Feature::Balance,
-        Feature::Restore,
-        Feature::LostDirectory,
-        Feature::LongAbsences,
-        Feature::SlowDirectoryFlushes,
-    ];
-    if with.iter().any(|feature| not_lone.contains(feature)) {
-        features.remove(&Feature::LoneFault);
-    }
-    if features.contains(&Feature::LoneFault) {
-        features.retain(|feature| !not_lone.contains(feature));
-    }
-    if with.contains(&Feature::LostDirectory) || !without.contains(&Feature::SeveralDirectories) {
-        features.extend(features.contains(&Feature::LostDirectory).then_some(Feature::SeveralDirectories));
-    } else {
-        features.remove(&Feature::LostDirectory);
-    }
-    features
-}
-
 fn draw_disk(dice: &mut SmallRng, features: &BTreeSet<Feature>) -> SimDiskOptions {
     let mut disk = SimDiskOptions::default();
     (disk.sector_bytes, disk.has_fua) = (pick(dice, &[512, 4096]), dice.random_ratio(1, 4));
@@ -445,12 +319,6 @@ fn pick<T: Clone>(dice: &mut SmallRng, choices: &[T]) -> T {
     choices.choose(dice).expect("there is a choice").clone()
 }
 
-impl fmt::Display for Feature {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.to_possible_value().expect("no feature is hidden").get_name())
-    }
-}
-
 /// Several lines, each indented.
 impl fmt::Display for Mix {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -461,6 +329,9 @@ impl fmt::Display for Mix {
         self.settings.iter().try_for_each(|(name, value)| write!(f, " {name}={value}"))?;
         if self.has(Feature::Groups) {
             write!(f, "\n  group protocol: {:?}", self.group_protocol)?;
+        }
+        if let Some(bytes) = self.producer_bytes_max {
+            write!(f, "\n  memory for producers: {bytes} bytes")?;
         }
         self.topics().try_for_each(|topic| write!(f, "\n  {topic}"))?;
         let SimDiskOptions { sector_bytes, has_fua, write_ns, flush_ns, sync_dir_ns, .. } = &self.disk;
@@ -476,6 +347,8 @@ impl fmt::Display for Mix {
 
 #[cfg(test)]
 mod tests {
+    use clap::ValueEnum;
+
     use super::*;
 
     #[test]

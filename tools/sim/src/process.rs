@@ -41,6 +41,7 @@ pub(crate) struct Broker {
     pub settings: Vec<(&'static str, &'static str)>,
     pub injected: InjectedFaults,
     pub first_producer_epoch: i16,
+    pub producer_bytes_max: Option<usize>,
     pub running: Running,
     /// When its newest process started.
     pub started_ns: Rc<Cell<u64>>,
@@ -117,6 +118,7 @@ impl Broker {
         let mut config = loaded.unwrap_or_else(|errors| panic!("{errors}"));
         config.injected = self.injected.broker;
         config.first_producer_epoch = self.first_producer_epoch;
+        config.producer_bytes_max = self.producer_bytes_max;
         config.journal = journal::BOUNDS;
         config
     }

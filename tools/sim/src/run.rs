@@ -96,6 +96,7 @@ impl Run {
                     settings: mix.settings.clone(),
                     injected,
                     first_producer_epoch: mix.first_producer_epoch,
+                    producer_bytes_max: mix.producer_bytes_max,
                     running: Running::default(),
                     started_ns: started_ns[number - 1].clone(),
                 };

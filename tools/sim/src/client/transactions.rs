@@ -9,6 +9,8 @@
 mod calls;
 mod link;
 pub(super) mod sample;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

@@ -1,0 +1,210 @@
+//! The settings with which a mix aims at a bug.
+
+use storage::disk::FaultOn;
+
+use crate::mix::{Mix, SNAPSHOT_ENTRIES, Sizes, TopicMix};
+use crate::world::MS;
+
+pub(super) fn as_drawn(_: &mut Mix) {}
+
+/// Many crashes, each followed by a restart at once.
+pub(super) fn quickly(mix: &mut Mix) {
+    (mix.strike_pause_ms, mix.down_ms_max) = (300, 50);
+}
+
+/// Several logs share a journal, whose files are often reused.
+pub(super) fn on_one_busy_shard(mix: &mut Mix) {
+    (mix.shards, mix.strike_pause_ms) = (1..=1, 1_000);
+    (mix.records.partitions, mix.records.pause_ms_max, mix.records.sizes) = (3, 50, Sizes::Small);
+}
+
+pub(super) fn in_blocks(mix: &mut Mix) {
+    mix.records.sizes = Sizes::Blocks;
+}
+
+/// Writes are so slow that most crashes interrupt one.
+pub(super) fn during_writes(mix: &mut Mix) {
+    quickly(mix);
+    in_blocks(mix);
+    mix.disk.write_ns = MS..=20 * MS;
+    mix.records.pause_ms_max = 50;
+}
+
+/// For bugs that leave records on too few disks only for a moment.
+pub(super) fn audited_often(mix: &mut Mix) {
+    (mix.audit_pause_ms, mix.strike_pause_ms) = (500, 1_000);
+}
+
+/// Compactions follow each other closely, and tombstones go as soon as they may. The plain topic is nearly idle.
+pub(super) fn compacting_eagerly(mix: &mut Mix) {
+    mix.set("log.cleaner.backoff.ms", "100");
+    mix.set("log.cleaner.io.max.bytes.per.second", "1000000");
+    mix.set("log.cleaner.dedupe.buffer.size", "1000000");
+    (mix.records.idempotent_producers, mix.records.plain_producers, mix.records.consumers) = (1, 0, 0);
+    (mix.table.partitions, mix.table.pause_ms_max, mix.table.sizes) = (1, 300, Sizes::Small);
+    (mix.faults_ms, mix.table.live_keys) = (30_000, 10);
+    mix.table.set("cleanup.policy", &["compact"]);
+    mix.table.set("internal.segment.bytes", &[4_000]);
+    for name in ["min.cleanable.dirty.ratio", "delete.retention.ms", "min.compaction.lag.ms"] {
+        mix.table.set(name, &[0]);
+    }
+}
+
+/// After a restart, the batches in memory begin in the middle of a segment.
+pub(super) fn compacting_between_restarts(mix: &mut Mix) {
+    compacting_eagerly(mix);
+    (mix.strike_pause_ms, mix.down_ms_max) = (3_000, 200);
+}
+
+/// A compaction ends while the log's maintenance is busy, and the next one takes long to flush its segment.
+pub(super) fn behind_slow_maintenance(mix: &mut Mix) {
+    compacting_eagerly(mix);
+    mix.table.set("internal.segment.bytes", &[1_000_000]);
+    mix.table.set("segment.ms", &[400]);
+    (mix.strike_pause_ms, mix.audit_pause_ms, mix.disk.flush_ns) = (15_000, 50, 50 * MS..=150 * MS);
+}
+
+/// DeleteRecords removes the first of the many segments that one slow compaction merges, and leaves the others.
+pub(super) fn with_slow_compactions(mix: &mut Mix) {
+    compacting_eagerly(mix);
+    mix.set("log.cleaner.io.max.bytes.per.second", "30000");
+    (mix.shards, mix.table.deleted_at_once_max) = (1..=1, 8);
+    mix.table.set("cleanup.policy", &["compact,delete"]);
+    mix.table.set("internal.segment.bytes", &[1_000_000]);
+    mix.table.set("segment.ms", &[400]);
+}
+
+/// Some flush cycles use the journal, and others write to the same positions in the segment itself.
+pub(super) fn beside_the_journal(mix: &mut Mix) {
+    (mix.shards, mix.records.partitions, mix.records.plain_producers) = (1..=1, 6, 6);
+    (mix.strike_pause_ms, mix.audit_pause_ms, mix.records.pause_ms_max) = (2_000, 300, 400);
+    mix.records.set("segment.ms", &[i64::MAX]);
+}
+
+/// Leaders change while a follower lacks records that were written with acks=1.
+pub(super) fn with_unreplicated_records(mix: &mut Mix) {
+    audited_often(mix);
+    (mix.records.partitions, mix.records.idempotent_producers, mix.records.plain_producers) = (3, 0, 3);
+    mix.records.consumers = 2;
+}
+
+/// The last write of a short run is often torn, and no producer retries it.
+pub(super) fn tearing_writes(mix: &mut Mix) {
+    in_blocks(mix);
+    (mix.strike_pause_ms, mix.down_ms_max, mix.fails_after_restart) =
+        (300, 200, Some((FaultOn::Write, "/partitions/")));
+    (mix.shards, mix.records.partitions, mix.records.consumers) = (1..=1, 1, 0);
+    (mix.records.idempotent_producers, mix.records.plain_producers, mix.records.last_batches) = (0, 6, 0);
+    (mix.faults_ms, mix.records.pause_ms_max, mix.disk.write_ns) = (2_000, 20, 5 * MS..=20 * MS);
+}
+
+/// A leader is cut off shortly before the producers finish, so that nothing overwrites what it must truncate.
+pub(super) fn without_writes_after_truncation(mix: &mut Mix) {
+    (mix.records.partitions, mix.records.idempotent_producers, mix.records.plain_producers) = (3, 0, 3);
+    (mix.strike_pause_ms, mix.records.pause_ms_max, mix.records.consumers) = (16_500, 200, 0);
+    mix.records.last_batches = 0;
+}
+
+/// All voters start at about the same time, again and again. The topic is nearly idle.
+pub(super) fn with_many_elections(mix: &mut Mix) {
+    (mix.strike_pause_ms, mix.down_ms_max, mix.audit_pause_ms) = (1_000, 2, 1_000);
+    (mix.records.idempotent_producers, mix.records.plain_producers, mix.records.consumers) = (1, 0, 0);
+    mix.disk.flush_ns = 10 * MS..=50 * MS;
+}
+
+/// Whichever broker is struck, it leads a partition that takes records with acks=1.
+pub(super) fn on_every_broker(mix: &mut Mix) {
+    (mix.records.partitions, mix.records.plain_producers, mix.strike_pause_ms) = (3, 3, 4_000);
+}
+
+pub(super) fn every_second(mix: &mut Mix) {
+    mix.strike_pause_ms = 1_000;
+}
+
+/// A broker is in sync again before the next fault.
+pub(super) fn with_time_to_recover(mix: &mut Mix) {
+    (mix.strike_pause_ms, mix.down_ms_max, mix.records.partitions) = (3_000, 2_000, 3);
+    mix.records.set("segment.ms", &[i64::MAX]);
+}
+
+/// For bugs that the next flush repairs.
+pub(super) fn audited_between_flushes(mix: &mut Mix) {
+    (mix.audit_pause_ms, mix.disk.flush_ns, mix.strike_pause_ms, mix.down_ms_max) = (50, 20 * MS..=40 * MS, 4_000, 200);
+    (mix.records.pause_ms_max, mix.records.consumers) = (200, 0);
+}
+
+/// The topic is nearly idle.
+pub(super) fn with_many_snapshots(mix: &mut Mix) {
+    mix.set(SNAPSHOT_ENTRIES, "10");
+    (mix.strike_pause_ms, mix.down_ms_max, mix.records.pause_ms_max, mix.records.consumers) = (2_000, 200, 500, 0);
+}
+
+pub(super) fn with_one_copy(mix: &mut Mix) {
+    mix.min_insync_replicas = 1;
+}
+
+pub(super) fn with_safe_reads(mix: &mut Mix) {
+    mix.set("follower.read.policy", "safe");
+    (mix.strike_pause_ms, mix.records.partitions, mix.records.consumers) = (4_000, 3, 0);
+}
+
+/// The controller is in the east, and fences the leaders when the link is cut.
+pub(super) fn led_in_the_west(mix: &mut Mix) {
+    mix.strike_pause_ms = 4_000;
+    mix.records.set("replica.placement", &["west:2,east:2:async"]);
+}
+
+/// A short run with little else than transactions.
+pub(super) fn transacting(mix: &mut Mix) {
+    (mix.records.idempotent_producers, mix.records.plain_producers, mix.records.consumers) = (0, 0, 0);
+    (mix.payments.idempotent_producers, mix.payments.pause_ms_max) = (0, 200);
+    (mix.faults_ms, mix.strike_pause_ms, mix.down_ms_max) = (10_000, 1_000, 200);
+}
+
+pub(super) fn in_version<const VERSION: u8>(mix: &mut Mix) {
+    transacting(mix);
+    mix.transaction_versions = [VERSION; 3];
+}
+
+/// Transactions stay prepared for long.
+pub(super) fn with_slow_markers(mix: &mut Mix) {
+    transacting(mix);
+    (mix.disk.flush_ns, mix.payments.pause_ms_max) = (20 * MS..=40 * MS, 20);
+}
+
+/// One disk loses an outcome and the other keeps a marker. The transaction then times out.
+pub(super) fn on_two_disks(mix: &mut Mix) {
+    in_version::<2>(mix);
+    mix.set("log.dirs", "/data,/more");
+    (mix.shards, mix.payments.pause_ms_max, mix.transaction_timeouts_ms) = (1..=1, 1, &[300]);
+    (mix.faults_ms, mix.down_ms_max) = (20_000, 600);
+}
+
+/// A coordinator needs no other broker to decide, so it also sends markers while it is cut off.
+pub(super) fn with_lone_coordinators(mix: &mut Mix) {
+    transacting(mix);
+    mix.set("transaction.state.log.num.partitions", "3");
+    mix.set("transaction.state.log.replication.factor", "1");
+    mix.set("transaction.state.log.min.isr", "1");
+    (mix.faults_ms, mix.strike_pause_ms, mix.payments.pause_ms_max) = (20_000, 3_000, 20);
+}
+
+/// The answer to a commit is faster than its markers.
+pub(super) fn with_distant_coordinators(mix: &mut Mix) {
+    transacting(mix);
+    (mix.distance_ms, mix.payments.pause_ms_max) = (50, 20);
+}
+
+/// Transactions write keys, and compactions follow each other closely.
+pub(super) fn compacting_transactions(mix: &mut Mix) {
+    compacting_eagerly(mix);
+    mix.payments = TopicMix { name: mix.payments.name, is_transactional: true, partitions: 2, ..mix.table.clone() };
+    mix.payments.set("internal.segment.bytes", &[2_000]);
+    transacting(mix);
+}
+
+/// A replica is away for so long that the others compact the markers of its open transactions.
+pub(super) fn missing_markers(mix: &mut Mix) {
+    compacting_transactions(mix);
+    (mix.faults_ms, mix.strike_pause_ms) = (30_000, 8_000);
+}
