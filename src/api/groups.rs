@@ -32,8 +32,7 @@ impl KafkaCode for Error {
 
 /// The partition of `__consumer_offsets` for a group; `None` if that topic does not exist yet.
 pub(super) fn partition_of(image: &Image, group_id: &str) -> Option<PartitionId> {
-    let topic = offsets_topic(image)?;
-    Some(PartitionId { topic_id: topic.id, partition: groups::partition_for(group_id, topic.partition_count()) })
+    offsets_topic(image).map(|topic| topic.partition_for(group_id))
 }
 
 /// Leaves out repetitions: a description may be large, and a request must not multiply it.

@@ -22,9 +22,7 @@ impl KafkaCode for Error {
 
 /// The partition of `__transaction_state` for an id; `None` if that topic does not exist yet.
 pub(super) fn partition_of(image: &Image, transactional_id: &str) -> Option<PartitionId> {
-    let topic = transactions_topic(image)?;
-    let partition = groups::partition_for(transactional_id, topic.partition_count());
-    Some(PartitionId { topic_id: topic.id, partition })
+    transactions_topic(image).map(|topic| topic.partition_for(transactional_id))
 }
 
 /// Sends a request to the coordinator of a partition, if that is this broker. `ask` calls the method of

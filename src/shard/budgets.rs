@@ -24,7 +24,7 @@ impl Budgets {
         Budgets { rt, memory, quiet_until: RefCell::default() }
     }
 
-    /// A request was refused because of the budget that has this name in the metrics.
+    /// A request was refused because of the budget or limit with this name.
     pub(crate) fn on_refused(&self, budget: &'static str, what: impl Display) {
         let (now, quiet_until) = (self.rt.now(), &mut *self.quiet_until.borrow_mut());
         if quiet_until.get(budget).is_none_or(|until| *until <= now) {

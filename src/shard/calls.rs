@@ -30,6 +30,8 @@ const PAUSE_MIN: Duration = Duration::from_millis(2);
 const PAUSE_MAX: Duration = Duration::from_millis(250);
 /// How long a marker's attempt may take. The leader answers sooner, unless its disk is slow.
 const MARKER_WAIT: Duration = Duration::from_secs(10);
+/// After this time, a marker that is still not replicated is reported, once.
+const MARKER_LATE: Duration = Duration::from_secs(30);
 
 /// The encoding of these two is part of the protocol between brokers: see [`metadata::request::wire`].
 #[derive(Serialize, Deserialize)]
@@ -95,13 +97,7 @@ impl Calls {
         }
         let enlist =
             Enlist { transactional_id: transaction.id.to_string(), producer, partitions, is_v2: transaction.is_v2 };
-        let find = |image: &Image| {
-            let topic = transactions_topic(image)?;
-            Some(PartitionId {
-                topic_id: topic.id,
-                partition: groups::partition_for(&transaction.id, topic.partition_count()),
-            })
-        };
+        let find = |image: &Image| transactions_topic(image).map(|topic| topic.partition_for(&transaction.id));
         // Without the topic, no coordinator can have given out this producer's id.
         let coordinator = self.cx.view.await_metadata(until, find).await.ok_or(EnlistError::Unavailable)?;
         let mut pause = PAUSE_MIN;
@@ -127,9 +123,13 @@ impl Calls {
         let question = |leader_epoch| {
             Question::WriteMarker(WriteMarker { partition, leader_epoch, marker, is_v2, prepare_offset })
         };
+        let mut late_at = Some(self.cx.rt.now().after(MARKER_LATE));
         while is_wanted() {
             if self.cx.view.borrow_image().topic(partition.topic_id).is_none() {
                 return true;
+            }
+            if late_at.take_if(|at| self.cx.rt.now() >= *at).is_some() {
+                self.warn_of_late_marker(partition, marker.producer);
             }
             match self.ask_leader(partition, self.cx.rt.now().after(MARKER_WAIT), question).await {
                 Some(Answer::WriteMarker(true)) => return true,
@@ -137,6 +137,20 @@ impl Calls {
             }
         }
         false
+    }
+
+    fn warn_of_late_marker(&self, partition: PartitionId, producer: Producer) {
+        let why = match leader_of(&self.cx.view.borrow_image(), partition) {
+            Some((leader, _)) => format!("its leader, broker {}, cannot be reached or cannot replicate", leader.0),
+            None => "it has no leader".to_owned(),
+        };
+        tracing::warn!(
+            "{}: the transaction of producer {} has waited {} s for its marker in this partition: {why}. The coordinator \
+             keeps trying, and the producer cannot begin its next transaction",
+            self.cx.name_of(partition),
+            producer.id.0,
+            MARKER_LATE.as_secs()
+        );
     }
 
     async fn pause(&self, pause: &mut Duration) {

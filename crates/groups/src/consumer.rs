@@ -167,10 +167,6 @@ impl Group {
     }
 
     /// Whether the group has members, and all of them speak the classic protocol.
-    pub(crate) fn is_all_classic(&self) -> bool {
-        self.classic_members > 0 && self.classic_members == self.members.len()
-    }
-
     fn with_instance_id(&self, instance_id: &str) -> Option<&Member> {
         self.members.values().find(|member| member.profile.instance_id.as_deref() == Some(instance_id))
     }

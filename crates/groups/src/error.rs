@@ -146,3 +146,10 @@ impl From<WriteError> for Error {
         }
     }
 }
+
+impl From<WriteError> for Refusal {
+    fn from(error: WriteError) -> Refusal {
+        let too_large = "the records of the group exceed max.message.bytes of __consumer_offsets: raise it";
+        Refusal { error: error.into(), message: (error == WriteError::TooLarge).then(|| too_large.to_owned()) }
+    }
+}

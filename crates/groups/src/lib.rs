@@ -1,7 +1,7 @@
 //! The coordinator of consumer groups (classic and KIP-848): a pure state machine for one partition of
 //! `__consumer_offsets`.
 //!
-//! *Owns*: the groups whose ids hash to that partition ([`partition_for`]), their members, and their committed offsets.
+//! *Owns*: the groups whose ids hash to that partition, their members, and their committed offsets.
 //! *Invariants*: only [`Groups::replay`] changes durable state, both during and after loading; each [`Ticket`] is
 //! answered exactly once; the same calls give the same effects, in the same order.
 //! *Not here*: the wire format, the log, a clock, and randomness.
@@ -31,7 +31,6 @@ mod coordinator;
 mod effects;
 mod error;
 mod group;
-mod hash;
 mod limits;
 mod memory;
 mod offsets;
@@ -47,7 +46,6 @@ pub use catalog::{Catalog, GroupConfig};
 pub use coordinator::{GroupStatus, Groups, Rebalances};
 pub use effects::{Effect, Effects, Missed, Notice, Removal};
 pub use error::{Error, Refusal};
-pub use hash::partition_for;
 pub use memory::{Allowance, Budget, Memory};
 pub use model::coordinator::{Now, Record, Ticket, WriteError, WriteId};
 pub use request::{

@@ -37,6 +37,9 @@ pub(crate) const CONSUMER_GROUP_BYTES: usize = 64 << 20;
 /// Size limit for the targets in one batch, well below `max.message.bytes`. A batch may exceed it by one record.
 pub(crate) const TARGET_BYTES: usize = 256 << 10;
 
+/// The largest estimate of a batch with which a KIP-848 group becomes classic, below `max.message.bytes`.
+pub(crate) const CLASSIC_CONVERSION_BYTES: usize = 960 << 10;
+
 /// After a run the assignor pauses one millisecond for this many partitions, members and subscribed topics.
 pub(crate) const ASSIGNED_PER_PAUSE_MS: u64 = 100;
 

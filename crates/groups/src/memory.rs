@@ -72,6 +72,12 @@ impl Allowance {
         bytes == 0 || self.used.of(budget) + bytes <= self.limit.of(budget)
     }
 
+    /// Whether offsets may take `bytes` until their transaction ends. They may exceed the budget by a quarter: most only
+    /// replace an offset, and a full budget must not stop the applications that run already.
+    pub(crate) fn lets_pend(&self, bytes: usize) -> bool {
+        self.used.groups + bytes <= self.limit.groups.saturating_add(self.limit.groups / 4)
+    }
+
     /// Whether a new group may take `bytes`. The last quarter of each budget is kept for the existing groups.
     pub(crate) fn lets_begin(&self, budget: Budget, bytes: usize) -> bool {
         self.used.of(budget) + bytes <= self.limit.of(budget) / 4 * 3

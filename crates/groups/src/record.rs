@@ -11,24 +11,17 @@
 //!            session timeout i32, subscription bytes, assignment bytes
 //! ```
 //!
-//! Each key and value begins with its version, an i16. Integers are big-endian. Strings have an i16 length prefix (-1
-//! for null); bytes and arrays have an i32 length prefix. Version 4 is flexible: a string's prefix is an unsigned
-//! varint of its length plus one, and tagged fields follow the others.
+//! Each key and value begins with its version, an i16. Version 4 is [flexible](model::fields).
 //!
-//! *Invariants*: input is not trusted: a length is checked against the remaining bytes before memory is allocated for
-//! it.
 //! *Not here*: the keys of KIP-848 groups ([`consumer`]), and of share and streams groups. [`Key::read`] skips them.
 
 pub mod consumer;
-mod reader;
 
 use bytes::Bytes;
-pub(crate) use reader::Reader;
-
-/// A key or value that does not match the schema of its version.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("malformed record in __consumer_offsets: {0}")]
-pub struct Malformed(pub(crate) &'static str);
+pub use model::fields::Malformed;
+use model::fields::{
+    Reader, flexible, put_bytes, put_i16, put_i32, put_i64, put_length, put_nullable_string, put_string,
+};
 
 /// Tells a topic from an earlier one of the same name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -123,15 +116,9 @@ impl<'a> OffsetValue<'a> {
         put_i16(&mut out, 4);
         put_i64(&mut out, self.offset);
         put_i32(&mut out, self.leader_epoch);
-        put_varint(&mut out, self.metadata.len() + 1);
-        out.extend_from_slice(self.metadata.as_bytes());
+        flexible::put_text(&mut out, Some(self.metadata));
         put_i64(&mut out, self.commit_timestamp_ms);
-        put_varint(&mut out, self.topic_id.iter().len());
-        if let Some(TopicId(id)) = self.topic_id {
-            put_varint(&mut out, TOPIC_ID_TAG as usize);
-            put_varint(&mut out, id.len());
-            out.extend_from_slice(&id);
-        }
+        flexible::put_tags(&mut out, &[(TOPIC_ID_TAG, self.topic_id.as_ref().map(|id| &id.0[..]))]);
         out.into()
     }
 }
@@ -237,51 +224,6 @@ impl<'a> MemberValue<'a> {
         let texts = self.member_id.len() + self.client_id.len() + self.client_host.len();
         24 + texts + self.instance_id.map_or(0, str::len) + self.subscription.len() + self.assignment.len()
     }
-}
-
-pub(crate) fn put_i16(out: &mut Vec<u8>, value: i16) {
-    out.extend_from_slice(&value.to_be_bytes());
-}
-
-pub(crate) fn put_i32(out: &mut Vec<u8>, value: i32) {
-    out.extend_from_slice(&value.to_be_bytes());
-}
-
-fn put_i64(out: &mut Vec<u8>, value: i64) {
-    out.extend_from_slice(&value.to_be_bytes());
-}
-
-fn put_varint(out: &mut Vec<u8>, mut value: usize) {
-    while value >= 0x80 {
-        out.push(value as u8 | 0x80);
-        value >>= 7;
-    }
-    out.push(value as u8);
-}
-
-/// Writes a string, truncating it if its length does not fit into an `i16`. This is only a safeguard: requests with
-/// strings longer than [`crate::limits::TEXT_BYTES`] are refused.
-pub(crate) fn put_string(out: &mut Vec<u8>, text: &str) {
-    let text = &text[..text.floor_char_boundary(i16::MAX as usize)];
-    put_i16(out, text.len() as i16);
-    out.extend_from_slice(text.as_bytes());
-}
-
-fn put_nullable_string(out: &mut Vec<u8>, text: Option<&str>) {
-    match text {
-        Some(text) => put_string(out, text),
-        None => put_i16(out, -1),
-    }
-}
-
-/// Writes a length as an `i32`. It always fits: requests are far smaller than 2 GiB.
-pub(crate) fn put_length(out: &mut Vec<u8>, length: usize) {
-    put_i32(out, i32::try_from(length).unwrap_or(i32::MAX));
-}
-
-fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
-    put_length(out, bytes.len());
-    out.extend_from_slice(bytes);
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@
 use bytes::Bytes;
 
 use crate::AssignedTopic;
-use crate::record::{Malformed, Reader, put_i16, put_i32, put_length, put_string};
+use model::fields::{Malformed, Reader, put_i16, put_i32, put_length, put_string};
 
 /// The newest version that is known. Later ones begin with the same fields.
 const VERSION_MAX: i16 = 3;

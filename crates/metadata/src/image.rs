@@ -335,6 +335,11 @@ impl Topic {
         self.partitions.get(&partition).map(|partition| &**partition)
     }
 
+    /// The partition of an internal topic whose leader coordinates this group or transactional id.
+    pub fn partition_for(&self, id: &str) -> PartitionId {
+        PartitionId { topic_id: self.id, partition: model::coordinator::partition_for(id, self.partition_count()) }
+    }
+
     pub fn partition_count(&self) -> i32 {
         i32::try_from(self.partitions.len()).expect("partition indexes are i32")
     }

@@ -1,11 +1,15 @@
 //! What the coordinators of groups and of transactions have in common. Each is a pure state machine over one partition of
 //! an internal topic, and asks its caller for responses to send and batches to append.
 
+mod hash;
+
 use std::collections::VecDeque;
 
 use bytes::Bytes;
 
 use crate::transaction::Producer;
+
+pub use hash::partition_for;
 
 /// The time of a call.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -5,6 +5,7 @@
 pub mod coordinator;
 mod defaults;
 pub mod epochs;
+pub mod fields;
 mod ids;
 pub mod injected;
 mod isr;

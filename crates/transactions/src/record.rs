@@ -6,18 +6,15 @@
 //! topic  name, [i32 partition], tags
 //! ```
 //!
-//! The value is flexible: its lengths are varints. Kafka's tags are 0 (the previous producer id), 1 (the next one) and
+//! The value is [flexible](model::fields). Kafka's tags are 0 (the previous producer id), 1 (the next one) and
 //! 2 (i16 version of the protocol). Ours, which Kafka skips, are the predecessor (i64 id, i16 epoch) and a topic's id.
 
-mod fields;
-
-use std::collections::BTreeSet;
-
-use bytes::BufMut;
+pub use model::fields::Malformed;
+use model::fields::flexible::{put_list, put_null, put_tags, put_text};
+use model::fields::{Reader, put_i16, put_i32, put_i64, put_string};
 use model::transaction::Producer;
 use model::{ProducerId, TopicId};
 
-use self::fields::{Reader, put_length, put_tags};
 use crate::{Partitions, Record, State, Status, Topic};
 
 const KEY_VERSION: i16 = 0;
@@ -29,35 +26,26 @@ const PROTOCOL_TAG: u32 = 2;
 const PREDECESSOR_TAG: u32 = 10_000;
 const TOPIC_ID_TAG: u32 = 10_000;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("malformed record: {0}")]
-pub struct Malformed(&'static str);
-
 /// `None` gives a tombstone.
 pub fn encode(transactional_id: &str, state: Option<&State>) -> Record {
     let mut key = Vec::with_capacity(4 + transactional_id.len());
-    key.put_i16(KEY_VERSION);
-    key.put_i16(i16::try_from(transactional_id.len()).expect("longer ids are refused"));
-    key.put_slice(transactional_id.as_bytes());
+    put_i16(&mut key, KEY_VERSION);
+    put_string(&mut key, transactional_id);
     Record { key: key.into(), value: state.map(|state| encode_value(state).into()) }
 }
 
 fn encode_value(state: &State) -> Vec<u8> {
     let mut out = Vec::with_capacity(128);
-    out.put_i16(VALUE_VERSION);
-    out.put_slice(&producer_bytes(state.producer));
-    out.put_i32(state.timeout_ms);
-    out.put_u8(Status::ALL.iter().position(|status| *status == state.status).expect("all are listed") as u8);
-    put_length(&mut out, (state.status != Status::Empty).then_some(state.partitions.0.len()));
-    for (topic_id, topic) in &state.partitions.0 {
-        put_length(&mut out, Some(topic.name.len()));
-        out.put_slice(topic.name.as_bytes());
-        put_length(&mut out, Some(topic.partitions.len()));
-        topic.partitions.iter().for_each(|partition| out.put_i32(*partition));
-        put_tags(&mut out, &[(TOPIC_ID_TAG, Some(topic_id.0.as_bytes()))]);
+    put_i16(&mut out, VALUE_VERSION);
+    out.extend_from_slice(&producer_bytes(state.producer));
+    put_i32(&mut out, state.timeout_ms);
+    out.push(Status::ALL.iter().position(|status| *status == state.status).expect("all are listed") as u8);
+    match state.status {
+        Status::Empty => put_null(&mut out),
+        _ => put_list(&mut out, state.partitions.0.iter(), put_topic),
     }
-    out.put_i64(state.updated_ms);
-    out.put_i64(state.started_ms);
+    put_i64(&mut out, state.updated_ms);
+    put_i64(&mut out, state.started_ms);
     let previous_id = state.predecessor.map(|it| it.id).filter(|id| *id != state.producer.id);
     let [previous_id, next_id] = [previous_id, state.next_id].map(|id| id.map(|id| id.0.to_be_bytes()));
     let predecessor = state.predecessor.map(producer_bytes);
@@ -71,6 +59,12 @@ fn encode_value(state: &State) -> Vec<u8> {
     out
 }
 
+fn put_topic(out: &mut Vec<u8>, (id, topic): (&TopicId, &Topic)) {
+    put_text(out, Some(&topic.name));
+    put_list(out, topic.partitions.iter().copied(), put_i32);
+    put_tags(out, &[(TOPIC_ID_TAG, Some(id.0.as_bytes()))]);
+}
+
 fn producer_bytes(producer: Producer) -> [u8; 10] {
     let mut bytes = [0; 10];
     bytes[..8].copy_from_slice(&producer.id.0.to_be_bytes());
@@ -80,34 +74,24 @@ fn producer_bytes(producer: Producer) -> [u8; 10] {
 
 /// Returns the transactional id, or `None` for a kind of record that this build does not know.
 pub fn decode_key(key: &[u8]) -> Result<Option<&str>, Malformed> {
-    let mut reader = Reader(key);
-    if reader.i16()? != KEY_VERSION {
-        return Ok(None);
-    }
-    let length = usize::try_from(reader.i16()?).map_err(|_| Malformed("the transactional id is null"))?;
-    reader.text(length).map(Some)
+    let mut reader = Reader::new(key);
+    if reader.i16()? == KEY_VERSION { reader.string().map(Some) } else { Ok(None) }
 }
 
 pub fn decode_value(value: &[u8]) -> Result<State, Malformed> {
-    let mut reader = Reader(value);
+    let mut reader = Reader::flexible(value);
     if reader.i16()? != VALUE_VERSION {
         return Err(Malformed("the version of the value is unknown"));
     }
     let (producer, timeout_ms, [status]) = (read_producer(&mut reader)?, reader.i32()?, reader.array()?);
     let status = *Status::ALL.get(usize::from(status)).ok_or(Malformed("the status is unknown"))?;
-    let topics = (0..reader.length()?).map(|_| read_topic(&mut reader));
-    let partitions = Partitions(topics.collect::<Result<_, _>>()?);
+    let partitions = Partitions(reader.nullable_list(read_topic)?);
     let (updated_ms, started_ms) = (reader.i64()?, reader.i64()?);
-    let (mut next_id, mut predecessor, mut is_v2) = (None, None, false);
-    reader.tags(|tag, mut field| {
-        match tag {
-            NEXT_ID_TAG => next_id = Some(ProducerId(field.i64()?)).filter(|id| id.0 >= 0),
-            PROTOCOL_TAG => is_v2 = field.i16()? >= 2,
-            PREDECESSOR_TAG => predecessor = Some(read_producer(&mut field)?),
-            _ => {}
-        }
-        Ok(())
-    })?;
+    let [next_id, protocol, predecessor] =
+        reader.some_tagged_fields([NEXT_ID_TAG, PROTOCOL_TAG, PREDECESSOR_TAG])?.map(|it| it.map(Reader::flexible));
+    let next_id = next_id.map(|mut it| it.i64()).transpose()?.filter(|id| *id >= 0).map(ProducerId);
+    let is_v2 = protocol.map(|mut it| it.i16()).transpose()? >= Some(2);
+    let predecessor = predecessor.map(|mut it| read_producer(&mut it)).transpose()?;
     Ok(State { producer, next_id, predecessor, timeout_ms, status, partitions, is_v2, updated_ms, started_ms })
 }
 
@@ -116,15 +100,7 @@ fn read_producer(reader: &mut Reader<'_>) -> Result<Producer, Malformed> {
 }
 
 fn read_topic(reader: &mut Reader<'_>) -> Result<(TopicId, Topic), Malformed> {
-    let name_bytes = reader.length()?;
-    let name = reader.text(name_bytes)?.into();
-    let partitions = (0..reader.length()?).map(|_| reader.i32()).collect::<Result<BTreeSet<_>, _>>()?;
-    let mut id = None;
-    reader.tags(|tag, mut field| {
-        if tag == TOPIC_ID_TAG {
-            id = Some(TopicId(uuid::Uuid::from_bytes(field.array()?)));
-        }
-        Ok(())
-    })?;
-    Ok((id.ok_or(Malformed("a topic has no id"))?, Topic { name, partitions }))
+    let topic = Topic { name: reader.string()?.into(), partitions: reader.list(Reader::i32)? };
+    let id = reader.tagged_field(TOPIC_ID_TAG)?.ok_or(Malformed("a topic has no id"))?;
+    Ok((TopicId(uuid::Uuid::from_bytes(Reader::flexible(id).array()?)), topic))
 }

@@ -90,6 +90,14 @@ impl<M: Machine> Coordinator<M> {
         let batch = batch.build();
         let config = all.cx.view.topic_config(self.partition.topic_id);
         if !M::BOUNDS_BATCHES && config.is_some_and(|config| batch.len() > config.max_message_bytes) {
+            let (name, bytes) = (all.cx.name_of(self.partition), batch.len());
+            all.cx.budgets.on_refused(
+                "max.message.bytes",
+                format_args!(
+                    "{name}: refused a request of a consumer group, whose records take {bytes} bytes. To accept it, raise \
+                     max.message.bytes of this topic"
+                ),
+            );
             return Err(WriteError::TooLarge);
         }
         let offsets = all.replicas.append_own(self.partition, self.leader_epoch, &batch).map_err(write_error)?;

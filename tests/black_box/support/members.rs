@@ -283,7 +283,7 @@ impl Group {
     /// Asserts that in the coordinator's log no committed offset is lower than the one before it. Returns the number of
     /// commits.
     pub(crate) fn check_history(&self) -> usize {
-        let partition = ::groups::partition_for(&self.name, OFFSETS_PARTITIONS);
+        let partition = model::coordinator::partition_for(&self.name, OFFSETS_PARTITIONS);
         let (mut last, mut commits) = (vec![-1; self.committed.len()], 0);
         for record in read_all(&self.bootstrap, "__consumer_offsets", partition) {
             let key = record.key.expect("the topic is compacted");

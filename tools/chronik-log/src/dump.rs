@@ -7,7 +7,6 @@ use storage::batch::read_marker;
 use storage::records::Records;
 
 use crate::mapped::Mapped;
-use crate::offsets;
 use crate::options::{Decode, Dump};
 use crate::partition::Partition;
 use crate::print;
@@ -34,11 +33,7 @@ fn partition(partition: &Partition, options: &Dump, json: bool, out: &mut impl W
         if !json {
             writeln!(out, "{}", segment.path.display())?;
         }
-        let has_offsets = match options.decode {
-            Decode::Auto => offsets::is_in_topic(&segment.path),
-            Decode::Offsets => true,
-            Decode::Bytes => false,
-        };
+        let decode = options.decode.of(&segment.path);
         let mapped = Mapped::open(&segment.path)?;
         for step in Walk::new(mapped.bytes(), segment.base_offset, None) {
             match step {
@@ -47,8 +42,9 @@ fn partition(partition: &Partition, options: &Dump, json: bool, out: &mut impl W
                 Step::Batch { position, header, bytes } => {
                     left -= 1;
                     print::batch(out, json, &segment.path, position, &header, read_marker(bytes))?;
+                    let decode = if header.is_control() { Decode::Bytes } else { decode };
                     if options.records
-                        && let Err(reason) = records(bytes, has_offsets && !header.is_control(), options, json, out)?
+                        && let Err(reason) = records(bytes, decode, options, json, out)?
                     {
                         is_good = false;
                         print::bad(out, json, &segment.path, position, &reason)?;
@@ -72,7 +68,7 @@ fn partition(partition: &Partition, options: &Dump, json: bool, out: &mut impl W
 /// Prints a batch's records, stopping at the first invalid record. The inner error says why it is invalid.
 fn records(
     batch: &[u8],
-    has_offsets: bool,
+    decode: Decode,
     options: &Dump,
     json: bool,
     out: &mut impl Write,
@@ -84,7 +80,7 @@ fn records(
     for record in records.iter() {
         match record {
             Ok(record) => {
-                let decoded = has_offsets.then(|| offsets::decode(record.key, record.value));
+                let decoded = decode.record(record.key, record.value, options.value_bytes);
                 print::record(out, json, &record, decoded, options.value_bytes)?;
             }
             Err(error) => return Ok(Err(error.to_string())),

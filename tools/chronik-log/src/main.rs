@@ -2,15 +2,15 @@
 //!
 //! Owns: the command line and the exit status.
 //! Map: `options` -> `partition` (which files) -> `mapped` (their bytes) -> `walk` (their batches, up to the first bad
-//!   one), with `companions` (the files beside a segment) -> `dump`, `verify`, `stats` -> `print`, with `offsets`
-//!   (the records of `__consumer_offsets`).
+//!   one), with `companions` (the files beside a segment) -> `dump`, `verify`, `stats` -> `print`, with `decode`
+//!   (the records of the internal topics).
 //! Invariants: files are opened only for reading; no file content causes a panic.
 //! Not here: repair. Damaged data is restored from a replica.
 
 mod companions;
+mod decode;
 mod dump;
 mod mapped;
-mod offsets;
 mod options;
 mod partition;
 mod print;

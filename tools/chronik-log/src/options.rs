@@ -75,10 +75,13 @@ pub(crate) struct Dump {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Decode {
-    /// As `offsets` in a directory of __consumer_offsets, and as `bytes` elsewhere.
+    /// As `offsets` in a directory of __consumer_offsets, as `transactions` in one of __transaction_state, and as
+    /// `bytes` elsewhere.
     Auto,
     /// As committed offsets and members of consumer groups.
     Offsets,
+    /// As the states of transactional ids.
+    Transactions,
     /// As text, with other bytes escaped.
     Bytes,
 }

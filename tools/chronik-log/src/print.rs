@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 use storage::batch::{BatchHeader, Compression};
 use storage::records::Record;
 
-use crate::offsets::Entry;
+use crate::decode::Decoded;
 use crate::walk::Bad;
 
 pub(crate) fn codec(header: &BatchHeader) -> &'static str {
@@ -91,12 +91,12 @@ pub(crate) fn batch(
 }
 
 /// Prints a record, with at most `bytes_max` bytes of each key and value. `decoded` is present for a record of
-/// `__consumer_offsets`: what it means, or why that is unknown.
+/// an internal topic: what it means, or why that is unknown.
 pub(crate) fn record(
     out: &mut impl Write,
     json: bool,
     record: &Record<'_>,
-    decoded: Option<Result<Entry<'_>, String>>,
+    decoded: Option<Result<Decoded, String>>,
     bytes_max: usize,
 ) -> io::Result<()> {
     let cut = |bytes: &[u8]| text(bytes, bytes_max);
@@ -114,7 +114,7 @@ pub(crate) fn record(
         object.insert("value_bytes".into(), record.value.map(<[u8]>::len).into());
         object.insert("headers".into(), headers.into());
         object.extend(decoded.map(|decoded| match decoded {
-            Ok(entry) => ("decoded".into(), entry.json(bytes_max)),
+            Ok(entry) => ("decoded".into(), entry.json),
             Err(reason) => ("not_decoded".into(), reason.into()),
         }));
         return writeln!(out, "{}", Value::Object(object));
@@ -122,7 +122,7 @@ pub(crate) fn record(
     write!(out, "  offset {}, time {}, ", record.offset, record.timestamp)?;
     let raw = || format!("key {}, value {}", shown(record.key), shown(record.value));
     match decoded {
-        Some(Ok(entry)) => write!(out, "{}", entry.text(bytes_max))?,
+        Some(Ok(entry)) => write!(out, "{}", entry.text)?,
         Some(Err(reason)) => write!(out, "{}, not decoded: {reason}", raw())?,
         None => write!(out, "{}", raw())?,
     }

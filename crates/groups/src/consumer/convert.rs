@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use super::member::{hold, includes, places};
+use super::member::{Member, hold, includes, places};
 use super::mixed::{by_id, subscribing};
 use super::{Batch, FIRST_EPOCH, Group};
 use crate::assignor::Assignment;
@@ -12,7 +12,7 @@ use crate::classic::{self, CONSUMER};
 use crate::record::consumer::{AssignmentEpoch, Change, ClassicProfile, Current, GroupEpoch, MemberState, Profile};
 use crate::record::{GroupValue, Key, MemberValue};
 use crate::subscription::{self, Partitions, Subscription};
-use crate::{Catalog, Error, Now, Record, Refusal};
+use crate::{Catalog, Error, Now, Record, Refusal, limits};
 
 impl Group {
     /// Plans the records that replace `classic`, and returns the group that they will make.
@@ -44,6 +44,28 @@ impl Group {
             group.replay(0, change);
         }
         Ok(group)
+    }
+
+    /// Whether all members are classic, and the conversion fits into a batch. If it does not, this group goes on serving
+    /// them: a refused conversion would refuse every join.
+    pub(crate) fn is_due_to_be_classic(&self) -> bool {
+        let mut bytes = 0;
+        let mut fits = |member: &Member| {
+            bytes += self.classic_bytes(member);
+            bytes <= limits::CLASSIC_CONVERSION_BYTES
+        };
+        self.classic_members > 0 && self.classic_members == self.members.len() && self.members.values().all(&mut fits)
+    }
+
+    /// At most what a member adds to the batch of [`Group::to_classic`]: three tombstones, and its part of the group's record.
+    fn classic_bytes(&self, member: &Member) -> usize {
+        let Profile { instance_id, client_id, client_host, classic, .. } = &*member.profile;
+        let texts = instance_id.as_deref().map_or(0, str::len) + client_id.len() + client_host.len();
+        let protocols = classic.iter().flat_map(|classic| &classic.protocols);
+        let subscription = protocols.map(|(_, metadata)| metadata.len()).max().unwrap_or(0);
+        // An assignment names no more topics than the subscription.
+        let assignment = subscription + 8 * member.current.held().count();
+        100 + 3 * self.id.len() + 4 * member.id.len() + texts + subscription + assignment
     }
 
     /// Plans the records that replace this group, whose members are all classic. The classic group has no leader, and

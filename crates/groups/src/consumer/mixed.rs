@@ -110,7 +110,7 @@ impl Group {
             self.in_generation(request.member_id, request.instance_id, request.generation)?;
         let can_take = |place| current.held_since(place).is_none() && self.is_free(place, current);
         // A join also turns a group of classic members into a classic group.
-        let must_join = self.is_all_classic()
+        let must_join = self.is_due_to_be_classic()
             || current.member_epoch < self.group_epoch()
             || current.state == MemberState::Unrevoked
             || (current.state == MemberState::Unreleased && places(target).any(can_take));

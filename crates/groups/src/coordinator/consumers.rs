@@ -120,7 +120,7 @@ impl Groups {
         let around = Surroundings { catalog, room: self.allowance.room(Budget::Members, false) };
         let result = self.touch(request.group_id, now, effects, |group, cx| {
             let group = group.consumer_mut()?;
-            if group.is_all_classic() {
+            if group.is_due_to_be_classic() {
                 group.to_classic(now, catalog, &mut batch);
                 return None;
             }
@@ -209,19 +209,19 @@ impl Groups {
             let members = written.removed.iter().filter(|(reason, _)| *reason == missed);
             effects.report(&written.group_id, missed, members.map(|(_, id)| id.clone()).collect());
         }
-        written.finish(outcome.map_err(Error::from), effects);
+        written.finish(outcome.map_err(Refusal::from), effects);
     }
 }
 
 impl Written {
     /// Answers the request that waits for the write, if there is one.
-    pub(super) fn finish(self, outcome: Result<(), Error>, effects: &mut Effects) {
+    pub(super) fn finish(self, outcome: Result<(), Refusal>, effects: &mut Effects) {
         let Some((ticket, response)) = self.answer else { return };
         let response = match (outcome, response) {
             (Ok(()), response) => response,
-            (Err(error), Response::Join(_)) => Response::Join(Err(error.into())),
-            (Err(error), Response::Leave(_)) => Response::Leave(Err(error)),
-            (Err(error), _) => Response::ConsumerHeartbeat(Err(error.into())),
+            (Err(refusal), Response::Join(_)) => Response::Join(Err(refusal.error.into())),
+            (Err(refusal), Response::Leave(_)) => Response::Leave(Err(refusal.error)),
+            (Err(refusal), _) => Response::ConsumerHeartbeat(Err(refusal)),
         };
         effects.answer(ticket, response);
     }

@@ -42,7 +42,7 @@ impl Groups {
             self.afford_offset(request.group_id, topic.topic, asked, &mut taken)?;
             if transaction.is_some() {
                 pending += pending_bytes(request.group_id, asked.metadata);
-                self.allowance.lets_grow(Budget::Groups, pending).then_some(()).ok_or(Error::PolicyViolation)?;
+                self.allowance.lets_pend(pending).then_some(()).ok_or(Error::PolicyViolation)?;
             }
             records.push(record(now, request, topic, asked));
             Ok(())

@@ -2,7 +2,7 @@
 
 use super::Groups;
 use crate::context::Purpose;
-use crate::{Effects, Error, JoinRefused, Now, Response, Ticket, TopicResult, WriteError, WriteId};
+use crate::{Effects, Error, JoinRefused, Now, Refusal, Response, Ticket, TopicResult, WriteError, WriteId};
 
 impl Groups {
     /// Must be called when all in-sync replicas have the batch.
@@ -35,7 +35,7 @@ impl Groups {
             (Some(Purpose::Consumer(written)), _) if was_appended => {
                 self.on_consumer_write(now, *written, outcome, effects);
             }
-            (Some(Purpose::Consumer(written)), _) => written.finish(outcome.map_err(Error::from), effects),
+            (Some(Purpose::Consumer(written)), _) => written.finish(outcome.map_err(Refusal::from), effects),
             (Some(Purpose::Cleanup), _) => self.cleanup.on_outcome(now, was_appended),
             (Some(Purpose::Assignment { group_id }), _) => {
                 self.call(&group_id, now, effects, |group, cx| group.classic.on_assignment(cx, write, outcome));
@@ -71,7 +71,7 @@ pub(super) fn refuse(purpose: Purpose, error: Error, effects: &mut Effects) {
         Purpose::DeleteOffsets { ticket, .. } => effects.answer(ticket, Response::DeleteOffsets(Err(error))),
         Purpose::DeleteGroup { ticket, .. } => effects.answer(ticket, Response::DeleteGroup(Err(error))),
         Purpose::StaticJoin(join) => refuse_join(join.ticket, error, effects),
-        Purpose::Consumer(written) => written.finish(Err(error), effects),
+        Purpose::Consumer(written) => written.finish(Err(error.into()), effects),
         // No request to answer here: SyncGroup requests that wait for the assignment are stored with their members.
         Purpose::Assignment { .. } | Purpose::EmptyGroup | Purpose::Cleanup => {}
     }

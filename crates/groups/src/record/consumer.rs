@@ -19,8 +19,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use model::TopicId;
+use model::fields::{Malformed, Reader, put_i16, put_string};
 
-use super::{Malformed, Reader, put_i16, put_string};
 use crate::Record;
 use crate::assignor::Assignment;
 use values::{read, write};

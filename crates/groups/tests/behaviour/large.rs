@@ -1,9 +1,9 @@
 //! KIP-848 groups whose records need several batches, and whose assignor must pause.
 
-use groups::{ConsumerHeartbeat, GroupConfig, GroupState, Settings, WriteError};
+use groups::{ConsumerHeartbeat, GroupConfig, GroupState, GroupType, Join, Protocol, Response, Settings, WriteError};
 
 use super::broker::{Broker, Done};
-use super::catalog::heartbeat;
+use super::catalog::{heartbeat, subscription};
 
 fn join(broker: &mut Broker, member_id: &str) {
     let (topics, owned) = (Some(vec!["t"]), Some(Default::default()));
@@ -63,4 +63,46 @@ fn members_that_join_together_share_one_run_of_the_assignor() {
     let group = broker.consumer_group("g").unwrap();
     assert_eq!(group.assignment_epoch, 101);
     assert!(group.members.iter().all(|member| member.target[0].partitions.len() == 10));
+}
+
+/// Joins with a member id of 10,000 bytes.
+fn join_classic(broker: &mut Broker, number: usize) {
+    let (client_id, metadata) = (format!("{number:010000}"), subscription(&["t"], None));
+    broker.join(&Join {
+        group_id: "g",
+        member_id: "",
+        instance_id: None,
+        client_id: &client_id,
+        client_host: "/1.2.3.4",
+        session_timeout_ms: 10_000,
+        rebalance_timeout_ms: 10_000,
+        protocol_type: "consumer",
+        protocols: vec![Protocol { name: "range", metadata: &metadata }],
+        fresh_uuid: "1",
+        can_require_member_id: false,
+        supports_skip_assignment: false,
+    });
+}
+
+#[test]
+fn a_group_becomes_classic_only_if_that_fits_into_a_batch() {
+    for (members, expected) in [(19, GroupType::Classic), (21, GroupType::Consumer)] {
+        let mut broker = Broker::new(Settings::default());
+        join(&mut broker, "new");
+        (0..members).for_each(|number| join_classic(&mut broker, number));
+        broker.beat(&heartbeat("new", -1), &GroupConfig::default());
+        join_classic(&mut broker, members);
+        let is_joined = matches!(broker.done.last(), Some(Done::Answered(_, Response::Join(Ok(_)))));
+        assert_eq!((broker.listed("g").unwrap().group_type, is_joined), (expected, expected == GroupType::Consumer));
+        assert!(batches(&mut broker).into_iter().all(|bytes| bytes < 1 << 20));
+    }
+}
+
+#[test]
+fn a_member_whose_records_are_too_large_learns_which_setting_to_raise() {
+    let mut broker = Broker::new(Settings::default());
+    broker.refusals.push_back(WriteError::TooLarge);
+    join(&mut broker, "new");
+    let Some(Done::Answered(_, Response::ConsumerHeartbeat(Err(refusal)))) = broker.done.last() else { panic!() };
+    assert!(refusal.message.as_ref().unwrap().contains("max.message.bytes"));
 }

@@ -1,7 +1,10 @@
 //! Offsets in transactions count from their markers on, in the order of their records.
 
-use groups::record::{Key, OffsetValue};
-use groups::{Effect, Effects, FetchOffsets, Groups, Now, Response, Settings, Ticket, TopicPartitions};
+use groups::record::{Key, OffsetValue, TopicId};
+use groups::{
+    Allowance, CommitOffsets, Effect, Effects, FetchOffsets, Groups, Memory, Now, OffsetToCommit, Response, Settings,
+    Ticket, TopicOffsets, TopicPartitions,
+};
 use model::ProducerId;
 use model::transaction::{Marker, Outcome, Producer};
 
@@ -82,4 +85,29 @@ fn an_open_transaction_keeps_offsets_from_expiring_and_brings_back_none_of_a_del
     assert_eq!(fetch(&groups), (-1, false));
     groups.on_timer(in_years(3), &mut effects);
     assert!(matches!(effects.pop(), Some(Effect::Write { records, .. }) if records[0].value.is_none()));
+}
+
+#[test]
+fn a_full_budget_lets_transactions_replace_offsets_until_they_take_a_quarter_of_it() {
+    let mut groups = load(&[Plain(3)]);
+    let limit = Memory { groups: 1 << 20, members: 0 };
+    let mut commit = |used: usize, partition: i32| {
+        let asked = OffsetToCommit { partition, offset: 4, leader_epoch: -1, metadata: "" };
+        let request = CommitOffsets {
+            group_id: "g",
+            member_id: "",
+            instance_id: None,
+            generation: -1,
+            retention_ms: None,
+            understands_group_id_not_found: false,
+            topics: vec![TopicOffsets { topic: "t", topic_id: Some(TopicId([1; 16])), partitions: vec![asked] }],
+        };
+        let mut effects = Effects::new();
+        groups.allow(Allowance { used: Memory { groups: used, members: 0 }, limit });
+        groups.commit_in_transaction(Now::default(), Ticket(1), (&request, marker(1, Commit).producer), &mut effects);
+        matches!(effects.pop(), Some(Effect::Write { .. }))
+    };
+    assert!(commit(limit.groups, 0));
+    assert!(!commit(limit.groups, 1), "a new offset needs room in the budget");
+    assert!(!commit(limit.groups / 4 * 5, 0));
 }

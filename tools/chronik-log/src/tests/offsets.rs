@@ -1,6 +1,10 @@
-//! Dumps a partition of `__consumer_offsets` with every kind of record.
+//! Dumps partitions of the internal topics.
 
+use std::sync::Arc;
+
+use groups::record::consumer::{Change, Current, MemberState, Profile};
 use groups::record::{GroupValue, Key, MemberValue, OffsetValue, TopicId};
+use model::transaction::{Outcome, Producer};
 use serde_json::json;
 
 use super::*;
@@ -43,8 +47,16 @@ fn offsets_partition(parent: &Path, name: &str) -> PathBuf {
         (&group_key[..], None),
         (&group_key[..], Some(&workers[..])),
         (&offset_key[..], Some(&offset[..9])),
-        (&b"\0\x05new"[..], None),
+        (&b"\0\x63new"[..], None),
     ];
+    partition_with(parent, name, records)
+}
+
+fn partition_with<'a>(
+    parent: &Path,
+    name: &str,
+    records: impl IntoIterator<Item = (&'a [u8], Option<&'a [u8]>)>,
+) -> PathBuf {
     let mut batch = BatchBuilder::new(1);
     for (key, value) in records {
         batch.push(NewRecord { key: Some(key), value, ..NewRecord::default() });
@@ -72,7 +84,7 @@ fn offsets_groups_and_tombstones_are_decoded_as_text() {
     );
     assert!(lines[6].contains(r#"subscription "\u{0}"#), "{out}");
     assert!(lines[7].contains(", key \"") && lines[7].ends_with("it is too short"), "{out}");
-    assert!(is_good && lines[8].contains("not decoded: the key is neither"), "{out}");
+    assert!(is_good && lines[8].contains("not decoded: the kind of its key is unknown"), "{out}");
 }
 
 #[test]
@@ -96,4 +108,61 @@ fn the_directory_or_the_flag_decides_whether_records_are_decoded() {
         let decodes = |how| run(&["dump", "--records", "--decode", how], &segment).1.contains("committed offset");
         assert_eq!(["auto", "offsets", "bytes"].map(decodes), [is_topic, true, false], "{name}");
     }
+}
+
+/// The text of each record, and its JSON.
+fn dump(directory: &str, records: &[groups::Record]) -> (Vec<String>, Vec<serde_json::Value>) {
+    let parent = tempfile::tempdir().unwrap();
+    let dir = partition_with(parent.path(), directory, records.iter().map(|it| (&it.key[..], it.value.as_deref())));
+    let ((_, text), (_, json)) = (run(&["dump", "--records"], &dir), run_json(&["dump", "--records"], &dir));
+    let lines = text.lines().filter_map(|line| Some(line.split_once(", time 1, ")?.1.to_owned()));
+    (lines.collect(), json[1..].iter().map(|record| record["decoded"].clone()).collect())
+}
+
+#[test]
+fn the_records_of_the_consumer_protocol_are_decoded() {
+    let profile = Profile { client_id: "c\x1b".into(), topics: ["t".into()].into(), ..Profile::default() };
+    let revoking = [(model::TopicId(Default::default()), [(2, 4), (5, 4)].into())].into();
+    let current = Current { member_epoch: 4, state: MemberState::Unrevoked, revoking, ..Current::default() };
+    let changes = [
+        Change::Member("m", Some(Arc::new(profile))),
+        Change::Current("m", Some(Arc::new(current))),
+        Change::Regex("t.*", None),
+    ];
+    let (lines, json) = dump("__consumer_offsets-0", &changes.map(|change| change.write("g")));
+    assert_eq!(
+        lines,
+        [
+            r#"group "g", member "m", subscription: client host "", client id "c\u{1b}", protocol "consumer", rebalance timeout ms 0, topics ["t"]"#,
+            r#"group "g", member "m", current assignment: assigned [], member epoch 4, revoking [(partitions [2, 5], topic id "AAAAAAAAAAAAAAAAAAAAAA")], state "unrevoked""#,
+            r#"group "g", regex "t.*", matching topics: deleted"#,
+        ]
+    );
+    assert_eq!(json[2], json!({"type": "matching_topics", "group": "g", "regex": "t.*", "value": null}));
+}
+
+#[test]
+fn the_states_of_transactions_are_decoded() {
+    use ::transactions::{Partitions, State, Status, Topic, record};
+    let topic = Topic { name: "t".into(), partitions: [3].into() };
+    let state = State {
+        producer: Producer { id: model::ProducerId(7), epoch: 2 },
+        next_id: None,
+        predecessor: None,
+        timeout_ms: 900,
+        status: Status::Prepare(Outcome::Commit),
+        partitions: Partitions([(model::TopicId(Default::default()), topic)].into()),
+        is_v2: true,
+        updated_ms: 20,
+        started_ms: 10,
+    };
+    let (lines, json) = dump("__transaction_state-4", &[record::encode("x", Some(&state)), record::encode("x", None)]);
+    assert_eq!(
+        lines,
+        [
+            r#"transactional id "x", transaction: producer epoch 2, producer id 7, start timestamp 10, state "PrepareCommit", timeout ms 900, topics [(partitions [3], topic "t")]"#,
+            r#"transactional id "x", transaction: deleted"#,
+        ]
+    );
+    assert_eq!(json[0]["value"]["topics"], json!([{"topic": "t", "partitions": [3]}]));
 }

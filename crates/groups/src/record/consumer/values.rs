@@ -5,11 +5,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use model::TopicId;
+use model::fields::flexible::{put_bytes, put_list, put_tags, put_text};
+use model::fields::{Malformed, Reader, put_i16, put_i32, put_i64};
 use uuid::Uuid;
 
 use super::{AssignmentEpoch, ClassicProfile, Current, GroupEpoch, Held, MemberState, Profile, Resolved};
 use crate::assignor::Assignment;
-use crate::record::{Malformed, Reader, put_i16, put_i32, put_i64, put_varint};
 
 pub(super) trait Value: Sized {
     fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed>;
@@ -101,8 +102,7 @@ impl Value for ClassicProfile {
         put_i32(out, self.session_timeout_ms);
         put_list(out, self.protocols.iter(), |out, (name, metadata)| {
             put_text(out, Some(name));
-            put_varint(out, metadata.len() + 1);
-            out.extend_from_slice(metadata);
+            put_bytes(out, metadata);
             put_no_tags(out);
         });
         put_no_tags(out);
@@ -193,31 +193,19 @@ fn tagged_i64(reader: &mut Reader<'_>) -> Result<i64, Malformed> {
     reader.tagged_field(0)?.map_or(Ok(0), |field| Reader::flexible(field).i64())
 }
 
-fn put_text(out: &mut Vec<u8>, text: Option<&str>) {
-    put_varint(out, text.map_or(0, |text| text.len() + 1));
-    out.extend_from_slice(text.unwrap_or_default().as_bytes());
-}
-
 fn put_names(out: &mut Vec<u8>, names: &BTreeSet<Arc<str>>) {
     put_list(out, names.iter(), |out, name| put_text(out, Some(name)));
 }
 
-fn put_list<T>(out: &mut Vec<u8>, items: impl ExactSizeIterator<Item = T>, put: impl Fn(&mut Vec<u8>, T)) {
-    put_varint(out, items.len() + 1);
-    items.for_each(|item| put(out, item));
-}
-
 fn put_no_tags(out: &mut Vec<u8>) {
-    put_varint(out, 0);
+    put_tags(out, &[]);
 }
 
 /// Ends a structure with one tagged field, whose tag is 0.
 fn put_tag(out: &mut Vec<u8>, put: impl FnOnce(&mut Vec<u8>)) {
     let mut field = Vec::new();
     put(&mut field);
-    out.extend_from_slice(&[1, 0]);
-    put_varint(out, field.len());
-    out.append(&mut field);
+    put_tags(out, &[(0, Some(&field))]);
 }
 
 fn put_tagged_i64(out: &mut Vec<u8>, value: i64) {

@@ -1,86 +1,41 @@
-//! Decodes the records of `__consumer_offsets`, as text and as JSON.
-//!
-//! Invariants: strings come from clients, so in text they are quoted and escaped. Only opaque data is shortened.
-//! Why a record that cannot be decoded is no fault: Apache Kafka writes further kinds, and an ordinary topic of the
-//!   first release may have a directory of that name.
-//! Not here: the format (`groups::record`).
+//! The records of committed offsets and of classic groups.
 
-use std::path::Path;
-
-use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use groups::record::{GroupValue, Key, MemberValue, OffsetValue};
 use groups::subscription;
+use model::fields::Malformed;
 use serde_json::{Value, json};
 
+use super::{Decoded, quoted};
 use crate::print::{count, text};
 
-/// The names of the topic's directories, up to the partition's number.
-const DIRECTORIES: [&str; 2] = ["__consumer_offsets", "__consumer_offsets+groups"];
-
-/// A record. Without a value it is a tombstone.
-pub(crate) enum Entry<'a> {
-    Offset { group: &'a str, topic: &'a str, partition: i32, value: Option<OffsetValue<'a>> },
-    Group { group: &'a str, value: Option<GroupValue<'a>> },
-}
-
-/// Whether a segment lies in a directory of `__consumer_offsets`.
-pub(crate) fn is_in_topic(segment: &Path) -> bool {
-    // A relative path may not name the directory.
-    let path = segment.canonicalize().unwrap_or_else(|_| segment.to_owned());
-    let parts = path.parent().and_then(|directory| directory.file_name()?.to_str()?.rsplit_once('-'));
-    parts.is_some_and(|(topic, partition)| DIRECTORIES.contains(&topic) && partition.parse::<u32>().is_ok())
-}
-
-/// The error says why the record cannot be decoded.
-pub(crate) fn decode<'a>(key: Option<&'a [u8]>, value: Option<&'a [u8]>) -> Result<Entry<'a>, String> {
-    let key = Key::read(key.ok_or("the record has no key")?).map_err(|error| error.to_string())?;
-    let entry = match key.ok_or("the key is neither that of an offset nor that of a classic group")? {
+/// `None` for a key of another kind. The text has a further line for each member of a group.
+pub(super) fn decode(key: &[u8], value: Option<&[u8]>, bytes_max: usize) -> Result<Option<Decoded>, Malformed> {
+    let deleted = || "deleted".to_owned();
+    let Some(key) = Key::read(key)? else { return Ok(None) };
+    Ok(Some(match key {
         Key::Offset { group_id: group, topic, partition } => {
-            value.map(OffsetValue::read).transpose().map(|value| Entry::Offset { group, topic, partition, value })
+            let value = value.map(OffsetValue::read).transpose()?;
+            let shown = value.as_ref().map_or_else(deleted, |value| offset_text(value, bytes_max));
+            let value = value.as_ref().map(offset_json);
+            Decoded {
+                text: format!("group {}, topic {}, partition {partition}: {shown}", quoted(group), quoted(topic)),
+                json: json!({"type": "offset", "group": group, "topic": topic, "partition": partition, "value": value}),
+            }
         }
         Key::Group { group_id: group } => {
-            value.map(GroupValue::read).transpose().map(|value| Entry::Group { group, value })
-        }
-    };
-    entry.map_err(|error| error.to_string())
-}
-
-impl Entry<'_> {
-    /// One line, and a further one for each member of a group.
-    pub(crate) fn text(&self, bytes_max: usize) -> String {
-        let deleted = || "deleted".to_owned();
-        match self {
-            Entry::Offset { group, topic, partition, value } => {
-                let value = value.as_ref().map_or_else(deleted, |value| offset_text(value, bytes_max));
-                format!("group {}, topic {}, partition {partition}: {value}", quoted(group), quoted(topic))
-            }
-            Entry::Group { group, value } => {
-                let value = value.as_ref().map_or_else(deleted, |value| group_text(value, bytes_max));
-                format!("group {}: {value}", quoted(group))
+            let value = value.map(GroupValue::read).transpose()?;
+            let shown = value.as_ref().map_or_else(deleted, |value| group_text(value, bytes_max));
+            let value = value.as_ref().map(|value| group_json(value, bytes_max));
+            Decoded {
+                text: format!("group {}: {shown}", quoted(group)),
+                json: json!({"type": "group", "group": group, "value": value}),
             }
         }
-    }
-
-    pub(crate) fn json(&self, bytes_max: usize) -> Value {
-        match self {
-            Entry::Offset { group, topic, partition, value } => {
-                let value = value.as_ref().map(offset_json);
-                json!({"type": "offset", "group": group, "topic": topic, "partition": partition, "value": value})
-            }
-            Entry::Group { group, value } => {
-                json!({"type": "group", "group": group, "value": value.as_ref().map(|value| group_json(value, bytes_max))})
-            }
-        }
-    }
+    }))
 }
 
-fn quoted(name: &str) -> String {
-    format!("\"{}\"", text(name.as_bytes(), 0))
-}
-
-/// The id as Kafka's tools write it.
 fn topic_id(value: &OffsetValue<'_>) -> Option<String> {
-    value.topic_id.map(|id| BASE64_URL_SAFE_NO_PAD.encode(id.0))
+    value.topic_id.map(|id| super::topic_id(&id.0))
 }
 
 fn offset_text(value: &OffsetValue<'_>, bytes_max: usize) -> String {

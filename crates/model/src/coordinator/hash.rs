@@ -1,12 +1,12 @@
-//! Which partition of `__consumer_offsets` holds a group: Kafka's formula, so that clients, tools and other brokers
-//! agree.
+//! Which partition of an internal topic holds a group or a transactional id: Kafka's formula, so that clients, tools and
+//! other brokers agree.
 
-/// The partition of `__consumer_offsets` that holds `group_id`. The topic's partition count must never change.
+/// The topic's partition count must never change.
 ///
 /// # Panics
 /// If `partitions` is not positive.
-pub fn partition_for(group_id: &str, partitions: i32) -> i32 {
-    let hash = group_id.encode_utf16().fold(0_i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)));
+pub fn partition_for(id: &str, partitions: i32) -> i32 {
+    let hash = id.encode_utf16().fold(0_i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)));
     // `i32::MIN` has no absolute value; Kafka uses 0 for it.
     hash.checked_abs().unwrap_or(0) % partitions
 }
