@@ -135,3 +135,17 @@ fn a_broker_is_stoppable_while_enough_others_are_in_sync() {
     assert_eq!(ask().1, "stoppable\n", "it is not in sync itself");
     admin.stop();
 }
+
+#[test]
+fn the_page_warns_of_a_transaction_that_stays_open() {
+    let metrics = Arc::new(Metrics::new(2));
+    let mut reporter = report::Reporter::new(metrics.clone(), BrokerId(1));
+    let mut renderer = Renderer::new(metrics.clone(), false, usize::MAX);
+    let mut warnings = |age_seconds| {
+        metrics.shard(1).transaction_age.set(age_seconds);
+        let troubles = reporter.report(&Default::default(), renderer.lists()).troubles;
+        troubles.into_iter().map(|trouble| trouble.what).filter(|what| what.contains("transaction")).collect::<Vec<_>>()
+    };
+    assert_eq!(warnings(899), [""; 0]);
+    assert_eq!(warnings(900), ["Broker 1 coordinates a transaction that has been open for 15 min"]);
+}

@@ -45,6 +45,20 @@ fn values(cluster: &Cluster, topic: &str, isolation: &str) -> Vec<String> {
     values
 }
 
+/// Commits one transaction and aborts another in a new topic. The result waits until exactly the first is read.
+pub(crate) fn commit_and_abort(cluster: &Cluster) -> impl Fn(&Cluster) + use<> {
+    assert_eq!(cluster.create_topic_with(1, "t", PARTITIONS, 3), 0);
+    let producer = producer(cluster);
+    begin(&producer, "aborted");
+    producer.abort_transaction(LIMIT).expect("it aborts");
+    begin(&producer, "committed");
+    producer.commit_transaction(LIMIT).expect("it commits");
+    |cluster| {
+        let is_read = || values(cluster, "t", "read_committed") == ["committed"; PARTITIONS as usize];
+        eventually(LIMIT, "only the commit is read", || is_read().then_some(()));
+    }
+}
+
 fn producer(cluster: &Cluster) -> BaseProducer {
     let producer: BaseProducer =
         load::config(&cluster.bootstrap()).set("transactional.id", "shop").create().expect("valid");

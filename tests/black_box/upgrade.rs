@@ -1,5 +1,6 @@
 //! A loaded cluster is upgraded from an earlier build, one broker at a time: no record and no committed offset is lost,
-//! and no client gets an error. The upgrade is first held and rolled back, and then done again.
+//! and no client gets an error. The upgrade is first held and rolled back, and then done again. Transactions
+//! begin to work when it is finished.
 //!
 //! Invariants: the next broker is stopped only when the upgraded one is ready, which implies that its replicas are in
 //! sync. Operators upgrade in the same way.
@@ -9,6 +10,10 @@
 
 use std::time::Duration;
 
+use harness::requests::text;
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::FindCoordinatorRequest;
+
 use crate::support::broker::{Broker, Options};
 use crate::support::cluster::{Cluster, LIMIT, NODES};
 use crate::support::load::create_topic;
@@ -16,6 +21,7 @@ use crate::support::members::{Group, Member};
 use crate::support::page::Page;
 use crate::support::pump::Pump;
 use crate::support::{eventually, number_from_environment};
+use crate::transactions::commit_and_abort;
 
 const HOLD: &str = "--hold-upgrade";
 const PARTITIONS: usize = 6;
@@ -64,13 +70,20 @@ fn a_rolling_upgrade_loses_nothing_and_no_client_gets_an_error() {
         }
         assert_eq!(NODES.map(|node| level(&cluster[node])), [old_level; 3]);
     }
+    if old_level < f64::from(model::level::TRANSACTIONS) {
+        // The earlier build would serve aborted records, so there must be none while a broker can go back to it.
+        let find = FindCoordinatorRequest::default().with_key_type(1).with_key(text("shop"));
+        assert_eq!(cluster[1].connect().ask(&find, 3).error_code, ResponseError::CoordinatorNotAvailable.code());
+    }
     let page = Page::open("upgrade.md", &bootstrap);
     eventually(LIMIT, "the upgrade is finished", || {
         page.try_run("Holding an upgrade, and going back", 0).status.success().then_some(())
     });
     await_newest_level(&cluster);
+    let check_transactions = commit_and_abort(&cluster);
     // Coordinators load their groups from what both builds have written.
     cluster.restart_each();
+    check_transactions(&cluster);
     go_on("at the new level", &mut groups);
     let ends = pump.finish();
     for (group, members) in &mut groups {
