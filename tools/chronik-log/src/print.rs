@@ -132,6 +132,11 @@ pub(crate) fn record(
     writeln!(out)
 }
 
+/// Whether a character begins a new line, or changes the direction in which the rest of the line is shown.
+fn changes_layout(character: char) -> bool {
+    matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
 /// Formats bytes as text. Quotes, backslashes, control characters and invalid UTF-8 are escaped, so that a value cannot
 /// be mistaken for other output. At most `bytes_max` bytes are shown; 0 means all.
 pub(crate) fn text(bytes: &[u8], bytes_max: usize) -> String {
@@ -141,7 +146,7 @@ pub(crate) fn text(bytes: &[u8], bytes_max: usize) -> String {
         for character in chunk.valid().chars() {
             match character {
                 '"' | '\\' => text.extend(['\\', character]),
-                _ if character.is_control() => text.extend(character.escape_default()),
+                _ if character.is_control() || changes_layout(character) => text.extend(character.escape_default()),
                 _ => text.push(character),
             }
         }

@@ -121,7 +121,7 @@ fn dump(directory: &str, records: &[groups::Record]) -> (Vec<String>, Vec<serde_
 
 #[test]
 fn the_records_of_the_consumer_protocol_are_decoded() {
-    let profile = Profile { client_id: "c\x1b".into(), topics: ["t".into()].into(), ..Profile::default() };
+    let profile = Profile { client_id: "c\x1b\u{202e}".into(), topics: ["t".into()].into(), ..Profile::default() };
     let revoking = [(model::TopicId(Default::default()), [(2, 4), (5, 4)].into())].into();
     let current = Current { member_epoch: 4, state: MemberState::Unrevoked, revoking, ..Current::default() };
     let changes = [
@@ -133,7 +133,7 @@ fn the_records_of_the_consumer_protocol_are_decoded() {
     assert_eq!(
         lines,
         [
-            r#"group "g", member "m", subscription: client host "", client id "c\u{1b}", protocol "consumer", rebalance timeout ms 0, topics ["t"]"#,
+            r#"group "g", member "m", subscription: client host "", client id "c\u{1b}\u{202e}", protocol "consumer", rebalance timeout ms 0, topics ["t"]"#,
             r#"group "g", member "m", current assignment: assigned [], member epoch 4, revoking [(partitions [2, 5], topic id "AAAAAAAAAAAAAAAAAAAAAA")], state "unrevoked""#,
             r#"group "g", regex "t.*", matching topics: deleted"#,
         ]
