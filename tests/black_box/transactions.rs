@@ -145,5 +145,7 @@ fn kafkas_copier_copies_each_record_once_although_it_aborts_transactions() {
         Some(values(&cluster, "out", "read_committed")).filter(|copied| copied.len() >= written.len())
     });
     assert_eq!(copied, written);
-    assert!(values(&cluster, "out", "read_uncommitted").len() > written.len(), "no transaction was aborted");
+    // The log need not show an abort: Java drops the records that it has not sent yet.
+    let aborts = |node| cluster[node].scrape()[r#"chronik_transactions_total{outcome="aborted"}"#];
+    assert!(NODES.into_iter().map(aborts).sum::<f64>() > 0.0, "no transaction was aborted");
 }

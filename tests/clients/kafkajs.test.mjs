@@ -42,7 +42,7 @@ async function join (topic, groupId) {
 
 async function until (condition, what) {
   const deadline = Date.now() + MS_MAX
-  while (!condition()) {
+  while (!await condition()) {
     assert.ok(Date.now() < deadline, what())
     await sleep(20)
   }
@@ -103,7 +103,8 @@ test('topics and groups are administered', async () => {
   assert.equal(partitions.find(({ partition }) => partition === 0).offset, '0')
   await admin.deleteGroups([group])
   await admin.deleteTopics({ topics: [topic] })
-  assert.ok(!(await admin.listTopics()).includes(topic))
+  // Another broker may answer, which learns of the deletion a moment later.
+  await until(async () => !(await admin.listTopics()).includes(topic), () => 'the topic is still listed')
 })
 
 test('only a committed transaction has records and offsets', async () => {

@@ -50,7 +50,7 @@ async function leave ({ stream, consumer, error }) {
 
 async function until (condition, what) {
   const deadline = Date.now() + MS_MAX
-  while (!condition()) {
+  while (!await condition()) {
     assert.ok(Date.now() < deadline, what())
     await sleep(20)
   }
@@ -86,6 +86,10 @@ async function shareAndGoOn (protocol) {
   const values = () => both.flatMap(member => member.values).filter(value => value.startsWith('before'))
   await until(() => values().length >= written.length, () => `${values().length} records came`)
   assert.deepEqual(values().toSorted(), written.toSorted())
+  // After a rebalance this client goes back to the committed offsets, and a commit during one may be refused.
+  const topics = [{ topic, partitions: Array.from({ length: PARTITIONS }, (_, partition) => partition) }]
+  const committed = async () => (await first.consumer.listCommittedOffsets({ topics })).get(topic).reduce((sum, offset) => sum + offset)
+  await until(async () => await committed() === 1100n, () => 'not all offsets are committed')
   await leave(second)
   await until(() => share(first) === PARTITIONS, () => `left with ${share(first)}`)
   await leave(first)
@@ -121,7 +125,8 @@ test('topics and groups are administered', async () => {
   await leave(member)
   await admin.deleteGroups({ groups: [group] })
   await admin.deleteTopics({ topics: [topic] })
-  assert.ok(!(await admin.listTopics()).includes(topic))
+  // Another broker may answer, which learns of the deletion a moment later.
+  await until(async () => !(await admin.listTopics()).includes(topic), () => 'the topic is still listed')
 })
 
 test('only a committed transaction has records', async () => {
