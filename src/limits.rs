@@ -100,6 +100,8 @@ pub(crate) const PRODUCE_TIMEOUT_SWEEP: Duration = Duration::from_millis(20);
 /// Maximum time that a produce request waits when this shard is about to become the leader. Later requests on the
 /// same connection wait too.
 pub(crate) const LEADERSHIP_AWAITED_MAX: Duration = Duration::from_millis(500);
+/// For this time after a connection has produced to an unknown topic, its requests do not wait for one to appear.
+pub(crate) const MISSED_TOPIC_REMEMBERED: Duration = Duration::from_secs(10);
 
 /// Size of a shard's epoch journal: room for about 100,000 changes before it is rewritten.
 pub(crate) const EPOCH_JOURNAL_BYTES: u64 = 4 << 20;

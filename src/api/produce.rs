@@ -121,7 +121,7 @@ pub(super) async fn start(context: &RequestContext, request: ProduceRequest) -> 
     let mut slice = TimeSlice::new(&broker.rt, received);
     // The metadata of a new topic may arrive a moment later, so the request waits for it. If this batch were refused
     // and the next one accepted, their order would be wrong.
-    let metadata_deadline = received.after(limits::LEADERSHIP_AWAITED_MAX);
+    let metadata_deadline = session.awaits_topics_until(received);
     for topic_data in request.topic_data {
         let mut topic_response = TopicProduceResponse::default().with_topic_id(topic_data.topic_id);
         let find = |image: &Image| {
@@ -129,6 +129,9 @@ pub(super) async fn start(context: &RequestContext, request: ProduceRequest) -> 
             found.map(Option::<&Arc<Topic>>::cloned).transpose()
         };
         let topic = broker.shard.cx.view.await_metadata(metadata_deadline, find).await;
+        if topic.is_none() {
+            session.on_topic_missed(broker.rt.now());
+        }
         for partition_data in topic_data.partition_data.iter() {
             let slot = (response.responses.len(), topic_response.partition_responses.len());
             let mut partition_response = PartitionProduceResponse::default()

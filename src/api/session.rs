@@ -4,11 +4,14 @@ use std::cell::{Cell, OnceCell};
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 
+use model::Monotonic;
+
 use super::authorize::AllowedTopics;
 use super::fetch::SessionPlace;
 use super::login::Login;
 use super::throttle::Throttle;
 use crate::broker::Broker;
+use crate::limits;
 use crate::security::audit::Event;
 
 /// The principal of a client without credentials.
@@ -30,12 +33,39 @@ pub(crate) struct Session {
     pub(super) fetch_session: SessionPlace,
     id: OnceCell<Box<str>>,
     produces_remotely: Cell<bool>,
+    /// When it last produced to a topic that does not exist.
+    missed_topic_at: Cell<Option<Monotonic>>,
 }
 
 impl Session {
     pub(crate) fn new(listener: usize, address: SocketAddr) -> Session {
         let (principal, login, throttle, allowed_topics, fetch_session, id, produces_remotely) = Default::default();
-        Session { listener, address, principal, login, throttle, allowed_topics, fetch_session, id, produces_remotely }
+        let missed_topic_at = Cell::new(None);
+        Session {
+            listener,
+            address,
+            principal,
+            login,
+            throttle,
+            allowed_topics,
+            fetch_session,
+            id,
+            produces_remotely,
+            missed_topic_at,
+        }
+    }
+
+    /// Until when a produce request may wait for the metadata of an unknown topic. The connection reads nothing meanwhile,
+    /// so of a series of requests for a deleted topic only the first waits.
+    pub(super) fn awaits_topics_until(&self, now: Monotonic) -> Monotonic {
+        match self.missed_topic_at.get() {
+            Some(at) if now.since(at) < limits::MISSED_TOPIC_REMEMBERED => now,
+            _ => now.after(limits::LEADERSHIP_AWAITED_MAX),
+        }
+    }
+
+    pub(super) fn on_topic_missed(&self, now: Monotonic) {
+        self.missed_topic_at.set(Some(now));
     }
 
     pub(super) fn principal(&self) -> &str {
