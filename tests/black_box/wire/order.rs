@@ -1,5 +1,7 @@
 //! Responses come in request order, whatever the requests are.
 
+use std::time::{Duration, Instant};
+
 use bytes::Buf;
 use kafka_protocol::messages::fetch_request::FetchRequest;
 use kafka_protocol::messages::{ApiVersionsRequest, MetadataRequest, ProduceRequest};
@@ -91,4 +93,18 @@ fn acks_0_gets_no_response() {
     let id = wire.send(&ApiVersionsRequest::default(), 0);
     wire.receive::<ApiVersionsRequest>(0, id);
     assert_eq!(wire.produce(&topic, 0, -1, one).base_offset, 1);
+}
+
+#[test]
+fn produces_to_a_missing_topic_do_not_each_delay_their_connection() {
+    let (bootstrap, topic) = shared::new_topic("beside", 1, &[]);
+    let (mut wire, begun) = (Wire::connect(&bootstrap), Instant::now());
+    let mut send = |topic| wire.send(&produce_request(topic, 0, -1, batch(&[b"a"])), PRODUCE_VERSION);
+    let ids: Vec<_> = (0..60).flat_map(|_| [(send("never-created"), 3), (send(&topic), 0)]).collect();
+    for (id, error_code) in ids {
+        let response = wire.receive::<ProduceRequest>(PRODUCE_VERSION, id);
+        assert_eq!(response.responses[0].partition_responses[0].error_code, error_code);
+    }
+    // Only the first may wait half a second for the topic to appear.
+    assert!(begun.elapsed() < Duration::from_secs(20), "{:?}", begun.elapsed());
 }
