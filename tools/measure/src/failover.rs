@@ -14,6 +14,8 @@ use anyhow::{Context, Result, ensure};
 use clap::{Args, ValueEnum};
 use harness::broker::Broker;
 use harness::cluster::Cluster;
+use harness::requests;
+use harness::wire::Wire;
 use project::results;
 use serde::Serialize;
 use serde_json::json;
@@ -23,6 +25,7 @@ use crate::statistics::median;
 
 const PORT: u16 = 27_792;
 const NODES: u16 = 3;
+const TOPIC: &str = "failover";
 /// Time from the start of the load until the leader is killed or stopped.
 const BEFORE: Duration = Duration::from_millis(2_500);
 /// Duration of the load.
@@ -121,18 +124,19 @@ fn round(cluster: &mut Cluster, options: &Options) -> Result<Round> {
 }
 
 fn load(bootstrap: &str, retry: &str) -> Result<Figures> {
-    let topic = "--topic failover --partitions 1 --topic-config min.insync.replicas=2";
+    let topic = format!("--topic {TOPIC} --partitions 1 --topic-config min.insync.replicas=2");
     chronik_bench::run(
         bootstrap,
         &format!("{topic} --idempotence --audit --property {retry} --warm-up 1s --duration {LOAD}"),
     )
 }
 
-/// Index of the node that leads the only partition, and whether that node is also the active controller.
+/// Index of the node that leads the topic's partition, and whether that node is also the active controller.
 fn leader(nodes: &[Broker]) -> Result<(usize, bool)> {
-    let leads =
-        |id: &usize| nodes[0].metric(&format!("chronik_raft_leader_count{{node_id=\"{}\"}}", id + 1)) == Some(1.0);
-    let leader = (0..nodes.len()).find(leads).context("the partition has no leader")?;
+    let metadata = Wire::greet(&nodes[0].bootstrap(), "failover")?.call(&requests::metadata(TOPIC, false), 12)?;
+    let partition = metadata.topics.first().and_then(|topic| topic.partitions.first());
+    let leader = partition.and_then(|partition| usize::try_from(partition.leader_id.0 - 1).ok());
+    let leader = leader.context("the partition has no leader")?;
     Ok((leader, nodes[leader].metric("chronik_raft_active_controller") == Some(1.0)))
 }
 
