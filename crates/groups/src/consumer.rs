@@ -166,7 +166,6 @@ impl Group {
         self.epoch.is_none() && self.assigned.is_none() && self.members.is_empty() && self.regexes.is_empty()
     }
 
-    /// Whether the group has members, and all of them speak the classic protocol.
     fn with_instance_id(&self, instance_id: &str) -> Option<&Member> {
         self.members.values().find(|member| member.profile.instance_id.as_deref() == Some(instance_id))
     }

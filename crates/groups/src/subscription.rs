@@ -8,9 +8,9 @@
 //! ```
 
 use bytes::Bytes;
+use model::fields::{Malformed, Reader, put_i16, put_i32, put_length, put_string};
 
 use crate::AssignedTopic;
-use model::fields::{Malformed, Reader, put_i16, put_i32, put_length, put_string};
 
 /// The newest version that is known. Later ones begin with the same fields.
 const VERSION_MAX: i16 = 3;

@@ -28,6 +28,7 @@ const TOPIC_ID_TAG: u32 = 10_000;
 
 /// `None` gives a tombstone.
 pub fn encode(transactional_id: &str, state: Option<&State>) -> Record {
+    assert!(i16::try_from(transactional_id.len()).is_ok(), "longer ids are refused");
     let mut key = Vec::with_capacity(4 + transactional_id.len());
     put_i16(&mut key, KEY_VERSION);
     put_string(&mut key, transactional_id);

@@ -1,46 +1,20 @@
 //! Tests of groups that exceed a limit, and of large groups that do not.
 
-use groups::{CommitOffsets, Join, OffsetToCommit, Protocol, Response, Settings, Ticket, TopicOffsets};
+use groups::{Join, OffsetToCommit, Response, Settings, Ticket, TopicOffsets};
 
 use super::broker::{Broker, Done};
+use super::requests::{commit, join};
 use super::transcripts::Stage;
 
 fn with_offsets(count: i32) -> Broker {
     let mut broker = Broker::new(Settings::default());
     let offset = |partition| OffsetToCommit { partition, offset: 1, leader_epoch: -1, metadata: "" };
-    let request = CommitOffsets {
-        group_id: "g",
-        member_id: "",
-        instance_id: None,
-        generation: -1,
-        retention_ms: None,
-        understands_group_id_not_found: false,
-        topics: vec![TopicOffsets {
-            topic: "a-topic-with-a-name",
-            topic_id: broker.topic_id("a-topic-with-a-name"),
-            partitions: (0..count).map(offset).collect(),
-        }],
-    };
+    let topic = "a-topic-with-a-name";
+    let request =
+        commit(TopicOffsets { topic, topic_id: broker.topic_id(topic), partitions: (0..count).map(offset).collect() });
     broker.request(|groups, now, ticket, effects| groups.commit_offsets(now, ticket, &request, effects));
     broker.done.clear();
     broker
-}
-
-fn join<'a>(metadata: &'a [u8], client_id: &'a str, protocols: usize) -> Join<'a> {
-    Join {
-        group_id: "g",
-        member_id: "",
-        instance_id: None,
-        client_id,
-        client_host: "/1.2.3.4",
-        session_timeout_ms: 10_000,
-        rebalance_timeout_ms: 10_000,
-        protocol_type: "consumer",
-        protocols: vec![Protocol { name: "range", metadata }; protocols],
-        fresh_uuid: "1",
-        can_require_member_id: false,
-        supports_skip_assignment: false,
-    }
 }
 
 fn delete(broker: &mut Broker) -> Ticket {

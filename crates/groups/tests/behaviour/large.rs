@@ -1,9 +1,10 @@
 //! KIP-848 groups whose records need several batches, and whose assignor must pause.
 
-use groups::{ConsumerHeartbeat, GroupConfig, GroupState, GroupType, Join, Protocol, Response, Settings, WriteError};
+use groups::{ConsumerHeartbeat, GroupConfig, GroupState, GroupType, Response, Settings, WriteError};
 
 use super::broker::{Broker, Done};
 use super::catalog::{heartbeat, subscription};
+use super::requests;
 
 fn join(broker: &mut Broker, member_id: &str) {
     let (topics, owned) = (Some(vec!["t"]), Some(Default::default()));
@@ -67,21 +68,7 @@ fn members_that_join_together_share_one_run_of_the_assignor() {
 
 /// Joins with a member id of 10,000 bytes.
 fn join_classic(broker: &mut Broker, number: usize) {
-    let (client_id, metadata) = (format!("{number:010000}"), subscription(&["t"], None));
-    broker.join(&Join {
-        group_id: "g",
-        member_id: "",
-        instance_id: None,
-        client_id: &client_id,
-        client_host: "/1.2.3.4",
-        session_timeout_ms: 10_000,
-        rebalance_timeout_ms: 10_000,
-        protocol_type: "consumer",
-        protocols: vec![Protocol { name: "range", metadata: &metadata }],
-        fresh_uuid: "1",
-        can_require_member_id: false,
-        supports_skip_assignment: false,
-    });
+    broker.join(&requests::join(&subscription(&["t"], None), &format!("{number:010000}"), 1));
 }
 
 #[test]

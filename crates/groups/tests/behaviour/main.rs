@@ -11,5 +11,6 @@ mod large;
 mod moves;
 mod random;
 mod replay;
+mod requests;
 mod transactional;
 mod transcripts;

@@ -2,11 +2,13 @@
 
 use groups::record::{Key, OffsetValue, TopicId};
 use groups::{
-    Allowance, CommitOffsets, Effect, Effects, FetchOffsets, Groups, Memory, Now, OffsetToCommit, Response, Settings,
-    Ticket, TopicOffsets, TopicPartitions,
+    Allowance, Effect, Effects, FetchOffsets, Groups, Memory, Now, OffsetToCommit, Response, Settings, Ticket,
+    TopicOffsets, TopicPartitions,
 };
 use model::ProducerId;
 use model::transaction::{Marker, Outcome, Producer};
+
+use super::requests;
 
 /// A record for the one partition of these tests.
 #[derive(Clone, Copy, Debug)]
@@ -93,15 +95,8 @@ fn a_full_budget_lets_transactions_replace_offsets_until_they_take_a_quarter_of_
     let limit = Memory { groups: 1 << 20, members: 0 };
     let mut commit = |used: usize, partition: i32| {
         let asked = OffsetToCommit { partition, offset: 4, leader_epoch: -1, metadata: "" };
-        let request = CommitOffsets {
-            group_id: "g",
-            member_id: "",
-            instance_id: None,
-            generation: -1,
-            retention_ms: None,
-            understands_group_id_not_found: false,
-            topics: vec![TopicOffsets { topic: "t", topic_id: Some(TopicId([1; 16])), partitions: vec![asked] }],
-        };
+        let request =
+            requests::commit(TopicOffsets { topic: "t", topic_id: Some(TopicId([1; 16])), partitions: vec![asked] });
         let mut effects = Effects::new();
         groups.allow(Allowance { used: Memory { groups: used, members: 0 }, limit });
         groups.commit_in_transaction(Now::default(), Ticket(1), (&request, marker(1, Commit).producer), &mut effects);
