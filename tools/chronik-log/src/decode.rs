@@ -9,9 +9,9 @@ mod consumers;
 mod offsets;
 mod states;
 
+use std::fmt;
 use std::path::Path;
 
-use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use model::fields::Malformed;
 use serde_json::Value;
 
@@ -27,9 +27,17 @@ const DIRECTORIES: [(&str, Decode); 4] = [
 ];
 
 /// What a record means.
-pub(crate) struct Decoded {
-    pub text: String,
-    pub json: Value,
+pub(crate) enum Decoded {
+    Text(String),
+    Json(Value),
+}
+
+/// How records are printed.
+#[derive(Clone, Copy)]
+pub(crate) struct Form {
+    pub is_json: bool,
+    /// The most bytes of opaque data that are shown.
+    pub bytes_max: usize,
 }
 
 impl Decode {
@@ -50,34 +58,54 @@ impl Decode {
         self,
         key: Option<&[u8]>,
         value: Option<&[u8]>,
-        bytes_max: usize,
+        form: Form,
     ) -> Option<Result<Decoded, String>> {
         let decoded = match (self, key) {
             (Decode::Auto | Decode::Bytes, _) => return None,
             (_, None) => return Some(Err("the record has no key".to_owned())),
-            (Decode::Offsets, Some(key)) => of_groups(key, value, bytes_max),
-            (Decode::Transactions, Some(key)) => states::decode(key, value),
+            (Decode::Offsets, Some(key)) => of_groups(key, value, form),
+            (Decode::Transactions, Some(key)) => states::decode(key, value, form),
         };
         let unknown = || "the kind of its key is unknown".to_owned();
         Some(decoded.map_err(|error| error.to_string()).and_then(|decoded| decoded.ok_or_else(unknown)))
     }
 }
 
-fn of_groups(key: &[u8], value: Option<&[u8]>, bytes_max: usize) -> Result<Option<Decoded>, Malformed> {
-    match offsets::decode(key, value, bytes_max)? {
-        None => consumers::decode(key, value),
+fn of_groups(key: &[u8], value: Option<&[u8]>, form: Form) -> Result<Option<Decoded>, Malformed> {
+    match offsets::decode(key, value, form)? {
+        None => consumers::decode(key, value, form),
         decoded => Ok(decoded),
     }
 }
 
 impl Decoded {
     /// A record whose text is made from its JSON. Without a value it is a tombstone.
-    fn of_fields(kind: &str, key: &[(&str, &str)], value: Option<Value>) -> Decoded {
+    fn of_fields(kind: &str, key: &[(&str, &str)], value: Option<Value>, form: Form) -> Decoded {
+        if form.is_json {
+            let key = key.iter().map(|(field, name)| (*field, Value::from(*name)));
+            return Decoded::Json(key.chain([("type", kind.into()), ("value", value.into())]).collect());
+        }
         let names: Vec<_> = key.iter().map(|(field, name)| format!("{} {}", words(field), quoted(name))).collect();
         let shown = value.as_ref().map_or_else(|| "deleted".to_owned(), plain);
-        let key = key.iter().map(|(field, name)| (*field, Value::from(*name)));
-        let json = key.chain([("type", kind.into()), ("value", value.into())]).collect();
-        Decoded { text: format!("{}, {}: {shown}", names.join(", "), words(kind)), json }
+        Decoded::Text(format!("{}, {}: {shown}", names.join(", "), words(kind)))
+    }
+}
+
+impl fmt::Display for Decoded {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Decoded::Text(text) => text.fmt(f),
+            Decoded::Json(json) => json.fmt(f),
+        }
+    }
+}
+
+impl From<Decoded> for Value {
+    fn from(decoded: Decoded) -> Value {
+        match decoded {
+            Decoded::Text(text) => text.into(),
+            Decoded::Json(json) => json,
+        }
     }
 }
 
@@ -102,9 +130,4 @@ fn words(field: &str) -> String {
 
 fn quoted(name: &str) -> String {
     format!("\"{}\"", text(name.as_bytes(), 0))
-}
-
-/// A topic's id as Kafka's tools write it.
-fn topic_id(id: &[u8; 16]) -> String {
-    BASE64_URL_SAFE_NO_PAD.encode(id)
 }

@@ -6,6 +6,7 @@ use anyhow::Result;
 use storage::batch::read_marker;
 use storage::records::Records;
 
+use crate::decode::Form;
 use crate::mapped::Mapped;
 use crate::options::{Decode, Dump};
 use crate::partition::Partition;
@@ -77,10 +78,11 @@ fn records(
         Ok(records) => records,
         Err(error) => return Ok(Err(error.to_string())),
     };
+    let form = Form { is_json: json, bytes_max: options.value_bytes };
     for record in records.iter() {
         match record {
             Ok(record) => {
-                let decoded = decode.record(record.key, record.value, options.value_bytes);
+                let decoded = decode.record(record.key, record.value, form);
                 print::record(out, json, &record, decoded, options.value_bytes)?;
             }
             Err(error) => return Ok(Err(error.to_string())),

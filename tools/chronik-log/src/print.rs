@@ -114,7 +114,7 @@ pub(crate) fn record(
         object.insert("value_bytes".into(), record.value.map(<[u8]>::len).into());
         object.insert("headers".into(), headers.into());
         object.extend(decoded.map(|decoded| match decoded {
-            Ok(entry) => ("decoded".into(), entry.json),
+            Ok(entry) => ("decoded".into(), entry.into()),
             Err(reason) => ("not_decoded".into(), reason.into()),
         }));
         return writeln!(out, "{}", Value::Object(object));
@@ -122,7 +122,7 @@ pub(crate) fn record(
     write!(out, "  offset {}, time {}, ", record.offset, record.timestamp)?;
     let raw = || format!("key {}, value {}", shown(record.key), shown(record.value));
     match decoded {
-        Some(Ok(entry)) => write!(out, "{}", entry.text)?,
+        Some(Ok(entry)) => write!(out, "{entry}")?,
         Some(Err(reason)) => write!(out, "{}, not decoded: {reason}", raw())?,
         None => write!(out, "{}", raw())?,
     }

@@ -4,11 +4,12 @@ use groups::record::consumer::{Change, Current, Held, MemberState, Profile};
 use model::TopicId;
 use model::fields::Malformed;
 use serde_json::{Value, json};
+use storage::data_dir::kafka_id;
 
-use super::{Decoded, topic_id};
+use super::{Decoded, Form};
 
 /// `None` for a key of another kind.
-pub(super) fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<Decoded>, Malformed> {
+pub(super) fn decode(key: &[u8], value: Option<&[u8]>, form: Form) -> Result<Option<Decoded>, Malformed> {
     let Some((group, change)) = Change::read(key, value)? else { return Ok(None) };
     let (kind, name, value) = match change {
         Change::Epoch(value) => ("group_epoch", None, value.map(|it| json!({"epoch": it.group_epoch}))),
@@ -26,7 +27,7 @@ pub(super) fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<Decoded>
         }
     };
     let key: Vec<_> = [("group", group)].into_iter().chain(name).collect();
-    Ok(Some(Decoded::of_fields(kind, &key, value)))
+    Ok(Some(Decoded::of_fields(kind, &key, value, form)))
 }
 
 fn profile(member: &Profile) -> Value {
@@ -53,5 +54,5 @@ fn current(member: &Current) -> Value {
 }
 
 fn topic<'a>(id: &TopicId, partitions: impl IntoIterator<Item = &'a i32>) -> Value {
-    json!({"topic_id": topic_id(id.0.as_bytes()), "partitions": partitions.into_iter().copied().collect::<Value>()})
+    json!({"topic_id": kafka_id::to_text(id.0), "partitions": partitions.into_iter().copied().collect::<Value>()})
 }

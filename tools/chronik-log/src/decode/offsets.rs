@@ -4,38 +4,45 @@ use groups::record::{GroupValue, Key, MemberValue, OffsetValue};
 use groups::subscription;
 use model::fields::Malformed;
 use serde_json::{Value, json};
+use storage::data_dir::kafka_id;
+use uuid::Uuid;
 
-use super::{Decoded, quoted};
+use super::{Decoded, Form, quoted};
 use crate::print::{count, text};
 
 /// `None` for a key of another kind. The text has a further line for each member of a group.
-pub(super) fn decode(key: &[u8], value: Option<&[u8]>, bytes_max: usize) -> Result<Option<Decoded>, Malformed> {
-    let deleted = || "deleted".to_owned();
+pub(super) fn decode(key: &[u8], value: Option<&[u8]>, form: Form) -> Result<Option<Decoded>, Malformed> {
+    let (Form { is_json, bytes_max }, deleted) = (form, || "deleted".to_owned());
     let Some(key) = Key::read(key)? else { return Ok(None) };
     Ok(Some(match key {
         Key::Offset { group_id: group, topic, partition } => {
             let value = value.map(OffsetValue::read).transpose()?;
-            let shown = value.as_ref().map_or_else(deleted, |value| offset_text(value, bytes_max));
-            let value = value.as_ref().map(offset_json);
-            Decoded {
-                text: format!("group {}, topic {}, partition {partition}: {shown}", quoted(group), quoted(topic)),
-                json: json!({"type": "offset", "group": group, "topic": topic, "partition": partition, "value": value}),
+            if is_json {
+                let value = value.as_ref().map(offset_json);
+                Decoded::Json(
+                    json!({"type": "offset", "group": group, "topic": topic, "partition": partition, "value": value}),
+                )
+            } else {
+                let (group, topic) = (quoted(group), quoted(topic));
+                let value = value.as_ref().map_or_else(deleted, |value| offset_text(value, bytes_max));
+                Decoded::Text(format!("group {group}, topic {topic}, partition {partition}: {value}"))
             }
         }
         Key::Group { group_id: group } => {
             let value = value.map(GroupValue::read).transpose()?;
-            let shown = value.as_ref().map_or_else(deleted, |value| group_text(value, bytes_max));
-            let value = value.as_ref().map(|value| group_json(value, bytes_max));
-            Decoded {
-                text: format!("group {}: {shown}", quoted(group)),
-                json: json!({"type": "group", "group": group, "value": value}),
+            if is_json {
+                let value = value.as_ref().map(|value| group_json(value, bytes_max));
+                Decoded::Json(json!({"type": "group", "group": group, "value": value}))
+            } else {
+                let value = value.as_ref().map_or_else(deleted, |value| group_text(value, bytes_max));
+                Decoded::Text(format!("group {}: {value}", quoted(group)))
             }
         }
     }))
 }
 
 fn topic_id(value: &OffsetValue<'_>) -> Option<String> {
-    value.topic_id.map(|id| super::topic_id(&id.0))
+    value.topic_id.map(|id| kafka_id::to_text(Uuid::from_bytes(id.0)))
 }
 
 fn offset_text(value: &OffsetValue<'_>, bytes_max: usize) -> String {

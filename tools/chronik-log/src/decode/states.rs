@@ -4,13 +4,13 @@ use model::fields::Malformed;
 use serde_json::{Value, json};
 use transactions::{State, Topic, record};
 
-use super::Decoded;
+use super::{Decoded, Form};
 
 /// `None` for a key of another kind.
-pub(super) fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<Decoded>, Malformed> {
+pub(super) fn decode(key: &[u8], value: Option<&[u8]>, form: Form) -> Result<Option<Decoded>, Malformed> {
     let Some(id) = record::decode_key(key)? else { return Ok(None) };
     let value = value.map(record::decode_value).transpose()?;
-    Ok(Some(Decoded::of_fields("transaction", &[("transactional_id", id)], value.as_ref().map(state))))
+    Ok(Some(Decoded::of_fields("transaction", &[("transactional_id", id)], value.as_ref().map(state), form)))
 }
 
 fn state(state: &State) -> Value {
