@@ -14,14 +14,13 @@ use anyhow::{Context, Result, ensure};
 use clap::{Args, ValueEnum};
 use harness::broker::Broker;
 use harness::cluster::Cluster;
-use harness::requests;
-use harness::wire::Wire;
 use project::results;
 use serde::Serialize;
 use serde_json::json;
 
 use crate::chronik_bench::{self, Figures};
 use crate::statistics::median;
+use crate::topics::Topics;
 
 const PORT: u16 = 27_792;
 const NODES: u16 = 3;
@@ -133,9 +132,7 @@ fn load(bootstrap: &str, retry: &str) -> Result<Figures> {
 
 /// Index of the node that leads the topic's partition, and whether that node is also the active controller.
 fn leader(nodes: &[Broker]) -> Result<(usize, bool)> {
-    let metadata = Wire::greet(&nodes[0].bootstrap(), "failover")?.call(&requests::metadata(TOPIC, false), 12)?;
-    let partition = metadata.topics.first().and_then(|topic| topic.partitions.first());
-    let leader = partition.and_then(|partition| usize::try_from(partition.leader_id.0 - 1).ok());
+    let leader = Topics::at(&nodes[0])?.leaders(TOPIC)?.first().and_then(|id| usize::try_from(id - 1).ok());
     let leader = leader.context("the partition has no leader")?;
     Ok((leader, nodes[leader].metric("chronik_raft_active_controller") == Some(1.0)))
 }

@@ -65,11 +65,16 @@ impl Topics {
         Ok(brokers.iter().map(|broker| format!("{}:{}", broker.host.as_str(), broker.port)).collect())
     }
 
+    /// The leader that this broker names for each partition of a topic; -1: none.
+    pub(crate) fn leaders(&mut self, topic: &str) -> Result<Vec<i32>> {
+        let found = self.0.ask(&requests::metadata(topic, false), 4)?.topics.remove(0).partitions;
+        Ok(found.iter().map(|partition| partition.leader_id.0).collect())
+    }
+
     /// Waits until this broker names a leader for all partitions of a topic.
     pub(crate) fn await_leaders(&mut self, topic: &str, partitions: i32, pause: Duration) -> Result<()> {
         poll(LIMIT, pause, &format!("every partition of {topic} has a leader"), || {
-            let found = self.0.ask(&requests::metadata(topic, false), 4)?.topics.remove(0).partitions;
-            let led: i32 = found.iter().map(|partition| i32::from(partition.leader_id.0 >= 0)).sum();
+            let led: i32 = self.leaders(topic)?.into_iter().map(|leader| i32::from(leader >= 0)).sum();
             Ok((led >= partitions).then_some(()))
         })
     }
