@@ -16,6 +16,7 @@
 //! | 6 | `__consumer_offsets` is compacted; unclean elections and brokers' defaults are recorded; leaders step down; partitions have a budget; partitions and brokers have strides; replicas can be reassigned; brokers join and leave; replicas can be asynchronous |
 //! | 7 | users' SCRAM credentials, ACLs and client quotas |
 //! | 8 | transactions and `__transaction_state`; groups of KIP-848, and configs of groups |
+//! | 9 | what keeps records safe from an operator's slip: see the constants below |
 
 pub const FEATURE: &str = "chronik.version";
 /// The level of a cluster whose image has no level.
@@ -59,4 +60,4 @@ pub const TRANSACTIONS: u32 = 8;
 /// From this level on, every broker coordinates groups of KIP-848, and the metadata holds their configs.
 pub const CONSUMER_GROUPS: u32 = 8;
 /// The newest level that this build supports.
-pub const NEWEST: u32 = TRANSACTIONS;
+pub const NEWEST: u32 = 9;

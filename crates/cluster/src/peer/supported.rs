@@ -12,6 +12,7 @@
 //! | 4 | followers can object to a truncation, and report a disk at its limit; leaders can step down, and say which tombstones all replicas have; replicas repair each other; brokers declare their defaults, join and leave; a broker answers a hello that names no broker id (DNS discovery); followers serve consumers |
 //! | 5 | brokers report on themselves for the status page, and pass on changes of users, ACLs and quotas |
 //! | 6 | brokers can request the topic of transactions |
+//! | 7 | the requests and fields of metadata level 9 |
 
 use model::level;
 
@@ -27,7 +28,7 @@ pub const TELLS_FULL: u32 = 4;
 pub const TELLS_READS: u32 = 4;
 
 /// The newest version that this build supports.
-const NEWEST_VERSION: u32 = 6;
+const NEWEST_VERSION: u32 = 7;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Supported {
