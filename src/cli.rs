@@ -11,6 +11,7 @@ mod brokers;
 mod check;
 mod client;
 mod convert;
+mod deleted;
 mod fail_over;
 mod finish_upgrade;
 mod health;

@@ -14,7 +14,7 @@ use model::BrokerId;
 /// writes, ordered by topic and partition.
 pub(super) fn obstacles(image: &Image, me: BrokerId, config: &BrokerConfig) -> Vec<String> {
     let mut lines = Vec::from_iter(lost_majority(image, me));
-    for topic in image.topics() {
+    for topic in image.listed_topics() {
         let min = topic::effective(&topic.configs, config).min_insync_replicas;
         for (index, partition) in topic.partitions.iter() {
             let is_here = partition.established().contains(&me) || partition.isr.contains(&me);

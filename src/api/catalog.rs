@@ -47,11 +47,11 @@ impl Catalog for Topics<'_> {
     }
 
     fn name_of(&self, id: TopicId) -> Option<&str> {
-        self.image.topic(id).map(|topic| &*topic.name)
+        self.image.listed_topic(id).map(|topic| &*topic.name)
     }
 
     fn names(&self) -> Box<dyn Iterator<Item = &str> + '_> {
-        Box::new(self.image.topics().map(|topic| &*topic.name))
+        Box::new(self.image.listed_topics().map(|topic| &*topic.name))
     }
 
     fn may_describe(&self, name: &str) -> bool {

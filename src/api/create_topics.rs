@@ -1,7 +1,7 @@
 //! CreateTopics (API 19), and the automatic creation of topics for Metadata requests.
 //!
 //! *Behaviour*: one metadata command creates all topics of a request. The response is sent once every shard of this
-//! broker knows about them.
+//! broker knows about them. A topic with a tagged field is undeleted instead (`deleted_topics`).
 //! *Versions*: 2 to 7.
 
 use std::rc::Rc;
@@ -9,17 +9,19 @@ use std::time::Duration;
 
 use config::topic::describe;
 use futures_lite::future::or;
+use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::create_topics_response::{CreatableTopicConfigs, CreatableTopicResult};
 use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use metadata::controller::{CreateTopicError, CreatedTopic, ManualAssignment, NewTopic};
-use metadata::request::{CreateTopics, SubmitError};
-use model::BrokerId;
+use metadata::request::{CreateTopics, SubmitError, UndeleteTopic};
+use model::{BrokerId, TopicId};
 use runtime::local;
+use uuid::Uuid;
 
 use crate::api::error::{self, Code, KafkaCode};
-use crate::api::{Header, RequestContext};
+use crate::api::{DELETED_TAG, Header, RequestContext};
 use crate::broker::{Broker, timeout};
 use crate::limits;
 
@@ -32,6 +34,9 @@ type Outcome = (String, Result<CreatedTopic, CreateTopicError>);
 
 pub(super) async fn run(context: &RequestContext, request: CreateTopicsRequest) -> CreateTopicsResponse {
     let broker = &context.broker;
+    if let Some(id) = request.topics.iter().find_map(|topic| topic.unknown_tagged_fields.get(&DELETED_TAG)) {
+        return CreateTopicsResponse::default().with_topics(undelete(broker, &request, id).await);
+    }
     let names: Vec<TopicName> = request.topics.iter().map(|topic| topic.name.clone()).collect();
     let topics = request.topics.into_iter().map(change).collect();
     let results = match create(broker, topics, request.validate_only, timeout(request.timeout_ms)).await {
@@ -41,6 +46,21 @@ pub(super) async fn run(context: &RequestContext, request: CreateTopicsRequest) 
         Err(error) => names.into_iter().map(|name| refusal(name, error.code(), error.to_string())).collect(),
     };
     CreateTopicsResponse::default().with_topics(results)
+}
+
+async fn undelete(broker: &Rc<Broker>, request: &CreateTopicsRequest, id: &[u8]) -> Vec<CreatableTopicResult> {
+    let refuse =
+        |code, why: String| request.topics.iter().map(|it| refusal(it.name.clone(), code, why.clone())).collect();
+    let ([topic], Ok(id)) = (&request.topics[..], Uuid::from_slice(id)) else {
+        return refuse(ResponseError::InvalidRequest.code(), "A request undeletes one topic, by its id.".to_owned());
+    };
+    let undelete =
+        UndeleteTopic { id: TopicId(id), name: topic.name.to_string(), validate_only: request.validate_only };
+    match broker.change_metadata(undelete, timeout(request.timeout_ms)).await {
+        Ok(Ok(())) => vec![CreatableTopicResult::default().with_name(topic.name.clone()).with_topic_id(id)],
+        Ok(Err(error)) => refuse(error.code(), error.to_string()),
+        Err(error) => refuse(error.code(), error.to_string()),
+    }
 }
 
 /// Creates topics that a Metadata request named, with the broker's defaults. Waits for at most `AUTO_CREATION_WAIT`;

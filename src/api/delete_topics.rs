@@ -1,7 +1,8 @@
 //! DeleteTopics (API 20).
 //!
 //! *Behaviour*: a topic is identified by name or, from version 6 on, by id, but not both. The response is sent once
-//! every shard of this broker has stopped serving the topic. Its files are set aside and removed later.
+//! every shard of this broker has stopped serving the topic. It is only hidden for `delete.topic.undo.ms`, so that it can
+//! be undeleted. A request with a tagged field purges hidden topics (`deleted_topics`).
 //! *Versions*: 1 to 6.
 
 use kafka_protocol::ResponseError;
@@ -10,11 +11,11 @@ use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
 use kafka_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use metadata::controller::{DeleteTopicError, DeletedTopic, TopicRef};
-use metadata::request::DeleteTopics;
-use model::TopicId;
+use metadata::request::{DeleteTopics, HideTopics, PurgeTopics};
+use model::{TopicId, level};
 
-use crate::api::RequestContext;
 use crate::api::error::{Code, KafkaCode};
+use crate::api::{DELETED_TAG, RequestContext};
 use crate::broker::timeout;
 
 pub(super) async fn run(context: &RequestContext, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
@@ -34,8 +35,15 @@ pub(super) async fn run(context: &RequestContext, request: DeleteTopicsRequest) 
         results.extend(refused);
         return DeleteTopicsResponse::default().with_responses(results);
     }
-    let change = DeleteTopics { topics: topics.clone() };
-    let outcomes = broker.change_metadata(change, timeout(request.timeout_ms)).await;
+    let (image, wait) = (broker.image(), timeout(request.timeout_ms));
+    let outcomes = if request.unknown_tagged_fields.contains_key(&DELETED_TAG) {
+        let ids = topics.iter().filter_map(|topic| if let TopicRef::Id(id) = topic { Some(*id) } else { None });
+        broker.change_metadata(PurgeTopics { ids: ids.collect() }, wait).await
+    } else if image.level() >= level::UNDELETE && broker.running(&image).broker().delete_topic_undo_ms > 0 {
+        broker.change_metadata(HideTopics { topics: topics.clone(), at_ms: broker.rt.wall_ms() }, wait).await
+    } else {
+        broker.change_metadata(DeleteTopics { topics: topics.clone() }, wait).await
+    };
     match outcomes {
         Ok(outcomes) => results.extend(outcomes.into_iter().map(|(topic, outcome)| result(topic, outcome))),
         Err(error) => {

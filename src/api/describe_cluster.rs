@@ -15,6 +15,7 @@ use metadata::request::DescribeBalance;
 
 use crate::api::RequestContext;
 use crate::api::authorized_operations::{NOT_ASKED, ON_CLUSTER};
+use crate::api::deleted_topics::{self, DELETED_TAG};
 use crate::api::error::KafkaCode;
 use crate::broker::UNTIMED_WAIT;
 
@@ -49,6 +50,11 @@ pub(super) async fn run(context: &RequestContext, request: DescribeClusterReques
         }
     }
     let image = context.broker.image();
+    if request.unknown_tagged_fields.contains_key(&DELETED_TAG) {
+        let json =
+            serde_json::to_vec(&deleted_topics::list(&context.broker, &image)).expect("plain data can be written");
+        response.unknown_tagged_fields.insert(DELETED_TAG, json.into());
+    }
     let brokers = image.brokers().values().filter(|b| !b.fenced || request.include_fenced_brokers);
     let brokers = brokers.map(|registered| (registered, registered.endpoint(&context.listener().name)));
     let listed = brokers.filter(|(_, endpoint)| endpoint.is_some() || request.include_fenced_brokers);

@@ -86,7 +86,7 @@ fn topics(
 ) -> Vec<DescribeLogDirsTopic> {
     let mut topics: BTreeMap<&str, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
     for (id, partition) in logs {
-        if let Some(topic) = image.topic(id.topic_id).filter(|topic| is_wanted(&topic.name, id.partition)) {
+        if let Some(topic) = image.listed_topic(id.topic_id).filter(|topic| is_wanted(&topic.name, id.partition)) {
             topics.entry(&topic.name).or_default().push(partition);
         }
     }

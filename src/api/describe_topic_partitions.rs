@@ -39,7 +39,7 @@ pub(super) async fn run(
         let refused = named.into_iter().map(|name| refusal(name, ResponseError::InvalidRequest));
         return DescribeTopicPartitionsResponse::default().with_topics(refused.collect());
     };
-    let wanted = if named.is_empty() { image.topics().map(|topic| &*topic.name).collect() } else { named };
+    let wanted = if named.is_empty() { image.listed_topics().map(|topic| &*topic.name).collect() } else { named };
     let mut page = Page {
         room: usize::try_from(request.response_partition_limit).unwrap_or(0).clamp(1, limits::DESCRIBED_PARTITIONS_MAX),
         topics: Vec::new(),

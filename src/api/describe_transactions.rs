@@ -31,7 +31,7 @@ async fn describe(broker: &Broker, id: &TransactionalId) -> TransactionState {
         Err(error) => return response.with_error_code(error.code()),
     };
     let topics = state.partitions.0.iter().filter_map(|(topic_id, topic)| {
-        let name = text(&image.topic(*topic_id)?.name);
+        let name = text(&image.listed_topic(*topic_id)?.name);
         Some(TopicData::default().with_topic(name.into()).with_partitions(topic.partitions.iter().copied().collect()))
     });
     response

@@ -20,7 +20,8 @@ pub(super) async fn run(context: &RequestContext, request: ListConfigResourcesRe
     let resource = |kind: i8, name: String| {
         ConfigResource::default().with_resource_type(kind).with_resource_name(StrBytes::from_string(name))
     };
-    let topics = image.topics().filter(|_| is_wanted(TOPIC)).map(|topic| resource(TOPIC, topic.name.to_string()));
+    let topics =
+        image.listed_topics().filter(|_| is_wanted(TOPIC)).map(|topic| resource(TOPIC, topic.name.to_string()));
     let brokers = image.brokers().keys().filter(|_| is_wanted(BROKER)).map(|id| resource(BROKER, id.0.to_string()));
     let groups = image.configured_groups().filter(|_| is_wanted(GROUP)).map(|(id, _)| resource(GROUP, id.to_owned()));
     ListConfigResourcesResponse::default().with_config_resources(topics.chain(brokers).chain(groups).collect())

@@ -24,7 +24,7 @@ pub(super) async fn run(
     });
     let image = context.broker.image();
     let mut by_topic: BTreeMap<&str, Vec<OngoingPartitionReassignment>> = BTreeMap::new();
-    for (topic, index, partition) in image.moving() {
+    for (topic, index, partition) in image.moving().filter(|(topic, ..)| !topic.is_hidden()) {
         if wanted.as_ref().is_none_or(|wanted| wanted.contains(&(&*topic.name, index))) {
             let ongoing = OngoingPartitionReassignment::default()
                 .with_partition_index(index)

@@ -34,7 +34,7 @@ pub(super) async fn run(context: &RequestContext, request: MetadataRequest) -> R
     let refused = if missing.is_empty() { Vec::new() } else { create_topics::automatically(broker, missing).await };
     let leads = |topic: &Topic, leader| topic.partitions.iter().any(|(_, partition)| partition.leader == Some(leader));
     let leads_any = |image: &Image, leader: BrokerId| match &wanted {
-        None => image.topics().any(|topic| leads(topic, leader)),
+        None => image.listed_topics().any(|topic| leads(topic, leader)),
         Some(topics) => topics.iter().filter_map(|topic| named(image, topic)).any(|topic| leads(topic, leader)),
     };
     broker.shard.followers.await_successors(leads_any).await;
@@ -43,7 +43,7 @@ pub(super) async fn run(context: &RequestContext, request: MetadataRequest) -> R
     }
     let image = broker.image();
     let mut topics: Vec<MetadataResponseTopic> = match wanted {
-        None => image.topics().map(|topic| describe(context, &image, topic)).collect(),
+        None => image.listed_topics().map(|topic| describe(context, &image, topic)).collect(),
         Some(topics) => topics.into_iter().map(|topic| find(context, &image, topic, &refused)).collect(),
     };
     if request.include_topic_authorized_operations {
@@ -103,7 +103,7 @@ fn respond(context: &RequestContext, image: &Image, topics: Vec<MetadataResponse
 pub(super) fn named<'a>(image: &'a Image, wanted: &MetadataRequestTopic) -> Option<&'a Arc<Topic>> {
     match &wanted.name {
         Some(name) if wanted.topic_id.is_nil() => image.topic_by_name(name.as_str()),
-        _ => image.topic(TopicId(wanted.topic_id)),
+        _ => image.listed_topic(TopicId(wanted.topic_id)),
     }
 }
 

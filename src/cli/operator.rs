@@ -17,8 +17,8 @@ use serde::Serialize;
 use super::client::Client;
 use super::table::printable;
 use super::{
-    accept_loss, balance, brokers, convert, fail_over, finish_upgrade, health, init_secure, moves, partitions, plan,
-    recover_metadata, remove_node, switch_site, voters,
+    accept_loss, balance, brokers, convert, deleted, fail_over, finish_upgrade, health, init_secure, moves, partitions,
+    plan, recover_metadata, remove_node, switch_site, voters,
 };
 
 /// The exit code of a subcommand that has worked, and has found trouble. 1 is a failure, 2 an invalid command line.
@@ -54,6 +54,12 @@ enum Task {
     RecoverMetadata(recover_metadata::Args),
     /// Lets a partition go on without damaged offsets that no replica has any more
     AcceptLoss(accept_loss::Args),
+    /// Lists the deleted topics that can still be brought back
+    Deleted(deleted::ListArgs),
+    /// Brings a deleted topic back, with its records and configs
+    Undelete(deleted::UndeleteArgs),
+    /// Makes the deletion of a topic final, and frees its space
+    Purge(deleted::PurgeArgs),
     /// Prints a settings file for Kafka's server.properties (exit code 3 if you must complete it)
     Convert(convert::Args),
     /// Writes keys, a first user and settings for a secure broker or cluster
@@ -77,6 +83,9 @@ impl Task {
             Task::FailOver(args) => fail_over::run(&args),
             Task::FinishUpgrade(args) => finish_upgrade::run(&args),
             Task::RecoverMetadata(args) => recover_metadata::run(&args),
+            Task::Deleted(args) => deleted::list(&args),
+            Task::Undelete(args) => deleted::undelete(&args),
+            Task::Purge(args) => deleted::purge(&args),
             Task::Convert(args) => convert::run(&args),
             Task::InitSecure(args) => init_secure::run(&args),
         }

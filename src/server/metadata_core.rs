@@ -151,11 +151,12 @@ async fn start(world: &World, setup: &Setup, mesh: &Mesh, control: &OnceCell<Ser
     });
     let blocked = BlockedShards::watch(&world.rt, &node, mesh, setup.shards);
     world.rt.spawn(memory::report(world.rt.clone(), mesh.clone(), setup.shards, blocked.clone()));
+    world.rt.spawn(directories.clone().purge_regularly(forwarding.clone()));
     if let Some(session) = &session {
         // The defaults rise as the cluster grows to three brokers.
         let config = setup.config.clone();
         let defaults = move |image: &Image| config.replication_defaults(initial_voters.max(image.brokers().len()));
-        world.rt.spawn(session.clone().keep(defaults, blocked.clone()));
+        world.rt.spawn(session.clone().keep(defaults, setup.config.broker.deleting(), blocked.clone()));
         world.rt.spawn(directories.clone().move_regularly(mesh.clone(), session.clone()));
         world.rt.spawn(load::report(world.rt.clone(), setup.clone(), mesh.clone(), node.clone(), forwarding));
         session.unfenced().await;

@@ -67,14 +67,21 @@ impl Assigner {
             .map(|(topic, partition)| (topic.clone(), PartitionId { topic_id: topic.id, partition }))
             .filter(|(topic, id)| self.cx.owns(topic, *id) && may_have_files(*id))
             .collect();
-        if delta.broker_configs.contains(&None) || delta.broker_configs.contains(&Some(self.cx.me)) {
+        if !delta.broker_configs.is_empty() {
             // Topics take the broker's value of each config that they do not set themselves, so every topic may have
-            // changed.
+            // changed. For the configs that delete, that may be another broker's value.
             self.adopt(&image, image.topics().map(|topic| &topic.id));
+            self.coordinators.on_settings();
         } else {
             self.adopt(&image, delta.topics_created.iter().chain(&delta.topics_changed));
         }
-        delta.topics_deleted.values().for_each(|topic| self.coordinators.on_topic_deleted(&topic.name));
+        // A topic that was hidden before has given up its name, and a newer topic may have offsets under it.
+        let touched = delta.topics_deleted.keys().chain(&delta.topics_changed);
+        for topic in touched.filter_map(|id| before.listed_topic(*id)) {
+            if image.topic_by_name(&topic.name).is_none_or(|named| named.id != topic.id) {
+                self.coordinators.on_topic_deleted(&topic.name);
+            }
+        }
         self.assign_all(mine).await;
         if !delta.brokers.is_empty() {
             self.on_brokers_changed(&image, &delta);
@@ -119,7 +126,7 @@ impl Assigner {
                 for (index, _) in topic.partitions.iter() {
                     let id = PartitionId { topic_id: topic.id, partition: *index };
                     if let Some(replica) = table.get_mut(id) {
-                        self.replicas.set_topic_name(replica, &topic.name);
+                        self.replicas.on_topic_changed(replica, topic);
                         replica.log.set_config(self.logs.log_config(&config));
                         if let Role::Leader(leading) = &mut replica.role {
                             leading.leader.on_min_insync_replicas(config.min_insync_replicas, effects);

@@ -32,5 +32,6 @@ mod start;
 mod status_page;
 mod support;
 mod transactions;
+mod undelete;
 mod upgrade;
 mod wire;

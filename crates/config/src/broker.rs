@@ -77,6 +77,9 @@ settings! {
         default_replication_factor: i16 = "default.replication.factor", Kind::Int(between(1, i16::MAX as i64)), Some("1");
         /// Lets clients delete topics.
         delete_topic_enable: bool = "delete.topic.enable", Kind::Bool, Some("true");
+        /// How long `chronik-server undelete` can bring a deleted topic back, ms; 0: its space is freed at once. Kafka has
+        /// no such setting.
+        delete_topic_undo_ms: i64 = "delete.topic.undo.ms", Kind::Long(at_least(0)), Some("3600000");
         /// Largest response to a fetch, bytes; the first batch is sent whatever its size.
         fetch_max_bytes: usize = "fetch.max.bytes", Kind::Int(at_least(1024)), Some("57671680");
         /// Where a consumer with `client.rack` reads. none: from the leader; unsafe: from the nearest replica; safe: likewise,

@@ -12,6 +12,7 @@ pub mod address;
 pub mod broker;
 pub mod cluster;
 mod combinations;
+pub mod deleting;
 mod file;
 pub mod group;
 mod journal;

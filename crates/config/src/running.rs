@@ -2,13 +2,15 @@
 //!
 //! *Which core*: any. *Invariants*: clients can change only settings that every shard applies without a restart. A
 //! stored value that is not valid, for instance from another version, is ignored.
-//! *Not here*: where changes are kept (the metadata image).
+//! *Not here*: where changes are kept (the metadata image); the settings that delete, which depend on the other
+//! brokers too (`deleting`).
 
 use metadata::image::Image;
 use model::{BrokerId, ReplicationDefaults};
 
 use super::Config;
 use super::broker::{self, BrokerConfig};
+use super::deleting::Disagreement;
 use super::topic::Overrides;
 use super::topic::describe::{Source, Synonym};
 use super::value::Value;
@@ -23,6 +25,7 @@ const CHANGEABLE: &[&str] = &[
     "compression.gzip.level",
     "compression.type",
     "compression.zstd.level",
+    "delete.topic.undo.ms",
     "follower.replication.throttled.rate",
     "leader.replication.throttled.rate",
     "log.cleaner.backoff.ms",
@@ -93,6 +96,8 @@ pub struct Running<'a> {
     pub of_all: Option<&'a Overrides>,
     /// The cluster's values, which override those that this broker was started with.
     pub replication: ReplicationDefaults,
+    /// The cluster, and this broker's id in it.
+    pub cluster: Option<(&'a Image, BrokerId)>,
 }
 
 impl<'a> Running<'a> {
@@ -101,7 +106,8 @@ impl<'a> Running<'a> {
         let changes = |broker| image.broker_configs(broker).map(|configs| &**configs);
         let own = || started_with.replication_defaults(image.voters().len());
         let replication = image.replication_defaults().unwrap_or_else(own);
-        Running { started_with, of_broker: changes(Some(me)), of_all: changes(None), replication }
+        let cluster = Some((image, me));
+        Running { started_with, of_broker: changes(Some(me)), of_all: changes(None), replication, cluster }
     }
 }
 
@@ -125,7 +131,8 @@ pub fn check(name: &str, value: &str) -> Result<(), String> {
 
 impl<'a> From<&'a Config> for Running<'a> {
     fn from(started_with: &'a Config) -> Running<'a> {
-        Running { started_with, of_broker: None, of_all: None, replication: started_with.broker.replication_defaults() }
+        let replication = started_with.broker.replication_defaults();
+        Running { started_with, of_broker: None, of_all: None, replication, cluster: None }
     }
 }
 
@@ -143,11 +150,16 @@ impl Running<'_> {
                 config.assign(name, value);
             }
         }
+        for Disagreement { name, in_force, .. } in self.disagreements() {
+            if let Ok(value) = broker::check(name, &in_force) {
+                config.assign(name, value);
+            }
+        }
         config
     }
 
     /// The values that clients have set, highest precedence first.
-    fn changes(&self, name: &str) -> impl Iterator<Item = (Source, String)> {
+    pub(super) fn changes(&self, name: &str) -> impl Iterator<Item = (Source, String)> {
         let layers = [(Source::DynamicBroker, self.of_broker), (Source::DynamicDefaultBroker, self.of_all)];
         layers.into_iter().filter_map(move |(source, layer)| {
             let value = layer?.get(name)?;
@@ -155,7 +167,8 @@ impl Running<'_> {
         })
     }
 
-    /// All values of a setting, highest precedence first: set by clients, configured at startup, default.
+    /// All values of a setting, highest precedence first: another broker's safer one, set by clients, configured at
+    /// startup, default.
     pub(super) fn values(&self, name: &'static str) -> Vec<Synonym> {
         let Some(setting) = broker::setting(name) else { return Vec::new() };
         let own = self.started_with.broker.replication_defaults().named();
@@ -164,7 +177,8 @@ impl Running<'_> {
         let configured = configured.or_else(|| self.started_with.configured(name).map(str::to_owned));
         let configured = configured.map(|value| (Source::StaticBroker, value));
         let default = setting.default.map(|value| (Source::Default, value.to_owned()));
-        let all = self.changes(name).chain(configured).chain(default);
+        let safer = self.safer_than_own(name).map(|value| (Source::StaticBroker, value));
+        let all = safer.into_iter().chain(self.changes(name)).chain(configured).chain(default);
         all.map(|(source, value)| Synonym { name, value, source }).collect()
     }
 }

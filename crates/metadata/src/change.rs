@@ -34,7 +34,7 @@ pub struct Change {
     #[prost(uint32, tag = "1")]
     pub format: u32,
     /// Always present in what [`Change::from_bytes`] returns.
-    #[prost(oneof = "Action", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 21, 22, 23, 35, 40")]
+    #[prost(oneof = "Action", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 21, 22, 23, 35, 40, 50, 51, 52")]
     pub action: Option<Action>,
 }
 
@@ -43,9 +43,18 @@ pub struct Change {
 pub enum Action {
     #[prost(message, tag = "2")]
     CreateTopics(CreateTopics),
-    /// Deletes topics with their partitions and configs.
+    /// Removes topics for good, with their partitions and configs. They may be hidden.
     #[prost(message, tag = "3")]
     DeleteTopics(DeleteTopics),
+    /// Deletes topics as far as clients can tell. Their replicas go on, and each partition begins a new leader epoch.
+    #[prost(message, tag = "50")]
+    HideTopics(HideTopics),
+    /// Gives a hidden topic a name again.
+    #[prost(message, tag = "51")]
+    UndeleteTopic(RenameTopic),
+    /// Records the settings that delete, as a broker was started with them.
+    #[prost(message, tag = "52")]
+    DeclareSettings(DeclareSettings),
     /// Adds partitions to topics.
     #[prost(message, tag = "4")]
     CreatePartitions(CreatePartitions),
@@ -180,6 +189,25 @@ pub struct CreateTopics {
 pub struct DeleteTopics {
     #[prost(message, repeated, tag = "1")]
     pub ids: Vec<Id>,
+}
+
+/// See [`Action::HideTopics`].
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct HideTopics {
+    #[prost(message, repeated, tag = "1")]
+    pub ids: Vec<Id>,
+    /// See [`crate::image::Topic::deleted_at_ms`].
+    #[prost(int64, tag = "2")]
+    pub at_ms: i64,
+}
+
+/// See [`Action::DeclareSettings`].
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct DeclareSettings {
+    #[prost(int32, tag = "1")]
+    pub broker: i32,
+    #[prost(btree_map = "string, string", tag = "2")]
+    pub settings: std::collections::BTreeMap<String, String>,
 }
 
 /// See [`Action::RenameTopic`].

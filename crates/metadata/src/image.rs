@@ -1,8 +1,8 @@
 //! The image: all metadata that the group has agreed on, as of one entry of its log.
 //!
 //! *Which core*: created on the metadata core, read on all cores (`Arc<Image>`). An image never changes.
-//! *Invariants*: `version` is the index of the last applied entry; every topic can be found both by id and by name; no
-//! two topic names differ only in '.' and '_'; a topic's partitions are 0, 1, 2, ... without a gap.
+//! *Invariants*: `version` is the index of the last applied entry; every topic can be found by id, and by name unless
+//! it is hidden; no two names differ only in '.' and '_'; a topic's partitions are 0, 1, 2, ... without a gap.
 //! *Not here*: decisions (controller), logs and sockets.
 //! *Why* images share their parts: a change may touch one topic out of ten thousand, and each shard keeps the version
 //! that it currently uses. So the maps share unchanged chunks (`ordered_map`), and their values are behind an `Arc`.
@@ -25,6 +25,7 @@ mod balance;
 mod defaults;
 mod delta;
 mod group_configs;
+mod hidden;
 mod members;
 mod ordered_map;
 mod quotas;
@@ -133,6 +134,8 @@ pub struct Topic {
     /// Configs that differ from the defaults.
     pub configs: Arc<Configs>,
     pub partitions: OrderedMap<i32, Arc<Partition>>,
+    /// The wall-clock time at which a client deleted the topic. It is then *hidden* until it is purged or undeleted.
+    pub deleted_at_ms: Option<i64>,
 }
 
 /// An address of a broker for clients.
@@ -196,9 +199,12 @@ pub struct Image {
     brokers: Arc<BTreeMap<BrokerId, Arc<Broker>>>,
     topics: OrderedMap<TopicId, Arc<Topic>>,
     names: OrderedMap<TopicName, TopicId>,
+    /// The topics that are not in `names`, by the time of their deletion.
+    hidden: OrderedMap<(i64, TopicId), ()>,
     broker_configs: Arc<BTreeMap<Option<BrokerId>, Arc<Configs>>>,
     group_configs: OrderedMap<Arc<str>, Arc<Configs>>,
     defaults: Arc<BTreeMap<BrokerId, ReplicationDefaults>>,
+    declared_settings: Arc<BTreeMap<BrokerId, Configs>>,
     is_assigned_by_hand: bool,
     next_producer_id: i64,
     features: Arc<BTreeMap<String, i16>>,
@@ -221,9 +227,11 @@ impl Image {
             brokers: Arc::default(),
             topics: OrderedMap::default(),
             names: OrderedMap::default(),
+            hidden: OrderedMap::default(),
             broker_configs: Arc::default(),
             group_configs: OrderedMap::default(),
             defaults: Arc::default(),
+            declared_settings: Arc::default(),
             is_assigned_by_hand: false,
             next_producer_id: 0,
             features: Arc::default(),
@@ -268,27 +276,38 @@ impl Image {
         self.brokers.get(&broker).is_some_and(|broker| broker.is_live())
     }
 
-    /// The topics, by name.
+    /// All topics that have replicas: the listed ones, and then the hidden ones.
     pub fn topics(&self) -> impl Iterator<Item = &Arc<Topic>> {
+        self.listed_topics().chain(self.hidden_topics())
+    }
+
+    /// The topics that exist for clients, by name.
+    pub fn listed_topics(&self) -> impl Iterator<Item = &Arc<Topic>> {
         self.names.values().filter_map(|id| self.topics.get(id))
     }
 
+    /// Number of listed topics.
     pub fn topic_count(&self) -> usize {
-        self.topics.len()
+        self.names.len()
     }
 
-    /// Total number of partitions across all topics.
+    /// Total number of partitions across the listed topics.
     pub fn partition_count(&self) -> usize {
         self.partition_count
     }
 
-    /// Number of partitions that each broker leads; brokers that lead none are omitted.
+    /// Number of those partitions that each broker leads; brokers that lead none are omitted.
     pub fn leader_counts(&self) -> &BTreeMap<BrokerId, usize> {
         &self.leader_counts
     }
 
     pub fn topic(&self, id: TopicId) -> Option<&Arc<Topic>> {
         self.topics.get(&id)
+    }
+
+    /// The topic that a client means by this id.
+    pub fn listed_topic(&self, id: TopicId) -> Option<&Arc<Topic>> {
+        self.topic(id).filter(|topic| !topic.is_hidden())
     }
 
     pub fn topic_by_name(&self, name: &str) -> Option<&Arc<Topic>> {
@@ -331,6 +350,10 @@ impl Image {
 }
 
 impl Topic {
+    pub fn is_hidden(&self) -> bool {
+        self.deleted_at_ms.is_some()
+    }
+
     pub fn partition(&self, partition: i32) -> Option<&Partition> {
         self.partitions.get(&partition).map(|partition| &**partition)
     }

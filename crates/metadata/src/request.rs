@@ -161,6 +161,13 @@ requests! {
     since 5: AlterQuotas { alterations: Vec<QuotaAlteration>, validate_only: bool } -> Vec<Result<(), AccessError>>;
     /// Creates the topic of transactions, unless it exists.
     since 6: CreateTransactionsTopic { topic: TransactionsTopic } -> Result<(), CreateTopicError>;
+    /// Records the settings that delete, as a broker was started with them.
+    since 7: DeclareSettings { broker: BrokerId, epoch: BrokerEpoch, settings: Vec<(String, String)> } -> Accepted;
+    /// As [`DeleteTopics`], but the topics can be undeleted. `at_ms` is the time by the asking broker's clock.
+    since 7: HideTopics { topics: Vec<TopicRef>, at_ms: i64 } -> Vec<(TopicRef, Result<DeletedTopic, DeleteTopicError>)>;
+    since 7: UndeleteTopic { id: model::TopicId, name: String, validate_only: bool } -> Result<(), CreateTopicError>;
+    /// Removes hidden topics for good.
+    since 7: PurgeTopics { ids: Vec<model::TopicId> } -> Vec<(TopicRef, Result<DeletedTopic, DeleteTopicError>)>;
 }
 
 /// Whether a broker's request was accepted; the metadata shows what has changed.

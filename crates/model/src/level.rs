@@ -16,7 +16,7 @@
 //! | 6 | `__consumer_offsets` is compacted; unclean elections and brokers' defaults are recorded; leaders step down; partitions have a budget; partitions and brokers have strides; replicas can be reassigned; brokers join and leave; replicas can be asynchronous |
 //! | 7 | users' SCRAM credentials, ACLs and client quotas |
 //! | 8 | transactions and `__transaction_state`; groups of KIP-848, and configs of groups |
-//! | 9 | what keeps records safe from an operator's slip: see the constants below |
+//! | 9 | brokers' settings that delete are recorded; a deleted topic is hidden before it is purged |
 
 pub const FEATURE: &str = "chronik.version";
 /// The level of a cluster whose image has no level.
@@ -59,5 +59,9 @@ pub const SECURITY: u32 = 7;
 pub const TRANSACTIONS: u32 = 8;
 /// From this level on, every broker coordinates groups of KIP-848, and the metadata holds their configs.
 pub const CONSUMER_GROUPS: u32 = 8;
+/// From this level on, the metadata holds each broker's settings that delete.
+pub const DELETING_SETTINGS: u32 = 9;
+/// From this level on, the deletion of a topic can be undone.
+pub const UNDELETE: u32 = 9;
 /// The newest level that this build supports.
 pub const NEWEST: u32 = 9;

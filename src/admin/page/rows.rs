@@ -115,7 +115,7 @@ impl<'a> Rows<'a> {
     pub(super) fn choose(image: &'a Image, config: &BrokerConfig, wish: &Wish) -> Rows<'a> {
         let (mut counts, mut topics) = ([0; 4], Vec::new());
         let (mut in_trouble, mut moves, mut of_topic) = (Vec::new(), Vec::new(), Vec::new());
-        for topic in image.topics() {
+        for topic in image.listed_topics() {
             let is_opened = wish.topic.as_deref() == Some(&topic.name);
             let is_shown = is_opened || (wish.topic.is_none() && topic.name.to_lowercase().contains(&wish.filter));
             let minimum =

@@ -7,7 +7,7 @@ use kafka_protocol::messages::*;
 use security::acl::Operation;
 
 use super::{Access, Authorize, CLUSTER_DENIED, Resource, THE_CLUSTER, message, whole};
-use crate::api::{BALANCE_TAG, Close, Pending, elect_leaders};
+use crate::api::{Close, Pending, elect_leaders};
 
 whole! {
     ApiVersionsRequest => ApiVersionsResponse: nothing;
@@ -59,7 +59,8 @@ impl Authorize for DescribeClusterRequest {
     type Answer = DescribeClusterResponse;
 
     async fn guard(self, access: Access<'_>, serve: impl AsyncFnOnce(Self) -> Self::Answer) -> Self::Answer {
-        if self.unknown_tagged_fields.contains_key(&BALANCE_TAG) && !access.permits(Operation::Describe, THE_CLUSTER) {
+        // Each of our tagged fields asks for more than every client may know.
+        if !self.unknown_tagged_fields.is_empty() && !access.permits(Operation::Describe, THE_CLUSTER) {
             return DescribeClusterResponse::default().with_error_code(CLUSTER_DENIED).with_error_message(message());
         }
         let mut response = serve(self).await;

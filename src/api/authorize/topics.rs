@@ -14,7 +14,7 @@ use security::acl::Operation;
 use uuid::Uuid;
 
 use super::{Access, Authorize, THE_CLUSTER, TOPIC_DENIED, message, take_denied, topic};
-use crate::api::{Close, create_topics, describe_topic_partitions, metadata};
+use crate::api::{Close, DELETED_TAG, create_topics, describe_topic_partitions, metadata};
 
 impl Authorize for MetadataRequest {
     type Answer = Result<MetadataResponse, Close>;
@@ -67,7 +67,7 @@ impl Authorize for DescribeTopicPartitionsRequest {
         if self.topics.is_empty() && denied.is_empty() {
             let (image, from) = (access.0.broker.image(), self.cursor.as_ref().map_or("", |it| &it.topic_name));
             let names = image
-                .topics()
+                .listed_topics()
                 .map(|it| &*it.name)
                 .filter(|name| *name >= from && access.sees(Operation::Describe, topic(name)));
             let names = BTreeSet::from_iter(names);
@@ -93,8 +93,12 @@ impl Authorize for CreateTopicsRequest {
     type Answer = CreateTopicsResponse;
 
     async fn guard(mut self, access: Access<'_>, serve: impl AsyncFnOnce(Self) -> Self::Answer) -> Self::Answer {
-        let denied =
-            take_denied(&mut self.topics, |it| access.permits_by_cluster_or(Operation::Create, topic(&it.name)));
+        let denied = take_denied(&mut self.topics, |it| {
+            // Undeleting gives another topic's records this name, and so to the clients that may read it.
+            let undeletes = it.unknown_tagged_fields.contains_key(&DELETED_TAG);
+            (!undeletes || access.permits(Operation::Alter, THE_CLUSTER))
+                && access.permits_by_cluster_or(Operation::Create, topic(&it.name))
+        });
         let mut response = if self.topics.is_empty() { CreateTopicsResponse::default() } else { serve(self).await };
         let with_configs = response.topics.iter_mut().filter(|it| it.error_code == 0 && access.version() >= 5);
         for it in with_configs.filter(|it| !access.sees(Operation::DescribeConfigs, topic(&it.name))) {

@@ -15,6 +15,7 @@ mod limit;
 mod moves;
 mod open;
 mod place;
+mod purge;
 mod recover;
 mod settle;
 mod spread;

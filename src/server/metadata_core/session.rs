@@ -15,10 +15,10 @@ use cluster::node::Node;
 use cluster::quorum::Control;
 use futures_lite::future::or;
 use metadata::controller::{BrokerRegistration, HeartbeatReply, IncarnationError, MissingLog};
-use metadata::image::Image;
+use metadata::image::{Configs, Image};
 use metadata::request::{
-    ControllerCall, DeclareDefaults, HandOver, Heartbeat, RegisterBroker, ReleaseReplica, ReportMissingLogs,
-    SubmitError,
+    ControllerCall, DeclareDefaults, DeclareSettings, HandOver, Heartbeat, RegisterBroker, ReleaseReplica,
+    ReportMissingLogs, SubmitError,
 };
 use metrics::Metrics;
 use model::{BrokerEpoch, BrokerId, Monotonic, PartitionId, ReplicationDefaults, level};
@@ -73,8 +73,14 @@ impl Session {
     }
 
     /// Sends heartbeats for as long as the broker runs. Exits the process if another process has
-    /// registered with its id. `defaults` gives those that follow from this broker's settings.
-    pub(super) async fn keep(self: Rc<Self>, defaults: impl Fn(&Image) -> ReplicationDefaults, blocked: BlockedShards) {
+    /// registered with its id. `defaults` gives those that follow from this broker's settings, and `deleting` has its
+    /// settings that delete.
+    pub(super) async fn keep(
+        self: Rc<Self>,
+        defaults: impl Fn(&Image) -> ReplicationDefaults,
+        deleting: Configs,
+        blocked: BlockedShards,
+    ) {
         loop {
             let begun = self.rt.now();
             match self.ask(self.heartbeat()).await {
@@ -91,6 +97,7 @@ impl Session {
                 Err(error) => tracing::debug!(%error, "a heartbeat was not answered"),
             }
             self.declare(defaults(&self.node.image())).await;
+            self.declare_deleting(&deleting).await;
             let shards = &self.metrics.shards;
             if self.node.disk_stalls_for(limits::DISK_TROUBLE_MAX)
                 || blocked.any()
@@ -137,6 +144,18 @@ impl Session {
             && let Err(error) = self.ask(DeclareDefaults { broker, epoch, defaults }).await
         {
             tracing::debug!(%error, "cannot declare the replication defaults; retrying after the next heartbeat");
+        }
+    }
+
+    /// As [`Session::declare`], for the settings that delete.
+    async fn declare_deleting(&self, settings: &Configs) {
+        let (image, broker, epoch) = (self.node.image(), self.broker, self.epoch);
+        if image.level() >= level::DELETING_SETTINGS
+            && image.declared_settings(broker) != Some(settings)
+            && let Err(error) =
+                self.ask(DeclareSettings { broker, epoch, settings: Vec::from_iter(settings.clone()) }).await
+        {
+            tracing::debug!(%error, "cannot declare the settings that delete; retrying after the next heartbeat");
         }
     }
 
@@ -214,7 +233,7 @@ impl Session {
 }
 
 fn is_in_sync(image: &Image, broker: BrokerId, is_missing: impl Fn(PartitionId) -> bool) -> bool {
-    let mut partitions = image.topics().flat_map(|topic| topic.partitions.iter().map(|it| (topic.id, it)));
+    let mut partitions = image.listed_topics().flat_map(|topic| topic.partitions.iter().map(|it| (topic.id, it)));
     partitions.all(|(topic_id, (index, partition))| {
         let follows =
             partition.leader.is_some_and(|leader| leader != broker) && partition.established().contains(&broker);

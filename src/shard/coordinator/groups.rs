@@ -61,7 +61,7 @@ impl Machine for Groups {
         Groups::new(groups::Settings {
             bug_take_any_commit: cx.config.injected.take_any_commit,
             bug_assign_before_revoke: cx.config.injected.assign_before_revoke,
-            ..cx.config.broker.groups()
+            ..cx.running(&cx.image()).broker().groups()
         })
     }
 
@@ -122,6 +122,12 @@ impl Machine for Groups {
 }
 
 impl GroupCoordinators {
+    /// The settings in force may have changed.
+    pub(crate) fn on_settings(&self) {
+        let minutes = self.cx.running(&self.cx.image()).broker().offsets_retention_minutes;
+        self.all().iter().for_each(|coordinator| coordinator.state.borrow_mut().machine.retain_offsets_for(minutes));
+    }
+
     /// A topic was deleted: removes the offsets that were committed for it. The shard must have adopted the image
     /// without the topic, so that no further commit for it is accepted.
     pub(crate) fn on_topic_deleted(self: &Rc<Self>, topic: &str) {

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use metadata::controller::balancer::PartitionLoad;
+use metadata::image::Topic;
 use metadata::limits::REPLICA_BYTES;
 use metrics::PartitionMetrics;
 
@@ -54,12 +55,12 @@ impl Replicas {
         self.is_list_outdated.set(true);
     }
 
-    /// Gives a replica new metrics if its topic was renamed.
-    pub(crate) fn set_topic_name(&self, replica: &mut LocalReplica, name: &Arc<str>) {
-        if replica.metrics.topic != *name {
-            replica.metrics = Arc::new(PartitionMetrics::new(name.clone(), replica.id.partition));
-            self.is_list_outdated.set(true);
+    /// The replica's topic may have been renamed, hidden or undeleted.
+    pub(crate) fn on_topic_changed(&self, replica: &mut LocalReplica, topic: &Topic) {
+        if replica.metrics.topic != topic.name {
+            replica.metrics = Arc::new(PartitionMetrics::new(topic.name.clone(), replica.id.partition));
         }
+        self.is_list_outdated.set(true);
     }
 
     pub(crate) fn log_sizes(&self) -> Vec<LogSize> {
@@ -97,7 +98,9 @@ impl Replicas {
             replica.metrics.counters.set_size(replica.stored_bytes());
         }
         if self.is_list_outdated.replace(false) {
-            metrics.partitions.put(table.iter().map(|replica| replica.metrics.clone()).collect());
+            let image = self.cx.image();
+            let listed = table.iter().filter(|replica| image.listed_topic(replica.id.topic_id).is_some());
+            metrics.partitions.put(listed.map(|replica| replica.metrics.clone()).collect());
         }
     }
 }

@@ -1,4 +1,4 @@
-//! All brokers use the same replication defaults, whatever each process was started with.
+//! All brokers use the same defaults for replication and deletion, whatever each process was started with.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{ApiVersionsRequest, BrokerId};
@@ -6,6 +6,7 @@ use kafka_protocol::messages::{ApiVersionsRequest, BrokerId};
 use crate::support::broker::{Broker, Options};
 use crate::support::cluster::{Cluster, LIMIT, NODES};
 use crate::support::eventually;
+use crate::support::load::offsets;
 use crate::support::wire::{APPEND, BROKER, SET, TOPIC, batch};
 
 /// Restarts a broker with these `--peers` and settings. Returns the former broker, which owns the data directory.
@@ -102,4 +103,29 @@ fn defaults_that_are_changed_at_run_time_bind_the_controller_and_the_leaders() {
     let mut open: Vec<_> = (0..5).map(|_| cluster[follower].connect()).collect();
     // The connection that changed the limit may still count, so the broker can refuse one and accept the next.
     assert!(open.iter_mut().any(|wire| wire.try_ask(&ApiVersionsRequest::default(), 0).is_none()));
+}
+
+#[test]
+fn a_broker_that_joins_without_settings_deletes_nothing_that_the_others_keep() {
+    const CHECK_OFTEN: &str = "log.retention.check.interval.ms=500";
+    let mut cluster = Cluster::with(&["log.retention.hours=-1", CHECK_OFTEN]);
+    cluster.add(4, 1, &Options::with(&["log.retention.ms=1", CHECK_OFTEN]));
+    cluster.launch(&[4]);
+    let mut wire = cluster[4].connect();
+    wire.create_topic_on("kept", &[4, 1], &[]);
+    wire.create_topic_on("witness", &[4, 1], &[("retention.ms", "1")]);
+    ["kept", "witness"].into_iter().for_each(|topic| cluster.produce(4, topic, 0, -1, b"value"));
+    let await_deleted = |topic, offset| {
+        let is_deleted = || offsets(&cluster.bootstrap(), topic, 0).0 == offset;
+        eventually(LIMIT, "retention deletes the record", || is_deleted().then_some(()));
+    };
+    // A whole check of all logs lies between the two deletions.
+    await_deleted("witness", 1);
+    cluster.produce(4, "witness", 0, -1, b"value");
+    await_deleted("witness", 2);
+    assert_eq!(offsets(&cluster.bootstrap(), "kept", 0), (0, 1));
+    assert_eq!(wire.config((TOPIC, "kept"), "retention.ms"), "-1");
+
+    assert_eq!(wire.alter_config((BROKER, ""), SET, "log.retention.ms", "1").0, 0);
+    await_deleted("kept", 1);
 }

@@ -32,7 +32,7 @@ fn newest_snapshot(data_dir: &Path) -> (usize, Vec<u8>) {
 
 #[test]
 fn a_restarted_broker_catches_up_though_the_metadata_log_was_compacted() {
-    let mut cluster = Cluster::with(&[FREQUENT_SNAPSHOTS]);
+    let mut cluster = Cluster::with(&[FREQUENT_SNAPSHOTS, "delete.topic.undo.ms=0"]);
     for topic in ["kept", "deleted"] {
         assert_eq!(cluster.create_topic_of(1, topic, 3), 0);
     }

@@ -5,7 +5,7 @@ use std::fs;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use crate::support::broker::Broker;
+use crate::support::broker::{Broker, Options};
 use crate::support::eventually;
 use crate::support::load::{LIMIT, Record, create_topic, delete_topic, produce, read_all};
 
@@ -38,7 +38,7 @@ fn kept(broker: &Broker) -> Option<(usize, usize)> {
 
 #[test]
 fn a_deleted_topic_is_forgotten_by_the_next_start() {
-    let mut broker = Broker::start();
+    let mut broker = Broker::start_with(Options::with(&["delete.topic.undo.ms=0"]));
     create_topic(&broker.bootstrap(), "gone", 100, &[]);
     create_topic(&broker.bootstrap(), "kept", 3, &[]);
     eventually(LIMIT, "leader epochs are recorded", || kept(&broker).filter(|(epochs, _)| *epochs >= 103));

@@ -40,7 +40,7 @@ fn a_full_disk_accepts_records_again_after_retention_deletes_segments() {
 fn a_broker_deletes_old_data_soon_after_its_start_and_logs_it() {
     // By default, the broker looks for old data every five minutes. This test does not wait that long after the
     // restart.
-    let mut broker = Broker::start();
+    let mut broker = Broker::start_with(Options::with(&["delete.topic.undo.ms=5000"]));
     let bootstrap = broker.bootstrap();
     create_topic(&bootstrap, "large", 1, &[("segment.bytes", "1048576"), ("retention.bytes", "1048576")]);
     create_topic(&bootstrap, "deleted", 1, &[]);

@@ -21,7 +21,8 @@ use crate::statistics::median;
 
 const PORT: u16 = 27_892;
 /// Uses short intervals and small segments, so that each round triggers housekeeping that would normally take a week.
-const SETTINGS: [&str; 5] = [
+const SETTINGS: [&str; 6] = [
+    "delete.topic.undo.ms=2000",
     "log.retention.check.interval.ms=1000",
     "log.segment.bytes=1048576",
     "log.retention.bytes=4194304",

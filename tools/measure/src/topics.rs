@@ -9,8 +9,11 @@ use harness::broker::Broker;
 use harness::cluster::Cluster;
 use harness::wire::{Wire, error_name};
 use harness::{PAUSE, poll, requests};
+use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use kafka_protocol::messages::{BrokerId, DescribeLogDirsRequest, ListOffsetsRequest, MetadataRequest};
+use kafka_protocol::messages::{
+    BrokerId, DescribeLogDirsRequest, IncrementalAlterConfigsRequest, ListOffsetsRequest, MetadataRequest,
+};
 
 /// Longest wait for a cluster to reach an expected state.
 pub(crate) const LIMIT: Duration = Duration::from_secs(90);
@@ -53,7 +56,13 @@ impl Topics {
         Ok(())
     }
 
+    /// Its space is freed at once, so that it does not burden the next turn.
     pub(crate) fn delete(&mut self, name: &str) -> Result<()> {
+        // The answer does not matter: a broker without this setting keeps no deleted topics.
+        const BROKERS: i8 = 4;
+        let config = AlterableConfig::default().with_name("delete.topic.undo.ms".into()).with_value(Some("0".into()));
+        let all = AlterConfigsResource::default().with_resource_type(BROKERS).with_configs(vec![config]);
+        self.0.ask(&IncrementalAlterConfigsRequest::default().with_resources(vec![all]), 1)?;
         let code = self.0.ask(&requests::delete_topic(name), 3)?.responses[0].error_code;
         ensure!(code == 0, "cannot delete topic {name}: {}", error_name(code));
         Ok(())

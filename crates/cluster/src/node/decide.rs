@@ -13,6 +13,9 @@ use metadata::controller::{
     release_replica, report_failed_logs, report_lost_replicas, report_missing_logs, report_repaired_logs, set_vote,
     step_down, unregister_broker,
 };
+use metadata::controller::{
+    declare_settings, hide_topics, make_room, purge_topics, purging_replicas_of, undelete_topic,
+};
 use metadata::image::Image;
 use metadata::request::{
     AllocateProducerIds, AlterConfigs, AlterCredentials, AlterIsr, AlterQuotas, BindVoter, CreateAcls,
@@ -21,6 +24,7 @@ use metadata::request::{
     ReassignPartitions, RegisterBroker, ReleaseReplica, Reply, ReportFailedLogs, ReportLostReplicas, ReportMissingLogs,
     ReportRepairedLogs, Request, SetVote, StepDown, UnregisterBroker,
 };
+use metadata::request::{DeclareSettings, HideTopics, PurgeTopics, UndeleteTopic};
 use model::{BrokerEpoch, BrokerId, Monotonic, TopicId};
 
 /// What a decision depends on besides the request.
@@ -43,7 +47,8 @@ pub(super) fn decide(request: &Request, inputs: &DecisionInputs<'_>) -> Decision
     let DecisionInputs { image, rules, liveness, balancer, now, ids, index, quorum, builds } = *inputs;
     match request {
         Request::CreateTopics(CreateTopics { topics, validate_only }) => {
-            without_changes_if(*validate_only, create_topics(image, topics, ids, rules).map(Reply::CreateTopics))
+            let decision = make_room(image, rules, create_topics(image, topics, ids, rules));
+            without_changes_if(*validate_only, decision.map(Reply::CreateTopics))
         }
         Request::CreateOffsetsTopic(CreateOffsetsTopic { topic }) => {
             create_offsets_topic(image, topic, ids[0], rules).map(Reply::CreateOffsetsTopic)
@@ -52,8 +57,17 @@ pub(super) fn decide(request: &Request, inputs: &DecisionInputs<'_>) -> Decision
             create_transactions_topic(image, topic, ids[0], rules).map(Reply::CreateTransactionsTopic)
         }
         Request::DeleteTopics(DeleteTopics { topics }) => delete_topics(image, topics).map(Reply::DeleteTopics),
+        Request::HideTopics(HideTopics { topics, at_ms }) => hide_topics(image, topics, *at_ms).map(Reply::HideTopics),
+        Request::UndeleteTopic(UndeleteTopic { id, name, validate_only }) => {
+            without_changes_if(*validate_only, undelete_topic(image, *id, name).map(Reply::UndeleteTopic))
+        }
+        Request::PurgeTopics(PurgeTopics { ids }) => purge_topics(image, ids).map(Reply::PurgeTopics),
+        Request::DeclareSettings(DeclareSettings { broker, epoch, settings }) => {
+            declare_settings(image, *broker, *epoch, &settings.iter().cloned().collect()).map(Reply::DeclareSettings)
+        }
         Request::CreatePartitions(CreatePartitions { topics, validate_only }) => {
-            without_changes_if(*validate_only, create_partitions(image, topics, rules).map(Reply::CreatePartitions))
+            let decision = make_room(image, rules, create_partitions(image, topics, rules));
+            without_changes_if(*validate_only, decision.map(Reply::CreatePartitions))
         }
         Request::AlterConfigs(AlterConfigs { resources, validate_only }) => {
             without_changes_if(*validate_only, alter_configs(image, resources, rules).map(Reply::AlterConfigs))
@@ -117,7 +131,8 @@ pub(super) fn decide(request: &Request, inputs: &DecisionInputs<'_>) -> Decision
             elect_leaders(image, partitions.as_deref(), *election, rules).map(Reply::ElectLeaders)
         }
         Request::ReassignPartitions(ReassignPartitions { partitions, may_change_count }) => {
-            reassign_partitions(image, partitions, *may_change_count, rules).map(Reply::ReassignPartitions)
+            make_room(image, rules, reassign_partitions(image, partitions, *may_change_count, rules))
+                .map(Reply::ReassignPartitions)
         }
         Request::Join(Join { applicant, claim }) => {
             join(image, &quorum(), (applicant, *claim), index, rules).map(Reply::Join)
@@ -126,7 +141,8 @@ pub(super) fn decide(request: &Request, inputs: &DecisionInputs<'_>) -> Decision
             set_vote(image, &quorum(), (*node, *directory_id), *votes).map(Reply::SetVote)
         }
         Request::UnregisterBroker(UnregisterBroker { broker }) => {
-            unregister_broker(image, &quorum(), *broker, rules).map(Reply::UnregisterBroker)
+            purging_replicas_of(image, *broker, |image| unregister_broker(image, &quorum(), *broker, rules))
+                .map(Reply::UnregisterBroker)
         }
         Request::RaiseLevel(RaiseLevel { level, validate_only }) => {
             without_changes_if(*validate_only, raise_level(image, *level, builds).map(Reply::RaiseLevel))

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use metadata::change::{Action, Change, ChangeAccess, ChangeMember, MemberStep, PartitionChange, Reason};
-use metadata::image::{Image, PLACEMENT, Partition};
+use metadata::image::{Image, PLACEMENT, Partition, Topic};
 use model::{BrokerId, Id, PartitionId};
 
 /// Maximum number of partitions or topics that are logged individually for one change; the rest are only counted.
@@ -63,8 +63,17 @@ pub(super) fn report(before: &Image, after: &Image, change: &Change) {
         }
         Action::DeleteTopics(delete) => {
             let deleted = delete.ids.iter().filter_map(|&id| before.topic(id.into()));
-            return report_topics(deleted.map(|topic| format!("{} is deleted", topic.name)));
+            let what =
+                |topic: &Topic| if topic.is_hidden() { "is purged: its deletion is final" } else { "is deleted" };
+            return report_topics(deleted.map(|topic| format!("{} {}", topic.name, what(topic))));
         }
+        Action::HideTopics(hide) => {
+            let hidden = hide.ids.iter().filter_map(|&id| before.topic(id.into()));
+            let line = |name| format!("{name} is deleted; `chronik-server undelete {name}` brings it back");
+            return report_topics(hidden.map(|topic| line(&topic.name)));
+        }
+        Action::UndeleteTopic(undelete) => return report_topics(grown(undelete.id, "is undeleted").into_iter()),
+        Action::DeclareSettings(_) => return,
         Action::CreatePartitions(create) => {
             return report_topics(create.topics.iter().filter_map(|topic| grown(topic.topic_id, "grows")));
         }

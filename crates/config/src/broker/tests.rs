@@ -6,7 +6,7 @@ use super::*;
 
 /// Settings that are not in Kafka's configuration file: it lacks them, or takes them only at run time or in
 /// its authorizer.
-const OURS: [&str; 28] = [
+const OURS: [&str; 29] = [
     "active.site",
     "admin.authentication",
     "allow.everyone.if.no.acl.found",
@@ -16,6 +16,7 @@ const OURS: [&str; 28] = [
     "balance.interval.ms",
     "balance.mode",
     "broker.draining",
+    "delete.topic.undo.ms",
     "follower.read.policy",
     "follower.replication.throttled.rate",
     "leader.replication.throttled.rate",

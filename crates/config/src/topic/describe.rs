@@ -79,7 +79,7 @@ pub fn broker(running: &Running<'_>) -> Vec<Described> {
 
 /// The settings that clients have changed for all brokers, ordered by name.
 pub fn all_brokers(running: &Running<'_>) -> Vec<Described> {
-    let only_of_all = Running { of_broker: None, ..*running };
+    let only_of_all = Running { of_broker: None, cluster: None, ..*running };
     let mut all = broker(&only_of_all);
     all.retain(|described| described.source == Source::DynamicDefaultBroker);
     for described in &mut all {

@@ -84,6 +84,11 @@ impl Groups {
         self.clean_up(now, effects);
     }
 
+    /// Changes [`crate::Settings::offsets_retention_minutes`].
+    pub fn retain_offsets_for(&mut self, minutes: i32) {
+        self.settings.offsets_retention_minutes = minutes;
+    }
+
     /// Runs the next cleanup step if one is due.
     pub(super) fn clean_up(&mut self, now: Now, effects: &mut Effects) {
         if self.cleanup.deadline() > now.monotonic_ms {

@@ -18,6 +18,8 @@ pub(super) fn change(change: &Change) -> Result<(), ChangeError> {
     match action {
         Action::CreateTopics(create) => create.topics.iter().try_for_each(topic),
         Action::DeleteTopics(delete) => delete.ids.iter().try_for_each(id),
+        Action::HideTopics(hide) => hide.ids.iter().try_for_each(id),
+        Action::DeclareSettings(declare) => broker_ids("brokers", &[declare.broker]),
         Action::CreatePartitions(create) => create.topics.iter().try_for_each(|new| {
             id(&new.topic_id)?;
             partitions(&new.partitions, new.partitions.first().map_or(0, |first| first.partition))
@@ -43,7 +45,7 @@ pub(super) fn change(change: &Change) -> Result<(), ChangeError> {
             broker_ids("fenced brokers", &fence.brokers)?;
             partition_changes(&fence.partitions)
         }
-        Action::RenameTopic(rename) => {
+        Action::RenameTopic(rename) | Action::UndeleteTopic(rename) => {
             id(&rename.id)?;
             ensure(!rename.name.is_empty(), || "a new name for a topic that is none".to_owned())
         }

@@ -2,12 +2,12 @@
 //!
 //! *Which core*: metadata. Pure.
 //! *Invariants*: every broker has the limit of the one with the least memory, because placement spreads replicas
-//! evenly. Partitions that exist are never affected.
+//! evenly. Listed partitions are never affected; hidden ones give way (`deletion::make_room`).
 
 use std::collections::BTreeMap;
 
 use crate::change::PartitionRecord;
-use crate::image::Image;
+use crate::image::{Image, Topic};
 use crate::limits;
 
 /// The number of replicas on each broker, including those that this request has already added.
@@ -19,7 +19,7 @@ pub(super) struct Capacity {
 impl Capacity {
     pub(super) fn new(image: &Image, memory_bytes: u64) -> Capacity {
         let mut replicas = BTreeMap::new();
-        let partitions = image.topics().flat_map(|topic| topic.partitions.values());
+        let partitions = image.listed_topics().flat_map(|topic| topic.partitions.values());
         for broker in partitions.flat_map(|partition| &partition.replicas) {
             *replicas.entry(broker.0).or_default() += 1;
         }
@@ -28,10 +28,19 @@ impl Capacity {
 
     /// Adds the partitions' replicas, unless they exceed the budget. The error is a text for the client.
     pub(super) fn take(&mut self, partitions: &[PartitionRecord]) -> Result<(), String> {
+        self.add(partitions.iter().flat_map(|partition| &partition.replicas).copied())
+    }
+
+    /// Adds the replicas of a hidden topic, if they fit.
+    pub(super) fn keep(&mut self, topic: &Topic) -> bool {
+        self.add(topic.partitions.values().flat_map(|partition| &partition.replicas).map(|broker| broker.0)).is_ok()
+    }
+
+    fn add(&mut self, replicas: impl Iterator<Item = i32>) -> Result<(), String> {
         let replicas_max = limits::partitions_bytes(self.memory_bytes) / limits::REPLICA_BYTES;
         let mut raised = BTreeMap::new();
-        for broker in partitions.iter().flat_map(|partition| &partition.replicas) {
-            *raised.entry(*broker).or_insert_with(|| self.replicas.get(broker).copied().unwrap_or(0)) += 1;
+        for broker in replicas {
+            *raised.entry(broker).or_insert_with(|| self.replicas.get(&broker).copied().unwrap_or(0)) += 1;
         }
         if let Some((broker, count)) = raised.iter().find(|(_, count)| **count > replicas_max) {
             return Err(format!(

@@ -10,7 +10,7 @@ use model::{BrokerEpoch, BrokerId, ReplicationDefaults, level};
 use super::balancer::{ABSENCE, COPIES, MODE};
 use super::brokers::incarnation;
 use super::{Decision, IncarnationError, Rules, recompute_leaders};
-use crate::change::{Action, Change, DeclareDefaults};
+use crate::change::{Action, Change, DeclareDefaults, DeclareSettings};
 use crate::image::{ACTIVE_SITE, Configs, Image, PLACEMENT};
 
 /// The settings that clients can change only for all brokers together, because every controller, or all replicas of a
@@ -64,6 +64,25 @@ pub fn declare_defaults(
     let mut changes = recompute_leaders(image, &rules.under(&after));
     changes.push(declare);
     Decision { outcome: Ok(()), changes }
+}
+
+/// Records a broker's settings that delete. Each broker works out from them which values are in force.
+pub fn declare_settings(
+    image: &Image,
+    broker: BrokerId,
+    epoch: BrokerEpoch,
+    settings: &Configs,
+) -> Decision<Result<(), IncarnationError>> {
+    match incarnation(image, broker, epoch) {
+        Err(error) => Decision::nothing(Err(error)),
+        Ok(_) if image.level() < level::DELETING_SETTINGS || image.declared_settings(broker) == Some(settings) => {
+            Decision::nothing(Ok(()))
+        }
+        Ok(_) => Decision::propose(
+            Ok(()),
+            Action::DeclareSettings(DeclareSettings { broker: broker.0, settings: settings.clone() }),
+        ),
+    }
 }
 
 impl Rules {

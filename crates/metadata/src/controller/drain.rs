@@ -53,7 +53,7 @@ fn obstacles(image: &Image, broker: BrokerId, begun: &[BrokerId]) -> Vec<String>
         ));
     }
     let placements = image
-        .topics()
+        .listed_topics()
         .map(|topic| &*topic.configs)
         .chain([&Configs::new()])
         .filter_map(|it| image.placement(it))
@@ -88,7 +88,8 @@ fn obstacles(image: &Image, broker: BrokerId, begun: &[BrokerId]) -> Vec<String>
 /// Names the topics that have such a partition on the broker: the first few, and the number of the others.
 fn topics_with(image: &Image, broker: BrokerId, is_such: impl Fn(&Partition) -> bool) -> Option<String> {
     let is_here = |partition: &Partition| partition.target().contains(&broker) && is_such(partition);
-    let mut topics = image.topics().filter(|topic| topic.partitions.values().any(|partition| is_here(partition)));
+    let mut topics =
+        image.listed_topics().filter(|topic| topic.partitions.values().any(|partition| is_here(partition)));
     let named: Vec<&str> = topics.by_ref().take(3).map(|topic| &*topic.name).collect();
     match topics.count() {
         0 => (!named.is_empty()).then(|| named.join(", ")),

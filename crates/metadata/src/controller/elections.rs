@@ -72,7 +72,7 @@ pub fn elect_leaders(
             outcome.push(((name.clone(), *partition), result));
         }
     } else {
-        for topic in image.topics() {
+        for topic in image.listed_topics() {
             for (partition, before) in topic.partitions.iter() {
                 let result = elect_one(topic, *partition, before);
                 if result != Err(ElectLeaderError::NotNeeded) {

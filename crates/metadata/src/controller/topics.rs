@@ -1,7 +1,8 @@
-//! Creating and deleting topics.
+//! Creating topics.
 //!
 //! *Which core*: metadata. Pure.
-//! *Invariants*: a request produces one change, however many topics it creates or deletes.
+//! *Invariants*: a request produces one change, however many topics it creates. No two topics, be they
+//! hidden or not, have the same directories.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::capacity::Capacity;
 use super::placement::Placer;
 use super::{Decision, PARTITIONS_PER_REQUEST_MAX, Rules, duplicates, names, placement};
-use crate::change::{Action, CreateTopics, DeleteTopics, PartitionRecord, TopicRecord};
+use crate::change::{Action, CreateTopics, PartitionRecord, TopicRecord};
 use crate::image::{Configs, Image, PLACEMENT, Placement};
 
 /// A client's request for a new topic.
@@ -95,6 +96,7 @@ pub fn create_topics(
     let (mut outcome, mut topics) = (Vec::with_capacity(requests.len()), Vec::new());
     let (mut answered, mut taken) = (BTreeSet::new(), BTreeSet::new());
     let (mut placer, mut capacity) = (Placer::new(image), Capacity::new(image, rules.memory_bytes));
+    let directories: BTreeSet<&str> = image.topics().map(|topic| &*topic.directory).collect();
     for (request, id) in requests.iter().zip(ids) {
         if !answered.insert(&request.name) {
             continue;
@@ -110,7 +112,8 @@ pub fn create_topics(
         let result = result.and_then(|record| {
             capacity.take(&record.partitions).map_err(|text| CreateTopicError::over_budget(image, text))?;
             let created = CreatedTopic::of(&record);
-            topics.push(record);
+            let directory = other_directory(&record.name, &directories, &topics);
+            topics.push(TopicRecord { directory, ..record });
             Ok(created)
         });
         outcome.push((request.name.clone(), result));
@@ -119,6 +122,16 @@ pub fn create_topics(
         return Decision::nothing(outcome);
     }
     Decision::propose(outcome, Action::CreateTopics(CreateTopics { topics }))
+}
+
+/// The prefix of a new topic's directories, if its name is the prefix of another topic's. No name has a '+'.
+fn other_directory(name: &str, taken: &BTreeSet<&str>, created: &[TopicRecord]) -> Option<String> {
+    const NUMBER_BYTES_MAX: usize = 11;
+    let stem = &name[..name.len().min(names::TOPIC_NAME_BYTES_MAX - NUMBER_BYTES_MAX)];
+    let is_free = |prefix: &String| {
+        !taken.contains(&**prefix) && created.iter().all(|topic| topic.directory.as_ref() != Some(prefix))
+    };
+    taken.contains(name).then(|| (2_u32..).map(|number| format!("{stem}+{number}")).find(is_free)).flatten()
 }
 
 fn total_partitions(requests: &[NewTopic], rules: &Rules) -> usize {
@@ -132,7 +145,7 @@ fn total_partitions(requests: &[NewTopic], rules: &Rules) -> usize {
 
 /// `taken` has the names that were accepted so far in this request, with '.' replaced by '_': metric names do not
 /// distinguish the two.
-fn check_name(image: &Image, name: &str, taken: &mut BTreeSet<String>) -> Result<(), CreateTopicError> {
+pub(super) fn check_name(image: &Image, name: &str, taken: &mut BTreeSet<String>) -> Result<(), CreateTopicError> {
     if names::is_reserved(name) {
         return Err(CreateTopicError::InvalidRequest(format!("Creation of internal topic {name} is prohibited.")));
     }
@@ -269,74 +282,4 @@ impl CreatedTopic {
             configs: record.configs.clone(),
         }
     }
-}
-
-/// A topic by name or id.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum TopicRef {
-    Name(String),
-    Id(TopicId),
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DeletedTopic {
-    pub id: TopicId,
-    pub name: String,
-}
-
-/// Why a topic is not deleted. The text is sent to the client.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
-pub enum DeleteTopicError {
-    /// No topic has this name.
-    #[error("This server does not host this topic-partition.")]
-    UnknownName,
-    /// No topic has this id.
-    #[error("This server does not host this topic ID.")]
-    UnknownId,
-    /// The request contradicts itself, for example by naming a topic twice.
-    #[error("{0}")]
-    InvalidRequest(String),
-}
-
-/// The result for each topic, in the order of the request; duplicates are listed once.
-pub(crate) type DeleteTopicsOutcome = Vec<(TopicRef, Result<DeletedTopic, DeleteTopicError>)>;
-
-pub fn delete_topics(image: &Image, requests: &[TopicRef]) -> Decision<DeleteTopicsOutcome> {
-    let twice = duplicates(requests.iter());
-    let (mut answered, mut ids) = (BTreeSet::new(), BTreeSet::new());
-    let mut outcome = Vec::with_capacity(requests.len());
-    for request in requests.iter().filter(|request| answered.insert(*request)) {
-        let result = if twice.contains(&request) {
-            let what = if matches!(request, TopicRef::Name(_)) { "name" } else { "id" };
-            Err(DeleteTopicError::InvalidRequest(format!("Duplicate topic {what}.")))
-        } else {
-            delete_topic(image, request, &mut ids)
-        };
-        outcome.push((request.clone(), result));
-    }
-    if ids.is_empty() {
-        return Decision::nothing(outcome);
-    }
-    let ids = ids.into_iter().map(Into::into).collect();
-    Decision::propose(outcome, Action::DeleteTopics(DeleteTopics { ids }))
-}
-
-fn delete_topic(
-    image: &Image,
-    request: &TopicRef,
-    ids: &mut BTreeSet<TopicId>,
-) -> Result<DeletedTopic, DeleteTopicError> {
-    let topic = match request {
-        TopicRef::Name(name) => image.topic_by_name(name).ok_or(DeleteTopicError::UnknownName)?,
-        TopicRef::Id(id) => image.topic(*id).ok_or(DeleteTopicError::UnknownId)?,
-    };
-    if super::transactions_topic(image).is_some_and(|internal| internal.id == topic.id) {
-        let text = "This topic cannot be deleted: partitions would refuse the markers of its successor.";
-        return Err(DeleteTopicError::InvalidRequest(text.to_owned()));
-    }
-    if !ids.insert(topic.id) {
-        let text = "The provided topic name maps to an ID that was already supplied.";
-        return Err(DeleteTopicError::InvalidRequest(text.to_owned()));
-    }
-    Ok(DeletedTopic { id: topic.id, name: topic.name.to_string() })
 }

@@ -53,9 +53,16 @@ impl Image {
         match change.action.as_ref().ok_or("no action")? {
             Action::CreateTopics(create) => create.topics.iter().try_for_each(|topic| {
                 delta.topics_created.insert(topic.id.into());
-                self.create_topic(topic)
+                self.put_topic(Topic::from(topic))
             }),
             Action::DeleteTopics(delete) => delete.ids.iter().try_for_each(|id| self.delete_topic((*id).into(), delta)),
+            Action::HideTopics(hide) => self.hide_topics(hide, delta),
+            Action::UndeleteTopic(undelete) => self.undelete_topic(undelete, delta),
+            Action::DeclareSettings(declare) => {
+                delta.broker_configs.insert(None);
+                self.declare_settings(declare);
+                Ok(())
+            }
             Action::CreatePartitions(create) => {
                 create.topics.iter().try_for_each(|new| self.create_partitions(new, delta))
             }
@@ -82,26 +89,7 @@ impl Image {
         }
     }
 
-    pub(super) fn create_topic(&mut self, record: &TopicRecord) -> Result<(), String> {
-        let name: Arc<str> = record.name.as_str().into();
-        let topic = Topic {
-            id: record.id.into(),
-            name: name.clone(),
-            directory: record.directory.as_deref().map_or_else(|| name.clone(), Arc::from),
-            configs: Arc::new(record.configs.clone()),
-            partitions: record.partitions.iter().map(numbered).collect(),
-        };
-        self.count_partitions([], topic.partitions.values().map(|partition| &**partition));
-        let id = topic.id;
-        record.partitions.iter().for_each(|partition| self.note_move(id, partition));
-        self.name_topic(name, id)?;
-        match self.topics.insert(id, Arc::new(topic)) {
-            None => Ok(()),
-            Some(other) => Err(format!("topic {} has the id of topic {}", record.name, other.name)),
-        }
-    }
-
-    fn name_topic(&mut self, name: Arc<str>, id: TopicId) -> Result<(), String> {
+    pub(super) fn name_topic(&mut self, name: Arc<str>, id: TopicId) -> Result<(), String> {
         match self.names.insert(TopicName(name.clone()), id) {
             None => Ok(()),
             Some(_) => Err(format!("topic {name} exists, or one that differs only in '.' and '_'")),
@@ -110,7 +98,7 @@ impl Image {
 
     fn rename_topic(&mut self, rename: &RenameTopic, delta: &mut Delta) -> Result<(), String> {
         let (id, name) = (rename.id.into(), Arc::<str>::from(&*rename.name));
-        let former = self.topics.get(&id).ok_or_else(|| format!("no topic {id:?} to rename"))?.name.clone();
+        let former = self.listed_topic(id).ok_or_else(|| format!("no topic {id:?} to rename"))?.name.clone();
         self.names.remove(&TopicName(former));
         self.name_topic(name.clone(), id)?;
         delta.topics_changed.insert(id);
@@ -121,12 +109,7 @@ impl Image {
     }
 
     fn delete_topic(&mut self, id: TopicId, delta: &mut Delta) -> Result<(), String> {
-        let topic = self.topics.remove(&id).ok_or_else(|| format!("no topic {id:?} to delete"))?;
-        self.names.remove(&TopicName(topic.name.clone()));
-        self.count_partitions(topic.partitions.values().map(|partition| &**partition), []);
-        for (partition, _) in topic.partitions.iter().filter(|(_, partition)| partition.is_moving()) {
-            self.moving.remove(&PartitionId { topic_id: id, partition: *partition });
-        }
+        let topic = self.take_topic(id).ok_or_else(|| format!("no topic {id:?} to delete"))?;
         delta.topics_deleted.insert(id, topic);
         Ok(())
     }
@@ -169,7 +152,9 @@ impl Image {
                 }
                 Ok(())
             })?;
-            self.count_partitions(gone.iter().map(|partition| &**partition), come.iter().map(|partition| &**partition));
+            if self.listed_topic(topic_id).is_some() {
+                self.count_partitions(gone.iter().map(|it| &**it), come.iter().map(|it| &**it));
+            }
             of_topic.iter().for_each(|change| self.note_move(topic_id, &change.partition));
             Ok(())
         })
@@ -196,7 +181,7 @@ impl Image {
     }
 
     /// Updates the partition and leader counts: subtracts the partitions in `gone`, and adds those in `come`.
-    fn count_partitions<'a>(
+    pub(super) fn count_partitions<'a>(
         &mut self,
         gone: impl IntoIterator<Item = &'a Partition>,
         come: impl IntoIterator<Item = &'a Partition>,
@@ -311,6 +296,20 @@ impl ConfigChange {
 
 fn numbered(record: &PartitionRecord) -> (i32, Arc<Partition>) {
     (record.partition, Arc::new(Partition::from(record)))
+}
+
+impl From<&TopicRecord> for Topic {
+    fn from(record: &TopicRecord) -> Topic {
+        let name: Arc<str> = record.name.as_str().into();
+        Topic {
+            id: record.id.into(),
+            name: name.clone(),
+            directory: record.directory.as_deref().map_or(name, Arc::from),
+            configs: Arc::new(record.configs.clone()),
+            partitions: record.partitions.iter().map(numbered).collect(),
+            deleted_at_ms: None,
+        }
+    }
 }
 
 impl From<&PartitionRecord> for Partition {

@@ -1,14 +1,14 @@
-//! The replication defaults that the brokers have declared.
+//! The replication defaults, and the settings that delete, as the brokers have declared them.
 //!
 //! *Which core*: any. Pure.
-//! *Not here*: why the highest value counts (`controller::defaults`).
+//! *Not here*: why the highest value counts (`controller::defaults`); which settings delete (`config::deleting`).
 
 use std::sync::Arc;
 
 use model::{BrokerId, ReplicationDefaults};
 
-use super::Image;
-use crate::change::DeclareDefaults;
+use super::{Configs, Image};
+use crate::change::{DeclareDefaults, DeclareSettings};
 
 impl Image {
     /// The defaults in force on all brokers; `None` until every broker has declared its own.
@@ -20,6 +20,15 @@ impl Image {
     /// The defaults that a broker has declared.
     pub fn defaults_of(&self, broker: BrokerId) -> Option<ReplicationDefaults> {
         self.defaults.get(&broker).copied()
+    }
+
+    /// The settings that delete, as a broker was last started with them; `None`: it has not declared them yet.
+    pub fn declared_settings(&self, broker: BrokerId) -> Option<&Configs> {
+        self.declared_settings.get(&broker)
+    }
+
+    pub(super) fn declare_settings(&mut self, declare: &DeclareSettings) {
+        Arc::make_mut(&mut self.declared_settings).insert(BrokerId(declare.broker), declare.settings.clone());
     }
 
     /// Gives a broker that is about to join the defaults in force, which then stay in force until it declares its own.

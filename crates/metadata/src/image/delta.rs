@@ -22,7 +22,7 @@ pub struct Delta {
     pub topics_deleted: BTreeMap<TopicId, Arc<Topic>>,
     /// Partitions that were added or changed, in topics that exist in both images.
     pub partitions: BTreeSet<PartitionId>,
-    /// Topics that exist in both images and whose configs or names changed.
+    /// Topics that exist in both images and whose configs or names changed, or that were hidden or undeleted.
     pub topics_changed: BTreeSet<TopicId>,
     /// Brokers that are new or changed.
     pub brokers: BTreeSet<BrokerId>,
@@ -72,14 +72,15 @@ impl Delta {
         delta.brokers.extend(changes(older.brokers.iter(), newer.brokers.iter(), Arc::ptr_eq).map(|(id, ..)| *id));
         let configs = changes(older.broker_configs.iter(), newer.broker_configs.iter(), Arc::ptr_eq);
         delta.broker_configs.extend(configs.map(|(owner, ..)| *owner));
-        delta.broker_configs.extend((older.defaults != newer.defaults).then_some(None));
+        let is_declared_anew = older.defaults != newer.defaults || older.declared_settings != newer.declared_settings;
+        delta.broker_configs.extend(is_declared_anew.then_some(None));
         let features = changes(older.features.iter(), newer.features.iter(), |a, b| a == b);
         delta.features.extend(features.map(|(name, ..)| name.clone()));
         delta
     }
 
     fn topic_changed(&mut self, before: &Topic, after: &Topic) {
-        if before.configs != after.configs || before.name != after.name {
+        if before.configs != after.configs || before.name != after.name || before.deleted_at_ms != after.deleted_at_ms {
             self.topics_changed.insert(after.id);
         }
         if !OrderedMap::same_version(&before.partitions, &after.partitions) {

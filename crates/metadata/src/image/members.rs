@@ -127,6 +127,7 @@ impl Image {
         Arc::make_mut(&mut self.brokers).remove(&broker).ok_or_else(|| format!("no broker {}", broker.0))?;
         Arc::make_mut(&mut self.broker_configs).remove(&Some(broker));
         Arc::make_mut(&mut self.defaults).remove(&broker);
+        Arc::make_mut(&mut self.declared_settings).remove(&broker);
         Arc::make_mut(&mut self.members).seats.remove(&broker);
         delta.brokers.insert(broker);
         delta.broker_configs.extend([None, Some(broker)]);

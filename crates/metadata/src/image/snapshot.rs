@@ -14,7 +14,8 @@ use prost::Message;
 
 use super::{Broker, Configs, Image, Member, Topic, apply};
 use crate::change::{
-    self, ChangeAccess, ConfigChange, ConfigOwner, ConfigRecord, DeclareDefaults, RegisterBroker, TopicRecord,
+    self, ChangeAccess, ConfigChange, ConfigOwner, ConfigRecord, DeclareDefaults, DeclareSettings, RegisterBroker,
+    TopicRecord,
 };
 
 /// The version of the format that this build writes, and the newest that it reads.
@@ -55,6 +56,18 @@ struct ImageRecord {
     access: Option<ChangeAccess>,
     #[prost(message, repeated, tag = "16")]
     group_configs: Vec<ConfigChange>,
+    #[prost(message, repeated, tag = "50")]
+    hidden_topics: Vec<HiddenRecord>,
+    #[prost(message, repeated, tag = "52")]
+    declared_settings: Vec<DeclareSettings>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct HiddenRecord {
+    #[prost(message, required, tag = "1")]
+    topic: TopicRecord,
+    #[prost(int64, tag = "2")]
+    deleted_at_ms: i64,
 }
 
 #[derive(Clone, Copy, PartialEq, prost::Message)]
@@ -129,7 +142,18 @@ impl Image {
             learners: self.learners().values().map(MemberRecord::of).collect(),
             seats: self.members.seats.iter().map(|node| node.0).collect(),
             brokers: self.brokers.values().map(|broker| BrokerRecord::of(broker)).collect(),
-            topics: self.topics.values().map(|topic| topic_record(topic)).collect(),
+            topics: self.topics.values().filter(|topic| !topic.is_hidden()).map(|topic| topic_record(topic)).collect(),
+            hidden_topics: self
+                .hidden_topics()
+                .filter_map(|topic| {
+                    Some(HiddenRecord { deleted_at_ms: topic.deleted_at_ms?, topic: topic_record(topic) })
+                })
+                .collect(),
+            declared_settings: self
+                .declared_settings
+                .iter()
+                .map(|(broker, settings)| DeclareSettings { broker: broker.0, settings: settings.clone() })
+                .collect(),
             broker_configs: self
                 .broker_configs
                 .iter()
@@ -163,10 +187,12 @@ impl ImageRecord {
         }
         members.seats = self.seats.iter().copied().map(BrokerId).collect();
         image.is_assigned_by_hand = self.is_assigned_by_hand;
-        for topic in &self.topics {
+        let hidden = self.hidden_topics.iter().map(|hidden| (&hidden.topic, Some(hidden.deleted_at_ms)));
+        for (topic, deleted_at_ms) in self.topics.iter().map(|topic| (topic, None)).chain(hidden) {
             change::check_topic(topic).map_err(invalid)?;
-            image.create_topic(topic)?;
+            image.put_topic(Topic { deleted_at_ms, ..Topic::from(topic) })?;
         }
+        self.declared_settings.iter().for_each(|declare| image.declare_settings(declare));
         let brokers = Arc::make_mut(&mut image.brokers);
         for record in &self.brokers {
             change::check_broker(&record.registration).map_err(invalid)?;

@@ -45,7 +45,12 @@ impl Directories {
         while !self.setup.stop.is_raised() {
             rt.sleep(limits::DISK_CHECK_INTERVAL).await;
             let before = std::mem::replace(&mut limit, self.limit());
-            if self.all.len() > 1 || limit.or(before).is_some() || rt.now().since(looked) >= METRICS_INTERVAL {
+            let may_purge = self.node.image().hidden_topics().next().is_some();
+            if self.all.len() > 1
+                || limit.or(before).is_some()
+                || may_purge
+                || rt.now().since(looked) >= METRICS_INTERVAL
+            {
                 self.look(limit).await;
                 looked = rt.now();
             }

@@ -32,7 +32,7 @@ impl GroupCoordinators {
             known.extend(self.ask_leaders(&wanted).await);
             let image = self.cx.image();
             let named = |(id, offsets): (&PartitionId, &Range<i64>)| {
-                Some((Arc::clone(&image.topic(id.topic_id)?.name), id.partition, offsets.clone()))
+                Some((Arc::clone(&image.listed_topic(id.topic_id)?.name), id.partition, offsets.clone()))
             };
             self.cx.metrics.remote_offsets.put(known.iter().filter_map(named).collect());
         }

@@ -18,7 +18,7 @@ pub(crate) fn check_settled(image: &Image, is_assigned_by_hand: bool) -> Result<
     ensure!(image.moving().next().is_none(), "a move does not end");
     let staying = image.brokers().keys().filter(|broker| !image.is_draining(**broker)).count();
     for is_internal in [false, true] {
-        let topics = || image.topics().filter(|topic| has_coordinators(&topic.name) == is_internal);
+        let topics = || image.listed_topics().filter(|topic| has_coordinators(&topic.name) == is_internal);
         let partitions = || topics().flat_map(|topic| topic.partitions.values());
         let mut counts = Vec::new();
         for broker in image.brokers().keys() {

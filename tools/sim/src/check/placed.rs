@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use metadata::image::{Image, SiteReplicas};
 
 pub(crate) fn check_settled(image: &Image) -> Result<()> {
-    for topic in image.topics() {
+    for topic in image.listed_topics() {
         let placement = image.placement(&topic.configs);
         for (index, partition) in topic.partitions.iter() {
             let name = format!("{}-{index}", topic.name);

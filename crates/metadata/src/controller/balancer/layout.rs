@@ -73,7 +73,7 @@ impl Node {
 impl Layout {
     pub(super) fn of(situation: &Situation) -> Layout {
         let (mut nodes, mut parts, mut classes) = (nodes(situation), Vec::new(), [Vec::new(), Vec::new()]);
-        for topic in situation.image.topics() {
+        for topic in situation.image.listed_topics() {
             let (first, is_placed) = (parts.len(), situation.image.placement(&topic.configs).is_some());
             for (index, partition) in topic.partitions.iter() {
                 let id = PartitionId { topic_id: topic.id, partition: *index };

@@ -1,0 +1,172 @@
+//! Deleting topics, and undoing that.
+//!
+//! ```text
+//!            hide               purge: on request, after its time, or for its room
+//! listed ──────────► hidden ──────────► gone
+//!        ◄──────────
+//!          undelete
+//! ```
+//!
+//! *Which core*: metadata. Pure.
+//! *Invariants*: only a client's request makes a listed topic hidden or gone. An internal topic is never hidden: its
+//! coordinators could not go back to an earlier state.
+//! *Not here*: the clock and the disks, which the brokers watch (`server::metadata_core::directories::purge`).
+
+use std::collections::BTreeSet;
+
+use model::{BrokerId, Id, TopicId, level};
+use serde::{Deserialize, Serialize};
+
+use super::capacity::Capacity;
+use super::topics::check_name;
+use super::{CreateTopicError, Decision, Rules, duplicates, is_internal_topic};
+use crate::change::{Action, Change, DeleteTopics, HideTopics, RenameTopic};
+use crate::image::Image;
+
+/// A topic by name or id.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum TopicRef {
+    Name(String),
+    Id(TopicId),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeletedTopic {
+    pub id: TopicId,
+    pub name: String,
+}
+
+/// Why a topic is not deleted. The text is sent to the client.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
+pub enum DeleteTopicError {
+    /// No topic has this name.
+    #[error("This server does not host this topic-partition.")]
+    UnknownName,
+    /// No topic has this id.
+    #[error("This server does not host this topic ID.")]
+    UnknownId,
+    /// The request contradicts itself, for example by naming a topic twice.
+    #[error("{0}")]
+    InvalidRequest(String),
+}
+
+/// The result for each topic, in the order of the request; duplicates are listed once.
+pub(crate) type DeleteTopicsOutcome = Vec<(TopicRef, Result<DeletedTopic, DeleteTopicError>)>;
+
+/// Deletes topics for good.
+pub fn delete_topics(image: &Image, requests: &[TopicRef]) -> Decision<DeleteTopicsOutcome> {
+    let (outcome, ids) = choose(image, requests);
+    Decision { outcome, changes: Vec::from_iter(removal(ids)) }
+}
+
+/// Deletes topics so that they can be undeleted.
+pub fn hide_topics(image: &Image, requests: &[TopicRef], at_ms: i64) -> Decision<DeleteTopicsOutcome> {
+    let (outcome, ids) = choose(image, requests);
+    let can_return = |id: &TopicId| {
+        image.level() >= level::UNDELETE && image.topic(*id).is_some_and(|topic| !is_internal_topic(&topic.name))
+    };
+    let (hidden, gone): (Vec<TopicId>, Vec<TopicId>) = ids.into_iter().partition(can_return);
+    let ids: Vec<Id> = hidden.into_iter().map(Into::into).collect();
+    let hide = (!ids.is_empty()).then(|| Change::new(Action::HideTopics(HideTopics { ids, at_ms })));
+    Decision { outcome, changes: hide.into_iter().chain(removal(gone)).collect() }
+}
+
+/// Removes hidden topics for good. A topic that was undeleted meanwhile counts as unknown.
+pub fn purge_topics(image: &Image, ids: &[TopicId]) -> Decision<DeleteTopicsOutcome> {
+    let hidden = |id: &TopicId| image.topic(*id).filter(|topic| topic.is_hidden());
+    let outcome = ids.iter().map(|id| {
+        let purged = hidden(id).map(|topic| DeletedTopic { id: *id, name: topic.name.to_string() });
+        (TopicRef::Id(*id), purged.ok_or(DeleteTopicError::UnknownId))
+    });
+    let purged: BTreeSet<TopicId> = ids.iter().copied().filter(|id| hidden(id).is_some()).collect();
+    Decision { outcome: outcome.collect(), changes: Vec::from_iter(removal(purged)) }
+}
+
+/// Lists a hidden topic again, under any free name. The request may be repeated.
+pub fn undelete_topic(image: &Image, id: TopicId, name: &str) -> Decision<Result<(), CreateTopicError>> {
+    let refusal = match image.topic(id) {
+        Some(topic) if topic.is_hidden() => check_name(image, name, &mut BTreeSet::new()).err(),
+        Some(topic) if *topic.name == *name => return Decision::nothing(Ok(())),
+        Some(topic) => Some(CreateTopicError::InvalidRequest(format!("The topic exists, as '{}'.", topic.name))),
+        None => Some(CreateTopicError::InvalidRequest("The topic was purged: its records are gone.".to_owned())),
+    };
+    match refusal {
+        Some(refusal) => Decision::nothing(Err(refusal)),
+        None => Decision::propose(Ok(()), Action::UndeleteTopic(RenameTopic { id: id.into(), name: name.to_owned() })),
+    }
+}
+
+/// Precedes a decision that adds replicas by purging the oldest hidden topics for which no memory is left then.
+pub fn make_room<T>(image: &Image, rules: &Rules, mut decision: Decision<T>) -> Decision<T> {
+    if image.hidden_topics().next().is_none() || decision.changes.is_empty() {
+        return decision;
+    }
+    let apply = |image: Image, change: &Change| Some(image.apply(image.version() + 1, change).ok()?.0);
+    let Some(after) = decision.changes.iter().try_fold(image.clone(), apply) else { return decision };
+    let mut capacity = Capacity::new(&after, rules.memory_bytes);
+    let hidden: Vec<_> = after.hidden_topics().collect();
+    let without_room = hidden.into_iter().rev().filter(|topic| !capacity.keep(topic)).map(|topic| topic.id);
+    decision.changes.splice(..0, removal(without_room));
+    decision
+}
+
+/// Decides as if the hidden topics with a replica on this broker were gone, and purges them if that changes anything.
+pub fn purging_replicas_of<T>(
+    image: &Image,
+    broker: BrokerId,
+    decide: impl FnOnce(&Image) -> Decision<T>,
+) -> Decision<T> {
+    let here = image.hidden_topics().filter(|topic| topic.partitions.values().any(|it| it.replicas.contains(&broker)));
+    let Some(purge) = removal(here.map(|topic| topic.id)) else { return decide(image) };
+    let Ok((after, _)) = image.apply(image.version() + 1, &purge) else { return decide(image) };
+    let mut decision = decide(&after);
+    if !decision.changes.is_empty() {
+        decision.changes.insert(0, purge);
+    }
+    decision
+}
+
+fn removal(topics: impl IntoIterator<Item = TopicId>) -> Option<Change> {
+    let ids: Vec<Id> = topics.into_iter().map(Into::into).collect();
+    (!ids.is_empty()).then(|| Change::new(Action::DeleteTopics(DeleteTopics { ids })))
+}
+
+/// The answer to a client that deletes topics, and their ids.
+fn choose(image: &Image, requests: &[TopicRef]) -> (DeleteTopicsOutcome, BTreeSet<TopicId>) {
+    let twice = duplicates(requests.iter());
+    let (mut answered, mut ids) = (BTreeSet::new(), BTreeSet::new());
+    let mut outcome = Vec::with_capacity(requests.len());
+    for request in requests.iter().filter(|request| answered.insert(*request)) {
+        let result = if twice.contains(&request) {
+            let what = if matches!(request, TopicRef::Name(_)) { "name" } else { "id" };
+            Err(DeleteTopicError::InvalidRequest(format!("Duplicate topic {what}.")))
+        } else {
+            delete_topic(image, request, &mut ids)
+        };
+        outcome.push((request.clone(), result));
+    }
+    (outcome, ids)
+}
+
+fn delete_topic(
+    image: &Image,
+    request: &TopicRef,
+    ids: &mut BTreeSet<TopicId>,
+) -> Result<DeletedTopic, DeleteTopicError> {
+    let topic = match request {
+        TopicRef::Name(name) => image.topic_by_name(name).ok_or(DeleteTopicError::UnknownName)?,
+        TopicRef::Id(id) => image.listed_topic(*id).ok_or(DeleteTopicError::UnknownId)?,
+    };
+    if super::transactions_topic(image).is_some_and(|internal| internal.id == topic.id) {
+        let text = "This topic cannot be deleted: partitions would refuse the markers of its successor.";
+        return Err(DeleteTopicError::InvalidRequest(text.to_owned()));
+    }
+    if !ids.insert(topic.id) {
+        let text = "The provided topic name maps to an ID that was already supplied.";
+        return Err(DeleteTopicError::InvalidRequest(text.to_owned()));
+    }
+    Ok(DeletedTopic { id: topic.id, name: topic.name.to_string() })
+}
+
+#[cfg(test)]
+mod tests;

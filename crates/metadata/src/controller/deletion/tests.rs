@@ -1,0 +1,144 @@
+//! Tests of hiding, undeleting and purging topics.
+
+use uuid::Uuid;
+
+use super::*;
+use crate::change::SetFeature;
+use crate::controller::tests::{image_of, register_and_unfence, rules};
+use crate::controller::{CONSUMER_OFFSETS, NewTopic, OffsetsTopic, create_offsets_topic, create_topics};
+use crate::limits;
+
+struct Cluster(Image);
+
+fn id(number: u64) -> TopicId {
+    TopicId(Uuid::from_u64_pair(0, number))
+}
+
+impl Cluster {
+    fn at_level(level: u32) -> Cluster {
+        let mut cluster = Cluster(register_and_unfence(image_of(1), 1));
+        let feature = SetFeature { name: level::FEATURE.to_owned(), level };
+        cluster.decide(|_| Decision::propose((), Action::SetFeature(feature)));
+        cluster
+    }
+
+    fn decide<T>(&mut self, decide: impl FnOnce(&Image) -> Decision<T>) -> T {
+        let decision = decide(&self.0);
+        for change in &decision.changes {
+            let change = Change::from_bytes(&change.to_bytes().unwrap()).unwrap();
+            self.0 = self.0.apply(self.0.version() + 1, &change).unwrap().0;
+        }
+        assert_eq!(Image::from_bytes(&self.0.to_bytes()).as_ref(), Ok(&self.0));
+        decision.outcome
+    }
+
+    fn create_within(&mut self, rules: &Rules, name: &str, number: u64, partitions: i32) {
+        let configs = vec![("retention.ms".to_owned(), Some(number.to_string()))];
+        let topic = NewTopic { name: name.into(), partitions, replication_factor: 1, configs, ..NewTopic::default() };
+        let created =
+            self.decide(|image| make_room(image, rules, create_topics(image, &[topic], &[id(number)], rules)));
+        assert!(created[0].1.is_ok(), "{created:?}");
+    }
+
+    fn create(&mut self, name: &str, number: u64) {
+        self.create_within(&rules(), name, number, 2);
+    }
+
+    fn hide(&mut self, name: &str) {
+        let at_ms = self.0.version().cast_signed();
+        assert!(self.decide(|image| hide_topics(image, &[TopicRef::Name(name.into())], at_ms))[0].1.is_ok());
+    }
+
+    fn hidden(&self) -> Vec<TopicId> {
+        self.0.hidden_topics().map(|topic| topic.id).collect()
+    }
+}
+
+#[test]
+fn a_hidden_topic_is_gone_for_clients_and_returns_as_it_was() {
+    let mut cluster = Cluster::at_level(level::UNDELETE);
+    cluster.create("t", 1);
+    let before = cluster.0.topic(id(1)).unwrap().clone();
+    cluster.hide("t");
+    assert!(cluster.0.topic_by_name("t").is_none() && cluster.0.listed_topic(id(1)).is_none());
+    assert_eq!((cluster.0.topic_count(), cluster.0.partition_count(), cluster.0.leader_counts().len()), (0, 0, 0));
+    let again = cluster.decide(|image| hide_topics(image, &[TopicRef::Id(id(1))], 0));
+    assert_eq!(
+        (&again[0].1, cluster.hidden()),
+        (&Err(DeleteTopicError::UnknownId), vec![id(1)]),
+        "a retry purges nothing"
+    );
+
+    for _ in 0..2 {
+        assert_eq!(cluster.decide(|image| undelete_topic(image, id(1), "t")), Ok(()));
+    }
+    let after = cluster.0.topic_by_name("t").unwrap().clone();
+    assert_eq!((after.id, &after.configs, &after.directory), (before.id, &before.configs, &before.directory));
+    assert!(after.partition(0).unwrap().leader_epoch > before.partition(0).unwrap().leader_epoch);
+    assert_eq!(cluster.decide(|image| purge_topics(image, &[id(1)]))[0].1, Err(DeleteTopicError::UnknownId));
+    assert_eq!(cluster.0.partition_count(), 2, "a late purge leaves the topic alone");
+}
+
+#[test]
+fn topics_of_the_same_name_share_nothing() {
+    let mut cluster = Cluster::at_level(level::UNDELETE);
+    let long = "x".repeat(249);
+    for (name, first) in [("t", 1), (long.as_str(), 4)] {
+        for number in first..first + 3 {
+            cluster.create(name, number);
+            cluster.hide(name);
+        }
+    }
+    let directories: Vec<&str> = cluster.0.topics().map(|topic| &*topic.directory).collect();
+    assert_eq!(directories[..3], ["t", "t+2", "t+3"]);
+    assert!(BTreeSet::from_iter(&directories).len() == 6 && directories.iter().all(|it| it.len() <= 249));
+
+    cluster.create("t", 7);
+    assert_eq!(
+        cluster.decide(|image| undelete_topic(image, id(1), "t")),
+        Err(CreateTopicError::AlreadyExists("t".into()))
+    );
+    assert!(cluster.decide(|image| undelete_topic(image, id(1), CONSUMER_OFFSETS)).is_err());
+    assert_eq!(cluster.decide(|image| undelete_topic(image, id(1), "old")), Ok(()));
+    cluster.decide(|image| purge_topics(image, &[id(2), id(2)]));
+    assert_eq!(["t", "old"].map(|name| cluster.0.topic_by_name(name).unwrap().id), [id(7), id(1)]);
+    assert!(cluster.decide(|image| undelete_topic(image, id(2), "older")).is_err());
+}
+
+#[test]
+fn internal_topics_and_those_of_an_unfinished_upgrade_are_not_hidden() {
+    let mut old = Cluster::at_level(level::UNDELETE - 1);
+    old.create("t", 1);
+    old.hide("t");
+    let mut new = Cluster::at_level(level::UNDELETE);
+    let offsets = OffsetsTopic { partitions: 1, replication_factor: 1, segment_bytes: 1 << 20 };
+    assert_eq!(new.decide(|image| create_offsets_topic(image, &offsets, id(1), &rules())), Ok(()));
+    new.hide(CONSUMER_OFFSETS);
+    assert_eq!((old.0.topics().count(), new.0.topics().count()), (0, 0));
+}
+
+#[test]
+fn the_oldest_hidden_topics_give_way_to_new_partitions() {
+    let rules = Rules { memory_bytes: 64 << 20, ..rules() };
+    let third = i32::try_from(limits::partitions_bytes(rules.memory_bytes) / limits::REPLICA_BYTES / 3).unwrap();
+    let mut cluster = Cluster::at_level(level::UNDELETE);
+    for number in 1..=4 {
+        cluster.create_within(&rules, "t", number, third);
+        cluster.hide("t");
+    }
+    assert_eq!(cluster.hidden(), [id(2), id(3), id(4)]);
+}
+
+#[test]
+fn a_broker_is_removed_with_its_hidden_topics_or_not_at_all() {
+    let mut cluster = Cluster::at_level(level::UNDELETE);
+    cluster.create("t", 1);
+    cluster.hide("t");
+    let remove =
+        |broker| move |image: &Image| Decision::propose(image.topics().count(), Action::UnregisterBroker(broker));
+    cluster.decide(|image| purging_replicas_of(image, BrokerId(1), |_| Decision::nothing(())));
+    assert_eq!(purging_replicas_of(&cluster.0, BrokerId(2), remove(2)).outcome, 1);
+    assert_eq!(cluster.hidden(), [id(1)]);
+    assert_eq!(cluster.decide(|image| purging_replicas_of(image, BrokerId(1), remove(1))), 0);
+    assert_eq!(cluster.hidden(), []);
+}

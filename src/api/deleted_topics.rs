@@ -1,0 +1,43 @@
+//! How the operator's subcommands reach hidden topics. Kafka has no API for them, so three requests take a tagged field.
+//!
+//! | request | field | effect |
+//! |---|---|---|
+//! | DescribeCluster | empty | the same field of the response lists the hidden topics, as JSON |
+//! | a topic of CreateTopics | a hidden topic's id | that topic is undeleted under this name |
+//! | DeleteTopics | empty | the hidden topics with these ids are purged |
+
+use metadata::image::Image;
+use serde::{Deserialize, Serialize};
+use storage::data_dir::kafka_id;
+
+use crate::broker::Broker;
+
+/// Far above the tags that Kafka assigns.
+pub(crate) const DELETED_TAG: i32 = 17_250;
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct DeletedTopic {
+    pub(crate) name: String,
+    /// As Kafka's tools write it.
+    pub(crate) id: String,
+    pub(crate) partitions: usize,
+    pub(crate) deleted_ms_ago: u64,
+    /// The time until it is purged, unless its room is needed earlier.
+    pub(crate) left_ms: u64,
+}
+
+/// The oldest deletion comes first.
+pub(super) fn list(broker: &Broker, image: &Image) -> Vec<DeletedTopic> {
+    let (undo_ms, wall_ms) = (broker.running(image).broker().delete_topic_undo_ms, broker.rt.wall_ms());
+    let topics = image.hidden_topics().map(|topic| {
+        let age_ms = topic.deleted_at_ms.map_or(0, |at_ms| wall_ms.saturating_sub(at_ms).max(0));
+        DeletedTopic {
+            name: topic.name.to_string(),
+            id: kafka_id::to_text(topic.id.0),
+            partitions: topic.partitions.len(),
+            deleted_ms_ago: age_ms.unsigned_abs(),
+            left_ms: (undo_ms - age_ms).max(0).unsigned_abs(),
+        }
+    });
+    topics.collect()
+}

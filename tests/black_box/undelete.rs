@@ -1,0 +1,141 @@
+//! Undoing the deletion of a topic, by the commands of docs/operations.md.
+
+use harness::requests::metadata;
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::{DescribeLogDirsRequest, FetchRequest};
+use serde_json::json;
+
+use crate::support::broker::{Broker, Options};
+use crate::support::cluster::{Cluster, NODES};
+use crate::support::commits::commit;
+use crate::support::eventually;
+use crate::support::image::Image;
+use crate::support::load::{self, LIMIT, Record};
+use crate::support::page::Page;
+use crate::support::wire::{BROKER, SET, TOPIC, Wire, batch, long_poll};
+
+const UNDO: &str = "Undoing the deletion of a topic";
+const ONE_PARTITION: [&str; 2] = ["offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1"];
+
+fn page(brokers: &str) -> Page {
+    Page::open("operations.md", brokers)
+}
+
+fn values(bootstrap: &str, topic: &str) -> Vec<Vec<u8>> {
+    load::read_all(bootstrap, topic, 0).into_iter().filter_map(|record| record.value).collect()
+}
+
+fn await_none_deleted(page: &Page) {
+    eventually(LIMIT, "the topic is purged", || (page.json("deleted")["topics"] == json!([])).then_some(()));
+}
+
+#[test]
+fn a_topic_returns_with_its_offsets_and_configs_after_restarts_and_a_lost_disk() {
+    let mut cluster = Cluster::start();
+    let (brokers, page) = (cluster.bootstrap(), page(&cluster.bootstrap()));
+    cluster[1].connect().create_topic_on("orders", &NODES, &[("retention.ms", "-1")]);
+    load::produce(&brokers, "orders", 0, &[], &["a", "b", "c"].map(Record::of));
+    assert_eq!(cluster[1].connect().delete_records("orders", &[1]), 0);
+    load::delete_topic(&brokers, "orders");
+    cluster.await_alike(&NODES, 0);
+
+    cluster.kill(&NODES);
+    cluster.launch(&NODES);
+    cluster.kill(&[1]);
+    cluster.wipe(1);
+    cluster.launch(&[1]);
+    assert!(page.run(UNDO).contains("topic orders is back"));
+    cluster.await_alike(&NODES, 1);
+    cluster.await_in_sync(&NODES);
+    cluster.elect_preferred(1, "orders");
+    assert_eq!(load::offsets(&brokers, "orders", 0), (1, 3));
+    assert_eq!(values(&brokers, "orders"), [b"b", b"c"]);
+    assert_eq!(cluster[1].connect().config((TOPIC, "orders"), "retention.ms"), "-1");
+}
+
+#[test]
+fn clients_cannot_reach_a_deleted_topic_and_its_successor_inherits_nothing() {
+    let broker = Broker::start_with(Options::with(&ONE_PARTITION));
+    let (brokers, page) = (broker.bootstrap(), page(&broker.bootstrap()));
+    let mut wire = Wire::to_coordinator(&brokers, "g");
+    let id = wire.create_topic("t", 1, 1).topic_id;
+    assert_eq!(wire.produce("t", 0, -1, batch(&[b"old"])).error_code, 0);
+    assert_eq!(wire.commit(&commit("g", "t", 0..1, 1, "")), 0);
+    load::delete_topic(&brokers, "t");
+
+    let mut by_id = long_poll("", [0], 0);
+    by_id.topics[0].topic_id = id;
+    let unknown = ResponseError::UnknownTopicId.code();
+    assert_eq!(wire.ask::<FetchRequest>(&by_id, 13).responses[0].partitions[0].error_code, unknown);
+    let mut by_id = metadata("", false);
+    by_id.topics.iter_mut().flatten().for_each(|topic| (topic.name, topic.topic_id) = (None, id));
+    assert_eq!(wire.ask(&by_id, 12).topics[0].error_code, unknown);
+    let stored = wire.ask(&DescribeLogDirsRequest::default().with_topics(None), 4).results.remove(0).topics;
+    assert!(stored.iter().all(|topic| topic.name.as_str() != "t"), "{stored:?}");
+    eventually(LIMIT, "its metrics go", || broker.scrape().keys().all(|it| !it.contains("topic=\"t\"")).then_some(()));
+    eventually(LIMIT, "its offsets go", || (wire.committed("g", "t") == Ok(-1)).then_some(()));
+
+    for value in [b"2nd", b"3rd"] {
+        assert_eq!(wire.create_topic("t", 1, 1).error_code, 0);
+        assert_eq!(wire.produce("t", 0, -1, batch(&[value])).base_offset, 0);
+        if value == b"2nd" {
+            load::delete_topic(&brokers, "t");
+        }
+    }
+    assert_eq!(wire.commit(&commit("g", "t", 0..1, 7, "")), 0);
+    let run = |words: &str| page.shell(&format!("chronik-server {words} -b $BROKERS"));
+    assert!(run("undelete t").stderr.contains("2 deleted topics had the name t"));
+    let deleted = page.json("deleted");
+    let [first, second] = [0, 1].map(|index| deleted["topics"][index]["id"].as_str().expect("text").to_owned());
+    assert!(run(&format!("undelete {first}")).stderr.contains("--as"));
+    assert!(run(&format!("undelete {first} --as old")).status.success());
+    assert!(run(&format!("purge {second}")).status.success());
+    assert!(run("purge t").stderr.contains("no deleted topic t"));
+    assert_eq!([values(&brokers, "old"), values(&brokers, "t")], [[b"old"], [b"3rd"]]);
+    assert_eq!(wire.committed("g", "t"), Ok(7), "a purge leaves the offsets of the new topic alone");
+    assert!(!broker.partition_dir("t+2", 0).exists() && broker.partition_dir("t+3", 0).exists());
+
+    load::delete_topic(&brokers, "old");
+    assert_eq!(wire.alter_config((BROKER, ""), SET, "delete.topic.undo.ms", "1").0, 0);
+    await_none_deleted(&page);
+}
+
+#[test]
+fn transactions_end_in_a_deleted_topic_as_they_do_elsewhere() {
+    let broker = Broker::start_with(Options::with(&ONE_PARTITION));
+    let (brokers, mut wire) = (broker.bootstrap(), broker.connect());
+    wire.create_topic("orders", 1, 1);
+    let instances = ["aborted", "committed"].map(|name| {
+        let instance = wire.start_instance(name, 60_000);
+        wire.begin(&instance, "orders", 0, name.as_bytes());
+        instance
+    });
+    load::delete_topic(&brokers, "orders");
+    for (instance, commits) in instances.iter().zip([false, true]) {
+        assert_eq!(wire.ask(&instance.end(commits), 3).error_code, 0);
+        eventually(LIMIT, "it ends", || {
+            wire.transaction_of(instance).transaction_state.starts_with("Complete").then_some(())
+        });
+    }
+    page(&brokers).run(UNDO);
+    let reader = load::reader_with(&brokers, "orders", 0, 0, &[("isolation.level", "read_committed")]);
+    let first = eventually(LIMIT, "a record is read", || reader.poll(LIMIT)?.ok());
+    assert_eq!(rdkafka::Message::payload(&first), Some(&b"committed"[..]));
+    assert_eq!(load::offsets(&brokers, "orders", 0), (0, 4), "two records and two markers");
+}
+
+#[test]
+#[ignore = "needs mounts"]
+fn a_deleted_topic_is_purged_when_the_disk_needs_its_space() {
+    let image = Image::mounted(256 << 20);
+    let broker = Broker::start_with(image.hold(Options::default()));
+    let (mut wire, page) = (broker.connect(), page(&broker.bootstrap()));
+    wire.create_topic("t", 1, 1);
+    assert_eq!(wire.produce("t", 0, -1, batch(&[b"value"])).error_code, 0);
+    load::delete_topic(&broker.bootstrap(), "t");
+    assert_eq!(page.json("deleted")["topics"][0]["name"], "t");
+    let ballast = "fallocate -l $(($(df -B1 --output=avail . | tail -1) - 16000000)) ballast";
+    assert!(page.shell(&format!("cd '{}' && {ballast}", image.path().display())).status.success());
+    await_none_deleted(&page);
+    broker.await_logged("purging 1 deleted topic(s) before their time");
+}
