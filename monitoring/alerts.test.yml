@@ -579,3 +579,20 @@ tests:
         eval_time: 365m
         exp_samples:
           - {labels: '{alertname="ChronikMixedBuilds", cluster="bad"}', value: 1}
+
+  - name: a trouble without a rule of its own lasts while the controller changes
+    interval: 1m
+    input_series:
+      - *scraped
+      - {series: 'chronik_troubles{cluster="bad", instance="1", kind="new", severity="notice"}', values: 1x2 0x7}
+      - {series: 'chronik_troubles{cluster="bad", instance="2", kind="new", severity="notice"}', values: 0x2 1x7}
+      - {series: 'chronik_troubles{cluster="good", instance="1", kind="new", severity="notice"}', values: 1x2 0x7}
+      - {series: 'chronik_troubles{cluster="good", instance="1", kind="disk-slow", severity="warning"}', values: 1x10}
+    alert_rule_test:
+      - alertname: ChronikTrouble
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: info, cluster: bad, kind: new}
+            exp_annotations:
+              summary: "The cluster has the trouble new: chronik-server health says what to do"
+              runbook: docs/troubleshooting.md#chroniktrouble

@@ -357,3 +357,21 @@ groups:
         annotations:
           summary: "The brokers have run {{ $value }} different builds for six hours"
           runbook: docs/troubleshooting.md#chronikmixedbuilds
+
+      # Every other trouble of the status page and of `chronik-server health`, also those that a later build adds.
+      # The kinds that are left out have a rule above.
+      - alert: ChronikTrouble
+        expr: |
+          sum by (cluster, kind, severity) (chronik_troubles{
+            kind!~"no-controller|broker-down|broker-silent|broker-catching-up|mixed-builds",
+            kind!~"no-leader|under-min-isr|under-replicated|replicas-stuck|site-behind",
+            kind!~"lost-offsets|logs-damaged|logs-failed",
+            kind!~"disk-failed|disk-unusable|disk-refusing|disk-filling|disk-slow",
+            kind!~"connections-refused|shard-saturated|memory-budget|transaction-open|group-stuck",
+            kind!~"certificate-expired|certificate-expiring|reload-failed"
+          }) > 0
+        for: 5m
+        labels: {severity: '{{ if eq $labels.severity "notice" }}info{{ else }}{{ $labels.severity }}{{ end }}'}
+        annotations:
+          summary: "The cluster has the trouble {{ $labels.kind }}: chronik-server health says what to do"
+          runbook: docs/troubleshooting.md#chroniktrouble

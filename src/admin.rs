@@ -23,6 +23,7 @@ use axum::http::{StatusCode, header};
 use axum::response::{Html, IntoResponse};
 use axum::routing::get;
 use axum::{Router, middleware};
+use bytes::Bytes;
 use config::Config;
 use config::running::Running;
 use metadata::image::Image;
@@ -32,6 +33,7 @@ use tokio::sync::oneshot;
 
 use crate::limits;
 use crate::security::Security;
+use crate::trouble::KINDS;
 use bounded::{Bounded, Client};
 pub use link::Link;
 pub(crate) use link::ToPeer;
@@ -98,6 +100,9 @@ const PAGE_POLICY: &str =
 /// Maximum number of partitions listed in the response to `/stoppable`.
 const OBSTACLES_NAMED_MAX: usize = 100;
 
+/// Maximum number of troubles that a client gets. The worst come first.
+const TROUBLES_SENT_MAX: usize = 200;
+
 /// Starts a thread that serves requests. The address is bound when this returns.
 pub fn start(
     config: &Config,
@@ -161,6 +166,7 @@ async fn serve(listener: TcpListener, shared: Arc<Shared>, stopped: oneshot::Rec
     };
     tokio::spawn(keep_history(shared.clone()));
     tokio::spawn(answer_peers(shared.clone()));
+    tokio::spawn(answer_clients(shared.clone()));
     let (drain, draining) = oneshot::channel::<()>();
     let service = router(shared).into_make_service_with_connect_info::<Client>();
     let served = axum::serve(listener, service).with_graceful_shutdown(async {
@@ -188,6 +194,17 @@ async fn answer_peers(shared: Arc<Shared>) {
     }
 }
 
+/// All clients that wait share one round of questions, so that many of them cost the other brokers no more than one.
+async fn answer_clients(shared: Arc<Shared>) {
+    loop {
+        let replies = shared.link.troubles.all().await;
+        let mut troubles = page::cluster_troubles(&shared).await;
+        troubles.truncate(TROUBLES_SENT_MAX);
+        let json = Bytes::from(serde_json::to_vec(&troubles).expect("plain data can be written"));
+        replies.into_iter().for_each(|reply| _ = reply.send(json.clone()));
+    }
+}
+
 fn router(shared: Arc<Shared>) -> Router {
     Router::new()
         .route("/", get(status))
@@ -207,7 +224,13 @@ async fn status(State(shared): State<Arc<Shared>>, RawQuery(query): RawQuery) ->
 }
 
 async fn metrics(State(shared): State<Arc<Shared>>) -> impl IntoResponse {
-    let text = lock(&shared.renderer).render();
+    let troubles = page::local_troubles(&shared);
+    let counts = KINDS.iter().map(|(kind, severity, _)| {
+        (*kind, severity.name(), troubles.iter().filter(|trouble| trouble.kind == *kind).count())
+    });
+    let mut renderer = lock(&shared.renderer);
+    renderer.troubles = counts.collect();
+    let text = renderer.render();
     ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text)
 }
 

@@ -95,7 +95,7 @@ use crate::broker::Broker;
 use authorize::Authorize;
 use context::{Header, RequestContext};
 pub(crate) use deleted_topics::{DELETED_TAG, DeletedTopic};
-pub(crate) use describe_cluster::BALANCE_TAG;
+pub(crate) use describe_cluster::{BALANCE_TAG, TROUBLES_TAG};
 pub(crate) use describe_log_dirs::AT_LIMIT_TAG;
 pub(crate) use describe_topic_partitions::ASYNCHRONOUS_TAG;
 use response::Response;

@@ -25,6 +25,7 @@ use model::{Monotonic, PartitionId, ShardId};
 use runtime::Rt;
 use runtime::local::Budget;
 
+use crate::admin::Link;
 use crate::limits;
 use crate::log_limit::LogLimit;
 use crate::mesh::{Caller, Mesh, ReplyFuture};
@@ -65,6 +66,7 @@ pub(crate) struct Broker {
     pub response_bytes: Budget,
     pub fetch_sessions: FetchSessions,
     pub security: Arc<Security>,
+    pub admin: Arc<Link>,
     /// For failed logins, and for connections that the broker closes.
     pub login_lines: LogLimit,
     pub closing_lines: LogLimit,

@@ -8,6 +8,7 @@
 //! api, broker          one file for each Kafka API; what those files may ask of the shards and the controller
 //! security             what all cores share to admit clients: keys, users, allowances, the audit log
 //! shard                a core's partitions
+//! trouble              what can be wrong with a cluster, for the status page, `health` and the alerts
 //! message, mesh        the calls between cores, and the queues that carry them
 //! ```
 
@@ -26,3 +27,4 @@ mod message;
 pub mod security;
 pub mod server;
 mod shard;
+mod trouble;

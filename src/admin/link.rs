@@ -1,7 +1,8 @@
-//! What passes between the admin thread and the metadata core. Neither blocks the other, and every queue is bounded.
+//! What passes between the admin thread and the executors. Neither blocks the other, and every queue is bounded.
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use cluster::quorum::Unanswered;
 use metadata::image::Image;
 use metrics::latest::Latest;
@@ -19,6 +20,8 @@ pub struct Link {
     pub(crate) to_peers: Calls<ToPeer, Result<String, Unanswered>>,
     /// Their pages ask for this broker's.
     pub(crate) from_peers: Calls<String, String>,
+    /// A shard asks for the cluster's troubles, in JSON, on behalf of a client.
+    pub(crate) troubles: Calls<(), Bytes>,
 }
 
 pub(crate) struct ToPeer {
@@ -53,5 +56,13 @@ impl<Q, A> Calls<Q, A> {
                 return (question, |answer| _ = reply.send(answer));
             }
         }
+    }
+}
+
+impl<A> Calls<(), A> {
+    /// Waits for a caller, and returns it with all others that wait.
+    pub(crate) async fn all(&self) -> Vec<oneshot::Sender<A>> {
+        let first = self.1.recv_async().await.expect("the sender lives as long");
+        [first].into_iter().chain(self.1.drain()).map(|((), reply)| reply).collect()
     }
 }

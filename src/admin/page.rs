@@ -16,6 +16,7 @@ mod troubles;
 pub(super) mod units;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use cluster::quorum::Unanswered;
@@ -28,6 +29,7 @@ use model::BrokerId;
 use super::history::Sample;
 use super::report::{Question, Report};
 use super::{Shared, ToPeer, lock, now};
+use crate::trouble::Trouble;
 use rows::{Rows, Wish};
 
 /// How long the page waits for the reports of other brokers.
@@ -43,7 +45,24 @@ struct View<'a> {
     reports: BTreeMap<BrokerId, Result<Report, Unanswered>>,
 }
 
-impl View<'_> {
+impl<'a> View<'a> {
+    /// Without reports.
+    fn new(shared: &Shared, image: &'a Image, wish: &'a Wish) -> View<'a> {
+        let me = shared.config.process.node_id;
+        let rows = Rows::choose(image, &Running::of(&shared.config, image, me).broker(), wish);
+        View { me, image, wish, rows, reports: BTreeMap::new() }
+    }
+
+    /// Gets the reports that are missing.
+    async fn ask(&mut self, shared: &Shared, question: &Question) {
+        self.reports.entry(self.me).or_insert_with(|| Ok(shared.report(question)));
+        let missing = self.image.brokers().values().filter(|broker| self.report(broker.id).is_none());
+        let missing: Vec<(BrokerId, bool)> = missing.map(|broker| (broker.id, broker.fenced)).collect();
+        let asked =
+            missing.into_iter().map(|(id, is_fenced)| async move { (id, ask(shared, id, is_fenced, question).await) });
+        self.reports.extend(join_all(asked).await);
+    }
+
     fn report(&self, broker: BrokerId) -> Option<&Report> {
         self.reports.get(&broker)?.as_ref().ok()
     }
@@ -54,17 +73,40 @@ impl View<'_> {
 }
 
 pub(super) async fn status(shared: &Shared, query: &str) -> String {
-    let (me, wish) = (shared.config.process.node_id, Wish::parse(query));
-    let image = shared.image().unwrap_or_else(|| Image::empty("not known yet", []).into());
-    let rows = Rows::choose(&image, &Running::of(&shared.config, &image, me).broker(), &wish);
-    let question = rows.question(&wish);
-    let others = image.brokers().values().filter(|broker| broker.id != me);
-    let asked = others.map(async |broker| (broker.id, ask(shared, broker.id, broker.fenced, &question).await));
-    let mut reports = BTreeMap::from_iter(join_all(asked).await);
-    reports.insert(me, Ok(shared.report(&question)));
-    let view = View { me, image: &image, wish: &wish, rows, reports };
+    let (image, wish) = (known_image(shared), Wish::parse(query));
+    let mut view = View::new(shared, &image, &wish);
+    let question = view.rows.question(&wish);
+    view.ask(shared, &question).await;
     let history = lock(&shared.histories).merge(view.answers().map(|(id, report)| (id, &report.history[..])), now());
     page(&view, &history).into_string()
+}
+
+/// The troubles that the page would show, for `chronik-server health`.
+pub(super) async fn cluster_troubles(shared: &Shared) -> Vec<Trouble> {
+    let (image, wish, question) = (known_image(shared), Wish::default(), Question::default());
+    let mut view = View::new(shared, &image, &wish);
+    view.ask(shared, &question).await;
+    // A script acts on the answer, so one late report is not enough to call a broker silent.
+    view.ask(shared, &question).await;
+    troubles::find(&view)
+}
+
+/// This broker's share of the troubles, for its metrics: its own, and on the controller also those that the metadata
+/// shows. A scrape waits for no other broker.
+pub(super) fn local_troubles(shared: &Shared) -> Vec<Trouble> {
+    let (image, wish) = (known_image(shared), Wish::default());
+    let (mut view, report) = (View::new(shared, &image, &wish), shared.report(&Question::default()));
+    if image.controller() != Some(view.me) {
+        return troubles::of_controller(&view).into_iter().chain(report.troubles).collect();
+    }
+    let fenced = image.brokers().values().filter(|broker| broker.fenced);
+    view.reports.extend(fenced.map(|broker| (broker.id, Err(Unanswered::Silent))));
+    view.reports.insert(view.me, Ok(report));
+    troubles::find(&view)
+}
+
+fn known_image(shared: &Shared) -> Arc<Image> {
+    shared.image().unwrap_or_else(|| Image::empty("not known yet", []).into())
 }
 
 /// A fenced broker may be starting, and can then say so. But it is usually down, and the page does not wait long for it.

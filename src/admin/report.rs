@@ -16,8 +16,9 @@ use serde::{Deserialize, Serialize};
 
 use super::history::{self, History, Sample};
 use super::now;
+use crate::trouble::Trouble;
 pub(super) use groups::{GROUPS_MAX, Group};
-pub(super) use troubles::{FULL_SHARE, Severity, Trouble};
+pub(super) use troubles::FULL_SHARE;
 
 /// Earlier totals of a topic are forgotten after this time, because no page shows that topic any more.
 const TOTALS_KEPT: Duration = Duration::from_secs(30);
@@ -193,9 +194,10 @@ pub(super) fn state(metrics: &Metrics) -> &'static str {
         State::Ready if metrics.metadata.raft_leader_id.get() < 0 => "no majority of brokers",
         State::Ready => READY,
         State::Starting => "starting",
-        State::CatchingUp => "catching up",
+        State::CatchingUp => CATCHING_UP,
         State::Stopping => "stopping",
     }
 }
 
 pub(super) const READY: &str = "ready";
+pub(super) const CATCHING_UP: &str = "catching up";

@@ -149,3 +149,22 @@ fn the_page_warns_of_a_transaction_that_stays_open() {
     assert_eq!(warnings(899), [""; 0]);
     assert_eq!(warnings(900), ["Broker 1 coordinates a transaction that has been open for 15 min"]);
 }
+
+#[test]
+fn clients_and_the_metric_get_the_troubles_of_the_page_and_only_some_fail_health() {
+    let (link, metrics, mut config) = (Arc::<Link>::default(), Arc::new(Metrics::new(1)), config());
+    config.process.node_id = BrokerId(1);
+    let admin = start(&config, metrics.clone(), link.clone()).expect("a free port");
+    metrics.shard(0).transaction_age.set(900);
+    metrics.shard(0).logs_offline.set(1);
+    let json = futures_lite::future::block_on(link.troubles.ask(())).expect("an answer");
+    let troubles: Vec<crate::trouble::Trouble> = serde_json::from_slice(&json).expect("a list");
+    let kinds = Vec::from_iter(troubles.iter().map(|it| (&*it.kind, it.fails_health())));
+    assert_eq!(kinds, [("no-controller", true), ("logs-failed", true), ("transaction-open", false)]);
+    let [page, scraped] = ["/", "/metrics"].map(|path| ask(admin.local_addr(), path).1);
+    for it in &troubles {
+        let series = format!("chronik_troubles{{kind=\"{}\",severity=\"{}\"}} 1\n", it.kind, it.severity.name());
+        assert!(page.contains(&it.what) && scraped.contains(&series), "{it:?}");
+    }
+    admin.stop();
+}

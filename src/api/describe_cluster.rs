@@ -5,8 +5,12 @@
 //! A broker without the client's listener is listed only beside the fenced ones, and with no address.
 //! A request with the tagged field [`BALANCE_TAG`] gets the balancer's report in the same field of the response, or an
 //! error if the controller does not answer. Kafka has no API for that report, and its brokers ignore unknown tags.
+//! [`TROUBLES_TAG`] asks for the troubles of the status page in the same way; they need no controller.
 //! *Versions*: 0 to 2.
 
+use std::time::Duration;
+
+use futures_lite::future::or;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
@@ -21,6 +25,11 @@ use crate::broker::UNTIMED_WAIT;
 
 /// Far above the tags that Kafka assigns. In a response, the field holds JSON.
 pub(crate) const BALANCE_TAG: i32 = 17_224;
+/// The same for a list of [`crate::trouble::Trouble`].
+pub(crate) const TROUBLES_TAG: i32 = 17_260;
+
+/// The admin thread may first finish a round of questions for other clients, and each round takes up to 3 s.
+const TROUBLES_WAIT: Duration = Duration::from_secs(15);
 
 pub(super) async fn run(context: &RequestContext, request: DescribeClusterRequest) -> DescribeClusterResponse {
     const BROKERS: i8 = 1;
@@ -48,6 +57,16 @@ pub(super) async fn run(context: &RequestContext, request: DescribeClusterReques
                     .with_error_message(Some(StrBytes::from_string(error.to_string())));
             }
         }
+    }
+    if request.unknown_tagged_fields.contains_key(&TROUBLES_TAG) {
+        let late = async {
+            context.broker.rt.sleep(TROUBLES_WAIT).await;
+            None
+        };
+        let Some(json) = or(context.broker.admin.troubles.ask(()), late).await else {
+            return response.with_error_code(ResponseError::RequestTimedOut.code());
+        };
+        response.unknown_tagged_fields.insert(TROUBLES_TAG, json);
     }
     let image = context.broker.image();
     if request.unknown_tagged_fields.contains_key(&DELETED_TAG) {

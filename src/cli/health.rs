@@ -1,14 +1,18 @@
 //! `chronik-server health`: whether a cluster is healthy, and what is wrong with it.
+//!
+//! The troubles are those of the status page, from the broker that answers. The command adds what it has seen itself
+//! and that list lacks: a Kafka listener may fail while the brokers reach each other, and an earlier build has no list.
 
 use std::fmt;
 
 use serde::Serialize;
 
 use super::client::NO_CONTROLLER;
-use super::operator::{Common, Outcome, Verdict};
+use super::operator::{Common, Outcome, Verdict, note};
 use super::partitions::{self, State};
-use super::survey::Survey;
+use super::survey::{self, Survey};
 use super::table::{count, ids, or_dash, printable};
+use crate::trouble::{Kind, Trouble};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
@@ -19,8 +23,9 @@ pub(super) struct Args {
 #[derive(Serialize)]
 struct Health {
     healthy: bool,
-    /// Sentences, the worst first.
+    /// The sentences of the troubles that fail the command, the worst first.
     problems: Vec<String>,
+    troubles: Vec<Row>,
     cluster_id: String,
     controller: Option<i32>,
     brokers: usize,
@@ -34,6 +39,21 @@ struct Health {
     moving: usize,
 }
 
+#[derive(Serialize)]
+struct Row {
+    kind: String,
+    severity: &'static str,
+    fails: bool,
+    what: String,
+    remedy: String,
+}
+
+impl From<Trouble> for Row {
+    fn from(it: Trouble) -> Row {
+        Row { fails: it.fails_health(), kind: it.kind, severity: it.severity.name(), what: it.what, remedy: it.remedy }
+    }
+}
+
 pub(super) fn run(args: &Args) -> Outcome {
     let client = &mut args.common.client();
     let mut survey = Survey::take(client)?;
@@ -44,29 +64,49 @@ pub(super) fn run(args: &Args) -> Outcome {
             .map(|wanted| states.iter().filter(|states| states.contains(&wanted)).count());
     let stored = survey.stored(client, |_| true);
     let fenced_brokers: Vec<i32> = survey.brokers.iter().filter(|it| it.fenced).map(|it| it.id).collect();
-    let down: Vec<i32> = survey.brokers.iter().filter(|it| !stored.contains_key(&it.id)).map(|it| it.id).collect();
-    let mut problems = Vec::new();
+    let silent = survey.brokers.iter().filter(|it| !it.fenced && !stored.contains_key(&it.id));
+    let silent: Vec<i32> = silent.map(|it| it.id).collect();
+    let mut seen = Vec::new();
+    let mut add = |kind: Kind, what: String| seen.push(kind.trouble(what, ""));
     if survey.controller.is_none() {
-        problems.push(NO_CONTROLLER.to_owned());
+        add(Kind::NoController, NO_CONTROLLER.to_owned());
     }
-    for (number, what) in [
-        (lost_offsets, "with offsets that no replica has intact"),
-        (no_leader, "without a leader"),
-        (under_min_isr, "with too few in-sync replicas for acks=-1"),
-        (under_replicated, "with a replica that is not in sync"),
-        (damaged, "with damage whose repair waits for another broker"),
+    for (number, kind, what) in [
+        (lost_offsets, Kind::LostOffsets, "with offsets that no replica has intact"),
+        (no_leader, Kind::NoLeader, "without a leader"),
+        (under_min_isr, Kind::UnderMinIsr, "with too few in-sync replicas for acks=-1"),
+        (under_replicated, Kind::UnderReplicated, "with a replica that is not in sync"),
+        (damaged, Kind::LogsDamaged, "with damage whose repair waits for another broker"),
     ] {
-        problems.extend((number > 0).then(|| format!("{} {what}", count(number, "partition"))));
+        if number > 0 {
+            add(kind, format!("{} {what}", count(number, "partition")));
+        }
     }
-    if !down.is_empty() {
-        problems.push(format!("{} down or cut off: {}", count(down.len(), "broker"), ids(&down)));
+    for (brokers, kind, what) in [
+        (&fenced_brokers, Kind::BrokerDown, "down or cut off"),
+        (&silent, Kind::BrokerSilent, "silent to this command"),
+    ] {
+        if !brokers.is_empty() {
+            add(kind, format!("{} {what}: {}", count(brokers.len(), "broker"), ids(brokers)));
+        }
     }
     for (broker, stored) in &stored {
-        problems.extend(stored.failed_directories.iter().map(|path| format!("{path} has failed on broker {broker}")));
+        for path in &stored.failed_directories {
+            add(Kind::DiskFailed, format!("{path} has failed on broker {broker}"));
+        }
     }
+    let mut troubles = survey::troubles(client)?.unwrap_or_else(|| {
+        note("this broker's build does not list its troubles, such as a full disk: see its status page");
+        Vec::new()
+    });
+    seen.retain(|seen| troubles.iter().all(|listed| listed.kind != seen.kind));
+    troubles.extend(seen);
+    troubles.sort_by_key(Trouble::rank);
+    let problems: Vec<String> = troubles.iter().filter(|it| it.fails_health()).map(|it| it.what.clone()).collect();
     let health = Health {
         healthy: problems.is_empty(),
         problems,
+        troubles: troubles.into_iter().map(Row::from).collect(),
         controller: survey.controller,
         brokers: survey.brokers.len(),
         fenced_brokers,
@@ -91,7 +131,12 @@ impl fmt::Display for Health {
             printable(&self.cluster_id),
             if self.healthy { "healthy" } else { "in trouble" }
         )?;
-        self.problems.iter().try_for_each(|problem| writeln!(f, "  {}", printable(problem)))?;
+        for trouble in &self.troubles {
+            writeln!(f, "  {}{}", if trouble.fails { "" } else { "note: " }, printable(&trouble.what))?;
+            if !trouble.remedy.is_empty() {
+                writeln!(f, "    {}", printable(&trouble.remedy))?;
+            }
+        }
         let (brokers, partitions) = (count(self.brokers, "broker"), count(self.partitions, "partition"));
         writeln!(f, "controller {}, {brokers}, {partitions}, {} moving", or_dash(self.controller), self.moving)
     }

@@ -21,8 +21,9 @@ use serde::Serialize;
 
 use super::client::{Client, check, check_allowed, text};
 use super::operator::{Failure, note};
-use crate::api::{ASYNCHRONOUS_TAG, AT_LIMIT_TAG, BALANCE_TAG};
+use crate::api::{ASYNCHRONOUS_TAG, AT_LIMIT_TAG, BALANCE_TAG, TROUBLES_TAG};
 use crate::damage::DamagedOffsets;
+use crate::trouble::Trouble;
 
 pub(super) const TOPIC_RESOURCE: i8 = 2;
 /// Number of topics whose configs one request asks for.
@@ -200,6 +201,15 @@ pub(super) fn balance(client: &mut Client) -> Result<BalanceReport, Failure> {
     let json = cluster.unknown_tagged_fields.get(&BALANCE_TAG);
     let json = json.ok_or_else(|| Failure::Final("the broker's build has no balancer: upgrade it first".to_owned()))?;
     serde_json::from_slice(json).map_err(|error| Failure::Final(format!("cannot read the balancer's report: {error}")))
+}
+
+/// The troubles of the status page; `None` if the broker's build does not tell them.
+pub(super) fn troubles(client: &mut Client) -> Result<Option<Vec<Trouble>>, Failure> {
+    let cluster =
+        client.call(&DescribeClusterRequest::default().with_unknown_tagged_field(TROUBLES_TAG, Bytes::new()))?;
+    check("cannot ask for the troubles", cluster.error_code, cluster.error_message.as_ref())?;
+    let troubles = cluster.unknown_tagged_fields.get(&TROUBLES_TAG).map(|json| serde_json::from_slice(json));
+    troubles.transpose().map_err(|error| Failure::Final(format!("cannot read the troubles: {error}")))
 }
 
 fn known(broker: BrokerId) -> Option<i32> {

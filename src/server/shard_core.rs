@@ -115,6 +115,7 @@ impl ShardCore {
             small_bytes,
             response_bytes,
             security: self.setup.security.clone(),
+            admin: self.setup.admin.clone(),
             login_lines: Default::default(),
             closing_lines: Default::default(),
         };

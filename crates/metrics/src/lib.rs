@@ -70,12 +70,17 @@ impl Metrics {
 }
 
 /// The process's state and version. They are computed at each scrape, not read from an instrument.
-const OF_PROCESS: [Metric; 2] = [
+const OF_PROCESS: [Metric; 3] = [
     Metric { name: "chronik_ready", kind: Type::Gauge, help: "1 while clients are served." },
     Metric {
         name: "chronik_build_info",
         kind: Type::Gauge,
         help: "Always 1; the labels `version` and `commit` say which build this is.",
+    },
+    Metric {
+        name: "chronik_troubles",
+        kind: Type::Gauge,
+        help: "Troubles of the status page, by `kind` and `severity`: this broker's own, and on the controller also the cluster's.",
     },
 ];
 

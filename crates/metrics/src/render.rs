@@ -29,13 +29,15 @@ pub struct Renderer {
     /// Whether the last page left out series.
     was_full: bool,
     lists: Lists,
+    /// Kind, severity and number. The caller finds them before each page.
+    pub troubles: Vec<(&'static str, &'static str, usize)>,
 }
 
 impl Renderer {
     /// If `with_partitions` is set, per-partition metrics are rendered too.
     pub fn new(metrics: Arc<Metrics>, with_partitions: bool, page_bytes_max: usize) -> Renderer {
         let lists = Lists::new(metrics.shards.len());
-        Renderer { metrics, with_partitions, page_bytes_max, was_full: false, lists }
+        Renderer { metrics, with_partitions, page_bytes_max, was_full: false, lists, troubles: Vec::new() }
     }
 
     /// The present partitions and groups.
@@ -77,6 +79,10 @@ impl Renderer {
         let version = format!("version=\"{}\",commit=\"{}\"", program::VERSION, partitions::escaped(program::COMMIT));
         page.sample(&OF_PROCESS[0], "", u8::from(is_ready));
         page.sample(&OF_PROCESS[1], &version, 1);
+        page.family(&OF_PROCESS[2]);
+        for (kind, severity, number) in &self.troubles {
+            page.sample(&OF_PROCESS[2], &format!("kind=\"{kind}\",severity=\"{severity}\""), number);
+        }
         self.lists.refresh(metrics);
         // Partitions leave a quarter of the page to the groups.
         page.bytes_max = Some(self.page_bytes_max / 4 * 3);

@@ -1,4 +1,5 @@
-//! The top of the page: what is wrong with the cluster, the worst first, and what to do about it.
+//! What is wrong with the cluster, the worst first, and what to do about it: the troubles that the metadata shows, and
+//! those that the brokers report. They are the top of the page.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +10,8 @@ use metadata::image::Broker;
 use super::View;
 use super::rows::State;
 use super::units::count;
-use crate::admin::report::{READY, Severity, Trouble};
+use crate::admin::report::{CATCHING_UP, READY};
+use crate::trouble::{Kind, Severity, Trouble};
 
 /// Number of troubles that are listed. One cause can be a trouble on every broker.
 const TROUBLES_MAX: usize = 20;
@@ -20,81 +22,85 @@ pub(super) fn find(view: &View<'_>) -> Vec<Trouble> {
     let of_partitions = [
         (
             State::NoLeader,
-            Severity::Critical,
+            Kind::NoLeader,
             "without a leader",
             "Clients can neither write nor read them. Start a broker that was last in sync.",
         ),
         (
             State::UnderMinIsr,
-            Severity::Critical,
+            Kind::UnderMinIsr,
             "with too few in-sync replicas",
             "They refuse writes with acks=-1 until enough brokers are back and have caught up.",
         ),
         (
             State::UnderReplicated,
-            Severity::Warning,
+            Kind::UnderReplicated,
             "with a replica that is not in sync",
             "Clients notice nothing. Do not stop another broker until it has caught up.",
         ),
     ];
-    for (state, severity, what, remedy) in of_partitions {
+    for (state, kind, what, remedy) in of_partitions {
         let number = view.rows.counts[state as usize];
-        found.extend((number > 0).then(|| severity.trouble(format!("{} {what}", count(number, "partition")), remedy)));
+        found.extend((number > 0).then(|| kind.trouble(format!("{} {what}", count(number, "partition")), remedy)));
     }
     found.extend(view.answers().flat_map(|(_, report)| report.troubles.iter().cloned()));
     let builds: BTreeSet<&str> = view.answers().map(|(_, report)| &*report.build).collect();
     if builds.len() > 1 || view.reports.values().any(|report| matches!(report, Err(Unanswered::EarlierBuild))) {
-        found.push(Severity::Notice.trouble("The brokers run different builds".into(), "Finish the upgrade."));
+        found.push(Kind::MixedBuilds.trouble("The brokers run different builds".into(), "Finish the upgrade."));
     }
-    found.sort_by_key(|trouble| trouble.severity);
+    found.sort_by_key(Trouble::rank);
     found
 }
 
-fn of_controller(view: &View<'_>) -> Option<Trouble> {
+pub(super) fn of_controller(view: &View<'_>) -> Option<Trouble> {
     if view.image.voters().is_empty() {
         let remedy = "It opens its data, or waits until a majority of its `peers` run. Its log says which.";
-        return Some(Severity::Critical.trouble("This broker has not joined its cluster yet".into(), remedy));
+        return Some(Kind::NoController.trouble("This broker has not joined its cluster yet".into(), remedy));
     }
     let remedy = "It reaches no majority of the voters: start them, or mend the network. Until then no leader can change, \
-                  and this page shows the last metadata that the broker knew. Try the page of another broker.";
+                  and the broker shows the last metadata that it knew. Ask another broker too. If the voters are lost \
+                  for good, see “A lost majority” in docs/members.md.";
     view.image
         .controller()
         .is_none()
-        .then(|| Severity::Critical.trouble(format!("Broker {} knows no controller", view.me.0), remedy))
+        .then(|| Kind::NoController.trouble(format!("Broker {} knows no controller", view.me.0), remedy))
 }
 
 fn of_broker(view: &View<'_>, broker: &Broker) -> Option<Trouble> {
     let host = broker.endpoints.first().map_or(String::new(), |endpoint| format!(" ({})", endpoint.host));
-    let (severity, what, remedy) = match view.reports.get(&broker.id)? {
+    let (kind, what, remedy) = match view.reports.get(&broker.id)? {
         Ok(report) if report.state == READY && broker.is_live() => return None,
         // `of_controller` has said it.
         Ok(_) if broker.id == view.me && view.image.controller().is_none() => return None,
         Ok(report) if report.state == READY => {
-            (Severity::Warning, "is fenced".into(), "Its heartbeats do not reach the controller. See its log.")
+            (Kind::BrokerDown, "is fenced".into(), "Its heartbeats do not reach the controller. See its log.")
         }
         Ok(report) if report.state.starts_with("no ") => {
-            (Severity::Warning, "knows no controller".into(), "Check its network.")
+            (Kind::BrokerDown, "knows no controller".into(), "Check its network.")
         }
-        Ok(report) => (Severity::Notice, format!("is {}", report.state), "Wait until it is ready."),
+        Ok(report) if report.state == CATCHING_UP && broker.is_live() => {
+            (Kind::BrokerCatchingUp, "is catching up".into(), "Wait until it is ready.")
+        }
+        Ok(report) => (Kind::BrokerDown, format!("is {}", report.state), "Wait until it is ready."),
         Err(Unanswered::EarlierBuild) if broker.is_live() => return None,
         Err(_) if broker.leaving.is_some() => (
-            Severity::Warning,
+            Kind::BrokerDown,
             "was stopped".into(),
             "Start it again; if it does not come back, see `journalctl -u chronik` on its machine.",
         ),
         Err(_) if broker.fenced => (
-            Severity::Warning,
+            Kind::BrokerDown,
             "is down or cut off".into(),
             "If its own page answers, it is cut off: check the network and the firewall of its peer port. Otherwise see \
              `journalctl -u chronik` on its machine.",
         ),
         Err(_) => (
-            Severity::Warning,
+            Kind::BrokerSilent,
             "does not answer".into(),
             "It has just failed, or this broker cannot reach its peer port.",
         ),
     };
-    Some(severity.trouble(format!("Broker {}{host} {what}", broker.id.0), remedy))
+    Some(kind.trouble(format!("Broker {}{host} {what}", broker.id.0), remedy))
 }
 
 /// For the title, which the browser's tab shows.
@@ -106,7 +112,7 @@ pub(super) fn headline(troubles: &[Trouble]) -> String {
 }
 
 pub(super) fn section(view: &View<'_>, troubles: &[Trouble]) -> Markup {
-    let (image, class) = (view.image, |severity| format!("{severity:?}").to_lowercase());
+    let image = view.image;
     html! {
         section #troubles {
             @if troubles.is_empty() {
@@ -116,8 +122,8 @@ pub(super) fn section(view: &View<'_>, troubles: &[Trouble]) -> Markup {
                 }
             }
             @for trouble in troubles.iter().take(TROUBLES_MAX) {
-                p .trouble.(class(trouble.severity)) {
-                    em { (class(trouble.severity)) }
+                p .trouble.(trouble.severity.name()) {
+                    em { (trouble.severity.name()) }
                     strong { (trouble.what) }
                     span { @for (place, part) in trouble.remedy.split('`').enumerate() { @if place % 2 == 1 { code { (part) } } @else { (part) } } }
                 }

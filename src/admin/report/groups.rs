@@ -45,7 +45,7 @@ impl Group {
     }
 }
 
-/// When each group with a lag has last committed something new, as far as pages have looked.
+/// When each group with a lag has last committed something new, as far as reports have looked.
 #[derive(Default)]
 pub(super) struct Progress(HashMap<Arc<str>, Mark>);
 

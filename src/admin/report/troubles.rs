@@ -4,11 +4,11 @@ use metrics::instrument::Gauge;
 use metrics::{Lists, Metrics, ShardMetrics, StoreMetrics};
 use model::BrokerId;
 use runtime::Rt;
-use serde::{Deserialize, Serialize};
 
 use super::{Group, Report};
 use crate::admin::history::Sample;
 use crate::admin::page::units::{self, count};
+use crate::trouble::{Kind, Trouble};
 
 /// A disk or a memory budget is nearly full from this share on.
 pub(in crate::admin) const FULL_SHARE: f64 = 0.9;
@@ -25,30 +25,6 @@ const TRANSACTION_AGE_SECONDS: i64 = 900;
 const EXPIRY_WARNING_SECONDS: i64 = 14 * 86_400;
 const EXPIRY_CRITICAL_SECONDS: i64 = 86_400;
 
-/// The worst comes first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(in crate::admin) enum Severity {
-    /// Clients get errors, or records are lost.
-    Critical,
-    Warning,
-    /// Expected during planned work.
-    Notice,
-}
-
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(in crate::admin) struct Trouble {
-    pub(in crate::admin) severity: Severity,
-    pub(in crate::admin) what: String,
-    /// What to do. Text between backticks is a command or a setting.
-    pub(in crate::admin) remedy: String,
-}
-
-impl Severity {
-    pub(in crate::admin) fn trouble(self, what: String, remedy: &str) -> Trouble {
-        Trouble { severity: self, what, remedy: remedy.to_owned() }
-    }
-}
-
 pub(super) fn find(
     BrokerId(me): BrokerId,
     report: &Report,
@@ -57,7 +33,7 @@ pub(super) fn find(
     lists: &Lists,
 ) -> Vec<Trouble> {
     let mut found = Vec::new();
-    let mut add = |severity: Severity, what: String, remedy: &str| found.push(severity.trouble(what, remedy));
+    let mut add = |kind: Kind, what: String, remedy: &str| found.push(kind.trouble(what, remedy));
     let sum = |gauge: fn(&ShardMetrics) -> &Gauge| metrics.shards.iter().map(|it| gauge(it).get()).sum::<i64>();
     let stored: i64 = lists.partitions().map(|it| it.counters.size.get()).sum();
     for disk in &report.disks {
@@ -71,47 +47,51 @@ pub(super) fn find(
         };
         if disk.has_failed {
             let remedy = "Its replicas are offline. The broker's log says why; mend or replace the disk, then restart the broker.";
-            add(Severity::Critical, format!("{name} has failed"), remedy);
+            add(Kind::DiskFailed, format!("{name} has failed"), remedy);
         } else if disk.refuses {
-            add(Severity::Critical, format!("{name} is {share} full, and refuses producers"), make_room);
+            add(Kind::DiskRefusing, format!("{name} is {share} full, and refuses producers"), make_room);
         } else if disk.used_share() >= FULL_SHARE {
-            add(Severity::Warning, format!("{name} is {share} full"), make_room);
+            add(Kind::DiskFilling, format!("{name} is {share} full"), make_room);
         }
     }
     if sum(|shard| &shard.disk_trouble) > 0 {
         let remedy = "Other brokers take over its partitions where they can. See its log, and `dmesg` on its machine.";
-        add(Severity::Critical, format!("A disk of broker {me} stalls, is full or cannot be read"), remedy);
+        add(Kind::DiskUnusable, format!("A disk of broker {me} stalls, is full or cannot be read"), remedy);
     }
     let recent = Sample::sum(report.history.iter().take(RECENT_SAMPLES));
     if recent.refused > 0 {
         let remedy = "Its log names the limit: `max.connections`, open files, or memory.";
-        add(Severity::Critical, format!("Broker {me} refuses connections of clients"), remedy);
+        add(Kind::ConnectionsRefused, format!("Broker {me} refuses connections of clients"), remedy);
     }
     if let Some(ms) = recent.flush.mean_ms().filter(|ms| *ms > SLOW_FLUSH_MS) {
         let remedy =
             "Producers with acks=-1 wait for it. Look for other programs on that disk, or for a failing device.";
-        add(Severity::Warning, format!("The disk of broker {me} is slow: a flush takes {}", units::millis(ms)), remedy);
+        add(Kind::DiskSlow, format!("The disk of broker {me} is slow: a flush takes {}", units::millis(ms)), remedy);
     }
     if let lost @ 1.. = sum(|shard| &shard.offsets_lost) {
         let what = format!("Broker {me} has {} that no replica has intact", count(lost, "damaged offset"));
         add(
-            Severity::Critical,
+            Kind::LostOffsets,
             what,
             "Consumers cannot read past them. `chronik-server partitions` lists them; see `accept-loss`.",
         );
     } else if let damaged @ 1.. = sum(|shard| &shard.logs_damaged) {
         let remedy =
             "It repairs them from other replicas. If this lasts, `chronik-server partitions` says what it waits for.";
-        add(Severity::Warning, format!("Broker {me} has {}", count(damaged, "damaged log")), remedy);
+        add(Kind::LogsDamaged, format!("Broker {me} has {}", count(damaged, "damaged log")), remedy);
     }
     if let offline @ 1.. = sum(|shard| &shard.logs_offline) {
         let what = format!("Broker {me} has {}", count(offline, "failed log"));
-        add(Severity::Warning, what, "Its log says why. Remove the cause, then restart the broker.");
+        add(Kind::LogsFailed, what, "Its log says why. Remove the cause, then restart the broker.");
     }
     if let busy @ 1.. = report.shards.iter().filter(|shard| shard.busy >= BUSY_SHARE).count() {
         let what =
             format!("Broker {me} has no processor time left on {busy} of {}", count(report.shards.len(), "shard"));
-        add(Severity::Warning, what, "Spread the load over more partitions, let producers batch more, or add brokers.");
+        add(
+            Kind::ShardSaturated,
+            what,
+            "Spread the load over more partitions, let producers batch more, or add brokers.",
+        );
     }
     let is_full = |used: i64, max: i64| max > 0 && used as f64 >= FULL_SHARE * max as f64;
     // Each shard has its own budgets for groups and transactions, and refuses new ones from three quarters on.
@@ -126,21 +106,25 @@ pub(super) fn find(
     ];
     for (name, _) in budgets.iter().filter(|(_, is_full)| *is_full) {
         let remedy = "It refuses new ones at the limit. Delete unused ones, or give the broker more memory.";
-        add(Severity::Warning, format!("Broker {me} has little memory left for {name}"), remedy);
+        add(Kind::MemoryBudget, format!("Broker {me} has little memory left for {name}"), remedy);
     }
     let (now, led) = (Rt::Ring.now(), lists.partitions().filter(|it| it.leader.leads()));
     if let Some(ms @ FAILOVER_LOSS_MS..) = led.map(|it| it.leader.failover_loss_ms(now)).max() {
         let what = format!("The other site is {} behind broker {me}", units::duration(ms.cast_unsigned() / 1000));
-        add(Severity::Warning, what, "A failover would lose those records. Check the link and the brokers there.");
+        add(Kind::SiteBehind, what, "A failover would lose those records. Check the link and the brokers there.");
     }
     if let Some(age @ TRANSACTION_AGE_SECONDS..) = metrics.shards.iter().map(|it| it.transaction_age.get()).max() {
         let age = units::duration(age.cast_unsigned());
         let remedy = "Consumers with read_committed wait for it. `kafka-transactions.sh list` finds it.";
-        add(Severity::Warning, format!("Broker {me} coordinates a transaction that has been open for {age}"), remedy);
+        add(
+            Kind::TransactionOpen,
+            format!("Broker {me} coordinates a transaction that has been open for {age}"),
+            remedy,
+        );
     }
     if let stuck @ 1.. = metrics.metadata.balancer_stuck_replicas.get() {
         let what = format!("{} cannot leave a draining or lost broker", count(stuck, "replica"));
-        add(Severity::Warning, what, "`chronik-server plan` says why.");
+        add(Kind::ReplicasStuck, what, "`chronik-server plan` says why.");
     }
     for (group, seconds) in stuck.iter().filter_map(|it| Some((it, it.stuck_seconds?))) {
         let (time, lag) = (units::duration(seconds), count(group.lag, "record"));
@@ -150,7 +134,7 @@ pub(super) fn find(
             "See the logs of its consumers. If they show nothing, look for an open transaction."
         };
         add(
-            Severity::Warning,
+            Kind::GroupStuck,
             format!(
                 "Group “{}” has committed nothing for {time} or more, and is {lag} behind in {}",
                 group.id, group.topics
@@ -166,17 +150,17 @@ fn of_store(me: i32, store: &StoreMetrics) -> impl Iterator<Item = Trouble> {
     let failed = (store.reload_failed.get() > 0).then(|| {
         let remedy =
             "It goes on with the earlier ones, but would not start again. Its log names the file and the fault.";
-        Severity::Warning.trouble(format!("Broker {me} cannot use the changed files of “{}”", store.name), remedy)
+        Kind::ReloadFailed.trouble(format!("Broker {me} cannot use the changed files of “{}”", store.name), remedy)
     });
     // A file of users has no time of expiry.
     let left = Some(store.expires.get()).filter(|at| *at > 0).map(|at| at - Rt::Ring.wall_ms() / 1000);
     let expiring = left.filter(|left| *left < EXPIRY_WARNING_SECONDS).map(|left| {
         let when =
             u64::try_from(left).map_or("has expired".into(), |left| format!("expires in {}", units::duration(left)));
-        let severity = if left < EXPIRY_CRITICAL_SECONDS { Severity::Critical } else { Severity::Warning };
+        let kind = if left < EXPIRY_CRITICAL_SECONDS { Kind::CertificateExpired } else { Kind::CertificateExpiring };
         let remedy =
             "No new connection succeeds with an expired one. Replace its files: the broker loads them by itself.";
-        severity.trouble(format!("The certificate of “{}” on broker {me} {when}", store.name), remedy)
+        kind.trouble(format!("The certificate of “{}” on broker {me} {when}", store.name), remedy)
     });
     failed.into_iter().chain(expiring)
 }

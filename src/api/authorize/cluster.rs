@@ -54,7 +54,7 @@ whole! {
     UpdateFeaturesRequest => UpdateFeaturesResponse: Alter on cluster, else at_top!(UpdateFeaturesResponse);
 }
 
-/// Anyone may learn the brokers. The balancer's report names topics.
+/// Anyone may learn the brokers. The balancer's report names topics, and troubles name groups and paths.
 impl Authorize for DescribeClusterRequest {
     type Answer = DescribeClusterResponse;
 

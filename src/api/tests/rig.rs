@@ -90,6 +90,7 @@ impl Rig {
             fetch_sessions: FetchSessions::new(shard.clone()),
             batch_checks: BatchChecks::new(true),
             security: crate::security::Security::start(&config, &Arc::default(), [0; 32]).expect("there are no files"),
+            admin: Default::default(),
             login_lines: Default::default(),
             closing_lines: Default::default(),
             rt,

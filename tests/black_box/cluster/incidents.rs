@@ -27,9 +27,15 @@ fn the_subcommands_say_what_is_wrong_while_brokers_fail() {
     eventually(LIMIT, "broker 1 is fenced", || (page.json("health")["fenced_brokers"] == json!([1])).then_some(()));
     let health = page.try_run("Is the cluster healthy?", 0);
     assert_eq!(health.status.code(), TROUBLE);
-    for problem in ["1 partition without a leader", "3 partitions with a replica that is not", "cut off: 1"] {
+    for problem in
+        ["1 partition without a leader", "3 partitions with a replica that is not", "Broker 1 (localhost) is down"]
+    {
         assert!(health.stdout.contains(problem), "{}", health.stdout);
     }
+    let down = "chronik_troubles{kind=\"broker-down\",severity=\"warning\"}";
+    eventually(LIMIT, "the controller alone counts the broker", || {
+        (cluster[2].metric(down)? + cluster[3].metric(down)? == 1.0).then_some(())
+    });
     let partitions = page.try_run("Which partitions?", 0);
     let states: Vec<_> = partitions.stdout.lines().skip(1).filter_map(|line| line.split_whitespace().nth(1)).collect();
     assert_eq!(states, ["no-leader", "under-replicated", "under-replicated", "under-replicated"]);

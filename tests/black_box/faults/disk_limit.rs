@@ -94,6 +94,13 @@ fn a_disk_at_its_limit_refuses_producers_or_has_the_oldest_segments_deleted() {
     cluster[3].await_logged("refuse producers until it is at 45 %");
     cluster[1].await_logged("a disk of broker 3 is at its limit");
     cluster.await_in_sync(&NODES);
+    let health = page.json("health");
+    assert_eq!(
+        (&health["healthy"], &health["troubles"][0]["kind"]),
+        (&false.into(), &"disk-refusing".into()),
+        "{health}"
+    );
+    assert_eq!(cluster[3].metric("chronik_troubles{kind=\"disk-refusing\",severity=\"critical\"}"), Some(1.0));
     assert_eq!([offsets(&bootstrap, "old", 0), offsets(&bootstrap, "new", 0)], [(0, 12), (0, written)]);
 
     assert_eq!(leader.alter_config((BROKER, ""), SET, "log.dir.usage.policy", "delete-oldest").0, 0);
