@@ -40,5 +40,8 @@ pub(crate) const RAFT_QUEUE_BYTES_MAX: usize = 32 << 20;
 /// Longest time for connecting and the handshake between two brokers; then the peer is dialed again.
 pub(crate) const PEER_HELLO_MAX: Duration = Duration::from_secs(2);
 
+/// How long an address of a host may be silent before the next one is tried too, as RFC 8305 recommends.
+pub(crate) const NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(250);
+
 /// Longest wait for a read index. It allows for the two round trips of a broker in a distant site.
 pub const READ_INDEX_MAX: Duration = Duration::from_secs(1);

@@ -11,6 +11,7 @@ use std::net::SocketAddr;
 use std::sync::{Mutex, PoisonError};
 
 use futures_lite::future::or;
+use futures_util::stream::{FuturesUnordered, StreamExt};
 use model::BrokerId;
 use net::peer_frame::{self, PeerFrameError, PeerFrameReader};
 use net::stream::{Net, ReadHalf, WriteHalf};
@@ -111,29 +112,22 @@ impl Dialer {
             rt.sleep(limits::PEER_HELLO_MAX).await;
             Err(DialError::TimedOut)
         };
-        let each_in_turn = async {
-            let mut failed = Vec::new();
-            for ip in self.net.resolve(host).await? {
-                match self.connect(rt, host, SocketAddr::new(ip, port), hello, frame_bytes_max).await {
-                    // A host name may resolve to addresses that the peer does not listen on, such as IPv6 addresses.
-                    Err(DialError::Io(error)) => failed.push(error),
-                    outcome => return outcome,
-                }
-            }
-            Err(most_telling_error(failed))
+        let dialed = async {
+            let addresses = self.net.resolve(host).await?.into_iter().map(|ip| SocketAddr::new(ip, port));
+            let greet = |address, halves| self.handshake(rt, (host, address), halves, hello, frame_bytes_max);
+            first_to_answer(rt, &self.net, addresses.collect(), greet).await
         };
-        or(each_in_turn, late).await
+        or(dialed, late).await
     }
 
-    async fn connect(
+    async fn handshake(
         &self,
         rt: &Rt,
-        host: &str,
-        address: SocketAddr,
+        (host, address): (&str, SocketAddr),
+        halves: (ReadHalf, WriteHalf),
         hello: &Hello,
         frame_bytes_max: usize,
     ) -> Result<Connection, DialError> {
-        let halves = self.net.connect(address).await?;
         let Some(tls) = &self.tls else { return greet(halves, hello, frame_bytes_max).await };
         // Every dial tries TLS first, so the connections to a peer are encrypted as soon as it has restarted with TLS.
         let failure = match net::stream::tls::connect(rt, halves, (tls.client)(), host, Urgency::Peer).await {
@@ -161,6 +155,36 @@ impl Dialer {
             tracing::warn!("{line}");
         }
         Ok(connection)
+    }
+}
+
+/// Connects to one address of a host after the other, without waiting long for a silent one (RFC 8305). Only one
+/// connection is greeted at a time: a second hello would replace the stream of the first.
+async fn first_to_answer<T, F: Future<Output = Result<T, DialError>>>(
+    rt: &Rt,
+    net: &Net,
+    addresses: Vec<SocketAddr>,
+    greet: impl Fn(SocketAddr, (ReadHalf, WriteHalf)) -> F,
+) -> Result<T, DialError> {
+    let (mut left, mut connecting, mut failed) = (addresses.into_iter(), FuturesUnordered::new(), Vec::new());
+    loop {
+        connecting.extend(left.next().map(|address| async move { (address, net.connect(address).await) }));
+        if connecting.is_empty() {
+            return Err(most_telling_error(failed));
+        }
+        let next_is_due = async {
+            match left.len() {
+                0 => std::future::pending().await,
+                _ => rt.sleep(limits::NEXT_ADDRESS_AFTER).await,
+            }
+            None
+        };
+        let Some((address, connected)) = or(connecting.next(), next_is_due).await else { continue };
+        match async { greet(address, connected?).await }.await {
+            // A host name may resolve to addresses that the peer does not listen on, such as IPv6 addresses.
+            Err(DialError::Io(error)) => failed.push(error),
+            outcome => return outcome,
+        }
     }
 }
 
@@ -206,9 +230,41 @@ async fn greet(
 
 #[cfg(test)]
 mod tests {
+    use std::cell::Cell;
     use std::io::ErrorKind::{AddrNotAvailable, ConnectionRefused, ConnectionReset};
+    use std::net::IpAddr;
+    use std::rc::Rc;
+    use std::time::Duration;
+
+    use net::stream::sim::{SimNet, SimNetOptions};
+    use runtime::sim::SimRuntime;
 
     use super::*;
+
+    #[test]
+    fn a_silent_address_delays_the_next_one_only_briefly() {
+        let (runtime, sim) = (SimRuntime::new(1), SimNet::new(1, SimNetOptions::default()));
+        let [me, silent, closed, open] = [1, 2, 3, 4].map(|host| SocketAddr::new(IpAddr::from([10, 0, 0, host]), 9192));
+        let [net, _, _, peer] = [me, silent, closed, open].map(|address| sim.host(address.ip()));
+        let _listener = peer.listen(open, 8).expect("the port is free");
+        sim.cut(me.ip(), silent.ip());
+        let ((_executor, rt), reached) = (runtime.new_executor("dialer"), Rc::new(Cell::new(None)));
+        let result = reached.clone();
+        rt.clone().spawn(async move {
+            let greet = |address, _| async move { Ok(address) };
+            result.set(first_to_answer(&rt, &net, vec![silent, closed, open], greet).await.ok());
+        });
+        runtime.run_ready();
+        while reached.get().is_none() {
+            let due = [runtime.next_due(), sim.next_due()].into_iter().flatten().min().expect("the dial goes on");
+            let due = due.max(runtime.now_ns());
+            assert!(Duration::from_nanos(due) < 2 * limits::NEXT_ADDRESS_AFTER, "a refusal needs no wait");
+            sim.run_due(due);
+            runtime.run_due(due);
+            runtime.run_ready();
+        }
+        assert_eq!(reached.get(), Some(open));
+    }
 
     #[test]
     fn a_port_counts_as_closed_only_if_every_available_address_refuses() {
