@@ -3,6 +3,8 @@
 //! *Which core*: metadata.
 //! *Invariants*: an initial voter that `--peers` names is dialed there. Any other member is dialed at the address with
 //! which it has introduced itself, or else registered. If DNS has led to the broker, that address is tried first.
+//! Until a member has been reached in this way, its address in `--peers` is tried too: the stored ones are all wrong
+//! after a whole cluster has moved.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,6 +31,9 @@ pub struct Peers {
     pub(super) discovery: Option<Rc<Discovery>>,
     /// Those of other members.
     learnt: RefCell<BTreeMap<BrokerId, PeerAddress>>,
+    /// The members that have answered at their known addresses. `--peers` may have an outdated one, and waiting for
+    /// that would delay every dial.
+    reached: RefCell<BTreeSet<BrokerId>>,
     /// `None` until this broker is a member.
     introduction: RefCell<Option<Introduction>>,
 }
@@ -43,6 +48,7 @@ impl Peers {
             listed,
             discovery: None,
             learnt: RefCell::default(),
+            reached: RefCell::default(),
             introduction: RefCell::default(),
         }
     }
@@ -88,11 +94,22 @@ impl Peers {
     /// See [`DialError`].
     pub async fn dial(&self, to: BrokerId, purpose: Purpose, frame_bytes_max: usize) -> Result<Connection, DialError> {
         let found = self.discovery.as_ref().and_then(|discovery| discovery.address_of(to));
-        let known = self.known_address(to).filter(|known| Some(known) != found.as_ref());
+        let listed = self.listed.get(&to).filter(|_| !self.reached.borrow().contains(&to));
+        let (known, mut addresses) = (self.known_address(to), Vec::new());
+        for address in [found.as_ref(), known.as_ref(), listed].into_iter().flatten() {
+            if !addresses.contains(&address) {
+                addresses.push(address);
+            }
+        }
         let mut failure = None;
-        for address in found.iter().chain(&known) {
+        for address in addresses {
             match self.dial_at(address, to, purpose, frame_bytes_max).await {
-                outcome @ (Ok(_) | Err(DialError::Removed(_))) => return outcome,
+                outcome @ (Ok(_) | Err(DialError::Removed(_))) => {
+                    if Some(address) == known.as_ref() {
+                        self.reached.borrow_mut().insert(to);
+                    }
+                    return outcome;
+                }
                 // A refusal fences the broker at once, so it counts only if every address refuses.
                 Err(error) => failure = failure.filter(|it| !matches!(it, DialError::NobodyListens)).or(Some(error)),
             }
