@@ -24,8 +24,7 @@ struct Chunk {
     session: u32,
     done: ReadDone,
     dir: Rc<LogDir>,
-    /// Producers wait for the follower.
-    is_awaited: bool,
+    urgency: Urgency,
     /// Producers wait, or the log grows so fast that the follower would hardly catch up.
     is_urgent: bool,
 }
@@ -48,14 +47,16 @@ pub(super) async fn run(leaders: Rc<Leaders>, stream: Rc<StreamToFollower>) {
         };
         let begun = leaders.cx.rt.now();
         let Some(chunk) = leaders.read_for(&stream, id).await else { continue };
-        let Chunk { session, done, dir, is_awaited, is_urgent } = chunk;
+        let Chunk { session, done, dir, urgency, is_urgent } = chunk;
         let bytes = done.records.len();
         in_flight.push_back((id, session, done.next_offset));
         stream.state.borrow_mut().disk_chunk = Some((id, session, done));
         stream.wake_sender.notify();
         let mut bytes_per_second = f64::MAX;
-        if !is_awaited {
+        if urgency.obeys_throttles() {
             held_until = leaders.spend(stream.broker, bytes).await;
+        }
+        if urgency != Urgency::Awaited {
             bytes_per_second =
                 leaders.cx.running(&leaders.cx.image()).broker().replica_catch_up_bytes_per_second_max as f64;
         }
@@ -75,14 +76,13 @@ pub(super) async fn run(leaders: Rc<Leaders>, stream: Rc<StreamToFollower>) {
 }
 
 impl Leaders {
-    /// Lets the partitions whose producers have begun to wait pass the throttle.
+    /// Lets the partitions pass that the throttle no longer applies to, such as those whose producers have begun to wait.
     fn hasten(&self, stream: &StreamToFollower) {
         let table = self.replicas.table();
-        let leader = |id| table.get(id).and_then(|replica| replica.role.leader());
-        stream
-            .state
-            .borrow_mut()
-            .hasten(|id| leader(id).is_some_and(|it| it.replica_status().waits_for(stream.broker)));
+        stream.state.borrow_mut().hasten(|id| match &table.get(id)?.role {
+            Role::Leader(leading) => Some(self.urgency(id, leading, stream.broker)),
+            Role::Follower(_) => None,
+        });
     }
 
     /// Reads the records that a partition's follower needs next. `None`: the follower needs none, or the log
@@ -94,18 +94,20 @@ impl Leaders {
                 state.open.get(&id).filter(|progress| progress.is_reading)?.cursor;
             (session, next_offset, leader_epoch)
         };
-        let (planned, dir, log_end, is_awaited) = {
+        let (planned, dir, log_end, urgency) = {
             let table = &mut *self.replicas.table_mut();
             let replica = table.get_mut(id)?;
-            let (is_awaited, log_end) = match &replica.role {
+            let (urgency, log_end) = match &replica.role {
                 Role::Leader(leading) if leading.leader.leader_epoch() == leader_epoch => {
-                    (leading.urgency_of(stream.broker) == Urgency::Awaited, leading.end_for(stream.broker).max(offset))
+                    (self.urgency(id, leading, stream.broker), leading.end_for(stream.broker).max(offset))
                 }
                 Role::Leader(_) | Role::Follower(_) => return None,
             };
-            let bytes_max = if is_awaited { limits::REPLICA_READ_BYTES } else { self.chunk_bytes(stream.broker) };
-            (replica.plan_read(offset..log_end, bytes_max, true), replica.dir.clone(), log_end, is_awaited)
+            let bytes_max =
+                if urgency.obeys_throttles() { self.chunk_bytes(stream.broker) } else { limits::REPLICA_READ_BYTES };
+            (replica.plan_read(offset..log_end, bytes_max, true), replica.dir.clone(), log_end, urgency)
         };
+        let is_awaited = urgency == Urgency::Awaited;
         let done = match planned {
             Ok(read) if is_awaited => read.execute().await,
             Ok(read) => read.execute_paced().await,
@@ -122,7 +124,7 @@ impl Leaders {
                 let before = stream.state.borrow_mut().at(id, session)?.log_end_at_read.replace(log_end);
                 let appended = log_end - before.unwrap_or(log_end);
                 let is_urgent = is_awaited || 2 * appended > done.next_offset - offset;
-                Some(Chunk { session, done, dir, is_awaited, is_urgent })
+                Some(Chunk { session, done, dir, urgency, is_urgent })
             }
             Err(error) => {
                 // Retention has deleted the records meanwhile. The follower requests a new session, and is told where

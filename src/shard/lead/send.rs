@@ -91,8 +91,8 @@ impl Leaders {
         if cursor.next_offset >= end_offset || cursor.in_flight_bytes >= stream.window.partition_bytes {
             return Added::Nothing;
         }
-        let urgency = leading.urgency_of(stream.broker);
-        if !log.holds_in_memory(cursor.next_offset) || urgency != Urgency::Awaited && self.is_throttled(stream.broker) {
+        let urgency = self.urgency(id, leading, stream.broker);
+        if !log.holds_in_memory(cursor.next_offset) || urgency.obeys_throttles() && self.is_throttled(stream.broker) {
             return Added::OnDisk(urgency);
         }
         let before = frame.body().len();

@@ -1,6 +1,8 @@
 //! Keeps the copying to replicas outside the ISR within the operator's limits for this broker and for the follower's.
 //!
-//! *Invariants*: a follower's limit is divided equally among the brokers that it copies from.
+//! *Invariants*: the limits apply to replicas that a move adds, to asynchronous ones, and to those that their topic names.
+//! Tools leave rates set, and those must not slow a broker that returns.
+//! A follower's limit is divided equally among the brokers that it copies from.
 //! *Not here*: the sum over this broker's shards (`server::metadata_core::throttle`).
 //! *Why* the leaders keep the follower's limit: they push the records, and a follower that read its stream more slowly
 //! would also delay the partitions in which it is in sync.
@@ -10,11 +12,13 @@ use std::time::Duration;
 
 use config::running::Throttles;
 use metadata::image::Image;
-use model::{BrokerId, Monotonic};
+use model::{BrokerId, Monotonic, PartitionId};
 
 use super::Leaders;
 use crate::limits;
 use crate::message::Copied;
+use crate::shard::replicas::Leading;
+use crate::shard::streams::to_follower::Urgency;
 
 /// The brokers that each follower copies from are counted at most this often, because that visits every partition.
 const RECOUNT: Duration = Duration::from_secs(1);
@@ -43,7 +47,31 @@ impl Sources {
     }
 }
 
+/// Whether a value of `*.replication.throttled.replicas` names a replica.
+fn names(list: &str, partition: i32, broker: BrokerId) -> bool {
+    list.split(',').map(str::trim).any(|entry| match entry.split_once(':') {
+        Some((index, id)) => index.parse() == Ok(partition) && id.parse() == Ok(broker.0),
+        None => entry == "*",
+    })
+}
+
 impl Leaders {
+    pub(super) fn urgency(&self, id: PartitionId, leading: &Leading, follower: BrokerId) -> Urgency {
+        match leading.urgency_of(follower) {
+            Urgency::Behind if self.is_throttled(follower) && self.is_selected(id, follower) => Urgency::Throttled,
+            urgency => urgency,
+        }
+    }
+
+    fn is_selected(&self, id: PartitionId, follower: BrokerId) -> bool {
+        let image = self.cx.image();
+        let (Some(topic), Some(partition)) = (image.topic(id.topic_id), image.partition(id)) else { return false };
+        let is_named = |config, broker| topic.configs.get(config).is_some_and(|list| names(list, id.partition, broker));
+        partition.asynchronous.contains(&follower)
+            || is_named("leader.replication.throttled.replicas", self.cx.me)
+            || is_named("follower.replication.throttled.replicas", follower)
+    }
+
     pub(super) fn is_throttled(&self, follower: BrokerId) -> bool {
         Throttles::between(&self.cx.image(), self.cx.me, follower).lowest().is_some()
     }
@@ -69,5 +97,16 @@ impl Leaders {
         let whole = Throttles::between(&image, self.cx.me, follower);
         let share = |rate: u64| rate.div_ceil(self.sources.borrow_mut().count(follower, &image, self.cx.rt.now()));
         Throttles { follower: whole.follower.map(share), ..whole }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_list_names_all_replicas_or_pairs_of_partition_and_broker() {
+        let named = ["*", "0:1, 2:3,", "", "3:2,2:30,12:3"].map(|list| names(list, 2, BrokerId(3)));
+        assert_eq!(named, [true, true, false, false]);
     }
 }

@@ -72,7 +72,7 @@ pub(crate) struct State {
     /// The partitions whose high watermark or log start offset has changed since it was last sent.
     pub(crate) moved: Vec<PartitionId>,
     /// Partitions whose followers need records from the task that reads the disk, for each [`Urgency`].
-    to_read: [VecDeque<PartitionId>; 3],
+    to_read: [VecDeque<PartitionId>; 4],
     /// The records that were read from the disk for a partition from `to_read`, and the session that they are for.
     pub(crate) disk_chunk: Option<(PartitionId, u32, ReadDone)>,
     pub(crate) in_flight_bytes: usize,
@@ -87,8 +87,16 @@ pub(crate) enum Urgency {
     Awaited,
     /// The partition has one copy too few until the follower is in sync again.
     Behind,
+    /// As `Behind`, but a throttle applies to the replica.
+    Throttled,
     /// A reassignment adds the follower.
     Added,
+}
+
+impl Urgency {
+    pub(crate) fn obeys_throttles(self) -> bool {
+        matches!(self, Urgency::Throttled | Urgency::Added)
+    }
 }
 
 /// An answer to a session request, or a notice about a session.
@@ -357,24 +365,29 @@ impl State {
     }
 
     /// Takes the partition to read next, unless the last chunk is still unsent. While a throttle holds the stream back,
-    /// only partitions with waiting producers are read.
+    /// only the partitions that it does not apply to are read.
     pub(crate) fn next_to_read(&mut self, is_held: bool) -> Option<PartitionId> {
         let queues = if self.disk_chunk.is_some() {
             0
         } else if is_held {
-            1
+            Urgency::Throttled as usize
         } else {
             self.to_read.len()
         };
         self.to_read[..queues].iter_mut().find_map(VecDeque::pop_front)
     }
 
-    /// Moves the queued partitions whose producers have begun to wait ahead of the others.
-    pub(crate) fn hasten(&mut self, is_awaited: impl Fn(PartitionId) -> bool) {
-        let [awaited, others @ ..] = &mut self.to_read;
-        for queue in others {
-            awaited.extend(queue.iter().filter(|id| is_awaited(**id)));
-            queue.retain(|id| !is_awaited(*id));
+    /// Moves the queued partitions that no throttle applies to any more ahead of the others.
+    pub(crate) fn hasten(&mut self, urgency: impl Fn(PartitionId) -> Option<Urgency>) {
+        let (free, held) = self.to_read.split_at_mut(Urgency::Throttled as usize);
+        for queue in held {
+            queue.retain(|id| match urgency(*id).filter(|urgency| !urgency.obeys_throttles()) {
+                Some(urgency) => {
+                    free[urgency as usize].push_back(*id);
+                    false
+                }
+                None => true,
+            });
         }
     }
 

@@ -12,11 +12,12 @@ use crate::support::cluster::{Cluster, LIMIT, NODES};
 use crate::support::load::{at_offset, config, create_topic, read_all};
 use crate::support::members::Group;
 use crate::support::pump::Pump;
-use crate::support::wire::{BROKER, DELETE, SET, batch};
+use crate::support::wire::{BROKER, DELETE, SET, TOPIC, batch};
 use crate::support::{eventually, temporary_folder};
 
 const LEADER_RATE: &str = "leader.replication.throttled.rate";
 const FOLLOWER_RATE: &str = "follower.replication.throttled.rate";
+const THROTTLED: &str = "follower.replication.throttled.replicas";
 const RECORD_BYTES: usize = 20_000;
 
 /// Creates a topic of one partition on these brokers, with this many large records.
@@ -95,6 +96,26 @@ fn a_throttle_limits_all_copies_of_a_broker_together_and_no_producer() {
     assert_eq!(cluster[3].connect().alter_config((BROKER, ""), DELETE, FOLLOWER_RATE, "").0, 0);
     cluster.await_reassigned(3);
     assert_eq!(read_all(&cluster.bootstrap(), "b", 0).len(), 25);
+}
+
+#[test]
+fn a_forgotten_rate_slows_a_returning_broker_only_in_topics_that_name_it() {
+    let mut cluster = Cluster::start();
+    for rate in [LEADER_RATE, FOLLOWER_RATE] {
+        assert_eq!(cluster[1].connect().alter_config((BROKER, ""), SET, rate, "1").0, 0);
+    }
+    cluster[1].connect().create_topic_on("named", &NODES, &[(THROTTLED, "0:3")]);
+    cluster[1].connect().create_topic_on("free", &NODES, &[]);
+    assert!(cluster[3].stop(LIMIT).success());
+    (0..10).for_each(|_| ["named", "free"].iter().for_each(|it| cluster.produce(1, it, 0, -1, &[7; RECORD_BYTES])));
+    cluster.launch_only(&[3]);
+    let behind = || {
+        let topics = cluster.metadata(1).topics.into_iter().filter(|it| it.partitions[0].isr_nodes.len() < 3);
+        Vec::from_iter(topics.filter_map(|it| Some(it.name?.to_string())))
+    };
+    eventually(LIMIT, "only the named replica is behind", || (behind() == ["named"]).then_some(()));
+    assert_eq!(cluster[1].connect().alter_config((TOPIC, "named"), DELETE, THROTTLED, "").0, 0);
+    cluster.await_ready(&[3]);
 }
 
 #[test]
