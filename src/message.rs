@@ -29,7 +29,7 @@ use crate::limits::MemoryLeft;
 
 pub(crate) use directories::{
     CheckDirectories, DirectoryMove, DirectoryStart, DirectoryState, FreeSpace, ListMoves, MoveError, MoveReplicas,
-    OldestSegments, PauseFollowing, ResumeFollowing, TakeOver,
+    OldestSegments, PauseFollowing, ReplaceLost, ResumeFollowing, TakeOver,
 };
 pub(crate) use records::*;
 pub(crate) use subscriptions::*;
@@ -156,6 +156,10 @@ calls! {
         PauseFollowing(PauseFollowing) -> Option<LeaderEpoch>,
         /// Follow again. If the replica's directory has changed, it begins there with an empty log.
         ResumeFollowing(ResumeFollowing) -> (),
+        /// Open replicas that have lost their data directories in the new ones, with empty logs.
+        ReplaceLost(ReplaceLost) -> (),
+        /// Report where the logs of partitions without a leader end.
+        DescribeReplicas(metadata_request::DescribeReplicas) -> Vec<metadata::controller::ReplicaLog>,
         /// The shard takes over a follower's replication stream, or a connection for repairs or calls, and replies when it ends.
         ReplicaStream(ReplicaStream) -> (),
     }

@@ -236,6 +236,15 @@ impl Shard {
                 self.dirs.set_places(call.1.clone());
                 self.serve_in_task(caller, call, async |shard, call| shard.assigner.resume(call.0).await);
             }
+            ShardRequest::ReplaceLost(call) => {
+                self.dirs.set_places(call.1.clone());
+                self.serve_in_task(caller, call, async |shard, call| shard.assigner.replace_lost(call.0).await);
+            }
+            ShardRequest::DescribeReplicas(call) => self.serve_in_task(caller, call, async |shard, call| {
+                // The replicas may be about to be opened, or to change their roles.
+                let _assigned = shard.assigner.assigning.lock().await;
+                call.partitions.iter().map(|(id, leader_epoch)| shard.replicas.log_in(*id, *leader_epoch)).collect()
+            }),
             ShardRequest::CheckDirectories(call) => caller.reply::<CheckDirectories>(self.dirs.check(&call.0)),
             ShardRequest::ReplicaStream(call) => {
                 self.serve_in_task(caller, call, async |shard, call| match call.hello.purpose {

@@ -2,7 +2,8 @@
 //!
 //! *Behaviour*: a preferred election makes the preferred replica the leader if it is in sync. An unclean election gives
 //! a leader to each partition without one, whatever the topic's config says, because the operator has asked for it
-//! (KIP-460). The response is sent once this broker has applied the change.
+//! (KIP-460): the live replica with the longest log, or an empty one in the place of a replica whose disk was replaced.
+//! It waits some seconds for the replicas' reports. The response is sent once this broker has applied the change.
 //! *Versions*: 0 to 2. Version 0 has only preferred elections.
 
 use kafka_protocol::ResponseError;
@@ -29,7 +30,7 @@ pub(super) async fn run(context: &RequestContext, request: ElectLeadersRequest) 
             return refuse(version, partitions, code, &format!("there is no election of type {other}"));
         }
     };
-    let change = ElectLeaders { partitions: partitions.clone(), election };
+    let change = ElectLeaders { partitions: partitions.clone(), election, reports: Vec::new() };
     match context.broker.change_metadata(change, timeout(request.timeout_ms)).await {
         Ok(outcomes) => {
             let refusals = outcomes

@@ -294,7 +294,9 @@ impl KafkaCode for ElectLeaderError {
             ElectLeaderError::UnknownPartition(_) => ResponseError::UnknownTopicOrPartition,
             ElectLeaderError::NotNeeded => ResponseError::ElectionNotNeeded,
             ElectLeaderError::PreferredLeaderNotAvailable => ResponseError::PreferredLeaderNotAvailable,
-            ElectLeaderError::EligibleLeadersNotAvailable => ResponseError::EligibleLeadersNotAvailable,
+            ElectLeaderError::EligibleLeadersNotAvailable | ElectLeaderError::Unanswered(_) => {
+                ResponseError::EligibleLeadersNotAvailable
+            }
         };
         error.code()
     }

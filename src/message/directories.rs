@@ -67,6 +67,8 @@ impl OldestSegments {
 pub struct PauseFollowing(pub PartitionId);
 /// See [`super::ShardRequest::ResumeFollowing`].
 pub struct ResumeFollowing(pub PartitionId, pub Arc<Places>);
+/// See [`super::ShardRequest::ReplaceLost`].
+pub struct ReplaceLost(pub Vec<PartitionId>, pub Arc<Places>);
 /// See [`super::MetadataRequest::MoveReplicas`]. The partition is `None` if it does not exist.
 pub struct MoveReplicas(pub Vec<(Option<PartitionId>, Arc<Path>)>);
 /// See [`super::MetadataRequest::ListMoves`].

@@ -15,6 +15,7 @@ mod load;
 mod memory;
 mod peer_listener;
 mod readable;
+mod replica_logs;
 mod session;
 mod shards;
 mod throttle;
@@ -127,6 +128,7 @@ async fn start(world: &World, setup: &Setup, mesh: &Mesh, control: &OnceCell<Ser
     let Group { node, control: forwarding, peer_listener, initial_voters } =
         group::form(world, setup, &mut data_dir, &me).await?;
     world.rt.spawn(exit_on_failure(node.clone(), world.rt.clone()));
+    world.rt.spawn(forwarding.clone().hold_configured_elections());
     admin::serve(&world.rt, &setup.admin, &node, &forwarding);
     let identity = data_dir.identity().clone();
     setup.metrics.process.health.set_cluster_id(identity.cluster_id.clone().unwrap_or_default());
@@ -139,12 +141,10 @@ async fn start(world: &World, setup: &Setup, mesh: &Mesh, control: &OnceCell<Ser
         Session::begin(&world.rt, node.clone(), forwarding.clone(), me, interval, setup.metrics.clone()).await?;
     assert!(control.set((forwarding.clone(), directories.clone())).is_ok(), "the core starts once");
     let image = shards::begin(world, setup, mesh, &directories, &node, &session).await?;
-    readable::serve(
-        &forwarding,
-        mesh.clone(),
-        node.clone(),
-        ShardMap::local(&image, BrokerId(identity.node_id), setup.shards),
-    );
+    let map = ShardMap::local(&image, BrokerId(identity.node_id), setup.shards);
+    readable::serve(&forwarding, mesh.clone(), node.clone(), map);
+    replica_logs::serve(&forwarding, mesh.clone(), node.clone(), directories.clone(), map);
+    world.rt.spawn(directories.clone().replace_lost(mesh.clone()));
     let session = peer_listener.map(|peer_listener| {
         peer_listener.open_shards(mesh.clone());
         session

@@ -25,6 +25,7 @@ mod watch;
 use std::cell::{Cell, Ref, RefCell, RefMut};
 use std::rc::Rc;
 
+use metadata::controller::{LogEnd, ReplicaLog};
 use model::{IsrProposal, LeaderEpoch, Monotonic, PartitionId};
 use replication::Effects;
 use runtime::local::Notify;
@@ -159,6 +160,20 @@ impl Replicas {
             Some(epoch) if epoch > replica.role.leader_epoch() => Err(FetchError::UnknownLeaderEpoch),
             Some(_) | None if replica.role.serves() || may_follow && replica.role.leader().is_none() => Ok(replica),
             Some(_) | None => Err(not_led()),
+        }
+    }
+
+    /// What a replica holds of a partition that has no leader in `leader_epoch`. Until the replica has reached that
+    /// epoch, an earlier leader may still change its log.
+    pub(super) fn log_in(&self, id: PartitionId, leader_epoch: LeaderEpoch) -> ReplicaLog {
+        match self.table().get(id) {
+            _ if self.has_failed(id) => ReplicaLog::Failed,
+            Some(replica) if replica.role.leader_epoch() == leader_epoch => {
+                let (start, end_offset) = (replica.role.offsets().log_start().0, replica.role.offsets().log_end().0);
+                let last_epoch = replica.log.epochs().epoch_at(end_offset - 1).filter(|_| start < end_offset);
+                ReplicaLog::Open(LogEnd { last_epoch, end_offset })
+            }
+            Some(_) | None => ReplicaLog::Unknown,
         }
     }
 

@@ -18,6 +18,7 @@ impl Config {
             replication_factor_default: defaults.replication_factor,
             min_insync_replicas_default: usize::try_from(defaults.min_insync_replicas).unwrap_or(1),
             changed: ElectionConfigs::default(),
+            asks_replicas: false,
             session: Duration::from_millis(broker.broker_session_timeout_ms),
             balance_interval: broker
                 .auto_leader_rebalance_enable

@@ -287,6 +287,8 @@ pub enum Reason {
     Damaged = 40,
     /// Logs that had failed to open are repaired.
     Repaired = 41,
+    /// `unclean.leader.election.enable` lets the replicas with the longest logs lead.
+    LongestLog = 65,
 }
 
 #[derive(Clone, PartialEq, Eq, prost::Oneof)]

@@ -43,6 +43,7 @@ mod refusals;
 mod succession;
 mod topics;
 mod transactions_topic;
+mod unclean;
 mod upgrade;
 mod voters;
 
@@ -59,9 +60,8 @@ pub use defaults::{CLUSTER_WIDE, ElectionConfigs, declare_defaults, declare_sett
 pub use deletion::{DeleteTopicError, DeletedTopic, TopicRef};
 pub use deletion::{delete_topics, hide_topics, make_room, purge_topics, purging_replicas_of, undelete_topic};
 pub use directories::{MissingLog, can_do_without, hand_over_replicas, release_replica, report_missing_logs};
-pub(crate) use elections::ElectLeadersOutcome;
 pub use elections::elect_leaders;
-pub use elections::{ElectLeaderError, Election, PartitionName, balance};
+pub use elections::{ElectLeaderError, ElectLeadersOutcome, Election, PartitionName, balance};
 pub use hand_over::hand_over;
 pub use isr::alter_isr;
 pub use liveness::Liveness;
@@ -79,6 +79,7 @@ pub use refusals::Refusals;
 pub use topics::{CreateTopicError, CreatedTopic, ManualAssignment};
 pub use topics::{NewTopic, create_topics};
 pub use transactions_topic::{TransactionsTopic, create_transactions_topic, transactions_topic};
+pub use unclean::{LogEnd, ReplicaLog, ReplicaReport};
 pub use upgrade::{Build, raise_level, raise_level_if_due};
 pub(crate) use voters::BindVoterError;
 pub use voters::{bind_voter, promote_if_due, set_vote};
@@ -97,6 +98,8 @@ pub struct Rules {
     pub min_insync_replicas_default: usize,
     /// The defaults that clients have set for all brokers; see [`Rules::under`].
     pub changed: ElectionConfigs,
+    /// Whether an unclean election waits for the replicas to report their logs; see [`Rules::under`].
+    pub asks_replicas: bool,
     /// A broker that sends nothing for this long is fenced.
     pub session: Duration,
     /// How often leadership is moved back to preferred leaders; `None`: never.

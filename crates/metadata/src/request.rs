@@ -114,7 +114,13 @@ requests! {
     since 1: AlterIsr { broker: BrokerId, epoch: BrokerEpoch, proposals: Vec<IsrProposal> }
         -> Result<Vec<IsrAnswer>, IncarnationError>;
     /// Elects leaders at an operator's request; for all partitions if `partitions` is `None`.
-    since 1: ElectLeaders { partitions: Option<Vec<PartitionName>>, election: Election } -> ElectLeadersOutcome;
+    since 1: ElectLeaders {
+        partitions: Option<Vec<PartitionName>>,
+        election: Election,
+        /// For an unclean election. Callers leave it empty: their broker asks the replicas.
+        #[serde(with = "Since::<7>")]
+        reports: Vec<crate::controller::ReplicaReport>,
+    } -> ElectLeadersOutcome;
     since 1: DescribeQuorum {} -> Quorum;
     since 1: ReportFailedLogs { broker: BrokerId, epoch: BrokerEpoch, logs: Vec<FailedLog> } -> Accepted;
     /// Moves the leaderships of a broker whose disk is failing to other in-sync replicas, where there are any.
@@ -168,6 +174,9 @@ requests! {
     since 7: UndeleteTopic { id: model::TopicId, name: String, validate_only: bool } -> Result<(), CreateTopicError>;
     /// Removes hidden topics for good.
     since 7: PurgeTopics { ids: Vec<model::TopicId> } -> Vec<(TopicRef, Result<DeletedTopic, DeleteTopicError>)>;
+    /// Asks any broker what its replicas hold of partitions that have no leader in these leader epochs.
+    since 7: DescribeReplicas { partitions: Vec<(model::PartitionId, model::LeaderEpoch)> }
+        -> Vec<crate::controller::ReplicaLog>;
 }
 
 /// Whether a broker's request was accepted; the metadata shows what has changed.

@@ -63,5 +63,7 @@ pub const CONSUMER_GROUPS: u32 = 8;
 pub const DELETING_SETTINGS: u32 = 9;
 /// From this level on, the deletion of a topic can be undone.
 pub const UNDELETE: u32 = 9;
+/// From this level on, every broker reports its logs for an unclean election, and gives up a lost replica for one.
+pub const LONGEST_LOG: u32 = 9;
 /// The newest level that this build supports.
 pub const NEWEST: u32 = 9;

@@ -40,7 +40,7 @@ pub enum Effect {
 /// Why a follower does not truncate its log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Objection {
-    /// The log contains that of a leader on probation, so this replica can lead in its place.
+    /// The log continues that of a leader on probation, so this replica can lead in its place.
     HasMore,
     /// The leader lacks the committed records from this offset on.
     Committed { from_offset: i64 },
@@ -193,19 +193,21 @@ impl Follower {
         }
         // After an unclean election, the leader's log is the right one whatever it lacks.
         let may_object = clean_since.is_some_and(|since| since <= self.last_epoch.unwrap_or(LeaderEpoch(0)));
-        // But the election may have chosen a new, empty disk, and a log that continues the leader's is better still.
-        // Deleted records do not count for that: after an unclean election, their offsets may have other records.
-        let continues = |start_offset, end_offset| {
-            let has_last = start_offset == end_offset || self.offsets.log_start().0 < end_offset;
-            clean_since.is_some() && self.last_epoch.is_some() && has_last
+        // But this replica may have been down during the election. Its records are better than a shorter log, wherever
+        // the two logs begin, unless the leader has other records at their offsets.
+        let has_more = |last_epoch, leader: Range<i64>| match may_object {
+            true => self.offsets.log_start().0 >= leader.start && self.continues(epochs, last_epoch, leader.end),
+            false => {
+                let has_records = clean_since.is_some() && self.last_epoch.is_some();
+                has_records && (leader.is_empty() || self.continues(epochs, last_epoch, leader.end))
+            }
         };
         let (stage, effect) = match answer {
             SessionAnswer::Agreed => (Stage::Following, Effect::Follow),
             SessionAnswer::NotYet | SessionAnswer::Fenced => (Stage::Idle, Effect::TryLater),
             SessionAnswer::BeginAt(log_start) => (Stage::Truncating, Effect::BeginAt(LogStartOffset(log_start))),
             SessionAnswer::Shorter { leader_epoch, end_offset, log_start_offset }
-                if (may_object || continues(log_start_offset, end_offset))
-                    && self.contains(epochs, leader_epoch, log_start_offset..end_offset) =>
+                if has_more(leader_epoch, log_start_offset..end_offset) =>
             {
                 (Stage::Idle, Effect::Object(Objection::HasMore))
             }
@@ -234,12 +236,10 @@ impl Follower {
         Ok(Some(effect))
     }
 
-    /// Whether this log has, or has deleted, all records of a log with these `offsets` whose last record is of
-    /// `last_epoch`, and has no record that the other log has deleted.
-    fn contains(&self, epochs: &EpochCache, last_epoch: LeaderEpoch, offsets: Range<i64>) -> bool {
+    /// Whether this log has, or has deleted, the last record of another: the one of `last_epoch` before `end_offset`.
+    fn continues(&self, epochs: &EpochCache, last_epoch: LeaderEpoch, end_offset: i64) -> bool {
         let (log_start, log_end) = (self.offsets.log_start().0, self.offsets.log_end().0);
-        let has_last = offsets.end <= log_end && epochs.epoch_at(offsets.end - 1) == Some(last_epoch);
-        log_start >= offsets.start && (log_start >= offsets.end || has_last)
+        log_start >= end_offset || end_offset <= log_end && epochs.epoch_at(end_offset - 1) == Some(last_epoch)
     }
 
     /// The log was durably truncated to `end`: the requested offset, or a lower one if a batch crossed it. The next

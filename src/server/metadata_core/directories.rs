@@ -12,6 +12,7 @@
 
 mod free;
 mod limit;
+mod lost;
 mod moves;
 mod open;
 mod place;

@@ -1,5 +1,5 @@
 //! The shard's part when a replica changes its data directory: it stops following, and later goes on in the old directory
-//! or begins anew in another.
+//! or begins anew in another. A replica whose directory is lost only begins anew.
 //!
 //! *Not here*: the order of the steps, which makes that safe (`server::metadata_core::directories`).
 
@@ -27,6 +27,18 @@ impl Assigner {
             self.close(&topic, id, Gone::Moved).await;
         }
         self.assign(topic, id).await;
+        self.replicas.leaderships_changed.notify();
+    }
+
+    /// Opens replicas in their new directories. They have failed to open in the lost ones.
+    pub(crate) async fn replace_lost(&self, ids: Vec<PartitionId>) {
+        let _one_at_a_time = self.assigning.lock().await;
+        let image = self.cx.image();
+        let closed = ids.into_iter().filter(|id| self.replicas.table().get(*id).is_none());
+        let closed = Vec::from_iter(closed.filter_map(|id| Some((image.topic(id.topic_id)?.clone(), id))));
+        closed.iter().for_each(|(_, id)| self.replicas.on_log_repaired(*id));
+        self.assign_all(closed).await;
+        self.replicas.on_new_image();
         self.replicas.leaderships_changed.notify();
     }
 }

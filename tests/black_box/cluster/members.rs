@@ -128,6 +128,23 @@ fn an_unclean_election_does_not_let_an_empty_disk_replace_the_records_of_another
 }
 
 #[test]
+fn a_topic_that_enables_unclean_elections_gets_the_longest_log() {
+    let mut cluster = Cluster::with_learners(3, 5, |_| Options::default()).started();
+    cluster[1].connect().create_topic_on("t", &[3, 4, 5], &[("min.insync.replicas", "1")]);
+    for node in [4, 5, 3] {
+        cluster.produce(1, "t", 0, -1, b"record");
+        assert!(cluster[node].stop(LIMIT).success());
+    }
+    cluster.launch(&[4, 5]);
+    let elections = |cluster: &Cluster| cluster.metadata(1).topics[0].partitions[0].leader_epoch;
+    let before = elections(&cluster);
+    assert_eq!(cluster[1].connect().alter_config((TOPIC, "t"), SET, "unclean.leader.election.enable", "true").0, 0);
+    let leader = eventually(LIMIT, "it has a leader", || cluster.leader(1, "t", 0));
+    assert_eq!((leader, elections(&cluster)), (5, before + 1));
+    assert_eq!(load::read_all(&cluster[1].bootstrap(), "t", 0).len(), 2);
+}
+
+#[test]
 fn a_broker_joins_while_a_voter_that_started_late_is_the_controller() {
     let mut cluster = Cluster::new(3, &Options::default());
     cluster.launch(&[2, 3]);

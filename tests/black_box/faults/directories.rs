@@ -2,11 +2,14 @@
 
 use std::fs;
 
+use kafka_protocol::messages::ElectLeadersRequest;
+
 use crate::support::broker::{Broker, Options};
 use crate::support::cluster::LIMIT;
+use crate::support::commits::commit;
 use crate::support::eventually;
 use crate::support::page::Page;
-use crate::support::wire::batch;
+use crate::support::wire::{SET, TOPIC, Wire, batch};
 
 const PARTITIONS: i32 = 4;
 
@@ -67,7 +70,8 @@ fn a_directory_is_added_and_its_replicas_never_begin_empty_by_themselves() {
     broker.await_logged("it was unmounted, emptied or replaced");
     eventually(LIMIT, "its replicas are offline", || (broker.log_dir(&second).error_code == 56).then_some(()));
     assert_eq!(produce(&broker, "old"), [Some(2); 4]);
-    Page::open("disks.md", &broker.bootstrap()).with("TOPIC", "new").run("The last replica was on the disk");
+    let allowed = broker.connect().alter_config((TOPIC, "new"), SET, "unclean.leader.election.enable", "true");
+    assert_eq!(allowed.0, 0);
     assert!(broker.stop(LIMIT).success());
     fs::create_dir(&second).expect("ours");
     broker.launch();
@@ -78,4 +82,42 @@ fn a_directory_is_added_and_its_replicas_never_begin_empty_by_themselves() {
     broker.launch_only();
     assert!(!broker.wait(LIMIT).success());
     broker.await_logged("lacks its metadata");
+}
+
+#[test]
+fn an_unclean_election_gives_up_the_replicas_of_a_replaced_disk_also_in_internal_topics() {
+    let mut broker = Broker::new(Options::default().shards(2));
+    let (first, second) = (broker.data_dir(), broker.second_dir());
+    broker.set_log_dirs(&[&first, &second]);
+    broker.launch();
+    broker.await_further_dirs();
+    assert_eq!(broker.connect().create_topic("t", PARTITIONS, 1).error_code, 0);
+    assert_eq!(produce(&broker, "t"), [Some(0); 4]);
+    assert_eq!(Wire::to_coordinator(&broker.bootstrap(), "g").commit(&commit("g", "t", 0..1, 1, "")), 0);
+    broker.connect().start_instance("application", 10_000);
+    let held = broker.log_dir(&second).replicas;
+    for topic in ["t", "__consumer_offsets", "__transaction_state"] {
+        assert!(held.iter().any(|(name, _)| name == topic), "{topic}");
+    }
+    broker.kill();
+
+    fs::remove_dir_all(&second).expect("ours");
+    broker.launch();
+    let unclean = ElectLeadersRequest::default().with_election_type(1).with_topic_partitions(None);
+    let results = broker.connect().ask(&unclean, 2).replica_election_results;
+    let codes = Vec::from_iter(results.iter().flat_map(|it| &it.partition_result).map(|it| it.error_code));
+    assert_eq!(codes, vec![83; held.len()], "the disk may only be unmounted");
+    broker.kill();
+
+    fs::create_dir(&second).expect("ours");
+    broker.launch();
+    let page = Page::open("disks.md", &broker.bootstrap());
+    page.run("The last replica was on the disk");
+    for round in 0..2 {
+        assert!(page.shell("chronik-server partitions -b $BROKERS").status.success(), "all partitions have leaders");
+        let expected = (0..PARTITIONS).map(|index| Some(round + i64::from(!held.contains(&("t".into(), index)))));
+        assert_eq!(produce(&broker, "t"), Vec::from_iter(expected));
+        broker.kill();
+        broker.launch();
+    }
 }

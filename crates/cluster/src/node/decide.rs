@@ -127,8 +127,8 @@ pub(super) fn decide(request: &Request, inputs: &DecisionInputs<'_>) -> Decision
         Request::ReportMissingLogs(ReportMissingLogs { broker, epoch, logs }) => {
             report_missing_logs(image, *broker, *epoch, logs, rules).map(Reply::ReportMissingLogs)
         }
-        Request::ElectLeaders(ElectLeaders { partitions, election }) => {
-            elect_leaders(image, partitions.as_deref(), *election, rules).map(Reply::ElectLeaders)
+        Request::ElectLeaders(ElectLeaders { partitions, election, reports }) => {
+            elect_leaders(image, partitions.as_deref(), *election, reports, rules).map(Reply::ElectLeaders)
         }
         Request::ReassignPartitions(ReassignPartitions { partitions, may_change_count }) => {
             make_room(image, rules, reassign_partitions(image, partitions, *may_change_count, rules))
@@ -160,6 +160,7 @@ pub(super) fn decide(request: &Request, inputs: &DecisionInputs<'_>) -> Decision
         // Only the shards know, and this broker has not started them yet.
         Request::DescribeBroker(_) => Decision { outcome: Reply::DescribeBroker(None), changes: Vec::new() },
         Request::ListReadable(_) => Decision { outcome: Reply::ListReadable(Vec::new()), changes: Vec::new() },
+        Request::DescribeReplicas(_) => Decision { outcome: Reply::DescribeReplicas(Vec::new()), changes: Vec::new() },
         Request::DescribeQuorum(_) => Decision { outcome: Reply::DescribeQuorum(quorum()), changes: Vec::new() },
     }
 }

@@ -218,6 +218,7 @@ fn because(reason: Reason) -> &'static str {
         Reason::Draining => "its leader's broker is being drained",
         Reason::Damaged => "a leader's log is damaged",
         Reason::Repaired => "a log is repaired",
+        Reason::LongestLog => "unclean elections are enabled, and no live replica has a longer log",
         Reason::Part => "see what follows",
     }
 }

@@ -8,6 +8,7 @@
 //! *Not here*: retrying a request after an election (the caller decides, because it knows its client's timeout).
 
 mod client;
+mod elections;
 mod frame;
 mod questions;
 
@@ -16,6 +17,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use futures_lite::future::or;
+use metadata::controller::Election;
 use metadata::request::{ControllerCall, Reply, Request, SubmitError};
 use model::BrokerId;
 use net::peer_frame::PeerFrameReader;
@@ -75,7 +77,12 @@ impl Control {
     /// See [`SubmitError`]: nothing was changed, except that after `Unknown` and `Stopping` the change may still take
     /// effect.
     pub async fn ask<C: ControllerCall>(&self, request: C) -> Result<C::Reply, SubmitError> {
-        C::from_reply(self.submit(request.into()).await?)
+        C::from_reply(match request.into() {
+            Request::ElectLeaders(request) if request.election != Election::Preferred => {
+                Reply::ElectLeaders(Box::pin(self.elect_uncleanly(request)).await?)
+            }
+            request => self.submit(request).await?,
+        })
     }
 
     async fn submit(&self, request: Request) -> Result<Reply, SubmitError> {

@@ -89,12 +89,12 @@ impl Rules {
     /// These rules, with the cluster's defaults in place of this broker's once the image has them.
     pub fn under(&self, image: &Image) -> Rules {
         let changed = image.broker_configs(None).map(|configs| ElectionConfigs::of(configs)).unwrap_or_default();
-        let Some(defaults) = image.replication_defaults() else { return Rules { changed, ..*self } };
+        let rules = Rules { changed, asks_replicas: image.level() >= level::LONGEST_LOG, ..*self };
+        let Some(defaults) = image.replication_defaults() else { return rules };
         Rules {
-            changed,
             replication_factor_default: defaults.replication_factor,
             min_insync_replicas_default: usize::try_from(defaults.min_insync_replicas).unwrap_or(1),
-            ..*self
+            ..rules
         }
     }
 }

@@ -7,11 +7,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::BrokerId;
+use model::{BrokerId, PartitionId};
 use serde::{Deserialize, Serialize};
 
 use super::balancer::Mode;
 use super::succession::{self, Policy};
+use super::unclean::{self, ReplicaReport, Reports};
 use super::{Decision, Rules};
 use crate::change::{Change, PartitionChange, Reason};
 use crate::image::{Image, Partition, Topic};
@@ -26,8 +27,12 @@ const BALANCED_AT_ONCE_MAX: usize = 1000;
 pub enum Election {
     /// Elects the preferred leader, which is the first of the replicas.
     Preferred,
-    /// Elects any live replica if the partition has no leader. Records that only other replicas have are lost.
+    /// Elects the live replica with the longest log if the partition has no leader. Records that only other replicas
+    /// have are lost.
     Unclean,
+    /// As `Unclean`, where `unclean.leader.election.enable` allows several replicas to lead. The controller's broker
+    /// asks for it.
+    Configured,
 }
 
 /// Why no leader was elected. The text is sent to the client.
@@ -44,26 +49,37 @@ pub enum ElectLeaderError {
     PreferredLeaderNotAvailable,
     #[error("Eligible topic partition leaders are not available.")]
     EligibleLeadersNotAvailable,
+    #[error("Broker {} has not reported its log, which may be the longest. Try again, or stop that broker.", .0.0)]
+    Unanswered(BrokerId),
 }
 
 /// Topic name and partition index.
 pub type PartitionName = (String, i32);
 
 /// The result for each partition. If all partitions were requested, those that need no election are left out.
-pub(crate) type ElectLeadersOutcome = Vec<(PartitionName, Result<(), ElectLeaderError>)>;
+pub type ElectLeadersOutcome = Vec<(PartitionName, Result<(), ElectLeaderError>)>;
 
 /// Elects leaders for `partitions`, or for all partitions if it is `None`.
 pub fn elect_leaders(
     image: &Image,
     partitions: Option<&[PartitionName]>,
     election: Election,
+    reports: &[ReplicaReport],
     rules: &Rules,
 ) -> Decision<ElectLeadersOutcome> {
-    let mut elected = BTreeMap::new();
+    let (mut elected, reports) = (BTreeMap::new(), Reports::current(image, reports));
     let mut elect_one = |topic: &Topic, partition: i32, before: &Partition| {
-        let after = elect(image, topic, before, election, rules)?;
-        elected.insert((topic.id, partition), succession::change(topic.id, partition, &after));
-        Ok(())
+        let (id, policy) = (PartitionId { topic_id: topic.id, partition }, Policy::of(&topic.configs, rules));
+        let policy = if election == Election::Unclean { policy.unclean() } else { policy };
+        let (after, result) = match election != Election::Preferred && before.leader.is_none() && rules.asks_replicas {
+            true => unclean::elect(image, (id, before), (election, policy), &reports),
+            false => match elect(image, before, election, policy) {
+                Ok(after) => (Some(after), Ok(())),
+                Err(error) => (None, Err(error)),
+            },
+        };
+        elected.extend(after.map(|after| (id, succession::change(topic.id, partition, &after))));
+        result
     };
     let mut outcome = Vec::new();
     if let Some(partitions) = partitions {
@@ -81,7 +97,8 @@ pub fn elect_leaders(
             }
         }
     }
-    Decision { outcome, changes: succession::changes(elected.into_values().collect(), Reason::Asked) }
+    let reason = if election == Election::Configured { Reason::LongestLog } else { Reason::Asked };
+    Decision { outcome, changes: succession::changes(elected.into_values().collect(), reason) }
 }
 
 fn find<'a>(image: &'a Image, name: &str, partition: i32) -> Result<(&'a Topic, &'a Partition), ElectLeaderError> {
@@ -91,20 +108,15 @@ fn find<'a>(image: &'a Image, name: &str, partition: i32) -> Result<(&'a Topic, 
     Ok((topic, found))
 }
 
-fn elect(
-    image: &Image,
-    topic: &Topic,
-    before: &Partition,
-    election: Election,
-    rules: &Rules,
-) -> Result<Partition, ElectLeaderError> {
-    let policy = Policy::of(&topic.configs, rules);
+/// An election that needs no reports of the replicas.
+fn elect(image: &Image, before: &Partition, election: Election, policy: Policy) -> Result<Partition, ElectLeaderError> {
     match election {
         Election::Preferred if before.leader == Some(before.replicas[0]) => Err(ElectLeaderError::NotNeeded),
         Election::Preferred => prefer(image, before, policy).ok_or(ElectLeaderError::PreferredLeaderNotAvailable),
         Election::Unclean if before.leader.is_some() => Err(ElectLeaderError::NotNeeded),
-        Election::Unclean => succession::recompute_leader(before, |id| image.lives(id), policy.unclean())
+        Election::Unclean => succession::recompute_leader(before, |id| image.lives(id), policy)
             .ok_or(ElectLeaderError::EligibleLeadersNotAvailable),
+        Election::Configured => Err(ElectLeaderError::NotNeeded),
     }
 }
 

@@ -3,9 +3,10 @@
 //!
 //! *Which core*: metadata. Pure.
 //! *Invariants*: the leader is in sync and live; while there is a leader, all in-sync replicas are live; a partition
-//! has no leader only if no live replica may lead; eligible leader replicas (ELR) are not in sync, but have all records
-//! below the high watermark. A replica whose log is offline does not count as live, whatever the state of its broker.
-//! An asynchronous replica that is elected becomes synchronous.
+//! has no leader only if no live replica may lead, or until an unclean election has chosen among several (`unclean`);
+//! eligible leader replicas (ELR) are not in sync, but have all records below the high watermark. A replica whose log
+//! is offline does not count as live, whatever the state of its broker. An asynchronous replica that is elected becomes
+//! synchronous.
 //! *Why* one rule: fencing, unfencing, leaving and registering differ only in which brokers are live afterwards.
 //! Calling [`recompute_leader`] a second time changes nothing; the property test checks that.
 //!
@@ -32,6 +33,7 @@ const PARTITION_BYTES_MAX: usize = CHANGE_BYTES_MAX - (64 << 10);
 pub(super) struct Policy {
     min_insync_replicas: usize,
     unclean: Unclean,
+    asks_replicas: bool,
     pub(super) injected: InjectedFaults,
 }
 
@@ -43,6 +45,8 @@ enum Unclean {
     /// asynchronous ones: the leaders in a site that is cut off go on acknowledging.
     Established,
     Any,
+    /// The one that an election has chosen by its log.
+    Chosen(BrokerId),
 }
 
 impl Policy {
@@ -53,6 +57,7 @@ impl Policy {
         Policy {
             min_insync_replicas: min.unwrap_or(rules.min_insync_replicas_default),
             unclean: if unclean { Unclean::Established } else { Unclean::None },
+            asks_replicas: rules.asks_replicas && !rules.injected.unclean_election,
             injected: rules.injected,
         }
     }
@@ -60,6 +65,11 @@ impl Policy {
     /// The same configs, for an unclean election that the operator has asked for.
     pub(super) fn unclean(self) -> Policy {
         Policy { unclean: Unclean::Any, ..self }
+    }
+
+    /// The same configs, with at most one replica that may be elected uncleanly.
+    pub(super) fn choosing(self, chosen: Option<BrokerId>) -> Policy {
+        Policy { unclean: chosen.map_or(Unclean::None, Unclean::Chosen), ..self }
     }
 
     /// How many replicas must be in sync for acks=-1 if the partition has this many.
@@ -142,7 +152,7 @@ pub(super) fn step_down(
     current.isr = [heir].into_iter().collect();
     current.elr.retain(|id| *id != heir);
     // The heir may be fenced because it is still starting, and an unclean election would choose the same leader again.
-    recompute_from(before, &current, lives, Policy { unclean: Unclean::None, ..policy })
+    recompute_from(before, &current, lives, policy.choosing(None))
 }
 
 /// Computes the next record. `before` is the committed record; `current` is that record with the latest event applied,
@@ -160,14 +170,10 @@ pub(super) fn recompute_from(
     let leader = before.leader.filter(|leader| live.contains(leader)).or_else(|| first(&|id| live.contains(id)));
     let outsider = || {
         let eligible = first(&|id| current.elr.contains(id));
-        let established = || first(&|id| current.established().contains(id));
-        eligible.or_else(|| match policy.unclean {
+        eligible.or_else(|| match unclean_candidates(current, |id| lives(&id), policy)[..] {
             _ if policy.injected.elect_asynchronous => first(&|id| current.asynchronous.contains(id)),
-            Unclean::None => None,
-            Unclean::Established => established(),
-            Unclean::Any => {
-                established().or_else(|| first(&|id| current.holders().contains(id))).or_else(|| first(&|_| true))
-            }
+            [_, _, ..] if policy.asks_replicas => None,
+            ref candidates => candidates.first().copied(),
         })
     };
     let after = match leader.or_else(outsider) {
@@ -180,6 +186,26 @@ pub(super) fn recompute_from(
         None => successor(current, current.isr.clone(), None, policy),
     };
     (after != Partition { partition_epoch: after.partition_epoch, ..before.clone() }).then_some(after)
+}
+
+/// The live replicas that an unclean election may choose. Synchronous ones come first, and those that are being added
+/// last.
+pub(super) fn unclean_candidates(
+    partition: &Partition,
+    lives: impl Fn(BrokerId) -> bool,
+    policy: Policy,
+) -> BrokerList {
+    let established = partition.established();
+    let is_candidate = |id: &BrokerId| match policy.unclean {
+        Unclean::None => false,
+        Unclean::Established => established.contains(id),
+        Unclean::Any => true,
+        Unclean::Chosen(chosen) => chosen == *id,
+    };
+    let live = partition.replicas.iter().copied().filter(|id| lives(*id) && !partition.offline.contains(id));
+    let mut candidates: BrokerList = live.filter(is_candidate).collect();
+    candidates.sort_by_key(|id| (!established.contains(id), !partition.holders().contains(id)));
+    candidates
 }
 
 /// The partition's next record, with this leader and these in-sync replicas.

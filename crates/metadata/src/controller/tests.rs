@@ -185,7 +185,7 @@ impl Cluster {
             7..=10 => picked.into_iter().for_each(|id| self.propose(id, bits)),
             11 => {
                 let election = if self.unclean && bits % 2 == 0 { Election::Unclean } else { Election::Preferred };
-                let decision = elect_leaders(&self.image, None, election, &rules);
+                let decision = elect_leaders(&self.image, None, election, &[], &rules);
                 self.conclude(&decision.changes);
             }
             12 | 13 => self.create(bits),

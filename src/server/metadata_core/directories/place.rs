@@ -63,7 +63,7 @@ impl Directories {
         changed.filter(|id| self.is_replica(image, *id) && lacks_place(*id)).collect()
     }
 
-    fn spread(&self, places: &mut Places, image: &Image, new: &[PartitionId]) {
+    pub(super) fn spread(&self, places: &mut Places, image: &Image, new: &[PartitionId]) {
         let held = places.replicas.iter().filter(|(id, _)| self.is_replica(image, **id));
         let mut spread = Spread::new(self.candidates(image), held.map(|(id, directory)| (id.topic_id, *directory)));
         let map = ShardMap::local(image, self.setup.config.process.node_id, self.setup.shards);

@@ -33,6 +33,7 @@ pub(super) fn rules() -> Rules {
         replication_factor_default: 1,
         min_insync_replicas_default: 1,
         changed: Default::default(),
+        asks_replicas: false,
         session: Duration::from_secs(2),
         balance_interval: None,
         balancer: metadata::controller::balancer::BalancerSettings::OFF,

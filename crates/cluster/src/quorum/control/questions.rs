@@ -1,5 +1,5 @@
 //! Questions for any broker, not the controller: which offsets consumers can read in its partitions, for the lag of
-//! consumer groups, and how it is, for the status page.
+//! consumer groups; how it is, for the status page; and what its replicas hold, for unclean elections.
 //!
 //! *Which core*: metadata.
 //! *Invariants*: these questions have their own connections, so that a broker that does not answer delays no heartbeat.
@@ -11,8 +11,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_lite::future::{BoxedLocal, or};
+use metadata::controller::ReplicaLog;
 use metadata::request::{ControllerCall, Reply, Request};
-use model::{BrokerId, PartitionId};
+use model::{BrokerId, LeaderEpoch, PartitionId};
 
 use super::Control;
 use super::client::ControlClient;
@@ -31,6 +32,8 @@ pub struct Questions {
     pub readable: Lookup<Vec<PartitionId>, Vec<Option<Range<i64>>>>,
     /// See [`metadata::request::DescribeBroker`].
     pub describe: Lookup<String, Option<String>>,
+    /// See [`metadata::request::DescribeReplicas`].
+    pub replicas: Lookup<Vec<(PartitionId, LeaderEpoch)>, Vec<ReplicaLog>>,
     clients: RefCell<BTreeMap<BrokerId, Rc<ControlClient>>>,
 }
 
@@ -44,11 +47,12 @@ pub enum Unanswered {
 impl Questions {
     /// Returns the request if it is for the metadata node, or cannot be answered yet.
     pub(super) async fn answer(&self, request: Request) -> Result<Reply, Request> {
-        match (request, self.readable.get(), self.describe.get()) {
-            (Request::ListReadable(it), Some(lookup), _) => Ok(Reply::ListReadable(lookup(it.partitions).await)),
-            (Request::DescribeBroker(it), _, Some(lookup)) => Ok(Reply::DescribeBroker(lookup(it.question).await)),
-            (request, ..) => Err(request),
-        }
+        Ok(match (request, self.readable.get(), self.describe.get(), self.replicas.get()) {
+            (Request::ListReadable(it), Some(lookup), ..) => Reply::ListReadable(lookup(it.partitions).await),
+            (Request::DescribeBroker(it), _, Some(lookup), _) => Reply::DescribeBroker(lookup(it.question).await),
+            (Request::DescribeReplicas(it), .., Some(lookup)) => Reply::DescribeReplicas(lookup(it.partitions).await),
+            (request, ..) => return Err(request),
+        })
     }
 }
 
@@ -57,6 +61,10 @@ impl Control {
     /// The broker has not answered within two seconds, or does not know the question.
     pub async fn ask_broker<C: ControllerCall>(&self, broker: BrokerId, question: C) -> Result<C::Reply, Unanswered> {
         let asked = async {
+            if broker == self.peers.local.node {
+                let reply = self.questions.answer(question.into()).await.ok();
+                return reply.and_then(|reply| C::from_reply(reply).ok()).ok_or(Unanswered::Silent);
+            }
             let (client, request) =
                 (self.client_for_questions(broker).await.ok_or(Unanswered::Silent)?, question.into());
             if client.version() < request.since_version() {

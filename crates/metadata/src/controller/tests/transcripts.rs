@@ -57,7 +57,7 @@ impl Stage {
             "beat" => self.beat(rest),
             "fence" => {
                 let brokers: Vec<BrokerId> = rest.split(' ').map(|id| BrokerId(id.parse().unwrap())).collect();
-                let changes = fence_brokers(&self.image, &brokers, &rules());
+                let changes = fence_brokers(&self.image, &brokers, &rules().under(&self.image));
                 self.conclude(Decision { outcome: String::new(), changes })
             }
             "memory_mib" => {
@@ -74,7 +74,7 @@ impl Stage {
             "damaged" => self.report_logs(&items, hand_over_damaged),
             "lost" => self.report_lost_replicas(&items),
             "step_down" => self.step_down(&items),
-            "elect" => self.elect(rest),
+            "elect" => self.elect(&items),
             "reassign" => self.reassign(&items, true),
             "reassign_same_count" => self.reassign(&items, false),
             "advance" => {
@@ -142,7 +142,7 @@ impl Stage {
                 _ => panic!("what is {word}?"),
             }
         }
-        let decision = heartbeat(&self.image, &beat, known_everywhere, &rules());
+        let decision = heartbeat(&self.image, &beat, known_everywhere, &rules().under(&self.image));
         self.conclude(decision.map(|result| match result {
             Ok(heard) => format!("{heard:?}\n"),
             Err(error) => format!("{error:?}: {error}\n"),
@@ -224,16 +224,37 @@ impl Stage {
         }))
     }
 
-    /// `preferred|unclean [TOPIC-PARTITION ...]`
-    fn elect(&mut self, rest: &str) -> String {
+    /// `BROKER[@EPOCH] #TOPIC PARTITION LEADER_EPOCH: END@LAST_EPOCH|END|Unknown|Failed|Lost`
+    fn replica_report(&self, item: &str) -> ReplicaReport {
+        let ((broker, replica), log) =
+            item.split_once(": ").map(|(of, log)| (of.split_once(' ').unwrap(), log)).unwrap();
+        let ((broker, broker_epoch), (partition, leader_epoch, _)) = (self.reporter(broker), reported(replica));
+        let (end, last_epoch) = log.split_once('@').map_or((log, None), |(end, epoch)| (end, epoch.parse().ok()));
+        let log = match log {
+            "Unknown" => ReplicaLog::Unknown,
+            "Failed" => ReplicaLog::Failed,
+            "Lost" => ReplicaLog::Lost,
+            _ => ReplicaLog::Open(LogEnd { last_epoch: last_epoch.map(LeaderEpoch), end_offset: end.parse().unwrap() }),
+        };
+        ReplicaReport { partition, leader_epoch, broker, broker_epoch, log }
+    }
+
+    /// `preferred|unclean|configured [TOPIC-PARTITION ...] ; REPORT ; ...`
+    fn elect(&mut self, items: &[&str]) -> String {
+        let (rest, reports) = (items[0], Vec::from_iter(items[1..].iter().map(|item| self.replica_report(item))));
         let (election, named) = rest.split_once(' ').map_or((rest, None), |(kind, named)| (kind, Some(named)));
-        let election = if election == "preferred" { Election::Preferred } else { Election::Unclean };
+        let election = match election {
+            "preferred" => Election::Preferred,
+            "configured" => Election::Configured,
+            _ => Election::Unclean,
+        };
         let name = |text: &str| {
             let (topic, partition) = text.rsplit_once('-').unwrap();
             (topic.to_owned(), partition.parse().unwrap())
         };
         let partitions: Option<Vec<PartitionName>> = named.map(|named| named.split(' ').map(name).collect());
-        let decision = elect_leaders(&self.image, partitions.as_deref(), election, &rules());
+        let decision =
+            elect_leaders(&self.image, partitions.as_deref(), election, &reports, &rules().under(&self.image));
         self.conclude(decision.map(|outcome| {
             let named =
                 outcome.into_iter().map(|((topic, partition), result)| (format!("{topic}-{partition}"), result));
@@ -538,6 +559,7 @@ pub(crate) fn rules() -> Rules {
         replication_factor_default: 1,
         min_insync_replicas_default: 1,
         changed: Default::default(),
+        asks_replicas: false,
         session: Duration::from_secs(2),
         balance_interval: None,
         balancer: balancer::BalancerSettings::OFF,
