@@ -97,7 +97,7 @@ use context::{Header, RequestContext};
 pub(crate) use deleted_topics::{DELETED_TAG, DeletedTopic};
 pub(crate) use describe_cluster::{BALANCE_TAG, TROUBLES_TAG};
 pub(crate) use describe_log_dirs::AT_LIMIT_TAG;
-pub(crate) use describe_topic_partitions::ASYNCHRONOUS_TAG;
+pub(crate) use describe_topic_partitions::{ASYNCHRONOUS_TAG, UNCLEAN_EPOCH_TAG};
 use response::Response;
 pub(crate) use response::{CloseAfter, EncodedResponse};
 pub(crate) use session::Session;

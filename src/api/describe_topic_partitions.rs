@@ -2,7 +2,8 @@
 //!
 //! *Behaviour*: returns topics by name, in order, with their eligible leader replicas (KIP-966); all topics if the
 //! request names none. A response has a limited number of partitions; its cursor says where the next request continues.
-//! Authorized operations are always included. A partition with asynchronous replicas has the field [`ASYNCHRONOUS_TAG`].
+//! Authorized operations are always included. A partition with asynchronous replicas has the field [`ASYNCHRONOUS_TAG`],
+//! and one that has had an unclean election has [`UNCLEAN_EPOCH_TAG`].
 //! *Versions*: 0.
 
 use std::collections::BTreeSet;
@@ -23,6 +24,8 @@ use crate::limits;
 
 /// The tag of a field of our own: the ids of the asynchronous replicas, four bytes each, big-endian.
 pub(crate) const ASYNCHRONOUS_TAG: i32 = 10_042;
+/// The tag of another: the leader epoch that began with the last unclean election, in four bytes, big-endian.
+pub(crate) const UNCLEAN_EPOCH_TAG: i32 = 10_065;
 
 pub(super) async fn run(
     context: &RequestContext,
@@ -94,9 +97,11 @@ fn describe(
 ) -> DescribeTopicPartitionsResponsePartition {
     let asynchronous: Vec<u8> = partition.asynchronous.iter().flat_map(|broker| broker.0.to_be_bytes()).collect();
     let own_field = (!asynchronous.is_empty()).then(|| (ASYNCHRONOUS_TAG, asynchronous.into()));
+    let unclean_epoch = partition.unclean_epoch.0;
+    let unclean_field = (unclean_epoch > 0).then(|| (UNCLEAN_EPOCH_TAG, unclean_epoch.to_be_bytes().to_vec().into()));
     let (code, leader) = leader(context, image, partition);
     DescribeTopicPartitionsResponsePartition::default()
-        .with_unknown_tagged_fields(own_field.into_iter().collect())
+        .with_unknown_tagged_fields(own_field.into_iter().chain(unclean_field).collect())
         .with_error_code(code)
         .with_partition_index(index)
         .with_leader_id(leader)

@@ -2,7 +2,7 @@
 //!
 //! *Invariants*: nothing changes without `--confirm`, or while a broker of the lost site answers. A partition gets an
 //! unclean election only if all replicas that may lead it are in the lost site.
-//! *Not here*: which replica leads in the end. The elected one steps down for a longer log (`replication::probation`).
+//! *Not here*: which replica leads. The controller elects the one with the longest log.
 
 mod offsets;
 
@@ -20,7 +20,7 @@ use super::operator::{Common, Failure, Outcome, Verdict, note};
 use super::sites;
 use super::survey::{Partition, Survey};
 use super::table::{count, ids, printable, table};
-use offsets::Lowered;
+use offsets::{Lowered, Offsets};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Make sure that no client can reach the lost site, and stop all clients. If the lost site had \
@@ -45,7 +45,8 @@ pub(super) struct Args {
 #[derive(Serialize)]
 struct Report {
     elected: Vec<Elected>,
-    lowered: Vec<Lowered>,
+    #[serde(flatten)]
+    offsets: Offsets,
     /// The partitions that are still without a leader.
     stranded: Vec<String>,
     voters: Vec<i32>,
@@ -88,15 +89,16 @@ pub(super) fn run(args: &Args) -> Outcome {
         )));
     }
     client.persist(|client| client.set_broker_config(None, ACTIVE_SITE, Some(to)))?;
-    let lost_epochs = orphans.iter().map(|it| ((it.topic.clone(), it.partition), it.leader_epoch)).collect();
+    let lost_epochs: BTreeMap<PartitionName, i32> = orphans.iter().map(|it| (it.key(), it.leader_epoch)).collect();
     let ends = client.persist(|client| {
         sites::elect(client, orphans.iter().copied(), Election::Unclean)?;
-        epoch_ends(client, &lost_epochs)
+        let survey = Survey::take(client)?;
+        epoch_ends(client, &survey, |it| lost_epochs.get(&it.key()).copied())
     })?;
-    let lowered = client.persist(|client| offsets::lower(client, &lost_epochs))?;
+    let offsets = offsets::lower(client, &lost_epochs)?;
     let elected = ends.into_iter().map(|((topic, partition), end_offset)| Elected { topic, partition, end_offset });
     let (stranded, voters) = (stranded.iter().map(|it| it.name()).collect(), sites::move_voters(client, to)?);
-    let report = Report { elected: elected.collect(), lowered, stranded, voters };
+    let report = Report { elected: elected.collect(), offsets, stranded, voters };
     args.common.print(&report);
     Ok(Verdict::fine_if(report.stranded.is_empty()))
 }
@@ -123,18 +125,28 @@ fn check_lost(client: &Client, survey: &Survey, Args { from, to, .. }: &Args) ->
     }
 }
 
-/// Where these leader epochs end in the logs of the present leaders. Deleted partitions are left out.
+impl Partition {
+    fn key(&self) -> PartitionName {
+        (self.topic.clone(), self.partition)
+    }
+}
+
+/// Where a leader epoch ends in each partition that `epoch_of` names one for. Fails unless the leaders of the `survey`
+/// serve clients, in its leader epochs.
 fn epoch_ends(
-    client: &mut Client,
-    epochs: &BTreeMap<PartitionName, i32>,
+    client: &Client,
+    survey: &Survey,
+    epoch_of: impl Fn(&Partition) -> Option<i32>,
 ) -> Result<BTreeMap<PartitionName, i64>, Failure> {
-    let survey = Survey::take(client)?;
     let mut by_leader = BTreeMap::<&str, Vec<OffsetForLeaderTopic>>::new();
     for it in &survey.partitions {
-        let Some(epoch) = epochs.get(&(it.topic.clone(), it.partition)) else { continue };
+        let Some(epoch) = epoch_of(it) else { continue };
         let leader = it.leader.and_then(|leader| survey.broker(leader));
         let leader = leader.ok_or_else(|| Failure::Transient(format!("{} has no leader", it.name())))?;
-        let asked = OffsetForLeaderPartition::default().with_partition(it.partition).with_leader_epoch(*epoch);
+        let asked = OffsetForLeaderPartition::default()
+            .with_partition(it.partition)
+            .with_leader_epoch(epoch)
+            .with_current_leader_epoch(it.leader_epoch);
         let topic = OffsetForLeaderTopic::default().with_topic(TopicName(text(&it.topic))).with_partitions(vec![asked]);
         by_leader.entry(&leader.address).or_default().push(topic);
     }
@@ -155,10 +167,18 @@ impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let rows = self.elected.iter().map(|it| [format!("{}-{}", it.topic, it.partition), it.end_offset.to_string()]);
         table(f, ["PARTITION", "GOES ON AT OFFSET"], rows)?;
-        for Lowered { group, topic, partition, from, to } in &self.lowered {
+        for Lowered { group, topic, partition, from, to } in &self.offsets.lowered {
             writeln!(
                 f,
                 "group {}: the offset of {topic}-{partition} is lowered from {from} to {to}",
+                printable(group)
+            )?;
+        }
+        for Lowered { group, topic, partition, from, to } in &self.offsets.doubtful {
+            writeln!(
+                f,
+                "group {}: the offset {from} of {topic}-{partition} stays. If it was committed before the failover, \
+                 reset it to {to}",
                 printable(group)
             )?;
         }

@@ -54,6 +54,9 @@ pub(super) struct Partition {
     pub(super) partition: i32,
     pub(super) leader: Option<i32>,
     pub(super) leader_epoch: i32,
+    /// The leader epoch that began with the last unclean election.
+    #[serde(skip)]
+    pub(super) unclean_epoch: Option<i32>,
     pub(super) replicas: Vec<i32>,
     pub(super) isr: Vec<i32>,
     pub(super) eligible: Vec<i32>,
@@ -227,7 +230,9 @@ fn partitions(client: &mut Client) -> Result<Vec<Partition>, Failure> {
         for (topic, it) in page.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it))) {
             let topic = topic.name.as_ref().map(|name| name.to_string()).unwrap_or_default();
             let asynchronous = it.unknown_tagged_fields.get(&ASYNCHRONOUS_TAG).map_or(&[][..], |ids| ids.as_chunks().0);
+            let unclean_epoch = it.unknown_tagged_fields.get(&crate::api::UNCLEAN_EPOCH_TAG);
             let partition = Partition {
+                unclean_epoch: unclean_epoch.and_then(|bytes| Some(i32::from_be_bytes(*bytes.first_chunk()?))),
                 asynchronous: asynchronous.iter().copied().map(i32::from_be_bytes).collect(),
                 leader_epoch: it.leader_epoch,
                 topic: topic.clone(),

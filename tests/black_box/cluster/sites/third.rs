@@ -1,5 +1,7 @@
 //! Failovers and switches with a voter in a third site, so that the metadata survives. The brokers are on loopback.
 
+use kafka_protocol::messages::ElectLeadersRequest;
+
 use crate::support::broker::Options;
 use crate::support::cluster::{Cluster, LIMIT};
 use crate::support::commits::{OFFSETS, commit};
@@ -51,6 +53,43 @@ fn a_failover_waits_for_all_replicas_and_lost_commits_stay_lost() {
     });
     let coordinator = cluster.await_leader(OFFSETS, 0);
     assert_eq!(Wire::to_coordinator(&cluster[coordinator].bootstrap(), "g").committed("g", "t"), Ok(1));
+}
+
+#[test]
+fn an_election_takes_the_longest_log_and_a_repeated_failover_lowers_offsets() {
+    let mut cluster = start();
+    let [1, behind, current] = cluster.replicas(1, "t", 0)[..] else { panic!("east leads") };
+    let mut east = Wire::to_coordinator(&cluster[1].bootstrap(), "g");
+    cluster.produce(1, "t", 0, -1, b"deleted");
+    cluster[1].await_no_lag();
+    cluster.kill(&[behind]);
+    (0..2).for_each(|_| cluster.produce(1, "t", 0, -1, b"replicated"));
+    assert_eq!(east.delete_records("t", &[2]), 0);
+    cluster.produce(1, "t", 0, -1, b"the last");
+    // Both commits are for a record that west lacks.
+    let mut with_epoch = commit("g", "t", 0..1, 5, "");
+    with_epoch.topics[0].partitions[0].committed_leader_epoch = 0;
+    assert_eq!((east.commit(&with_epoch), east.commit(&commit("without", "t", 0..1, 5, ""))), (0, 0));
+    let has = |topic: &str, text: &[u8]| {
+        let files = std::fs::read_dir(cluster[current].partition_dir(topic, 0)).into_iter().flatten().flatten();
+        let bytes: Vec<u8> = files.flat_map(|file| std::fs::read(file.path()).unwrap_or_default()).collect();
+        bytes.windows(text.len()).any(|it| it == text)
+    };
+    eventually(LIMIT, "west has everything", || (has("t", b"the last") && has(OFFSETS, b"without")).then_some(()));
+    cluster.kill(&[1]);
+    cluster.launch(&[behind]);
+    let live = || Vec::from_iter(cluster.metadata(3).brokers.iter().map(|broker| broker.node_id.0));
+    eventually(LIMIT, "only east is fenced", || (live().len() == 3 && !live().contains(&1)).then_some(()));
+
+    // A failover is interrupted after its elections, and producers go on.
+    let unclean = ElectLeadersRequest::default().with_election_type(1).with_topic_partitions(None);
+    cluster[3].connect().ask(&unclean.with_timeout_ms(25_000), 2);
+    assert_eq!(cluster.leader(3, "t", 0), Some(current));
+    (0..2).for_each(|_| cluster.produce(3, "t", 0, -1, b"new"));
+    let report = Page::open("sites.md", &cluster[3].bootstrap()).json("fail-over --from east --to west --confirm");
+    let of = |group| serde_json::json!([{"group": group, "topic": "t", "partition": 0, "from": 5, "to": 4}]);
+    assert_eq!((&report["lowered"], &report["doubtful"]), (&of("g"), &of("without")));
+    assert_eq!(Wire::to_coordinator(&cluster[3].bootstrap(), "g").committed("g", "t"), Ok(4));
 }
 
 #[test]
