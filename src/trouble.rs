@@ -53,6 +53,8 @@ kinds! {
     BrokerSilent = "broker-silent", Warning, FAILS;
     BrokerCatchingUp = "broker-catching-up", Notice, ADVISES;
     MixedBuilds = "mixed-builds", Notice, ADVISES;
+    MetadataDiffers = "metadata-differs", Critical, FAILS;
+    CloneRefused = "clone-refused", Warning, ADVISES;
 
     NoLeader = "no-leader", Critical, FAILS;
     UnderMinIsr = "under-min-isr", Critical, FAILS;

@@ -1,7 +1,7 @@
 //! `chronik-server recover-metadata`: makes a stopped broker the only voter, after the majority is lost for good.
 //!
-//! *Invariants*: nothing changes unless the operator names the cluster and the lost brokers, none of those answers, and
-//! the other voters are no majority.
+//! *Invariants*: nothing changes unless the operator names the cluster and the lost brokers, no other member answers,
+//! and the other voters are no majority.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -13,8 +13,9 @@ use cluster::peer::{DialError, Local};
 use cluster::quorum::Peers;
 use cluster::raft_log::recovery::Survivor;
 use cluster::raft_log::{self, open};
-use metadata::image::Member;
-use model::BrokerId;
+use futures_util::future::join_all;
+use metadata::image::{History, Member};
+use model::{BrokerId, level};
 use net::stream::Net;
 use runtime::{ExecutorSpec, Rt};
 use serde::Serialize;
@@ -60,6 +61,9 @@ struct Report {
     voters: Vec<i32>,
     observers: Vec<i32>,
     topics: usize,
+    /// The metadata level before and after a recovery.
+    level: u32,
+    recovered_level: u32,
     recovered: bool,
 }
 
@@ -71,6 +75,19 @@ pub(super) fn run(args: &Args) -> Outcome {
     runtime::start(vec![executor], &runtime::Options::default()).map_err(failure)?.join();
     let report = outcome.recv().map_err(failure)??;
     print(&report, args.json);
+    if report.recovered_level > report.level {
+        note(format_args!(
+            "a recovery raises the metadata level from {} to {}. That ends a held upgrade: no broker can go back to \
+             the earlier build afterwards",
+            report.level, report.recovered_level
+        ));
+    } else if report.level < level::NEWEST {
+        note(format_args!(
+            "the metadata stays at level {}. If the upgrade is held, keep --hold-upgrade on a survivor: a broker with \
+             an empty directory does not hold it",
+            report.level
+        ));
+    }
     if !report.recovered {
         return Err(Failure::Final(
             "nothing was changed: a recovery needs --lost and --cluster-id (see --help)".into(),
@@ -100,13 +117,15 @@ async fn recover(rt: Rt, args: &Args) -> Result<Report, Failure> {
     let identity = raft_log::Identity { cluster_id, node_id: BrokerId(args.node_id), directory_id };
     let mut survivor = Survivor::read(&disk, &dir, &identity).await.map_err(failure)?;
     if let Some(url) = args.metadata_archive.clone() {
-        let (archive, last) = (Archive::new(url, &identity.cluster_id), survivor.image.version());
-        let newer = rt.unblock(move || archive.newest_above(last)).await.map_err(|it| failure(it.with_causes()))?;
+        let archive = Archive::new(url, &identity.cluster_id).of(survivor.image.history());
+        let indexes = survivor.image.version() + 1..=survivor.image.version() + History::REACH;
+        let newer = rt.unblock(move || archive.newest_in(indexes)).await.map_err(|it| failure(it.with_causes()))?;
         newer.map_or(Ok(()), |newer| survivor.take(&newer)).map_err(failure)?;
     }
     let lost: BTreeSet<BrokerId> = args.lost.iter().copied().map(BrokerId).collect();
     if !lost.is_empty() {
         let recovered = survivor.image.recovered(survivor.member.raft_id, &lost).map_err(failure)?;
+        let recovered = recovered.with_history_id(rt.random_u64());
         check_silent(&rt, &survivor, &identity, &lost).await?;
         survivor.write(&disk, &dir, &identity, &recovered).await.map_err(failure)?;
     }
@@ -120,11 +139,13 @@ async fn recover(rt: Rt, args: &Args) -> Result<Report, Failure> {
         voters: nodes(image.voters().values().collect()),
         observers: nodes(image.learners().values().collect()),
         topics: image.topic_count(),
+        level: image.level(),
+        recovered_level: image.level_after_recovery(),
         recovered: !lost.is_empty(),
     })
 }
 
-/// Fails if a broker that is said to be lost answers with its data directory.
+/// Fails if another broker answers with its data directory. One that is not lost may have newer metadata, and a controller.
 async fn check_silent(
     rt: &Rt,
     survivor: &Survivor,
@@ -132,14 +153,18 @@ async fn check_silent(
     lost: &BTreeSet<BrokerId>,
 ) -> Result<(), Failure> {
     let local = Local { cluster_id: None, node: me.node_id, directory_id: me.directory_id, holds_upgrade: false };
-    let brokers = || survivor.image.brokers().values().filter(|broker| lost.contains(&broker.id));
+    let brokers = || survivor.image.brokers().values().filter(|broker| broker.id != me.node_id);
     let addresses = brokers().filter_map(|broker| Some((broker.id, broker.peer.clone()?)));
     let peers = Peers::new(rt.clone(), Net::Ring, local, addresses.collect());
-    for broker in brokers() {
-        let why = match peers.directory_of(broker.id).await {
-            Ok(found) if found == broker.directory_id => "is not lost: it answers, with its data directory",
-            Err(DialError::NeedsTls) => {
+    let answers = join_all(brokers().map(|broker| peers.directory_of(broker.id))).await;
+    for (broker, answer) in brokers().zip(answers) {
+        let why = match (answer, lost.contains(&broker.id)) {
+            (Ok(found), true) if found == broker.directory_id => "is not lost: it answers, with its data directory",
+            (Err(DialError::NeedsTls), true) => {
                 "may not be lost: a broker with peer.tls=require answers at its address. Stop it first"
+            }
+            (Ok(_) | Err(DialError::NeedsTls), false) => {
+                "still runs, and may have newer metadata: stop all survivors, and compare them without --lost"
             }
             _ => continue,
         };

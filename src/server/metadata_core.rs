@@ -139,6 +139,7 @@ async fn start(world: &World, setup: &Setup, mesh: &Mesh, control: &OnceCell<Ser
     let interval = Duration::from_millis(setup.config.broker.broker_heartbeat_interval_ms);
     let session =
         Session::begin(&world.rt, node.clone(), forwarding.clone(), me, interval, setup.metrics.clone()).await?;
+    node.on_registered().await;
     assert!(control.set((forwarding.clone(), directories.clone())).is_ok(), "the core starts once");
     let image = shards::begin(world, setup, mesh, &directories, &node, &session).await?;
     let map = ShardMap::local(&image, BrokerId(identity.node_id), setup.shards);

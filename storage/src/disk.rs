@@ -189,6 +189,14 @@ impl Disk {
             Disk::Sim(_) => work(),
         }
     }
+    /// A number that a file keeps when it is renamed, and that a copy of it does not have: the time of its creation, or
+    /// its inode if the file system does not record that.
+    pub async fn birth(&self, path: &Path) -> Result<u64, DiskError> {
+        match self {
+            Disk::Ring => dir::birth(absolute(path)).await,
+            Disk::Sim(sim) => sim.birth(absolute(path)).await,
+        }
+    }
     /// The total and the free space of the file system under `path`.
     pub async fn space(&self, path: &Path) -> Result<Space, DiskError> {
         match self {

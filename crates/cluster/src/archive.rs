@@ -9,12 +9,14 @@
 //!
 //! ```text
 //! <url>/<cluster id>/snapshot-<index, 20 digits>
+//! <url>/<cluster id>.<history id, 16 hex digits>/snapshot-<index, 20 digits>     after a recovery
 //! ```
 
 use std::error::Error;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use metadata::image::Image;
+use metadata::image::{History, Image};
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
@@ -36,11 +38,12 @@ const GET_LIMIT: Duration = Duration::from_secs(5);
 /// it after another one was stored.
 const KEPT: usize = 2;
 
-/// The snapshots of one cluster.
+/// The snapshots of one history of a cluster.
 #[derive(Clone)]
 pub struct Archive {
     url: Url,
     cluster_id: String,
+    history_id: u64,
     /// The `AWS_` variables of the environment: credentials, region, endpoint.
     variables: Vec<(String, String)>,
 }
@@ -91,7 +94,13 @@ impl Archive {
         let ours = |name: &String| name.starts_with("AWS_");
         let variables = std::env::vars_os()
             .filter_map(|(name, value)| Some((name.into_string().ok().filter(ours)?, value.into_string().ok()?)));
-        Archive { url, cluster_id: cluster_id.to_owned(), variables: variables.collect() }
+        Archive { url, cluster_id: cluster_id.to_owned(), history_id: 0, variables: variables.collect() }
+    }
+
+    /// The same cluster's snapshots of this history.
+    #[must_use]
+    pub fn of(&self, history: &History) -> Archive {
+        Archive { history_id: history.id, ..self.clone() }
     }
 
     /// Stores a snapshot and removes old ones. Does nothing if the archive has this snapshot or a newer one, which an
@@ -101,7 +110,9 @@ impl Archive {
     /// See [`ArchiveError`]; the snapshot may have been stored nevertheless.
     pub fn put(&self, held: &SnapshotImage) -> Result<(), ArchiveError> {
         self.run(PUT_LIMIT, async |store, dir| {
-            let before = list(store, dir).await?;
+            let mut before = list(store, dir).await?;
+            // A recovery below the metadata level of histories stays in the same folder.
+            before.retain(|(index, _)| index.abs_diff(held.index) <= History::REACH);
             if before.last().is_some_and(|(newest, _)| *newest >= held.index) {
                 return Ok(());
             }
@@ -118,13 +129,13 @@ impl Archive {
         })
     }
 
-    /// Fetches the newest readable snapshot whose index is greater than `above`.
+    /// Fetches the newest readable snapshot with one of these indexes.
     ///
     /// # Errors
     /// See [`ArchiveError`].
-    pub fn newest_above(&self, above: u64) -> Result<Option<SnapshotImage>, ArchiveError> {
+    pub fn newest_in(&self, indexes: RangeInclusive<u64>) -> Result<Option<SnapshotImage>, ArchiveError> {
         self.run(GET_LIMIT, async |store, dir| {
-            let newer = list(store, dir).await?.into_iter().rev().take_while(|(index, _)| *index > above);
+            let newer = list(store, dir).await?.into_iter().rev().filter(|(index, _)| indexes.contains(index));
             let mut unreadable = None;
             for (index, object) in newer {
                 match self.get(store, object, index).await {
@@ -168,7 +179,10 @@ impl Archive {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(ArchiveError::Runtime)?;
         let (store, root) = self.open(limit)?;
-        let dir = root.join(self.cluster_id.as_str());
+        let dir = match self.history_id {
+            0 => root.join(self.cluster_id.as_str()),
+            id => root.join(format!("{}.{id:016x}", self.cluster_id).as_str()),
+        };
         let done = runtime.block_on(async { tokio::time::timeout(limit, work(&*store, &dir)).await });
         // Dropping the runtime would wait for file system calls that hang; this does not.
         runtime.shutdown_background();
@@ -234,16 +248,29 @@ mod tests {
     fn the_newest_snapshot_comes_back_and_old_ones_go() {
         let folder = tempfile::tempdir().unwrap();
         let (ours, theirs) = (archive(folder.path(), "ours"), archive(folder.path(), "theirs"));
-        assert!(ours.newest_above(0).unwrap().is_none());
+        assert!(ours.newest_in(1..=999).unwrap().is_none());
         // A later controller may store older snapshots.
         for index in [7, 20, 100, 50] {
             ours.put(&held("ours", index)).unwrap();
         }
-        let newest = ours.newest_above(99).unwrap().unwrap();
+        let newest = ours.newest_in(100..=999).unwrap().unwrap();
         assert_eq!((newest.index, newest.term, newest.image), (100, 3, held("ours", 100).image));
-        assert!(ours.newest_above(100).unwrap().is_none() && theirs.newest_above(0).unwrap().is_none());
+        assert!(ours.newest_in(101..=999).unwrap().is_none() && theirs.newest_in(1..=999).unwrap().is_none());
         let left = std::fs::read_dir(folder.path().join("of/clusters/ours")).unwrap().count();
         assert_eq!(left, KEPT);
+    }
+
+    #[test]
+    fn a_recovered_history_neither_hides_nor_removes_the_snapshots_of_the_original() {
+        let folder = tempfile::tempdir().unwrap();
+        let original = archive(folder.path(), "ours");
+        let named = Archive { history_id: 7, ..original.clone() };
+        let far = 2 * History::REACH;
+        for (archive, index) in [(&original, 5), (&original, far), (&original, far + 1), (&named, 9), (&original, 6)] {
+            archive.put(&held("ours", index)).unwrap();
+        }
+        let newest = |archive: &Archive, last| archive.newest_in(1..=last).unwrap().map(|held| held.index);
+        assert_eq!([newest(&original, 5), newest(&original, 99), newest(&named, 99)], [Some(5), Some(6), Some(9)]);
     }
 
     #[test]
@@ -251,16 +278,16 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let ours = archive(folder.path(), "ours");
         ours.put(&held("theirs", 5)).unwrap();
-        assert!(ours.newest_above(0).unwrap_err().to_string().contains("belongs to cluster theirs"));
+        assert!(ours.newest_in(1..=999).unwrap_err().to_string().contains("belongs to cluster theirs"));
         let path = folder.path().join("of/clusters/ours").join(snapshot::file_name(6));
         let mut bytes = snapshot::to_bytes(&held("ours", 6));
         std::fs::write(&path, &bytes).unwrap();
-        assert!(ours.newest_above(0).unwrap().is_some());
+        assert!(ours.newest_in(1..=999).unwrap().is_some());
         *bytes.last_mut().unwrap() ^= 1;
         std::fs::write(&path, &bytes).unwrap();
-        assert!(matches!(ours.newest_above(0), Err(ArchiveError::Corrupt { .. })));
+        assert!(matches!(ours.newest_in(1..=999), Err(ArchiveError::Corrupt { .. })));
         std::fs::write(&path, snapshot::to_bytes(&held("ours", 5))).unwrap();
-        assert!(matches!(ours.newest_above(0), Err(ArchiveError::Corrupt { .. })));
+        assert!(matches!(ours.newest_in(1..=999), Err(ArchiveError::Corrupt { .. })));
     }
 
     /// A power cut may leave the newest file empty: the library does not flush it.
@@ -271,9 +298,9 @@ mod tests {
         ours.put(&held("ours", 5)).unwrap();
         ours.put(&held("ours", 6)).unwrap();
         std::fs::write(folder.path().join("of/clusters/ours").join(snapshot::file_name(6)), "").unwrap();
-        assert_eq!(ours.newest_above(4).unwrap().unwrap().index, 5);
-        assert!(matches!(ours.newest_above(5), Err(ArchiveError::Corrupt { .. })));
-        assert!(ours.newest_above(6).unwrap().is_none());
+        assert_eq!(ours.newest_in(5..=999).unwrap().unwrap().index, 5);
+        assert!(matches!(ours.newest_in(6..=999), Err(ArchiveError::Corrupt { .. })));
+        assert!(ours.newest_in(7..=999).unwrap().is_none());
     }
 
     /// Starts a server that answers every request with `answer` and closes the connection.
@@ -299,12 +326,12 @@ mod tests {
             ("AWS_ALLOW_HTTP", "true".to_owned()),
         ];
         let variables = variables.map(|(name, value)| (name.to_owned(), value)).to_vec();
-        Archive { url: "s3://bucket/path".parse().unwrap(), cluster_id: "ours".to_owned(), variables }
+        Archive { url: "s3://bucket/path".parse().unwrap(), cluster_id: "ours".to_owned(), history_id: 0, variables }
     }
 
     #[test]
     fn a_storage_failure_is_reported_with_its_cause_before_the_timeout() {
-        let report = |answer| in_storage_at(server(answer)).newest_above(0).unwrap_err().with_causes();
+        let report = |answer| in_storage_at(server(answer)).newest_in(1..=999).unwrap_err().with_causes();
         // The library retries after both kinds of failure.
         let refusal =
             report("HTTP/1.1 503 Slow Down\r\nContent-Length: 15\r\nConnection: close\r\n\r\nout of capacity");

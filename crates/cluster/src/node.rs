@@ -19,7 +19,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,10 +37,11 @@ use storage::disk::{Disk, DiskError};
 use super::publish::{Publisher, Subscription};
 use super::raft_log::open::{self, Opened};
 use super::raft_log::tail::SnapshotImage;
-use super::raft_log::{Identity, OpenError};
+use super::raft_log::{Identity, OpenError, origin};
 use crate::limits;
 
 mod decide;
+mod identity;
 mod logger;
 mod machine;
 mod peers;
@@ -104,7 +105,7 @@ pub enum NodeFailure {
     /// A committed entry cannot be applied, or the leader lacks it.
     #[error("metadata log: {0}")]
     Apply(String),
-    /// The cluster has removed this member. The text is another member's.
+    /// The cluster has removed this member, or another process is this member. The text is another member's.
     #[error("{0}")]
     Removed(String),
 }
@@ -112,6 +113,7 @@ pub enum NodeFailure {
 pub struct Node {
     rt: Rt,
     disk: Disk,
+    dir: PathBuf,
     machine: RefCell<Machine>,
     publisher: Publisher,
     /// Raised when the machine, the writer or a subscriber has new work for the node.
@@ -129,6 +131,10 @@ pub struct Node {
     /// True from the start of a snapshot until the new log, which begins after the snapshot, has replaced the old one.
     snapshotting: Cell<bool>,
     failure: RefCell<Option<NodeFailure>>,
+    /// Whether this process has registered, or has been refused as a duplicate.
+    is_settled: Cell<bool>,
+    /// When this broker last refused a second process of another one.
+    duplicate_refused: Cell<Option<Monotonic>>,
     read_rounds: read_index::Rounds,
     stats: Stats,
 }
@@ -142,9 +148,12 @@ impl Node {
     /// See [`OpenError`]: the state is missing, corrupt, inconsistent or another broker's. The node never repairs it.
     /// A shortage of disk space, file descriptors or memory is not an error: this function waits until it is over.
     pub async fn open(rt: Rt, disk: Disk, dir: &Path, options: NodeOptions) -> Result<Rc<Node>, OpenError> {
-        let Opened { wal, tail, image, member } = open_despite_shortage(&rt, &disk, dir, &options).await?;
+        let (Opened { wal, tail, image, member }, is_copy) = open_despite_shortage(&rt, &disk, dir, &options).await?;
+        if is_copy {
+            tracing::info!("metadata: this data directory is a copy, and may lack what its broker has acknowledged");
+        }
         let seed = rt.random_u64();
-        let machine = Machine::new(member, &options, image, tail, seed)
+        let machine = Machine::new(member, &options, (image, tail), is_copy, seed)
             .map_err(|error| OpenError::Inconsistent { dir: dir.to_owned(), reason: error.to_string() })?;
         let is_alone = machine.is_alone();
         let stats = Stats::new(options.metrics.clone());
@@ -153,6 +162,7 @@ impl Node {
         let node = Rc::new(Node {
             rt: rt.clone(),
             disk,
+            dir: dir.to_owned(),
             machine: RefCell::new(machine),
             publisher: Publisher::new(work.clone()),
             work,
@@ -165,6 +175,8 @@ impl Node {
             writing_since: Cell::new(None),
             snapshotting: Cell::new(false),
             failure: RefCell::new(None),
+            is_settled: Cell::new(false),
+            duplicate_refused: Cell::new(None),
             read_rounds: read_index::Rounds::new(seed),
             stats,
         });
@@ -329,6 +341,7 @@ impl Node {
         }
         self.stats.on_committed(&output.committed);
         self.stats.on_events(output.events);
+        self.stats.on_conflicts(output.conflicts, self.has_refused_duplicate());
         output.led_term.into_iter().for_each(|term| self.stats.on_leader(term));
         if let Some(publication) = output.publication {
             self.stats.on_image(&publication.image, self.is_controller());
@@ -362,7 +375,8 @@ impl Node {
             self.rt.sleep(TICK).await;
             ticks_without_controller = self.image().controller().map_or(ticks_without_controller + 1, |_| 0);
             if ticks_without_controller == ELECTION_TICKS_PATIENCE {
-                report::report_no_controller(TICK * ELECTION_TICKS_PATIENCE);
+                let awaited = self.machine.borrow().awaited_voters();
+                report::report_no_controller(TICK * ELECTION_TICKS_PATIENCE, &awaited);
             }
             self.machine.borrow_mut().on_tick(self.rt.now());
             self.work.beat();
@@ -413,9 +427,17 @@ impl Node {
     }
 }
 
-/// Opens the raft log. Retries during a shortage of disk space or another resource.
-async fn open_despite_shortage(rt: &Rt, disk: &Disk, dir: &Path, options: &NodeOptions) -> Result<Opened, OpenError> {
-    let open = async || open::open(disk, dir, &options.identity, options.initial_voters.as_deref()).await;
+/// Opens the raft log, and tells whether it is a copy. Retries during a shortage of disk space or another resource.
+async fn open_despite_shortage(
+    rt: &Rt,
+    disk: &Disk,
+    dir: &Path,
+    options: &NodeOptions,
+) -> Result<(Opened, bool), OpenError> {
+    let open = async || {
+        let opened = open::open(disk, dir, &options.identity, options.initial_voters.as_deref()).await?;
+        Ok((opened, origin::is_copy(disk, dir).await?))
+    };
     shortage::wait_out(rt, "waiting to open the metadata", OpenError::is_shortage, open).await
 }
 

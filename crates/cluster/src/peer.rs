@@ -14,6 +14,7 @@ mod listener;
 mod newcomers;
 mod repeats;
 pub mod replica;
+pub mod standing;
 pub mod supported;
 mod tls;
 

@@ -14,6 +14,8 @@
 //! <dir>/raft.log                records from byte 0, then zeros
 //! <dir>/raft.log.new            the next raft.log, until it is renamed
 //! <dir>/snapshot-<index, 20 digits>
+//! <dir>/original-<birth>, duplicate    see `origin`
+//! <dir>/replaced-<index>/              see `replace`
 //!
 //! record, aligned to 32 bytes so that its header lies in one sector (integers little-endian)
 //!  0 magic u32         8 number u64, from 0      24 CRC-32C of the payload u32
@@ -32,8 +34,10 @@ use storage::disk::DiskError;
 use uuid::Uuid;
 
 pub mod open;
+pub(crate) mod origin;
 pub mod record;
 pub mod recovery;
+pub(crate) mod replace;
 mod scan;
 pub mod snapshot;
 pub mod tail;
@@ -71,6 +75,13 @@ pub enum OpenError {
     /// The image in a snapshot cannot be read.
     #[error("{path}: {source}", path = path.display())]
     Image { path: PathBuf, source: ImageError },
+    /// An earlier start has found that the broker runs elsewhere.
+    #[error(
+        "this data directory is a clone of a broker that was running elsewhere. To add a broker, use an empty directory \
+         and another id. To let this one take the other's place, stop the other for good, and remove {mark}",
+        mark = mark.display()
+    )]
+    Duplicate { mark: PathBuf },
     /// There is no state, and no initial voters were given.
     #[error("{dir} holds no raft state, and this node was not told to bootstrap", dir = dir.display())]
     Empty { dir: PathBuf },

@@ -75,10 +75,6 @@ pub struct Peer {
 }
 
 impl ClusterConfig {
-    pub fn has_peers(&self) -> bool {
-        !self.peers.is_empty() || self.service.is_some()
-    }
-
     /// Whether a peer's address shows that it runs on the machine of the broker with this address.
     pub(super) fn has_peer_on(&self, own: &Advertised) -> bool {
         let is_loopback = |peer: &Peer| Advertised { host: peer.host.clone(), port: None }.is_loopback();

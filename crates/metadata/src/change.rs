@@ -34,7 +34,7 @@ pub struct Change {
     #[prost(uint32, tag = "1")]
     pub format: u32,
     /// Always present in what [`Change::from_bytes`] returns.
-    #[prost(oneof = "Action", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 21, 22, 23, 35, 40, 50, 51, 52")]
+    #[prost(oneof = "Action", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 21, 22, 23, 35, 40, 50, 51, 52, 55")]
     pub action: Option<Action>,
 }
 
@@ -79,6 +79,9 @@ pub enum Action {
     /// Fences or unfences brokers.
     #[prost(message, tag = "10")]
     FenceBrokers(FenceBrokers),
+    /// The first change of a controller, with a random id for its term: see [`crate::image::History`].
+    #[prost(fixed64, tag = "55")]
+    BeginTerm(u64),
     /// Binds a voter to its data directory; this never changes afterwards (KIP-853).
     #[prost(message, tag = "20")]
     BindVoter(BindVoter),

@@ -26,6 +26,7 @@ mod defaults;
 mod delta;
 mod group_configs;
 mod hidden;
+mod history;
 mod members;
 mod ordered_map;
 mod quotas;
@@ -38,6 +39,7 @@ pub use acls::Acls;
 pub use balance::DRAINING;
 pub(crate) use balance::is_true;
 pub use delta::Delta;
+pub use history::{History, Kinship};
 pub use members::Member;
 use members::Members;
 pub(crate) use ordered_map::OrderedMap;
@@ -194,6 +196,7 @@ impl Broker {
 pub struct Image {
     version: u64,
     cluster_id: Arc<str>,
+    history: Arc<History>,
     controller: Option<BrokerId>,
     members: Arc<Members>,
     brokers: Arc<BTreeMap<BrokerId, Arc<Broker>>>,
@@ -222,6 +225,7 @@ impl Image {
         Image {
             version: 0,
             cluster_id: cluster_id.into(),
+            history: Arc::default(),
             controller: None,
             members: Arc::new(Members::initial(voters)),
             brokers: Arc::default(),

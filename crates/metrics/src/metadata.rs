@@ -23,6 +23,10 @@ metric_set! {
         raft_term: Gauge = "chronik_raft_term";
         /// The last metadata entry that was applied here.
         raft_applied_index: Gauge = "chronik_raft_applied_index";
+        /// Connected brokers whose metadata has another history than this broker's.
+        metadata_conflicts: Gauge = "chronik_metadata_conflicts";
+        /// 1 for ten minutes after this broker has refused a clone of another one.
+        duplicate_refused: Gauge = "chronik_duplicate_refused";
         /// Level of features that the metadata may use. It rises at the end of an upgrade, once every broker supports
         /// more.
         metadata_level: Gauge = "chronik_metadata_level";

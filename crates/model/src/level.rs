@@ -65,5 +65,7 @@ pub const DELETING_SETTINGS: u32 = 9;
 pub const UNDELETE: u32 = 9;
 /// From this level on, every broker reports its logs for an unclean election, and gives up a lost replica for one.
 pub const LONGEST_LOG: u32 = 9;
+/// From this level on, the metadata holds the ids of its history and of the controllers' terms.
+pub const HISTORIES: u32 = 9;
 /// The newest level that this build supports.
 pub const NEWEST: u32 = 9;

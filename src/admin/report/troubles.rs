@@ -122,6 +122,15 @@ pub(super) fn find(
             remedy,
         );
     }
+    if let others @ 1.. = metrics.metadata.metadata_conflicts.get() {
+        let what = format!("The metadata of broker {me} has another history than that of {}", count(others, "broker"));
+        let remedy = "A broker was restored, or recovered by mistake. The log names it; stop the one that is wrong.";
+        add(Kind::MetadataDiffers, what, remedy);
+    }
+    if metrics.metadata.duplicate_refused.get() > 0 {
+        let remedy = "Its log has the clone's address. Give that machine an empty directory and an id of its own.";
+        add(Kind::CloneRefused, format!("Broker {me} has refused a clone of another broker"), remedy);
+    }
     if let stuck @ 1.. = metrics.metadata.balancer_stuck_replicas.get() {
         let what = format!("{} cannot leave a draining or lost broker", count(stuck, "replica"));
         add(Kind::ReplicasStuck, what, "`chronik-server plan` says why.");

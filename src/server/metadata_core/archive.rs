@@ -2,7 +2,9 @@
 //! offline loads the newest.
 //!
 //! *Which core*: metadata; calls to the archive run on a separate thread.
-//! *Invariants*: the archive is optional: failures are logged, and the other brokers send what is missing.
+//! *Invariants*: the archive is optional: failures are logged, and the other brokers send what is missing. It never
+//! overrules the voters: a snapshot is taken only if a member with a controller has applied it, and if it continues this
+//! broker's own metadata.
 
 use std::path::Path;
 use std::rc::Rc;
@@ -11,7 +13,10 @@ use std::time::Duration;
 
 use cluster::archive::{Archive, ArchiveError};
 use cluster::node::Node;
+use cluster::quorum::Peers;
+use cluster::raft_log::recovery::Survivor;
 use cluster::raft_log::{Identity, open};
+use metadata::image::{Image, Kinship};
 use runtime::Rt;
 use storage::disk::Disk;
 
@@ -22,13 +27,20 @@ const POLL: Duration = Duration::from_millis(20);
 
 /// Installs the newest snapshot of the archive if it is newer than everything in `dir`. Must run before the node opens
 /// `dir`.
-pub(super) async fn take_newer(rt: &Rt, disk: &Disk, dir: &Path, identity: &Identity, archive: Archive) {
+pub(super) async fn take_newer(peers: &Peers, disk: &Disk, dir: &Path, identity: &Identity, archive: &Archive) {
     let taken = async {
-        if !open::has_state(disk, dir).await.map_err(|error| error.to_string())? {
+        let Some(current) = peers.current_standing(&identity.cluster_id).await else { return Ok(None) };
+        let last = open::last_index(disk, dir).await.map_err(|error| error.to_string())?;
+        let (archive, indexes) = (archive.of(&current.history), last + 1..=current.applied.index);
+        let Some(newer) = on_own_thread(&peers.rt, move || archive.newest_in(indexes)).await? else { return Ok(None) };
+        let bytes = newer.image.clone();
+        let image = peers.rt.unblock(move || Image::from_bytes(&bytes)).await.map_err(|error| error.to_string())?;
+        if current.kinship_to(&image) != Kinship::Same {
+            return Err(format!("the one at {} is of another history than the cluster's", newer.index));
+        }
+        if !Survivor::read(disk, dir, identity).await.map_err(|error| error.to_string())?.is_continued_by(&image) {
             return Ok(None);
         }
-        let last = open::last_index(disk, dir).await.map_err(|error| error.to_string())?;
-        let Some(newer) = on_own_thread(rt, move || archive.newest_above(last)).await? else { return Ok(None) };
         open::install(disk, dir, identity, &newer).await.map_err(|error| error.to_string())?;
         Ok::<_, String>(Some(newer.index))
     };
@@ -43,7 +55,7 @@ pub(super) async fn take_newer(rt: &Rt, disk: &Disk, dir: &Path, identity: &Iden
 pub(super) async fn keep(rt: Rt, node: Rc<Node>, archive: Archive) {
     let mut kept = open::BOOTSTRAP.0;
     while let Some(held) = node.snapshot_to_keep(kept).await {
-        let (archive, index) = (archive.clone(), held.index);
+        let (archive, index) = (archive.of(node.image().history()), held.index);
         match on_own_thread(&rt, move || archive.put(&held)).await {
             Ok(()) => {
                 tracing::info!("metadata: the archive has the snapshot at {index}, or a newer one");

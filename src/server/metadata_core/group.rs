@@ -75,7 +75,7 @@ pub(super) async fn form(
             initial
         }
     };
-    let node = open_node(world, setup, &dir, &initial, (me, holds_upgrade)).await?;
+    let node = open_node(world, setup, &dir, &initial, (me, holds_upgrade), &peers(&local)).await?;
     if cluster.is_none() && !node.is_alone() {
         return Err(format!(
             "{} belongs to a cluster: run `raft-cluster`, with its --peers",
@@ -178,6 +178,7 @@ async fn open_node(
     dir: &Path,
     initial: &InitialConfig,
     (me, holds_upgrade): (&BrokerRegistration, bool),
+    peers: &Peers,
 ) -> Result<Rc<Node>, String> {
     let options = NodeOptions {
         identity: raft_identity(initial, me),
@@ -191,9 +192,8 @@ async fn open_node(
     let cluster = setup.config.process.cluster.as_ref();
     let archive = cluster.and_then(|cluster| cluster.metadata_archive.clone());
     let archive = archive.map(|url| Archive::new(url, &initial.cluster_id));
-    // A cluster's snapshots hold only what a majority agreed on. A broker without peers has everything in its own log.
-    if let Some(archive) = archive.clone().filter(|_| cluster.is_some_and(ClusterConfig::has_peers)) {
-        archive::take_newer(&world.rt, &world.disk, dir, &options.identity, archive).await;
+    if let Some(archive) = &archive {
+        archive::take_newer(peers, &world.disk, dir, &options.identity, archive).await;
     }
     let node = Node::open(world.rt.clone(), world.disk.clone(), dir, options).await.map_err(text)?;
     if let Some(archive) = archive {

@@ -164,7 +164,8 @@ impl PeerListener {
 
     async fn serve_bootstrap(&self, incoming: Incoming, local: &Local) -> Result<(), IncomingError> {
         let hello = incoming.hello.clone();
-        let (read, write) = incoming.welcome(local).await?;
+        let standing = self.group.get().map(|(transport, _)| transport.standing());
+        let (read, write) = incoming.welcome_with(local, standing).await?;
         if let Err(error) = self.bootstrap.serve(&hello, read, write).await {
             self.rt.die(&error.to_string());
         }
@@ -173,8 +174,8 @@ impl PeerListener {
 
     async fn serve_raft(&self, incoming: Incoming, local: &Local) -> Result<(), IncomingError> {
         let Some((transport, _)) = self.group.get() else { return Err(refuse_while_starting(incoming).await) };
-        let node = incoming.hello.node.0;
-        let raft_id = match transport.admit(&incoming.hello) {
+        let (hello, node) = (incoming.hello.clone(), incoming.hello.node.0);
+        let raft_id = match transport.admit(&hello).await {
             Ok(raft_id) => raft_id,
             Err(refusal) => return Err(incoming.refuse(refusal).await),
         };
@@ -182,7 +183,7 @@ impl PeerListener {
         incoming.hello.introduction.iter().for_each(|peer| self.net.suggest(&peer.host, incoming.source));
         // Nothing is sent on the writing half, but dropping it would close the connection.
         let (read, _write) = incoming.welcome(local).await?;
-        if let Err(error) = transport.receive(raft_id, read).await {
+        if let Err(error) = transport.receive(raft_id, &hello, read).await {
             tracing::info!("metadata: the connection of broker {node} ended: {error}");
         }
         Ok(())

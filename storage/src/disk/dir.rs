@@ -114,6 +114,15 @@ fn shrink(path: &Path) -> io::Result<u64> {
     Ok(left)
 }
 
+pub(super) async fn birth(path: PathBuf) -> Result<u64, DiskError> {
+    on_pool("look up", path, |path| {
+        let metadata = fs::metadata(path)?;
+        let created = metadata.created().ok().and_then(|at| at.duration_since(std::time::UNIX_EPOCH).ok());
+        Ok(created.and_then(|it| u64::try_from(it.as_nanos()).ok()).filter(|ns| *ns > 0).unwrap_or(metadata.ino()))
+    })
+    .await
+}
+
 pub(super) async fn sync_dir(path: PathBuf) -> Result<(), DiskError> {
     on_pool("flush directory", path, sync).await
 }

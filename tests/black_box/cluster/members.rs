@@ -1,6 +1,7 @@
 //! Brokers join a running cluster, replace lost disks, gain and lose votes, and leave.
 
 mod archive;
+mod duplicates;
 mod recovery;
 mod voters;
 

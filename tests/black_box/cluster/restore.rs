@@ -7,6 +7,7 @@ use kafka_protocol::records::RecordBatchDecoder;
 
 use crate::support::cluster::{Backup, Cluster, LIMIT, NODES};
 use crate::support::eventually;
+use crate::support::page::Page;
 use crate::support::wire::{FETCH_VERSION, fetch_request};
 
 const TOPIC: &str = "t";
@@ -85,9 +86,6 @@ fn nothing_is_lost_if_one_broker_is_restored_while_all_are_down() {
         cluster[node].launch();
         cluster.await_in_sync(&NODES);
         produce(&cluster, node, -1, first..first + 5);
-        // Otherwise two brokers could elect a controller in the few ms after the first one's death. The restored broker
-        // would forget that vote, which docs/backup.md says is not safe.
-        NODES.iter().for_each(|node| cluster[*node].signal(libc::SIGSTOP));
         cluster.kill(&NODES);
         backup.restore(&cluster);
         cluster.launch(&NODES);
@@ -167,8 +165,9 @@ fn a_follower_whose_partition_directory_was_removed_copies_the_records_again() {
     assert_holds(&cluster, (0..5).chain(100..102));
 }
 
-#[test]
-fn a_broker_stops_rather_than_follow_a_controller_that_has_lost_metadata() {
+/// Two brokers have created topics while the third was down. Then one of them was restored, and runs with the third.
+/// Returns the intact broker, which is down, and the restored one.
+fn with_a_restored_voter_waiting() -> (Cluster, i32, i32) {
     let mut cluster = Cluster::start();
     let intact = cluster.controller(&NODES);
     let (absent, restored) = (1 + intact % 3, 1 + (intact + 1) % 3);
@@ -180,10 +179,29 @@ fn a_broker_stops_rather_than_follow_a_controller_that_has_lost_metadata() {
     }
     cluster.kill(&[restored, intact]);
     backup.restore(&cluster);
-    cluster.launch(&[absent, restored]);
+    cluster.launch_only(&[absent, restored]);
+    cluster[restored].await_logged(&format!("waits for the voters [{intact}] before it votes"));
+    (cluster, intact, restored)
+}
+
+#[test]
+fn a_restored_voter_waits_for_the_one_that_has_the_newest_metadata() {
+    let (mut cluster, intact, restored) = with_a_restored_voter_waiting();
+    cluster[intact].launch_only();
+    cluster.await_ready(&NODES);
+    assert_eq!(cluster.topics(restored), [TOPIC, "u"]);
+}
+
+#[test]
+fn a_broker_stops_rather_than_follow_a_controller_that_has_lost_metadata() {
+    let (mut cluster, intact, restored) = with_a_restored_voter_waiting();
+    cluster.kill(&[restored]);
+    let page = Page::open("backup.md", "").replacing("/var/lib/chronik", cluster[restored].data_dir().display());
+    page.run("How the metadata is protected");
+    cluster.launch(&[restored]);
     cluster[intact].launch_only();
     assert!(!cluster[intact].wait(LIMIT).success());
-    assert!(cluster[intact].log().contains("the controller lacks entry"), "{}", cluster[intact].log_tail());
+    assert!(cluster[intact].log().contains("differs from the cluster's"), "{}", cluster[intact].log_tail());
 }
 
 #[test]

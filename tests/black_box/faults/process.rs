@@ -79,6 +79,8 @@ const STILL: &[&str] = &[
     "chronik_certificate_expiry_seconds",
     "chronik_reload_failed",
     "chronik_peer_connections",
+    "chronik_metadata_conflicts",
+    "chronik_duplicate_refused",
     "chronik_moving_partitions",
     "chronik_isr_shrinks_total",
     "chronik_isr_expands_total",

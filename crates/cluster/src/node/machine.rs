@@ -23,6 +23,7 @@ use raft::{Config, INVALID_ID, RawNode, ReadState, SnapshotStatus, StateRole};
 use runtime::local::{OneshotReceiver, OneshotSender, oneshot};
 
 use self::controller_state::ControllerState;
+use self::standing::Standings;
 use super::decide::{DecisionInputs, decide, must_hand_over};
 use super::write::Job;
 use super::{NodeOptions, logger};
@@ -35,6 +36,7 @@ mod balance;
 mod controller_state;
 mod members;
 mod restored;
+mod standing;
 mod succession;
 mod turn;
 
@@ -72,6 +74,7 @@ pub(super) struct Machine {
     builds: BTreeMap<BrokerId, Build>,
     /// The memory of each broker, according to its latest report.
     memory_bytes: BTreeMap<BrokerId, u64>,
+    standings: Standings,
     writing: Writing,
     /// The current or latest controller, and when this node last heard from it.
     leader_heard: Option<(BrokerId, Monotonic)>,
@@ -83,6 +86,7 @@ pub(super) struct Machine {
     /// Why the node must stop, until `turn` has returned it.
     fault: Option<String>,
     elections: u64,
+    /// Random, and new at each start.
     seed: u64,
 }
 
@@ -125,7 +129,9 @@ pub(super) struct Output {
     pub(super) events: super::stats::PartitionEvents,
     /// The current term, if its leader is known.
     pub(super) led_term: Option<u64>,
-    /// The error message, if a committed entry could not be applied or the leader lacks it.
+    /// The number of members whose metadata cannot be reconciled with this node's.
+    pub(super) conflicts: usize,
+    /// The error message, if a committed entry could not be applied or the cluster lacks it.
     pub(super) fault: Option<String>,
 }
 
@@ -138,7 +144,13 @@ impl Output {
 impl Machine {
     /// Starts the node from the image and the raft log on its disk. A member that is alone in its group campaigns at
     /// once.
-    pub(super) fn new(me: Member, options: &NodeOptions, image: Image, tail: Tail, seed: u64) -> raft::Result<Machine> {
+    pub(super) fn new(
+        me: Member,
+        options: &NodeOptions,
+        (image, tail): (Image, Tail),
+        is_copy: bool,
+        seed: u64,
+    ) -> raft::Result<Machine> {
         let NodeOptions { rules, snapshot_bytes, holds_upgrade, .. } = *options;
         let config = Config {
             id: me.raft_id,
@@ -166,6 +178,7 @@ impl Machine {
             gone_leader: None,
             builds: BTreeMap::from([(me.node_id, Build { level: level::NEWEST, holds_upgrade })]),
             memory_bytes: BTreeMap::from([(me.node_id, rules.memory_bytes)]),
+            standings: Standings::new(is_copy),
             writing: Writing::default(),
             leader_heard: None,
             waiting: VecDeque::new(),
@@ -293,6 +306,9 @@ impl Machine {
     }
 
     pub(super) fn on_message(&mut self, mut message: Message, now: Monotonic) {
+        if !self.admits(&message) {
+            return;
+        }
         if let Err(fault) = self.allow_for_restores(&mut message) {
             self.fault = Some(fault);
             return;
@@ -321,6 +337,10 @@ impl Machine {
         if !self.writing.installs {
             self.raw.tick();
             self.forget_silent_leader();
+        }
+        self.standings.on_tick(self.raw.raft.leader_id != INVALID_ID);
+        if !self.standings.conflicting.is_empty() {
+            self.review_standings();
         }
         self.set_election_timeout();
         self.run_controller_duties(now);
@@ -364,6 +384,7 @@ impl Machine {
         let image = image.with_controller(self.controller());
         let delta = Delta::between(&self.image, &image);
         self.image = Arc::new(image);
+        self.review_standings();
         Publication { image: self.image.clone(), delta: Arc::new(delta) }
     }
 

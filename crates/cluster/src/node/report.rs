@@ -20,8 +20,15 @@ pub(super) fn report_controller(controller: Option<BrokerId>, term: u64) {
     }
 }
 
-/// Logs that an election has lasted too long to be one.
-pub(super) fn report_no_controller(time: Duration) {
+/// Logs that an election has lasted too long to be one. `awaited`: the voters that this node must hear before it votes.
+pub(super) fn report_no_controller(time: Duration, awaited: &[BrokerId]) {
+    if !awaited.is_empty() {
+        return tracing::warn!(
+            "metadata: this data directory is a copy, so this broker waits for the voters {} before it votes. If they \
+             are lost for good, see docs/backup.md",
+            BrokerId::list(awaited)
+        );
+    }
     tracing::warn!(
         "metadata: no controller is known for {} s: no majority of the voters can be reached. Until there is one, topics \
          and leaders cannot change",
@@ -90,6 +97,7 @@ pub(super) fn report(before: &Image, after: &Image, change: &Change) {
             return;
         }
         Action::DeclareDefaults(declare) => return report_defaults(after, BrokerId(declare.broker)),
+        Action::BeginTerm(_) => return,
         Action::ChangeAccess(change) => return report_access(after, change),
         Action::ChangeMember(change) => return report_member(after, change),
         Action::UnregisterBroker(broker) => return tracing::info!("broker {broker} is removed from the cluster"),

@@ -94,6 +94,11 @@ impl Stats {
         self.metrics.unclean_elections.add(events.unclean_elections as u64);
     }
 
+    pub(super) fn on_conflicts(&self, conflicts: usize, has_refused_duplicate: bool) {
+        self.metrics.metadata_conflicts.set_size(conflicts);
+        self.metrics.duplicate_refused.set(i64::from(has_refused_duplicate));
+    }
+
     /// Takes the counts of the balancer's latest plan.
     pub(super) fn on_plan(&self, [moves, advised, stuck]: [usize; 3]) {
         self.metrics.balancer_planned_moves.set_size(moves);

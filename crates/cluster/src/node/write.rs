@@ -13,7 +13,7 @@
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use metadata::image::Image;
+use metadata::image::{Image, Kinship};
 use raft::eraftpb::Message;
 use runtime::shortage;
 use storage::disk::DiskError;
@@ -21,6 +21,7 @@ use storage::disk::DiskError;
 use super::stats::add;
 use super::{Node, NodeFailure, NodeOptions};
 use crate::raft_log::record::{LogRecord, LogStart, record_bytes};
+use crate::raft_log::replace::{self, Reason};
 use crate::raft_log::tail::SnapshotImage;
 use crate::raft_log::wal::Wal;
 use crate::raft_log::{Identity, snapshot};
@@ -179,7 +180,8 @@ impl Writer {
     /// Begins a new log after a snapshot. Keeps the old log if disk space or another resource has run out.
     async fn restart(&mut self, truncated: (u64, u64), record: LogRecord) -> Result<(), NodeFailure> {
         let first = self.first(truncated, record);
-        if let Some(wal) = none_on_shortage(Wal::create(&self.node.disk, &self.dir, &first).await)? {
+        let prepared = replace::prepare(&self.node.disk, &self.dir, &first, Reason::Compacted).await;
+        if let Some(wal) = none_on_shortage(prepared)? {
             self.switch_log(wal, truncated.0).await?;
         }
         self.node.snapshotting.set(false);
@@ -219,10 +221,10 @@ impl Writer {
             )));
         }
         let (disk, first) = (&self.node.disk, self.first((held.index, held.term), record));
-        let writing = retry_during_shortage(&self.node, async || {
-            snapshot::write(disk, &self.dir, &held).await?;
-            Wal::create(disk, &self.dir, &first).await
-        });
+        let is_same = self.node.image().kinship(image.version(), image.history()) == Kinship::Same;
+        let reason = if is_same { Reason::CaughtUp(&held) } else { Reason::Recovered(&held) };
+        let writing =
+            retry_during_shortage(&self.node, async || replace::prepare(disk, &self.dir, &first, reason).await);
         let Some(wal) = writing.await? else { return Ok(false) };
         if !self.switch_log(wal, held.index).await? {
             return Ok(false);

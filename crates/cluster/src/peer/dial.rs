@@ -68,9 +68,9 @@ pub enum DialError {
     /// The peer has refused the connection, and said why.
     #[error("refused: {0}")]
     Refused(String),
-    /// The peer knows that the cluster has removed this broker.
-    #[error("{0}")]
-    Removed(String),
+    /// The peer says that this broker should exit.
+    #[error("{}", .0.reason)]
+    Dismissed(Refusal),
     #[error("the address of broker {wanted} belongs to broker {found}", found = found.0, wanted = wanted.0)]
     OtherBroker { wanted: BrokerId, found: BrokerId },
 }
@@ -209,7 +209,7 @@ async fn greet(
     let answer = peer_frame::read_exactly(&mut reader, HELLO_BYTES_MAX).await?;
     let answer = answer.ok_or_else(|| io::Error::from(io::ErrorKind::UnexpectedEof))?;
     match HelloReply::from_bytes(&answer)? {
-        HelloReply::Refused(Refusal { reason, is_removed: true }) => Err(DialError::Removed(reason)),
+        HelloReply::Refused(refusal) if refusal.dismissal.is_some() => Err(DialError::Dismissed(refusal)),
         HelloReply::Refused(Refusal { reason, .. }) if reason == tls::REQUIRED => Err(DialError::NeedsTls),
         HelloReply::Refused(Refusal { reason, .. }) => Err(DialError::Refused(reason)),
         HelloReply::Welcome(welcome) if welcome.format != PEER_FORMAT => Err(DialError::Stranger(format!(

@@ -9,6 +9,7 @@ use model::{BrokerEpoch, BrokerId, Id};
 use prost::Message;
 use uuid::Uuid;
 
+use crate::peer::standing::Standing;
 use crate::peer::supported::Supported;
 
 /// The format of a hello. It stays 1, because the first release refuses all others. The messages after the hello have
@@ -52,6 +53,9 @@ pub struct Introduction {
     /// Whether its image has its data directory. That of an initial voter which started late is recorded only then.
     #[prost(bool, tag = "4")]
     pub is_bound: bool,
+    /// See [`Standing::process_id`]; 0 before protocol version 7.
+    #[prost(fixed64, tag = "55")]
+    pub process_id: u64,
 }
 
 /// What a connection is for.
@@ -90,13 +94,22 @@ pub enum HelloReply {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
     pub reason: String,
-    /// Whether the cluster has removed the refused broker, which must then exit.
-    pub is_removed: bool,
+    /// `None`: a later attempt may succeed.
+    pub dismissal: Option<Dismissal>,
+}
+
+/// Why a refused broker should exit.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Dismissal {
+    /// It is no member in the sender's metadata. The sender's standing is missing before protocol version 7.
+    Removed(Option<Box<Standing>>),
+    /// Another process runs with a copy of its data directory, and was there first.
+    Duplicate,
 }
 
 impl From<String> for Refusal {
     fn from(reason: String) -> Refusal {
-        Refusal { reason, is_removed: false }
+        Refusal { reason, dismissal: None }
     }
 }
 
@@ -110,6 +123,8 @@ pub struct Welcome {
     pub directory_id: Uuid,
     /// What the sender's build supports.
     pub supports: Supported,
+    /// Only on connections for [`Purpose::Bootstrap`], from a member whose metadata is open.
+    pub standing: Option<Box<Standing>>,
 }
 
 /// Bytes that are neither a hello nor an answer to one.
@@ -200,6 +215,10 @@ struct HelloReplyRecord {
     supports: Option<SupportedRecord>,
     #[prost(bool, tag = "7")]
     is_removed: bool,
+    #[prost(message, optional, boxed, tag = "55")]
+    standing: Option<Box<Standing>>,
+    #[prost(bool, tag = "56")]
+    is_duplicate: bool,
 }
 
 impl SupportedRecord {
@@ -284,16 +303,20 @@ impl Hello {
 impl HelloReply {
     pub fn to_bytes(&self) -> Vec<u8> {
         let record = match self {
-            HelloReply::Refused(Refusal { reason, is_removed }) => HelloReplyRecord {
+            HelloReply::Refused(Refusal { reason, dismissal }) => HelloReplyRecord {
                 format: PEER_FORMAT,
                 refused: Some(reason.clone()),
-                is_removed: *is_removed,
+                is_removed: matches!(dismissal, Some(Dismissal::Removed(_))),
+                is_duplicate: *dismissal == Some(Dismissal::Duplicate),
+                standing: if let Some(Dismissal::Removed(standing)) = dismissal { standing.clone() } else { None },
                 ..HelloReplyRecord::default()
             },
             HelloReply::Welcome(welcome) => HelloReplyRecord {
                 format: welcome.format,
                 refused: None,
                 is_removed: false,
+                is_duplicate: false,
+                standing: welcome.standing.clone(),
                 cluster_id: welcome.cluster_id.clone(),
                 node: welcome.node.0,
                 directory_id: Some(welcome.directory_id.into()),
@@ -310,7 +333,9 @@ impl HelloReply {
     pub fn from_bytes(bytes: &[u8]) -> Result<HelloReply, InvalidHello> {
         let record = HelloReplyRecord::decode(bytes).map_err(|error| InvalidHello(error.to_string()))?;
         if let Some(reason) = record.refused {
-            return Ok(HelloReply::Refused(Refusal { reason, is_removed: record.is_removed }));
+            let removed = record.is_removed.then_some(Dismissal::Removed(record.standing));
+            let dismissal = removed.or(record.is_duplicate.then_some(Dismissal::Duplicate));
+            return Ok(HelloReply::Refused(Refusal { reason, dismissal }));
         }
         let directory_id = record.directory_id.ok_or_else(|| InvalidHello("it names no data directory".into()))?;
         Ok(HelloReply::Welcome(Welcome {
@@ -319,6 +344,7 @@ impl HelloReply {
             node: BrokerId(record.node),
             directory_id: directory_id.into(),
             supports: SupportedRecord::read(record.supports),
+            standing: record.standing,
         }))
     }
 }
@@ -339,7 +365,13 @@ mod tests {
             to: BrokerId(3),
             purpose,
             supports: Supported { holds_upgrade: true, ..Supported::OURS },
-            introduction: Some(Introduction { raft_id: 9, host: "a host".into(), port: 1, is_bound: true }),
+            introduction: Some(Introduction {
+                raft_id: 9,
+                host: "a host".into(),
+                port: 1,
+                is_bound: true,
+                process_id: 5,
+            }),
         }
     }
 
@@ -360,10 +392,11 @@ mod tests {
             assert_eq!(Hello::from_bytes(&said.to_bytes()).unwrap(), said);
         }
         let (node, supports) = (BrokerId(0), Supported::OURS);
-        let welcome = Welcome { format: 1, cluster_id: None, node, directory_id: Uuid::nil(), supports };
-        for answer in
-            [HelloReply::Welcome(welcome), HelloReply::Refused(Refusal { reason: "no".into(), is_removed: true })]
-        {
+        let standing = Some(Box::new(Standing { process_id: 5, is_copy: true, ..Standing::default() }));
+        let dismissals = [Dismissal::Removed(None), Dismissal::Removed(standing.clone()), Dismissal::Duplicate];
+        let refusals = dismissals.map(|it| HelloReply::Refused(Refusal { reason: "no".into(), dismissal: Some(it) }));
+        let welcome = Welcome { format: 1, cluster_id: None, node, directory_id: Uuid::nil(), supports, standing };
+        for answer in refusals.into_iter().chain([HelloReply::Welcome(welcome)]) {
             assert_eq!(HelloReply::from_bytes(&answer.to_bytes()).unwrap(), answer);
         }
     }

@@ -19,6 +19,7 @@ use uuid::Uuid;
 use super::hello::{
     ANY_BROKER, HELLO_BYTES_MAX, Hello, HelloReply, InvalidHello, PEER_FORMAT, Purpose, Refusal, Welcome,
 };
+use super::standing::Standing;
 use super::supported::Supported;
 use super::tls::{self, PeerTls};
 use crate::limits;
@@ -157,13 +158,14 @@ impl Local {
         }
     }
 
-    fn welcome(&self) -> HelloReply {
+    fn welcome(&self, standing: Option<Standing>) -> HelloReply {
         HelloReply::Welcome(Welcome {
             format: PEER_FORMAT,
             cluster_id: self.cluster_id.clone(),
             node: self.node,
             directory_id: self.directory_id,
             supports: self.supports(),
+            standing: standing.map(Box::new),
         })
     }
 
@@ -186,8 +188,20 @@ impl Incoming {
     ///
     /// # Errors
     /// The connection has ended.
-    pub async fn welcome(mut self, local: &Local) -> io::Result<(ReadHalf, WriteHalf)> {
-        peer_frame::write(&mut self.write, &[&local.welcome().to_bytes()]).await?;
+    pub async fn welcome(self, local: &Local) -> io::Result<(ReadHalf, WriteHalf)> {
+        self.welcome_with(local, None).await
+    }
+
+    /// Like [`Incoming::welcome`], and tells the peer this broker's standing.
+    ///
+    /// # Errors
+    /// The connection has ended.
+    pub async fn welcome_with(
+        mut self,
+        local: &Local,
+        standing: Option<Standing>,
+    ) -> io::Result<(ReadHalf, WriteHalf)> {
+        peer_frame::write(&mut self.write, &[&local.welcome(standing).to_bytes()]).await?;
         Ok((self.read, self.write))
     }
 

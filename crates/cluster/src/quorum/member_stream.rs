@@ -24,8 +24,9 @@ use super::message;
 use super::outage::{Cause, Outage};
 use super::peers::Peers;
 use crate::limits;
-use crate::node::{Node, NodeFailure};
+use crate::node::Node;
 use crate::peer::hello::{HELLO_BYTES_MAX, Purpose};
+use crate::peer::supported::TELLS_STANDING;
 use crate::peer::{Connection, DialError};
 
 /// Maximum number of bytes of a snapshot's image in one frame.
@@ -54,6 +55,7 @@ struct State {
 }
 
 enum Next {
+    Standing,
     Message(Message),
     Piece(Bytes),
     End,
@@ -125,6 +127,11 @@ impl MemberStream {
         self.retry.notify();
     }
 
+    /// Call this when the node's standing may have changed.
+    pub(super) fn on_image(&self) {
+        self.changed.beat();
+    }
+
     pub(super) fn close(&self) {
         let mut state = self.state.borrow_mut();
         (state.is_closed, state.connection) = (true, None);
@@ -160,9 +167,10 @@ impl MemberStream {
         match &dialed {
             Ok(_) => self.node.reached_peer(self.member.raft_id),
             Err(DialError::NobodyListens) => self.node.refused(&before),
-            Err(DialError::Removed(reason)) => self.node.fail(NodeFailure::Removed(reason.clone())),
             Err(_) => {}
         }
+        let refusal = if let Err(DialError::Dismissed(refusal)) = &dialed { Some(refusal) } else { None };
+        self.node.on_dialed(self.member.raft_id, refusal).await;
         let connection = dialed.map_err(|error| match error {
             DialError::NobodyListens => (Cause::NobodyListens, error.to_string()),
             DialError::Tls(_) | DialError::NeedsTls => (Cause::Tls, error.to_string()),
@@ -181,7 +189,7 @@ impl MemberStream {
     }
 
     async fn send_over(self: &Rc<Self>, connection: Connection) {
-        let Connection { mut reader, mut writer, .. } = connection;
+        let Connection { mut reader, mut writer, version, .. } = connection;
         let number = {
             let mut state = self.state.borrow_mut();
             if state.is_closed {
@@ -197,18 +205,25 @@ impl MemberStream {
             while let Ok(Some(_)) = reader.next().await {}
             stream.lose(number);
         });
-        if let Err(error) = self.send_all(number, &mut writer).await {
+        if let Err(error) = self.send_all(number, version, &mut writer).await {
             tracing::info!("metadata: lost the connection to broker {}: {error}", self.member.node_id.0);
         }
         writer.shutdown();
         self.lose(number);
     }
 
-    async fn send_all(&self, number: u64, writer: &mut WriteHalf) -> std::io::Result<()> {
+    async fn send_all(&self, number: u64, version: u32, writer: &mut WriteHalf) -> std::io::Result<()> {
+        let mut told = None;
         loop {
-            let next = self.changed.until(|| self.state.borrow_mut().next(number)).await;
+            let is_due = || version >= TELLS_STANDING && told != Some(self.node.standing_key());
+            let take = || if is_due() { Some(Next::Standing) } else { self.state.borrow_mut().next(number) };
+            let next = self.changed.until(take).await;
             match next {
                 Next::End => return Ok(()),
+                Next::Standing => {
+                    told = Some(self.node.standing_key());
+                    peer_frame::write(writer, &[&message::standing_to_bytes(self.node.standing())]).await?;
+                }
                 Next::Message(message) => {
                     peer_frame::write(writer, &[&message::to_bytes(&message)]).await?;
                 }

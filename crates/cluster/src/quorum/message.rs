@@ -9,6 +9,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use raft::eraftpb::{Entry, Message, MessageType, Snapshot};
 
+use crate::peer::standing::Standing;
 use crate::raft_log::record::{ConfRecord, EntryRecord, LogRecord};
 
 /// The accepted message types, each with its code on the wire.
@@ -35,6 +36,8 @@ pub enum Frame {
     Snapshot(Message, u64),
     /// The next bytes of the image.
     Piece(Bytes),
+    /// Comes first, and again before any message that follows a change of its key.
+    Standing(Standing),
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -43,6 +46,8 @@ struct FrameRecord {
     message: Option<MessageRecord>,
     #[prost(bytes = "bytes", tag = "2")]
     piece: Bytes,
+    #[prost(message, optional, tag = "55")]
+    standing: Option<Standing>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -94,12 +99,16 @@ struct SnapshotRecord {
 
 /// Encodes a message as a frame. The image of a snapshot message is left out.
 pub fn to_bytes(message: &Message) -> Vec<u8> {
-    FrameRecord { message: Some(record(message)), piece: Bytes::new() }.encode_to_vec()
+    FrameRecord { message: Some(record(message)), ..FrameRecord::default() }.encode_to_vec()
 }
 
 /// Encodes one piece of a snapshot's image as a frame.
 pub fn piece_to_bytes(piece: Bytes) -> Vec<u8> {
-    FrameRecord { message: None, piece }.encode_to_vec()
+    FrameRecord { piece, ..FrameRecord::default() }.encode_to_vec()
+}
+
+pub(super) fn standing_to_bytes(standing: Standing) -> Vec<u8> {
+    FrameRecord { standing: Some(standing), ..FrameRecord::default() }.encode_to_vec()
 }
 
 /// Reads a frame.
@@ -107,8 +116,8 @@ pub fn piece_to_bytes(piece: Bytes) -> Vec<u8> {
 /// # Errors
 /// The frame is malformed, or has a message of a kind that nodes do not send to each other.
 pub fn from_bytes(bytes: Bytes) -> Result<Frame, String> {
-    let FrameRecord { message, piece } = FrameRecord::decode(bytes).map_err(|error| error.to_string())?;
-    let Some(record) = message else { return Ok(Frame::Piece(piece)) };
+    let FrameRecord { message, piece, standing } = FrameRecord::decode(bytes).map_err(|error| error.to_string())?;
+    let Some(record) = message else { return Ok(standing.map_or(Frame::Piece(piece), Frame::Standing)) };
     let snapshot_bytes = record.snapshot.as_ref().map(|snapshot| snapshot.image_bytes);
     let message = read(record)?;
     match (message.get_msg_type(), snapshot_bytes) {
@@ -240,7 +249,7 @@ mod tests {
     fn messages_that_no_node_sends_are_refused() {
         let frame = |kind, snapshot| {
             let record = MessageRecord { kind, snapshot, ..MessageRecord::default() };
-            from_bytes(FrameRecord { message: Some(record), piece: Bytes::new() }.encode_to_vec().into())
+            from_bytes(FrameRecord { message: Some(record), ..FrameRecord::default() }.encode_to_vec().into())
         };
         // Messages of these kinds stay within a node (such as campaigns and proposals), or do not exist.
         for kind in [0, 1, 2, 10, 11, 12, 13, 99] {

@@ -10,6 +10,8 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use metadata::image::PeerAddress;
 use model::BrokerId;
 use net::stream::Net;
@@ -17,7 +19,8 @@ use runtime::Rt;
 use uuid::Uuid;
 
 use super::Discovery;
-use crate::peer::hello::{HELLO_BYTES_MAX, Hello, Introduction, PEER_FORMAT, Purpose};
+use crate::peer::hello::{HELLO_BYTES_MAX, Hello, Introduction, PEER_FORMAT, Purpose, Welcome};
+use crate::peer::standing::Standing;
 use crate::peer::supported::Supported;
 use crate::peer::{Connection, DialError, Dialer, Local, PeerTls};
 
@@ -72,8 +75,18 @@ impl Peers {
     /// Sets this broker's raft id, and the address of its peer listener.
     #[must_use]
     pub fn as_member(self, raft_id: u64, PeerAddress { host, port }: PeerAddress) -> Peers {
-        self.introduction.replace(Some(Introduction { raft_id, host, port: port.into(), is_bound: false }));
+        self.introduction.replace(Some(Introduction {
+            raft_id,
+            host,
+            port: port.into(),
+            is_bound: false,
+            process_id: 0,
+        }));
         self
+    }
+
+    pub(super) fn set_process_id(&self, process_id: u64) {
+        self.introduction.borrow_mut().iter_mut().for_each(|introduction| introduction.process_id = process_id);
     }
 
     /// This broker's image has its data directory.
@@ -104,7 +117,7 @@ impl Peers {
         let mut failure = None;
         for address in addresses {
             match self.dial_at(address, to, purpose, frame_bytes_max).await {
-                outcome @ (Ok(_) | Err(DialError::Removed(_))) => {
+                outcome @ (Ok(_) | Err(DialError::Dismissed(_))) => {
                     if Some(address) == known.as_ref() {
                         self.reached.borrow_mut().insert(to);
                     }
@@ -128,8 +141,29 @@ impl Peers {
     /// # Errors
     /// See [`DialError`].
     pub async fn directory_of(&self, node: BrokerId) -> Result<Uuid, DialError> {
+        Ok(self.welcome_of(node).await?.directory_id)
+    }
+
+    /// The answer of the process that [`Peers::directory_of`] asks.
+    pub(super) async fn welcome_of(&self, node: BrokerId) -> Result<Welcome, DialError> {
         let address = self.known_address(node).ok_or(DialError::Unknown(node))?;
-        Ok(self.dial_at(&address, node, Purpose::Bootstrap, HELLO_BYTES_MAX).await?.peer.directory_id)
+        Ok(self.dial_at(&address, node, Purpose::Bootstrap, HELLO_BYTES_MAX).await?.peer)
+    }
+
+    /// The standing of the first peer that answers as a member of this cluster, and has caught up with a controller.
+    pub async fn current_standing(&self, cluster_id: &str) -> Option<Standing> {
+        let ask = |node| self.dial(node, Purpose::Bootstrap, HELLO_BYTES_MAX);
+        let mut answers: FuturesUnordered<_> = self.others().into_iter().map(ask).collect();
+        while let Some(answer) = answers.next().await {
+            if let Ok(Connection { peer: Welcome { cluster_id: Some(theirs), standing: Some(standing), .. }, .. }) =
+                answer
+                && theirs == cluster_id
+                && standing.has_controller
+            {
+                return Some(*standing);
+            }
+        }
+        None
     }
 
     pub(super) async fn dial_at(

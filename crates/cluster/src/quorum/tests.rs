@@ -239,7 +239,7 @@ async fn listen(rt: Rt, net: net::stream::Net, local: Local, transport: Rc<Trans
         let (transport, control, local, on) = (transport.clone(), control.clone(), local.clone(), rt.clone());
         rt.spawn(async move {
             let Ok(incoming) = receive(&on, accepted, &local, None).await else { return };
-            match (incoming.hello.purpose, transport.admit(&incoming.hello)) {
+            match (incoming.hello.purpose, transport.admit(&incoming.hello).await) {
                 (Purpose::Control, _) => {
                     let version = incoming.version();
                     if let Ok((read, write)) = incoming.welcome(&local).await {
@@ -248,8 +248,9 @@ async fn listen(rt: Rt, net: net::stream::Net, local: Local, transport: Rc<Trans
                 }
                 (Purpose::Bootstrap, _) => _ = incoming.welcome(&local).await,
                 (_, Ok(raft_id)) => {
+                    let hello = incoming.hello.clone();
                     if let Ok((read, _write)) = incoming.welcome(&local).await {
-                        let _ended = transport.receive(raft_id, read).await;
+                        let _ended = transport.receive(raft_id, &hello, read).await;
                     }
                 }
                 (_, Err(reason)) => _ = incoming.refuse(reason).await,

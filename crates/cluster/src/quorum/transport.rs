@@ -1,12 +1,13 @@
 //! The transport of raft's messages: one stream to each other member, and one from each.
 //!
 //! *Which core*: metadata.
-//! *Invariants*: there is one stream per peer and direction, and it keeps the order; a new stream replaces the old one.
+//! *Invariants*: there is one stream per peer and direction, and it keeps the order; a new stream replaces the old one,
+//! unless it comes from a second process while the first still answers.
 //! A message is accepted only from the member (and data directory) that opened the stream. A snapshot is passed to the
 //! node once it is complete; if the stream breaks, the snapshot is sent again from the start.
 //! *Not here*: accepting connections and their hellos (server).
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
@@ -27,7 +28,10 @@ use super::message::{self, Frame};
 use super::peers::Peers;
 use crate::limits;
 use crate::node::Node;
-use crate::peer::hello::{Hello, Refusal};
+use crate::peer::Repeats;
+use crate::peer::hello::{Dismissal, Hello, Refusal};
+use crate::peer::standing::Standing;
+use crate::peer::supported::TELLS_STANDING;
 
 pub struct Transport {
     node: Rc<Node>,
@@ -35,10 +39,18 @@ pub struct Transport {
     outgoing: RefCell<BTreeMap<u64, Rc<MemberStream>>>,
     /// The members that have told this broker their addresses. The image may have older ones.
     introduced: RefCell<BTreeMap<BrokerId, u64>>,
-    /// The sequence number of each peer's latest incoming stream.
-    incoming: RefCell<BTreeMap<u64, u64>>,
+    /// The stream that is open from each peer.
+    incoming: RefCell<BTreeMap<u64, IncomingStream>>,
+    incoming_count: Cell<u64>,
     /// Raised when an incoming stream is replaced, or its member is removed.
     incoming_changed: Pulse,
+    logged: RefCell<Repeats>,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+struct IncomingStream {
+    number: u64,
+    process_id: u64,
 }
 
 /// Why a peer's stream ended.
@@ -71,11 +83,25 @@ struct Assembly {
 impl Transport {
     /// Keeps a stream to every other member while the node runs.
     pub fn start(node: Rc<Node>, peers: Rc<Peers>) -> Rc<Transport> {
-        let (outgoing, introduced, incoming, incoming_changed) = Default::default();
-        let transport = Rc::new(Transport { node, peers, outgoing, introduced, incoming, incoming_changed });
+        peers.set_process_id(node.standing().process_id);
+        let (outgoing, introduced, incoming, incoming_count, incoming_changed, logged) = Default::default();
+        let transport = Rc::new(Transport {
+            node,
+            peers,
+            outgoing,
+            introduced,
+            incoming,
+            incoming_count,
+            incoming_changed,
+            logged,
+        });
         transport.peers.rt.spawn(transport.clone().follow_members());
         transport.peers.rt.spawn(transport.clone().route());
         transport
+    }
+
+    pub fn standing(&self) -> Standing {
+        self.node.standing()
     }
 
     async fn follow_members(self: Rc<Self>) {
@@ -91,8 +117,7 @@ impl Transport {
         for (raft_id, stream) in self.outgoing.borrow_mut().extract_if(.., |raft_id, _| image.has_removed(*raft_id)) {
             stream.close();
             // The member may never get the entry that removes it. It is told when it connects again.
-            self.incoming.borrow_mut().remove(&raft_id);
-            self.incoming_changed.beat();
+            self.close_incoming(raft_id);
             self.introduced.borrow_mut().retain(|_, introduced| *introduced != raft_id);
         }
         // Also brokers without a member: the address proves the claim of a process that returns with an empty disk.
@@ -107,6 +132,13 @@ impl Transport {
         if image.member(self.node.raft_id()).is_some_and(|me| me.directory_id.is_some()) {
             self.peers.on_bound();
         }
+        self.outgoing.borrow().values().for_each(|stream| stream.on_image());
+    }
+
+    fn close_incoming(&self, raft_id: u64) {
+        self.incoming.borrow_mut().remove(&raft_id);
+        self.incoming_changed.beat();
+        self.node.on_standing(raft_id, None);
     }
 
     fn connect(&self, member: &Member) {
@@ -135,10 +167,13 @@ impl Transport {
     ///
     /// # Errors
     /// The peer is not admitted. The error is the answer to send to the peer.
-    pub fn admit(&self, hello: &Hello) -> Result<u64, Refusal> {
-        let (image, BrokerId(node)) = (self.node.image(), hello.node);
+    pub async fn admit(&self, hello: &Hello) -> Result<u64, Refusal> {
         let mut peer = Member::initial(hello.node, Some(hello.directory_id));
         peer.raft_id = hello.introduction.as_ref().map_or(peer.raft_id, |introduction| introduction.raft_id);
+        if self.node.image().member(peer.raft_id).is_none_or(|known| *known == peer) {
+            self.check_single(peer.raft_id, hello).await?;
+        }
+        let (image, BrokerId(node)) = (self.node.image(), hello.node);
         match image.member(peer.raft_id) {
             None if image.has_removed(peer.raft_id) => {
                 let reason = format!(
@@ -146,7 +181,7 @@ impl Transport {
                      or replaced. See docs/members.md",
                     image.cluster_id()
                 );
-                return Err(Refusal { reason, is_removed: true });
+                return Err(Refusal { reason, dismissal: Some(Dismissal::Removed(Some(Box::new(self.standing())))) });
             }
             // This broker's image is older than the binding.
             Some(Member { directory_id: None, .. }) if hello.introduction.as_ref().is_some_and(|it| it.is_bound) => {}
@@ -169,6 +204,32 @@ impl Transport {
         }
         self.connect(&peer);
         Ok(peer.raft_id)
+    }
+
+    /// Refuses a process if another one has a stream as the same member, and still answers at the member's address. The
+    /// stream alone proves nothing: it outlasts a power cut of its machine.
+    async fn check_single(&self, raft_id: u64, hello: &Hello) -> Result<(), Refusal> {
+        let open = || self.incoming.borrow().get(&raft_id).copied();
+        let Some(first) = open().filter(|first| first.process_id != process_id(hello)) else { return Ok(()) };
+        let answer = self.peers.welcome_of(hello.node).await.ok().filter(|it| it.directory_id == hello.directory_id);
+        if answer.and_then(|it| it.standing).is_none_or(|it| it.process_id == process_id(hello)) {
+            // The newcomer may have given up meanwhile. Its next attempt must not wait again.
+            if open() == Some(first) {
+                self.close_incoming(raft_id);
+            }
+            return Ok(());
+        }
+        let address = hello.introduction.as_ref().map(|it| format!(" at {}:{}", it.host, it.port)).unwrap_or_default();
+        let reason = format!(
+            "broker {} runs already, and the process{address} has a clone of its data directory. To add a broker, use \
+             an empty directory and another id; see docs/members.md",
+            hello.node.0
+        );
+        if self.logged.borrow_mut().is_due(&reason, self.peers.rt.now()) {
+            tracing::warn!("metadata: refused a duplicate: {reason}");
+        }
+        self.node.on_duplicate_refused();
+        Err(Refusal { reason, dismissal: Some(Dismissal::Duplicate) })
     }
 
     /// Binds an initial voter that did not ask to join, because it or its peers ran an earlier build. The voter is
@@ -194,18 +255,20 @@ impl Transport {
     ///
     /// # Errors
     /// See [`StreamError`]; the caller must close the stream.
-    pub async fn receive(&self, raft_id: u64, stream: ReadHalf) -> Result<(), StreamError> {
-        let number = {
-            let mut streams = self.incoming.borrow_mut();
-            let latest = streams.entry(raft_id).or_default();
-            *latest += 1;
-            *latest
-        };
+    pub async fn receive(&self, raft_id: u64, hello: &Hello, stream: ReadHalf) -> Result<(), StreamError> {
+        self.incoming_count.update(|count| count + 1);
+        let this = IncomingStream { number: self.incoming_count.get(), process_id: process_id(hello) };
+        self.incoming.borrow_mut().insert(raft_id, this);
+        self.node.on_standing(raft_id, (hello.supports.newest_version < TELLS_STANDING).then(Standing::default));
         self.outgoing.borrow().get(&raft_id).into_iter().for_each(|stream| stream.on_heard());
         self.incoming_changed.beat();
-        let is_outdated = || self.incoming.borrow().get(&raft_id) != Some(&number);
-        or(self.incoming_changed.until(|| is_outdated().then_some(Ok(()))), self.read(raft_id, stream, is_outdated))
-            .await
+        let is_outdated = || self.incoming.borrow().get(&raft_id) != Some(&this);
+        let replaced = self.incoming_changed.until(|| is_outdated().then_some(Ok(())));
+        let ended = or(replaced, self.read(raft_id, stream, is_outdated)).await;
+        if !is_outdated() {
+            self.close_incoming(raft_id);
+        }
+        ended
     }
 
     async fn read(&self, raft_id: u64, stream: ReadHalf, is_outdated: impl Fn() -> bool) -> Result<(), StreamError> {
@@ -225,6 +288,7 @@ impl Transport {
                     let image_bytes = image_bytes.ok_or_else(|| malformed(format!("an image of {bytes} bytes")))?;
                     assembly = Some(Assembly { message, image: BytesMut::new(), image_bytes });
                 }
+                Frame::Standing(standing) => self.node.on_standing(raft_id, Some(standing)),
                 Frame::Piece(piece) => {
                     let whole = add_piece(&mut assembly, &piece).map_err(malformed)?;
                     whole.map_or(Ok(()), |message| self.take(raft_id, message))?;
@@ -242,6 +306,10 @@ impl Transport {
         self.node.receive(message);
         Ok(())
     }
+}
+
+fn process_id(hello: &Hello) -> u64 {
+    hello.introduction.as_ref().map_or(0, |introduction| introduction.process_id)
 }
 
 /// Adds a piece of an image; returns the message once the image is complete.

@@ -13,6 +13,7 @@ use raft::eraftpb::{ConfState, HardState};
 use storage::disk::{Disk, OpenMode};
 
 use super::record::{HardStateRecord, LogRecord, LogStart};
+use super::replace::{self, Reason};
 use super::scan::{LogEnd, Scan};
 use super::tail::{SnapshotImage, Tail};
 use super::wal::{Wal, log_path, new_log_path};
@@ -69,10 +70,8 @@ pub async fn join(
     raft_id: u64,
     initial_voters: &[Member],
 ) -> Result<(), OpenError> {
-    // A snapshot whose log was lost would be taken for the newest state.
-    snapshot::remove_older(disk, dir, u64::MAX).await?;
     let (_, held, hard_state) = initial_state(identity, initial_voters);
-    begin(disk, dir, identity, raft_id, &hard_state, &held).await.map(drop)
+    begin(disk, dir, &first_record(identity, raft_id, &hard_state, &held), Reason::Created(&held)).await.map(drop)
 }
 
 /// Whether `dir` has the state of a member. If not, [`open`] bootstraps.
@@ -90,29 +89,24 @@ pub async fn last_index(disk: &Disk, dir: &Path) -> Result<u64, OpenError> {
 }
 
 /// Replaces the state in `dir` with a snapshot whose index is greater than [`last_index`], as if the group's leader had
-/// sent it. Call this before [`open`]. If disk space runs out, the old state is kept.
+/// sent it. It must be of the same history. Call this before [`open`]. If disk space runs out, the old state is kept.
 ///
 /// # Errors
 /// As [`open`].
 pub async fn install(disk: &Disk, dir: &Path, identity: &Identity, held: &SnapshotImage) -> Result<(), OpenError> {
     let log = read_log(disk, dir).await?;
-    begin(disk, dir, identity, log.start.raft_id, &hard_state(&log, held), held).await.map(drop)
+    let first = first_record(identity, log.start.raft_id, &hard_state(&log, held), held);
+    begin(disk, dir, &first, Reason::CaughtUp(held)).await.map(drop)
 }
 
-/// Writes a snapshot, and a new log that begins after it. The log is created first, so that its disk space is reserved
-/// before the snapshot exists.
-pub(super) async fn begin(
-    disk: &Disk,
-    dir: &Path,
-    identity: &Identity,
-    raft_id: u64,
-    hard_state: &HardState,
-    held: &SnapshotImage,
-) -> Result<Wal, OpenError> {
-    let start = LogStart::new(identity, raft_id, (held.index, held.term));
-    let first = LogRecord { start: Some(start), ..LogRecord::of(hard_state, &[]) };
-    let mut wal = Wal::create(disk, dir, &first).await?;
-    snapshot::write(disk, dir, held).await?;
+/// The first record of a log that begins after `held`.
+pub(super) fn first_record(identity: &Identity, raft_id: u64, state: &HardState, held: &SnapshotImage) -> LogRecord {
+    LogRecord { start: Some(LogStart::new(identity, raft_id, (held.index, held.term))), ..LogRecord::of(state, &[]) }
+}
+
+/// Replaces the log with one that has only the record `first`.
+pub(super) async fn begin(disk: &Disk, dir: &Path, first: &LogRecord, reason: Reason<'_>) -> Result<Wal, OpenError> {
+    let mut wal = replace::prepare(disk, dir, first, reason).await?;
     wal.replace_old_log().await?;
     Ok(wal)
 }
@@ -129,7 +123,8 @@ async fn bootstrap(
     };
     let voter = Member { directory_id: Some(identity.directory_id), ..voter };
     let (image, held, hard_state) = initial_state(identity, voters);
-    let wal = begin(disk, dir, identity, voter.raft_id, &hard_state, &held).await?;
+    let wal =
+        begin(disk, dir, &first_record(identity, voter.raft_id, &hard_state, &held), Reason::Created(&held)).await?;
     let mut tail = Tail::new(hard_state, held.conf_state.clone(), BOOTSTRAP);
     tail.set_snapshot(held);
     Ok(Opened { wal, tail, image, member: voter })
@@ -172,8 +167,7 @@ async fn recover(disk: &Disk, dir: &Path, identity: &Identity, newest: u64) -> R
         // The old log's entries above the snapshot do not follow the snapshot's last entry, and were never committed.
         let start = LogStart::new(identity, voter.raft_id, (tail.last_index(), tail.last_term()));
         let first = LogRecord { start: Some(start), ..LogRecord::of(tail.hard_state(), &[]) };
-        wal = Wal::create(disk, dir, &first).await?;
-        wal.replace_old_log().await?;
+        wal = begin(disk, dir, &first, Reason::Compacted).await?;
     } else if disk.exists(&new_log_path(dir)).await? {
         disk.remove(&new_log_path(dir)).await?;
     }

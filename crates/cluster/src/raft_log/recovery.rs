@@ -6,11 +6,12 @@
 
 use std::path::Path;
 
-use metadata::image::{Image, Member};
+use metadata::image::{Image, Kinship, Member};
 use storage::disk::Disk;
 
 use super::open::{self, Opened};
 use super::record::change_of;
+use super::replace::Reason;
 use super::tail::SnapshotImage;
 use super::{Identity, OpenError};
 
@@ -25,6 +26,8 @@ pub struct Survivor {
     /// The term of the last entry. The survivor with the highest term, and then the highest index, knows the most.
     pub last_term: u64,
     current_term: u64,
+    /// The image after the last entry that this broker knew to be committed.
+    committed: Image,
 }
 
 impl Survivor {
@@ -32,27 +35,40 @@ impl Survivor {
     /// See [`OpenError`].
     pub async fn read(disk: &Disk, dir: &Path, identity: &Identity) -> Result<Survivor, OpenError> {
         let Opened { tail, mut image, member, .. } = open::open(disk, dir, identity, None).await?;
+        let mut committed = image.clone();
         for entry in tail.entries_above(image.version()) {
             let applied = change_of(&entry).and_then(|change| match change {
                 Some(change) => image.apply(entry.index, &change).map(|(after, _)| after).map_err(|it| it.to_string()),
                 None => Ok(image.skip(entry.index)),
             });
             image = applied.map_err(|reason| OpenError::inconsistent(dir, reason))?;
+            if entry.index <= tail.hard_state().commit {
+                committed = image.clone();
+            }
         }
-        Ok(Survivor { member, image, last_term: tail.last_term(), current_term: tail.hard_state().term })
+        Ok(Survivor { member, image, last_term: tail.last_term(), current_term: tail.hard_state().term, committed })
+    }
+
+    /// Whether `newer` includes all that this broker knows to be committed.
+    pub fn is_continued_by(&self, newer: &Image) -> bool {
+        self.committed.kinship(newer.version(), newer.history()) == Kinship::Same
     }
 
     /// Goes on from a snapshot of the archive that is newer than this broker's log.
     ///
     /// # Errors
-    /// The snapshot cannot be decoded.
+    /// The snapshot cannot be decoded, or is of another history.
     pub fn take(&mut self, newer: &SnapshotImage) -> Result<(), String> {
-        self.image = Image::from_bytes(&newer.image).map_err(|error| error.to_string())?;
+        let image = Image::from_bytes(&newer.image).map_err(|error| error.to_string())?;
+        if !self.is_continued_by(&image) {
+            return Err(format!("the archive's snapshot at {} does not continue this broker's metadata", newer.index));
+        }
+        self.image = image;
         (self.last_term, self.current_term) = (newer.term, self.current_term.max(newer.term));
         Ok(())
     }
 
-    /// Replaces the raft state in `dir` with `recovered`.
+    /// Replaces the raft state in `dir` with `recovered`, and keeps the old one aside.
     ///
     /// # Errors
     /// A disk operation failed.
@@ -65,6 +81,7 @@ impl Survivor {
     ) -> Result<(), OpenError> {
         let steps = self.image.recovery_steps(self.member.raft_id);
         let (held, hard_state) = open::state_of(recovered, self.current_term + TERM_STEP * u64::from(steps));
-        open::begin(disk, dir, identity, self.member.raft_id, &hard_state, &held).await.map(drop)
+        let first = open::first_record(identity, self.member.raft_id, &hard_state, &held);
+        open::begin(disk, dir, &first, Reason::Recovered(&held)).await.map(drop)
     }
 }

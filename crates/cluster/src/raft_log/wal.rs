@@ -35,7 +35,7 @@ pub(crate) fn new_log_path(dir: &Path) -> PathBuf {
 impl Wal {
     /// Writes a new log with one record, durably, under the name of [`new_log_path`]; [`Wal::replace_old_log`] replaces
     /// the old log with it. An existing file of that name is removed first: it was never in use as the log.
-    pub async fn create(disk: &Disk, dir: &Path, first: &LogRecord) -> Result<Wal, DiskError> {
+    pub(super) async fn create(disk: &Disk, dir: &Path, first: &LogRecord) -> Result<Wal, DiskError> {
         assert!(first.start.is_some(), "the first record of a log must name its owner");
         let staged = StagedFile::under(disk, &log_path(dir), new_log_path(dir));
         let head = encode(&[first.to_payload()], 0, 1);

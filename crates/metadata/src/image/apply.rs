@@ -39,6 +39,7 @@ impl Image {
         let mut image = Image { version: index, ..self.clone() };
         let mut delta = Delta::default();
         image.take(change, &mut delta).map_err(fault)?;
+        image.extend_term();
         Ok((image, delta))
     }
 
@@ -81,6 +82,10 @@ impl Image {
                 self.declare_defaults(declare)
             }
             Action::ChangeAccess(change) => self.access.change(change),
+            Action::BeginTerm(id) => {
+                self.begin_term(*id);
+                Ok(())
+            }
             Action::BindVoter(bind) => self.bind_voter(bind),
             Action::ChangeMember(change) => self.change_member(change),
             Action::UnregisterBroker(broker) => self.unregister(BrokerId(*broker), delta),

@@ -3,8 +3,8 @@
 //! *Which core*: none; the brokers are stopped. Pure.
 //! *Invariants*: the survivor's image may lack the last changes, so everything that must never be used twice jumps
 //! ahead: log indexes (and with them broker epochs and raft ids), leader epochs and producer ids.
-//! *Why* each survivor jumps by another number of steps: if an operator recovers two by mistake, one then replaces the
-//! other's state. Raft would take equal terms and indexes for equal states.
+//! *Why* each survivor jumps by another number of steps: if an operator recovers two by mistake, their histories then
+//! differ at any metadata level. Raft would take equal terms and indexes for equal states.
 //! *Why* the lost members are removed: one that returns after all is then told so, and exits.
 
 use std::collections::BTreeSet;
@@ -15,7 +15,7 @@ use model::{BrokerId, LeaderEpoch, level};
 use super::{Broker, Image, Members, Partition, Topic};
 
 /// Each step is far more than a survivor can have missed while it was a member.
-const INDEX_STEP: u64 = 1 << 28;
+pub(super) const INDEX_STEP: u64 = 1 << 28;
 const LEADER_EPOCH_STEP: i32 = 100_000;
 const PRODUCER_ID_STEP: i64 = 1 << 32;
 
@@ -23,6 +23,11 @@ impl Image {
     /// By how many steps a recovery on the member `survivor` jumps ahead.
     pub fn recovery_steps(&self, survivor: u64) -> u16 {
         u16::try_from(self.members().filter(|member| member.raft_id <= survivor).count()).unwrap_or(u16::MAX)
+    }
+
+    /// Builds below [`level::MEMBERS`] cannot follow a change of the voters.
+    pub fn level_after_recovery(&self) -> u32 {
+        self.level().max(level::MEMBERS)
     }
 
     /// The image in which the member `survivor` is the only voter, and the brokers `lost` are no members. All brokers
@@ -59,7 +64,7 @@ impl Image {
             leader_counts: Arc::default(),
             ..self.clone()
         };
-        let level = i16::try_from(self.level().max(level::MEMBERS)).map_err(|error| error.to_string())?;
+        let level = i16::try_from(self.level_after_recovery()).map_err(|error| error.to_string())?;
         Arc::make_mut(&mut image.features).insert(level::FEATURE.to_owned(), level);
         Ok(image)
     }

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use model::{BrokerEpoch, BrokerId, Id};
 use prost::Message;
 
-use super::{Broker, Configs, Image, Member, Topic, apply};
+use super::{Broker, Configs, History, Image, Member, Topic, apply};
 use crate::change::{
     self, ChangeAccess, ConfigChange, ConfigOwner, ConfigRecord, DeclareDefaults, DeclareSettings, RegisterBroker,
     TopicRecord,
@@ -32,6 +32,8 @@ struct ImageRecord {
     version: u64,
     #[prost(string, tag = "3")]
     cluster_id: String,
+    #[prost(message, optional, tag = "55")]
+    history: Option<History>,
     #[prost(message, repeated, tag = "4")]
     voters: Vec<MemberRecord>,
     #[prost(message, repeated, tag = "5")]
@@ -138,6 +140,7 @@ impl Image {
             format: IMAGE_FORMAT,
             version: self.version,
             cluster_id: self.cluster_id.to_string(),
+            history: (*self.history != History::default()).then(|| History::clone(&self.history)),
             voters: self.voters().values().map(MemberRecord::of).collect(),
             learners: self.learners().values().map(MemberRecord::of).collect(),
             seats: self.members.seats.iter().map(|node| node.0).collect(),
@@ -219,6 +222,7 @@ impl ImageRecord {
         self.defaults.iter().try_for_each(|declare| image.declare_defaults(declare))?;
         self.access.iter().try_for_each(|access| image.access.change(access))?;
         image.version = self.version;
+        image.history = Arc::new(self.history.unwrap_or_default());
         image.next_producer_id = self.next_producer_id;
         if image.next_producer_id < 0 { Err(format!("next producer id {}", image.next_producer_id)) } else { Ok(image) }
     }

@@ -148,6 +148,11 @@ impl SimDisk {
         })
         .await
     }
+    pub(in crate::disk) async fn birth(&self, path: PathBuf) -> Result<u64, DiskError> {
+        let wanted = path.clone();
+        let look = move |world: &mut World| Ok(world.serial.wrapping_add(world.tree.resolve(&wanted)?.0));
+        self.run_named(FaultOn::Read, "look up", &path, look).await
+    }
     pub(in crate::disk) async fn rename(&self, from: PathBuf, to: PathBuf) -> Result<(), DiskError> {
         let wanted = from.clone();
         self.run_named(FaultOn::Name, "rename", &from, move |world| world.tree.rename(&wanted, &to)).await

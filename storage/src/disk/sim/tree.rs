@@ -14,7 +14,7 @@ use std::path::{Component, Path, PathBuf};
 
 /// Identifies a file or directory, independently of its names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct NodeId(u64);
+pub(super) struct NodeId(pub(super) u64);
 
 const ROOT: NodeId = NodeId(0);
 

@@ -45,6 +45,8 @@ struct InFlight {
 
 pub(super) struct World {
     pub(super) options: SimDiskOptions,
+    /// Tells this disk's files from their copies on a disk with another seed.
+    pub(super) serial: u64,
     pub(super) tree: Tree,
     pub(super) locks: BTreeSet<NodeId>,
     pub(super) faults: Vec<Fault>,
@@ -74,6 +76,7 @@ impl World {
         assert!(BLOCK_BYTES.is_multiple_of(options.sector_bytes), "a block is whole sectors");
         World {
             options,
+            serial: seed.rotate_left(32),
             tree: Tree::new(),
             locks: BTreeSet::new(),
             faults: Vec::new(),

@@ -5,9 +5,9 @@ use std::net::TcpStream;
 
 use harness::process::Process;
 
-use crate::support::broker::{Options, free_port};
+use crate::support::broker::{Broker, Options, free_port};
 use crate::support::clients::program;
-use crate::support::cluster::{Cluster, LIMIT, NODES};
+use crate::support::cluster::{Backup, Cluster, LIMIT, NODES};
 use crate::support::{eventually, temporary_folder};
 
 const FREQUENT_SNAPSHOTS: &str = "metadata.log.max.record.bytes.between.snapshots=4096";
@@ -49,6 +49,32 @@ fn a_new_broker_gets_the_metadata_from_s3() {
     let endpoint = format!("AWS_ENDPOINT=http://127.0.0.1:{s3}");
     let key = ["AWS_ACCESS_KEY_ID=key", "AWS_SECRET_ACCESS_KEY=secret"];
     join_through("s3://archive/a/path", &["env", &endpoint, "AWS_ALLOW_HTTP=true", "AWS_REGION=here", key[0], key[1]]);
+}
+
+#[test]
+fn a_rehearsed_recovery_that_shares_the_archive_leaves_the_cluster_alone() {
+    let folder = temporary_folder("archive-");
+    let options = Options::default().arguments(&["--metadata-archive", &format!("file://{}", folder.path().display())]);
+    let mut cluster = Cluster::new(3, &options).started();
+    let id = cluster.metadata(1).cluster_id.expect("it has one").to_string();
+    assert_eq!(cluster.create_topic(1, "kept"), 0);
+    // No other broker runs, as on a spare machine.
+    cluster.kill(&NODES);
+    let original = Backup::of(&cluster, 1);
+    let data_dir = format!("--data-dir={}", cluster[1].data_dir().display());
+    let command = ["recover-metadata", "--node-id=1", &data_dir, "--lost=2,3", "--cluster-id", &id];
+    let (status, output) = Broker::run_to_end(&command, LIMIT);
+    assert!(status.success(), "{output}");
+    cluster[1].launch_only();
+    cluster[1].await_logged("the archive has the snapshot");
+    cluster.kill(&[1]);
+    original.restore(&cluster);
+
+    cluster.launch(&NODES);
+    cluster.restart_each();
+    cluster.await_members(&NODES, &[]);
+    assert!(NODES.iter().all(|node| !cluster[*node].log().contains("is taken from the archive")));
+    assert_eq!(cluster.topics(2), ["kept"]);
 }
 
 fn join_through(archive: &str, launcher: &[&str]) {

@@ -28,15 +28,18 @@ fn a_lost_majority_is_recovered_only_on_request_and_the_records_stay() {
         assert!(!output.status.success() && output.stderr.contains(reason), "{}", output.stderr);
     };
     refuses(page("1,2", &id), 1, "lock");
-    cluster.kill(&[3, 4, 2]);
+    cluster.kill(&[3, 2]);
     refuses(page("1,2", &id), 0, "nothing was changed");
     refuses(page("1,2", "another"), 1, "belongs to cluster");
     refuses(page("2", &id), 1, "is a majority");
     refuses(page("1,2", &id), 1, "broker 1 is not lost");
     cluster.wipe(1);
+    refuses(page("1,2", &id), 1, "broker 4 still runs");
+    cluster.kill(&[4]);
     let output = page("1,2", &id).try_run("A lost majority", 1);
     assert!(output.status.success(), "{}", output.stderr);
     cluster.launch(&[3, 4]);
+    cluster[4].await_logged("the state that is being replaced is kept in");
     // A lost voter that returns after all must not take part.
     super::assert_refused(&mut cluster[2], "no longer a member");
     std::fs::remove_dir_all(cluster[2].data_dir()).expect("it has run");

@@ -9,6 +9,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use metadata::change::{Action, Change};
 use metadata::controller::balancer::Balancer;
 use metadata::controller::{
     Liveness, advance_reassignments, balance, compact_offsets_topic, fence_brokers, promote_if_due, raise_level_if_due,
@@ -16,7 +17,7 @@ use metadata::controller::{
 };
 use metadata::image::{Image, Member};
 use metadata::request::{HandOver, Heartbeat, Quorum, QuorumVoter, RegisterBroker, Request};
-use model::Monotonic;
+use model::{Monotonic, level};
 
 use super::Machine;
 
@@ -80,6 +81,7 @@ impl Machine {
         if self.proposed.version() < self.image.version() {
             self.proposed = Image::clone(&self.image);
         }
+        self.name_term();
         if let Some(term) = self.controller_term.filter(|term| *term != self.controller_state.term) {
             let predecessor = self.leader_heard.filter(|(broker, _)| *broker != self.me.node_id);
             self.controller_state =
@@ -88,6 +90,18 @@ impl Machine {
             // If raft does not accept these changes now, they are proposed again when a broker is next registered,
             // fenced or unfenced.
             let _ = self.propose_all(&changes);
+        }
+    }
+
+    /// Gives this controller's term its id in the history. A member that is alone has nobody to compare it with.
+    fn name_term(&mut self) {
+        let id = self.seed.wrapping_add(self.raw.raft.term);
+        if self.proposed.level() >= level::HISTORIES
+            && self.proposed.history().latest_term_id() != Some(id)
+            && self.proposed.members().nth(1).is_some()
+        {
+            // If raft does not accept the proposal now, it is repeated before the next one.
+            let _ = self.propose(&Change::new(Action::BeginTerm(id)));
         }
     }
 

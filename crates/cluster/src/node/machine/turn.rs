@@ -37,6 +37,11 @@ impl Machine {
             delta.controller = true;
         }
         if !Arc::ptr_eq(&before, &self.image) {
+            self.review_standings();
+            // No shard may act on an image that has turned out to differ from the cluster's.
+            if let Some(fault) = self.fault.take() {
+                return Output { fault: Some(fault), ..Output::default() };
+            }
             output.publication = Some(Publication { image: self.image.clone(), delta: Arc::new(delta) });
             let keep_above = self.keep_above.unwrap_or(u64::MAX).min(self.image.version());
             let bytes_max = self.tail_bytes_max;
@@ -50,6 +55,7 @@ impl Machine {
                 output.committed.push(now.since(waiting.submitted));
             }
         }
+        output.conflicts = self.standings.conflicting.len();
         output.led_term = (self.raw.raft.leader_id != 0).then_some(self.raw.raft.term);
         self.answer_up_to(acknowledged.min(self.image.version()));
         output

@@ -18,7 +18,10 @@ use uuid::Uuid;
 
 use super::world::{content, create, created, dir, heartbeat, registration, rules};
 use crate::node::{Node, NodeOptions};
+use crate::peer::standing::StandingKey;
 use crate::raft_log::Identity;
+
+mod histories;
 
 const SECOND_NS: u64 = 1_000_000_000;
 
@@ -32,6 +35,8 @@ struct Process {
     is_slow: bool,
     /// Number of snapshots that the member has received.
     snapshots: Cell<usize>,
+    /// The standing that this member has of each other one.
+    told: [Cell<Option<StandingKey>>; 3],
 }
 
 struct Group {
@@ -46,6 +51,11 @@ fn voters() -> Vec<Member> {
     (0..3).map(|id| Member::initial(BrokerId(id), Some(Uuid::from_u64_pair(9, id as u64)))).collect()
 }
 
+fn identity(member: usize) -> Identity {
+    let voter = voters()[member];
+    Identity { cluster_id: "cluster".into(), node_id: voter.node_id, directory_id: voter.directory_id.unwrap() }
+}
+
 impl Group {
     /// A group with sessions so long that no broker is fenced.
     fn new(seed: u64, snapshot_entries: u64) -> Group {
@@ -58,7 +68,16 @@ impl Group {
             .map(|n| {
                 let (executor, rt) = runtime.new_executor("metadata");
                 let disk = SimDisk::new(seed + n, SimDiskOptions::default());
-                Process { executor, rt, disk, node: None, cut_off: false, is_slow: false, snapshots: Cell::new(0) }
+                Process {
+                    executor,
+                    rt,
+                    disk,
+                    node: None,
+                    cut_off: false,
+                    is_slow: false,
+                    snapshots: Cell::new(0),
+                    told: Default::default(),
+                }
             })
             .collect();
         let mut group = Group { runtime, members, wire: Rc::default(), snapshot_entries, session };
@@ -67,16 +86,10 @@ impl Group {
     }
 
     fn start(&mut self, member: usize) {
-        let voter = voters()[member];
-        let identity = Identity {
-            cluster_id: "cluster".into(),
-            node_id: voter.node_id,
-            directory_id: voter.directory_id.unwrap(),
-        };
         let options = NodeOptions {
             initial_voters: Some(voters()),
             snapshot_entries: self.snapshot_entries,
-            ..NodeOptions::standalone(identity, Rules { session: self.session, ..rules() })
+            ..NodeOptions::standalone(identity(member), Rules { session: self.session, ..rules() })
         };
         let (rt, disk) = (self.members[member].rt.clone(), Disk::Sim(self.members[member].disk.clone()));
         let opening = self.spawn(member, async move { Node::open(rt, disk, dir(), options).await.unwrap() });
@@ -95,7 +108,7 @@ impl Group {
         let killed = &mut self.members[member];
         killed.disk.crash(member as u64);
         self.runtime.kill_executor(killed.executor);
-        killed.node = None;
+        (killed.node, killed.told) = Default::default();
         (killed.executor, killed.rt) = self.runtime.new_executor("metadata");
     }
 
@@ -109,7 +122,23 @@ impl Group {
         result
     }
 
+    /// Does for the standings what the transport does.
+    fn tell_standings(&self) {
+        for (from, to) in [(0, 1), (0, 2), (1, 0), (1, 2), (2, 0), (2, 1)] {
+            let (sender, receiver) = (&self.members[from], &self.members[to]);
+            let connected = sender.node.as_ref().filter(|_| !sender.cut_off && !receiver.cut_off);
+            let key = connected.map(|node| node.standing_key());
+            if let Some(node) = &receiver.node
+                && receiver.told[from].replace(key) != key
+            {
+                node.on_standing(from as u64 + 1, connected.map(|node| node.standing()));
+            }
+        }
+    }
+
     fn step(&self) {
+        self.runtime.run_ready();
+        self.tell_standings();
         self.runtime.run_ready();
         let messages: Vec<Message> = self.wire.borrow_mut().drain(..).collect();
         let delivered = !messages.is_empty();

@@ -1,0 +1,222 @@
+//! Compares this node with the other members, and keeps from raft the messages that it must not act on.
+//!
+//! *Which core*: metadata.
+//! *Invariants*: only members that are connected count.
+//! * A voter elects no candidate that lacks an entry which a member has applied.
+//! * A copy may have forgotten votes and entries. It follows a leader, but takes part in an election only while it hears
+//!   enough intact voters that every majority has one of them, or else all voters. It then treats their logs and terms
+//!   as its own.
+//! * A member whose metadata has diverged from this node's is ignored. This node stops if that is a majority of its
+//!   voters, or a leader that it has followed already.
+//! * The result of a recovery replaces this node's metadata only if that has no controller of its own.
+//!
+//! *Not here*: how a copy is recognised (`raft_log::origin`), how histories are compared (`metadata::image`).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use metadata::image::{History, Kinship, Member};
+use model::BrokerId;
+use raft::INVALID_ID;
+use raft::eraftpb::{Message, MessageType};
+
+use super::{ELECTION_TICKS, Machine};
+use crate::peer::standing::{EntryId, Standing, StandingKey};
+
+/// A node gives its history up after this many ticks without a leader. A majority that runs has elected one by then.
+const LEADERLESS_TICKS_MIN: usize = 3 * ELECTION_TICKS;
+
+#[derive(Default)]
+pub(super) struct Standings {
+    /// Whether this node's directory is a copy that has not caught up yet.
+    pub(super) is_copy: bool,
+    /// By raft id. A build before protocol version 7 has the default.
+    heard: BTreeMap<u64, Standing>,
+    /// The members of other histories in which this node is no member.
+    disowning: BTreeSet<u64>,
+    /// The members whose metadata cannot be reconciled with this node's, as of the last review.
+    pub(super) conflicting: BTreeSet<u64>,
+    leaderless_ticks: usize,
+}
+
+impl Standings {
+    pub(super) fn new(is_copy: bool) -> Standings {
+        Standings { is_copy, ..Standings::default() }
+    }
+
+    pub(super) fn on_tick(&mut self, has_leader: bool) {
+        self.leaderless_ticks = if has_leader { 0 } else { self.leaderless_ticks + 1 };
+    }
+}
+
+impl Machine {
+    pub(in crate::node) fn standing(&self) -> Standing {
+        let (raft, index) = (&self.raw.raft, self.image.version());
+        Standing {
+            process_id: self.seed,
+            term: raft.term,
+            last: self.last_entry(),
+            applied: EntryId { term: raft.raft_log.term(index).unwrap_or(0), index },
+            history: self.image.history().clone(),
+            is_copy: self.standings.is_copy,
+            has_controller: self.is_caught_up(),
+        }
+    }
+
+    pub(in crate::node) fn standing_key(&self) -> StandingKey {
+        StandingKey {
+            history: (self.image.history().id, self.image.version() / History::REACH),
+            term_id: self.image.history().latest_term_id(),
+            is_copy: self.standings.is_copy,
+        }
+    }
+
+    /// `None`: the member is no longer connected.
+    pub(in crate::node) fn on_standing(&mut self, raft_id: u64, standing: Option<Standing>) {
+        match standing {
+            Some(standing) => {
+                let is_same = standing.kinship_to(&self.image) == Kinship::Same;
+                if self.standings.is_copy && is_same && standing.term > self.raw.raft.term {
+                    self.raw.raft.become_follower(standing.term, INVALID_ID);
+                    self.set_election_timeout();
+                }
+                self.standings.heard.insert(raft_id, standing);
+            }
+            None => _ = self.standings.heard.remove(&raft_id),
+        }
+        self.review_standings();
+    }
+
+    /// A member says that this node was removed. Returns whether that is final: the removal is a committed entry of
+    /// this node's own history, or two members have gone on without it.
+    pub(in crate::node) fn on_disowned(&mut self, raft_id: u64, standing: Option<&Standing>) -> bool {
+        if standing.is_none_or(|standing| standing.kinship_to(&self.image) == Kinship::Same) {
+            return true;
+        }
+        self.standings.disowning.insert(raft_id);
+        self.review_standings();
+        self.standings.disowning.len() > 1
+    }
+
+    pub(in crate::node) fn forget_disowning(&mut self, raft_id: u64) {
+        if self.standings.disowning.remove(&raft_id) {
+            self.review_standings();
+        }
+    }
+
+    /// This process's registration is applied, and with it every entry that an earlier process has acknowledged.
+    pub(in crate::node) fn on_registered(&mut self) {
+        self.standings.is_copy = false;
+    }
+
+    /// The voters for which this node waits before it takes part in an election.
+    pub(in crate::node) fn awaited_voters(&self) -> Vec<BrokerId> {
+        let is_intact = |voter: &&Member| self.heard_of_same(voter.raft_id).is_some_and(|it| !it.is_copy);
+        let is_enough = || self.other_voters().filter(is_intact).count() >= self.image.voters().len().div_ceil(2);
+        if !self.standings.is_copy || is_enough() {
+            return Vec::new();
+        }
+        self.other_voters().filter(|voter| self.heard_of_same(voter.raft_id).is_none()).map(|it| it.node_id).collect()
+    }
+
+    /// Whether raft may see the message.
+    pub(super) fn admits(&self, message: &Message) -> bool {
+        if self.conflicts_with(message.from) {
+            return false;
+        }
+        let candidate = EntryId { term: message.log_term, index: message.index };
+        match message.get_msg_type() {
+            // Raft refuses such a candidate itself, and the refusal tells it the term.
+            MessageType::MsgRequestPreVote | MessageType::MsgRequestVote if candidate < self.last_entry() => true,
+            MessageType::MsgRequestPreVote => self.may_elect(candidate),
+            MessageType::MsgRequestVote => self.may_elect(candidate) && !self.may_have_voted_in(message.term),
+            // Without these, this node never becomes a candidate.
+            MessageType::MsgRequestPreVoteResponse | MessageType::MsgTimeoutNow if !message.reject => {
+                self.may_elect(self.last_entry())
+            }
+            _ => true,
+        }
+    }
+
+    /// Call this whenever the image or a standing has changed. It sets the fault if this node must stop.
+    pub(super) fn review_standings(&mut self) {
+        let Standings { heard, disowning, conflicting: known, .. } = &self.standings;
+        let heard = heard.keys().filter(|raft_id| self.conflicts_with(**raft_id));
+        let disowning = disowning.iter().filter(|raft_id| self.image.member(**raft_id).is_some());
+        let conflicting: BTreeSet<u64> = heard.chain(disowning).copied().collect();
+        conflicting.difference(known).for_each(|raft_id| self.report_conflict(*raft_id));
+        self.standings.conflicting = conflicting;
+        let has_diverged = |raft_id| self.kinship_of(raft_id) == Kinship::Diverged;
+        let diverged = self.other_voters().filter(|voter| has_diverged(voter.raft_id)).count();
+        if diverged > self.image.voters().len() / 2 || has_diverged(self.raw.raft.leader_id) {
+            self.fault = Some(
+                "this broker's metadata differs from the cluster's: a controller was elected with the vote of a broker \
+                 that was restored from an older copy. This broker keeps its records; see docs/backup.md"
+                    .to_owned(),
+            );
+        }
+    }
+
+    fn report_conflict(&self, raft_id: u64) {
+        let broker = self.image.member(raft_id).map_or("a new member".into(), |it| format!("broker {}", it.node_id.0));
+        if self.standings.disowning.contains(&raft_id) {
+            tracing::error!(
+                "metadata: {broker} has gone on from a recovery in which this broker is no longer a member. This broker \
+                 elects no controller while that one runs: stop one of the two (see docs/members.md)"
+            );
+        } else if self.kinship_of(raft_id) == Kinship::Diverged {
+            tracing::error!("metadata: {broker} has other metadata than this one, and is ignored; see docs/backup.md");
+        } else {
+            tracing::warn!(
+                "metadata: {broker} has gone on from a recovery. This broker follows it only if it finds no other \
+                 controller; see docs/members.md"
+            );
+        }
+    }
+
+    fn conflicts_with(&self, raft_id: u64) -> bool {
+        match self.kinship_of(raft_id) {
+            // Raft's terms keep a predecessor from having any effect, and its answers bring it the snapshot.
+            Kinship::Same | Kinship::Predecessor => false,
+            Kinship::Diverged => true,
+            Kinship::Successor => {
+                self.raw.raft.leader_id != raft_id && self.standings.leaderless_ticks < LEADERLESS_TICKS_MIN
+            }
+        }
+    }
+
+    /// Whether this node may help to elect a candidate whose log ends with the entry `last`.
+    fn may_elect(&self, last: EntryId) -> bool {
+        let is_behind = |(raft_id, standing): (u64, &Standing)| {
+            let may_be_ours = self.standings.is_copy && self.image.voters().contains_key(&raft_id);
+            last < if may_be_ours { standing.last } else { standing.applied }
+        };
+        !self.standings.disowning.iter().any(|raft_id| self.image.member(*raft_id).is_some())
+            && self.awaited_voters().is_empty()
+            && !self.all_of_same().any(is_behind)
+    }
+
+    fn may_have_voted_in(&self, term: u64) -> bool {
+        self.standings.is_copy && self.all_of_same().any(|(_, standing)| standing.term >= term)
+    }
+
+    fn kinship_of(&self, raft_id: u64) -> Kinship {
+        self.standings.heard.get(&raft_id).map_or(Kinship::Same, |standing| standing.kinship_to(&self.image))
+    }
+
+    fn heard_of_same(&self, raft_id: u64) -> Option<&Standing> {
+        self.standings.heard.get(&raft_id).filter(|standing| standing.kinship_to(&self.image) == Kinship::Same)
+    }
+
+    fn all_of_same(&self) -> impl Iterator<Item = (u64, &Standing)> {
+        self.standings.heard.keys().filter_map(|raft_id| Some((*raft_id, self.heard_of_same(*raft_id)?)))
+    }
+
+    fn other_voters(&self) -> impl Iterator<Item = &Member> {
+        self.image.voters().values().filter(|voter| voter.raft_id != self.me.raft_id)
+    }
+
+    fn last_entry(&self) -> EntryId {
+        let log = &self.raw.raft.raft_log;
+        EntryId { term: log.last_term(), index: log.last_index() }
+    }
+}

@@ -1,0 +1,53 @@
+//! What a member tells the others about its metadata, from protocol version 7 on.
+//!
+//! *Which core*: metadata. *Invariants*: a standing may be outdated, but it was true of the process that sent it.
+//! *Not here*: what follows from it (`node::machine::standing`).
+
+use metadata::image::{History, Image, Kinship};
+
+/// The part of a standing whose changes are sent to the other members.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct StandingKey {
+    /// The history's id, and the jumps of the index: a recovery below the level of histories changes only those.
+    pub(crate) history: (u64, u64),
+    pub(crate) term_id: Option<u64>,
+    pub(crate) is_copy: bool,
+}
+
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Standing {
+    /// Random, and new at each start.
+    #[prost(fixed64, tag = "1")]
+    pub process_id: u64,
+    #[prost(uint64, tag = "2")]
+    pub term: u64,
+    /// The last entry of its log.
+    #[prost(message, required, tag = "3")]
+    pub last: EntryId,
+    /// The last entry of its image.
+    #[prost(message, required, tag = "4")]
+    pub applied: EntryId,
+    #[prost(message, required, tag = "5")]
+    pub history: History,
+    /// Whether its directory is a copy that has not caught up yet.
+    #[prost(bool, tag = "6")]
+    pub is_copy: bool,
+    #[prost(bool, tag = "7")]
+    pub has_controller: bool,
+}
+
+/// Ordered as raft orders logs in an election.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
+pub struct EntryId {
+    #[prost(uint64, tag = "1")]
+    pub term: u64,
+    #[prost(uint64, tag = "2")]
+    pub index: u64,
+}
+
+impl Standing {
+    /// What this member's metadata is to `image`.
+    pub fn kinship_to(&self, image: &Image) -> Kinship {
+        image.kinship(self.applied.index, &self.history)
+    }
+}

@@ -1,0 +1,62 @@
+//! Two marks beside the raft log. They say whether this directory is the one that its broker last ran with.
+//!
+//! *Which core*: metadata.
+//! *Invariants*: the empty file `original-N` has its own [`Disk::birth`] as N. No program that copies files can keep
+//! that, so a file whose name does not fit is a copy. A directory without the file counts as the original.
+//! *Not here*: what a copy may do (`node::machine::standing`). An image of the whole device keeps the births, and so
+//! passes for the original.
+//! *Why* each start makes a new file: `rsync` over the old directory would leave an unchanged one in place.
+
+use std::path::{Path, PathBuf};
+
+use storage::disk::{Disk, DiskError};
+
+use super::OpenError;
+
+const ORIGINAL: &str = "original-";
+
+/// Whether `dir` was copied or restored since [`adopt`].
+///
+/// # Errors
+/// A disk operation failed, or [`OpenError::Duplicate`].
+pub(crate) async fn is_copy(disk: &Disk, dir: &Path) -> Result<bool, OpenError> {
+    if disk.exists(&duplicate_path(dir)).await? {
+        return Err(OpenError::Duplicate { mark: duplicate_path(dir) });
+    }
+    for mark in marks(disk, dir).await? {
+        if mark != mark_path(dir, disk.birth(&mark).await?) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Makes `dir` the original. Call it once the raft log has everything that this member has ever acknowledged.
+pub(crate) async fn adopt(disk: &Disk, dir: &Path) -> Result<(), DiskError> {
+    // The old marks go first: on a full disk, a directory that has caught up must not stay a copy.
+    for mark in marks(disk, dir).await? {
+        disk.remove(&mark).await?;
+    }
+    let unnamed = dir.join("original.new");
+    disk.replace_small(&unnamed, &[]).await?;
+    disk.rename(&unnamed, &mark_path(dir, disk.birth(&unnamed).await?)).await?;
+    disk.sync_dir(dir).await
+}
+
+/// Keeps `dir` from starting again. A service manager would otherwise restart the clone until its original is away.
+pub(crate) async fn mark_duplicate(disk: &Disk, dir: &Path) -> Result<(), DiskError> {
+    disk.replace_small(&duplicate_path(dir), &[]).await
+}
+
+async fn marks(disk: &Disk, dir: &Path) -> Result<Vec<PathBuf>, DiskError> {
+    let entries = disk.list(dir).await?;
+    Ok(entries.iter().filter(|entry| entry.name.starts_with(ORIGINAL)).map(|entry| dir.join(&entry.name)).collect())
+}
+
+fn mark_path(dir: &Path, birth: u64) -> PathBuf {
+    dir.join(format!("{ORIGINAL}{birth:016x}"))
+}
+
+fn duplicate_path(dir: &Path) -> PathBuf {
+    dir.join("duplicate")
+}

@@ -1,0 +1,183 @@
+//! The identity of the metadata's history. With it, two brokers can tell whether one's metadata continues the other's.
+//!
+//! *Which core*: any. Pure.
+//! *Invariants*: each controller begins its term with a random id. It writes each index once, so two images whose last
+//! changes have the same term id are two states of one log. Below [`level::HISTORIES`] the history is empty.
+//! *Why* raft's terms are not enough: a voter that has forgotten its vote can elect a second controller for a term.
+//! *Why* not a hash over the entries: two hashes can be compared only at the same index, and a broker that has been away
+//! is at an index that snapshots have long replaced.
+
+use std::sync::Arc;
+
+use model::level;
+
+use super::Image;
+use super::recover::INDEX_STEP;
+
+/// The number of terms that a history remembers. All of them fit into a hello.
+const TERMS_MAX: usize = 64;
+
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct History {
+    /// 0 until the first recovery; each recovery chooses a random one.
+    #[prost(fixed64, tag = "1")]
+    pub id: u64,
+    /// The latest terms, oldest first.
+    #[prost(message, repeated, tag = "2")]
+    terms: Vec<Term>,
+}
+
+/// The changes of one controller.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+struct Term {
+    #[prost(fixed64, tag = "1")]
+    id: u64,
+    #[prost(uint64, tag = "2")]
+    first_index: u64,
+    #[prost(uint64, tag = "3")]
+    last_index: u64,
+}
+
+/// What other metadata is to an image.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kinship {
+    /// One continues the other, as far as the two remember.
+    Same,
+    /// Each has committed a change that the other will never have.
+    Diverged,
+    /// The other is from before a recovery.
+    Predecessor,
+    /// The other is the result of a recovery.
+    Successor,
+}
+
+impl History {
+    /// No history gets this far ahead of one of its members, and every recovery jumps further.
+    pub const REACH: u64 = INDEX_STEP / 2;
+
+    pub fn latest_term_id(&self) -> Option<u64> {
+        self.terms.last().map(|term| term.id)
+    }
+
+    /// Whether this history has gone past the last change of `other` without including it.
+    fn excludes(&self, other: &History) -> bool {
+        let (Some(oldest), Some(latest), Some(theirs)) = (self.terms.first(), self.terms.last(), other.terms.last())
+        else {
+            return false;
+        };
+        let remembered_from = if self.terms.len() < TERMS_MAX { 0 } else { oldest.first_index };
+        match self.terms.iter().rfind(|term| term.id == theirs.id) {
+            Some(ours) => ours.id != latest.id && ours.last_index < theirs.last_index,
+            None => (remembered_from..=latest.last_index).contains(&theirs.first_index),
+        }
+    }
+}
+
+impl Image {
+    pub fn history(&self) -> &History {
+        &self.history
+    }
+
+    /// Compares this image with metadata that has this version and history.
+    pub fn kinship(&self, version: u64, history: &History) -> Kinship {
+        // Every member begins with version 1, also one that joins after a recovery.
+        if self.version.min(version) <= 1 {
+            Kinship::Same
+        } else if self.history.id != history.id || self.version.abs_diff(version) > History::REACH {
+            if version > self.version { Kinship::Successor } else { Kinship::Predecessor }
+        } else if self.history.excludes(history) || history.excludes(&self.history) {
+            Kinship::Diverged
+        } else {
+            Kinship::Same
+        }
+    }
+
+    /// This image as the beginning of the history `id`, if its level allows that.
+    #[must_use]
+    pub fn with_history_id(mut self, id: u64) -> Image {
+        if self.level() >= level::HISTORIES {
+            Arc::make_mut(&mut self.history).id = id;
+        }
+        self
+    }
+
+    pub(super) fn begin_term(&mut self, id: u64) {
+        let terms = &mut Arc::make_mut(&mut self.history).terms;
+        terms.push(Term { id, first_index: self.version, last_index: self.version });
+        terms.drain(..terms.len().saturating_sub(TERMS_MAX));
+    }
+
+    /// Counts the change that was just applied as one of the latest term.
+    pub(super) fn extend_term(&mut self) {
+        if let Some(latest) = Arc::make_mut(&mut self.history).terms.last_mut() {
+            latest.last_index = self.version;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use model::BrokerId;
+
+    use super::*;
+    use crate::change::{Action, Change, SetFeature};
+    use crate::image::Member;
+
+    /// The image after these entries: a letter begins a term with that id, `+` is a change, and `.` an empty entry.
+    fn after(entries: &str) -> Image {
+        let first = Image::empty("c", [Member::initial(BrokerId(1), None)]).skip(1);
+        entries.chars().fold(first, |image, entry| {
+            let action = match entry {
+                '.' => return image.skip(image.version() + 1),
+                '+' => Action::SetFeature(SetFeature { name: level::FEATURE.to_owned(), level: level::HISTORIES }),
+                id => Action::BeginTerm(id.into()),
+            };
+            image.apply(image.version() + 1, &Change::new(action)).unwrap().0
+        })
+    }
+
+    fn kinship(ours: &Image, theirs: &Image) -> Kinship {
+        ours.kinship(theirs.version(), theirs.history())
+    }
+
+    #[test]
+    fn every_earlier_state_is_of_the_same_history() {
+        let many: String = ('\u{100}'..).take(TERMS_MAX + 3).flat_map(|id| ['.', id, '+']).collect();
+        let entries: Vec<char> = format!("+.a++..b.c+{many}").chars().collect();
+        let images: Vec<Image> = (0..=entries.len()).map(|end| after(&String::from_iter(&entries[..end]))).collect();
+        for (ours, theirs) in images.iter().flat_map(|ours| images.iter().map(move |theirs| (ours, theirs))) {
+            assert_eq!(kinship(ours, theirs), Kinship::Same, "{} and {}", ours.version(), theirs.version());
+        }
+        let last = images.last().unwrap();
+        assert_eq!(last.history().terms.len(), TERMS_MAX);
+        assert_eq!(Image::from_bytes(&last.to_bytes()).unwrap(), *last);
+    }
+
+    #[test]
+    fn a_change_that_one_of_two_logs_has_passed_over_is_a_divergence() {
+        for (one, other) in [
+            ("a+.b+", "a+.c+"),
+            ("a+.b", "a+.c++++.d"),
+            ("a+.b+", "a+.....c"),
+            ("a++", "a+.b"),
+            ("a++++++", "a+.b"),
+            (".a", "....b"),
+        ] {
+            assert_eq!(kinship(&after(one), &after(other)), Kinship::Diverged, "{one} and {other}");
+            assert_eq!(kinship(&after(other), &after(one)), Kinship::Diverged, "{other} and {one}");
+        }
+    }
+
+    #[test]
+    fn a_recovery_begins_another_history_at_any_level() {
+        let before = after("+a+");
+        let recovered = before.skip(before.version() + INDEX_STEP);
+        for recovered in [recovered.clone(), recovered.with_history_id(7)] {
+            assert_eq!(kinship(&before, &recovered), Kinship::Successor);
+            assert_eq!(kinship(&recovered, &before), Kinship::Predecessor);
+            assert_eq!(kinship(&after(""), &recovered), Kinship::Same, "a new member has no history");
+        }
+        assert_eq!(kinship(&before.clone().with_history_id(7), &before.with_history_id(8)), Kinship::Predecessor);
+        assert_eq!(after(".").with_history_id(7).history().id, 0, "an older build would drop it");
+    }
+}
