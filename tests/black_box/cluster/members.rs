@@ -142,7 +142,8 @@ fn a_topic_that_enables_unclean_elections_gets_the_longest_log() {
     assert_eq!(cluster[1].connect().alter_config((TOPIC, "t"), SET, "unclean.leader.election.enable", "true").0, 0);
     let leader = eventually(LIMIT, "it has a leader", || cluster.leader(1, "t", 0));
     assert_eq!((leader, elections(&cluster)), (5, before + 1));
-    assert_eq!(load::read_all(&cluster[1].bootstrap(), "t", 0).len(), 2);
+    let served = || load::try_offsets(&cluster[1].bootstrap(), "t", 0).ok();
+    assert_eq!(eventually(LIMIT, "its probation is over", served), (0, 2));
 }
 
 #[test]

@@ -89,7 +89,8 @@ fn an_election_takes_the_longest_log_and_a_repeated_failover_lowers_offsets() {
     let report = Page::open("sites.md", &cluster[3].bootstrap()).json("fail-over --from east --to west --confirm");
     let of = |group| serde_json::json!([{"group": group, "topic": "t", "partition": 0, "from": 5, "to": 4}]);
     assert_eq!((&report["lowered"], &report["doubtful"]), (&of("g"), &of("without")));
-    assert_eq!(Wire::to_coordinator(&cluster[3].bootstrap(), "g").committed("g", "t"), Ok(4));
+    let coordinator = cluster.leader(3, OFFSETS, 0).expect("west has taken over");
+    assert_eq!(Wire::to_coordinator(&cluster[coordinator].bootstrap(), "g").committed("g", "t"), Ok(4));
 }
 
 #[test]
