@@ -14,8 +14,8 @@ const QUESTIONS_MAX: usize = 1024;
 
 #[derive(Default)]
 pub struct Link {
-    /// The metadata core puts its newest image here.
-    pub(crate) images: Latest<Arc<Image>>,
+    /// The metadata core puts its newest image here. The simulator takes it in the admin thread's place.
+    pub images: Latest<Arc<Image>>,
     /// The status page asks other brokers for their reports.
     pub(crate) to_peers: Calls<ToPeer, Result<String, Unanswered>>,
     /// Their pages ask for this broker's.

@@ -1,7 +1,5 @@
-//! Tests of a single shard on a simulated disk, and of replication between the shards of several brokers.
+//! Tests of a single shard on a simulated disk. Those of several brokers are scripts in `tools/sim/src/tests/`.
 
-mod cluster;
-mod controller;
 mod deletion;
 mod early;
 mod failures;
@@ -9,7 +7,7 @@ mod flush_cycles;
 pub(crate) mod machine;
 mod memory;
 mod reading;
-mod replication;
 mod rig;
 mod skipped;
 mod stopping;
+mod truncation;

@@ -82,7 +82,7 @@ impl Rig {
         let disk = SimDisk::new(1, SimDiskOptions::default());
         let net = SimNet::new(1, SimNetOptions::default()).host(Ipv4Addr::LOCALHOST.into());
         let image = controller.image.borrow().clone();
-        let shard = start_shard(host(rt.clone(), mesh.clone()), 1, Disk::Sim(disk.clone()), net, image);
+        let shard = start_shard(host(rt.clone(), mesh.clone()), Disk::Sim(disk.clone()), net, image);
         let shard = run(&runtime, &rt, &disk, shard);
         let (config, metrics) = (shard.cx.config.clone(), shard.cx.metrics.clone());
         assert!(served.set(shard.clone()).is_ok());

@@ -1,4 +1,4 @@
-//! Starts a shard on a simulated machine, as the server would.
+//! Starts a single shard on a simulated disk, for the tests of the shard and of the APIs.
 
 use std::cell::RefCell;
 use std::path::Path;
@@ -9,26 +9,21 @@ use config::process::Machine;
 use config::{Config, Given, Origin, Sources};
 use metadata::image::Image;
 use metrics::Metrics;
-use model::{BrokerId, PartitionId, ShardId};
+use model::ShardId;
 use net::stream::Net;
 use runtime::Rt;
 use runtime::sim::SimRuntime;
 use storage::data_dir::DataDir;
 use storage::data_dir::identity::Identity;
 use storage::disk::{Disk, SimDisk};
-use storage::{checkpoints, epoch_journal, journal};
+use storage::{checkpoints, epoch_journal};
 use uuid::Uuid;
 
-use super::rig::id;
 use crate::mesh::Mesh;
 use crate::message::{DirectoryStart, ShardStart};
-use crate::shard::placement::ShardMap;
 use crate::shard::{Host, Shard};
 
 const DIR: &str = "/data";
-pub(super) const CLUSTER: &str = "cluster";
-/// No test has a topic with more partitions.
-const PARTITIONS_MAX: i32 = 64;
 
 pub(crate) fn config() -> Config {
     let flag = |name: &str, text: &str| Given { name: name.into(), text: text.into(), origin: Origin::Default };
@@ -42,27 +37,20 @@ pub(crate) fn host(rt: Rt, mesh: Mesh) -> Host {
     Host { id: ShardId(0), shards: 1, rt, mesh, config: Arc::new(config()), metrics: Metrics::new(1).shard(0).clone() }
 }
 
-/// Starts a shard with what the disk holds. Shard 0 must be the first.
-pub(crate) async fn start_shard(host: Host, broker: i32, disk: Disk, net: Net, image: Arc<Image>) -> Rc<Shard> {
+/// Starts the only shard of broker 1 on an empty disk.
+pub(crate) async fn start_shard(host: Host, disk: Disk, net: Net, image: Arc<Image>) -> Rc<Shard> {
     let dir = Path::new(DIR);
-    let directory_id = Uuid::from_u64_pair(2, broker as u64);
-    let identity = Identity { cluster_id: Some(CLUSTER.into()), node_id: broker, directory_id };
-    if host.id == ShardId(0) {
-        let data_dir = DataDir::open(&disk, dir, &identity).await.expect("it opens");
-        let homes = (0..PARTITIONS_MAX).map(|index| (id(index), data_dir.partition_path("topic", index))).collect();
-        journal::replay(&disk, dir, &homes).await.expect("it is whole");
-    }
+    let identity = Identity { cluster_id: Some("cluster".into()), node_id: 1, directory_id: Uuid::from_u64_pair(2, 1) };
+    DataDir::open(&disk, dir, &identity).await.expect("it opens");
     let loaded = checkpoints::load(&disk, dir).await.expect("the disk works");
     let replayed = epoch_journal::replay(&disk, dir).await.expect("the disk works");
-    let map = ShardMap::local(&image, BrokerId(broker), host.shards);
-    let is_mine = |id: &PartitionId| map.shard_of(*id, image.partition(*id)) == host.id;
     let start = DirectoryStart {
         path: dir.to_owned(),
         identity,
         facts: disk.fs_facts(dir).await.expect("the disk works"),
         found: Default::default(),
-        checkpoints: (loaded.generation, loaded.checkpoints.into_iter().filter(|(id, _)| is_mine(id)).collect()),
-        epochs: (replayed.generation, replayed.changes.into_iter().filter(|(id, _)| is_mine(id)).collect()),
+        checkpoints: (loaded.generation, loaded.checkpoints.into_iter().collect()),
+        epochs: (replayed.generation, replayed.changes.into_iter().collect()),
     };
     Shard::start(host, disk, cluster::peer::Dialer::plain(net), ShardStart { dirs: vec![start], image }).await
 }

@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cluster::publish::Publication;
-use metadata::change::{Action, Change, CreateTopics, DeleteTopics, PartitionRecord, TopicRecord};
+use metadata::change::{
+    Action, Change, ChangePartitions, CreateTopics, DeleteTopics, PartitionChange, PartitionRecord, TopicRecord,
+};
 use metadata::image::{Configs, Image};
 use model::{Id, PartitionId, TopicId};
 use net::stream::sim::{SimNet, SimNetOptions};
@@ -51,7 +53,7 @@ impl Rig {
         // No other core calls the shard, or answers its calls.
         let mesh = Mesh::start(&rt, mesh::full_mesh(1).pop().expect("the shard's"), |_, _| {});
         let (host, image) = (host(rt.clone(), mesh), Arc::new(Image::empty("cluster", [])));
-        let shard = run(&runtime, &rt, &sim, start_shard(host, 1, Disk::Sim(sim.clone()), net, image));
+        let shard = run(&runtime, &rt, &sim, start_shard(host, Disk::Sim(sim.clone()), net, image));
         Rig { runtime, rt, disk: sim, shard }
     }
     /// Creates the topic, with `low` as the lower half of its id.
@@ -86,6 +88,22 @@ impl Rig {
     pub(super) fn delete_topic(&self, low: u64) {
         let deleted = self.change(Action::DeleteTopics(DeleteTopics { ids: vec![Id { high: 1, low }] }));
         self.run(deleted).expect("it is not given up");
+    }
+    /// Makes this shard follow broker 2, which never answers.
+    pub(super) fn follow(&self, partition: i32) {
+        let before = PartitionRecord::of(partition, self.shard.cx.image().partition(id(partition)).expect("it exists"));
+        let (leader_epoch, partition_epoch) = (before.leader_epoch + 1, before.partition_epoch + 1);
+        let partition = PartitionRecord {
+            replicas: vec![1, 2],
+            isr: vec![1, 2],
+            leader: 2,
+            leader_epoch,
+            partition_epoch,
+            ..before
+        };
+        let partitions = vec![PartitionChange { topic_id: Id { high: 1, low: 1 }, partition }];
+        let changed = self.change(Action::ChangePartitions(ChangePartitions { partitions, ..Default::default() }));
+        self.run(changed).expect("it is not given up");
     }
     fn change(&self, action: Action) -> local::OneshotReceiver<()> {
         let before = self.shard.cx.image();

@@ -15,7 +15,7 @@ mod reassign;
 mod reconfigure;
 mod recreate;
 mod relocate;
-mod requests;
+pub(crate) mod requests;
 mod switch;
 mod transactions;
 mod vote;

@@ -14,6 +14,8 @@ mod process;
 mod record;
 mod replicas;
 mod run;
+#[cfg(test)]
+mod script;
 mod search;
 mod status;
 #[cfg(test)]

@@ -20,8 +20,8 @@ pub(crate) const KAFKA_PORT: u16 = 9092;
 pub(crate) const SASL_PORT: u16 = 9093;
 pub(crate) const PEER_PORT: u16 = 9192;
 
-/// The metrics of a machine's current or most recent process.
-pub(crate) type Running = Rc<RefCell<Option<Arc<Metrics>>>>;
+/// What the executors of a machine's current or most recent process share: its metrics, and its newest image.
+pub(crate) type Running = Rc<RefCell<Option<Setup>>>;
 
 #[derive(Clone, Default)]
 pub(crate) struct Broker {
@@ -37,7 +37,7 @@ pub(crate) struct Broker {
     pub uses_dns: bool,
     /// Whether it has an authorizer and a second listener, with SASL. Clients of the first are super users.
     pub is_secure: bool,
-    /// Settings in addition to those of every simulated broker.
+    /// Settings in addition to those of every simulated broker, or in their place.
     pub settings: Vec<(&'static str, &'static str)>,
     pub injected: InjectedFaults,
     pub first_producer_epoch: i16,
@@ -54,13 +54,13 @@ impl Broker {
             let Process { executors, net, disk } = process;
             let shards = executors.len() - 1;
             let metrics = Arc::new(Metrics::new(shards));
-            self.running.replace(Some(metrics.clone()));
             self.started_ns.set(executors[0].now().0);
             let (_, stop) = stop_pair();
             let config = Arc::new(self.config(shards));
             let security =
                 chronik::security::Security::start(&config, &metrics.security, [0; 32]).expect("it has no files");
             let setup = Setup { config, metrics, stop, shards, admin: Arc::default(), security };
+            self.running.replace(Some(setup.clone()));
             for (executor, (rt, ends)) in executors.into_iter().zip(mesh::full_mesh(shards)).enumerate() {
                 let world = server::World { rt: rt.clone(), disk: disk.clone(), net: net.clone() };
                 match executor.checked_sub(1) {
@@ -112,6 +112,7 @@ impl Broker {
         }
         flags.extend(self.rack.iter().map(|rack| given("broker.rack", rack)));
         flags.extend(self.uses_dns.then(|| given("initial-voters", &self.founders().to_string())));
+        flags.retain(|flag| self.settings.iter().all(|(name, _)| flag.name != *name));
         flags.extend(self.settings.iter().map(|(name, value)| given(name, value)));
         let machine = Machine::with_processors(1);
         let loaded = Config::load(&Sources { flags, ..Sources::default() }, &machine);

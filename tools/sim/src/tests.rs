@@ -1,3 +1,7 @@
-//! Scenarios that only tests run.
+//! Scenarios that only tests run, each a [script](crate::script).
 
 mod bootstrap;
+mod deletion;
+mod failures;
+mod operator;
+mod replication;

@@ -1,7 +1,7 @@
 //! A Kafka client's connection in the simulated network. The `kafka-protocol` crate encodes requests and decodes
 //! responses.
 //!
-//! *Invariants*: a response belongs to the oldest request; no call waits longer than [`ANSWER_TIME`].
+//! *Invariants*: a response belongs to the oldest request; no call waits longer than [`Wire::answer_time`].
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -17,7 +17,7 @@ use net::frame::FrameReader;
 use net::stream::{Net, WriteHalf};
 use runtime::Rt;
 
-/// A client abandons a connection after waiting this long.
+/// A client abandons a connection after waiting this long, unless it chooses another time.
 const ANSWER_TIME: Duration = Duration::from_millis(2_500);
 const FRAME_BYTES_MAX: usize = 16 << 20;
 
@@ -27,13 +27,21 @@ pub(crate) struct Wire {
     write: WriteHalf,
     next_correlation_id: i32,
     waiting: VecDeque<i32>,
+    pub answer_time: Duration,
 }
 
 impl Wire {
     pub(crate) async fn connect(rt: &Rt, net: &Net, address: SocketAddr) -> Result<Wire> {
-        let (read, write) = in_time(rt, async { Ok(net.connect(address).await?) }).await?;
+        let (read, write) = in_time(rt, ANSWER_TIME, async { Ok(net.connect(address).await?) }).await?;
         let frames = FrameReader::new(read, FRAME_BYTES_MAX);
-        Ok(Wire { rt: rt.clone(), frames, write, next_correlation_id: 0, waiting: VecDeque::new() })
+        Ok(Wire {
+            rt: rt.clone(),
+            frames,
+            write,
+            next_correlation_id: 0,
+            waiting: VecDeque::new(),
+            answer_time: ANSWER_TIME,
+        })
     }
 
     pub(crate) async fn send<R: Request>(&mut self, request: &R, version: i16) -> Result<()> {
@@ -51,13 +59,13 @@ impl Wire {
         bytes[..4].copy_from_slice(&length.to_be_bytes());
         self.waiting.push_back(correlation_id);
         let write = &mut self.write;
-        in_time(&self.rt, async { Ok(write.write_all_vectored(&[&bytes]).await?) }).await
+        in_time(&self.rt, self.answer_time, async { Ok(write.write_all_vectored(&[&bytes]).await?) }).await
     }
 
     /// Receives the response to the oldest request, which must have been an `R`.
     pub(crate) async fn receive<R: Request>(&mut self, version: i16) -> Result<R::Response> {
         let frames = &mut self.frames;
-        let mut body = in_time(&self.rt, async {
+        let mut body = in_time(&self.rt, self.answer_time, async {
             let Some(length) = frames.next_length().await? else { bail!("closed") };
             Ok(frames.body(length).await?)
         })
@@ -74,9 +82,9 @@ impl Wire {
     }
 }
 
-async fn in_time<T>(rt: &Rt, work: impl Future<Output = Result<T>>) -> Result<T> {
+async fn in_time<T>(rt: &Rt, time: Duration, work: impl Future<Output = Result<T>>) -> Result<T> {
     or(work, async {
-        rt.sleep(ANSWER_TIME).await;
+        rt.sleep(time).await;
         bail!("no answer in time")
     })
     .await

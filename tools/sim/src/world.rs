@@ -245,6 +245,11 @@ impl World {
         disk
     }
 
+    /// A snapshot of both disks of a machine: what a power cut would leave.
+    pub(crate) fn copy_disks(&self, id: MachineId) -> BTreeMap<PathBuf, Vec<u8>> {
+        DATA_DIRS.into_iter().flat_map(|dir| self.disk_at(id, dir).durable_files(Path::new(dir))).collect()
+    }
+
     /// Gives a machine a new disk with these files; the machine must be down. Its second disk stays, unless some of the
     /// files belong there.
     pub(crate) fn replace_disk(&mut self, id: MachineId, files: &BTreeMap<PathBuf, Vec<u8>>) {

@@ -18,23 +18,23 @@ use kafka_protocol::protocol::StrBytes;
 use crate::mix::Mix;
 use crate::wire::Wire;
 
-pub(super) const PRODUCE_VERSION: i16 = 8;
+pub(crate) const PRODUCE_VERSION: i16 = 8;
 pub(super) const OFFSET_COMMIT_VERSION: i16 = 7;
 pub(super) const TIMEOUT_MS: i32 = 2_000;
 pub(super) const READ_COMMITTED: i8 = 1;
 const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
 const TOPIC_ALREADY_EXISTS: i16 = 36;
 
-pub(super) fn text(text: &str) -> StrBytes {
+pub(crate) fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 
-pub(super) fn topic_name(name: &str) -> TopicName {
+pub(crate) fn topic_name(name: &str) -> TopicName {
     TopicName(text(name))
 }
 
 /// The metadata of one topic; `None` if the broker does not know it.
-pub(super) async fn metadata(wire: &mut Wire, topic: &str) -> Result<Option<MetadataResponse>> {
+pub(crate) async fn metadata(wire: &mut Wire, topic: &str) -> Result<Option<MetadataResponse>> {
     let topic = MetadataRequestTopic::default().with_name(Some(topic_name(topic)));
     let request = MetadataRequest::default().with_topics(Some(vec![topic])).with_allow_auto_topic_creation(false);
     let answer = wire.ask(&request, 12).await?;
@@ -69,19 +69,19 @@ pub(super) async fn create_topic(
     Ok(())
 }
 
-pub(super) fn produce(topic: &str, partition: i32, batch: Vec<u8>, acks: i16) -> ProduceRequest {
+pub(crate) fn produce(topic: &str, partition: i32, batch: Vec<u8>, acks: i16) -> ProduceRequest {
     let data = PartitionProduceData::default().with_index(partition).with_records(Some(batch.into()));
     let topic = TopicProduceData::default().with_name(topic_name(topic)).with_partition_data(vec![data]);
     ProduceRequest::default().with_acks(acks).with_timeout_ms(TIMEOUT_MS).with_topic_data(vec![topic])
 }
 
 /// The answer for the only partition of a produce.
-pub(super) fn produced(answer: ProduceResponse) -> Result<PartitionProduceResponse> {
+pub(crate) fn produced(answer: ProduceResponse) -> Result<PartitionProduceResponse> {
     answer.responses.into_iter().flat_map(|topic| topic.partition_responses).next().context("no partition")
 }
 
 /// Fetches from one partition. From `version` 13 on, `topic` must have the topic's id; before, its name.
-pub(super) async fn fetch(
+pub(crate) async fn fetch(
     wire: &mut Wire,
     topic: FetchTopic,
     wanted: FetchPartition,

@@ -5,7 +5,7 @@
 //! one has, and the metadata level lets replicas defend their records.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use metadata::image::Image;
 use model::{BrokerId, level};
@@ -16,7 +16,7 @@ use super::{Mend, Nemesis};
 use crate::check::one_history::OneHistory;
 use crate::mix::{Feature, Mix};
 use crate::replicas;
-use crate::world::{Crash, DATA_DIRS, MS, MachineId, SECOND, World};
+use crate::world::{Crash, MS, MachineId, SECOND, World};
 
 /// The time until the next attempt, if the restore is not safe yet.
 const RETRY_NS: u64 = 500 * MS;
@@ -67,8 +67,7 @@ impl Nemesis {
         let victim = self.victims[restore.victim];
         let loss = restore.loss;
         if restore.copy.is_none() {
-            let files = |dir| world.disk_at(victim, dir).durable_files(Path::new(dir));
-            restore.copy = Some(DATA_DIRS.into_iter().flat_map(files).collect());
+            restore.copy = Some(world.copy_disks(victim));
             restore.next_ns += world.dice.random_range(100 * MS..8 * SECOND);
             match loss {
                 Loss::SecondDisk if world.chance(2) => self.fail_second_disk(world, victim),

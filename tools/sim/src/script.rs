@@ -1,0 +1,215 @@
+//! Real brokers in a simulated world, for tests that script each step.
+//!
+//! ```text
+//! let mut cluster = Cluster::ready(seed, &[1, 1, 2]);      three brokers, the last with two shards
+//! cluster.create_topic(1, &[1, 2, 3], &[]);                broker 1 leads its partition
+//! cluster.crash(3, Crash::Power);
+//! assert_eq!(cluster.produce(1, 0, b"value", ALL), Ok(0));
+//! cluster.start(3);
+//! cluster.until_equal(0);
+//! ```
+//!
+//! *Invariants*: time passes only within a call that waits, and no wait lasts longer than [`WAIT_NS_MAX`]. A broker that
+//! exits on its own fails the test, unless its disk has failed. Brokers are named by their node ids, from 1.
+//! *Not here*: requests (`client`), and looking at a broker's metadata, metrics and disks (`observe`).
+
+mod client;
+mod observe;
+
+pub(crate) use client::{ALL, LEADER};
+
+use std::cell::RefCell;
+use std::rc::Rc;
+
+use net::stream::sim::SimNetOptions;
+use storage::disk::SimDisk;
+
+use crate::process::{Broker, Running};
+use crate::replicas::Files;
+use crate::world::{Crash, MS, MachineId, Process, SECOND, Stopped, World, WorldOptions};
+use client::Client;
+use observe::Seen;
+
+/// The topic that the calls are about.
+const TOPIC: &str = "topic";
+const WAIT_NS_MAX: u64 = 60 * SECOND;
+/// The time between two looks at a condition.
+const POLL_NS: u64 = MS;
+
+pub(crate) struct Cluster {
+    pub world: World,
+    nodes: Vec<Node>,
+    client: Client,
+}
+
+struct Node {
+    machine: MachineId,
+    shards: usize,
+    running: Running,
+    seen: RefCell<Seen>,
+}
+
+/// The result of work that has begun: see [`Cluster::finish`].
+pub(crate) struct Pending<T>(Rc<RefCell<Option<T>>>);
+
+impl<T> Pending<T> {
+    pub(crate) fn is_done(&self) -> bool {
+        self.0.borrow().is_some()
+    }
+}
+
+impl Cluster {
+    /// Brokers with these numbers of shards, all of them voters, and ready.
+    pub(crate) fn ready(seed: u64, shards: &[usize]) -> Cluster {
+        Cluster::ready_with(seed, shards, |_| {})
+    }
+
+    /// As [`Cluster::ready`]. `adjust` may change each broker's settings.
+    pub(crate) fn ready_with(seed: u64, shards: &[usize], adjust: impl Fn(&mut Broker)) -> Cluster {
+        // Only the script causes faults.
+        let net = SimNetOptions { refused_one_in: 0, slow_one_in: 0, ..SimNetOptions::default() };
+        let mut cluster = Cluster::down(seed, shards, net, adjust);
+        let all = cluster.brokers();
+        all.iter().for_each(|broker| cluster.start(*broker));
+        cluster.until_ready(&all);
+        cluster.until("all brokers know each other, at the newest level", |it| {
+            let images = all.iter().map(|broker| it.image_of(*broker).expect("it is ready"));
+            images.into_iter().all(|it| it.live_brokers().count() == all.len() && it.level() == model::level::NEWEST)
+        });
+        cluster
+    }
+
+    /// Brokers that have not started yet.
+    pub(crate) fn down(seed: u64, shards: &[usize], net: SimNetOptions, adjust: impl Fn(&mut Broker)) -> Cluster {
+        // The test harness shows the trace if a test fails.
+        crate::trace::print_from_now_on();
+        let mut world = World::new(seed, WorldOptions { net, ..WorldOptions::default() });
+        world.log("script", format_args!("begins with seed {seed}"));
+        let count = shards.len();
+        let nodes = (1..).zip(shards).map(|(number, shards)| {
+            let settings = vec![("balance.mode", "off"), ("replica.lag.time.max.ms", "10000")];
+            let mut broker = Broker { number, count, settings, ..Broker::default() };
+            adjust(&mut broker);
+            let running = broker.running.clone();
+            let machine = world.add_machine(&format!("broker {number}"), broker.boot());
+            Node { machine, shards: *shards, running, seen: RefCell::default() }
+        });
+        let nodes = nodes.collect();
+        let started = Rc::new(RefCell::new(None));
+        let slot = started.clone();
+        let machine = world.add_machine("client", Rc::new(move |process: Process| _ = slot.replace(Some(process))));
+        world.start(machine, 1);
+        Cluster { world, nodes, client: Client::new(started.take().expect("it has started")) }
+    }
+
+    pub(crate) fn brokers(&self) -> Vec<i32> {
+        (1..).take(self.nodes.len()).collect()
+    }
+
+    fn node(&self, broker: i32) -> &Node {
+        &self.nodes[broker as usize - 1]
+    }
+
+    pub(crate) fn machine(&self, broker: i32) -> MachineId {
+        self.node(broker).machine
+    }
+
+    // Faults.
+
+    pub(crate) fn is_up(&self, broker: i32) -> bool {
+        self.world.is_up(self.machine(broker))
+    }
+
+    /// Starts a broker's process, and does not wait for it.
+    pub(crate) fn start(&mut self, broker: i32) {
+        self.node(broker).seen.take();
+        self.client.forget(broker);
+        self.world.start(self.machine(broker), 1 + self.node(broker).shards);
+    }
+
+    pub(crate) fn crash(&mut self, broker: i32, crash: Crash) {
+        self.world.crash(self.machine(broker), crash);
+    }
+
+    /// Blocks all packets from one broker to another; the other direction works.
+    pub(crate) fn cut_one_way(&self, from: i32, to: i32) {
+        self.world.net.cut(self.world.ip(self.machine(from)), self.world.ip(self.machine(to)));
+    }
+
+    pub(crate) fn cut(&self, one: i32, other: i32) {
+        self.cut_one_way(one, other);
+        self.cut_one_way(other, one);
+    }
+
+    /// Resets all connections between two brokers.
+    pub(crate) fn reset(&self, one: i32, other: i32) {
+        self.world.net.reset_between(self.world.ip(self.machine(one)), self.world.ip(self.machine(other)));
+    }
+
+    /// Ends all cuts.
+    pub(crate) fn heal(&self) {
+        self.world.net.heal_all();
+    }
+
+    /// A broker's first disk.
+    pub(crate) fn disk(&self, broker: i32) -> &SimDisk {
+        self.world.disk(self.machine(broker))
+    }
+
+    /// A snapshot of a broker's disks.
+    pub(crate) fn copy(&self, broker: i32) -> Files {
+        self.world.copy_disks(self.machine(broker))
+    }
+
+    /// Gives a broker that is down a disk with these files.
+    pub(crate) fn restore(&mut self, broker: i32, copy: &Files) {
+        self.world.replace_disk(self.machine(broker), copy);
+    }
+
+    // Time.
+
+    pub(crate) fn now_ns(&self) -> u64 {
+        self.world.now_ns()
+    }
+
+    pub(crate) fn pass(&mut self, time_ns: u64) {
+        self.run_until(self.now_ns() + time_ns, || false);
+    }
+
+    /// Waits until `holds` returns true. It may send requests.
+    #[track_caller]
+    pub(crate) fn until(&mut self, what: &str, mut holds: impl FnMut(&mut Cluster) -> bool) {
+        let limit_ns = self.now_ns() + WAIT_NS_MAX;
+        while !holds(self) {
+            assert!(self.now_ns() < limit_ns, "waited in vain until {what}");
+            self.pass(POLL_NS);
+        }
+    }
+
+    /// Starts work on the client's machine, and does not wait for it.
+    fn begin<T: 'static>(&self, work: impl AsyncFnOnce(Client) -> T + 'static) -> Pending<T> {
+        let (result, client) = (Rc::new(RefCell::new(None)), self.client.clone());
+        let slot = result.clone();
+        self.client.rt.spawn(async move {
+            let value = work(client).await;
+            slot.replace(Some(value));
+        });
+        Pending(result)
+    }
+
+    /// Waits for work that has begun.
+    pub(crate) fn finish<T>(&mut self, pending: Pending<T>) -> T {
+        self.run_until(self.now_ns() + WAIT_NS_MAX, || pending.is_done());
+        pending.0.take().expect("the work ends in time")
+    }
+
+    fn run<T: 'static>(&mut self, work: impl AsyncFnOnce(Client) -> T + 'static) -> T {
+        let pending = self.begin(work);
+        self.finish(pending)
+    }
+
+    fn run_until(&mut self, until_ns: u64, is_done: impl Fn() -> bool) {
+        let stopped = self.world.run_until(until_ns, is_done);
+        assert_ne!(stopped, Stopped::Died, "{}", self.world.last_exit());
+    }
+}

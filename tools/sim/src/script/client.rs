@@ -1,0 +1,211 @@
+//! The requests of a script. Each goes to one broker over Kafka's protocol, and returns that broker's answer.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::ops::Range;
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use kafka_protocol::ResponseError;
+use kafka_protocol::error::ParseResponseErrorCode;
+use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
+use kafka_protocol::messages::create_topics_request::{
+    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
+};
+use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use kafka_protocol::messages::{
+    AlterPartitionReassignmentsRequest, BrokerId, CreateTopicsRequest, DeleteRecordsRequest, ElectLeadersRequest,
+    FetchRequest, ListOffsetsRequest, MetadataRequest,
+};
+use kafka_protocol::protocol::Request;
+use kafka_protocol::records::RecordBatchDecoder;
+use net::stream::Net;
+use runtime::Rt;
+use storage::batch::{BatchBuilder, NewRecord};
+
+use super::{Cluster, Pending, TOPIC, WAIT_NS_MAX};
+use crate::client::requests::{self, PRODUCE_VERSION, text, topic_name};
+use crate::process::KAFKA_PORT;
+use crate::wire::Wire;
+use crate::world::Process;
+
+/// Values of `acks`.
+pub(crate) const ALL: i16 = -1;
+pub(crate) const LEADER: i16 = 1;
+
+const TIMEOUT_MS: i32 = 30_000;
+
+/// An offset, or Kafka's error. A broken connection is `NetworkException`.
+pub(crate) type Outcome = Result<i64, ResponseError>;
+
+#[derive(Clone)]
+pub(super) struct Client {
+    pub(super) rt: Rt,
+    net: Net,
+    /// The connections without a request, by broker.
+    idle: Rc<RefCell<BTreeMap<i32, Vec<Wire>>>>,
+}
+
+impl Client {
+    pub(super) fn new(process: Process) -> Client {
+        Client { rt: process.executors[0].clone(), net: process.net, idle: Rc::default() }
+    }
+
+    /// Closes the connections to a broker's earlier process.
+    pub(super) fn forget(&self, broker: i32) {
+        self.idle.borrow_mut().remove(&broker);
+    }
+
+    async fn ask<R: Request>(&self, broker: i32, request: &R, version: i16) -> Result<R::Response, ResponseError> {
+        let broken = |_| ResponseError::NetworkException;
+        let idle = self.idle.borrow_mut().entry(broker).or_default().pop();
+        let address = SocketAddr::from(([10, 0, 0, broker as u8], KAFKA_PORT));
+        let mut wire = match idle {
+            Some(wire) => wire,
+            None => Wire::connect(&self.rt, &self.net, address).await.map_err(broken)?,
+        };
+        wire.answer_time = Duration::from_nanos(WAIT_NS_MAX);
+        let answer = wire.ask(request, version).await.map_err(broken)?;
+        self.idle.borrow_mut().entry(broker).or_default().push(wire);
+        Ok(answer)
+    }
+}
+
+fn outcome(error_code: i16, offset: i64) -> Outcome {
+    error_code.err().map_or(Ok(offset), Err)
+}
+
+impl Cluster {
+    /// Sends any request.
+    pub(crate) fn ask<R: Request + 'static>(&mut self, broker: i32, request: R, version: i16) -> R::Response {
+        self.run(async move |client| client.ask(broker, &request, version).await).expect("the broker answers")
+    }
+
+    /// Creates the topic with all partitions on `replicas`, and waits until the first of them leads.
+    pub(crate) fn create_topic(&mut self, partitions: i32, replicas: &[i32], configs: &[(&str, &str)]) {
+        let assigned =
+            CreatableReplicaAssignment::default().with_broker_ids(replicas.iter().map(|it| BrokerId(*it)).collect());
+        let config = |(name, value): &(&str, &str)| {
+            CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value)))
+        };
+        let topic = CreatableTopic::default()
+            .with_name(topic_name(TOPIC))
+            .with_num_partitions(-1)
+            .with_replication_factor(-1)
+            .with_assignments((0..partitions).map(|index| assigned.clone().with_partition_index(index)).collect())
+            .with_configs(configs.iter().map(config).collect());
+        let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
+        let created = self.ask(replicas[0], request, 4).topics.remove(0);
+        assert_eq!(created.error_code, 0, "{:?}", created.error_message);
+        (0..partitions).for_each(|partition| self.until_led(replicas[0], partition));
+        self.until("every broker knows the topic", |it| {
+            let mut images = it.brokers().into_iter().filter_map(|broker| it.image_of(broker));
+            images.all(|image| image.topic_by_name(TOPIC).is_some())
+        });
+    }
+
+    /// Sends a batch with these values.
+    pub(crate) fn begin_produce(&self, broker: i32, partition: i32, values: &[&[u8]], acks: i16) -> Pending<Outcome> {
+        let empty = BatchBuilder::new(self.client.rt.wall_ms());
+        let batch = values.iter().fold(empty, |batch, value| batch.with(NewRecord::value(value)));
+        let request = requests::produce(TOPIC, partition, batch.build(), acks).with_timeout_ms(TIMEOUT_MS);
+        self.begin(async move |client| {
+            let answer = requests::produced(client.ask(broker, &request, PRODUCE_VERSION).await?).expect("it has one");
+            outcome(answer.error_code, answer.base_offset)
+        })
+    }
+
+    /// Sends one record, and waits for the answer.
+    pub(crate) fn produce(&mut self, broker: i32, partition: i32, value: &[u8], acks: i16) -> Outcome {
+        let pending = self.begin_produce(broker, partition, &[value], acks);
+        self.finish(pending)
+    }
+
+    /// Sends a batch of `count` records, which all in-sync replicas must acknowledge.
+    pub(crate) fn produce_batch(&mut self, broker: i32, partition: i32, count: usize) {
+        let pending = self.begin_produce(broker, partition, &vec![&b"record"[..]; count], ALL);
+        self.finish(pending).expect("the batch is acknowledged");
+    }
+
+    /// The values of all records from offset 0 up to the high watermark.
+    pub(crate) fn read(&mut self, broker: i32, partition: i32) -> Result<Vec<Bytes>, ResponseError> {
+        let mut values = Vec::new();
+        loop {
+            let wanted = FetchPartition::default().with_partition(partition).with_partition_max_bytes(1 << 20);
+            let wanted = wanted.with_fetch_offset(values.len() as i64);
+            let topic = FetchTopic::default().with_topic(topic_name(TOPIC)).with_partitions(vec![wanted]);
+            let request = FetchRequest::default().with_topics(vec![topic]);
+            let part = self.ask(broker, request, 11).responses.remove(0).partitions.remove(0);
+            let high_watermark = outcome(part.error_code, part.high_watermark)?;
+            let sets = RecordBatchDecoder::decode_all(&mut part.records.unwrap_or_default()).expect("valid batches");
+            values.extend(sets.into_iter().flat_map(|set| set.records).map(|it| it.value.unwrap_or_default()));
+            if values.len() as i64 >= high_watermark {
+                return Ok(values);
+            }
+        }
+    }
+
+    /// Deletes the records below an offset, with a timeout of one second. Returns the log start.
+    pub(crate) fn delete_records(&mut self, broker: i32, partition: i32, end_offset: i64) -> Outcome {
+        let wanted = DeleteRecordsPartition::default().with_partition_index(partition).with_offset(end_offset);
+        let topic = DeleteRecordsTopic::default().with_name(topic_name(TOPIC)).with_partitions(vec![wanted]);
+        let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(1_000);
+        let part = self.ask(broker, request, 1).topics.remove(0).partitions.remove(0);
+        outcome(part.error_code, part.low_watermark)
+    }
+
+    /// Whether the broker serves clients as the partition's leader.
+    pub(crate) fn leads(&mut self, broker: i32, partition: i32) -> bool {
+        let earliest = ListOffsetsPartition::default().with_partition_index(partition).with_timestamp(-2);
+        let topic = ListOffsetsTopic::default().with_name(topic_name(TOPIC)).with_partitions(vec![earliest]);
+        let request = ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(vec![topic]);
+        let answer = self.run(async move |client| client.ask(broker, &request, 5).await);
+        answer.is_ok_and(|answer| answer.topics[0].partitions[0].error_code == 0)
+    }
+
+    #[track_caller]
+    pub(crate) fn until_led(&mut self, broker: i32, partition: i32) {
+        let is_named = |it: &mut Cluster| it.leader(partition) == Some(broker);
+        self.until(&format!("broker {broker} leads {partition}"), |it| is_named(it) && it.leads(broker, partition));
+    }
+
+    /// Asks a broker for the leader of the first partition.
+    pub(crate) fn leader_told_by(&mut self, broker: i32) -> i32 {
+        self.ask(broker, MetadataRequest::default().with_topics(None), 12).topics[0].partitions[0].leader_id.0
+    }
+
+    /// Asks the controller to make `leader` the preferred leader of these partitions, and to elect it. It must be in sync.
+    pub(crate) fn begin_election(&self, partitions: Range<i32>, leader: i32) -> Pending<()> {
+        let reordered = partitions.clone().map(|index| {
+            let mut replicas = Vec::from_iter(self.partition(index).replicas.iter().map(|it| BrokerId(it.0)));
+            replicas.sort_by_key(|replica| replica.0 != leader);
+            ReassignablePartition::default().with_partition_index(index).with_replicas(Some(replicas))
+        });
+        let topic = ReassignableTopic::default().with_name(topic_name(TOPIC)).with_partitions(reordered.collect());
+        let reorder = AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]);
+        let topic = TopicPartitions::default().with_topic(topic_name(TOPIC)).with_partitions(partitions.collect());
+        let (elect, controller) =
+            (ElectLeadersRequest::default().with_topic_partitions(Some(vec![topic])), self.controller());
+        self.begin(async move |client| {
+            client.ask(controller, &reorder, 1).await.expect("the controller answers");
+            let elected = client.ask(controller, &elect, 2).await.expect("the controller answers");
+            for result in &elected.replica_election_results[0].partition_result {
+                let error = result.error_code.err();
+                assert!(matches!(error, None | Some(ResponseError::ElectionNotNeeded)), "{result:?}");
+            }
+        })
+    }
+
+    /// Moves the leadership to a replica once that is in sync, and waits until it leads.
+    pub(crate) fn elect(&mut self, partition: i32, leader: i32) {
+        self.until("the next leader is in sync", |it| it.isr(partition).contains(&leader));
+        let election = self.begin_election(partition..partition + 1, leader);
+        self.finish(election);
+        self.until_led(leader, partition);
+    }
+}

@@ -1,0 +1,70 @@
+//! Tests of deleting records on all replicas.
+
+use kafka_protocol::ResponseError::RequestTimedOut;
+
+use crate::script::{ALL, Cluster};
+use crate::world::Crash;
+
+/// Broker 1 leads a partition with four batches of five records, which brokers 2 and 3 follow.
+fn with_twenty_records(seed: u64, brokers: usize) -> Cluster {
+    let mut cluster = Cluster::ready(seed, &vec![1; brokers]);
+    cluster.create_topic(1, &[1, 2, 3], &[("min.insync.replicas", "2")]);
+    (0..4).for_each(|_| cluster.produce_batch(1, 0, 5));
+    cluster.until_equal(0);
+    cluster
+}
+
+/// Batches are sent whole, so the follower's log begins before the leader's log start.
+#[test]
+fn a_follower_starts_at_the_batch_that_contains_the_log_start() {
+    // A log keeps its last 4 MiB in memory.
+    for large_records in [0, 6] {
+        let mut cluster = Cluster::ready(1, &[1, 1, 1]);
+        cluster.create_topic(1, &[1, 2, 3], &[]);
+        cluster.crash(3, Crash::Kill);
+        (0..4).for_each(|_| cluster.produce_batch(1, 0, 5));
+        (0..large_records).for_each(|_| _ = cluster.produce(1, 0, &vec![7; 900_000], ALL).expect("two are there"));
+        assert_eq!(cluster.delete_records(1, 0, 7), Ok(7));
+        cluster.start(3);
+        cluster.until_equal(0);
+        assert_eq!(cluster.offsets(3, 0), Some([7, 20 + large_records, 20 + large_records]));
+        cluster.produce_batch(1, 0, 3);
+        cluster.until_equal(0);
+    }
+}
+
+#[test]
+fn a_deletion_is_answered_once_every_replica_in_sync_has_done_it() {
+    let mut cluster = with_twenty_records(3, 3);
+    assert_eq!(cluster.delete_records(1, 0, 7), Ok(7));
+    assert_eq!([2, 3].map(|follower| cluster.offsets(follower, 0)), [Some([7, 20, 20]); 2]);
+    cluster.crash(3, Crash::Power);
+    assert_eq!(cluster.delete_records(1, 0, 12), Err(RequestTimedOut));
+    assert_eq!(cluster.offsets(1, 0), Some([12, 20, 20]), "it is deleted where that is possible");
+}
+
+/// Broker 2 may be elected while broker 1 is down, and still has the records.
+#[test]
+fn a_deletion_is_not_answered_while_too_few_replicas_are_in_sync() {
+    let mut cluster = with_twenty_records(5, 5);
+    for broker in [3, 2] {
+        cluster.crash(broker, Crash::Kill);
+        cluster.until("it has left", |it| !it.isr(0).contains(&broker));
+    }
+    assert_eq!(cluster.delete_records(1, 0, 7), Err(RequestTimedOut));
+    cluster.start(2);
+    cluster.until("broker 2 is in sync", |it| it.isr(0) == [1, 2]);
+    assert_eq!(cluster.delete_records(1, 0, 7), Ok(7));
+}
+
+/// The follower's log has no records, but has had leader epochs.
+#[test]
+fn a_follower_whose_records_are_all_deleted_comes_back_in_sync() {
+    let mut cluster = with_twenty_records(4, 3);
+    assert_eq!(cluster.delete_records(1, 0, 20), Ok(20));
+    cluster.crash(3, Crash::Kill);
+    cluster.start(3);
+    cluster.until_equal(0);
+    cluster.produce_batch(1, 0, 5);
+    cluster.until_equal(0);
+}
