@@ -243,6 +243,10 @@ impl Followers {
         if replica.follow_log_start() {
             self.replicas.trimmed.push(id);
         }
+        // Otherwise the flush of the batches shows the new offsets.
+        if batches.is_empty() {
+            replica.update_metrics();
+        }
         Ok(())
     }
 }
