@@ -8,15 +8,16 @@ use std::path::Path;
 use std::rc::Rc;
 
 use metadata::image::{self, Image};
-use model::{BrokerId, PartitionId};
+use model::{BrokerId, PartitionId, TopicId};
 
 use crate::check::availability::Availability;
 use crate::check::history::Topic;
 use crate::check::lost_directory::LostDirectory;
-use crate::check::one_history::OneHistory;
+use crate::check::one_history::{Heirs, OneHistory};
 use crate::check::replicas::{check_complete, check_copies, check_epochs, check_equal};
-use crate::check::{Breach, Checker, balance, compaction, deleted, keys, placed, sequence};
+use crate::check::{Breach, Checker, balance, compaction, deleted, keys, nothing_lost, placed, sequence};
 use crate::mix::{Feature, Mix};
+use crate::process::Running;
 use crate::replicas::{self, Journals, ReplicaLog};
 use crate::world::{DATA_DIRS, MS, MachineId, World};
 
@@ -24,11 +25,14 @@ pub(crate) struct Audit {
     mix: Rc<Mix>,
     /// In the order of their node ids, which begin with 1.
     brokers: Vec<MachineId>,
+    running: Vec<Running>,
     topics: Vec<Rc<Topic>>,
+    /// The id of each topic, as of the last full audit.
+    topic_ids: BTreeMap<&'static str, TopicId>,
     metadata: OneHistory,
     availability: BTreeMap<String, Availability>,
-    /// The broker that got an older copy of its directory, until it has all records again.
-    restored: Option<MachineId>,
+    /// The brokers that got older copies of their directories, or empty ones, until they have all records again.
+    restored: BTreeSet<MachineId>,
     /// The replicas that a broker has lost with a disk, until it is back.
     lost: Option<LostDirectory>,
 }
@@ -48,20 +52,30 @@ struct Stored {
 }
 
 impl Audit {
-    pub(crate) fn new(mix: Rc<Mix>, brokers: Vec<MachineId>, topics: Vec<Rc<Topic>>) -> Audit {
+    pub(crate) fn new(mix: Rc<Mix>, brokers: Vec<MachineId>, running: Vec<Running>, topics: Vec<Rc<Topic>>) -> Audit {
         Audit {
             mix,
             brokers,
+            running,
             topics,
+            topic_ids: BTreeMap::new(),
             metadata: OneHistory::default(),
             availability: BTreeMap::new(),
-            restored: None,
+            restored: BTreeSet::new(),
             lost: None,
         }
     }
 
+    pub(crate) fn on_records_lost(&mut self, machine: MachineId) {
+        self.restored.insert(machine);
+    }
+
+    pub(crate) fn on_failover(&mut self, heirs: Heirs) {
+        self.metadata.heirs = heirs;
+    }
+
     pub(crate) fn on_restored(&mut self, world: &World, machine: MachineId) -> Result<(), Breach> {
-        self.restored = Some(machine);
+        self.on_records_lost(machine);
         let is_new = |dir: &Path| world.disk_at(machine, dir).file_bytes(&dir.join("meta.properties")).is_none();
         let [first, second] = DATA_DIRS.map(Path::new);
         if is_new(first) || is_new(second) {
@@ -81,6 +95,22 @@ impl Audit {
     /// Checks what must hold at any time.
     pub(crate) fn check(&mut self, world: &World) -> Result<(), Breach> {
         self.read_and_check(world).map(drop)
+    }
+
+    /// Checks what must hold whatever the operator does. At other times, [`Audit::check`] demands more.
+    pub(crate) fn check_during_slip(&mut self, world: &World) -> Result<(), Breach> {
+        self.read_entries(world).and_then(|()| self.metadata.replay()).map_err(|it| Checker::OneHistory.breach(it))?;
+        self.check_nothing_lost(world)
+    }
+
+    fn check_nothing_lost(&self, world: &World) -> Result<(), Breach> {
+        self.partitions().into_iter().try_for_each(|(topic, partition)| {
+            let Some(topic_id) = self.topic_ids.get(topic.mix.name).copied() else { return Ok(()) };
+            let (name, id) = (topic.name_of(partition), PartitionId { topic_id, partition });
+            let logs = self.brokers.iter().flat_map(|broker| ReplicaLog::all_durable(world, *broker, &name, id));
+            let history = topic.history(partition).borrow();
+            Checker::NothingLost.of(&name, nothing_lost::check(&history, self.mix.has(Feature::Retention), logs))
+        })
     }
 
     pub(crate) fn check_availability(&mut self, world: &World) -> Result<(), Breach> {
@@ -146,21 +176,28 @@ impl Audit {
                 None => return Err(Checker::EnoughCopies.breach(format_args!("no disk knows {}", topic.mix.name))),
             }
         }
+        self.topic_ids = all.iter().map(|stored| (stored.topic.mix.name, stored.id.topic_id)).collect();
         all.iter().try_for_each(|stored| self.check_partition(world, stored))?;
-        self.restored = self.restored.filter(|broker| !all.iter().all(|stored| stored.is_complete_on(*broker)));
+        self.restored.retain(|broker| !all.iter().all(|stored| stored.is_complete_on(*broker)));
         Ok(all)
     }
 
     /// The candidates for the current metadata: see [`OneHistory::replay`].
     fn read_metadata(&mut self, world: &World) -> anyhow::Result<Vec<Image>> {
-        for id in &self.brokers {
+        self.read_entries(world)?;
+        self.metadata.check_copies(usize::from(self.mix.has(Feature::Restore) || self.mix.has(Feature::LostDisk)))?;
+        self.metadata.replay()
+    }
+
+    fn read_entries(&mut self, world: &World) -> anyhow::Result<()> {
+        for (id, running) in self.brokers.iter().zip(&self.running) {
             let name = world.name(*id);
             if let Some(committed) = replicas::committed(world.disk(*id)).map_err(|it| it.context(name.to_owned()))? {
                 self.metadata.on_committed(name, committed)?;
             }
+            running.image().map_or(Ok(()), |image| self.metadata.on_image(name, &image))?;
         }
-        self.metadata.check_copies(usize::from(self.mix.has(Feature::Restore) || self.mix.has(Feature::LostDisk)))?;
-        self.metadata.replay()
+        Ok(())
     }
 
     /// Returns `None` if no candidate for the metadata has the topic.
@@ -211,7 +248,7 @@ impl Audit {
         }
         let complete = || {
             let all = stored.brokers.iter().zip(&stored.logs);
-            let complete = all.filter(|((broker, may_lead), _)| *may_lead && self.restored != Some(*broker));
+            let complete = all.filter(|((broker, may_lead), _)| *may_lead && !self.restored.contains(broker));
             complete.map(|((broker, _), log)| (format!("{name} on {}", world.name(*broker)), log))
         };
         for (replica, log) in complete() {
@@ -228,7 +265,7 @@ impl Audit {
             let revived = keys::revived(history, &log.table, log.end_offset);
             Checker::DeletedKeys.of(&replica, keys::check_none_revived(history, revived.first()))?;
         }
-        let copies_min = self.mix.min_insync_replicas - usize::from(self.restored.is_some());
+        let copies_min = self.mix.min_insync_replicas - usize::from(!self.restored.is_empty());
         Checker::EnoughCopies.of(&name, check_copies(history, &stored.logs, copies_min))
     }
 }

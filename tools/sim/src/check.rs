@@ -12,6 +12,7 @@ pub(crate) mod group;
 pub(crate) mod history;
 pub(crate) mod keys;
 pub(crate) mod lost_directory;
+pub(crate) mod nothing_lost;
 pub(crate) mod offsets;
 pub(crate) mod one_history;
 pub(crate) mod placed;
@@ -27,6 +28,7 @@ use clap::ValueEnum;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub(crate) enum Checker {
     OneValue,
+    NothingLost,
     EnoughCopies,
     InSync,
     LeaderEpochs,

@@ -12,7 +12,7 @@ mod member;
 mod nearby;
 mod produce;
 mod reassign;
-mod reconfigure;
+pub(crate) mod reconfigure;
 mod recreate;
 mod relocate;
 pub(crate) mod requests;
@@ -91,13 +91,13 @@ impl Clients {
                     client(topic, "sampler".into()).spawn(Phase::LastRead, transactions::sample::run);
                     client(topic, "auditor".into()).spawn(Phase::LastRead, transactions::check_last_offset);
                 } else if self.mix.has(Feature::FollowerReads) {
-                    client(topic, format!("{name} rack consumer")).spawn(Phase::Calm, nearby::run);
+                    client(topic, format!("{name} rack consumer")).spawn(Phase::Slips, nearby::run);
                 }
                 if self.mix.moves_between_dirs {
-                    client(topic, format!("{name} mover")).spawn(Phase::Calm, relocate::run);
+                    client(topic, format!("{name} mover")).spawn(Phase::Slips, relocate::run);
                 }
                 if self.mix.has(Feature::ConfigChanges) {
-                    client(topic, format!("{name} admin")).spawn(Phase::Calm, reconfigure::run);
+                    client(topic, format!("{name} admin")).spawn(Phase::Slips, reconfigure::run);
                 }
             }
             let plain = &self.topics[0];
@@ -113,29 +113,29 @@ impl Clients {
                 client(plain, format!("{topic} admin")).spawn(Phase::Calm, |it| reconfigure::shrink(it, topic));
             }
             if self.mix.has(Feature::Reassignment) {
-                client(plain, "mover".into()).spawn(Phase::Calm, reassign::run);
+                client(plain, "mover".into()).spawn(Phase::Slips, reassign::run);
             }
             if self.mix.has(Feature::Sites) {
-                client(plain, "sites' admin".into()).spawn(Phase::Calm, switch::run);
+                client(plain, "sites' admin".into()).spawn(Phase::Slips, switch::run);
             }
             if self.mix.has(Feature::VoterChanges) {
-                client(plain, "voters' admin".into()).spawn(Phase::Calm, vote::run);
+                client(plain, "voters' admin".into()).spawn(Phase::Slips, vote::run);
             }
             if self.mix.has(Feature::Cluster) {
                 client(plain, "voters' inspector".into()).spawn(Phase::Calm, vote::await_full_quorum);
             }
             if self.mix.has(Feature::Balance) {
-                client(plain, "drainer".into()).spawn(Phase::Calm, drain::run);
+                client(plain, "drainer".into()).spawn(Phase::Slips, drain::run);
             }
             if self.mix.removes_brokers() {
-                client(plain, "remover".into()).spawn(Phase::Calm, drain::remove);
+                client(plain, "remover".into()).spawn(Phase::Slips, drain::remove);
             }
             if self.mix.has(Feature::Security) {
                 let ledger = access::Ledger::new(&self.addresses, &self.started_ns);
-                client(plain, "operator".into()).spawn(Phase::Calm, |it| access::administer(it, ledger.clone()));
+                client(plain, "operator".into()).spawn(Phase::Slips, |it| access::administer(it, ledger.clone()));
                 for number in 0..GUESTS {
                     client(plain, format!("guest {number}"))
-                        .spawn(Phase::Calm, |it| access::visit_often(it, ledger.clone()));
+                        .spawn(Phase::Slips, |it| access::visit_often(it, ledger.clone()));
                 }
                 client(plain, "last guest".into()).spawn(Phase::LastRead, |it| access::visit_last(it, ledger));
             }
@@ -199,6 +199,7 @@ impl Client {
         if self.leaders.borrow().address(partition).is_none() {
             let (topic, mut wire) = (&self.topic.mix, self.connect_to_any().await?);
             let Some(metadata) = requests::metadata(&mut wire, topic.name).await? else {
+                ensure!(self.status.phase() != Phase::Slips, "the operator may have deleted {}", topic.name);
                 // A topic that is created at once would have all its leaders on the first broker.
                 ensure!(self.rt.now().0 > 2 * SECOND || self.mix.brokers == 1, "waits for all brokers");
                 let configs = topic.configs.iter().map(|(name, values)| (*name, values[0].as_str()));

@@ -1,15 +1,18 @@
 //! Chronik's simulator: machines, network, disks and time on one thread, all driven by one seed.
 //!
 //! Owns: the command line. A seed draws a `mix`; `run` builds its `world`, in which the brokers (`process`) serve the
-//! clients (`client`) while the `nemesis` causes faults. The checkers (`check`) examine what clients are told and what
+//! clients (`client`) while the `nemesis` causes faults, and the `operator` makes slips.
+//! The checkers (`check`) examine what clients are told and what
 //! the disks hold (`audit`). `injected` lists the deliberate bugs that they must find. See `docs/simulator.md`.
 
 mod audit;
 mod check;
 mod client;
+mod console;
 mod injected;
 mod mix;
 mod nemesis;
+mod operator;
 mod process;
 mod record;
 mod replicas;
@@ -36,6 +39,7 @@ use tracing_subscriber::EnvFilter;
 use check::Breach;
 use injected::{Bug, InjectedFaults};
 use mix::{Constraints, Feature, Mix};
+use operator::Slip;
 use run::Report;
 
 /// Simulates Chronik. Each seed draws its own mix of features and faults, and always gives the same run.
@@ -58,6 +62,9 @@ struct Cli {
     /// Keeps features out of the mix.
     #[arg(long, value_name = "FEATURE", value_delimiter = ',')]
     without: Vec<Feature>,
+    /// Forces the careless operator into the mix, with these slips.
+    #[arg(long = "slip", value_name = "SLIP", value_delimiter = ',')]
+    slips: Vec<Slip>,
     /// Short for `--with cluster`.
     #[arg(long)]
     cluster: bool,
@@ -93,6 +100,7 @@ fn range(text: &str) -> Result<Range<u64>> {
 struct Options {
     with: Vec<Feature>,
     without: Vec<Feature>,
+    slips: Vec<Slip>,
     aim: Option<&'static Bug>,
     bug: Option<&'static Bug>,
     steps_max: Option<u64>,
@@ -100,8 +108,8 @@ struct Options {
 
 impl Options {
     fn mix(&self, seed: u64) -> Mix {
-        let (with, without) = (self.with.clone(), self.without.clone());
-        Mix::draw(seed, &Constraints { with, without, aim: self.aim.map(|bug| &bug.aim) })
+        let (with, without, slips) = (self.with.clone(), self.without.clone(), self.slips.clone());
+        Mix::draw(seed, &Constraints { with, without, slips, aim: self.aim.map(|bug| &bug.aim) })
     }
 
     fn run(&self, seed: u64) -> Report {
@@ -112,9 +120,10 @@ impl Options {
     fn command(&self, seed: u64) -> String {
         let features = [("with", &self.with), ("without", &self.without)];
         let features = features.into_iter().flat_map(|(flag, all)| all.iter().map(move |it| format!("--{flag} {it} ")));
+        let slips = self.slips.iter().map(|slip| format!("--slip {slip} "));
         let bugs = [("aim", self.aim), ("inject", self.bug)];
         let bugs = bugs.into_iter().filter_map(|(flag, bug)| Some(format!("--{flag} {} ", bug?.name)));
-        format!("cargo xtask sim {}--seed {seed}", features.chain(bugs).collect::<String>())
+        format!("cargo xtask sim {}--seed {seed}", features.chain(slips).chain(bugs).collect::<String>())
     }
 
     fn failure(&self, seed: u64, breach: &Breach) -> String {
@@ -123,11 +132,12 @@ impl Options {
 }
 
 fn main() -> ExitCode {
-    let Cli { seed, seeds, find_injected, mut with, without, cluster, compacted, groups, bug, aim, steps, log } =
+    let Cli { seed, seeds, find_injected, mut with, without, slips, cluster, compacted, groups, bug, aim, steps, log } =
         Cli::parse();
     let short = [(cluster, Feature::Cluster), (compacted, Feature::Compaction), (groups, Feature::Groups)];
+    with.extend(slips.first().map(|_| Feature::CarelessOperator));
     with.extend(short.into_iter().filter_map(|(is_given, feature)| is_given.then_some(feature)));
-    let options = Options { with, without, aim, bug, steps_max: steps };
+    let options = Options { with, without, slips, aim, bug, steps_max: steps };
     if let Some(filter) = log {
         tracing_subscriber::fmt().with_env_filter(filter).without_time().with_writer(std::io::stdout).init();
     }

@@ -14,6 +14,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::ops::RangeInclusive;
 
+use clap::ValueEnum;
 use metadata::image::PLACEMENT;
 use rand::rngs::SmallRng;
 use rand::seq::{IndexedRandom, SliceRandom};
@@ -21,6 +22,7 @@ use rand::{Rng, SeedableRng};
 use storage::disk::{FaultOn, SimDiskOptions};
 
 use crate::nemesis::{self, Strike};
+use crate::operator::Slip;
 use crate::world::MS;
 use feature::{LOSSES, draw_features};
 
@@ -31,6 +33,14 @@ pub(crate) const PLACEMENTS: [&str; 5] =
     ["east:3,west:2:async", "east:2,west:2:async", "west:2,east:2:async", "east:2,west:2", ""];
 
 pub(crate) const SNAPSHOT_ENTRIES: &str = "metadata.log.max.entries.between.snapshots";
+
+/// If these were in force, the broker would delete every segment of the partitions that it leads.
+pub(crate) const OTHER_SETTINGS: &[(&str, &str)] = &[
+    ("log.retention.ms", "1000"),
+    ("log.retention.bytes", "1"),
+    ("log.cleaner.delete.retention.ms", "0"),
+    ("offsets.retention.minutes", "1"),
+];
 
 /// What the members of the group speak, with [`Feature::Groups`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,6 +57,8 @@ pub(crate) enum GroupProtocol {
 pub(crate) struct Constraints {
     pub with: Vec<Feature>,
     pub without: Vec<Feature>,
+    /// The operator makes these slips, if there are any, instead of the ones that the seed draws.
+    pub slips: Vec<Slip>,
     pub aim: Option<&'static Aim>,
 }
 
@@ -66,6 +78,8 @@ pub(crate) struct Mix {
     pub shards: RangeInclusive<usize>,
     /// Broker settings, in addition to those of every simulated broker.
     pub settings: Vec<(&'static str, &'static str)>,
+    /// With [`Feature::OtherSettings`], the node id of the broker that gets [`OTHER_SETTINGS`].
+    pub odd_broker: Option<usize>,
     pub min_insync_replicas: usize,
     /// The plain topic.
     pub records: TopicMix,
@@ -84,6 +98,8 @@ pub(crate) struct Mix {
     pub disk: SimDiskOptions,
     /// The faults to draw from; each entry is equally likely.
     pub strikes: Vec<Strike>,
+    /// What the operator does after the faults, in this order.
+    pub slips: Vec<Slip>,
     /// How long faults are injected.
     pub faults_ms: u64,
     /// The mean time between two faults.
@@ -106,7 +122,9 @@ impl Mix {
     pub(crate) fn draw(seed: u64, constraints: &Constraints) -> Mix {
         // The world draws from the seed itself.
         let dice = &mut SmallRng::seed_from_u64(!seed);
-        let features = draw_features(dice, constraints);
+        // With dice of its own, the operator leaves the rest of a seed's mix as it is.
+        let operator_dice = &mut SmallRng::seed_from_u64(!seed.rotate_left(32));
+        let features = draw_features((dice, operator_dice), constraints);
         let has = |feature| features.contains(&feature);
         let is_cluster = has(Feature::Cluster);
         let mut mix = Mix {
@@ -154,6 +172,8 @@ impl Mix {
             transaction_timeouts_ms: &[300, 1_000, 3_000, 3_000],
             first_producer_epoch: pick(dice, &[0, 32_740, 32_760]),
             producer_bytes_max: None,
+            odd_broker: None,
+            slips: Vec::new(),
             features,
         };
         if mix.has(Feature::Transactions) {
@@ -196,6 +216,14 @@ impl Mix {
             [&mut mix.records, &mut mix.table, &mut mix.payments]
                 .into_iter()
                 .for_each(|it| it.set(PLACEMENT, &[pick(dice, &PLACEMENTS[..4])]));
+        }
+        if mix.has(Feature::OtherSettings) {
+            mix.odd_broker = Some(operator_dice.random_range(1..=mix.brokers));
+        }
+        if mix.has(Feature::CarelessOperator) {
+            mix.slips = draw_slips(operator_dice, &mix.features, &constraints.slips);
+            // A slip may take one copy away.
+            mix.min_insync_replicas = 2;
         }
         if let Some(aim) = constraints.aim {
             mix.strikes = aim.strikes.to_vec();
@@ -315,6 +343,14 @@ fn draw_strikes(dice: &mut SmallRng, features: &BTreeSet<Feature>) -> Vec<Strike
     strikes
 }
 
+fn draw_slips(dice: &mut SmallRng, features: &BTreeSet<Feature>, forced: &[Slip]) -> Vec<Slip> {
+    let mut slips = Slip::value_variants().to_vec();
+    slips.retain(|slip| *slip != Slip::MissingDisk || features.contains(&Feature::SeveralDirectories));
+    slips.shuffle(dice);
+    slips.truncate(dice.random_range(1..=2));
+    if forced.is_empty() { slips } else { forced.to_vec() }
+}
+
 fn pick<T: Clone>(dice: &mut SmallRng, choices: &[T]) -> T {
     choices.choose(dice).expect("there is a choice").clone()
 }
@@ -327,6 +363,12 @@ impl fmt::Display for Mix {
         self.features.iter().try_for_each(|feature| write!(f, " {feature}"))?;
         write!(f, "\n  brokers: {brokers}, shards {shards:?}, min.insync.replicas={min_insync_replicas}")?;
         self.settings.iter().try_for_each(|(name, value)| write!(f, " {name}={value}"))?;
+        if let Some(broker) = self.odd_broker {
+            write!(f, "\n  broker {broker} gets {OTHER_SETTINGS:?}")?;
+        }
+        if !self.slips.is_empty() {
+            write!(f, "\n  slips: {:?}", self.slips)?;
+        }
         if self.has(Feature::Groups) {
             write!(f, "\n  group protocol: {:?}", self.group_protocol)?;
         }
@@ -347,14 +389,12 @@ impl fmt::Display for Mix {
 
 #[cfg(test)]
 mod tests {
-    use clap::ValueEnum;
-
     use super::*;
 
     #[test]
     fn any_two_features_meet_in_a_few_hundred_seeds() {
         let mixes: Vec<Mix> = (1..300).map(|seed| Mix::draw(seed, &Constraints::default())).collect();
-        let features = || Feature::value_variants().iter().filter(|it| **it != Feature::LoneFault);
+        let features = || Feature::value_variants().iter().filter(|it| **it != Feature::LoneFault && it.share() > 0.0);
         for (one, other) in features().flat_map(|one| features().map(move |other| (*one, *other))) {
             assert!(mixes.iter().any(|mix| mix.has(one) && mix.has(other)), "{one} never meets {other}");
         }

@@ -1,6 +1,7 @@
 //! A broker's process in the simulated world, with the executors, mesh and settings that `chronik-server` would use.
 
 use std::cell::{Cell, RefCell};
+use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -8,7 +9,8 @@ use chronik::mesh;
 use chronik::server::{self, Setup, metadata_core, shard_core};
 use config::process::Machine;
 use config::{Config, Given, Origin, Sources};
-use metrics::Metrics;
+use metadata::image::Image;
+use metrics::{Metrics, State};
 use model::ShardId;
 use runtime::stop_pair;
 
@@ -20,8 +22,33 @@ pub(crate) const KAFKA_PORT: u16 = 9092;
 pub(crate) const SASL_PORT: u16 = 9093;
 pub(crate) const PEER_PORT: u16 = 9192;
 
-/// What the executors of a machine's current or most recent process share: its metrics, and its newest image.
-pub(crate) type Running = Rc<RefCell<Option<Setup>>>;
+/// What a machine's current or most recent process shows to its admin thread.
+#[derive(Clone, Default)]
+pub(crate) struct Running(Rc<RefCell<Option<Shown>>>);
+
+struct Shown {
+    setup: Setup,
+    /// The process publishes each image only once.
+    image: Option<Arc<Image>>,
+}
+
+impl Running {
+    pub(crate) fn metrics(&self) -> Option<Arc<Metrics>> {
+        self.0.borrow().as_ref().map(|shown| shown.setup.metrics.clone())
+    }
+
+    pub(crate) fn is_ready(&self) -> bool {
+        self.metrics().is_some_and(|metrics| metrics.process.health.state() == State::Ready)
+    }
+
+    /// The metadata that the process uses.
+    pub(crate) fn image(&self) -> Option<Arc<Image>> {
+        let mut shown = self.0.borrow_mut();
+        let Shown { setup, image } = shown.as_mut()?;
+        *image = setup.admin.images.take().or(image.take());
+        image.clone()
+    }
+}
 
 #[derive(Clone, Default)]
 pub(crate) struct Broker {
@@ -32,6 +59,8 @@ pub(crate) struct Broker {
     pub count: usize,
     /// How many of the brokers join only after the others have created the cluster: the last ones.
     pub latecomers: usize,
+    /// Set once the cluster exists: the broker then lists all others as its peers, and has no `--bootstrap`.
+    pub only_joins: Rc<Cell<bool>>,
     pub rack: Option<String>,
     /// Whether it finds its peers by DNS.
     pub uses_dns: bool,
@@ -39,6 +68,8 @@ pub(crate) struct Broker {
     pub is_secure: bool,
     /// Settings in addition to those of every simulated broker, or in their place.
     pub settings: Vec<(&'static str, &'static str)>,
+    /// Settings that it gets in addition, at every start after the operator has edited its configuration.
+    pub edited_settings: Rc<Cell<&'static [(&'static str, &'static str)]>>,
     pub injected: InjectedFaults,
     pub first_producer_epoch: i16,
     pub producer_bytes_max: Option<usize>,
@@ -51,16 +82,16 @@ impl Broker {
     /// Runs the metadata core on the first executor, and a shard on each of the others.
     pub(crate) fn boot(self) -> Boot {
         Rc::new(move |process: Process| {
-            let Process { executors, net, disk } = process;
+            let Process { executors, ip, net, disk } = process;
             let shards = executors.len() - 1;
             let metrics = Arc::new(Metrics::new(shards));
             self.started_ns.set(executors[0].now().0);
             let (_, stop) = stop_pair();
-            let config = Arc::new(self.config(shards));
+            let config = Arc::new(self.config(ip, shards));
             let security =
                 chronik::security::Security::start(&config, &metrics.security, [0; 32]).expect("it has no files");
             let setup = Setup { config, metrics, stop, shards, admin: Arc::default(), security };
-            self.running.replace(Some(setup.clone()));
+            self.running.0.replace(Some(Shown { setup: setup.clone(), image: None }));
             for (executor, (rt, ends)) in executors.into_iter().zip(mesh::full_mesh(shards)).enumerate() {
                 let world = server::World { rt: rt.clone(), disk: disk.clone(), net: net.clone() };
                 match executor.checked_sub(1) {
@@ -71,7 +102,7 @@ impl Broker {
         })
     }
 
-    fn config(&self, shards: usize) -> Config {
+    fn config(&self, ip: IpAddr, shards: usize) -> Config {
         let given = |name: &str, text: &str| Given { name: name.into(), text: text.into(), origin: Origin::Default };
         let mut flags = vec![
             given("data-dir", "/data"),
@@ -89,7 +120,7 @@ impl Broker {
             given("group.consumer.min.heartbeat.interval.ms", "400"),
             given("group.initial.rebalance.delay.ms", "0"),
         ];
-        let host = format!("10.0.0.{}", self.number);
+        let host = ip.to_string();
         if self.is_secure {
             let listeners = |host| format!("PLAINTEXT://{host}:{KAFKA_PORT},SASL_PLAINTEXT://{host}:{SASL_PORT}");
             flags.extend([
@@ -106,14 +137,14 @@ impl Broker {
                 given("node-id", &self.number.to_string()),
                 given("raft-addr", &format!("0.0.0.0:{PEER_PORT}")),
                 given("peers", &self.peers()),
-                given("bootstrap", &(self.number <= self.founders()).to_string()),
+                given("bootstrap", &(self.number <= self.founders() && !self.only_joins.get()).to_string()),
                 given("replica.lag.time.max.ms", "3000"),
             ]);
         }
         flags.extend(self.rack.iter().map(|rack| given("broker.rack", rack)));
         flags.extend(self.uses_dns.then(|| given("initial-voters", &self.founders().to_string())));
         flags.retain(|flag| self.settings.iter().all(|(name, _)| flag.name != *name));
-        flags.extend(self.settings.iter().map(|(name, value)| given(name, value)));
+        flags.extend(self.settings.iter().chain(self.edited_settings.get()).map(|(name, value)| given(name, value)));
         let machine = Machine::with_processors(1);
         let loaded = Config::load(&Sources { flags, ..Sources::default() }, &machine);
         let mut config = loaded.unwrap_or_else(|errors| panic!("{errors}"));
@@ -132,7 +163,8 @@ impl Broker {
         if self.uses_dns {
             return "srv:brokers".to_owned();
         }
-        let others = (1..=self.founders()).filter(|other| *other != self.number);
+        let listed = if self.only_joins.get() { self.count } else { self.founders() };
+        let others = (1..=listed).filter(|other| *other != self.number);
         others.map(|other| format!("{other}@10.0.0.{other}:{PEER_PORT}")).collect::<Vec<_>>().join(",")
     }
 }

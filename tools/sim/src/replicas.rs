@@ -11,8 +11,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use bytes::Bytes;
-use cluster::raft_log::open;
 use cluster::raft_log::record::{HeaderBytes, LogRecord, RecordHeader, change_of};
+use cluster::raft_log::{Identity, open};
 use metadata::change::Change;
 use metadata::image::Image;
 use model::PartitionId;
@@ -29,7 +29,7 @@ use journal::Journal;
 
 /// The length of a record's header in the raft log.
 const RAFT_HEADER_BYTES: usize = 32;
-const METADATA_DIR: &str = "/data/metadata";
+pub(crate) const METADATA_DIR: &str = "/data/metadata";
 
 pub(crate) type Files = BTreeMap<PathBuf, Vec<u8>>;
 
@@ -117,6 +117,31 @@ impl ReplicaLog {
         journals: &Journals,
     ) -> Result<ReplicaLog> {
         let data_dir = data_dir_of(&journals.places, id);
+        ReplicaLog::in_directory(world, machine, (data_dir, Path::new(name)), id, journals)
+    }
+
+    /// The logs in all directories of a machine whose names begin with `name`: those that are set aside do, too.
+    pub(crate) fn all_durable(world: &World, machine: MachineId, name: &str, id: PartitionId) -> Vec<ReplicaLog> {
+        let Ok(journals) = Journals::durable(world.disk(machine)) else { return Vec::new() };
+        let mut logs = Vec::new();
+        for data_dir in DATA_DIRS.map(Path::new) {
+            let partitions = data_dir.join("partitions");
+            let files = world.disk_at(machine, data_dir).durable_files(&partitions);
+            let dirs = files.keys().filter_map(|path| path.parent()?.strip_prefix(&partitions).ok());
+            for dir in dirs.filter(|dir| dir.to_string_lossy().starts_with(name)).collect::<BTreeSet<_>>() {
+                logs.extend(ReplicaLog::in_directory(world, machine, (data_dir, dir), id, &journals));
+            }
+        }
+        logs
+    }
+
+    fn in_directory(
+        world: &World,
+        machine: MachineId,
+        (data_dir, name): (&Path, &Path),
+        id: PartitionId,
+        journals: &Journals,
+    ) -> Result<ReplicaLog> {
         let (dir, (batches, epochs)) = (data_dir.join("partitions").join(name), &journals.dirs[data_dir]);
         let (mut files, pieces) = (world.disk(machine).at(&dir).1.durable_files(&dir), batches.pieces_of(id));
         world.rots.iter().filter(|rot| rot.machine == machine).for_each(|rot| _ = rot.undo(&mut files));
@@ -247,17 +272,25 @@ pub(crate) struct Committed {
     pub tail: BTreeMap<u64, Entry>,
 }
 
+/// Whose metadata log a disk has.
+pub(crate) fn identity(disk: &SimDisk) -> Option<Identity> {
+    identity_in(&disk.durable_files(Path::new(METADATA_DIR)))
+}
+
+fn identity_in(files: &Files) -> Option<Identity> {
+    let log = files.get(&Path::new(METADATA_DIR).join("raft.log"))?;
+    let HeaderBytes::Header(header) = RecordHeader::read(log) else { return None };
+    let payload = log.get(RAFT_HEADER_BYTES..RAFT_HEADER_BYTES + header.payload_bytes)?;
+    Some(LogRecord::read(payload).ok()?.start?.identity())
+}
+
 /// Reads a machine's metadata. None: its broker has not created the metadata log yet.
 pub(crate) fn committed(disk: &SimDisk) -> Result<Option<Committed>> {
     let files = disk.durable_files(Path::new(METADATA_DIR));
-    let Some(log) = files.get(&Path::new(METADATA_DIR).join("raft.log")) else { return Ok(None) };
-    let HeaderBytes::Header(header) = RecordHeader::read(log) else { return Ok(None) };
-    let payload = log.get(RAFT_HEADER_BYTES..RAFT_HEADER_BYTES + header.payload_bytes).unwrap_or_default();
-    let Some(start) = LogRecord::read(payload).ok().and_then(|record| record.start) else { return Ok(None) };
+    let Some(identity) = identity_in(&files) else { return Ok(None) };
     // Opening the log may write to it, so this opens a copy.
     let copy = disk_with(&files);
-    let opening =
-        async { open::open(&Disk::Sim(copy.clone()), Path::new(METADATA_DIR), &start.identity(), None).await };
+    let opening = async { open::open(&Disk::Sim(copy.clone()), Path::new(METADATA_DIR), &identity, None).await };
     let opened = sim_block_on(&copy, opening)?;
     let commit = opened.tail.hard_state().commit;
     let above = opened.tail.entries_above(opened.image.version());

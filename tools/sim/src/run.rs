@@ -4,7 +4,6 @@
 //! *Not here*: what a run contains (`mix`), what must hold (`check`).
 
 use std::any::Any;
-use std::cell::Cell;
 use std::net::SocketAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
@@ -18,7 +17,8 @@ use crate::client::Clients;
 use crate::injected::InjectedFaults;
 use crate::mix::{Feature, Mix};
 use crate::nemesis::Nemesis;
-use crate::process::{Broker, KAFKA_PORT, Running};
+use crate::operator;
+use crate::process::{Broker, KAFKA_PORT};
 use crate::status::{Phase, Status};
 use crate::world::{Crash, MS, MachineId, SECOND, Stopped, World, WorldOptions};
 
@@ -35,7 +35,7 @@ pub(crate) struct Report {
 }
 
 /// Why a run has ended before its last phase did.
-enum Ended {
+pub(crate) enum Ended {
     Breach(Breach),
     /// The run has taken as many steps as it may.
     Steps,
@@ -47,13 +47,15 @@ impl From<Breach> for Ended {
     }
 }
 
-struct Run {
-    world: World,
-    mix: Rc<Mix>,
-    brokers: Vec<MachineId>,
-    clients: MachineId,
-    status: Status,
-    audit: Audit,
+pub(crate) struct Run {
+    pub world: World,
+    pub mix: Rc<Mix>,
+    /// In the order of their node ids, like their `machines`.
+    pub brokers: Vec<Broker>,
+    pub machines: Vec<MachineId>,
+    pub clients: MachineId,
+    pub status: Status,
+    pub audit: Audit,
 }
 
 /// Runs one seed, for at most `steps_max` steps of virtual time.
@@ -83,37 +85,39 @@ impl Run {
         let (mix, status) = (Rc::new(mix), Status::default());
         let (disk, net) = (injected.of_disk(mix.disk.clone()), injected.of_net(SimNetOptions::default()));
         let mut world = World::new(seed, WorldOptions { net, disk, steps_max, reuses_removed: mix.removes_brokers() });
-        let started_ns: Vec<Rc<Cell<u64>>> = (0..mix.brokers).map(|_| Rc::default()).collect();
-        let brokers: Vec<MachineId> = (1..=mix.brokers)
-            .map(|number| {
-                let broker = Broker {
-                    number,
-                    count: mix.brokers,
-                    latecomers: mix.brokers - mix.founders(),
-                    rack: mix.rack(number),
-                    uses_dns: mix.has(Feature::Dns),
-                    is_secure: mix.has(Feature::Security),
-                    settings: mix.settings.clone(),
-                    injected,
-                    first_producer_epoch: mix.first_producer_epoch,
-                    producer_bytes_max: mix.producer_bytes_max,
-                    running: Running::default(),
-                    started_ns: started_ns[number - 1].clone(),
-                };
-                world.add_machine(&format!("broker {number}"), broker.boot())
-            })
-            .collect();
+        let broker = |number| Broker {
+            number,
+            count: mix.brokers,
+            latecomers: mix.brokers - mix.founders(),
+            rack: mix.rack(number),
+            uses_dns: mix.has(Feature::Dns),
+            is_secure: mix.has(Feature::Security),
+            settings: mix.settings.clone(),
+            injected,
+            first_producer_epoch: mix.first_producer_epoch,
+            producer_bytes_max: mix.producer_bytes_max,
+            ..Broker::default()
+        };
+        let brokers = Vec::from_iter((1..=mix.brokers).map(broker));
+        let add = |broker: &Broker| world.add_machine(&format!("broker {}", broker.number), broker.clone().boot());
+        let machines = Vec::from_iter(brokers.iter().map(add));
+        let started_ns = brokers.iter().map(|broker| broker.started_ns.clone()).collect();
         let topics: Vec<Rc<Topic>> = mix.topics().map(Topic::new).collect();
-        let addresses = brokers.iter().map(|id| SocketAddr::new(world.ip(*id), KAFKA_PORT)).collect();
+        let addresses = machines.iter().map(|id| SocketAddr::new(world.ip(*id), KAFKA_PORT)).collect();
         let clients =
             Clients { mix: mix.clone(), topics: topics.clone(), addresses, started_ns, status: status.clone() };
         let clients = world.add_machine("clients", clients.boot(world.trace.clone()));
-        let audit = Audit::new(mix.clone(), brokers.clone(), topics);
-        Run { world, mix, brokers, clients, status, audit }
+        let running = brokers.iter().map(|broker| broker.running.clone()).collect();
+        let audit = Audit::new(mix.clone(), machines.clone(), running, topics);
+        Run { world, mix, brokers, machines, clients, status, audit }
     }
 
     fn all_phases(&mut self) -> Result<(), Ended> {
         self.inject_faults()?;
+        if !self.mix.slips.is_empty() {
+            self.enter(Phase::Slips);
+            operator::make_slips(self)?;
+        }
         self.enter(Phase::Calm);
         self.await_clients()?;
         self.enter(Phase::Idle);
@@ -132,7 +136,7 @@ impl Run {
     }
 
     fn inject_faults(&mut self) -> Result<(), Ended> {
-        let mut nemesis = Nemesis::new(&mut self.world, &self.mix, &self.brokers, self.clients);
+        let mut nemesis = Nemesis::new(&mut self.world, &self.mix, &self.machines, self.clients);
         self.world.start(self.clients, 1);
         let audit_pause_ns = self.mix.audit_pause_ms * MS;
         let mut next_audit_ns = audit_pause_ns;
@@ -145,6 +149,7 @@ impl Run {
                     self.audit.check_availability(&self.world)?;
                 }
             }
+            operator::edit_settings_if_due(self);
             if let Some(broker) = nemesis.act(&mut self.world) {
                 self.audit.on_restored(&self.world, broker)?;
             }
@@ -163,7 +168,7 @@ impl Run {
     }
 
     fn restart_all(&mut self) {
-        for broker in &self.brokers {
+        for broker in &self.machines {
             let crash = if self.world.chance(2) { Crash::Kill } else { Crash::Power };
             self.world.crash(*broker, crash);
             self.world.start(*broker, 1 + self.mix.shards.end());
@@ -189,7 +194,7 @@ impl Run {
     }
 
     /// Runs until `until_ns` or until `is_done`, whichever is first.
-    fn advance(&mut self, until_ns: u64, is_done: impl Fn(&Status) -> bool) -> Result<(), Ended> {
+    pub(crate) fn advance(&mut self, until_ns: u64, is_done: impl Fn(&Status) -> bool) -> Result<(), Ended> {
         let status = &self.status;
         let stopped = self.world.run_until(until_ns, || status.verdict().is_err() || is_done(status));
         status.verdict()?;

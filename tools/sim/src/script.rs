@@ -19,16 +19,17 @@ mod observe;
 pub(crate) use client::{ALL, LEADER};
 
 use std::cell::RefCell;
-use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
 
+use metrics::PartitionMetrics;
 use net::stream::sim::SimNetOptions;
 use storage::disk::SimDisk;
 
+use crate::console::{Console, Pending};
 use crate::process::{Broker, Running};
 use crate::replicas::Files;
-use crate::world::{Crash, MS, MachineId, Process, SECOND, Stopped, World, WorldOptions};
-use client::Client;
-use observe::Seen;
+use crate::world::{Crash, MS, MachineId, SECOND, Stopped, World, WorldOptions};
 
 /// The topic that the calls are about.
 const TOPIC: &str = "topic";
@@ -39,23 +40,15 @@ const POLL_NS: u64 = MS;
 pub(crate) struct Cluster {
     pub world: World,
     nodes: Vec<Node>,
-    client: Client,
+    console: Console,
 }
 
 struct Node {
     machine: MachineId,
     shards: usize,
     running: Running,
-    seen: RefCell<Seen>,
-}
-
-/// The result of work that has begun: see [`Cluster::finish`].
-pub(crate) struct Pending<T>(Rc<RefCell<Option<T>>>);
-
-impl<T> Pending<T> {
-    pub(crate) fn is_done(&self) -> bool {
-        self.0.borrow().is_some()
-    }
+    /// The replicas that each shard has listed last. It publishes each list only once.
+    listed: RefCell<Vec<Vec<Arc<PartitionMetrics>>>>,
 }
 
 impl Cluster {
@@ -92,14 +85,11 @@ impl Cluster {
             adjust(&mut broker);
             let running = broker.running.clone();
             let machine = world.add_machine(&format!("broker {number}"), broker.boot());
-            Node { machine, shards: *shards, running, seen: RefCell::default() }
+            Node { machine, shards: *shards, running, listed: RefCell::default() }
         });
         let nodes = nodes.collect();
-        let started = Rc::new(RefCell::new(None));
-        let slot = started.clone();
-        let machine = world.add_machine("client", Rc::new(move |process: Process| _ = slot.replace(Some(process))));
-        world.start(machine, 1);
-        Cluster { world, nodes, client: Client::new(started.take().expect("it has started")) }
+        let console = Console::new(&mut world, Duration::from_nanos(WAIT_NS_MAX));
+        Cluster { world, nodes, console }
     }
 
     pub(crate) fn brokers(&self) -> Vec<i32> {
@@ -122,8 +112,8 @@ impl Cluster {
 
     /// Starts a broker's process, and does not wait for it.
     pub(crate) fn start(&mut self, broker: i32) {
-        self.node(broker).seen.take();
-        self.client.forget(broker);
+        self.node(broker).listed.take();
+        self.console.forget(broker);
         self.world.start(self.machine(broker), 1 + self.node(broker).shards);
     }
 
@@ -186,25 +176,14 @@ impl Cluster {
         }
     }
 
-    /// Starts work on the client's machine, and does not wait for it.
-    fn begin<T: 'static>(&self, work: impl AsyncFnOnce(Client) -> T + 'static) -> Pending<T> {
-        let (result, client) = (Rc::new(RefCell::new(None)), self.client.clone());
-        let slot = result.clone();
-        self.client.rt.spawn(async move {
-            let value = work(client).await;
-            slot.replace(Some(value));
-        });
-        Pending(result)
-    }
-
     /// Waits for work that has begun.
     pub(crate) fn finish<T>(&mut self, pending: Pending<T>) -> T {
         self.run_until(self.now_ns() + WAIT_NS_MAX, || pending.is_done());
-        pending.0.take().expect("the work ends in time")
+        pending.take().expect("the work ends in time")
     }
 
-    fn run<T: 'static>(&mut self, work: impl AsyncFnOnce(Client) -> T + 'static) -> T {
-        let pending = self.begin(work);
+    fn run<T: 'static>(&mut self, work: impl AsyncFnOnce(Console) -> T + 'static) -> T {
+        let pending = self.console.begin(work);
         self.finish(pending)
     }
 

@@ -14,7 +14,9 @@ pub(crate) enum Phase {
     /// The nemesis injects faults.
     #[default]
     Faults,
-    /// All faults are repaired, and the clients that write finish their work.
+    /// All faults are repaired, and the clients that change the cluster finish. Then the operator makes slips.
+    Slips,
+    /// The clients that write finish their work.
     Calm,
     /// No client sends anything: replicas must catch up, and compactions must end.
     Idle,
@@ -37,6 +39,11 @@ struct Inner {
 impl Status {
     pub(crate) fn phase(&self) -> Phase {
         self.0.phase.get()
+    }
+
+    /// Whether the clients that write must go on.
+    pub(crate) fn is_busy(&self) -> bool {
+        self.phase() < Phase::Calm
     }
 
     pub(crate) fn enter(&self, phase: Phase) {

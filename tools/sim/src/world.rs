@@ -5,7 +5,7 @@
 //! All randomness comes from the seed: the same seed and the same calls give the same trace.
 //! *Not here*: faults (`nemesis`), what runs on the machines (`process`, `client`), what must hold (`check`).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -62,6 +62,7 @@ pub(crate) struct MachineId(usize);
 /// What a process gets when it starts. It has no other access to the world.
 pub(crate) struct Process {
     pub executors: Vec<Rt>,
+    pub ip: IpAddr,
     /// The network, as seen from the process's machine.
     pub net: Net,
     pub disk: Disk,
@@ -124,6 +125,8 @@ pub(crate) struct World {
     pub dice: SmallRng,
     /// The bits that were flipped on the disks.
     pub rots: Vec<Rot>,
+    /// The machines whose processes have a reason to exit, because the operator has started them wrongly.
+    pub may_exit: BTreeSet<MachineId>,
     machines: Vec<Machine>,
     options: WorldOptions,
     now_ns: u64,
@@ -145,6 +148,7 @@ impl World {
             trace: Trace::default(),
             dice,
             rots: Vec::new(),
+            may_exit: BTreeSet::new(),
             machines: Vec::new(),
             options,
             now_ns: 0,
@@ -186,7 +190,12 @@ impl World {
             rts.push(rt);
         }
         self.trace.log(self.now_ns, &machine.name, format_args!("starts on {executors} executors"));
-        let process = Process { executors: rts, net: self.net.host(machine.ip), disk: Disk::Sim(machine.disk.clone()) };
+        let process = Process {
+            executors: rts,
+            ip: machine.ip,
+            net: self.net.host(machine.ip),
+            disk: Disk::Sim(machine.disk.clone()),
+        };
         (machine.boot)(process);
     }
 
@@ -239,10 +248,17 @@ impl World {
         DATA_DIRS.map(|dir| self.disk_at(id, dir))
     }
 
-    fn new_disk(&mut self) -> SimDisk {
+    pub(crate) fn new_disk(&mut self) -> SimDisk {
         let disk = SimDisk::new(self.dice.next_u64(), self.options.disk.clone());
         disk.run_due(self.now_ns);
         disk
+    }
+
+    /// Plugs two disks into a machine that is down, in the place of its own.
+    pub(crate) fn mount(&mut self, id: MachineId, [first, second]: [SimDisk; 2]) {
+        assert!(!self.is_up(id), "{} still runs", self.name(id));
+        self.machines[id.0].disk = first.with_mounted(Path::new(DATA_DIRS[1]), second);
+        self.disk(id).run_due(self.now_ns);
     }
 
     /// A snapshot of both disks of a machine: what a power cut would leave.
@@ -332,6 +348,9 @@ impl World {
         let executors = machine.executors.len();
         let crash = if self.chance(2) { Crash::Kill } else { Crash::Power };
         self.crash(id, crash);
+        if self.may_exit.contains(&id) {
+            return true;
+        }
         if self.options.reuses_removed && REMOVED.iter().any(|reason| death.message.contains(reason)) {
             self.replace_second_disk(id);
             self.replace_disk(id, &BTreeMap::new());

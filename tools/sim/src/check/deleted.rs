@@ -50,6 +50,10 @@ impl Deleted {
         self.told_ends.range(..=leader_epoch).map(|(_, end)| *end).max().unwrap_or(0)
     }
 
+    pub(crate) fn asked_end(&self) -> i64 {
+        self.asked_end
+    }
+
     /// Records below this offset may have been deleted.
     pub(crate) fn possible_end(&self) -> i64 {
         self.asked_end.max(self.log_start)

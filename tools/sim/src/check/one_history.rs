@@ -1,15 +1,20 @@
 //! The checker `one-history`: an entry of the metadata log that one broker knows to be committed is the same on every
 //! broker and is on a majority of the disks; a term has one leader; and every new leader of a partition was in sync or
-//! eligible before, or was named by a leader that stepped down.
+//! eligible before, was named by a leader that stepped down, or had all records at a failover. Two images with the same
+//! version are the same, whether brokers use them or have them in snapshots.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result, ensure};
 use metadata::change::{Action, Reason};
 use metadata::image::{Image, Partition};
+use model::{BrokerId, PartitionId};
 
 use super::balance;
 use crate::replicas::{Committed, Entry};
+
+/// For each partition, the survivors of a failover that had all its records.
+pub(crate) type Heirs = BTreeMap<PartitionId, BTreeSet<BrokerId>>;
 
 /// The entries that any broker knew to be committed.
 #[derive(Default)]
@@ -23,9 +28,23 @@ pub(crate) struct OneHistory {
     commits: BTreeMap<String, u64>,
     /// All entries that any broker had, by index and term.
     proposed: BTreeMap<(u64, u64), Entry>,
+    /// For each version, the first broker that was seen with that image, and its bytes.
+    seen: BTreeMap<u64, (String, Vec<u8>)>,
+    /// Set by a failover, which may elect these replicas although they are out of sync.
+    pub heirs: Heirs,
 }
 
 impl OneHistory {
+    /// A broker uses this image, or has it in a snapshot.
+    pub(crate) fn on_image(&mut self, broker: &str, image: &Image) -> Result<()> {
+        let (version, bytes) = (image.version(), image.to_bytes());
+        let (first, known) = self.seen.entry(version).or_insert_with(|| (broker.to_owned(), bytes.clone()));
+        // Each member writes the first image itself.
+        let is_same = *known == bytes || first == broker || version <= 1;
+        ensure!(is_same, "{first} and {broker} have different metadata at index {version}");
+        Ok(())
+    }
+
     /// A broker knows these entries to be committed.
     pub(crate) fn on_committed(&mut self, broker: &str, Committed { image, entries, tail }: Committed) -> Result<()> {
         self.commits.insert(broker.to_owned(), entries.last_key_value().map_or(image.version(), |(index, _)| *index));
@@ -33,6 +52,7 @@ impl OneHistory {
             let known = self.proposed.entry((*index, entry.term)).or_insert_with(|| entry.clone());
             ensure!(known == entry, "{broker}: term {} has two different entries {index}", entry.term);
         }
+        self.on_image(broker, &image)?;
         self.snapshots.entry(image.version()).or_insert(image);
         for (index, entry) in entries {
             let known = self.entries.entry(index).or_insert_with(|| entry.clone());
@@ -68,7 +88,7 @@ impl OneHistory {
         let tails = self.tails.values().map(|tail| {
             // A broker's later entries may have been replaced on other brokers, and then may fail to apply.
             let newer = tail.range(image.version() + 1..);
-            newer.fold(image.clone(), |image, (index, entry)| apply(&image, *index, entry).unwrap_or(image))
+            newer.fold(image.clone(), |image, (index, entry)| self.apply(&image, *index, entry).unwrap_or(image))
         });
         Ok(tails.collect())
     }
@@ -84,39 +104,47 @@ impl OneHistory {
             let image = image.as_ref().ok()?;
             let index = image.version() + 1;
             match self.entries.get(&index) {
-                Some(entry) => Some(apply(image, index, entry).with_context(|| format!("entry {index}"))),
+                Some(entry) => Some(self.apply(image, index, entry).with_context(|| format!("entry {index}"))),
                 None => self.snapshots.range(index..).next().map(|(_, later)| Ok(later.clone())),
             }
         })
     }
-}
 
-/// Applies an entry to `image` and returns the new image.
-fn apply(image: &Image, index: u64, entry: &Entry) -> Result<Image> {
-    let Some(change) = &entry.change else { return Ok(image.skip(index)) };
-    // Such a successor has the records of the leader that named it. The checkers of the logs verify that.
-    let is_named = matches!(&change.action, Some(Action::ChangePartitions(it)) if it.reason() == Reason::SteppedDown);
-    let (after, delta) = image.apply(index, change)?;
-    for partition in &delta.partitions {
-        if let Some(changed) = after.partition(*partition) {
-            balance::check_added(image, image.partition(*partition), changed)
-                .with_context(|| format!("{partition:?}"))?;
+    /// Applies an entry to `image` and returns the new image.
+    fn apply(&self, image: &Image, index: u64, entry: &Entry) -> Result<Image> {
+        let Some(change) = &entry.change else { return Ok(image.skip(index)) };
+        // Such a successor has the records of the leader that named it. The checkers of the logs verify that.
+        let is_named =
+            matches!(&change.action, Some(Action::ChangePartitions(it)) if it.reason() == Reason::SteppedDown);
+        let (after, delta) = image.apply(index, change)?;
+        for id in &delta.partitions {
+            let Some(changed) = after.partition(*id) else { continue };
+            balance::check_added(image, image.partition(*id), changed).with_context(|| format!("{id:?}"))?;
+            if let Some(before) = image.partition(*id) {
+                check(before, changed, is_named || self.is_heir(*id, changed)).with_context(|| format!("{id:?}"))?;
+            }
         }
-        if let (Some(before), Some(after)) = (image.partition(*partition), after.partition(*partition)) {
-            check(before, after, is_named).with_context(|| format!("{partition:?}"))?;
-        }
+        Ok(after)
     }
-    Ok(after)
+
+    fn is_heir(&self, id: PartitionId, partition: &Partition) -> bool {
+        self.heirs.get(&id).zip(partition.leader).is_some_and(|(heirs, leader)| heirs.contains(&leader))
+    }
 }
 
-fn check(before: &Partition, after: &Partition, is_named: bool) -> Result<()> {
+fn check(before: &Partition, after: &Partition, is_excused: bool) -> Result<()> {
     ensure!(after.leader_epoch >= before.leader_epoch, "the leader epoch fell");
     ensure!(after.partition_epoch >= before.partition_epoch, "the partition epoch fell");
     let Some(leader) = after.leader else { return Ok(()) };
     ensure!(after.isr.contains(&leader), "leader {leader:?} is not in the ISR {:?}", after.isr);
     if after.leader_epoch > before.leader_epoch || before.leader != after.leader {
         let was_in_sync = before.isr.contains(&leader) || before.elr.contains(&leader);
-        ensure!(was_in_sync || is_named, "{leader:?} leads; {:?} were in sync, {:?} eligible", before.isr, before.elr);
+        ensure!(
+            was_in_sync || is_excused,
+            "{leader:?} leads; {:?} were in sync, {:?} eligible",
+            before.isr,
+            before.elr
+        );
         ensure!(after.leader_epoch > before.leader_epoch, "{leader:?} leads in an epoch of {:?}", before.leader);
     }
     Ok(())

@@ -13,7 +13,7 @@ use super::history::History;
 use crate::record::Record;
 use crate::replicas::{Batch, ReplicaLog};
 
-fn holds(history: &History, log: &ReplicaLog, offset: i64, record: &Record) -> bool {
+pub(super) fn holds(history: &History, log: &ReplicaLog, offset: i64, record: &Record) -> bool {
     match log.records.get(&offset) {
         Some(stored) => stored == record,
         None => offset < log.end_offset && history.keys.may_lack(&log.table, offset, record),

@@ -25,7 +25,6 @@ use super::requests::{self, OFFSET_COMMIT_VERSION, text};
 use crate::check::Checker;
 use crate::check::group::Ledger;
 use crate::mix::GroupProtocol;
-use crate::status::Phase;
 use crate::wire::Wire;
 use crate::world::MS;
 
@@ -200,7 +199,7 @@ impl Member {
             self.client
                 .status
                 .note(Checker::CommittedOffsets.of(GROUP, ledger.on_committed(*partition, *offset, before)));
-            if self.client.status.phase() > Phase::Faults {
+            if !self.client.status.is_busy() {
                 ledger.recovered.insert(*partition);
             }
         }

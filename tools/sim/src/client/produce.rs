@@ -16,7 +16,6 @@ use super::requests::{self, PRODUCE_VERSION};
 use crate::check::Checker;
 use crate::mix::Sizes;
 use crate::record::Record;
-use crate::status::Phase;
 use crate::world::MS;
 
 /// Maximum number of requests in flight. This is Kafka's limit for idempotent producers.
@@ -123,7 +122,7 @@ impl Producer {
 
     fn makes_more(&mut self) -> bool {
         let (made, last) = (self.batches_made, self.client.topic.mix.last_batches);
-        self.client.status.phase() == Phase::Faults || made < *self.batches_max.get_or_insert(made + last)
+        self.client.status.is_busy() || made < *self.batches_max.get_or_insert(made + last)
     }
 
     fn on_answer(&mut self, error_code: i16, base_offset: i64) -> Result<()> {

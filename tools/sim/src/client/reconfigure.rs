@@ -10,7 +10,7 @@ use crate::status::Phase;
 
 pub(super) const TOPIC_RESOURCE: i8 = 2;
 /// The resource of the defaults for all brokers.
-pub(super) const ALL_BROKERS: (i8, &str) = (4, "");
+pub(crate) const ALL_BROKERS: (i8, &str) = (4, "");
 
 /// Gives random configs of the client's topic one of the values that the mix allows, until the faults stop.
 pub(super) async fn run(client: Client) {
@@ -32,14 +32,17 @@ pub(super) async fn shrink(client: Client, topic: &str) {
     }
 }
 
-pub(super) async fn set(client: &Client, (kind, owner): (i8, &str), name: &str, value: &str) -> Result<()> {
+pub(crate) fn request((kind, owner): (i8, &str), name: &str, value: &str) -> IncrementalAlterConfigsRequest {
     let config = AlterableConfig::default().with_name(text(name)).with_value(Some(text(value)));
     let resource = AlterConfigsResource::default()
         .with_resource_type(kind)
         .with_resource_name(text(owner))
         .with_configs(vec![config]);
-    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-    let answer = client.connect_to_any().await?.ask(&request, 1).await?;
+    IncrementalAlterConfigsRequest::default().with_resources(vec![resource])
+}
+
+pub(super) async fn set(client: &Client, owner: (i8, &str), name: &str, value: &str) -> Result<()> {
+    let answer = client.connect_to_any().await?.ask(&request(owner, name, value), 1).await?;
     let answer = answer.responses.first().context("no resource")?;
     ensure!(answer.error_code == 0, "{name}={value}: error {} {:?}", answer.error_code, answer.error_message);
     client.log(format_args!("sets {name}={value}"));

@@ -20,7 +20,6 @@ use super::leaders::Leaders;
 use super::requests::{self, PRODUCE_VERSION, TIMEOUT_MS};
 use crate::check::Checker;
 use crate::mix::RECORD_AGE_MS;
-use crate::status::Phase;
 use crate::wire::Wire;
 
 const TOPIC: &str = "passing";
@@ -42,11 +41,11 @@ struct Recreator {
 pub(super) async fn run(client: Client) {
     let mut recreator = Recreator { client, acknowledged: BTreeMap::new(), full: BTreeSet::new(), values_made: 0 };
     let mut full_at_calm = 0;
-    while recreator.client.status.phase() == Phase::Faults || recreator.full.len() == full_at_calm {
+    while recreator.client.status.is_busy() || recreator.full.len() == full_at_calm {
         if let Err(error) = recreator.step().await {
             recreator.client.back_off(&error).await;
         }
-        if recreator.client.status.phase() == Phase::Faults {
+        if recreator.client.status.is_busy() {
             full_at_calm = recreator.full.len();
         }
         recreator.client.pause(300).await;

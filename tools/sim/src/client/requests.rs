@@ -20,7 +20,7 @@ use crate::wire::Wire;
 
 pub(crate) const PRODUCE_VERSION: i16 = 8;
 pub(super) const OFFSET_COMMIT_VERSION: i16 = 7;
-pub(super) const TIMEOUT_MS: i32 = 2_000;
+pub(crate) const TIMEOUT_MS: i32 = 2_000;
 pub(super) const READ_COMMITTED: i8 = 1;
 const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
 const TOPIC_ALREADY_EXISTS: i16 = 36;

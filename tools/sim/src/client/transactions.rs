@@ -64,7 +64,7 @@ struct Application {
 pub(super) async fn run(client: Client, index: usize) {
     let is_v2 = client.mix.transaction_versions[index] == 2;
     let mut it = Application::new(Rc::new(client), index, is_v2);
-    while it.client.status.phase() == Phase::Faults {
+    while it.client.status.is_busy() {
         it.attempt(it.draw_plan()).await;
     }
     for _ in 0..LAST_COMMITS {
@@ -79,7 +79,7 @@ pub(super) async fn run(client: Client, index: usize) {
 /// Now and then, starts a second producer with one of [`IDS`], in either version.
 pub(super) async fn rival(client: Client) {
     let client = Rc::new(client);
-    while client.status.phase() == Phase::Faults {
+    while client.status.is_busy() {
         let mut it = Application::new(client.clone(), client.random(IDS.len() as u64) as usize, client.random(2) == 0);
         for _ in 0..=client.random(3) {
             it.attempt(it.draw_plan()).await;
@@ -179,7 +179,7 @@ impl Application {
         self.client.connect(0).await.inspect_err(|_| self.client.on_lost(0))?;
         let timeouts_ms = self.client.mix.transaction_timeouts_ms;
         self.timeout_ms = match self.client.status.phase() {
-            Phase::Faults => timeouts_ms[self.client.random(timeouts_ms.len() as u64) as usize],
+            Phase::Faults | Phase::Slips => timeouts_ms[self.client.random(timeouts_ms.len() as u64) as usize],
             _ => CALM_TIMEOUT_MS,
         };
         // If this fails, the next attempt is that of an application that has restarted.

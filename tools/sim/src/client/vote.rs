@@ -43,9 +43,9 @@ async fn toggle(client: &Client, node: i32) -> Result<()> {
     Ok(())
 }
 
-/// Once the faults have stopped, waits until every broker is a member that has caught up, and those vote that should.
+/// Once the faults and slips have ended, waits until every broker is a member that has caught up, and those vote that should.
 pub(super) async fn await_full_quorum(client: Client) {
-    while client.status.phase() == Phase::Faults {
+    while client.status.is_busy() {
         client.pause(1_000).await;
     }
     while let Err(error) = check_quorum(&client).await {

@@ -67,19 +67,27 @@ pub(crate) enum Feature {
     FinalRestart,
     /// A topic with transactional producers and read_committed consumers.
     Transactions,
+    /// One broker of a cluster starts or restarts with other settings, which would delete more.
+    OtherSettings,
+    /// After the faults, the operator of a cluster makes a few slips.
+    CarelessOperator,
 }
+
+/// These draw from the operator's dice.
+const OF_OPERATOR: [Feature; 2] = [Feature::OtherSettings, Feature::CarelessOperator];
 
 /// The features with which a broker loses records that it has flushed.
 pub(super) const LOSSES: [Feature; 3] = [Feature::Restore, Feature::LostDirectory, Feature::LostDisk];
 
 impl Feature {
     /// The share of the seeds that draw this feature.
-    fn share(self) -> f64 {
+    pub(super) fn share(self) -> f64 {
         match self {
             Feature::Cluster | Feature::Compaction => 0.6,
             Feature::TinySegments | Feature::FinalRestart => 0.5,
             Feature::LoneFault | Feature::Dns => 0.15,
             Feature::Sites => 0.2,
+            Feature::OtherSettings | Feature::CarelessOperator => 0.0,
             Feature::LostDisk | Feature::Growth | Feature::VoterChanges => 0.25,
             _ => 0.3,
         }
@@ -93,11 +101,15 @@ impl fmt::Display for Feature {
 }
 
 pub(super) fn draw_features(
-    dice: &mut SmallRng,
-    Constraints { with, without, aim }: &Constraints,
+    (dice, operator_dice): (&mut SmallRng, &mut SmallRng),
+    Constraints { with, without, aim, .. }: &Constraints,
 ) -> BTreeSet<Feature> {
     let all = Feature::value_variants().iter().copied();
-    let mut features: BTreeSet<Feature> = all.filter(|feature| dice.random_bool(feature.share())).collect();
+    let is_drawn = |feature: &Feature| match OF_OPERATOR.contains(feature) {
+        true => operator_dice.random_bool(feature.share()),
+        false => dice.random_bool(feature.share()),
+    };
+    let mut features: BTreeSet<Feature> = all.filter(is_drawn).collect();
     if let Some(aim) = aim {
         features = aim.features.iter().copied().collect();
     }
@@ -115,6 +127,8 @@ pub(super) fn draw_features(
         Feature::LostDirectory,
         Feature::Reassignment,
         Feature::LoneFault,
+        Feature::OtherSettings,
+        Feature::CarelessOperator,
     ];
     if with.iter().any(|feature| of_clusters.contains(feature)) {
         features.insert(Feature::Cluster);

@@ -11,12 +11,12 @@ const FLUSH_FAILED: &str = "broker 1 exited: a flush failed, so later flushes ca
 /// A broker whose clients have all gone.
 fn left_alone() -> (World, MachineId) {
     let mix = Mix::draw(1, &Constraints { without: Feature::value_variants().to_vec(), ..Constraints::default() });
-    let Run { mut world, brokers, clients, .. } = Run::new(1, mix, InjectedFaults::default(), None);
-    world.start(brokers[0], 3);
+    let Run { mut world, machines, clients, .. } = Run::new(1, mix, InjectedFaults::default(), None);
+    world.start(machines[0], 3);
     world.start(clients, 1);
     world.run_until(2 * SECOND, || false);
     world.crash(clients, Crash::Kill);
-    (world, brokers[0])
+    (world, machines[0])
 }
 
 /// No client appends, so the checkpoint's flush may be the last one: no later flush would notice the failure.

@@ -1,11 +1,6 @@
 //! The requests of a script. Each goes to one broker over Kafka's protocol, and returns that broker's answer.
 
-use std::cell::RefCell;
-use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::ops::Range;
-use std::rc::Rc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
@@ -24,15 +19,11 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::Request;
 use kafka_protocol::records::RecordBatchDecoder;
-use net::stream::Net;
-use runtime::Rt;
 use storage::batch::{BatchBuilder, NewRecord};
 
-use super::{Cluster, Pending, TOPIC, WAIT_NS_MAX};
+use super::{Cluster, TOPIC};
 use crate::client::requests::{self, PRODUCE_VERSION, text, topic_name};
-use crate::process::KAFKA_PORT;
-use crate::wire::Wire;
-use crate::world::Process;
+use crate::console::Pending;
 
 /// Values of `acks`.
 pub(crate) const ALL: i16 = -1;
@@ -43,39 +34,6 @@ const TIMEOUT_MS: i32 = 30_000;
 /// An offset, or Kafka's error. A broken connection is `NetworkException`.
 pub(crate) type Outcome = Result<i64, ResponseError>;
 
-#[derive(Clone)]
-pub(super) struct Client {
-    pub(super) rt: Rt,
-    net: Net,
-    /// The connections without a request, by broker.
-    idle: Rc<RefCell<BTreeMap<i32, Vec<Wire>>>>,
-}
-
-impl Client {
-    pub(super) fn new(process: Process) -> Client {
-        Client { rt: process.executors[0].clone(), net: process.net, idle: Rc::default() }
-    }
-
-    /// Closes the connections to a broker's earlier process.
-    pub(super) fn forget(&self, broker: i32) {
-        self.idle.borrow_mut().remove(&broker);
-    }
-
-    async fn ask<R: Request>(&self, broker: i32, request: &R, version: i16) -> Result<R::Response, ResponseError> {
-        let broken = |_| ResponseError::NetworkException;
-        let idle = self.idle.borrow_mut().entry(broker).or_default().pop();
-        let address = SocketAddr::from(([10, 0, 0, broker as u8], KAFKA_PORT));
-        let mut wire = match idle {
-            Some(wire) => wire,
-            None => Wire::connect(&self.rt, &self.net, address).await.map_err(broken)?,
-        };
-        wire.answer_time = Duration::from_nanos(WAIT_NS_MAX);
-        let answer = wire.ask(request, version).await.map_err(broken)?;
-        self.idle.borrow_mut().entry(broker).or_default().push(wire);
-        Ok(answer)
-    }
-}
-
 fn outcome(error_code: i16, offset: i64) -> Outcome {
     error_code.err().map_or(Ok(offset), Err)
 }
@@ -83,7 +41,7 @@ fn outcome(error_code: i16, offset: i64) -> Outcome {
 impl Cluster {
     /// Sends any request.
     pub(crate) fn ask<R: Request + 'static>(&mut self, broker: i32, request: R, version: i16) -> R::Response {
-        self.run(async move |client| client.ask(broker, &request, version).await).expect("the broker answers")
+        self.run(async move |console| console.ask(broker, &request, version).await).expect("the broker answers")
     }
 
     /// Creates the topic with all partitions on `replicas`, and waits until the first of them leads.
@@ -111,11 +69,11 @@ impl Cluster {
 
     /// Sends a batch with these values.
     pub(crate) fn begin_produce(&self, broker: i32, partition: i32, values: &[&[u8]], acks: i16) -> Pending<Outcome> {
-        let empty = BatchBuilder::new(self.client.rt.wall_ms());
+        let empty = BatchBuilder::new(self.console.rt.wall_ms());
         let batch = values.iter().fold(empty, |batch, value| batch.with(NewRecord::value(value)));
         let request = requests::produce(TOPIC, partition, batch.build(), acks).with_timeout_ms(TIMEOUT_MS);
-        self.begin(async move |client| {
-            let answer = requests::produced(client.ask(broker, &request, PRODUCE_VERSION).await?).expect("it has one");
+        self.console.begin(async move |console| {
+            let answer = requests::produced(console.ask(broker, &request, PRODUCE_VERSION).await?).expect("it has one");
             outcome(answer.error_code, answer.base_offset)
         })
     }
@@ -164,7 +122,7 @@ impl Cluster {
         let earliest = ListOffsetsPartition::default().with_partition_index(partition).with_timestamp(-2);
         let topic = ListOffsetsTopic::default().with_name(topic_name(TOPIC)).with_partitions(vec![earliest]);
         let request = ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(vec![topic]);
-        let answer = self.run(async move |client| client.ask(broker, &request, 5).await);
+        let answer = self.run(async move |console| console.ask(broker, &request, 5).await);
         answer.is_ok_and(|answer| answer.topics[0].partitions[0].error_code == 0)
     }
 
@@ -191,9 +149,9 @@ impl Cluster {
         let topic = TopicPartitions::default().with_topic(topic_name(TOPIC)).with_partitions(partitions.collect());
         let (elect, controller) =
             (ElectLeadersRequest::default().with_topic_partitions(Some(vec![topic])), self.controller());
-        self.begin(async move |client| {
-            client.ask(controller, &reorder, 1).await.expect("the controller answers");
-            let elected = client.ask(controller, &elect, 2).await.expect("the controller answers");
+        self.console.begin(async move |console| {
+            console.ask(controller, &reorder, 1).await.expect("the controller answers");
+            let elected = console.ask(controller, &elect, 2).await.expect("the controller answers");
             for result in &elected.replica_election_results[0].partition_result {
                 let error = result.error_code.err();
                 assert!(matches!(error, None | Some(ResponseError::ElectionNotNeeded)), "{result:?}");

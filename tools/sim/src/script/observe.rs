@@ -3,20 +3,12 @@
 use std::sync::Arc;
 
 use metadata::image::{Image, Partition};
-use metrics::{Metrics, PartitionMetrics, State};
+use metrics::Metrics;
 use model::PartitionId;
 
 use super::{Cluster, TOPIC};
 use crate::check::replicas::check_equal;
 use crate::replicas::{self, Committed, Journals, ReplicaLog};
-
-/// What a process has published last. It publishes each value only once.
-#[derive(Default)]
-pub(super) struct Seen {
-    image: Option<Arc<Image>>,
-    /// By shard.
-    replicas: Vec<Vec<Arc<PartitionMetrics>>>,
-}
 
 fn isr_of(partition: &Partition) -> Vec<i32> {
     let mut isr = Vec::from_iter(partition.isr.iter().map(|member| member.0));
@@ -27,23 +19,19 @@ fn isr_of(partition: &Partition) -> Vec<i32> {
 impl Cluster {
     /// The metrics of a broker's current or most recent process.
     pub(crate) fn metrics(&self, broker: i32) -> Option<Arc<Metrics>> {
-        self.node(broker).running.borrow().as_ref().map(|setup| setup.metrics.clone())
+        self.node(broker).running.metrics()
     }
 
     #[track_caller]
     pub(crate) fn until_ready(&mut self, brokers: &[i32]) {
-        let is_ready = |metrics: Arc<Metrics>| metrics.process.health.state() == State::Ready;
         self.until(&format!("{brokers:?} are ready"), |it| {
-            brokers.iter().all(|broker| it.is_up(*broker) && it.metrics(*broker).is_some_and(is_ready))
+            brokers.iter().all(|broker| it.is_up(*broker) && it.node(*broker).running.is_ready())
         });
     }
 
     /// The metadata that a broker uses; `None` while it is down, or has none yet.
     pub(crate) fn image_of(&self, broker: i32) -> Option<Arc<Image>> {
-        let node = self.node(broker);
-        let image = &mut node.seen.borrow_mut().image;
-        *image = node.running.borrow().as_ref()?.admin.images.take().or(image.take());
-        image.clone().filter(|_| self.is_up(broker))
+        self.node(broker).running.image().filter(|_| self.is_up(broker))
     }
 
     /// The newest metadata that any broker uses.
@@ -103,7 +91,7 @@ impl Cluster {
     /// A replica's log start, high watermark and log end; `None` if it is not open. A broker lists a replica that it has
     /// opened or closed up to two seconds later.
     pub(crate) fn offsets(&self, broker: i32, partition: i32) -> Option<[i64; 3]> {
-        let (metrics, seen) = (self.metrics(broker)?, &mut self.node(broker).seen.borrow_mut().replicas);
+        let (metrics, seen) = (self.metrics(broker)?, &mut self.node(broker).listed.borrow_mut());
         seen.resize(metrics.shards.len(), Vec::new());
         for (listed, shard) in seen.iter_mut().zip(&metrics.shards) {
             shard.partitions.take().into_iter().for_each(|changed| *listed = changed);

@@ -38,7 +38,7 @@ async fn commit(it: &mut Application, second: &mut Calls) -> Result<u64> {
 /// The flushes in a row of a commit and of a whole transaction: the medians of transactions that follow each other.
 fn flushes(is_v2: bool) -> [u64; 2] {
     let (with, without) = (vec![Feature::Cluster, Feature::Transactions], Feature::value_variants().to_vec());
-    let mut mix = Mix::draw(1, &Constraints { with, without, aim: None });
+    let mut mix = Mix::draw(1, &Constraints { with, without, ..Constraints::default() });
     mix.payments.configs.clear();
     let disk = SimDiskOptions { flush_ns: FLUSH_NS..=FLUSH_NS, ..SimDiskOptions::default() };
     let mut world = World::new(1, WorldOptions { disk, ..WorldOptions::default() });
