@@ -29,6 +29,8 @@ pub struct InjectedFaults {
     pub forget_unrecorded_epochs: bool,
     /// Any replica may lead, whatever the topic's configs say.
     pub unclean_election: bool,
+    /// An unclean election takes the first live replica, and a follower objects to it only if their logs overlap.
+    pub elect_without_asking: bool,
     /// A replica that leaves the ISR stays an eligible leader replica, although enough others remain in sync.
     pub stay_eligible: bool,
     /// A broker that has restarted leads without comparing its log with the other replicas', and followers truncate
@@ -46,6 +48,8 @@ pub struct InjectedFaults {
     pub keep_slow_replica_out: bool,
     /// The balancer takes a broker that it has drained for one that lacks its share.
     pub refill_drained_brokers: bool,
+    /// A broker deletes by its own defaults, whatever those of the other brokers are.
+    pub own_retention_defaults: bool,
     /// A raft voter forgets its vote.
     pub vote_twice: bool,
     /// A raft voter sends messages before the entries or votes that they acknowledge are durable.

@@ -197,6 +197,11 @@ impl Follower {
         // the two logs begin, unless the leader has other records at their offsets.
         let has_more = |last_epoch, leader: Range<i64>| match may_object {
             true => self.offsets.log_start().0 >= leader.start && self.continues(epochs, last_epoch, leader.end),
+            false if self.injected.elect_without_asking => {
+                let start = self.offsets.log_start().0;
+                let overlaps = start >= leader.start && (leader.is_empty() || start < leader.end);
+                clean_since.and(self.last_epoch).is_some() && overlaps && self.continues(epochs, last_epoch, leader.end)
+            }
             false => {
                 let has_records = clean_since.is_some() && self.last_epoch.is_some();
                 has_records && (leader.is_empty() || self.continues(epochs, last_epoch, leader.end))

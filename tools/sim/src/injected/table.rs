@@ -298,6 +298,18 @@ pub(crate) const BUGS: &[Bug] = &[
         checkers: &[InSync, EnoughCopies, OneValue],
     },
     Bug {
+        name: "own-retention-defaults",
+        inject: |faults| faults.broker.own_retention_defaults = true,
+        aim: Aim { features: &[Cluster, OtherSettings, TinySegments], strikes: &[Kill], tune: with_changing_leaders },
+        checkers: &[crate::check::Checker::Retention, InSync, EnoughCopies],
+    },
+    Bug {
+        name: "elect-without-asking",
+        inject: |faults| faults.broker.elect_without_asking = true,
+        aim: Aim { features: &[Cluster, Sites, CarelessOperator], strikes: &[Reset], tune: failing_over },
+        checkers: &[OneHistory, NothingLost, OneValue],
+    },
+    Bug {
         name: "hide-lost-directory",
         inject: |faults| faults.broker.hide_lost_directory = true,
         aim: Aim {

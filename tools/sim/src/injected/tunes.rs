@@ -3,6 +3,7 @@
 use storage::disk::FaultOn;
 
 use crate::mix::{Mix, SNAPSHOT_ENTRIES, Sizes, TopicMix};
+use crate::operator::Slip;
 use crate::world::MS;
 
 pub(super) fn as_drawn(_: &mut Mix) {}
@@ -152,6 +153,17 @@ pub(super) fn with_safe_reads(mix: &mut Mix) {
 pub(super) fn led_in_the_west(mix: &mut Mix) {
     mix.strike_pause_ms = 4_000;
     mix.records.set("replica.placement", &["west:2,east:2:async"]);
+}
+
+/// Every broker restarts, and leads again.
+pub(super) fn with_changing_leaders(mix: &mut Mix) {
+    (mix.strike_pause_ms, mix.down_ms_max, mix.records.partitions) = (1_500, 200, 3);
+}
+
+/// The east is lost soon, and only the west's asynchronous replicas are left.
+pub(super) fn failing_over(mix: &mut Mix) {
+    (mix.slips, mix.faults_ms, mix.distance_ms) = (vec![Slip::Failover], 4_000, 1);
+    mix.records.set("replica.placement", &["east:3,west:2:async"]);
 }
 
 /// A short run with little else than transactions.
