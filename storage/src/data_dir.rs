@@ -3,6 +3,7 @@
 //! *Which core*: the executor that starts the process opens the directory once; [`DataDir::attach`] gives every shard
 //! its own view.
 //! *Invariants*: one process uses a directory at a time. A directory always serves the same broker of the same cluster.
+//! The process keeps using the directory that it has opened, whatever its path leads to later.
 //! Every directory entry that this module creates or changes is durable when the call returns. A directory that may
 //! hold records is set aside (renamed) before it is removed.
 //! *Not here*: the files in a partition's directory (log), which partitions there should be (metadata).
@@ -97,6 +98,7 @@ impl DataDir {
             }
         }
         disk.create_dir_all(path).await?;
+        disk.pin(path).await?;
         let lock = disk.lock(&path.join(".lock")).await?;
         disk.forbid_defragmentation(path).await;
         // The directory may just have been copied or restored, or a killed broker may have left data and directory
@@ -137,6 +139,13 @@ impl DataDir {
                 self.write_identity().await
             }
         }
+    }
+    /// Whether the next start would find this directory at its path. If not, it was unmounted, hidden by a mount, renamed
+    /// or emptied, although its open files may still work.
+    pub async fn is_in_place(&self) -> Result<bool, DataDirError> {
+        let is_ours = |found: Identity| found.directory_id == self.identity.directory_id;
+        Ok(!self.disk.is_displaced(&self.path).await?
+            && identity_of(&self.disk, &self.path).await?.is_some_and(is_ours))
     }
 
     pub fn identity(&self) -> &Identity {

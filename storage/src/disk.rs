@@ -16,6 +16,7 @@ mod error;
 mod facts;
 mod flusher;
 mod fsync;
+mod pin;
 mod ring;
 mod sim;
 #[cfg(test)]
@@ -100,6 +101,21 @@ impl Disk {
         match self {
             Disk::Ring => trust::isolate(device),
             Disk::Sim(_) => {}
+        }
+    }
+    /// From now on, `path` and everything below it mean the directory that is there now, whatever is mounted, unmounted
+    /// or renamed later. A simulated disk needs no pin: [`Disk::at`] has chosen it for good.
+    pub(crate) async fn pin(&self, path: &Path) -> Result<(), DiskError> {
+        match self {
+            Disk::Ring => dir::pin(absolute(path)).await,
+            Disk::Sim(_) => Ok(()),
+        }
+    }
+    /// Whether other processes find something else at `path` than the directory that is pinned there.
+    pub(crate) async fn is_displaced(&self, path: &Path) -> Result<bool, DiskError> {
+        match self {
+            Disk::Ring => dir::is_displaced(absolute(path)).await,
+            Disk::Sim(_) => Ok(false),
         }
     }
     /// Opens a file for aligned, unbuffered I/O.

@@ -2,10 +2,11 @@
 //!
 //! *Which core*: the calling executor's pool, off the core's own thread.
 //! *Invariants*: an operation that durably creates or replaces a file flushes the file first and then its directory,
-//! both before returning.
+//! both before returning. Every path passes through [`reach`].
 //! *Not here*: reads and writes of logs (ring.rs).
 
 use super::fsync::{self, FsyncCovers};
+use super::pin::{self, reach};
 use super::ring::{blocking, detached};
 use super::{Device, DirEntry, DiskError, DiskErrorReason, SMALL_FILE_BYTES_MAX, defragment, trust};
 use crate::staged_file::temporary_path;
@@ -36,9 +37,9 @@ async fn on_pool<T: Send + 'static>(
 
 pub(super) async fn create_dir_all(path: PathBuf) -> Result<(), DiskError> {
     on_pool("create directory", path, |path| {
-        let missing: Vec<&Path> = path.ancestors().take_while(|ancestor| !ancestor.is_dir()).collect();
+        let missing: Vec<&Path> = path.ancestors().take_while(|ancestor| !reach(ancestor).is_dir()).collect();
         for dir in missing.iter().rev() {
-            match fs::create_dir(dir) {
+            match fs::create_dir(reach(dir)) {
                 Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(error),
                 Ok(()) | Err(_) => sync_new_dir(dir)?,
             }
@@ -52,7 +53,7 @@ pub(super) async fn create_dir_all(path: PathBuf) -> Result<(), DiskError> {
 pub(super) async fn list(path: PathBuf) -> Result<Vec<DirEntry>, DiskError> {
     on_pool("list", path, |path| {
         let mut entries = Vec::new();
-        for entry in fs::read_dir(path)? {
+        for entry in fs::read_dir(reach(path))? {
             let entry = entry?;
             // An entry that is removed while we list the directory is left out.
             let metadata = match entry.metadata() {
@@ -70,23 +71,31 @@ pub(super) async fn list(path: PathBuf) -> Result<Vec<DirEntry>, DiskError> {
 }
 
 pub(super) async fn exists(path: PathBuf) -> Result<bool, DiskError> {
-    on_pool("look up", path, |path| fs::exists(path)).await
+    on_pool("look up", path, |path| fs::exists(reach(path))).await
+}
+
+pub(super) async fn pin(path: PathBuf) -> Result<(), DiskError> {
+    on_pool("open", path, pin::pin).await
+}
+
+pub(super) async fn is_displaced(path: PathBuf) -> Result<bool, DiskError> {
+    on_pool("look up", path, pin::is_displaced).await
 }
 
 pub(super) async fn device(path: PathBuf) -> Result<Device, DiskError> {
     on_pool("look up the device of", path, |path| {
-        let existing = path.ancestors().find(|ancestor| !matches!(fs::exists(ancestor), Ok(false)));
-        Ok(device_of(&fs::metadata(existing.unwrap_or(path))?))
+        let existing = path.ancestors().find(|ancestor| !matches!(fs::exists(reach(ancestor)), Ok(false)));
+        Ok(device_of(&fs::metadata(reach(existing.unwrap_or(path)))?))
     })
     .await
 }
 
 pub(super) async fn rename(from: PathBuf, to: PathBuf) -> Result<(), DiskError> {
-    on_pool("rename", from, move |from| fs::rename(from, to)).await
+    on_pool("rename", from, move |from| fs::rename(reach(from), reach(&to))).await
 }
 
 pub(super) async fn remove(path: PathBuf) -> Result<(), DiskError> {
-    on_pool("remove", path, |path| fs::remove_file(path)).await
+    on_pool("remove", path, |path| fs::remove_file(reach(path))).await
 }
 
 pub(super) async fn remove_dir_all(path: PathBuf) -> Result<(), DiskError> {
@@ -94,14 +103,14 @@ pub(super) async fn remove_dir_all(path: PathBuf) -> Result<(), DiskError> {
     for entry in list(path.clone()).await.unwrap_or_default().iter().filter(|entry| entry.bytes > SHRINK_BYTES) {
         while on_pool("shrink", path.join(&entry.name), shrink).await.is_ok_and(|left| left > 0) {}
     }
-    on_pool("remove directory", path, |path| fs::remove_dir_all(path)).await
+    on_pool("remove directory", path, |path| fs::remove_dir_all(reach(path))).await
 }
 
 /// Frees a few steps of a file, and leaves the disk to others for as long as each takes. Returns the bytes left to free.
 ///
 /// On a file system that discards what it frees, removing 1 GiB at once holds up all flushes for 400 ms.
 fn shrink(path: &Path) -> io::Result<u64> {
-    let file = fs::OpenOptions::new().write(true).custom_flags(libc::O_NOFOLLOW).open(path)?;
+    let file = fs::OpenOptions::new().write(true).custom_flags(libc::O_NOFOLLOW).open(reach(path))?;
     let metadata = file.metadata()?;
     // Another link may be a backup.
     let mut left = if metadata.nlink() == 1 { metadata.len() } else { 0 };
@@ -129,7 +138,7 @@ pub(super) async fn sync_dir(path: PathBuf) -> Result<(), DiskError> {
 
 pub(super) async fn sync_file_system(path: PathBuf) -> Result<(), DiskError> {
     on_pool("sync the file system of", path, |path| {
-        fsync::syncfs(fs::File::open(path)?.as_raw_fd())?;
+        fsync::syncfs(fs::File::open(reach(path))?.as_raw_fd())?;
         // ext4 without a journal writes metadata after syncfs has flushed the device.
         sync(path)
     })
@@ -137,13 +146,13 @@ pub(super) async fn sync_file_system(path: PathBuf) -> Result<(), DiskError> {
 }
 
 pub(super) async fn forbid_defragmentation(path: PathBuf) {
-    detached(blocking(move || defragment::forbid(&path))).await;
+    detached(blocking(move || defragment::forbid(&reach(&path)))).await;
 }
 
 pub(super) async fn read_small(path: PathBuf) -> Result<Vec<u8>, DiskError> {
     on_pool("read", path, |path| {
         let mut contents = Vec::new();
-        fs::File::open(path)?.take(SMALL_FILE_BYTES_MAX + 1).read_to_end(&mut contents)?;
+        fs::File::open(reach(path))?.take(SMALL_FILE_BYTES_MAX + 1).read_to_end(&mut contents)?;
         if contents.len() as u64 > SMALL_FILE_BYTES_MAX {
             return Err(io::Error::other(format!("larger than {SMALL_FILE_BYTES_MAX} bytes")));
         }
@@ -156,7 +165,7 @@ pub(super) async fn read_small(path: PathBuf) -> Result<Vec<u8>, DiskError> {
 /// do this for thousands of partitions.
 pub(super) async fn replace_small(path: PathBuf, contents: Vec<u8>) -> Result<(), DiskError> {
     on_pool("replace", path, move |path| {
-        let temporary = temporary_path(path);
+        let temporary = reach(&temporary_path(path));
         let mut file = fs::File::create(&temporary)?;
         let written = file.write_all(&contents).and_then(|()| {
             let device = device_of(&file.metadata()?);
@@ -167,7 +176,7 @@ pub(super) async fn replace_small(path: PathBuf, contents: Vec<u8>) -> Result<()
             fs::remove_file(&temporary)?;
             return Err(error);
         }
-        fs::rename(&temporary, path)?;
+        fs::rename(&temporary, reach(path))?;
         sync(parent(path))
     })
     .await
@@ -183,7 +192,7 @@ pub struct Space {
 
 pub(super) async fn space(path: PathBuf) -> Result<Space, DiskError> {
     on_pool("look up the space of", path, |path| {
-        let path = std::ffi::CString::new(path.as_os_str().as_bytes())?;
+        let path = std::ffi::CString::new(reach(path).as_os_str().as_bytes())?;
         // SAFETY: an all-zero statvfs is a valid one, the path ends with a zero, and the call writes within the struct.
         let (outcome, facts) = unsafe {
             let mut facts: libc::statvfs = std::mem::zeroed();
@@ -202,7 +211,7 @@ pub(super) async fn lock(path: PathBuf) -> Result<fs::File, DiskError> {
     let take = move || {
         let failed = |error: &io::Error| DiskError::from_io("lock", &path, error);
         let mut options = fs::OpenOptions::new();
-        let opened = options.read(true).write(true).create(true).truncate(false).open(&path);
+        let opened = options.read(true).write(true).create(true).truncate(false).open(reach(&path));
         let file = opened.map_err(|error| failed(&error))?;
         match file.try_lock() {
             Ok(()) => {}
@@ -233,7 +242,7 @@ pub(super) async fn lock(path: PathBuf) -> Result<fs::File, DiskError> {
 fn sync(directory: &Path) -> io::Result<()> {
     let deadline = Instant::now() + SHORTAGE_TIME_MAX;
     let file = loop {
-        match fs::File::open(directory) {
+        match fs::File::open(reach(directory)) {
             Err(error) if is_shortage(&error) && Instant::now() < deadline => std::thread::sleep(SHORTAGE_PAUSE),
             opened => break opened?,
         }
@@ -252,7 +261,7 @@ fn is_shortage(error: &io::Error) -> bool {
 
 /// Makes a new directory and its name durable.
 fn sync_new_dir(directory: &Path) -> io::Result<()> {
-    if FsyncCovers::of(&fs::File::open(directory)?)? == FsyncCovers::Itself {
+    if FsyncCovers::of(&fs::File::open(reach(directory))?)? == FsyncCovers::Itself {
         sync(directory)?;
     }
     sync(parent(directory))

@@ -13,6 +13,7 @@
 
 mod survey;
 
+use super::pin::reach;
 use super::ring::{blocking, detached};
 use super::write_cache::{self, WriteCache};
 use super::{DiskError, DiskErrorReason};
@@ -47,7 +48,7 @@ pub(super) async fn gather(path: PathBuf) -> Result<Found, DiskError> {
 }
 
 fn look_up(path: &Path) -> Result<Found, DiskError> {
-    let metadata = fs::metadata(path).map_err(|error| DiskError::from_io("look up", path, &error))?;
+    let metadata = fs::metadata(reach(path)).map_err(|error| DiskError::from_io("look up", path, &error))?;
     let mounts = fs::read_to_string("/proc/self/mountinfo")
         .map_err(|error| DiskError::from_io("read", Path::new("/proc/self/mountinfo"), &error))?;
     let device = (libc::major(metadata.dev()), libc::minor(metadata.dev()));
@@ -56,8 +57,8 @@ fn look_up(path: &Path) -> Result<Found, DiskError> {
             format!("device {}:{} is not in mountinfo: each shard flushes its own journal", device.0, device.1);
         return Ok(Found { facts: FsFacts { barrier_holds: false, sync_writes: false, reason }, warning: None });
     };
-    let flags =
-        inode_flags(path).map_err(|error| DiskError::new("look up", path, DiskErrorReason::Io(error.to_string())))?;
+    let flags = inode_flags(&reach(path))
+        .map_err(|error| DiskError::new("look up", path, DiskErrorReason::Io(error.to_string())))?;
     let options = all_options(&mount);
     let name = format!("{} on {}", mount.kind, mount.source);
     let barrier_obstacle = obstacle(&mount, &options, flags);

@@ -8,6 +8,7 @@
 
 use super::flusher::Flusher;
 use super::fsync::{self, FsyncCovers};
+use super::pin::reach;
 use super::write_cache::WriteCache;
 use super::{BLOCK_BYTES, DiskError, DiskErrorReason, IoBuffer, OpenMode, trust};
 use futures_util::future::LocalBoxFuture;
@@ -103,7 +104,7 @@ pub(super) async fn open(path: PathBuf, mode: OpenMode) -> Result<RingFile, Disk
 fn open_by_name(path: &Path, mode: OpenMode) -> std::io::Result<std::fs::File> {
     let mut options = std::fs::OpenOptions::new();
     options.read(true).write(mode != OpenMode::Read).create_new(mode == OpenMode::CreateNew);
-    let file = options.custom_flags(libc::O_NOFOLLOW).mode(0o640).open(path)?;
+    let file = options.custom_flags(libc::O_NOFOLLOW).mode(0o640).open(reach(path))?;
     if mode == OpenMode::TakeOver { await_writes_of_others(&file).map(|()| file) } else { Ok(file) }
 }
 

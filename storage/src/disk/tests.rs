@@ -51,6 +51,37 @@ on_both!(
     a_read_buffer_can_be_changed_and_written_back,
 );
 
+#[test]
+fn a_pinned_path_keeps_meaning_its_directory_when_another_takes_its_place() {
+    on_ring(async |disk, base| {
+        let (path, moved, names) = (base.join("data"), base.join("moved"), ["kept", "removed", "renamed"]);
+        let fill = || names.map(|name| std::fs::create_dir_all(path.join(name)).unwrap());
+        fill();
+        disk.pin(&path).await.unwrap();
+        assert_eq!(disk.is_displaced(&path).await, Ok(false));
+        std::fs::rename(&path, &moved).unwrap();
+        assert_eq!((disk.is_displaced(&path).await, disk.exists(&path).await), (Ok(true), Ok(true)));
+        disk.create_dir_all(&path.join("new/inner")).await.unwrap();
+        disk.sync_file_system(&path).await.unwrap();
+        assert!(disk.space(&path).await.is_ok() && disk.fs_facts(&path).await.is_ok() && !path.exists());
+
+        fill();
+        assert_eq!(disk.is_displaced(&path).await, Ok(true));
+        disk.lock(&path.join("lock")).await.unwrap();
+        disk.open(&path.join("log"), OpenMode::CreateNew).await.unwrap();
+        disk.replace_small(&path.join("small"), b"text").await.unwrap();
+        assert_eq!(disk.read_small(&path.join("small")).await.unwrap(), b"text");
+        disk.remove(&path.join("small")).await.unwrap();
+        disk.rename(&path.join("renamed"), &path.join("other")).await.unwrap();
+        disk.remove_dir_all(&path.join("removed")).await.unwrap();
+        let listed = async |path: &Path| Vec::from_iter(disk.list(path).await.unwrap().into_iter().map(|it| it.name));
+        assert_eq!(listed(&path).await, ["kept", "lock", "log", "new", "other"]);
+        assert_eq!(listed(&moved).await, listed(&path).await);
+        std::fs::rename(&path, base.join("intruder")).unwrap();
+        assert_eq!(listed(&base.join("intruder")).await, names);
+    });
+}
+
 fn filled(bytes: usize, value: u8) -> Rc<IoBuffer> {
     let mut buffer = IoBuffer::zeroed(bytes);
     buffer.fill(value);
