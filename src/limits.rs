@@ -243,6 +243,10 @@ pub(crate) const REPLICA_BACKOFF_MAX: Duration = Duration::from_secs(1);
 /// has broken.
 pub(crate) const LEADER_SUSPECTED_MAX: Duration = Duration::from_millis(500);
 
+/// How long an added replica waits for the choice of its data directory, on a broker that has several. Kafka's tool
+/// names the directory only after it has begun the reassignment, which a small partition would complete before that.
+pub(crate) const DIRECTORY_CHOICE_WAIT: Duration = Duration::from_secs(3);
+
 /// First pause before a follower requests a session again from a leader that was not ready; doubled each time.
 pub(crate) const REPLICA_REOPEN_MIN: Duration = Duration::from_millis(3);
 

@@ -19,7 +19,7 @@ use config::running::Throttles;
 use metadata::controller::balancer::{DiskSpace, PartitionLoad};
 use metadata::image::Image;
 use metadata::request as metadata_request;
-use model::{BrokerId, LeaderEpoch, PartitionId, ShardId};
+use model::{BrokerId, PartitionId, ShardId};
 use storage::data_dir::places::Places;
 use storage::log::OldSegment;
 use uuid::Uuid;
@@ -29,7 +29,7 @@ use crate::limits::MemoryLeft;
 
 pub(crate) use directories::{
     CheckDirectories, DirectoryMove, DirectoryStart, DirectoryState, FreeSpace, ListMoves, MoveError, MoveReplicas,
-    OldestSegments, PauseFollowing, ReplaceLost, ResumeFollowing, TakeOver,
+    OldestSegments, PauseFollowing, Paused, ReplaceLost, ResumeFollowing, TakeOver,
 };
 pub(crate) use records::*;
 pub(crate) use subscriptions::*;
@@ -152,8 +152,8 @@ calls! {
         OldestSegments(OldestSegments) -> Vec<(OldSegment, PartitionId)>,
         /// Delete the records below these offsets, or ask their leaders to.
         FreeSpace(FreeSpace) -> (),
-        /// Stop following a partition's leaders. The reply is the newest leader epoch in which the replica may have done so.
-        PauseFollowing(PauseFollowing) -> Option<LeaderEpoch>,
+        /// Stop following a partition's leaders.
+        PauseFollowing(PauseFollowing) -> Option<Paused>,
         /// Follow again. If the replica's directory has changed, it begins there with an empty log.
         ResumeFollowing(ResumeFollowing) -> (),
         /// Open replicas that have lost their data directories in the new ones, with empty logs.

@@ -2,8 +2,8 @@
 //!
 //! *Behaviour*: chooses the data directory of a replica on this broker. One that is yet to come gets
 //! REPLICA_NOT_AVAILABLE, as in Kafka, and goes to the directory when it comes. One that is here is copied from its leader
-//! again, so its partition needs more replicas than `min.insync.replicas`. The response has no messages, so the broker
-//! logs the first refusal of a request.
+//! again, so its partition needs more replicas than `min.insync.replicas`, unless the replica is still being added. The
+//! response has no messages, so the broker logs the first refusal of a request.
 //! *Versions*: 1 and 2.
 
 use std::path::Path;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use model::PartitionId;
+use model::{LeaderEpoch, PartitionId};
 use storage::checkpoints::Checkpoint;
 use storage::data_dir::identity::Identity;
 use storage::data_dir::places::Places;
@@ -73,6 +73,15 @@ pub struct ReplaceLost(pub Vec<PartitionId>, pub Arc<Places>);
 pub struct MoveReplicas(pub Vec<(Option<PartitionId>, Arc<Path>)>);
 /// See [`super::MetadataRequest::ListMoves`].
 pub struct ListMoves;
+
+/// What a replica had done when it stopped following.
+#[derive(Clone, Copy)]
+pub enum Paused {
+    /// It is new on this broker, and has not asked any leader for a session.
+    BeforeFollowing,
+    /// It may have followed up to this leader epoch.
+    In(LeaderEpoch),
+}
 
 /// The ids of a replica's old and new data directory.
 #[derive(Clone, Copy)]

@@ -82,6 +82,7 @@ impl Assigner {
                 self.coordinators.on_topic_deleted(&topic.name);
             }
         }
+        self.note_arrivals(&image, mine.iter().map(|(_, id)| *id).filter(|id| !is_here(&before, *id)));
         self.assign_all(mine).await;
         if !delta.brokers.is_empty() {
             self.on_brokers_changed(&image, &delta);

@@ -16,7 +16,7 @@ mod suspects;
 mod truncate;
 
 use std::cell::RefCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use cluster::peer::hello::{Hello, PEER_FORMAT, Purpose};
@@ -25,7 +25,7 @@ use cluster::peer::{Connection, Dialer};
 use config::broker::ReadPolicy;
 use futures_lite::future::or;
 use metadata::image::Image;
-use model::{BrokerId, PartitionId};
+use model::{BrokerId, Monotonic, PartitionId};
 
 use super::context::Context;
 use super::logs::Logs;
@@ -47,12 +47,14 @@ pub(crate) struct Followers {
     truncations: truncate::Truncations,
     /// Replicas that follow no leader for now, because they may be about to change their data directories.
     pub(super) paused: RefCell<BTreeSet<PartitionId>>,
+    /// Added replicas that have not asked for a session yet, and when they may.
+    pub(super) arrived: RefCell<BTreeMap<PartitionId, Monotonic>>,
 }
 
 impl Followers {
     pub(super) fn new(cx: Rc<Context>, dialer: Dialer, replicas: Rc<Replicas>, logs: Rc<Logs>) -> Followers {
-        let (streams, truncations, paused) = Default::default();
-        Followers { cx, dialer, replicas, logs, streams, truncations, paused }
+        let (streams, truncations, paused, arrived) = Default::default();
+        Followers { cx, dialer, replicas, logs, streams, truncations, paused, arrived }
     }
 
     /// The stream on which `leader` replicates a partition; `None`: the address of its broker is not known.

@@ -3,19 +3,35 @@
 //!
 //! *Not here*: the order of the steps, which makes that safe (`server::metadata_core::directories`).
 
-use model::{LeaderEpoch, PartitionId};
+use metadata::image::Image;
+use model::PartitionId;
 
 use super::Assigner;
 use super::close::Gone;
+use crate::limits;
+use crate::message::Paused;
 
 impl Assigner {
-    /// Returns the partition's leader epoch. A replica that leads goes on doing so.
-    pub(crate) async fn pause(&self, id: PartitionId) -> Option<LeaderEpoch> {
+    /// Has the replicas that a reassignment adds wait for the choice of their directories. The shard has had no replica
+    /// of the partitions `ids` so far.
+    pub(super) fn note_arrivals(&self, image: &Image, ids: impl Iterator<Item = PartitionId>) {
+        let is_new = |id: &PartitionId| image.partition(*id).is_some_and(|it| it.is_new_on(self.cx.me));
+        let arrived = &mut *self.followers.arrived.borrow_mut();
+        arrived.retain(|id, _| is_new(id));
+        if self.logs.dirs.all().len() > 1 && image.is_assigned_by_hand() {
+            let from = self.cx.rt.now().after(limits::DIRECTORY_CHOICE_WAIT);
+            arrived.extend(ids.filter(is_new).map(|id| (id, from)));
+        }
+    }
+
+    /// A replica that leads goes on doing so.
+    pub(crate) async fn pause(&self, id: PartitionId) -> Option<Paused> {
         let _one_at_a_time = self.assigning.lock().await;
         let image = self.cx.image();
         self.followers.paused.borrow_mut().insert(id);
         self.followers.follow_on_stream(&image, None, id);
-        Some(image.partition(id)?.leader_epoch)
+        let has_followed = !self.followers.arrived.borrow().contains_key(&id);
+        Some(if has_followed { Paused::In(image.partition(id)?.leader_epoch) } else { Paused::BeforeFollowing })
     }
 
     pub(crate) async fn resume(&self, id: PartitionId) {
@@ -24,6 +40,7 @@ impl Assigner {
         let Some(topic) = self.cx.image().topic(id.topic_id).cloned() else { return };
         let place = self.logs.dirs.place_of(id);
         if self.replicas.table().get(id).is_some_and(|replica| !place.is_ok_and(|dir| dir.holds(replica))) {
+            self.followers.arrived.borrow_mut().remove(&id);
             self.close(&topic, id, Gone::Moved).await;
         }
         self.assign(topic, id).await;

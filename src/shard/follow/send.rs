@@ -72,6 +72,11 @@ impl Followers {
                 let Some(replica) = table.get_mut(id) else { continue };
                 let is_ours = !replica.is_truncating && replica.log.is_offline().is_none();
                 if let Some(following) = follower_on(&mut replica.role, stream).filter(|_| is_ours) {
+                    if self.arrived.borrow().get(&id).is_some_and(|from| self.cx.rt.now() < *from) {
+                        stream.open_later(id, self.cx.rt.now());
+                        continue;
+                    }
+                    self.arrived.borrow_mut().remove(&id);
                     let reassigned_epoch = self.cx.image().partition(id).map(|partition| partition.reassigned_epoch);
                     following.end_session();
                     match following.follower.open(replica.log.epochs(), reassigned_epoch.unwrap_or_default()) {

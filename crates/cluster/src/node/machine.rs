@@ -260,8 +260,9 @@ impl Machine {
             quorum: &|| self.quorum(now),
             builds: &self.builds,
         };
-        let Decision { outcome, mut changes } = decide(request, &inputs);
-        changes.extend(hold_balancer(&self.proposed, request, &outcome));
+        let Decision { outcome, changes } = decide(request, &inputs);
+        // The hold comes first: a broker that gets a replica must know whether an operator has assigned it.
+        let changes = Vec::from_iter(hold_balancer(&self.proposed, request, &outcome).into_iter().chain(changes));
         if must_hand_over(&outcome) {
             self.transfer_leadership("this broker is about to lose its vote", now);
         }

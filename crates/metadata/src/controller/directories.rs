@@ -86,12 +86,14 @@ pub fn hand_over_replicas(
     Decision { outcome: Ok(()), changes: changes(changed.collect(), Reason::DiskFails) }
 }
 
-/// Whether all other synchronous replicas are in sync, and are enough for acks=-1.
+/// Whether the broker's replica is still on its first copy, or else all other synchronous replicas are in sync, and are
+/// enough for acks=-1.
 pub fn can_do_without(partition: &Partition, broker: BrokerId, min_insync_replicas: usize) -> bool {
     let established = partition.established();
     let mut others = established.iter().filter(|other| **other != broker);
     let has_enough = others.clone().count() >= min_insync_replicas && partition.replicas.contains(&broker);
-    has_enough && partition.leader.is_some() && !partition.is_moving() && others.all(|it| partition.isr.contains(it))
+    let is_spare = has_enough && !partition.is_moving() && others.all(|it| partition.isr.contains(it));
+    partition.leader.is_some() && (is_spare || partition.is_new_on(broker) && partition.is_behind_on(broker))
 }
 
 /// Takes a replica out of the ISR if the partition [`can_do_without`] it. A new leader epoch begins, so that nothing

@@ -19,7 +19,7 @@ impl Image {
     }
 
     /// Whether an operator has assigned replicas since the last broker was added, and since the balancer's mode was set.
-    pub(crate) fn is_assigned_by_hand(&self) -> bool {
+    pub fn is_assigned_by_hand(&self) -> bool {
         self.is_assigned_by_hand
     }
 
