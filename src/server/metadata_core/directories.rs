@@ -18,6 +18,7 @@ mod open;
 mod place;
 mod purge;
 mod recover;
+mod refill;
 mod settle;
 mod spread;
 mod watch;
@@ -67,13 +68,16 @@ struct Directory {
     failure: OnceCell<String>,
     /// As of the last look.
     usage: Cell<limit::Usage>,
+    /// Whether it began empty, and has yet to hold all its replicas.
+    is_refilling: Cell<bool>,
     metrics: Arc<DirectoryMetrics>,
 }
 
 impl Directory {
     fn new(path: PathBuf, data_dir: Option<DataDir>) -> Directory {
         let metrics = Arc::new(DirectoryMetrics { path: path.display().to_string(), ..DirectoryMetrics::default() });
-        Directory { path, data_dir, failure: OnceCell::new(), usage: Cell::default(), metrics }
+        let (failure, usage, is_refilling) = Default::default();
+        Directory { path, data_dir, failure, usage, is_refilling, metrics }
     }
 
     fn id(&self) -> Option<Uuid> {

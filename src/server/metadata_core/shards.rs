@@ -38,6 +38,7 @@ pub(super) async fn begin(
     }
     let image = node.image();
     directories.settle(&image, &missing, &mut recovered).await?;
+    directories.note_refills(&recovered).await;
     begin_shards(setup, mesh, &image, &mut recovered).await?;
     for Recovered { data_dir, loaded, replayed, .. } in recovered {
         let generations = (loaded.generation, replayed.generation);

@@ -2,7 +2,8 @@
 //! their leaders to.
 //!
 //! *Invariants*: only a leader raises a log start, never above its high watermark, and only if the topic's
-//! `cleanup.policy` contains `delete`. The topic of committed offsets is neither refused nor deleted from.
+//! `cleanup.policy` contains `delete`. The topic of committed offsets is neither refused nor deleted from. Only a replica
+//! that is in sync, and not being added, has records deleted: both its broker and the leader check that.
 //! *Not here*: when a disk is at its limit, and which segments are the oldest of all shards (the metadata core).
 //! *Why* an in-sync follower has its leader refuse, and does not leave the ISR: the disks of a cluster usually fill
 //! alike, so its partitions would lose their redundancy and then refuse all the same.
@@ -34,6 +35,12 @@ impl Replicas {
         self.cx.view.topic_config(id.topic_id).is_some_and(|config| config.is_deleted) && !self.keeps_offsets(id)
     }
 
+    /// Whether the partition relies on a broker's replica. Any other must pause, and not cost the partition its records.
+    fn is_needed(&self, id: PartitionId, broker: BrokerId) -> bool {
+        let is_needed = |it: &Partition| it.isr.contains(&broker) && !it.adding.contains(&broker);
+        self.cx.view.borrow_image().partition(id).is_some_and(is_needed)
+    }
+
     /// Whether a follower may stop copying while its disk is at its limit, because no producer waits for it.
     pub(crate) fn may_pause(&self, id: PartitionId) -> bool {
         let is_in_sync = self.cx.view.borrow_image().partition(id).is_some_and(|it| it.isr.contains(&self.cx.me));
@@ -57,10 +64,8 @@ impl Replicas {
             Role::Leader(leading) => leading.leader.serves(),
             Role::Follower(following) => following.stream.as_ref().is_some_and(|stream| stream.hears_of_full_disks()),
         };
-        // No producer waits for a new or an asynchronous replica. It must pause, and not cost the partition its records.
-        let is_optional = |it: &Partition| it.adding.contains(&self.cx.me) || it.asynchronous.contains(&self.cx.me);
-        let can_pause = self.cx.view.borrow_image().partition(id).is_some_and(is_optional);
-        match table.get_mut(id).filter(reaches_leader).filter(|_| self.may_delete(id) && !can_pause) {
+        match table.get_mut(id).filter(reaches_leader).filter(|_| self.may_delete(id) && self.is_needed(id, self.cx.me))
+        {
             Some(replica) => replica.log.oldest_segments(replica.role.offsets().high_watermark().0, bytes),
             None => Some(Vec::new()),
         }
@@ -103,7 +108,7 @@ impl Replicas {
             Remedy::Refuse if leading.leader.replica_status().waits_for(follower) => {
                 leading.follower_full_until = now.after(REFUSAL_LASTS)
             }
-            Remedy::DeleteBelow(offset) if leading.streams.iter().any(|stream| stream.broker == follower) => {
+            Remedy::DeleteBelow(offset) if self.is_needed(replica.id, follower) => {
                 return self.delete_as_leader(replica, offset, effects);
             }
             Remedy::Refuse | Remedy::DeleteBelow(_) => return,

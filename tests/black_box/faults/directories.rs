@@ -1,17 +1,18 @@
-//! A standalone broker with several data directories, which are added, missing or empty at a start.
+//! Data directories that are added, missing, empty or swapped, and the directories that an operator chooses for replicas.
 
 use std::fs;
 
 use kafka_protocol::messages::ElectLeadersRequest;
 
 use crate::support::broker::{Broker, Options};
-use crate::support::cluster::LIMIT;
+use crate::support::cluster::{Cluster, LIMIT};
 use crate::support::commits::commit;
 use crate::support::eventually;
 use crate::support::page::Page;
-use crate::support::wire::{SET, TOPIC, Wire, batch};
+use crate::support::wire::{BROKER, SET, TOPIC, Wire, batch};
 
 const PARTITIONS: i32 = 4;
+const META: &str = "meta.properties";
 
 /// Produces a record to each partition. Returns their offsets; `None` for an error.
 fn produce(broker: &Broker, topic: &str) -> Vec<Option<i64>> {
@@ -120,4 +121,71 @@ fn an_unclean_election_gives_up_the_replicas_of_a_replaced_disk_also_in_internal
         broker.kill();
         broker.launch();
     }
+}
+
+#[test]
+fn a_broker_ends_when_its_metadata_is_swapped_and_writes_only_to_the_directory_that_it_opened() {
+    let mut broker = Broker::start_with(Options::default().shards(2));
+    let (path, mut wire) = (broker.data_dir(), broker.connect());
+    let (away, other) = (path.with_file_name("away"), path.with_file_name("other"));
+    assert_eq!(wire.create_topic("t", PARTITIONS, 1).error_code, 0);
+    // It has the same ids, as a copy would.
+    fs::create_dir(&other).and_then(|()| fs::copy(path.join(META), other.join(META))).expect("ours");
+
+    fs::rename(&path, &away).and_then(|()| fs::rename(&other, &path)).expect("ours");
+    // Each partition's first record creates files.
+    let mut is_acknowledged =
+        |index| wire.try_produce("t", index, -1, batch(&[b"v"])).is_some_and(|it| it.error_code == 0);
+    let acknowledged = (0..PARTITIONS).take_while(|index| is_acknowledged(*index)).count();
+    assert!(!broker.wait(LIMIT).success());
+    broker.await_logged("was unmounted, emptied or replaced while the broker ran");
+    assert_eq!(fs::read_dir(&path).expect("ours").count(), 1, "the other directory is untouched");
+
+    fs::remove_dir_all(&path).and_then(|()| fs::rename(&away, &path)).expect("ours");
+    broker.launch();
+    assert_eq!(produce(&broker, "t")[..acknowledged], vec![Some(1); acknowledged]);
+}
+
+#[test]
+fn an_added_replica_goes_to_the_directory_that_is_named_after_its_move_has_begun() {
+    const REPLICA_NOT_AVAILABLE: i16 = 9;
+    let mut cluster = Cluster::new(3, &Options::with(&["balance.mode=off"]));
+    let (first, second) = (cluster[3].data_dir(), cluster[3].second_dir());
+    // The first then gets a replica only if it is named.
+    cluster[3].set_log_dirs(&[&second]);
+    let cluster = cluster.started();
+    cluster[3].await_further_dirs();
+    let holds = |dir, topic: &str| cluster[3].log_dir(dir).replicas.contains(&(topic.to_owned(), 0));
+    let choose_first = |topic: &str| {
+        let ask = || Some(cluster[3].move_replica(topic, 0, &first)).filter(|code| *code != REPLICA_NOT_AVAILABLE);
+        assert_eq!(eventually(LIMIT, "the broker has the replica", ask), 0, "{topic}");
+    };
+    let await_in_first = |topic: &str| {
+        eventually(LIMIT, "the replica has moved", || holds(&first, topic).then_some(()));
+        cluster.await_reassigned(3);
+        assert!(cluster[3].partition_dir(topic, 0).exists() && !second.join(format!("partitions/{topic}-0")).exists());
+    };
+
+    // It would be in sync at once, and as the only replica it could never move again.
+    cluster[1].connect().create_topic_on("small", &[1], &[]);
+    cluster.produce(1, "small", 0, -1, b"value");
+    cluster.reassign(1, "small", 0, &[3]);
+    eventually(LIMIT, "the replica is open", || holds(&second, "small").then_some(()));
+    choose_first("small");
+    await_in_first("small");
+    assert_eq!(cluster[3].connect().produce("small", 0, -1, batch(&[b"value"])).base_offset, 1);
+
+    let limit_copies = |rate| {
+        let name = "replica.catch.up.bytes.per.second.max";
+        assert_eq!(cluster[1].connect().alter_config((BROKER, ""), SET, name, rate).0, 0);
+    };
+    cluster[1].connect().create_topic_on("large", &[1, 2], &[("segment.bytes", "1048576")]);
+    (0..80).for_each(|_| cluster.produce(1, "large", 0, -1, &vec![7; 250_000]));
+    limit_copies("500000");
+    cluster.reassign(1, "large", 0, &[1, 3]);
+    eventually(LIMIT, "the copy has begun", || second.join("partitions/large-0").exists().then_some(()));
+    choose_first("large");
+    cluster[3].await_logged("large-0 moves to");
+    limit_copies("1000000000");
+    await_in_first("large");
 }

@@ -36,7 +36,7 @@ fn a_move_to_a_disk_at_its_limit_waits_and_deletes_nothing() {
         Options::with(&["log.dir.usage.max.percent=50", "log.dir.usage.policy=delete-oldest", "balance.mode=off"]);
     let mut cluster = Cluster::build(&[1; 3], |node| images[node as usize - 1].hold(options.clone())).started();
     cluster[1].await_further_dirs();
-    cluster[1].connect().create_topic_on("t", &[1, 2], &[SEGMENTS]);
+    cluster[1].connect().create_topic_on("t", &[1, 2], &[SEGMENTS, ("retention.ms", "-1")]);
     (0..RECORDS).for_each(|_| cluster.produce(1, "t", 0, -1, &VALUE));
     // A copy at full speed would end between two looks at the disk.
     assert_eq!(
@@ -49,6 +49,55 @@ fn a_move_to_a_disk_at_its_limit_waits_and_deletes_nothing() {
         page.run("What is being moved?").contains("space on broker 3").then_some(())
     });
     assert_eq!(offsets(&cluster.bootstrap(), "t", 0), (0, RECORDS));
+    cluster.kill(&NODES);
+}
+
+#[test]
+#[ignore = "needs mounts"]
+fn no_records_are_deleted_for_a_replica_that_is_behind_or_a_disk_that_is_refilled() {
+    const RECORDS: i64 = 400;
+    let images = [4 * DISK_BYTES, 4 * DISK_BYTES, DISK_BYTES].map(Image::mounted);
+    let options = Options::with(&[
+        "log.dir.usage.max.percent=50",
+        "log.dir.usage.policy=delete-oldest",
+        "log.retention.ms=-1",
+        "balance.mode=off",
+        // A copy at full speed would end between two looks at the disk.
+        "replica.catch.up.bytes.per.second.max=15000000",
+    ]);
+    let mut cluster = Cluster::build(&[1; 3], |node| images[node as usize - 1].hold(options.clone())).started();
+    let (dir, marker) = (cluster[3].data_dir(), cluster[3].data_dir().join("refilling"));
+    let await_refusal = |cluster: &Cluster| {
+        eventually(2 * LIMIT, "the copy stops", || (cluster[3].log_dir_metric("refusing", &dir) == 1.0).then_some(()));
+    };
+    let bounds = |cluster: &Cluster| ["small", "large"].map(|topic| offsets(&cluster[1].bootstrap(), topic, 0));
+    for topic in ["small", "large"] {
+        cluster[1].connect().create_topic_on(topic, &NODES, &[SEGMENTS]);
+        cluster.produce(1, topic, 0, -1, &VALUE);
+    }
+    assert!(cluster[3].stop(LIMIT).success());
+    (1..RECORDS).for_each(|_| cluster.produce(1, "large", 0, -1, &VALUE));
+    cluster[3].launch_only();
+    cluster[3].await_logged("deleting the oldest segments");
+    await_refusal(&cluster);
+    assert_eq!((bounds(&cluster), marker.exists()), ([(0, 1), (0, RECORDS)], false));
+
+    // On an empty disk, the small replica is in sync long before the large one reaches the limit.
+    cluster.wipe(3);
+    (1..12).for_each(|_| cluster.produce(1, "small", 0, -1, &VALUE));
+    cluster[3].launch_only();
+    cluster[3].await_logged("no records are deleted for it");
+    await_refusal(&cluster);
+    assert_eq!((bounds(&cluster), marker.exists()), ([(0, 12), (0, RECORDS)], true));
+
+    let refusals = |cluster: &Cluster| cluster[3].log().matches("no records are deleted for it").count();
+    cluster[3].kill();
+    let before = refusals(&cluster);
+    cluster[3].launch_only();
+    eventually(LIMIT, "it remembers that it began empty", || (refusals(&cluster) > before).then_some(()));
+    cluster.reassign(1, "large", 0, &[1, 2]);
+    eventually(2 * LIMIT, "the disk holds all its replicas", || (!marker.exists()).then_some(()));
+    assert_eq!(bounds(&cluster), [(0, 12), (0, RECORDS)]);
     cluster.kill(&NODES);
 }
 

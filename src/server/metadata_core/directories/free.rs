@@ -39,7 +39,7 @@ impl Directories {
                 }
             }
             let before = std::mem::take(&mut chosen);
-            for dirs in by_device.values() {
+            for dirs in by_device.values().filter(|dirs| !dirs.iter().any(|dir| dir.is_refilling.get())) {
                 let Some(limit) = self.limit().filter(|limit| limit.deletes) else { break };
                 for (segment, id) in self.delete_oldest(&mesh, dirs, limit).await.unwrap_or_default() {
                     if segment.newest_ms.is_some() && before.get(&id) < Some(&segment.end_offset) {

@@ -93,10 +93,10 @@ impl Directories {
 }
 
 impl Directory {
-    /// As of the last look.
+    /// As of the last look. A disk that is being refilled may be the wrong one, and must not cost the others anything.
     fn needs_space(&self) -> bool {
         let is_nearly_full = self.metrics.free.get() < self.metrics.size.get() / FREE_PART_MIN;
-        self.working().is_some() && (is_nearly_full || self.usage.get() > Usage::Low)
+        self.working().is_some() && !self.is_refilling.get() && (is_nearly_full || self.usage.get() > Usage::Low)
     }
 }
 

@@ -6,12 +6,11 @@
 //! called.
 
 use std::rc::Rc;
-use std::time::Duration;
 
 use config::running::Running;
 use futures_lite::future::or;
 use model::ShardId;
-use storage::data_dir::{DataDir, DataDirError, identity_of};
+use storage::data_dir::{DataDir, DataDirError};
 use storage::disk::Space;
 
 use super::limit::{self, Limit, Usage};
@@ -19,9 +18,6 @@ use super::{Directories, Directory};
 use crate::limits;
 use crate::mesh::Mesh;
 use crate::message::{CheckDirectories, Core, DirectoryState};
-
-/// The pause between two looks that serve only the metrics.
-const METRICS_INTERVAL: Duration = Duration::from_secs(10);
 
 impl Directories {
     /// Takes a first look, and starts the tasks. They run until the shards stop.
@@ -40,35 +36,45 @@ impl Directories {
     }
 
     async fn look_regularly(self: Rc<Self>) {
-        let (rt, mut limit) = (&self.world.rt, self.limit());
-        let mut looked = rt.now();
         while !self.setup.stop.is_raised() {
-            rt.sleep(limits::DISK_CHECK_INTERVAL).await;
-            let before = std::mem::replace(&mut limit, self.limit());
-            let may_purge = self.node.image().hidden_topics().next().is_some();
-            if self.all.len() > 1
-                || limit.or(before).is_some()
-                || may_purge
-                || rt.now().since(looked) >= METRICS_INTERVAL
-            {
-                self.look(limit).await;
-                looked = rt.now();
-            }
+            self.world.rt.sleep(limits::DISK_CHECK_INTERVAL).await;
+            self.look(self.limit()).await;
         }
     }
 
     async fn look(&self, limit: Option<Limit>) {
         for (index, dir) in self.all.iter().enumerate() {
             let Some(data_dir) = dir.working() else { continue };
-            if index > 0
-                && let Err(reason) = is_still_there(data_dir).await
+            self.check_in_place(dir, data_dir, index == 0).await;
+            if dir.working().is_some()
+                && let Ok(space) = data_dir.disk().space(&dir.path).await
             {
-                dir.fail(&reason);
-            } else if let Ok(space) = data_dir.disk().space(&dir.path).await {
                 dir.on_space(space, limit);
+                if limit.is_none_or(|limit| limit::used_bytes(space) < limit.bytes(space)) {
+                    self.end_refill_if_complete(dir, data_dir).await;
+                }
             }
         }
         self.looked.beat();
+    }
+
+    /// Gives up a directory that the next start would not find, or whose file system has shut down. Until then, all
+    /// writes go to the directory that was opened, so it does not matter how soon this notices.
+    async fn check_in_place(&self, dir: &Directory, data_dir: &DataDir, holds_metadata: bool) {
+        match data_dir.is_in_place().await {
+            Ok(true) => {}
+            Ok(false) if holds_metadata => self.world.rt.die(&format!(
+                "data directory {} was unmounted, emptied or replaced while the broker ran. The broker has written \
+                 only to the directory that was there at its start. Put the right one in place, and start the broker \
+                 again; see docs/disks.md",
+                dir.path.display()
+            )),
+            Ok(false) => dir.fail("it was unmounted, emptied or replaced"),
+            // A read that fails may work again, and is not worth the whole broker.
+            Err(_) if holds_metadata => {}
+            Err(DataDirError::Disk(error)) if error.is_shortage() => {}
+            Err(error) => dir.fail(&error.to_string()),
+        }
     }
 
     async fn tell_regularly(self: Rc<Self>, mesh: Mesh, shard: ShardId) {
@@ -111,6 +117,11 @@ impl Directory {
             Usage::High => {
                 tracing::warn!("{state}: it is near its limit, and other directories get new replicas first")
             }
+            Usage::Deleting | Usage::Refusing if limit.deletes && self.is_refilling.get() => tracing::error!(
+                "{state}: it began empty and has never held all its replicas below the limit, so no records are deleted \
+                 for it{}. Check that the right disk is mounted; see docs/disks.md",
+                if usage == Usage::Refusing { ", copying stops, and its partitions refuse producers" } else { "" }
+            ),
             Usage::Deleting => tracing::warn!("{state}: deleting the oldest segments until it is at {low} %"),
             Usage::Refusing if limit.deletes => tracing::error!(
                 "{state}: deleting old segments does not free enough, so its partitions refuse producers until it is \
@@ -121,16 +132,5 @@ impl Directory {
                  or topics, move replicas, or add space"
             ),
         }
-    }
-}
-
-/// Notices a directory that was unmounted or emptied, or whose file system has shut down. Writes to its open files may
-/// still succeed.
-async fn is_still_there(dir: &DataDir) -> Result<(), String> {
-    match identity_of(dir.disk(), dir.path()).await {
-        Ok(Some(found)) if found == *dir.identity() => Ok(()),
-        Ok(_) => Err("it was unmounted, emptied or replaced".into()),
-        Err(DataDirError::Disk(error)) if error.is_shortage() => Ok(()),
-        Err(error) => Err(error.to_string()),
     }
 }
