@@ -150,6 +150,9 @@ impl Running<'_> {
                 config.assign(name, value);
             }
         }
+        if self.started_with.injected.own_retention_defaults {
+            return config;
+        }
         for Disagreement { name, in_force, .. } in self.disagreements() {
             if let Ok(value) = broker::check(name, &in_force) {
                 config.assign(name, value);
@@ -177,8 +180,7 @@ impl Running<'_> {
         let configured = configured.or_else(|| self.started_with.configured(name).map(str::to_owned));
         let configured = configured.map(|value| (Source::StaticBroker, value));
         let default = setting.default.map(|value| (Source::Default, value.to_owned()));
-        let safer = self.safer_than_own(name).filter(|_| !self.started_with.injected.own_retention_defaults);
-        let safer = safer.map(|value| (Source::StaticBroker, value));
+        let safer = self.safer_than_own(name).map(|value| (Source::StaticBroker, value));
         let all = safer.into_iter().chain(self.changes(name)).chain(configured).chain(default);
         all.map(|(source, value)| Synonym { name, value, source }).collect()
     }

@@ -52,6 +52,8 @@ pub struct InjectedFaults {
     pub own_retention_defaults: bool,
     /// A raft voter forgets its vote.
     pub vote_twice: bool,
+    /// A raft voter whose directory was restored from a copy votes and campaigns as if it had forgotten nothing.
+    pub vote_after_restore: bool,
     /// A raft voter sends messages before the entries or votes that they acknowledge are durable.
     pub send_before_flush: bool,
     /// A broker whose disk does not work keeps its leaderships.

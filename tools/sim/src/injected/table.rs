@@ -304,6 +304,12 @@ pub(crate) const BUGS: &[Bug] = &[
         checkers: &[crate::check::Checker::Retention, InSync, EnoughCopies],
     },
     Bug {
+        name: "vote-after-restore",
+        inject: |faults| faults.broker.vote_after_restore = true,
+        aim: Aim { features: &[Cluster, CarelessOperator], strikes: &[Reset], tune: restoring_a_voter },
+        checkers: &[OneHistory, NothingLost, OneValue],
+    },
+    Bug {
         name: "elect-without-asking",
         inject: |faults| faults.broker.elect_without_asking = true,
         aim: Aim { features: &[Cluster, Sites, CarelessOperator], strikes: &[Reset], tune: failing_over },

@@ -160,6 +160,10 @@ pub(super) fn with_changing_leaders(mix: &mut Mix) {
     (mix.strike_pause_ms, mix.down_ms_max, mix.records.partitions) = (1_500, 200, 3);
 }
 
+pub(super) fn restoring_a_voter(mix: &mut Mix) {
+    (mix.slips, mix.faults_ms, mix.audit_pause_ms) = (vec![Slip::RestoredVoter], 4_000, 1_000);
+}
+
 /// The east is lost soon, and only the west's asynchronous replicas are left.
 pub(super) fn failing_over(mix: &mut Mix) {
     (mix.slips, mix.faults_ms, mix.distance_ms) = (vec![Slip::Failover], 4_000, 1);

@@ -124,7 +124,9 @@ impl Operator<'_> {
         let begin = |it: &Self| {
             let disk = it.run.world.disk(it.machine(survivor)).clone();
             let (identity, lost) = (replicas::identity(&disk), lost.iter().copied().map(BrokerId).collect());
-            it.console.begin(async move |_| recover(Disk::Sim(disk), identity.context("no metadata")?, lost).await)
+            it.console.begin(async move |console| {
+                recover(Disk::Sim(disk), identity.context("no metadata")?, lost, console.rt.random_u64()).await
+            })
         };
         if self.run.world.chance(2) {
             begin(self);
@@ -163,9 +165,14 @@ impl Operator<'_> {
     }
 }
 
-async fn recover(disk: Disk, identity: cluster::raft_log::Identity, lost: BTreeSet<BrokerId>) -> Result<()> {
+async fn recover(
+    disk: Disk,
+    identity: cluster::raft_log::Identity,
+    lost: BTreeSet<BrokerId>,
+    history_id: u64,
+) -> Result<()> {
     let dir = Path::new(METADATA_DIR);
     let survivor = Survivor::read(&disk, dir, &identity).await?;
     let recovered = survivor.image.recovered(survivor.member.raft_id, &lost).map_err(anyhow::Error::msg)?;
-    Ok(survivor.write(&disk, dir, &identity, &recovered).await?)
+    Ok(survivor.write(&disk, dir, &identity, &recovered.with_history_id(history_id)).await?)
 }

@@ -123,6 +123,9 @@ impl Machine {
         if self.conflicts_with(message.from) {
             return false;
         }
+        if self.rules.injected.vote_after_restore {
+            return true;
+        }
         let candidate = EntryId { term: message.log_term, index: message.index };
         match message.get_msg_type() {
             // Raft refuses such a candidate itself, and the refusal tells it the term.
