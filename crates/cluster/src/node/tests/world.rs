@@ -186,6 +186,6 @@ pub(super) fn created(reply: &Reply) -> Result<(), String> {
 /// entries increment).
 pub(super) fn content(image: &Image) -> Vec<u8> {
     let plain = image.with_controller(None);
-    let level = Image::skip(&plain, 1_000_000);
+    let level = Image::skip(&plain, 1 << 40);
     level.to_bytes()
 }

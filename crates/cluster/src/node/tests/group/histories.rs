@@ -4,11 +4,13 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use metadata::image::History;
+use model::level;
 use storage::disk::sim_block_on;
 
 use super::*;
 use crate::peer::hello::{Dismissal, Refusal};
 use crate::peer::standing::{EntryId, Standing};
+use crate::peer::supported::Supported;
 use crate::raft_log::recovery::Survivor;
 
 /// Longer than any election.
@@ -21,7 +23,11 @@ impl Group {
     fn stopped(seed: u64) -> Group {
         let mut group = Group::new(seed, 1_000);
         let leader = group.elect();
-        group.join(leader, 0);
+        for broker in 0..3 {
+            group.members[leader].node.as_ref().unwrap().check_level(BrokerId(broker), &Supported::OURS).unwrap();
+            group.join(leader, broker);
+        }
+        group.run_until(|group| group.image(leader).level() >= level::HISTORIES);
         group.create(leader, "shared");
         group.run_until(Group::all_alike);
         for member in 0..3 {
@@ -161,10 +167,10 @@ fn a_copy_that_is_not_recognised_elects_nobody_who_lacks_what_a_running_member_h
 /// Both controllers have the same term, and the second one's log is shorter, as long, or longer.
 #[test]
 fn a_member_whose_metadata_has_diverged_stops_and_the_majority_goes_on() {
-    for later in [&["x"][..], &["x", "y"], &["x", "y", "z"]] {
+    for later in [&["w", "x"][..], &["w", "x", "y"], &["w", "x", "y", "z"]] {
         let mut group = Group::stopped(3);
         let copy = without_mark(group.files(0));
-        group.create_with([0, 1], &["first", "second"]);
+        group.create_with([0, 1], &["first", "second", "third"]);
         group.restore(0, &copy);
         group.create_with([0, 2], later);
         (0..3).for_each(|member| group.start(member));
