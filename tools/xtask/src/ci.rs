@@ -1,23 +1,27 @@
-//! The CI gate: its steps, in order, each named and timed.
+//! The CI gate: its steps, each named and timed.
 //!
-//! Invariants: a failing step ends the gate; every test of the workspace belongs to exactly one step; a test that did
-//!   not run is counted and printed as skipped, with the reason.
+//! Invariants: every step runs, whatever has failed before it; every test of the workspace belongs to exactly one step;
+//!   a test that did not run is counted and printed as skipped, with the reason.
 //! Not here: what a step does beyond calling cargo (see `tidy`, `project::install`, `search`).
-//! Why one list: the gate is the same on a developer's machine and in CI. Black-box tests are a separate step because
-//!   they need third-party clients; the gate prints their count last.
+//! Why two lanes: tests with real brokers mostly wait. The steps that only compute run meanwhile, on the processor time
+//!   that those leave.
 
-mod needs;
+pub(crate) mod needs;
+pub(crate) mod programs;
+pub(crate) mod report;
 mod scripts;
 mod tally;
 
-use std::process::Command;
-use std::time::{Duration, Instant};
+use std::collections::BTreeSet;
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use clap::{Args, ValueEnum};
 pub(crate) use needs::Need;
-use project::command::{cargo, command, gate_cargo, run as run_command, watched_for};
+use programs::Program;
+use project::command::{cargo, command, gate_cargo, run as run_command, watched, watched_for};
 use project::{install, workspace};
+use report::{Failures, Outcome};
 use tally::Skip;
 pub(crate) use tally::Tally;
 
@@ -29,11 +33,14 @@ pub(crate) struct Options {
     /// Run only this step (may be repeated).
     #[arg(long, value_name = "STEP")]
     only: Vec<Step>,
+    /// Run only the steps and tests that have failed since the last whole run.
+    #[arg(long, conflicts_with = "only")]
+    failed: bool,
 }
 
 /// One step of the gate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Step {
+pub(crate) enum Step {
     /// Install Debian packages, jars and Python clients.
     Tools,
     /// Check the formatting with rustfmt.
@@ -44,6 +51,8 @@ enum Step {
     Clippy,
     /// Check the types of the status page's script and of the benchmarks' Java clients, and lint them.
     Scripts,
+    /// Build the programs and the tests that use them.
+    Build,
     /// Run unit tests and the examples in the docs.
     Test,
     /// Check that the docs build without a warning.
@@ -58,74 +67,74 @@ enum Step {
     Fuzz,
 }
 
-const ALL: [Step; 11] = [
-    Step::Fmt,
-    Step::Tidy,
-    Step::Tools,
-    Step::Scripts,
-    Step::Clippy,
-    Step::Test,
-    Step::Doc,
-    Step::BlackBox,
-    Step::Librdkafka,
-    Step::Sim,
-    Step::Fuzz,
-];
-
-/// Number of black-box tests that run in parallel. It may exceed the number of cores, because the tests mostly wait.
-const TESTS_AT_ONCE: usize = 3;
+const FIRST: [Step; 6] = [Step::Fmt, Step::Tidy, Step::Tools, Step::Scripts, Step::Build, Step::Test];
+const WAITING: [Step; 3] = [Step::BlackBox, Step::Librdkafka, Step::Fuzz];
+/// The simulator comes last, because it does not hold cargo's lock while it runs.
+const COMPUTING: [Step; 3] = [Step::Clippy, Step::Doc, Step::Sim];
 
 /// Runs the gate, or only the requested steps.
 pub(crate) fn run(options: &Options) -> Result<()> {
-    let mut done = Vec::new();
-    let mut outcome = Ok(());
-    for step in ALL.into_iter().filter(|step| options.only.is_empty() || options.only.contains(step)) {
-        println!("\n== {}", name(step));
-        let (started, mut tally) = (Instant::now(), Tally::default());
-        outcome = execute(step, &mut tally).map_err(|error| error.context(format!("the step {} failed", name(step))));
-        let time = started.elapsed();
-        println!("== {}: {} in {}", name(step), if outcome.is_ok() { "ok" } else { "FAILED" }, seconds(time));
-        done.push((step, time, tally));
-        if outcome.is_err() {
-            break;
-        }
+    let mut failures = Failures::of_last_runs();
+    ensure!(!options.failed || !failures.is_empty(), "no failure is on record");
+    let wanted = |steps: &[Step]| -> Vec<Step> {
+        let is_wanted = |step: &Step| match options.failed {
+            true => failures.of(&name(*step)).is_some(),
+            false => options.only.is_empty() || options.only.contains(step),
+        };
+        steps.iter().copied().filter(is_wanted).collect()
+    };
+    let here = |step| {
+        let tests = failures.of(&name(step)).filter(|tests| options.failed && !tests.is_empty());
+        Outcome::of(name(step), |tally| execute(step, tests, tally))
+    };
+    let (started, waiting) = (std::time::Instant::now(), wanted(&WAITING));
+    let mut done: Vec<Outcome> = wanted(&FIRST).into_iter().map(here).collect();
+    let computing = wanted(&COMPUTING);
+    if waiting.is_empty() {
+        done.extend(computing.into_iter().map(here));
+    } else {
+        std::thread::scope(|scope| {
+            let beside = scope.spawn(|| computing.into_iter().map(in_idle_time).collect::<Vec<_>>());
+            done.extend(waiting.into_iter().map(here));
+            done.extend(beside.join().expect("the lane does not panic"));
+        });
     }
-    report(&done);
-    outcome
+    failures.update(&done)?;
+    report::conclude(&done, started.elapsed(), "cargo xtask ci --failed runs only those again")
 }
 
-fn report(done: &[(Step, Duration, Tally)]) {
-    println!();
-    for Skip { test, reason } in done.iter().flat_map(|(_, _, tally)| &tally.skips) {
-        println!("skipped {test}: {reason}");
-    }
-    for (step, time, tally) in done {
-        let tests = if *tally == Tally::default() { String::new() } else { format!("   {tally}") };
-        println!("{:<10} {:>8}{tests}", name(*step), seconds(*time));
-    }
-    println!("{:<10} {:>8}", "all", seconds(done.iter().map(|(_, time, _)| *time).sum()));
-    if let Some((_, _, tally)) = done.iter().find(|(step, ..)| *step == Step::BlackBox) {
-        println!("{tally}");
-    }
+/// Runs a step in a process that gets only idle processor time, and prints its output in one piece.
+fn in_idle_time(step: Step) -> Outcome {
+    Outcome::of(name(step), |_| {
+        let output =
+            command("chrt", ["--idle", "0"]).arg(std::env::current_exe()?).args(["step", &name(step)]).output()?;
+        print!("{}", String::from_utf8_lossy(&[output.stdout, output.stderr].concat()));
+        ensure!(output.status.success(), "see its output above");
+        Ok(())
+    })
 }
 
-fn execute(step: Step, tally: &mut Tally) -> Result<()> {
+/// `tests`: only those with these names.
+pub(crate) fn execute(step: Step, tests: Option<&BTreeSet<String>>, tally: &mut Tally) -> Result<()> {
+    let is_wanted = |test: &str| tests.is_none_or(|tests| tests.contains(test));
     match step {
         Step::Fmt => run_command(&mut cargo(["fmt", "--all", "--check"])),
         Step::Tidy => tidy::run(),
         Step::Tools => install::all(),
         Step::Scripts => scripts::check(),
         Step::Clippy => run_command(gate_cargo("clippy").args(["--quiet", "--all-targets", "--", "-D", "warnings"])),
+        Step::Build => {
+            black_box_programs()?;
+            search::build_with_tests("sim").and(search::build_with_tests("clients")).map(drop)
+        }
         Step::Test => {
-            let tests = |targets: &[&str], packages: &[&str]| {
-                let mut tests = gate_cargo("test");
-                tests.arg("--quiet").args(targets).args(unoptimised(packages));
-                tests
-            };
-            let is_notable = |line: &str| !line.is_empty() && !line.ends_with(" ... ok");
-            run_tests(|| tests(&["--lib"], &["chronik", "cluster", "net", "storage"]), is_notable, tally)?;
-            run_tests(|| tests(&["--bins", "--examples"], &["sim"]), is_notable, tally)?;
-            run_tests(|| tests(&["--doc"], &[]), is_notable, tally)
+            // These are built for this step only, so optimising them would cost more time than it saves.
+            let unoptimised = |package| format!("--config=profile.gate.package.{package}.opt-level=0");
+            let libraries = ["chronik", "cluster", "net", "storage"].map(unoptimised);
+            let mut all = Program::build(gate_cargo("test").arg("--lib").args(libraries))?;
+            all.extend(Program::build(gate_cargo("test").args(["--bins", "--examples"]).arg(unoptimised("sim")))?);
+            let outcome = programs::run_all(&all, is_wanted, tally);
+            run_doc_tests(tally).and(outcome)
         }
         Step::Doc => {
             let mut doc = gate_cargo("doc");
@@ -134,12 +143,7 @@ fn execute(step: Step, tally: &mut Tally) -> Result<()> {
         }
         Step::BlackBox => {
             install::all()?;
-            let tests = || {
-                let mut tests = gate_cargo("test");
-                tests.args(["--test", "*"]).env("RUST_TEST_THREADS", TESTS_AT_ONCE.to_string());
-                tests
-            };
-            run_tests(tests, |_| true, tally)?;
+            programs::run_all(&black_box_programs()?, is_wanted, tally)?;
             ensure!(tally.passed > 0, "no black-box test ran");
             Ok(())
         }
@@ -149,35 +153,16 @@ fn execute(step: Step, tally: &mut Tally) -> Result<()> {
     }
 }
 
-/// Returns cargo arguments that disable optimisation for `packages`. Unit tests and the libraries that they use are
-/// built for one step only, so optimising them costs more time than it saves.
-fn unoptimised(packages: &[&str]) -> impl Iterator<Item = String> {
-    let setting = |package| format!("--config=profile.gate.package.{package}.opt-level=0");
-    packages.iter().map(setting)
+fn black_box_programs() -> Result<Vec<Program>> {
+    Program::build(gate_cargo("test").args(["--test", "*"]))
 }
 
-/// Runs the tests that are not ignored, and then the ignored ones whose needs this machine meets. `cargo_test` selects
-/// the targets.
-fn run_tests(cargo_test: impl Fn() -> Command, of_interest: fn(&str) -> bool, tally: &mut Tally) -> Result<()> {
-    let run = |arguments: &[&str]| {
-        let mut tests = cargo_test();
-        // Only this format gives the reasons of ignored tests.
-        tests.args(["--no-fail-fast", "--", "--format=pretty"]).args(arguments);
-        let (succeeded, lines) = watched_for(&mut tests, of_interest)?;
-        anyhow::Ok((succeeded, Tally::read(&lines)?))
-    };
-    let (mut succeeded, mut first) = run(&[])?;
-    let possible = needs::take_possible(&mut first.skips, Need::probe);
-    tally.add(first);
-    if !possible.is_empty() {
-        let names = possible.iter().map(String::as_str);
-        let (also_succeeded, second) = run(&["--ignored", "--exact"].into_iter().chain(names).collect::<Vec<_>>())?;
-        let ran = second.passed + second.failed;
-        tally.add(second);
-        ensure!(ran == possible.len(), "{ran} of {} tests with special needs ran", possible.len());
-        succeeded &= also_succeeded;
-    }
-    ensure!(succeeded && tally.failed == 0, "{} tests failed, or a test program crashed", tally.failed);
+fn run_doc_tests(tally: &mut Tally) -> Result<()> {
+    let mut tests = gate_cargo("test");
+    tests.args(["--quiet", "--doc", "--no-fail-fast", "--", "--format=pretty"]);
+    let (succeeded, lines) = watched_for(&mut tests, programs::is_notable)?;
+    tally.add(Tally::read(&lines)?);
+    ensure!(succeeded, "examples in the docs have failed");
     Ok(())
 }
 
@@ -190,10 +175,10 @@ fn run_librdkafka(tally: &mut Tally) -> Result<()> {
         return Ok(());
     }
     // Makes sure that cargo has compiled librdkafka, which these tests are linked with.
-    run_command(gate_cargo("test").args(["--quiet", "--test", "*", "--no-run"]))?;
+    black_box_programs()?;
     let mut tests = command(search::build_with_tests("clients")?, ["--quick"]);
     tests.env("CHRONIK_TEST_SERVER", workspace::gate_binary("chronik-server"));
-    let (succeeded, lines) = watched_for(&mut tests, |_| true)?;
+    let (succeeded, lines) = watched(&mut tests)?;
     tally.add(Tally::read(&lines)?);
     ensure!(succeeded, "{} tests failed", tally.failed);
     Ok(())
@@ -203,18 +188,15 @@ fn name(step: Step) -> String {
     step.to_possible_value().expect("no step is hidden").get_name().to_owned()
 }
 
-fn seconds(time: Duration) -> String {
-    format!("{:.1} s", time.as_secs_f64())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn every_step_is_in_the_list_once() {
+    fn every_step_is_in_one_lane_once() {
+        let all = [&FIRST[..], &WAITING, &COMPUTING].concat();
         for step in Step::value_variants() {
-            assert_eq!(ALL.iter().filter(|listed| *listed == step).count(), 1, "{step:?}");
+            assert_eq!(all.iter().filter(|listed| *listed == step).count(), 1, "{step:?}");
         }
     }
 }

@@ -5,6 +5,7 @@
 //! Not here: anything that the broker needs. The product depends on nothing in this package.
 //! Why this package must build in seconds and without C libraries: it installs the prerequisites of everything else.
 
+mod check;
 mod ci;
 mod long_tests;
 mod package;
@@ -34,8 +35,13 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Task {
+    /// Runs what is worth running after every edit: lints, the unit tests that it affects, a few seeds and real brokers.
+    Check,
     /// Runs the whole gate: formatting, lints, house rules, tests, docs, real clients, simulation seeds, fuzzing.
     Ci(ci::Options),
+    /// One step of the gate, for its second lane.
+    #[command(hide = true)]
+    Step { step: ci::Step },
     /// Checks the house rules that no compiler checks: layers, file headers, allow-lists.
     Tidy,
     /// Generates src/api/schemas.rs from Kafka's message schemas.
@@ -119,7 +125,9 @@ struct Forwarded {
 
 fn main() -> std::process::ExitCode {
     let outcome = match Arguments::parse().task {
+        Task::Check => check::run(),
         Task::Ci(options) => ci::run(&options),
+        Task::Step { step } => ci::execute(step, None, &mut ci::Tally::default()),
         Task::Tidy => tidy::run(),
         Task::Schemas => schemas::run(),
         Task::Tools => install::all(),

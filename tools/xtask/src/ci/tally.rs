@@ -3,6 +3,7 @@
 //! Invariants: every test that the harness counts as ignored is listed with its reason.
 
 use std::fmt;
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 
@@ -18,6 +19,12 @@ pub(crate) struct Tally {
     pub passed: usize,
     pub failed: usize,
     pub skips: Vec<Skip>,
+    /// The names of the failed tests.
+    pub failures: Vec<String>,
+    /// Whether tests may have failed that are not among them, as after a crash.
+    pub is_incomplete: bool,
+    /// How long each test took, if the harness says so.
+    pub times: Vec<(Duration, String)>,
 }
 
 impl Tally {
@@ -29,13 +36,21 @@ impl Tally {
         let sum = |word| results.iter().filter_map(|result| count_before(result, word)).sum::<usize>();
         let skips: Vec<Skip> = lines().filter_map(skip).collect();
         ensure!(skips.len() == sum(" ignored"), "{} tests are ignored, {} with a reason", sum(" ignored"), skips.len());
-        Ok(Self { passed: sum(" passed"), failed: sum(" failed"), skips })
+        let verdicts = || lines().filter_map(|line| line.strip_prefix("test ")?.split_once(" ... "));
+        let failed = verdicts().filter(|(_, verdict)| verdict.starts_with("FAILED"));
+        let failures: Vec<String> = failed.map(|(test, _)| test.to_owned()).collect();
+        let times = verdicts().filter_map(|(test, verdict)| Some((time(verdict)?, test.to_owned()))).collect();
+        let is_incomplete = failures.len() != sum(" failed");
+        Ok(Self { passed: sum(" passed"), failed: sum(" failed"), skips, failures, is_incomplete, times })
     }
 
     pub(super) fn add(&mut self, other: Self) {
         self.passed += other.passed;
         self.failed += other.failed;
         self.skips.extend(other.skips);
+        self.failures.extend(other.failures);
+        self.is_incomplete |= other.is_incomplete;
+        self.times.extend(other.times);
     }
 }
 
@@ -48,6 +63,11 @@ impl fmt::Display for Tally {
 fn skip(line: &str) -> Option<Skip> {
     let (test, reason) = line.strip_prefix("test ")?.split_once(" ... ignored, ")?;
     Some(Skip { test: test.to_owned(), reason: reason.to_owned() })
+}
+
+/// Reads `ok <1.5s>`.
+fn time(verdict: &str) -> Option<Duration> {
+    Duration::try_from_secs_f64(verdict.split_once('<')?.1.strip_suffix("s>")?.parse().ok()?).ok()
 }
 
 fn count_before(text: &str, word: &str) -> Option<usize> {
@@ -69,6 +89,16 @@ mod tests {
         let tally = Tally::read(&lines).expect("it is complete");
         assert_eq!(tally.to_string(), "13 passed, 2 failed, 1 skipped");
         assert_eq!(tally.skips, [Skip { test: "a::b".into(), reason: "needs mounts".into() }]);
+    }
+
+    #[test]
+    fn failed_tests_are_named_and_all_are_timed() {
+        let result = "test result: FAILED. 1 passed; 1 failed; 0 ignored";
+        let tally =
+            Tally::read(&["test a ... ok <1.500s>", "test b::c ... FAILED <0.000s>", result]).expect("complete");
+        assert_eq!((tally.failures, tally.is_incomplete), (vec!["b::c".to_owned()], false));
+        assert_eq!(tally.times, [(Duration::from_millis(1500), "a".into()), (Duration::ZERO, "b::c".into())]);
+        assert!(Tally::read(&[result]).expect("it has a result").is_incomplete);
     }
 
     #[test]

@@ -1,0 +1,96 @@
+//! `cargo xtask check`: the part of the gate that is worth running after every edit.
+//!
+//! Invariants: a test program is left out only if it has passed, and neither it nor a file of its package has changed
+//!   since. So an edit runs the unit tests of its crate and of the crates that use it.
+//! Not here: optimised builds, injected faults, fuzzing, most black-box tests: see `ci`.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::{Instant, SystemTime};
+
+use anyhow::{Result, ensure};
+use project::command::{command, gate_cargo, run as run_command};
+use project::{install, workspace};
+
+use crate::ci::programs::{BLACK_BOX, Program};
+use crate::ci::report::{self, Outcome};
+use crate::ci::{self, Step, Tally};
+
+const SEEDS: &str = "1..21";
+
+/// The black-box tests whose names begin like this. They are quick, and together they touch every part of a broker.
+const BLACK_BOX_TESTS: [&str; 8] = [
+    "clients::kcat::",
+    "cluster::incidents::",
+    "cluster::replication::",
+    "configs::",
+    "transactions::only_committed_records",
+    "undelete::",
+    "wire::records::",
+    "wire::sessions::",
+];
+
+pub(crate) fn run() -> Result<()> {
+    let (started, mut programs) = (Instant::now(), Vec::new());
+    let step = |name: &str, run: &mut dyn FnMut(&mut Tally) -> Result<()>| Outcome::of(name.to_owned(), run);
+    let mut done = vec![
+        step("fmt", &mut |tally| ci::execute(Step::Fmt, None, tally)),
+        step("tidy", &mut |tally| ci::execute(Step::Tidy, None, tally)),
+        step("clippy", &mut |_| {
+            run_command(quick_cargo("clippy").args(["--quiet", "--all-targets", "--", "-D", "warnings"]))
+        }),
+        step("build", &mut |_| {
+            install::all()?;
+            programs = Program::build(quick_cargo("test").args(["--lib", "--bins", "--tests"]))?;
+            run_command(quick_cargo("build").args(["--quiet", "--bin", "sim", "--example", "broken-server"]))
+        }),
+    ];
+    if let Some(black_box) = programs.iter().find(|program| program.name == BLACK_BOX) {
+        done.extend([
+            step("test", &mut |tally| run_changed(&programs, tally)),
+            step("sim", &mut |_| run_command(&mut command(workspace::gate_binary("sim"), ["--seeds", SEEDS]))),
+            step("black-box", &mut |tally| run_black_box(black_box, tally)),
+        ]);
+    }
+    report::conclude(&done, started.elapsed(), "Their output is above")
+}
+
+/// Builds incrementally, and optimises nothing.
+fn quick_cargo(subcommand: &str) -> Command {
+    let mut cargo = gate_cargo(subcommand);
+    cargo.args(["--config", ".cargo/quick.toml"]);
+    cargo
+}
+
+fn run_changed(programs: &[Program], tally: &mut Tally) -> Result<()> {
+    let record = workspace::target().join("check-passed.json");
+    let read = fs::read(&record).ok().and_then(|json| serde_json::from_slice(&json).ok());
+    let (mut passed, mut failed): (BTreeMap<PathBuf, SystemTime>, _) = (read.unwrap_or_default(), Vec::new());
+    let files: Vec<PathBuf> = workspace::files()?.iter().map(|file| workspace::root().join(file)).collect();
+    for program in programs.iter().filter(|program| program.name != BLACK_BOX && !program.name.starts_with("fuzz")) {
+        let inputs = files.iter().filter(|file| file.starts_with(&program.folder)).chain([&program.file]);
+        let changed = inputs.filter_map(|file| modified(file)).max().unwrap_or_else(SystemTime::now);
+        if passed.get(&program.file) != Some(&changed) {
+            match program.run(|_| true, tally) {
+                Ok(()) => _ = passed.insert(program.file.clone(), changed),
+                Err(_) => failed.push(program.name.as_str()),
+            }
+        }
+    }
+    fs::write(record, serde_json::to_vec(&passed)?)?;
+    ensure!(failed.is_empty(), "tests of {} have failed", failed.join(", "));
+    Ok(())
+}
+
+fn modified(file: &Path) -> Option<SystemTime> {
+    fs::metadata(file).and_then(|it| it.modified()).ok()
+}
+
+fn run_black_box(program: &Program, tally: &mut Tally) -> Result<()> {
+    let tests = program.tests()?;
+    let unknown = BLACK_BOX_TESTS.iter().find(|start| !tests.iter().any(|test| test.starts_with(*start)));
+    ensure!(unknown.is_none(), "no test's name begins with {unknown:?}");
+    program.run(|test| BLACK_BOX_TESTS.iter().any(|start| test.starts_with(start)), tally)
+}

@@ -1,0 +1,126 @@
+//! The outcomes of steps: the summary at the end of a run, and the failures that are kept for the next one.
+//!
+//! Invariants: the last line of a run with black-box tests counts them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use project::workspace;
+
+use super::tally::{Skip, Tally};
+
+const SLOWEST_SHOWN: usize = 20;
+
+pub(crate) struct Outcome {
+    step: String,
+    time: Duration,
+    tally: Tally,
+    error: Option<String>,
+}
+
+impl Outcome {
+    /// Runs a step.
+    pub(crate) fn of(step: String, run: impl FnOnce(&mut Tally) -> Result<()>) -> Outcome {
+        println!("\n== {step}");
+        let (started, mut tally) = (Instant::now(), Tally::default());
+        let (error, time) = (run(&mut tally).err().map(|error| format!("{error:#}")), started.elapsed());
+        println!("== {step}: {} in {}", if error.is_none() { "ok" } else { "FAILED" }, seconds(time));
+        Outcome { step, time, tally, error }
+    }
+}
+
+/// Prints the summary. The error names the steps that have failed, and gives the `advice`.
+pub(crate) fn conclude(done: &[Outcome], time: Duration, advice: &str) -> Result<()> {
+    let mut slowest: Vec<_> = done.iter().flat_map(|outcome| &outcome.tally.times).collect();
+    slowest.sort_by(|one, other| other.cmp(one));
+    println!();
+    slowest.iter().take(SLOWEST_SHOWN).for_each(|(time, test)| println!("slow {:>8} {test}", seconds(*time)));
+    for Skip { test, reason } in done.iter().flat_map(|outcome| &outcome.tally.skips) {
+        println!("skipped {test}: {reason}");
+    }
+    for Outcome { step, tally, error, .. } in done {
+        error.iter().for_each(|error| println!("FAILED {step}: {error}"));
+        tally.failures.iter().for_each(|test| println!("FAILED {step}: {test}"));
+    }
+    for Outcome { step, time, tally, error } in done {
+        let tests = if *tally == Tally::default() { String::new() } else { format!("   {tally}") };
+        println!("{step:<10} {:>8} {}{tests}", seconds(*time), if error.is_none() { "ok    " } else { "FAILED" });
+    }
+    println!("{:<10} {:>8}", "all", seconds(time));
+    done.iter().filter(|outcome| outcome.step == "black-box").for_each(|outcome| println!("{}", outcome.tally));
+    let failed: Vec<&str> = done.iter().filter(|it| it.error.is_some()).map(|it| it.step.as_str()).collect();
+    ensure!(failed.is_empty(), "these steps have failed: {}. {advice}", failed.join(", "));
+    Ok(())
+}
+
+fn seconds(time: Duration) -> String {
+    format!("{:.1} s", time.as_secs_f64())
+}
+
+/// The steps that failed when they last ran, each with its failed tests. Without tests, all of the step must run again.
+#[derive(Debug, Default, PartialEq)]
+pub(super) struct Failures(BTreeMap<String, BTreeSet<String>>);
+
+impl Failures {
+    fn file() -> PathBuf {
+        workspace::target().join("gate-failures.json")
+    }
+
+    pub(super) fn of_last_runs() -> Failures {
+        Failures(fs::read(Self::file()).ok().and_then(|json| serde_json::from_slice(&json).ok()).unwrap_or_default())
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(super) fn of(&self, step: &str) -> Option<&BTreeSet<String>> {
+        self.0.get(step)
+    }
+
+    /// Replaces the records of the steps that have run, also on the disk.
+    pub(super) fn update(&mut self, done: &[Outcome]) -> Result<()> {
+        done.iter().for_each(|outcome| self.note(outcome));
+        Ok(fs::write(Self::file(), serde_json::to_vec(&self.0)?)?)
+    }
+
+    fn note(&mut self, Outcome { step, tally, error, .. }: &Outcome) {
+        let tests = if tally.is_incomplete { BTreeSet::new() } else { tally.failures.iter().cloned().collect() };
+        match error {
+            Some(_) => self.0.insert(step.clone(), tests),
+            None => self.0.remove(step),
+        };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use anyhow::bail;
+
+    use super::*;
+
+    fn failing(step: &str, tests: &[&str], is_incomplete: bool) -> Outcome {
+        Outcome::of(step.into(), |tally| {
+            (tally.failures, tally.is_incomplete) = (tests.iter().map(|it| (*it).to_owned()).collect(), is_incomplete);
+            bail!("it has failed")
+        })
+    }
+
+    #[test]
+    fn every_failure_is_reported_and_kept_until_its_step_passes() {
+        let passing = |step: &str| Outcome::of(step.into(), |_| Ok(()));
+        let done =
+            [failing("fmt", &[], false), passing("doc"), failing("test", &["a"], false), failing("fuzz", &["b"], true)];
+        let error = conclude(&done, Duration::ZERO, "").expect_err("steps have failed").to_string();
+        assert!(error.contains("fmt, test, fuzz"), "{error}");
+        let mut failures = Failures::default();
+        done.iter().chain([&passing("fmt")]).for_each(|outcome| failures.note(outcome));
+        assert_eq!(
+            ["fmt", "doc", "test", "fuzz"].map(|step| failures.of(step).map(BTreeSet::len)),
+            [None, None, Some(1), Some(0)]
+        );
+    }
+}
