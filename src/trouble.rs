@@ -53,6 +53,7 @@ kinds! {
     BrokerSilent = "broker-silent", Warning, FAILS;
     BrokerCatchingUp = "broker-catching-up", Notice, ADVISES;
     MixedBuilds = "mixed-builds", Notice, ADVISES;
+    SettingsDiffer = "settings-differ", Warning, ADVISES;
     MetadataDiffers = "metadata-differs", Critical, FAILS;
     CloneRefused = "clone-refused", Warning, ADVISES;
 

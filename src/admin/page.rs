@@ -20,6 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster::quorum::Unanswered;
+use config::deleting::Disagreement;
 use config::running::Running;
 use futures_util::future::join_all;
 use maud::{DOCTYPE, Markup, html};
@@ -41,6 +42,7 @@ struct View<'a> {
     image: &'a Image,
     wish: &'a Wish,
     rows: Rows<'a>,
+    disagreements: Vec<Disagreement>,
     /// Of this broker, and of the others that are not known to be down.
     reports: BTreeMap<BrokerId, Result<Report, Unanswered>>,
 }
@@ -49,8 +51,9 @@ impl<'a> View<'a> {
     /// Without reports.
     fn new(shared: &Shared, image: &'a Image, wish: &'a Wish) -> View<'a> {
         let me = shared.config.process.node_id;
-        let rows = Rows::choose(image, &Running::of(&shared.config, image, me).broker(), wish);
-        View { me, image, wish, rows, reports: BTreeMap::new() }
+        let running = Running::of(&shared.config, image, me);
+        let (rows, disagreements) = (Rows::choose(image, &running.broker(), wish), running.disagreements().collect());
+        View { me, image, wish, rows, disagreements, reports: BTreeMap::new() }
     }
 
     /// Gets the reports that are missing.

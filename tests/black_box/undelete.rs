@@ -41,7 +41,6 @@ fn a_topic_returns_with_its_offsets_and_configs_after_restarts_and_a_lost_disk()
 
     cluster.kill(&NODES);
     cluster.launch(&NODES);
-    cluster.kill(&[1]);
     cluster.wipe(1);
     cluster.launch(&[1]);
     assert!(page.run(UNDO).contains("topic orders is back"));

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use cluster::quorum::Unanswered;
+use config::deleting::Disagreement;
 use maud::{Markup, html};
 use metadata::image::Broker;
 
@@ -48,8 +49,16 @@ pub(super) fn find(view: &View<'_>) -> Vec<Trouble> {
     if builds.len() > 1 || view.reports.values().any(|report| matches!(report, Err(Unanswered::EarlierBuild))) {
         found.push(Kind::MixedBuilds.trouble("The brokers run different builds".into(), "Finish the upgrade."));
     }
+    found.extend(view.disagreements.iter().map(of_disagreement));
     found.sort_by_key(Trouble::rank);
     found
+}
+
+fn of_disagreement(Disagreement { name, in_force, overruled }: &Disagreement) -> Trouble {
+    let others = Vec::from_iter(overruled.iter().map(|(broker, value)| format!("broker {} has {value}", broker.0)));
+    let what = format!("Brokers differ in {name}: all use {in_force}, which keeps most, but {}", others.join(", "));
+    let remedy = "Give all brokers the same value, or set one for all with `kafka-configs.sh --entity-default`.";
+    Kind::SettingsDiffer.trouble(what, remedy)
 }
 
 pub(super) fn of_controller(view: &View<'_>) -> Option<Trouble> {
