@@ -22,6 +22,13 @@ fn snapshot(cluster: &Cluster, node: i32) -> Backup {
     backup
 }
 
+/// Starts a restored broker that the operator has told not to wait for the voters that are down.
+fn launch_without_waiting(cluster: &mut Cluster, node: i32) {
+    let page = Page::open("backup.md", "").replacing("/var/lib/chronik", cluster[node].data_dir().display());
+    page.run("How the metadata is protected");
+    cluster.launch(&[node]);
+}
+
 /// A cluster with a topic of one partition, which has these replicas and the records `0..5`.
 fn cluster_with(replicas: &[i32], min_insync: &'static str) -> Cluster {
     let cluster = Cluster::start();
@@ -120,7 +127,7 @@ fn a_restored_leader_steps_down_for_a_replica_that_is_neither_in_sync_nor_eligib
 #[test]
 fn a_restored_leader_that_returns_first_steps_down_for_an_eligible_replica_that_comes_late() {
     let mut cluster = with_the_last_leader_restored("2", |cluster| assert!(cluster[2].stop(LIMIT).success()));
-    cluster[1].launch();
+    launch_without_waiting(&mut cluster, 1);
     produce(&cluster, 3, 1, 100..102);
     cluster[2].launch();
     assert_holds(&cluster, 0..10);
@@ -130,7 +137,7 @@ fn a_restored_leader_that_returns_first_steps_down_for_an_eligible_replica_that_
 /// Broker 1 was restored and has acknowledged the records `100..102` alone. Broker 2 has `5..10` at the same offsets.
 fn with_two_histories() -> Cluster {
     let mut cluster = with_the_last_leader_restored("1", |cluster| assert!(cluster[2].stop(LIMIT).success()));
-    cluster[1].launch();
+    launch_without_waiting(&mut cluster, 1);
     produce(&cluster, 3, -1, 100..102);
     cluster[2].launch_only();
     cluster[2].await_logged("lacks the acknowledged records from offset 5");
@@ -196,9 +203,7 @@ fn a_restored_voter_waits_for_the_one_that_has_the_newest_metadata() {
 fn a_broker_stops_rather_than_follow_a_controller_that_has_lost_metadata() {
     let (mut cluster, intact, restored) = with_a_restored_voter_waiting();
     cluster.kill(&[restored]);
-    let page = Page::open("backup.md", "").replacing("/var/lib/chronik", cluster[restored].data_dir().display());
-    page.run("How the metadata is protected");
-    cluster.launch(&[restored]);
+    launch_without_waiting(&mut cluster, restored);
     cluster[intact].launch_only();
     assert!(!cluster[intact].wait(LIMIT).success());
     assert!(cluster[intact].log().contains("differs from the cluster's"), "{}", cluster[intact].log_tail());
