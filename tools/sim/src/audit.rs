@@ -178,7 +178,11 @@ impl Audit {
         }
         self.topic_ids = all.iter().map(|stored| (stored.topic.mix.name, stored.id.topic_id)).collect();
         all.iter().try_for_each(|stored| self.check_partition(world, stored))?;
-        self.restored.retain(|broker| !all.iter().all(|stored| stored.is_complete_on(*broker)));
+        // Until the broker is back, the metadata cannot know of a lost disk. Clients may be told only later of records
+        // that were on it.
+        if self.lost.is_none() {
+            self.restored.retain(|broker| !all.iter().all(|stored| stored.is_complete_on(*broker)));
+        }
         Ok(all)
     }
 

@@ -7,6 +7,7 @@ use std::rc::Rc;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use kafka_protocol::ResponseError;
+use kafka_protocol::messages::AddPartitionsToTxnRequest;
 use kafka_protocol::protocol::Request;
 
 use crate::client::Client;
@@ -80,7 +81,10 @@ impl Link {
             }
             self.client.back_off(&error).await;
         }
-        if self.client.status.phase() == Phase::Faults && self.client.random(REPEATED_ONE_IN) == 0 {
+        // In version 1, a late copy of this request begins a transaction, and only a partition that remembers the
+        // producer then refuses late copies of its batches.
+        let is_indefensible = R::KEY == AddPartitionsToTxnRequest::KEY && self.client.mix.producer_bytes_max.is_some();
+        if self.client.status.phase() == Phase::Faults && self.client.random(REPEATED_ONE_IN) == 0 && !is_indefensible {
             self.send_late(peer, requests[0].clone(), version);
         }
         Ok(answers)
