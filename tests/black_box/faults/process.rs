@@ -70,6 +70,9 @@ fn wrong_settings_are_refused_with_a_helpful_error() {
 
 /// Metrics that change only when something fails, or that may stay zero in this test.
 const STILL: &[&str] = &[
+    "chronik_troubles",
+    "chronik_metadata_conflicts",
+    "chronik_duplicate_refused",
     "chronik_logins_total",
     "chronik_logins_failed_total",
     "chronik_denials_total",
