@@ -295,7 +295,8 @@ pub(crate) const BUGS: &[Bug] = &[
         name: "trust-restored-directory",
         inject: |faults| faults.broker.trust_restored_directory = true,
         aim: Aim { features: &[Cluster, Restore], strikes: &[Reset], tune: audited_often },
-        checkers: &[InSync, EnoughCopies, OneValue],
+        // A producer may meet the gap that its lost records have left before the disks are next examined.
+        checkers: &[InSync, EnoughCopies, OneValue, Sequence],
     },
     Bug {
         name: "own-retention-defaults",
