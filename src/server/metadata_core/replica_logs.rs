@@ -1,6 +1,6 @@
 //! Tells the broker that holds an unclean election what this broker's replicas hold.
 //!
-//! *Which core*: metadata. *Not here*: who asks (`cluster::quorum::control`).
+//! *Which core*: metadata. *Not here*: asking the brokers (`cluster::quorum::control`).
 
 use std::collections::BTreeMap;
 use std::rc::Rc;

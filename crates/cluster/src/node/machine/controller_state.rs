@@ -93,7 +93,7 @@ impl Machine {
         }
     }
 
-    /// Gives this controller's term its id in the history. A member that is alone has nobody to compare it with.
+    /// Gives this controller's term its id in the history. A lone member has no peer to compare it with.
     fn name_term(&mut self) {
         let id = self.seed.wrapping_add(self.raw.raft.term);
         if self.proposed.level() >= level::HISTORIES
