@@ -73,6 +73,7 @@ mod sasl_authenticate;
 mod sasl_handshake;
 mod schemas;
 mod session;
+mod set_aside;
 pub mod shape;
 mod sync_group;
 mod throttle;

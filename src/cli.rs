@@ -23,6 +23,7 @@ mod partitions;
 mod plan;
 mod recover_metadata;
 mod remove_node;
+mod set_aside;
 mod sites;
 mod survey;
 mod switch_site;

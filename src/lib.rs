@@ -26,5 +26,6 @@ pub mod mesh;
 mod message;
 pub mod security;
 pub mod server;
+mod set_aside;
 mod shard;
 mod trouble;

@@ -133,10 +133,6 @@ pub(crate) const GROUP_OFFSETS_PER_LOOK: usize = 1_000;
 /// Pause between two collections of group metrics, as a multiple of the time that the last one took.
 pub(crate) const GROUPS_SHOWN_PAUSE: u32 = 100;
 
-/// Minimum time to keep partition directories that are not in the metadata, ms. It gives operators one day to notice a
-/// mistake.
-pub(crate) const STRAY_KEPT_MS: i64 = 24 * 3600 * 1000;
-
 /// Size of a shard's cache of log data that was read from disk.
 pub(crate) const READ_CACHE_BYTES_PER_SHARD: usize = 64 << 20;
 

@@ -26,10 +26,11 @@ use uuid::Uuid;
 
 use crate::damage::DamagedOffsets;
 use crate::limits::MemoryLeft;
+use crate::set_aside::{AsideCommand, SetAside};
 
 pub(crate) use directories::{
-    CheckDirectories, DirectoryMove, DirectoryStart, DirectoryState, FreeSpace, ListMoves, MoveError, MoveReplicas,
-    OldestSegments, PauseFollowing, Paused, ReplaceLost, ResumeFollowing, TakeOver,
+    CheckDirectories, DirectoryMove, DirectoryStart, DirectoryState, FreeSpace, ListAside, ListMoves, MoveError,
+    MoveReplicas, OldestSegments, PauseFollowing, Paused, ReplaceLost, ResumeFollowing, TakeOver,
 };
 pub(crate) use records::*;
 pub(crate) use subscriptions::*;
@@ -190,6 +191,9 @@ calls! {
         MoveReplicas(MoveReplicas) -> Vec<Result<(), MoveError>>,
         /// List the replicas that are changing their data directories.
         ListMoves(ListMoves) -> BTreeMap<PartitionId, DirectoryMove>,
+        /// List the directories that are set aside.
+        ListAside(ListAside) -> Result<Vec<SetAside>, String>,
+        AsideCommand(AsideCommand) -> Result<(), String>,
         /// Ask another broker which offsets consumers can read. One range for each partition, or none at all.
         AskLeader(AskLeader) -> Vec<Option<std::ops::Range<i64>>>,
     }

@@ -66,6 +66,7 @@ kinds! {
     LostOffsets = "lost-offsets", Critical, FAILS;
     LogsDamaged = "logs-damaged", Warning, FAILS;
     LogsFailed = "logs-failed", Warning, FAILS;
+    SetAside = "set-aside", Warning, ADVISES;
 
     DiskFailed = "disk-failed", Critical, FAILS;
     DiskUnusable = "disk-unusable", Critical, FAILS;

@@ -4,7 +4,7 @@
 //! REPLICA_NOT_AVAILABLE, as in Kafka, and goes to the directory when it comes. One that is here is copied from its leader
 //! again, so its partition needs more replicas than `min.insync.replicas`, unless the replica is still being added. The
 //! response has no messages, so the broker logs the first refusal of a request.
-//! *Versions*: 1 and 2.
+//! *Versions*: 1 and 2. In 2, a field of our own restores or discards a directory that is set aside (`set_aside`).
 
 use std::path::Path;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use kafka_protocol::messages::alter_replica_log_dirs_response::{
 use kafka_protocol::messages::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse};
 use model::PartitionId;
 
-use crate::api::RequestContext;
+use crate::api::{RequestContext, set_aside};
 use crate::message::{Core, MoveError, MoveReplicas};
 
 pub(super) async fn run(context: &RequestContext, request: AlterReplicaLogDirsRequest) -> AlterReplicaLogDirsResponse {
@@ -49,7 +49,8 @@ pub(super) async fn run(context: &RequestContext, request: AlterReplicaLogDirsRe
         let result = AlterReplicaLogDirTopicResult::default().with_topic_name(topic.name.clone());
         results.push(result.with_partitions(partitions.collect()));
     }
-    AlterReplicaLogDirsResponse::default().with_results(results)
+    let fields = set_aside::execute(context, &request.unknown_tagged_fields).await;
+    AlterReplicaLogDirsResponse::default().with_results(results).with_unknown_tagged_fields(fields)
 }
 
 fn code_of(error: MoveError) -> ResponseError {

@@ -4,6 +4,7 @@
 //! only its records. Until a replica that changes its directory is in sync again, it is listed in the old one, and as a
 //! future replica in the new one.
 //! *Versions*: 1 to 4. From 2 on fields of our own name damaged offsets (`crate::damage`) and directories at their limits.
+//! Another lists what is set aside (`set_aside`).
 //! From 4 on the response has the file system's total and free space.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,7 +21,7 @@ use metadata::image::Image;
 use model::{PartitionId, ShardId};
 use uuid::Uuid;
 
-use crate::api::RequestContext;
+use crate::api::{RequestContext, set_aside};
 use crate::damage::DamagedOffsets;
 use crate::message::{Core, DescribeDamage, DescribeLogs, DirectoryMove, ListMoves, LogSize};
 
@@ -58,7 +59,9 @@ pub(super) async fn run(context: &RequestContext, request: DescribeLogDirsReques
         }
         results.push(result);
     }
-    DescribeLogDirsResponse::default().with_unknown_tagged_fields(damage(context).await).with_results(results)
+    let mut fields = damage(context).await;
+    fields.extend(set_aside::list(context, &request.unknown_tagged_fields).await);
+    DescribeLogDirsResponse::default().with_unknown_tagged_fields(fields).with_results(results)
 }
 
 async fn damage(context: &RequestContext) -> BTreeMap<i32, Bytes> {

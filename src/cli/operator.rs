@@ -18,7 +18,7 @@ use super::client::Client;
 use super::table::printable;
 use super::{
     accept_loss, balance, brokers, convert, deleted, fail_over, finish_upgrade, health, init_secure, moves, partitions,
-    plan, recover_metadata, remove_node, switch_site, voters,
+    plan, recover_metadata, remove_node, set_aside, switch_site, voters,
 };
 
 /// The exit code of a subcommand that has worked, and has found trouble. 1 is a failure, 2 an invalid command line.
@@ -60,6 +60,8 @@ enum Task {
     Undelete(deleted::UndeleteArgs),
     /// Makes the deletion of a topic final, and frees its space
     Purge(deleted::PurgeArgs),
+    /// Lists the records that brokers have set aside; brings them back, or discards them
+    SetAside(set_aside::Args),
     /// Prints a settings file for Kafka's server.properties (exit code 3 if you must complete it)
     Convert(convert::Args),
     /// Writes keys, a first user and settings for a secure broker or cluster
@@ -73,6 +75,7 @@ impl Task {
             Task::Brokers(args) => brokers::run(&args),
             Task::Partitions(args) => partitions::run(&args),
             Task::AcceptLoss(args) => accept_loss::run(&args),
+            Task::SetAside(args) => set_aside::run(&args),
             Task::Moves(args) => moves::run(&args),
             Task::Plan(args) => plan::run(&args),
             Task::Balance(args) => balance::run(&args),

@@ -73,6 +73,8 @@ pub struct ReplaceLost(pub Vec<PartitionId>, pub Arc<Places>);
 pub struct MoveReplicas(pub Vec<(Option<PartitionId>, Arc<Path>)>);
 /// See [`super::MetadataRequest::ListMoves`].
 pub struct ListMoves;
+/// See [`super::MetadataRequest::ListAside`].
+pub struct ListAside;
 
 /// What a replica had done when it stopped following.
 #[derive(Clone, Copy)]

@@ -44,9 +44,11 @@ use uuid::Uuid;
 use crate::limits;
 use crate::mesh::{Caller, Mesh, MeshEnds};
 use crate::message::{
-    AskLeader, AwaitCurrent, Copied, Core, EndCompaction, ListMoves, MetadataRequest, MoveReplicas, Request, Stop,
+    AskLeader, AwaitCurrent, Copied, Core, EndCompaction, ListAside, ListMoves, MetadataRequest, MoveReplicas, Request,
+    Stop,
 };
 use crate::server::{Setup, World, accept, cannot_listen, end_with_a_failed_flush};
+use crate::set_aside::AsideCommand;
 use crate::shard::placement::ShardMap;
 use compactions::Compactions;
 use directories::Directories;
@@ -225,6 +227,16 @@ fn serve(
             caller.reply::<MoveReplicas>(moves.iter().map(|(id, path)| directories.wish(*id, path)).collect());
         }
         MetadataRequest::ListMoves(ListMoves) => caller.reply::<ListMoves>(directories.moves()),
+        MetadataRequest::ListAside(ListAside) => {
+            let directories = directories.clone();
+            rt.spawn(async move { caller.reply::<ListAside>(directories.list_aside().await) });
+        }
+        MetadataRequest::AsideCommand(command) => {
+            let (control, directories) = (control.clone(), directories.clone());
+            rt.spawn(
+                async move { caller.reply::<AsideCommand>(directories.on_aside_command(&control, command).await) },
+            );
+        }
         MetadataRequest::CompactionTurn(turn) => compactions.on_turn(turn, caller),
         MetadataRequest::EndCompaction(EndCompaction(shard)) => {
             compactions.on_end(shard);

@@ -50,8 +50,10 @@ impl Assigner {
         let _one_at_a_time = self.assigning.lock().await;
         let Publication { image, delta } = publication;
         for topic in delta.topics_deleted.values() {
-            self.close_topic(topic).await;
+            let why = if delta.topics_absent.contains(&topic.id) { Gone::Absent } else { Gone::TopicDeleted };
+            self.close_topic(topic, why).await;
         }
+        self.close_absent(&image, delta.partitions.iter()).await;
         let before = self.cx.image();
         let is_here = |image: &Image, id| image.partition(id).is_some_and(|it| it.replicas.contains(&self.cx.me));
         // The first publication lists all topics as created. Replicas may have moved away while this broker was down.

@@ -25,8 +25,8 @@ use model::PartitionId;
 use runtime::local::{Flag, Notify, Pulse};
 use runtime::shortage;
 use storage::checkpoints::Checkpoints;
+use storage::data_dir::aside::Fate;
 use storage::data_dir::home::Home;
-use storage::data_dir::partitions::SetAside;
 use storage::data_dir::{DataDir, DataDirError};
 use storage::disk::{Disk, DiskError, DiskErrorReason, Space};
 use storage::epoch_journal::EpochJournal;
@@ -188,27 +188,31 @@ impl LogDir {
         }
     }
 
-    /// Sets the directory of a partition aside, if it has one.
-    pub(super) async fn set_partition_aside(
-        &self,
-        topic: &str,
-        id: PartitionId,
-        why: SetAside,
-    ) -> Result<(), DataDirError> {
-        self.data_dir.set_partition_aside(topic, id, why, self.cx.rt.wall_ms(), self.cx.rt.random_u64()).await.map(drop)
+    /// Gives up the directory of a partition, if it has one.
+    pub(super) async fn retire_partition(&self, topic: &str, id: PartitionId, fate: Fate) -> Result<(), DataDirError> {
+        self.count(fate, self.data_dir.retire_partition(topic, id, fate, self.unique()).await?);
+        Ok(())
     }
 
-    /// Sets the directory of a closed log aside, to be deleted.
-    pub(super) async fn discard(&self, log_dir: &Path) -> Result<(), DataDirError> {
-        self.data_dir
-            .set_aside(log_dir, SetAside::Delete, self.cx.rt.wall_ms(), self.cx.rt.random_u64())
-            .await
-            .map(drop)
+    /// Gives up the directory of a closed log.
+    pub(super) async fn retire(&self, log_dir: &Path, fate: Fate) -> Result<(), DataDirError> {
+        self.count(fate, self.data_dir.retire(log_dir, fate, self.unique()).await?);
+        Ok(())
     }
 
-    /// Removes the directories that any shard has set aside up to `until_ms`, for the reason `why`.
-    pub(super) async fn remove_set_aside(&self, why: SetAside, until_ms: i64) -> Result<(), DataDirError> {
-        self.data_dir.remove_set_aside(why, until_ms).await.map(drop)
+    /// The count makes the metadata core look at what is set aside.
+    fn count(&self, fate: Fate, was_there: bool) {
+        self.cx.metrics.set_aside.add((was_there && matches!(fate, Fate::SetAside(_))).into());
+    }
+
+    /// What makes the name of a directory unique once it is given up.
+    pub(super) fn unique(&self) -> (i64, u64) {
+        (self.cx.rt.wall_ms(), self.cx.rt.random_u64())
+    }
+
+    /// Frees the space of the directories that any shard has destroyed.
+    pub(super) async fn remove_destroyed(&self) -> Result<(), DataDirError> {
+        self.data_dir.remove_destroyed().await.map(drop)
     }
 
     #[cfg(test)]

@@ -4,19 +4,19 @@
 //! its own view.
 //! *Invariants*: one process uses a directory at a time. A directory always serves the same broker of the same cluster.
 //! The process keeps using the directory that it has opened, whatever its path leads to later.
-//! Every directory entry that this module creates or changes is durable when the call returns. A directory that may
-//! hold records is set aside (renamed) before it is removed.
+//! Every directory entry that this module creates or changes is durable when the call returns.
 //! *Not here*: the files in a partition's directory (log), which partitions there should be (metadata).
 //!
 //! ```text
 //! <data-dir>/meta.properties                 cluster, broker and directory id, as Kafka writes them
 //!            .lock                           held while the process runs
 //!            partitions/<topic>-<partition>/ partition.metadata, segments, indexes
-//!            partitions/<...>.<unique>-stray | -delete          set aside
+//!            partitions/<...>.<unique>-<why> set aside or destroyed: see aside
 //!            epochs/, checkpoints/, journal/ see epoch_journal, checkpoints, journal
 //!            replica-directories             see places
 //! ```
 
+pub mod aside;
 pub(crate) mod generations;
 pub mod home;
 pub mod identity;

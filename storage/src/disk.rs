@@ -160,8 +160,10 @@ impl Disk {
             Disk::Sim(sim) => sim.remove(absolute(path)).await,
         }
     }
-    /// Like [`Disk::remove`], but succeeds if the file does not exist.
+    /// Like [`Disk::remove`], but succeeds if the file does not exist. Not for segments: see [`crate::destroy`].
     pub(crate) async fn remove_if_there(&self, path: &Path) -> Result<(), DiskError> {
+        let segment = path.file_name().and_then(|name| crate::log::parse_segment_name(name.to_str()?, "log"));
+        assert_eq!(segment, None, "removing {} needs a reason", path.display());
         match self.remove(path).await {
             Err(error) if error.reason != DiskErrorReason::NotFound => Err(error),
             Ok(()) | Err(_) => Ok(()),

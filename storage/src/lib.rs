@@ -12,6 +12,7 @@ pub mod batch;
 pub mod checkpoints;
 pub mod compression;
 pub mod data_dir;
+pub mod destroy;
 pub mod disk;
 pub mod epoch_journal;
 pub mod flush_cycle;

@@ -28,6 +28,7 @@ mod repair;
 mod secure_peers;
 mod secure_tools;
 mod security;
+mod set_aside;
 mod start;
 mod status_page;
 mod support;

@@ -18,6 +18,7 @@ use crate::change::{Action, Change};
 use crate::image::Configs;
 
 mod access;
+mod adopt;
 pub mod balancer;
 mod brokers;
 mod capacity;
@@ -49,6 +50,7 @@ mod voters;
 
 pub use access::{AccessError, CredentialAlteration, QuotaAlteration};
 pub use access::{alter_credentials, alter_quotas, create_acls, delete_acls};
+pub use adopt::{AdoptedLog, adopt_log};
 pub(crate) use brokers::{AllocateProducerIdsError, RegisterBrokerError};
 pub use brokers::{
     BrokerRegistration, ProducerIdBlock, allocate_producer_ids, fence_brokers, recompute_leaders, register_broker,

@@ -8,7 +8,7 @@
 //! that it currently uses. So the maps share unchanged chunks (`ordered_map`), and their values are behind an `Arc`.
 
 use std::cmp::Ordering;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use model::{
@@ -23,6 +23,7 @@ mod acls;
 mod apply;
 mod balance;
 mod defaults;
+mod deletions;
 mod delta;
 mod group_configs;
 mod hidden;
@@ -204,6 +205,8 @@ pub struct Image {
     names: OrderedMap<TopicName, TopicId>,
     /// The topics that are not in `names`, by the time of their deletion.
     hidden: OrderedMap<(i64, TopicId), ()>,
+    /// The topics that were deleted last, the oldest first.
+    deletions: Arc<VecDeque<TopicId>>,
     broker_configs: Arc<BTreeMap<Option<BrokerId>, Arc<Configs>>>,
     group_configs: OrderedMap<Arc<str>, Arc<Configs>>,
     defaults: Arc<BTreeMap<BrokerId, ReplicationDefaults>>,
@@ -232,6 +235,7 @@ impl Image {
             topics: OrderedMap::default(),
             names: OrderedMap::default(),
             hidden: OrderedMap::default(),
+            deletions: Arc::default(),
             broker_configs: Arc::default(),
             group_configs: OrderedMap::default(),
             defaults: Arc::default(),

@@ -16,6 +16,9 @@ pub const PEER_BACKOFF_MAX: Duration = Duration::from_secs(1);
 /// Maximum number of brokers in a cluster. Each has a connection to every other, and the controller sends its log to all.
 pub const MEMBERS_MAX: usize = 500;
 
+/// Number of deleted topics whose ids the metadata remembers, for brokers that were down.
+pub const DELETIONS_KEPT: usize = 10_000;
+
 /// Maximum number of groups with configs of their own, which every broker keeps in memory.
 pub const CONFIGURED_GROUPS_MAX: usize = 20_000;
 pub const CONFIGURED_GROUP_ID_BYTES_MAX: usize = 512;

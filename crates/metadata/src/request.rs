@@ -15,11 +15,11 @@ use uuid::Uuid;
 use self::wire::Since;
 use crate::controller::balancer::{BalanceReport, LoadReport};
 use crate::controller::{
-    AccessError, AllocateProducerIdsError, AlterConfigsError, Applicant, BindVoterError, BrokerRegistration, Claim,
-    ConfigAlteration, ConfigTarget, CreatePartitionsError, CreateTopicError, CreatedTopic, CredentialAlteration,
-    DeleteTopicError, DeletedTopic, ElectLeadersOutcome, Election, FailedLog, HeartbeatReply, IncarnationError,
-    MembersError, MissingLog, NewTopic, OffsetsTopic, PartitionIncrease, PartitionName, ProducerIdBlock,
-    QuotaAlteration, ReassignError, Reassignment, RegisterBrokerError, TopicRef, TransactionsTopic,
+    AccessError, AdoptedLog, AllocateProducerIdsError, AlterConfigsError, Applicant, BindVoterError,
+    BrokerRegistration, Claim, ConfigAlteration, ConfigTarget, CreatePartitionsError, CreateTopicError, CreatedTopic,
+    CredentialAlteration, DeleteTopicError, DeletedTopic, ElectLeadersOutcome, Election, FailedLog, HeartbeatReply,
+    IncarnationError, MembersError, MissingLog, NewTopic, OffsetsTopic, PartitionIncrease, PartitionName,
+    ProducerIdBlock, QuotaAlteration, ReassignError, Reassignment, RegisterBrokerError, TopicRef, TransactionsTopic,
 };
 
 /// A request whose type determines the type of its reply.
@@ -177,6 +177,8 @@ requests! {
     /// Asks any broker what its replicas hold of partitions that have no leader in these leader epochs.
     since 7: DescribeReplicas { partitions: Vec<(model::PartitionId, model::LeaderEpoch)> }
         -> Vec<crate::controller::ReplicaLog>;
+    /// Creates a topic around a log that a broker has set aside.
+    since 7: AdoptLog { log: AdoptedLog } -> Result<(), CreateTopicError>;
 }
 
 /// Whether a broker's request was accepted; the metadata shows what has changed.

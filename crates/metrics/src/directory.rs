@@ -22,6 +22,10 @@ metric_set! {
         refuses: Gauge = "chronik_log_dir_refusing";
         /// Bytes of the directory's segments whose records were chosen for deletion because of the limit.
         deleted: Counter = "chronik_log_dir_deleted_bytes_total";
+        /// Space that the directories which are set aside take, bytes.
+        aside_bytes: Gauge = "chronik_log_dir_set_aside_bytes";
+        /// Directories that are set aside and may hold the only copy of their records.
+        only_copies: Gauge = "chronik_log_dir_set_aside_only_copies";
     }
     also {
         /// The directory's path.

@@ -168,6 +168,8 @@ metric_set! {
         partitions_open: Gauge = "chronik_partitions_open";
         /// Logs that failed and stay offline until they are repaired or the broker is restarted.
         logs_offline: Gauge = "chronik_logs_offline";
+        /// Number of times that a replica has set records aside since the start.
+        set_aside: Counter = "chronik_set_aside_total";
         /// Bytes of logs that the scrubber has checked.
         scrubbed: Counter = "chronik_scrub_bytes_total";
         /// Time since the scrubber last completed a pass, or since it began its first, s.

@@ -67,5 +67,7 @@ pub const UNDELETE: u32 = 9;
 pub const LONGEST_LOG: u32 = 9;
 /// From this level on, the metadata holds the ids of its history and of the controllers' terms.
 pub const HISTORIES: u32 = 9;
+/// From this level on, the metadata remembers which topics were deleted last.
+pub const DELETIONS: u32 = 9;
 /// The newest level that this build supports.
 pub const NEWEST: u32 = 9;

@@ -84,6 +84,10 @@ pub(super) fn find(
         let what = format!("Broker {me} has {}", count(offline, "failed log"));
         add(Kind::LogsFailed, what, "Its log says why. Remove the cause, then restart the broker.");
     }
+    if let aside @ 1.. = metrics.directories.get().into_iter().flatten().map(|it| it.only_copies.get()).sum::<i64>() {
+        let what = format!("Broker {me} has set aside {} whose records may exist nowhere else", count(aside, "log"));
+        add(Kind::SetAside, what, "`chronik-server set-aside` lists them, brings them back, or discards them.");
+    }
     if let busy @ 1.. = report.shards.iter().filter(|shard| shard.busy >= BUSY_SHARE).count() {
         let what =
             format!("Broker {me} has no processor time left on {busy} of {}", count(report.shards.len(), "shard"));

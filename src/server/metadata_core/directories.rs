@@ -10,7 +10,9 @@
 //! *Why* the records are not in the cluster's metadata: no other broker needs them, and a broker that loses them has lost
 //! its metadata too, so all its replicas count as lost.
 
+mod aside;
 mod free;
+mod identify;
 mod limit;
 mod lost;
 mod moves;
@@ -57,6 +59,7 @@ pub(super) struct Directories {
     placing: Mutex<place::Placed>,
     /// The directories that an operator has chosen: at most one for each partition.
     wishes: RefCell<BTreeMap<PartitionId, moves::Wish>>,
+    asides: aside::Asides,
     /// Beats after each look at the directories.
     looked: Pulse,
 }

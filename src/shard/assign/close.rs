@@ -1,67 +1,108 @@
-//! Closes partitions that this shard does not hold any more: the topic was deleted, or the replica has moved.
+//! Closes partitions that this shard does not hold any more, and decides what becomes of their files.
 //!
-//! *Invariants*: before a partition's files are set aside, clients that wait for it are answered, and all work on its
-//! log has ended.
+//! *Invariants*: before a partition's files are given up, clients that wait for it are answered, and all work on its
+//! log has ended. The files are destroyed only if the metadata shows a deletion or a finished move; otherwise they are
+//! set aside.
 
-use metadata::image::Topic;
+use metadata::image::{Image, Partition, Topic};
 use model::PartitionId;
 use replication::AckError;
-use storage::data_dir::partitions::SetAside;
+use storage::data_dir::aside::{Cause, Fate};
+use storage::destroy::DeleteReason;
 
 use super::Assigner;
-use crate::shard::replicas::LocalReplica;
+use crate::shard::replicas::{LocalReplica, Role};
 
 /// Why a replica is closed.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Gone {
     TopicDeleted,
+    /// The metadata lacks the partition, and knows of no deletion.
+    Absent,
     Moved,
 }
 
 impl Assigner {
-    /// Closes this shard's partitions of a deleted topic.
-    pub(super) async fn close_topic(&self, topic: &Topic) {
+    /// Closes this shard's partitions of a topic that the metadata no longer has.
+    pub(super) async fn close_topic(&self, topic: &Topic, why: Gone) {
         for (index, _) in topic.partitions.iter() {
             let id = PartitionId { topic_id: topic.id, partition: *index };
             if self.cx.owns(topic, id) {
-                self.close(topic, id, Gone::TopicDeleted).await;
+                self.close(topic, id, why).await;
             }
         }
         self.cx.view.forget_topic(topic.id);
     }
 
-    /// Closes a partition, and sets its files aside.
+    /// Closes those of the `changed` partitions that `image` lacks: a recovery of the metadata has lost their creation.
+    pub(super) async fn close_absent(&self, image: &Image, changed: impl Iterator<Item = &PartitionId>) {
+        let before = self.cx.image();
+        for id in changed.filter(|id| image.partition(**id).is_none()) {
+            if let Some(topic) = before.topic(id.topic_id).filter(|topic| self.cx.owns(topic, *id)) {
+                self.close(topic, *id, Gone::Absent).await;
+            }
+        }
+    }
+
+    /// Closes a partition, and gives up its files.
     pub(super) async fn close(&self, topic: &Topic, id: PartitionId, why: Gone) {
         self.followers.cancel_truncation(id).await;
+        let fate = fate(why, topic.partition(id.partition), self.replicas.table().get(id));
+        if let Fate::SetAside(_) = fate {
+            self.with_role(id, |role, effects| {
+                role.resign(id, AckError::NotLeader, effects);
+                *role = Role::without_leader(role.leader_epoch(), *role.offsets(), self.cx.config.injected);
+            });
+            self.followers.cancel_truncation(id).await;
+            self.logs.complete_files(id).await;
+        }
         self.replicas.forget_failure(id);
         self.replicas.damage.forget(id).await;
         let (dir, mut replica) = (self.logs.dir_of(id), self.replicas.remove(id));
         if let Some(replica) = &mut replica {
             self.replicas.update(|_, effects| replica.role.resign(id, AckError::NotLeader, effects));
         }
-        // The files in a directory that has failed are set aside at the next start that finds it.
+        // The files in a directory that has failed are given up at the next start that finds it.
         let Ok(dir) = dir else { return };
         dir.recovery.forget(id);
-        // Files that this broker has not opened are kept for a while: the metadata may be older than they are.
-        let aside = if why == Gone::Moved && replica.is_none() { SetAside::Stray } else { SetAside::Delete };
         if let Some(LocalReplica { log, at_work, .. }) = replica {
             at_work.emptied().await;
             let journalled = log.last_journalled();
             drop(log);
             // The partition may be assigned to this broker again, and must not find its old batches in the journal. A
             // deleted topic's id is never used again.
-            if why == Gone::Moved
+            if why != Gone::TopicDeleted
                 && let Err(error) = dir.forget_journalled(journalled).await
             {
                 self.replicas.on_not_opened(id, &error);
             }
         }
-        if let Err(error) = dir.set_partition_aside(&topic.directory, id, aside).await {
+        if let Err(error) = dir.retire_partition(&topic.directory, id, fate).await {
             tracing::warn!(
-                "cannot remove the files of {}-{}, which has no replica here any more: {error}",
+                "cannot give up the files of {}-{}, which has no replica here any more: {error}",
                 topic.name,
                 id.partition
             );
         }
     }
+}
+
+fn fate(why: Gone, partition: Option<&Partition>, replica: Option<&LocalReplica>) -> Fate {
+    match (why, partition.zip(replica)) {
+        (Gone::TopicDeleted, _) => Fate::Destroy(DeleteReason::TopicDeleted),
+        (Gone::Absent, _) => Fate::SetAside(Cause::Absent),
+        (Gone::Moved, Some((partition, replica))) if is_inherited(replica, partition) => {
+            Fate::Destroy(DeleteReason::Moved)
+        }
+        // That includes files which this broker has not opened: the metadata may be older than they are.
+        (Gone::Moved, _) => Fate::SetAside(Cause::Stray),
+    }
+}
+
+/// Whether the partition's leaders have inherited the replica's committed records.
+fn is_inherited(replica: &LocalReplica, partition: &Partition) -> bool {
+    // An idle log has no record of the epoch in which it last agreed with a leader.
+    let agrees = replica.is_proven || matches!(&replica.role, Role::Follower(it) if it.follower.is_following());
+    let epoch = if agrees { Some(replica.role.leader_epoch()) } else { replica.log.epochs().latest() };
+    epoch.is_none_or(|epoch| partition.descends_from(epoch))
 }

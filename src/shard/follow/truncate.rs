@@ -3,7 +3,8 @@
 //! *Invariants*: a log is flushed before it is truncated. The lowered checkpoint becomes durable first, then the
 //! truncation's entry in the epoch journal, and only then is anything removed: after a crash at any point all leader
 //! epochs of the log are known, since recovery reads the log again from the checkpoint on. A partition has one
-//! truncation at a time, and its role does not change while the truncation runs.
+//! truncation at a time, and its role does not change while the truncation runs. Records that may have been
+//! acknowledged are set aside, unless the leader has deleted them.
 //! *Not here*: where to truncate (`replication::divergence`), how (`storage`).
 
 use std::cell::{Cell, RefCell};
@@ -11,14 +12,16 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use model::PartitionId;
+use model::{LeaderEpoch, PartitionId};
 use replication::offsets::{LogEndOffset, LogStartOffset};
 use runtime::local::{Budget, Pass, Pulse};
 use runtime::shortage;
 use storage::checkpoints::Checkpoint;
+use storage::data_dir::aside::{self, Cause, Fate};
+use storage::destroy::DeleteReason;
 use storage::disk::DiskError;
 use storage::epoch_journal::EpochChange;
-use storage::log::{MaintenanceError, TruncateDone, TruncateError, TruncatePlan};
+use storage::log::{CutTail, MaintenanceError, TruncateDone, TruncateError, TruncatePlan};
 
 use crate::limits;
 use crate::shard::follow::Followers;
@@ -161,7 +164,9 @@ impl Followers {
             dir.failure().is_none() && self.truncations.get(id) != Some(Progress::IsAwaited)
         };
         let notice = format_args!("the truncation of {name} waits");
-        shortage::wait_out(&self.cx.rt, notice, goes_on, async || plan.execute().await).await.ok()
+        let done = shortage::wait_out(&self.cx.rt, notice, goes_on, async || plan.execute().await).await.ok();
+        self.cx.metrics.set_aside.add(plan.sets_aside().into());
+        done
     }
 
     /// Closes a log that is only partly truncated. It is opened again when there is space, which finishes the
@@ -186,7 +191,8 @@ impl Followers {
                     return Ok(None);
                 }
                 let replica = table.get_mut(id).ok_or_else(|| NotOpened::Failed("it is gone".into()))?;
-                match replica.log.truncate_plan(to.0, self.cx.rt.wall_ms()) {
+                let tail = self.tail_of(replica, to);
+                match replica.log.truncate_plan(to.0, tail, self.cx.rt.wall_ms()) {
                     Ok(plan) => {
                         self.truncations.set(id, Progress::HasBegun);
                         replica.dir.recovery.note(id, lowered(replica.checkpoint(), to.0));
@@ -198,6 +204,35 @@ impl Followers {
             }
             self.cx.rt.sleep(pause).await;
             pause = (2 * pause).min(limits::TRUNCATE_RETRY_MAX);
+        }
+    }
+
+    /// Whether the partition's leaders have inherited all that was committed up to a record of this leader epoch.
+    fn is_inherited(&self, id: PartitionId, epoch: Option<LeaderEpoch>) -> bool {
+        self.cx.image().partition(id).zip(epoch).is_some_and(|(partition, epoch)| partition.descends_from(epoch))
+    }
+
+    /// The high watermark alone does not show which records were acknowledged: a follower learns it late.
+    fn tail_of(&self, replica: &LocalReplica, to: LogEndOffset) -> CutTail {
+        let is_known_committed = to.0 < replica.role.offsets().high_watermark().0;
+        if !is_known_committed && self.is_inherited(replica.id, replica.log.epochs().epoch_at(to.0)) {
+            return CutTail::Uncommitted;
+        }
+        CutTail::Overruled(aside::home_of_tail(replica.log.dir(), replica.id.topic_id, replica.dir.unique()))
+    }
+
+    /// What becomes of a log that is replaced by an empty one at `at`.
+    fn fate_of(&self, replica: &LocalReplica, at: LogStartOffset) -> Fate {
+        let offsets = replica.log.offsets();
+        let last_epoch = replica.log.epochs().epoch_at(offsets.log_end_offset - 1);
+        if offsets.log_start_offset == offsets.log_end_offset {
+            Fate::Destroy(DeleteReason::LogStart)
+        } else if !self.is_inherited(replica.id, last_epoch) {
+            Fate::SetAside(Cause::Overruled)
+        } else if offsets.log_end_offset > at.0 {
+            Fate::SetAside(Cause::Stray)
+        } else {
+            Fate::Destroy(DeleteReason::LogStart)
         }
     }
 
@@ -221,7 +256,7 @@ impl Followers {
         if end < before {
             let name = self.cx.name_of(id);
             tracing::info!(
-                "{name}: truncated from offset {before} to {end}: the records after {} never reached all replicas in sync",
+                "{name}: truncated from offset {before} to {end}: the leader lacks the records from {} on",
                 to.0
             );
         }
@@ -236,18 +271,30 @@ impl Followers {
 
     async fn begin_at(&self, id: PartitionId, at: LogStartOffset) -> Result<(), NotOpened> {
         self.truncations.set(id, Progress::HasBegun);
+        let Some(fate) = self.replicas.table().get(id).map(|replica| self.fate_of(replica, at)) else { return Ok(()) };
+        let is_kept = matches!(fate, Fate::SetAside(_));
+        if is_kept {
+            self.logs.complete_files(id).await;
+        }
         let Some(replica) = self.replicas.remove(id) else { return Ok(()) };
         let LocalReplica { dir, mut role, log, metrics, at_work, .. } = replica;
         at_work.emptied().await;
         let (path, journalled) = (log.dir().to_owned(), log.last_journalled());
+        // Until they are set aside, a crash must not make the records look deleted.
+        let first_start = if is_kept { log.offsets().log_start_offset.min(at.0) } else { at.0 };
         drop(log);
-        dir.recovery.note(id, Checkpoint { log_start_offset: at.0, ..Checkpoint::default() });
+        let starting_at = |log_start_offset| Checkpoint { log_start_offset, ..Checkpoint::default() };
+        dir.recovery.note(id, starting_at(first_start));
         let opening = async {
             dir.save_checkpoint().await?;
             let mark = dir.recovery.note_epoch(id, EpochChange::Truncate { end_offset: 0 });
             dir.make_epochs_durable(mark).await?;
             dir.forget_journalled(journalled).await?;
-            dir.discard(&path).await?;
+            dir.retire(&path, fate).await?;
+            if first_start != at.0 {
+                dir.recovery.note(id, starting_at(at.0));
+                dir.save_checkpoint().await?;
+            }
             self.logs.open_log(&dir, id, role.leader_epoch()).await
         };
         match opening.await {

@@ -11,13 +11,12 @@ use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt};
 use model::PartitionId;
-use storage::data_dir::partitions::SetAside;
-use storage::log::{DeleteReason, Now};
+use storage::destroy::DeleteReason;
+use storage::log::Now;
 
 use super::Housekeeping;
 use super::age_clock::AgeClock;
 use super::notices::{Notices, Sum};
-use crate::limits;
 use crate::shard::replicas::Role;
 
 /// Delay between startup and the first check, as in Kafka. It is also the check interval while a log lacks space or
@@ -44,12 +43,11 @@ impl Housekeeping {
         loop {
             self.cx.rt.sleep(pause).await;
             let wall_ms = clock.read(self.cx.rt.now(), self.cx.rt.wall_ms());
-            self.remove_set_aside(SetAside::Delete, i64::MAX).await;
+            self.remove_destroyed().await;
             if self.cx.rt.now() < next_check && !self.lacks_anything() {
                 continue;
             }
             next_check = self.cx.rt.now().after(interval);
-            self.remove_set_aside(SetAside::Stray, wall_ms - limits::STRAY_KEPT_MS).await;
             self.check_all(wall_ms).await;
             self.log_deleted(&mut notices);
         }
@@ -61,12 +59,11 @@ impl Housekeeping {
         !self.replicas.unopened().is_empty() || table.iter().any(|replica| replica.log.shortage().is_some())
     }
 
-    /// Removes the directories that were set aside up to `until_ms` for the reason `why`. In each data directory,
-    /// one shard does so for all.
-    async fn remove_set_aside(&self, why: SetAside, until_ms: i64) {
+    /// Removes the directories of deleted topics and moved replicas. In each data directory, one shard does so for all.
+    async fn remove_destroyed(&self) {
         let mine = self.logs.dirs.all().iter().skip(self.cx.id.0).step_by(self.cx.shards);
         for dir in mine.filter(|dir| dir.failure().is_none()) {
-            if let Err(error) = dir.remove_set_aside(why, until_ms).await {
+            if let Err(error) = dir.remove_destroyed().await {
                 tracing::warn!("cannot remove the directories of deleted topics and moved replicas yet: {error}");
             }
         }
@@ -107,16 +104,7 @@ impl Housekeeping {
             }
         }
         for ((topic, reason), Sum { records, bytes }) in notices.take_due(self.cx.rt.now()) {
-            let why = match reason {
-                DeleteReason::Size => "its partitions were larger than retention.bytes",
-                DeleteReason::Time => "they were older than retention.ms",
-                DeleteReason::Superseded => {
-                    "newer records have the same keys, or tombstones were old (cleanup.policy=compact)"
-                }
-                DeleteReason::Space => "a disk with one of its replicas was above log.dir.usage.max.percent",
-                DeleteReason::LogStart => "DeleteRecords, or the partition's leader, has moved the log start",
-            };
-            tracing::info!("deleted {records} records ({bytes} bytes) of topic {topic}: {why}");
+            tracing::info!("deleted {records} records ({bytes} bytes) of topic {topic}: {reason}");
         }
     }
 }

@@ -3,6 +3,7 @@
 //! *Invariants*: at most one maintenance step is in flight per log, and few per directory.
 
 use std::rc::Rc;
+use std::time::Duration;
 
 use model::PartitionId;
 use replication::Effects;
@@ -14,6 +15,10 @@ use super::Logs;
 use crate::limits;
 use crate::shard::log_dir::LogDir;
 use crate::shard::replicas::LocalReplica;
+
+/// How long [`Logs::complete_files`] waits, and how often it checks.
+const COMPLETION_WAIT: Duration = Duration::from_secs(30);
+const COMPLETION_CHECK_INTERVAL: Duration = Duration::from_millis(5);
 
 /// A planned step of a log's maintenance.
 struct Step {
@@ -86,6 +91,19 @@ impl Logs {
         });
         // No result arrives if the broker stops first.
         let _done_or_gone = ended.await;
+    }
+
+    /// Waits until a log that takes no more records has them all in its own files, because it is about to be set aside and
+    /// the journal is not replayed there. Gives up on a disk that does not take them.
+    pub(crate) async fn complete_files(&self, id: PartitionId) {
+        let until = self.cx.rt.now().after(COMPLETION_WAIT);
+        while self.runs_with(id, |log| !log.is_flushed() && log.is_offline().is_none()) {
+            if self.cx.rt.now() >= until {
+                return tracing::warn!("{}: its newest records cannot be written to its files", self.cx.name_of(id));
+            }
+            self.replicas.table().get(id).inspect(|replica| replica.dir.write_back_soon(&replica.log));
+            self.cx.rt.sleep(COMPLETION_CHECK_INTERVAL).await;
+        }
     }
 
     /// Applies the result of a maintenance step. Returns the next step, if one is due.

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use model::{PartitionId, TopicId};
-use storage::data_dir::partitions::SetAside;
+use storage::data_dir::aside::Fate;
+use storage::destroy::DeleteReason;
 use uuid::Uuid;
 
 use super::rig::Rig;
@@ -53,8 +54,10 @@ fn an_early_creation_waits_for_the_directory_of_a_deleted_topic() {
     let created = rig.begin_create_topic(1, 1, 1 << 20);
     rig.pass(Duration::from_secs(1));
     let data_dir = rig.shard.dirs.all()[0].data_dir().clone();
-    let aside = async move { data_dir.set_partition_aside("topic", deleted, SetAside::Delete, 0, 1).await };
-    assert!(rig.run(aside).expect("the disk works").is_some());
+    let aside = async move {
+        data_dir.retire_partition("topic", deleted, Fate::Destroy(DeleteReason::TopicDeleted), (0, 1)).await
+    };
+    assert!(rig.run(aside).expect("the disk works"));
     rig.run(created).expect("it is not given up");
     rig.produce(0, 1_000);
 }

@@ -51,8 +51,7 @@ impl Home {
     pub async fn make(&self, disk: &Disk) -> Result<(), DiskError> {
         let Some(topic_id) = self.awaits.get() else { return Ok(()) };
         disk.create_dir_all(&self.path).await?;
-        let text = format!("version: 0\ntopic_id: {}\n", kafka_id::to_text(topic_id.0));
-        disk.replace_small(&self.path.join(METADATA), text.as_bytes()).await?;
+        write_topic_id(disk, &self.path, topic_id).await?;
         self.awaits.set(None);
         Ok(())
     }
@@ -96,6 +95,11 @@ pub(super) async fn read_topic_id(disk: &Disk, dir: &Path) -> Result<Option<Topi
         Err(DiskError { reason: DiskErrorReason::NotFound, .. }) => Ok(None),
         Err(error) => Err(error.into()),
     }
+}
+
+pub(super) async fn write_topic_id(disk: &Disk, dir: &Path, topic_id: TopicId) -> Result<(), DiskError> {
+    let text = format!("version: 0\ntopic_id: {}\n", kafka_id::to_text(topic_id.0));
+    disk.replace_small(&dir.join(METADATA), text.as_bytes()).await
 }
 
 /// Parses Kafka's PartitionMetadataFile format: a `version: 0` line followed by a `topic_id: <id>` line.

@@ -3,8 +3,9 @@
 use model::{PartitionId, TopicId};
 use uuid::Uuid;
 
-use super::partitions::SetAside;
+use super::aside::{Cause, Fate};
 use super::*;
+use crate::destroy::DeleteReason;
 use crate::disk::{Fault, FaultOn, OpenMode, SimDisk, SimDiskOptions, sim_block_on};
 
 const DIR: &str = "/var/lib/chronik";
@@ -214,7 +215,7 @@ fn a_partition_that_was_found_at_the_start_is_not_looked_for_again() {
 
         let path = create(&dir, "moved", partition(2, 0)).await.unwrap();
         let shard = DataDir::attach(&disk, dir.path(), dir.identity(), [partition(2, 0)].into());
-        shard.set_partition_aside("moved", partition(2, 0), SetAside::Stray, 0, 1).await.unwrap();
+        shard.retire_partition("moved", partition(2, 0), Fate::SetAside(Cause::Stray), (0, 1)).await.unwrap();
         assert!(!disk.exists(&path).await.unwrap());
         assert!(!shard.partition("moved", partition(2, 0)).await.unwrap().is_made(), "the replica comes back");
     });
@@ -234,63 +235,47 @@ fn a_partition_directory_with_an_unreadable_id_belongs_to_no_topic() {
 }
 
 #[test]
-fn a_directory_set_aside_is_unlisted_at_once_and_removed_later() {
+fn only_a_destroyed_directory_is_removed() {
     let (sim, disk) = new_disk(1);
-    let aside = sim_block_on(&sim, async {
+    let (long, deleted) = ("x-1".repeat(83), Fate::Destroy(DeleteReason::TopicDeleted));
+    sim_block_on(&sim, async {
         let dir = open(&disk).await.unwrap();
-        let long = "x".repeat(249);
-        let mut aside = Vec::new();
-        for (topic, why) in [("t", SetAside::Stray), (long.as_str(), SetAside::Stray), ("d", SetAside::Delete)] {
-            let path = create(&dir, topic, partition(1, 0)).await.unwrap();
-            aside.push(dir.set_aside(&path, why, 1000, 5).await.unwrap().unwrap());
-            assert_eq!(dir.set_aside(&path, why, 1000, 5).await, Ok(None), "nothing is there any more");
+        let (absent, stray) = (Fate::SetAside(Cause::Absent), Fate::SetAside(Cause::Stray));
+        for (topic, fate) in [("t", absent), (long.as_str(), stray), ("d", deleted), ("e", deleted)] {
+            let path = create(&dir, topic, partition(1, 3)).await.unwrap();
+            assert_eq!(dir.retire(&path, fate, (1000, 5)).await, Ok(true));
+            assert_eq!(dir.retire(&path, fate, (1000, 5)).await, Ok(false), "nothing is there any more");
         }
-        assert_eq!(dir.partition_dirs().await.unwrap(), []);
-        let name = aside[0].file_name().unwrap().to_str().unwrap();
-        assert_eq!(name, "t-0.00000000000003e80000000000000005-stray");
-        assert_eq!(aside[1].file_name().unwrap().len(), 255);
-        aside
     });
     sim.crash(3);
     sim_block_on(&sim, async {
         let dir = open(&disk).await.unwrap();
         assert_eq!(dir.partition_dirs().await.unwrap(), [], "it was durable");
-        for (until_ms, removed) in [(999, 0), (1000, 0), (1000 + DAY_MS - 1, 0)] {
-            assert_eq!(dir.remove_set_aside(SetAside::Stray, until_ms).await.unwrap(), removed);
-        }
-        sim.fail(Fault::next(FaultOn::Name, "partitions/t-0."));
-        assert!(dir.remove_set_aside(SetAside::Stray, 1000 + DAY_MS).await.is_err());
-        assert_eq!(set_aside(&dir).await.len(), 2, "the other stray one is gone");
-        assert_eq!(dir.remove_set_aside(SetAside::Stray, 1000 + DAY_MS).await.unwrap(), 1);
-        assert!(disk.exists(&aside[2]).await.unwrap());
-        assert_eq!(dir.remove_set_aside(SetAside::Delete, i64::MAX).await.unwrap(), 1);
-        assert!(set_aside(&dir).await.is_empty());
+        sim.fail(Fault::next(FaultOn::Name, "partitions/d-3."));
+        assert!(dir.remove_destroyed().await.is_err());
+        assert_eq!(dir.remove_destroyed().await, Ok(1), "the other one is gone");
+        let aside = dir.list_aside().await.unwrap();
+        assert_eq!(disk.list(&dir.partitions_path()).await.unwrap().len(), aside.len());
+        assert_eq!(aside[0].name, "t-3.00000000000003e80000000000000005-absent");
+        let seen = Vec::from_iter(aside.iter().map(|it| (it.name.len(), it.cause, it.at_ms, it.partition)));
+        assert_eq!(seen, [(43, Cause::Absent, 1000, Some(3)), (255, Cause::Stray, 1000, None)]);
     });
 }
 
-const DAY_MS: i64 = 24 * 3600 * 1000;
-
-async fn set_aside(dir: &DataDir) -> Vec<String> {
-    dir.disk.list(&dir.partitions_path()).await.unwrap().into_iter().map(|entry| entry.name).collect()
-}
-
 #[test]
-fn a_stray_directory_is_removed_after_a_day_despite_a_wrong_clock() {
-    let now_ms = 20_000 * DAY_MS;
-    // When the directory was named, the clock showed 1970, or was 50 years ahead.
-    for wrong_ms in [60_000, now_ms + 50 * 365 * DAY_MS] {
-        let (sim, disk) = new_disk(1);
-        sim_block_on(&sim, async {
-            let dir = open(&disk).await.unwrap();
-            let path = create(&dir, "t", partition(1, 0)).await.unwrap();
-            dir.set_aside(&path, SetAside::Stray, wrong_ms, 5).await.unwrap().unwrap();
-            let mut hours = 0;
-            while dir.remove_set_aside(SetAside::Stray, now_ms + hours * DAY_MS / 24).await.unwrap() == 0 {
-                hours += 1;
-            }
-            assert_eq!(hours, 24);
-        });
-    }
+fn a_directory_is_brought_back_under_a_new_id_or_stays_as_it_was() {
+    let (sim, disk) = new_disk(1);
+    sim_block_on(&sim, async {
+        let (dir, new) = (open(&disk).await.unwrap(), partition(2, 0));
+        let path = create(&dir, "t", partition(1, 3)).await.unwrap();
+        dir.retire(&path, Fate::SetAside(Cause::Overruled), (1000, 5)).await.unwrap();
+        let aside = dir.list_aside().await.unwrap();
+        dir.bring_back(&aside[0], "new", new).await.unwrap();
+        assert_eq!(dir.partition_dirs().await.unwrap()[0].id(), Some(new));
+        assert_eq!(dir.list_aside().await.unwrap(), []);
+        dir.put_back(&aside[0], "new", new).await.unwrap();
+        assert_eq!(dir.list_aside().await.unwrap(), aside);
+    });
 }
 
 #[test]

@@ -7,21 +7,7 @@
 use std::collections::BTreeMap;
 
 use super::Log;
-
-/// Why records were deleted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum DeleteReason {
-    /// The log was larger than `retention.bytes`.
-    Size,
-    /// The records were older than `retention.ms`.
-    Time,
-    /// The log start was moved: by DeleteRecords, or by the leader for its followers.
-    LogStart,
-    /// The disk of one of the replicas was at its limit.
-    Space,
-    /// Compaction removed them: newer records have the same keys, or the records were old tombstones.
-    Superseded,
-}
+use crate::destroy::DeleteReason;
 
 /// How much was deleted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -10,6 +10,7 @@ use std::rc::Rc;
 use futures_util::lock::Mutex;
 
 use crate::data_dir::home::Home;
+use crate::destroy::{self, DeleteReason};
 use crate::disk::{BLOCK_BYTES, Disk, DiskError, DiskErrorReason, File, OpenMode};
 
 /// Name of the next segment's file until its base offset is known and everything before it is durable.
@@ -113,7 +114,7 @@ impl SegmentFile {
                     if place == FileState::Missing && error.is_shortage() {
                         // The file may have been created before the shortage, and the next attempt must be able to
                         // create it.
-                        self.disk.remove_if_there(&self.path()).await?;
+                        destroy::segment(&self.disk, &self.path(), DeleteReason::Uncommitted).await?;
                     }
                     return Err(error);
                 }

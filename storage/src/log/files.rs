@@ -21,6 +21,8 @@ use super::walk::{Part, Walk};
 use super::{Log, LogConfig};
 use crate::disk::DiskError;
 
+pub(super) use closed::first_offset;
+
 pub struct LogFiles {
     /// Adjacent, oldest first.
     pub(super) segments: Vec<StoredSegment>,

@@ -102,7 +102,7 @@ impl Log {
         self.offline.is_none() && self.segments.truncating_to().is_none()
     }
     /// Whether all records are durable in the log's own files.
-    pub(super) fn is_flushed(&self) -> bool {
+    pub fn is_flushed(&self) -> bool {
         self.flushed_end_offset == self.log_end_offset
     }
 

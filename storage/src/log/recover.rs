@@ -26,9 +26,9 @@ use super::segment::{Begun, Segment};
 use super::sparse::SparseIndex;
 use super::tail::{Chunk, FLUSH_BYTES_MAX};
 use super::{LogConfig, next_key, small};
-use crate::append_file::erase;
 use crate::batch::{BatchHeader, HEADER_BYTES};
 use crate::data_dir::home::Home;
+use crate::destroy::{self, DeleteReason};
 use crate::disk::{BLOCK_BYTES, Disk, DiskError, IoBuffer};
 use crate::index::AbortIndex;
 use crate::producers::ProducerTable;
@@ -381,7 +381,8 @@ impl<'a> Recovery<'a> {
         let handle = file.open().await?;
         self.report.cut_bytes = rest.nonzero_end.saturating_sub(end_position);
         if self.report.cut_bytes > 0 && !self.config.injected.keep_torn_tail {
-            erase(&handle, block.as_deref().unwrap_or_default(), end_position..rest.nonzero_end).await?;
+            let kept = block.as_deref().unwrap_or_default();
+            destroy::range(&handle, kept, end_position..rest.nonzero_end, DeleteReason::Uncommitted).await?;
         }
         // If the scan found no batch above the recovery point, all batches are durable already.
         let flushes = self.report.batches > 0 || self.report.cut_bytes > 0;

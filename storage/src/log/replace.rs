@@ -22,12 +22,13 @@ use futures_channel::oneshot;
 use super::Log;
 use super::aborts::{ABORTS_EXTENSION, AbortFiles, Traces};
 use super::compact::{CompactError, Compaction, ProgressChange};
-use super::deleted::{DeleteReason, Deleted};
+use super::deleted::Deleted;
 use super::file::{FileState, SegmentFile, parse_segment_name, segment_name};
 use super::files::LogFiles;
 use super::maintenance::StepError;
 use super::segment::Segment;
 use super::segments::Claim;
+use crate::destroy::{self, DeleteReason};
 use crate::disk::{DirEntry, Disk, DiskError, DiskErrorReason, OpenMode};
 
 const REPLACEMENT_EXTENSION: &str = "replacement";
@@ -206,16 +207,18 @@ async fn finish(
         // The old index files must be gone before the new segment gets its name: they do not fit it. The first old
         // segment's own file is replaced by the rename, and its `.txnindex` is the new segment's already.
         let extensions: &[&str] = match (old_offset == base_offset, has_transactions) {
-            (true, _) => &["index", "timeindex"],
-            (false, false) => &["index", "timeindex", "log"],
-            (false, true) => &["index", "timeindex", ABORTS_EXTENSION, "log"],
+            (true, _) | (false, false) => &["index", "timeindex"],
+            (false, true) => &["index", "timeindex", ABORTS_EXTENSION],
         };
         for extension in extensions {
             disk.remove_if_there(&dir.join(segment_name(old_offset, extension))).await?;
         }
+        if old_offset != base_offset {
+            destroy::segment(disk, &dir.join(segment_name(old_offset, "log")), DeleteReason::Rewritten).await?;
+        }
     }
     disk.sync_dir(dir).await.map_err(StepError::Flush)?;
-    disk.rename(decided, &dir.join(segment_name(base_offset, "log"))).await?;
+    destroy::by_rename(disk, decided, &dir.join(segment_name(base_offset, "log")), DeleteReason::Rewritten).await?;
     disk.sync_dir(dir).await.map_err(StepError::Flush)
 }
 

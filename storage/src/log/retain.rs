@@ -11,24 +11,26 @@ use std::rc::Rc;
 
 use super::aborts::index_extensions;
 use super::clock::{Moment, Now};
-use super::deleted::DeleteReason;
 use super::file::{FileState, SegmentFile, segment_name};
 use super::maintenance::StepError;
 use super::segment::Segment;
 use super::{Log, oldest};
+use crate::destroy::{self, DeleteReason};
 
 /// Removes a segment's files.
 pub(super) struct Remove {
     file: Rc<SegmentFile>,
     end_offset: i64,
     has_transactions: bool,
+    reason: DeleteReason,
 }
 
 impl Remove {
     pub(super) async fn execute(&self) -> Result<(), StepError> {
         let (disk, dir, base_offset) = (&self.file.disk, &self.file.dir, self.file.base_offset.get());
         oldest::mark(disk, dir, base_offset, self.end_offset).await?;
-        for extension in [&["log"], index_extensions(self.has_transactions), &[oldest::MARK_EXTENSION]].concat() {
+        destroy::segment(disk, &dir.join(segment_name(base_offset, "log")), self.reason).await?;
+        for extension in [index_extensions(self.has_transactions), &[oldest::MARK_EXTENSION]].concat() {
             disk.remove_if_there(&dir.join(segment_name(base_offset, extension))).await?;
         }
         // A late reader may have opened the file again, and a removed file takes space while it is open.
@@ -161,7 +163,7 @@ impl Log {
                 return;
             }
             let next_base_offset = next.base_offset;
-            let oldest = self.segments.pop_oldest();
+            let oldest = self.segments.pop_oldest(reason);
             self.aborts.remove(i64::MIN..next_base_offset);
             self.deleted.add(reason, next_base_offset - self.log_start_offset, oldest.bytes);
             self.move_log_start(next_base_offset);
@@ -191,8 +193,8 @@ impl Log {
         if self.segments.next_outdated().is_none() {
             self.delete_segments();
         }
-        let (file, end_offset) = self.segments.next_outdated()?;
-        Some(Remove { file: Rc::clone(file), end_offset, has_transactions: self.has_transactions() })
+        let (file, end_offset, reason) = self.segments.next_outdated()?;
+        Some(Remove { file: Rc::clone(file), end_offset, has_transactions: self.has_transactions(), reason })
     }
     pub(super) fn on_removed(&mut self) {
         self.segments.on_outdated_removed();

@@ -27,13 +27,14 @@ use std::rc::{Rc, Weak};
 use super::file::SegmentFile;
 use super::replace::Replace;
 use super::segment::Segment;
+use crate::destroy::DeleteReason;
 
 /// Oldest first. Batches are appended to the last segment.
 pub(super) struct Segments {
     list: VecDeque<Segment>,
     change: Change,
     /// Segments that have left the list, and whose files must still be removed, oldest first.
-    outdated: VecDeque<Rc<SegmentFile>>,
+    outdated: VecDeque<(Rc<SegmentFile>, DeleteReason)>,
 }
 
 /// The change that is under way.
@@ -98,16 +99,18 @@ impl Segments {
         self.running_claim().is_some_and(|claim| self.list[0].base_offset >= claim.from_offset.get())
     }
     /// Takes the oldest segment out of the list. Its files become [`Segments::next_outdated`].
-    pub(super) fn pop_oldest(&mut self) -> Segment {
+    pub(super) fn pop_oldest(&mut self, reason: DeleteReason) -> Segment {
         assert!(self.list.len() > 1 && self.truncating_to().is_none(), "the oldest segment is needed");
         let oldest = self.list.pop_front().expect("there is more than one");
         oldest.file.close();
-        self.outdated.push_back(Rc::clone(&oldest.file));
+        self.outdated.push_back((Rc::clone(&oldest.file), reason));
         oldest
     }
-    /// The segment whose files must be removed next, and its end offset.
-    pub(super) fn next_outdated(&self) -> Option<(&Rc<SegmentFile>, i64)> {
-        Some((self.outdated.front()?, self.outdated.get(1).unwrap_or(&self.list[0].file).base_offset.get()))
+    /// The segment whose files must be removed next, its end offset, and why.
+    pub(super) fn next_outdated(&self) -> Option<(&Rc<SegmentFile>, i64, DeleteReason)> {
+        let (file, reason) = self.outdated.front()?;
+        let next = self.outdated.get(1).map_or(&self.list[0].file, |(next, _)| next);
+        Some((file, next.base_offset.get(), *reason))
     }
     pub(super) fn on_outdated_removed(&mut self) {
         self.outdated.pop_front();

@@ -1,5 +1,6 @@
 //! Tests of the log on the simulated disk, with many crashes.
 
+mod aside;
 mod basics;
 mod committed;
 mod compaction;

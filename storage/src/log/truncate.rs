@@ -6,6 +6,7 @@
 //! aborted transactions, producers and epochs are written. Nothing is appended before all of that is done.
 //! *Not here*: which offset to truncate to (the partition's epochs), the checkpoint, the epoch journal.
 
+mod aside;
 mod producers;
 
 use std::rc::Rc;
@@ -26,8 +27,9 @@ use super::segment::Segment;
 use super::sparse::SparseIndex;
 use super::tail::{Chunk, FLUSH_BYTES_MAX, Tail};
 use super::{Log, LogConfig, next_key, small};
-use crate::append_file::erase;
+use crate::data_dir::aside::{Cause, warn_of};
 use crate::data_dir::home::Home;
+use crate::destroy::{self, DeleteReason};
 use crate::disk::{BLOCK_BYTES, Disk, DiskError};
 use crate::index::AbortIndex;
 use crate::producers::ProducerTable;
@@ -44,6 +46,13 @@ pub enum TruncateError {
     Offline,
 }
 
+/// What the records are that a truncation removes.
+pub enum CutTail {
+    Uncommitted,
+    /// They may have been acknowledged, and are set aside in this directory.
+    Overruled(Home),
+}
+
 /// A planned truncation. It runs without borrowing the log. Execute it **only when a checkpoint with
 /// [`Log::recovery_point`] is durable**.
 pub struct TruncatePlan {
@@ -51,6 +60,7 @@ pub struct TruncatePlan {
     dir: Rc<Home>,
     config: LogConfig,
     to_offset: i64,
+    tail: CutTail,
     now_ms: i64,
     /// The segments that remain and their sizes, oldest first. The last of them is truncated.
     kept: Vec<(Rc<SegmentFile>, u64)>,
@@ -90,6 +100,10 @@ struct Ended {
 }
 
 impl TruncatePlan {
+    pub fn sets_aside(&self) -> bool {
+        matches!(self.tail, CutTail::Overruled(_))
+    }
+
     /// Executes the truncation.
     ///
     /// # Errors
@@ -106,10 +120,17 @@ impl TruncatePlan {
     async fn cut(&mut self) -> Result<(Ended, Left), StepError> {
         let mut ended = self.find_end().await?;
         self.remove_segments().await?;
-        self.zero_rest(&mut ended).await?;
+        let reason = match &self.tail {
+            CutTail::Uncommitted => DeleteReason::Uncommitted,
+            CutTail::Overruled(aside) => self.copy_rest(&ended, aside).await.map(|()| DeleteReason::SetAside)?,
+        };
+        self.zero_rest(&mut ended, reason).await?;
         self.truncate_producers(&ended).await?;
         self.left.epochs.truncate_from_end(ended.end_offset);
         self.write_small(&ended).await?;
+        if let CutTail::Overruled(aside) = &self.tail {
+            warn_of(aside, Cause::Overruled);
+        }
         Ok((ended, std::mem::take(&mut self.left)))
     }
 
@@ -156,7 +177,10 @@ impl TruncatePlan {
             if file.place.get() == FileState::Missing {
                 continue;
             }
-            self.disk.remove_if_there(&file.path()).await?;
+            match &self.tail {
+                CutTail::Uncommitted => destroy::segment(&self.disk, &file.path(), DeleteReason::Uncommitted).await?,
+                CutTail::Overruled(aside) => self.move_segment(file, aside).await?,
+            }
             for extension in index_extensions(self.left.producers.transactions_start().is_some()) {
                 self.disk.remove_if_there(&self.dir.join(segment_name(file.base_offset.get(), extension))).await?;
             }
@@ -167,7 +191,7 @@ impl TruncatePlan {
 
     /// Overwrites everything after the new log end with zeros, so that recovery cannot mistake a stale batch for the
     /// next one.
-    async fn zero_rest(&self, ended: &mut Ended) -> Result<(), StepError> {
+    async fn zero_rest(&self, ended: &mut Ended, reason: DeleteReason) -> Result<(), StepError> {
         let (file, end) = (&ended.segment.file, ended.segment.bytes);
         if file.place.get() == FileState::Missing {
             return Ok(());
@@ -179,9 +203,9 @@ impl TruncatePlan {
             if file_bytes > end + FLUSH_BYTES_MAX as u64 {
                 // Shortening the file is faster than writing zeros, and the file reads as zeros where it grows again.
                 file_bytes = end.next_multiple_of(BLOCK_BYTES as u64);
-                handle.set_size(file_bytes).await?;
+                destroy::beyond(&handle, file_bytes, reason).await?;
             }
-            erase(&handle, block.as_deref().unwrap_or_default(), end..file_bytes).await?;
+            destroy::range(&handle, block.as_deref().unwrap_or_default(), end..file_bytes, reason).await?;
             handle.flush().await.map_err(StepError::Flush)?;
             file_bytes = handle.size().await?;
         }
@@ -227,7 +251,12 @@ impl Log {
     /// epoch journal). From the plan until [`Log::apply_truncate`], nothing may be appended or flushed, and nothing
     /// above `to_offset` is read. Planning also lowers [`Log::recovery_point`]: a checkpoint with the new recovery
     /// point must be durable before the plan is executed.
-    pub fn truncate_plan(&mut self, to_offset: i64, now_ms: i64) -> Result<Option<TruncatePlan>, TruncateError> {
+    pub fn truncate_plan(
+        &mut self,
+        to_offset: i64,
+        tail: CutTail,
+        now_ms: i64,
+    ) -> Result<Option<TruncatePlan>, TruncateError> {
         if self.offline.is_some() {
             return Err(TruncateError::Offline);
         }
@@ -258,6 +287,7 @@ impl Log {
             dir: Rc::clone(&self.dir),
             config: self.config.clone(),
             to_offset,
+            tail,
             now_ms,
             kept: self.segments.range(..=last).map(|segment| (Rc::clone(&segment.file), segment.bytes)).collect(),
             index,

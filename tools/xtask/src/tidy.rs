@@ -1,10 +1,11 @@
 //! Checks the house rules that the compiler does not check.
 //!
-//! Owns: walking the tree, and the report. The rules are in `words` (names that are not allowed in some files) and
-//!   `skips` (tests that do not run).
+//! Owns: walking the tree, and the report. The rules are in `words` (names that are not allowed in some files),
+//!   `skips` (tests that do not run) and `destroy` (calls that could destroy records).
 //! Invariants: a finding fails the run, a notice does not; both name the file.
 //! Why: a rule that is documented but not enforced is soon broken.
 
+mod destroy;
 mod skips;
 mod source;
 mod words;
@@ -56,6 +57,7 @@ pub(crate) fn run() -> Result<()> {
     for source in &sources {
         findings.extend(words::in_source(source));
         findings.extend(skips::in_source(source));
+        findings.extend(destroy::in_source(source));
         let lines = source.text.lines().count();
         if lines > LINES_NOTICED {
             println!("notice: {} has {lines} lines", source.file.display());

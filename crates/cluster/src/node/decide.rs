@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 
 use metadata::controller::balancer::Balancer;
 use metadata::controller::{
-    Build, Decision, Liveness, MembersError, Rules, allocate_producer_ids, alter_configs, alter_credentials, alter_isr,
-    alter_quotas, bind_voter, check_member, create_acls, create_offsets_topic, create_partitions, create_topics,
-    create_transactions_topic, declare_defaults, delete_acls, delete_topics, elect_leaders, hand_over,
+    Build, Decision, Liveness, MembersError, Rules, adopt_log, allocate_producer_ids, alter_configs, alter_credentials,
+    alter_isr, alter_quotas, bind_voter, check_member, create_acls, create_offsets_topic, create_partitions,
+    create_topics, create_transactions_topic, declare_defaults, delete_acls, delete_topics, elect_leaders, hand_over,
     hand_over_damaged, hand_over_replicas, heartbeat, join, raise_level, reassign_partitions, register_broker,
     release_replica, report_failed_logs, report_lost_replicas, report_missing_logs, report_repaired_logs, set_vote,
     step_down, unregister_broker,
@@ -18,7 +18,7 @@ use metadata::controller::{
 };
 use metadata::image::Image;
 use metadata::request::{
-    AllocateProducerIds, AlterConfigs, AlterCredentials, AlterIsr, AlterQuotas, BindVoter, CreateAcls,
+    AdoptLog, AllocateProducerIds, AlterConfigs, AlterCredentials, AlterIsr, AlterQuotas, BindVoter, CreateAcls,
     CreateOffsetsTopic, CreatePartitions, CreateTopics, CreateTransactionsTopic, DeclareDefaults, DeleteAcls,
     DeleteTopics, ElectLeaders, HandOver, HandOverDamaged, HandOverReplicas, Join, Quorum, RaiseLevel,
     ReassignPartitions, RegisterBroker, ReleaseReplica, Reply, ReportFailedLogs, ReportLostReplicas, ReportMissingLogs,
@@ -56,6 +56,7 @@ pub(super) fn decide(request: &Request, inputs: &DecisionInputs<'_>) -> Decision
         Request::CreateTransactionsTopic(CreateTransactionsTopic { topic }) => {
             create_transactions_topic(image, topic, ids[0], rules).map(Reply::CreateTransactionsTopic)
         }
+        Request::AdoptLog(AdoptLog { log }) => adopt_log(image, log, rules).map(Reply::AdoptLog),
         Request::DeleteTopics(DeleteTopics { topics }) => delete_topics(image, topics).map(Reply::DeleteTopics),
         Request::HideTopics(HideTopics { topics, at_ms }) => hide_topics(image, topics, *at_ms).map(Reply::HideTopics),
         Request::UndeleteTopic(UndeleteTopic { id, name, validate_only }) => {

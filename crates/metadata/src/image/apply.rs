@@ -115,6 +115,7 @@ impl Image {
 
     fn delete_topic(&mut self, id: TopicId, delta: &mut Delta) -> Result<(), String> {
         let topic = self.take_topic(id).ok_or_else(|| format!("no topic {id:?} to delete"))?;
+        self.remember_deletion(id);
         delta.topics_deleted.insert(id, topic);
         Ok(())
     }

@@ -20,6 +20,8 @@ pub struct Delta {
     pub topics_created: BTreeSet<TopicId>,
     /// Deleted topics, in their last state.
     pub topics_deleted: BTreeMap<TopicId, Arc<Topic>>,
+    /// Those of `topics_deleted` that a snapshot merely lacks: their records must not be destroyed.
+    pub topics_absent: BTreeSet<TopicId>,
     /// Partitions that were added or changed, in topics that exist in both images.
     pub partitions: BTreeSet<PartitionId>,
     /// Topics that exist in both images and whose configs or names changed, or that were hidden or undeleted.
@@ -47,6 +49,7 @@ impl Delta {
             self.topics_changed.remove(&id);
             if !self.topics_created.remove(&id) {
                 self.topics_deleted.insert(id, topic);
+                self.topics_absent.extend(later.topics_absent.get(&id));
             }
         }
         self.topics_created.extend(later.topics_created);
@@ -69,6 +72,7 @@ impl Delta {
                 (Some(before), Some(after)) => delta.topic_changed(before, after),
             }
         }
+        delta.topics_absent.extend(delta.topics_deleted.keys().filter(|id| !newer.was_deleted(**id)));
         delta.brokers.extend(changes(older.brokers.iter(), newer.brokers.iter(), Arc::ptr_eq).map(|(id, ..)| *id));
         let configs = changes(older.broker_configs.iter(), newer.broker_configs.iter(), Arc::ptr_eq);
         delta.broker_configs.extend(configs.map(|(owner, ..)| *owner));

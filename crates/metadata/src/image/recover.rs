@@ -16,7 +16,7 @@ use super::{Broker, Image, Members, Partition, Topic};
 
 /// Each step is far more than a survivor can have missed while it was a member.
 pub(super) const INDEX_STEP: u64 = 1 << 28;
-const LEADER_EPOCH_STEP: i32 = 100_000;
+pub(super) const LEADER_EPOCH_STEP: i32 = 100_000;
 const PRODUCER_ID_STEP: i64 = 1 << 32;
 
 impl Image {

@@ -62,6 +62,8 @@ struct ImageRecord {
     hidden_topics: Vec<HiddenRecord>,
     #[prost(message, repeated, tag = "52")]
     declared_settings: Vec<DeclareSettings>,
+    #[prost(message, repeated, tag = "70")]
+    deletions: Vec<Id>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -157,6 +159,7 @@ impl Image {
                 .iter()
                 .map(|(broker, settings)| DeclareSettings { broker: broker.0, settings: settings.clone() })
                 .collect(),
+            deletions: self.deletions.iter().map(|id| (*id).into()).collect(),
             broker_configs: self
                 .broker_configs
                 .iter()
@@ -196,6 +199,7 @@ impl ImageRecord {
             image.put_topic(Topic { deleted_at_ms, ..Topic::from(topic) })?;
         }
         self.declared_settings.iter().for_each(|declare| image.declare_settings(declare));
+        image.deletions = Arc::new(self.deletions.iter().map(|id| (*id).into()).collect());
         let brokers = Arc::make_mut(&mut image.brokers);
         for record in &self.brokers {
             change::check_broker(&record.registration).map_err(invalid)?;

@@ -1,4 +1,4 @@
-//! Frees space in the data directories that have reached their limit: removes what is set aside, and then, if the policy
+//! Frees space in the data directories that have reached their limit: removes what is destroyed or spare, and then, if the policy
 //! says so, has the oldest segments of all shards deleted.
 //!
 //! *Invariants*: no more is deleted than brings the usage down to the low mark, plus one segment. Segments whose records
@@ -29,10 +29,11 @@ impl Directories {
         let mut chosen = BTreeMap::new();
         while !self.setup.stop.is_raised() {
             self.world.rt.sleep(limits::DISK_CHECK_INTERVAL).await;
+            self.sweep_aside_if_due().await;
             let mut by_device: BTreeMap<Device, Vec<&Directory>> = BTreeMap::new();
             for dir in self.all.iter().filter(|dir| dir.usage.get() >= Usage::Deleting) {
                 if let Some(data_dir) = dir.working()
-                    && !remove_set_aside(data_dir).await
+                    && !remove_destroyed(data_dir).await
                     && let Ok(device) = self.world.disk.device(&dir.path).await
                 {
                     by_device.entry(device).or_default().push(dir);
@@ -73,13 +74,13 @@ impl Directories {
 }
 
 /// Returns whether there was anything to remove.
-async fn remove_set_aside(dir: &DataDir) -> bool {
-    let (removed, path) = (dir.remove_all_set_aside().await, dir.path().display());
+async fn remove_destroyed(dir: &DataDir) -> bool {
+    let (removed, path) = (dir.remove_destroyed().await, dir.path().display());
     match &removed {
         Ok(0) => {}
         Ok(count) => tracing::info!("{path}: removed {count} directories of deleted topics and moved replicas early"),
         // A shard may be removing them too.
-        Err(error) => tracing::debug!("{path}: cannot remove what is set aside: {error}"),
+        Err(error) => tracing::debug!("{path}: cannot remove the directories of deleted topics: {error}"),
     }
     removed.is_ok_and(|count| count > 0)
 }

@@ -68,7 +68,13 @@ impl Directories {
         let mut spread = Spread::new(self.candidates(image), held.map(|(id, directory)| (id.topic_id, *directory)));
         let map = ShardMap::local(image, self.setup.config.process.node_id, self.setup.shards);
         for id in new {
-            let wished = self.wishes.borrow().get(id).map(|wish| wish.to).filter(|to| self.works(*to));
+            let wished = self
+                .wishes
+                .borrow()
+                .get(id)
+                .map(|wish| wish.to)
+                .or(self.asides.place_of(*id))
+                .filter(|to| self.works(*to));
             let shard = map.shard_of(*id, image.partition(*id));
             places.replicas.insert(*id, wished.unwrap_or_else(|| spread.add(id.topic_id, shard)));
         }

@@ -8,14 +8,14 @@ use futures_util::future::join_all;
 use metadata::image::Image;
 use model::PartitionId;
 use storage::checkpoints::{self, Loaded};
-use storage::data_dir::partitions::SetAside;
+use storage::data_dir::aside::Fate;
 use storage::data_dir::{DataDir, DataDirError};
 use storage::disk::{DiskError, FsFacts};
 use storage::epoch_journal::{self, Replayed};
 use storage::journal;
 use uuid::Uuid;
 
-use super::Directories;
+use super::{Directories, identify};
 use crate::message::DirectoryStart;
 
 /// What a data directory holds.
@@ -99,50 +99,34 @@ impl Directories {
 
     async fn recover_one(&self, data_dir: &DataDir, image: &Image) -> Result<Recovered, Box<dyn Error>> {
         let (disk, path) = (data_dir.disk(), data_dir.path());
-        let homes = self.set_aside_unknown(data_dir, image).await?;
+        let loaded = checkpoints::load(disk, path).await?;
+        let replayed = epoch_journal::replay(disk, path).await?;
+        let has_traces = |id| loaded.checkpoints.contains_key(&id) || replayed.changes.contains_key(&id);
+        let (homes, unknown) = identify::sort(data_dir, image, has_traces).await?;
         if !self.setup.config.injected.log.skip_replay {
-            let bytes = journal::replay(disk, path, &homes).await?;
+            // The newest records of a directory that will be set aside may be in a journal, too.
+            let kept = unknown.iter().filter(|(_, fate)| matches!(fate, Fate::SetAside(_)));
+            let kept = kept.filter_map(|(dir, _)| Some((dir.id()?, dir.path.clone())));
+            let bytes = journal::replay(disk, path, &kept.chain(homes.clone()).collect()).await?;
             if bytes > 0 {
                 tracing::info!("replayed {bytes} bytes from the shards' journals into their logs");
             }
+        }
+        for (dir, fate) in unknown {
+            self.retire(data_dir, &dir.path, fate).await?;
         }
         let facts = disk.fs_facts(path).await?;
         tracing::info!("{}", facts.reason);
         if let Some(warning) = disk.fs_warning(path).await? {
             tracing::warn!("{warning}");
         }
-        let loaded = checkpoints::load(disk, path).await?;
-        let replayed = epoch_journal::replay(disk, path).await?;
         for damage in loaded.damage.iter().chain(&replayed.damage) {
             tracing::warn!("{damage}");
         }
         Ok(Recovered { data_dir: data_dir.clone(), facts, homes, loaded, replayed })
     }
 
-    /// Renames the directories of partitions that the metadata does not know, so that they can be removed later. Returns
-    /// the directories of the known partitions.
-    async fn set_aside_unknown(
-        &self,
-        data_dir: &DataDir,
-        image: &Image,
-    ) -> Result<BTreeMap<PartitionId, PathBuf>, DataDirError> {
-        let mut homes = BTreeMap::new();
-        for dir in data_dir.partition_dirs().await? {
-            let is_known = |id: &PartitionId| {
-                let topic = image.topic(id.topic_id);
-                topic.is_some_and(|topic| *topic.directory == *dir.topic && topic.partition(id.partition).is_some())
-            };
-            match dir.id().filter(is_known) {
-                Some(id) => _ = homes.insert(id, dir.path),
-                None => self.set_aside(data_dir, &dir.path, "belongs to no topic in the metadata").await?,
-            }
-        }
-        Ok(homes)
-    }
-
-    pub(super) async fn set_aside(&self, data_dir: &DataDir, path: &Path, why: &str) -> Result<(), DataDirError> {
-        tracing::warn!("{} {why}: set aside, and removed later", path.display());
-        let (now, random) = (self.world.rt.wall_ms(), self.world.rt.random_u64());
-        data_dir.set_aside(path, SetAside::Stray, now, random).await.map(drop)
+    pub(super) async fn retire(&self, data_dir: &DataDir, path: &Path, fate: Fate) -> Result<(), DataDirError> {
+        data_dir.retire(path, fate, (self.world.rt.wall_ms(), self.world.rt.random_u64())).await.map(drop)
     }
 }

@@ -71,7 +71,7 @@ fn base_of_missing(offsets: Range<i64>, known: &KnownPoints) -> i64 {
 }
 
 /// The base offset of the file's first batch, if that is intact.
-async fn first_offset(file: &SegmentFile) -> Result<Option<i64>, DiskError> {
+pub(in crate::log) async fn first_offset(file: &SegmentFile) -> Result<Option<i64>, DiskError> {
     let handle = file.open_apart().await?;
     let bytes = handle.size().await?;
     let mut scanner = Scanner::new(handle, bytes, 0, 0);

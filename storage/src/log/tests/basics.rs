@@ -2,7 +2,7 @@
 
 use super::rig::{Rig, batch};
 use crate::batch::assign;
-use crate::log::{FollowError, LogConfig, OpenError, ReadError};
+use crate::log::{CutTail, FollowError, LogConfig, OpenError, ReadError};
 
 fn config() -> LogConfig {
     LogConfig { segment_bytes: 64 << 10, tail_cache_bytes: 16 << 10, ..LogConfig::default() }
@@ -56,7 +56,7 @@ fn truncation_at_the_log_end_removes_an_epoch_without_records() {
     assign(&mut older, 2, before);
     let refused = rig.log().append_as_follower(&older, 0);
     assert!(matches!(refused, Err(FollowError::EpochFell { .. })), "{refused:?}");
-    assert!(rig.log().truncate_plan(2, 0).expect("all is flushed").is_none());
+    assert!(rig.log().truncate_plan(2, CutTail::Uncommitted, 0).expect("all is flushed").is_none());
     assert_eq!(rig.log().epochs().latest(), Some(before));
     assert_eq!(rig.log().append_as_follower(&older, 0), Ok(3));
 }

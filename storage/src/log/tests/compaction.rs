@@ -18,8 +18,8 @@ use crate::batch::{BatchBuilder, BatchHeader, Compression, NewRecord, batches};
 use crate::disk::{DiskErrorReason, Fault, FaultOn, SimDisk, SimDiskOptions, sim_block_on};
 use crate::epoch_journal::EpochChange;
 use crate::log::{
-    CompactError, Compaction, CompactionConfig, CompactionPlan, LogConfig, MaintenanceError, Offsets, Replacement,
-    Replicated,
+    CompactError, Compaction, CompactionConfig, CompactionPlan, CutTail, LogConfig, MaintenanceError, Offsets,
+    Replacement, Replicated,
 };
 use crate::records::Records;
 
@@ -198,7 +198,12 @@ impl Compacted {
 
     fn truncate(&mut self, to_offset: i64) {
         let now_ms = self.rig.now_ms;
-        let mut plan = self.rig.log().truncate_plan(to_offset, now_ms).expect("it is idle").expect("there is more");
+        let mut plan = self
+            .rig
+            .log()
+            .truncate_plan(to_offset, CutTail::Uncommitted, now_ms)
+            .expect("it is idle")
+            .expect("there is more");
         let done = sim_block_on(&self.rig.sim, plan.execute()).expect("nothing is short");
         assert_eq!(self.rig.log().apply_truncate(done), Ok(to_offset));
         self.rig.note_change(EpochChange::Truncate { end_offset: to_offset });

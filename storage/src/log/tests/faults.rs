@@ -7,7 +7,7 @@ use std::task::{Context, Waker};
 use super::rig::{Rig, batch, producer_batch};
 use crate::disk::{DiskErrorReason, Fault, FaultOn, OpenMode, SimDisk, SimDiskOptions, sim_block_on};
 use crate::flush_cycle::{self};
-use crate::log::{AppendError, LogConfig, MaintenanceError, OpenError, ReadError, TruncateError};
+use crate::log::{AppendError, CutTail, LogConfig, MaintenanceError, OpenError, ReadError, TruncateError};
 
 const SEGMENT: &str = "/data/topic-0/00000000000000000000.log";
 
@@ -269,25 +269,38 @@ fn a_truncation_excludes_flushes_and_maintenance_steps() {
     let mut rig = rig_of(&[300, 100, 200]);
     rig.append(&batch(2, 40_000, 5, 1)).expect("appended");
     let now_ms = rig.now_ms;
-    assert!(matches!(rig.log().truncate_plan(2, now_ms), Err(TruncateError::Busy)), "something is not flushed");
+    assert!(
+        matches!(rig.log().truncate_plan(2, CutTail::Uncommitted, now_ms), Err(TruncateError::Busy)),
+        "something is not flushed"
+    );
     let plan = rig.log().flush_plan(now_ms).expect("it is dirty");
-    assert!(matches!(rig.log().truncate_plan(2, now_ms), Err(TruncateError::Busy)), "a flush is in flight");
+    assert!(
+        matches!(rig.log().truncate_plan(2, CutTail::Uncommitted, now_ms), Err(TruncateError::Busy)),
+        "a flush is in flight"
+    );
     let barrier = rig.barrier.clone().expect("open");
     let mut outcome = sim_block_on(&rig.sim, flush_cycle::flush(&barrier, vec![plan], None));
     rig.log().apply_flush(outcome.logs.pop().expect("one log")).expect("flushed");
     rig.log().start_closing();
     let step = rig.log().maintenance_plan(now_ms).expect("its state is to be saved");
-    assert!(matches!(rig.log().truncate_plan(2, now_ms), Err(TruncateError::Busy)), "a step is in flight");
+    assert!(
+        matches!(rig.log().truncate_plan(2, CutTail::Uncommitted, now_ms), Err(TruncateError::Busy)),
+        "a step is in flight"
+    );
     let done = sim_block_on(&rig.sim, step.execute());
     rig.log().apply_maintenance(done).expect("the disk works");
 
-    let mut cut = rig.log().truncate_plan(3, now_ms).expect("nothing is in flight").expect("there is something to cut");
+    let mut cut = rig
+        .log()
+        .truncate_plan(3, CutTail::Uncommitted, now_ms)
+        .expect("nothing is in flight")
+        .expect("there is something to cut");
     rig.now_ms += 600_000;
     let now_ms = rig.now_ms;
     rig.look_over(2);
     assert!(!rig.log().needs_flush() && rig.log().flush_plan(now_ms).is_none());
     assert!(rig.log().maintenance_plan(now_ms).is_none());
-    assert!(matches!(rig.log().truncate_plan(1, now_ms), Err(TruncateError::Busy)));
+    assert!(matches!(rig.log().truncate_plan(1, CutTail::Uncommitted, now_ms), Err(TruncateError::Busy)));
     rig.check_read(0, 300);
     assert_eq!(rig.read(3, 8, 1000), Ok((Vec::new(), 3)), "what is being cut is not served");
     let done = sim_block_on(&rig.sim, cut.execute()).expect("nothing is short");
@@ -307,7 +320,11 @@ fn a_read_that_ends_after_a_truncation_leaves_no_stale_cache_page() {
     let late = rig.log().read_plan(0, 2, 1000, true).expect("planned");
     assert!(!late.is_ready(), "it comes from the disk");
     let now_ms = rig.now_ms;
-    let mut cut = rig.log().truncate_plan(2, now_ms).expect("nothing is in flight").expect("there is something to cut");
+    let mut cut = rig
+        .log()
+        .truncate_plan(2, CutTail::Uncommitted, now_ms)
+        .expect("nothing is in flight")
+        .expect("there is something to cut");
     let done = sim_block_on(&rig.sim, cut.execute()).expect("nothing is short");
     rig.log().apply_truncate(done).expect("cut");
     rig.stored.truncate(1);
@@ -424,7 +441,11 @@ fn truncate_with(fault: &Fault) -> bool {
         rig.maintain();
     }
     let now_ms = rig.now_ms;
-    let mut cut = rig.log().truncate_plan(3, now_ms).expect("nothing is in flight").expect("there is something to cut");
+    let mut cut = rig
+        .log()
+        .truncate_plan(3, CutTail::Uncommitted, now_ms)
+        .expect("nothing is in flight")
+        .expect("there is something to cut");
     (rig.acknowledged_end, rig.known.recovery_point) = (3, rig.log().recovery_point());
     rig.sim.fail(fault.clone());
     let first = sim_block_on(&rig.sim, cut.execute());

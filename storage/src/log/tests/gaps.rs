@@ -5,6 +5,7 @@ use model::LeaderEpoch;
 use super::rig::{Rig, Stored, batch, producer_batch};
 use crate::batch::{self, BatchHeader, ForConsumers};
 use crate::disk::sim_block_on;
+use crate::log::CutTail;
 use crate::log::LogConfig;
 use crate::producers::ProducerVerdict;
 
@@ -99,7 +100,11 @@ fn a_log_can_be_trimmed_and_truncated_within_a_gap() {
 
     rig.log().trim(800);
     let now_ms = rig.now_ms;
-    let mut plan = rig.log().truncate_plan(900, now_ms).expect("nothing is in flight").expect("there is more");
+    let mut plan = rig
+        .log()
+        .truncate_plan(900, CutTail::Uncommitted, now_ms)
+        .expect("nothing is in flight")
+        .expect("there is more");
     let done = sim_block_on(&rig.sim, plan.execute()).expect("nothing is short");
     assert_eq!(rig.log().apply_truncate(done).expect("the disk works"), 704, "the gap goes whole");
     let end = rig.log().append_as_follower(&gap(704, 2000), 10);

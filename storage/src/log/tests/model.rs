@@ -16,6 +16,7 @@ use super::rig::{CycleDone, Journalled, Rig, producer_batch};
 use crate::disk::{SimDisk, SimDiskOptions, sim_block_on};
 use crate::flush_cycle::Written;
 use crate::journal::{ENTRIES_IN_FLIGHT_MAX, Journal};
+use crate::log::CutTail;
 use crate::log::LogConfig;
 
 #[derive(Clone, Debug)]
@@ -167,7 +168,10 @@ impl Rig {
         let offsets = self.log().offsets();
         let to = self.between(percent, offsets.log_start_offset, offsets.log_end_offset);
         let now_ms = self.now_ms;
-        let Some(mut plan) = self.log().truncate_plan(to, now_ms).expect("nothing is in flight") else { return };
+        let Some(mut plan) = self.log().truncate_plan(to, CutTail::Uncommitted, now_ms).expect("nothing is in flight")
+        else {
+            return;
+        };
         let below = self.stored.iter().take_while(|stored| stored.end_offset <= to);
         let cut = below.last().map_or(0, |last| last.end_offset);
         // The high watermark is at most `cut`: a truncation never goes below it, and it lies at the end of a batch.

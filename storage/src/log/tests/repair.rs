@@ -11,7 +11,7 @@ use crate::batch::{self, HEADER_BYTES, batches};
 use crate::data_dir::home::Home;
 use crate::disk::{Fault, FaultOn, sim_block_on};
 use crate::log::{
-    Donor, Excerpt, LogConfig, LogFiles, Obstacle, OpenError, Repair, RepairError, Sources, segment_name,
+    CutTail, Donor, Excerpt, LogConfig, LogFiles, Obstacle, OpenError, Repair, RepairError, Sources, segment_name,
 };
 
 const BATCH_BYTES: usize = 100;
@@ -338,7 +338,8 @@ fn a_block_that_cannot_be_read_is_a_hole_but_a_disk_that_reads_nothing_is_not() 
 fn a_truncation_keeps_the_intact_batches_after_damage() {
     let (mut rig, other) = (replica(), replica());
     rig.damage(26, 70);
-    let mut plan = rig.log().truncate_plan(30, 1_000).expect("it is idle").expect("there is more");
+    let mut plan =
+        rig.log().truncate_plan(30, CutTail::Uncommitted, 1_000).expect("it is idle").expect("there is more");
     let done = sim_block_on(&rig.sim, plan.execute()).expect("nothing is short");
     assert_eq!(rig.log().apply_truncate(done), Ok(30));
     assert_eq!(rig.repair(20, &[&other], &[]), Ok(()));

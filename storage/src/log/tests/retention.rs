@@ -1,8 +1,9 @@
 //! Only old records are deleted: on a full disk, across restarts, whatever the wall clock shows.
 
 use super::rig::{Rig, batch};
+use crate::destroy::DeleteReason;
 use crate::disk::{DiskErrorReason, Fault, FaultOn};
-use crate::log::{AppendError, DeleteReason, Deleted, LogConfig};
+use crate::log::{AppendError, Deleted, LogConfig};
 
 const HOUR_MS: i64 = 3_600_000;
 /// 2026-09-13, when the tests' wall clock begins.
@@ -166,7 +167,7 @@ fn records_without_timestamps_expire_by_the_time_at_which_they_were_first_seen()
     rig.checkpoint();
     rig.log = None;
     let path = rig.path("segments-first-seen");
-    crate::disk::sim_block_on(&rig.sim, rig.disk.remove_if_there(&path)).expect("removed");
+    crate::disk::sim_block_on(&rig.sim, rig.disk.remove(&path)).expect("removed");
     rig.now_ms += 100 * HOUR_MS;
     rig.open().expect("it opens");
     for hours in 0..10 {

@@ -16,7 +16,7 @@ use super::repair::Other;
 use super::rig::Rig;
 use crate::batch::batches;
 use crate::disk::sim_block_on;
-use crate::log::{CompactionConfig, LogConfig, Replicated, Sources, parse_segment_name};
+use crate::log::{CompactionConfig, CutTail, LogConfig, Replicated, Sources, parse_segment_name};
 use crate::records::Records;
 
 const LEADER: usize = 0;
@@ -187,7 +187,11 @@ impl Pair {
 
     fn truncate(&mut self, replica: usize, to_offset: i64, (mut events, seed): Cut) {
         self.rigs[replica].flush_all();
-        let Some(mut plan) = self.rigs[replica].log().truncate_plan(to_offset, 0).expect("it is idle") else { return };
+        let Some(mut plan) =
+            self.rigs[replica].log().truncate_plan(to_offset, CutTail::Uncommitted, 0).expect("it is idle")
+        else {
+            return;
+        };
         self.checkpoint(replica);
         let rig = &mut self.rigs[replica];
         if let Some(done) = run_some(&rig.sim, plan.execute(), &mut events) {

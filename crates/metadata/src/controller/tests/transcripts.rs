@@ -378,7 +378,8 @@ impl Stage {
             let bytes = change.to_bytes().expect("what is decided can be written");
             assert_eq!(Change::from_bytes(&bytes).as_ref(), Ok(change));
             let (image, delta) = self.image.apply(self.image.version() + 1, change).expect("what is decided applies");
-            assert_eq!(delta, Delta::between(&self.image, &image), "the step lists exactly what changed");
+            let between = Delta { topics_absent: Default::default(), ..Delta::between(&self.image, &image) };
+            assert_eq!(delta, between, "the step lists exactly what changed");
             self.image = image;
             describe(change, &mut text);
         }

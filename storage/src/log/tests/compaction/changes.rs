@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::disk::OpenMode;
-use crate::log::{CompactError, TruncateError};
+use crate::log::{CompactError, CutTail, TruncateError};
 
 const VICTIM: u8 = 200;
 
@@ -102,7 +102,7 @@ fn a_replacement_that_fails_ends_its_compaction() {
 fn a_truncation_ends_a_compaction_and_waits_for_it() {
     let mut log = with_a_deleted_key(config());
     let replacement = log.write_first();
-    assert!(matches!(log.rig.log().truncate_plan(100, 0), Err(TruncateError::Busy)));
+    assert!(matches!(log.rig.log().truncate_plan(100, CutTail::Uncommitted, 0), Err(TruncateError::Busy)));
     assert!(!log.rig.log().wants_compaction());
     assert!(matches!(log.install(replacement), Err(CompactError::Stopped)));
     log.truncate(100);

@@ -1,0 +1,108 @@
+//! The one way to destroy records: every function here demands a [`DeleteReason`].
+//!
+//! *Which core*: any.
+//! *Invariants*: no other module removes, replaces, shortens or zeroes a segment's batches, or removes a partition's
+//! directory. `Disk::remove_if_there` refuses segments, and the house rules (`cargo xtask tidy`) keep the other calls
+//! that could do so out of the product.
+//! *Not here*: records that must go without such a reason. They are set aside (`data_dir::aside`).
+//! *Why* a directory is renamed first, and removed later: the rename is atomic and quick, and frees the name for a new
+//! topic.
+
+use std::ops::Range;
+use std::path::Path;
+
+use crate::append_file::erase;
+use crate::data_dir::aside::{name_for, parse_name};
+use crate::data_dir::{DataDir, DataDirError};
+use crate::disk::{Disk, DiskError, DiskErrorReason, File};
+
+/// Ends the name of a directory whose records are destroyed.
+pub(crate) const DESTROYED: &str = "delete";
+
+/// Why records may be destroyed. `docs/deletion.md` has the same list.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
+pub enum DeleteReason {
+    #[error("its partitions were larger than retention.bytes")]
+    Size,
+    #[error("they were older than retention.ms")]
+    Time,
+    #[error("DeleteRecords, or the partition's leader, has moved the log start")]
+    LogStart,
+    #[error("a disk with one of its replicas was above log.dir.usage.max.percent")]
+    Space,
+    #[error("newer records have the same keys, or tombstones were old (cleanup.policy=compact)")]
+    Superseded,
+    /// The new segment lacks only superseded records, and damaged ones whose loss an operator has accepted.
+    #[error("a compaction or a repair has written their segment anew")]
+    Rewritten,
+    #[error("their topic was deleted")]
+    TopicDeleted,
+    #[error("the replica has moved")]
+    Moved,
+    #[error("other replicas have them")]
+    Spare,
+    #[error("an operator has discarded them")]
+    Discarded,
+    #[error("they were copied to a directory that is set aside")]
+    SetAside,
+    /// A torn write, or a tail that never reached all in-sync replicas.
+    #[error("they were never committed")]
+    Uncommitted,
+}
+
+/// Removes a segment's file, if it exists.
+pub(crate) async fn segment(disk: &Disk, path: &Path, reason: DeleteReason) -> Result<(), DiskError> {
+    note(path, reason);
+    unless_missing(disk.remove(path).await)
+}
+
+/// Gives the file `new` the name of the segment `old`.
+pub(crate) async fn by_rename(disk: &Disk, new: &Path, old: &Path, reason: DeleteReason) -> Result<(), DiskError> {
+    note(old, reason);
+    disk.rename(new, old).await
+}
+
+/// Shortens a segment's file to `bytes`.
+pub(crate) async fn beyond(file: &File, bytes: u64, reason: DeleteReason) -> Result<(), DiskError> {
+    note(file.path(), reason);
+    file.set_size(bytes).await
+}
+
+/// Zeros a range of a segment, without a flush. `kept` has the bytes of its first block that come before it.
+pub(crate) async fn range(file: &File, kept: &[u8], range: Range<u64>, reason: DeleteReason) -> Result<(), DiskError> {
+    note(file.path(), reason);
+    erase(file, kept, range).await
+}
+
+impl DataDir {
+    /// Durably gives up a directory in `partitions/`, which [`DataDir::remove_destroyed`] then removes. `unique` is the
+    /// wall-clock time in ms and a random number. Returns false if there is no such directory.
+    pub async fn destroy(&self, dir: &Path, reason: DeleteReason, unique: (i64, u64)) -> Result<bool, DataDirError> {
+        note(dir, reason);
+        self.rename_durably(dir, &name_for(dir, unique, DESTROYED)).await
+    }
+
+    /// Frees the space of the directories that were destroyed, and returns how many there were. One that cannot be
+    /// removed does not stop the removal of the others.
+    pub async fn remove_destroyed(&self) -> Result<usize, DataDirError> {
+        let (disk, partitions) = (self.disk(), self.partitions_path());
+        let mut entries = disk.list(&partitions).await?;
+        entries.retain(|entry| parse_name(&entry.name).is_some_and(|name| name.suffix == DESTROYED));
+        let mut outcome = Ok(entries.len());
+        for entry in &entries {
+            // Another core may be removing it too.
+            let removed = unless_missing(disk.remove_dir_all(&partitions.join(&entry.name)).await);
+            outcome = outcome.and_then(|count| removed.map(|()| count));
+            disk.sync_dir(&partitions).await?;
+        }
+        Ok(outcome?)
+    }
+}
+
+fn note(path: &Path, reason: DeleteReason) {
+    tracing::debug!("destroying records in {}: {reason}", path.display());
+}
+
+fn unless_missing(outcome: Result<(), DiskError>) -> Result<(), DiskError> {
+    outcome.or_else(|error| if error.reason == DiskErrorReason::NotFound { Ok(()) } else { Err(error) })
+}
