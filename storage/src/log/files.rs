@@ -32,6 +32,8 @@ pub struct LogFiles {
     pub(super) config: LogConfig,
     /// Keeps compaction, truncation and retention away from the segments during a repair.
     pub(super) claim: Rc<Claim>,
+    /// For the repair of a segment with transactions, in an open log.
+    pub(super) outcomes: Option<super::repair::Outcomes>,
 }
 
 pub(super) struct StoredSegment {
@@ -90,6 +92,7 @@ impl Log {
             progress: self.compacted.current,
             config: self.config.clone(),
             claim,
+            outcomes: None,
         }
     }
 }

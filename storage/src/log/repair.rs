@@ -10,6 +10,7 @@
 //! If the replicas are compacted to different offsets, their records may not be mixed (`splice`). The repair then first
 //! takes more from the other replica, one segment at a time, until they may.
 
+mod commits;
 mod fill;
 mod rewrite;
 mod splice;
@@ -23,6 +24,7 @@ use super::file::{FileState, parse_segment_name};
 use super::files::{Excerpt, LogFiles, StoredSegment};
 use super::replace::Replacement;
 use super::walk::{Part, Walk};
+pub(super) use commits::Outcomes;
 use rewrite::{Failure, Rewrite};
 use splice::Conflict;
 
@@ -280,7 +282,7 @@ impl Log {
         self.saved.is_awaited |= saved <= index;
         (index < count).then(|| {
             let claim = self.segments.claim();
-            self.files(0..count, claim)
+            LogFiles { outcomes: self.outcomes(index), ..self.files(0..count, claim) }
         })
     }
 }

@@ -3,14 +3,14 @@
 //! *Invariants*: a batch is taken only if it has the offsets that are due, and the leader epoch that this log has
 //! recorded for them. It then has the same records, whether or not its replica is in sync.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
-use model::LeaderEpoch;
 use model::transaction::{Marker, Outcome, Producer};
+use model::{LeaderEpoch, ProducerId};
 
 use super::rewrite::{Failure, Rewrite};
-use super::splice;
-use super::{Donor, Obstacle, RepairError, Sources};
+use super::{Donor, Obstacle, RepairError, Sources, commits, splice};
 use crate::batch::{self, BatchHeader};
 use crate::index::AbortIndex;
 use crate::log::compact::Progress;
@@ -57,6 +57,7 @@ impl Filler<'_> {
         offsets: Range<i64>,
         sources: &mut Sources<'_, D>,
         out: &mut Vec<u8>,
+        pace: &impl AsyncFn(usize) -> bool,
     ) -> Result<i64, Failure> {
         if offsets.end <= self.files.log_start_offset || self.files.config.injected.drop_damaged_batches {
             return Ok(self.gap(offsets, out));
@@ -102,7 +103,9 @@ impl Filler<'_> {
         }
         if let Some(accepted) = accepted.filter(|_| no_answer.is_none()) {
             self.has_lost = true;
-            return Ok(self.lost(offsets.start..lacking_end.min(accepted.end), out));
+            let lost = offsets.start..lacking_end.min(accepted.end);
+            let committed = commits::find_lost(self.files, &lost, pace).await?;
+            return Ok(self.lost(lost, &committed, out));
         }
         self.no_answer = self.no_answer.take().or(no_answer);
         match self.missing.last_mut().filter(|last| last.end == first) {
@@ -141,14 +144,21 @@ impl Filler<'_> {
         !has_offset || self.files.epochs.epoch_at(offset).is_none_or(|epoch| epoch == header.leader_epoch)
     }
 
-    /// Appends a gap, and in it the abort markers that were there: consumers would otherwise take the aborted records for
-    /// committed ones. The markers' epochs are lost. Returns the end of `offsets`.
-    fn lost(&self, offsets: Range<i64>, out: &mut Vec<u8>) -> i64 {
+    /// Appends a gap, and in it the markers that were there: consumers would otherwise take aborted records for committed
+    /// ones, or the reverse. The markers' epochs are lost, and so are the offsets of those for the `committed` producers,
+    /// which take the first free ones. Returns the end of `offsets`.
+    fn lost(&self, offsets: Range<i64>, committed: &[ProducerId], out: &mut Vec<u8>) -> i64 {
+        let aborted = self.aborts.marked_in(offsets.clone());
+        let mut markers: BTreeMap<_, _> =
+            aborted.map(|it| (it.marker_offset, (it.producer_id, Outcome::Abort))).collect();
+        let free = offsets.clone().filter(|offset| !markers.contains_key(offset));
+        let commits = Vec::from_iter(committed.iter().zip(free).map(|(id, offset)| (offset, (*id, Outcome::Commit))));
+        markers.extend(commits);
         let mut next = offsets.start;
-        for entry in self.aborts.marked_in(offsets.clone()) {
-            next = self.gap(next..entry.marker_offset, out);
-            let producer = Producer { id: entry.producer_id, epoch: 0 };
-            let mut marker = batch::marker(&Marker { producer, coordinator_epoch: 0, outcome: Outcome::Abort }, 0);
+        for (offset, (id, outcome)) in markers {
+            next = self.gap(next..offset, out);
+            let producer = Producer { id, epoch: 0 };
+            let mut marker = batch::marker(&Marker { producer, coordinator_epoch: 0, outcome }, 0);
             batch::assign(&mut marker, next, self.files.epochs.epoch_at(next).unwrap_or(LeaderEpoch(0)));
             out.append(&mut marker);
             next += 1;

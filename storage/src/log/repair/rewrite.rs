@@ -121,7 +121,7 @@ impl Rewrite<'_> {
                 if wanted.offsets.is_empty() {
                     break;
                 }
-                wanted.offsets.start = filler.fill(wanted.offsets.clone(), sources, &mut batches).await?;
+                wanted.offsets.start = filler.fill(wanted.offsets.clone(), sources, &mut batches, pace).await?;
             }
             batches = kept;
             if walk.offsets().is_empty() {

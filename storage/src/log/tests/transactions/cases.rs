@@ -133,6 +133,35 @@ fn a_transaction_keeps_its_outcome_when_the_loss_of_its_marker_is_accepted() {
 }
 
 #[test]
+fn a_lost_commit_marker_is_written_again_for_replicas_that_read_the_whole_log() {
+    for goes_on in [false, true] {
+        let mut pair = Pair::new(LogFaults::default());
+        let end = |producer, commits| Op::End { producer, commits, raises_epoch: true };
+        // Three transactions are open at offset 3, which has the marker of one.
+        (1..=3).for_each(|producer| pair.apply(Op::Write { producer, key: producer }));
+        [end(3, true), end(2, true), end(1, false)].into_iter().for_each(|op| pair.apply(op));
+        if goes_on {
+            [Op::Write { producer: 3, key: 4 }, end(3, false)].into_iter().for_each(|op| pair.apply(op));
+        }
+        pair.fill();
+        pair.maintain(LEADER, NO_CUT);
+        let rig = &mut pair.rigs[LEADER];
+        let before: usize = rig.stored[..3].iter().map(|batch| batch.bytes.len()).sum();
+        assert!(rig.sim.flip_bit(&rig.segment_path(0), before as u64 + 30, 0));
+        rig.repair(0, &[], std::slice::from_ref(&(3..4))).expect("the loss is accepted");
+        pair.maintain(LEADER, NO_CUT);
+        let rig = &mut pair.rigs[LEADER];
+        rig.log = None;
+        // Without this file, recovery learns the transactions from the records, as a new replica does.
+        let aborts = rig.dir.join(segment_name(0, "txnindex"));
+        sim_block_on(&rig.sim, rig.disk.remove_if_there(&aborts)).expect("the disk works");
+        rig.open().expect("it opens");
+        assert_eq!(rig.log().producers().open_since(), []);
+        assert_eq!(rig.consume(0, 6, 1 << 20), [1, 2]);
+    }
+}
+
+#[test]
 fn a_transaction_stays_open_when_its_records_are_deleted_and_its_producer_is_idle() {
     let mut pair = Pair::new(LogFaults::default());
     pair.apply(Op::Write { producer: 1, key: 1 });
