@@ -21,6 +21,7 @@ use model::{BrokerId, LeaderEpoch, PartitionId};
 use replication::isr::{AssignedReplica, Assignment};
 use replication::leader::Leadership;
 use replication::replica::{LagLimits, Mode};
+use replication::trust::Membership;
 use replication::{AckError, Effects, Leader};
 use storage::epoch_journal::EpochChange;
 
@@ -237,8 +238,7 @@ impl Assigner {
         if let Some(start_offset) = epoch_starts_at {
             replica.log.assign_epoch(partition.leader_epoch, start_offset);
         }
-        // A restart ends a leadership, so the first leader of a partition has not restarted.
-        replica.is_proven |= partition.leader_epoch == LeaderEpoch(0);
+        replica.proof.on_leading(partition.leader_epoch);
         let probation = Duration::from_millis(self.cx.config.broker.broker_session_timeout_ms);
         let time = Duration::from_millis(self.cx.config.broker.replica_lag_time_max_ms);
         let leadership = Leadership {
@@ -250,7 +250,7 @@ impl Assigner {
                 records: self.cx.config.broker.lag_records_max(),
                 slow: self.cx.config.broker.lag_slow(),
             },
-            probation: (may_lack_records && !replica.is_proven).then_some(probation),
+            probation: (may_lack_records && !replica.proof.holds()).then_some(probation),
             injected: self.cx.config.injected,
         };
         let offsets = *replica.role.offsets();
@@ -290,12 +290,14 @@ impl Assigner {
             let table = &mut *self.replicas.table_mut();
             self.replicas.on_open(id);
             if let Some(replica) = table.get_mut(id) {
-                let is_in_sync = partition.isr.contains(&self.cx.me);
                 if let Role::Follower(following) = &replica.role {
                     following.wake_readers();
                 }
-                replica.is_proven &= is_in_sync || partition.elr.contains(&self.cx.me);
-                replica.is_proven |= is_in_sync && partition.leader.is_some();
+                replica.proof.on_following(Membership {
+                    in_sync: partition.isr.contains(&self.cx.me),
+                    is_eligible_leader: partition.elr.contains(&self.cx.me),
+                    has_leader: partition.leader.is_some(),
+                });
             }
         }
         self.followers.follow_on_stream(&self.cx.image(), partition.leader, id);

@@ -22,6 +22,7 @@ mod pace;
 mod probation;
 pub mod produce_waiters;
 pub mod replica;
+pub mod trust;
 
 #[cfg(test)]
 mod tests;

@@ -102,7 +102,7 @@ fn fate(why: Gone, partition: Option<&Partition>, replica: Option<&LocalReplica>
 /// Whether the partition's leaders have inherited the replica's committed records.
 fn is_inherited(replica: &LocalReplica, partition: &Partition) -> bool {
     // An idle log has no record of the epoch in which it last agreed with a leader.
-    let agrees = replica.is_proven || matches!(&replica.role, Role::Follower(it) if it.follower.is_following());
+    let agrees = replica.proof.holds() || matches!(&replica.role, Role::Follower(it) if it.follower.is_following());
     let epoch = if agrees { Some(replica.role.leader_epoch()) } else { replica.log.epochs().latest() };
     epoch.is_none_or(|epoch| partition.descends_from(epoch))
 }

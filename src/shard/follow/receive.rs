@@ -10,10 +10,11 @@ use cluster::peer::replica::{BadEntry, DataEntry, Entries, Entry, Message};
 use metadata::controller::is_internal_topic;
 use metadata::image::Image;
 use model::replication::{BatchSpan, Data, SessionAnswer};
-use model::{BrokerId, LeaderEpoch, PartitionId};
+use model::{BrokerId, PartitionId};
 use net::peer_frame::{PeerFrameError, PeerFrameReader};
 use replication::follower::{Effect, LeaderFault, Objection};
 use replication::offsets::LogEndOffset;
+use replication::trust::Elections;
 use smallvec::SmallVec;
 use storage::batch::{self, BatchError};
 use storage::epoch_journal::EpochChange;
@@ -168,9 +169,8 @@ impl Followers {
     ) -> Result<(), PartitionFault> {
         let image = self.cx.image();
         let Some(replica) = table.get_mut(id) else { return Ok(()) };
-        let has_lost_commits = has_lost_commits(&image, id, self.cx.me, replica.log.epochs().latest());
-        let partition = image.partition(id).filter(|_| self.cx.expects_restores(&image) && !has_lost_commits);
-        let clean_since = partition.map(|partition| partition.unclean_epoch);
+        let elections = elections(&image, id, self.cx.me).filter(|_| self.cx.expects_restores(&image));
+        let clean_since = elections.and_then(|elections| elections.clean_since(replica.log.epochs().latest()));
         let Some(following) = follower_on(&mut replica.role, stream) else { return Ok(()) };
         match following.follower.on_answer(session, answer, replica.log.epochs(), clean_since)? {
             Some(Effect::Follow) => {
@@ -266,11 +266,12 @@ fn spans(records: &[u8]) -> Result<Spans, BatchError> {
     Ok(spans)
 }
 
-/// Whether this is a log of committed offsets that another site has taken over since `last_epoch`. Its tail must not come
-/// back: those offsets belong to new records now, which groups would skip.
-fn has_lost_commits(image: &Image, id: PartitionId, me: BrokerId, last_epoch: Option<LeaderEpoch>) -> bool {
-    let topic = image.topic(id.topic_id).filter(|topic| is_internal_topic(&topic.name));
-    topic.filter(|topic| image.placement(&topic.configs).is_some()).and(image.partition(id)).is_some_and(|it| {
-        Some(it.unclean_epoch) > last_epoch && it.leader.is_some_and(|leader| !image.share_site(leader, me))
+fn elections(image: &Image, id: PartitionId, me: BrokerId) -> Option<Elections> {
+    let (topic, partition) = (image.topic(id.topic_id)?, image.partition(id)?);
+    let is_elsewhere = partition.leader.is_some_and(|leader| !image.share_site(leader, me));
+    Some(Elections {
+        unclean_epoch: partition.unclean_epoch,
+        is_internal: is_internal_topic(&topic.name),
+        is_led_in_other_site: is_elsewhere && image.placement(&topic.configs).is_some(),
     })
 }

@@ -16,6 +16,7 @@ use model::replication::SessionRequest;
 use model::{BrokerId, IsrProposal, LeaderEpoch, Monotonic, PartitionId};
 use replication::isr::Assignment;
 use replication::offsets::{FlushedEndOffset, HighWatermark, LogStartOffset, ReplicaOffsets};
+use replication::trust::Proof;
 use replication::{AckError, Effects, Follower, Leader};
 use runtime::local::{Gate, Pass};
 use smallvec::SmallVec;
@@ -49,9 +50,7 @@ pub(crate) struct LocalReplica {
     pub(crate) in_maintenance: bool,
     /// Is the log being truncated, or about to be?
     pub(crate) is_truncating: bool,
-    /// Whether the log is known to have all committed records: it has been in sync with a leader since it was opened,
-    /// and has been in the ISR or the ELR ever since. Any other log leads only on probation.
-    pub(crate) is_proven: bool,
+    pub(crate) proof: Proof,
 }
 
 #[expect(clippy::large_enum_variant, reason = "most replicas of a busy shard lead, and a box would cost them a detour")]
@@ -156,7 +155,7 @@ impl LocalReplica {
             at_work,
             in_maintenance: false,
             is_truncating: false,
-            is_proven: false,
+            proof: Proof::default(),
         }
     }
 

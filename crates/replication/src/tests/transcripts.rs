@@ -1,4 +1,4 @@
-//! Transcript tests: `testdata/{leader,follower}/*.txt` hold inputs (`> ...`) and, below each, its effects and the
+//! Transcript tests: `testdata/{leader,follower,trust}/*.txt` hold inputs (`> ...`) and, below each, its effects and the
 //! resulting offsets.
 //!
 //! `UPDATE_TRANSCRIPTS=1 cargo test transcripts` writes the current behaviour to the files; review the diff before you
@@ -6,6 +6,7 @@
 
 mod follower;
 mod leader;
+mod trust;
 
 use std::path::Path;
 
@@ -23,6 +24,11 @@ fn leaders_match_the_transcripts() {
 #[test]
 fn followers_match_the_transcripts() {
     check("follower", 4, follower::Stage::default);
+}
+
+#[test]
+fn the_rules_of_trust_match_the_transcripts() {
+    check("trust", 2, crate::trust::Proof::default);
 }
 
 trait Stage {
