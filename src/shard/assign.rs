@@ -106,7 +106,7 @@ impl Assigner {
     pub(crate) async fn assign_repaired(&self, id: PartitionId) {
         let _one_at_a_time = self.assigning.lock().await;
         let topic = self.cx.image().topic(id.topic_id).cloned();
-        let Some(topic) = topic.filter(|_| self.replicas.damage.closed(id).is_some()) else { return };
+        let Some(topic) = topic.filter(|_| self.replicas.closed_by_damage(id).is_some()) else { return };
         self.replicas.on_log_repaired(id);
         self.assign(topic, id).await;
         self.replicas.on_new_image();

@@ -16,7 +16,7 @@ mod suspects;
 mod truncate;
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use cluster::peer::hello::{Hello, PEER_FORMAT, Purpose};
@@ -30,7 +30,7 @@ use model::{BrokerId, Monotonic, PartitionId};
 use super::context::Context;
 use super::logs::Logs;
 use super::placement::ShardMap;
-use super::replicas::Replicas;
+use super::replicas::{ReplicaState, Replicas};
 use super::streams::StreamToLeader;
 use super::streams::to_leader::StreamToLeaderKey;
 use crate::limits;
@@ -45,16 +45,14 @@ pub(crate) struct Followers {
     /// Replication streams from leaders on other brokers to followers on this shard.
     streams: RefCell<Vec<Rc<StreamToLeader>>>,
     truncations: truncate::Truncations,
-    /// Replicas that follow no leader for now, because they may be about to change their data directories.
-    pub(super) paused: RefCell<BTreeSet<PartitionId>>,
     /// Added replicas that have not asked for a session yet, and when they may.
     pub(super) arrived: RefCell<BTreeMap<PartitionId, Monotonic>>,
 }
 
 impl Followers {
     pub(super) fn new(cx: Rc<Context>, dialer: Dialer, replicas: Rc<Replicas>, logs: Rc<Logs>) -> Followers {
-        let (streams, truncations, paused, arrived) = Default::default();
-        Followers { cx, dialer, replicas, logs, streams, truncations, paused, arrived }
+        let (streams, truncations, arrived) = Default::default();
+        Followers { cx, dialer, replicas, logs, streams, truncations, arrived }
     }
 
     /// The stream on which `leader` replicates a partition; `None`: the address of its broker is not known.
@@ -76,7 +74,7 @@ impl Followers {
     /// Requests a session on the stream to the partition's leader. Called when a follower gets a leader, or when its
     /// leader changes or moves.
     pub(crate) fn follow_on_stream(self: &Rc<Self>, image: &Image, leader: Option<BrokerId>, id: PartitionId) {
-        let leader = leader.filter(|_| !self.paused.borrow().contains(&id));
+        let leader = leader.filter(|_| !self.replicas.states.get(id, ReplicaState::is_paused));
         let stream = leader.and_then(|leader| self.stream_to(image, leader, id));
         let table = &mut *self.replicas.table_mut();
         let Some(following) = table.following(id) else { return };

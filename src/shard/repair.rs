@@ -105,7 +105,7 @@ impl Repairs {
         }
         self.publish();
         self.attempt(id, case).await;
-        if self.replicas.damage.closed(id).is_none() && self.suspects(id).is_empty() {
+        if self.replicas.closed_by_damage(id).is_none() && self.suspects(id).is_empty() {
             *case = Case::default();
             return self.replicas.damage.forget(id).await;
         }
@@ -139,7 +139,7 @@ impl Repairs {
 
     /// Is the shard not stopping, and the log still here and not offline for good?
     fn is_here(&self, id: PartitionId) -> bool {
-        let is_closed = !self.cx.is_stopping() && self.replicas.damage.closed(id).is_some();
+        let is_closed = !self.cx.is_stopping() && self.replicas.closed_by_damage(id).is_some();
         is_closed || self.logs.runs_with(id, |log| log.is_offline().is_none())
     }
 }

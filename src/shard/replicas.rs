@@ -15,6 +15,7 @@ mod produce;
 mod readers;
 mod replica;
 mod space;
+mod state;
 mod subscriptions;
 mod table;
 mod tails;
@@ -42,6 +43,7 @@ pub(super) use outbox::Outbox;
 pub(super) use produce::{Awaited, Newcomer};
 pub(super) use readers::Readers;
 pub(super) use replica::{BeginOffset, Following, Leading, LocalReplica, Read, Refused, Role};
+pub(super) use state::{Progress, ReplicaState};
 pub(super) use table::Table;
 pub(super) use transactions::Guard;
 pub(super) use watch::Waiter;
@@ -49,6 +51,7 @@ pub(super) use watch::Waiter;
 pub(crate) struct Replicas {
     cx: Rc<Context>,
     table: RefCell<Table>,
+    pub(super) states: state::States,
     failures: RefCell<failures::Failures>,
     /// Wakes the task that reports failures: a log has failed, a follower has lost records, or the metadata has
     /// changed.
@@ -85,6 +88,7 @@ impl Replicas {
     pub(super) fn new(cx: Rc<Context>) -> Replicas {
         Replicas {
             table: RefCell::default(),
+            states: Default::default(),
             failures: RefCell::default(),
             failing: Notify::default(),
             damage: Default::default(),

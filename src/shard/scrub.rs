@@ -106,7 +106,8 @@ impl Scrub {
 
     fn files_at(&self, id: PartitionId, offset: i64) -> Option<LogFiles> {
         let table = self.scrubber.replicas.table();
-        let log = &table.get(id).filter(|replica| !replica.is_truncating && !self.cx.is_stopping())?.log;
+        let log =
+            &table.get(id).filter(|_| !self.scrubber.replicas.states.is_truncating(id) && !self.cx.is_stopping())?.log;
         Some(log.files_at(offset)).filter(|files| !files.is_empty() && log.is_offline().is_none())
     }
 

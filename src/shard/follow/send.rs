@@ -70,7 +70,7 @@ impl Followers {
             let to_open: BTreeSet<PartitionId> = outbox.to_open.into_iter().collect();
             for id in to_open {
                 let Some(replica) = table.get_mut(id) else { continue };
-                let is_ours = !replica.is_truncating && replica.log.is_offline().is_none();
+                let is_ours = !self.replicas.states.is_truncating(id) && replica.log.is_offline().is_none();
                 if let Some(following) = follower_on(&mut replica.role, stream).filter(|_| is_ours) {
                     if self.arrived.borrow().get(&id).is_some_and(|from| self.cx.rt.now() < *from) {
                         stream.open_later(id, self.cx.rt.now());

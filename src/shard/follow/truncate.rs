@@ -7,8 +7,7 @@
 //! acknowledged are set aside, unless the leader has deleted them.
 //! *Not here*: where to truncate (`replication::divergence`), how (`storage`).
 
-use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -26,7 +25,7 @@ use storage::log::{CutTail, MaintenanceError, TruncateDone, TruncateError, Trunc
 use crate::limits;
 use crate::shard::follow::Followers;
 use crate::shard::log_dir::{LogDir, NotOpened};
-use crate::shard::replicas::{LocalReplica, Role};
+use crate::shard::replicas::{LocalReplica, Progress, ReplicaState, Role};
 
 /// What to do with a follower's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,21 +35,8 @@ pub(crate) enum Truncation {
     BeginAt(LogStartOffset),
 }
 
-/// The state of a truncation.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Progress {
-    /// The truncation waits for operations in flight, and can be cancelled. The number identifies this truncation.
-    Waits(u64),
-    /// The truncation is running and can no longer be cancelled.
-    HasBegun,
-    /// As `HasBegun`, but another task waits for the truncation to end. So the truncation must not wait for disk space
-    /// any longer.
-    IsAwaited,
-}
-
 /// The truncations of a shard's logs.
 pub(super) struct Truncations {
-    progress: RefCell<BTreeMap<PartitionId, Progress>>,
     next_number: Cell<u64>,
     /// Limits how many truncations are executed at the same time.
     slots: Budget,
@@ -60,7 +46,6 @@ pub(super) struct Truncations {
 impl Default for Truncations {
     fn default() -> Truncations {
         Truncations {
-            progress: RefCell::default(),
             next_number: Cell::new(0),
             slots: Budget::new(limits::PARTITIONS_OPENING_MAX),
             over: Pulse::default(),
@@ -68,28 +53,19 @@ impl Default for Truncations {
     }
 }
 
-impl Truncations {
-    fn get(&self, id: PartitionId) -> Option<Progress> {
-        self.progress.borrow().get(&id).copied()
-    }
-    fn set(&self, id: PartitionId, progress: Progress) -> Option<Progress> {
-        self.progress.borrow_mut().insert(id, progress)
-    }
-}
-
 impl Followers {
     /// Starts a truncation. When it ends, the follower requests the next replication session.
     pub(in crate::shard) fn truncate(self: &Rc<Self>, id: PartitionId, truncation: Truncation) {
         let number = self.truncations.next_number.replace(self.truncations.next_number.get() + 1);
-        let before = self.truncations.set(id, Progress::Waits(number));
+        let before = self.set_progress(id, Progress::Waits(number));
         assert_eq!(before, None, "{id:?} is being truncated already");
-        self.replicas.table_mut().get_mut(id).expect("only an open log is truncated").is_truncating = true;
+        assert!(self.replicas.table().get(id).is_some(), "only an open log is truncated");
         let followers = self.clone();
         self.cx.rt.spawn(async move {
             let outcome = match truncation {
                 Truncation::To(to) => followers.truncate_to(id, number, to).await,
                 // It was cancelled before this task first ran.
-                Truncation::BeginAt(_) if followers.truncations.get(id) != Some(Progress::Waits(number)) => Ok(None),
+                Truncation::BeginAt(_) if followers.progress(id) != Some(Progress::Waits(number)) => Ok(None),
                 Truncation::BeginAt(at) => followers.begin_at(id, at).await.map(Some),
             };
             match outcome {
@@ -101,11 +77,16 @@ impl Followers {
         });
     }
 
+    fn progress(&self, id: PartitionId) -> Option<Progress> {
+        self.replicas.states.get(id, ReplicaState::truncation)
+    }
+
+    fn set_progress(&self, id: PartitionId, progress: Progress) -> Option<Progress> {
+        self.replicas.states.change(id, |state| state.set_truncation(Some(progress)))
+    }
+
     fn forget_truncation(&self, id: PartitionId) {
-        self.truncations.progress.borrow_mut().remove(&id);
-        if let Some(replica) = self.replicas.table_mut().get_mut(id) {
-            replica.is_truncating = false;
-        }
+        self.replicas.states.change(id, |state| state.set_truncation(None));
     }
 
     fn end_truncation(&self, id: PartitionId) {
@@ -119,10 +100,10 @@ impl Followers {
     /// Cancels the partition's truncation, or waits for it to finish if it cannot be cancelled any more.
     pub(crate) async fn cancel_truncation(&self, id: PartitionId) {
         loop {
-            match self.truncations.get(id) {
+            match self.progress(id) {
                 None => return,
                 Some(Progress::Waits(_)) => return self.forget_truncation(id),
-                Some(Progress::HasBegun | Progress::IsAwaited) => _ = self.truncations.set(id, Progress::IsAwaited),
+                Some(Progress::HasBegun | Progress::IsAwaited) => _ = self.set_progress(id, Progress::IsAwaited),
             }
             self.truncations.over.next().await;
         }
@@ -161,7 +142,7 @@ impl Followers {
         let name = self.cx.name_of(id);
         let goes_on = |error: &DiskError| {
             dir.on_write_failed(error);
-            dir.failure().is_none() && self.truncations.get(id) != Some(Progress::IsAwaited)
+            dir.failure().is_none() && self.progress(id) != Some(Progress::IsAwaited)
         };
         let notice = format_args!("the truncation of {name} waits");
         let done = shortage::wait_out(&self.cx.rt, notice, goes_on, async || plan.execute().await).await.ok();
@@ -187,14 +168,14 @@ impl Followers {
         loop {
             {
                 let table = &mut *self.replicas.table_mut();
-                if self.truncations.get(id) != Some(Progress::Waits(number)) {
+                if self.progress(id) != Some(Progress::Waits(number)) {
                     return Ok(None);
                 }
                 let replica = table.get_mut(id).ok_or_else(|| NotOpened::Failed("it is gone".into()))?;
                 let tail = self.tail_of(replica, to);
                 match replica.log.truncate_plan(to.0, tail, self.cx.rt.wall_ms()) {
                     Ok(plan) => {
-                        self.truncations.set(id, Progress::HasBegun);
+                        self.set_progress(id, Progress::HasBegun);
                         replica.dir.recovery.note(id, lowered(replica.checkpoint(), to.0));
                         return Ok(Some((plan, replica.at_work.enter())));
                     }
@@ -270,7 +251,7 @@ impl Followers {
     }
 
     async fn begin_at(&self, id: PartitionId, at: LogStartOffset) -> Result<(), NotOpened> {
-        self.truncations.set(id, Progress::HasBegun);
+        self.set_progress(id, Progress::HasBegun);
         let Some(fate) = self.replicas.table().get(id).map(|replica| self.fate_of(replica, at)) else { return Ok(()) };
         let is_kept = matches!(fate, Fate::SetAside(_));
         if is_kept {

@@ -25,7 +25,7 @@ impl Logs {
     pub(crate) async fn write_checkpoint(&self, dir: &LogDir) -> Result<(), DiskError> {
         let entry = |replica: &LocalReplica| (replica.id, replica.checkpoint());
         // The entry of a log that is being truncated was set by the truncation, and must not be overwritten.
-        let is_due = |replica: &&LocalReplica| dir.holds(replica) && !replica.is_truncating;
+        let is_due = |replica: &&LocalReplica| dir.holds(replica) && !self.replicas.states.is_truncating(replica.id);
         let entries = self.replicas.table().iter().filter(is_due).map(entry).collect();
         dir.recovery.write_checkpoint(entries).await.inspect_err(|error| dir.on_write_failed(error))
     }

@@ -46,7 +46,7 @@ impl Logs {
     /// Returns the next step of a log's maintenance, unless one is in flight or none is due. The caller must pass the
     /// step to [`Logs::maintain`].
     fn begin_step(&self, replica: &mut LocalReplica, effects: &mut Effects) -> Option<Step> {
-        if replica.in_maintenance {
+        if replica.log.is_in_maintenance() {
             return None;
         }
         let plan = replica.log.maintenance_plan(self.cx.monotonic_ms());
@@ -59,7 +59,6 @@ impl Logs {
             replica.dir.recovery.on_moved();
         }
         let plan = plan?;
-        replica.in_maintenance = true;
         Some(Step { plan, dir: replica.dir.clone(), at_work: replica.at_work.enter() })
     }
 
@@ -110,7 +109,6 @@ impl Logs {
     fn end_step(&self, dir: &LogDir, id: PartitionId, done: MaintenanceDone) -> Option<Step> {
         let (applied, next) = self.replicas.update(|table, effects| {
             let replica = table.get_mut(id)?;
-            replica.in_maintenance = false;
             let applied = replica.log.apply_maintenance(done);
             dir.recovery.on_moved();
             // An append may have been waiting for this step to finish.

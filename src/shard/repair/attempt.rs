@@ -39,7 +39,7 @@ enum Failure {
 
 impl Repairs {
     pub(super) async fn attempt(&self, id: PartitionId, case: &mut Case) {
-        let suspects = match self.replicas.damage.closed(id) {
+        let suspects = match self.replicas.closed_by_damage(id) {
             Some((path, _at_work)) => {
                 self.logs.files_of_closed(id).await.map(|(files, _)| files.suspects_from(&path)).unwrap_or_default()
             }
@@ -56,7 +56,7 @@ impl Repairs {
             }
         }
         self.report_missing(id, missing);
-        if is_whole && self.replicas.damage.closed(id).is_some() {
+        if is_whole && self.replicas.closed_by_damage(id).is_some() {
             self.assigner.assign_repaired(id).await;
         }
     }
@@ -104,7 +104,7 @@ impl Repairs {
 
     /// The files of a log, once the segment with this base offset can be replaced.
     async fn hold(&self, id: PartitionId, base_offset: i64) -> Result<Held, Failure> {
-        if let Some((_, _at_work)) = self.replicas.damage.closed(id) {
+        if let Some((_, _at_work)) = self.replicas.closed_by_damage(id) {
             let (files, dir) =
                 self.logs.files_of_closed(id).await.map_err(|error| Failure::Other(error.to_string()))?;
             return Ok(Held { files, dir, is_open: false, _at_work });
@@ -124,7 +124,7 @@ impl Repairs {
 
     fn claim(&self, id: PartitionId, base_offset: i64) -> Option<Held> {
         let table = &mut *self.replicas.table_mut();
-        let replica = table.get_mut(id).filter(|replica| !replica.is_truncating)?;
+        let replica = table.get_mut(id).filter(|_| !self.replicas.states.is_truncating(id))?;
         let Some(files) = replica.log.claim_for_repair(base_offset, self.cx.rt.wall_ms()) else {
             replica.dir.write_back_soon(&replica.log);
             return None;

@@ -30,14 +30,15 @@ impl Repairs {
     }
 
     async fn excerpt(&self, ExcerptRequest { partition: id, offsets }: ExcerptRequest) -> Result<Excerpt, String> {
-        let (files, dir, _at_work) = match self.replicas.damage.closed(id) {
+        let (files, dir, _at_work) = match self.replicas.closed_by_damage(id) {
             Some((_, at_work)) => {
                 let (files, dir) = self.logs.files_of_closed(id).await.map_err(|error| error.to_string())?;
                 (files, dir, at_work)
             }
             None => {
                 let table = self.replicas.table();
-                let replica = table.get(id).filter(|it| !it.is_truncating).ok_or("its log is not open")?;
+                let replica =
+                    table.get(id).filter(|_| !self.replicas.states.is_truncating(id)).ok_or("its log is not open")?;
                 let known = replica.log.offsets();
                 let start = offsets.start.max(known.log_start_offset);
                 let files = replica.log.files_at(start);

@@ -7,7 +7,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use metadata::controller::FailedLog;
@@ -15,7 +15,7 @@ use model::{LeaderEpoch, Monotonic, PartitionId};
 use runtime::local::{Gate, Notify, Pass};
 use storage::log::{Obstacle, ReadError};
 
-use super::Replicas;
+use super::{ReplicaState, Replicas};
 
 /// The least time between two hand-overs of a log. If all its replicas are damaged, each hands over in turn.
 const HAND_OVER_INTERVAL: Duration = Duration::from_secs(10);
@@ -29,8 +29,6 @@ pub(crate) struct Damage {
 
 #[derive(Default)]
 struct DamagedLog {
-    /// The file that has kept the log from opening; `None`: the log is open.
-    closed_by: Option<PathBuf>,
     /// Held while the files of a log that is not open are in use.
     at_work: Gate,
     missing: Vec<Missing>,
@@ -54,12 +52,6 @@ impl Damage {
         self.logs.borrow().contains_key(&id)
     }
 
-    /// For a log that has failed to open: the file that recovery has named, and a pass that keeps the files in place.
-    pub(crate) fn closed(&self, id: PartitionId) -> Option<(PathBuf, Pass)> {
-        let logs = self.logs.borrow();
-        logs.get(&id).and_then(|log| Some((log.closed_by.clone()?, log.at_work.enter())))
-    }
-
     /// Returns what was missing before.
     pub(crate) fn set_missing(&self, id: PartitionId, missing: Vec<Missing>) -> Vec<Missing> {
         let logs = &mut *self.logs.borrow_mut();
@@ -71,13 +63,9 @@ impl Damage {
         logs.iter().flat_map(|(id, log)| log.missing.iter().map(|missing| (*id, missing.clone()))).collect()
     }
 
-    pub(super) fn on_not_opened(&self, id: PartitionId, path: &Path) {
-        self.logs.borrow_mut().entry(id).or_default().closed_by = Some(path.to_owned());
+    pub(super) fn add(&self, id: PartitionId) {
+        self.logs.borrow_mut().entry(id).or_default();
         self.found.notify();
-    }
-
-    pub(super) fn on_reopening(&self, id: PartitionId) {
-        self.logs.borrow_mut().entry(id).and_modify(|log| log.closed_by = None);
     }
 
     /// Forgets a log that is whole, or not on this shard any more. The future waits until its files are not in use.
@@ -89,11 +77,16 @@ impl Damage {
 }
 
 impl Replicas {
+    /// For a log that has failed to open: the file that recovery has named, and a pass that keeps the files in place.
+    pub(crate) fn closed_by_damage(&self, id: PartitionId) -> Option<(PathBuf, Pass)> {
+        let path = self.states.get(id, ReplicaState::closed_by)?;
+        Some((path, self.damage.logs.borrow().get(&id)?.at_work.enter()))
+    }
+
     /// A reader may have found damage in an open log.
     pub(crate) fn look_for_damage(&self, id: PartitionId) {
         if !self.damage.has(id) && self.table().get(id).is_some_and(|replica| !replica.log.suspects().is_empty()) {
-            self.damage.logs.borrow_mut().insert(id, DamagedLog::default());
-            self.damage.found.notify();
+            self.damage.add(id);
         }
     }
 

@@ -15,18 +15,12 @@ use std::fmt::Display;
 
 use model::{LostReplica, PartitionId, StepDown};
 
-use super::Replicas;
+use super::{ReplicaState, Replicas};
 use crate::shard::log_dir::NotOpened;
 
-/// Replicas that have failed, here or on other brokers.
+/// What the leaders on this shard have found out about other replicas.
 #[derive(Default)]
 pub(super) struct Failures {
-    /// Replicas on this shard whose logs have failed or could not be opened, because of corruption or a disk failure.
-    failed: BTreeSet<PartitionId>,
-    /// Replicas on this shard that had failed. The report of the failure may reach the controller at any time.
-    repaired: BTreeSet<PartitionId>,
-    /// Replicas on this shard that could not be opened for lack of space.
-    unopened: BTreeSet<PartitionId>,
     /// Followers on other brokers that have lost records. They are listed here until the metadata reflects the loss.
     lost: BTreeSet<LostReplica>,
     /// Leaders on this shard that wait for the controller to elect their successors.
@@ -37,45 +31,38 @@ impl Replicas {
     /// Whether the replica is on this shard but cannot be used: its log has failed, or could not be opened for lack of
     /// space.
     pub(super) fn is_down(&self, id: PartitionId) -> bool {
-        self.has_failed(id) || self.failures.borrow().unopened.contains(&id)
+        !self.states.get(id, ReplicaState::is_usable)
     }
 
     pub(crate) fn has_failed(&self, id: PartitionId) -> bool {
-        self.failures.borrow().failed.contains(&id)
+        self.states.get(id, ReplicaState::has_failed)
     }
 
     /// The replicas that could not be opened for lack of space.
     pub(crate) fn unopened(&self) -> Vec<PartitionId> {
-        self.failures.borrow().unopened.iter().copied().collect()
+        self.states.that(ReplicaState::lacks_space)
     }
 
     /// The replica is open, and leads or follows.
     pub(crate) fn on_open(&self, id: PartitionId) {
-        self.failures.borrow_mut().unopened.remove(&id);
+        self.states.change(id, ReplicaState::on_open);
     }
 
     /// Forgets the failure of a replica that this shard does not hold any more.
     pub(crate) fn forget_failure(&self, id: PartitionId) {
-        let failures = &mut *self.failures.borrow_mut();
-        failures.failed.remove(&id);
-        failures.repaired.remove(&id);
-        failures.unopened.remove(&id);
+        self.states.change(id, ReplicaState::on_closed);
     }
 
     /// A log that had failed to open may be opened again.
     pub(crate) fn on_log_repaired(&self, id: PartitionId) {
-        self.damage.on_reopening(id);
-        let failures = &mut *self.failures.borrow_mut();
-        if failures.failed.remove(&id) {
+        if self.states.change(id, ReplicaState::on_repaired) {
             self.cx.metrics.logs_offline.add(-1);
-            failures.repaired.insert(id);
         }
     }
 
     /// The metadata may not show a failure or a repair.
     pub(crate) fn on_new_image(&self) {
-        let failures = self.failures.borrow();
-        if !failures.failed.is_empty() || !failures.repaired.is_empty() {
+        if self.states.any(|state| state.has_failed() || state.is_repaired()) {
             self.failing.notify();
         }
     }
@@ -87,10 +74,11 @@ impl Replicas {
             NotOpened::Failed(reason) => self.on_log_failed(id, reason),
             NotOpened::Damaged { path, reason } => {
                 self.on_log_failed(id, reason);
-                self.damage.on_not_opened(id, path);
+                self.states.change(id, |state| state.on_damaged(path));
+                self.damage.add(id);
             }
             NotOpened::NoSpace => {
-                if self.failures.borrow_mut().unopened.insert(id) {
+                if self.states.change(id, ReplicaState::on_no_space) {
                     let name = self.cx.name_of(id);
                     tracing::error!(target: "chronik::shard::assign", "{name} is offline until there is space: the disk is full");
                 }
@@ -101,12 +89,11 @@ impl Replicas {
     /// A replica's log, open or not, has failed: clients that wait for the replica get an error, and the failure is
     /// reported to the controller.
     pub(crate) fn on_log_failed(&self, id: PartitionId, reason: &dyn Display) {
-        if !self.failures.borrow_mut().failed.insert(id) {
+        if !self.states.change(id, ReplicaState::on_failed) {
             return;
         }
         tracing::error!("{} is offline: {reason}", self.cx.name_of(id));
         self.cx.metrics.log_offline();
-        self.failures.borrow_mut().unopened.remove(&id);
         self.update(|table, effects| {
             if let Some(replica) = table.get_mut(id) {
                 replica.role.on_offline(id, effects);

@@ -46,10 +46,6 @@ pub(crate) struct LocalReplica {
     /// Held by tasks that work on the log's files. The files are set aside only after these tasks have ended: otherwise
     /// the tasks might reach the files of a new topic with the same name.
     pub(crate) at_work: Gate,
-    /// Is a maintenance step of the log in flight?
-    pub(crate) in_maintenance: bool,
-    /// Is the log being truncated, or about to be?
-    pub(crate) is_truncating: bool,
     pub(crate) proof: Proof,
 }
 
@@ -144,19 +140,7 @@ impl LocalReplica {
         metrics: Arc<PartitionMetrics>,
     ) -> LocalReplica {
         let at_work = Gate::default();
-        LocalReplica {
-            id,
-            dir,
-            role,
-            log,
-            metrics,
-            is_dirty: false,
-            tail_bytes: 0,
-            at_work,
-            in_maintenance: false,
-            is_truncating: false,
-            proof: Proof::default(),
-        }
+        LocalReplica { id, dir, role, log, metrics, is_dirty: false, tail_bytes: 0, at_work, proof: Proof::default() }
     }
 
     /// Adds the log to the next flush cycle.

@@ -139,6 +139,11 @@ impl MaintenanceDone {
 }
 
 impl Log {
+    /// Whether a step is in flight.
+    pub fn is_in_maintenance(&self) -> bool {
+        self.maintenance_in_flight
+    }
+
     /// The next step that is due, most urgent first; `None` if none is due or one is in flight. The caller calls this
     /// after every [`Log::apply_flush`], [`Log::apply_maintenance`] and [`Log::look_over`], and again some time after a
     /// postponed step. A call without a due step costs a few comparisons. `monotonic_ms` is the time on a monotonic

@@ -11,7 +11,7 @@ use metadata::request::{self, HandOverDamaged, ReportFailedLogs, ReportLostRepli
 use model::{LostReplica, StepDown};
 
 use crate::limits;
-use crate::shard::replicas::Replicas;
+use crate::shard::replicas::{ReplicaState, Replicas};
 
 impl Replicas {
     /// Runs for as long as the shard lives.
@@ -49,8 +49,8 @@ impl Replicas {
 
     /// The failed logs that are not offline in the metadata.
     fn unreported_logs(&self) -> Vec<FailedLog> {
-        let (image, failures) = (self.cx.image(), self.failures.borrow());
-        let logs = failures.failed.iter().filter_map(|id| {
+        let (image, failed) = (self.cx.image(), self.states.that(ReplicaState::has_failed));
+        let logs = failed.iter().filter_map(|id| {
             let partition = image.partition(*id)?;
             let is_due = partition.replicas.contains(&self.cx.me) && !partition.offline.contains(&self.cx.me);
             is_due.then_some(FailedLog { partition: *id, leader_epoch: partition.leader_epoch })
@@ -60,8 +60,8 @@ impl Replicas {
 
     /// The repaired logs that are open, but offline in the metadata.
     fn unreported_repairs(&self) -> Vec<FailedLog> {
-        let (image, table, failures) = (self.cx.image(), self.table(), self.failures.borrow());
-        let logs = failures.repaired.difference(&failures.failed).filter_map(|id| {
+        let (image, table, repaired) = (self.cx.image(), self.table(), self.states.that(ReplicaState::is_repaired));
+        let logs = repaired.iter().filter_map(|id| {
             let partition = image.partition(*id).filter(|_| table.get(*id).is_some())?;
             let log = FailedLog { partition: *id, leader_epoch: partition.leader_epoch };
             partition.offline.contains(&self.cx.me).then_some(log)
