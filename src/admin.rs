@@ -8,6 +8,7 @@ mod bounded;
 mod guard;
 mod history;
 mod link;
+mod members;
 mod page;
 mod report;
 mod stoppable;
@@ -80,7 +81,11 @@ impl Shared {
     }
 
     fn report(&self, question: &Question) -> Report {
-        lock(&self.reporter).report(question, lock(&self.renderer).lists())
+        let mut report = lock(&self.reporter).report(question, lock(&self.renderer).lists());
+        if let (Some(image), Some(cluster)) = (self.image(), &self.config.process.cluster) {
+            report.troubles.extend(members::of_peers(&image, self.config.process.node_id, cluster));
+        }
+        report
     }
 }
 

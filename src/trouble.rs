@@ -57,6 +57,13 @@ kinds! {
     MetadataDiffers = "metadata-differs", Critical, FAILS;
     CloneRefused = "clone-refused", Warning, ADVISES;
 
+    VotersMissing = "voters-missing", Warning, FAILS;
+    VotersDisplaced = "voters-displaced", Warning, ADVISES;
+    VotersFew = "voters-few", Warning, ADVISES;
+    VotersEven = "voters-even", Notice, ADVISES;
+    VotersInStandby = "voters-in-standby", Warning, ADVISES;
+    PeersOutdated = "peers-outdated", Warning, ADVISES;
+
     NoLeader = "no-leader", Critical, FAILS;
     UnderMinIsr = "under-min-isr", Critical, FAILS;
     UnderReplicated = "under-replicated", Warning, FAILS;

@@ -1,5 +1,6 @@
 //! Clusters of three broker processes.
 
+mod aged;
 mod blocked;
 mod bootstrap;
 mod campaign;

@@ -17,7 +17,7 @@ mod members;
 
 pub use access::{AclRecord, ChangeAccess, CredentialRecord, QuotaRecord};
 pub(super) use check::{broker as check_broker, topic as check_topic};
-pub use members::{ChangeMember, MemberStep};
+pub use members::{ChangeMember, MemberStep, SetSeats, VoterGoal};
 
 /// The version of the format that this build writes, and the newest that it reads.
 pub(crate) const CHANGE_FORMAT: u32 = 1;
@@ -34,7 +34,7 @@ pub struct Change {
     #[prost(uint32, tag = "1")]
     pub format: u32,
     /// Always present in what [`Change::from_bytes`] returns.
-    #[prost(oneof = "Action", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 21, 22, 23, 35, 40, 50, 51, 52, 55")]
+    #[prost(oneof = "Action", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 21, 22, 23, 35, 40, 50, 51, 52, 55, 60")]
     pub action: Option<Action>,
 }
 
@@ -97,6 +97,9 @@ pub enum Action {
     /// Changes the metadata group by one member. It is the context of a membership entry of raft.
     #[prost(message, tag = "22")]
     ChangeMember(ChangeMember),
+    /// Says which brokers should vote, and what the controller works towards.
+    #[prost(message, tag = "60")]
+    SetSeats(SetSeats),
     /// Forgets a broker that has no replicas, with its configs and defaults.
     #[prost(int32, tag = "23")]
     UnregisterBroker(i32),

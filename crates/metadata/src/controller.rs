@@ -41,6 +41,7 @@ mod partitions;
 mod placement;
 mod reassign;
 mod refusals;
+mod seats;
 mod succession;
 mod topics;
 mod transactions_topic;
@@ -78,13 +79,14 @@ pub use partitions::create_partitions;
 pub use partitions::{CreatePartitionsError, PartitionIncrease};
 pub use reassign::{ReassignError, Reassignment, advance_reassignments, reassign_partitions};
 pub use refusals::Refusals;
+pub use seats::{VoterGap, approach_voter_goal, voter_gaps};
 pub use topics::{CreateTopicError, CreatedTopic, ManualAssignment};
 pub use topics::{NewTopic, create_topics};
 pub use transactions_topic::{TransactionsTopic, create_transactions_topic, transactions_topic};
 pub use unclean::{LogEnd, ReplicaLog, ReplicaReport};
 pub use upgrade::{Build, raise_level, raise_level_if_due};
 pub(crate) use voters::BindVoterError;
-pub use voters::{bind_voter, promote_if_due, set_vote};
+pub use voters::{bind_voter, set_vote};
 
 /// Maximum number of partitions that one request may create (Kafka's `MAX_PARTITIONS_PER_BATCH`).
 pub const PARTITIONS_PER_REQUEST_MAX: usize = 10_000;

@@ -43,6 +43,8 @@ pub const STRIDES: u32 = 6;
 pub const REASSIGNMENT: u32 = 6;
 /// From this level on, the members of the metadata group can change.
 pub const MEMBERS: u32 = 6;
+/// From this level on, the metadata keeps the number and the sites of the voters after one of them was removed.
+pub const VOTER_GOAL: u32 = 9;
 /// From this level on, a broker keeps replicas outside the directory with its metadata. Earlier builds would not find
 /// them, and earlier controllers cannot be told that they are gone.
 pub const DIRECTORIES: u32 = 6;

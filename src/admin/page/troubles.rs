@@ -11,6 +11,7 @@ use metadata::image::Broker;
 use super::View;
 use super::rows::State;
 use super::units::count;
+use crate::admin::members;
 use crate::admin::report::{CATCHING_UP, READY};
 use crate::trouble::{Kind, Severity, Trouble};
 
@@ -20,6 +21,7 @@ const TROUBLES_MAX: usize = 20;
 pub(super) fn find(view: &View<'_>) -> Vec<Trouble> {
     let mut found = Vec::from_iter(of_controller(view));
     found.extend(view.image.brokers().values().filter_map(|broker| of_broker(view, broker)));
+    found.extend(members::of_voters(view.image));
     let of_partitions = [
         (
             State::NoLeader,

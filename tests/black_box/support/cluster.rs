@@ -3,6 +3,8 @@
 //! Invariants: brokers are named by their node ids, from 1; every wait is for a condition and has a time limit.
 //! Not here: requests about anything but topics and leaders.
 
+mod aged;
+
 use std::collections::BTreeMap;
 use std::ops::{Index, IndexMut, Range};
 use std::path::PathBuf;

@@ -99,6 +99,7 @@ pub(super) fn report(before: &Image, after: &Image, change: &Change) {
         Action::DeclareDefaults(declare) => return report_defaults(after, BrokerId(declare.broker)),
         Action::BeginTerm(_) => return,
         Action::ChangeAccess(change) => return report_access(after, change),
+        Action::SetSeats(set) => return tracing::info!("the brokers that should vote are {:?}", set.seats),
         Action::ChangeMember(change) => return report_member(after, change),
         Action::UnregisterBroker(broker) => return tracing::info!("broker {broker} is removed from the cluster"),
         Action::SetConfigs(set) if set.changes.iter().flat_map(|it| &it.configs).any(|it| it.name == PLACEMENT) => {

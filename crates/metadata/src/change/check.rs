@@ -33,6 +33,7 @@ pub(super) fn change(change: &Change) -> Result<(), ChangeError> {
         }),
         Action::DeclareDefaults(declare) => broker_ids("brokers", &[declare.broker]),
         Action::UnregisterBroker(broker) => broker_ids("brokers", &[*broker]),
+        Action::SetSeats(set) => broker_ids("seats", &set.seats),
         Action::ChangeMember(member) => {
             ensure(MemberStep::is_valid(member.step) && !member.seats.is_empty(), || format!("{member:?}"))?;
             broker_ids("members", &[member.node])?;

@@ -36,6 +36,27 @@ pub enum MemberStep {
     Remove = 3,
 }
 
+/// See [`Action::SetSeats`].
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct SetSeats {
+    /// [`crate::image::Image::seats`] from now on.
+    #[prost(int32, repeated, tag = "1")]
+    pub seats: Vec<i32>,
+    /// Absent if the seats are the goal.
+    #[prost(message, optional, tag = "2")]
+    pub goal: Option<VoterGoal>,
+}
+
+/// The voters that a cluster had before one of them was removed, and should have again.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct VoterGoal {
+    #[prost(uint32, tag = "1")]
+    pub count: u32,
+    /// The site of each; empty in a cluster without sites.
+    #[prost(string, repeated, tag = "2")]
+    pub sites: Vec<String>,
+}
+
 impl Change {
     /// The change of a member, if this is one.
     pub fn of_member(&self) -> Option<&ChangeMember> {

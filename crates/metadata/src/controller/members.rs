@@ -3,14 +3,14 @@
 //! *Which core*: metadata. Pure.
 //! *Invariants*: a broker without its metadata log never votes under its old raft id; an id that is in use goes only to
 //! a process with a claim to it, and only while its broker is fenced; a broker with replicas is not unregistered.
-//! *Not here*: promotions and demotions (`voters`), how a claim is checked (`cluster::quorum`).
+//! *Not here*: promotions and demotions (`voters`), who inherits a seat (`seats`), how a claim is checked (`cluster::quorum`).
 //! *Why* requests are repeated: raft changes one member at a time. Each request takes the next step that follows from
 //! the image, so any controller can go on.
 //!
 //! ```text
 //! a new broker          register, admit                       (promote, if it has a seat)
 //! a lost disk           demote | remove | register, admit     (promote)
-//! a broker that leaves  demote | remove, unregister           (promote the learner that got its seat)
+//! a broker that leaves  demote | remove, unregister           (give its seat to a learner, promote)
 //! ```
 
 use std::collections::BTreeSet;
@@ -18,14 +18,12 @@ use std::collections::BTreeSet;
 use model::{BrokerId, level};
 use serde::{Deserialize, Serialize};
 
+use super::seats::{SEATS_MIN, vacate};
 use super::{BrokerRegistration, Decision, RegisterBrokerError, Rules, recompute_leaders, register_broker, voters};
 use crate::change::{Action, Change, ChangeMember, MemberStep};
 use crate::image::{Image, Member};
 use crate::limits::MEMBERS_MAX;
 use crate::request::Quorum;
-
-/// A cluster that grows to this many brokers makes all of them voters.
-const SEATS_MIN: usize = 3;
 
 /// A broker that asks to become a member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -185,9 +183,9 @@ fn try_unregister(
             node.0
         )));
     }
-    let mut changes = Vec::new();
+    let (seats, mut changes) = vacate(image, node);
     if let Some(member) = member {
-        changes.push(step_out(image, quorum, member, &seats_without(image, quorum, node))?);
+        changes.push(step_out(image, quorum, member, &seats)?);
     }
     if image.voter(node).is_some() {
         let later = MembersError::Later(format!("broker {} gives up its vote first", node.0));
@@ -200,20 +198,6 @@ fn try_unregister(
         changes.push(unregister);
     }
     Ok(Decision { outcome: Ok(()), changes })
-}
-
-/// The seats after `node` has left. Its seat goes to a learner, if possible a ready one in a rack without a voter.
-fn seats_without(image: &Image, quorum: &Quorum, node: BrokerId) -> BTreeSet<BrokerId> {
-    let mut seats = image.seats();
-    if seats.remove(&node) {
-        let rack = |node: BrokerId| image.brokers().get(&node).and_then(|broker| broker.rack.as_ref());
-        let shares_rack = |heir: BrokerId| seats.iter().any(|seat| rack(*seat) == rack(heir));
-        let learners = image.learners().values().map(|learner| learner.node_id);
-        let heirs = learners.filter(|heir| *heir != node && !seats.contains(heir));
-        let heir = heirs.min_by_key(|heir| (!voters::is_ready(image, quorum, *heir), shares_rack(*heir)));
-        seats.extend(heir);
-    }
-    seats
 }
 
 /// Demotes a voter, or removes a learner.

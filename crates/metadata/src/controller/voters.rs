@@ -14,6 +14,7 @@ use uuid::Uuid;
 
 use super::Decision;
 use super::members::{self, MembersError};
+use super::seats::{SEATS_MIN, set_seats};
 use crate::change::{Action, BindVoter, Change, MemberStep};
 use crate::image::{Image, Member};
 use crate::request::{Quorum, QuorumVoter};
@@ -51,7 +52,8 @@ pub fn bind_voter(image: &Image, node: BrokerId, directory_id: Uuid) -> Decision
     }
 }
 
-/// Promotes or demotes a member at an operator's request. It gains or loses its seat, too.
+/// Promotes or demotes a member at an operator's request. It gains or loses its seat, too, and the seats are the
+/// goal from then on.
 pub fn set_vote(
     image: &Image,
     quorum: &Quorum,
@@ -77,18 +79,21 @@ pub fn set_vote(
         (false, ..) => Err(MembersError::NoVoter(node)),
     });
     match change {
-        Ok(change) => Decision { outcome: Ok(()), changes: vec![change] },
+        Ok(change) => {
+            let new_goal = image.voter_goal().map(|_| set_seats(&seats, None));
+            Decision { outcome: Ok(()), changes: [change].into_iter().chain(new_goal).collect() }
+        }
         Err(error) => Decision::nothing(Err(error)),
     }
 }
 
 /// Promotes a learner that has a seat and is ready.
-pub fn promote_if_due(image: &Image, quorum: &Quorum) -> Option<Change> {
+pub(super) fn promote_if_due(image: &Image, quorum: &Quorum) -> Option<Change> {
     let seats = image.seats();
     let is_due = |learner: &&Member| seats.contains(&learner.node_id) && is_ready(image, quorum, learner.node_id);
     let due: Vec<&Member> = image.learners().values().filter(is_due).collect();
     // Two voters fail more often than one, so a single voter waits until a third can follow at once.
-    let is_too_few = image.voters().len() + due.len() < seats.len().min(3);
+    let is_too_few = image.voters().len() + due.len() < seats.len().min(SEATS_MIN);
     promote(image, quorum, due.first().filter(|_| !is_too_few)?, &seats).ok()
 }
 

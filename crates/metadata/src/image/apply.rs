@@ -87,6 +87,10 @@ impl Image {
                 Ok(())
             }
             Action::BindVoter(bind) => self.bind_voter(bind),
+            Action::SetSeats(set) => {
+                self.set_seats(set);
+                Ok(())
+            }
             Action::ChangeMember(change) => self.change_member(change),
             Action::UnregisterBroker(broker) => self.unregister(BrokerId(*broker), delta),
             Action::BeginLeaving(leave) => self.begin_leaving(leave, delta),

@@ -11,7 +11,7 @@ use model::BrokerId;
 use uuid::Uuid;
 
 use super::{Delta, Image};
-use crate::change::{BindVoter, ChangeMember, MemberStep};
+use crate::change::{BindVoter, ChangeMember, MemberStep, SetSeats, VoterGoal};
 
 /// The raft ids of initial voters are below this, those of brokers that joined later above.
 const JOINED: u64 = 1 << 32;
@@ -50,6 +50,7 @@ pub(super) struct Members {
     pub(super) learners: BTreeMap<u64, Member>,
     /// Empty until the members first change.
     pub(super) seats: BTreeSet<BrokerId>,
+    pub(super) goal: Option<VoterGoal>,
 }
 
 impl Members {
@@ -92,6 +93,16 @@ impl Image {
         self.members.seats.iter().copied().chain(self.voters().values().map(|voter| voter.node_id)).collect()
     }
 
+    /// `None` while the seats are the goal.
+    pub fn voter_goal(&self) -> Option<&VoterGoal> {
+        self.members.goal.as_ref()
+    }
+
+    pub(super) fn set_seats(&mut self, set: &SetSeats) {
+        let members = Arc::make_mut(&mut self.members);
+        (members.seats, members.goal) = (set.seats.iter().copied().map(BrokerId).collect(), set.goal.clone());
+    }
+
     /// Whether a member with this raft id has been removed, as opposed to one that a later entry admits.
     pub fn has_removed(&self, raft_id: u64) -> bool {
         self.member(raft_id).is_none() && Member::admitted_at(raft_id).is_none_or(|index| index <= self.version)
@@ -111,7 +122,7 @@ impl Image {
         let (raft_id, node_id) = (change.raft_id, BrokerId(change.node));
         let member = Member { raft_id, node_id, directory_id: change.directory_id.map(Into::into) };
         let is_new = self.member_on(node_id).is_none() && Member::admitted_at(raft_id) == Some(self.version);
-        let Members { voters, learners, seats } = Arc::make_mut(&mut self.members);
+        let Members { voters, learners, seats, .. } = Arc::make_mut(&mut self.members);
         let take = |from: &mut BTreeMap<u64, Member>| from.remove(&raft_id) == Some(member);
         let fits = match change.step() {
             MemberStep::Admit => is_new && learners.insert(raft_id, member).is_none(),

@@ -54,6 +54,8 @@ struct ImageRecord {
     learners: Vec<MemberRecord>,
     #[prost(int32, repeated, tag = "12")]
     seats: Vec<i32>,
+    #[prost(message, optional, tag = "60")]
+    voter_goal: Option<change::VoterGoal>,
     #[prost(message, optional, tag = "15")]
     access: Option<ChangeAccess>,
     #[prost(message, repeated, tag = "16")]
@@ -146,6 +148,7 @@ impl Image {
             voters: self.voters().values().map(MemberRecord::of).collect(),
             learners: self.learners().values().map(MemberRecord::of).collect(),
             seats: self.members.seats.iter().map(|node| node.0).collect(),
+            voter_goal: self.members.goal.clone(),
             brokers: self.brokers.values().map(|broker| BrokerRecord::of(broker)).collect(),
             topics: self.topics.values().filter(|topic| !topic.is_hidden()).map(|topic| topic_record(topic)).collect(),
             hidden_topics: self
@@ -192,6 +195,7 @@ impl ImageRecord {
             members.learners.insert(learner.raft_id, learner.member()?);
         }
         members.seats = self.seats.iter().copied().map(BrokerId).collect();
+        members.goal.clone_from(&self.voter_goal);
         image.is_assigned_by_hand = self.is_assigned_by_hand;
         let hidden = self.hidden_topics.iter().map(|hidden| (&hidden.topic, Some(hidden.deleted_at_ms)));
         for (topic, deleted_at_ms) in self.topics.iter().map(|topic| (topic, None)).chain(hidden) {

@@ -12,8 +12,8 @@ use std::time::Duration;
 use metadata::change::{Action, Change};
 use metadata::controller::balancer::Balancer;
 use metadata::controller::{
-    Liveness, advance_reassignments, balance, compact_offsets_topic, fence_brokers, promote_if_due, raise_level_if_due,
-    recompute_leaders,
+    Liveness, MembersError, advance_reassignments, approach_voter_goal, balance, compact_offsets_topic, fence_brokers,
+    raise_level_if_due, recompute_leaders,
 };
 use metadata::image::{Image, Member};
 use metadata::request::{HandOver, Heartbeat, Quorum, QuorumVoter, RegisterBroker, Request};
@@ -113,7 +113,7 @@ impl Machine {
     }
 
     /// If this node is the controller: fences brokers that are silent or have exited, raises the metadata level,
-    /// promotes learners, advances reassignments, and moves leaders back to their preferred brokers. Changes that raft
+    /// changes voters, advances reassignments, and moves leaders back to their preferred brokers. Changes that raft
     /// does not accept now are proposed again later.
     pub(super) fn run_controller_duties(&mut self, now: Monotonic) {
         // A message may have ended this node's term since the last check, and raft would then forward proposals to the
@@ -129,8 +129,13 @@ impl Machine {
             let _ = self.propose_all(&fences);
         }
         self.raise_level();
-        if !self.proposed.learners().is_empty() {
-            let _ = self.propose_all(promote_if_due(&self.proposed, &self.quorum(now)).as_slice());
+        if !self.proposed.learners().is_empty() || self.proposed.voter_goal().is_some() {
+            match approach_voter_goal(&self.proposed, &self.quorum(now)) {
+                Ok(change) => _ = self.propose_all(change.as_slice()),
+                Err(MembersError::IsController(_)) => self.transfer_leadership("this broker's vote moves", now),
+                // Too few of the remaining voters answer.
+                Err(_) => {}
+            }
         }
         let _ = self.propose_all(compact_offsets_topic(&self.proposed).as_slice());
         let _ = self.propose_all(&advance_reassignments(&self.proposed, &self.rules()));

@@ -2,9 +2,11 @@
 
 use super::super::tests::transcripts::rules;
 use super::super::tests::{self, image_of, register_and_unfence};
-use super::super::{Build, fence_brokers, heartbeat, promote_if_due, raise_level, raise_level_if_due, set_vote};
+use super::super::{Build, fence_brokers, heartbeat, raise_level, raise_level_if_due, set_vote};
+use super::super::{VoterGap, approach_voter_goal, voter_gaps};
 use super::*;
-use crate::change::SetFeature;
+use crate::change::{ConfigChange, ConfigOwner, ConfigRecord, SetConfigs, SetFeature};
+use crate::image::{ACTIVE_SITE, PLACEMENT};
 use crate::request::{Heartbeat, QuorumVoter};
 
 /// A controller on broker 1, and the members that do not answer it.
@@ -59,15 +61,19 @@ impl Cluster {
     /// The broker joins, runs, and is promoted if that is due.
     fn start(&mut self, registration: BrokerRegistration) -> u64 {
         let raft_id = (0..3).find_map(|_| self.ask_to_join(registration.clone(), Claim::Good).ok()).unwrap();
-        let (broker, applied) = (registration.broker, self.image.version());
-        let beat = Heartbeat { broker, epoch: self.image.brokers()[&broker].epoch, wants_to_leave: false, applied };
-        self.take(heartbeat(&self.image, &beat, 0, &rules())).unwrap();
-        self.promote();
+        self.unfence(registration.broker);
         raft_id
     }
 
+    fn unfence(&mut self, broker: BrokerId) {
+        let applied = self.image.version();
+        let beat = Heartbeat { broker, epoch: self.image.brokers()[&broker].epoch, wants_to_leave: false, applied };
+        self.take(heartbeat(&self.image, &beat, 0, &rules())).unwrap();
+        self.promote();
+    }
+
     fn promote(&mut self) {
-        while let Some(change) = promote_if_due(&self.image, &self.quorum()) {
+        while let Ok(Some(change)) = approach_voter_goal(&self.image, &self.quorum()) {
             self.apply(&[change]);
         }
     }
@@ -82,6 +88,45 @@ impl Cluster {
 
     fn unregister(&mut self, node: i32) -> Result<(), MembersError> {
         self.take(unregister_broker(&self.image, &self.quorum(), BrokerId(node), &rules()))
+    }
+
+    /// At the newest level, with a broker in each of these racks, from 1 on.
+    fn in_racks(voters: i32, racks: &[&str]) -> Cluster {
+        let mut cluster = Cluster::of(voters);
+        let newest = SetFeature { name: level::FEATURE.into(), level: level::VOTER_GOAL };
+        cluster.apply(&[Change::new(Action::SetFeature(newest))]);
+        (1..).zip(racks).for_each(|(node, rack)| cluster.start_in(node, rack));
+        cluster
+    }
+
+    fn start_in(&mut self, node: i32, rack: &str) {
+        let registration = BrokerRegistration { rack: Some(rack.to_owned()), ..registration(node) };
+        if self.image.voter(BrokerId(node)).is_some() {
+            self.take(register_broker(&self.image, &registration, &rules())).unwrap();
+        }
+        self.start(registration);
+    }
+
+    /// The controller works on between the requests.
+    fn remove(&mut self, node: i32) {
+        for _ in 0..2 {
+            let outcome = self.unregister(node);
+            self.promote();
+            if outcome.is_ok() {
+                return;
+            }
+        }
+        panic!("broker {node} is not removed");
+    }
+
+    fn configure(&mut self, name: &str, value: &str) {
+        let configs = vec![ConfigRecord { name: name.into(), value: Some(value.into()) }];
+        let changes = vec![ConfigChange { owner: Some(ConfigOwner::AllBrokers(true)), configs }];
+        self.apply(&[Change::new(Action::SetConfigs(SetConfigs { changes }))]);
+    }
+
+    fn state(&self) -> (Vec<i32>, Vec<VoterGap>) {
+        (Vec::from_iter(self.voters()), voter_gaps(&self.image))
     }
 
     fn voters(&self) -> BTreeSet<i32> {
@@ -160,6 +205,91 @@ fn a_removed_vote_stays_away_but_that_of_a_removed_broker_is_inherited() {
     assert_eq!(cluster.set_vote(2, false), Ok(()));
     cluster.promote();
     assert_eq!(cluster.voters(), [1, 4].into());
+}
+
+const TWO_SITES: [&str; 5] = ["east/a", "east/b", "east/c", "west/a", "west/b"];
+
+#[test]
+fn a_vote_stays_in_its_site_also_before_the_metadata_can_keep_a_goal() {
+    for mut cluster in [Cluster::in_racks(3, &[]), Cluster::of(3)] {
+        (1..).zip(TWO_SITES).for_each(|(node, rack)| cluster.start_in(node, rack));
+        cluster.start_in(6, "east/a");
+        cluster.remove(2);
+        assert_eq!((cluster.state(), cluster.image.voter_goal()), ((vec![1, 3, 6], vec![]), None));
+    }
+}
+
+#[test]
+fn another_site_stands_in_until_a_broker_of_the_right_one_joins() {
+    let mut cluster = Cluster::in_racks(3, &TWO_SITES);
+    cluster.configure(PLACEMENT, "east:1,west:1:async");
+    let displaced = || VoterGap::Displaced { site: "east".into() };
+    cluster.remove(2);
+    assert_eq!(cluster.state(), (vec![1, 3, 4], vec![displaced()]));
+    cluster.remove(3);
+    let standby = VoterGap::Standby { site: "west".into(), votes: 2, voters: 3 };
+    assert_eq!(cluster.state(), (vec![1, 4, 5], vec![standby, displaced()]));
+    cluster.start_in(6, "east/b");
+    assert_eq!(cluster.state(), (vec![1, 5, 6], vec![displaced()]));
+    cluster.start_in(7, "east/c");
+    assert_eq!((cluster.state(), cluster.image.voter_goal()), ((vec![1, 6, 7], vec![]), None));
+}
+
+#[test]
+fn votes_do_not_return_to_a_site_that_has_become_the_standby() {
+    let mut cluster = Cluster::in_racks(3, &TWO_SITES);
+    cluster.configure(PLACEMENT, "east:1,west:1:async");
+    [2, 3].into_iter().for_each(|node| cluster.remove(node));
+    cluster.configure(ACTIVE_SITE, "west");
+    cluster.start_in(6, "east/b");
+    assert_eq!(cluster.voters(), [1, 4, 5].into());
+}
+
+#[test]
+fn an_operators_choice_replaces_the_goal() {
+    let mut cluster = Cluster::in_racks(3, &TWO_SITES);
+    cluster.remove(2);
+    assert_eq!(cluster.set_vote(5, true), Ok(()));
+    assert_eq!(cluster.state(), (vec![1, 3, 4, 5], vec![VoterGap::Even { voters: 4 }]));
+    assert_eq!(cluster.set_vote(3, false), Ok(()));
+    cluster.start_in(6, "east/b");
+    assert_eq!(cluster.state(), (vec![1, 4, 5], vec![]));
+    assert_eq!([4, 5].map(|node| cluster.set_vote(node, false)), [Ok(()), Ok(())]);
+    cluster.promote();
+    assert_eq!(cluster.state(), (vec![1], vec![VoterGap::Few { voters: 1 }]));
+}
+
+#[test]
+fn vacant_seats_are_filled_later_but_never_to_an_even_number() {
+    let mut cluster = Cluster::in_racks(5, &["a", "b", "c", "d", "e"]);
+    [4, 5].into_iter().for_each(|node| cluster.remove(node));
+    cluster.start_in(6, "f");
+    assert_eq!(cluster.state(), (vec![1, 2, 3], vec![]));
+    cluster.silent = vec![7];
+    cluster.start_in(7, "g");
+    assert_eq!(cluster.state(), (vec![1, 2, 3], vec![VoterGap::Missing { voting: 3, wanted: 5 }]));
+    cluster.silent.clear();
+    cluster.promote();
+    assert_eq!((cluster.state(), cluster.image.voter_goal()), ((vec![1, 2, 3, 6, 7], vec![]), None));
+}
+
+#[test]
+fn the_seats_of_brokers_that_a_recovery_has_lost_are_inherited() {
+    // Broker 1 survives as a voter, or as a learner that gets a fourth seat.
+    for lost in [&[2, 3][..], &[2, 3, 4]] {
+        let mut cluster = Cluster::in_racks(3, &["a"; 7]);
+        if lost.contains(&4) {
+            assert_eq!(cluster.set_vote(4, true), Ok(()));
+            let (me, seats) = (*cluster.image.voter(BrokerId(1)).unwrap(), [2, 3, 4].map(BrokerId).into());
+            cluster.apply(&[change(MemberStep::Demote, &me, &seats)]);
+        }
+        let survivor = cluster.image.member_on(BrokerId(1)).unwrap().raft_id;
+        cluster.image = cluster.image.recovered(survivor, &lost.iter().copied().map(BrokerId).collect()).unwrap();
+        [1, 5, 6, 7].into_iter().for_each(|node| cluster.unfence(BrokerId(node)));
+        assert_eq!(cluster.state(), (vec![1], vec![VoterGap::Missing { voting: 1, wanted: lost.len() + 1 }]));
+        lost.iter().for_each(|node| cluster.remove(*node));
+        assert_eq!(cluster.state(), (vec![1, 5, 6], vec![]));
+    }
 }
 
 #[test]

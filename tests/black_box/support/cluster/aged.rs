@@ -1,0 +1,58 @@
+//! What the years do to a cluster: new disks, new machines, new addresses.
+
+use super::{Cluster, LIMIT};
+use crate::support::broker::{Broker, Options, free_port};
+use crate::support::clients::copy_folder;
+use crate::support::eventually;
+use crate::support::page::Page;
+
+impl Cluster {
+    /// Replaces every disk, adds the broker `new`, and removes the first one. No member is then as the cluster created it.
+    pub(crate) fn age(&mut self, new: i32, options: &Options) {
+        let nodes = self.nodes();
+        nodes.iter().for_each(|node| self.replace_disk(*node));
+        self.add(new, nodes[1], options);
+        self.launch(&[new]);
+        self.remove_node(nodes[0]);
+        self.await_healthy();
+    }
+
+    pub(crate) fn replace_disk(&mut self, node: i32) {
+        self.await_healthy();
+        self.wipe(node);
+        self.launch(&[node]);
+        self.await_healthy();
+    }
+
+    /// Runs `remove-node` for a broker that may be down, and forgets it.
+    pub(crate) fn remove_node(&mut self, node: i32) {
+        let page = Page::open("members.md", &self.bootstrap());
+        let output = page.shell(&format!("chronik-server remove-node {node} -b $BROKERS"));
+        assert!(output.status.success(), "{}", output.stderr);
+        self.remove(node);
+    }
+
+    /// Stops all brokers, and restores copies of their directories at other addresses, where they are not started yet.
+    pub(crate) fn restore_elsewhere(&mut self, options: impl Fn(i32) -> Options) {
+        self.brokers.values().for_each(|broker| broker.signal(libc::SIGTERM));
+        self.brokers.values_mut().for_each(|broker| _ = broker.wait(LIMIT));
+        self.raft_ports.values_mut().for_each(|port| *port = free_port());
+        let listeners = Vec::from_iter(self.raft_ports.iter().map(|(node, port)| (*node, None, *port)));
+        for (node, broker) in &mut self.brokers {
+            let restored = Broker::new(options(*node).in_cluster(*node, &listeners).shards(1));
+            copy_folder(&broker.data_dir(), &restored.data_dir(), "always");
+            *broker = restored;
+        }
+    }
+
+    /// Waits until `health` passes, and returns the kinds of its notes.
+    pub(crate) fn await_healthy(&self) -> Vec<String> {
+        let page = Page::open("incidents.md", &self.bootstrap());
+        let health = eventually(2 * LIMIT, "the cluster is healthy", || {
+            let output = page.shell("chronik-server health -b $BROKERS --json");
+            serde_json::from_str::<serde_json::Value>(&output.stdout).ok().filter(|_| output.status.success())
+        });
+        let troubles = health["troubles"].as_array().expect("a list");
+        troubles.iter().map(|it| it["kind"].as_str().expect("a name").to_owned()).collect()
+    }
+}
