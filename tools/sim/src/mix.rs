@@ -394,7 +394,7 @@ mod tests {
     #[test]
     fn any_two_features_meet_in_a_few_hundred_seeds() {
         let mixes: Vec<Mix> = (1..300).map(|seed| Mix::draw(seed, &Constraints::default())).collect();
-        let features = || Feature::value_variants().iter().filter(|it| **it != Feature::LoneFault && it.share() > 0.0);
+        let features = || Feature::value_variants().iter().filter(|it| **it != Feature::LoneFault);
         for (one, other) in features().flat_map(|one| features().map(move |other| (*one, *other))) {
             assert!(mixes.iter().any(|mix| mix.has(one) && mix.has(other)), "{one} never meets {other}");
         }

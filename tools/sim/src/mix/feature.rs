@@ -81,13 +81,12 @@ pub(super) const LOSSES: [Feature; 3] = [Feature::Restore, Feature::LostDirector
 
 impl Feature {
     /// The share of the seeds that draw this feature.
-    pub(super) fn share(self) -> f64 {
+    fn share(self) -> f64 {
         match self {
             Feature::Cluster | Feature::Compaction => 0.6,
             Feature::TinySegments | Feature::FinalRestart => 0.5,
             Feature::LoneFault | Feature::Dns => 0.15,
-            Feature::Sites => 0.2,
-            Feature::OtherSettings | Feature::CarelessOperator => 0.0,
+            Feature::Sites | Feature::CarelessOperator => 0.2,
             Feature::LostDisk | Feature::Growth | Feature::VoterChanges => 0.25,
             _ => 0.3,
         }
