@@ -1,5 +1,7 @@
 //! Transactions with real clients: librdkafka speaks version 1 of the protocol, Java version 2.
 
+pub(crate) mod steady;
+
 use std::time::{Duration, Instant};
 
 use harness::process::Process;
@@ -60,17 +62,26 @@ pub(crate) fn commit_and_abort(cluster: &Cluster) -> impl Fn(&Cluster) + use<> {
 }
 
 fn producer(cluster: &Cluster) -> BaseProducer {
-    let producer: BaseProducer =
-        load::config(&cluster.bootstrap()).set("transactional.id", "shop").create().expect("valid");
+    producer_of(cluster, "shop")
+}
+
+fn producer_of(cluster: &Cluster, id: &str) -> BaseProducer {
+    let mut config = load::config(&cluster.bootstrap());
+    config.set("transactional.id", id).set("transaction.timeout.ms", "600000");
+    let producer: BaseProducer = config.create().expect("valid");
     producer.init_transactions(LIMIT).expect("it gets its id");
     producer
 }
 
-/// Begins a transaction, and writes a value to each partition.
 fn begin(producer: &BaseProducer, value: &str) {
+    begin_in(producer, "t", value);
+}
+
+/// Begins a transaction, and writes a value to each partition.
+fn begin_in(producer: &BaseProducer, topic: &str, value: &str) {
     producer.begin_transaction().expect("none is open");
     for partition in 0..PARTITIONS {
-        producer.send(BaseRecord::<(), _>::to("t").partition(partition).payload(value)).expect("there is room");
+        producer.send(BaseRecord::<(), _>::to(topic).partition(partition).payload(value)).expect("there is room");
     }
     producer.flush(LIMIT).expect("they are acknowledged");
 }

@@ -1,6 +1,6 @@
 //! A loaded cluster is upgraded from an earlier build, one broker at a time: no record and no committed offset is lost,
 //! and no client gets an error. The upgrade is first held and rolled back, and then done again. Transactions
-//! begin to work when it is finished.
+//! go on meanwhile; after a build without them, they begin to work when it is finished.
 //!
 //! Invariants: the next broker is stopped only when the upgraded one is ready, which implies that its replicas are in
 //! sync. Operators upgrade in the same way.
@@ -22,6 +22,7 @@ use crate::support::page::Page;
 use crate::support::pump::Pump;
 use crate::support::{eventually, number_from_environment};
 use crate::transactions::commit_and_abort;
+use crate::transactions::steady::Steady;
 
 const HOLD: &str = "--hold-upgrade";
 const PARTITIONS: usize = 6;
@@ -41,10 +42,13 @@ fn a_rolling_upgrade_loses_nothing_and_no_client_gets_an_error() {
     let pump = load(&bootstrap, "upgraded");
     let has_groups = std::env::var_os("CHRONIK_UPGRADE_WITHOUT_GROUPS").is_none();
     let mut groups = if has_groups { start_groups(&bootstrap) } else { Vec::new() };
-    let mut errors = Vec::new();
+    let old_level = level(&cluster[1]);
+    let has_transactions = old_level >= f64::from(model::level::TRANSACTIONS);
+    let (mut steady, mut errors) = (has_transactions.then(|| Steady::start(&cluster)), Vec::new());
     let mut go_on = |step: &str, groups: &mut [(Group, Vec<Member>)]| {
         std::thread::sleep(phase);
         pump.advance_each(500);
+        steady.iter_mut().for_each(Steady::advance);
         for (group, members) in groups {
             if !members.is_empty() {
                 group.advance_each(1000);
@@ -54,7 +58,6 @@ fn a_rolling_upgrade_loses_nothing_and_no_client_gets_an_error() {
         }
     };
     go_on("before the upgrade", &mut groups);
-    let old_level = level(&cluster[1]);
     for (round, server) in [("held", None), ("rolled-back", Some(old.into())), ("upgraded", None)] {
         for node in NODES {
             assert!(cluster[node].stop(LIMIT).success(), "{}", cluster[node].log_tail());
@@ -70,7 +73,7 @@ fn a_rolling_upgrade_loses_nothing_and_no_client_gets_an_error() {
         }
         assert_eq!(NODES.map(|node| level(&cluster[node])), [old_level; 3]);
     }
-    if old_level < f64::from(model::level::TRANSACTIONS) {
+    if !has_transactions {
         // The earlier build would serve aborted records, so there must be none while a broker can go back to it.
         let find = FindCoordinatorRequest::default().with_key_type(1).with_key(text("shop"));
         assert_eq!(cluster[1].connect().ask(&find, 3).error_code, ResponseError::CoordinatorNotAvailable.code());
@@ -93,7 +96,8 @@ fn a_rolling_upgrade_loses_nothing_and_no_client_gets_an_error() {
         members.clear();
         group.check_committed();
     }
-    println!("{} records and {} groups: nothing is lost", ends.iter().sum::<i64>(), groups.len());
+    let (records, transactions) = (ends.iter().sum::<i64>(), steady.map_or(0, |it| it.finish(&cluster)));
+    println!("{records} records, {transactions} transactions and {} groups: nothing is lost", groups.len());
     assert!(errors.is_empty(), "consumers got errors:\n{}", errors.join("\n"));
 }
 
