@@ -68,7 +68,8 @@ fn a_directory_is_added_and_its_replicas_never_begin_empty_by_themselves() {
     assert_eq!(produce(&broker, "new"), expected(3, Some(1)));
 
     fs::remove_dir_all(&second).expect("ours");
-    broker.await_logged("it was unmounted, emptied or replaced");
+    // The watch of the directories may notice it first, or a write.
+    broker.await_logged("second has failed: ");
     eventually(LIMIT, "its replicas are offline", || (broker.log_dir(&second).error_code == 56).then_some(()));
     assert_eq!(produce(&broker, "old"), [Some(2); 4]);
     let allowed = broker.connect().alter_config((TOPIC, "new"), SET, "unclean.leader.election.enable", "true");
