@@ -42,6 +42,9 @@ use mix::{Constraints, Feature, Mix};
 use operator::Slip;
 use run::Report;
 
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// Simulates Chronik. Each seed draws its own mix of features and faults, and always gives the same run.
 #[derive(Parser)]
 #[command(group(clap::ArgGroup::new("which").required(true)))]
