@@ -27,6 +27,7 @@ use crate::broker::UNTIMED_WAIT;
 pub(crate) const BALANCE_TAG: i32 = 17_224;
 /// The same for a list of [`crate::trouble::Trouble`].
 pub(crate) const TROUBLES_TAG: i32 = 17_260;
+pub(super) const OUR_TAGS: [i32; 3] = [BALANCE_TAG, DELETED_TAG, TROUBLES_TAG];
 
 /// The admin thread may first finish a round of questions for other clients, and each round takes up to 3 s.
 const TROUBLES_WAIT: Duration = Duration::from_secs(15);

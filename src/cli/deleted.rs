@@ -8,13 +8,14 @@ use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
-use kafka_protocol::messages::{CreateTopicsRequest, DeleteTopicsRequest, DescribeClusterRequest};
+use kafka_protocol::messages::{CreateTopicsRequest, DeleteTopicsRequest};
 use serde::Serialize;
 use storage::data_dir::kafka_id;
 use uuid::Uuid;
 
 use super::client::{Client, check, text};
 use super::operator::{Common, Failure, Outcome, Verdict};
+use super::survey;
 use super::table::{count, printable, table};
 use crate::api::{DELETED_TAG, DeletedTopic};
 
@@ -100,12 +101,8 @@ pub(super) fn purge(args: &PurgeArgs) -> Outcome {
 }
 
 fn ask(client: &mut Client) -> Result<Vec<DeletedTopic>, Failure> {
-    let cluster =
-        client.call(&DescribeClusterRequest::default().with_unknown_tagged_field(DELETED_TAG, Bytes::new()))?;
-    check("cannot list the deleted topics", cluster.error_code, cluster.error_message.as_ref())?;
-    let json = cluster.unknown_tagged_fields.get(&DELETED_TAG);
-    let json = json.ok_or_else(|| Failure::Final("the broker's build keeps no deleted topics".to_owned()))?;
-    serde_json::from_slice(json).map_err(|error| Failure::Final(format!("cannot read the deleted topics: {error}")))
+    let topics = survey::tagged(client, DELETED_TAG, "the deleted topics")?;
+    topics.ok_or_else(|| Failure::Final("the broker's build keeps no deleted topics".to_owned()))
 }
 
 /// The one deleted topic with this name or id.

@@ -18,6 +18,7 @@ use metadata::controller::CLUSTER_METADATA;
 use metadata::controller::balancer::BalanceReport;
 use metadata::image::site_of;
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 use super::client::{Client, check, check_allowed, text};
 use super::operator::{Failure, note};
@@ -196,23 +197,23 @@ pub(super) fn quorum(client: &mut Client) -> Result<describe_quorum_response::Pa
     group.ok_or_else(|| Failure::Final("the broker does not describe the voters".to_owned()))
 }
 
+/// Reads `what` from one of our tagged fields of DescribeCluster; `None` if the broker's build lacks that field.
+pub(super) fn tagged<T: DeserializeOwned>(client: &mut Client, tag: i32, what: &str) -> Result<Option<T>, Failure> {
+    let cluster = client.call(&DescribeClusterRequest::default().with_unknown_tagged_field(tag, Bytes::new()))?;
+    check(&format!("cannot ask for {what}"), cluster.error_code, cluster.error_message.as_ref())?;
+    let read = cluster.unknown_tagged_fields.get(&tag).map(|json| serde_json::from_slice(json));
+    read.transpose().map_err(|error| Failure::Final(format!("cannot read {what}: {error}")))
+}
+
 /// The balancer's report. It takes a controller.
 pub(super) fn balance(client: &mut Client) -> Result<BalanceReport, Failure> {
-    let cluster =
-        client.call(&DescribeClusterRequest::default().with_unknown_tagged_field(BALANCE_TAG, Bytes::new()))?;
-    check("cannot ask the balancer", cluster.error_code, cluster.error_message.as_ref())?;
-    let json = cluster.unknown_tagged_fields.get(&BALANCE_TAG);
-    let json = json.ok_or_else(|| Failure::Final("the broker's build has no balancer: upgrade it first".to_owned()))?;
-    serde_json::from_slice(json).map_err(|error| Failure::Final(format!("cannot read the balancer's report: {error}")))
+    let report = tagged(client, BALANCE_TAG, "the balancer's report")?;
+    report.ok_or_else(|| Failure::Final("the broker's build has no balancer: upgrade it first".to_owned()))
 }
 
 /// The troubles of the status page; `None` if the broker's build does not tell them.
 pub(super) fn troubles(client: &mut Client) -> Result<Option<Vec<Trouble>>, Failure> {
-    let cluster =
-        client.call(&DescribeClusterRequest::default().with_unknown_tagged_field(TROUBLES_TAG, Bytes::new()))?;
-    check("cannot ask for the troubles", cluster.error_code, cluster.error_message.as_ref())?;
-    let troubles = cluster.unknown_tagged_fields.get(&TROUBLES_TAG).map(|json| serde_json::from_slice(json));
-    troubles.transpose().map_err(|error| Failure::Final(format!("cannot read the troubles: {error}")))
+    tagged(client, TROUBLES_TAG, "the troubles")
 }
 
 fn known(broker: BrokerId) -> Option<i32> {

@@ -85,7 +85,7 @@ settings! {
         /// Where a consumer with `client.rack` reads. none: from the leader; unsafe: from the nearest replica; safe: likewise,
         /// and each fetch sees all that was acknowledged with acks=-1 before it began.
         follower_read_policy: String = "follower.read.policy", Kind::OneOf(&["none", "unsafe", "safe"]), Some("unsafe");
-        /// Bytes per second that this broker receives for its replicas outside the ISR, from all leaders together.
+        /// Bytes per second that this broker receives for throttled replicas, from all leaders together.
         follower_replication_throttled_rate: u64 = "follower.replication.throttled.rate", Kind::Long(at_least(1)), Some(NO_LIMIT);
         /// Time between two heartbeats of a member with `group.protocol=consumer`, ms.
         group_consumer_heartbeat_interval_ms: i32 =
@@ -194,7 +194,7 @@ settings! {
         /// 300.
         leader_imbalance_check_interval_seconds: u64 =
             "leader.imbalance.check.interval.seconds", Kind::Long(at_least(1)), Some("10");
-        /// Bytes per second that this broker sends to replicas outside the ISR, to all followers together.
+        /// Bytes per second that this broker sends to throttled replicas, to all followers together.
         leader_replication_throttled_rate: u64 = "leader.replication.throttled.rate", Kind::Long(at_least(1)), Some(NO_LIMIT);
         /// How long the state of an idempotent producer that writes nothing is kept, ms.
         producer_id_expiration_ms: i64 = "producer.id.expiration.ms", Kind::Int(at_least(1)), Some("86400000");

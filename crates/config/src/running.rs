@@ -61,7 +61,7 @@ const CHANGEABLE: &[&str] = &[
 /// The lowest `max.connections` that a client may set. The change outlasts restarts, and a tool must be able to undo it.
 const CONNECTIONS_MIN: i64 = 4;
 
-/// The limits on copying to a replica outside the ISR, in bytes per second.
+/// The limits on copying to a throttled replica, in bytes per second.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Throttles {
     /// For all that the leader's broker sends.

@@ -7,6 +7,7 @@ use kafka_protocol::messages::*;
 use security::acl::Operation;
 
 use super::{Access, Authorize, CLUSTER_DENIED, Resource, THE_CLUSTER, message, whole};
+use crate::api::describe_cluster::OUR_TAGS;
 use crate::api::{Close, Pending, elect_leaders};
 
 whole! {
@@ -60,7 +61,8 @@ impl Authorize for DescribeClusterRequest {
 
     async fn guard(self, access: Access<'_>, serve: impl AsyncFnOnce(Self) -> Self::Answer) -> Self::Answer {
         // Each of our tagged fields asks for more than every client may know.
-        if !self.unknown_tagged_fields.is_empty() && !access.permits(Operation::Describe, THE_CLUSTER) {
+        let asks_for_more = OUR_TAGS.iter().any(|tag| self.unknown_tagged_fields.contains_key(tag));
+        if asks_for_more && !access.permits(Operation::Describe, THE_CLUSTER) {
             return DescribeClusterResponse::default().with_error_code(CLUSTER_DENIED).with_error_message(message());
         }
         let mut response = serve(self).await;
