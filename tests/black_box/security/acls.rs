@@ -214,3 +214,30 @@ fn a_regex_matches_only_the_topics_that_the_member_may_describe() {
     admin.set_acls("alice", &acls);
     await_topics(&["t-open", "t-secret"]);
 }
+
+#[test]
+fn the_right_to_create_a_topic_does_not_bring_a_deleted_one_back() {
+    const DELETED_TAG: i32 = 17_250;
+    let (broker, mut admin, mut alice) = start(&[], &[]);
+    let id = admin.create_topic("secret", 1, 1).topic_id;
+    assert_eq!(admin.write_code("secret"), 0);
+    assert_eq!(admin.ask(&requests::delete_topic("secret"), 5).responses[0].error_code, 0);
+    let wanted = create_topics_request::CreatableTopic::default().with_name(topic_name("hers")).with_num_partitions(0);
+    let wanted = wanted.with_unknown_tagged_field(DELETED_TAG, id.as_bytes().to_vec().into());
+    let undelete = CreateTopicsRequest::default().with_topics(vec![wanted]).with_timeout_ms(30_000);
+    let purged = delete_topics_request::DeleteTopicState::default().with_name(None).with_topic_id(id);
+    let purge = DeleteTopicsRequest::default().with_topics(vec![purged]);
+    let purge = purge.with_unknown_tagged_field(DELETED_TAG, Vec::new().into());
+    let describe = |tag| DescribeClusterRequest::default().with_unknown_tagged_field(tag, Vec::new().into());
+
+    let hers = allow("alice", All, Topic, "hers");
+    admin.set_acls("alice", std::slice::from_ref(&hers));
+    assert_eq!(alice.ask(&undelete, 7).topics[0].error_code, TOPIC_DENIED);
+    assert_eq!(alice.ask(&purge, 6).responses[0].error_code, TOPIC_DENIED);
+    assert_ne!(alice.ask(&describe(DELETED_TAG), 1).error_code, 0);
+    assert_eq!(alice.ask(&describe(7), 1).error_code, 0, "a later Kafka may add a field");
+
+    admin.set_acls("alice", &[hers, allow("alice", Alter, Cluster, CLUSTER)]);
+    assert_eq!(alice.ask(&undelete, 7).topics[0].error_code, 0);
+    eventually(LIMIT, "its record is back", || (broker.login("alice").end_offset("hers") == 1).then_some(()));
+}
