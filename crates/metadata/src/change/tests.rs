@@ -1,5 +1,6 @@
 //! Tests of changes and their encoding.
 
+use model::Id;
 use proptest::prelude::*;
 use security::acl::{Acl, Operation, Pattern, Permission, ResourceType};
 use security::credential::{Credential, ScramHash};

@@ -86,6 +86,10 @@ impl Image {
                 self.begin_term(*id);
                 Ok(())
             }
+            Action::MarkRestored(id) => {
+                self.mark_restored(*id);
+                Ok(())
+            }
             Action::BindVoter(bind) => self.bind_voter(bind),
             Action::SetSeats(set) => {
                 self.set_seats(set);

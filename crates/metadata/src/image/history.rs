@@ -25,6 +25,9 @@ pub struct History {
     /// The latest terms, oldest first.
     #[prost(message, repeated, tag = "2")]
     terms: Vec<Term>,
+    /// Random, if the whole cluster was restored since the last recovery.
+    #[prost(fixed64, optional, tag = "3")]
+    restore_id: Option<u64>,
 }
 
 /// The changes of one controller.
@@ -54,6 +57,11 @@ pub enum Kinship {
 impl History {
     /// No history gets this far ahead of one of its members, and every recovery jumps further.
     pub const REACH: u64 = INDEX_STEP / 2;
+
+    /// Differs between a cluster and each recovered or restored copy of it, which may run beside it.
+    pub fn lineage(&self) -> u64 {
+        self.restore_id.unwrap_or(self.id)
+    }
 
     pub fn latest_term_id(&self) -> Option<u64> {
         self.terms.last().map(|term| term.id)
@@ -96,9 +104,14 @@ impl Image {
     #[must_use]
     pub fn with_history_id(mut self, id: u64) -> Image {
         if self.level() >= level::HISTORIES {
-            Arc::make_mut(&mut self.history).id = id;
+            let history = Arc::make_mut(&mut self.history);
+            (history.id, history.restore_id) = (id, None);
         }
         self
+    }
+
+    pub(super) fn mark_restored(&mut self, id: u64) {
+        Arc::make_mut(&mut self.history).restore_id = Some(id);
     }
 
     pub(super) fn begin_term(&mut self, id: u64) {
