@@ -2,8 +2,10 @@
 
 use std::fmt;
 
+use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{AddRaftVoterRequest, RemoveRaftVoterRequest};
 use serde::Serialize;
+use uuid::Uuid;
 
 use super::client::{Client, check};
 use super::operator::{Common, Failure, Outcome, Verdict};
@@ -27,9 +29,29 @@ struct Voters {
 
 pub(super) fn run(args: &Args, votes: bool) -> Outcome {
     let client = &mut args.common.client();
-    set_vote(client, args.node, votes)?;
+    if votes && current(client)?.contains(&args.node) {
+        accept_voters(client, args.node)?;
+    } else {
+        set_vote(client, args.node, votes)?;
+    }
     args.common.print(&Voters { voters: current(client)? });
     Ok(Verdict::Fine)
+}
+
+/// Makes the present voters the controller's goal, by adding one of them again.
+fn accept_voters(client: &mut Client, node: i32) -> Result<(), Failure> {
+    let voters = quorum(client)?.current_voters;
+    let Some(voter) = voters.iter().find(|voter| voter.replica_id.0 == node) else { return Ok(()) };
+    let response = client.call(&addition(node, voter.replica_directory_id))?;
+    if response.error_code == ResponseError::DuplicateVoter.code() {
+        return Ok(());
+    }
+    check("cannot add the voter", response.error_code, response.error_message.as_ref())
+}
+
+fn addition(node: i32, directory_id: Uuid) -> AddRaftVoterRequest {
+    let request = AddRaftVoterRequest::default().with_cluster_id(None).with_timeout_ms(TIMEOUT_MS);
+    request.with_voter_id(node).with_voter_directory_id(directory_id)
 }
 
 /// In ascending order.
@@ -47,8 +69,7 @@ pub(super) fn set_vote(client: &mut Client, node: i32, votes: bool) -> Result<()
     let directory_id = member.replica_directory_id;
     match (before.current_voters.contains(member), votes) {
         (false, true) => {
-            let request = AddRaftVoterRequest::default().with_cluster_id(None).with_timeout_ms(TIMEOUT_MS);
-            let response = client.call(&request.with_voter_id(node).with_voter_directory_id(directory_id))?;
+            let response = client.call(&addition(node, directory_id))?;
             check("cannot add the voter", response.error_code, response.error_message.as_ref())?;
         }
         (true, false) => {

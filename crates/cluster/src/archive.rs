@@ -9,7 +9,7 @@
 //!
 //! ```text
 //! <url>/<cluster id>/snapshot-<index, 20 digits>
-//! <url>/<cluster id>.<history id, 16 hex digits>/snapshot-<index, 20 digits>     after a recovery
+//! <url>/<cluster id>.<lineage, 16 hex digits>/snapshot-<index, 20 digits>     after a recovery or a restore
 //! ```
 
 use std::error::Error;
@@ -43,7 +43,7 @@ const KEPT: usize = 2;
 pub struct Archive {
     url: Url,
     cluster_id: String,
-    history_id: u64,
+    lineage: u64,
     /// The `AWS_` variables of the environment: credentials, region, endpoint.
     variables: Vec<(String, String)>,
 }
@@ -94,13 +94,13 @@ impl Archive {
         let ours = |name: &String| name.starts_with("AWS_");
         let variables = std::env::vars_os()
             .filter_map(|(name, value)| Some((name.into_string().ok().filter(ours)?, value.into_string().ok()?)));
-        Archive { url, cluster_id: cluster_id.to_owned(), history_id: 0, variables: variables.collect() }
+        Archive { url, cluster_id: cluster_id.to_owned(), lineage: 0, variables: variables.collect() }
     }
 
     /// The same cluster's snapshots of this history.
     #[must_use]
     pub fn of(&self, history: &History) -> Archive {
-        Archive { history_id: history.id, ..self.clone() }
+        Archive { lineage: history.lineage(), ..self.clone() }
     }
 
     /// Stores a snapshot and removes old ones. Does nothing if the archive has this snapshot or a newer one, which an
@@ -179,7 +179,7 @@ impl Archive {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(ArchiveError::Runtime)?;
         let (store, root) = self.open(limit)?;
-        let dir = match self.history_id {
+        let dir = match self.lineage {
             0 => root.join(self.cluster_id.as_str()),
             id => root.join(format!("{}.{id:016x}", self.cluster_id).as_str()),
         };
@@ -264,7 +264,7 @@ mod tests {
     fn a_recovered_history_neither_hides_nor_removes_the_snapshots_of_the_original() {
         let folder = tempfile::tempdir().unwrap();
         let original = archive(folder.path(), "ours");
-        let named = Archive { history_id: 7, ..original.clone() };
+        let named = Archive { lineage: 7, ..original.clone() };
         let far = 2 * History::REACH;
         for (archive, index) in [(&original, 5), (&original, far), (&original, far + 1), (&named, 9), (&original, 6)] {
             archive.put(&held("ours", index)).unwrap();
@@ -326,7 +326,7 @@ mod tests {
             ("AWS_ALLOW_HTTP", "true".to_owned()),
         ];
         let variables = variables.map(|(name, value)| (name.to_owned(), value)).to_vec();
-        Archive { url: "s3://bucket/path".parse().unwrap(), cluster_id: "ours".to_owned(), history_id: 0, variables }
+        Archive { url: "s3://bucket/path".parse().unwrap(), cluster_id: "ours".to_owned(), lineage: 0, variables }
     }
 
     #[test]

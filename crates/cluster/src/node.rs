@@ -375,8 +375,8 @@ impl Node {
             self.rt.sleep(TICK).await;
             ticks_without_controller = self.image().controller().map_or(ticks_without_controller + 1, |_| 0);
             if ticks_without_controller == ELECTION_TICKS_PATIENCE {
-                let awaited = self.machine.borrow().awaited_voters();
-                report::report_no_controller(TICK * ELECTION_TICKS_PATIENCE, &awaited);
+                let (machine, time) = (self.machine.borrow(), TICK * ELECTION_TICKS_PATIENCE);
+                report::report_no_controller(time, &machine.awaited_voters(), &machine.observers_ahead());
             }
             self.machine.borrow_mut().on_tick(self.rt.now());
             self.work.beat();

@@ -75,13 +75,6 @@ pub enum OpenError {
     /// The image in a snapshot cannot be read.
     #[error("{path}: {source}", path = path.display())]
     Image { path: PathBuf, source: ImageError },
-    /// An earlier start has found that the broker runs elsewhere.
-    #[error(
-        "this data directory is a clone of a broker that was running elsewhere. To add a broker, use an empty directory \
-         and another id. To let this one take the other's place, stop the other for good, and remove {mark}",
-        mark = mark.display()
-    )]
-    Duplicate { mark: PathBuf },
     /// There is no state, and no initial voters were given.
     #[error("{dir} holds no raft state, and this node was not told to bootstrap", dir = dir.display())]
     Empty { dir: PathBuf },

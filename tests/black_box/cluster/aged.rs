@@ -32,10 +32,18 @@ fn assert_serves(cluster: &Cluster, via: i32) {
 }
 
 #[test]
-fn it_is_restored_elsewhere_gets_a_new_disk_and_recovers_from_a_lost_majority() {
-    let mut cluster = aged();
-    cluster.restore_elsewhere(options);
+fn it_is_restored_beside_its_original_gets_a_new_disk_and_recovers_from_a_lost_majority() {
+    let mut original = aged();
+    let mut cluster = original.restored_elsewhere(options);
+    // The copy of broker 4 must not take the place of its original, which is away for the moment.
+    original.launch(&[2, 3]);
     cluster.launch(&EAST);
+    original.launch(&[4]);
+    assert_eq!(original.create_topic_with(4, "of-the-original", 1, 3), 0);
+    assert_serves(&original, 4);
+    assert_eq!(cluster.topics(4), ["t"]);
+    original.kill(&EAST);
+
     cluster.replace_disk(2);
     cluster.await_members(&EAST, &[]);
     assert_serves(&cluster, 2);
@@ -72,12 +80,22 @@ fn its_votes_follow_a_switch_of_sites_and_return_after_a_renewal() {
     cluster.await_members(&EAST, &WEST);
 
     cluster.remove_node(4);
-    eventually(LIMIT, "west stands in", || {
-        cluster.await_healthy().contains(&"voters-displaced".to_owned()).then_some(())
-    });
+    await_stand_in(&cluster, true);
     cluster.add(8, 2, &options(8));
     cluster.launch(&[8]);
     cluster.await_members(&[2, 3, 8], &WEST);
     assert!(!cluster.await_healthy().iter().any(|kind| kind.starts_with("voters")));
     assert_serves(&cluster, 2);
+
+    cluster.remove_node(8);
+    await_stand_in(&cluster, true);
+    assert!(
+        Page::open("members.md", &cluster.bootstrap()).shell("chronik-server add-voter 2 -b $BROKERS").status.success()
+    );
+    await_stand_in(&cluster, false);
+}
+
+fn await_stand_in(cluster: &Cluster, is_shown: bool) {
+    let shown = || cluster.await_healthy().contains(&"voters-displaced".to_owned());
+    eventually(LIMIT, "health follows the goal", || (shown() == is_shown).then_some(()));
 }

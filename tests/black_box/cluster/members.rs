@@ -65,11 +65,14 @@ fn a_mistyped_id_harms_nobody_and_a_new_machine_needs_the_operators_word() {
     assert_refused(&mut typo(&cluster, &Options::default()), "belongs to a broker at another address");
     cluster.launch(&[3]);
     let replace = Options::default().arguments(&["--replace"]);
-    assert_refused(&mut typo(&cluster, &replace), "another broker runs with the id 3");
+    let mut refused = typo(&cluster, &replace);
+    assert_refused(&mut refused, "another broker runs with the id 3");
     load::create_topic(&cluster.bootstrap(), "kept", 1, &[]);
     load::produce(&cluster.bootstrap(), "kept", 0, &[], &["before"].map(Record::of));
     let mut earlier = cluster.remove(3);
     earlier.kill();
+    // A service manager starts it again and again.
+    assert_refused(&mut refused, "was refused as its replacement");
     assert_refused(&mut typo(&cluster, &Options::default()), "belongs to a broker at another address");
     let other_cluster = replace.clone().arguments(&["--cluster-id", "AAAAAAAAAAAAAAAAAAAAAA"]);
     assert_refused(&mut typo(&cluster, &other_cluster), "it belongs to cluster AAAA");

@@ -21,7 +21,15 @@ pub(super) fn report_controller(controller: Option<BrokerId>, term: u64) {
 }
 
 /// Logs that an election has lasted too long to be one. `awaited`: the voters that this node must hear before it votes.
-pub(super) fn report_no_controller(time: Duration, awaited: &[BrokerId]) {
+/// `ahead`: the observers with newer metadata than every voter.
+pub(super) fn report_no_controller(time: Duration, awaited: &[BrokerId], ahead: &[BrokerId]) {
+    if !ahead.is_empty() {
+        return tracing::warn!(
+            "metadata: no controller is elected, because the brokers {} have newer metadata than every voter that runs. \
+             Start the other voters. To go on with the older metadata, stop those brokers: see docs/backup.md",
+            BrokerId::list(ahead)
+        );
+    }
     if !awaited.is_empty() {
         return tracing::warn!(
             "metadata: this data directory is a copy, so this broker waits for the voters {} before it votes. If they \
@@ -98,6 +106,7 @@ pub(super) fn report(before: &Image, after: &Image, change: &Change) {
         }
         Action::DeclareDefaults(declare) => return report_defaults(after, BrokerId(declare.broker)),
         Action::BeginTerm(_) => return,
+        Action::MarkRestored(_) => return tracing::info!("the whole cluster is restored from copies"),
         Action::ChangeAccess(change) => return report_access(after, change),
         Action::SetSeats(set) => return tracing::info!("the brokers that should vote are {:?}", set.seats),
         Action::ChangeMember(change) => return report_member(after, change),

@@ -3,6 +3,8 @@
 //! *Which core*: metadata. *Invariants*: a standing may be outdated, but it was true of the process that sent it.
 //! *Not here*: what follows from it (`node::machine::standing`).
 
+use std::collections::BTreeMap;
+
 use metadata::image::{History, Image, Kinship};
 
 /// The part of a standing whose changes are sent to the other members.
@@ -34,6 +36,9 @@ pub struct Standing {
     pub is_copy: bool,
     #[prost(bool, tag = "7")]
     pub has_controller: bool,
+    /// By raft id, the index of the registration of each voter that is unfenced, and so has had that entry on its disk.
+    #[prost(btree_map = "uint64, uint64", tag = "8")]
+    pub serving: BTreeMap<u64, u64>,
 }
 
 /// Ordered as raft orders logs in an election.

@@ -45,6 +45,7 @@ impl Admission {
         let address = address.ok_or_else(|| MembersError::Refused("it has no peer listener".to_owned()))?;
         let at_known = self.peers.directory_of(node).await;
         if at_known.as_ref().is_ok_and(|found| *found != directory_id) {
+            self.node.on_duplicate_refused();
             return Err(MembersError::Refused(format!("another broker runs with the id {}: check --node-id", node.0)));
         }
         let at_own = self.peers.dial_at(address, node, Purpose::Bootstrap, HELLO_BYTES_MAX).await;

@@ -36,6 +36,7 @@ use crate::limits;
 use crate::node::Node;
 use crate::peer::hello::{Hello, Purpose};
 use crate::peer::supported::Supported;
+use crate::raft_log::origin;
 use acceptor::Acceptor;
 
 pub use initial_config::InitialConfig;
@@ -84,6 +85,14 @@ pub enum BootstrapError {
     /// The acceptor's file is damaged.
     #[error("{path}: {reason}", path = path.display())]
     Damaged { path: PathBuf, reason: String },
+    /// An earlier start has found that the broker runs elsewhere.
+    #[error(
+        "this data directory is a clone of a broker that was running elsewhere, or was refused as its replacement. To add \
+         a broker, use an empty directory and another id. To let this one take the other's place, stop the other for \
+         good, and remove {mark}",
+        mark = mark.display()
+    )]
+    Duplicate { mark: PathBuf },
     /// The peers' cluster does not accept this broker.
     #[error("broker {node} cannot join cluster {cluster_id}: {reason}", node = node.0)]
     NoPlace { node: BrokerId, cluster_id: String, reason: String },
@@ -115,7 +124,7 @@ impl Bootstrap {
     /// cluster together with its peers.
     ///
     /// # Errors
-    /// [`BootstrapError::Disk`] and [`BootstrapError::Damaged`].
+    /// [`BootstrapError::Disk`], [`BootstrapError::Damaged`] and [`BootstrapError::Duplicate`].
     pub async fn open(
         disk: &Disk,
         dir: &Path,
@@ -123,7 +132,10 @@ impl Bootstrap {
         may_create: bool,
     ) -> Result<Rc<Bootstrap>, BootstrapError> {
         disk.create_dir_all(dir).await?;
-        let path = dir.join(FILE);
+        let (path, mark) = (dir.join(FILE), origin::duplicate_path(dir));
+        if disk.exists(&mark).await? {
+            return Err(BootstrapError::Duplicate { mark });
+        }
         let acceptor = match disk.exists(&path).await? {
             false => Acceptor::default(),
             true => Acceptor::from_bytes(&disk.read_small(&path).await?)

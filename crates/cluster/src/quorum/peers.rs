@@ -4,7 +4,7 @@
 //! *Invariants*: an initial voter that `--peers` names is dialed there. Any other member is dialed at the address with
 //! which it has introduced itself, or else registered. If DNS has led to the broker, that address is tried first.
 //! Until a member has been reached in this way, its address in `--peers` is tried too: the stored ones are all wrong
-//! after a whole cluster has moved.
+//! after a whole cluster has moved. A restored copy prefers `--peers` to the addresses that it was copied with.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -94,9 +94,9 @@ impl Peers {
         self.introduction.borrow_mut().iter_mut().for_each(|introduction| introduction.is_bound = true);
     }
 
-    /// `has_joined`: the broker is not, or no longer, the initial voter of that id.
-    pub(super) fn learn(&self, node: BrokerId, has_joined: bool, address: &PeerAddress) {
-        if has_joined || !self.listed.contains_key(&node) {
+    /// `overrules`: the address counts although `--peers` has one for that broker.
+    pub(super) fn learn(&self, node: BrokerId, overrules: bool, address: &PeerAddress) {
+        if overrules || !self.listed.contains_key(&node) {
             self.learnt.borrow_mut().insert(node, address.clone());
         }
     }

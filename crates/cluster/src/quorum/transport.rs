@@ -39,6 +39,9 @@ pub struct Transport {
     outgoing: RefCell<BTreeMap<u64, Rc<MemberStream>>>,
     /// The members that have told this broker their addresses. The image may have older ones.
     introduced: RefCell<BTreeMap<BrokerId, u64>>,
+    /// If this directory is a copy: the end of its log at the start. The addresses that were registered up to there may
+    /// be those of the cluster that it was copied from.
+    copied_up_to: Option<u64>,
     /// The stream that is open from each peer.
     incoming: RefCell<BTreeMap<u64, IncomingStream>>,
     incoming_count: Cell<u64>,
@@ -83,13 +86,15 @@ struct Assembly {
 impl Transport {
     /// Keeps a stream to every other member while the node runs.
     pub fn start(node: Rc<Node>, peers: Rc<Peers>) -> Rc<Transport> {
-        peers.set_process_id(node.standing().process_id);
+        let standing = node.standing();
+        peers.set_process_id(standing.process_id);
         let (outgoing, introduced, incoming, incoming_count, incoming_changed, logged) = Default::default();
         let transport = Rc::new(Transport {
             node,
             peers,
             outgoing,
             introduced,
+            copied_up_to: standing.is_copy.then_some(standing.last.index),
             incoming,
             incoming_count,
             incoming_changed,
@@ -123,7 +128,8 @@ impl Transport {
         // Also brokers without a member: the address proves the claim of a process that returns with an empty disk.
         for broker in image.brokers().values().filter(|broker| !self.introduced.borrow().contains_key(&broker.id)) {
             let has_joined = image.member(Member::initial(broker.id, None).raft_id).is_none();
-            broker.peer.iter().for_each(|address| self.peers.learn(broker.id, has_joined, address));
+            let is_copied = self.copied_up_to.is_some_and(|index| broker.epoch.0.unsigned_abs() <= index);
+            broker.peer.iter().for_each(|address| self.peers.learn(broker.id, has_joined && !is_copied, address));
         }
         image
             .members()
@@ -229,7 +235,9 @@ impl Transport {
             tracing::warn!("metadata: refused a duplicate: {reason}");
         }
         self.node.on_duplicate_refused();
-        Err(Refusal { reason, dismissal: Some(Dismissal::Duplicate) })
+        // Any other member may itself have been reached by the clone first, and must not end the original.
+        let is_sure = self.node.image().voter(self.peers.local.node).is_some() && self.standing().has_controller;
+        Err(Refusal { reason, dismissal: is_sure.then_some(Dismissal::Duplicate) })
     }
 
     /// Binds an initial voter that did not ask to join, because it or its peers ran an earlier build. The voter is

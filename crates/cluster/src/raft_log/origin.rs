@@ -11,18 +11,13 @@ use std::path::{Path, PathBuf};
 
 use storage::disk::{Disk, DiskError};
 
-use super::OpenError;
-
 const ORIGINAL: &str = "original-";
 
 /// Whether `dir` was copied or restored since [`adopt`].
 ///
 /// # Errors
-/// A disk operation failed, or [`OpenError::Duplicate`].
-pub(crate) async fn is_copy(disk: &Disk, dir: &Path) -> Result<bool, OpenError> {
-    if disk.exists(&duplicate_path(dir)).await? {
-        return Err(OpenError::Duplicate { mark: duplicate_path(dir) });
-    }
+/// A disk operation failed.
+pub(crate) async fn is_copy(disk: &Disk, dir: &Path) -> Result<bool, DiskError> {
     for mark in marks(disk, dir).await? {
         if mark != mark_path(dir, disk.birth(&mark).await?) {
             return Ok(true);
@@ -43,7 +38,7 @@ pub(crate) async fn adopt(disk: &Disk, dir: &Path) -> Result<(), DiskError> {
     disk.sync_dir(dir).await
 }
 
-/// Keeps `dir` from starting again. A service manager would otherwise restart the clone until its original is away.
+/// Keeps `dir` from starting again. A service manager would otherwise restart it until the broker whose id it has is away.
 pub(crate) async fn mark_duplicate(disk: &Disk, dir: &Path) -> Result<(), DiskError> {
     disk.replace_small(&duplicate_path(dir), &[]).await
 }
@@ -57,6 +52,6 @@ fn mark_path(dir: &Path, birth: u64) -> PathBuf {
     dir.join(format!("{ORIGINAL}{birth:016x}"))
 }
 
-fn duplicate_path(dir: &Path) -> PathBuf {
+pub(crate) fn duplicate_path(dir: &Path) -> PathBuf {
     dir.join("duplicate")
 }

@@ -53,7 +53,7 @@ pub fn bind_voter(image: &Image, node: BrokerId, directory_id: Uuid) -> Decision
 }
 
 /// Promotes or demotes a member at an operator's request. It gains or loses its seat, too, and the seats are the
-/// goal from then on.
+/// goal from then on. Promoting a voter only does the latter.
 pub fn set_vote(
     image: &Image,
     quorum: &Quorum,
@@ -63,6 +63,9 @@ pub fn set_vote(
     // A voter that has never connected is shown, and so named, with the nil id.
     let member = image.member_on(node).filter(|member| member.directory_id.unwrap_or_default() == directory_id);
     let mut seats = image.seats();
+    if votes && image.voter(node).is_some() && member.is_some() && image.voter_goal().is_some() {
+        return Decision { outcome: Ok(()), changes: vec![set_seats(&seats, None)] };
+    }
     let change = members::check_level(image).and_then(|()| match (votes, image.voter(node).is_some(), member) {
         (true, true, _) => Err(MembersError::AlreadyVoter(node)),
         (true, false, None) => Err(MembersError::NoMember(node)),

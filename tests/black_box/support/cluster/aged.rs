@@ -32,17 +32,17 @@ impl Cluster {
         self.remove(node);
     }
 
-    /// Stops all brokers, and restores copies of their directories at other addresses, where they are not started yet.
-    pub(crate) fn restore_elsewhere(&mut self, options: impl Fn(i32) -> Options) {
+    /// Stops all brokers. Returns a cluster with copies of their directories, at other addresses, and not started yet.
+    pub(crate) fn restored_elsewhere(&mut self, options: impl Fn(i32) -> Options) -> Cluster {
         self.brokers.values().for_each(|broker| broker.signal(libc::SIGTERM));
         self.brokers.values_mut().for_each(|broker| _ = broker.wait(LIMIT));
-        self.raft_ports.values_mut().for_each(|port| *port = free_port());
-        let listeners = Vec::from_iter(self.raft_ports.iter().map(|(node, port)| (*node, None, *port)));
-        for (node, broker) in &mut self.brokers {
+        let listeners = Vec::from_iter(self.brokers.keys().map(|node| (*node, None, free_port())));
+        let brokers = self.brokers.iter().map(|(node, broker)| {
             let restored = Broker::new(options(*node).in_cluster(*node, &listeners).shards(1));
             copy_folder(&broker.data_dir(), &restored.data_dir(), "always");
-            *broker = restored;
-        }
+            (*node, restored)
+        });
+        Cluster { brokers: brokers.collect(), raft_ports: listeners.iter().map(|it| (it.0, it.2)).collect() }
     }
 
     /// Waits until `health` passes, and returns the kinds of its notes.

@@ -101,7 +101,9 @@ impl Machine {
             && self.proposed.members().nth(1).is_some()
         {
             // If raft does not accept the proposal now, it is repeated before the next one.
-            let _ = self.propose(&Change::new(Action::BeginTerm(id)));
+            let restored = self.is_among_copies().then_some(Action::MarkRestored(id));
+            let _ =
+                self.propose_all(&Vec::from_iter([Action::BeginTerm(id)].into_iter().chain(restored).map(Change::new)));
         }
     }
 

@@ -3,9 +3,11 @@
 //! *Which core*: metadata.
 //! *Invariants*: only members that are connected count.
 //! * A voter elects no candidate that lacks an entry which a member has applied.
-//! * A copy may have forgotten votes and entries. It follows a leader, but takes part in an election only while it hears
-//!   enough intact voters that every majority has one of them, or else all voters. It then treats their logs and terms
-//!   as its own.
+//! * A copy may have forgotten votes and entries. It takes part in an election only while it hears enough intact voters
+//!   that every majority has one of them, or else all voters. It then treats their logs and terms as its own.
+//! * Until it has heard those, a copy answers only a leader that keeps its majority without it: the copy may have
+//!   forgotten that the leader was deposed.
+//! * A node also counts as a copy if a member knows that it has served under a registration which its log lacks.
 //! * A member whose metadata has diverged from this node's is ignored. This node stops if that is a majority of its
 //!   voters, or a leader that it has followed already.
 //! * The result of a recovery replaces this node's metadata only if that has no controller of its own.
@@ -19,16 +21,23 @@ use model::BrokerId;
 use raft::INVALID_ID;
 use raft::eraftpb::{Message, MessageType};
 
-use super::{ELECTION_TICKS, Machine};
+use super::{ELECTION_TICKS, HEARTBEAT_TICKS, Machine};
 use crate::peer::standing::{EntryId, Standing, StandingKey};
 
 /// A node gives its history up after this many ticks without a leader. A majority that runs has elected one by then.
 const LEADERLESS_TICKS_MIN: usize = 3 * ELECTION_TICKS;
+/// A leader steps down after an election timeout without answers from a majority. Answers from before a pause may last it
+/// for two, so one that sends this many heartbeats has a majority.
+const HEARTBEATS_AS_PROOF: usize = 3 * ELECTION_TICKS / HEARTBEAT_TICKS;
 
 #[derive(Default)]
 pub(super) struct Standings {
     /// Whether this node's directory is a copy that has not caught up yet.
     pub(super) is_copy: bool,
+    /// Whether a copy is sure that it has caught up with the terms that it may have forgotten.
+    knows_term: bool,
+    /// The leader's term, and the number of its heartbeats that a copy has left unanswered.
+    unanswered: (u64, usize),
     /// By raft id. A build before protocol version 7 has the default.
     heard: BTreeMap<u64, Standing>,
     /// The members of other histories in which this node is no member.
@@ -51,6 +60,10 @@ impl Standings {
 impl Machine {
     pub(in crate::node) fn standing(&self) -> Standing {
         let (raft, index) = (&self.raw.raft, self.image.version());
+        let serving = |voter: &Member| {
+            let broker = self.image.brokers().get(&voter.node_id).filter(|broker| !broker.fenced)?;
+            Some((voter.raft_id, u64::try_from(broker.epoch.0).ok()?))
+        };
         Standing {
             process_id: self.seed,
             term: raft.term,
@@ -59,6 +72,7 @@ impl Machine {
             history: self.image.history().clone(),
             is_copy: self.standings.is_copy,
             has_controller: self.is_caught_up(),
+            serving: self.image.voters().values().filter_map(serving).collect(),
         }
     }
 
@@ -75,6 +89,16 @@ impl Machine {
         match standing {
             Some(standing) => {
                 let is_same = standing.kinship_to(&self.image) == Kinship::Same;
+                let is_forgotten = |registration: &u64| *registration > self.last_entry().index;
+                if is_same
+                    && !self.standings.is_copy
+                    && standing.serving.get(&self.me.raft_id).is_some_and(is_forgotten)
+                {
+                    tracing::warn!(
+                        "metadata: this data directory is a copy: the broker has run with a newer one. See docs/backup.md"
+                    );
+                    self.standings.is_copy = true;
+                }
                 if self.standings.is_copy && is_same && standing.term > self.raw.raft.term {
                     self.raw.raft.become_follower(standing.term, INVALID_ID);
                     self.set_election_timeout();
@@ -118,8 +142,22 @@ impl Machine {
         self.other_voters().filter(|voter| self.heard_of_same(voter.raft_id).is_none()).map(|it| it.node_id).collect()
     }
 
+    /// The members that have applied an entry which no connected voter has, so that nobody can be elected.
+    pub(in crate::node) fn observers_ahead(&self) -> Vec<BrokerId> {
+        let of_voters = self.other_voters().filter_map(|voter| Some(self.heard_of_same(voter.raft_id)?.last));
+        let newest = of_voters.fold(self.last_entry(), EntryId::max);
+        let ahead = self.all_of_same().filter(|(_, standing)| standing.applied > newest);
+        ahead.filter_map(|(raft_id, _)| Some(self.image.member(raft_id)?.node_id)).collect()
+    }
+
+    /// Whether only copies can have elected this node: the whole cluster is restored, perhaps beside its original.
+    pub(super) fn is_among_copies(&self) -> bool {
+        let is_intact = |voter: &Member| self.heard_of_same(voter.raft_id).is_some_and(|it| !it.is_copy);
+        self.standings.is_copy && !self.other_voters().any(is_intact)
+    }
+
     /// Whether raft may see the message.
-    pub(super) fn admits(&self, message: &Message) -> bool {
+    pub(super) fn admits(&mut self, message: &Message) -> bool {
         if self.conflicts_with(message.from) {
             return false;
         }
@@ -136,8 +174,23 @@ impl Machine {
             MessageType::MsgRequestPreVoteResponse | MessageType::MsgTimeoutNow if !message.reject => {
                 self.may_elect(self.last_entry())
             }
+            MessageType::MsgAppend | MessageType::MsgHeartbeat | MessageType::MsgSnapshot => self.may_follow(message),
             _ => true,
         }
+    }
+
+    fn may_follow(&mut self, message: &Message) -> bool {
+        if !self.standings.is_copy || self.standings.knows_term || message.term < self.raw.raft.term {
+            return true;
+        }
+        // A heartbeat with a context may be for a read, and then says nothing about the leader's ticks.
+        if message.get_msg_type() == MessageType::MsgHeartbeat && message.context.is_empty() {
+            let (term, count) = self.standings.unanswered;
+            self.standings.unanswered = (message.term, if term == message.term { count + 1 } else { 1 });
+        }
+        self.standings.knows_term =
+            self.standings.unanswered.1 >= HEARTBEATS_AS_PROOF || self.awaited_voters().is_empty();
+        self.standings.knows_term
     }
 
     /// Call this whenever the image or a standing has changed. It sets the fault if this node must stop.

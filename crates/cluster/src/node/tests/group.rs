@@ -33,6 +33,8 @@ struct Process {
     cut_off: bool,
     /// If set, log entries are not delivered to this member, but all other messages are.
     is_slow: bool,
+    /// A member that does not get this one's standing.
+    is_unheard_by: Option<usize>,
     /// Number of snapshots that the member has received.
     snapshots: Cell<usize>,
     /// The standing that this member has of each other one.
@@ -75,6 +77,7 @@ impl Group {
                     node: None,
                     cut_off: false,
                     is_slow: false,
+                    is_unheard_by: None,
                     snapshots: Cell::new(0),
                     told: Default::default(),
                 }
@@ -126,7 +129,10 @@ impl Group {
     fn tell_standings(&self) {
         for (from, to) in [(0, 1), (0, 2), (1, 0), (1, 2), (2, 0), (2, 1)] {
             let (sender, receiver) = (&self.members[from], &self.members[to]);
-            let connected = sender.node.as_ref().filter(|_| !sender.cut_off && !receiver.cut_off);
+            let connected = sender
+                .node
+                .as_ref()
+                .filter(|_| !sender.cut_off && !receiver.cut_off && sender.is_unheard_by != Some(to));
             let key = connected.map(|node| node.standing_key());
             if let Some(node) = &receiver.node
                 && receiver.told[from].replace(key) != key

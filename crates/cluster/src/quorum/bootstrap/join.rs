@@ -11,6 +11,7 @@ use metadata::controller::{Applicant, MembersError};
 
 use super::{Bootstrap, BootstrapError, BootstrapReply, BootstrapRequest, InitialConfig, PeerReply, REMINDER, Waiting};
 use crate::peer::supported::JOINS;
+use crate::raft_log::origin;
 
 /// Joining takes a few requests. The broker logs the reason for a delay only after this time.
 const QUIET: Duration = Duration::from_secs(3);
@@ -58,6 +59,9 @@ impl Bootstrap {
             match asked.map(|reply| reply.answer) {
                 Some(BootstrapReply::Joined(Ok(raft_id))) => return Ok(Some(raft_id)),
                 Some(BootstrapReply::Joined(Err(MembersError::Refused(reason)))) => {
+                    if let Some(dir) = self.path.parent().filter(|_| applicant.replaces) {
+                        origin::mark_duplicate(&self.disk, dir).await?;
+                    }
                     return Err(self.no_place(initial, reason));
                 }
                 Some(BootstrapReply::Joined(Err(error))) => error.to_string(),

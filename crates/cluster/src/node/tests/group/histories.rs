@@ -114,7 +114,67 @@ fn a_copy_forms_no_majority_with_a_voter_that_has_missed_changes() {
         assert_eq!(group.elect(), 1, "seed {seed}");
         group.run_until(Group::all_alike);
         assert_eq!(group.topics(0), ["first", "shared"], "seed {seed}");
+        assert_eq!(group.image(0).history().lineage(), 0, "the cluster is still the original");
     }
+}
+
+#[test]
+fn a_copy_gives_no_majority_to_a_controller_whose_deposition_it_has_forgotten() {
+    let mut group = Group::stopped(2);
+    (0..3).for_each(|member| group.start(member));
+    let deposed = group.elect();
+    let [restored, intact] = [1, 2].map(|step| (deposed + step) % 3);
+    group.run_until(Group::all_alike);
+    let (copy, wakes_ns) = (group.files(restored), group.runtime.now_ns() + 10 * SECOND_NS);
+    group.runtime.stall_executor(group.members[deposed].executor, wakes_ns);
+    group.members[deposed].cut_off = true;
+    group.create(group.elect(), "later");
+    [restored, intact].into_iter().for_each(|member| group.kill(member));
+    group.restore(restored, &copy);
+    group.start(restored);
+    group.run_until(|group| group.runtime.now_ns() >= wakes_ns);
+    group.members[deposed].cut_off = false;
+    assert_eq!(group.controller(), Some(deposed), "it has noticed nothing yet");
+    group.pause(LONG);
+    assert_eq!(group.controller(), None);
+    group.start(intact);
+    group.create(group.elect(), "last");
+    group.run_until(Group::all_alike);
+    assert_eq!(group.topics(deposed), ["last", "later", "shared"]);
+}
+
+#[test]
+fn a_copy_that_hears_only_the_controller_follows_it_once_that_has_kept_its_majority() {
+    let mut group = Group::stopped(4);
+    group.restore(0, &group.files(0));
+    [1, 2].into_iter().for_each(|member| group.start(member));
+    let leader = group.elect();
+    group.create(leader, "first");
+    group.members[3 - leader].is_unheard_by = Some(0);
+    group.start(0);
+    group.pause(Duration::from_secs(1));
+    assert_eq!(group.topics(0), ["shared"]);
+    group.run_until(Group::all_alike);
+}
+
+#[test]
+fn an_image_from_before_a_registration_is_recognised_by_a_voter_that_knows_it() {
+    let mut group = Group::stopped(6);
+    let image = without_mark(group.files(0));
+    (0..3).for_each(|member| group.start(member));
+    group.join(group.elect(), 0);
+    group.run_until(Group::all_alike);
+    // The commit index reaches the disks with the next entry.
+    group.create(group.elect(), "known");
+    group.run_until(Group::all_alike);
+    (0..3).for_each(|member| group.kill(member));
+    group.create_with([0, 1], &["missed"]);
+    group.restore(0, &image);
+    [0, 2].into_iter().for_each(|member| group.start(member));
+    group.pause(LONG);
+    assert_eq!(group.controller(), None);
+    group.start(1);
+    assert_eq!(group.elect(), 1);
 }
 
 #[test]
@@ -149,6 +209,7 @@ fn copies_of_all_voters_elect_the_newest_once_all_run() {
         assert_eq!(group.controller(), None, "seed {seed}");
         group.start(2);
         assert_eq!(group.elect(), 2, "seed {seed}");
+        group.run_until(|group| group.image(0).history().lineage() != 0);
     }
 }
 
