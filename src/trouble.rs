@@ -67,6 +67,7 @@ kinds! {
     NoLeader = "no-leader", Critical, FAILS;
     UnderMinIsr = "under-min-isr", Critical, FAILS;
     UnderReplicated = "under-replicated", Warning, FAILS;
+    DeletedOffline = "deleted-offline", Warning, ADVISES;
     ReplicasStuck = "replicas-stuck", Warning, ADVISES;
     SiteBehind = "site-behind", Warning, ADVISES;
 

@@ -124,6 +124,26 @@ fn transactions_end_in_a_deleted_topic_as_they_do_elsewhere() {
 }
 
 #[test]
+fn a_deleted_topic_holds_up_no_move_and_health_names_its_partitions_without_a_leader() {
+    let mut cluster = Cluster::start();
+    let (brokers, page) = (cluster.bootstrap(), page(&cluster.bootstrap()));
+    cluster[1].connect().create_topic_on("orders", &[1], &[]);
+    cluster[1].connect().create_topic_on("scratch", &[3], &[]);
+    assert!(cluster[3].stop(LIMIT).success());
+    cluster.reassign(1, "orders", 0, &[3]);
+    let await_moving = |count: f64| {
+        eventually(LIMIT, "the moves are counted", || {
+            (cluster[1].metric("chronik_moving_partitions") == Some(count)).then_some(())
+        });
+    };
+    await_moving(1.0);
+    ["orders", "scratch"].iter().for_each(|topic| load::delete_topic(&brokers, topic));
+    await_moving(0.0);
+    let health = || page.shell("chronik-server health -b $BROKERS").stdout;
+    eventually(LIMIT, "health names it", || health().contains("deleted topic scratch has a partition").then_some(()));
+}
+
+#[test]
 #[ignore = "needs mounts"]
 fn a_deleted_topic_is_purged_when_the_disk_needs_its_space() {
     let image = Image::mounted(256 << 20);

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use cluster::quorum::Unanswered;
 use config::deleting::Disagreement;
 use maud::{Markup, html};
-use metadata::image::Broker;
+use metadata::image::{Broker, Image};
 
 use super::View;
 use super::rows::State;
@@ -46,6 +46,7 @@ pub(super) fn find(view: &View<'_>) -> Vec<Trouble> {
         let number = view.rows.counts[state as usize];
         found.extend((number > 0).then(|| kind.trouble(format!("{} {what}", count(number, "partition")), remedy)));
     }
+    found.extend(of_deleted_topics(view.image));
     found.extend(view.answers().flat_map(|(_, report)| report.troubles.iter().cloned()));
     let builds: BTreeSet<&str> = view.answers().map(|(_, report)| &*report.build).collect();
     if builds.len() > 1 || view.reports.values().any(|report| matches!(report, Err(Unanswered::EarlierBuild))) {
@@ -54,6 +55,13 @@ pub(super) fn find(view: &View<'_>) -> Vec<Trouble> {
     found.extend(view.disagreements.iter().map(of_disagreement));
     found.sort_by_key(Trouble::rank);
     found
+}
+
+fn of_deleted_topics(image: &Image) -> Option<Trouble> {
+    let offline = image.hidden_topics().find(|topic| topic.partitions.values().any(|it| it.leader.is_none()))?;
+    let what = format!("The deleted topic {} has a partition without a leader", offline.name);
+    let remedy = "Transactions that wrote to it cannot end. Start its broker, or run `chronik-server purge`.";
+    Some(Kind::DeletedOffline.trouble(what, remedy))
 }
 
 fn of_disagreement(Disagreement { name, in_force, overruled }: &Disagreement) -> Trouble {
@@ -68,9 +76,9 @@ pub(super) fn of_controller(view: &View<'_>) -> Option<Trouble> {
         let remedy = "It opens its data, or waits until a majority of its `peers` run. Its log says which.";
         return Some(Kind::NoController.trouble("This broker has not joined its cluster yet".into(), remedy));
     }
-    let remedy = "It reaches no majority of the voters: start them, or mend the network. Until then no leader can change, \
-                  and the broker shows the last metadata that it knew. Ask another broker too. If the voters are lost \
-                  for good, see “A lost majority” in docs/members.md.";
+    let remedy = "It reaches no majority of the voters: start them, or mend the network. After a restore, its log says \
+                  which brokers it waits for. Until then no leader can change, and the broker shows the last metadata \
+                  that it knew. Ask another broker too. If the voters are lost for good, see “A lost majority” in docs/members.md.";
     view.image
         .controller()
         .is_none()

@@ -20,6 +20,8 @@ pub(super) enum Gone {
     /// The metadata lacks the partition, and knows of no deletion.
     Absent,
     Moved,
+    /// The replica begins anew in another data directory of this broker.
+    Relocated,
 }
 
 impl Assigner {
@@ -91,6 +93,7 @@ fn fate(why: Gone, partition: Option<&Partition>, replica: Option<&LocalReplica>
     match (why, partition.zip(replica)) {
         (Gone::TopicDeleted, _) => Fate::Destroy(DeleteReason::TopicDeleted),
         (Gone::Absent, _) => Fate::SetAside(Cause::Absent),
+        (Gone::Relocated, _) => Fate::SetAside(Cause::Moving),
         (Gone::Moved, Some((partition, replica))) if is_inherited(replica, partition) => {
             Fate::Destroy(DeleteReason::Moved)
         }

@@ -41,7 +41,7 @@ impl Assigner {
         let place = self.logs.dirs.place_of(id);
         if self.replicas.table().get(id).is_some_and(|replica| !place.is_ok_and(|dir| dir.holds(replica))) {
             self.followers.arrived.borrow_mut().remove(&id);
-            self.close(&topic, id, Gone::Moved).await;
+            self.close(&topic, id, Gone::Relocated).await;
         }
         self.assign(topic, id).await;
         self.replicas.leaderships_changed.notify();

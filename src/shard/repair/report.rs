@@ -57,7 +57,8 @@ impl Repairs {
     pub(crate) fn describe(&self) -> Vec<DamagedOffsets> {
         let (image, mut described) = (self.cx.image(), Vec::new());
         for (id, Missing { offsets, obstacle }) in self.replicas.damage.missing() {
-            let Some(topic) = image.topic(id.topic_id) else { continue };
+            // A newer topic may have the name of a deleted one.
+            let Some(topic) = image.listed_topic(id.topic_id) else { continue };
             described.extend(offsets.iter().take(RANGES_SHOWN_MAX).map(|offsets| DamagedOffsets {
                 broker: self.cx.me.0,
                 topic: topic.name.to_string(),
@@ -72,9 +73,11 @@ impl Repairs {
 
     pub(super) fn publish(&self) {
         let (metrics, missing) = (&self.cx.metrics, self.replicas.damage.missing());
-        let lost = missing.iter().filter(|(_, missing)| !matches!(missing.obstacle, Obstacle::NoAnswer(_)));
+        let image = self.cx.image();
+        let is_listed = |id: &PartitionId| image.listed_topic(id.topic_id).is_some();
+        let lost = missing.iter().filter(|(id, it)| is_listed(id) && !matches!(it.obstacle, Obstacle::NoAnswer(_)));
         metrics.offsets_lost.set(lost.flat_map(|(_, it)| &it.offsets).map(|offsets| offsets.end - offsets.start).sum());
-        metrics.logs_damaged.set_size(self.replicas.damage.ids().len());
+        metrics.logs_damaged.set_size(self.replicas.damage.ids().into_iter().filter(is_listed).count());
     }
 }
 

@@ -50,6 +50,9 @@ impl Replicas {
 
     /// Forgets the failure of a replica that this shard does not hold any more.
     pub(crate) fn forget_failure(&self, id: PartitionId) {
+        if self.has_failed(id) {
+            self.cx.metrics.logs_offline.add(-1);
+        }
         self.states.change(id, ReplicaState::on_closed);
     }
 

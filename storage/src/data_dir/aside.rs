@@ -33,19 +33,22 @@ pub enum Cause {
     Unidentified,
     #[error("the partition has gone on from a log without these records, which may have been acknowledged")]
     Overruled,
+    #[error("the replica is being copied to another data directory")]
+    Moving,
     /// The only cause that earlier builds know. They use it for all of the others, and ignore their names.
     #[error("the replica has moved, or is copied anew")]
     Stray,
 }
 
 impl Cause {
-    const ALL: [Cause; 4] = [Cause::Absent, Cause::Unidentified, Cause::Overruled, Cause::Stray];
+    const ALL: [Cause; 5] = [Cause::Absent, Cause::Unidentified, Cause::Overruled, Cause::Moving, Cause::Stray];
 
     pub fn name(self) -> &'static str {
         match self {
             Cause::Absent => "absent",
             Cause::Unidentified => "unidentified",
             Cause::Overruled => "overruled",
+            Cause::Moving => "moving",
             Cause::Stray => "stray",
         }
     }
@@ -73,7 +76,8 @@ pub struct Aside {
     pub topic_id: Option<TopicId>,
     /// `None`: the name was too long to keep it.
     pub partition: Option<i32>,
-    pub bytes: u64,
+    /// `None`: the directory cannot be read.
+    pub bytes: Option<u64>,
 }
 
 impl DataDir {
@@ -118,8 +122,8 @@ impl DataDir {
             let index = original.rsplit_once('-').filter(|_| entry.name.len() < NAME_BYTES_MAX);
             let partition = index.and_then(|(_, index)| parse_index(index));
             let path = self.partitions_path().join(&entry.name);
-            let topic_id = read_topic_id(&self.disk, &path).await?;
-            let bytes = self.disk.list(&path).await?.iter().map(|file| file.bytes).sum();
+            let topic_id = read_topic_id(&self.disk, &path).await.ok().flatten();
+            let bytes = self.disk.list(&path).await.ok().map(|files| files.iter().map(|file| file.bytes).sum());
             all.push(Aside { name: entry.name, path, cause, at_ms, topic_id, partition, bytes });
         }
         Ok(all)
@@ -158,6 +162,9 @@ pub fn home_of_tail(dir: &Path, topic_id: TopicId, unique: (i64, u64)) -> Home {
 }
 
 pub(crate) fn warn_of(path: &Path, cause: Cause) {
+    if cause == Cause::Moving {
+        return tracing::info!("{} is set aside: {cause}", path.display());
+    }
     tracing::warn!(
         "{} is set aside: {cause}. `chronik-server set-aside` lists it; see docs/deletion.md",
         path.display()

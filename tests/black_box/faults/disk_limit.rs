@@ -9,7 +9,7 @@ use crate::support::cluster::{Cluster, LIMIT, NODES};
 use crate::support::commits::commit;
 use crate::support::eventually;
 use crate::support::image::Image;
-use crate::support::load::{Record, offsets, produce};
+use crate::support::load::{Record, delete_topic, offsets, produce};
 use crate::support::page::Page;
 use crate::support::wire::{BROKER, SET, Wire, batch};
 
@@ -161,5 +161,48 @@ fn a_disk_at_its_limit_refuses_producers_or_has_the_oldest_segments_deleted() {
     assert!(cluster[3].log_dir_metric("deleted_bytes_total", &dir) >= 3e6);
     assert_eq!(coordinator.committed("group", "new"), Ok(written));
     assert!(!cluster[3].log().contains("the disk is full"));
+    cluster.kill(&NODES);
+}
+
+#[test]
+#[ignore = "needs mounts"]
+fn no_records_are_deleted_to_make_room_for_a_deleted_topic_or_for_what_is_set_aside() {
+    let images = [4 * DISK_BYTES, 4 * DISK_BYTES, 2 * DISK_BYTES].map(Image::mounted);
+    let options = Options::with(&["log.dir.usage.policy=delete-oldest", "log.retention.ms=-1", "balance.mode=off"]);
+    let mut cluster = Cluster::build(&[1; 3], |node| images[node as usize - 1].hold(options.clone())).started();
+    let (bootstrap, dir) = (cluster.bootstrap(), cluster[3].data_dir());
+    cluster[1].connect().create_topic_on("live", &[3, 1, 2], &[SEGMENTS]);
+    (0..20).for_each(|_| cluster.produce(1, "live", 0, -1, &VALUE));
+    let fill = |cluster: &Cluster, topic| {
+        cluster[1].connect().create_topic_on(topic, &[3], &[SEGMENTS, ("min.insync.replicas", "1")]);
+        (0..300).for_each(|_| cluster.produce(1, topic, 0, -1, &VALUE));
+    };
+    let set_limit = |cluster: &Cluster, percent: f64| {
+        let percent = (percent as u32).to_string();
+        assert_eq!(cluster[1].connect().alter_config((BROKER, ""), SET, "log.dir.usage.max.percent", &percent).0, 0);
+    };
+
+    fill(&cluster, "deleted");
+    delete_topic(&bootstrap, "deleted");
+    let limit = 100.0 * used_share(&cluster, &dir) - 8.0;
+    set_limit(&cluster, limit);
+    cluster[3].await_logged("it has room again");
+    assert_eq!(offsets(&bootstrap, "live", 0), (0, 20));
+
+    set_limit(&cluster, 99.0);
+    fill(&cluster, "lost");
+    assert!(cluster[3].stop(LIMIT).success());
+    let aside = dir.join(format!("partitions/other-0.{:032x}-absent", 1_u128 << 104));
+    std::fs::rename(cluster[3].partition_dir("lost", 0), &aside).expect("it is ours");
+    std::fs::remove_file(aside.join("partition.metadata")).expect("it is ours");
+    delete_topic(&cluster[1].bootstrap(), "lost");
+    cluster[3].launch();
+    set_limit(&cluster, limit);
+    let kept = eventually(2 * LIMIT, "the live records alone reach the limit", || {
+        (0..4).for_each(|_| cluster.produce(1, "live", 0, -1, &VALUE));
+        let (start, end) = offsets(&bootstrap, "live", 0);
+        (start > 0).then_some(end - start)
+    });
+    assert!(kept > 100 && aside.exists(), "{kept} records are kept");
     cluster.kill(&NODES);
 }

@@ -151,6 +151,7 @@ fn kafkas_tool_moves_replicas_between_directories() {
         assert!(cluster[node].log_dir(target).replicas.contains(&replica));
         let dirs = [cluster[node].data_dir(), cluster[node].second_dir()];
         assert!(dirs.iter().all(|dir| dir.join("partitions/plain-0").exists() == (dir == target)));
+        cluster[node].await_logged("is set aside: the replica is being copied to another data directory");
     }
     pump.finish();
 }

@@ -168,10 +168,18 @@ pub(super) fn meant_asynchronous(image: &Image, topic: &Topic, now: &Partition, 
 }
 
 /// Moves the leaders of reassigned partitions, and completes reassignments, as far as the in-sync replicas allow.
+/// Cancels those of deleted topics: nobody sees them, and they would hold up the others.
 pub fn advance_reassignments(image: &Image, rules: &Rules) -> Vec<Change> {
     let advanced = image.moving().filter_map(|(topic, index, before)| -> Option<PartitionChange> {
         let (policy, meant) =
             (Policy::of(&topic.configs, rules), meant_asynchronous(image, topic, before, before.target()));
+        if topic.is_hidden()
+            && before.target() != &before.original[..]
+            && check_cancel(before).is_ok()
+            && let Some(cancelled) = retarget(image, topic, before, &before.original, policy)
+        {
+            return Some(succession::change(topic.id, index, &cancelled));
+        }
         let (current, leader) = match next_step(before, &meant, policy)? {
             Step::Promote => (promoted(before, &meant), before.leader),
             Step::MoveLeader(to) => (before.clone(), Some(to)),

@@ -47,7 +47,7 @@ struct Swept {
     saw: Option<(u64, Vec<bool>)>,
     again_at: Option<Monotonic>,
     /// What each directory held when it had this size.
-    extents: BTreeMap<(PathBuf, u64), Option<Extent>>,
+    extents: BTreeMap<(PathBuf, Option<u64>), Option<Extent>>,
 }
 
 struct Kept {
@@ -92,7 +92,7 @@ impl Directories {
             cause: aside.cause.name().to_owned(),
             set_aside_ms: aside.at_ms,
             offsets: extent.map(|extent| (extent.offsets.start, extent.offsets.end - 1)),
-            bytes: aside.bytes,
+            bytes: aside.bytes.unwrap_or(0),
             spare: standing == Standing::Spare,
         });
         Ok(listed.collect())
@@ -141,14 +141,24 @@ impl Directories {
                 let kept = Kept { data_dir: data_dir.clone(), aside, extent: extent.ok().flatten(), standing };
                 // A clock that has jumped costs at most a spare copy.
                 let is_old = self.world.rt.wall_ms().abs_diff(kept.aside.at_ms) >= SPARE_KEPT_MS;
-                match standing {
-                    Standing::Worthless(reason) => self.destroy(&kept, reason).await?,
-                    Standing::Spare if is_old || dir.lacks_space() => self.destroy(&kept, DeleteReason::Spare).await?,
-                    Standing::Spare | Standing::MaybeOnly => here.push(kept),
-                    Standing::Unfinished => is_any_left = true,
+                let reason = match standing {
+                    Standing::Worthless(reason) => reason,
+                    Standing::Spare if is_old || dir.lacks_space() => DeleteReason::Spare,
+                    Standing::Spare | Standing::MaybeOnly => {
+                        here.push(kept);
+                        continue;
+                    }
+                    Standing::Unfinished => {
+                        is_any_left = true;
+                        continue;
+                    }
+                };
+                if let Err(error) = self.destroy(&kept, reason).await {
+                    tracing::warn!("cannot remove a directory that is set aside: {error}");
+                    here.push(kept);
                 }
             }
-            dir.metrics.aside_bytes.set_size(here.iter().map(|kept| kept.aside.bytes as usize).sum());
+            dir.metrics.aside_bytes.set_size(here.iter().filter_map(|kept| kept.aside.bytes).sum::<u64>() as usize);
             dir.metrics.only_copies.set_size(here.iter().filter(|kept| kept.standing == Standing::MaybeOnly).count());
             all.extend(here);
         }

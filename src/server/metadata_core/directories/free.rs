@@ -1,9 +1,10 @@
-//! Frees space in the data directories that have reached their limit: removes what is destroyed or spare, and then, if the policy
-//! says so, has the oldest segments of all shards deleted.
+//! Frees space in the data directories that have reached their limit: removes what is destroyed or spare, and then, if
+//! the policy says so, has the oldest segments of all shards deleted.
 //!
 //! *Invariants*: no more is deleted than brings the usage down to the low mark, plus one segment. Segments whose records
 //! are deleted already count first, and the space is looked up after the segments: so a round that comes before the last
-//! one has taken effect deletes nothing more.
+//! one has taken effect deletes nothing more. No record is deleted to make room for a deleted topic, or for what is set
+//! aside.
 //! *Not here*: which records may be deleted (`shard::replicas::space`).
 
 use std::collections::BTreeMap;
@@ -27,13 +28,21 @@ impl Directories {
     pub(super) async fn free_regularly(self: Rc<Self>, mesh: Mesh) {
         // Where the deletions of the last round end, so that each segment is counted once.
         let mut chosen = BTreeMap::new();
+        // The version of the metadata that the shards must have acted on, so that purged topics are out of the way.
+        let mut purged_by = Some(0);
         while !self.setup.stop.is_raised() {
             self.world.rt.sleep(limits::DISK_CHECK_INTERVAL).await;
             self.sweep_aside_if_due().await;
+            let image = self.node.image();
+            let waits_for_purge =
+                self.all.iter().any(|dir| dir.needs_space() && self.hidden_in(dir, &image).next().is_some());
+            purged_by = if waits_for_purge { None } else { purged_by.or(Some(image.version())) };
+            let is_purged = purged_by.is_some_and(|version| self.node.acted_on() >= version);
             let mut by_device: BTreeMap<Device, Vec<&Directory>> = BTreeMap::new();
             for dir in self.all.iter().filter(|dir| dir.usage.get() >= Usage::Deleting) {
                 if let Some(data_dir) = dir.working()
                     && !remove_destroyed(data_dir).await
+                    && is_purged
                     && let Ok(device) = self.world.disk.device(&dir.path).await
                 {
                     by_device.entry(device).or_default().push(dir);
@@ -55,7 +64,9 @@ impl Directories {
     /// `dirs` share a file system. Returns the segments that are to go, the oldest first.
     async fn delete_oldest(&self, mesh: &Mesh, dirs: &[&Directory], limit: Limit) -> Option<Segments> {
         let first = dirs[0].working()?;
-        let excess_bytes = async || Some(limit.excess_bytes(first.disk().space(first.path()).await.ok()?));
+        let aside_bytes = dirs.iter().map(|dir| dir.metrics.aside_bytes.get().unsigned_abs()).sum();
+        let excess_bytes =
+            async || Some(limit.excess_bytes(first.disk().space(first.path()).await.ok()?).saturating_sub(aside_bytes));
         let directories = dirs.iter().filter_map(|dir| dir.id()).collect();
         let wanted = OldestSegments { directories, bytes: excess_bytes().await? };
         let shards = || (0..self.setup.shards).map(|shard| Core::Shard(ShardId(shard)));

@@ -3,7 +3,7 @@
 //! 1. The replica stops following.
 //! 2. The controller takes it out of the ISR and begins a new leader epoch, if the other replicas are enough, or if
 //!    the replica is being added. One that has never followed skips this step.
-//! 3. The new directory is recorded, and the replica begins there. Its old files are deleted.
+//! 3. The new directory is recorded, and the replica begins there. Its old files are set aside until it is in sync.
 //!
 //! *Invariants*: step 3 comes only if the shard has applied metadata in which the replica may not lead, in a leader epoch
 //! in which it has never followed, or if the replica has never followed at all. So nothing that it has acknowledged counts any more. Otherwise the replica follows

@@ -73,16 +73,10 @@ impl Directories {
 
     /// The hidden topics with a replica on a disk that needs their space.
     fn in_the_way(&self, image: &Image) -> Vec<TopicId> {
-        let (places, me) = (self.places.borrow(), self.setup.config.process.node_id);
         let mut ids = Vec::new();
         for dir in self.all.iter().filter(|dir| dir.needs_space()) {
-            let is_here = |id| places.replicas.get(&id).copied().or(self.all[0].id()) == dir.id();
-            let has_replica = |topic: &Topic| {
-                let mut mine = topic.partitions.iter().filter(|(_, partition)| partition.replicas.contains(&me));
-                mine.any(|(partition, _)| is_here(PartitionId { topic_id: topic.id, partition: *partition }))
-            };
             let before = ids.len();
-            ids.extend(image.hidden_topics().filter(|topic| has_replica(topic)).map(|topic| topic.id));
+            ids.extend(self.hidden_in(dir, image));
             if ids.len() > before && image.controller().is_some() {
                 let (path, count) = (dir.path.display(), ids.len() - before);
                 tracing::warn!("the disk of {path} is nearly full: purging {count} deleted topic(s) before their time");
@@ -90,11 +84,22 @@ impl Directories {
         }
         ids
     }
+
+    /// The hidden topics with a replica in this directory.
+    pub(super) fn hidden_in(&self, dir: &Directory, image: &Image) -> impl Iterator<Item = TopicId> {
+        let (places, me) = (self.places.borrow().clone(), self.setup.config.process.node_id);
+        let is_here = move |id| places.replicas.get(&id).copied().or(self.all[0].id()) == dir.id();
+        let has_replica = move |topic: &Topic| {
+            let mut mine = topic.partitions.iter().filter(|(_, partition)| partition.replicas.contains(&me));
+            mine.any(|(partition, _)| is_here(PartitionId { topic_id: topic.id, partition: *partition }))
+        };
+        image.hidden_topics().filter(move |topic| has_replica(topic)).map(|topic| topic.id)
+    }
 }
 
 impl Directory {
     /// As of the last look. A disk that is being refilled may be the wrong one, and must not cost the others anything.
-    fn needs_space(&self) -> bool {
+    pub(super) fn needs_space(&self) -> bool {
         let is_nearly_full = self.metrics.free.get() < self.metrics.size.get() / FREE_PART_MIN;
         self.working().is_some() && !self.is_refilling.get() && (is_nearly_full || self.usage.get() > Usage::Low)
     }

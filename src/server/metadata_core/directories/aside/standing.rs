@@ -15,7 +15,7 @@ const EMPTY_BYTES_MAX: u64 = 256 << 10;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Standing {
     MaybeOnly,
-    /// A replica in sync on another broker has all its committed records, unless they were deleted for a reason.
+    /// At least two replicas in sync have all its committed records, unless they were deleted for a reason.
     Spare,
     Worthless(DeleteReason),
     /// It has no records, but a truncation may be about to put some there.
@@ -35,9 +35,16 @@ impl Standing {
     fn beside(aside: &Aside, extent: Option<&Extent>, partition: Option<&Partition>, me: BrokerId) -> Standing {
         let lives_elsewhere = |it: &&Partition| it.leader.is_some() && it.isr.iter().any(|broker| *broker != me);
         match (extent, aside.cause, partition.filter(lives_elsewhere)) {
-            (Some(extent), Cause::Stray, Some(it)) if it.descends_from(extent.last_epoch) => Standing::Spare,
+            (Some(extent), Cause::Moving | Cause::Stray, Some(it)) if it.descends_from(extent.last_epoch) => {
+                match aside.cause {
+                    Cause::Moving if it.isr.contains(&me) => Standing::Worthless(DeleteReason::Moved),
+                    // A single replica may be damaged, and this copy then has the only intact records.
+                    _ if it.isr.len() == 1 => Standing::MaybeOnly,
+                    _ => Standing::Spare,
+                }
+            }
             (Some(_), ..) => Standing::MaybeOnly,
-            (None, ..) if aside.bytes > EMPTY_BYTES_MAX => Standing::MaybeOnly,
+            (None, ..) if aside.bytes.is_none_or(|bytes| bytes > EMPTY_BYTES_MAX) => Standing::MaybeOnly,
             (None, Cause::Overruled, _) => Standing::Unfinished,
             (None, ..) => Standing::Worthless(DeleteReason::Uncommitted),
         }
@@ -55,23 +62,36 @@ mod tests {
     const ME: BrokerId = BrokerId(1);
 
     fn aside(cause: Cause, bytes: u64) -> Aside {
-        Aside { name: String::new(), path: "/".into(), cause, at_ms: 0, topic_id: None, partition: None, bytes }
+        Aside {
+            name: String::new(),
+            path: "/".into(),
+            cause,
+            at_ms: 0,
+            topic_id: None,
+            partition: None,
+            bytes: Some(bytes),
+        }
     }
 
     #[test]
-    fn only_a_stray_whose_records_another_broker_has_inherited_is_spare() {
+    fn only_a_stray_whose_records_two_replicas_have_inherited_is_spare() {
         let extent = Extent { offsets: 0..10, last_epoch: LeaderEpoch(3) };
         let judged = |cause, record: Option<PartitionRecord>| {
             Standing::beside(&aside(cause, 1), Some(&extent), record.as_ref().map(Partition::from).as_ref(), ME)
         };
-        let moved = || PartitionRecord { isr: vec![2], leader: 2, leader_epoch: 5, ..Default::default() };
+        let moved = || PartitionRecord { isr: vec![2, 3], leader: 2, leader_epoch: 5, ..Default::default() };
         assert_eq!(judged(Cause::Stray, Some(moved())), Spare);
+        assert_eq!(judged(Cause::Moving, Some(moved())), Spare);
+        assert_eq!(judged(Cause::Moving, Some(PartitionRecord { leader: -1, ..moved() })), MaybeOnly);
+        let in_sync_again = PartitionRecord { isr: vec![2, ME.0], ..moved() };
+        assert_eq!(judged(Cause::Moving, Some(in_sync_again)), Worthless(DeleteReason::Moved));
         for cause in [Cause::Absent, Cause::Overruled, Cause::Unidentified] {
             assert_eq!(judged(cause, Some(moved())), MaybeOnly);
         }
         for record in [
             None,
             Some(PartitionRecord { leader: -1, ..moved() }),
+            Some(PartitionRecord { isr: vec![2], ..moved() }),
             Some(PartitionRecord { isr: vec![ME.0], leader: ME.0, ..moved() }),
             Some(PartitionRecord { unclean_epoch: 4, ..moved() }),
             Some(PartitionRecord { leader_epoch: 2, ..moved() }),
@@ -86,5 +106,7 @@ mod tests {
         assert_eq!(judged(Cause::Unidentified, 43), Worthless(DeleteReason::Uncommitted));
         assert_eq!(judged(Cause::Unidentified, 1 << 20), MaybeOnly);
         assert_eq!(judged(Cause::Overruled, 43), Unfinished);
+        let unreadable = Aside { bytes: None, ..aside(Cause::Absent, 0) };
+        assert_eq!(Standing::beside(&unreadable, None, None, ME), MaybeOnly);
     }
 }
