@@ -220,4 +220,7 @@ fn a_whole_cluster_is_restored_from_copies_of_its_stopped_brokers() {
     backups.into_iter().for_each(|backup| backup.restore(&cluster));
     cluster.launch(&NODES);
     assert_holds(&cluster, 0..5);
+    // A replica that has missed the restore could otherwise pass for equal to the others.
+    let leader_epoch = cluster.metadata(1).topics[0].partitions[0].leader_epoch;
+    assert!(leader_epoch > 1000, "leader epoch {leader_epoch} may have been used after the copy");
 }

@@ -86,10 +86,7 @@ impl Image {
                 self.begin_term(*id);
                 Ok(())
             }
-            Action::MarkRestored(id) => {
-                self.mark_restored(*id);
-                Ok(())
-            }
+            Action::MarkRestored(id) => self.go_on_from_backup(*id, delta),
             Action::BindVoter(bind) => self.bind_voter(bind),
             Action::SetSeats(set) => {
                 self.set_seats(set);
@@ -183,7 +180,7 @@ impl Image {
         };
     }
 
-    fn change_topic(
+    pub(super) fn change_topic(
         &mut self,
         id: TopicId,
         change: impl FnOnce(&mut Topic) -> Result<(), String>,

@@ -32,7 +32,7 @@ impl Image {
 
 impl Partition {
     /// Whether its leaders have inherited every record that was committed up to `epoch`. They may lack some after an
-    /// unclean election, and after a recovery of the metadata, which shows as a jump of the leader epoch.
+    /// unclean election, and after a recovery or a restore, which shows as a jump of the leader epoch.
     pub fn descends_from(&self, epoch: LeaderEpoch) -> bool {
         let distance = self.leader_epoch.0.saturating_sub(epoch.0);
         self.unclean_epoch <= epoch && (0..LEADER_EPOCH_STEP / 2).contains(&distance)

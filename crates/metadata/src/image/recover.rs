@@ -1,6 +1,7 @@
-//! The image with which a cluster goes on after it has lost the majority of its voters for good.
+//! The image with which a cluster goes on after it has lost the majority of its voters for good, or has been restored
+//! from a backup.
 //!
-//! *Which core*: none; the brokers are stopped. Pure.
+//! *Which core*: any. Pure.
 //! *Invariants*: the survivor's image may lack the last changes, so everything that must never be used twice jumps
 //! ahead: log indexes (and with them broker epochs and raft ids), leader epochs and producer ids.
 //! *Why* each survivor jumps by another number of steps: if an operator recovers two by mistake, their histories then
@@ -10,9 +11,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use model::{BrokerId, LeaderEpoch, level};
+use model::{BrokerId, LeaderEpoch, PartitionId, level};
 
-use super::{Broker, Image, Members, Partition, Topic};
+use super::{Broker, Delta, Image, Members, Partition, Topic};
 
 /// Each step is far more than a survivor can have missed while it was a member.
 pub(super) const INDEX_STEP: u64 = 1 << 28;
@@ -67,6 +68,28 @@ impl Image {
         let level = i16::try_from(self.level_after_recovery()).map_err(|error| error.to_string())?;
         Arc::make_mut(&mut image.features).insert(level::FEATURE.to_owned(), level);
         Ok(image)
+    }
+
+    /// Skips the leader epochs and producer ids that the cluster may have used after its backup was made. The jump
+    /// depends on the random `id`, because the same backup may be restored again.
+    pub(super) fn go_on_from_backup(&mut self, id: u64, delta: &mut Delta) -> Result<(), String> {
+        self.mark_restored(id);
+        self.next_producer_id = self.next_producer_id.saturating_add(PRODUCER_ID_STEP);
+        let jump = LEADER_EPOCH_STEP + i32::from(id as u16);
+        let topic_ids = Vec::from_iter(self.topics().map(|topic| topic.id));
+        topic_ids.into_iter().try_for_each(|topic_id| {
+            self.change_topic(topic_id, |topic| {
+                let renewed = topic.partitions.iter().map(|(index, partition)| {
+                    let mut partition = Partition::clone(partition);
+                    partition.leader_epoch.0 = partition.leader_epoch.0.saturating_add(jump);
+                    partition.partition_epoch.0 += 1;
+                    delta.partitions.insert(PartitionId { topic_id, partition: *index });
+                    (*index, Arc::new(partition))
+                });
+                topic.partitions = renewed.collect();
+                Ok(())
+            })
+        })
     }
 }
 
