@@ -144,6 +144,17 @@ fn a_deleted_topic_holds_up_no_move_and_health_names_its_partitions_without_a_le
 }
 
 #[test]
+fn a_deleted_topic_outlasts_the_removal_of_its_leader() {
+    let mut cluster = Cluster::with_learners(3, 4, |_| Options::default()).started();
+    cluster[1].connect().create_topic_on("orders", &[4, 1, 2], &[]);
+    cluster.produce(1, "orders", 0, -1, b"kept");
+    load::delete_topic(&cluster.bootstrap(), "orders");
+    cluster.remove_node(4);
+    page(&cluster.bootstrap()).run(UNDO);
+    assert_eq!(values(&cluster.bootstrap(), "orders"), [b"kept"]);
+}
+
+#[test]
 #[ignore = "needs mounts"]
 fn a_deleted_topic_is_purged_when_the_disk_needs_its_space() {
     let image = Image::mounted(256 << 20);

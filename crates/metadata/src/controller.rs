@@ -61,7 +61,7 @@ pub use configs::alter_configs;
 pub use configs::{AlterConfigsError, ConfigAlteration, ConfigOperation, ConfigTarget, ConfigVerb};
 pub use defaults::{CLUSTER_WIDE, ElectionConfigs, declare_defaults, declare_settings};
 pub use deletion::{DeleteTopicError, DeletedTopic, TopicRef};
-pub use deletion::{delete_topics, hide_topics, make_room, purge_topics, purging_replicas_of, undelete_topic};
+pub use deletion::{delete_topics, hide_topics, make_room, purge_topics, undelete_topic, without_hidden_replicas};
 pub use directories::{MissingLog, can_do_without, hand_over_replicas, release_replica, report_missing_logs};
 pub use elections::elect_leaders;
 pub use elections::{ElectLeaderError, ElectLeadersOutcome, Election, PartitionName, balance};

@@ -14,7 +14,7 @@ use metadata::controller::{
     step_down, unregister_broker,
 };
 use metadata::controller::{
-    declare_settings, hide_topics, make_room, purge_topics, purging_replicas_of, undelete_topic,
+    declare_settings, hide_topics, make_room, purge_topics, undelete_topic, without_hidden_replicas,
 };
 use metadata::image::Image;
 use metadata::request::{
@@ -142,7 +142,7 @@ pub(super) fn decide(request: &Request, inputs: &DecisionInputs<'_>) -> Decision
             set_vote(image, &quorum(), (*node, *directory_id), *votes).map(Reply::SetVote)
         }
         Request::UnregisterBroker(UnregisterBroker { broker }) => {
-            purging_replicas_of(image, *broker, |image| unregister_broker(image, &quorum(), *broker, rules))
+            without_hidden_replicas(image, *broker, rules, |image| unregister_broker(image, &quorum(), *broker, rules))
                 .map(Reply::UnregisterBroker)
         }
         Request::RaiseLevel(RaiseLevel { level, validate_only }) => {

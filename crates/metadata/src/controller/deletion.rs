@@ -18,10 +18,11 @@ use model::{BrokerId, Id, TopicId, level};
 use serde::{Deserialize, Serialize};
 
 use super::capacity::Capacity;
+use super::succession::{self, Policy};
 use super::topics::check_name;
 use super::{CreateTopicError, Decision, Rules, duplicates, is_internal_topic};
-use crate::change::{Action, Change, DeleteTopics, HideTopics, RenameTopic};
-use crate::image::Image;
+use crate::change::{Action, Change, DeleteTopics, HideTopics, Reason, RenameTopic};
+use crate::image::{BrokerList, Image, Partition};
 
 /// A topic by name or id.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -101,8 +102,7 @@ pub fn make_room<T>(image: &Image, rules: &Rules, mut decision: Decision<T>) -> 
     if image.hidden_topics().next().is_none() || decision.changes.is_empty() {
         return decision;
     }
-    let apply = |image: Image, change: &Change| Some(image.apply(image.version() + 1, change).ok()?.0);
-    let Some(after) = decision.changes.iter().try_fold(image.clone(), apply) else { return decision };
+    let Some(after) = after(image, &decision.changes) else { return decision };
     let mut capacity = Capacity::new(&after, rules.memory_bytes);
     let hidden: Vec<_> = after.hidden_topics().collect();
     let without_room = hidden.into_iter().rev().filter(|topic| !capacity.keep(topic)).map(|topic| topic.id);
@@ -110,20 +110,47 @@ pub fn make_room<T>(image: &Image, rules: &Rules, mut decision: Decision<T>) -> 
     decision
 }
 
-/// Decides as if the hidden topics with a replica on this broker were gone, and purges them if that changes anything.
-pub fn purging_replicas_of<T>(
+/// Decides as if no hidden topic had a replica on this broker, and makes that so if the decision changes anything. The
+/// balancer does not move such replicas. A topic is purged only if it cannot do without one of them.
+pub fn without_hidden_replicas<T>(
     image: &Image,
     broker: BrokerId,
+    rules: &Rules,
     decide: impl FnOnce(&Image) -> Decision<T>,
 ) -> Decision<T> {
-    let here = image.hidden_topics().filter(|topic| topic.partitions.values().any(|it| it.replicas.contains(&broker)));
-    let Some(purge) = removal(here.map(|topic| topic.id)) else { return decide(image) };
-    let Ok((after, _)) = image.apply(image.version() + 1, &purge) else { return decide(image) };
-    let mut decision = decide(&after);
+    let (mut shrunk, mut purged) = (Vec::new(), Vec::new());
+    for topic in image.hidden_topics() {
+        let policy = Policy::of(&topic.configs, rules);
+        let here = topic.partitions.iter().filter(|(_, partition)| partition.replicas.contains(&broker));
+        let changes = here.map(|(index, before)| {
+            Some(succession::change(topic.id, *index, &without_replica(image, before, broker, policy)?))
+        });
+        match changes.collect::<Option<Vec<_>>>() {
+            Some(changes) => shrunk.extend(changes),
+            None => purged.push(topic.id),
+        }
+    }
+    let first = Vec::from_iter(succession::changes(shrunk, Reason::Reassigned).into_iter().chain(removal(purged)));
+    let mut decision = decide(&after(image, &first).unwrap_or_else(|| image.clone()));
     if !decision.changes.is_empty() {
-        decision.changes.insert(0, purge);
+        decision.changes.splice(..0, first);
     }
     decision
+}
+
+/// `None` unless another broker runs that is in sync.
+fn without_replica(image: &Image, before: &Partition, broker: BrokerId, policy: Policy) -> Option<Partition> {
+    let others = |brokers: &BrokerList| BrokerList::from_iter(brokers.iter().copied().filter(|id| *id != broker));
+    let heir = others(&before.isr).into_iter().find(|id| image.lives(*id) && !before.is_moving())?;
+    let leader = before.leader.filter(|leader| *leader != broker).unwrap_or(heir);
+    let [replicas, offline, asynchronous, copying] =
+        [&before.replicas, &before.offline, &before.asynchronous, &before.copying].map(others);
+    let shrunk = Partition { replicas, offline, asynchronous, copying, ..before.clone() };
+    Some(succession::successor(&shrunk, others(&before.isr), Some(leader), policy))
+}
+
+fn after(image: &Image, changes: &[Change]) -> Option<Image> {
+    changes.iter().try_fold(image.clone(), |image, change| Some(image.apply(image.version() + 1, change).ok()?.0))
 }
 
 fn removal(topics: impl IntoIterator<Item = TopicId>) -> Option<Change> {

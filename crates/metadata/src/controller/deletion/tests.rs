@@ -130,15 +130,15 @@ fn the_oldest_hidden_topics_give_way_to_new_partitions() {
 }
 
 #[test]
-fn a_broker_is_removed_with_its_hidden_topics_or_not_at_all() {
+fn a_broker_is_removed_with_the_hidden_topics_that_only_it_has_or_not_at_all() {
     let mut cluster = Cluster::at_level(level::UNDELETE);
     cluster.create("t", 1);
     cluster.hide("t");
     let remove =
         |broker| move |image: &Image| Decision::propose(image.topics().count(), Action::UnregisterBroker(broker));
-    cluster.decide(|image| purging_replicas_of(image, BrokerId(1), |_| Decision::nothing(())));
-    assert_eq!(purging_replicas_of(&cluster.0, BrokerId(2), remove(2)).outcome, 1);
+    cluster.decide(|image| without_hidden_replicas(image, BrokerId(1), &rules(), |_| Decision::nothing(())));
+    assert_eq!(without_hidden_replicas(&cluster.0, BrokerId(2), &rules(), remove(2)).outcome, 1);
     assert_eq!(cluster.hidden(), [id(1)]);
-    assert_eq!(cluster.decide(|image| purging_replicas_of(image, BrokerId(1), remove(1))), 0);
+    assert_eq!(cluster.decide(|image| without_hidden_replicas(image, BrokerId(1), &rules(), remove(1))), 0);
     assert_eq!(cluster.hidden(), []);
 }
