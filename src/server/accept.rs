@@ -54,7 +54,7 @@ impl Bounds {
         let peers = image.brokers().values().filter(|broker| broker.id != self.me).map(|broker| broker.shards);
         let needed = limits::descriptors_needed(self.shards, self.dirs, peers);
         let bounds = [
-            (Running::of(&self.config, &image, self.me).broker().max_connections, Bound::Configured),
+            (Running::of(&self.config, &image, self.me).own().max_connections, Bound::Configured),
             (limits::connections_max(open_files_max, needed), Bound::OpenFiles(open_files_max)),
             (self.memory, Bound::Memory),
         ];

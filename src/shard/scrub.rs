@@ -121,7 +121,7 @@ impl Scrub {
                 self.scrubber.replicas.look_for_damage(id);
             }
             self.position.next = Some((id, walk.offsets().start));
-            let interval = Duration::from_millis(self.cx.running(&self.cx.image()).broker().log_scrub_interval_ms);
+            let interval = Duration::from_millis(self.cx.running(&self.cx.image()).own().log_scrub_interval_ms);
             if self.cx.rt.now().since(self.stored_at) >= STORE_INTERVAL.min(interval) {
                 self.store().await;
             }
@@ -140,7 +140,7 @@ impl Scrub {
     async fn wait(&self, begun: Monotonic, pause: impl Fn(f64, Duration) -> Duration) {
         while !self.cx.is_stopping() {
             self.update_age();
-            let broker = self.cx.running(&self.cx.image()).broker();
+            let broker = self.cx.running(&self.cx.image()).own();
             let left = match broker.log_scrub_bytes_per_second {
                 0 => Duration::MAX,
                 rate => pause(rate as f64, Duration::from_millis(broker.log_scrub_interval_ms))

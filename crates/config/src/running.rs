@@ -139,6 +139,19 @@ impl<'a> From<&'a Config> for Running<'a> {
 impl Running<'_> {
     /// The broker settings in force.
     pub fn broker(&self) -> BrokerConfig {
+        let mut config = self.own();
+        for Disagreement { name, in_force, .. } in self.disagreements() {
+            if let Ok(value) = broker::check(name, &in_force)
+                && !self.started_with.injected.own_retention_defaults
+            {
+                config.assign(name, value);
+            }
+        }
+        config
+    }
+
+    /// As [`Running::broker`], without the cost of comparing with the other brokers. Not for the settings that delete.
+    pub fn own(&self) -> BrokerConfig {
         let mut config = self.started_with.broker.clone();
         config.min_insync_replicas = self.replication.min_insync_replicas;
         config.default_replication_factor = self.replication.replication_factor;
@@ -147,14 +160,6 @@ impl Running<'_> {
             if let Some((_, value)) = self.changes(name).next()
                 && let Ok(value) = broker::check(name, &value)
             {
-                config.assign(name, value);
-            }
-        }
-        if self.started_with.injected.own_retention_defaults {
-            return config;
-        }
-        for Disagreement { name, in_force, .. } in self.disagreements() {
-            if let Ok(value) = broker::check(name, &in_force) {
                 config.assign(name, value);
             }
         }

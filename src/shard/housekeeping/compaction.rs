@@ -97,7 +97,7 @@ impl Cleaner {
     }
 
     async fn compact(&self, dir: &LogDir, id: PartitionId) -> Result<(), CompactError> {
-        let configured = self.cx.running(&self.cx.image()).broker().log_cleaner_dedupe_buffer_size;
+        let configured = self.cx.running(&self.cx.image()).own().log_cleaner_dedupe_buffer_size;
         let budget_bytes = configured.min(limits::compaction_bytes(self.cx.rt.memory_bytes()));
         let bytes_max = budget_bytes.min(limits::COMPACTION_BYTES_MAX);
         let keys_bytes = self.replicas.table().get(id).map(|replica| replica.log.compaction_keys_bytes(bytes_max));
@@ -169,7 +169,7 @@ impl Cleaner {
     ) -> bool {
         let begun = self.cx.rt.now();
         while goes_on() {
-            let left = begun.after(pause(&self.cx.running(&self.cx.image()).broker())).since(self.cx.rt.now());
+            let left = begun.after(pause(&self.cx.running(&self.cx.image()).own())).since(self.cx.rt.now());
             if left.is_zero() {
                 return true;
             }

@@ -58,7 +58,7 @@ pub(super) async fn run(leaders: Rc<Leaders>, stream: Rc<StreamToFollower>) {
         }
         if urgency != Urgency::Awaited {
             bytes_per_second =
-                leaders.cx.running(&leaders.cx.image()).broker().replica_catch_up_bytes_per_second_max as f64;
+                leaders.cx.running(&leaders.cx.image()).own().replica_catch_up_bytes_per_second_max as f64;
         }
         window = dir.catch_up_chunks(window, is_urgent);
         let travelling = stream.window.travelling_chunks;

@@ -96,7 +96,7 @@ impl Directories {
     }
 
     fn min_insync_replicas(&self, image: &Image, id: PartitionId) -> usize {
-        let broker = Running::of(&self.setup.config, image, self.setup.config.process.node_id).broker();
+        let broker = Running::of(&self.setup.config, image, self.setup.config.process.node_id).own();
         image
             .topic(id.topic_id)
             .map_or(1, |topic| config::topic::effective(&topic.configs, &broker).min_insync_replicas)
