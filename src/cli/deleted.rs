@@ -76,8 +76,8 @@ pub(super) fn undelete(args: &UndeleteArgs) -> Outcome {
     client.persist(|client| {
         client.call(&request)?.topics.iter().try_for_each(|it| {
             if it.error_code == ResponseError::TopicAlreadyExists.code() {
-                let remedy = "choose another name with --as, or delete the new topic first";
-                return Err(Failure::Final(format!("a new topic has the name {name}: {remedy}")));
+                let remedy = "choose a free name with --as";
+                return Err(Failure::Final(format!("another topic has the name {name}: {remedy}")));
             }
             check("cannot undelete the topic", it.error_code, it.error_message.as_ref())
         })

@@ -3,7 +3,7 @@
 //!
 //! *Invariants*: nothing is changed unless every name is found.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use bytes::Bytes;
@@ -51,8 +51,8 @@ pub(super) fn run(args: &Args) -> Outcome {
     let client = &mut args.common.client();
     let survey = Survey::take(client)?;
     let listing = list(client, &survey)?;
-    let names = args.restore.iter().chain(&args.discard);
-    let directories: Vec<SetAside> = names.map(|name| listing.find(name)).collect::<Result<_, _>>()?;
+    let names = BTreeSet::from_iter(args.restore.iter().chain(&args.discard));
+    let directories: Vec<SetAside> = names.into_iter().map(|name| listing.find(name)).collect::<Result<_, _>>()?;
     if directories.is_empty() {
         args.common.print(&listing);
         return Ok(Verdict::Fine);
@@ -123,7 +123,8 @@ fn offsets(directory: &SetAside) -> String {
 impl fmt::Display for Listing {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.directories.is_empty() {
-            return writeln!(f, "nothing is set aside");
+            let limit = if self.silent_brokers.is_empty() { "" } else { " on the brokers that answer" };
+            return writeln!(f, "nothing is set aside{limit}");
         }
         let rows = self.directories.iter().map(|it| {
             let copy = if it.spare { "spare" } else { "maybe-only" };

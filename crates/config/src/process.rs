@@ -76,8 +76,7 @@ settings! {
         /// controller stores the newest snapshot there, and a broker that was offline loads it. Set
         /// `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY` and `AWS_REGION`, also `AWS_ENDPOINT` for other storage than
         /// Amazon's, and `AWS_ALLOW_HTTP=true` for storage without TLS. Without a key, the role of the pod, container
-        /// or instance is used; profiles and `~/.aws` are not read. Delete the snapshots before you restore a cluster
-        /// from a backup.
+        /// or instance is used; profiles and `~/.aws` are not read.
         metadata_archive: Option<String> = "metadata-archive", Kind::Text(cluster::check_archive), None;
         /// Executors for connections and partitions; changing it moves no data. Default: one less than there are
         /// processors, or with `pin` one physical core less; at most one for each 128 MiB of memory, at least one.

@@ -227,8 +227,8 @@ impl Transport {
         }
         let address = hello.introduction.as_ref().map(|it| format!(" at {}:{}", it.host, it.port)).unwrap_or_default();
         let reason = format!(
-            "broker {} runs already, and the process{address} has a clone of its data directory. To add a broker, use \
-             an empty directory and another id; see docs/members.md",
+            "broker {} runs already, and the process{address} has the same data directory, so one of the two is a \
+             clone. To add a broker, use an empty directory and another id; see docs/members.md",
             hello.node.0
         );
         if self.logged.borrow_mut().is_due(&reason, self.peers.rt.now()) {

@@ -16,7 +16,7 @@ const CALLS: [(&str, &[&str]); 7] = [
     ("remove_dir_all(", &["storage/src/journal/replay.rs"]),
     ("remove_file(", &["src/cli/init_secure/folder.rs"]),
     ("disk.remove(", &["storage/src/data_dir/generations.rs"]),
-    ("disk().remove(", &[]),
+    ("disk().remove(", &["src/server/metadata_core/directories/refill.rs"]),
     ("erase(", &["storage/src/append_file.rs"]),
     ("set_len(", &[]),
     // These give back the space after the last batch, or finish a new file.
