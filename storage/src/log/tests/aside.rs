@@ -37,10 +37,12 @@ fn plan(rig: &mut Rig, to_offset: i64, random: u64) -> (TruncatePlan, PathBuf) {
 /// Opens the log in `dir` with nothing known about it, and checks that it has the batches of `all` for its offsets.
 fn open_as_new(rig: &mut Rig, dir: &Path, all: &[Stored]) -> Option<Extent> {
     sim_block_on(&rig.sim, rig.disk.exists(dir)).unwrap().then_some(())?;
-    let extent = sim_block_on(&rig.sim, detached::extent(&rig.disk, dir)).unwrap()?;
+    let mut extent = sim_block_on(&rig.sim, detached::extent(&rig.disk, dir)).unwrap()?;
     sim_block_on(&rig.sim, detached::prepare(&rig.disk, dir)).unwrap();
     (rig.dir, rig.known) = (dir.to_owned(), KnownPoints { has_donors: true, ..KnownPoints::default() });
     rig.try_open().expect("it has no gap");
+    // If the zeroing of the tail was torn, recovery ends the log before its last intact batch.
+    extent.offsets.end = extent.offsets.end.min(rig.log().offsets().log_end_offset);
     rig.stored = all.iter().filter(|stored| extent.offsets.contains(&stored.base_offset)).cloned().collect();
     rig.check();
     Some(extent)

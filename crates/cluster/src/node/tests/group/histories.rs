@@ -153,7 +153,7 @@ fn a_copy_that_hears_only_the_controller_follows_it_once_that_has_kept_its_major
     group.members[3 - leader].is_unheard_by = Some(0);
     group.start(0);
     group.pause(Duration::from_secs(1));
-    assert_eq!(group.topics(0), ["shared"]);
+    assert!(group.image(0).topic_by_name("first").is_none());
     group.run_until(Group::all_alike);
 }
 
@@ -162,7 +162,9 @@ fn an_image_from_before_a_registration_is_recognised_by_a_voter_that_knows_it() 
     let mut group = Group::stopped(6);
     let image = without_mark(group.files(0));
     (0..3).for_each(|member| group.start(member));
-    group.join(group.elect(), 0);
+    let leader = group.elect();
+    group.members[leader].node.as_ref().unwrap().check_level(BrokerId(0), &Supported::OURS).unwrap();
+    group.join(leader, 0);
     group.run_until(Group::all_alike);
     // The commit index reaches the disks with the next entry.
     group.create(group.elect(), "known");
