@@ -163,8 +163,10 @@ fn an_image_from_before_a_registration_is_recognised_by_a_voter_that_knows_it() 
     let image = without_mark(group.files(0));
     (0..3).for_each(|member| group.start(member));
     let leader = group.elect();
-    group.members[leader].node.as_ref().unwrap().check_level(BrokerId(0), &Supported::OURS).unwrap();
-    group.join(leader, 0);
+    let Request::RegisterBroker(mut register) = registration(0) else { panic!() };
+    register.registration.directory_id = identity(0).directory_id;
+    let Ok(Reply::RegisterBroker(Ok(epoch))) = group.submit(leader, register.into()) else { panic!() };
+    group.submit(leader, heartbeat(0, epoch)).unwrap();
     group.run_until(Group::all_alike);
     // The commit index reaches the disks with the next entry.
     group.create(group.elect(), "known");
