@@ -6,9 +6,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use cluster::node::Node;
-use cluster::publish::Subscription;
+use cluster::publish::{Publication, Subscription};
 use futures_util::future::join_all;
-use metadata::image::Image;
+use metadata::image::{Delta, Image};
 use model::ShardId;
 use storage::data_dir::DataDir;
 use storage::data_dir::places::Places;
@@ -31,7 +31,8 @@ pub(super) async fn begin(
     node: &Node,
     session: &Session,
 ) -> Result<Arc<Image>, String> {
-    let mut recovered = directories.recover(&node.image()).await?;
+    let recovered_by = node.image();
+    let mut recovered = directories.recover(&recovered_by).await?;
     let missing = directories.missing_logs();
     if !setup.config.injected.hide_lost_directory {
         session.report_missing(missing.clone()).await?;
@@ -45,8 +46,9 @@ pub(super) async fn begin(
         world.rt.spawn(take_over(directories.clone(), data_dir, mesh.clone(), setup.shards, generations));
     }
     directories.watch(mesh).await;
-    let first =
-        (0..setup.shards).map(|shard| publish_to(node.subscribe(), directories.clone(), mesh.clone(), ShardId(shard)));
+    let missed = Delta::between(&recovered_by, &node.image());
+    let first = (0..setup.shards)
+        .map(|shard| publish_to(node.subscribe(), &missed, directories.clone(), mesh.clone(), ShardId(shard)));
     for publishing in join_all(first).await {
         world.rt.spawn(publishing);
     }
@@ -112,9 +114,8 @@ struct Publisher {
 }
 
 impl Publisher {
-    /// Returns false if the node or the shard has stopped.
-    async fn pass_next(&mut self) -> bool {
-        let Some(publication) = self.subscription.next().await else { return false };
+    /// Returns false if the shard has stopped.
+    async fn pass(&mut self, publication: Publication) -> bool {
         if let Some(places) = self.directories.place(&publication).await
             && self.places.replace(places.clone()).is_none_or(|known| !Arc::ptr_eq(&known, &places))
             && self.mesh.call(Core::Shard(self.shard), places).await.is_err()
@@ -128,14 +129,25 @@ impl Publisher {
     }
 }
 
-/// Sends a shard its first publication. Returns a future that sends all later ones.
+/// Sends a shard its first publication. Returns a future that sends all later ones. `missed` is what has changed since
+/// the directories were recovered: the files of the topics that it deletes are still there.
 async fn publish_to(
     subscription: Subscription,
+    missed: &Delta,
     directories: Rc<Directories>,
     mesh: Mesh,
     shard: ShardId,
-) -> impl Future<Output = ()> + 'static {
+) -> impl Future<Output = ()> + use<> {
     let mut publisher = Publisher { subscription, directories, mesh, shard, places: None };
-    publisher.pass_next().await;
-    async move { while publisher.pass_next().await {} }
+    if let Some(mut first) = publisher.subscription.next().await {
+        let delta = Arc::make_mut(&mut first.delta);
+        delta.topics_deleted.extend(missed.topics_deleted.clone());
+        delta.topics_absent.extend(&missed.topics_absent);
+        publisher.pass(first).await;
+    }
+    async move {
+        while let Some(publication) = publisher.subscription.next().await
+            && publisher.pass(publication).await
+        {}
+    }
 }
