@@ -46,7 +46,8 @@ fn send(bootstrap: &str, topic: &str, batch: Vec<u8>) -> PartitionProduceRespons
 
 #[test]
 fn unreadable_records_are_refused_and_consumers_reach_the_records_after_them() {
-    let (bootstrap, topic) = shared::new_topic("records", 1, &[]);
+    // The timestamps are old.
+    let (bootstrap, topic) = shared::new_topic("records", 1, &[("retention.ms", "-1")]);
     let mut accepted = 0;
     for (codec, count) in CODECS.into_iter().flat_map(|codec| [(codec, 5), (codec, 10_000)]) {
         let good = records(count);
