@@ -1,9 +1,11 @@
-//! Tests of deleting records on all replicas.
+//! Tests of deleting records and topics on all replicas.
 
 use kafka_protocol::ResponseError::RequestTimedOut;
+use kafka_protocol::messages::DeleteTopicsRequest;
+use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 
 use crate::script::{ALL, Cluster};
-use crate::world::Crash;
+use crate::world::{Crash, MS};
 
 /// Broker 1 leads a partition with four batches of five records, which brokers 2 and 3 follow.
 fn with_twenty_records(seed: u64, brokers: usize) -> Cluster {
@@ -67,4 +69,27 @@ fn a_follower_whose_records_are_all_deleted_comes_back_in_sync() {
     cluster.until_equal(0);
     cluster.produce_batch(1, 0, 5);
     cluster.until_equal(0);
+}
+
+/// The broker may have looked through its directories by then, while its shards do not follow the metadata yet.
+#[test]
+fn a_topic_that_is_deleted_while_a_broker_starts_leaves_its_directory_to_its_successor() {
+    let mut cluster = Cluster::ready_with(1, &[1, 1, 1], |broker| broker.settings.push(("delete.topic.undo.ms", "0")));
+    let [controller, other, restarted] = cluster.controller_and_others();
+    for delay_ms in 0..8 {
+        cluster.create_topic(1, &[controller, other, restarted], &[]);
+        cluster.produce_batch(controller, 0, 1);
+        cluster.until_equal(0);
+        let registration = |it: &Cluster| it.image().brokers()[&model::BrokerId(restarted)].epoch;
+        let earlier = registration(&cluster);
+        cluster.crash(restarted, Crash::Kill);
+        cluster.start(restarted);
+        cluster.until("it registers", |it| registration(it) != earlier);
+        cluster.pass(delay_ms * MS);
+        let id = cluster.image().topics().next().expect("it was created").id;
+        let topic = DeleteTopicState::default().with_name(None).with_topic_id(id.0);
+        let request = DeleteTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(30_000);
+        assert_eq!(cluster.ask(controller, request, 6).responses[0].error_code, 0);
+        cluster.until_ready(&[restarted]);
+    }
 }
