@@ -2,23 +2,27 @@
 //!
 //! Invariants: a test program is left out only if it has passed, and neither it nor a file of its package has changed
 //!   since. So an edit runs the unit tests of its crate and of the crates that use it.
-//! Not here: optimised builds, injected faults, fuzzing, most black-box tests: see `ci`.
+//! Not here: optimised builds, slow unit tests, injected faults, fuzzing, most black-box tests: see `ci`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Instant, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Result, ensure};
 use project::command::{command, gate_cargo, run as run_command};
 use project::{install, workspace};
+use serde::{Deserialize, Serialize};
 
 use crate::ci::programs::{BLACK_BOX, Program};
 use crate::ci::report::{self, Outcome};
 use crate::ci::{self, Step, Tally};
 
-const SEEDS: &str = "1..21";
+/// Few, because the simulator is not optimised here.
+const SEEDS: &str = "1..5";
+/// A test that has once taken longer than this is left to the gate.
+const SLOW: Duration = Duration::from_secs(1);
 
 /// The black-box tests whose names begin like this. They are quick, and together they touch every part of a broker.
 const BLACK_BOX_TESTS: [&str; 8] = [
@@ -64,22 +68,38 @@ fn quick_cargo(subcommand: &str) -> Command {
     cargo
 }
 
+/// What earlier checks have found out.
+#[derive(Default, Serialize, Deserialize)]
+struct Record {
+    /// The programs that have passed, with the time of their newest file.
+    passed: BTreeMap<PathBuf, SystemTime>,
+    /// By program, the tests that have passed but were slow.
+    slow: BTreeMap<String, BTreeSet<String>>,
+}
+
 fn run_changed(programs: &[Program], tally: &mut Tally) -> Result<()> {
-    let record = workspace::target().join("check-passed.json");
-    let read = fs::read(&record).ok().and_then(|json| serde_json::from_slice(&json).ok());
-    let (mut passed, mut failed): (BTreeMap<PathBuf, SystemTime>, _) = (read.unwrap_or_default(), Vec::new());
+    let path = workspace::target().join("check.json");
+    let read = fs::read(&path).ok().and_then(|json| serde_json::from_slice(&json).ok());
+    let (mut record, mut failed, mut left_out): (Record, _, _) = (read.unwrap_or_default(), Vec::new(), 0);
     let files: Vec<PathBuf> = workspace::files()?.iter().map(|file| workspace::root().join(file)).collect();
     for program in programs.iter().filter(|program| program.name != BLACK_BOX && !program.name.starts_with("fuzz")) {
         let inputs = files.iter().filter(|file| file.starts_with(&program.folder)).chain([&program.file]);
         let changed = inputs.filter_map(|file| modified(file)).max().unwrap_or_else(SystemTime::now);
-        if passed.get(&program.file) != Some(&changed) {
-            match program.run(|_| true, tally) {
-                Ok(()) => _ = passed.insert(program.file.clone(), changed),
-                Err(_) => failed.push(program.name.as_str()),
-            }
+        if record.passed.get(&program.file) == Some(&changed) {
+            continue;
         }
+        let (slow, earlier) = (record.slow.entry(program.name.clone()).or_default(), tally.times.len());
+        left_out += slow.len();
+        match program.run(|test| !slow.contains(test), tally) {
+            Ok(()) => _ = record.passed.insert(program.file.clone(), changed),
+            Err(_) => failed.push(program.name.as_str()),
+        }
+        let took_long =
+            tally.times[earlier..].iter().filter(|(time, test)| *time > SLOW && !tally.failures.contains(test));
+        slow.extend(took_long.map(|(_, test)| test.clone()));
+        fs::write(&path, serde_json::to_vec(&record)?)?;
     }
-    fs::write(record, serde_json::to_vec(&passed)?)?;
+    println!("{left_out} slow tests are left to the gate");
     ensure!(failed.is_empty(), "tests of {} have failed", failed.join(", "));
     Ok(())
 }
