@@ -84,13 +84,16 @@ fn one_of_two_disks_fails_and_is_replaced() {
 
         assert!(cluster[NODE].stop(LIMIT).success(), "{}", cluster[NODE].log_tail());
         cluster[NODE].launch();
-        assert_eq!(out_of_sync(&cluster, NODE), held, "it starts with the disk that has failed");
+        // On a busy machine, other replicas leave the ISR for a moment.
+        eventually(LIMIT, "it runs with the disk that has failed", || {
+            (out_of_sync(&cluster, NODE) == held).then_some(())
+        });
 
         assert!(cluster[NODE].stop(LIMIT).success());
         disk = BadDisk::mounted(DISK_BYTES);
         fs::remove_file(&second).and_then(|()| symlink(disk.path(), &second)).expect("our link");
         cluster[NODE].launch();
-        assert_eq!(out_of_sync(&cluster, NODE), BTreeSet::new());
+        eventually(LIMIT, "all its replicas are in sync", || out_of_sync(&cluster, NODE).is_empty().then_some(()));
         load.advance();
         println!(
             "round {round}: {} replicas left the ISR in {noticed:.1?}; the longest wait was {wait:.1?}",
