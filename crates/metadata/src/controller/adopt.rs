@@ -19,7 +19,7 @@ const CONFIGS: [(&str, &str); 3] = [("cleanup.policy", "delete"), ("retention.by
 /// What a directory's prefix keeps of the topic's name, so that the id fits behind it.
 const STEM_CHARS_MAX: usize = 200;
 
-/// A log that is to be the only replica of the only partition of a new topic.
+/// A log that becomes a new topic, with one partition and one replica.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AdoptedLog {
     pub broker: BrokerId,

@@ -3,7 +3,7 @@
 //! *Which core*: metadata. Pure.
 //! *Invariants*: a broker without its metadata log never votes under its old raft id; an id that is in use goes only to
 //! a process with a claim to it, and only while its broker is fenced; a broker with replicas is not unregistered.
-//! *Not here*: promotions and demotions (`voters`), who inherits a seat (`seats`), how a claim is checked (`cluster::quorum`).
+//! *Not here*: promotions and demotions (`voters`), which observer inherits a seat (`seats`), how a claim is checked (`cluster::quorum`).
 //! *Why* requests are repeated: raft changes one member at a time. Each request takes the next step that follows from
 //! the image, so any controller can go on.
 //!

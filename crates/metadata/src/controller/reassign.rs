@@ -168,7 +168,7 @@ pub(super) fn meant_asynchronous(image: &Image, topic: &Topic, now: &Partition, 
 }
 
 /// Moves the leaders of reassigned partitions, and completes reassignments, as far as the in-sync replicas allow.
-/// Cancels those of deleted topics: nobody sees them, and they would hold up the others.
+/// Cancels the reassignments of deleted topics: no API lists them, and they would delay other moves.
 pub fn advance_reassignments(image: &Image, rules: &Rules) -> Vec<Change> {
     let advanced = image.moving().filter_map(|(topic, index, before)| -> Option<PartitionChange> {
         let (policy, meant) =

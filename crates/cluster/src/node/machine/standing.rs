@@ -142,7 +142,7 @@ impl Machine {
         self.other_voters().filter(|voter| self.heard_of_same(voter.raft_id).is_none()).map(|it| it.node_id).collect()
     }
 
-    /// The members that have applied an entry which no connected voter has, so that nobody can be elected.
+    /// The observers that have applied an entry which every connected voter lacks. They block all elections.
     pub(in crate::node) fn observers_ahead(&self) -> Vec<BrokerId> {
         let of_voters = self.other_voters().filter_map(|voter| Some(self.heard_of_same(voter.raft_id)?.last));
         let newest = of_voters.fold(self.last_entry(), EntryId::max);
