@@ -374,6 +374,18 @@ impl Topic {
     pub fn partition_count(&self) -> i32 {
         i32::try_from(self.partitions.len()).expect("partition indexes are i32")
     }
+
+    /// The partitions with their leader epochs raised by `jump`.
+    fn with_later_epochs(&self, jump: i32, delta: &mut Delta) -> OrderedMap<i32, Arc<Partition>> {
+        let renewed = self.partitions.iter().map(|(index, partition)| {
+            let mut partition = Partition::clone(partition);
+            partition.leader_epoch.0 = partition.leader_epoch.0.saturating_add(jump);
+            partition.partition_epoch.0 += 1;
+            delta.partitions.insert(PartitionId { topic_id: self.id, partition: *index });
+            (*index, Arc::new(partition))
+        });
+        renewed.collect()
+    }
 }
 
 /// A topic name, compared as if '.' and '_' were the same.

@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use super::capacity::Capacity;
 use super::succession::{self, Policy};
 use super::topics::check_name;
-use super::{CreateTopicError, Decision, Rules, duplicates, is_internal_topic};
+use super::{CreateTopicError, Decision, MembersError, Rules, duplicates, is_internal_topic};
 use crate::change::{Action, Change, DeleteTopics, HideTopics, Reason, RenameTopic};
 use crate::image::{BrokerList, Image, Partition};
 
@@ -111,23 +111,29 @@ pub fn make_room<T>(image: &Image, rules: &Rules, mut decision: Decision<T>) -> 
 }
 
 /// Decides as if no hidden topic had a replica on this broker, and makes that so if the decision changes anything. The
-/// balancer does not move such replicas. A topic is purged only if it cannot do without one of them.
-pub fn without_hidden_replicas<T>(
+/// balancer does not move such replicas. A topic is purged only if this broker has the only replica of a partition.
+pub fn without_hidden_replicas(
     image: &Image,
     broker: BrokerId,
     rules: &Rules,
-    decide: impl FnOnce(&Image) -> Decision<T>,
-) -> Decision<T> {
+    decide: impl FnOnce(&Image) -> Decision<Result<(), MembersError>>,
+) -> Decision<Result<(), MembersError>> {
     let (mut shrunk, mut purged) = (Vec::new(), Vec::new());
     for topic in image.hidden_topics() {
-        let policy = Policy::of(&topic.configs, rules);
-        let here = topic.partitions.iter().filter(|(_, partition)| partition.replicas.contains(&broker));
-        let changes = here.map(|(index, before)| {
-            Some(succession::change(topic.id, *index, &without_replica(image, before, broker, policy)?))
-        });
-        match changes.collect::<Option<Vec<_>>>() {
-            Some(changes) => shrunk.extend(changes),
-            None => purged.push(topic.id),
+        let here = || topic.partitions.iter().filter(|(_, partition)| partition.replicas.contains(&broker));
+        if here().any(|(_, partition)| partition.replicas.len() == 1) {
+            purged.push(topic.id);
+            continue;
+        }
+        for (index, before) in here() {
+            let Some(after) = without_replica(image, before, broker, Policy::of(&topic.configs, rules)) else {
+                return Decision::nothing(Err(MembersError::Later(format!(
+                    "partition {index} of the deleted topic '{}' is being moved, or has no other running replica in \
+                     sync: start its brokers, or give the topic up with `chronik-server purge`",
+                    topic.name
+                ))));
+            };
+            shrunk.push(succession::change(topic.id, *index, &after));
         }
     }
     let first = Vec::from_iter(succession::changes(shrunk, Reason::Reassigned).into_iter().chain(removal(purged)));

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use model::{PartitionId, TopicId};
 
-use super::{Delta, Image, Partition, Topic, TopicName};
+use super::{Delta, Image, Topic, TopicName};
 use crate::change::{HideTopics, RenameTopic};
 
 impl Image {
@@ -24,14 +24,7 @@ impl Image {
     pub(super) fn hide_topics(&mut self, hide: &HideTopics, delta: &mut Delta) -> Result<(), String> {
         hide.ids.iter().map(|id| TopicId::from(*id)).try_for_each(|topic_id| {
             let before = self.listed_topic(topic_id).ok_or_else(|| format!("no topic {topic_id:?} to hide"))?.clone();
-            let renewed = before.partitions.iter().map(|(index, partition)| {
-                let mut partition = Partition::clone(partition);
-                partition.leader_epoch.0 += 1;
-                partition.partition_epoch.0 += 1;
-                delta.partitions.insert(PartitionId { topic_id, partition: *index });
-                (*index, Arc::new(partition))
-            });
-            let partitions = renewed.collect();
+            let partitions = before.with_later_epochs(1, delta);
             delta.topics_changed.insert(topic_id);
             self.take_topic(topic_id);
             self.put_topic(Topic { partitions, deleted_at_ms: Some(hide.at_ms), ..Topic::clone(&before) })

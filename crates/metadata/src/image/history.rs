@@ -27,7 +27,7 @@ pub struct History {
     terms: Vec<Term>,
     /// Random, if the whole cluster was restored since the last recovery.
     #[prost(fixed64, optional, tag = "3")]
-    restore_id: Option<u64>,
+    pub(super) restore_id: Option<u64>,
 }
 
 /// The changes of one controller.
@@ -108,10 +108,6 @@ impl Image {
             (history.id, history.restore_id) = (id, None);
         }
         self
-    }
-
-    pub(super) fn mark_restored(&mut self, id: u64) {
-        Arc::make_mut(&mut self.history).restore_id = Some(id);
     }
 
     pub(super) fn begin_term(&mut self, id: u64) {

@@ -11,7 +11,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use model::{BrokerId, LeaderEpoch, PartitionId, level};
+use model::{BrokerId, LeaderEpoch, level};
 
 use super::{Broker, Delta, Image, Members, Partition, Topic};
 
@@ -73,20 +73,13 @@ impl Image {
     /// Skips the leader epochs and producer ids that the cluster may have used after its backup was made. The jump
     /// depends on the random `id`, because the same backup may be restored again.
     pub(super) fn go_on_from_backup(&mut self, id: u64, delta: &mut Delta) -> Result<(), String> {
-        self.mark_restored(id);
+        Arc::make_mut(&mut self.history).restore_id = Some(id);
         self.next_producer_id = self.next_producer_id.saturating_add(PRODUCER_ID_STEP);
         let jump = LEADER_EPOCH_STEP + i32::from(id as u16);
         let topic_ids = Vec::from_iter(self.topics().map(|topic| topic.id));
         topic_ids.into_iter().try_for_each(|topic_id| {
             self.change_topic(topic_id, |topic| {
-                let renewed = topic.partitions.iter().map(|(index, partition)| {
-                    let mut partition = Partition::clone(partition);
-                    partition.leader_epoch.0 = partition.leader_epoch.0.saturating_add(jump);
-                    partition.partition_epoch.0 += 1;
-                    delta.partitions.insert(PartitionId { topic_id, partition: *index });
-                    (*index, Arc::new(partition))
-                });
-                topic.partitions = renewed.collect();
+                topic.partitions = topic.with_later_epochs(jump, delta);
                 Ok(())
             })
         })

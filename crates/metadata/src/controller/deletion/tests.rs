@@ -5,7 +5,7 @@ use uuid::Uuid;
 use super::*;
 use crate::change::SetFeature;
 use crate::controller::tests::{image_of, register_and_unfence, rules};
-use crate::controller::{CONSUMER_OFFSETS, NewTopic, OffsetsTopic, create_offsets_topic, create_topics};
+use crate::controller::{CONSUMER_OFFSETS, NewTopic, OffsetsTopic, create_offsets_topic, create_topics, fence_brokers};
 use crate::limits;
 
 struct Cluster(Image);
@@ -16,7 +16,11 @@ fn id(number: u64) -> TopicId {
 
 impl Cluster {
     fn at_level(level: u32) -> Cluster {
-        let mut cluster = Cluster(register_and_unfence(image_of(1), 1));
+        Cluster::of(1, level)
+    }
+
+    fn of(brokers: i32, level: u32) -> Cluster {
+        let mut cluster = Cluster(register_and_unfence(image_of(brokers), brokers));
         let feature = SetFeature { name: level::FEATURE.to_owned(), level };
         cluster.decide(|_| Decision::propose((), Action::SetFeature(feature)));
         cluster
@@ -134,11 +138,30 @@ fn a_broker_is_removed_with_the_hidden_topics_that_only_it_has_or_not_at_all() {
     let mut cluster = Cluster::at_level(level::UNDELETE);
     cluster.create("t", 1);
     cluster.hide("t");
-    let remove =
-        |broker| move |image: &Image| Decision::propose(image.topics().count(), Action::UnregisterBroker(broker));
-    cluster.decide(|image| without_hidden_replicas(image, BrokerId(1), &rules(), |_| Decision::nothing(())));
-    assert_eq!(without_hidden_replicas(&cluster.0, BrokerId(2), &rules(), remove(2)).outcome, 1);
+    _ = cluster.decide(|image| without_hidden_replicas(image, BrokerId(1), &rules(), |_| Decision::nothing(Ok(()))));
+    assert_eq!(removal_of(&cluster.0, 2).changes.len(), 1);
     assert_eq!(cluster.hidden(), [id(1)]);
-    assert_eq!(cluster.decide(|image| without_hidden_replicas(image, BrokerId(1), &rules(), remove(1))), 0);
+    assert_eq!(cluster.decide(|image| removal_of(image, 1)), Ok(()));
     assert_eq!(cluster.hidden(), []);
+}
+
+#[test]
+fn a_removal_waits_for_the_other_replica_of_a_hidden_topic() {
+    let mut cluster = Cluster::of(2, level::UNDELETE);
+    let topic = NewTopic { name: "t".into(), partitions: 1, replication_factor: 2, ..NewTopic::default() };
+    cluster.decide(|image| create_topics(image, &[topic], &[id(1)], &rules()));
+    cluster.hide("t");
+    let mut short = Cluster(cluster.0.clone());
+    short.decide(|image| Decision { outcome: (), changes: fence_brokers(image, &[BrokerId(2)], &rules()) });
+    let refusal = short.decide(|image| removal_of(image, 1));
+    assert!(matches!(refusal, Err(MembersError::Later(text)) if text.contains("deleted topic 't'")));
+    assert_eq!(short.hidden(), [id(1)]);
+
+    assert_eq!(cluster.decide(|image| removal_of(image, 1)), Ok(()));
+    assert_eq!(cluster.0.topic(id(1)).unwrap().partition(0).unwrap().replicas[..], [BrokerId(2)]);
+}
+
+fn removal_of(image: &Image, broker: i32) -> Decision<Result<(), MembersError>> {
+    let remove = |_: &Image| Decision::propose(Ok(()), Action::UnregisterBroker(broker));
+    without_hidden_replicas(image, BrokerId(broker), &rules(), remove)
 }
