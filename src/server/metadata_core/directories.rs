@@ -83,6 +83,11 @@ impl Directory {
         Directory { path, data_dir, failure, usage, is_refilling, metrics }
     }
 
+    /// Whether less than a tenth was free at the last look. Such a disk keeps neither hidden topics nor spare copies.
+    fn is_nearly_full(&self) -> bool {
+        self.metrics.free.get() < self.metrics.size.get() / 10
+    }
+
     fn id(&self) -> Option<Uuid> {
         Some(self.data_dir.as_ref()?.identity().directory_id)
     }

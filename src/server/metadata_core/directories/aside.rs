@@ -28,8 +28,6 @@ use standing::Standing;
 
 /// How long a spare copy is kept, in ms: an operator has that long to notice a mistake.
 const SPARE_KEPT_MS: u64 = 2 * 24 * 3600 * 1000;
-/// No spare copy is kept on a file system with less than one of this many parts free.
-const FREE_PARTS: i64 = 10;
 /// The pause between two sweeps while anything is set aside.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -66,7 +64,7 @@ impl Asides {
 
 impl Directory {
     fn lacks_space(&self) -> bool {
-        self.usage.get() >= Usage::Deleting || self.metrics.free.get() < self.metrics.size.get() / FREE_PARTS
+        self.usage.get() >= Usage::Deleting || self.is_nearly_full()
     }
 }
 

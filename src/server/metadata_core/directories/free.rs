@@ -28,28 +28,28 @@ impl Directories {
     pub(super) async fn free_regularly(self: Rc<Self>, mesh: Mesh) {
         // Where the deletions of the last round end, so that each segment is counted once.
         let mut chosen = BTreeMap::new();
-        // The version of the metadata that the shards must have acted on, so that purged topics are out of the way.
-        let mut purged_by = Some(0);
+        // For each directory, the version of the metadata that the shards must have acted on, so that purged topics are
+        // out of the way. `None` while it still has a hidden topic to purge.
+        let mut purged_by = vec![Some(0); self.all.len()];
         while !self.setup.stop.is_raised() {
             self.world.rt.sleep(limits::DISK_CHECK_INTERVAL).await;
             self.sweep_aside_if_due().await;
             let image = self.node.image();
-            let waits_for_purge =
-                self.all.iter().any(|dir| dir.needs_space() && self.hidden_in(dir, &image).next().is_some());
-            purged_by = if waits_for_purge { None } else { purged_by.or(Some(image.version())) };
-            let is_purged = purged_by.is_some_and(|version| self.node.acted_on() >= version);
-            let mut by_device: BTreeMap<Device, Vec<&Directory>> = BTreeMap::new();
-            for dir in self.all.iter().filter(|dir| dir.usage.get() >= Usage::Deleting) {
-                if let Some(data_dir) = dir.working()
-                    && !remove_destroyed(data_dir).await
-                    && is_purged
-                    && let Ok(device) = self.world.disk.device(&dir.path).await
-                {
-                    by_device.entry(device).or_default().push(dir);
+            let mut by_device: BTreeMap<Device, (Vec<&Directory>, bool)> = BTreeMap::new();
+            for (dir, purged_by) in self.all.iter().zip(&mut purged_by) {
+                let has_to_purge = dir.needs_space() && self.hidden_in(dir, &image).next().is_some();
+                *purged_by = if has_to_purge { None } else { purged_by.or(Some(image.version())) };
+                let is_purged = purged_by.is_some_and(|version| self.node.acted_on() >= version);
+                let Some(data_dir) = dir.working().filter(|_| dir.usage.get() >= Usage::Deleting) else { continue };
+                let has_freed = remove_destroyed(data_dir).await;
+                if let Ok(device) = self.world.disk.device(&dir.path).await {
+                    let (dirs, waits) = by_device.entry(device).or_default();
+                    dirs.push(dir);
+                    *waits |= has_freed || !is_purged || dir.is_refilling.get();
                 }
             }
             let before = std::mem::take(&mut chosen);
-            for dirs in by_device.values().filter(|dirs| !dirs.iter().any(|dir| dir.is_refilling.get())) {
+            for (dirs, _) in by_device.values().filter(|(_, waits)| !waits) {
                 let Some(limit) = self.limit().filter(|limit| limit.deletes) else { break };
                 for (segment, id) in self.delete_oldest(&mesh, dirs, limit).await.unwrap_or_default() {
                     if segment.newest_ms.is_some() && before.get(&id) < Some(&segment.end_offset) {

@@ -17,8 +17,6 @@ use super::limit::Usage;
 use super::{Directories, Directory};
 use crate::limits;
 
-/// A disk needs the space of hidden topics while less than one part in this many is free.
-const FREE_PART_MIN: i64 = 10;
 /// Keeps a request small, however many topics are due.
 const TOPICS_PER_REQUEST_MAX: usize = 1000;
 
@@ -100,8 +98,7 @@ impl Directories {
 impl Directory {
     /// As of the last look. A disk that is being refilled may be the wrong one, and must not cost the others anything.
     pub(super) fn needs_space(&self) -> bool {
-        let is_nearly_full = self.metrics.free.get() < self.metrics.size.get() / FREE_PART_MIN;
-        self.working().is_some() && !self.is_refilling.get() && (is_nearly_full || self.usage.get() > Usage::Low)
+        self.working().is_some() && !self.is_refilling.get() && (self.is_nearly_full() || self.usage.get() > Usage::Low)
     }
 }
 
