@@ -12,19 +12,16 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use metadata::change::Change;
-use metadata::controller::balancer::hold_balancer;
-use metadata::controller::{Build, Decision, Refusals, Rules};
+use metadata::controller::{Build, Refusals, Rules};
 use metadata::image::{Delta, Image, Member};
-use metadata::request::{Reply, Request, SubmitError};
-use model::{BrokerId, Monotonic, TopicId, level};
+use metadata::request::SubmitError;
+use model::{BrokerId, Monotonic, level};
 use raft::eraftpb::{Message, MessageType};
 use raft::{Config, INVALID_ID, RawNode, ReadState, SnapshotStatus, StateRole};
-use runtime::local::{OneshotReceiver, OneshotSender, oneshot};
 
 use self::controller_state::ControllerState;
 use self::standing::Standings;
-use super::decide::{DecisionInputs, decide, must_hand_over};
+use self::submit::Waiting;
 use super::write::Job;
 use super::{NodeOptions, logger};
 use crate::publish::Publication;
@@ -37,13 +34,14 @@ mod controller_state;
 mod members;
 mod restored;
 mod standing;
+mod submit;
 mod succession;
 mod turn;
 
+#[cfg(test)]
+pub(crate) use submit::WAITING_REQUESTS_MAX;
 pub(crate) use succession::DialedMember;
 
-/// Maximum number of requests that wait for their commit or for acknowledgements; further requests are refused.
-pub(crate) const WAITING_REQUESTS_MAX: usize = 4096;
 /// Maximum size of the proposed entries that are not committed yet, in bytes; further requests are refused.
 const UNCOMMITTED_BYTES_MAX: u64 = 16 << 20;
 const MESSAGE_BYTES_MAX: u64 = 1 << 20;
@@ -54,8 +52,6 @@ const HEARTBEAT_TICKS: usize = 1;
 /// This is ten heartbeats, as raft recommends, so a controller stays the leader if its disk or CPU stalls for a few
 /// hundred ms. A controller whose process has exited is replaced sooner (see `succession`).
 const ELECTION_TICKS: usize = 10;
-
-type Outcome = Result<Reply, SubmitError>;
 
 pub(super) struct Machine {
     raw: RawNode<Tail>,
@@ -103,17 +99,6 @@ struct Writing {
     installs: bool,
     /// Whether the node must campaign once the snapshot is installed.
     then_campaign: bool,
-}
-
-/// A request that is not answered yet.
-struct Waiting {
-    /// The answer is sent once this version is applied and acknowledged.
-    version: u64,
-    reply: Reply,
-    answer: OneshotSender<Outcome>,
-    submitted: Monotonic,
-    /// Whether the request proposed a change that is not applied yet.
-    in_flight: bool,
 }
 
 /// The output of one call to `turn`.
@@ -231,79 +216,6 @@ impl Machine {
             is_controller: self.controller_term.is_some(),
             waiting: self.waiting.len(),
         }
-    }
-
-    /// Runs the controller logic for a request, and proposes the resulting changes.
-    pub(super) fn submit(
-        &mut self,
-        request: &Request,
-        ids: &[TopicId],
-        now: Monotonic,
-    ) -> Result<OneshotReceiver<Outcome>, SubmitError> {
-        self.watch_leadership();
-        if self.controller_term.is_none() {
-            return Err(SubmitError::NotController { controller: self.controller_elsewhere() });
-        }
-        if self.waiting.len() >= WAITING_REQUESTS_MAX {
-            return Err(SubmitError::Busy);
-        }
-        self.sync_controller_state(now);
-        self.controller_state.on_request(request, &self.proposed, now);
-        let inputs = DecisionInputs {
-            image: &self.proposed,
-            rules: &self.rules(),
-            liveness: self.controller_state.liveness(),
-            balancer: &self.controller_state.balancer,
-            now,
-            ids,
-            index: self.raw.raft.raft_log.last_index() + 1,
-            quorum: &|| self.quorum(now),
-            builds: &self.builds,
-        };
-        let Decision { outcome, changes } = decide(request, &inputs);
-        // The hold comes first: a broker that gets a replica must know whether an operator has assigned it.
-        let changes = Vec::from_iter(hold_balancer(&self.proposed, request, &outcome).into_iter().chain(changes));
-        if must_hand_over(&outcome) {
-            self.transfer_leadership("this broker is about to lose its vote", now);
-        }
-        let in_flight = !changes.is_empty();
-        self.propose_all(&changes)?;
-        // At once, so that a client finds the new level as soon as the last broker is ready.
-        if in_flight || matches!(request, Request::RegisterBroker(_)) {
-            self.raise_level();
-        }
-        let (answer, ticket) = oneshot();
-        let version = self.proposed.version();
-        self.waiting.push_back(Waiting { version, reply: outcome, answer, submitted: now, in_flight });
-        Ok(ticket)
-    }
-
-    /// The rules for the next decision.
-    fn rules(&self) -> Rules {
-        self.rules.under(&self.proposed)
-    }
-
-    fn propose_all(&mut self, changes: &[Change]) -> Result<(), SubmitError> {
-        // Raft would silently replace a second change of the members with an empty entry.
-        if self.raw.raft.has_pending_conf() && changes.iter().any(|change| change.of_member().is_some()) {
-            return Err(SubmitError::Busy);
-        }
-        changes.iter().try_for_each(|change| self.propose(change))
-    }
-
-    fn propose(&mut self, change: &Change) -> Result<(), SubmitError> {
-        let index = self.raw.raft.raft_log.last_index() + 1;
-        let bytes = change.to_bytes().map_err(|error| SubmitError::TooLarge(error.to_string()))?;
-        let (after, _) = self.proposed.apply(index, change).expect("a decision fits the image it was made over");
-        // raft drops the proposal if too much is uncommitted, or while leadership is being transferred.
-        let proposed = match change.of_member() {
-            Some(change) => self.raw.propose_conf_change(bytes, members::for_raft(change)),
-            None => self.raw.propose(Vec::new(), bytes),
-        };
-        proposed.map_err(|_| SubmitError::Busy)?;
-        assert_eq!(self.raw.raft.raft_log.last_index(), index);
-        self.proposed = after;
-        Ok(())
     }
 
     pub(super) fn on_message(&mut self, mut message: Message, now: Monotonic) {

@@ -134,8 +134,7 @@ impl Machine {
 
     /// The voters for which this node waits before it takes part in an election.
     pub(in crate::node) fn awaited_voters(&self) -> Vec<BrokerId> {
-        let is_intact = |voter: &&Member| self.heard_of_same(voter.raft_id).is_some_and(|it| !it.is_copy);
-        let is_enough = || self.other_voters().filter(is_intact).count() >= self.image.voters().len().div_ceil(2);
+        let is_enough = || self.intact_voters() >= self.image.voters().len().div_ceil(2);
         if !self.standings.is_copy || is_enough() {
             return Vec::new();
         }
@@ -152,8 +151,7 @@ impl Machine {
 
     /// Whether only copies can have elected this node: the whole cluster is restored, perhaps beside its original.
     pub(super) fn is_among_copies(&self) -> bool {
-        let is_intact = |voter: &Member| self.heard_of_same(voter.raft_id).is_some_and(|it| !it.is_copy);
-        self.standings.is_copy && !self.other_voters().any(is_intact)
+        self.standings.is_copy && self.intact_voters() == 0
     }
 
     /// Whether raft may see the message.
@@ -265,6 +263,11 @@ impl Machine {
 
     fn all_of_same(&self) -> impl Iterator<Item = (u64, &Standing)> {
         self.standings.heard.keys().filter_map(|raft_id| Some((*raft_id, self.heard_of_same(*raft_id)?)))
+    }
+
+    /// The number of other voters that are connected, and are no copies.
+    fn intact_voters(&self) -> usize {
+        self.other_voters().filter(|voter| self.heard_of_same(voter.raft_id).is_some_and(|it| !it.is_copy)).count()
     }
 
     fn other_voters(&self) -> impl Iterator<Item = &Member> {
