@@ -23,6 +23,9 @@ const GATE_SEEDS_TO_FIND: &str = "200";
 /// Arguments of `cargo xtask sim`.
 #[derive(Args)]
 pub(crate) struct SimOptions {
+    /// Builds the simulator with all optimisations, which pays from about a thousand seeds on.
+    #[arg(long)]
+    long: bool,
     /// Arguments for tools/sim, e.g. `--seed 7` to replay or `--seeds 1..10000` to search.
     #[arg(trailing_var_arg = true, allow_hyphen_values = true, required = true)]
     arguments: Vec<String>,
@@ -38,7 +41,10 @@ pub(crate) struct FuzzOptions {
 
 /// Runs the simulator with these arguments.
 pub(crate) fn sim(options: &SimOptions) -> Result<()> {
-    run(&mut command(build_with_tests("sim")?, &options.arguments))
+    match options.long {
+        true => run(cargo(["run", "--quiet", "--profile=search", "--package=sim", "--"]).args(&options.arguments)),
+        false => run(&mut command(build_with_tests("sim")?, &options.arguments)),
+    }
 }
 
 /// Builds a program together with an example, as the gate's other steps do. Otherwise its dependencies would get other
@@ -51,7 +57,7 @@ pub(crate) fn build_with_tests(name: &str) -> Result<PathBuf> {
 /// Runs the seeds that every change must pass, and checks that the simulator finds every injected fault.
 pub(crate) fn sim_in_the_gate() -> Result<()> {
     for arguments in [["--seeds", GATE_SEEDS], ["--find-injected", GATE_SEEDS_TO_FIND]] {
-        sim(&SimOptions { arguments: arguments.map(Into::into).to_vec() })?;
+        sim(&SimOptions { long: false, arguments: arguments.map(Into::into).to_vec() })?;
     }
     Ok(())
 }
