@@ -80,6 +80,8 @@ impl Machine {
 
     /// Transfers leadership to another voter.
     pub(in crate::node) fn transfer_leadership(&mut self, why: &str, now: Monotonic) {
+        // A node that was deposed since the last turn would forward the transfer to its successor.
+        self.watch_leadership();
         let raft = &self.raw.raft;
         if self.controller_term.is_none() || raft.lead_transferee.is_some() {
             return;

@@ -277,6 +277,22 @@ fn a_dead_controller_is_replaced_and_comes_back_as_a_follower() {
 }
 
 #[test]
+fn a_controller_that_has_just_been_deposed_asks_no_one_to_take_over() {
+    let group = Group::new(1, 1_000);
+    let deposed = group.elect();
+    group.run_until(Group::all_alike);
+    let node = group.members[deposed].node.clone().unwrap();
+    let mut heartbeat = Message { from: (deposed as u64 + 1) % 3 + 1, to: deposed as u64 + 1, ..Message::default() };
+    heartbeat.set_msg_type(MessageType::MsgHeartbeat);
+    heartbeat.term = 100;
+    node.receive(heartbeat);
+    node.transfer_leadership();
+    assert!(!node.is_controller());
+    group.runtime.run_ready();
+    assert!(group.wire.borrow().iter().all(|message| message.get_msg_type() != MessageType::MsgTransferLeader));
+}
+
+#[test]
 fn an_isolated_controller_does_not_acknowledge_uncommitted_changes() {
     let mut group = Group::new(21, 1_000);
     let leader = group.elect();
