@@ -32,7 +32,8 @@ impl Image {
     }
 
     /// The image in which the member `survivor` is the only voter, and the brokers `lost` are no members. All brokers
-    /// are fenced. They keep their replicas and their seats.
+    /// are fenced. They keep their replicas and their seats, except that a survivor without a seat takes that of a lost
+    /// broker: the number of voters is to stay the same.
     ///
     /// # Errors
     /// The recovery is not needed, or the brokers are not members. The text says which.
@@ -53,7 +54,11 @@ impl Image {
         // An initial voter that has never connected has nothing, and joins like any new broker.
         let learners = others.filter(|member| member.directory_id.is_some()).map(|member| (member.raft_id, *member));
         let mut members = Members { learners: learners.collect(), seats: self.seats(), ..Members::initial([me]) };
-        members.seats.insert(me.node_id);
+        if members.seats.insert(me.node_id)
+            && let Some(replaced) = lost.iter().rfind(|node| members.seats.contains(node))
+        {
+            members.seats.remove(replaced);
+        }
         let fenced = |broker: &Arc<Broker>| Arc::new(Broker { fenced: true, ..Broker::clone(broker) });
         let steps = self.recovery_steps(survivor);
         let mut image = Image {

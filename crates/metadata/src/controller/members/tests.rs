@@ -275,7 +275,7 @@ fn vacant_seats_are_filled_later_but_never_to_an_even_number() {
 
 #[test]
 fn the_seats_of_brokers_that_a_recovery_has_lost_are_inherited() {
-    // Broker 1 survives as a voter, or as a learner that gets a fourth seat.
+    // Broker 1 survives as a voter, or as a learner that takes the seat of a lost one.
     for lost in [&[2, 3][..], &[2, 3, 4]] {
         let mut cluster = Cluster::in_racks(3, &["a"; 7]);
         if lost.contains(&4) {
@@ -286,7 +286,7 @@ fn the_seats_of_brokers_that_a_recovery_has_lost_are_inherited() {
         let survivor = cluster.image.member_on(BrokerId(1)).unwrap().raft_id;
         cluster.image = cluster.image.recovered(survivor, &lost.iter().copied().map(BrokerId).collect()).unwrap();
         [1, 5, 6, 7].into_iter().for_each(|node| cluster.unfence(BrokerId(node)));
-        assert_eq!(cluster.state(), (vec![1], vec![VoterGap::Missing { voting: 1, wanted: lost.len() + 1 }]));
+        assert_eq!(cluster.state(), (vec![1], vec![VoterGap::Missing { voting: 1, wanted: 3 }]));
         lost.iter().for_each(|node| cluster.remove(*node));
         assert_eq!(cluster.state(), (vec![1, 5, 6], vec![]));
     }
@@ -319,6 +319,7 @@ fn a_recovery_needs_a_lost_majority_and_removes_the_lost_members() {
     cluster.image = before.recovered(survivor, &lost(&[1, 2])).unwrap();
     cluster.apply(&[]);
     assert_eq!((cluster.voters(), cluster.image.learners().len()), ([4].into(), 1));
+    assert_eq!(cluster.image.seats(), lost(&[1, 3, 4]));
     assert!(cluster.image.has_removed(before.voter(BrokerId(1)).unwrap().raft_id));
     assert!(cluster.image.next_producer_id() > before.next_producer_id());
     let rival = before.recovered(before.voter(BrokerId(3)).unwrap().raft_id, &lost(&[1, 2])).unwrap();
