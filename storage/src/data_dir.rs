@@ -73,6 +73,12 @@ pub enum DataDirError {
     Occupied(PathBuf),
 }
 
+impl DataDirError {
+    pub fn is_shortage(&self) -> bool {
+        matches!(self, DataDirError::Disk(error) if error.is_shortage())
+    }
+}
+
 /// A data directory of this process.
 #[derive(Clone)]
 pub struct DataDir {
@@ -136,10 +142,12 @@ impl DataDir {
             }
             None => {
                 self.identity.cluster_id = Some(cluster_id.to_owned());
-                self.write_identity().await
+                let written = self.write_identity().await;
+                written.inspect_err(|_| self.identity.cluster_id = None)
             }
         }
     }
+
     /// Whether the next start would find this directory at its path. If not, it was unmounted, hidden by a mount, renamed
     /// or emptied, although its open files may still work.
     pub async fn is_in_place(&self) -> Result<bool, DataDirError> {

@@ -19,7 +19,7 @@ use metadata::controller::{Applicant, BrokerRegistration};
 use metadata::image::{Member, PeerAddress};
 use model::BrokerId;
 use runtime::shortage;
-use storage::data_dir::DataDir;
+use storage::data_dir::{DataDir, DataDirError};
 
 use super::archive;
 use super::peer_listener::PeerListener;
@@ -91,7 +91,8 @@ pub(super) async fn form(
             data_dir.path().display()
         ));
     }
-    data_dir.join_cluster(&initial.cluster_id).await.map_err(text)?;
+    let join = async || data_dir.join_cluster(&initial.cluster_id).await;
+    shortage::wait_out(&world.rt, "waiting to start", DataDirError::is_shortage, join).await.map_err(text)?;
     let mut peers = peers(&Local { cluster_id: Some(initial.cluster_id), ..local });
     if let Some(address) = &me.peer {
         peers = peers.as_member(node.raft_id(), address.clone());

@@ -279,6 +279,21 @@ fn a_directory_is_brought_back_under_a_new_id_or_stays_as_it_was() {
 }
 
 #[test]
+fn an_unreadable_directory_that_is_set_aside_is_listed_with_the_others() {
+    let (sim, disk) = new_disk(1);
+    sim_block_on(&sim, async {
+        let dir = open(&disk).await.unwrap();
+        for (topic, number) in [("bad", 1), ("good", 2)] {
+            let path = create(&dir, topic, partition(number, 0)).await.unwrap();
+            dir.retire(&path, Fate::SetAside(Cause::Absent), (1000, 5)).await.unwrap();
+        }
+        [FaultOn::Name, FaultOn::Read].into_iter().for_each(|on| sim.fail(Fault::every(on, "partitions/bad-0.")));
+        let topic_ids = Vec::from_iter(dir.list_aside().await.unwrap().iter().map(|aside| aside.topic_id));
+        assert_eq!(topic_ids, [None, Some(partition(2, 0).topic_id)]);
+    });
+}
+
+#[test]
 fn a_leftover_temporary_meta_properties_is_removed_at_the_next_start() {
     let (sim, disk) = new_disk(1);
     sim.set_file_bytes(&Path::new(DIR).join("meta.properties.tmp"), b"half");

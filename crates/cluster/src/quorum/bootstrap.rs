@@ -27,6 +27,7 @@ use model::{BrokerId, Monotonic};
 use net::peer_frame::{self, PeerFrameReader};
 use net::stream::{ReadHalf, WriteHalf};
 use runtime::local::Budget;
+use runtime::shortage;
 use storage::data_dir::kafka_id;
 use storage::disk::{Disk, DiskError};
 use uuid::Uuid;
@@ -131,7 +132,8 @@ impl Bootstrap {
         peers: Rc<Peers>,
         may_create: bool,
     ) -> Result<Rc<Bootstrap>, BootstrapError> {
-        disk.create_dir_all(dir).await?;
+        let create = async || disk.create_dir_all(dir).await;
+        shortage::wait_out(&peers.rt, "waiting to start", DiskError::is_shortage, create).await?;
         let (path, mark) = (dir.join(FILE), origin::duplicate_path(dir));
         if disk.exists(&mark).await? {
             return Err(BootstrapError::Duplicate { mark });
@@ -396,7 +398,8 @@ impl Bootstrap {
     async fn write(&self) -> Result<(), BootstrapError> {
         let _turn = self.writing.acquire(1).await;
         let bytes = self.acceptor.borrow().to_bytes();
-        Ok(self.disk.replace_small(&self.path, &bytes).await?)
+        let save = async || self.disk.replace_small(&self.path, &bytes).await;
+        Ok(shortage::wait_out(&self.peers.rt, "waiting to start", DiskError::is_shortage, save).await?)
     }
 }
 

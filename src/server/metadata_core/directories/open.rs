@@ -85,9 +85,8 @@ async fn open_further(world: &World, first: &DataDir, path: &Path, places: &Plac
     }
     let directory_id = Uuid::from_u64_pair(world.rt.random_u64(), world.rt.random_u64());
     let wanted = Identity { directory_id, ..first.identity().clone() };
-    let is_shortage = |error: &DataDirError| matches!(error, DataDirError::Disk(error) if error.is_shortage());
-    shortage::wait_out(&world.rt, "waiting to start", is_shortage, async || DataDir::open(&disk, path, &wanted).await)
-        .await
+    let open = async || DataDir::open(&disk, path, &wanted).await;
+    shortage::wait_out(&world.rt, "waiting to start", DataDirError::is_shortage, open).await
 }
 
 fn is_mistake(error: &DataDirError) -> bool {

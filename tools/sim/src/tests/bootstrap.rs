@@ -8,6 +8,8 @@ use std::collections::BTreeSet;
 use net::stream::sim::SimNetOptions;
 use rand::Rng;
 use rand::seq::SliceRandom;
+use runtime::shortage;
+use storage::disk::{DiskErrorReason, Fault, FaultOn};
 
 use crate::script::Cluster;
 use crate::world::{Crash, MS, SECOND};
@@ -90,5 +92,16 @@ fn brokers_never_form_two_clusters_despite_crashes_and_lost_messages() {
         cluster.until_ready(&[1, 2, 3]);
         seen.extend(cluster_ids(&cluster));
         assert_eq!(seen.len(), 1);
+    }
+}
+
+#[test]
+fn the_first_start_waits_for_space_while_it_forms_the_cluster() {
+    for (file, earlier_writes) in [("founding", 0), ("founding", 1), ("meta.properties", 1)] {
+        let mut cluster = Cluster::down(1, &[1], SimNetOptions::default(), |_| {});
+        cluster.disk(1).fail(Fault::next(FaultOn::Write, file).with(DiskErrorReason::NoSpace).after(earlier_writes));
+        cluster.start(1);
+        cluster.until_ready(&[1]);
+        assert!(cluster.now_ns() >= shortage::NO_SPACE_RETRY.as_nanos() as u64, "the write of {file} did not fail");
     }
 }
