@@ -67,8 +67,10 @@ impl Logs {
     fn known_of(&self, dir: &LogDir, id: PartitionId, leader_epoch: LeaderEpoch) -> KnownPoints {
         let image = self.cx.image();
         let is_replicated = image.partition(id).is_some_and(|partition| partition.holders().len() > 1);
-        let has_donors =
-            is_replicated && image.level() >= level::REPAIR && !self.cx.config.injected.trust_first_segment;
+        // A new cluster stays at the first level until all its brokers have run at once. If a gap counted as deleted
+        // meanwhile, this replica could become the leader, and the intact followers would take over its log start.
+        let can_repair = image.level().max(image.created_level()) >= level::REPAIR;
+        let has_donors = is_replicated && can_repair && !self.cx.config.injected.trust_first_segment;
         KnownPoints { has_donors, ..dir.recovery.known_of(id, leader_epoch) }
     }
 

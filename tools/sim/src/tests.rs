@@ -4,4 +4,5 @@ mod bootstrap;
 mod deletion;
 mod failures;
 mod operator;
+mod repair;
 mod replication;
