@@ -16,13 +16,18 @@ impl Followers {
         loop {
             self.replicas.trimmed.filled().await;
             let ids = self.replicas.trimmed.take();
+            // A log start may rise again while the checkpoint is written. Only the next checkpoint covers that.
+            let starts = Vec::from_iter(ids.iter().filter_map(|id| {
+                let start = self.replicas.table_mut().following(*id)?.follower.log_start()?;
+                Some((*id, start))
+            }));
             while self.logs.write_checkpoints_of(&ids).await.is_err() {
                 self.cx.rt.sleep(shortage::NO_SPACE_RETRY).await;
             }
             let table = &mut *self.replicas.table_mut();
-            for id in ids {
+            for (id, start) in starts {
                 if let Some(stream) = table.following(id).and_then(|following| following.stream.as_ref()) {
-                    stream.queue_log_start(id);
+                    stream.queue_log_start(id, start);
                 }
             }
         }

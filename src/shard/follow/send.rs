@@ -95,12 +95,7 @@ impl Followers {
             }
             outbox.full.into_iter().for_each(|((id, _), remedy)| frame.full(id, remedy));
             outbox.reads.into_iter().for_each(|((id, _), (session, notice))| frame.read(id, session, notice));
-            for id in outbox.deleted {
-                let Some(replica) = table.get_mut(id) else { continue };
-                if let Some(following) = follower_on(&mut replica.role, stream) {
-                    following.follower.log_start().into_iter().for_each(|start| frame.deleted(id, &start));
-                }
-            }
+            outbox.deleted.into_iter().for_each(|(id, start)| frame.deleted(id, &start));
         }
         to_truncate.into_iter().for_each(|(id, truncation)| self.truncate(id, truncation));
     }

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use cluster::peer::replica::Remedy;
 use cluster::peer::supported::{TELLS_FULL, TELLS_LOG_START, TELLS_READS};
-use model::replication::ReadNotice;
+use model::replication::{ReadNotice, ReplicaLogStart};
 use model::{BrokerEpoch, BrokerId, Monotonic, PartitionId};
 use runtime::local::Notify;
 
@@ -69,8 +69,8 @@ pub(crate) struct Outbox {
     pub(crate) to_leave: Vec<PartitionId>,
     pub(crate) to_open: Vec<PartitionId>,
     pub(crate) flushed: Vec<PartitionId>,
-    /// Partitions whose log start offset has risen.
-    pub(crate) deleted: Vec<PartitionId>,
+    /// Log start offsets that have risen, and are durable.
+    pub(crate) deleted: Vec<(PartitionId, ReplicaLogStart)>,
     /// Partitions whose disks are at their limits. The key also says whether the remedy is to refuse.
     pub(crate) full: BTreeMap<(PartitionId, bool), Remedy>,
     /// For each partition and kind: the latest notice about its readers, and its session.
@@ -163,9 +163,9 @@ impl StreamToLeader {
 
     /// Queues a message that tells the partition's leader the follower's log start offset, if the connection's protocol
     /// version supports this message.
-    pub(crate) fn queue_log_start(&self, id: PartitionId) {
+    pub(crate) fn queue_log_start(&self, id: PartitionId, start: ReplicaLogStart) {
         if self.version.get() >= TELLS_LOG_START {
-            self.state.borrow_mut().outbox.deleted.push(id);
+            self.state.borrow_mut().outbox.deleted.push((id, start));
             self.wake_sender.notify();
         }
     }
