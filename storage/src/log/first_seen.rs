@@ -74,6 +74,14 @@ impl Segment {
             max_timestamp => Some(max_timestamp),
         }
     }
+    /// The age of the segment's newest record. `None`: its timestamps are not read yet. Unlike [`Segment::newest_ms`],
+    /// this trusts a wrong clock for as long as it stays wrong; once it is corrected, the age begins again.
+    pub(super) fn newest_age_ms(&mut self, now_ms: i64) -> Option<i64> {
+        if self.max_timestamp? == -1 && self.seen_ms < SEEN_MS_MIN && now_ms >= SEEN_MS_MIN {
+            self.seen_ms = now_ms;
+        }
+        Some(now_ms.saturating_sub(self.newest_ms().unwrap_or(self.seen_ms)))
+    }
 }
 
 impl Log {

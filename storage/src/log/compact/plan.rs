@@ -127,16 +127,17 @@ impl Log {
         }
         // Not `last_stable_offset`: an open transaction counts even below the log start, which may not be durable yet.
         let limit = self.producers.stable_offset(high_watermark).min(self.flushed_end_offset).min(self.recovery_point);
-        let is_old = |segment: &Segment| {
-            let newest_ms =
-                || segment.newest_ms().is_some_and(|newest| now_ms.saturating_sub(newest) >= config.lag_min_ms);
-            config.lag_min_ms == 0 || newest_ms()
-        };
-        let may_be = |index: &usize| {
-            let segment = &self.segments[*index];
-            segment.has_files && self.segment_end_offset(*index) <= limit && is_old(segment)
-        };
-        let count = (0..self.segments.len() - 1).take_while(may_be).count();
+        let mut old_count = self.segments.len() - 1;
+        if config.lag_min_ms > 0 {
+            // Visits all segments, so that ages that begin again do so together.
+            for (index, segment) in self.segments.iter_mut().enumerate() {
+                if segment.newest_age_ms(now_ms).is_none_or(|age_ms| age_ms < config.lag_min_ms) {
+                    old_count = old_count.min(index);
+                }
+            }
+        }
+        let may_be = |index: &usize| self.segments[*index].has_files && self.segment_end_offset(*index) <= limit;
+        let count = (0..old_count).take_while(may_be).count();
         // A changed config may need ages that are not known yet.
         self.has_chores |= self.undated_for_compaction().is_some();
         self.replaceable(count)

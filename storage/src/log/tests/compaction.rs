@@ -456,3 +456,24 @@ fn the_model_finds_a_compaction_that_removes_the_newest_record() {
     let ops: Vec<Op> = (0..50).map(append).collect();
     assert!(catch_unwind(AssertUnwindSafe(|| run(ops, config))).is_err());
 }
+
+/// Compaction itself writes such segments, when it removes all their records.
+#[test]
+fn segments_without_timestamps_are_compacted_after_the_minimum_lag_also_with_a_wrong_clock() {
+    const LAG_MS: i64 = 60_000;
+    let compaction = config().compaction.map(|compaction| CompactionConfig { lag_min_ms: LAG_MS, ..compaction });
+    let mut log = Compacted::new(1, LogConfig { compaction, ..config() });
+    let batch = BatchBuilder::new(-1).with(NewRecord { key: Some(b"key"), ..NewRecord::value(&[0; 500]) }).build();
+    for _ in 0..30 {
+        log.rig.append(&batch).expect("appended");
+        log.rig.flush_all();
+    }
+    // The clock shows 1970 at first, and is then corrected.
+    for now_ms in [log.rig.now_ms, 1_790_000_000_000] {
+        log.rig.now_ms = now_ms;
+        log.settle();
+        assert!(log.plan().is_none(), "the records may be new at {now_ms}");
+        log.rig.now_ms += LAG_MS;
+        assert!(log.plan().is_some(), "the lag has passed since {now_ms}");
+    }
+}
