@@ -272,6 +272,16 @@ pub(crate) struct Committed {
     pub tail: BTreeMap<u64, Entry>,
 }
 
+impl Committed {
+    /// The metadata with which the broker would start. Its voters are those of the next election.
+    pub(crate) fn image_at_start(&self) -> Option<Image> {
+        self.entries.iter().try_fold(self.image.clone(), |image, (index, entry)| match &entry.change {
+            Some(change) => image.apply(*index, change).ok().map(|(after, _)| after),
+            None => Some(image.skip(*index)),
+        })
+    }
+}
+
 /// Whose metadata log a disk has.
 pub(crate) fn identity(disk: &SimDisk) -> Option<Identity> {
     identity_in(&disk.durable_files(Path::new(METADATA_DIR)))

@@ -247,7 +247,7 @@ impl Machine {
     }
 
     pub(super) fn on_tick(&mut self, now: Monotonic) {
-        if !self.writing.installs {
+        if !self.writing.installs && !self.must_not_campaign() {
             self.raw.tick();
             self.forget_silent_leader();
         }

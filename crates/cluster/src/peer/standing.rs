@@ -14,6 +14,8 @@ pub(crate) struct StandingKey {
     pub(crate) history: (u64, u64),
     pub(crate) term_id: Option<u64>,
     pub(crate) is_copy: bool,
+    /// The sum of the voters' raft ids.
+    pub(crate) voters: u64,
 }
 
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -39,6 +41,9 @@ pub struct Standing {
     /// By raft id, the index of the registration of each voter that is unfenced, and so has had that entry on its disk.
     #[prost(btree_map = "uint64, uint64", tag = "8")]
     pub serving: BTreeMap<u64, u64>,
+    /// By raft id, the broker id of each voter.
+    #[prost(btree_map = "uint64, int32", tag = "9")]
+    pub voters: BTreeMap<u64, i32>,
 }
 
 /// Ordered as raft orders logs in an election.

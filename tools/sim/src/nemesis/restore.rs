@@ -108,8 +108,12 @@ impl Nemesis {
 /// Returns `None` if the metadata of a broker cannot be read.
 fn is_safe(world: &World, brokers: &[MachineId], victim: usize, loss: Loss) -> Option<bool> {
     let (mut metadata, mut last_entries) = (OneHistory::default(), Vec::new());
+    let mut others_at_start = Vec::new();
     for broker in brokers {
         let committed = replicas::committed(world.disk(*broker)).ok()??;
+        if *broker != brokers[victim] {
+            others_at_start.push(committed.image_at_start()?);
+        }
         let last = committed.tail.last_key_value().or(committed.entries.last_key_value());
         last_entries.push(last.map(|(index, entry)| (entry.term, *index)));
         metadata.on_committed(world.name(*broker), committed).ok()?;
@@ -121,7 +125,11 @@ fn is_safe(world: &World, brokers: &[MachineId], victim: usize, loss: Loss) -> O
     let is_replaceable =
         |image: &Image| image.level() >= level::MEMBERS && (image.voters().len() >= 3 || !image.seats().contains(&id));
     Some(match loss {
-        Loss::FirstDisk => is_held && images.iter().all(is_replaceable),
+        Loss::FirstDisk => {
+            // After a restart, a new voter counts only if a remaining disk says that its entry is committed.
+            let newest = others_at_start.iter().max_by_key(|image| image.version());
+            is_held && images.iter().chain(newest).all(is_replaceable)
+        }
         Loss::SinceCopy if images.iter().any(|image| image.level() < level::RESTORES) => false,
         Loss::SinceCopy | Loss::SecondDisk => is_held && last_entries.iter().all(|last| *last == last_entries[victim]),
     })

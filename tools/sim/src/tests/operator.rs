@@ -1,7 +1,9 @@
 //! Tests of an operator's slips: each costs time, and no record.
 
+use net::stream::sim::SimNetOptions;
+
 use crate::script::{ALL, Cluster};
-use crate::world::Crash;
+use crate::world::{Crash, SECOND};
 
 #[test]
 fn a_leader_that_gets_an_older_copy_takes_its_records_back_from_the_others() {
@@ -17,4 +19,40 @@ fn a_leader_that_gets_an_older_copy_takes_its_records_back_from_the_others() {
     cluster.until_equal(0);
     cluster.elect(0, 1);
     assert_eq!(cluster.read(1, 0).expect("it leads"), ["before", "after"]);
+}
+
+/// No later entry carries the commit index of the last promotion to the disks.
+#[test]
+fn any_two_voters_elect_a_controller_after_a_power_cut_that_follows_a_promotion() {
+    for survivors in [[1, 2], [1, 3], [2, 3]] {
+        let mut cluster = Cluster::ready_with(1, &[1, 1, 1], |broker| broker.latecomers = 2);
+        cluster.until("all brokers vote", |it| it.image().voters().len() == 3);
+        cluster.pass(SECOND);
+        cluster.brokers().into_iter().for_each(|broker| cluster.crash(broker, Crash::Power));
+        survivors.into_iter().for_each(|broker| cluster.start(broker));
+        cluster.until_ready(&survivors);
+    }
+}
+
+#[test]
+fn a_copy_from_when_its_broker_was_the_only_voter_waits_for_the_later_voters() {
+    let mut cluster = Cluster::down(1, &[1, 1, 1], SimNetOptions::default(), |broker| broker.latecomers = 2);
+    [1, 2].into_iter().for_each(|broker| cluster.start(broker));
+    cluster.until_ready(&[1, 2]);
+    assert_eq!(cluster.image().voters().len(), 1);
+    let copy = cluster.copy(1);
+    cluster.start(3);
+    cluster.until("all brokers vote", |it| it.image().voters().len() == 3);
+    cluster.create_topic(1, &[2], &[]);
+    cluster.pass(SECOND);
+    cluster.brokers().into_iter().for_each(|broker| cluster.crash(broker, Crash::Kill));
+    cluster.restore(1, &copy);
+    for broker in [1, 2] {
+        cluster.start(broker);
+        cluster.pass(10 * SECOND);
+        assert_eq!(cluster.image_of(broker).and_then(|image| image.controller()), None);
+    }
+    cluster.start(3);
+    cluster.until_ready(&[1, 2, 3]);
+    assert_eq!(cluster.image_of(1).expect("it is ready").topics().count(), 1);
 }

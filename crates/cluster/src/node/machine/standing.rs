@@ -5,6 +5,8 @@
 //! * A voter elects no candidate that lacks an entry which a member has applied.
 //! * A copy may have forgotten votes and entries. It takes part in an election only while it hears enough intact voters
 //!   that every majority has one of them, or else all voters. It then treats their logs and terms as its own.
+//! * The voters may have changed since the copy was made. So it also waits for all voters of a member that has other,
+//!   newer ones. The copy of an only voter waits for all members, because no other voter could tell it.
 //! * Until it has heard those, a copy answers only a leader that keeps its majority without it: the copy may have
 //!   forgotten that the leader was deposed.
 //! * A node also counts as a copy if a member knows that it has served under a registration which its log lacks.
@@ -18,8 +20,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use metadata::image::{History, Kinship, Member};
 use model::BrokerId;
-use raft::INVALID_ID;
 use raft::eraftpb::{Message, MessageType};
+use raft::{INVALID_ID, StateRole};
 
 use super::{ELECTION_TICKS, HEARTBEAT_TICKS, Machine};
 use crate::peer::standing::{EntryId, Standing, StandingKey};
@@ -73,6 +75,7 @@ impl Machine {
             is_copy: self.standings.is_copy,
             has_controller: self.is_caught_up(),
             serving: self.image.voters().values().filter_map(serving).collect(),
+            voters: self.image.voters().values().map(|voter| (voter.raft_id, voter.node_id.0)).collect(),
         }
     }
 
@@ -81,6 +84,7 @@ impl Machine {
             history: (self.image.history().id, self.image.version() / History::REACH),
             term_id: self.image.history().latest_term_id(),
             is_copy: self.standings.is_copy,
+            voters: self.image.voters().keys().copied().fold(0, u64::wrapping_add),
         }
     }
 
@@ -132,13 +136,32 @@ impl Machine {
         self.standings.is_copy = false;
     }
 
-    /// The voters for which this node waits before it takes part in an election.
+    /// The brokers that may be voters, and for which this node waits before it takes part in an election.
     pub(in crate::node) fn awaited_voters(&self) -> Vec<BrokerId> {
-        let is_enough = || self.intact_voters() >= self.image.voters().len().div_ceil(2);
-        if !self.standings.is_copy || is_enough() {
+        if !self.standings.is_copy {
             return Vec::new();
         }
-        self.other_voters().filter(|voter| self.heard_of_same(voter.raft_id).is_none()).map(|it| it.node_id).collect()
+        let voters = self.image.voters();
+        let mut awaited = BTreeMap::new();
+        let mut wait_for = |member: &Member| _ = awaited.insert(member.raft_id, member.node_id);
+        if self.is_only_voter() {
+            self.image.members().for_each(&mut wait_for);
+        } else if self.intact_voters() < voters.len().div_ceil(2) {
+            voters.values().for_each(&mut wait_for);
+        }
+        for (_, standing) in self.all_of_same() {
+            if standing.applied.index > self.image.version() && !standing.voters.keys().eq(voters.keys()) {
+                awaited.extend(standing.voters.iter().map(|(raft_id, node)| (*raft_id, BrokerId(*node))));
+            }
+        }
+        awaited.retain(|raft_id, _| *raft_id != self.me.raft_id && self.heard_of_same(*raft_id).is_none());
+        awaited.into_values().collect()
+    }
+
+    /// An only voter is elected without a message that [`Self::admits`] could hold back.
+    pub(super) fn must_not_campaign(&self) -> bool {
+        let may_campaign = self.raw.raft.state != StateRole::Leader && self.is_only_voter();
+        self.standings.is_copy && may_campaign && !self.may_elect(self.last_entry())
     }
 
     /// The observers that have applied an entry which every connected voter lacks. They block all elections.
@@ -268,6 +291,10 @@ impl Machine {
     /// The number of other voters that are connected, and are no copies.
     fn intact_voters(&self) -> usize {
         self.other_voters().filter(|voter| self.heard_of_same(voter.raft_id).is_some_and(|it| !it.is_copy)).count()
+    }
+
+    fn is_only_voter(&self) -> bool {
+        self.image.voters().keys().eq([&self.me.raft_id])
     }
 
     fn other_voters(&self) -> impl Iterator<Item = &Member> {

@@ -99,7 +99,7 @@ impl Machine {
         }
         // Raft would let a learner campaign. If it declines because a change of the members has yet to be applied, the
         // election time-out begins the next campaign.
-        if self.raw.raft.promotable() {
+        if self.raw.raft.promotable() && !self.must_not_campaign() {
             let _ = self.raw.campaign();
         }
     }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use metadata::image::{Delta, Image};
 use metadata::request::SubmitError;
 use model::Monotonic;
-use raft::eraftpb::Entry;
+use raft::eraftpb::{Entry, EntryType};
 use raft::{Ready, StateRole};
 
 use super::{Job, Machine, Output};
@@ -79,13 +79,15 @@ impl Machine {
         if self.rules.injected.send_before_flush {
             output.messages.append(&mut messages);
         }
+        // If only the commit index has changed, it is written with the next record: raft can find it again after a
+        // restart. That takes an election, though, and the commit index decides who the voters of that election are.
+        let changes_members = ready.committed_entries().iter().any(|it| it.get_entry_type() != EntryType::EntryNormal);
+        let must_write = ready.must_sync() || changes_members;
         if let Some(snapshot) = snapshot {
             self.writing.installs = true;
             output.jobs.push(Job::Install { number, snapshot, record, messages });
-        } else if ready.must_sync() || !messages.is_empty() {
-            // If only the commit index has changed, it is written with the next record: raft can find it again after a
-            // restart.
-            let payload = ready.must_sync().then(|| record.to_payload());
+        } else if must_write || !messages.is_empty() {
+            let payload = must_write.then(|| record.to_payload());
             output.jobs.push(Job::Record { number, payload, messages });
         }
         let committed = ready.take_committed_entries();
