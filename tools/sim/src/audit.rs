@@ -35,6 +35,8 @@ pub(crate) struct Audit {
     restored: BTreeSet<MachineId>,
     /// The replicas that a broker has lost with a disk, until it is back.
     lost: Option<LostDirectory>,
+    /// The records in all replicas, as of the last full audit.
+    pub record_count: usize,
 }
 
 /// A partition, as the disks have it.
@@ -63,6 +65,7 @@ impl Audit {
             availability: BTreeMap::new(),
             restored: BTreeSet::new(),
             lost: None,
+            record_count: 0,
         }
     }
 
@@ -177,6 +180,7 @@ impl Audit {
             }
         }
         self.topic_ids = all.iter().map(|stored| (stored.topic.mix.name, stored.id.topic_id)).collect();
+        self.record_count = all.iter().flat_map(|stored| &stored.logs).map(|log| log.records.len()).sum();
         all.iter().try_for_each(|stored| self.check_partition(world, stored))?;
         // Until the broker is back, the metadata cannot know of a lost disk. Clients may be told only later of records
         // that were on it.

@@ -177,13 +177,18 @@ impl Run {
 
     /// Runs until replicas have caught up and compactions have ended. With slow disks and hundreds of segments that
     /// takes long, so the time limit begins again whenever the disks show progress, up to [`SETTLE_NS_MAX`].
+    /// That limit, too, begins again while compaction removes records: with little memory for keys it needs dozens of
+    /// passes, and it cannot remove records forever.
     fn await_settled(&mut self) -> Result<(), Ended> {
-        let last_ns = self.world.now_ns() + SETTLE_NS_MAX;
+        let (mut last_ns, mut fewest_records) = (self.world.now_ns() + SETTLE_NS_MAX, usize::MAX);
         let (mut unsettled, mut deadline_ns, mut pause_ns) = (None, last_ns, SECOND / 2);
         loop {
             self.advance(deadline_ns.min(self.world.now_ns() + pause_ns), |_| false)?;
             pause_ns = (pause_ns + pause_ns / 2).min(10 * SECOND);
             let Some(breach) = self.audit.unsettled(&self.world)? else { return Ok(()) };
+            if breach.checker == Checker::CompactionEnds && self.audit.record_count < fewest_records {
+                (last_ns, fewest_records) = (self.world.now_ns() + SETTLE_NS_MAX, self.audit.record_count);
+            }
             if unsettled.replace(breach.clone()).is_none_or(|before| before != breach) {
                 deadline_ns = last_ns.min(self.world.now_ns() + PHASE_NS_MAX);
             }

@@ -1,5 +1,7 @@
 //! Clients that drain and remove brokers, cancel drains and switch the balancer's mode while the faults last.
 
+use std::time::Duration;
+
 use anyhow::{Result, ensure};
 use kafka_protocol::messages::UnregisterBrokerRequest;
 
@@ -25,7 +27,14 @@ pub(super) async fn run(client: Client) {
             client.back_off(&error).await;
         }
     }
-    while let Err(error) = reconfigure::set(&client, ALL_BROKERS, "balance.mode", "on").await {
+    set_mode_on(&client).await;
+    // A request that was given up may still have waited for the controller, and have come after that one.
+    client.rt.sleep(Duration::from_secs(2)).await;
+    set_mode_on(&client).await;
+}
+
+async fn set_mode_on(client: &Client) {
+    while let Err(error) = reconfigure::set(client, ALL_BROKERS, "balance.mode", "on").await {
         client.back_off(&error).await;
     }
 }

@@ -1,5 +1,6 @@
 //! The deletion of the wrong topic.
 
+use cluster::limits::DISK_CHECK_INTERVAL;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::{CreateTopicsRequest, DeleteTopicsRequest};
 use rand::seq::IteratorRandom;
@@ -22,6 +23,8 @@ impl Operator<'_> {
         let Some(topic) = mix.topics().filter(|it| !has_offsets(it)).choose(&mut self.run.world.dice) else {
             return Ok(());
         };
+        // Until its next look at a disk that was full, a broker purges deleted topics at once.
+        self.pass(2 * DISK_CHECK_INTERVAL.as_nanos() as u64)?;
         let (name, broker) = (topic.name, self.any());
         let id = self.image().topic_by_name(name).expect("the cluster is whole").id;
         self.log(format_args!("deletes {name}"));
