@@ -12,7 +12,7 @@ use crate::support::broker::Broker;
 use crate::support::cluster::{Cluster, LIMIT, NODES};
 use crate::support::damage::Segment;
 use crate::support::eventually;
-use crate::support::load::{Record, create_topic, produce, reader};
+use crate::support::load::{Record, create_topic, delete_topic, produce, reader};
 use crate::support::page::Page;
 use crate::support::pump::audit;
 use crate::support::replicas::segment_files;
@@ -137,6 +137,21 @@ fn a_standalone_broker_goes_on_without_a_missing_segment_and_a_damaged_batch() {
     broker.kill();
     broker.launch();
     assert_read_without(&broker.bootstrap(), &lost);
+}
+
+#[test]
+fn the_damage_of_a_deleted_topic_is_not_blamed_on_its_successor() {
+    let mut broker = Broker::start_with(Options::with(&[SCRUBS_OFTEN]));
+    fill(&broker.bootstrap());
+    assert!(broker.stop(LIMIT).success());
+    segment(&broker, 1).damage_batch(2);
+    broker.launch();
+    await_metric(&broker, "chronik_logs_damaged", 1.0);
+    delete_topic(&broker.bootstrap(), TOPIC);
+    fill(&broker.bootstrap());
+    await_metric(&broker, "chronik_logs_damaged", 0.0);
+    await_metric(&broker, "chronik_unrepairable_offsets", 0.0);
+    assert!(Page::open("repair.md", &broker.bootstrap()).try_run("Lost offsets", 0).status.success());
 }
 
 #[test]

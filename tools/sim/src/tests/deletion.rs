@@ -3,6 +3,7 @@
 use kafka_protocol::ResponseError::RequestTimedOut;
 use kafka_protocol::messages::DeleteTopicsRequest;
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
+use storage::disk::{Fault, FaultOn};
 
 use crate::script::{ALL, Cluster};
 use crate::world::{Crash, MS};
@@ -14,6 +15,13 @@ fn with_twenty_records(seed: u64, brokers: usize) -> Cluster {
     (0..4).for_each(|_| cluster.produce_batch(1, 0, 5));
     cluster.until_equal(0);
     cluster
+}
+
+fn delete_topic(cluster: &mut Cluster, via: i32) {
+    let id = cluster.image().topics().next().expect("it was created").id;
+    let topic = DeleteTopicState::default().with_name(None).with_topic_id(id.0);
+    let request = DeleteTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(30_000);
+    assert_eq!(cluster.ask(via, request, 6).responses[0].error_code, 0);
 }
 
 /// Batches are sent whole, so the follower's log begins before the leader's log start.
@@ -86,10 +94,20 @@ fn a_topic_that_is_deleted_while_a_broker_starts_leaves_its_directory_to_its_suc
         cluster.start(restarted);
         cluster.until("it registers", |it| registration(it) != earlier);
         cluster.pass(delay_ms * MS);
-        let id = cluster.image().topics().next().expect("it was created").id;
-        let topic = DeleteTopicState::default().with_name(None).with_topic_id(id.0);
-        let request = DeleteTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(30_000);
-        assert_eq!(cluster.ask(controller, request, 6).responses[0].error_code, 0);
+        delete_topic(&mut cluster, controller);
         cluster.until_ready(&[restarted]);
     }
+}
+
+#[test]
+fn a_failed_log_no_longer_counts_as_offline_once_its_topic_is_gone() {
+    let mut cluster = Cluster::ready_with(1, &[1], |broker| broker.settings.push(("delete.topic.undo.ms", "0")));
+    cluster.create_topic(1, &[1], &[]);
+    cluster.produce_batch(1, 0, 1);
+    cluster.disk(1).fail(Fault::next(FaultOn::Write, "topic-0/"));
+    cluster.until("the log fails", |it| it.produce(1, 0, &[7; 300], ALL).is_err());
+    let offline = |it: &Cluster| it.metrics(1).expect("it runs").shards[0].logs_offline.get();
+    assert_eq!(offline(&cluster), 1);
+    delete_topic(&mut cluster, 1);
+    cluster.until("it is forgotten", |it| offline(it) == 0);
 }
