@@ -108,6 +108,27 @@ fn offsets_that_no_replica_has_are_reported_and_dropped_only_by_an_operator() {
 }
 
 #[test]
+fn an_aged_cluster_repairs_damage_and_goes_on_without_lost_offsets() {
+    const AGED: [i32; 3] = [2, 3, 4];
+    let options = Options::with(&[SCRUBS_OFTEN, "balance.interval.ms=1000"]);
+    let mut cluster = Cluster::new(3, &options).started();
+    fill(&cluster.bootstrap());
+    cluster.age(4, &options);
+    cluster.finish_alike(&[(TOPIC, vec![RECORDS])]);
+    segment(&cluster[4], 5).damage_batch(0);
+    let [lost, ..] = AGED.map(|node| segment(&cluster[node], 2).damage_batch(1));
+    cluster.launch(&AGED);
+    for node in AGED {
+        await_metric(&cluster[node], "chronik_unrepairable_offsets", (lost.end - lost.start) as f64);
+    }
+    let page = Page::open("repair.md", &cluster.bootstrap()).with("PARTITION", "orders-0");
+    page.with("OFFSETS", shown(&lost)).run("Going on without them");
+    await_metric(&cluster[4], "chronik_repaired_segments_total", 2.0);
+    assert_read_without(&cluster.bootstrap(), &[lost]);
+    cluster.finish_alike(&[(TOPIC, vec![RECORDS])]);
+}
+
+#[test]
 fn a_repair_does_not_wait_for_a_dead_replica_that_is_being_removed() {
     let mut cluster = filled_and_stopped(SCRUBS_OFTEN);
     let [lost, ..] = [1, 2].map(|node| segment(&cluster[node], 2).damage_batch(1));

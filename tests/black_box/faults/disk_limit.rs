@@ -166,6 +166,37 @@ fn a_disk_at_its_limit_refuses_producers_or_has_the_oldest_segments_deleted() {
 
 #[test]
 #[ignore = "needs mounts"]
+fn the_limit_acts_on_a_replaced_disk_of_an_aged_cluster() {
+    let images = [2 * DISK_BYTES, 4 * DISK_BYTES, DISK_BYTES, 4 * DISK_BYTES].map(Image::mounted);
+    let options = Options::with(&["log.message.timestamp.type=LogAppendTime", "balance.interval.ms=1000"]);
+    let of_node = |node: i32| images[node as usize - 1].hold(options.clone());
+    let mut cluster = Cluster::build(&[1; 3], of_node).started();
+    cluster[1].connect().create_topic_on("t", &NODES, &[SEGMENTS]);
+    cluster.produce(1, "t", 0, -1, &VALUE);
+    cluster.age(4, &of_node(4));
+    let (bootstrap, dir) = (cluster.bootstrap(), cluster[3].data_dir());
+    eventually(LIMIT, "the new disk holds its replicas", || (!dir.join("refilling").exists()).then_some(()));
+    (0..240).for_each(|_| cluster.produce(2, "t", 0, -1, &VALUE));
+
+    let limit = (100.0 * used_share(&cluster, &dir)) as u32 - 5;
+    let set_policy = |policy| {
+        Page::open("disks.md", &bootstrap)
+            .with("PERCENT", limit)
+            .with("POLICY", policy)
+            .run("A limit for the whole disk")
+    };
+    set_policy("refuse");
+    eventually(LIMIT, "the disk refuses", || (cluster[3].log_dir_metric("refusing", &dir) == 1.0).then_some(()));
+    assert_eq!(offsets(&bootstrap, "t", 0).0, 0);
+    set_policy("delete-oldest");
+    cluster[3].await_logged("it has room again");
+    cluster.produce(2, "t", 0, -1, &VALUE);
+    assert!((1..120).contains(&offsets(&bootstrap, "t", 0).0));
+    cluster.kill(&[2, 3, 4]);
+}
+
+#[test]
+#[ignore = "needs mounts"]
 fn no_records_are_deleted_to_make_room_for_a_deleted_topic_or_for_what_is_set_aside() {
     let images = [4 * DISK_BYTES, 4 * DISK_BYTES, 2 * DISK_BYTES].map(Image::mounted);
     let options = Options::with(&["log.dir.usage.policy=delete-oldest", "log.retention.ms=-1", "balance.mode=off"]);

@@ -13,9 +13,13 @@ use crate::support::{eventually, temporary_folder};
 const FREQUENT_SNAPSHOTS: &str = "metadata.log.max.record.bytes.between.snapshots=4096";
 
 #[test]
-fn a_new_broker_gets_the_metadata_from_a_folder() {
+fn a_new_broker_gets_the_metadata_from_a_folder_also_in_an_aged_cluster() {
     let folder = temporary_folder("archive-");
-    join_through(&format!("file://{}", folder.path().display()), &[]);
+    let options = archiving(&format!("file://{}", folder.path().display()));
+    let mut cluster = Cluster::new(3, &options).started();
+    join_through_archive(&mut cluster, 4, &options);
+    cluster.age(5, &options);
+    join_through_archive(&mut cluster, 6, &options);
 }
 
 #[test]
@@ -48,7 +52,9 @@ fn a_new_broker_gets_the_metadata_from_s3() {
     });
     let endpoint = format!("AWS_ENDPOINT=http://127.0.0.1:{s3}");
     let key = ["AWS_ACCESS_KEY_ID=key", "AWS_SECRET_ACCESS_KEY=secret"];
-    join_through("s3://archive/a/path", &["env", &endpoint, "AWS_ALLOW_HTTP=true", "AWS_REGION=here", key[0], key[1]]);
+    let launcher = ["env", &endpoint, "AWS_ALLOW_HTTP=true", "AWS_REGION=here", key[0], key[1]];
+    let options = archiving("s3://archive/a/path").launcher(&launcher);
+    join_through_archive(&mut Cluster::new(3, &options).started(), 4, &options);
 }
 
 #[test]
@@ -77,17 +83,22 @@ fn a_rehearsed_recovery_that_shares_the_archive_leaves_the_cluster_alone() {
     assert_eq!(cluster.topics(2), ["kept"]);
 }
 
-fn join_through(archive: &str, launcher: &[&str]) {
-    let options = Options::with(&[FREQUENT_SNAPSHOTS]).arguments(&["--metadata-archive", archive]).launcher(launcher);
-    let mut cluster = Cluster::new(3, &options).started();
-    let mut topics = 0;
-    eventually(LIMIT, "the archive has a snapshot", || {
-        assert_eq!(cluster.create_topic_with(1, &format!("topic-{topics}"), 1, 1), 0);
+fn archiving(archive: &str) -> Options {
+    Options::with(&[FREQUENT_SNAPSHOTS, "balance.interval.ms=1000"]).arguments(&["--metadata-archive", archive])
+}
+
+fn join_through_archive(cluster: &mut Cluster, new: i32, options: &Options) {
+    let nodes = cluster.running();
+    let uploads =
+        || nodes.iter().map(|node| cluster[*node].log().matches("the archive has the snapshot").count()).sum();
+    let (earlier, mut topics): (usize, _) = (uploads(), cluster.topics(2).len());
+    eventually(LIMIT, "the archive has a new snapshot", || {
+        assert_eq!(cluster.create_topic_with(2, &format!("topic-{topics}"), 1, 3), 0);
         topics += 1;
-        NODES.iter().any(|node| cluster[*node].log().contains("the archive has the snapshot")).then_some(())
+        (uploads() > earlier).then_some(())
     });
-    cluster.add(4, 2, &options);
-    cluster.launch(&[4]);
-    assert!(cluster[4].log().contains("is taken from the archive"), "{}", cluster[4].log());
-    assert_eq!(cluster.topics(4).len(), topics);
+    cluster.add(new, 2, options);
+    cluster.launch(&[new]);
+    assert!(cluster[new].log().contains("is taken from the archive"), "{}", cluster[new].log());
+    assert_eq!(cluster.topics(new).len(), topics);
 }
