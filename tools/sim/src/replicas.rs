@@ -262,6 +262,16 @@ pub(crate) struct Entry {
     pub change: Option<Change>,
 }
 
+impl Entry {
+    /// `None`: the change does not fit `image`.
+    pub(crate) fn applied_to(&self, image: &Image, index: u64) -> Option<Image> {
+        match &self.change {
+            Some(change) => image.apply(index, change).ok().map(|(after, _)| after),
+            None => Some(image.skip(index)),
+        }
+    }
+}
+
 /// A machine's metadata, as far as its broker knows it.
 pub(crate) struct Committed {
     /// The metadata as of the newest snapshot.
@@ -275,10 +285,7 @@ pub(crate) struct Committed {
 impl Committed {
     /// The metadata with which the broker would start. Its voters are those of the next election.
     pub(crate) fn image_at_start(&self) -> Option<Image> {
-        self.entries.iter().try_fold(self.image.clone(), |image, (index, entry)| match &entry.change {
-            Some(change) => image.apply(*index, change).ok().map(|(after, _)| after),
-            None => Some(image.skip(*index)),
-        })
+        self.entries.iter().try_fold(self.image.clone(), |image, (index, entry)| entry.applied_to(&image, *index))
     }
 }
 

@@ -238,8 +238,8 @@ impl Transport {
         // Any other member may itself have been reached by the clone first, and must not end the original. The clone of
         // the only voter meets no voter, so an observer ends it before it elects itself.
         let image = self.node.image();
-        let is_only_voter = image.voters().len() == 1 && image.voters().contains_key(&raft_id);
-        let is_sure = (is_only_voter || image.voter(self.peers.local.node).is_some()) && self.standing().has_controller;
+        let may_end = image.voter(self.peers.local.node).is_some() || image.is_only_voter(raft_id);
+        let is_sure = may_end && self.standing().has_controller;
         Err(Refusal { reason, dismissal: is_sure.then_some(Dismissal::Duplicate) })
     }
 

@@ -88,6 +88,10 @@ impl Image {
         self.voters().values().find(|voter| voter.node_id == node)
     }
 
+    pub fn is_only_voter(&self, raft_id: u64) -> bool {
+        self.voters().keys().eq([&raft_id])
+    }
+
     /// The brokers that should vote. A seat outlasts the loss of a disk, and its learner is promoted once it is ready.
     pub fn seats(&self) -> BTreeSet<BrokerId> {
         self.members.seats.iter().copied().chain(self.voters().values().map(|voter| voter.node_id)).collect()

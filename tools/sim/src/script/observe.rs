@@ -76,7 +76,7 @@ impl Cluster {
         let Committed { mut image, entries, tail } = stored.expect("the controller has one");
         let mut changes: Vec<Vec<Vec<i32>>> = Vec::new();
         for (index, entry) in entries.into_iter().chain(tail) {
-            image = entry.change.map_or_else(|| image.skip(index), |it| image.apply(index, &it).expect("it fits").0);
+            image = entry.applied_to(&image, index).expect("it fits");
             let Some(topic) = image.topic_by_name(TOPIC) else { continue };
             changes.resize(topic.partition_count() as usize, Vec::new());
             changes.iter_mut().zip(topic.partitions.values()).for_each(|(all, partition)| all.push(isr_of(partition)));

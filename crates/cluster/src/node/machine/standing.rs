@@ -144,7 +144,7 @@ impl Machine {
         let voters = self.image.voters();
         let mut awaited = BTreeMap::new();
         let mut wait_for = |member: &Member| _ = awaited.insert(member.raft_id, member.node_id);
-        if self.is_only_voter() {
+        if self.image.is_only_voter(self.me.raft_id) {
             self.image.members().for_each(&mut wait_for);
         } else if self.intact_voters() < voters.len().div_ceil(2) {
             voters.values().for_each(&mut wait_for);
@@ -160,7 +160,7 @@ impl Machine {
 
     /// An only voter is elected without a message that [`Self::admits`] could hold back.
     pub(super) fn must_not_campaign(&self) -> bool {
-        let may_campaign = self.raw.raft.state != StateRole::Leader && self.is_only_voter();
+        let may_campaign = self.raw.raft.state != StateRole::Leader && self.image.is_only_voter(self.me.raft_id);
         self.standings.is_copy && may_campaign && !self.may_elect(self.last_entry())
     }
 
@@ -291,10 +291,6 @@ impl Machine {
     /// The number of other voters that are connected, and are no copies.
     fn intact_voters(&self) -> usize {
         self.other_voters().filter(|voter| self.heard_of_same(voter.raft_id).is_some_and(|it| !it.is_copy)).count()
-    }
-
-    fn is_only_voter(&self) -> bool {
-        self.image.voters().keys().eq([&self.me.raft_id])
     }
 
     fn other_voters(&self) -> impl Iterator<Item = &Member> {

@@ -79,8 +79,8 @@ impl Machine {
         if self.rules.injected.send_before_flush {
             output.messages.append(&mut messages);
         }
-        // If only the commit index has changed, it is written with the next record: raft can find it again after a
-        // restart. That takes an election, though, and the commit index decides who the voters of that election are.
+        // A new commit index alone can wait for the next record, because the next leader restores it. The commit of a
+        // membership change cannot wait: after a restart, this node takes its voters from the committed entries.
         let changes_members = ready.committed_entries().iter().any(|it| it.get_entry_type() != EntryType::EntryNormal);
         let must_write = ready.must_sync() || changes_members;
         if let Some(snapshot) = snapshot {
