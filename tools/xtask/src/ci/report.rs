@@ -44,6 +44,7 @@ pub(crate) fn conclude(done: &[Outcome], time: Duration, advice: &str) -> Result
     for Outcome { step, tally, error, .. } in done {
         error.iter().for_each(|error| println!("FAILED {step}: {error}"));
         tally.failures.iter().for_each(|test| println!("FAILED {step}: {test}"));
+        tally.panics.iter().for_each(|line| println!("    {line}"));
     }
     for Outcome { step, time, tally, error } in done {
         let tests = if *tally == Tally::default() { String::new() } else { format!("   {tally}") };

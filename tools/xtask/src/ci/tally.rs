@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 
+const PANIC_LINES_MAX: usize = 6;
+
 /// A test that did not run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Skip {
@@ -21,6 +23,8 @@ pub(crate) struct Tally {
     pub skips: Vec<Skip>,
     /// The names of the failed tests.
     pub failures: Vec<String>,
+    /// Where and why they have panicked.
+    pub panics: Vec<String>,
     /// Whether tests may have failed that are not among them, as after a crash.
     pub is_incomplete: bool,
     /// How long each test took, if the harness says so.
@@ -41,7 +45,8 @@ impl Tally {
         let failures: Vec<String> = failed.map(|(test, _)| test.to_owned()).collect();
         let times = verdicts().filter_map(|(test, verdict)| Some((time(verdict)?, test.to_owned()))).collect();
         let is_incomplete = failures.len() != sum(" failed");
-        Ok(Self { passed: sum(" passed"), failed: sum(" failed"), skips, failures, is_incomplete, times })
+        let panics = if failures.is_empty() { Vec::new() } else { panics(&Vec::from_iter(lines())) };
+        Ok(Self { passed: sum(" passed"), failed: sum(" failed"), skips, failures, panics, is_incomplete, times })
     }
 
     pub(super) fn add(&mut self, other: Self) {
@@ -49,6 +54,7 @@ impl Tally {
         self.failed += other.failed;
         self.skips.extend(other.skips);
         self.failures.extend(other.failures);
+        self.panics.extend(other.panics);
         self.is_incomplete |= other.is_incomplete;
         self.times.extend(other.times);
     }
@@ -63,6 +69,13 @@ impl fmt::Display for Tally {
 fn skip(line: &str) -> Option<Skip> {
     let (test, reason) = line.strip_prefix("test ")?.split_once(" ... ignored, ")?;
     Some(Skip { test: test.to_owned(), reason: reason.to_owned() })
+}
+
+/// The beginning of each panic's message.
+fn panics(lines: &[&str]) -> Vec<String> {
+    let starts = (0..lines.len()).filter(|at| lines[*at].starts_with("thread '") && lines[*at].contains("panicked at"));
+    let message = |at: usize| lines[at..].iter().take_while(|line| !line.is_empty()).take(PANIC_LINES_MAX);
+    starts.flat_map(message).map(|line| format!("{line:.400}")).collect()
 }
 
 /// Reads `ok <1.5s>`.
@@ -99,6 +112,14 @@ mod tests {
         assert_eq!((tally.failures, tally.is_incomplete), (vec!["b::c".to_owned()], false));
         assert_eq!(tally.times, [(Duration::from_millis(1500), "a".into()), (Duration::ZERO, "b::c".into())]);
         assert!(Tally::read(&[result]).expect("it has a result").is_incomplete);
+    }
+
+    #[test]
+    fn the_reason_of_a_failure_is_kept() {
+        let (place, result) =
+            ("thread 'a' (7) panicked at a.rs:1:2:", "test result: FAILED. 0 passed; 1 failed; 0 ignored");
+        let tally = Tally::read(&["test a ... FAILED", "output", place, "why", "", result]).expect("complete");
+        assert_eq!(tally.panics, [place, "why"]);
     }
 
     #[test]
