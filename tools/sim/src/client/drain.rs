@@ -7,7 +7,6 @@ use kafka_protocol::messages::UnregisterBrokerRequest;
 
 use super::reconfigure::{self, ALL_BROKERS};
 use super::{Client, requests};
-use crate::mix::Feature;
 use crate::status::Phase;
 
 const MODES: [&str; 4] = ["on", "on", "advise", "off"];
@@ -52,9 +51,9 @@ pub(super) async fn remove(client: Client) {
     }
 }
 
-/// Waits until the topics with placements exist. Until then, nothing stops a drain that leaves a site too small for them.
+/// Waits until the topics exist. Until then, nothing stops a drain that leaves too few brokers for them.
 async fn await_placed(client: &Client) {
-    for topic in client.mix.topics().filter(|_| client.mix.has(Feature::Sites)) {
+    for topic in client.mix.topics() {
         let exists = async || requests::metadata(&mut client.connect_to_any().await?, topic.name).await;
         while client.status.phase() == Phase::Faults && !matches!(exists().await, Ok(Some(_))) {
             client.pause(1_000).await;
