@@ -139,6 +139,8 @@ async fn start(world: &World, setup: &Setup, mesh: &Mesh, control: &OnceCell<Ser
         return Err(node.failed().await.to_string());
     }
     let interval = Duration::from_millis(setup.config.broker.broker_heartbeat_interval_ms);
+    // Other members may have shown only by now that the directory is a copy.
+    let me = BrokerRegistration { is_copy: node.standing().is_copy, ..me };
     let session =
         Session::begin(&world.rt, node.clone(), forwarding.clone(), me, interval, setup.metrics.clone()).await?;
     node.on_registered().await;
@@ -281,5 +283,6 @@ fn registration(setup: &Setup, identity: &Identity, listeners: &[Listener]) -> B
             .as_ref()
             .map(|cluster| PeerAddress { host: process.advertised().host.clone(), port: cluster.raft_bind.port() }),
         shards: u32::try_from(setup.shards).unwrap_or(u32::MAX),
+        is_copy: false,
     }
 }

@@ -71,6 +71,8 @@ pub struct NodeOptions {
     pub initial_voters: Option<Vec<Member>>,
     /// See `Build::holds_upgrade`.
     pub holds_upgrade: bool,
+    /// Whether other brokers can connect to this one.
+    pub has_peer_listener: bool,
     pub rules: Rules,
     /// A snapshot is due when the log has grown by this many bytes since the last one. This also limits the bytes of
     /// applied entries that stay in memory; more are kept only for slow followers.
@@ -88,6 +90,7 @@ impl NodeOptions {
             identity,
             initial_voters: Some(vec![voter]),
             holds_upgrade: false,
+            has_peer_listener: false,
             rules,
             snapshot_bytes: 64 << 20,
             snapshot_entries: 100_000,
@@ -140,9 +143,9 @@ pub struct Node {
 }
 
 impl Node {
-    /// Opens the node's state in `dir` (an absolute path) and starts its tasks on this executor. If the node is the
-    /// only member, it leads and has caught up when this returns; otherwise await [`Node::caught_up`] before you rely on
-    /// the image.
+    /// Opens the node's state in `dir` (an absolute path) and starts its tasks on this executor. If the node is sure
+    /// to be the only member, it leads and has caught up when this returns; otherwise await [`Node::caught_up`] before
+    /// you rely on the image.
     ///
     /// # Errors
     /// See [`OpenError`]: the state is missing, corrupt, inconsistent or another broker's. The node never repairs it.
@@ -155,7 +158,7 @@ impl Node {
         let seed = rt.random_u64();
         let machine = Machine::new(member, &options, (image, tail), is_copy, seed)
             .map_err(|error| OpenError::Inconsistent { dir: dir.to_owned(), reason: error.to_string() })?;
-        let is_alone = machine.is_alone();
+        let is_alone = machine.is_surely_alone();
         let stats = Stats::new(options.metrics.clone());
         stats.on_image(&machine.image(), machine.is_controller());
         let work = Rc::new(Pulse::default());
@@ -369,7 +372,9 @@ impl Node {
     }
 
     async fn tick(self: Rc<Node>) {
-        self.state_changed.until(|| (self.stopping.get() || !self.is_alone()).then_some(())).await;
+        self.state_changed
+            .until(|| (self.stopping.get() || !self.machine.borrow().is_surely_alone()).then_some(()))
+            .await;
         let mut ticks_without_controller = 0;
         while !self.stopping.get() {
             self.rt.sleep(TICK).await;

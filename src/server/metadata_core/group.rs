@@ -185,6 +185,7 @@ async fn open_node(
         identity: raft_identity(initial, me),
         initial_voters: None,
         holds_upgrade,
+        has_peer_listener: me.peer.is_some(),
         rules: setup.config.rules(initial.voters.len(), world.rt.memory_bytes()),
         snapshot_bytes: setup.config.broker.metadata_log_max_record_bytes_between_snapshots,
         snapshot_entries: setup.config.broker.metadata_log_max_entries_between_snapshots,

@@ -163,7 +163,7 @@ impl Machine {
             gone_leader: None,
             builds: BTreeMap::from([(me.node_id, Build { level: level::NEWEST, holds_upgrade })]),
             memory_bytes: BTreeMap::from([(me.node_id, rules.memory_bytes)]),
-            standings: Standings::new(is_copy),
+            standings: Standings::new(is_copy && options.has_peer_listener),
             writing: Writing::default(),
             leader_heard: None,
             waiting: VecDeque::new(),
@@ -173,7 +173,7 @@ impl Machine {
             elections: 0,
             seed,
         };
-        if machine.is_alone() {
+        if machine.is_surely_alone() {
             machine.raw.campaign()?;
         }
         machine.set_election_timeout();

@@ -100,6 +100,7 @@ impl Group {
         let voters = (0..3).map(|node| Member::initial(BrokerId(node), known(&node))).collect();
         let options = NodeOptions {
             initial_voters: Some(voters),
+            has_peer_listener: true,
             snapshot_entries: 10,
             ..NodeOptions::standalone(identity, rules())
         };
@@ -200,6 +201,7 @@ impl Group {
             rack: None,
             peer: None,
             shards: 1,
+            is_copy: false,
         };
         let broker = BrokerId(member);
         let Ok(Reply::RegisterBroker(Ok(epoch))) = self.ask(member, RegisterBroker { registration }.into()) else {

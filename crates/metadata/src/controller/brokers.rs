@@ -7,12 +7,14 @@ use model::{BrokerEpoch, BrokerId, ProducerId, level};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use super::succession::{Records, Restarted};
 use super::{Decision, Rules, placement, succession};
 use crate::change::{
     self, Action, BeginLeaving, Change, FenceBrokers, PRODUCER_ID_BLOCK, PartitionChange, Reason, RegisterBroker,
 };
 use crate::image::{Broker, Endpoint, Image, PeerAddress};
 use crate::request::Heartbeat;
+use crate::request::wire::Since;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BrokerRegistration {
@@ -25,6 +27,9 @@ pub struct BrokerRegistration {
     /// The broker's address for other brokers; `None`: there are no other brokers.
     pub peer: Option<PeerAddress>,
     pub shards: u32,
+    /// Whether the data directory is a copy, which may lack records that the broker has acknowledged.
+    #[serde(with = "Since::<7>")]
+    pub is_copy: bool,
 }
 
 /// Why a broker is not registered.
@@ -43,17 +48,21 @@ pub enum RegisterBrokerError {
 /// * If it was the only in-sync replica and no other replica takes over, it stays in sync.
 /// * If it was eligible to lead, it stays eligible, because it has acknowledged only what it had flushed.
 ///
-/// With another data directory the broker has lost its records, and is neither in sync nor eligible. The only broker of
+/// With another data directory the broker has lost its records, and is neither in sync nor eligible. The same holds for
+/// a copy wherever another replica may lead, unless the metadata was restored or recovered with it. The only broker of
 /// a cluster is not fenced, and a restart does not change its partitions.
 pub fn register_broker(
     image: &Image,
     registration: &BrokerRegistration,
     rules: &Rules,
 ) -> Decision<Result<(), RegisterBrokerError>> {
-    let BrokerRegistration { broker: id, directory_id, endpoints, rack, peer, shards } = registration.clone();
+    let BrokerRegistration { broker: id, directory_id, endpoints, rack, peer, shards, is_copy } = registration.clone();
     let is_alone = image.voters().len() <= 1 && image.brokers().keys().all(|known| *known == id);
-    let has_lost = image.brokers().get(&id).is_some_and(|earlier| earlier.directory_id != directory_id)
-        && !rules.injected.trust_new_directory;
+    let records = match image.brokers().get(&id) {
+        Some(earlier) if earlier.directory_id != directory_id && !rules.injected.trust_new_directory => Records::Lost,
+        Some(earlier) if is_copy && !image.has_gone_back_since(earlier.epoch) => Records::InDoubt,
+        Some(_) | None => Records::Kept,
+    };
     let record = RegisterBroker::of(&Broker {
         id,
         epoch: BrokerEpoch(0),
@@ -70,8 +79,7 @@ pub fn register_broker(
         return Decision::nothing(Err(RegisterBrokerError::Invalid(error.to_string())));
     }
     let lives = |other| if other == id { is_alone } else { image.lives(other) };
-    let partitions =
-        succession::recompute_all(image, rules, lives, Some(succession::Restarted { broker: id, has_lost }));
+    let partitions = succession::recompute_all(image, rules, lives, Some(Restarted { broker: id, records }));
     let created_level = if image.brokers().is_empty() { level::NEWEST } else { 0 };
     let register = |partitions| Action::RegisterBroker(RegisterBroker { partitions, created_level, ..record });
     Decision { outcome: Ok(()), changes: succession::commands(partitions, register) }

@@ -82,15 +82,29 @@ impl Policy {
 #[derive(Clone, Copy)]
 pub(super) struct Restarted {
     pub(super) broker: BrokerId,
-    /// Whether the broker came back with another data directory, and so without its records.
-    pub(super) has_lost: bool,
+    pub(super) records: Records,
+}
+
+/// What has become of the records that a broker had acknowledged before its restart.
+#[derive(Clone, Copy)]
+pub(super) enum Records {
+    Kept,
+    /// The data directory is a copy of unknown age.
+    InDoubt,
+    /// The data directory is another one.
+    Lost,
 }
 
 impl Restarted {
     /// The partition after the broker's restart: the broker's log is no longer offline. If the broker has lost its
-    /// records, it is neither in sync nor eligible.
+    /// records, it is neither in sync nor eligible. If it may have, it keeps its place only as the last one.
     fn apply_to(self, partition: &Partition) -> Cow<'_, Partition> {
-        let Restarted { broker, has_lost } = self;
+        let Restarted { broker, records } = self;
+        let has_lost = match records {
+            Records::Kept => false,
+            Records::InDoubt => partition.isr.iter().chain(&partition.elr).any(|other| *other != broker),
+            Records::Lost => true,
+        };
         let mut current = Cow::Borrowed(partition);
         if partition.offline.contains(&broker) {
             current.to_mut().offline.retain(|id| *id != broker);

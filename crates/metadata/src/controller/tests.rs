@@ -28,6 +28,7 @@ pub(crate) fn registration(broker: i32, directory: u64) -> BrokerRegistration {
         rack: None,
         peer: Some(PeerAddress { host: "localhost".into(), port: 9192 }),
         shards: 1,
+        is_copy: false,
     }
 }
 

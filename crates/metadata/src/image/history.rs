@@ -9,7 +9,7 @@
 
 use std::sync::Arc;
 
-use model::level;
+use model::{BrokerEpoch, level};
 
 use super::Image;
 use super::recover::INDEX_STEP;
@@ -27,7 +27,10 @@ pub struct History {
     terms: Vec<Term>,
     /// Random, if the whole cluster was restored since the last recovery.
     #[prost(fixed64, optional, tag = "3")]
-    pub(super) restore_id: Option<u64>,
+    restore_id: Option<u64>,
+    /// The index of the last recovery, or restore of the whole cluster.
+    #[prost(uint64, tag = "4")]
+    resumed_at: u64,
 }
 
 /// The changes of one controller.
@@ -105,9 +108,20 @@ impl Image {
     pub fn with_history_id(mut self, id: u64) -> Image {
         if self.level() >= level::HISTORIES {
             let history = Arc::make_mut(&mut self.history);
-            (history.id, history.restore_id) = (id, None);
+            (history.id, history.restore_id, history.resumed_at) = (id, None, self.version);
         }
         self
+    }
+
+    /// Whether the metadata may have been recovered or restored after a broker's registration. Below
+    /// [`level::HISTORIES`] that leaves no trace.
+    pub(crate) fn has_gone_back_since(&self, registration: BrokerEpoch) -> bool {
+        self.level() < level::HISTORIES || registration.0.unsigned_abs() < self.history.resumed_at
+    }
+
+    pub(super) fn begin_lineage(&mut self, restore_id: u64) {
+        let history = Arc::make_mut(&mut self.history);
+        (history.restore_id, history.resumed_at) = (Some(restore_id), self.version);
     }
 
     pub(super) fn begin_term(&mut self, id: u64) {

@@ -78,7 +78,7 @@ impl Image {
     /// Skips the leader epochs and producer ids that the cluster may have used after its backup was made. The jump
     /// depends on the random `id`, because the same backup may be restored again.
     pub(super) fn go_on_from_backup(&mut self, id: u64, delta: &mut Delta) -> Result<(), String> {
-        Arc::make_mut(&mut self.history).restore_id = Some(id);
+        self.begin_lineage(id);
         self.next_producer_id = self.next_producer_id.saturating_add(PRODUCER_ID_STEP);
         let jump = LEADER_EPOCH_STEP + i32::from(id as u16);
         let topic_ids = Vec::from_iter(self.topics().map(|topic| topic.id));

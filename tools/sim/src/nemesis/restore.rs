@@ -84,7 +84,7 @@ impl Nemesis {
             restore.next_ns += RETRY_NS;
             return None;
         }
-        let copy = self.restore.take()?.copy?;
+        let mut copy = self.restore.take()?.copy?;
         match world.chance(2) {
             true => self.crash_all(world, Crash::Kill),
             false => self.crash(world, victim, Crash::Kill),
@@ -99,6 +99,13 @@ impl Nemesis {
             world.replace_disk(victim, &BTreeMap::new());
         } else if loss == Loss::SinceCopy {
             world.log("nemesis", format_args!("restores the data directories of {name} from the copy"));
+            if world.chance(2) {
+                world.log(
+                    "nemesis",
+                    format_args!("lets the copy pass for the original, as an image of the device does"),
+                );
+                copy.retain(|path, _| !path.to_string_lossy().contains("/original-"));
+            }
             world.replace_disk(victim, &copy);
         }
         Some(victim)

@@ -56,3 +56,75 @@ fn a_copy_from_when_its_broker_was_the_only_voter_waits_for_the_later_voters() {
     cluster.until_ready(&[1, 2, 3]);
     assert_eq!(cluster.image_of(1).expect("it is ready").topics().count(), 1);
 }
+
+#[test]
+fn a_copy_from_when_its_broker_was_the_only_member_follows_those_that_have_joined_since() {
+    let mut cluster = Cluster::down(1, &[1, 1, 1], SimNetOptions::default(), |broker| broker.latecomers = 2);
+    cluster.start(1);
+    cluster.until_ready(&[1]);
+    cluster.pass(SECOND);
+    let copy = cluster.copy(1);
+    [2, 3].into_iter().for_each(|broker| cluster.start(broker));
+    cluster.until("all brokers vote", |it| it.image().voters().len() == 3);
+    cluster.create_topic(1, &[1, 2, 3], &[]);
+    cluster.produce_batch(1, 0, 1);
+    cluster.crash(1, Crash::Kill);
+    cluster.pass(10 * SECOND);
+    cluster.restore(1, &copy);
+    cluster.start(1);
+    cluster.until_ready(&[1]);
+    assert_eq!(cluster.image_of(1).expect("it is ready").topics().count(), 1);
+    cluster.until_equal(0);
+}
+
+#[test]
+fn the_copy_of_an_only_member_goes_on_alone_if_no_broker_dials_it() {
+    let mut cluster = Cluster::down(1, &[1, 1, 1], SimNetOptions::default(), |broker| broker.latecomers = 2);
+    cluster.start(1);
+    cluster.until_ready(&[1]);
+    cluster.pass(SECOND);
+    let copy = cluster.copy(1);
+    cluster.crash(1, Crash::Kill);
+    cluster.restore(1, &copy);
+    cluster.start(1);
+    cluster.until_ready(&[1]);
+}
+
+/// Together, the copy and broker 3 would be enough to commit other records at the same offsets.
+#[test]
+fn a_partition_waits_for_its_intact_replica_rather_than_elect_a_copy() {
+    let mut cluster = Cluster::ready(1, &[1; 5]);
+    cluster.create_topic(1, &[1, 2, 3], &[("min.insync.replicas", "2")]);
+    assert_eq!(cluster.produce(1, 0, b"before", ALL), Ok(0));
+    let copy = cluster.copy(1);
+    cluster.crash(3, Crash::Kill);
+    assert_eq!(cluster.produce(1, 0, b"after", ALL), Ok(1));
+    cluster.crash(2, Crash::Kill);
+    cluster.until("broker 1 is the last", |it| it.isr(0) == [1]);
+    cluster.crash(1, Crash::Kill);
+    cluster.restore(1, &copy);
+    [1, 3].into_iter().for_each(|broker| cluster.start(broker));
+    cluster.until_ready(&[1, 3]);
+    cluster.pass(15 * SECOND);
+    assert_eq!(cluster.leader(0), None);
+    cluster.start(2);
+    cluster.until_equal(0);
+    cluster.elect(0, 1);
+    assert_eq!(cluster.read(1, 0).expect("it leads"), ["before", "after"]);
+}
+
+#[test]
+fn copies_that_were_restored_together_stay_eligible_to_lead() {
+    let mut cluster = Cluster::ready(1, &[1, 1, 1]);
+    cluster.create_topic(1, &[1, 2, 3], &[("min.insync.replicas", "3")]);
+    cluster.produce_batch(1, 0, 1);
+    for broker in cluster.brokers() {
+        cluster.crash(broker, Crash::Power);
+        cluster.restore(broker, &cluster.copy(broker));
+    }
+    cluster.brokers().into_iter().for_each(|broker| cluster.start(broker));
+    cluster.until("the topic is known", |it| it.image_of(1).is_some_and(|image| image.topics().count() == 1));
+    cluster.until("a broker has left the ISR", |it| it.isr(0).len() < 3);
+    let partition = cluster.partition(0);
+    assert_eq!(partition.isr.len() + partition.elr.len(), 3);
+}

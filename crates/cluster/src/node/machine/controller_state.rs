@@ -93,12 +93,13 @@ impl Machine {
         }
     }
 
-    /// Gives this controller's term its id in the history. A lone member has no peer to compare it with.
+    /// Gives this controller's term its id in the history. A lone member has no peer to compare it with, unless it is a
+    /// copy that has forgotten its peers.
     fn name_term(&mut self) {
         let id = self.seed.wrapping_add(self.raw.raft.term);
         if self.proposed.level() >= level::HISTORIES
             && self.proposed.history().latest_term_id() != Some(id)
-            && self.proposed.members().nth(1).is_some()
+            && (self.proposed.members().nth(1).is_some() || self.standings.is_copy)
         {
             // If raft does not accept the proposal now, it is repeated before the next one.
             let restored = self.is_among_copies().then_some(Action::MarkRestored(id));

@@ -6,7 +6,8 @@
 //! * A copy may have forgotten votes and entries. It takes part in an election only while it hears enough intact voters
 //!   that every majority has one of them, or else all voters. It then treats their logs and terms as its own.
 //! * The voters may have changed since the copy was made. So it also waits for all voters of a member that has other,
-//!   newer ones. The copy of an only voter waits for all members, because no other voter could tell it.
+//!   newer ones. The copy of an only voter waits for all members, because no other voter could tell it. It also
+//!   waits a few seconds for members that have joined since: those dial it.
 //! * Until it has heard those, a copy answers only a leader that keeps its majority without it: the copy may have
 //!   forgotten that the leader was deposed.
 //! * A node also counts as a copy if a member knows that it has served under a registration which its log lacks.
@@ -161,7 +162,13 @@ impl Machine {
     /// An only voter is elected without a message that [`Self::admits`] could hold back.
     pub(super) fn must_not_campaign(&self) -> bool {
         let may_campaign = self.raw.raft.state != StateRole::Leader && self.image.is_only_voter(self.me.raft_id);
-        self.standings.is_copy && may_campaign && !self.may_elect(self.last_entry())
+        let has_listened = self.standings.leaderless_ticks >= LEADERLESS_TICKS_MIN;
+        self.standings.is_copy && may_campaign && !(has_listened && self.may_elect(self.last_entry()))
+    }
+
+    /// Whether this node is the only member, and cannot have forgotten others.
+    pub(in crate::node) fn is_surely_alone(&self) -> bool {
+        self.is_alone() && !self.standings.is_copy
     }
 
     /// The observers that have applied an entry which every connected voter lacks. They block all elections.

@@ -91,6 +91,7 @@ impl Group {
     fn start(&mut self, member: usize) {
         let options = NodeOptions {
             initial_voters: Some(voters()),
+            has_peer_listener: true,
             snapshot_entries: self.snapshot_entries,
             ..NodeOptions::standalone(identity(member), Rules { session: self.session, ..rules() })
         };

@@ -159,6 +159,7 @@ pub(super) fn registration(broker: i32) -> Request {
         rack: None,
         peer: None,
         shards: 1,
+        is_copy: false,
     };
     RegisterBroker { registration }.into()
 }
