@@ -255,7 +255,7 @@ impl Assigner {
         };
         let offsets = *replica.role.offsets();
         let leader = Leader::new(leadership, offsets, &assignment, config.min_insync_replicas, self.cx.rt.now());
-        replica.role = Role::Leader(Leading::new(leader));
+        replica.role = Role::Leader(Leading::new(leader, self.cx.rt.now()));
         self.replicas.on_open(id);
         replica.update_metrics();
         let serves = replica.role.serves();

@@ -7,6 +7,7 @@
 //! *Why* flushed offsets: an acknowledged record is on the disk of every in-sync replica, so a power cut of all brokers
 //! at once loses nothing. Kafka also counts records that are only in the page cache.
 
+mod deletions;
 mod status;
 
 pub use status::{Progress, ReplicaStatus};
@@ -20,7 +21,7 @@ use smallvec::SmallVec;
 use crate::append_marks::AppendMarks;
 use crate::limits;
 use crate::log_end_marks::LogEndMarks;
-use crate::offsets::{FlushedEndOffset, HighWatermark, ReplicaOffsets};
+use crate::offsets::{FlushedEndOffset, HighWatermark, LogStartOffset, ReplicaOffsets};
 use crate::pace::{Pace, Sample};
 use crate::replica::{LagLimits, Mode, Replica, ReplicationSession, View};
 
@@ -64,6 +65,8 @@ pub(crate) struct Isr {
     /// Does a reassignment wait only for its target to be in sync? Then no replica of the target is left out as slow.
     is_move_ending: bool,
     min_insync_replicas: usize,
+    /// A client may have been told that the records below this offset are deleted.
+    deleted_end: i64,
     lag_limits: LagLimits,
     marks: LogEndMarks,
     appended: AppendMarks,
@@ -81,6 +84,7 @@ impl Isr {
     pub(crate) fn new(
         me: BrokerId,
         assignment: &Assignment,
+        log_start: LogStartOffset,
         min: usize,
         lag_limits: LagLimits,
         injected: InjectedFaults,
@@ -95,6 +99,7 @@ impl Isr {
             local_max: usize::MAX,
             is_move_ending: false,
             min_insync_replicas: min,
+            deleted_end: log_start.0,
             lag_limits,
             marks: LogEndMarks::covering(lag_limits.time),
             appended: AppendMarks::default(),
@@ -331,9 +336,10 @@ impl Isr {
     }
 
     /// The ISR to propose now; `None` if it would not change anything or a proposal must wait. It leaves out members
-    /// that lag, and adds replicas that have flushed up to the high watermark and to the start of this leadership. The
-    /// returned ISR is recorded as the in-flight proposal. It also names asynchronous replicas that have caught up:
-    /// the controller then ends their [`Mode::Copying`], and keeps them out of the ISR.
+    /// that lag, and adds replicas that have flushed up to the high watermark and to the start of this leadership, and
+    /// have applied all confirmed deletions. The returned ISR is recorded as the in-flight proposal. It also names
+    /// asynchronous replicas that have caught up: the controller then ends their [`Mode::Copying`], and keeps them out
+    /// of the ISR.
     pub(crate) fn propose(
         &mut self,
         offsets: &ReplicaOffsets,
@@ -345,7 +351,9 @@ impl Isr {
         }
         let must_have = if self.injected.expand_early { 0 } else { offsets.high_watermark().0.max(epoch_start_offset) };
         let has_enough = |replica: &Replica| match replica.mode {
-            Mode::Local | Mode::Distant => replica.flushed_end.is_some_and(|end| end >= must_have),
+            Mode::Local | Mode::Distant => {
+                replica.flushed_end >= Some(must_have) && replica.log_start >= self.deleted_end
+            }
             // It gets only committed records, and on a long link never has the newest of them.
             Mode::Copying => replica.flushed_end.is_some_and(|end| {
                 let is_recent = |since| now.since(since) <= limits::COPIED_LAG_MAX;

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use model::epochs::EpochCache;
 use model::injected::InjectedFaults;
-use model::replication::{ReplicaAck, SessionAnswer, SessionRequest};
+use model::replication::{ReplicaAck, ReplicaLogStart, SessionAnswer, SessionRequest};
 use model::{
     BrokerEpoch, BrokerId, IsrAnswer, IsrProposal, LeaderEpoch, LostReplica, Monotonic, PartitionEpoch, PartitionId,
     StepDown,
@@ -89,11 +89,12 @@ impl Leader {
             let times = (fenced_wait, leadership.lag_limits.time);
             Box::new(Probation::new(leadership.leader_epoch, epoch_start_offset, times, now))
         });
+        let Leadership { broker, lag_limits, injected, .. } = leadership;
         let mut leader = Leader {
             leadership,
             epoch_start_offset,
             offsets,
-            isr: Isr::new(leadership.broker, assignment, min_insync, leadership.lag_limits, leadership.injected, now),
+            isr: Isr::new(broker, assignment, offsets.log_start(), min_insync, lag_limits, injected, now),
             probation,
             flushed_waiters: ProduceWaiters::default(),
             replicated_waiters: ProduceWaiters::default(),
@@ -251,6 +252,25 @@ impl Leader {
             self.reevaluate(now, fx);
         }
         Ok(())
+    }
+
+    /// A follower says where its log durably starts. A report of another leader epoch or session changes nothing.
+    pub fn on_replica_log_start(
+        &mut self,
+        (broker, broker_epoch): (BrokerId, BrokerEpoch),
+        start: &ReplicaLogStart,
+        now: Monotonic,
+        fx: &mut Effects,
+    ) {
+        let session = ReplicationSession { broker_epoch, number: start.session };
+        if start.leader_epoch == self.leader_epoch() && self.isr.on_log_start(broker, session, start.log_start_offset) {
+            self.reevaluate(now, fx);
+        }
+    }
+
+    /// Whether a client may be told that the records below `offset`, which the leader has durably deleted, are gone.
+    pub fn confirm_deletion(&mut self, offset: i64) -> bool {
+        self.isr.confirm_deletion(offset)
     }
 
     /// The metadata has changed within the same leader epoch: which replicas are in sync, which brokers are alive.

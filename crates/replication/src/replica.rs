@@ -1,8 +1,8 @@
 //! Another broker's replica, as its leader sees it: its session, how far it has flushed, and whether it is caught up.
 //!
 //! *Which core*: the leader's shard.
-//! *Invariants*: `flushed_end` comes from an ack of the newest session, never of an earlier one: between two sessions
-//! the replica may have truncated its log. `is_caught_up` is as of the last `look`.
+//! *Invariants*: `flushed_end` and `log_start` come from the newest session, never from an earlier one: between two
+//! sessions the replica may have truncated its log, or have been restored. `is_caught_up` is as of the last `look`.
 //! *Not here*: which replicas are in sync (`isr`).
 
 use std::fmt;
@@ -106,6 +106,8 @@ pub(super) struct Replica {
     pub(super) is_removing: bool,
     pub(super) mode: Mode,
     pub(super) flushed_end: Option<i64>,
+    /// The replica has durably deleted the records below this offset.
+    pub(super) log_start: i64,
     pub(super) is_caught_up: bool,
     session: Option<ReplicationSession>,
     is_open: bool,
@@ -148,6 +150,7 @@ impl Replica {
             is_removing: false,
             mode: Mode::Local,
             flushed_end: None,
+            log_start: 0,
             is_caught_up: false,
             session: None,
             is_open: false,
@@ -192,7 +195,7 @@ impl Replica {
                 self.pace = Pace::default();
             }
             (self.session, self.is_open, self.flushed_end) = (Some(session), logs_agree, None);
-            (self.closed_at, self.is_told_lost) = (None, false);
+            (self.closed_at, self.is_told_lost, self.log_start) = (None, false, 0);
         }
         !is_stale
     }

@@ -8,7 +8,6 @@ use replication::offsets::LogStartOffset;
 
 use super::Leaders;
 use crate::message::{DeleteRecordsError, DeleteRecordsPart, FetchError};
-use crate::shard::replicas::Role;
 
 /// How often a deletion that waits for replicas checks which of them are in sync.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -47,10 +46,8 @@ impl Leaders {
         answer_by: Monotonic,
     ) -> Result<(), DeleteRecordsError> {
         loop {
-            let is_done = match &self.replicas.led(id, None)?.role {
-                Role::Leader(leading) => leading.is_deleted_everywhere(offset),
-                Role::Follower(_) => return Err(FetchError::NotLeader.into()),
-            };
+            drop(self.replicas.led(id, None)?);
+            let is_done = self.replicas.table_mut().leading(id).is_some_and(|it| it.leader.confirm_deletion(offset));
             let now = self.cx.rt.now();
             if is_done {
                 return Ok(());

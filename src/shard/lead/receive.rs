@@ -6,6 +6,7 @@
 use std::rc::Rc;
 
 use cluster::peer::replica::{BadEntry, Entries, Entry, Message};
+use cluster::peer::supported::TELLS_LOG_START;
 use model::PartitionId;
 use model::replication::{ReplicaAck, ReplicaLogStart, SessionAnswer, SessionRequest, TombstoneOffsets};
 use net::peer_frame::{PeerFrameError, PeerFrameReader};
@@ -66,7 +67,7 @@ impl Leaders {
         let Entry { partition: id, message } = entry;
         match message {
             Message::Open(request) => self.on_open(table, stream, id, &request, effects),
-            Message::Deleted(start) => self.on_deleted(table, stream, id, &start),
+            Message::Deleted(start) => self.on_deleted(table, stream, id, &start, effects),
             Message::Full(remedy) => {
                 let replica = table.get_mut(id);
                 replica
@@ -148,7 +149,13 @@ impl Leaders {
         let request = &leading.vet_session(log, (stream.broker, stream.broker_epoch), *request);
         match leading.begin_offset(log, request) {
             BeginOffset::Known(begin_offset) => {
-                answer_session_request(leading, log, stream, id, request, begin_offset, effects)
+                answer_session_request(leading, log, stream, id, request, begin_offset, effects);
+                if stream.version < TELLS_LOG_START {
+                    // This follower will never report a deletion, so nothing may wait for that.
+                    let SessionRequest { leader_epoch, session, .. } = *request;
+                    let start = ReplicaLogStart { leader_epoch, session, log_start_offset: i64::MAX };
+                    self.on_deleted(table, stream, id, &start, effects);
+                }
             }
             BeginOffset::OnDisk { offset } => {
                 if leading.begin_search(offset) {
@@ -192,13 +199,17 @@ impl Leaders {
     }
 
     /// A follower's log start offset has risen.
-    fn on_deleted(&self, table: &mut Table, stream: &StreamToFollower, id: PartitionId, start: &ReplicaLogStart) {
-        let ReplicaLogStart { leader_epoch, session, log_start_offset } = *start;
-        if let Some(leading) = table.leading(id)
-            && leading.leader.leader_epoch() == leader_epoch
-            && stream.is_open(id, session)
-        {
-            leading.on_log_start(stream.broker, log_start_offset);
+    fn on_deleted(
+        &self,
+        table: &mut Table,
+        stream: &StreamToFollower,
+        id: PartitionId,
+        start: &ReplicaLogStart,
+        effects: &mut Effects,
+    ) {
+        if let Some(leading) = table.leading(id) {
+            leading.leader.on_replica_log_start((stream.broker, stream.broker_epoch), start, self.cx.rt.now(), effects);
+            leading.on_moved(id);
             self.log_starts_moved.beat();
         }
     }

@@ -41,7 +41,7 @@ impl Reads {
         let (image, now, id) = (self.cx.view.borrow_image(), self.cx.rt.now(), part.partition);
         let (status, offsets) = (leading.leader.replica_status(), leading.leader.offsets());
         let own = distance(&image, rack, self.cx.me);
-        let has_offset = |broker| (leading.log_start_of(broker)..=offsets.high_watermark().0).contains(&part.offset);
+        let has_offset = |broker| (status.log_start(broker)..=offsets.high_watermark().0).contains(&part.offset);
         let willing = leading.streams.iter().filter(|stream| stream.takes_readers(id, now)).map(|stream| stream.broker);
         let current =
             willing.filter(|broker| status.is_current(*broker, offsets.log_end().0, now) && has_offset(*broker));

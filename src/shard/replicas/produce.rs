@@ -30,7 +30,7 @@ use early::Early;
 use enlisting::Enlisting;
 pub(crate) use enlisting::Newcomer;
 pub(crate) use own::Awaited;
-use skipped::Skipped;
+use skipped::{FORMER_LEADER_WAIT, Skipped};
 
 /// Number of low bits of a ticket that hold the index of a part within its [`ShardProduce`]. The other bits hold the
 /// call's key.
@@ -202,10 +202,13 @@ impl Replicas {
         let (AppendOptions { now, now_ms, .. }, skipped) = (options, &mut self.produces.borrow_mut().skipped);
         let of_append = |time_ms: i64| part.header.is_log_append_time().then_some(time_ms);
         let verdict = replica.log.producers().check(&part.header);
-        if let Ok(ProducerVerdict::First) | Err(SequenceError::OutOfOrderSequence { .. }) = verdict
-            && let Some(error) = skipped.error_of_skipped(part.partition, &part.header, now)
-        {
-            return Err(error);
+        if let Ok(ProducerVerdict::First) | Err(SequenceError::OutOfOrderSequence { .. }) = verdict {
+            let is_new = matches!(&replica.role, Role::Leader(it) if it.has_taken_over_within(FORMER_LEADER_WAIT, now));
+            let refusal = match skipped.error_of_skipped(part.partition, &part.header, now) {
+                None if is_new => skipped.refuse_once(part.partition, &part.header, now),
+                refusal => refusal,
+            };
+            refusal.map_or(Ok(()), Err)?;
         }
         // Each transaction of version 2 begins at 0, so an earlier batch is still on its way.
         let is_v2 = part.transaction.as_ref().is_some_and(|transaction| transaction.is_v2);

@@ -9,7 +9,6 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::peer::supported::TELLS_LOG_START;
 use metrics::PartitionMetrics;
 use model::injected::InjectedFaults;
 use model::replication::SessionRequest;
@@ -60,6 +59,7 @@ pub(crate) enum Role {
 /// A leader, and the streams to its followers.
 pub(crate) struct Leading {
     pub(crate) leader: Leader,
+    since: Monotonic,
     /// Streams on which a follower has a session with this leader.
     pub(crate) streams: SmallVec<[Rc<StreamToFollower>; 2]>,
     /// The high watermark and log start that the streams were last told.
@@ -70,8 +70,6 @@ pub(crate) struct Leading {
     pub(super) markers: Markers,
     /// Until then, the disk of an in-sync follower counts as at its limit.
     pub(super) follower_full_until: Monotonic,
-    /// The log start offsets that followers have reported.
-    log_starts: SmallVec<[(BrokerId, i64); 2]>,
     /// The first offsets that followers need, each paired with the base offset of the batch that contains it (`None`
     /// while the search is running).
     begins: SmallVec<[(i64, Option<i64>); 1]>,
@@ -245,19 +243,23 @@ impl Leading {
         self.streams.iter().filter(move |stream| status.is_asynchronous(stream.broker) == asynchronous)
     }
 
-    pub(crate) fn new(leader: Leader) -> Leading {
+    /// Whether the partition may have had another leader within the last `time`.
+    pub(super) fn has_taken_over_within(&self, time: Duration, now: Monotonic) -> bool {
+        self.leader.leader_epoch() > LeaderEpoch(0) && now.since(self.since) < time
+    }
+
+    pub(crate) fn new(leader: Leader, now: Monotonic) -> Leading {
         let sent = (leader.offsets().high_watermark(), leader.offsets().log_start());
-        let (streams, log_starts, begins) = (SmallVec::new(), SmallVec::new(), SmallVec::new());
         Leading {
             leader,
-            streams,
+            since: now,
+            streams: SmallVec::new(),
             sent,
             logged_proposal: None,
             tombstones: LeaderTombstones::default(),
             markers: Markers::default(),
             follower_full_until: Monotonic(0),
-            log_starts,
-            begins,
+            begins: SmallVec::new(),
         }
     }
 
@@ -273,7 +275,6 @@ impl Leading {
         let status = self.leader.replica_status();
         self.streams.iter().filter(|stream| !status.knows(stream.broker)).for_each(|stream| stream.close(id));
         self.streams.retain(|stream| status.knows(stream.broker));
-        self.log_starts.retain(|(broker, _)| status.knows(*broker));
         self.tombstones.begun_empty.retain(|(broker, _)| status.knows(*broker));
         // A follower may have become synchronous.
         self.on_grown(id);
@@ -307,30 +308,6 @@ impl Leading {
     pub(crate) fn end_search(&mut self, offset: i64, begin: Option<i64>) {
         self.begins.retain(|(wanted, _)| *wanted != offset);
         self.begins.extend(begin.map(|begin| (offset, Some(begin))));
-    }
-
-    /// A follower has deleted the records below `offset`.
-    pub(crate) fn on_log_start(&mut self, broker: BrokerId, offset: i64) {
-        self.log_starts.retain(|(other, _)| *other != broker);
-        self.log_starts.push((broker, offset));
-    }
-    /// The log start offset that a follower has last reported.
-    pub(crate) fn log_start_of(&self, broker: BrokerId) -> i64 {
-        self.log_starts.iter().find(|(other, _)| *other == broker).map_or(0, |(_, start)| *start)
-    }
-    /// Have all in-sync replicas deleted the records below `offset`? Replicas with an older version do not report this,
-    /// and count as if they had. While too few replicas are in sync, returns false: a replica that has left may still
-    /// be elected, and would bring the records back.
-    pub(crate) fn is_deleted_everywhere(&self, offset: i64) -> bool {
-        let has_deleted = |broker: BrokerId| {
-            let stream = self.streams.iter().find(|stream| stream.broker == broker);
-            let says = stream.is_none_or(|stream| stream.version >= TELLS_LOG_START);
-            !says || self.log_starts.iter().any(|(other, start)| *other == broker && *start >= offset)
-        };
-        let status = self.leader.replica_status();
-        let mut others = status.possible_isr().filter(|broker| *broker != self.leader.broker());
-        // Followers do not report a log start of 0.
-        offset == 0 || !status.is_under_min() && others.all(has_deleted)
     }
 
     /// The log has grown: synchronous followers are sent the new batches at once, in parallel with the local flush.

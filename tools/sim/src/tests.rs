@@ -4,5 +4,6 @@ mod bootstrap;
 mod deletion;
 mod failures;
 mod operator;
+mod producers;
 mod repair;
 mod replication;

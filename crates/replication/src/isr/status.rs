@@ -91,12 +91,6 @@ impl ReplicaStatus<'_> {
         std::iter::once(self.0.me.broker).chain(others)
     }
 
-    /// The committed ISR, and the replicas whose proposed addition may have been committed by now.
-    pub fn possible_isr(&self) -> impl Iterator<Item = BrokerId> {
-        let others = self.0.others.iter().filter(|replica| replica.is_member || replica.may_be_member);
-        std::iter::once(self.0.me.broker).chain(others.map(|replica| replica.broker))
-    }
-
     /// Why a replica is not caught up; `None`: it is.
     pub fn lag(&self, broker: BrokerId, offsets: &ReplicaOffsets, now: Monotonic) -> Option<Lag> {
         let replica = self.other(broker)?;
@@ -107,6 +101,11 @@ impl ReplicaStatus<'_> {
     /// Flushed end offset of another broker's replica.
     pub fn flushed_end(&self, broker: BrokerId) -> Option<i64> {
         self.other(broker)?.flushed_end
+    }
+
+    /// The log start offset that another broker's replica has reported in its session, or 0.
+    pub fn log_start(&self, broker: BrokerId) -> i64 {
+        self.other(broker).map_or(0, |replica| replica.log_start)
     }
 
     /// A sample of the append times of records that end in `(flushed_end, up_to]`, without duplicates.

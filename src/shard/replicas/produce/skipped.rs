@@ -8,6 +8,10 @@
 //! brokers have already written. And if the log knows nothing of the producer yet, the second batch would be appended
 //! before the first. So the second gets the same error as the first, and the producer sends both again in order.
 //!
+//! After a change of the leader, the first request may also be still with the former leader, while librdkafka sends the
+//! second to the new one. So a new leader refuses a batch once if it has not seen the one before. Clients retry only when
+//! their earlier requests have ended: if the gap is still there then, it is real.
+//!
 //! *Invariants*: a batch with the sequence number that the log expects next is never refused here. Refusals are
 //! forgotten after some seconds, so that a producer that has really lost a batch gets the error for a gap.
 
@@ -23,6 +27,8 @@ use crate::message::ProduceError;
 
 /// How long a refusal is remembered: long enough for the batches sent after the refused one to arrive.
 const REMEMBERED: Duration = Duration::from_secs(10);
+/// How long a request to a former leader may stay unanswered: librdkafka's `socket.timeout.ms`.
+pub(super) const FORMER_LEADER_WAIT: Duration = Duration::from_secs(60);
 /// Minimum interval between purges of expired refusals. A purge runs only when a new refusal is recorded.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum number of refusals that are remembered: about 700 KiB.
@@ -78,6 +84,16 @@ impl Skipped {
         self.refused.insert((id, batch.producer_id.0), refused);
     }
 
+    /// Refuses a batch whose predecessor may be with a former leader, unless its producer is already retrying.
+    pub(super) fn refuse_once(&mut self, id: PartitionId, batch: &BatchHeader, now: Monotonic) -> Option<ProduceError> {
+        if batch.base_sequence == 0 || self.recent(id, batch, now).is_some() {
+            return None;
+        }
+        self.on_refused(id, batch, ProduceError::NotLeader, now);
+        // Without room to remember the refusal, every retry would be refused too.
+        self.recent(id, batch, now).map(|refused| refused.error)
+    }
+
     /// A batch was appended, so the refused ones before it have been sent again.
     pub(super) fn on_appended(&mut self, id: PartitionId, batch: &BatchHeader) {
         if !self.refused.is_empty() {
@@ -92,9 +108,11 @@ impl Skipped {
         batch: &BatchHeader,
         now: Monotonic,
     ) -> Option<ProduceError> {
-        let refused = self.refused.get(&(id, batch.producer_id.0))?;
-        let is_later =
-            refused.epoch == batch.producer_epoch && sequence_distance(refused.base_sequence, batch.base_sequence) > 0;
-        (is_later && now < refused.until).then_some(refused.error)
+        let refused = self.recent(id, batch, now)?;
+        (sequence_distance(refused.base_sequence, batch.base_sequence) > 0).then_some(refused.error)
+    }
+
+    fn recent(&self, id: PartitionId, batch: &BatchHeader, now: Monotonic) -> Option<&Refused> {
+        self.refused.get(&(id, batch.producer_id.0)).filter(|it| it.epoch == batch.producer_epoch && now < it.until)
     }
 }

@@ -71,6 +71,17 @@ impl Cluster {
     pub(crate) fn begin_produce(&self, broker: i32, partition: i32, values: &[&[u8]], acks: i16) -> Pending<Outcome> {
         let empty = BatchBuilder::new(self.console.rt.wall_ms());
         let batch = values.iter().fold(empty, |batch, value| batch.with(NewRecord::value(value)));
+        self.begin_batch(broker, partition, batch, acks)
+    }
+
+    /// Sends one record of an idempotent producer to partition 0, and waits for the answer.
+    pub(crate) fn produce_in_sequence(&mut self, broker: i32, producer: i64, sequence: i32) -> Outcome {
+        let batch = BatchBuilder::new(self.console.rt.wall_ms()).producer(model::ProducerId(producer), 0, sequence);
+        let pending = self.begin_batch(broker, 0, batch.with(NewRecord::value(b"record")), ALL);
+        self.finish(pending)
+    }
+
+    fn begin_batch(&self, broker: i32, partition: i32, batch: BatchBuilder, acks: i16) -> Pending<Outcome> {
         let request = requests::produce(TOPIC, partition, batch.build(), acks).with_timeout_ms(TIMEOUT_MS);
         self.console.begin(async move |console| {
             let answer = requests::produced(console.ask(broker, &request, PRODUCE_VERSION).await?).expect("it has one");

@@ -3,7 +3,7 @@
 use kafka_protocol::ResponseError::RequestTimedOut;
 use kafka_protocol::messages::DeleteTopicsRequest;
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
-use storage::disk::{Fault, FaultOn};
+use storage::disk::{DiskErrorReason, Fault, FaultOn};
 
 use crate::script::{ALL, Cluster};
 use crate::world::{Crash, MS};
@@ -65,6 +65,22 @@ fn a_deletion_is_not_answered_while_too_few_replicas_are_in_sync() {
     cluster.start(2);
     cluster.until("broker 2 is in sync", |it| it.isr(0) == [1, 2]);
     assert_eq!(cluster.delete_records(1, 0, 7), Ok(7));
+}
+
+/// Broker 3 has every record at once, but cannot store its new log start.
+#[test]
+fn a_replica_joins_the_isr_only_with_the_deletions_that_it_has_missed() {
+    let mut cluster = with_twenty_records(6, 3);
+    cluster.crash(3, Crash::Kill);
+    cluster.until("it has left", |it| it.isr(0) == [1, 2]);
+    assert_eq!(cluster.delete_records(1, 0, 7), Ok(7));
+    cluster.disk(3).fail(Fault::every(FaultOn::Write, "checkpoints/").with(DiskErrorReason::NoSpace));
+    cluster.start(3);
+    cluster.until("it follows", |it| it.offsets(3, 0) == Some([7, 20, 20]));
+    cluster.pass(1_000 * MS);
+    assert_eq!(cluster.isr(0), [1, 2]);
+    cluster.disk(3).heal();
+    cluster.until("it is in sync", |it| it.isr(0) == [1, 2, 3]);
 }
 
 /// The follower's log has no records, but has had leader epochs.

@@ -9,6 +9,8 @@
 //! > again 8 acks=-1 3..5                           ticket 8 is a duplicate of records that were appended before
 //! > open 2 end=3 epoch=4 session=1 incarnation=1 leader_epoch=5 [objects]
 //! > ack 2 7 session=1 incarnation=1 leader_epoch=5   options default to the current values; opens a session first
+//! > deleted 2 7 session=1                          broker 2 reports its log start
+//! > confirm 7                                      may a deletion of the records below 7 be answered?
 //! > close 2
 //! > isr 1,2,3 [elr=3]                              new metadata with this committed ISR
 //! > answer Committed | Refused | Superseded | Unknown [partition_epoch=0]     Committed: the metadata arrives first
@@ -23,7 +25,7 @@ use std::time::Duration;
 
 use model::epochs::EpochCache;
 use model::injected::InjectedFaults;
-use model::replication::{ReplicaAck, SessionRequest};
+use model::replication::{ReplicaAck, ReplicaLogStart, SessionRequest};
 use model::{
     BrokerEpoch, BrokerId, IsrAnswer, IsrProposal, LeaderEpoch, Monotonic, PartitionEpoch, PartitionId, TopicId,
 };
@@ -69,6 +71,8 @@ impl super::Stage for Stage {
             }
             "open" => self.open(input, &mut fx),
             "ack" => self.ack(input, &mut fx),
+            "deleted" => self.deleted(input, &mut fx),
+            "confirm" => format!("confirmed: {}\n", self.leader.as_mut().unwrap().confirm_deletion(input.number(0))),
             "isr" => {
                 self.isr = brokers(input.word(0));
                 self.elr = input.text("elr").map_or(Vec::new(), brokers);
@@ -234,6 +238,14 @@ impl Stage {
             Ok(()) => String::new(),
             Err(error) => format!("{error}\n"),
         }
+    }
+
+    fn deleted(&mut self, input: &Input, fx: &mut Effects) -> String {
+        let (broker, leader) = (broker(input.word(0)), self.leader.as_mut().unwrap());
+        let session = input.value("session").map_or(self.sessions[&broker], |session| session as u32);
+        let start = ReplicaLogStart { leader_epoch: leader.leader_epoch(), session, log_start_offset: input.number(1) };
+        leader.on_replica_log_start((broker, BrokerEpoch(1)), &start, ms(self.now), fx);
+        String::new()
     }
 
     fn answer(&mut self, input: &Input, fx: &mut Effects) -> String {

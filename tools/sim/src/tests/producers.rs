@@ -1,0 +1,37 @@
+//! Tests of idempotent producers whose batch reaches a new leader while the one before is still with the former leader.
+
+use kafka_protocol::ResponseError::{NotLeaderOrFollower, OutOfOrderSequenceNumber};
+
+use crate::script::Cluster;
+
+const KNOWN: i64 = 1;
+const UNKNOWN: i64 = 2;
+
+/// Broker 2 has just taken over a log with the sequence number 0 of the producer [`KNOWN`].
+fn with_a_new_leader() -> Cluster {
+    let mut cluster = Cluster::ready(1, &[1, 1, 1]);
+    cluster.create_topic(1, &[1, 2, 3], &[]);
+    assert_eq!(cluster.produce_in_sequence(1, KNOWN, 0), Ok(0));
+    cluster.elect(0, 2);
+    cluster
+}
+
+#[test]
+fn batches_that_overtake_an_earlier_one_are_sent_back_for_a_retry() {
+    let mut cluster = with_a_new_leader();
+    for (producer, first, offset) in [(KNOWN, 1, 1), (UNKNOWN, 0, 4)] {
+        let answers = [1, 2, 0, 1, 2].map(|nth| cluster.produce_in_sequence(2, producer, first + nth));
+        assert_eq!(
+            answers,
+            [Err(NotLeaderOrFollower), Err(NotLeaderOrFollower), Ok(offset), Ok(offset + 1), Ok(offset + 2)]
+        );
+    }
+}
+
+#[test]
+fn a_gap_that_is_still_there_at_the_retry_is_real() {
+    let mut cluster = with_a_new_leader();
+    let mut twice = |producer| [7, 7].map(|sequence| cluster.produce_in_sequence(2, producer, sequence));
+    assert_eq!(twice(KNOWN), [Err(NotLeaderOrFollower), Err(OutOfOrderSequenceNumber)]);
+    assert_eq!(twice(UNKNOWN), [Err(NotLeaderOrFollower), Ok(1)], "the log may have forgotten this producer");
+}
