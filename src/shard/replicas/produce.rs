@@ -30,7 +30,7 @@ use early::Early;
 use enlisting::Enlisting;
 pub(crate) use enlisting::Newcomer;
 pub(crate) use own::Awaited;
-use skipped::{FORMER_LEADER_WAIT, Skipped};
+use skipped::{FORMER_LEADER_WAIT, GAP_WAIT, Skipped};
 
 /// Number of low bits of a ticket that hold the index of a part within its [`ShardProduce`]. The other bits hold the
 /// call's key.
@@ -204,8 +204,10 @@ impl Replicas {
         let verdict = replica.log.producers().check(&part.header);
         if let Ok(ProducerVerdict::First) | Err(SequenceError::OutOfOrderSequence { .. }) = verdict {
             let is_new = matches!(&replica.role, Role::Leader(it) if it.has_taken_over_within(FORMER_LEADER_WAIT, now));
+            // An unknown producer was usually just forgotten, and should not have to wait.
+            let wait = if verdict.is_ok() { Duration::ZERO } else { GAP_WAIT };
             let refusal = match skipped.error_of_skipped(part.partition, &part.header, now) {
-                None if is_new => skipped.refuse_once(part.partition, &part.header, now),
+                None if is_new => skipped.ask_for_retry(part.partition, &part.header, wait, now),
                 refusal => refusal,
             };
             refusal.map_or(Ok(()), Err)?;

@@ -8,9 +8,9 @@
 //! brokers have already written. And if the log knows nothing of the producer yet, the second batch would be appended
 //! before the first. So the second gets the same error as the first, and the producer sends both again in order.
 //!
-//! After a change of the leader, the first request may also be still with the former leader, while librdkafka sends the
-//! second to the new one. So a new leader refuses a batch once if it has not seen the one before. Clients retry only when
-//! their earlier requests have ended: if the gap is still there then, it is real.
+//! The first request may also have gone to a former leader. Java's client does not wait for its answer before it sends
+//! the second to the new leader. librdkafka does, but one of its threads may send the second while another has yet to
+//! queue the first again. So a new leader asks for a retry before it believes a gap, or a first batch in mid-sequence.
 //!
 //! *Invariants*: a batch with the sequence number that the log expects next is never refused here. Refusals are
 //! forgotten after some seconds, so that a producer that has really lost a batch gets the error for a gap.
@@ -27,8 +27,10 @@ use crate::message::ProduceError;
 
 /// How long a refusal is remembered: long enough for the batches sent after the refused one to arrive.
 const REMEMBERED: Duration = Duration::from_secs(10);
-/// How long a request to a former leader may stay unanswered: librdkafka's `socket.timeout.ms`.
+/// How long a request to a former leader may stay unanswered, by the clients' default timeouts.
 pub(super) const FORMER_LEADER_WAIT: Duration = Duration::from_secs(60);
+/// How long a new leader waits for the batch that fills a gap. A client's thread on a busy machine has run by then.
+pub(super) const GAP_WAIT: Duration = Duration::from_secs(2);
 /// Minimum interval between purges of expired refusals. A purge runs only when a new refusal is recorded.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum number of refusals that are remembered: about 700 KiB.
@@ -39,6 +41,8 @@ struct Refused {
     epoch: i16,
     base_sequence: i32,
     error: ProduceError,
+    /// When the producer was first refused.
+    since: Monotonic,
     until: Monotonic,
 }
 
@@ -80,13 +84,20 @@ impl Skipped {
             return;
         }
         let (epoch, base_sequence) = (batch.producer_epoch, batch.base_sequence);
-        let refused = Refused { epoch, base_sequence, error, until: now.after(REMEMBERED) };
+        let since = self.recent(id, batch, now).map_or(now, |earlier| earlier.since);
+        let refused = Refused { epoch, base_sequence, error, since, until: now.after(REMEMBERED) };
         self.refused.insert((id, batch.producer_id.0), refused);
     }
 
-    /// Refuses a batch whose predecessor may be with a former leader, unless its producer is already retrying.
-    pub(super) fn refuse_once(&mut self, id: PartitionId, batch: &BatchHeader, now: Monotonic) -> Option<ProduceError> {
-        if batch.base_sequence == 0 || self.recent(id, batch, now).is_some() {
+    /// Refuses a batch whose predecessor may have gone to a former leader: at least once, and for the time `wait`.
+    pub(super) fn ask_for_retry(
+        &mut self,
+        id: PartitionId,
+        batch: &BatchHeader,
+        wait: Duration,
+        now: Monotonic,
+    ) -> Option<ProduceError> {
+        if batch.base_sequence == 0 || self.recent(id, batch, now).is_some_and(|it| now.since(it.since) >= wait) {
             return None;
         }
         self.on_refused(id, batch, ProduceError::NotLeader, now);

@@ -3,6 +3,7 @@
 use kafka_protocol::ResponseError::{NotLeaderOrFollower, OutOfOrderSequenceNumber};
 
 use crate::script::Cluster;
+use crate::world::SECOND;
 
 const KNOWN: i64 = 1;
 const UNKNOWN: i64 = 2;
@@ -29,9 +30,13 @@ fn batches_that_overtake_an_earlier_one_are_sent_back_for_a_retry() {
 }
 
 #[test]
-fn a_gap_that_is_still_there_at_the_retry_is_real() {
+fn a_gap_that_no_retry_fills_is_real() {
     let mut cluster = with_a_new_leader();
     let mut twice = |producer| [7, 7].map(|sequence| cluster.produce_in_sequence(2, producer, sequence));
-    assert_eq!(twice(KNOWN), [Err(NotLeaderOrFollower), Err(OutOfOrderSequenceNumber)]);
+    assert_eq!(twice(KNOWN), [Err(NotLeaderOrFollower); 2]);
     assert_eq!(twice(UNKNOWN), [Err(NotLeaderOrFollower), Ok(1)], "the log may have forgotten this producer");
+    for error in [NotLeaderOrFollower, OutOfOrderSequenceNumber] {
+        cluster.pass(SECOND);
+        assert_eq!(cluster.produce_in_sequence(2, KNOWN, 7), Err(error));
+    }
 }
