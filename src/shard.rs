@@ -27,6 +27,7 @@ mod lead;
 mod log_dir;
 mod log_dirs;
 mod logs;
+mod outbox;
 pub(crate) mod placement;
 mod reads;
 mod repair;
@@ -124,6 +125,7 @@ impl Shard {
             cx.rt.spawn(scrubber.clone().run(dir.clone()));
             cx.rt.spawn(logs.clone().run_flush_cycles(dir.clone()));
             cx.rt.spawn(logs.clone().close_when_failed(dir.clone()));
+            cx.rt.spawn(followers.clone().send_log_starts(dir.clone()));
         }
         cx.rt.spawn(leaders.clone().keep_time());
         cx.rt.spawn(housekeeping.clone().run(assigner.clone(), coordinators.clone(), transactions.clone()));
@@ -132,7 +134,6 @@ impl Shard {
         cx.rt.spawn(leaders.clone().propose());
         cx.rt.spawn(replicas.clone().report_failures());
         cx.rt.spawn(leaders.clone().send_offsets());
-        cx.rt.spawn(followers.clone().send_log_starts());
         cx.rt.spawn(logs.clone().watch_disks());
         cx.rt.spawn(track_leaderships(replicas.clone(), coordinators.clone(), transactions.clone()));
         cx.rt.spawn(transactions.clone().keep_time());

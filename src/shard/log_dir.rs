@@ -34,6 +34,7 @@ use storage::flush_cycle::Barrier;
 use uuid::Uuid;
 
 use super::context::Context;
+use super::outbox::Outbox;
 use crate::limits;
 use crate::message::DirectoryStart;
 
@@ -60,6 +61,8 @@ pub(crate) struct LogDir {
     pub(super) barrier: Barrier,
     pub(crate) cycles: FlushCycles,
     pub(super) recovery: recovery::Recovery,
+    /// Followers that have deleted records, and whose leaders must be told after the next checkpoint.
+    pub(super) trimmed: Outbox<PartitionId>,
     journal: RefCell<journal::Journalling>,
     journal_budget: Rc<JournalBudget>,
     /// Held while the journal is emptied.
@@ -98,6 +101,7 @@ impl LogDir {
             barrier: barrier.clone().unwrap_or_default(),
             cycles: FlushCycles::new(cx.rt.clone()),
             recovery: recovery::Recovery::new(checkpoints, epochs, changes),
+            trimmed: Outbox::default(),
             journal: RefCell::default(),
             journal_budget,
             emptying: Mutex::default(),

@@ -10,7 +10,6 @@ mod damage;
 mod effects;
 mod failures;
 mod metrics;
-mod outbox;
 mod produce;
 mod readers;
 mod replica;
@@ -35,11 +34,11 @@ use storage::log::ReadCache;
 
 use super::Map;
 use super::context::Context;
+use super::outbox::Outbox;
 use crate::limits::MemoryLeft;
 use crate::message::{FetchError, Subscriber};
 
 pub(super) use damage::Missing;
-pub(super) use outbox::Outbox;
 pub(super) use produce::{Awaited, Newcomer};
 pub(super) use readers::Readers;
 pub(super) use replica::{BeginOffset, Following, Leading, LocalReplica, Read, Refused, Role};
@@ -76,8 +75,6 @@ pub(crate) struct Replicas {
     last_session: Cell<u32>,
     /// ISR changes for the controller.
     pub(super) proposals: Outbox<IsrProposal>,
-    /// Followers that have deleted records, and whose leaders must be told.
-    pub(super) trimmed: Outbox<PartitionId>,
     /// Partitions for the coordinators of transactions to confirm.
     pub(super) newcomers: Outbox<Newcomer>,
     /// Notified when this shard may have begun or stopped leading partitions.
@@ -103,7 +100,6 @@ impl Replicas {
             timer: Notify::default(),
             last_session: Cell::new(0),
             proposals: Outbox::default(),
-            trimmed: Outbox::default(),
             newcomers: Outbox::default(),
             leaderships_changed: Notify::default(),
             cx,

@@ -20,7 +20,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::{Answer, Calls, Question};
-use crate::shard::replicas::Outbox;
+use crate::shard::outbox::Outbox;
 
 /// The protocol version that has added calls.
 const VERSION: u32 = 6;

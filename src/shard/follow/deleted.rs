@@ -3,19 +3,22 @@
 //!
 //! *Invariants*: a leader is told of a deletion only after a checkpoint with the new log start is durable, so that no
 //! restart brings the records back. One checkpoint serves all partitions that have deleted records meanwhile.
+//! *Why* a task for each directory: replicas join the ISR only with these reports, so a full disk must not delay those
+//! of another.
 
 use std::rc::Rc;
 
 use runtime::shortage;
 
 use super::Followers;
+use crate::shard::log_dir::LogDir;
 
 impl Followers {
-    /// Reports new log start offsets to the leaders, for as long as the shard lives.
-    pub(crate) async fn send_log_starts(self: Rc<Self>) {
+    /// Reports the new log start offsets in one directory to the leaders, for as long as the shard lives.
+    pub(crate) async fn send_log_starts(self: Rc<Self>, dir: Rc<LogDir>) {
         loop {
-            self.replicas.trimmed.filled().await;
-            let ids = self.replicas.trimmed.take();
+            dir.trimmed.filled().await;
+            let ids = dir.trimmed.take();
             // A log start may rise again while the checkpoint is written. Only the next checkpoint covers that.
             let starts = Vec::from_iter(ids.iter().filter_map(|id| {
                 let start = self.replicas.table_mut().following(*id)?.follower.log_start()?;

@@ -176,7 +176,7 @@ impl Followers {
             Some(Effect::Follow) => {
                 following.queue_ack(id);
                 if following.follower.offsets().log_start().0 > 0 {
-                    self.replicas.trimmed.push(id);
+                    replica.dir.trimmed.push(id);
                 }
             }
             Some(Effect::Truncate(to)) => truncations.push((id, Truncation::To(to))),
@@ -241,7 +241,7 @@ impl Followers {
             }
         }
         if replica.follow_log_start() {
-            self.replicas.trimmed.push(id);
+            replica.dir.trimmed.push(id);
         }
         // Otherwise the flush of the batches shows the new offsets.
         if batches.is_empty() {

@@ -206,7 +206,7 @@ impl Logs {
     /// maintenance that is due.
     fn after_cycle(self: &Rc<Self>, replica: &mut LocalReplica, effects: &mut Effects) {
         if replica.follow_log_start() {
-            self.replicas.trimmed.push(replica.id);
+            replica.dir.trimmed.push(replica.id);
         }
         if replica.log.needs_flush() {
             replica.mark_dirty();

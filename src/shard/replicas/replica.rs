@@ -184,7 +184,7 @@ impl LocalReplica {
     }
 
     /// Deletes the records that the leader has deleted, up to this follower's high watermark. Returns whether there
-    /// were any: the leader must be told once that is durable ([`super::Replicas::trimmed`]).
+    /// were any: the leader must be told once that is durable ([`LogDir::trimmed`]).
     pub(crate) fn follow_log_start(&mut self) -> bool {
         let Role::Follower(following) = &mut self.role else { return false };
         let Some(to) = following.follower.trim() else { return false };

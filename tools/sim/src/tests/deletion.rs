@@ -83,6 +83,16 @@ fn a_replica_joins_the_isr_only_with_the_deletions_that_it_has_missed() {
     cluster.until("it is in sync", |it| it.isr(0) == [1, 2, 3]);
 }
 
+#[test]
+fn a_full_directory_delays_no_deletion_in_another() {
+    let mut cluster = Cluster::ready_with(1, &[1, 1, 1], |broker| broker.settings.push(("log.dirs", "/data,/more")));
+    cluster.pass(1_000 * MS);
+    cluster.create_topic(2, &[1, 2, 3], &[]);
+    (0..2).for_each(|partition| cluster.produce_batch(1, partition, 5));
+    cluster.disk(3).fail(Fault::every(FaultOn::Write, "/data/checkpoints/").with(DiskErrorReason::NoSpace));
+    assert_eq!([0, 1].map(|partition| cluster.delete_records(1, partition, 2)), [Err(RequestTimedOut), Ok(2)]);
+}
+
 /// The follower's log has no records, but has had leader epochs.
 #[test]
 fn a_follower_whose_records_are_all_deleted_comes_back_in_sync() {

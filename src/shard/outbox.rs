@@ -1,4 +1,4 @@
-//! Work that the replicas leave for one task.
+//! Work that is left for one task.
 
 use std::cell::RefCell;
 
