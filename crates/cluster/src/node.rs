@@ -36,6 +36,7 @@ use storage::disk::{Disk, DiskError};
 
 use super::publish::{Publisher, Subscription};
 use super::raft_log::open::{self, Opened};
+use super::raft_log::origin::Origin;
 use super::raft_log::tail::SnapshotImage;
 use super::raft_log::{Identity, OpenError, origin};
 use crate::limits;
@@ -151,12 +152,12 @@ impl Node {
     /// See [`OpenError`]: the state is missing, corrupt, inconsistent or another broker's. The node never repairs it.
     /// A shortage of disk space, file descriptors or memory is not an error: this function waits until it is over.
     pub async fn open(rt: Rt, disk: Disk, dir: &Path, options: NodeOptions) -> Result<Rc<Node>, OpenError> {
-        let (Opened { wal, tail, image, member }, is_copy) = open_despite_shortage(&rt, &disk, dir, &options).await?;
-        if is_copy {
+        let (Opened { wal, tail, image, member }, origin) = open_despite_shortage(&rt, &disk, dir, &options).await?;
+        if origin != Origin::Original {
             tracing::info!("metadata: this data directory is a copy, and may lack what its broker has acknowledged");
         }
         let seed = rt.random_u64();
-        let machine = Machine::new(member, &options, (image, tail), is_copy, seed)
+        let machine = Machine::new(member, &options, (image, tail), origin, seed)
             .map_err(|error| OpenError::Inconsistent { dir: dir.to_owned(), reason: error.to_string() })?;
         let is_alone = machine.is_surely_alone();
         let stats = Stats::new(options.metrics.clone());
@@ -438,10 +439,10 @@ async fn open_despite_shortage(
     disk: &Disk,
     dir: &Path,
     options: &NodeOptions,
-) -> Result<(Opened, bool), OpenError> {
+) -> Result<(Opened, Origin), OpenError> {
     let open = async || {
         let opened = open::open(disk, dir, &options.identity, options.initial_voters.as_deref()).await?;
-        Ok((opened, origin::is_copy(disk, dir).await?))
+        Ok((opened, origin::of(disk, dir).await?))
     };
     shortage::wait_out(rt, "waiting to open the metadata", OpenError::is_shortage, open).await
 }

@@ -27,8 +27,8 @@ pub(super) fn find(view: &View<'_>) -> Vec<Trouble> {
             State::NoLeader,
             Kind::NoLeader,
             "without a leader",
-            "Clients can neither write nor read them. Start a broker that was last in sync. If those are lost for good, \
-             see “Unclean elections” in docs/durability.md.",
+            "Clients can neither write nor read them. Start a broker that `chronik-server partitions` lists as in sync or \
+             eligible. If there is none, or those are lost for good, see “Unclean elections” in docs/durability.md.",
         ),
         (
             State::UnderMinIsr,

@@ -29,6 +29,13 @@ fn launch_without_waiting(cluster: &mut Cluster, node: i32) {
     cluster.launch(&[node]);
 }
 
+/// Lets a copy pass for the original, as an image of the whole device does.
+fn hide_the_restore(cluster: &Cluster, node: i32) {
+    let files = std::fs::read_dir(cluster[node].data_dir().join("metadata")).expect("it is restored").flatten();
+    let marks = files.filter(|file| file.file_name().to_string_lossy().starts_with("original-"));
+    marks.for_each(|mark| std::fs::remove_file(mark.path()).expect("the broker is down"));
+}
+
 /// A cluster with a topic of one partition, which has these replicas and the records `0..5`.
 fn cluster_with(replicas: &[i32], min_insync: &'static str) -> Cluster {
     let cluster = Cluster::start();
@@ -127,11 +134,21 @@ fn a_restored_leader_steps_down_for_a_replica_that_is_neither_in_sync_nor_eligib
 #[test]
 fn a_restored_leader_that_returns_first_steps_down_for_an_eligible_replica_that_comes_late() {
     let mut cluster = with_the_last_leader_restored("2", |cluster| assert!(cluster[2].stop(LIMIT).success()));
-    launch_without_waiting(&mut cluster, 1);
+    hide_the_restore(&cluster, 1);
+    cluster.launch(&[1]);
     produce(&cluster, 3, 1, 100..102);
     cluster[2].launch();
     assert_holds(&cluster, 0..10);
     assert!(cluster[1].log().contains(STEPS_DOWN), "{}", cluster[1].log_tail());
+}
+
+#[test]
+fn giving_up_a_voter_does_not_give_up_its_records() {
+    let mut cluster = with_the_last_leader_restored("2", |cluster| cluster.kill(&[2]));
+    launch_without_waiting(&mut cluster, 1);
+    await_isr(&cluster, 3, &[]);
+    cluster[2].launch();
+    assert_holds(&cluster, 0..10);
 }
 
 /// Broker 1 was restored and has acknowledged the records `100..102` alone. Broker 2 has `5..10` at the same offsets.

@@ -26,6 +26,7 @@ use super::write::Job;
 use super::{NodeOptions, logger};
 use crate::publish::Publication;
 use crate::raft_log::RECORD_BYTES_MAX;
+use crate::raft_log::origin::Origin;
 use crate::raft_log::record::LogRecord;
 use crate::raft_log::tail::{SnapshotImage, TAIL_BYTES_MAX, Tail};
 
@@ -133,7 +134,7 @@ impl Machine {
         me: Member,
         options: &NodeOptions,
         (image, tail): (Image, Tail),
-        is_copy: bool,
+        origin: Origin,
         seed: u64,
     ) -> raft::Result<Machine> {
         let NodeOptions { rules, snapshot_bytes, holds_upgrade, .. } = *options;
@@ -163,7 +164,7 @@ impl Machine {
             gone_leader: None,
             builds: BTreeMap::from([(me.node_id, Build { level: level::NEWEST, holds_upgrade })]),
             memory_bytes: BTreeMap::from([(me.node_id, rules.memory_bytes)]),
-            standings: Standings::new(is_copy && options.has_peer_listener),
+            standings: Standings::new(if options.has_peer_listener { origin } else { Origin::Original }),
             writing: Writing::default(),
             leader_heard: None,
             waiting: VecDeque::new(),

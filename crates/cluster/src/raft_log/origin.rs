@@ -1,4 +1,4 @@
-//! Two marks beside the raft log. They say whether this directory is the one that its broker last ran with.
+//! The marks beside the raft log. They say whether this directory is the one that its broker last ran with.
 //!
 //! *Which core*: metadata.
 //! *Invariants*: the empty file `original-N` has its own [`Disk::birth`] as N. No program that copies files can keep
@@ -12,18 +12,31 @@ use std::path::{Path, PathBuf};
 use storage::disk::{Disk, DiskError};
 
 const ORIGINAL: &str = "original-";
+/// The operator creates this file. Its name fits no birth, so the directory stays a copy until [`adopt`] removes it.
+const VOTERS_LOST: &str = "original-voters-lost";
 
-/// Whether `dir` was copied or restored since [`adopt`].
-///
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Origin {
+    Original,
+    /// The directory was copied or restored since [`adopt`].
+    Copy,
+    /// A copy whose operator has given up the voters that do not run.
+    CopyWithLostVoters,
+}
+
 /// # Errors
 /// A disk operation failed.
-pub(crate) async fn is_copy(disk: &Disk, dir: &Path) -> Result<bool, DiskError> {
-    for mark in marks(disk, dir).await? {
+pub(crate) async fn of(disk: &Disk, dir: &Path) -> Result<Origin, DiskError> {
+    let marks = marks(disk, dir).await?;
+    if marks.contains(&dir.join(VOTERS_LOST)) {
+        return Ok(Origin::CopyWithLostVoters);
+    }
+    for mark in marks {
         if mark != mark_path(dir, disk.birth(&mark).await?) {
-            return Ok(true);
+            return Ok(Origin::Copy);
         }
     }
-    Ok(false)
+    Ok(Origin::Original)
 }
 
 /// Makes `dir` the original. Call it once the raft log has everything that this member has ever acknowledged.

@@ -26,6 +26,7 @@ use raft::{INVALID_ID, StateRole};
 
 use super::{ELECTION_TICKS, HEARTBEAT_TICKS, Machine};
 use crate::peer::standing::{EntryId, Standing, StandingKey};
+use crate::raft_log::origin::Origin;
 
 /// A node gives its history up after this many ticks without a leader. A majority that runs has elected one by then.
 const LEADERLESS_TICKS_MIN: usize = 3 * ELECTION_TICKS;
@@ -37,6 +38,8 @@ const HEARTBEATS_AS_PROOF: usize = 3 * ELECTION_TICKS / HEARTBEAT_TICKS;
 pub(super) struct Standings {
     /// Whether this node's directory is a copy that has not caught up yet.
     pub(super) is_copy: bool,
+    /// Whether the operator has told a copy to go on with the members that run.
+    awaits_nobody: bool,
     /// Whether a copy is sure that it has caught up with the terms that it may have forgotten.
     knows_term: bool,
     /// The leader's term, and the number of its heartbeats that a copy has left unanswered.
@@ -51,8 +54,9 @@ pub(super) struct Standings {
 }
 
 impl Standings {
-    pub(super) fn new(is_copy: bool) -> Standings {
-        Standings { is_copy, ..Standings::default() }
+    pub(super) fn new(origin: Origin) -> Standings {
+        let (is_copy, awaits_nobody) = (origin != Origin::Original, origin == Origin::CopyWithLostVoters);
+        Standings { is_copy, awaits_nobody, ..Standings::default() }
     }
 
     pub(super) fn on_tick(&mut self, has_leader: bool) {
@@ -139,7 +143,7 @@ impl Machine {
 
     /// The brokers that may be voters, and for which this node waits before it takes part in an election.
     pub(in crate::node) fn awaited_voters(&self) -> Vec<BrokerId> {
-        if !self.standings.is_copy {
+        if !self.standings.is_copy || self.standings.awaits_nobody {
             return Vec::new();
         }
         let voters = self.image.voters();
