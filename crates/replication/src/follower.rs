@@ -214,7 +214,9 @@ impl Follower {
             SessionAnswer::Shorter { leader_epoch, end_offset, log_start_offset }
                 if has_more(leader_epoch, log_start_offset..end_offset) =>
             {
-                (Stage::Idle, Effect::Object(Objection::HasMore))
+                // This replica would become the only one in sync, so a crash must not take the leader's records from it.
+                let is_durable = self.offsets.flushed_end().0 >= end_offset.min(self.offsets.log_end().0);
+                (Stage::Idle, if is_durable { Effect::Object(Objection::HasMore) } else { Effect::TryLater })
             }
             SessionAnswer::Shorter { log_start_offset, .. } if self.last_epoch.is_none() => {
                 (Stage::Truncating, Effect::BeginAt(LogStartOffset(log_start_offset)))
