@@ -32,7 +32,7 @@ use crate::replicas::Files;
 use crate::world::{Crash, MS, MachineId, SECOND, Stopped, World, WorldOptions};
 
 /// The topic that the calls are about.
-const TOPIC: &str = "topic";
+pub(crate) const TOPIC: &str = "topic";
 const WAIT_NS_MAX: u64 = 60 * SECOND;
 /// The time between two looks at a condition.
 const POLL_NS: u64 = MS;

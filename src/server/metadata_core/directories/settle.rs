@@ -46,7 +46,9 @@ impl Directories {
         }
         let mut places = Places::clone(&self.places.borrow());
         self.forget_lost(&mut places, image, missing);
-        if adopt_found(&mut places, image, recovered) {
+        // With its old record, the next start would take a replica for lost again.
+        let has_forgotten = places.replicas.len() < self.places.borrow().replicas.len();
+        if adopt_found(&mut places, image, recovered) || has_forgotten {
             let save = async || places.save(self.first()).await;
             let saved = shortage::wait_out(&self.world.rt, "waiting to start", DiskError::is_shortage, save).await;
             saved.map_err(|error| error.to_string())?;

@@ -1,8 +1,12 @@
 //! Tests of an operator's slips: each costs time, and no record.
 
+use kafka_protocol::messages::AlterReplicaLogDirsRequest;
+use kafka_protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 use net::stream::sim::SimNetOptions;
 
-use crate::script::{ALL, Cluster};
+use crate::client::requests::{text, topic_name};
+use crate::replicas;
+use crate::script::{ALL, Cluster, TOPIC};
 use crate::world::{Crash, SECOND};
 
 #[test]
@@ -127,4 +131,26 @@ fn copies_that_were_restored_together_stay_eligible_to_lead() {
     cluster.until("a broker has left the ISR", |it| it.isr(0).len() < 3);
     let partition = cluster.partition(0);
     assert_eq!(partition.isr.len() + partition.elr.len(), 3);
+}
+
+/// The first directory still has traces of the replica, so the broker takes it back there.
+#[test]
+fn a_replica_that_was_moving_to_a_replaced_disk_is_lost_only_once() {
+    let mut cluster = Cluster::ready_with(1, &[1, 1, 1], |broker| broker.settings.push(("log.dirs", "/data,/more")));
+    cluster.pass(SECOND);
+    cluster.create_topic(1, &[1, 2, 3], &[]);
+    cluster.produce_batch(1, 0, 1);
+    let place = |it: &Cluster| replicas::places(it.disk(3)).replicas.values().next().copied();
+    let first = place(&cluster);
+    let topic = AlterReplicaLogDirTopic::default().with_name(topic_name(TOPIC)).with_partitions(vec![0]);
+    let dir = AlterReplicaLogDir::default().with_path(text("/more")).with_topics(vec![topic]);
+    cluster.ask(3, AlterReplicaLogDirsRequest::default().with_dirs(vec![dir]), 2);
+    cluster.until("the move begins", |it| place(it) != first);
+    let replaced = place(&cluster);
+    cluster.crash(3, Crash::Kill);
+    cluster.world.replace_second_disk(cluster.machine(3));
+    cluster.start(3);
+    cluster.until_ready(&[3]);
+    assert_ne!(place(&cluster), replaced);
+    cluster.until_equal(0);
 }
