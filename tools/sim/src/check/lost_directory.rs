@@ -1,10 +1,10 @@
-//! A part of the checker `in-sync`: when a broker with a new disk is first unfenced, no replica of the old disk may
-//! lead.
+//! A part of the checker `in-sync`: before a broker with a new disk is first unfenced, every replica of the old disk
+//! loses its right to lead. A leader may give it back by stepping down, if the records were on another disk.
 //!
 //! *Why* the history of the metadata: such a replica catches up within moments, so a look at the disks rarely finds it.
 
 use anyhow::{Result, ensure};
-use metadata::image::Image;
+use metadata::image::{Image, Partition};
 use model::{BrokerEpoch, BrokerId, PartitionId};
 
 use super::one_history::OneHistory;
@@ -23,9 +23,15 @@ impl LostDirectory {
         let is_back =
             |image: &Image| image.brokers().get(&broker).is_some_and(|it| it.is_live() && Some(it.epoch) > self.epoch);
         let Some(image) = metadata.first_image(is_back) else { return Ok(false) };
-        for (id, partition) in self.replicas.iter().filter_map(|id| Some((id, image.partition(*id)?))) {
-            let may_lead = partition.isr.contains(&broker) || partition.elr.contains(&broker);
-            ensure!(!may_lead || partition.offline.contains(&broker), "{broker:?} has lost {id:?}, but may lead it");
+        let may_lead =
+            |it: &Partition| (it.isr.contains(&broker) || it.elr.contains(&broker)) && !it.offline.contains(&broker);
+        for id in self.replicas.iter().filter(|id| image.partition(**id).is_some_and(may_lead)) {
+            let is_out = |image: &Image| {
+                image.brokers().get(&broker).map(|it| it.epoch) > self.epoch
+                    && !image.partition(*id).is_some_and(may_lead)
+            };
+            let was_out = metadata.first_image(is_out).is_some_and(|out| out.version() < image.version());
+            ensure!(was_out, "{broker:?} has lost {id:?}, but may lead it");
         }
         Ok(true)
     }
