@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use model::LeaderEpoch;
 use model::transaction::{Marker, Outcome, Producer};
-use model::{LeaderEpoch, ProducerId};
 
 use super::rewrite::{Failure, Rewrite};
 use super::{Donor, Obstacle, RepairError, Sources, commits, splice};
@@ -29,7 +29,7 @@ pub(super) struct Filler<'a> {
     no_answer: Option<String>,
     /// What the segment's markers have aborted.
     aborts: AbortIndex,
-    /// Set when the loss of offsets is accepted.
+    /// Set when offsets are left out after records that stay.
     pub(super) has_lost: bool,
 }
 
@@ -93,6 +93,11 @@ impl Filler<'_> {
                 Some(found) if accepted.is_none() || !self.is_forced => _ = conflict.get_or_insert(found),
                 Some(_) | None => {
                     self.progress = splice::spliced(self.progress, theirs, &offsets);
+                    // This log still has the records before those that the other one has deleted.
+                    let deleted = self.deleted(&excerpt, &offsets);
+                    if !deleted.is_empty() && deleted.start > self.files.log_start_offset {
+                        return self.leave_out(deleted, out, pace).await;
+                    }
                     out.append(&mut batches);
                     return Ok(end_offset);
                 }
@@ -102,10 +107,7 @@ impl Filler<'_> {
             return Err(Failure::Conflict(conflict));
         }
         if let Some(accepted) = accepted.filter(|_| no_answer.is_none()) {
-            self.has_lost = true;
-            let lost = offsets.start..lacking_end.min(accepted.end);
-            let committed = commits::find_lost(self.files, &lost, pace).await?;
-            return Ok(self.lost(lost, &committed, out));
+            return self.leave_out(offsets.start..lacking_end.min(accepted.end), out, pace).await;
         }
         self.no_answer = self.no_answer.take().or(no_answer);
         match self.missing.last_mut().filter(|last| last.end == first) {
@@ -115,13 +117,17 @@ impl Filler<'_> {
         Ok(lacking_end)
     }
 
+    /// The first of `offsets`, as far as one of the two logs has deleted them and the excerpt lacks them.
+    fn deleted(&self, excerpt: &Excerpt, offsets: &Range<i64>) -> Range<i64> {
+        let deleted_end = excerpt.log_start_offset.max(self.files.log_start_offset).min(offsets.end);
+        let first = batch::batches(&excerpt.batches).map_while(Result::ok).next();
+        offsets.start..first.map_or(deleted_end, |(header, _)| header.base_offset.min(deleted_end)).max(offsets.start)
+    }
+
     /// Appends the excerpt's batches, as far as they fit into `offsets`. Returns the offset after them.
     fn take(&self, excerpt: &Excerpt, offsets: Range<i64>, out: &mut Vec<u8>) -> i64 {
-        let deleted_end = excerpt.log_start_offset.max(self.files.log_start_offset).min(offsets.end);
-        let mut batches = batch::batches(&excerpt.batches).map_while(Result::ok).peekable();
-        let kept_start = batches.peek().map_or(deleted_end, |(header, _)| header.base_offset.min(deleted_end));
-        let mut next = self.gap(offsets.start..kept_start.max(offsets.start), out);
-        for (header, bytes) in batches {
+        let mut next = self.gap(self.deleted(excerpt, &offsets), out);
+        for (header, bytes) in batch::batches(&excerpt.batches).map_while(Result::ok) {
             let end_offset = header.end_offset().min(offsets.end);
             if !self.is_ours(&header, end_offset - 1) || !(header.base_offset..end_offset).contains(&next) {
                 break;
@@ -145,9 +151,16 @@ impl Filler<'_> {
     }
 
     /// Appends a gap, and in it the markers that were there: consumers would otherwise take aborted records for committed
-    /// ones, or the reverse. The markers' epochs are lost, and so are the offsets of those for the `committed` producers,
-    /// which take the first free ones. Returns the end of `offsets`.
-    fn lost(&self, offsets: Range<i64>, committed: &[ProducerId], out: &mut Vec<u8>) -> i64 {
+    /// ones, or the reverse. The markers' epochs are lost, and so are the offsets of commit markers, which take the first
+    /// free ones. Returns the end of `offsets`.
+    async fn leave_out(
+        &mut self,
+        offsets: Range<i64>,
+        out: &mut Vec<u8>,
+        pace: &impl AsyncFn(usize) -> bool,
+    ) -> Result<i64, Failure> {
+        self.has_lost = true;
+        let committed = commits::find_lost(self.files, &offsets, pace).await?;
         let aborted = self.aborts.marked_in(offsets.clone());
         let mut markers: BTreeMap<_, _> =
             aborted.map(|it| (it.marker_offset, (it.producer_id, Outcome::Abort))).collect();
@@ -163,7 +176,7 @@ impl Filler<'_> {
             out.append(&mut marker);
             next += 1;
         }
-        self.gap(next..offsets.end, out)
+        Ok(self.gap(next..offsets.end, out))
     }
 
     /// Appends batches without records, one for each leader epoch. Returns the end of `offsets`.

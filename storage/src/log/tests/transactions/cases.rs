@@ -132,6 +132,31 @@ fn a_transaction_keeps_its_outcome_when_the_loss_of_its_marker_is_accepted() {
     }
 }
 
+/// The deletion may never be confirmed, and the repaired replica may lead with the records before the marker.
+#[test]
+fn a_transaction_keeps_its_outcome_when_the_other_replica_has_deleted_its_damaged_marker() {
+    for (commits, kept) in [([false, true], 2), ([true, false], 0)] {
+        let mut pair = Pair::new(LogFaults::default());
+        for commits in commits {
+            pair.apply(Op::Write { producer: 1, key: 1 });
+            pair.apply(Op::End { producer: 1, commits, raises_epoch: true });
+        }
+        pair.fill();
+        [LEADER, FOLLOWER].into_iter().for_each(|replica| _ = pair.maintain(replica, NO_CUT));
+        let [leader, follower] = &mut pair.rigs;
+        leader.log().trim(2);
+        let first = leader.stored[0].bytes.len() as u64;
+        assert!(follower.sim.flip_bit(&follower.segment_path(0), first + 30, 0));
+        follower.repair(0, &[leader], &[]).expect("deleted offsets are not missing");
+        pair.maintain(FOLLOWER, NO_CUT);
+        let rig = &mut pair.rigs[FOLLOWER];
+        assert_eq!(rig.consume(0, 4, 1 << 20), [kept]);
+        rig.log = None;
+        rig.open().expect("it opens");
+        assert_eq!(rig.consume(0, 4, 1 << 20), [kept]);
+    }
+}
+
 #[test]
 fn a_lost_commit_marker_is_written_again_for_replicas_that_read_the_whole_log() {
     for goes_on in [false, true] {
