@@ -47,7 +47,7 @@ pub struct Change {
     /// Always present in what [`Change::from_bytes`] returns.
     #[prost(
         oneof = "Action",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 21, 22, 23, 35, 40, 50, 51, 52, 55, 56, 60"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 21, 22, 23, 35, 40, 50, 51, 52, 55, 56, 57, 60"
     )]
     pub action: Option<Action>,
 }
@@ -96,9 +96,13 @@ pub enum Action {
     /// The first change of a controller, with a random id for its term: see [`crate::image::History`].
     #[prost(fixed64, tag = "55")]
     BeginTerm(u64),
-    /// Copies of the voters have elected the controller. The id is random: see [`crate::image::History::lineage`].
+    /// Copies of the voters have elected the controller, and no intact member is in sight. The id is random: see
+    /// [`crate::image::History::lineage`].
     #[prost(fixed64, tag = "56")]
     MarkRestored(u64),
+    /// As [`Action::MarkRestored`], but an observer is intact, and may have records that the copies lack.
+    #[prost(fixed64, tag = "57")]
+    MarkVotersRestored(u64),
     /// Binds a voter to its data directory; this never changes afterwards (KIP-853).
     #[prost(message, tag = "20")]
     BindVoter(BindVoter),

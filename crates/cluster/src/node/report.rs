@@ -107,6 +107,7 @@ pub(super) fn report(before: &Image, after: &Image, change: &Change) {
         Action::DeclareDefaults(declare) => return report_defaults(after, BrokerId(declare.broker)),
         Action::BeginTerm(_) => return,
         Action::MarkRestored(_) => return tracing::info!("the whole cluster is restored from copies"),
+        Action::MarkVotersRestored(_) => return tracing::info!("the voters are restored from copies"),
         Action::ChangeAccess(change) => return report_access(after, change),
         Action::SetSeats(set) => return tracing::info!("the brokers that should vote are {:?}", set.seats),
         Action::ChangeMember(change) => return report_member(after, change),

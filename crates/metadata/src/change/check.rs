@@ -41,7 +41,7 @@ pub(super) fn change(change: &Change) -> Result<(), ChangeError> {
         }
         Action::ChangeAccess(access) => access.check().map_err(ChangeError::Invalid),
         Action::HoldBalancer(_) => Ok(()),
-        Action::BeginTerm(_) | Action::MarkRestored(_) => Ok(()),
+        Action::BeginTerm(_) | Action::MarkRestored(_) | Action::MarkVotersRestored(_) => Ok(()),
         Action::BindVoter(bind) => id(&bind.directory_id),
         Action::FenceBrokers(fence) => {
             broker_ids("fenced brokers", &fence.brokers)?;

@@ -86,7 +86,11 @@ impl Image {
                 self.begin_term(*id);
                 Ok(())
             }
-            Action::MarkRestored(id) => self.go_on_from_backup(*id, delta),
+            Action::MarkRestored(id) => {
+                self.mark_gone_back();
+                self.go_on_from_backup(*id, delta)
+            }
+            Action::MarkVotersRestored(id) => self.go_on_from_backup(*id, delta),
             Action::BindVoter(bind) => self.bind_voter(bind),
             Action::SetSeats(set) => {
                 self.set_seats(set);

@@ -25,7 +25,7 @@ pub struct History {
     /// The latest terms, oldest first.
     #[prost(message, repeated, tag = "2")]
     terms: Vec<Term>,
-    /// Random, if the whole cluster was restored since the last recovery.
+    /// Random, if all voters were restored since the last recovery.
     #[prost(fixed64, optional, tag = "3")]
     restore_id: Option<u64>,
     /// The index of the last recovery, or restore of the whole cluster.
@@ -119,9 +119,12 @@ impl Image {
         self.level() < level::HISTORIES || registration.0.unsigned_abs() < self.history.resumed_at
     }
 
+    pub(super) fn mark_gone_back(&mut self) {
+        Arc::make_mut(&mut self.history).resumed_at = self.version;
+    }
+
     pub(super) fn begin_lineage(&mut self, restore_id: u64) {
-        let history = Arc::make_mut(&mut self.history);
-        (history.restore_id, history.resumed_at) = (Some(restore_id), self.version);
+        Arc::make_mut(&mut self.history).restore_id = Some(restore_id);
     }
 
     pub(super) fn begin_term(&mut self, id: u64) {

@@ -117,6 +117,27 @@ fn a_partition_waits_for_its_intact_replica_rather_than_elect_a_copy() {
     assert_eq!(cluster.read(1, 0).expect("it leads"), ["before", "after"]);
 }
 
+/// The copy is the controller before it registers, as in a cluster that is restored as a whole.
+#[test]
+fn the_copy_of_an_only_voter_leaves_its_partitions_to_an_intact_observer() {
+    let mut cluster = Cluster::down(1, &[1, 1, 1], SimNetOptions::default(), |broker| broker.latecomers = 2);
+    [1, 2].into_iter().for_each(|broker| cluster.start(broker));
+    cluster.until_ready(&[1, 2]);
+    cluster.create_topic(1, &[1, 2], &[("min.insync.replicas", "2")]);
+    assert_eq!(cluster.produce(1, 0, b"before", ALL), Ok(0));
+    cluster.pass(5 * SECOND);
+    let copy = cluster.copy(1);
+    assert_eq!(cluster.produce(1, 0, b"after", ALL), Ok(1));
+    cluster.crash(1, Crash::Kill);
+    cluster.restore(1, &copy);
+    cluster.start(1);
+    cluster.until("the copy has registered", |it| it.isr(0) == [2]);
+    assert!(cluster.partition(0).elr.is_empty(), "the copy may be elected");
+    cluster.until_equal(0);
+    cluster.elect(0, 1);
+    assert_eq!(cluster.read(1, 0).expect("it leads"), ["before", "after"]);
+}
+
 #[test]
 fn copies_that_were_restored_together_stay_eligible_to_lead() {
     let mut cluster = Cluster::ready(1, &[1, 1, 1]);

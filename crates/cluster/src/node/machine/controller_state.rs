@@ -102,7 +102,7 @@ impl Machine {
             && (self.proposed.members().nth(1).is_some() || self.standings.is_copy)
         {
             // If raft does not accept the proposal now, it is repeated before the next one.
-            let restored = self.is_among_copies().then_some(Action::MarkRestored(id));
+            let restored = self.mark_of_restore(id);
             let _ =
                 self.propose_all(&Vec::from_iter([Action::BeginTerm(id)].into_iter().chain(restored).map(Change::new)));
         }

@@ -19,6 +19,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use metadata::change::Action;
 use metadata::image::{History, Kinship, Member};
 use model::BrokerId;
 use raft::eraftpb::{Message, MessageType};
@@ -183,9 +184,12 @@ impl Machine {
         ahead.filter_map(|(raft_id, _)| Some(self.image.member(raft_id)?.node_id)).collect()
     }
 
-    /// Whether only copies can have elected this node: the whole cluster is restored, perhaps beside its original.
-    pub(super) fn is_among_copies(&self) -> bool {
-        self.standings.is_copy && self.intact_voters() == 0
+    /// The change to propose if only copies can have elected this node, perhaps beside their originals.
+    pub(super) fn mark_of_restore(&self, id: u64) -> Option<Action> {
+        // A broker with an empty directory has no history, and no records either.
+        let is_any_intact = self.all_of_same().any(|(_, it)| !it.is_copy && it.history.latest_term_id().is_some());
+        let mark = if is_any_intact { Action::MarkVotersRestored(id) } else { Action::MarkRestored(id) };
+        (self.standings.is_copy && self.intact_voters() == 0).then_some(mark)
     }
 
     /// Whether raft may see the message.
