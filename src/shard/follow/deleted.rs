@@ -18,14 +18,19 @@ impl Followers {
     pub(crate) async fn send_log_starts(self: Rc<Self>, dir: Rc<LogDir>) {
         loop {
             dir.trimmed.filled().await;
-            let ids = dir.trimmed.take();
+            let mut ids = dir.trimmed.take();
             // A log start may rise again while the checkpoint is written. Only the next checkpoint covers that.
             let starts = Vec::from_iter(ids.iter().filter_map(|id| {
                 let start = self.replicas.table_mut().following(*id)?.follower.log_start()?;
                 Some((*id, start))
             }));
-            while self.logs.write_checkpoints_of(&ids).await.is_err() {
+            if self.logs.write_checkpoints_of(&ids).await.is_err() {
+                // Each partition is queued once, however long the disk stays full.
+                ids.sort_unstable();
+                ids.dedup();
+                ids.into_iter().for_each(|id| dir.trimmed.push(id));
                 self.cx.rt.sleep(shortage::NO_SPACE_RETRY).await;
+                continue;
             }
             let table = &mut *self.replicas.table_mut();
             for (id, start) in starts {
