@@ -245,8 +245,12 @@ impl Isr {
     /// A replica has flushed up to `end`. The ack is ignored if its offset is lower than before, or if it belongs to an
     /// earlier session. Returns whether the ack belongs to the newest session.
     pub(crate) fn on_flushed(&mut self, broker: BrokerId, session: ReplicationSession, end: FlushedEndOffset) -> bool {
-        let replica = self.others.iter_mut().find(|replica| replica.broker == broker && replica.is_at(session));
+        let replica = self.in_session(broker, session);
         replica.map(|replica| replica.flushed_end = replica.flushed_end.max(Some(end.0))).is_some()
+    }
+
+    fn in_session(&mut self, broker: BrokerId, session: ReplicationSession) -> Option<&mut Replica> {
+        self.others.iter_mut().find(|replica| replica.broker == broker && replica.is_at(session))
     }
 
     /// The replicas on other brokers.

@@ -46,8 +46,7 @@ impl Leaders {
         answer_by: Monotonic,
     ) -> Result<(), DeleteRecordsError> {
         loop {
-            drop(self.replicas.led(id, None)?);
-            let is_done = self.replicas.table_mut().leading(id).is_some_and(|it| it.leader.confirm_deletion(offset));
+            let is_done = self.replicas.led(id, None)?.role.leader_mut().is_some_and(|it| it.confirm_deletion(offset));
             let now = self.cx.rt.now();
             if is_done {
                 return Ok(());

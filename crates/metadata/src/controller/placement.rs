@@ -20,8 +20,7 @@ pub(super) struct Placer {
     /// Live brokers come first.
     brokers: Vec<Candidate>,
     live: usize,
-    /// The number of brokers that are left out.
-    draining: usize,
+    is_any_draining: bool,
     stride: u32,
 }
 
@@ -42,8 +41,8 @@ impl Placer {
         let staying = image.brokers().values().filter(|broker| !image.is_draining(broker.id));
         let (live, others): (Vec<_>, Vec<_>) = staying.partition(|broker| broker.is_live());
         let brokers = live.iter().chain(&others).map(|broker| candidate(broker)).collect();
-        let draining = image.brokers().len() - live.len() - others.len();
-        Placer { brokers, live: live.len(), draining, stride: stride(image, live.len()) }
+        let is_any_draining = image.brokers().len() > live.len() + others.len();
+        Placer { brokers, live: live.len(), is_any_draining, stride: stride(image, live.len()) }
     }
 
     /// Places `count` partitions, from index `first` on, with `replication_factor` replicas each.
@@ -62,7 +61,7 @@ impl Placer {
             return Err("All brokers are currently fenced.".to_owned());
         }
         if replicas == 0 || replicas > registered {
-            let which = if self.draining > 0 { " and not draining" } else { "" };
+            let which = if self.is_any_draining { " and not draining" } else { "" };
             return Err(format!(
                 "The target replication factor of {replication_factor} cannot be reached because only {registered} broker(s) are registered{which}."
             ));
@@ -110,7 +109,7 @@ impl Placer {
         let is_there = |it: &&Candidate| it.rack.as_deref().map(site_of) == Some(site);
         let brokers: Vec<Candidate> = self.brokers.iter().filter(is_there).cloned().collect();
         let live = self.brokers[..self.live].iter().filter(is_there).count();
-        Placer { live: if live == 0 { brokers.len() } else { live }, brokers, draining: self.draining, stride: 0 }
+        Placer { live: if live == 0 { brokers.len() } else { live }, brokers, stride: 0, ..*self }
     }
 
     fn start(&self, topic_id: TopicId) -> usize {

@@ -12,7 +12,7 @@ use crate::replica::{Replica, ReplicationSession};
 impl Isr {
     /// A replica has durably deleted the records below `offset`. Returns whether `session` is its newest one.
     pub(crate) fn on_log_start(&mut self, broker: BrokerId, session: ReplicationSession, offset: i64) -> bool {
-        let replica = self.others.iter_mut().find(|replica| replica.broker == broker && replica.is_at(session));
+        let replica = self.in_session(broker, session);
         replica.map(|replica| replica.log_start = replica.log_start.max(offset)).is_some()
     }
 
