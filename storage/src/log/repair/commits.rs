@@ -11,7 +11,7 @@ use model::ProducerId;
 use model::transaction::Outcome;
 
 use super::STEP_BYTES;
-use crate::index::AbortEntry;
+use crate::index::{AbortEntry, AbortIndex};
 use crate::log::Log;
 use crate::log::compact::CompactError;
 use crate::log::files::{LogFiles, StoredSegment};
@@ -56,6 +56,13 @@ impl Log {
 }
 
 impl Outcomes {
+    /// `None`: these are the outcomes of another segment.
+    pub(super) fn aborts_of(&self, segment: &StoredSegment) -> Option<AbortIndex> {
+        let mut aborts = (segment.offsets.start == self.offsets.start).then(AbortIndex::default)?;
+        self.aborted.iter().for_each(|entry| _ = aborts.insert(*entry));
+        Some(aborts)
+    }
+
     /// Whether the producer has a transaction that begins below `offset`, and is open or is aborted there or later.
     fn is_uncommitted(&self, id: ProducerId, offset: i64) -> bool {
         let spans =

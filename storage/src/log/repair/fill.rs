@@ -10,6 +10,7 @@ use model::LeaderEpoch;
 use model::transaction::{Marker, Outcome, Producer};
 
 use super::rewrite::{Failure, Rewrite};
+use super::splice::Conflict;
 use super::{Donor, Obstacle, RepairError, Sources, commits, splice};
 use crate::batch::{self, BatchHeader};
 use crate::index::AbortIndex;
@@ -29,13 +30,24 @@ pub(super) struct Filler<'a> {
     no_answer: Option<String>,
     /// What the segment's markers have aborted.
     aborts: AbortIndex,
+    /// Whether transactional batches are kept before the hole, and only the markers tell their outcomes.
+    pub(super) has_unknown_outcomes: bool,
     /// Set when offsets are left out after records that stay.
     pub(super) has_lost: bool,
 }
 
 impl Filler<'_> {
     pub(super) fn new<'a>(&Rewrite { files, progress, is_forced, .. }: &Rewrite<'a>, aborts: AbortIndex) -> Filler<'a> {
-        Filler { files, progress, is_forced, missing: Vec::new(), no_answer: None, aborts, has_lost: false }
+        Filler {
+            files,
+            progress,
+            is_forced,
+            missing: Vec::new(),
+            no_answer: None,
+            aborts,
+            has_unknown_outcomes: false,
+            has_lost: false,
+        }
     }
 
     /// Has every offset been supplied so far?
@@ -89,13 +101,15 @@ impl Filler<'_> {
             }
             let (compacted_end, replicated_end) = (excerpt.compacted_end, excerpt.tombstones_complete_from);
             let theirs = Progress { compacted_end, replicated_end };
-            match splice::conflict(self.progress, theirs, &offsets) {
+            // If this log still has records before the deleted offsets, their markers may have been among those.
+            let deleted = Some(self.deleted(&excerpt, &offsets))
+                .filter(|deleted| !deleted.is_empty() && deleted.start > self.files.log_start_offset);
+            let lacks_markers = deleted.is_some() && self.has_unknown_outcomes;
+            match lacks_markers.then_some(Conflict::Behind).or(splice::conflict(self.progress, theirs, &offsets)) {
                 Some(found) if accepted.is_none() || !self.is_forced => _ = conflict.get_or_insert(found),
                 Some(_) | None => {
                     self.progress = splice::spliced(self.progress, theirs, &offsets);
-                    // This log still has the records before those that the other one has deleted.
-                    let deleted = self.deleted(&excerpt, &offsets);
-                    if !deleted.is_empty() && deleted.start > self.files.log_start_offset {
+                    if let Some(deleted) = deleted {
                         return self.leave_out(deleted, out, pace).await;
                     }
                     out.append(&mut batches);

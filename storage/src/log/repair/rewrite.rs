@@ -108,7 +108,10 @@ impl Rewrite<'_> {
         pace: &impl AsyncFn(usize) -> bool,
     ) -> Result<Progress, Failure> {
         let mut walk = Walk::begin(self.segment, &self.files.epochs, self.segment.offsets.start).await?;
-        let aborts = aborts::of_segment(&self.segment.file, self.segment.offsets.start).await?;
+        let aborts = match self.files.outcomes.as_ref().and_then(|known| known.aborts_of(self.segment)) {
+            Some(aborts) => aborts,
+            None => aborts::of_segment(&self.segment.file, self.segment.offsets.start).await?,
+        };
         let (mut filler, mut batches) = (Filler::new(self, aborts), Vec::new());
         loop {
             let mut wanted = self.copy_own(&mut walk, &mut batches).await?;
@@ -121,6 +124,7 @@ impl Rewrite<'_> {
                 if wanted.offsets.is_empty() {
                     break;
                 }
+                filler.has_unknown_outcomes = self.has_unknown_outcomes(traces);
                 wanted.offsets.start = filler.fill(wanted.offsets.clone(), sources, &mut batches, pace).await?;
             }
             batches = kept;
@@ -153,6 +157,14 @@ impl Rewrite<'_> {
             wanted.offsets = if wanted.offsets.is_empty() { offsets } else { wanted.offsets.start..offsets.end };
         }
         Ok(wanted)
+    }
+
+    /// Only an open log knows the outcomes of its transactions. `traces` are those of the batches written so far.
+    fn has_unknown_outcomes(&self, traces: &Traces) -> bool {
+        let mut earlier = self.files.segments.iter().take_while(|it| it.offsets.start < self.segment.offsets.start);
+        self.files.outcomes.is_none()
+            && self.distrusted.is_empty()
+            && (traces.start_offset.is_some() || earlier.any(|it| it.has_transactions))
     }
 
     /// Deleted batches are not kept: the log has forgotten their leader epochs, and so cannot check them.

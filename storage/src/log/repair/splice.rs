@@ -11,7 +11,7 @@ use crate::log::compact::Progress;
 /// How the records of another replica could bring a deleted key back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Conflict {
-    /// They may lack tombstones for values that this log still has before them.
+    /// They may lack tombstones or markers for records that this log still has before them.
     Behind,
     /// They may have values whose tombstones this log has removed, from this offset on.
     Ahead { from_offset: i64 },

@@ -132,12 +132,20 @@ fn a_transaction_keeps_its_outcome_when_the_loss_of_its_marker_is_accepted() {
     }
 }
 
-/// The deletion may never be confirmed, and the repaired replica may lead with the records before the marker.
+/// The deletion may never be confirmed, and the repaired replica may lead. A closed log gives up the deleted records.
 #[test]
-fn a_transaction_keeps_its_outcome_when_the_other_replica_has_deleted_its_damaged_marker() {
-    for (commits, kept) in [([false, true], 2), ([true, false], 0)] {
+fn no_outcome_changes_when_the_other_replica_has_deleted_a_damaged_marker() {
+    let cases: [(&[bool], bool, &[i64]); 6] = [
+        (&[false, true], false, &[2]),
+        (&[true, false], false, &[0]),
+        (&[true], false, &[0]),
+        (&[false, true], true, &[2]),
+        (&[true, false], true, &[]),
+        (&[true], true, &[]),
+    ];
+    for (commits, is_closed, visible) in cases {
         let mut pair = Pair::new(LogFaults::default());
-        for commits in commits {
+        for &commits in commits {
             pair.apply(Op::Write { producer: 1, key: 1 });
             pair.apply(Op::End { producer: 1, commits, raises_epoch: true });
         }
@@ -145,15 +153,18 @@ fn a_transaction_keeps_its_outcome_when_the_other_replica_has_deleted_its_damage
         [LEADER, FOLLOWER].into_iter().for_each(|replica| _ = pair.maintain(replica, NO_CUT));
         let [leader, follower] = &mut pair.rigs;
         leader.log().trim(2);
-        let first = leader.stored[0].bytes.len() as u64;
-        assert!(follower.sim.flip_bit(&follower.segment_path(0), first + 30, 0));
+        follower.log.take_if(|_| is_closed);
+        assert!(follower.sim.flip_bit(&follower.segment_path(0), leader.stored[0].bytes.len() as u64 + 30, 0));
+        assert!(follower.sim.flip_bit(&follower.path(&segment_name(0, "txnindex")), 10, 0));
         follower.repair(0, &[leader], &[]).expect("deleted offsets are not missing");
-        pair.maintain(FOLLOWER, NO_CUT);
-        let rig = &mut pair.rigs[FOLLOWER];
-        assert_eq!(rig.consume(0, 4, 1 << 20), [kept]);
-        rig.log = None;
-        rig.open().expect("it opens");
-        assert_eq!(rig.consume(0, 4, 1 << 20), [kept]);
+        for _ in 0..2 {
+            if follower.log.is_none() {
+                follower.open().expect("it opens");
+            }
+            assert_eq!(follower.log().producers().open_since(), []);
+            assert_eq!(follower.consume(0, 2 * commits.len() as i64, 1 << 20), visible, "{commits:?}, {is_closed}");
+            follower.log = None;
+        }
     }
 }
 

@@ -33,15 +33,11 @@ impl Scan {
         matches!(batch, Some((batch, Some((Outcome::Abort, _)))) if batch.base_offset <= offset)
     }
 
-    /// Checks a replica that may lead. Above the high watermark it may lack a marker and have a later one. So
-    /// it may among deleted records, which a repair does not bring back.
+    /// Checks a replica that may lead. Above the high watermark it may lack a marker and have a later one.
     pub(crate) fn check_outcomes(&self, topic: &Topic, partition: i32, replica: &str) -> Result<(), Breach> {
-        let deleted_end = topic.history(partition).borrow().deleted.end(i32::MAX);
         let ledger: &mut Ledger = &mut topic.ledger.borrow_mut();
         let high_watermark = ledger.high_watermarks.get(&partition).copied().unwrap_or(0);
-        for (header, end) in
-            self.0.iter().filter(|(header, _)| header.record_count > 0 && header.end_offset() > deleted_end)
-        {
+        for (header, end) in self.0.iter().filter(|(header, _)| header.record_count > 0) {
             let Some((outcome, marker)) = end.filter(|(_, marker)| *marker < high_watermark) else { continue };
             let number = ledger.on_placed(topic, BatchId::of(partition, header), header.base_offset)?;
             let witness = format_args!("offset {} of {replica}, with the marker at {marker}", header.base_offset);
