@@ -289,11 +289,11 @@ impl ProducerTable {
         self.len() == 0
     }
 
-    /// The last offsets of each producer's last batch and last marker. Its state can be rebuilt from those two.
+    /// The last offsets of each producer's remembered batches and last marker. Its state can be rebuilt from those.
     pub(crate) fn last_offsets(&self) -> std::collections::HashSet<i64> {
         let table = self.known.borrow();
-        let last = |it: &Producer| [it.batches.last().map(|batch| batch.last_offset), it.last_marker_offset()];
-        table.producers.values().flat_map(last).flatten().collect()
+        let batches = table.producers.values().flat_map(|it| &it.batches).map(|batch| batch.last_offset);
+        batches.chain(table.producers.values().filter_map(Producer::last_marker_offset)).collect()
     }
 
     /// May this batch be appended? Changes nothing.

@@ -2,8 +2,9 @@
 //!
 //! *Invariants*: as in Kafka, the newest record of each key stays. If it is a tombstone, it stays until its batch's
 //! delete horizon has passed; the first compaction that finds the tombstone sets that horizon (KIP-534). Unlike in Kafka,
-//! it also stays until every replica has it. Records without a key are removed. The last batch of each producer stays,
-//! even if it has no records left. Batches keep their offsets, producer fields and codec.
+//! it also stays until every replica has it. Records without a key are removed. The last five batches of each producer
+//! stay, even without records, so that a new replica recognises a retry of any of them. Batches keep their offsets,
+//! producer fields and codec.
 //!
 //! Aborted records are removed, and supersede nothing. Committed batches lose their transactional flag. No batch then
 //! needs its marker, so markers go as tombstones do, except the last one of each producer, which has its epochs.
@@ -32,7 +33,7 @@ pub(super) struct Filter {
     /// Tombstones and markers at or above this offset stay, whatever their age.
     pub(super) tombstones_end: i64,
     pub(super) delete_retention_ms: i64,
-    /// The last offsets of each active producer's last batch and last marker.
+    /// The last offsets of each active producer's last batches and last marker.
     pub(super) producers: HashSet<i64>,
     pub(super) injected: LogFaults,
 }

@@ -21,6 +21,7 @@ use crate::log::{
     CompactError, Compaction, CompactionConfig, CompactionPlan, CutTail, LogConfig, MaintenanceError, Offsets,
     Replacement, Replicated,
 };
+use crate::producers::{ProducerTable, ProducerVerdict};
 use crate::records::Records;
 
 /// Longer than one interval between compactions, and shorter than two.
@@ -476,4 +477,20 @@ fn segments_without_timestamps_are_compacted_after_the_minimum_lag_also_with_a_w
         log.rig.now_ms += LAG_MS;
         assert!(log.plan().is_some(), "the lag has passed since {now_ms}");
     }
+}
+
+#[test]
+fn a_replica_that_copies_a_compacted_log_recognises_a_retry_of_every_batch_that_may_be_in_flight() {
+    let mut log = Compacted::new(1, config());
+    (0..7).for_each(|_| log.append(&[(1, false)], Compression::None, 1));
+    let sent = Vec::from_iter(log.rig.stored.iter().map(|it| BatchHeader::parse(&it.bytes).expect("a batch")));
+    log.compact_until_tombstones_expire();
+    assert_eq!(log.offsets_of(1), [6]);
+    let (copied, mut producers) = (log.rig.read_all(0, 1_000).expect("it can be read"), ProducerTable::default());
+    batches(&copied).flatten().for_each(|(header, _)| producers.advance(&header, 0));
+    let answers = sent.iter().filter_map(|retry| match producers.check(retry) {
+        Ok(ProducerVerdict::Duplicate { base_offset, .. }) => Some(base_offset),
+        _ => None,
+    });
+    assert_eq!(Vec::from_iter(answers), [2, 3, 4, 5, 6]);
 }
