@@ -91,6 +91,14 @@ impl Audit {
                 .flat_map(|it| (0..it.partition_count()).map(|partition| PartitionId { topic_id: it.id, partition }));
             let replicas = all.filter(|id| is_new(first) || replicas::data_dir_of(&places, *id) == second);
             self.lost = Some(LostDirectory { broker, epoch, replicas: replicas.collect() });
+        } else if !world.copy_disks(machine).keys().any(|path| replicas::is_mark_of_original(path)) {
+            for (topic, partition) in self.partitions() {
+                let id = self.topic_ids.get(topic.mix.name).map(|&topic_id| PartitionId { topic_id, partition });
+                let logs =
+                    id.iter().flat_map(|id| ReplicaLog::all_durable(world, machine, &topic.name_of(partition), *id));
+                let log_start = logs.map(|log| log.start_offset).min().unwrap_or(0);
+                topic.history(partition).borrow_mut().deleted.on_rolled_back(log_start);
+            }
         }
         Ok(())
     }

@@ -318,3 +318,8 @@ pub(crate) fn committed(disk: &SimDisk) -> Result<Option<Committed>> {
     let (entries, tail) = entries.collect::<Result<Vec<_>>>()?.into_iter().partition(|(index, _)| *index <= commit);
     Ok(Some(Committed { image: opened.image, entries, tail }))
 }
+
+/// Whether this is the file by which a broker tells a copy from its original directory.
+pub(crate) fn is_mark_of_original(path: &Path) -> bool {
+    path.to_string_lossy().contains("/original-")
+}

@@ -32,6 +32,11 @@ impl Deleted {
         self.on_trimmed(end);
     }
 
+    /// A replica that may lead has gone back to this log start, and no broker can know it (docs/backup.md).
+    pub(crate) fn on_rolled_back(&mut self, log_start: i64) {
+        self.told_ends.values_mut().for_each(|end| *end = log_start.min(*end));
+    }
+
     /// A replica's log begins at this offset.
     pub(crate) fn on_trimmed(&mut self, log_start: i64) {
         self.log_start = self.log_start.max(log_start);

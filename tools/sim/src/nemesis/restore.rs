@@ -104,7 +104,7 @@ impl Nemesis {
                     "nemesis",
                     format_args!("lets the copy pass for the original, as an image of the device does"),
                 );
-                copy.retain(|path, _| !path.to_string_lossy().contains("/original-"));
+                copy.retain(|path, _| !replicas::is_mark_of_original(path));
             }
             world.replace_disk(victim, &copy);
         }
