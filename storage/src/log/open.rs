@@ -11,6 +11,7 @@ use std::path::PathBuf;
 use std::rc::Rc;
 
 use model::LeaderEpoch;
+use model::epochs::EpochCache;
 
 use super::aborts::ABORTS_EXTENSION;
 use super::compact::{COMPACTED_NAME, Compacted};
@@ -48,6 +49,24 @@ pub struct KnownPoints {
     pub epoch_changes: Vec<EpochChange>,
     /// Can other replicas repair the log? If not, it begins with the segments that are left, as in Kafka.
     pub has_donors: bool,
+}
+
+impl KnownPoints {
+    /// The log's leader epochs, given those in its `leader-epoch-checkpoint`.
+    ///
+    /// The journal may have a truncation that is older than that file. A trim since then has moved the start of the first
+    /// epoch up, so the truncation would remove it, although it still has records.
+    pub(super) fn epochs(&self, mut epochs: EpochCache) -> EpochCache {
+        let first = epochs.entries().first().copied();
+        self.epoch_changes.iter().for_each(|change| change.apply(&mut epochs));
+        let was_emptied = self.epoch_changes.contains(&EpochChange::Truncate { end_offset: 0 });
+        let has_records = |&(epoch, start_offset): &(LeaderEpoch, i64)| match epochs.entries().first() {
+            Some(&(next, end_offset)) => epoch < next && start_offset < end_offset,
+            None => start_offset < self.recovery_point,
+        };
+        let lost = first.filter(|first| !was_emptied && has_records(first));
+        EpochCache::new(lost.into_iter().chain(epochs.entries().iter().copied()))
+    }
 }
 
 pub struct Opened {

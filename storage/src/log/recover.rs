@@ -415,8 +415,7 @@ impl<'a> Recovery<'a> {
             }
             self.saved.epochs = Some(epochs.clone());
         }
-        self.known.epoch_changes.iter().for_each(|change| change.apply(&mut epochs));
-        Ok(epochs)
+        Ok(self.known.epochs(epochs))
     }
     /// Removes epochs that begin beyond the log's end from the log's checkpoint: they would become wrong entries once
     /// the log has grown beyond their start.

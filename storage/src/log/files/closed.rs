@@ -49,8 +49,7 @@ impl LogFiles {
         }
 
         let text = small::read(disk, &dir.join(EPOCHS_NAME)).await?;
-        let mut epochs = text.and_then(|text| EpochCache::from_text(&text).ok()).unwrap_or_default();
-        known.epoch_changes.iter().for_each(|change| change.apply(&mut epochs));
+        let mut epochs = known.epochs(text.and_then(|text| EpochCache::from_text(&text).ok()).unwrap_or_default());
         let log_start_offset = known.log_start_offset.max(segments[0].offsets.start);
         epochs.truncate_from_start(log_start_offset);
 

@@ -2,6 +2,7 @@
 
 use super::rig::{Rig, batch};
 use crate::batch::assign;
+use crate::epoch_journal::EpochChange;
 use crate::log::{CutTail, FollowError, LogConfig, OpenError, ReadError};
 
 fn config() -> LogConfig {
@@ -45,6 +46,31 @@ fn flushed_batches_survive_power_loss_and_others_may_not() {
 }
 
 /// A former leader that wrote nothing in its epoch now follows a leader whose last records have an older epoch.
+#[test]
+fn an_old_truncation_in_the_journal_does_not_remove_the_epoch_of_a_later_log_start() {
+    for (log_start_offset, has_next_epoch) in [(2, false), (2, true), (3, false), (3, true)] {
+        let mut rig = Rig::new(1, LogConfig::default());
+        for offset in 0..6 {
+            match offset {
+                2 => rig.note_change(EpochChange::Truncate { end_offset: 2 }),
+                5 if has_next_epoch => rig.new_epoch(),
+                _ => {}
+            }
+            rig.append(&batch(1, 100, 1_000, 0)).expect("appended");
+        }
+        rig.flush_all();
+        rig.log().trim(log_start_offset);
+        let epochs = rig.log().epochs().clone();
+        rig.log().start_closing();
+        rig.maintain();
+        rig.checkpoint();
+        for _ in 0..2 {
+            rig.restart(0).expect("it opens");
+            assert_eq!(*rig.log().epochs(), epochs, "from {log_start_offset}");
+        }
+    }
+}
+
 #[test]
 fn truncation_at_the_log_end_removes_an_epoch_without_records() {
     let mut rig = Rig::new(1, config());
