@@ -2,12 +2,13 @@
 //!
 //! *Invariants*: that happens only at a moment when it need not lose anything. For every partition, another broker is
 //! in sync, and the other voters are a majority. Before a restore, all other brokers have every metadata entry that this
-//! one has, and the metadata level lets replicas defend their records.
+//! one has, and the metadata level lets replicas defend their records. A copy passes for the original only while all its
+//! partners are in sync: with one that lags, it could commit other records while the intact ones are down.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use metadata::image::Image;
+use metadata::image::{Image, Partition};
 use model::{BrokerId, level};
 use rand::Rng;
 use rand::seq::IteratorRandom;
@@ -80,10 +81,11 @@ impl Nemesis {
         }
         // A restored leader waits only briefly for the intact replicas: they must be able to reach it (docs/backup.md).
         let is_cut = loss == Loss::SinceCopy && self.mends.iter().any(|(_, mend)| matches!(mend, Mend::Heal(..)));
-        if is_cut || is_safe(world, &self.victims, restore.victim, loss) != Some(true) {
+        let Some(images) = images_if_safe(world, &self.victims, restore.victim, loss).filter(|_| !is_cut) else {
             restore.next_ns += RETRY_NS;
             return None;
-        }
+        };
+        let may_hide = are_partners_in_sync(&images, BrokerId(restore.victim as i32 + 1));
         let mut copy = self.restore.take()?.copy?;
         match world.chance(2) {
             true => self.crash_all(world, Crash::Kill),
@@ -99,7 +101,7 @@ impl Nemesis {
             world.replace_disk(victim, &BTreeMap::new());
         } else if loss == Loss::SinceCopy {
             world.log("nemesis", format_args!("restores the data directories of {name} from the copy"));
-            if world.chance(2) {
+            if world.chance(2) && may_hide {
                 world.log(
                     "nemesis",
                     format_args!("lets the copy pass for the original, as an image of the device does"),
@@ -112,8 +114,17 @@ impl Nemesis {
     }
 }
 
-/// Returns `None` if the metadata of a broker cannot be read.
-fn is_safe(world: &World, brokers: &[MachineId], victim: usize, loss: Loss) -> Option<bool> {
+fn partitions(images: &[Image]) -> impl Iterator<Item = &Partition> {
+    images.iter().flat_map(|image| image.topics()).flat_map(|topic| topic.partitions.values().map(|it| &**it))
+}
+
+fn are_partners_in_sync(images: &[Image], broker: BrokerId) -> bool {
+    let mut may_lead = partitions(images).filter(|it| it.isr.contains(&broker) || it.elr.contains(&broker));
+    may_lead.all(|it| it.replicas.iter().all(|id| it.isr.contains(id) || it.elr.contains(id)))
+}
+
+/// The metadata that is or may become the current one. `None`: the loss is not safe, or a disk cannot be read.
+fn images_if_safe(world: &World, brokers: &[MachineId], victim: usize, loss: Loss) -> Option<Vec<Image>> {
     let (mut metadata, mut last_entries) = (OneHistory::default(), Vec::new());
     let mut others_at_start = Vec::new();
     for broker in brokers {
@@ -127,11 +138,10 @@ fn is_safe(world: &World, brokers: &[MachineId], victim: usize, loss: Loss) -> O
     }
     let id = BrokerId(victim as i32 + 1);
     let images = metadata.replay().ok()?;
-    let mut partitions = images.iter().flat_map(|image| image.topics()).flat_map(|topic| topic.partitions.values());
-    let is_held = partitions.all(|partition| partition.isr.iter().any(|member| *member != id));
+    let is_held = partitions(&images).all(|partition| partition.isr.iter().any(|member| *member != id));
     let is_replaceable =
         |image: &Image| image.level() >= level::MEMBERS && (image.voters().len() >= 3 || !image.seats().contains(&id));
-    Some(match loss {
+    let is_safe = match loss {
         Loss::FirstDisk => {
             // After a restart, a new voter counts only if a remaining disk says that its entry is committed.
             let newest = others_at_start.iter().max_by_key(|image| image.version());
@@ -139,5 +149,6 @@ fn is_safe(world: &World, brokers: &[MachineId], victim: usize, loss: Loss) -> O
         }
         Loss::SinceCopy if images.iter().any(|image| image.level() < level::RESTORES) => false,
         Loss::SinceCopy | Loss::SecondDisk => is_held && last_entries.iter().all(|last| *last == last_entries[victim]),
-    })
+    };
+    is_safe.then_some(images)
 }
