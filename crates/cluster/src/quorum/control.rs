@@ -114,7 +114,7 @@ impl Control {
                 return Err(SubmitError::Unknown);
             }
         }
-        outcome
+        outcome.map_err(of_another_node)
     }
 
     /// See [`Node::await_current`].
@@ -146,7 +146,7 @@ impl Control {
             self.peers.rt.spawn(async move {
                 let outcome = match control.questions.answer(request).await {
                     Ok(reply) => Ok(reply),
-                    Err(request) => control.node.submit(request).await,
+                    Err(request) => control.node.submit(request).await.map_err(of_another_node),
                 };
                 let version = control.node.image().version();
                 answers.end(ReplyFrame { number, version, outcome }.to_bytes(protocol_version));
@@ -154,4 +154,10 @@ impl Control {
         }
         answers.close();
     }
+}
+
+/// `Stopping` tells a caller that its own node stops, and ends a broker's heartbeats. Both ends of a connection replace
+/// it, because the other may run an older build.
+fn of_another_node(error: SubmitError) -> SubmitError {
+    if error == SubmitError::Stopping { SubmitError::Unknown } else { error }
 }

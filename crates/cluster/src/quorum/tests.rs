@@ -390,3 +390,16 @@ fn an_isolated_controller_is_replaced_and_catches_up_later() {
         assert_eq!(group.node(leader).image().topic_count(), 1, "seed {seed}");
     }
 }
+
+#[test]
+fn a_controller_that_stops_does_not_tell_a_caller_that_its_own_node_does() {
+    let mut group = Group::new(1, &[]);
+    (0..3).for_each(|member| group.start(member));
+    let controller = group.elect();
+    let (other, node) = ((controller + 1) % 3, group.node(controller).clone());
+    group.register(other);
+    group.spawn(controller, async move { node.stop().await });
+    let epoch = group.node(other).image().brokers()[&BrokerId(other)].epoch;
+    let beat = Heartbeat { broker: BrokerId(other), epoch, wants_to_leave: false, applied: 0 };
+    assert_eq!(group.ask(other, beat.into()), Err(SubmitError::Unknown));
+}
