@@ -91,7 +91,8 @@ impl Audit {
                 .flat_map(|it| (0..it.partition_count()).map(|partition| PartitionId { topic_id: it.id, partition }));
             let replicas = all.filter(|id| is_new(first) || replicas::data_dir_of(&places, *id) == second);
             self.lost = Some(LostDirectory { broker, epoch, replicas: replicas.collect() });
-        } else if !world.copy_disks(machine).keys().any(|path| replicas::is_mark_of_original(path)) {
+        }
+        if !is_new(first) && !world.copy_disks(machine).keys().any(|path| replicas::is_mark_of_original(path)) {
             for (topic, partition) in self.partitions() {
                 let id = self.topic_ids.get(topic.mix.name).map(|&topic_id| PartitionId { topic_id, partition });
                 let logs =
