@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use kafka_protocol::messages::UnregisterBrokerRequest;
+use kafka_protocol::messages::{MetadataRequest, UnregisterBrokerRequest};
 
 use super::reconfigure::{self, ALL_BROKERS};
 use super::{Client, requests};
@@ -14,6 +14,7 @@ const MODES: [&str; 4] = ["on", "on", "advise", "off"];
 /// Ends in the mode `on`, with the drains that it has not cancelled.
 pub(super) async fn run(client: Client) {
     await_placed(&client).await;
+    let mut may_be_switched_off = false;
     while client.status.phase() == Phase::Faults {
         client.pause(4_000).await;
         let broker = (1 + client.random(client.mix.brokers as u64)).to_string();
@@ -23,13 +24,22 @@ pub(super) async fn run(client: Client) {
             _ => ((ALL_BROKERS.0, broker.as_str()), "broker.draining", "false"),
         };
         if let Err(error) = reconfigure::set(&client, owner, name, value).await {
+            may_be_switched_off |= owner == ALL_BROKERS && value != "on";
             client.back_off(&error).await;
         }
     }
     set_mode_on(&client).await;
-    // A request that was given up may still have waited for the controller, and have come after that one.
+    // A request that was given up may still wait for the controller, or in the backlog of a broker that is starting.
+    while may_be_switched_off && !are_all_serving(&client).await.unwrap_or(false) {
+        client.pause(1_000).await;
+    }
     client.rt.sleep(Duration::from_secs(2)).await;
     set_mode_on(&client).await;
+}
+
+async fn are_all_serving(client: &Client) -> Result<bool> {
+    let answer = client.connect_to_any().await?.ask(&MetadataRequest::default(), 12).await?;
+    Ok(answer.brokers.len() == client.mix.brokers)
 }
 
 async fn set_mode_on(client: &Client) {
