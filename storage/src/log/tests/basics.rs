@@ -45,7 +45,6 @@ fn flushed_batches_survive_power_loss_and_others_may_not() {
     }
 }
 
-/// A former leader that wrote nothing in its epoch now follows a leader whose last records have an older epoch.
 #[test]
 fn an_old_truncation_in_the_journal_does_not_remove_the_epoch_of_a_later_log_start() {
     for (log_start_offset, has_next_epoch) in [(2, false), (2, true), (3, false), (3, true)] {
@@ -71,6 +70,7 @@ fn an_old_truncation_in_the_journal_does_not_remove_the_epoch_of_a_later_log_sta
     }
 }
 
+/// A former leader that wrote nothing in its epoch now follows a leader whose last records have an older epoch.
 #[test]
 fn truncation_at_the_log_end_removes_an_epoch_without_records() {
     let mut rig = Rig::new(1, config());
