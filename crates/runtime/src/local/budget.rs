@@ -12,8 +12,15 @@ pub struct Budget(Rc<Inner>);
 
 struct Inner {
     total: usize,
-    left: Cell<usize>,
+    /// Exceeds `total` only by [`Permit::resize`].
+    used: Cell<usize>,
     waiting: RefCell<VecDeque<(usize, OneshotSender<Permit>)>>,
+}
+
+impl Inner {
+    fn left(&self) -> usize {
+        self.total.saturating_sub(self.used.get())
+    }
 }
 
 /// Bytes taken from a budget. They are returned when this is dropped.
@@ -24,12 +31,12 @@ pub struct Permit {
 
 impl Budget {
     pub fn new(bytes: usize) -> Budget {
-        Budget(Rc::new(Inner { total: bytes, left: Cell::new(bytes), waiting: RefCell::default() }))
+        Budget(Rc::new(Inner { total: bytes, used: Cell::new(0), waiting: RefCell::default() }))
     }
 
     /// Number of bytes available.
     pub fn left(&self) -> usize {
-        self.0.left.get()
+        self.0.left()
     }
 
     /// Maximum number of bytes that tasks may hold at once.
@@ -39,16 +46,16 @@ impl Budget {
 
     /// Number of bytes currently held by tasks.
     pub fn used(&self) -> usize {
-        self.0.total - self.0.left.get()
+        self.0.used.get()
     }
 
     /// Takes `bytes` if they are free and no task waits. A request for more than the whole budget takes all of it.
     pub fn try_acquire(&self, bytes: usize) -> Option<Permit> {
         let bytes = bytes.min(self.0.total);
-        if !self.0.waiting.borrow().is_empty() || self.0.left.get() < bytes {
+        if !self.0.waiting.borrow().is_empty() || self.0.left() < bytes {
             return None;
         }
-        self.0.left.set(self.0.left.get() - bytes);
+        self.0.used.update(|used| used + bytes);
         Some(Permit { bytes, budget: self.0.clone() })
     }
 
@@ -93,19 +100,31 @@ impl Drop for Turn<'_> {
 }
 
 impl Permit {
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Its bytes if a task waits for the budget, otherwise 0.
+    pub fn wanted_bytes(&self) -> usize {
+        if self.budget.waiting.borrow().is_empty() { 0 } else { self.bytes }
+    }
+
     /// Keeps at most `bytes`, and releases the rest to the budget.
     pub fn shrink_to(&mut self, bytes: usize) {
-        let rest = self.bytes.saturating_sub(bytes);
-        self.bytes -= rest;
-        self.budget.left.set(self.budget.left.get() + rest);
+        self.resize(bytes.min(self.bytes));
+    }
+
+    /// Corrects an estimate. This may overdraw the budget, which then grants nothing until that is made up for.
+    pub fn resize(&mut self, bytes: usize) {
+        self.budget.used.update(|used| used - self.bytes + bytes);
+        self.bytes = bytes;
         grant(&self.budget);
     }
 }
 
 impl Drop for Permit {
     fn drop(&mut self) {
-        self.budget.left.set(self.budget.left.get() + self.bytes);
-        grant(&self.budget);
+        self.resize(0);
     }
 }
 
@@ -115,14 +134,14 @@ fn grant(budget: &Rc<Inner>) {
         let next = {
             let mut waiting = budget.waiting.borrow_mut();
             match waiting.front() {
-                Some((bytes, sender)) if !sender.is_wanted() || *bytes <= budget.left.get() => waiting.pop_front(),
+                Some((bytes, sender)) if !sender.is_wanted() || *bytes <= budget.left() => waiting.pop_front(),
                 Some(_) | None => None,
             }
         };
         let Some((bytes, sender)) = next else { return };
         // A task that stopped waiting has dropped its receiver.
         if sender.is_wanted() {
-            budget.left.set(budget.left.get() - bytes);
+            budget.used.update(|used| used + bytes);
             sender.send(Permit { bytes, budget: budget.clone() });
         }
     }
@@ -197,6 +216,19 @@ mod tests {
         drop((first, waiting));
         assert_eq!(budget.used(), 0);
         assert!(budget.try_acquire(99).is_some());
+    }
+
+    #[test]
+    fn an_overdrawn_budget_grants_nothing() {
+        let budget = Budget::new(10);
+        let mut first = block_on(budget.acquire(2));
+        first.resize(25);
+        assert_eq!((budget.used(), budget.left(), first.wanted_bytes()), (25, 0, 0));
+        let mut second = Box::pin(budget.acquire(1));
+        assert!(block_on(poll_once(&mut second)).is_none());
+        assert_eq!(first.wanted_bytes(), 25);
+        first.resize(9);
+        assert!(block_on(poll_once(&mut second)).is_some());
     }
 
     proptest::proptest! {
