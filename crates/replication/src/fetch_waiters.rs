@@ -3,6 +3,8 @@
 //!
 //! *Which core*: the leader's shard. *Not here*: deadlines; a fetch spans partitions, so its own task keeps them.
 
+use std::collections::BTreeMap;
+
 /// Identifies a waiting fetch within its shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct FetchTicket(pub u64);
@@ -10,29 +12,29 @@ pub struct FetchTicket(pub u64);
 /// The fetches parked at one partition.
 #[derive(Debug, Default)]
 pub(crate) struct FetchWaiters {
-    parked: Vec<(FetchTicket, i64)>,
+    parked: BTreeMap<FetchTicket, i64>,
 }
 
 impl FetchWaiters {
     /// Wakes `ticket` when the high watermark passes `offset`.
     pub(crate) fn park(&mut self, ticket: FetchTicket, offset: i64) {
-        self.parked.push((ticket, offset));
+        self.parked.entry(ticket).and_modify(|known| *known = offset.min(*known)).or_insert(offset);
     }
 
     /// Forgets `ticket`: it was answered, or its client is gone.
     pub(crate) fn unpark(&mut self, ticket: FetchTicket) {
-        self.parked.retain(|(parked, _)| *parked != ticket);
+        self.parked.remove(&ticket);
     }
 
     /// Calls `wake` for each fetch whose offset the high watermark has passed. The fetches stay parked until
     /// [`FetchWaiters::unpark`].
     pub(crate) fn on_high_watermark(&self, reached: i64, mut wake: impl FnMut(FetchTicket)) {
-        self.parked.iter().filter(|(_, offset)| *offset < reached).for_each(|(ticket, _)| wake(*ticket));
+        self.parked.iter().filter(|(_, offset)| **offset < reached).for_each(|(ticket, _)| wake(*ticket));
     }
 
     /// Wakes every fetch, for example because the leadership was lost or the log is offline.
     pub(crate) fn wake_all(&self, mut wake: impl FnMut(FetchTicket)) {
-        self.parked.iter().for_each(|(ticket, _)| wake(*ticket));
+        self.parked.keys().for_each(|ticket| wake(*ticket));
     }
 }
 
