@@ -59,12 +59,20 @@ pub struct ReadDone {
     pub records: Bytes,
     /// The offset at which the next read begins.
     pub next_offset: i64,
+    /// The size of the first batch, if [`ReadPlan::within`] has kept it out.
+    pub withheld_bytes: Option<usize>,
     /// A read-ahead of the pages that a sequential reader will want next. The caller executes it while it uses the
     /// records, or drops it.
     pub ahead: Option<ReadAhead>,
     pub(super) cursor: Option<Cursor>,
     /// Key of a segment whose index files are missing or wrong.
     pub(super) wants_index: Option<u64>,
+}
+
+impl ReadDone {
+    pub(super) fn withheld(next_offset: i64, bytes: usize) -> ReadDone {
+        ReadDone { next_offset, withheld_bytes: Some(bytes), ..ReadDone::default() }
+    }
 }
 
 /// Where a read of older records ended.
@@ -76,6 +84,18 @@ pub(super) struct Cursor {
 }
 
 impl ReadPlan {
+    /// Withholds a first batch of more than `bytes`, for a reader that must get the memory first. `from_offset` is that
+    /// of the plan.
+    pub fn within(self, bytes: usize, from_offset: i64) -> ReadPlan {
+        let kind = match self.kind {
+            Kind::Done(done) if done.records.len() > bytes => {
+                Kind::Done(ReadDone::withheld(from_offset, done.records.len()))
+            }
+            Kind::Done(done) => Kind::Done(done),
+            Kind::Disk(read) => Kind::Disk(DiskRead { batch_bytes_max: bytes, ..read }),
+        };
+        ReadPlan { kind }
+    }
     /// Executes the read. Batches in memory were copied when the plan was made, so such a read returns at once.
     pub async fn execute(self) -> Result<ReadDone, ReadError> {
         self.execute_gently(None).await
@@ -124,9 +144,8 @@ impl Log {
         let kind = if from_offset >= limit_end {
             Kind::Done(ReadDone { next_offset: from_offset, ..ReadDone::default() })
         } else if from_offset >= self.tail.start_offset(self.log_end_offset) {
-            let mut records = Vec::new();
-            let next_offset = self.tail.read(from_offset, limit_end, bytes_max, at_least_one, &mut records);
-            Kind::Done(ReadDone { records: records.into(), next_offset, ..ReadDone::default() })
+            let (records, next_offset) = self.tail.read_shared(from_offset..limit_end, bytes_max, at_least_one);
+            Kind::Done(ReadDone { records, next_offset, ..ReadDone::default() })
         } else {
             Kind::Disk(self.disk_read(from_offset, limit_end, bytes_max, at_least_one))
         };
@@ -224,6 +243,7 @@ impl Log {
             limit_end: limit_end.min(end_offset),
             bytes_max: usize::MAX,
             at_least_one: false,
+            batch_bytes_max: usize::MAX,
             epochs: self.epochs_between(segment.base_offset, end_offset),
             wants_index: Cell::new(false),
             cuts_gaps: !self.config.injected.stop_reads_at_memory,

@@ -48,6 +48,7 @@ pub(super) struct DiskRead {
     pub(super) limit_end: i64,
     pub(super) bytes_max: usize,
     pub(super) at_least_one: bool,
+    pub(super) batch_bytes_max: usize,
     /// The segment's leader epochs with their start offsets, as far as they are known.
     pub(super) epochs: SmallVec<[(LeaderEpoch, i64); 2]>,
     /// Were the index files missing or wrong?
@@ -137,6 +138,9 @@ impl DiskRead {
                     break;
                 }
                 if records.is_empty() {
+                    if header.batch_bytes > self.batch_bytes_max {
+                        return Ok(ReadDone::withheld(self.from_offset, header.batch_bytes));
+                    }
                     let wanted = bytes_max.max(header.batch_bytes) as u64;
                     if pause.is_none() {
                         self.load(&mut pages, position, wanted.min(self.source.end - position)).await?;
@@ -164,7 +168,7 @@ impl DiskRead {
         let wants_index = self.wants_index.get().then_some(self.source.key);
         let is_sequential = matches!(self.start, Start::At { .. }) && cursor.is_some();
         let ahead = if is_sequential { ReadAhead::after(&self, position) } else { None };
-        Ok(ReadDone { records: records.into(), next_offset, cursor, wants_index, ahead })
+        Ok(ReadDone { records: records.into(), next_offset, cursor, wants_index, ahead, withheld_bytes: None })
     }
 
     /// Calls `visit` for each batch, starting at the batch containing `from_offset`, until `visit` returns `Some`. Each

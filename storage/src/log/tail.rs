@@ -8,13 +8,18 @@
 //! *Not here*: files and flushing (flush), older batches (read).
 //! *Why* one buffer: an append copies a batch once, and flushes, replication and fetches all use that copy.
 
+mod shared;
+
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::rc::Rc;
 
+use bytes::Bytes;
+
 use super::file::SegmentFile;
 use crate::batch::{self, BatchHeader, HEADER_BYTES, LENGTH_PREFIX_BYTES};
 use crate::disk::{BLOCK_BYTES, IoBuffer};
+use shared::LastRead;
 
 /// Maximum number of bytes that one flush writes, unless a single batch is larger. A larger write would only make all
 /// clients of the flush cycle wait longer.
@@ -140,12 +145,13 @@ pub(super) struct Tail {
     bytes: usize,
     /// Size of the last written chunk: the next one will probably need as much.
     hint_bytes: usize,
+    last_read: LastRead,
 }
 
 impl Tail {
     pub(super) fn new(last: Option<Chunk>) -> Tail {
         let bytes = last.iter().map(Chunk::capacity).sum();
-        Tail { chunks: last.into_iter().collect(), bytes, hint_bytes: BLOCK_BYTES }
+        Tail { chunks: last.into_iter().collect(), bytes, hint_bytes: BLOCK_BYTES, last_read: LastRead::default() }
     }
 
     /// First offset that is in memory; the log's end if none is.
@@ -324,6 +330,14 @@ impl Tail {
         batch::begin_gap_at(&mut out[begin..], offset);
         next_offset
     }
+    /// As [`Tail::read`]. Readers of the same batches get one copy, for as long as any of them holds it.
+    pub(super) fn read_shared(&mut self, offsets: Range<i64>, bytes_max: usize, at_least_one: bool) -> (Bytes, i64) {
+        self.last_read.get(&offsets, bytes_max, at_least_one).unwrap_or_else(|| {
+            let mut records = Vec::new();
+            let next_offset = self.read(offsets.start, offsets.end, bytes_max, at_least_one, &mut records);
+            (self.last_read.share(offsets.start..next_offset, records), next_offset)
+        })
+    }
     /// The bytes from `position` of `file` to the log's end, which must not be flushed yet.
     pub(super) fn since(&self, file: &Rc<SegmentFile>, mut position: u64) -> impl Iterator<Item = &[u8]> {
         let first = self.chunks.iter().rposition(|chunk| Rc::ptr_eq(&chunk.file, file) && chunk.start <= position);
@@ -450,6 +464,20 @@ mod tests {
         }
         rig.tail.evict(rig.end_offset, 4 << 20);
         assert!(rig.tail.bytes() > 2 << 20, "what may stay does: {}", rig.tail.bytes());
+    }
+
+    #[test]
+    fn readers_of_the_same_batches_share_them_within_their_own_limits() {
+        let mut rig = Rig::new();
+        (0..3).for_each(|_| rig.push(100_000));
+        let (one, _) = rig.tail.read_shared(0..1, 1 << 20, true);
+        assert_eq!(rig.tail.read_shared(0..1, 1 << 20, false).0.as_ptr(), one.as_ptr());
+        assert_eq!(rig.tail.read_shared(0..3, 10, true).0.as_ptr(), one.as_ptr());
+        assert_eq!(rig.tail.read_shared(0..1, 10, false), (Bytes::new(), 0));
+        let all = rig.tail.read_shared(0..3, 1 << 20, true);
+        assert_eq!(all.1, 3);
+        assert_eq!(rig.tail.read_shared(0..3, 250_000, true).1, 2);
+        assert_eq!(rig.tail.read_shared(0..1, 1 << 20, true), (one, 1));
     }
 
     /// Without the padding, recovery could mistake stale bytes after the tail for the next batch.
