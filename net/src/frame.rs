@@ -2,18 +2,22 @@
 //!
 //! *Which core*: the connection's.
 //! *Invariants*: no memory is allocated for a body before its length is checked and the caller has asked for the body.
+//! Beside such a body, a reader has a few KiB, or a larger buffer that a budget has granted.
 //! *Not here*: what is in a frame.
 
 use std::io;
 
 use bytes::{Buf, Bytes, BytesMut};
+use runtime::local::{Budget, Permit};
 
 use crate::stream::ReadHalf;
 
 /// Size of the first reads, and so of the buffer that an idle connection holds.
-const READ_BYTES_MIN: usize = 4 << 10;
+pub const READ_BYTES_MIN: usize = 4 << 10;
 /// Largest size of a read, except for a body that is known to be larger.
-const READ_BYTES_MAX: usize = 64 << 10;
+pub const READ_BYTES_MAX: usize = 64 << 10;
+/// A large buffer has the beginning of a frame, and room for a read.
+const LARGE_BUFFER_BYTES: usize = 2 * READ_BYTES_MAX;
 
 /// Why a frame could not be read.
 #[derive(Debug, thiserror::Error)]
@@ -40,21 +44,41 @@ pub struct FrameReader {
     frame_bytes_max: usize,
     /// Size of the next read: doubles whenever a read fills it.
     read_bytes: usize,
-    /// Whether the buffer may hold on to more memory than the first reads need.
-    has_grown: bool,
+    /// Pays for large buffers. Without it, all reads are small.
+    buffers: Option<Budget>,
+    large_buffer: Option<Permit>,
 }
 
 impl FrameReader {
     /// Reads frames of at most `frame_bytes_max` bytes from `stream`.
     pub fn new(stream: ReadHalf, frame_bytes_max: usize) -> FrameReader {
-        FrameReader { stream, buffer: BytesMut::new(), frame_bytes_max, read_bytes: READ_BYTES_MIN, has_grown: false }
+        let (buffer, buffers, large_buffer) = Default::default();
+        FrameReader { stream, buffer, frame_bytes_max, read_bytes: READ_BYTES_MIN, buffers, large_buffer }
+    }
+
+    /// Lets the reader take a large buffer from this budget when it is busy.
+    pub fn with_buffers(self, buffers: Budget) -> FrameReader {
+        FrameReader { buffers: Some(buffers), ..self }
+    }
+
+    /// How much of a body of `bytes` fits the reader's own buffer. The caller must pay for more.
+    pub fn room_for(&mut self, bytes: usize) -> usize {
+        if bytes > READ_BYTES_MIN && self.large_buffer.is_none() {
+            self.large_buffer = self.buffers.as_ref().and_then(|budget| budget.try_acquire(LARGE_BUFFER_BYTES));
+        }
+        bytes.min(self.room())
+    }
+
+    fn room(&self) -> usize {
+        if self.large_buffer.is_some() { READ_BYTES_MAX } else { READ_BYTES_MIN }
     }
 
     /// The next frame's length; `None`: the peer closed the stream between frames.
     pub async fn next_length(&mut self) -> Result<Option<usize>, FrameError> {
-        // TLS takes memory of its own, so such a connection gives its large buffer back before it waits.
-        if self.has_grown && self.stream.is_tls() && self.would_wait_for(1) {
-            (self.buffer, self.read_bytes, self.has_grown) = (BytesMut::new(), READ_BYTES_MIN, false);
+        // Idle connections may keep half of the large buffers. The rest is for those that are receiving.
+        let is_scarce = |budget: &Budget| budget.left() < budget.total() / 2;
+        if self.large_buffer.is_some() && self.would_wait_for(1) && self.buffers.as_ref().is_some_and(is_scarce) {
+            (self.buffer, self.read_bytes, self.large_buffer) = (BytesMut::new(), READ_BYTES_MIN, None);
         }
         if self.buffer.is_empty() && self.fill(0).await? == 0 {
             return Ok(None);
@@ -93,7 +117,24 @@ impl FrameReader {
     /// Allocates memory for the whole next body at once, for a caller that then waits for the body in parts
     /// ([`Self::peek`]).
     pub fn reserve(&mut self, bytes: usize) {
-        self.buffer.reserve(bytes.saturating_sub(self.buffer.len()));
+        if self.buffer.capacity() < bytes {
+            // A read that leaves room shows that nothing more has arrived.
+            self.grow(bytes - self.buffer.len() + READ_BYTES_MIN / 2);
+        }
+    }
+
+    /// Gives back all memory beyond the bytes that are buffered.
+    pub fn shrink(&mut self) {
+        self.buffer = BytesMut::from(&self.buffer[..]);
+    }
+
+    /// Unlike [`BytesMut::reserve`], this takes no more than is asked for.
+    fn grow(&mut self, spare: usize) {
+        if !self.buffer.try_reclaim(spare) {
+            let mut larger = BytesMut::with_capacity(self.buffer.len() + spare);
+            larger.extend_from_slice(&self.buffer);
+            self.buffer = larger;
+        }
     }
 
     /// Reads the body whose length [`Self::next_length`] returned. It allocates memory for the whole body: the caller
@@ -101,7 +142,12 @@ impl FrameReader {
     /// arrived in one read is not copied.
     pub async fn body(&mut self, bytes: usize) -> Result<Bytes, FrameError> {
         self.fill_to(bytes).await?;
-        Ok(self.buffer.split_to(bytes).freeze())
+        let body = self.buffer.split_to(bytes).freeze();
+        if bytes > self.room() {
+            // The memory goes with the body, for which the caller has paid.
+            self.shrink();
+        }
+        Ok(body)
     }
 
     /// Whether reading the next `bytes` bytes would wait for the peer, as far as is known without a system call.
@@ -121,16 +167,15 @@ impl FrameReader {
     /// Reads once, with room for `missing` bytes at least.
     async fn fill(&mut self, missing: usize) -> Result<usize, FrameError> {
         let spare = self.buffer.capacity() - self.buffer.len();
-        // The buffer grows only if it lacks room for the missing bytes, or has less than a quarter of the usual room:
-        // otherwise a body would take many small reads.
-        if spare < missing.max(self.read_bytes / 4) {
-            self.buffer.reserve(missing.max(self.read_bytes));
+        // Little room would mean many small reads. But a large body that will fit is not copied to avoid those.
+        let is_cramped = spare < self.read_bytes / 4 && self.buffer.len() < self.read_bytes;
+        if spare < missing.max(1) || is_cramped {
+            self.grow(missing.max(self.read_bytes));
         }
         let room = self.buffer.capacity() - self.buffer.len();
-        self.has_grown |= self.buffer.capacity() > READ_BYTES_MIN;
         let bytes = self.stream.read_towards(&mut self.buffer, missing).await?;
         if bytes == room && room >= self.read_bytes {
-            self.read_bytes = (2 * self.read_bytes).min(READ_BYTES_MAX);
+            self.read_bytes = self.room_for(2 * self.read_bytes);
         }
         Ok(bytes)
     }

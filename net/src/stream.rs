@@ -131,6 +131,15 @@ impl Accepted {
         }
     }
 
+    /// Limits what the kernel queues for a peer that does not read. Bytes in flight do not count, so long links stay fast.
+    pub fn limit_unsent(&self, bytes: usize) -> io::Result<()> {
+        match self {
+            Accepted::Ring(accepted) => accepted.limit_unsent(bytes),
+            Accepted::Sim(_) => Ok(()),
+            Accepted::Tls(accepted) => accepted.transport.limit_unsent(bytes),
+        }
+    }
+
     /// Binds the connection to the current executor and sets TCP_NODELAY.
     pub fn bind(self) -> io::Result<(ReadHalf, WriteHalf)> {
         match self {

@@ -138,3 +138,23 @@ fn the_reader_knows_if_the_next_frame_is_buffered() {
         assert!(frames.would_wait_for(1));
     });
 }
+
+#[test]
+fn an_idle_reader_keeps_no_large_body_and_no_scarce_buffer() {
+    for (taken, kept) in [(4, 0), (3, 0), (1, LARGE_BUFFER_BYTES)] {
+        reactor::block_on(async {
+            let (frames, mut write, _peer_read) = reader().await;
+            let budget = Budget::new(4 * LARGE_BUFFER_BYTES);
+            let others = budget.try_acquire(taken * LARGE_BUFFER_BYTES).expect("free");
+            let mut frames = frames.with_buffers(budget.clone());
+            for bytes in [30_000, 200_000, 300] {
+                let (written, body) =
+                    join(write.write_all_vectored(&[&frame(&vec![7; bytes])]), next(&mut frames)).await;
+                assert!(written.is_ok() && body.is_some_and(|body| body.len() == bytes));
+            }
+            assert!(futures_util::FutureExt::now_or_never(frames.next_length()).is_none());
+            assert_eq!(budget.used() - others.bytes(), kept);
+            assert!(!frames.buffer.try_reclaim(kept.max(2 * READ_BYTES_MIN) + 1));
+        });
+    }
+}

@@ -133,6 +133,10 @@ impl RingAccepted {
         end_when_silent(&self.socket)
     }
 
+    pub(super) fn limit_unsent(&self, bytes: usize) -> io::Result<()> {
+        self.socket.set_tcp_notsent_lowat(bytes.min(i32::MAX as usize) as u32)
+    }
+
     pub(super) fn bind(self) -> io::Result<(RingReadHalf, RingWriteHalf)> {
         self.socket.set_tcp_nodelay(true)?;
         split(self.socket)

@@ -46,8 +46,15 @@ impl TlsWrite {
         while unsent.bytes > 0 {
             let mut buffers = SPARE.take();
             let bytes = buffers.encrypt_piece(&mut self.shared.session.borrow_mut(), &mut unsent)?;
-            self.shared.transport.write_all_vectored(&[&buffers.records[..bytes]]).await?;
-            SPARE.set(buffers);
+            if bytes < buffers.records.len() / 8 {
+                // A peer that does not read a few bytes must not hold the large buffers.
+                let records = buffers.records[..bytes].to_vec();
+                SPARE.set(buffers);
+                self.shared.transport.write_all_vectored(&[&records]).await?;
+            } else {
+                self.shared.transport.write_all_vectored(&[&buffers.records[..bytes]]).await?;
+                SPARE.set(buffers);
+            }
             if unsent.bytes > 0 {
                 self.shared.transport.yield_if_needed().await;
             }
