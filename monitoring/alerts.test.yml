@@ -462,6 +462,18 @@ tests:
         exp_samples:
           - {labels: '{alertname="ChronikTransactionOpen", cluster="bad"}', value: 1}
 
+  - name: a transaction hangs in a partition
+    interval: 1m
+    input_series:
+      - *scraped
+      - {series: 'chronik_late_transaction_partitions{cluster="bad", instance="1"}', values: 0x9 1x10}
+      - {series: 'chronik_late_transaction_partitions{cluster="good", instance="1"}', values: 0x9 1 0x9}
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="ChronikTransactionLate", cluster="bad"}', value: 1}
+
   - name: producers are forgotten
     interval: 1m
     input_series:

@@ -279,6 +279,14 @@ groups:
           summary: "{{ $labels.instance }} coordinates a transaction that has been open for {{ $value | humanizeDuration }}"
           runbook: docs/troubleshooting.md#chroniktransactionopen
 
+      - alert: ChronikTransactionLate
+        expr: chronik_late_transaction_partitions > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} leads {{ $value }} partitions in which a transaction stops read_committed consumers"
+          runbook: docs/troubleshooting.md#chroniktransactionlate
+
       - alert: ChronikProducersForgotten
         expr: increase(chronik_producers_forgotten_total[1h]) > 0
         labels: {severity: info}

@@ -10,7 +10,7 @@ use kafka_protocol::messages::add_partitions_to_txn_response::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnTopicResult,
 };
 use kafka_protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
-use metadata::controller::TRANSACTION_STATE;
+use metadata::controller::is_internal_topic;
 use metadata::image::Image;
 use model::PartitionId;
 use transactions::AddPartitions;
@@ -37,8 +37,9 @@ pub(super) async fn run(context: &RequestContext, request: AddPartitionsToTxnReq
 }
 
 fn find(image: &Image, name: &str, partition: i32) -> Result<PartitionId, ResponseError> {
-    if name == TRANSACTION_STATE {
-        return Err(ResponseError::InvalidTopicException);
+    // As in Kafka. A group's partition is added by AddOffsetsToTxn, which asks for the right to that group.
+    if is_internal_topic(name) {
+        return Err(ResponseError::TopicAuthorizationFailed);
     }
     let id = image.topic_by_name(name).map(|topic| PartitionId { topic_id: topic.id, partition });
     id.filter(|id| image.partition(*id).is_some()).ok_or(ResponseError::UnknownTopicOrPartition)

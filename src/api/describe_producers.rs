@@ -8,6 +8,7 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_producers_request::TopicRequest;
 use kafka_protocol::messages::describe_producers_response::{PartitionResponse, ProducerState, TopicResponse};
 use kafka_protocol::messages::{DescribeProducersRequest, DescribeProducersResponse};
+use metadata::controller::topic_name_fault;
 use model::PartitionId;
 
 use crate::api::RequestContext;
@@ -26,7 +27,11 @@ pub(super) async fn run(context: &RequestContext, mut request: DescribeProducers
     for mut asked in request.topics {
         asked.partition_indexes.sort_unstable();
         asked.partition_indexes.dedup();
-        let mut topic = refuse(&asked, ResponseError::UnknownTopicOrPartition.code());
+        let if_unknown = match topic_name_fault(&asked.name) {
+            Some(_) => ResponseError::InvalidTopicException,
+            None => ResponseError::UnknownTopicOrPartition,
+        };
+        let mut topic = refuse(&asked, if_unknown.code());
         if let Some(topic_id) = image.topic_by_name(&asked.name).map(|known| known.id) {
             let ids = asked.partition_indexes.iter().map(|index| PartitionId { topic_id, partition: *index });
             let outcomes = context.broker.ask_each(ids.map(|id| (id, id)).collect(), DescribeProducers).await;

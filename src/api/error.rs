@@ -124,7 +124,9 @@ impl KafkaCode for ProduceError {
             ProduceError::InvalidTransactionState => ResponseError::InvalidTxnState,
             ProduceError::Storage => ResponseError::KafkaStorageError,
             // Producers would not repeat a batch after an error about coordinators.
-            ProduceError::NotEnlisted(EnlistError::Unavailable) => ResponseError::NotEnoughReplicas,
+            ProduceError::NotEnlisted(EnlistError::Unavailable | EnlistError::Ending) => {
+                ResponseError::NotEnoughReplicas
+            }
             ProduceError::NotEnlisted(EnlistError::Fenced) => ResponseError::InvalidProducerEpoch,
             ProduceError::NotEnlisted(EnlistError::WrongProducer) => ResponseError::InvalidProducerIdMapping,
             ProduceError::NotEnlisted(EnlistError::NotAdded | EnlistError::OverLimit)

@@ -29,15 +29,15 @@ pub(super) async fn run(context: &RequestContext, request: InitProducerIdRequest
 }
 
 async fn identity(broker: &Rc<Broker>, request: &InitProducerIdRequest) -> Result<Producer, Error> {
-    let spare_id = broker.producer_ids.next(broker).await;
-    let Some(transactional_id) = &request.transactional_id else {
-        // Kafka does the same: a new id is as good as a higher epoch, and needs no state.
-        return spare_id.map(|id| Producer { id, epoch: 0 }).ok_or(Error::CoordinatorLoadInProgress);
-    };
     let current = match (request.producer_id.0, request.producer_epoch) {
         (-1, -1) => None,
         (-1, _) | (_, -1) => return Err(Error::InvalidRequest),
         _ => Some(producer(request.producer_id, request.producer_epoch)),
+    };
+    let spare_id = broker.producer_ids.next(broker).await;
+    let Some(transactional_id) = &request.transactional_id else {
+        // Kafka does the same: a new id is as good as a higher epoch, and needs no state.
+        return spare_id.map(|id| Producer { id, epoch: 0 }).ok_or(Error::CoordinatorLoadInProgress);
     };
     let timeout_ms = request.transaction_timeout_ms;
     let init = InitProducer { transactional_id: transactional_id.to_string(), timeout_ms, current, spare_id };

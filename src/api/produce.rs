@@ -27,7 +27,7 @@ use model::{PartitionId, ProducerId, ShardId};
 use replication::Acks;
 use security::acl::Operation;
 use security::quota::Rate;
-use storage::batch::{ProducedError, ProducedLimits};
+use storage::batch::{BatchHeader, ProducedError, ProducedLimits};
 
 use crate::api::error::{self, Code, KafkaCode};
 use crate::api::leader_hint::LeaderHints;
@@ -116,7 +116,8 @@ pub(super) async fn start(context: &RequestContext, request: ProduceRequest) -> 
         response.throttle_time_ms = quota.charge(batches.map(|batch| batch.len()).sum());
     }
     let is_v2 = header.version >= ADDS_PARTITIONS_SINCE;
-    let transaction = request.transactional_id.as_ref().map(|id| InTransaction { id: id.as_str().into(), is_v2 });
+    let transaction = transactional_id(&request).map(|id| InTransaction { id: id.into(), is_v2 });
+    let follows_refusal = session.follows_refusal(received);
     let (mut refused, mut producer) = (false, None);
     let mut slice = TimeSlice::new(&broker.rt, received);
     // The metadata of a new topic may arrive a moment later, so the request waits for it. If this batch were refused
@@ -153,6 +154,7 @@ pub(super) async fn start(context: &RequestContext, request: ProduceRequest) -> 
                 }
                 Err(refusal) => {
                     refused = true;
+                    session.on_batch_refused(received);
                     refusal.describe(&mut partition_response);
                 }
             }
@@ -168,7 +170,7 @@ pub(super) async fn start(context: &RequestContext, request: ProduceRequest) -> 
         if shard != broker.shard.cx.id {
             session.on_remote_produce();
         }
-        let call = ShardProduce { acks, deadline: received.after(timeout), received, parts };
+        let call = ShardProduce { acks, deadline: received.after(timeout), received, follows_refusal, parts };
         calls.push(ShardCall { slots, call: broker.ask(shard, call) });
     }
     if acks == Acks::None && refused {
@@ -182,6 +184,13 @@ pub(super) async fn start(context: &RequestContext, request: ProduceRequest) -> 
         response,
         calls,
     }))
+}
+
+/// The id counts only if a batch is transactional: Erlang's clients send an empty one with ordinary batches.
+pub(super) fn transactional_id(request: &ProduceRequest) -> Option<&str> {
+    let id = request.transactional_id.as_ref()?;
+    let mut batches = request.topic_data.iter().flat_map(|topic| &topic.partition_data).flat_map(|it| &it.records);
+    batches.any(|batch| BatchHeader::parse(batch).is_ok_and(|header| header.is_transactional())).then_some(id.as_str())
 }
 
 fn locate<'a>(

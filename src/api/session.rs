@@ -35,6 +35,8 @@ pub(crate) struct Session {
     produces_remotely: Cell<bool>,
     /// When it last produced to a topic that does not exist.
     missed_topic_at: Cell<Option<Monotonic>>,
+    /// When one of its batches was last refused before any shard saw it.
+    refused_batch_at: Cell<Option<Monotonic>>,
 }
 
 impl Session {
@@ -52,6 +54,7 @@ impl Session {
             id,
             produces_remotely,
             missed_topic_at,
+            refused_batch_at: Cell::new(None),
         }
     }
 
@@ -66,6 +69,16 @@ impl Session {
 
     pub(super) fn on_topic_missed(&self, now: Monotonic) {
         self.missed_topic_at.set(Some(now));
+    }
+
+    pub(super) fn on_batch_refused(&self, now: Monotonic) {
+        self.refused_batch_at.set(Some(now));
+    }
+
+    /// Whether the client may have sent its present request before it learned that a batch was refused.
+    pub(super) fn follows_refusal(&self, now: Monotonic) -> bool {
+        const IN_FLIGHT_MAX: std::time::Duration = std::time::Duration::from_secs(10);
+        self.refused_batch_at.get().is_some_and(|at| now.since(at) < IN_FLIGHT_MAX)
     }
 
     pub(super) fn principal(&self) -> &str {

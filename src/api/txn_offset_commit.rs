@@ -85,7 +85,9 @@ async fn commit(context: &RequestContext, image: &Image, request: TxnOffsetCommi
         }
         Ok(Ok(Ok(_))) => unreachable!("a request is answered in its own kind"),
         Ok(Ok(Err(error))) => Err(known(error.code())),
-        Ok(Err(ProduceError::NotEnlisted(EnlistError::Unavailable))) => Err(Error::CoordinatorNotAvailable.code()),
+        Ok(Err(ProduceError::NotEnlisted(EnlistError::Unavailable | EnlistError::Ending))) => {
+            Err(Error::CoordinatorNotAvailable.code())
+        }
         Ok(Err(ProduceError::NotLeader)) | Err(_) => Err(Error::NotCoordinator.code()),
         Ok(Err(error)) => Err(header.code(&error)),
     }

@@ -1,6 +1,7 @@
 //! WriteTxnMarkers (API 27), with which `kafka-transactions.sh abort` ends a transaction that hangs.
 //!
-//! *Behaviour*: it only aborts, and only a transaction that is open. Coordinators do not use this API.
+//! *Behaviour*: it only aborts, and only a transaction that is open. For one that has ended, it succeeds and writes
+//! nothing. Coordinators do not use this API.
 //! *Versions*: 1.
 
 use futures_util::future::join_all;

@@ -17,6 +17,8 @@ pub struct ShardProduce {
     pub deadline: Monotonic,
     /// When the request's last byte was read, for the stage histograms.
     pub received: Monotonic,
+    /// The connection has lately refused a batch that no shard has seen, and that its client may send again.
+    pub follows_refusal: bool,
     pub parts: Vec<ProducePart>,
 }
 

@@ -101,7 +101,9 @@ impl Calls {
         // Without the topic, no coordinator can have given out this producer's id.
         let coordinator = self.cx.view.await_metadata(until, find).await.ok_or(EnlistError::Unavailable)?;
         let mut pause = PAUSE_MIN;
-        while self.cx.rt.now() < until {
+        // No coordinator confirms a topic that has been deleted. The client repeats the batches of the other topics.
+        let all_exist = || enlist.partitions.iter().all(|id| self.cx.view.borrow_image().topic(id.topic_id).is_some());
+        while self.cx.rt.now() < until && all_exist() {
             match self.ask_leader(coordinator, until, |_| Question::Enlist(coordinator, enlist.clone())).await {
                 Some(Answer::Enlist(Ok(enlisted))) if enlisted.coordinator_epoch >= epoch_min => return Ok(()),
                 Some(Answer::Enlist(Err(error))) if error != EnlistError::Unavailable => return Err(error),
@@ -185,6 +187,11 @@ impl Calls {
                     transactions.add(now, ticket, &enlist, &names, effects);
                 });
                 Answer::Enlist(match self.cx.ask_owner(partition, CoordinateTransaction { partition, ask }).await {
+                    Ok(Ok(transactions::Response::Enlist(Err(EnlistError::Ending))))
+                        if self.cx.image().level() < EnlistError::ENDING_SINCE_LEVEL =>
+                    {
+                        Err(EnlistError::NotAdded)
+                    }
                     Ok(Ok(transactions::Response::Enlist(answer))) => answer,
                     _ => Err(EnlistError::Unavailable),
                 })

@@ -8,9 +8,12 @@
 //! *Why* an unknown producer may begin with any sequence number: its records may have been deleted, or it may have been
 //! forgotten after a long idle time. Kafka accepts this since 2.5 (KIP-360), and no longer returns
 //! `UNKNOWN_PRODUCER_ID`.
+//! *Why* the table refuses a sequence number only if it has proof: librdkafka ends a producer that gets this error. A
+//! replica that has copied a compacted or trimmed log has not seen every batch (`Known::gaps_end`, `inherit`).
 
 mod budget;
 mod clock;
+mod inherit;
 mod snapshot;
 #[cfg(test)]
 mod tests;
@@ -89,6 +92,10 @@ impl Producer {
     fn add(&mut self, header: &BatchHeader) {
         self.begin_epoch(header.producer_epoch);
         if header.base_sequence >= 0 {
+            // The leader had forgotten the producer, and has stored a retry again. The next retries are new to it too.
+            if self.batches.last().is_some_and(|last| sequence_distance(last.base_sequence, header.base_sequence) < 0) {
+                self.batches.clear();
+            }
             self.push(Batch {
                 base_sequence: header.base_sequence,
                 last_offset: header.last_offset(),
@@ -99,6 +106,12 @@ impl Producer {
         if self.transactional.is_some() || is_of_transaction(header) {
             self.transactional.get_or_insert_default().last_timestamp_ms = header.max_timestamp;
         }
+    }
+
+    /// The offset after the last batch that the table has seen of this epoch, or after the marker that began it.
+    fn seen_end(&self) -> i64 {
+        let last_offset = self.batches.last().map(|batch| batch.last_offset).or(self.last_marker_offset());
+        last_offset.map_or(0, |offset| offset.saturating_add(1))
     }
 
     fn push(&mut self, batch: Batch) {
@@ -133,6 +146,9 @@ struct Known {
     transactions: Option<Box<Transactions>>,
     /// Markers below this offset are known to be replicated.
     high_watermark: i64,
+    /// The end of the last offsets whose batches were removed before the table saw them. Compaction keeps the last
+    /// batches only of the producers that its own replica remembers.
+    gaps_end: i64,
 }
 
 impl Known {
@@ -223,8 +239,8 @@ pub enum ProducerVerdict {
     NotIdempotent,
     /// The batch is the producer's next one: append it.
     Append,
-    /// The producer is unknown or was forgotten: append the batch, unless an earlier batch of this producer was refused
-    /// and will be sent again.
+    /// The table cannot tell which sequence number comes next: the producer is new, was forgotten, or its last batches
+    /// were removed. Append the batch, unless it may have overtaken an earlier one that will be sent again.
     First,
     /// The log has the batch already.
     Duplicate {
@@ -324,6 +340,11 @@ impl ProducerTable {
             return Err(SequenceError::InTransaction { producer_id });
         }
         if has_sequence && found != expected {
+            let has_only_markers = batch.producer_epoch == known.epoch && known.batches.is_empty();
+            let unseen_max = table.gaps_end - known.seen_end();
+            if has_only_markers || (1..=unseen_max).contains(&sequence_distance(expected, found).into()) {
+                return Ok(ProducerVerdict::First);
+            }
             return Err(SequenceError::OutOfOrderSequence { producer_id, found, expected });
         }
         Ok(ProducerVerdict::Append)
@@ -332,6 +353,9 @@ impl ProducerTable {
     /// Records a batch that is being appended; its header has the final offsets. `now_ms` is used only to rate-limit a
     /// warning, so it may come from any clock. Ignores markers: see [`ProducerTable::apply`].
     pub fn advance(&mut self, batch: &BatchHeader, now_ms: i64) {
+        if batch.is_gap() {
+            self.note_gap(batch.end_offset());
+        }
         if batch.producer_id.0 < 0 || batch.is_control() {
             return;
         }
@@ -341,6 +365,11 @@ impl ProducerTable {
             self.write_plain(batch);
         }
         self.budget.report(now_ms);
+    }
+
+    /// Notes that the table will not see the batches just below `end_offset`.
+    pub(crate) fn note_gap(&mut self, end_offset: i64) {
+        self.known.borrow_mut().gaps_end = end_offset;
     }
 
     /// As [`ProducerTable::write`], with fewer lookups: most batches come this way.
@@ -386,6 +415,7 @@ impl ProducerTable {
         if known.transactions.is_some() {
             return false;
         }
+        known.gaps_end = known.gaps_end.min(end_offset);
         known.producers.values_mut().for_each(|producer| producer.truncate_to(end_offset));
         let is_gone = |(_, producer): &(&i64, &Producer)| producer.batches.is_empty();
         let gone: Vec<i64> = known.producers.iter().filter(is_gone).map(|(id, _)| *id).collect();

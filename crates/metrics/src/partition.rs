@@ -66,6 +66,8 @@ metric_set! {
         failover_loss: Gauge;
         /// When the oldest of them was appended, ns on the monotonic clock; 0: there is none.
         failover_loss_since: Gauge;
+        /// One more than the first offset of a transaction that is open beyond every timeout; 0: there is none.
+        late_transaction: Gauge;
     }
 }
 
@@ -102,6 +104,15 @@ impl LeaderMetrics {
         if since == 0 { 0 } else { (now.0.cast_signed() - since).max(0) / 1_000_000 }
     }
 
+    pub fn set_late_transaction(&self, first_offset: Option<i64>) {
+        self.late_transaction.set(first_offset.map_or(0, |offset| offset + 1));
+    }
+
+    /// The first offset of a transaction that has been open for longer than `transaction.max.timeout.ms`.
+    pub fn late_transaction_offset(&self) -> Option<i64> {
+        Some(self.late_transaction.get() - 1).filter(|offset| *offset >= 0)
+    }
+
     /// Hides the leader's metrics. Called when this broker no longer leads the partition.
     pub fn end_leadership(&self) {
         self.replicas.set(0);
@@ -114,7 +125,7 @@ impl LeaderMetrics {
 }
 
 /// Computed at each scrape from all partitions that this broker leads.
-pub(super) const OF_LED: [Metric; 9] = [
+pub(super) const OF_LED: [Metric; 10] = [
     Metric {
         name: "chronik_raft_follower_lag",
         kind: Type::Gauge,
@@ -155,6 +166,11 @@ pub(super) const OF_LED: [Metric; 9] = [
         name: "chronik_topic_failover_loss_records",
         kind: Type::Gauge,
         help: "As chronik_failover_loss_records, for one topic; only shown above 0.",
+    },
+    Metric {
+        name: "chronik_late_transaction_partitions",
+        kind: Type::Gauge,
+        help: "Partitions led here in which one transaction has held up read_committed consumers for longer than `transaction.max.timeout.ms`.",
     },
 ];
 

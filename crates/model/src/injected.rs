@@ -94,6 +94,8 @@ pub struct InjectedFaults {
     pub skip_verification: bool,
     /// OffsetFetch returns an offset that an open transaction may replace, even with `require_stable`.
     pub ignore_require_stable: bool,
+    /// A leader appends the batch of a producer that it does not know, although the batch before it was refused.
+    pub append_overtaking_batches: bool,
 }
 
 /// Deliberate faults of a log.

@@ -56,4 +56,13 @@ pub enum EnlistError {
     NotAdded,
     #[error("the transaction has too many partitions")]
     OverLimit,
+    /// A batch of version 1 has met the end of its transaction. Only its client may repeat it: if the leader asked again,
+    /// a batch that the client has given up could become part of the next transaction.
+    #[error("the transaction is ending")]
+    Ending,
+}
+
+impl EnlistError {
+    /// From this metadata level on, every broker can decode [`EnlistError::Ending`].
+    pub const ENDING_SINCE_LEVEL: u32 = 9;
 }

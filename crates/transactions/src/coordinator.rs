@@ -120,6 +120,11 @@ impl Transactions {
         self.submit(now, ticket, &request.transactional_id, Request::End(end), effects);
     }
 
+    /// One marker of an [`Action::SendMarkers`] is replicated. This changes only what [`Transactions::describe`] shows.
+    pub fn on_marker_written(&mut self, transactional_id: &str, prepare_offset: i64, partition: PartitionId) {
+        self.table.on_marker_written(transactional_id, prepare_offset, partition);
+    }
+
     /// Must be called when all markers of an [`Action::SendMarkers`] are replicated.
     pub fn on_markers_written(&mut self, now: Now, transactional_id: &str, prepare_offset: i64, effects: &mut Effects) {
         if self.table.on_markers_written(transactional_id, prepare_offset) {

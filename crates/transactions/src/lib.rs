@@ -2,7 +2,8 @@
 //!
 //! *Owns*: the transactional ids that hash to that partition, each with its producer and its latest transaction.
 //! *Invariants*: only [`Transactions::replay`] changes durable state; each [`Ticket`] is answered exactly once; no answer
-//! and no marker depends on a record that is not replicated; the same calls give the same effects, in the same order.
+//! to a producer and no marker depends on a record that is not replicated; the same calls give the same effects, in the
+//! same order.
 //! *Not here*: the wire format, the log, a clock, the delivery of markers, and offsets (`groups`).
 //!
 //! How the owner of the partition uses it:

@@ -17,7 +17,7 @@ use std::mem;
 use std::task::Poll;
 
 use model::ProducerId;
-use model::transaction::{Outcome, Producer};
+use model::transaction::{EnlistError, Outcome, Producer};
 
 use crate::limits::{self, LAST_EPOCH};
 use crate::{EndTransaction, Error, InitProducer, Limit, Partitions, State, Status};
@@ -85,7 +85,7 @@ impl Draft {
         if matches!(state.status, Status::Prepare(_)) {
             return Ok(Poll::Pending);
         }
-        if added.ids().all(|id| state.partitions.contains(id)) {
+        if state.status == Status::Ongoing && added.ids().all(|id| state.partitions.contains(id)) {
             return Ok(Poll::Ready(()));
         }
         let mut partitions = state.partitions.clone();
@@ -109,10 +109,13 @@ impl Draft {
 
     /// Checks that a client of TV1 has added the partitions. It sends no batch before the add is answered, so there is
     /// nothing to wait for.
-    pub(crate) fn verify(&self, producer: Producer, partitions: &Partitions) -> Verdict<()> {
+    pub(crate) fn verify(&self, producer: Producer, partitions: &Partitions) -> Result<(), EnlistError> {
         let state = self.state_of(producer)?;
-        let are_added = state.status == Status::Ongoing && partitions.ids().all(|id| state.partitions.contains(id));
-        if are_added { Ok(Poll::Ready(())) } else { Err(Error::InvalidTxnState) }
+        match state.status {
+            Status::Ongoing if partitions.ids().all(|id| state.partitions.contains(id)) => Ok(()),
+            Status::Prepare(_) => Err(EnlistError::Ending),
+            Status::Empty | Status::Ongoing | Status::Complete(_) => Err(EnlistError::NotAdded),
+        }
     }
 
     pub(crate) fn end_v1(&mut self, request: &EndTransaction) -> Verdict<Producer> {

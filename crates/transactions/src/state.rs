@@ -110,6 +110,13 @@ impl Partitions {
         self.0.entry(id.topic_id).or_insert_with(new).partitions.insert(id.partition);
     }
 
+    pub(crate) fn remove(&mut self, id: PartitionId) {
+        let topic = self.0.get_mut(&id.topic_id);
+        if topic.is_some_and(|topic| topic.partitions.remove(&id.partition) && topic.partitions.is_empty()) {
+            self.0.remove(&id.topic_id);
+        }
+    }
+
     pub(crate) fn memory(&self) -> usize {
         // The first node of a tree has room for eleven entries.
         let root = if self.0.is_empty() { 0 } else { 640 };

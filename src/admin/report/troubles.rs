@@ -156,8 +156,27 @@ pub(super) fn find(
             remedy,
         );
     }
+    found.extend(of_late_transactions(me, lists));
     found.extend(metrics.security.stores.get().into_iter().flatten().flat_map(|store| of_store(me, store)));
     found
+}
+
+/// Coordinators know nothing of a transaction whose marker was lost, so the partitions' leaders report it.
+fn of_late_transactions(me: i32, lists: &Lists) -> Option<Trouble> {
+    let led = lists.partitions().filter(|it| it.leader.leads());
+    let late =
+        Vec::from_iter(led.filter_map(|it| Some((&it.topic, it.partition, it.leader.late_transaction_offset()?))));
+    let (topic, partition, offset) = late.iter().min()?;
+    let what = format!(
+        "Broker {me} leads {} with a transaction that is open beyond every timeout: consumers with read_committed stop \
+         at offset {offset} of {topic}-{partition}",
+        count(late.len(), "partition")
+    );
+    let remedy = format!(
+        "If `kafka-transactions.sh find-hanging --broker-id {me}` lists it, no coordinator will end it: run \
+         `kafka-transactions.sh abort --topic {topic} --partition {partition} --start-offset {offset}`."
+    );
+    Some(Kind::TransactionOpen.trouble(what, &remedy))
 }
 
 fn of_store(me: i32, store: &StoreMetrics) -> impl Iterator<Item = Trouble> {

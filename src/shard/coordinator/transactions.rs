@@ -153,7 +153,13 @@ impl Coordinator<Transactions> {
         partitions: Vec<PartitionId>,
     ) {
         let is_wanted = || self.of_leader(&all, |_| ()).is_some() && !all.cx.is_stopping();
-        let each = partitions.into_iter().map(|id| all.shared.calls.write_marker(id, ending, is_wanted));
+        let each = partitions.into_iter().map(async |id| {
+            let is_written = all.shared.calls.write_marker(id, ending, is_wanted).await;
+            if is_written {
+                self.state.borrow_mut().machine.on_marker_written(&transactional_id, ending.2, id);
+            }
+            is_written
+        });
         if join_all(each).await.into_iter().all(|is_written| is_written) {
             self.act(&all, |transactions, now, effects| {
                 transactions.on_markers_written(now, &transactional_id, ending.2, effects)

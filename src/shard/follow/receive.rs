@@ -19,6 +19,7 @@ use smallvec::SmallVec;
 use storage::batch::{self, BatchError};
 use storage::epoch_journal::EpochChange;
 use storage::log::{AppendError, FollowError};
+use storage::producers::SnapshotError;
 
 use crate::shard::follow::send::follower_on;
 use crate::shard::follow::{Followers, Truncation};
@@ -49,6 +50,8 @@ enum PartitionFault {
     Batch(#[from] BatchError),
     #[error(transparent)]
     Log(#[from] FollowError),
+    #[error("a snapshot of producers: {0}")]
+    Producers(#[from] SnapshotError),
 }
 
 /// Receives for as long as the connection is needed.
@@ -109,6 +112,7 @@ impl Followers {
                 }
                 Ok(())
             }
+            Message::Producers { session, snapshot } => on_producers(table, stream, id, session, &snapshot),
             Message::Confirmed { session, confirmation } => {
                 if let Some(following) = table.get_mut(id).and_then(|replica| follower_on(&mut replica.role, stream)) {
                     following.on_confirmation(session, confirmation);
@@ -249,6 +253,22 @@ impl Followers {
         }
         Ok(())
     }
+}
+
+fn on_producers(
+    table: &mut Table,
+    stream: &Rc<StreamToLeader>,
+    id: PartitionId,
+    session: u32,
+    snapshot: &[u8],
+) -> Result<(), PartitionFault> {
+    if let Some(replica) = table.get_mut(id)
+        && let Some(following) = follower_on(&mut replica.role, stream)
+        && following.follower.ack().is_some_and(|ack| ack.session == session)
+    {
+        replica.log.inherit_producers(snapshot)?;
+    }
+    Ok(())
 }
 
 /// Checks the batches, and returns where each begins and ends.

@@ -91,6 +91,7 @@ impl Leaders {
             | Message::Data(_)
             | Message::Closed { .. }
             | Message::Tombstones { .. }
+            | Message::Producers { .. }
             | Message::Confirmed { .. } => {
                 return Err(Fault::NoFollower);
             }

@@ -45,7 +45,7 @@ impl Leaders {
     fn fill_frame(&self, stream: &StreamToFollower, frame: &mut EntryWriter) {
         let table = &*self.replicas.table();
         let state = &mut *stream.state.borrow_mut();
-        add_notices(state, frame);
+        add_notices(state, table, frame);
         if state.notices.is_empty() {
             stream.wake_receiver.notify();
         }
@@ -119,7 +119,7 @@ enum Added {
     OnDisk(Urgency),
 }
 
-fn add_notices(state: &mut StreamState, frame: &mut EntryWriter) {
+fn add_notices(state: &mut StreamState, table: &Table, frame: &mut EntryWriter) {
     while frame.body().len() < limits::REPLICA_FRAME_BYTES
         && let Some((id, notice)) = state.notices.pop_front()
     {
@@ -128,6 +128,15 @@ fn add_notices(state: &mut StreamState, frame: &mut EntryWriter) {
             Notice::Closed(session) => frame.closed(id, session),
             Notice::Tombstones(session, offsets) => frame.tombstones(id, session, offsets),
             Notice::Confirmed(session, confirmation) => frame.confirmed(id, session, confirmation),
+            Notice::Producers(cursor) => {
+                let Some((log, _)) = led(table, id, &cursor) else { continue };
+                let start_offset = log.offsets().log_start_offset.min(cursor.next_offset);
+                if start_offset > 0
+                    && let Some(snapshot) = log.producers().with_deleted_batches(start_offset..cursor.next_offset)
+                {
+                    frame.producers(id, cursor.session, &snapshot);
+                }
+            }
         }
     }
 }

@@ -13,7 +13,7 @@ use metrics::PartitionMetrics;
 use super::{LocalReplica, Replicas};
 use crate::message::LogSize;
 
-/// Number of replicas whose size is looked up in one round of housekeeping.
+/// Number of replicas whose size and oldest transaction are looked up in one round of housekeeping.
 const SIZES_PER_ROUND: usize = 2_000;
 
 impl LocalReplica {
@@ -94,8 +94,12 @@ impl Replicas {
         let producers = storage::producers::usage();
         metrics.set_producers(producers.bytes, producers.bytes_max, producers.forgotten);
         let skipped = round % table.len().div_ceil(SIZES_PER_ROUND).max(1) * SIZES_PER_ROUND;
+        let (now_ms, timeout_ms) = (self.cx.monotonic_ms(), self.cx.config.broker.transaction_max_timeout_ms.into());
         for replica in table.iter().skip(skipped).take(SIZES_PER_ROUND) {
             replica.metrics.counters.set_size(replica.stored_bytes());
+            // Followers watch too, so that a change of leader hides nothing.
+            let late = replica.log.producers().watch_oldest_open(now_ms).filter(|(_, open_ms)| *open_ms > timeout_ms);
+            replica.metrics.leader.set_late_transaction(late.map(|(first_offset, _)| first_offset));
         }
         if self.is_list_outdated.replace(false) {
             let image = self.cx.image();

@@ -30,7 +30,7 @@ use early::Early;
 use enlisting::Enlisting;
 pub(crate) use enlisting::Newcomer;
 pub(crate) use own::Awaited;
-use skipped::{FORMER_LEADER_WAIT, GAP_WAIT, Skipped};
+use skipped::{FORMER_LEADER_WAIT, Skipped};
 
 /// Number of low bits of a ticket that hold the index of a part within its [`ShardProduce`]. The other bits hold the
 /// call's key.
@@ -45,6 +45,7 @@ const FLUSH_WAIT: Duration = Duration::from_secs(30);
 #[derive(Clone, Copy)]
 struct AppendOptions {
     acks: Acks,
+    follows_refusal: bool,
     received: Monotonic,
     deadline: Monotonic,
     now: Monotonic,
@@ -119,6 +120,7 @@ impl Replicas {
         };
         let options = AppendOptions {
             acks: call.acks,
+            follows_refusal: call.follows_refusal,
             received: call.received,
             deadline: call.deadline,
             now: begun,
@@ -202,12 +204,13 @@ impl Replicas {
         let (AppendOptions { now, now_ms, .. }, skipped) = (options, &mut self.produces.borrow_mut().skipped);
         let of_append = |time_ms: i64| part.header.is_log_append_time().then_some(time_ms);
         let verdict = replica.log.producers().check(&part.header);
-        if let Ok(ProducerVerdict::First) | Err(SequenceError::OutOfOrderSequence { .. }) = verdict {
+        if let Ok(ProducerVerdict::First) | Err(SequenceError::OutOfOrderSequence { .. }) = verdict
+            && !self.cx.config.injected.append_overtaking_batches
+        {
             let is_new = matches!(&replica.role, Role::Leader(it) if it.has_taken_over_within(FORMER_LEADER_WAIT, now));
-            // An unknown producer was usually just forgotten, and should not have to wait.
-            let wait = if verdict.is_ok() { Duration::ZERO } else { GAP_WAIT };
+            let may_overtake = is_new || (options.follows_refusal && verdict.is_ok());
             let refusal = match skipped.error_of_skipped(part.partition, &part.header, now) {
-                None if is_new => skipped.ask_for_retry(part.partition, &part.header, wait, now),
+                None if may_overtake => skipped.ask_for_retry(part.partition, &part.header, now),
                 refusal => refusal,
             };
             refusal.map_or(Ok(()), Err)?;

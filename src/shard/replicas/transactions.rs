@@ -75,16 +75,25 @@ impl Replicas {
         let WriteMarker { partition: id, leader_epoch, mut marker, .. } = *call;
         let wait = |end_offset| self.until_replicated(id, leader_epoch, end_offset, Awaited::Written);
         let origin = call.prepare_offset.map(|offset| (marker.coordinator_epoch, offset));
-        let (last, state) = {
+        let (last, state, marker_offset) = {
             let replica = &*self.led(id, Some(leader_epoch)).map_err(|_| ProduceError::NotLeader)?;
             let Role::Leader(leading) = &replica.role else { return Err(ProduceError::NotLeader) };
-            (leading.markers.last.get(&marker.producer.id).copied(), replica.log.producers().state(marker.producer.id))
+            let (producers, producer) = (replica.log.producers(), marker.producer.id);
+            (
+                leading.markers.last.get(&producer).copied(),
+                producers.state(producer),
+                producers.last_marker_offset(producer),
+            )
         };
         if let Some(last) = last.filter(|last| origin.is_some() && origin <= last.origin) {
             return Ok((None, wait(last.end_offset)));
         }
         check(call, state)?;
         if call.prepare_offset.is_none() {
+            if state.is_none_or(|state| state.open_since.is_none()) {
+                // The tool repeats an abort whose answer was lost.
+                return Ok((None, wait(marker_offset.ok_or(ProduceError::InvalidTransactionState)? + 1)));
+            }
             // An operator's epoch must not fence the coordinator, whose markers would then be refused for ever.
             marker.coordinator_epoch = state.map_or(0, |state| state.coordinator_epoch.max(0));
         }
@@ -103,9 +112,6 @@ impl Replicas {
 
 fn check(call: &WriteMarker, state: Option<ProducerState>) -> Result<(), ProduceError> {
     let is_open = state.as_ref().is_some_and(|state| state.open_since.is_some());
-    if call.prepare_offset.is_none() && !is_open {
-        return Err(ProduceError::InvalidTransactionState);
-    }
     let (Some(state), epoch) = (state, call.marker.producer.epoch) else { return Ok(()) };
     if call.marker.coordinator_epoch < state.coordinator_epoch {
         return Err(ProduceError::CoordinatorFenced);

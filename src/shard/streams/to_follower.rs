@@ -10,7 +10,7 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 use std::time::Duration;
 
-use cluster::peer::supported::TELLS_TOMBSTONES;
+use cluster::peer::supported::{TELLS_PRODUCERS, TELLS_TOMBSTONES};
 use model::replication::{Confirmation, ReadNotice, SessionAnswer, TombstoneOffsets};
 use model::{BrokerEpoch, BrokerId, LeaderEpoch, Monotonic, PartitionId};
 use runtime::local::Notify;
@@ -105,6 +105,8 @@ pub(crate) enum Notice {
     Closed(u32),
     Tombstones(u32, TombstoneOffsets),
     Confirmed(u32, Confirmation),
+    /// The producers of deleted batches, for a session that begins here. They are encoded only when there is room.
+    Producers(Cursor),
 }
 
 /// How far a partition has been sent.
@@ -240,6 +242,9 @@ impl StreamToFollower {
         state.forget(id);
         state.notices.push_back((id, Notice::Answer(session, answer)));
         if let Some(cursor) = begin {
+            if cursor.next_offset > 0 && self.version >= TELLS_PRODUCERS {
+                state.notices.push_back((id, Notice::Producers(cursor)));
+            }
             // The follower must get the high watermark, even if there is nothing else to send.
             let progress = Progress {
                 cursor,

@@ -11,6 +11,7 @@ use model::LeaderEpoch;
 use super::Log;
 use super::segment::Begun;
 use crate::batch::{self, BatchError, BatchHeader};
+use crate::producers::SnapshotError;
 
 /// The offsets that a batch was given.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -94,6 +95,13 @@ impl Log {
             rest = after;
         }
         Ok(self.log_end_offset)
+    }
+
+    /// Takes over what the leader remembers of the batches that it has deleted.
+    pub fn inherit_producers(&mut self, snapshot: &[u8]) -> Result<(), SnapshotError> {
+        // Recovery cannot find these batches in the log.
+        self.saved.is_awaited |= self.producers.inherit(snapshot, self.log_end_offset)?;
+        Ok(())
     }
 
     fn refuse_unless_writable(&self) -> Result<(), AppendError> {

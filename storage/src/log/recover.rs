@@ -161,6 +161,7 @@ impl<'a> Recovery<'a> {
         self.aborts = AbortIndex::default();
         if self.producers_from < first_offset {
             self.producers.forget_open();
+            self.producers.note_gap(first_offset);
         }
         if self.producers_from > first_offset && !self.config.injected.forget_producers {
             match self.load_aborts().await? {

@@ -52,7 +52,7 @@ pub(super) struct Saved {
     pub(super) epochs: Option<EpochCache>,
     taken: Option<Taken>,
     is_closing: bool,
-    /// A repair waits for the recovery point to move.
+    /// A repair waits for the recovery point to move, or the producer table has inherited batches.
     pub(super) is_awaited: bool,
 }
 

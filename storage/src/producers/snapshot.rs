@@ -14,6 +14,10 @@
 //! ```
 //! A producer without a batch has -1, -1, 0 and its last timestamp in place of one, as in Kafka.
 //!
+//! If a producer may have batches that the table has not seen, one more entry says up to which offset: it has the
+//! highest id, an epoch that no client can have, and one batch that ends there. *Why* not a field: earlier releases
+//! must read the file. They take the entry for an idle producer.
+//!
 //! All big-endian. The first part is Kafka's own format; Kafka's tools read it and skip the rest. *Why* a second part:
 //! Kafka's format has one batch for each producer, but we promise to recognise the last five after a restart, too.
 //!
@@ -35,6 +39,8 @@ const OURS_WITH_TRANSACTIONS: u8 = 2;
 const PREFIX_BYTES: usize = 6;
 /// Minimum encoded size of one producer, counting both parts of the snapshot.
 const PRODUCER_BYTES_MIN: usize = 55;
+const GAPS_ID: i64 = i64::MAX;
+const GAPS_EPOCH: i16 = i16::MIN;
 const NO_OFFSET: i64 = -1;
 /// Last sequence, last offset and offset delta of a producer without a batch.
 const NO_BATCH: [u8; 16] = [255, 255, 255, 255, 255, 255, 255, 255, 255, 255, 255, 255, 0, 0, 0, 0];
@@ -102,12 +108,33 @@ fn put_batch(out: &mut Vec<u8>, batch: &Batch) {
 impl ProducerTable {
     /// The table as bytes; equal tables give equal bytes.
     pub fn to_bytes(&self) -> Vec<u8> {
-        let known = self.known.borrow();
+        self.known.borrow().encode()
+    }
+
+    /// Reads what [`ProducerTable::to_bytes`] wrote, within the budget of this thread's shard.
+    pub fn from_bytes(bytes: &[u8]) -> Result<ProducerTable, SnapshotError> {
+        Ok(ProducerTable::within(budget::of_this_thread(), Known::decode(bytes)?))
+    }
+}
+
+impl Known {
+    /// The entry that stands for [`Known::gaps_end`], if that matters to any producer.
+    fn gaps_entry(&self, last_written_ms: i64) -> Option<Producer> {
+        let matters = self.producers.values().any(|producer| producer.seen_end() < self.gaps_end);
+        (matters && !self.producers.contains_key(&GAPS_ID)).then(|| {
+            let batch = Batch { base_sequence: 0, last_offset: self.gaps_end - 1, offset_delta: 0, timestamp: -1 };
+            Producer { batches: [batch].into(), last_written_ms, ..Producer::new(GAPS_EPOCH) }
+        })
+    }
+
+    pub(super) fn encode(&self) -> Vec<u8> {
         let mut producers: Vec<(i64, &Producer)> =
-            known.producers.iter().map(|(id, producer)| (*id, producer)).collect();
+            self.producers.iter().map(|(id, producer)| (*id, producer)).collect();
         producers.sort_unstable_by_key(|(id, _)| *id);
         let newest_timestamp = producers.iter().map(|(id, it)| it.state(*id).last_timestamp_ms).max().unwrap_or(0);
         let newest_written_ms = producers.iter().map(|(_, producer)| producer.last_written_ms).max().unwrap_or(0);
+        let gaps = self.gaps_entry(newest_written_ms);
+        producers.extend(gaps.iter().map(|entry| (GAPS_ID, entry)));
         let mut out = Vec::with_capacity(PREFIX_BYTES + 5 + producers.len() * (PRODUCER_BYTES_MIN + 24));
         out.extend(VERSION.to_be_bytes());
         out.extend([0; 4]);
@@ -122,7 +149,7 @@ impl ProducerTable {
             out.extend(producer.coordinator_epoch.to_be_bytes());
             out.extend(producer.open_since().unwrap_or(NO_OFFSET).to_be_bytes());
         }
-        out.push(if known.transactions.is_some() { OURS_WITH_TRANSACTIONS } else { OURS_VERSION });
+        out.push(if self.transactions.is_some() { OURS_WITH_TRANSACTIONS } else { OURS_VERSION });
         for (_, producer) in &producers {
             let older = producer.batches.split_last().map_or(&[][..], |(_, older)| older);
             let idle_longer_ms = newest_written_ms.saturating_sub(producer.last_written_ms);
@@ -130,7 +157,7 @@ impl ProducerTable {
             out.push(older.len() as u8);
             older.iter().for_each(|batch| put_batch(&mut out, batch));
         }
-        if let Some(transactions) = &known.transactions {
+        if let Some(transactions) = &self.transactions {
             put_transactions(&mut out, transactions, &producers);
         }
         let crc = crc32c::crc32c(&out[PREFIX_BYTES..]);
@@ -138,8 +165,7 @@ impl ProducerTable {
         out
     }
 
-    /// Reads what [`ProducerTable::to_bytes`] wrote, within the budget of this thread's shard.
-    pub fn from_bytes(bytes: &[u8]) -> Result<ProducerTable, SnapshotError> {
+    pub(super) fn decode(bytes: &[u8]) -> Result<Known, SnapshotError> {
         let mut reader = Reader(bytes);
         if i16::from_be_bytes(reader.take()?) != VERSION {
             return Err(SnapshotError::Version);
@@ -182,13 +208,17 @@ impl ProducerTable {
             if !is_whole {
                 return Err(SnapshotError::Content);
             }
-            known.producers.insert(id, producer);
+            if (id, producer.epoch) == (GAPS_ID, GAPS_EPOCH) {
+                known.gaps_end = producer.seen_end();
+            } else {
+                known.producers.insert(id, producer);
+            }
         }
         if !reader.0.is_empty() {
             return Err(SnapshotError::Length);
         }
         known.clock = Clock::at(known.producers.values().map(|producer| producer.last_written_ms).max().unwrap_or(0));
-        Ok(ProducerTable::within(budget::of_this_thread(), known))
+        Ok(known)
     }
 }
 

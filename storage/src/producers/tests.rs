@@ -66,7 +66,7 @@ fn sequences_go_on_after_a_marker_unless_it_raises_the_epoch() {
     let state =
         ProducerState { id, epoch: 1, last_sequence: -1, last_timestamp_ms, coordinator_epoch: 3, open_since: None };
     assert_eq!(table.states(), [state]);
-    assert_eq!(expected_of(table.check(&in_transaction(batch(1, 2, 1, 0)))), Some(0));
+    assert_eq!(table.check(&in_transaction(batch(1, 0, 1, 0))), Ok(ProducerVerdict::Append));
     assert_eq!(table.check(&in_transaction(batch(1, -1, 1, 0))), Ok(ProducerVerdict::Append), "a coordinator's batch");
     assert!(matches!(
         table.check(&in_transaction(batch(0, -1, 1, 0))),
@@ -114,6 +114,59 @@ fn an_unknown_producer_may_begin_anywhere() {
     table.advance(&batch(3, 500, 1, 0), 0);
     assert_eq!(table.check(&batch(3, 501, 1, 0)), Ok(ProducerVerdict::Append));
     assert_eq!(table.check(&of(-1, -1, -1, 1, 0)), Ok(ProducerVerdict::NotIdempotent));
+}
+
+#[test]
+fn a_marker_alone_says_nothing_about_the_sequence() {
+    let mut table = table(&[]);
+    end(&mut table, 0, 20);
+    assert_eq!(table.check(&in_transaction(batch(0, 20, 1, 0))), Ok(ProducerVerdict::First));
+    assert_eq!(expected_of(table.check(&in_transaction(batch(1, 20, 1, 0)))), Some(0));
+}
+
+#[test]
+fn a_producer_may_have_gone_on_in_offsets_that_compaction_has_emptied() {
+    let copied = table(&[batch(0, 0, 2, 0), BatchHeader::gap(2..5, LeaderEpoch(0))]);
+    for mut table in [ProducerTable::from_bytes(&copied.to_bytes()).unwrap(), copied] {
+        assert_eq!(table.len(), 1);
+        for next in [batch(0, 3, 1, 0), batch(0, 5, 1, 0), batch(1, 3, 1, 0)] {
+            assert_eq!(table.check(&next), Ok(ProducerVerdict::First));
+        }
+        assert!(matches!(table.check(&batch(0, 0, 2, 0)), Ok(ProducerVerdict::Duplicate { .. })));
+        assert_eq!([1, 6].map(|sequence| expected_of(table.check(&batch(0, sequence, 1, 0)))), [Some(2); 2]);
+        table.advance(&batch(0, 3, 1, 5), 0);
+        assert_eq!(expected_of(table.check(&batch(0, 5, 1, 0))), Some(4), "the table has proof again");
+    }
+}
+
+#[test]
+fn a_follower_forgets_the_batches_that_its_leader_had_forgotten() {
+    let table = table(&[batch(0, 0, 1, 0), batch(0, 1, 1, 1), batch(0, 0, 1, 2)]);
+    assert_eq!(table.check(&batch(0, 1, 1, 0)), Ok(ProducerVerdict::Append), "or 2 would be refused as a gap");
+}
+
+#[test]
+fn a_follower_inherits_deleted_batches_wherever_its_log_ends() {
+    let log = Vec::from_iter((0..4).map(|n| batch(0, n, 1, n.into())));
+    let leader = table(&log);
+    assert_eq!(leader.with_deleted_batches(0..4), None);
+    for end in 2..=4 {
+        let (mut follower, snapshot) = (table(&log[2..end]), leader.with_deleted_batches(2..end as i64).unwrap());
+        assert_eq!(follower.inherit(&snapshot, 1), Err(SnapshotError::Content));
+        assert_eq!([(); 2].map(|()| follower.inherit(&snapshot, end as i64)), [Ok(true), Ok(false)]);
+        assert_eq!(follower, table(&log[..end]));
+    }
+}
+
+#[test]
+fn the_oldest_open_transaction_ages_from_the_first_look_on() {
+    let mut table = table(&[in_transaction(batch(0, 0, 1, 4))]);
+    assert_eq!([100, 350].map(|ms| table.watch_oldest_open(ms)), [Some((4, 0)), Some((4, 250))]);
+    end(&mut table, 0, 5);
+    table.advance(&in_transaction(batch(0, 1, 1, 6)), 0);
+    assert_eq!(table.watch_oldest_open(400), Some((6, 0)));
+    end(&mut table, 0, 7);
+    assert_eq!(table.watch_oldest_open(500), None);
 }
 
 #[test]

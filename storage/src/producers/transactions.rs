@@ -56,6 +56,8 @@ pub(super) struct Transactions {
     pub(super) open: BTreeMap<i64, i64>,
     /// Those whose markers may not be replicated yet. Both offsets rise.
     pub(super) ended: VecDeque<Ended>,
+    /// The first offset of the oldest open transaction at the last look, and when it was first seen as the oldest.
+    pub(super) watched: Option<(i64, i64)>,
 }
 
 impl Producer {
@@ -148,6 +150,16 @@ impl ProducerTable {
         let known = self.known.borrow();
         let open = known.transactions.iter().flat_map(|transactions| &transactions.open);
         open.map(|(first_offset, id)| (ProducerId(*id), *first_offset)).collect()
+    }
+
+    /// The first offset of the oldest open transaction, and for how long calls of this method have found it, in ms.
+    /// Timestamps cannot tell its age: producers choose them.
+    pub fn watch_oldest_open(&self, monotonic_ms: i64) -> Option<(i64, i64)> {
+        let known = &mut *self.known.borrow_mut();
+        let Transactions { open, watched, .. } = known.transactions.as_deref_mut()?;
+        let oldest = open.keys().next().copied();
+        *watched = watched.filter(|(offset, _)| Some(*offset) == oldest).or(oldest.zip(Some(monotonic_ms)));
+        watched.map(|(first_offset, since_ms)| (first_offset, monotonic_ms - since_ms))
     }
 
     /// The offset of the producer's last marker.

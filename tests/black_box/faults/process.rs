@@ -107,6 +107,7 @@ const STILL: &[&str] = &[
     "chronik_transactions_open",
     "chronik_transaction_oldest_seconds",
     "chronik_transactional_ids",
+    "chronik_late_transaction_partitions",
     "chronik_log_dir_failed",
     "chronik_log_dir_limit_bytes",
     "chronik_log_dir_refusing",

@@ -12,6 +12,7 @@ pub(crate) mod group;
 pub(crate) mod history;
 pub(crate) mod keys;
 pub(crate) mod lost_directory;
+pub(crate) mod no_fatal_error;
 pub(crate) mod nothing_lost;
 pub(crate) mod offsets;
 pub(crate) mod one_history;
@@ -39,6 +40,7 @@ pub(crate) enum Checker {
     Placed,
     Repaired,
     Sequence,
+    NoFatalError,
     Offsets,
     FreshReads,
     ByTime,

@@ -27,6 +27,7 @@
 //! 14 has readers, 15 unreadable  session u32
 //! 16 question   session u32 | number u64
 //! 17 confirmed  session u32 | number u64 | high watermark i64, -1: none
+//! 18 producers  session u32 | length u32 | a producer snapshot
 //! ```
 //! Followers send kinds 1 to 3, 7 and 9 to 16, leaders the others. Every change of this format needs a new protocol
 //! version: see [`super::supported`].
@@ -65,6 +66,7 @@ const HAS_READERS: u8 = 14;
 const UNREADABLE: u8 = 15;
 const QUESTION: u8 = 16;
 const CONFIRMED: u8 = 17;
+const PRODUCERS: u8 = 18;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
@@ -97,6 +99,8 @@ pub enum Message {
     Closed { session: u32 },
     /// From the leader of a compacted log.
     Tombstones { session: u32, offsets: TombstoneOffsets },
+    /// From the leader, before the session's data: what it remembers of the batches that it has deleted.
+    Producers { session: u32, snapshot: Bytes },
 }
 
 /// What a follower whose disk is at its limit asks of its leader.

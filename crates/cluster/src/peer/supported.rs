@@ -12,7 +12,7 @@
 //! | 4 | followers can object to a truncation, and report a disk at its limit; leaders can step down, and say which tombstones all replicas have; replicas repair each other; brokers declare their defaults, join and leave; a broker answers a hello that names no broker id (DNS discovery); followers serve consumers |
 //! | 5 | brokers report on themselves for the status page, and pass on changes of users, ACLs and quotas |
 //! | 6 | brokers can request the topic of transactions |
-//! | 7 | members tell each other their standings; the requests and fields of metadata level 9 |
+//! | 7 | members tell each other their standings; leaders pass on the producers of deleted batches; the requests and fields of metadata level 9 |
 
 use model::level;
 
@@ -28,6 +28,8 @@ pub const TELLS_FULL: u32 = 4;
 pub const TELLS_READS: u32 = 4;
 /// The first protocol version in which members tell each other their standings.
 pub(crate) const TELLS_STANDING: u32 = 7;
+/// The first protocol version in which leaders pass on what they remember of deleted batches.
+pub const TELLS_PRODUCERS: u32 = 7;
 
 /// The newest version that this build supports.
 const NEWEST_VERSION: u32 = 7;

@@ -38,7 +38,7 @@ pub(super) fn render<'a>(
 ) {
     let mut totals: BTreeMap<&str, Total> = BTreeMap::new();
     let mut led = BTreeMap::new();
-    let (mut of_broker, mut loss_age_ms, now) = ([0; 4], 0, Rt::Ring.now());
+    let (mut of_broker, mut loss_age_ms, now) = ([0; 5], 0, Rt::Ring.now());
     for partition in partitions {
         let counters: Vec<i64> = partition.counters.read().into_iter().map(number).collect();
         let total = totals.entry(&partition.topic).or_default();
@@ -54,17 +54,18 @@ pub(super) fn render<'a>(
         total.lag_entries += lag_entries(&leader).iter().map(|(_, lag)| lag).sum::<i64>();
         total.failover_loss += replicas.failover_loss.get();
         loss_age_ms = loss_age_ms.max(replicas.failover_loss_ms(now));
-        let more = [1, is_under_replicated, replicas.is_under_min.get(), replicas.failover_loss.get()];
+        let is_late = replicas.late_transaction_offset().is_some().into();
+        let more = [1, is_under_replicated, replicas.is_under_min.get(), replicas.failover_loss.get(), is_late];
         of_broker.iter_mut().zip(more).for_each(|(sum, more)| *sum += more);
         if singly {
             let (topic, partition) = (&*partition.topic, partition.partition);
             led.insert((topic, partition), Single { topic, partition, counters, leader });
         }
     }
-    let [_, led_here, under_replicated, under_min, topic_under_replicated, topic_lag, loss, loss_ms, topic_loss] =
+    let [_, led_here, under_replicated, under_min, topic_under_replicated, topic_lag, loss, loss_ms, topic_loss, late] =
         &OF_LED;
     page.sample(loss_ms, "", loss_age_ms);
-    for (metric, value) in [led_here, under_replicated, under_min, loss].into_iter().zip(of_broker) {
+    for (metric, value) in [led_here, under_replicated, under_min, loss, late].into_iter().zip(of_broker) {
         page.sample(metric, "", value);
     }
     for (row, metric) in PartitionCounters::TABLE.iter().enumerate().filter(|(_, it)| it.name.starts_with(TOPIC)) {

@@ -1,10 +1,14 @@
 //! What administrators and metrics see of transactions. Nothing here changes them.
+//!
+//! *Why* no answer waits for the replicas: administrators ask when replication is stuck. An outcome alone is shown only
+//! once it is replicated, because another coordinator could decide otherwise until then.
 
 use std::sync::Arc;
 
 use model::transaction::Outcome;
 
 use super::Transactions;
+use super::table::Entry;
 use crate::{Effects, Error, ListTransactions, Listed, Now, Response, State, Status, Ticket};
 
 /// The transactions with partitions whose outcome was decided in one leadership.
@@ -36,35 +40,52 @@ pub struct Summary {
 }
 
 impl Transactions {
+    fn shown_status(&self, entry: &Entry) -> Status {
+        match entry.state.status {
+            Status::Prepare(_) if entry.offset >= self.high_watermark => Status::Ongoing,
+            status => status,
+        }
+    }
+
+    /// A prepared transaction is shown with the partitions that still lack their markers.
+    fn shown(&self, entry: &Entry) -> State {
+        let mut state = State { status: self.shown_status(entry), ..entry.state.clone() };
+        if state.status != entry.state.status {
+            state.producer = state.predecessor.take().unwrap_or(state.producer);
+        }
+        entry.marked.iter().for_each(|id| state.partitions.remove(*id));
+        state
+    }
+
     pub fn describe(&self, ticket: Ticket, transactional_id: &str, effects: &mut Effects) {
         if let Err(error) = self.check(transactional_id) {
             return effects.answer(ticket, Response::Describe(Err(error)));
         }
-        let state = self.table.get(transactional_id).map(|entry| Box::new(entry.state.clone()));
+        let state = self.table.get(transactional_id).map(|entry| Box::new(self.shown(entry)));
         let response = Response::Describe(state.ok_or(Error::TransactionalIdNotFound));
-        effects.answer_after(ticket, response, self.shown_at(transactional_id));
+        effects.answer(ticket, response);
     }
 
     pub fn list(&self, now: Now, ticket: Ticket, request: &ListTransactions, effects: &mut Effects) {
         if let Err(error) = self.check_loaded() {
             return effects.answer(ticket, Response::List(Err(error)));
         }
-        let passes = |state: &State| {
-            request.statuses.as_ref().is_none_or(|statuses| statuses.contains(&state.status))
+        let passes = |entry @ Entry { state, .. }: &Entry| {
+            request.statuses.as_ref().is_none_or(|statuses| statuses.contains(&self.shown_status(entry)))
                 && request.producer_ids.as_ref().is_none_or(|ids| ids.contains(&state.producer.id))
                 && request.older_than_ms.is_none_or(|age_ms| now.wall_ms.saturating_sub(state.started_ms) > age_ms)
         };
-        let listed = self.states().filter(|(_, state)| passes(state)).map(|(id, state)| Listed {
+        let listed = self.table.iter().filter(|(_, entry)| passes(entry)).map(|(id, entry)| Listed {
             transactional_id: id.clone(),
-            producer_id: state.producer.id,
-            status: state.status,
+            producer_id: entry.state.producer.id,
+            status: self.shown_status(entry),
         });
-        effects.answer_after(ticket, Response::List(Ok(listed.collect())), self.end_offset);
+        effects.answer(ticket, Response::List(Ok(listed.collect())));
     }
 
     /// All ids in order, whether their records are replicated or not.
     pub fn states(&self) -> impl Iterator<Item = (&Arc<str>, &State)> {
-        self.table.iter()
+        self.table.iter().map(|(id, entry)| (id, &entry.state))
     }
 
     pub fn summary(&self) -> Summary {

@@ -33,9 +33,11 @@ impl Request {
                 decided(draft.add(*producer, partitions, false)).map(Response::AddPartitions)
             }
             Request::Enlist { producer, partitions, is_v2, enlisted } => {
-                let verdict =
-                    if *is_v2 { draft.add(*producer, partitions, true) } else { draft.verify(*producer, partitions) };
-                decided(verdict).map(|result| Response::Enlist(result.map(|()| *enlisted).map_err(Into::into)))
+                let result = match is_v2 {
+                    true => decided(draft.add(*producer, partitions, true))?.map_err(Into::into),
+                    false => draft.verify(*producer, partitions),
+                };
+                Some(Response::Enlist(result.map(|()| *enlisted)))
             }
             Request::End(request) if request.is_v2 => decided(draft.end_v2(request)).map(Response::EndTransaction),
             Request::End(request) => decided(draft.end_v1(request)).map(Response::EndTransaction),

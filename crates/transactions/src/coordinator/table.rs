@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use model::PartitionId;
+
 use crate::limits::CLOCK_SKEW_MS;
 use crate::{State, Status};
 
@@ -26,6 +28,8 @@ pub(super) struct Entry {
     pub(super) offset: i64,
     /// The transaction is prepared and its markers are replicated, but no record says so yet.
     pub(super) has_markers: bool,
+    /// The partitions whose markers are replicated so far.
+    pub(super) marked: Vec<PartitionId>,
 }
 
 impl Entry {
@@ -61,8 +65,8 @@ impl Table {
         self.entries.get(id).map(|entry| &**entry)
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&Arc<str>, &State)> {
-        self.entries.iter().map(|(id, entry)| (id, &entry.state))
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&Arc<str>, &Entry)> {
+        self.entries.iter().map(|(id, entry)| (id, &**entry))
     }
 
     pub(super) fn len(&self) -> usize {
@@ -92,7 +96,8 @@ impl Table {
     pub(super) fn set(&mut self, id: &str, offset: i64, state: Option<State>) {
         let known_id = self.remove(id);
         let Some(state) = state else { return };
-        let (id, entry) = (known_id.unwrap_or_else(|| id.into()), Entry { state, offset, has_markers: false });
+        let (id, entry) =
+            (known_id.unwrap_or_else(|| id.into()), Entry { state, offset, has_markers: false, marked: Vec::new() });
         self.by_due.extend(entry.due_ms(self.id_expiration_ms).map(|due_ms| (due_ms, id.clone())));
         if entry.state.is_unfinished() {
             self.unfinished.insert((entry.state.started_ms, id.clone()));
@@ -124,6 +129,12 @@ impl Table {
         let id = self.unsent.first_entry().filter(|first| *first.key() < end_offset)?.remove();
         let entry = &self.entries[&id];
         Some((id, entry))
+    }
+
+    pub(super) fn on_marker_written(&mut self, id: &str, prepare_offset: i64, partition: PartitionId) {
+        if let Some(entry) = self.entries.get_mut(id).filter(|entry| entry.offset == prepare_offset) {
+            entry.marked.push(partition);
+        }
     }
 
     /// Returns false if the id's latest record is not that one.

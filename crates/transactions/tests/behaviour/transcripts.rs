@@ -12,6 +12,7 @@
 //! > refuse                             the next batch is not appended
 //! > time 3000 | fail-over | unload | allow 4096
 //! > epoch 32766                        a fail-over, after which the producer has this epoch
+//! > marker a 0                         this partition has the marker for the last record
 //! > reset                              an empty partition
 //! ```
 //!
@@ -44,6 +45,10 @@ fn perform(broker: &mut Broker, input: &Input<'_>) -> Option<String> {
     let number = || input.words[0].parse::<u64>().unwrap();
     match input.verb {
         "markers" => broker.write_markers(),
+        "marker" => {
+            let id = partition(input.words[0].as_bytes()[0], input.words[1].parse().unwrap());
+            broker.coordinator.on_marker_written("t", broker.log.len() as i64 - 1, id);
+        }
         "hold" => broker.holds = true,
         "replicated" => broker.replicate(),
         "timed-out" => broker.time_out_write(),

@@ -11,6 +11,7 @@
 //! The first request may also have gone to a former leader. Java's client does not wait for its answer before it sends
 //! the second to the new leader. librdkafka does, but one of its threads may send the second while another has yet to
 //! queue the first again. So a new leader asks for a retry before it believes a gap, or a first batch in mid-sequence.
+//! Every leader does so for such a first batch if its connection has refused an earlier one, for example as too large.
 //!
 //! *Invariants*: a batch with the sequence number that the log expects next is never refused here. Refusals are
 //! forgotten after some seconds, so that a producer that has really lost a batch gets the error for a gap.
@@ -29,8 +30,8 @@ use crate::message::ProduceError;
 const REMEMBERED: Duration = Duration::from_secs(10);
 /// How long a request to a former leader may stay unanswered, by the clients' default timeouts.
 pub(super) const FORMER_LEADER_WAIT: Duration = Duration::from_secs(60);
-/// How long a new leader waits for the batch that fills a gap. A client's thread on a busy machine has run by then.
-pub(super) const GAP_WAIT: Duration = Duration::from_secs(2);
+/// How long a leader waits for the batch that fills a gap. A client's thread on a busy machine has run by then.
+const GAP_WAIT: Duration = Duration::from_secs(2);
 /// Minimum interval between purges of expired refusals. A purge runs only when a new refusal is recorded.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum number of refusals that are remembered: about 700 KiB.
@@ -89,15 +90,14 @@ impl Skipped {
         self.refused.insert((id, batch.producer_id.0), refused);
     }
 
-    /// Refuses a batch whose predecessor may have gone to a former leader: at least once, and for the time `wait`.
+    /// Refuses a batch whose predecessor may be sent again, for [`GAP_WAIT`].
     pub(super) fn ask_for_retry(
         &mut self,
         id: PartitionId,
         batch: &BatchHeader,
-        wait: Duration,
         now: Monotonic,
     ) -> Option<ProduceError> {
-        if batch.base_sequence == 0 || self.recent(id, batch, now).is_some_and(|it| now.since(it.since) >= wait) {
+        if batch.base_sequence == 0 || self.recent(id, batch, now).is_some_and(|it| now.since(it.since) >= GAP_WAIT) {
             return None;
         }
         self.on_refused(id, batch, ProduceError::NotLeader, now);

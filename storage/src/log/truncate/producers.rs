@@ -50,6 +50,9 @@ impl TruncatePlan {
         for (index, (file, bytes)) in self.kept.iter().enumerate() {
             let (base_offset, next) = (file.base_offset.get(), self.kept.get(index + 1));
             let end_offset = next.map_or(ended.end_offset, |(next, _)| next.base_offset.get());
+            if index == 0 && from_offset < base_offset {
+                table.note_gap(base_offset);
+            }
             if end_offset <= from_offset || *bytes == 0 {
                 continue;
             }
@@ -66,6 +69,7 @@ impl TruncatePlan {
             let mut expected = base_offset.max(from_offset);
             while let Some(header) = scanner.next_intact(Some(end_offset)).await? {
                 if header.base_offset > expected {
+                    table.note_gap(header.base_offset);
                     table.forget_open();
                 }
                 if header.base_offset >= from_offset {
@@ -74,6 +78,7 @@ impl TruncatePlan {
                 }
             }
             if expected < end_offset {
+                table.note_gap(end_offset);
                 table.forget_open();
             }
             file.close();

@@ -111,6 +111,8 @@ impl Client {
             (&current, true, INVALID_REQUEST, first_offset),
             (&fenced, false, INVALID_PRODUCER_EPOCH, first_offset),
             (&current, false, 0, -1),
+            // A retry writes no second marker.
+            (&current, false, 0, -1),
         ] {
             assert_eq!(self.ask(&by.marker(&topic, commits)).markers[0].topics[0].partitions[0].error_code, code);
             assert_eq!(self.open_since(&current), open_since);

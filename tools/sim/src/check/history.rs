@@ -92,11 +92,6 @@ impl History {
         self.told.last_key_value().map_or(0, |(last, _)| last + 1)
     }
 
-    /// Whether consumers have read all these records, at offsets that may have been deleted since.
-    pub(crate) fn was_read_and_deleted(&self, records: &[Record]) -> bool {
-        records.iter().all(|record| self.told.range(..self.deleted.possible_end()).any(|(_, read)| read == record))
-    }
-
     /// A history in which these records (see [`Record::parse`]) were consumed, from offset 0 on.
     #[cfg(test)]
     pub(crate) fn of(records: &[&str]) -> History {

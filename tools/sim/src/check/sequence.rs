@@ -2,8 +2,8 @@
 //! are in the partition in this order, each once. Values may be missing only where records were deleted before a
 //! consumer read them.
 //!
-//! There is one exception, as in Kafka. A replica that copies the log anew from its start knows no producer whose
-//! records were all deleted. When it leads, it writes that producer's retry again.
+//! There is one exception. A replica that copies the log anew from its start learns of deleted batches only from its
+//! leader, and a crash before its next snapshot loses that. If it then leads, it writes a retry again.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;

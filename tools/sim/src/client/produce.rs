@@ -5,7 +5,7 @@
 
 use std::collections::VecDeque;
 
-use anyhow::{Result, anyhow, bail, ensure};
+use anyhow::{Result, bail, ensure};
 use bytes::Bytes;
 use kafka_protocol::messages::{InitProducerIdRequest, ProduceRequest};
 use model::ProducerId;
@@ -13,7 +13,7 @@ use storage::batch::{BatchBuilder, NewRecord};
 
 use super::Client;
 use super::requests::{self, PRODUCE_VERSION};
-use crate::check::Checker;
+use crate::check::{Checker, no_fatal_error};
 use crate::mix::Sizes;
 use crate::record::Record;
 use crate::world::MS;
@@ -22,8 +22,6 @@ use crate::world::MS;
 const IN_FLIGHT_MAX: usize = 5;
 /// The number of keys that all producers update often.
 const BUSY_KEYS: u64 = 4;
-const OUT_OF_ORDER_SEQUENCE: i16 = 45;
-const UNKNOWN_PRODUCER_ID: i16 = 59;
 /// A batch with one value of this size fills exactly one block of the disk.
 const BLOCK_VALUE_BYTES: usize = 4096 - 61 - 9;
 
@@ -94,16 +92,14 @@ impl Producer {
             self.client.log(format_args!("is producer {}", answer.producer_id.0));
         }
         loop {
-            // A broker accepts any first sequence from a producer that it does not know (as Kafka does). So the first
-            // batch must be acknowledged before the next is sent: if the leader changed between the two, the second
-            // batch could be accepted first.
-            let is_known = self.pending.front().is_none_or(|oldest| oldest.base_sequence > 0) && self.batches_made > 0;
-            let in_flight_max = 1 + self.client.rt.random_u64() as usize % if is_known { IN_FLIGHT_MAX } else { 1 };
+            let in_flight_max = 1 + self.client.rt.random_u64() as usize % IN_FLIGHT_MAX;
             while self.sent < in_flight_max && (self.sent < self.pending.len() || self.makes_more()) {
+                // A leader that knows nothing of the producer must not let the next batches overtake a refused one.
+                let is_garbled = self.is_idempotent && self.batches_made == 0 && self.client.random(2) == 0;
                 if self.sent == self.pending.len() {
                     self.make_batch();
                 }
-                wire.send(&self.request(&self.pending[self.sent]), PRODUCE_VERSION).await?;
+                wire.send(&self.request(&self.pending[self.sent], is_garbled), PRODUCE_VERSION).await?;
                 self.sent += 1;
             }
             if self.sent == 0 {
@@ -129,17 +125,7 @@ impl Producer {
         let history = &mut *self.client.topic.history(self.partition).borrow_mut();
         let Some(Batch { records, base_sequence: first }) = self.pending.front() else { bail!("an answer to nothing") };
         let first = *first;
-        if error_code == OUT_OF_ORDER_SEQUENCE && history.was_read_and_deleted(records) {
-            // A replica that began its log after this batch cannot recognise the retry. Kafka gives the same error.
-            self.pending.pop_front();
-            bail!("{first} was written and deleted before it was acknowledged");
-        }
-        if self.is_idempotent && [OUT_OF_ORDER_SEQUENCE, UNKNOWN_PRODUCER_ID].contains(&error_code) {
-            // The rejected batch is the oldest pending one, and all before it were acknowledged. So its sequence number
-            // is right, and the broker has forgotten acknowledged batches.
-            let told = anyhow!("error {error_code} at sequence {first}, although all before it is acknowledged");
-            self.client.check(Checker::Sequence, self.partition, Err(told));
-        }
+        self.client.check(Checker::NoFatalError, self.partition, no_fatal_error::check(error_code, false));
         ensure!(error_code == 0, "error {error_code} at {first}");
         self.client.log(format_args!("{first} and {} more at offset {base_offset}", records.len() - 1));
         // A single broker flushes before it acknowledges, so it keeps records with acks=1, too.
@@ -197,7 +183,7 @@ impl Producer {
         value.into()
     }
 
-    fn request(&self, batch: &Batch) -> ProduceRequest {
+    fn request(&self, batch: &Batch, is_garbled: bool) -> ProduceRequest {
         let base_ms = batch.records.first().map_or(-1, |first| first.timestamp_ms);
         let mut builder = BatchBuilder::new(base_ms);
         if let Some((id, epoch)) = self.producer {
@@ -207,8 +193,10 @@ impl Producer {
             let (key, value) = (key.as_deref(), value.as_deref());
             builder.push(NewRecord { timestamp_delta: timestamp_ms - base_ms, key, value, ..NewRecord::default() });
         }
+        let mut bytes = builder.build();
+        *bytes.last_mut().expect("a batch has a header") ^= u8::from(is_garbled);
         let acks = if self.is_idempotent { -1 } else { 1 };
-        requests::produce(self.client.topic.mix.name, self.partition, builder.build(), acks)
+        requests::produce(self.client.topic.mix.name, self.partition, bytes, acks)
     }
 }
 

@@ -13,19 +13,19 @@ pub(crate) const BUGS: &[Bug] = &[
         name: "skip-flush",
         inject: |faults| faults.skip_flush = true,
         aim: Aim { features: &[], strikes: &[Power], tune: quickly },
-        checkers: &[InSync, OneValue, Sequence, Offsets],
+        checkers: &[InSync, OneValue, Sequence, NoFatalError, Offsets],
     },
     Bug {
         name: "forget-barrier",
         inject: |faults| faults.forget_barrier = true,
         aim: Aim { features: &[], strikes: &[Power], tune: on_one_busy_shard },
-        checkers: &[InSync, OneValue, Sequence, Offsets],
+        checkers: &[InSync, OneValue, Sequence, NoFatalError, Offsets],
     },
     Bug {
         name: "take-over-early",
         inject: |faults| faults.take_over_early = true,
         aim: Aim { features: &[], strikes: &[Kill], tune: during_writes },
-        checkers: &[InSync, OneValue, Sequence, Offsets],
+        checkers: &[InSync, OneValue, Sequence, NoFatalError, Offsets],
     },
     Bug {
         name: "never-probe-connections",
@@ -91,7 +91,7 @@ pub(crate) const BUGS: &[Bug] = &[
         name: "acknowledge-early",
         inject: |faults| faults.broker.log.acknowledge_early = true,
         aim: Aim { features: &[SlowFlushes], strikes: &[Power], tune: quickly },
-        checkers: &[InSync, OneValue, Sequence, Offsets],
+        checkers: &[InSync, OneValue, Sequence, NoFatalError, Offsets],
     },
     Bug {
         name: "keep-torn-tail",
@@ -103,19 +103,25 @@ pub(crate) const BUGS: &[Bug] = &[
         name: "forget-producers",
         inject: |faults| faults.broker.log.forget_producers = true,
         aim: Aim { features: &[SlowFlushes], strikes: &[Kill], tune: on_one_busy_shard },
-        checkers: &[Sequence],
+        checkers: &[Sequence, NoFatalError],
+    },
+    Bug {
+        name: "append-overtaking-batches",
+        inject: |faults| faults.broker.append_overtaking_batches = true,
+        aim: Aim { features: &[], strikes: &[Reset], tune: quickly },
+        checkers: &[NoFatalError],
     },
     Bug {
         name: "release-journal-early",
         inject: |faults| faults.broker.log.release_journal_early = true,
         aim: Aim { features: &[SlowFlushes], strikes: &[Power], tune: on_one_busy_shard },
-        checkers: &[InSync, OneValue, Sequence, Offsets],
+        checkers: &[InSync, OneValue, Sequence, NoFatalError, Offsets],
     },
     Bug {
         name: "skip-replay",
         inject: |faults| faults.broker.log.skip_replay = true,
         aim: Aim { features: &[SlowFlushes], strikes: &[Power], tune: on_one_busy_shard },
-        checkers: &[InSync, OneValue, Sequence, Offsets],
+        checkers: &[InSync, OneValue, Sequence, NoFatalError, Offsets],
     },
     Bug {
         name: "replay-what-was-cut",
@@ -296,7 +302,7 @@ pub(crate) const BUGS: &[Bug] = &[
         inject: |faults| faults.broker.trust_restored_directory = true,
         aim: Aim { features: &[Cluster, Restore], strikes: &[Reset], tune: audited_often },
         // A producer may meet the gap that its lost records have left before the disks are next examined.
-        checkers: &[InSync, EnoughCopies, OneValue, Sequence],
+        checkers: &[InSync, EnoughCopies, OneValue, Sequence, NoFatalError],
     },
     Bug {
         name: "own-retention-defaults",

@@ -170,6 +170,14 @@ impl Cluster {
         })
     }
 
+    /// Moves partition 0 to this broker alone, and waits until it leads.
+    pub(crate) fn move_to(&mut self, broker: i32) {
+        let partition = ReassignablePartition::default().with_replicas(Some(vec![BrokerId(broker)]));
+        let topic = ReassignableTopic::default().with_name(topic_name(TOPIC)).with_partitions(vec![partition]);
+        self.ask(broker, AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]), 1);
+        self.until_led(broker, 0);
+    }
+
     /// Moves the leadership to a replica once that is in sync, and waits until it leads.
     pub(crate) fn elect(&mut self, partition: i32, leader: i32) {
         self.until("the next leader is in sync", |it| it.isr(partition).contains(&leader));

@@ -1,4 +1,4 @@
-//! Tests of idempotent producers whose batch reaches a new leader while the one before is still with the former leader.
+//! Tests of idempotent producers whose batches are in flight while their partition gets a new leader.
 
 use kafka_protocol::ResponseError::{NotLeaderOrFollower, OutOfOrderSequenceNumber};
 
@@ -21,7 +21,7 @@ fn with_a_new_leader() -> Cluster {
 fn batches_that_overtake_an_earlier_one_are_sent_back_for_a_retry() {
     let mut cluster = with_a_new_leader();
     for (producer, first, offset) in [(KNOWN, 1, 1), (UNKNOWN, 0, 4)] {
-        let answers = [1, 2, 0, 1, 2].map(|nth| cluster.produce_in_sequence(2, producer, first + nth));
+        let answers = [1, 1, 0, 1, 2].map(|nth| cluster.produce_in_sequence(2, producer, first + nth));
         assert_eq!(
             answers,
             [Err(NotLeaderOrFollower), Err(NotLeaderOrFollower), Ok(offset), Ok(offset + 1), Ok(offset + 2)]
@@ -34,9 +34,24 @@ fn a_gap_that_no_retry_fills_is_real() {
     let mut cluster = with_a_new_leader();
     let mut twice = |producer| [7, 7].map(|sequence| cluster.produce_in_sequence(2, producer, sequence));
     assert_eq!(twice(KNOWN), [Err(NotLeaderOrFollower); 2]);
-    assert_eq!(twice(UNKNOWN), [Err(NotLeaderOrFollower), Ok(1)], "the log may have forgotten this producer");
+    assert_eq!(twice(UNKNOWN), [Err(NotLeaderOrFollower); 2]);
     for error in [NotLeaderOrFollower, OutOfOrderSequenceNumber] {
         cluster.pass(SECOND);
         assert_eq!(cluster.produce_in_sequence(2, KNOWN, 7), Err(error));
     }
+    assert_eq!(cluster.produce_in_sequence(2, UNKNOWN, 7), Ok(1), "the log may have forgotten this producer");
+}
+
+#[test]
+fn a_new_replica_recognises_the_retries_of_batches_that_were_deleted_before_it_began() {
+    let mut cluster = Cluster::ready(1, &[1, 1, 1]);
+    cluster.create_topic(1, &[1], &[]);
+    let send = |cluster: &mut Cluster, broker| [0, 1, 2].map(|nth| cluster.produce_in_sequence(broker, KNOWN, nth));
+    let answers = send(&mut cluster, 1);
+    for (from, to, deleted_end) in [(1, 2, 2), (2, 3, 3)] {
+        assert_eq!(cluster.delete_records(from, 0, deleted_end), Ok(deleted_end));
+        cluster.move_to(to);
+        assert_eq!(send(&mut cluster, to), answers);
+    }
+    assert_eq!(cluster.produce_in_sequence(3, KNOWN, 3), Ok(3));
 }

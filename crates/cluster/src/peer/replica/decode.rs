@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use super::{
     ACK, ANSWER, CLOSED, CONFIRMED, DATA, DELETE_BELOW, DELETED, DataEntry, Entry, FULL, HAS_READERS, LEAVE, Message,
-    OBJECT, OBJECT_REASSIGNED, OPEN, OPEN_REASSIGNED, QUESTION, Remedy, TOMBSTONES, UNREADABLE,
+    OBJECT, OBJECT_REASSIGNED, OPEN, OPEN_REASSIGNED, PRODUCERS, QUESTION, Remedy, TOMBSTONES, UNREADABLE,
 };
 
 /// A frame that does not consist of valid entries. The caller must close the stream.
@@ -98,6 +98,7 @@ impl Entries {
                     complete_from: i64_of(body, "offset")?,
                 },
             },
+            PRODUCERS => Message::Producers { session: body.try_get_u32()?, snapshot: records(body)? },
             other => return Err(BadEntry::Kind(other)),
         };
         Ok(Entry { partition, message })

@@ -7,7 +7,7 @@ use model::{LeaderEpoch, PartitionId};
 
 use super::{
     ACK, ANSWER, CLOSED, CONFIRMED, DATA, DELETE_BELOW, DELETED, FULL, HAS_READERS, LEAVE, OBJECT, OBJECT_REASSIGNED,
-    OPEN, OPEN_REASSIGNED, QUESTION, Remedy, TOMBSTONES, UNREADABLE,
+    OPEN, OPEN_REASSIGNED, PRODUCERS, QUESTION, Remedy, TOMBSTONES, UNREADABLE,
 };
 
 /// Collects the entries of a frame. The next frame reuses its memory.
@@ -163,6 +163,14 @@ impl EntryWriter {
         self.u32(session);
         self.i64(offsets.everywhere_end);
         self.i64(offsets.complete_from);
+    }
+
+    /// Requires protocol version [`crate::peer::supported::TELLS_PRODUCERS`] or a later one.
+    pub fn producers(&mut self, partition: PartitionId, session: u32, snapshot: &[u8]) {
+        self.head(PRODUCERS, partition);
+        self.u32(session);
+        self.u32(u32::try_from(snapshot.len()).expect("a frame is far below 4 GiB"));
+        self.bytes.extend_from_slice(snapshot);
     }
 
     fn head(&mut self, kind: u8, partition: PartitionId) {

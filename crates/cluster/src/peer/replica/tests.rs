@@ -65,6 +65,7 @@ fn message() -> impl Strategy<Value = Message> {
         }),
         proptest::option::of(offset()).prop_map(|it| Message::Full(it.map_or(Remedy::Refuse, Remedy::DeleteBelow))),
         Just(Message::Leave),
+        any::<(u32, Vec<u8>)>().prop_map(|(session, bytes)| Message::Producers { session, snapshot: bytes.into() }),
         (any::<u32>(), answer()).prop_map(|(session, answer)| Message::Answer { session, answer }),
         data,
         any::<u32>().prop_map(|session| Message::Closed { session }),
@@ -94,6 +95,7 @@ fn write(entries: &[Entry]) -> EntryWriter {
             Message::Read { session, notice } => writer.read(*partition, *session, *notice),
             Message::Confirmed { session, confirmation } => writer.confirmed(*partition, *session, *confirmation),
             Message::Closed { session } => writer.closed(*partition, *session),
+            Message::Producers { session, snapshot } => writer.producers(*partition, *session, snapshot),
             Message::Tombstones { session, offsets } => writer.tombstones(*partition, *session, *offsets),
         }
     }

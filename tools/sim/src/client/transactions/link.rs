@@ -10,6 +10,7 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::AddPartitionsToTxnRequest;
 use kafka_protocol::protocol::Request;
 
+use crate::check::{Checker, no_fatal_error};
 use crate::client::Client;
 use crate::client::requests::{self, OFFSET_COMMIT_VERSION};
 use crate::status::Phase;
@@ -108,11 +109,24 @@ impl Link {
         while answers.len() < requests.len() {
             let answer = wire.receive::<R>(version).await?;
             if let Some(error) = ResponseError::try_from_code(code_of(&answer).context("no partition")?) {
+                self.check_error(peer, error);
                 return Err(anyhow!(error));
             }
             answers.push(answer);
         }
         Ok(())
+    }
+
+    fn check_error(&self, peer: Peer, error: ResponseError) {
+        // A new replica without memory for producers cannot keep what it inherits about deleted batches.
+        let has_deleted = |partition| self.client.topic.history(partition).borrow().deleted.possible_end() > 0;
+        let is_excused = error == ResponseError::OutOfOrderSequenceNumber
+            && self.client.mix.producer_bytes_max.is_some()
+            && matches!(peer, Peer::Leader(partition) if has_deleted(partition));
+        if !is_excused {
+            let subject = format!("{} at {peer:?}", self.transactional_id);
+            self.client.status.note(Checker::NoFatalError.of(&subject, no_fatal_error::check(error.code(), true)));
+        }
     }
 
     /// Sends a request a little later, on a connection of its own, and ignores the answer.
