@@ -148,7 +148,7 @@ impl Groups {
     /// Handles a LeaveGroup request, from a member or from an administrator who removes members.
     pub fn leave(&mut self, now: Now, ticket: Ticket, request: &Leave<'_>, effects: &mut Effects) {
         if self.has_consumers(request.group_id) {
-            return self.leave_consumers(ticket, request, effects);
+            return self.leave_consumers(now, ticket, request, effects);
         }
         let result = self.check_member_request(request.group_id).map(|()| {
             let members = self.call(request.group_id, now, effects, |group, cx| group.classic.leave(cx, request));
@@ -297,8 +297,11 @@ impl Groups {
         }
     }
 
+    /// Removes a vacant group, unless an open transaction has offsets for it.
     fn remove(&mut self, group_id: &str) {
-        if let Some(mut entry) = self.entries.remove(group_id) {
+        if !self.pending.has_group(&group_id.into())
+            && let Some(mut entry) = self.entries.remove(group_id)
+        {
             self.memory = self.memory - entry.group.memory();
             self.deadlines.set(entry.group.id(), &mut entry.armed_at, u64::MAX);
         }

@@ -85,7 +85,8 @@ impl Group {
 
     /// When the retention period of the group's offsets starts; `None` while no offset may expire.
     pub(crate) fn unused_since(&self) -> Option<UnusedSince> {
-        if self.consumer().is_some() { Some(UnusedSince::Commit) } else { self.classic.unused_since() }
+        let Some(group) = self.consumer() else { return self.classic.unused_since() };
+        Some(group.empty_since_ms().map_or(UnusedSince::Commit, UnusedSince::CommitOr))
     }
 
     pub(crate) fn heartbeat(&mut self, cx: &mut Context<'_>, request: &Heartbeat<'_>) -> Result<(), Error> {

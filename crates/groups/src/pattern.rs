@@ -32,7 +32,7 @@ impl Pattern {
             return Err(format!("the regular expression is longer than {EXPRESSION_BYTES} bytes"));
         }
         let mut parser = ParserBuilder::new().unicode(false).utf8(false).octal(true).nest_limit(50).build();
-        let syntax = parser.parse(&from_re2(expression)?).map_err(|error| malformed(&error))?;
+        let syntax = parser.parse(&from_re2(&with_plain_brackets(expression))?).map_err(|error| malformed(&error))?;
         let whole = Hir::concat(vec![syntax, Hir::look(Look::End)]);
         let nfa =
             thompson::Config::new().utf8(false).which_captures(WhichCaptures::None).nfa_size_limit(Some(NFA_BYTES));
@@ -73,6 +73,51 @@ fn malformed(error: &regex_syntax::Error) -> String {
     format!("the regular expression is not valid: {cause}")
 }
 
+/// Splits off the first character, escape or quotation.
+fn split_token(text: &str) -> (&str, &str) {
+    let after = |characters| text.char_indices().nth(characters).map(|(at, _)| at);
+    let end = match text.as_bytes() {
+        [b'\\', b'Q', ..] => text.find(r"\E").map(|at| at + 2),
+        [b'\\', b'p' | b'P', b'{', ..] => text.find('}').map(|at| at + 1),
+        [b'\\', b'p' | b'P', ..] => after(3),
+        [b'\\', ..] => after(2),
+        _ => after(1),
+    };
+    text.split_at(end.unwrap_or(text.len()))
+}
+
+/// Escapes what is a plain character within RE2's brackets, but not within the parser's: a dash that makes no range,
+/// an opening bracket, and the parser's operators on sets.
+fn with_plain_brackets(expression: &str) -> String {
+    let (mut rewritten, mut rest) = (String::new(), expression);
+    while !rest.is_empty() {
+        let (token, after) = if rest.starts_with("[^") { rest.split_at(2) } else { split_token(rest) };
+        rewritten.push_str(token);
+        rest = after;
+        // The first item may be a closing bracket.
+        let mut has_item = token.starts_with('[');
+        while has_item {
+            rest = push_item(rest, &mut rewritten);
+            has_item = !rest.is_empty() && !rest.starts_with(']');
+        }
+    }
+    rewritten
+}
+
+/// Rewrites one class, character or range within brackets, and returns the text after it.
+fn push_item<'a>(text: &'a str, rewritten: &mut String) -> &'a str {
+    let escaped = |token| if matches!(token, "-" | "[" | "]" | "&" | "~") { [r"\", token] } else { ["", token] };
+    let named = text.strip_prefix("[:").and_then(|name| name.find(":]")).map(|at| text.split_at(at + 4));
+    let (first, rest) = named.unwrap_or_else(|| split_token(text));
+    rewritten.extend(escaped(first));
+    let is_class = named.is_some() || matches!(first.as_bytes(), [b'\\', kind, ..] if b"dDsSwWpP".contains(kind));
+    let Some(last) = rest.strip_prefix('-').filter(|last| !is_class && !last.starts_with(']')) else { return rest };
+    let (last, rest) = split_token(last);
+    rewritten.push('-');
+    rewritten.extend(escaped(last));
+    rest
+}
+
 /// Rewrites what RE2 has and the parser lacks without Unicode: `\Q...\E`, and classes such as `\pL`.
 fn from_re2(expression: &str) -> Result<String, String> {
     let mut rewritten = String::new();
@@ -80,20 +125,14 @@ fn from_re2(expression: &str) -> Result<String, String> {
     while let Some(at) = rest.find('\\') {
         rewritten.push_str(without_foreign_flags(&rest[..at])?);
         rest = &rest[at..];
-        if let Some(quoted) = rest.strip_prefix(r"\Q") {
-            let (literal, after) = quoted.split_once(r"\E").unwrap_or((quoted, ""));
-            regex_syntax::escape_into(literal, &mut rewritten);
-            rest = after;
-            continue;
-        }
-        let is_class = rest[1..].starts_with(['p', 'P']);
-        let end = if is_class && rest[2..].starts_with('{') {
-            rest.find('}').map(|at| at + 1)
+        let (escape, after) = split_token(rest);
+        if let Some(quoted) = escape.strip_prefix(r"\Q") {
+            regex_syntax::escape_into(quoted.strip_suffix(r"\E").unwrap_or(quoted), &mut rewritten);
+        } else if escape[1..].starts_with(['p', 'P']) {
+            rewritten.push_str(&ascii_part(&escape.replace(r"\p{^", r"\P{"))?);
         } else {
-            rest.char_indices().nth(if is_class { 3 } else { 2 }).map(|(at, _)| at)
-        };
-        let (escape, after) = rest.split_at(end.unwrap_or(rest.len()));
-        rewritten.push_str(&if is_class { ascii_part(&escape.replace(r"\p{^", r"\P{"))? } else { escape.to_owned() });
+            rewritten.push_str(escape);
+        }
         rest = after;
     }
     Ok(rewritten + without_foreign_flags(rest)?)
@@ -146,6 +185,12 @@ mod tests {
             (".*orders.*|.*payments.*|.*users.*|.*invoices.*|.*refunds.*", "eu.users.v1", "eu.user.v1"),
             (r".*-[\w-]{36}", "a-123e4567-e89b-12d3-a456-426614174000", "a-123e4567"),
             (r"[\w.-]{1,100}\.[\w.-]{1,100}", "a.b", "ab"),
+            (r"[\w-.]+", "a-b.c", "a,b"),
+            (r"[\d-a-c]+", "1-b", "d"),
+            (r"[^\pL-_]", "1", "-"),
+            ("[a-c-e]+", "b-e", "d"),
+            ("[[:digit:]-z][+--]", "--", "a-"),
+            ("[]a&&b[]+", "ab", "c"),
             (r"\p{Greek}|[[:alpha:]]\b.", "a-", "ab"),
         ] {
             let mut pattern = Pattern::compile(expression).unwrap();

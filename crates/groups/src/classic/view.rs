@@ -33,6 +33,8 @@ impl Subscriptions {
 pub(crate) enum UnusedSince {
     Commit,
     Timestamp(i64),
+    /// The commit or this time, whichever is later.
+    CommitOr(i64),
 }
 
 impl Group {

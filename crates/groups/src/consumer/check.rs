@@ -36,16 +36,14 @@ impl Group {
         if sent_epoch == current.member_epoch && sent_epoch >= 0 {
             return Ok(());
         }
-        if member.is_classic() {
-            return Err(Error::IllegalGeneration);
-        }
+        let stale = if member.is_classic() { Error::IllegalGeneration } else { Error::StaleMemberEpoch };
         // The offsets of deleted topics are refused anyway.
         let mut places = request.topics.iter().flat_map(|topic| {
             let id = topic.topic_id.map(|id| TopicId(Uuid::from_bytes(id.0)));
             topic.partitions.iter().filter_map(move |asked| Some((id?, asked.partition)))
         });
         let has_held = places.all(|place| current.held_since(place).is_some_and(|since| since <= sent_epoch));
-        if sent_epoch < current.member_epoch && has_held { Ok(()) } else { Err(Error::StaleMemberEpoch) }
+        if sent_epoch < current.member_epoch && has_held { Ok(()) } else { Err(stale) }
     }
 
     pub(crate) fn check_fetch(&self, member_id: &str, member_epoch: i32) -> Result<(), Error> {

@@ -82,7 +82,7 @@ impl Group {
         }
         if !late.is_empty() {
             let mut batch = Batch::new(&self.id);
-            self.remove(&late, &mut batch);
+            self.remove(cx.now, &late, &mut batch);
             self.expire_at = cx.deadline_in(limits::RETRY_MS);
             cx.write(batch.records, Purpose::Consumer(Box::new(Written { removed, ..Written::new(&self.id) })));
         }

@@ -137,7 +137,7 @@ impl Group {
         let member = self.sender(request)?;
         let member_id = member.id.clone();
         if request.member_epoch == LEAVES {
-            self.remove(&[member], batch);
+            self.remove(cx.now, &[member], batch);
         } else if member.current.member_epoch != AWAY {
             let away = Current {
                 member_epoch: AWAY,

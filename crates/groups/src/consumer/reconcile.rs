@@ -42,12 +42,10 @@ impl Group {
             for (place, since) in each(&current.assigned) {
                 hold(if includes(&target, place) { &mut next.assigned } else { &mut next.revoking }, place, since);
             }
+            // A member keeps its epoch while it has more to give up, so that it can repeat an unanswered heartbeat.
             if !may_own(&next.revoking) {
                 let is_free = |place| cx.settings.bug_assign_before_revoke || self.is_free(place, current);
                 take(&mut next, &target, assignment_epoch, is_free);
-            } else if current.state == MemberState::Unrevoked {
-                // The member has done one revocation. A new epoch fences the requests that it sent before.
-                next.member_epoch = current.member_epoch.saturating_add(1).min(assignment_epoch);
             }
         }
         let is_same = (next.member_epoch, next.state, &next.assigned, &next.revoking)

@@ -150,7 +150,7 @@ impl Groups {
     fn clean_group(&self, now: Now, pass: &Pass, entry: &Entry, batch: &mut Tombstones) -> Option<()> {
         let group_id = entry.group.id();
         let is_expired = self.expiry(now, pass, entry);
-        let mut is_used = !entry.group.is_unused();
+        let mut is_used = !entry.group.is_unused() || self.pending.has_group(group_id);
         for (topic, partition, committed) in entry.offsets.iter() {
             let deleted = pass.deleted_topics.get(topic);
             let is_due = deleted.is_some_and(|end| committed.record_offset < *end) || is_expired(topic, committed);
@@ -178,6 +178,9 @@ impl Groups {
             (Some(_), Some(expire_timestamp_ms)) => now.wall_ms >= expire_timestamp_ms,
             (Some(UnusedSince::Commit), None) => {
                 now.wall_ms.saturating_sub(committed.commit_timestamp_ms) >= retention_ms
+            }
+            (Some(UnusedSince::CommitOr(timestamp_ms)), None) => {
+                now.wall_ms.saturating_sub(timestamp_ms.max(committed.commit_timestamp_ms)) >= retention_ms
             }
             (Some(UnusedSince::Timestamp(timestamp_ms)), None) => {
                 now.wall_ms.saturating_sub(timestamp_ms) >= retention_ms

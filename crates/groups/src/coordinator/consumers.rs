@@ -150,9 +150,9 @@ impl Groups {
         effects.answer_after(ticket, response, self.members_shown_at(request.group_id));
     }
 
-    pub(super) fn leave_consumers(&mut self, ticket: Ticket, request: &Leave<'_>, effects: &mut Effects) {
+    pub(super) fn leave_consumers(&mut self, now: Now, ticket: Ticket, request: &Leave<'_>, effects: &mut Effects) {
         let mut batch = Batch::new(request.group_id);
-        let members = self.consumer(request.group_id).map(|group| group.leave(request, &mut batch));
+        let members = self.consumer(request.group_id).map(|group| group.leave(now, request, &mut batch));
         let response = Response::Leave(members.ok_or(Error::UnknownMemberId));
         self.respond(ticket, response, batch, Written::new(request.group_id), effects);
     }

@@ -154,7 +154,9 @@ impl Groups {
             }
             let committed = self.topic_names.get(topic).and_then(|topic| entry.offsets.get(topic.clone(), partition));
             let key = Key::Offset { group_id: request.group_id, topic, partition };
-            records.extend(committed.map(|_| Record { key: key.write(), value: None }));
+            if committed.is_some() || self.pending.has(request.group_id, topic, partition) {
+                records.push(Record { key: key.write(), value: None });
+            }
             Ok(())
         };
         let topics = request.topics.iter().map(|topic| TopicResult {

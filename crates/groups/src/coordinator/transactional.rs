@@ -24,8 +24,8 @@ impl Groups {
     ) {
         let CommitOffsets { group_id, generation, .. } = *request;
         let check = self.check_loaded().and_then(|()| match self.entries.get(group_id) {
+            _ if !(1..=limits::TEXT_BYTES).contains(&group_id.len()) => Err(Error::InvalidGroupId),
             Some(entry) => entry.group.check_transactional_commit(request),
-            None if group_id.len() > limits::TEXT_BYTES => Err(Error::InvalidGroupId),
             None if generation < 0 => Ok(()),
             None => Err(Error::IllegalGeneration),
         });
@@ -48,6 +48,11 @@ impl Groups {
         if let Some(topic_id) = value.topic_id.filter(|_| self.stage == Stage::Loading) {
             self.loaded_topic_ids.entry(topic.clone()).or_default().insert(topic_id, offset + 1);
         }
+        if !self.entries.contains_key(group_id) {
+            self.create(group_id);
+            // The tombstones of an earlier group with this id may not be replicated yet.
+            self.entries.get_mut(group_id).into_iter().for_each(|entry| entry.end_offset = offset);
+        }
         let place = (group_id.into(), topic, partition);
         self.change_pending(|pending| pending.insert(producer, place, CommittedOffset::new(&value, offset)));
         Ok(())
@@ -57,10 +62,14 @@ impl Groups {
     pub fn replay_marker(&mut self, offset: i64, marker: &Marker) {
         self.end_offset = offset + 1;
         let ended = self.change_pending(|pending| pending.end(marker.producer.id));
-        for ((group_id, topic, partition), committed) in ended.into_iter().filter(|_| marker.outcome == Outcome::Commit)
-        {
-            self.create(&group_id);
+        for ((group_id, topic, partition), committed) in ended {
             let Some(entry) = self.entries.get_mut(&group_id) else { continue };
+            if marker.outcome == Outcome::Abort {
+                if entry.is_vacant() {
+                    self.remove(&group_id);
+                }
+                continue;
+            }
             entry.end_offset = entry.end_offset.max(committed.record_offset + 1);
             let present = entry.offsets.get(topic.clone(), partition);
             if present.is_none_or(|present| present.record_offset < committed.record_offset) {

@@ -47,6 +47,7 @@ pub struct GroupEpoch {
 pub struct AssignmentEpoch {
     /// The group epoch for which the targets were computed.
     pub assignment_epoch: i32,
+    /// When they were computed. In an empty group: when its last member left.
     pub timestamp_ms: i64,
 }
 

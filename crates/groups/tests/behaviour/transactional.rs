@@ -2,8 +2,8 @@
 
 use groups::record::{Key, OffsetValue, TopicId};
 use groups::{
-    Allowance, Effect, Effects, FetchOffsets, Groups, Memory, Now, OffsetToCommit, Response, Settings, Ticket,
-    TopicOffsets, TopicPartitions,
+    Allowance, DeleteOffsets, Effect, Effects, FetchOffsets, Groups, Memory, Now, OffsetToCommit, Response, Settings,
+    Ticket, TopicOffsets, TopicPartitions,
 };
 use model::ProducerId;
 use model::transaction::{Marker, Outcome, Producer};
@@ -105,4 +105,14 @@ fn a_full_budget_lets_transactions_replace_offsets_until_they_take_a_quarter_of_
     assert!(commit(limit.groups, 0));
     assert!(!commit(limit.groups, 1), "a new offset needs room in the budget");
     assert!(!commit(limit.groups / 4 * 5, 0));
+}
+
+#[test]
+fn a_group_with_only_pending_offsets_exists_and_they_can_be_deleted() {
+    let (mut groups, mut effects) = (load(&[Pending(1, 5)]), Effects::new());
+    assert_eq!(groups.statuses(None, 10).len(), 1);
+    let request = DeleteOffsets { group_id: "g", topics: vec![TopicPartitions { topic: "t", partitions: vec![0] }] };
+    groups.delete_offsets(Ticket(1), &request, &mut effects);
+    assert!(matches!(effects.pop(), Some(Effect::Write { records, .. }) if records[0].value.is_none()));
+    assert_eq!(load(&[Pending(1, 5), End(1, Abort)]).memory(), load(&[]).memory());
 }
