@@ -1,7 +1,7 @@
 //! AlterClientQuotas (API 49).
 //!
-//! *Behaviour*: sets and removes `producer_byte_rate` and `consumer_byte_rate` of users and client ids (KIP-546). Other
-//! keys, and quotas for addresses, are refused, because nothing would enforce them.
+//! *Behaviour*: sets and removes the quotas of users and client ids (KIP-546). Quotas for addresses are refused, because
+//! nothing would enforce them.
 //! *Versions*: 0 and 1.
 
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
@@ -17,7 +17,10 @@ use crate::api::describe_client_quotas::{CLIENT_ID, IP, USER};
 
 pub(super) async fn run(context: &RequestContext, request: AlterClientQuotasRequest) -> AlterClientQuotasResponse {
     let AlterClientQuotasRequest { entries, validate_only, .. } = request;
-    let alterations = entries.iter().map(|entry| alteration(entry).map_err(invalid)).collect();
+    // The controller checks the level too, but one of an earlier build could not decode the request.
+    let level = context.broker.image().level();
+    let alterations =
+        entries.iter().map(|entry| alteration(entry).and_then(|it| it.at_level(level)).map_err(invalid)).collect();
     let results = change(context, alterations, |alterations| AlterQuotas { alterations, validate_only }).await;
     let entries = entries.into_iter().zip(results.into_iter().map(outcome)).map(|(entry, (code, message))| {
         let entity = entry.entity.into_iter().map(|part| {
@@ -56,14 +59,16 @@ fn entity(parts: &[EntityData]) -> Result<Entity, String> {
 fn rate(operation: &OpData) -> Result<(Rate, Option<u64>), String> {
     let key = operation.key.as_str();
     let Some(rate) = Rate::ALL.into_iter().find(|rate| rate.key() == key) else {
-        let supported = Rate::ALL.map(Rate::key).join(" and ");
+        let supported = Rate::ALL.map(Rate::key).join(", ");
         return Err(format!("Invalid configuration key {key:.100}: only {supported} are supported."));
     };
     match operation.value {
         _ if operation.remove => Ok((rate, None)),
         value if value <= 0.0 => Err(format!("Quota {key} must be greater than 0")),
-        value if value > i64::MAX as f64 => Err(format!("Proposed value for {key} is too large for a LONG.")),
-        value if value.fract() != 0.0 => Err(format!("{key} cannot be a fractional value.")),
-        value => Ok((rate, Some(value as u64))),
+        value if rate.is_of_bytes() && value > i64::MAX as f64 => {
+            Err(format!("Proposed value for {key} is too large for a LONG."))
+        }
+        value if rate.is_of_bytes() && value.fract() != 0.0 => Err(format!("{key} cannot be a fractional value.")),
+        value => Ok((rate, Some(rate.encode(value)))),
     }
 }

@@ -83,7 +83,7 @@ fn entry(quotas: &[(&Entity, Rate, u64)]) -> EntryData {
         EntityData::default().with_entity_type(StrBytes::from_static_str(kind)).with_entity_name(name.exact().map(text))
     });
     let values = quotas.iter().map(|(_, rate, value)| {
-        ValueData::default().with_key(StrBytes::from_static_str(rate.key())).with_value(*value as f64)
+        ValueData::default().with_key(StrBytes::from_static_str(rate.key())).with_value(rate.decode(*value))
     });
     EntryData::default().with_entity(entity.collect()).with_values(values.collect())
 }

@@ -68,7 +68,7 @@ impl Allowances {
     }
 
     pub(crate) fn of(&self, rate: Rate, quota: &Quota, now: Monotonic) -> Arc<Allowance> {
-        let Quota { bytes_per_second, user, client_id } = quota;
+        let Quota { value: bytes_per_second, user, client_id } = quota;
         let key = |sharers: &str| ScramHash::Sha256.digest(format!("{rate:?} {bytes_per_second} {sharers}").as_bytes());
         let own = key(&format!("{user:?} {client_id:?}"));
         let mut table = self.table.lock().unwrap_or_else(PoisonError::into_inner);
@@ -92,7 +92,7 @@ mod tests {
     fn a_debt_outlasts_its_connection_and_an_idle_client_gets_one_burst() {
         let (all, at) = (Allowances::new(Duration::from_secs(10)), |seconds: u64| Monotonic(seconds * 1_000_000_000));
         let charge = |user: &str, bytes_per_second, bytes, seconds| {
-            let quota = Quota { bytes_per_second, user: Some(user.into()), client_id: None };
+            let quota = Quota { value: bytes_per_second, user: Some(user.into()), client_id: None };
             all.of(Rate::Produce, &quota, at(seconds)).charge(bytes, at(seconds)).as_secs()
         };
         assert_eq!([charge("a", 100.0, 1000, 0), charge("a", 100.0, 3000, 0), charge("b", 100.0, 1000, 0)], [0, 30, 0]);

@@ -38,6 +38,10 @@ metric_set! {
         denials: Counter = "chronik_denials_total";
         /// Requests after which a client had to pause because of its quota.
         throttled: Counter = "chronik_requests_throttled_total";
+        /// Those of them where the quota was `request_percentage`.
+        throttled_for_time: Counter = "chronik_request_time_throttled_total";
+        /// Topics that were not created, enlarged or deleted because of `controller_mutation_rate`.
+        mutations_refused: Counter = "chronik_mutations_refused_total";
         /// Parts of clients' requests that were passed to another shard. Each takes two messages between cores.
         cross_shard_calls: Counter = "chronik_cross_shard_calls_total";
         /// Bytes received from clients.

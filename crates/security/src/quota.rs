@@ -9,17 +9,41 @@ use serde::{Deserialize, Serialize};
 pub enum Rate {
     Produce = 1,
     Consume = 2,
+    /// Percent of the time of one shard.
+    RequestTime = 3,
+    /// Partitions that are created or deleted (KIP-599).
+    Mutations = 4,
 }
 
 impl Rate {
-    pub const ALL: [Rate; 2] = [Rate::Produce, Rate::Consume];
+    pub const ALL: [Rate; 4] = [Rate::Produce, Rate::Consume, Rate::RequestTime, Rate::Mutations];
 
     /// Kafka's name for the quota.
     pub fn key(self) -> &'static str {
         match self {
             Rate::Produce => "producer_byte_rate",
             Rate::Consume => "consumer_byte_rate",
+            Rate::RequestTime => "request_percentage",
+            Rate::Mutations => "controller_mutation_rate",
         }
+    }
+
+    /// Such rates are whole numbers. The others may have fractions.
+    pub fn is_of_bytes(self) -> bool {
+        matches!(self, Rate::Produce | Rate::Consume)
+    }
+
+    /// How the metadata holds a value. Operators compare what is described with what they have set, so no bit is lost.
+    pub fn encode(self, value: f64) -> u64 {
+        if self.is_of_bytes() { value as u64 } else { value.to_bits() }
+    }
+
+    pub fn decode(self, encoded: u64) -> f64 {
+        if self.is_of_bytes() { encoded as f64 } else { f64::from_bits(encoded) }
+    }
+
+    pub fn is_valid(self, encoded: u64) -> bool {
+        self.decode(encoded) > 0.0 && self.decode(encoded).is_finite()
     }
 }
 
@@ -57,7 +81,7 @@ pub struct Entity {
 /// The quota of one client. On each broker, all clients with equal `user` and `client_id` share one allowance.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Quota {
-    pub bytes_per_second: f64,
+    pub value: f64,
     pub user: Option<String>,
     pub client_id: Option<String>,
 }

@@ -97,7 +97,7 @@ pub(super) const GROUPS: &[(&str, &[&str])] = &[
         ],
     ),
     (
-        "quotas limit only the bytes that clients produce and consume",
+        "quotas have no plugins, and those of clients all use quota.window.num and quota.window.size.seconds",
         &[
             "client.quota.callback.class",
             "controller.quota.window.num",

@@ -117,9 +117,9 @@ pub struct QuotaRecord {
     client_id: Option<NameRecord>,
     #[prost(int32, tag = "3")]
     rate: i32,
-    /// Absent if the quota is removed.
+    /// See [`Rate::encode`]. Absent if the quota is removed.
     #[prost(uint64, optional, tag = "4")]
-    bytes_per_second: Option<u64>,
+    value: Option<u64>,
 }
 
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -130,18 +130,18 @@ struct NameRecord {
 }
 
 impl QuotaRecord {
-    pub(crate) fn of(entity: &Entity, rate: Rate, bytes_per_second: Option<u64>) -> QuotaRecord {
+    pub(crate) fn of(entity: &Entity, rate: Rate, value: Option<u64>) -> QuotaRecord {
         let record = |name: &Name| NameRecord { exact: name.exact().map(str::to_owned) };
         let (user, client_id) = (entity.user.as_ref().map(record), entity.client_id.as_ref().map(record));
-        QuotaRecord { user, client_id, rate: rate as i32, bytes_per_second }
+        QuotaRecord { user, client_id, rate: rate as i32, value }
     }
 
     pub(crate) fn read(&self) -> Result<(Entity, Rate, Option<u64>), String> {
         let name = |record: &NameRecord| Name::of(record.exact.as_deref());
         let entity = Entity { user: self.user.as_ref().map(name), client_id: self.client_id.as_ref().map(name) };
         match Rate::ALL.into_iter().find(|rate| *rate as i32 == self.rate) {
-            Some(rate) if entity != Entity::default() && self.bytes_per_second != Some(0) => {
-                Ok((entity, rate, self.bytes_per_second))
+            Some(rate) if entity != Entity::default() && self.value.is_none_or(|it| rate.is_valid(it)) => {
+                Ok((entity, rate, self.value))
             }
             _ => Err(format!("{self:?}")),
         }

@@ -76,8 +76,8 @@ impl Access {
             };
         }
         for record in &change.quotas {
-            let (entity, rate, bytes_per_second) = record.read()?;
-            self.quotas.set(entity, rate, bytes_per_second);
+            let (entity, rate, value) = record.read()?;
+            self.quotas.set(entity, rate, value);
         }
         Ok(())
     }

@@ -10,7 +10,8 @@ use super::OrderedMap;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Quotas {
-    bytes_per_second: OrderedMap<(Arc<Entity>, Rate), u64>,
+    /// See [`Rate::encode`].
+    values: OrderedMap<(Arc<Entity>, Rate), u64>,
 }
 
 /// An [`Entity`] with borrowed names, and the same order.
@@ -22,16 +23,16 @@ fn names_of(entity: &Entity) -> Names<'_> {
 
 impl Quotas {
     pub fn len(&self) -> usize {
-        self.bytes_per_second.len()
+        self.values.len()
     }
 
     pub fn is_empty(&self) -> bool {
-        self.bytes_per_second.is_empty()
+        self.values.is_empty()
     }
 
-    /// Each quota with its bytes per second, by entity.
+    /// Each quota with its encoded value, by entity.
     pub fn iter(&self) -> impl Iterator<Item = (&Entity, Rate, u64)> {
-        self.bytes_per_second.iter().map(|((entity, rate), value)| (&**entity, *rate, *value))
+        self.values.iter().map(|((entity, rate), value)| (&**entity, *rate, *value))
     }
 
     /// The most specific quota of a client: the user decides first, then the client id. A name comes before the default,
@@ -41,7 +42,7 @@ impl Quotas {
         let mut entities = choices(user).into_iter().flat_map(|user| choices(client_id).map(|id| (user, id)));
         entities.find_map(|names| {
             Some(Quota {
-                bytes_per_second: self.of_names(names, rate)? as f64,
+                value: rate.decode(self.of_names(names, rate)?),
                 user: names.0.map(|_| user.to_owned()),
                 client_id: names.1.map(|_| client_id.to_owned()),
             })
@@ -52,16 +53,16 @@ impl Quotas {
         self.of_names(names_of(entity), rate)
     }
 
-    pub(super) fn set(&mut self, entity: Entity, rate: Rate, bytes_per_second: Option<u64>) {
+    pub(super) fn set(&mut self, entity: Entity, rate: Rate, value: Option<u64>) {
         let key = (Arc::new(entity), rate);
-        match bytes_per_second {
-            Some(value) => self.bytes_per_second.insert(key, value),
-            None => self.bytes_per_second.remove(&key),
+        match value {
+            Some(value) => self.values.insert(key, value),
+            None => self.values.remove(&key),
         };
     }
 
     fn of_names(&self, names: Names<'_>, rate: Rate) -> Option<u64> {
-        let found = self.bytes_per_second.find(|probe| (names_of(&probe.0), probe.1).cmp(&(names, rate)));
+        let found = self.values.find(|probe| (names_of(&probe.0), probe.1).cmp(&(names, rate)));
         found.map(|(_, value)| *value)
     }
 }

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 
+use model::level;
 use security::quota::{Entity, Name, Rate};
 use serde::{Deserialize, Serialize};
 
@@ -16,14 +17,28 @@ use crate::limits::QUOTAS_MAX;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QuotaAlteration {
     pub entity: Entity,
-    /// Bytes per second; `None` removes the quota.
+    /// See [`Rate::encode`]; `None` removes the quota.
     pub rates: Vec<(Rate, Option<u64>)>,
+}
+
+impl QuotaAlteration {
+    /// Leaves only the rates that every broker knows. Removing another is no error: Strimzi names all in every change.
+    pub fn at_level(mut self, level: u32) -> Result<QuotaAlteration, String> {
+        let is_known = |rate: &Rate| rate.is_of_bytes() || level >= level::WORK_QUOTAS;
+        if let Some((rate, _)) = self.rates.iter().find(|(rate, value)| !is_known(rate) && value.is_some()) {
+            let (key, needed) = (rate.key(), level::WORK_QUOTAS);
+            return Err(format!("{key} needs the metadata level {needed}: upgrade every broker, see docs/upgrade.md."));
+        }
+        self.rates.retain(|(rate, _)| is_known(rate));
+        Ok(self)
+    }
 }
 
 pub fn alter_quotas(image: &Image, alterations: &[QuotaAlteration]) -> Decision<Vec<Result<(), AccessError>>> {
     let twice = BTreeSet::from_iter(duplicates(alterations.iter().map(|alteration| &alteration.entity)));
     let mut count = Count { what: "quotas", now: image.quotas().len(), max: QUOTAS_MAX };
     let alter = |alteration: &QuotaAlteration, records: &mut Vec<QuotaRecord>| {
+        let alteration = &alteration.clone().at_level(image.level()).map_err(AccessError::InvalidRequest)?;
         let QuotaAlteration { entity, rates } = alteration;
         if twice.contains(entity) {
             return Err(AccessError::InvalidRequest("Ignoring duplicate entity".to_owned()));
@@ -47,7 +62,7 @@ fn check(QuotaAlteration { entity, rates }: &QuotaAlteration) -> Result<(), Stri
         Err("Invalid empty client quota entity".to_owned())
     } else if let Some(rate) = duplicates(rates.iter().map(|(rate, _)| rate)).first() {
         Err(format!("Duplicate quota key {} not updating quota for this entity", rate.key()))
-    } else if let Some((rate, _)) = rates.iter().find(|(_, value)| *value == Some(0)) {
+    } else if let Some((rate, _)) = rates.iter().find(|(rate, value)| value.is_some_and(|it| !rate.is_valid(it))) {
         Err(format!("Quota {} must be greater than 0", rate.key()))
     } else {
         Ok(())

@@ -165,8 +165,7 @@ fn the_most_specific_quota_counts_and_says_who_shares_it() {
     assert_eq!(image.quotas().find(Rate::Consume, "u", "c"), None);
     for ((user, id), value) in order.into_iter().zip(1..) {
         let shared = |part: &str, name: &str| (part != "-").then(|| name.to_owned());
-        let expected =
-            Quota { bytes_per_second: f64::from(value), user: shared(user, "u"), client_id: shared(id, "c") };
+        let expected = Quota { value: f64::from(value), user: shared(user, "u"), client_id: shared(id, "c") };
         assert_eq!(image.quotas().find(Rate::Produce, "u", "c"), Some(expected));
         run(&mut image, alter_quotas, &[quota(user, id, None)]);
     }
@@ -182,4 +181,18 @@ fn invalid_quotas_are_refused() {
     let expected = ["empty", "greater than 0", "Duplicate quota key", "duplicate entity", "duplicate entity"];
     assert_errors(run(&mut image, alter_quotas, &asked), &expected);
     assert!(image.quotas().is_empty());
+}
+
+#[test]
+fn quotas_of_work_keep_their_fractions_and_can_only_be_removed_below_their_level() {
+    for rate in [Rate::RequestTime, Rate::Mutations] {
+        let asked = [("a", Some(0.1)), ("b", None), ("c", Some(f64::NAN))].map(|(user, value)| QuotaAlteration {
+            rates: vec![(rate, value.map(|it| rate.encode(it)))],
+            ..quota(user, "-", None)
+        });
+        assert_errors(run(&mut at_level(level::WORK_QUOTAS - 1), alter_quotas, &asked), &["level 9", "", "level 9"]);
+        let mut image = at_level(level::WORK_QUOTAS);
+        assert_errors(run(&mut image, alter_quotas, &asked), &["", "", "greater than 0"]);
+        assert_eq!(Image::from_bytes(&image.to_bytes()).unwrap().quotas().find(rate, "a", "").unwrap().value, 0.1);
+    }
 }
