@@ -1,8 +1,10 @@
 //! The audit log: one JSON object a line.
 //!
 //! *Which core*: any thread records; a thread of its own writes.
-//! *Invariants*: recording never waits. Events that find no room are counted, and the count is written. A file that was
-//! moved away is replaced by a new one.
+//! *Invariants*: recording never waits for the file. Events that find no room are counted, and the count is written.
+//! A file that was moved away is replaced by a new one.
+
+mod queue;
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -10,14 +12,16 @@ use std::io::{self, Write};
 use std::net::SocketAddr;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use metrics::SecurityMetrics;
 use serde::Serialize;
 use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
 
+use queue::Queue;
+
+/// A window ends early when it has this many different events.
 const EVENTS_MAX: usize = 8192;
 /// Within this time, the repeats of an event are only counted.
 const WINDOW: Duration = Duration::from_secs(1);
@@ -76,15 +80,16 @@ struct Line<'a> {
 }
 
 enum Message {
-    Event(Box<Event>),
+    /// The queue has events.
+    Look,
     /// Write what is counted, and answer.
     Flush(flume::Sender<()>),
 }
 
 #[derive(Clone)]
 pub(crate) struct Audit {
-    queue: flume::Sender<Message>,
-    dropped: Arc<AtomicU64>,
+    queue: Arc<Mutex<Queue>>,
+    writer: flume::Sender<Message>,
 }
 
 impl Audit {
@@ -92,36 +97,38 @@ impl Audit {
         let failed = |error| {
             format!("audit.log.file: {}: {error}; the broker's user must be able to write there", path.display())
         };
-        let ((queue, queued), dropped) = (flume::bounded(EVENTS_MAX), Arc::<AtomicU64>::default());
+        let ((sender, messages), queue) = (flume::bounded(1), Arc::<Mutex<Queue>>::default());
         let (file, path) = (open(path).map_err(failed)?, path.to_owned());
         let writer = Writer {
             path,
             file,
             has_failed: false,
             repeats: BTreeMap::new(),
-            dropped: dropped.clone(),
+            queue: queue.clone(),
             unwritten: 0,
             metrics,
         };
-        std::thread::Builder::new().name("audit".into()).spawn(move || writer.run(&queued)).map_err(failed)?;
-        Ok(Audit { queue, dropped })
+        std::thread::Builder::new().name("audit".into()).spawn(move || writer.run(&messages)).map_err(failed)?;
+        Ok(Audit { queue, writer: sender })
     }
 
     pub(crate) fn record(&self, event: Event) {
-        // Anyone can cause failures and denials. They must not crowd out the record of a change.
-        let has_room = event.result == "allowed" || self.queue.len() < EVENTS_MAX / 2;
-        if !has_room || self.queue.try_send(Message::Event(Box::new(event))).is_err() {
-            self.dropped.fetch_add(1, Ordering::Relaxed);
-        }
+        lock(&self.queue).push(event);
+        // If a message waits already, that one makes the writer look.
+        _ = self.writer.try_send(Message::Look);
     }
 
     /// Waits a moment until all events are written. For the end of the process.
     pub(crate) fn flush(&self) {
         let (done, flushed) = flume::bounded(1);
-        if self.queue.send_timeout(Message::Flush(done), WINDOW / 4).is_ok() {
+        if self.writer.send_timeout(Message::Flush(done), WINDOW / 4).is_ok() {
             _ = flushed.recv_timeout(WINDOW / 4);
         }
     }
+}
+
+fn lock(queue: &Mutex<Queue>) -> MutexGuard<'_, Queue> {
+    queue.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn open(path: &Path) -> io::Result<File> {
@@ -134,7 +141,7 @@ struct Writer {
     has_failed: bool,
     /// The events of this window, each with the number of its repeats.
     repeats: BTreeMap<Event, u64>,
-    dropped: Arc<AtomicU64>,
+    queue: Arc<Mutex<Queue>>,
     /// The number of lost events that the file does not tell of yet.
     unwritten: u64,
     metrics: Arc<SecurityMetrics>,
@@ -142,26 +149,36 @@ struct Writer {
 
 impl Writer {
     #[expect(clippy::disallowed_methods, reason = "simulated brokers have no audit log")]
-    fn run(mut self, queued: &flume::Receiver<Message>) {
+    fn run(mut self, messages: &flume::Receiver<Message>) {
         let mut window_end = Instant::now() + WINDOW;
-        while !queued.is_disconnected() {
-            let message = queued.recv_deadline(window_end).ok();
-            if Instant::now() >= window_end || self.repeats.len() >= EVENTS_MAX {
+        while !messages.is_disconnected() {
+            let message = messages.recv_deadline(window_end);
+            self.empty_queue();
+            if Instant::now() >= window_end || matches!(message, Ok(Message::Flush(_))) {
                 self.end_window();
                 window_end = Instant::now() + WINDOW;
             }
-            match message {
-                Some(Message::Event(event)) => self.on_event(*event),
-                Some(Message::Flush(done)) => {
-                    self.end_window();
-                    _ = done.send(());
-                }
-                None => {}
+            if let Ok(Message::Flush(done)) = message {
+                _ = done.send(());
             }
         }
     }
 
+    fn empty_queue(&mut self) {
+        let queue = std::mem::take(&mut *lock(&self.queue));
+        for (principal, count) in queue.dropped() {
+            self.metrics.audit_dropped.add(count);
+            if self.write(&Event { principal, ..Event::new("dropped", "failed") }, count).is_err() {
+                self.unwritten += count;
+            }
+        }
+        queue.into_events().for_each(|event| self.on_event(event));
+    }
+
     fn on_event(&mut self, event: Event) {
+        if self.repeats.len() >= EVENTS_MAX {
+            self.end_window();
+        }
         if let Some(repeats) = self.repeats.get_mut(&event) {
             *repeats += 1;
         } else {
@@ -174,9 +191,6 @@ impl Writer {
         for (event, repeats) in std::mem::take(&mut self.repeats).into_iter().filter(|(_, repeats)| *repeats > 0) {
             self.write_or_count(&event, repeats);
         }
-        let dropped = self.dropped.swap(0, Ordering::Relaxed);
-        self.metrics.audit_dropped.add(dropped);
-        self.unwritten += dropped;
         if self.unwritten > 0 && self.write(&Event::new("dropped", "failed"), self.unwritten).is_ok() {
             self.unwritten = 0;
         }
@@ -185,7 +199,8 @@ impl Writer {
     fn write_or_count(&mut self, event: &Event, count: u64) {
         let outcome = self.write(event, count);
         if let Err(error) = &outcome {
-            self.dropped.fetch_add(count, Ordering::Relaxed);
+            self.metrics.audit_dropped.add(count);
+            self.unwritten += count;
             if !self.has_failed {
                 tracing::error!("the audit log {} cannot be written, and loses events: {error}", self.path.display());
             }

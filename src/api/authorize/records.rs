@@ -136,8 +136,10 @@ impl Authorize for WriteTxnMarkersRequest {
     type Answer = WriteTxnMarkersResponse;
 
     async fn guard(self, access: Access<'_>, serve: impl AsyncFnOnce(Self) -> Self::Answer) -> Self::Answer {
-        let is_allowed =
-            access.sees(Operation::ClusterAction, THE_CLUSTER) || access.permits(Operation::Alter, THE_CLUSTER);
+        let is_broker = access.sees(Operation::ClusterAction, THE_CLUSTER);
+        let operation = if is_broker { Operation::ClusterAction } else { Operation::Alter };
+        // Either way it is a change: brokers do not send this request to each other.
+        let is_allowed = access.decide(operation, THE_CLUSTER, true);
         if is_allowed { serve(self).await } else { write_txn_markers::refuse(&self, CLUSTER_DENIED) }
     }
 }

@@ -1,6 +1,6 @@
 //! The audit log says who has done what, in one JSON object a line.
 
-use kafka_protocol::messages::MetadataRequest;
+use kafka_protocol::messages::{MetadataRequest, WriteTxnMarkersRequest};
 use serde_json::Value;
 
 use super::rig::{ACLS, SASL, Secured};
@@ -49,7 +49,8 @@ fn logins_denials_changes_and_first_uses_are_recorded_also_after_a_rotation() {
     assert!(KEYS.iter().all(|key| denied[key].is_string()), "{denied}");
     await_entry(&broker, &[&by_alice[..], &[("event", "login"), ("result", "ok")]].concat());
     await_entry(&broker, &[("event", "login"), ("principal", "mallory"), ("result", "failed")]);
-    for api in ["CreateTopics", "CreateAcls"] {
+    admin.ask(&WriteTxnMarkersRequest::default(), 1);
+    for api in ["CreateTopics", "CreateAcls", "WriteTxnMarkers"] {
         await_entry(&broker, &[("principal", "User:admin"), ("api", api), ("result", "allowed")]);
     }
 
