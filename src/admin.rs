@@ -30,11 +30,11 @@ use config::running::Running;
 use metadata::image::Image;
 use metrics::{Metrics, Renderer};
 use runtime::Rt;
-use tokio::sync::oneshot;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use crate::limits;
 use crate::security::Security;
-use crate::trouble::KINDS;
+use crate::trouble::{KINDS, Kind};
 use bounded::{Bounded, Client};
 pub use link::Link;
 pub(crate) use link::ToPeer;
@@ -42,6 +42,9 @@ use report::{Question, Report, Reporter};
 
 /// How long requests in flight may take once the listener is told to stop.
 const STOP_TIME_MAX: Duration = Duration::from_millis(500);
+
+/// So many pages of metrics of the largest size may wait for their clients.
+const UNSENT_PAGES_MAX: usize = 4;
 
 /// Why the admin listener did not start.
 #[derive(Debug, thiserror::Error)]
@@ -70,6 +73,20 @@ struct Shared {
     link: Arc<Link>,
     security: Arc<Security>,
     image: Mutex<Option<Arc<Image>>>,
+    /// The memory for pages of metrics that their clients have not read yet.
+    unsent_bytes: Arc<Semaphore>,
+}
+
+/// A page of metrics, which holds its memory until it is sent.
+struct Unsent {
+    text: String,
+    _held: OwnedSemaphorePermit,
+}
+
+impl AsRef<[u8]> for Unsent {
+    fn as_ref(&self) -> &[u8] {
+        self.text.as_bytes()
+    }
 }
 
 impl Shared {
@@ -85,6 +102,11 @@ impl Shared {
         if let (Some(image), Some(cluster)) = (self.image(), &self.config.process.cluster) {
             report.troubles.extend(members::of_peers(&image, self.config.process.node_id, cluster));
         }
+        report.troubles.extend(self.security.listeners_without_token_keys().map(|index| {
+            let (name, me) = (&self.config.process.listeners[index].name, self.config.process.node_id.0);
+            let remedy = "It refuses every token. Its log says why `sasl.oauthbearer.jwks.endpoint.url` gives no key.";
+            Kind::NoTokenKeys.trouble(format!("Listener {name} of broker {me} has no key for tokens"), remedy)
+        }));
         report
     }
 }
@@ -137,8 +159,9 @@ pub fn start(
     let renderer = Mutex::new(Renderer::new(metrics.clone(), config.process.partition_metrics, page_bytes));
     let reporter = Mutex::new(Reporter::new(metrics.clone(), config.process.node_id));
     let (histories, image) = Default::default();
+    let (config, unsent_bytes) = (config.clone(), Arc::new(Semaphore::new(UNSENT_PAGES_MAX * page_bytes)));
     let shared =
-        Arc::new(Shared { metrics, renderer, reporter, histories, config: config.clone(), link, security, image });
+        Arc::new(Shared { metrics, renderer, reporter, histories, config, link, security, image, unsent_bytes });
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(AdminError::Thread)?;
     let (stop, stopped) = oneshot::channel();
     let thread = thread::Builder::new()
@@ -236,7 +259,12 @@ async fn metrics(State(shared): State<Arc<Shared>>) -> impl IntoResponse {
     let mut renderer = lock(&shared.renderer);
     renderer.troubles = counts.collect();
     let text = renderer.render();
-    ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text)
+    let bytes = u32::try_from(text.len()).unwrap_or(u32::MAX);
+    let Ok(held) = shared.unsent_bytes.clone().try_acquire_many_owned(bytes) else {
+        return Err((StatusCode::SERVICE_UNAVAILABLE, "other clients have not read their metrics yet: try again\n"));
+    };
+    let page = Bytes::from_owner(Unsent { text, _held: held });
+    Ok(([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], page))
 }
 
 async fn ready(State(shared): State<Arc<Shared>>) -> impl IntoResponse {

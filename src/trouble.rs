@@ -91,6 +91,7 @@ kinds! {
     CertificateExpired = "certificate-expired", Critical, FAILS;
     CertificateExpiring = "certificate-expiring", Warning, ADVISES;
     ReloadFailed = "reload-failed", Warning, ADVISES;
+    NoTokenKeys = "no-token-keys", Critical, FAILS;
 }
 
 impl Kind {

@@ -79,11 +79,16 @@ fn a_port_in_use_is_an_error_that_names_the_flag() {
 }
 
 #[test]
-fn idle_connections_below_the_limit_leave_room_for_a_request() {
+fn connections_that_read_no_responses_make_room_for_a_probe() {
     let (admin, _metrics) = started();
     let address = admin.local_addr();
-    let silent: Vec<TcpStream> = (0..63).map(|_| TcpStream::connect(address).expect("listening")).collect();
+    let mut silent: Vec<TcpStream> = (0..64).map(|_| TcpStream::connect(address).expect("listening")).collect();
+    // The responses are more than the sockets hold.
+    silent[0].write_all(&b"GET /page.css HTTP/1.1\r\n\r\n".repeat(2000)).expect("open");
     assert_eq!(ask(address, "/live").1, "live\n");
+    let newest = silent.last_mut().expect("there are some");
+    newest.write_all(b"GET /live HTTP/1.1\r\n\r\n").expect("open");
+    newest.read_exact(&mut [0; 12]).expect("only the oldest was closed");
     drop(silent);
     assert_eq!(ask(address, "/live").1, "live\n");
     admin.stop();

@@ -16,6 +16,10 @@ use tracing::{info, warn};
 use url::Url;
 
 const SETTING: &str = "sasl.oauthbearer.jwks.endpoint.url";
+/// Kubernetes serves its keys only as the first type.
+const ACCEPT: &str = "application/jwk-set+json, application/json, */*;q=0.1";
+/// Common firewall rules refuse a request without one.
+const USER_AGENT: &str = concat!("chronik/", env!("CARGO_PKG_VERSION"));
 const DOCUMENT_BYTES_MAX: usize = 1024 * 1024;
 const FETCH_TIME_MAX: Duration = Duration::from_secs(10);
 /// After a fetch for an unknown key, and between attempts during an outage.
@@ -66,6 +70,14 @@ impl Jwks {
     }
 }
 
+impl super::Security {
+    /// The indexes of the listeners that refuse all tokens, because they have no key.
+    pub(crate) fn listeners_without_token_keys(&self) -> impl Iterator<Item = usize> {
+        let lacks_keys = |index: &usize| self.listeners[*index].tokens.iter().any(|(_, jwks)| jwks.keys().is_empty());
+        (0..self.listeners.len()).filter(lacks_keys)
+    }
+}
+
 struct Fetcher {
     jwks: Weak<Jwks>,
     source: Source,
@@ -102,7 +114,7 @@ impl Fetcher {
         match fetched {
             Ok(keys) if is_news || keys != *jwks.keys() => {
                 if keys.is_empty() {
-                    warn!("{SETTING} has no key for RS256, PS256 (2048 bits or more) or ES256: all tokens are refused");
+                    warn!("{SETTING} has no key for RSA (2048 bits or more), ECDSA or Ed25519: all tokens are refused");
                 } else {
                     info!(keys = keys.len(), "loaded the key set of {SETTING}");
                 }
@@ -129,7 +141,7 @@ impl Source {
             "file" => url.to_file_path().map(Source::File).map_err(|()| "write file:///absolute/path".into()),
             "https" => {
                 // `https_only` holds for redirects too. Fetches are rare, so no connection is kept.
-                let client = reqwest::Client::builder().https_only(true).timeout(FETCH_TIME_MAX);
+                let client = reqwest::Client::builder().https_only(true).timeout(FETCH_TIME_MAX).user_agent(USER_AGENT);
                 Ok(Source::Https(client.pool_max_idle_per_host(0).build().map_err(describe)?, url))
             }
             _ => Err("write https:// or file://; keys that arrive without TLS could be anybody's".into()),
@@ -140,7 +152,7 @@ impl Source {
         match self {
             Source::File(path) => read(path),
             Source::Https(client, url) => {
-                let response = client.get(url.clone()).header("accept", "application/json").send().await;
+                let response = client.get(url.clone()).header("accept", ACCEPT).send().await;
                 let mut response = response.and_then(reqwest::Response::error_for_status).map_err(describe)?;
                 let mut json = Vec::new();
                 while let Some(chunk) = response.chunk().await.map_err(describe)? {
