@@ -79,6 +79,7 @@ pub fn run(mut config: Config) -> ExitCode {
     if let Err(reason) = data_dirs::resolve(&mut config.process) {
         return fail(&reason);
     }
+    data_dirs::keep_private(&config.process);
     let shards = config.process.shards;
     let (topology, memory_mib) = (Topology::of_this_process(), Rt::Ring.memory_bytes() >> 20);
     tracing::info!("{topology}, memory: {memory_mib} MiB; {}", config.process.placement);

@@ -51,7 +51,10 @@ fn alteration(
         return Err(refusal(&ResponseError::UnsupportedSaslMechanism, "Unknown SCRAM mechanism".to_owned()));
     };
     if context.broker.security.is_file_user(user) {
-        return unacceptable("This user is defined in sasl.users.file: edit that file on every broker instead.");
+        // A credential that the file overrides must be deletable: it would be valid again once the line is removed.
+        if upsertion.is_some() || context.broker.image().credential(user, hash).is_none() {
+            return unacceptable("This user is defined in sasl.users.file: edit that file on every broker instead.");
+        }
     }
     if upsertion.is_some_and(|asked| asked.salted_password.is_empty()) {
         return unacceptable("The salted password must not be empty");

@@ -4,6 +4,7 @@
 //! *Invariants*: the order of `log.dirs` matters only at the first start. The broker never begins new metadata while a
 //! directory that it cannot read may hold the old.
 
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -32,6 +33,24 @@ pub fn resolve(process: &mut ProcessConfig) -> Result<(), String> {
         process.data_dir = find_metadata(paths)?.clone();
     }
     Ok(())
+}
+
+/// Keeps the machine's other users out of all files that the process creates from now on, and out of the metadata that
+/// earlier builds have left open: it holds credentials. A umask also covers what libraries write, such as the archive.
+pub(super) fn keep_private(process: &ProcessConfig) {
+    const OTHERS: u32 = 0o007;
+    // SAFETY: `umask` takes no pointer, and cannot fail.
+    unsafe { libc::umask(libc::umask(0o077) | OTHERS) };
+    let path = process.data_dir.join("metadata");
+    if let Ok(mode) = fs::metadata(&path).map(|found| found.permissions().mode())
+        && mode & OTHERS != 0
+        && let Err(error) = fs::set_permissions(&path, fs::Permissions::from_mode(mode & !OTHERS))
+    {
+        tracing::warn!(
+            "every user may read {}, and the broker cannot change that ({error}): use chmod o=",
+            path.display()
+        );
+    }
 }
 
 fn find_metadata(paths: &[PathBuf]) -> Result<&PathBuf, String> {

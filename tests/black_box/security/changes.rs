@@ -1,13 +1,16 @@
 //! Changes of users and ACLs reach open connections, and brokers that were away.
 
+use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 
 use harness::requests;
+use kafka_protocol::messages::AlterUserScramCredentialsRequest;
+use kafka_protocol::messages::alter_user_scram_credentials_request::ScramCredentialDeletion;
 
 use super::rig::{ACLS, Files, SASL, Secured, password, start_cluster};
 use crate::support::access::Kind::Topic;
 use crate::support::access::Operation::{All, Describe, Read};
-use crate::support::access::{DENY, TOPIC_DENIED, allow};
+use crate::support::access::{DENY, LOGIN_FAILED, TOPIC_DENIED, allow, upsert_user};
 use crate::support::broker::Broker;
 use crate::support::cluster::{LIMIT, NODES};
 use crate::support::wire::{FETCH_VERSION, batch, long_poll};
@@ -41,6 +44,24 @@ fn a_revocation_reaches_open_connections_and_a_waiting_fetch() {
     }
 }
 
+#[test]
+fn a_password_that_the_file_has_replaced_can_be_deleted() {
+    let mut broker = Secured::new(SASL).started();
+    let restart_with = |broker: &mut Secured, users: &[&str]| {
+        assert!(broker.stop(LIMIT).success());
+        broker.files.write_users(users);
+        broker.launch();
+    };
+    broker.login("admin").create_user("carol", "lost");
+    restart_with(&mut broker, &["admin", "carol"]);
+    let mechanism = upsert_user("carol", "lost").upsertions[0].mechanism;
+    let deletion = ScramCredentialDeletion::default().with_name("carol".into()).with_mechanism(mechanism);
+    let request = AlterUserScramCredentialsRequest::default().with_deletions(vec![deletion]);
+    assert_eq!(broker.login("admin").ask(&request, 0).results[0].error_code, 0);
+    restart_with(&mut broker, &["admin"]);
+    assert_eq!(broker.connect().try_login("carol", "lost"), Some(LOGIN_FAILED));
+}
+
 /// KAFKA-13649. Where no ACL is found everyone is allowed here, so a broker that serves too early admits too much.
 #[test]
 fn the_first_request_after_a_start_meets_all_users_and_acls() {
@@ -71,6 +92,8 @@ fn the_first_request_after_a_start_meets_all_users_and_acls() {
         admin.set_acls("filler", &filler);
         NODES.iter().zip(&before).all(|(node, before)| newest_snapshot(&cluster[*node]) > *before).then_some(())
     });
+    let snapshot = eventually(LIMIT, "a snapshot stays", || newest_snapshot(&cluster[away])?.metadata().ok());
+    assert_eq!(snapshot.permissions().mode() & 0o007, 0, "it holds credentials");
     cluster.wipe(away);
     assert_first_requests_know(&mut cluster[away], "dave");
 
