@@ -11,6 +11,12 @@ use crate::running::{self, Running};
 use crate::security::Listener;
 use crate::{ConfigType, Setting};
 
+const THROTTLES: [&str; 3] = [
+    "follower.replication.throttled.rate",
+    "leader.replication.throttled.rate",
+    "replica.alter.log.dirs.io.max.bytes.per.second",
+];
+
 /// Where a value comes from. The discriminants are the codes used in Kafka's protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Source {
@@ -92,6 +98,8 @@ fn of_broker(setting: &'static Setting, running: &Running<'_>) -> Described {
     let mut synonyms = running.values(setting.name);
     let source = synonyms.first().map_or(Source::Default, |synonym| synonym.source);
     synonyms.retain(|_| setting.kind.config_type() != ConfigType::Password);
+    // In Kafka a throttle has no default. Cruise Control waits until one that it has deleted has no value.
+    synonyms.retain(|synonym| synonym.source != Source::Default || !THROTTLES.contains(&setting.name));
     Described {
         name: setting.name,
         value: synonyms.first().map(|synonym| synonym.value.clone()),

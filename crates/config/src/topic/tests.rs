@@ -282,6 +282,7 @@ fn dynamic_broker_configs_are_described_and_take_effect() {
     let of_broker = find(describe::broker(&running), "log.roll.ms");
     assert_eq!((of_broker.source, of_broker.read_only), (Source::DynamicDefaultBroker, false));
     assert!(find(describe::broker(&running), "num.partitions").read_only);
+    assert_eq!(find(describe::broker(&running), "leader.replication.throttled.rate").value, None, "it is not set");
     let of_all: Vec<_> = describe::all_brokers(&running).into_iter().map(|it| (it.name, it.value)).collect();
     assert_eq!(of_all, [("log.retention.ms", Some("6".into())), ("log.roll.ms", Some("7".into()))]);
 }
