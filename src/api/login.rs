@@ -5,7 +5,7 @@
 //!
 //! ```text
 //! Idle --SaslHandshake--> Exchanging --SaslAuthenticate, or bare tokens after version 0--> Idle, with a grant
-//!                                    `--> Failed: the connection closes after the response
+//!                                    `--> (Refused, with OAUTHBEARER) --> Failed: the connection closes after the response
 //! ```
 
 use std::cell::{Cell, RefCell};
@@ -43,6 +43,10 @@ enum Phase {
         mechanism: Mechanism,
         is_bare: bool,
     },
+    /// The login has failed, and the client has been sent the cause. Its next token gets the error.
+    Refused {
+        is_bare: bool,
+    },
     Failed,
 }
 
@@ -63,13 +67,15 @@ pub(crate) struct Reply {
 /// Why a token is refused, for the client.
 pub(crate) type Refusal = (ResponseError, &'static str);
 
+const INVALID: Refusal = (ResponseError::SaslAuthenticationFailed, "Authentication failed: invalid credentials");
+
 impl Login {
     pub(crate) fn is_granted(&self) -> bool {
         self.grant.get().is_some()
     }
 
     pub(crate) fn expects_bare_token(&self) -> bool {
-        matches!(*self.phase.borrow(), Phase::Exchanging { is_bare: true, .. })
+        matches!(*self.phase.borrow(), Phase::Exchanging { is_bare: true, .. } | Phase::Refused { is_bare: true })
     }
 
     /// Whether a connection of a listener with SASL may send this request now. `key` may be unknown.
@@ -128,14 +134,18 @@ pub(crate) async fn step(
     token: Bytes,
 ) -> Result<Result<Reply, Refusal>, Close> {
     let login = &session.login;
-    let Phase::Exchanging { mut exchange, mechanism, is_bare } = login.phase.replace(Phase::Failed) else {
-        return Ok(Err((ResponseError::IllegalSaslState, "SaslHandshake must come first")));
+    let (mut exchange, mechanism, is_bare) = match login.phase.replace(Phase::Failed) {
+        Phase::Exchanging { exchange, mechanism, is_bare } => (exchange, mechanism, is_bare),
+        Phase::Refused { .. } => return Ok(Err(INVALID)),
+        Phase::Idle | Phase::Failed => {
+            return Ok(Err((ResponseError::IllegalSaslState, "SaslHandshake must come first")));
+        }
     };
     let (security, listener, image, now_ms) =
         (broker.security.clone(), session.listener, broker.image(), broker.rt.wall_ms());
     let work = move || (security.step(listener, &mut exchange, &token, &image, now_ms), exchange);
     let (step, exchange) = broker.rt.compute(Urgency::Client, work).await.ok_or(Close::TooManyLogins)?;
-    let (user, reason) = match step {
+    let (user, reason, notice) = match step {
         Step::Challenge(token) => {
             login.phase.replace(Phase::Exchanging { exchange, mechanism, is_bare });
             return Ok(Ok(Reply { token, lifetime: Duration::ZERO }));
@@ -147,12 +157,14 @@ pub(crate) async fn step(
             login.phase.replace(Phase::Idle);
             return Ok(Ok(Reply { token: reply, lifetime: lifetime.unwrap_or_default() }));
         }
-        Step::Done { user, .. } => (Some(user), "a connection cannot change its user".to_owned()),
-        Step::Failed { user, reason } => (user, reason),
+        Step::Done { user, .. } => (Some(user), "a connection cannot change its user".to_owned(), None),
+        Step::Failed { user, reason, notice } => (user, reason, notice),
     };
     session.on_failed_login(broker, user.as_deref(), &format!("{}: {reason}", mechanism.name()));
     broker.rt.sleep(broker.config.security.failed_login_delay).await;
-    Ok(Err((ResponseError::SaslAuthenticationFailed, "Authentication failed: invalid credentials")))
+    let Some(notice) = notice else { return Ok(Err(INVALID)) };
+    login.phase.replace(Phase::Refused { is_bare });
+    Ok(Ok(Reply { token: notice.to_vec(), lifetime: Duration::ZERO }))
 }
 
 /// The time for which a login holds. It is never zero, which would mean no limit to the client.

@@ -2,7 +2,7 @@
 //!
 //! *Invariants*: a client that is not known yet gets little: ten seconds, a few small requests one at a time, and a
 //! budget that known clients do not depend on. When too many wait, the oldest is closed, so that connections which stay
-//! silent cannot keep new ones out.
+//! silent cannot keep new ones out. Large requests that stay incomplete make room in the same way.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -15,7 +15,7 @@ use futures_lite::future::or;
 use net::frame::{FrameError, FrameReader};
 use net::stream::{ReadHalf, WriteHalf, tls};
 use runtime::Urgency;
-use runtime::local::Budget;
+use runtime::local::{Budget, Permit};
 use security::settings::Sasl;
 
 use super::{Closed, Connection};
@@ -35,12 +35,15 @@ pub(super) struct Newcomers {
     /// In the order of their arrival.
     waiting: RefCell<BTreeMap<u64, Rc<Connection>>>,
     arrivals: Cell<u64>,
+    /// The sizes of the large requests that have begun to arrive, by the keys of `waiting`.
+    incomplete: RefCell<BTreeMap<u64, usize>>,
     large_bytes: Budget,
 }
 
 impl Newcomers {
     pub(super) fn new() -> Newcomers {
-        Newcomers { waiting: RefCell::default(), arrivals: Cell::new(0), large_bytes: Budget::new(LARGE_BYTES_MAX) }
+        let (waiting, arrivals, incomplete) = Default::default();
+        Newcomers { waiting, arrivals, incomplete, large_bytes: Budget::new(LARGE_BYTES_MAX) }
     }
 
     /// Returns the connection's streams once its client is known; `None`: it must be closed.
@@ -62,7 +65,7 @@ impl Newcomers {
         let admitted = async {
             let (mut frames, mut write) = framed(broker, shake_hands(broker, &connection.session, halves).await?);
             if let Some(sasl) = &listener.sasl {
-                self.log_in(broker, &connection.session, sasl, &mut frames, &mut write).await?;
+                self.log_in(broker, number, &connection.session, sasl, &mut frames, &mut write).await?;
             }
             Ok((frames, write))
         };
@@ -77,12 +80,14 @@ impl Newcomers {
         // Boxed, so that a connection does not keep this much state for its whole life.
         let outcome = Box::pin(or(admitted, or(late, ended))).await;
         self.waiting.borrow_mut().remove(&number);
+        self.incomplete.borrow_mut().remove(&number);
         outcome.inspect_err(|why| connection.on_closed(broker, why)).ok()
     }
 
     async fn log_in(
         &self,
         broker: &Rc<Broker>,
+        number: u64,
         session: &Rc<Session>,
         sasl: &Sasl,
         frames: &mut FrameReader,
@@ -96,8 +101,9 @@ impl Newcomers {
             if !session.login.expects_bare_token() && bytes >= 2 {
                 session.login.admits(frames.peek(2).await?.get_i16(), &broker.rt)?;
             }
-            let _held = if bytes > SMALL_BYTES_MAX { Some(self.large_bytes.acquire(bytes).await) } else { None };
-            let (response, close_after) = respond(broker, session, sasl, frames.body(bytes).await?).await?;
+            let (frame, held) = self.read_body(number, frames, bytes).await?;
+            let (response, close_after) = respond(broker, session, sasl, frame).await?;
+            drop(held);
             let slices = Vec::from_iter(response.iter().map(|piece| &piece[..]));
             write.write_all_vectored(&slices).await.map_err(FrameError::Io)?;
             if close_after != CloseAfter::No {
@@ -108,6 +114,38 @@ impl Newcomers {
             }
         }
         Err(Close::NoLogin.into())
+    }
+
+    /// A large request waits for memory only behind complete ones, which do not depend on their clients.
+    async fn read_body(
+        &self,
+        number: u64,
+        frames: &mut FrameReader,
+        bytes: usize,
+    ) -> Result<(Bytes, Option<Permit>), FrameError> {
+        if bytes <= SMALL_BYTES_MAX {
+            return Ok((frames.body(bytes).await?, None));
+        }
+        // A length alone claims nothing.
+        frames.peek(SMALL_BYTES_MAX).await?;
+        self.make_room(number, bytes);
+        let held = self.large_bytes.acquire(bytes).await;
+        let frame = frames.body(bytes).await?;
+        self.incomplete.borrow_mut().remove(&number);
+        Ok((frame, Some(held)))
+    }
+
+    /// Closes other connections until all incomplete requests fit the budget. The largest goes first, so that a usual
+    /// token is the last to suffer.
+    fn make_room(&self, number: u64, bytes: usize) {
+        let mut incomplete = self.incomplete.borrow_mut();
+        while incomplete.values().sum::<usize>() + bytes > LARGE_BYTES_MAX
+            && let Some((&largest, _)) = incomplete.iter().rev().max_by_key(|(_, bytes)| **bytes)
+        {
+            incomplete.remove(&largest);
+            self.waiting.borrow().get(&largest).inspect(|connection| connection.end());
+        }
+        incomplete.insert(number, bytes);
     }
 }
 

@@ -60,7 +60,7 @@ impl Broker {
                 assert!(check_user_name(&user).is_ok() && expires_ms.is_none_or(|end_ms| end_ms > known.now_ms));
                 true
             }
-            Step::Failed { user, reason } => {
+            Step::Failed { user, reason, .. } => {
                 assert!(!(reason + &user.unwrap_or_default()).contains(char::is_control), "fit for a log line");
                 false
             }

@@ -5,6 +5,9 @@
 //! ```
 //! The first rule whose pattern matches the whole subject decides. `DEFAULT` keeps the subject. Patterns and replacements
 //! are written as in Java, because users bring them from Kafka. Look-around and back references are refused.
+//!
+//! As in Kafka, the rule then replaces every match that a search finds, which need not be the match of the whole subject:
+//! `.*` also matches the empty end, so `RULE:.*/a/` gives `aa`. ACLs that users bring name such principals.
 
 #[cfg(test)]
 mod tests;
@@ -17,7 +20,7 @@ pub struct Rules(Vec<Rule>);
 #[derive(Clone, Debug)]
 enum Rule {
     Default,
-    Replace { pattern: Regex, replacement: Vec<Part>, case: Case },
+    Replace { whole: Regex, pattern: Regex, replacement: Vec<Part>, case: Case },
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -51,10 +54,11 @@ impl Rules {
         }
     }
 
-    /// `None` if no rule matches, or if the name would be empty or have control characters.
+    /// `None` if no rule matches, or if the name would have control characters. Only an empty subject may give an
+    /// empty name.
     pub fn apply(&self, subject: &str) -> Option<String> {
         let name = self.0.iter().find_map(|rule| rule.apply(subject))?;
-        (!name.is_empty() && !name.contains(char::is_control)).then_some(name)
+        ((subject.is_empty() || !name.is_empty()) && !name.contains(char::is_control)).then_some(name)
     }
 }
 
@@ -74,27 +78,39 @@ impl Rule {
             "U" => Case::Upper,
             _ => return Err(SYNTAX.into()),
         };
-        let pattern = compile(pattern)?;
+        let (pattern, whole) = compile(pattern)?;
         let replacement = parse_replacement(replacement, &pattern)?;
-        Ok((Rule::Replace { pattern, replacement, case }, rest))
+        Ok((Rule::Replace { whole, pattern, replacement, case }, rest))
     }
 
     fn apply(&self, subject: &str) -> Option<String> {
-        let Rule::Replace { pattern, replacement, case } = self else { return Some(subject.into()) };
-        let groups = pattern.captures(subject)?;
-        let mut name = String::new();
-        for part in replacement {
-            match *part {
-                Part::Literal(c) => name.push(c),
-                Part::Group(index) => name.extend(groups.get(index).map(|group| group.as_str())),
-            }
-        }
+        let Rule::Replace { whole, pattern, replacement, case } = self else { return Some(subject.into()) };
+        let name = whole.is_match(subject).then(|| replace_all(subject, pattern, replacement))?;
         Some(match case {
             Case::Same => name,
             Case::Lower => name.to_lowercase(),
             Case::Upper => name.to_uppercase(),
         })
     }
+}
+
+/// Java's `replaceAll`. Unlike that of `regex`, it also replaces an empty match that directly follows another match.
+fn replace_all(subject: &str, pattern: &Regex, replacement: &[Part]) -> String {
+    let (mut name, mut copied, mut next) = (String::new(), 0, Some(0));
+    while let Some(groups) = next.and_then(|start| pattern.captures_at(subject, start)) {
+        let found = groups.get_match();
+        name += &subject[copied..found.start()];
+        for part in replacement {
+            match *part {
+                Part::Literal(c) => name.push(c),
+                Part::Group(index) => name.extend(groups.get(index).map(|group| group.as_str())),
+            }
+        }
+        copied = found.end();
+        let skipped = if found.is_empty() { subject[copied..].chars().next().map(char::len_utf8) } else { Some(0) };
+        next = skipped.map(|bytes| copied + bytes);
+    }
+    name + &subject[copied..]
 }
 
 /// Splits at the first slash that no backslash escapes.
@@ -109,7 +125,8 @@ fn split_at_slash(text: &str) -> Option<(&str, &str)> {
 }
 
 /// Rewrites the escapes that mean something else to `regex` than to Java, so that a rule admits the same subjects.
-fn compile(java: &str) -> Result<Regex, String> {
+/// Returns the pattern, and one that matches only a whole subject.
+fn compile(java: &str) -> Result<(Regex, Regex), String> {
     let mut pattern = String::new();
     let mut chars = java.chars();
     while let Some(c) = chars.next() {
@@ -134,7 +151,7 @@ fn compile(java: &str) -> Result<Regex, String> {
         }
     }
     // First alone: `a)|(b` would pass between the anchors, and escape them.
-    Regex::new(&pattern).and_then(|_| Regex::new(&format!("\\A(?:{pattern})\\z"))).map_err(|error| {
+    Regex::new(&pattern).and_then(|alone| Ok((alone, Regex::new(&format!("\\A(?:{pattern})\\z"))?))).map_err(|error| {
         let error = error.to_string();
         let cause = error.lines().last().unwrap_or_default().trim_start_matches("error: ");
         format!("cannot use the pattern {java:?}: {cause}")

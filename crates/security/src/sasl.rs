@@ -49,6 +49,8 @@ pub enum Step {
         user: Option<String>,
         /// For the log, not for the client: it tells whether the user exists.
         reason: String,
+        /// Send this as a challenge, and refuse the client's next message (RFC 7628, 3.2.3). The client need not send one.
+        notice: Option<&'static [u8]>,
     },
 }
 
@@ -65,8 +67,6 @@ enum State {
     ScramFirst(ScramHash, String),
     ScramFinal(Box<scram::Challenged>),
     Token,
-    /// The client acknowledges that its token was refused (RFC 7628, 3.2.3).
-    Acknowledgement(Failure),
     Ended,
 }
 
@@ -100,7 +100,11 @@ impl Exchange {
 
     /// May take milliseconds. After `Done` or `Failed`, every message fails.
     pub fn step(&mut self, token: &[u8], known: &Known) -> Step {
-        self.advance(token, known).unwrap_or_else(|Failure { user, reason }| Step::Failed { user, reason })
+        self.advance(token, known).unwrap_or_else(|Failure { user, reason }| Step::Failed {
+            user,
+            reason,
+            notice: None,
+        })
     }
 
     /// Whether a token has named a key that the key set lacks: the provider may have rotated its keys.
@@ -120,10 +124,8 @@ impl Exchange {
             State::ScramFinal(challenged) => challenged.check(message?),
             State::Token => oauth_bearer::check(message?, known)?.or_else(|refusal| {
                 self.lacks_key = refusal.lacks_key;
-                self.state = State::Acknowledgement(Failure { user: None, reason: refusal.reason });
-                Ok(Step::Challenge(oauth_bearer::INVALID_TOKEN.into()))
+                Ok(Step::Failed { user: None, reason: refusal.reason, notice: Some(oauth_bearer::INVALID_TOKEN) })
             }),
-            State::Acknowledgement(failure) => Err(failure),
             State::Ended => Err("the exchange has already ended".into()),
         }
     }

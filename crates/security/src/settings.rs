@@ -161,7 +161,7 @@ pub struct OAuth {
     pub jwks_url: String,
     pub jwks_refresh_ms: u64,
     pub issuer: String,
-    /// A token must name one of them.
+    /// A token must name one of them; if there are none, it must name none.
     pub audiences: Vec<String>,
     /// The claim with the user's name.
     pub subject_claim: String,

@@ -25,7 +25,7 @@ const WORDS: [&str; 8] =
     ["sasl", "ssl", "authorizer", "acl", "super.users", "delegation.token", "principal.builder", "max.reauth"];
 
 /// Endings of settings that others depend on, each with a value that stands in for it in a gap.
-pub(super) const EXAMPLES: [(&str, &str); 10] = [
+pub(super) const EXAMPLES: [(&str, &str); 9] = [
     ("ssl.keystore.location", "/etc/chronik/broker.pem"),
     ("ssl.truststore.location", "/etc/chronik/ca.pem"),
     ("ssl.keystore.key", "-----BEGIN PRIVATE KEY----- ..."),
@@ -33,7 +33,6 @@ pub(super) const EXAMPLES: [(&str, &str); 10] = [
     ("ssl.truststore.certificates", "-----BEGIN CERTIFICATE----- ..."),
     ("sasl.oauthbearer.jwks.endpoint.url", "https://login.example.com/keys"),
     ("sasl.oauthbearer.expected.issuer", "https://login.example.com"),
-    ("sasl.oauthbearer.expected.audience", "kafka"),
     (MECHANISMS, "SCRAM-SHA-512"),
     (AUTHORIZER, STANDARD_AUTHORIZER),
 ];

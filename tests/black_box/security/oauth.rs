@@ -125,8 +125,27 @@ fn a_token_with_wrong_claims_is_refused_and_not_logged() {
         assert!(present(broker.connect(), &token).is_none(), "{claims}");
         assert!(token.split('.').all(|part| !broker.log().contains(part)));
     }
+    // A refusal counts once, whether or not the client acknowledges it.
+    broker.connect().began("OAUTHBEARER", 1).say(&message("forged"));
+    assert_eq!(broker.metric("chronik_logins_failed_total"), Some(7.0));
     let valid = message(&key.sign("ec", "ES256", &claims("alice")));
     broker.connect().began("OAUTHBEARER", 1).refusal(&valid.replacen("n,,", "n,a=admin,", 1));
+}
+
+#[test]
+fn incomplete_requests_do_not_keep_a_large_token_out() {
+    let key = Key::ec();
+    let broker = with_file(&key).shards(1).started();
+    let mut claims = claims("alice");
+    claims["groups"] = "g".repeat(6000).into();
+    // It connects first, so that it cannot outwait the others.
+    let client = broker.connect();
+    let mut stalled = [(); 16].map(|()| broker.connect());
+    for (wire, sent) in stalled.iter_mut().zip([0, 10_000].into_iter().cycle()) {
+        wire.send_raw(&[&(512_i32 << 10).to_be_bytes()[..], b"\x00\x12", &vec![0; sent]].concat()).expect("open");
+    }
+    broker.login("bob");
+    assert!(present(client, &key.sign("ec", "ES256", &claims)).is_some());
 }
 
 #[test]
@@ -178,8 +197,11 @@ fn a_failing_provider_prevents_no_start_and_loses_no_key() {
     server.answer("503 Service Unavailable", "");
     let broker = broker.with(&["sasl.oauthbearer.jwks.endpoint.refresh.ms=1000"]).started();
     assert!(!admits(&broker, "ec", &key) && broker.login("alice").is_served());
+    let troubles = || broker.metric(r#"chronik_troubles{kind="no-token-keys",severity="critical"}"#);
+    assert_eq!(troubles(), Some(1.0));
     server.publish("ec", &key);
     eventually(LIMIT, "the key is known", || admits(&broker, "ec", &key).then_some(()));
+    assert_eq!(troubles(), Some(0.0));
 
     let without_tls = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let redirect = format!("302 Found\r\nlocation: http://{}/keys", without_tls.local_addr().expect("bound"));

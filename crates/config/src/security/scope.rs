@@ -216,7 +216,7 @@ impl<'a> Scope<'a> {
             jwks_url: needed(&settings.sasl_oauthbearer_jwks_endpoint_url, "jwks.endpoint.url")?,
             jwks_refresh_ms: settings.sasl_oauthbearer_jwks_endpoint_refresh_ms,
             issuer: needed(&settings.sasl_oauthbearer_expected_issuer, "expected.issuer")?,
-            audiences: words(&needed(&settings.sasl_oauthbearer_expected_audience, "expected.audience")?)
+            audiences: words(settings.sasl_oauthbearer_expected_audience.as_deref().unwrap_or_default())
                 .map(str::to_owned)
                 .collect(),
             subject_claim: settings.sasl_oauthbearer_sub_claim_name.clone(),

@@ -107,7 +107,7 @@ settings! {
             "sasl.oauthbearer.jwks.endpoint.refresh.ms", Kind::Long(at_least(1000)), Some("3600000");
         /// The `iss` that a token must have.
         sasl_oauthbearer_expected_issuer: Option<String> = "sasl.oauthbearer.expected.issuer", PATH, None;
-        /// Values, separated by commas, of which a token's `aud` must have one.
+        /// Values, separated by commas, of which a token's `aud` must have one. If unset, a token must have no `aud`.
         sasl_oauthbearer_expected_audience: Option<String> = "sasl.oauthbearer.expected.audience", PATH, None;
         /// The claim with the user's name.
         sasl_oauthbearer_sub_claim_name: String = "sasl.oauthbearer.sub.claim.name", PATH, Some("sub");

@@ -27,6 +27,10 @@ fn a_pattern_must_match_the_whole_subject() {
 fn replacements_and_escapes_mean_what_they_mean_in_java() {
     for (rules, subject, name) in [
         ("RULE:CN=(.*)/$1_app/", "CN=a", "a_app"),
+        ("RULE:.*/guest/", "CN=a", "guestguest"),
+        ("RULE:^.*$/guest/", "CN=a", "guest"),
+        ("RULE:CN=(.*?)/$1_app/", "CN=a", "_appa"),
+        ("RULE:.*?/-/", "ä=", "-ä-=-"),
         ("RULE:CN=(.*)/$10/", "CN=a", "a0"),
         ("RULE:CN=(.*)/$1$2/", "CN=a", "a$2"),
         ("RULE:CN=(.*)/$0/", "CN=a", "CN=a"),
@@ -44,6 +48,7 @@ fn replacements_and_escapes_mean_what_they_mean_in_java() {
 #[test]
 fn a_name_is_neither_empty_nor_has_control_characters() {
     assert_eq!(map("RULE:CN=(.*)/$1/,DEFAULT", "CN="), None);
+    assert_eq!(map("DEFAULT", "").unwrap(), "", "unless the certificate has only alternative names");
     assert_eq!(map("DEFAULT", "CN=a\nb"), None);
 }
 

@@ -1,4 +1,7 @@
 //! Checks a signed JSON Web Token (RFC 7519). The claims are read only after the signature has passed.
+//!
+//! *Why* not the crate `jsonwebtoken`: its back ends are aws-lc and RustCrypto's RSA, each a second stack beside ring. It
+//! also lacks ES512, and reads the machine's clock. With our own signatures and times, it would only split the token.
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use serde::Deserialize;
@@ -6,7 +9,7 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::{Map, Value};
 
 use super::check_user_name;
-use super::key_set::{Algorithm, KeySet};
+use super::key_set::{KeySet, is_supported};
 use crate::settings::OAuth;
 
 const TOKEN_BYTES_MAX: usize = 256 * 1024;
@@ -41,13 +44,7 @@ pub(super) fn verify(token: &str, settings: &OAuth, keys: &KeySet, now_ms: i64) 
     if claims.get("iss").and_then(Value::as_str) != Some(&settings.issuer) {
         return Err("the token's iss differs from sasl.oauthbearer.expected.issuer".into());
     }
-    let audiences = match claims.get("aud") {
-        Some(Value::Array(several)) => several.as_slice(),
-        one => one.map(std::slice::from_ref).unwrap_or_default(),
-    };
-    if !audiences.iter().any(|audience| settings.audiences.iter().any(|expected| audience == expected)) {
-        return Err("the token's aud has none of sasl.oauthbearer.expected.audience".into());
-    }
+    check_audience(claims.get("aud"), &settings.audiences)?;
     let expires_ms = check_times(&claims, settings.clock_skew_seconds, now_ms)?;
     let Some(user) = claims.get(&settings.subject_claim).and_then(Value::as_str) else {
         let claim = &settings.subject_claim;
@@ -57,6 +54,21 @@ pub(super) fn verify(token: &str, settings: &OAuth, keys: &KeySet, now_ms: i64) 
     Ok(Bearer { user: user.into(), expires_ms })
 }
 
+/// Without an expected audience, a token must name none: one that does was issued for another service (RFC 7519, 4.1.3).
+fn check_audience(claim: Option<&Value>, expected: &[String]) -> Result<(), &'static str> {
+    let audiences = match claim {
+        None | Some(Value::Null) => &[],
+        Some(Value::Array(several)) => several.as_slice(),
+        Some(one) => std::slice::from_ref(one),
+    };
+    match (audiences, expected) {
+        ([], []) => Ok(()),
+        (_, []) => Err("the token has an aud: name it in sasl.oauthbearer.expected.audience"),
+        _ if audiences.iter().any(|audience| expected.iter().any(|expected| audience == expected)) => Ok(()),
+        _ => Err("the token's aud has none of sasl.oauthbearer.expected.audience"),
+    }
+}
+
 fn signed_claims(token: &str, keys: &KeySet) -> Result<Map<String, Value>, Refusal> {
     if token.len() > TOKEN_BYTES_MAX {
         return Err("the token is larger than 256 KiB".into());
@@ -64,13 +76,15 @@ fn signed_claims(token: &str, keys: &KeySet) -> Result<Map<String, Value>, Refus
     let (signed, signature) = token.rsplit_once('.').ok_or(MALFORMED)?;
     let (header, claims) = signed.split_once('.').ok_or(MALFORMED)?;
     let header: Header = decode(header)?;
-    let algorithm = Algorithm::named(&header.alg).ok_or("the token is not signed with RS256, PS256 or ES256")?;
+    if !is_supported(&header.alg) {
+        return Err("the token is not signed with RSA, ECDSA or Ed25519: change the provider's algorithm".into());
+    }
     if header.crit.is_some() {
         return Err("the token's header requires extensions (crit)".into());
     }
     let signature = BASE64_URL_SAFE_NO_PAD.decode(signature).map_err(|_| MALFORMED)?;
     let id = header.kid.as_deref();
-    if keys.verifies(id, algorithm, signed.as_bytes(), &signature) {
+    if keys.verifies(id, &header.alg, signed.as_bytes(), &signature) {
         Ok(decode(claims)?)
     } else if id.is_some_and(|id| keys.contains(id)) {
         Err("the token's signature or algorithm does not match its key".into())
@@ -99,6 +113,10 @@ fn check_times(claims: &Map<String, Value>, skew_seconds: u64, now_ms: i64) -> R
     }
     if let Some(start_ms) = time_ms("nbf")?.filter(|start_ms| now_ms.saturating_add(skew_ms) < *start_ms) {
         return Err(format!("the token becomes valid in {} s: check the clocks", start_ms.abs_diff(now_ms) / 1000));
+    }
+    // Only against `exp`: `iat` sets no start, so a provider whose clock is ahead must not lock its clients out.
+    if time_ms("iat")?.is_some_and(|issued_ms| !(0..=expires_ms).contains(&issued_ms)) {
+        return Err("the token's iat is negative, or later than its exp".into());
     }
     Ok(if now_ms < expires_ms { expires_ms } else { tolerated_ms })
 }

@@ -3,28 +3,48 @@
 //! The key decides the algorithm: a token cannot have its signature checked in a way that the key was not published for.
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
-use ring::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey};
+use p521::ecdsa::signature::Verifier;
+use ring::signature::{self, RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm};
 use serde::Deserialize;
 
 /// Bounds the work for a token that names no key.
 const KEYS_TRIED_MAX: usize = 8;
 
+#[derive(Clone, Copy)]
+enum Algorithm {
+    Rsa(&'static RsaParameters),
+    /// Each curve has one algorithm.
+    Of(Curve),
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Algorithm {
-    Rs256,
-    Ps256,
-    Es256,
+enum Curve {
+    P256,
+    P384,
+    P521,
+    Ed25519,
 }
 
 impl Algorithm {
-    pub(super) fn named(name: &str) -> Option<Algorithm> {
-        match name {
-            "RS256" => Some(Algorithm::Rs256),
-            "PS256" => Some(Algorithm::Ps256),
-            "ES256" => Some(Algorithm::Es256),
-            _ => None,
-        }
+    fn named(name: &str) -> Option<Algorithm> {
+        Some(match name {
+            "RS256" => Algorithm::Rsa(&signature::RSA_PKCS1_2048_8192_SHA256),
+            "RS384" => Algorithm::Rsa(&signature::RSA_PKCS1_2048_8192_SHA384),
+            "RS512" => Algorithm::Rsa(&signature::RSA_PKCS1_2048_8192_SHA512),
+            "PS256" => Algorithm::Rsa(&signature::RSA_PSS_2048_8192_SHA256),
+            "PS384" => Algorithm::Rsa(&signature::RSA_PSS_2048_8192_SHA384),
+            "PS512" => Algorithm::Rsa(&signature::RSA_PSS_2048_8192_SHA512),
+            "ES256" => Algorithm::Of(Curve::P256),
+            "ES384" => Algorithm::Of(Curve::P384),
+            "ES512" => Algorithm::Of(Curve::P521),
+            "EdDSA" | "Ed25519" => Algorithm::Of(Curve::Ed25519),
+            _ => return None,
+        })
     }
+}
+
+pub(super) fn is_supported(algorithm: &str) -> bool {
+    Algorithm::named(algorithm).is_some()
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -38,10 +58,13 @@ struct Key {
 
 #[derive(Debug, PartialEq, Eq)]
 enum Public {
-    /// Some providers name no algorithm. Such a key serves both of RSA's.
-    Rsa { algorithm: Option<Algorithm>, modulus: Vec<u8>, exponent: Vec<u8> },
-    /// An uncompressed point.
-    P256(Vec<u8>),
+    /// Some providers name no algorithm. Such a key serves all of RSA's.
+    Rsa {
+        only: Option<String>,
+        modulus: Vec<u8>,
+        exponent: Vec<u8>,
+    },
+    Point(Curve, Vec<u8>),
 }
 
 #[derive(Deserialize)]
@@ -88,7 +111,7 @@ impl KeySet {
         self.0.iter().any(|key| key.id.as_deref() == Some(id))
     }
 
-    pub(super) fn verifies(&self, id: Option<&str>, algorithm: Algorithm, signed: &[u8], signature: &[u8]) -> bool {
+    pub(super) fn verifies(&self, id: Option<&str>, algorithm: &str, signed: &[u8], signature: &[u8]) -> bool {
         let candidates = self.0.iter().filter(|key| id.is_none() || key.id.is_none() || key.id.as_deref() == id);
         candidates.take(KEYS_TRIED_MAX).any(|key| key.public.verifies(algorithm, signed, signature))
     }
@@ -100,41 +123,58 @@ impl Key {
         if !may_verify || jwk.r#use.is_some_and(|purpose| purpose != "sig") {
             return None;
         }
-        let algorithm = match jwk.alg {
-            Some(name) => Some(Algorithm::named(&name)?),
-            None => None,
+        let uncompressed = |curve, bytes| {
+            let (x, y) = (coordinate(jwk.x.as_ref()?, bytes)?, coordinate(jwk.y.as_ref()?, bytes)?);
+            Some(Public::Point(curve, [vec![4], x, y].concat()))
         };
-        let public = match (&*jwk.kty, algorithm) {
-            ("RSA", None | Some(Algorithm::Rs256 | Algorithm::Ps256)) => {
+        let public = match (&*jwk.kty, jwk.crv.as_deref()) {
+            ("RSA", _) => {
                 let modulus = number(&jwk.n?).filter(|modulus| (256..=1024).contains(&modulus.len()))?;
-                Public::Rsa { algorithm, modulus, exponent: number(&jwk.e?)? }
+                Public::Rsa { only: jwk.alg.clone(), modulus, exponent: number(&jwk.e?)? }
             }
-            ("EC", None | Some(Algorithm::Es256)) if jwk.crv.as_deref() == Some("P-256") => {
-                Public::P256([vec![4], coordinate(&jwk.x?)?, coordinate(&jwk.y?)?].concat())
-            }
+            ("EC", Some("P-256")) => uncompressed(Curve::P256, 32)?,
+            ("EC", Some("P-384")) => uncompressed(Curve::P384, 48)?,
+            ("EC", Some("P-521")) => uncompressed(Curve::P521, 66)?,
+            ("OKP", Some("Ed25519")) => Public::Point(Curve::Ed25519, coordinate(jwk.x.as_ref()?, 32)?),
             _ => return None,
         };
-        Some(Key { id: jwk.kid, public })
+        jwk.alg.is_none_or(|algorithm| public.serves(&algorithm)).then_some(Key { id: jwk.kid, public })
     }
 }
 
 impl Public {
-    fn verifies(&self, claimed: Algorithm, signed: &[u8], signature: &[u8]) -> bool {
-        match self {
-            Public::Rsa { algorithm, modulus, exponent } => {
-                let padding = match claimed {
-                    Algorithm::Rs256 => &signature::RSA_PKCS1_2048_8192_SHA256,
-                    Algorithm::Ps256 => &signature::RSA_PSS_2048_8192_SHA256,
-                    Algorithm::Es256 => return false,
-                };
-                let key = RsaPublicKeyComponents { n: modulus, e: exponent };
-                algorithm.is_none_or(|only| only == claimed) && key.verify(padding, signed, signature).is_ok()
-            }
-            Public::P256(point) => {
-                let key = UnparsedPublicKey::new(&signature::ECDSA_P256_SHA256_FIXED, point);
-                claimed == Algorithm::Es256 && key.verify(signed, signature).is_ok()
-            }
+    fn serves(&self, algorithm: &str) -> bool {
+        match (self, Algorithm::named(algorithm)) {
+            (Public::Rsa { only, .. }, Some(Algorithm::Rsa(_))) => only.as_ref().is_none_or(|only| only == algorithm),
+            (Public::Point(own, _), Some(Algorithm::Of(curve))) => *own == curve,
+            _ => false,
         }
+    }
+
+    fn verifies(&self, algorithm: &str, signed: &[u8], signature: &[u8]) -> bool {
+        match (self, Algorithm::named(algorithm).filter(|_| self.serves(algorithm))) {
+            (Public::Rsa { modulus, exponent, .. }, Some(Algorithm::Rsa(padding))) => {
+                RsaPublicKeyComponents { n: modulus, e: exponent }.verify(padding, signed, signature).is_ok()
+            }
+            (Public::Point(curve, point), Some(_)) => curve.verifies(point, signed, signature),
+            _ => false,
+        }
+    }
+}
+
+impl Curve {
+    fn verifies(self, point: &[u8], signed: &[u8], signature: &[u8]) -> bool {
+        let algorithm: &dyn VerificationAlgorithm = match self {
+            Curve::P256 => &signature::ECDSA_P256_SHA256_FIXED,
+            Curve::P384 => &signature::ECDSA_P384_SHA384_FIXED,
+            Curve::Ed25519 => &signature::ED25519,
+            // ring lacks this curve.
+            Curve::P521 => {
+                let key = p521::ecdsa::VerifyingKey::from_sec1_bytes(point);
+                return key.and_then(|key| key.verify(signed, &p521::ecdsa::Signature::from_slice(signature)?)).is_ok();
+            }
+        };
+        UnparsedPublicKey::new(algorithm, point).verify(signed, signature).is_ok()
     }
 }
 
@@ -144,7 +184,7 @@ fn number(base64: &str) -> Option<Vec<u8>> {
     Some(bytes.into_iter().skip_while(|byte| *byte == 0).collect())
 }
 
-fn coordinate(base64: &str) -> Option<Vec<u8>> {
+fn coordinate(base64: &str, bytes: usize) -> Option<Vec<u8>> {
     let number = number(base64)?;
-    Some([vec![0; 32_usize.checked_sub(number.len())?], number].concat())
+    Some([vec![0; bytes.checked_sub(number.len())?], number].concat())
 }

@@ -25,8 +25,9 @@ pub(super) struct Challenged {
     credential: Credential,
     /// False: the credential is invented.
     exists: bool,
-    /// What `c=` must be.
-    binding: String,
+    /// What `c=` may be: the GS2 header, or that without the authorization id, as franz-go sends it. The proof need not
+    /// cover the id, which can only be the user's own name.
+    bindings: [String; 2],
     client_nonce: String,
     combined_nonce: String,
     /// The first two messages, as the proof covers them.
@@ -59,12 +60,13 @@ pub(super) fn challenge(
     let combined_nonce = format!("{client_nonce}{nonce}");
     let salt = BASE64_STANDARD.encode(&credential.salt);
     let challenge = format!("r={combined_nonce},s={salt},i={}", credential.iterations);
+    let header = &message[..message.len() - bare.len()];
     let challenged = Challenged {
         hash,
         user,
         credential,
         exists,
-        binding: BASE64_STANDARD.encode(&message[..message.len() - bare.len()]),
+        bindings: [header, &format!("{},,", &header[..1])].map(|header| BASE64_STANDARD.encode(header)),
         client_nonce: client_nonce.into(),
         combined_nonce,
         transcript: format!("{bare},{challenge}"),
@@ -83,7 +85,8 @@ impl Challenged {
     fn verify(&self, message: &str) -> Result<Vec<u8>, &'static str> {
         let (without_proof, proof) = message.rsplit_once(",p=").ok_or(MALFORMED)?;
         let mut attributes = without_proof.split(',');
-        if value(attributes.next(), "c=")? != self.binding {
+        let binding = value(attributes.next(), "c=")?;
+        if !self.bindings.iter().any(|known| known == binding) {
             return Err("the channel binding differs from the first message");
         }
         // librdkafka before 2.6.1 sends its own nonce once more in front.

@@ -146,10 +146,11 @@ fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
 
 fn serve(stream: TcpStream, config: Arc<ServerConfig>, state: &Mutex<State>) -> std::io::Result<()> {
     let mut stream = StreamOwned::new(ServerConnection::new(config).expect("a valid configuration"), stream);
-    for line in BufReader::new(&mut stream).lines() {
-        if line?.is_empty() {
-            break;
-        }
+    let lines = BufReader::new(&mut stream).lines().map_while(Result::ok);
+    let head: String = lines.take_while(|line| !line.is_empty()).collect();
+    // As Kubernetes and common firewalls do.
+    if !head.contains("application/jwk-set+json") || !head.contains("user-agent: ") {
+        return Err(std::io::ErrorKind::InvalidInput.into());
     }
     lock(state).requests += 1;
     let response = lock(state).response.clone();

@@ -75,6 +75,7 @@ fn every_form_that_clients_send_passes() {
             ("n,,n=a,r=abc", "c=biws,r=abc{r}", "a"),
             ("y,,n=a,r=abc,more=1", "c=eSws,r={r},more=2", "a"),
             ("n,a=a,n=a,r=abc", "c=bixhPWEs,r={r}", "a"),
+            ("n,a=a,n=a,r=abc", "c=biws,r={r}", "a"),
             ("n,,n=x=2Cy=3D2C,r=abc", "c=biws,r={r}", "x,y=2C"),
         ] {
             assert_eq!(log_in(&broker, hash, first, last, "pä").as_deref(), Ok(user), "{first} {last}");

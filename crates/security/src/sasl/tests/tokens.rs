@@ -46,16 +46,20 @@ fn changed(mut object: Value, changes: Value) -> Value {
     object
 }
 
-/// When the session ends, or how and why the login has failed.
-fn exchange(keys: &KeySet, message: &str) -> Result<i64, String> {
-    let settings = OAuth {
+fn settings() -> OAuth {
+    OAuth {
         jwks_url: String::new(),
         jwks_refresh_ms: 0,
         issuer: "idp".into(),
         audiences: vec!["events".into(), "kafka".into()],
         subject_claim: "sub".into(),
         clock_skew_seconds: 30,
-    };
+    }
+}
+
+/// When the session ends, or how and why the login has failed.
+fn exchange(keys: &KeySet, message: &str) -> Result<i64, String> {
+    let settings = settings();
     let broker = Broker::with("");
     let known = Known { tokens: Some((&settings, keys)), now_ms: NOW_MS, ..broker.known() };
     let mut exchange = Exchange::new(Mechanism::OAuthBearer, [0; 24]);
@@ -64,10 +68,10 @@ fn exchange(keys: &KeySet, message: &str) -> Result<i64, String> {
             assert_eq!((reply, &*user), (Vec::new(), "alice"));
             Ok(expires_ms.unwrap())
         }
-        Step::Failed { reason, .. } => Err(format!("at once: {reason}")),
-        Step::Challenge(challenge) => {
-            assert_eq!(challenge, br#"{"status":"invalid_token"}"#);
-            let reason = outcome(exchange.step(b"\x01", &known)).unwrap_err();
+        Step::Challenge(_) => panic!("a token is decided at once"),
+        Step::Failed { reason, notice: None, .. } => Err(format!("at once: {reason}")),
+        Step::Failed { reason, notice: Some(notice), .. } => {
+            assert_eq!(notice, br#"{"status":"invalid_token"}"#);
             Err(format!("{}: {reason}", if exchange.lacks_key() { "lacks key" } else { "refused" }))
         }
     }
@@ -79,6 +83,7 @@ fn a_valid_token_gives_a_session_that_ends_in_the_future() {
     for (claims, expires_ms) in [
         (json!({}), 1_060_000),
         (json!({"aud": ["web", "kafka"], "nbf": 1030, "exp": 1060.5}), 1_060_500),
+        (json!({"iat": 1050}), 1_060_000),
         (json!({"exp": 971}), 1_001_000),
         (json!({"exp": 1e300}), i64::MAX),
     ] {
@@ -100,6 +105,9 @@ fn wrong_claims_are_refused_in_two_steps() {
         (json!({"exp": 970}), "refused: the token expired 30 s ago"),
         (json!({"exp": -1e300}), "refused: the token expired"),
         (json!({"nbf": 1031}), "refused: the token becomes valid in 31 s"),
+        (json!({"iat": "now"}), "refused: the token's iat is not a number"),
+        (json!({"iat": -1}), "refused: the token's iat"),
+        (json!({"iat": 1061}), "refused: the token's iat"),
         (json!({"sub": 7}), "refused: the token has no text"),
         (json!({"sub": ""}), "refused: the user name is empty"),
         (json!({"sub": "a\nb"}), "refused: the user name has a control character"),
@@ -141,10 +149,34 @@ fn a_key_set_leaves_out_keys_for_other_purposes() {
     let provider = Provider::new();
     assert_eq!(provider.keys(json!({"use": "sig", "alg": "ES256", "key_ops": ["verify"]})).len(), 1);
     let short_rsa = json!({"kty": "RSA", "n": BASE64.encode([255; 128]), "e": "AQAB"});
-    let others = [json!({"use": "enc"}), json!({"key_ops": []}), json!({"alg": "RS256"}), json!({"crv": "P-384"})];
+    let others = [json!({"use": "enc"}), json!({"key_ops": []}), json!({"alg": "RS256"}), json!({"crv": "secp256k1"})];
     for changes in others.into_iter().chain([short_rsa]) {
         assert!(provider.keys(changes.clone()).is_empty(), "{changes}");
     }
     let error = KeySet::parse(br#"{"keys": "Sesame"}"#).unwrap_err();
     assert!(error.contains("jwks_uri") && !error.contains("Sesame"), "{error}");
+}
+
+#[test]
+fn without_an_expected_audience_a_token_must_name_none() {
+    let (provider, settings) = (Provider::new(), OAuth { audiences: Vec::new(), ..settings() });
+    let passes = |audience| {
+        let token = provider.token(json!({}), json!({"aud": audience}));
+        jwt::verify(&token, &settings, &provider.keys(json!({})), NOW_MS).is_ok()
+    };
+    assert_eq!([json!(null), json!([]), json!("web"), json!(["web"])].map(passes), [true, true, false, false]);
+}
+
+/// PyJWT has made the keys and the tokens.
+#[test]
+fn every_algorithm_passes_with_its_own_signature_only() {
+    let samples = include_bytes!("algorithms.json");
+    let (keys, samples) = (KeySet::parse(samples).unwrap(), serde_json::from_slice::<Value>(samples).unwrap());
+    let passes = |token: &str| jwt::verify(token, &settings(), &keys, NOW_MS).is_ok();
+    let other_claims = BASE64.encode(json!({"iss": "idp", "aud": "kafka", "sub": "admin", "exp": 1060}).to_string());
+    for (algorithm, token) in samples["tokens"].as_object().unwrap() {
+        let token = token.as_str().unwrap();
+        let changed = token.replace(token.split('.').nth(1).unwrap(), &other_claims);
+        assert!(passes(token) && !passes(&changed), "{algorithm}");
+    }
 }
