@@ -28,6 +28,7 @@ mod log_dir;
 mod log_dirs;
 mod logs;
 mod outbox;
+mod peer;
 pub(crate) mod placement;
 mod reads;
 mod repair;
@@ -249,8 +250,8 @@ impl Shard {
             ShardRequest::CheckDirectories(call) => caller.reply::<CheckDirectories>(self.dirs.check(&call.0)),
             ShardRequest::ReplicaStream(call) => {
                 self.serve_in_task(caller, call, async |shard, call| match call.hello.purpose {
-                    Purpose::Repair { .. } => shard.repairs.serve(call.connection, call.hello.node).await,
-                    Purpose::Calls { .. } => shard.calls.serve(call.connection, call.hello.node).await,
+                    Purpose::Repair { .. } => shard.repairs.serve(call.connection, &call.hello).await,
+                    Purpose::Calls { .. } => shard.calls.serve(call.connection, &call.hello).await,
                     _ => shard.leaders.serve_follower(call.connection, call.hello).await,
                 });
             }

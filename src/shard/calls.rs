@@ -7,12 +7,12 @@
 
 mod link;
 
-use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
 use cluster::peer::Dialer;
+use cluster::peer::call::Client;
 use futures_lite::future::or;
 use metadata::controller::transactions_topic;
 use metadata::image::Image;
@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 use super::context::Context;
 use super::replicas::{Newcomer, Replicas};
 use crate::message::{CoordinateTransaction, InTransaction, ProduceError, TransactionRequest, WriteMarker};
-use link::Link;
+use link::LeaderCalls;
 
 /// The first and the longest pause before another attempt; it doubles each time.
 const PAUSE_MIN: Duration = Duration::from_millis(2);
@@ -51,7 +51,7 @@ enum Answer {
 pub(super) struct Calls {
     cx: Rc<Context>,
     dialer: Dialer,
-    links: RefCell<BTreeMap<BrokerId, Rc<Link>>>,
+    client: Client<LeaderCalls>,
 }
 
 fn leader_of(image: &Image, id: PartitionId) -> Option<(BrokerId, LeaderEpoch)> {
@@ -60,7 +60,7 @@ fn leader_of(image: &Image, id: PartitionId) -> Option<(BrokerId, LeaderEpoch)> 
 
 impl Calls {
     pub(super) fn new(cx: Rc<Context>, dialer: Dialer) -> Calls {
-        Calls { cx, dialer, links: RefCell::default() }
+        Calls { client: Client::new(cx.rt.clone()), cx, dialer }
     }
 
     /// Asks the coordinators about the partitions whose batches wait, for as long as the shard lives.
@@ -171,7 +171,7 @@ impl Calls {
         let asked = async {
             match (leader.0 == self.cx.me, question(leader.1)) {
                 (true, question) => Some(self.answer(question).await),
-                (false, question) => self.link(leader.0).ask(question).await,
+                (false, question) => self.ask_broker(leader.0, &question).await,
             }
         };
         let is_replaced = |image: &Image| (leader_of(image, id) != Some(leader)).then_some(());

@@ -5,8 +5,9 @@
 //! shard.
 //! *Invariants*: no data is exchanged before each side has checked the other's broker id, and the listening side has
 //! checked the other's cluster.
-//! *Not here*: what is sent after the hello.
+//! *Not here*: what the messages after the hello mean.
 
+pub mod call;
 mod dial;
 pub mod excerpt;
 pub mod hello;

@@ -3,30 +3,19 @@
 //! *Invariants*: every replica answers, whether it leads, follows, or has failed to open. It says that it lacks offsets
 //! only if that is certain, and refuses otherwise: the other broker would declare them lost.
 
-use cluster::peer::excerpt::{ExcerptRequest, REQUEST_BYTES_MAX, encode_answer};
-use model::BrokerId;
-use net::peer_frame::{self, PeerFrameReader};
+use cluster::peer::excerpt::{ExcerptCalls, ExcerptRequest};
+use cluster::peer::hello::Hello;
 use net::stream::Accepted;
 use storage::log::Excerpt;
 
 use super::Repairs;
 use crate::limits;
+use crate::shard::peer;
 
 impl Repairs {
     /// Answers until the connection ends.
-    pub(crate) async fn serve(&self, connection: Accepted, broker: BrokerId) {
-        let served = async {
-            let (read, mut write) = connection.bind()?;
-            let mut reader = PeerFrameReader::new(read, REQUEST_BYTES_MAX);
-            while let Some(request) = reader.next().await? {
-                let answer = self.excerpt(ExcerptRequest::from_bytes(&request)?).await;
-                peer_frame::write(&mut write, &[&encode_answer(answer)]).await?;
-            }
-            Ok::<(), Box<dyn std::error::Error>>(())
-        };
-        if let Err(error) = served.await {
-            tracing::info!("the connection for a repair on broker {} ended: {error}", broker.0);
-        }
+    pub(crate) async fn serve(&self, connection: Accepted, hello: &Hello) {
+        peer::serve::<ExcerptCalls>(&self.cx, connection, hello, |request| self.excerpt(request)).await;
     }
 
     async fn excerpt(&self, ExcerptRequest { partition: id, offsets }: ExcerptRequest) -> Result<Excerpt, String> {

@@ -4,10 +4,8 @@
 //! *Which core*: metadata.
 //! *Invariants*: these questions have their own connections, so that a broker that does not answer delays no heartbeat.
 
-use std::cell::{OnceCell, RefCell};
-use std::collections::BTreeMap;
+use std::cell::OnceCell;
 use std::ops::Range;
-use std::rc::Rc;
 use std::time::Duration;
 
 use futures_lite::future::{BoxedLocal, or};
@@ -16,10 +14,7 @@ use metadata::request::{ControllerCall, Reply, Request};
 use model::{BrokerId, LeaderEpoch, PartitionId};
 
 use super::Control;
-use super::client::ControlClient;
-use super::frame::request_to_bytes;
-use crate::limits;
-use crate::peer::hello::Purpose;
+use crate::peer::call::CallError;
 
 /// How long a broker may take to answer.
 const ANSWER_MAX: Duration = Duration::from_secs(2);
@@ -34,7 +29,6 @@ pub struct Questions {
     pub describe: Lookup<String, Option<String>>,
     /// See [`metadata::request::DescribeReplicas`].
     pub replicas: Lookup<Vec<(PartitionId, LeaderEpoch)>, Vec<ReplicaLog>>,
-    clients: RefCell<BTreeMap<BrokerId, Rc<ControlClient>>>,
 }
 
 /// Why a broker has not answered a question.
@@ -65,31 +59,16 @@ impl Control {
                 let reply = self.questions.answer(question.into()).await.ok();
                 return reply.and_then(|reply| C::from_reply(reply).ok()).ok_or(Unanswered::Silent);
             }
-            let (client, request) =
-                (self.client_for_questions(broker).await.ok_or(Unanswered::Silent)?, question.into());
-            if client.version() < request.since_version() {
-                return Err(Unanswered::EarlierBuild);
+            match self.call(&self.for_questions, broker, &question.into()).await {
+                Ok(answer) => answer.outcome.and_then(C::from_reply).map_err(|_| Unanswered::Silent),
+                Err(CallError::EarlierBuild) => Err(Unanswered::EarlierBuild),
+                Err(_) => Err(Unanswered::Silent),
             }
-            let answer =
-                async { C::from_reply(client.call(request_to_bytes(&request, client.version())?).await?.outcome?) };
-            answer.await.map_err(|_| Unanswered::Silent)
         };
         let late = async {
             self.peers.rt.sleep(ANSWER_MAX).await;
             Err(Unanswered::Silent)
         };
         or(asked, late).await
-    }
-
-    async fn client_for_questions(&self, broker: BrokerId) -> Option<Rc<ControlClient>> {
-        let open = || self.questions.clients.borrow().get(&broker).filter(|client| client.is_open()).cloned();
-        if open().is_none() {
-            let connection = self.peers.dial(broker, Purpose::Control, limits::CONTROL_FRAME_BYTES_MAX).await.ok()?;
-            // Another question may have connected meanwhile.
-            if open().is_none() {
-                self.questions.clients.borrow_mut().insert(broker, ControlClient::start(&self.peers.rt, connection));
-            }
-        }
-        open()
     }
 }
