@@ -4,7 +4,8 @@
 //! its own view.
 //! *Invariants*: one process uses a directory at a time. A directory always serves the same broker of the same cluster.
 //! The process keeps using the directory that it has opened, whatever its path leads to later.
-//! Every directory entry that this module creates or changes is durable when the call returns.
+//! Every directory entry that this module creates or changes is durable when the call returns, unless the call says
+//! otherwise.
 //! *Not here*: the files in a partition's directory (log), which partitions there should be (metadata).
 //!
 //! ```text
@@ -23,6 +24,7 @@ pub mod identity;
 pub mod kafka_id;
 pub mod partitions;
 pub mod places;
+pub(crate) mod supplement;
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;

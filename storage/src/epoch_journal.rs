@@ -234,8 +234,12 @@ impl EpochJournal {
     /// Rewrites the file if most of its records are no longer needed. Errors are as for [`EpochJournal::durable`].
     pub async fn shrink(&self) -> Result<(), DiskError> {
         let mut tail = self.tail.lock().await;
-        let needed_count: usize = self.state.borrow().needed.values().map(Vec::len).sum();
-        let is_due = |tail: &AppendFile| file::record_count(tail) > 2 * needed_count + OUTDATED_RECORDS_MAX;
+        let is_due = |tail: &AppendFile| {
+            let needed = &self.state.borrow().needed;
+            let exceeds = |count: usize| file::record_count(tail) > 2 * count + OUTDATED_RECORDS_MAX;
+            // The first test spares most calls a pass over all partitions.
+            exceeds(needed.len()) && exceeds(needed.values().map(Vec::len).sum())
+        };
         if tail.as_ref().is_some_and(is_due) { self.write(&mut tail, Way::Anew).await } else { Ok(()) }
     }
 

@@ -73,5 +73,7 @@ pub const HISTORIES: u32 = 9;
 pub const DELETIONS: u32 = 9;
 /// From this level on, the metadata holds quotas of request time and of mutations. Earlier builds cannot read them.
 pub const WORK_QUOTAS: u32 = 9;
+/// From this level on, `replica-directories` may have a supplement. Earlier builds would not read it.
+pub const SUPPLEMENTS: u32 = 9;
 /// The newest level that this build supports.
 pub const NEWEST: u32 = 9;

@@ -11,8 +11,6 @@
 //! The highest bit of the partition says that the log has transactions. Releases without transactions refuse that bit, but
 //! it is never set while a broker can go back to one of them.
 
-use std::collections::BTreeMap;
-
 use model::{PartitionId, TopicId};
 use uuid::Uuid;
 
@@ -24,7 +22,10 @@ const HEAD_BYTES: usize = 12;
 const ENTRY_BYTES: usize = 44;
 const HAS_TRANSACTIONS: i32 = i32::MIN;
 
-pub(super) fn encode(checkpoints: &BTreeMap<PartitionId, Checkpoint>) -> Vec<u8> {
+pub(super) fn encode<'a>(
+    checkpoints: impl IntoIterator<Item = (&'a PartitionId, &'a Checkpoint), IntoIter: ExactSizeIterator>,
+) -> Vec<u8> {
+    let checkpoints = checkpoints.into_iter();
     let mut bytes = Vec::with_capacity(HEAD_BYTES + checkpoints.len() * ENTRY_BYTES + 4);
     bytes.extend_from_slice(MAGIC);
     bytes.extend_from_slice(&(checkpoints.len() as u32).to_be_bytes());

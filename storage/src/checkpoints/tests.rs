@@ -178,3 +178,58 @@ fn a_damaged_file_is_reported_and_the_other_files_are_loaded() {
     assert_eq!(found.checkpoints, BTreeMap::from([(id(1), at(7))]));
     assert!(found.damage[0].ends_with("00000000000000000001-0000: it is damaged"), "{:?}", found.damage);
 }
+
+const MAIN: &str = "/data/checkpoints/00000000000000000001-0000";
+const SUPPLEMENT: &str = "/data/checkpoints/00000000000000000001-1000000";
+
+/// Checkpoints of 600 partitions at offset 10. The supplement raises the first to 20.
+async fn supplemented(disk: &Disk) -> Checkpoints {
+    let checkpoints = create(disk, 1, 0).await;
+    (0..600).for_each(|partition| _ = checkpoints.set(id(partition), at(10)));
+    checkpoints.save().await.unwrap();
+    checkpoints.set(id(0), at(20));
+    checkpoints.save().await.unwrap();
+    checkpoints
+}
+
+#[test]
+fn a_busy_partition_does_not_rewrite_the_checkpoints_of_idle_ones() {
+    let (sim, disk) = new_disk(1);
+    let entries = |path| sim.file_bytes(Path::new(path)).map_or(vec![], |bytes| file::decode(&bytes).unwrap());
+    sim_block_on(&sim, async {
+        let checkpoints = supplemented(&disk).await;
+        assert_eq!((entries(MAIN)[0].1, entries(SUPPLEMENT)), (at(10), vec![(id(0), at(20))]));
+        (1..100).for_each(|partition| _ = checkpoints.set(id(partition), at(11)));
+        for offset in 21..=30 {
+            checkpoints.set(id(0), at(offset));
+            checkpoints.save().await.unwrap();
+            assert_eq!(loaded(&disk).await.checkpoints, checkpoints.state.borrow().checkpoints);
+        }
+        assert_eq!(entries(SUPPLEMENT), [(id(0), at(30))], "partitions that have become idle leave the supplement");
+        checkpoints.set(id(1), at(5));
+        sim.fail(Fault::next(FaultOn::Write, "-0000"));
+        checkpoints.save().await.unwrap_err();
+        checkpoints.save().await.unwrap();
+        assert_eq!((entries(MAIN)[1].1, entries(SUPPLEMENT)), (at(5), vec![]), "a supplement may get damaged");
+    });
+}
+
+#[test]
+fn a_crash_while_a_supplement_is_merged_keeps_the_old_or_the_new_checkpoints() {
+    for steps in 0..30 {
+        let (sim, disk) = new_disk(steps);
+        let checkpoints = sim_block_on(&sim, supplemented(&disk));
+        (0..2).for_each(|partition| _ = checkpoints.set(id(partition), at(5)));
+        let mut save = Box::pin(checkpoints.save());
+        let is_saved = (0..steps).any(|_| {
+            sim.next_due().into_iter().for_each(|due_ns| sim.run_due(due_ns));
+            save.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_ready()
+        });
+        drop(save);
+        sim.crash(steps);
+        let found = sim_block_on(&sim, loaded(&disk)).checkpoints;
+        let found = [0, 1, 2].map(|partition| found[&id(partition)].recovery_point);
+        assert!(found == [5, 5, 10] || (found == [20, 10, 10] && !is_saved), "{found:?} after {steps} steps");
+        assert!(is_saved || steps < 29, "the test reaches the end of the save");
+    }
+}

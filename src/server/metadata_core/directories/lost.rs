@@ -50,11 +50,11 @@ impl Directories {
         // A shard with older metadata might let the empty log lead.
         self.node.reached(image.version()).await;
         {
-            let _one_at_a_time = self.placing.lock().await;
+            let mut placed = self.placing.lock().await;
             ids.retain(|id| self.is_missing(*id));
             let mut places = Places::clone(&self.places.borrow());
-            self.spread(&mut places, image, &ids);
-            if self.save(&places).await.is_err() {
+            self.spread(&mut placed, &mut places, image, &ids);
+            if self.save(&mut placed, &mut places).await.is_err() {
                 return;
             }
             self.places.replace(Arc::new(places));

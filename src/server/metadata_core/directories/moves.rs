@@ -164,7 +164,7 @@ impl Directories {
 
     /// Records the new directory, if the replica was released.
     async fn switch(&self, id: PartitionId, to: Uuid, paused: Paused) {
-        let _one_at_a_time = self.placing.lock().await;
+        let mut placed = self.placing.lock().await;
         let (image, me, from) = (self.node.image(), self.setup.config.process.node_id, self.place_of(id));
         let is_released = |it: &Partition| match paused {
             Paused::BeforeFollowing => it.is_new_on(me),
@@ -180,8 +180,8 @@ impl Directories {
             return;
         }
         let mut places = Places::clone(&self.places.borrow());
-        places.replicas.insert(id, to);
-        if self.save(&places).await.is_ok() {
+        places.replicas.all_mut().insert(id, to);
+        if self.save(&mut placed, &mut places).await.is_ok() {
             let topic = image.topic(id.topic_id).map_or("", |topic| &topic.name);
             tracing::info!(
                 "{topic}-{} moves to {}: copying it from its leader",

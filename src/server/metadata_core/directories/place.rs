@@ -3,12 +3,14 @@
 //! *Invariants*: a record stays until its topic is deleted, also if the replica moves to another broker: a shard that is
 //! behind may skip that move, and the one that brings the replica back. Only if its directory has failed does a replica
 //! that comes back get a new one.
+//! The work for a new replica does not grow with the number of the others, except when all records are saved.
 //! *Not here*: which directory is best (`spread`).
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use cluster::publish::Publication;
-use metadata::image::Image;
+use metadata::image::{Image, Topic};
 use model::{PartitionId, level};
 use runtime::shortage;
 use storage::data_dir::places::Places;
@@ -24,6 +26,13 @@ pub(super) struct Placed {
     /// The version of the last image whose replicas were placed. Most shards get the same images.
     version: Option<u64>,
     newest: Option<Arc<Image>>,
+    /// The number of replicas in each directory. They are counted anew after each save of all records, because a joined
+    /// delta may hide a short-lived topic.
+    counts: Option<BTreeMap<Uuid, usize>>,
+}
+
+fn partitions_of(topic: &Arc<Topic>) -> impl Iterator<Item = PartitionId> {
+    (0..topic.partition_count()).map(|partition| PartitionId { topic_id: topic.id, partition })
 }
 
 impl Directories {
@@ -35,13 +44,19 @@ impl Directories {
         let (mut placed, image) = (self.placing.lock().await, &publication.image);
         if placed.version.replace(image.version()) != Some(image.version()) {
             let earlier = placed.newest.take_if(|newest| newest.version() <= image.version());
-            let newest = placed.newest.get_or_insert_with(|| image.clone());
+            let newest = placed.newest.get_or_insert_with(|| image.clone()).clone();
+            if let (Some(counts), Some(earlier)) = (&mut placed.counts, &earlier) {
+                self.update_counts(counts, earlier, publication);
+            }
             let new = self.unplaced(publication, earlier.as_deref());
             if !new.is_empty() {
                 let mut places = Places::clone(&self.places.borrow());
-                places.replicas.retain(|id, _| image.topic(id.topic_id).or(newest.topic(id.topic_id)).is_some());
-                self.spread(&mut places, image, &new);
-                self.adopt(places, &new).await;
+                self.spread(&mut placed, &mut places, image, &new);
+                if !places.is_supplemented() || image.level() < level::SUPPLEMENTS {
+                    let exists = |id: &PartitionId| image.topic(id.topic_id).or(newest.topic(id.topic_id)).is_some();
+                    places.replicas.all_mut().retain(|id, _| exists(id));
+                }
+                self.adopt(&mut placed, places, &new).await;
             }
         }
         Some(self.places.borrow().clone())
@@ -51,11 +66,24 @@ impl Directories {
         image.partition(id).is_some_and(|partition| partition.replicas.contains(&self.setup.config.process.node_id))
     }
 
+    /// Counts the recorded replicas that have left or come back since `earlier`.
+    fn update_counts(
+        &self,
+        counts: &mut BTreeMap<Uuid, usize>,
+        earlier: &Image,
+        Publication { image, delta }: &Publication,
+    ) {
+        let places = self.places.borrow();
+        for id in delta.topics_deleted.values().flat_map(partitions_of).chain(delta.partitions.iter().copied()) {
+            let Some(count) = places.replicas.get(&id).map(|place| counts.entry(*place).or_default()) else { continue };
+            let [was, is] = [earlier, image].map(|image| usize::from(self.is_replica(image, id)));
+            *count = (*count + is).saturating_sub(was);
+        }
+    }
+
     /// `earlier` is the newest image that was placed before, unless that is newer than the publication's.
     fn unplaced(&self, Publication { image, delta }: &Publication, earlier: Option<&Image>) -> Vec<PartitionId> {
-        let created = delta.topics_created.iter().filter_map(|id| image.topic(*id)).flat_map(|topic| {
-            (0..topic.partition_count()).map(|partition| PartitionId { topic_id: topic.id, partition })
-        });
+        let created = delta.topics_created.iter().filter_map(|id| image.topic(*id)).flat_map(partitions_of);
         let places = self.places.borrow();
         let changed = created.chain(delta.partitions.iter().copied());
         let comes_back = |id| earlier.is_some_and(|earlier| !self.is_replica(earlier, id));
@@ -63,9 +91,17 @@ impl Directories {
         changed.filter(|id| self.is_replica(image, *id) && lacks_place(*id)).collect()
     }
 
-    pub(super) fn spread(&self, places: &mut Places, image: &Image, new: &[PartitionId]) {
-        let held = places.replicas.iter().filter(|(id, _)| self.is_replica(image, **id));
-        let mut spread = Spread::new(self.candidates(image), held.map(|(id, directory)| (id.topic_id, *directory)));
+    pub(super) fn spread(&self, placed: &mut Placed, places: &mut Places, image: &Image, new: &[PartitionId]) {
+        let counts = placed.counts.get_or_insert_with(|| {
+            let mut counts = BTreeMap::new();
+            let held = places.replicas.iter().filter(|(id, _)| self.is_replica(image, **id));
+            held.for_each(|(_, directory)| *counts.entry(*directory).or_default() += 1);
+            counts
+        });
+        let topics = BTreeSet::from_iter(new.iter().map(|id| id.topic_id)).into_iter().filter_map(|id| image.topic(id));
+        let siblings = topics.flat_map(partitions_of).filter(|id| self.is_replica(image, *id));
+        let siblings = siblings.filter_map(|id| Some((id.topic_id, *places.replicas.get(&id)?)));
+        let mut spread = Spread::new(self.candidates(image), counts, siblings);
         let map = ShardMap::local(image, self.setup.config.process.node_id, self.setup.shards);
         for id in new {
             let wished = self
@@ -76,7 +112,9 @@ impl Directories {
                 .or(self.asides.place_of(*id))
                 .filter(|to| self.works(*to));
             let shard = map.shard_of(*id, image.partition(*id));
-            places.replicas.insert(*id, wished.unwrap_or_else(|| spread.add(id.topic_id, shard)));
+            let directory = wished.unwrap_or_else(|| spread.add(id.topic_id, shard));
+            places.replicas.insert(*id, directory);
+            *counts.entry(directory).or_default() += 1;
         }
     }
 
@@ -95,17 +133,18 @@ impl Directories {
 
     /// Without space for the records, the `new` replicas stay with the metadata, where they need none. Waiting would hold
     /// up the publication that deletes a topic and so frees space.
-    async fn adopt(&self, mut places: Places, new: &[PartitionId]) {
-        if let Err(error) = self.save(&places).await {
+    async fn adopt(&self, placed: &mut Placed, mut places: Places, new: &[PartitionId]) {
+        if let Err(error) = self.save(placed, &mut places).await {
             let first = self.first();
             tracing::warn!("{} new replicas are kept in {}: {error}", new.len(), first.path().display());
-            places.replicas.extend(new.iter().map(|id| (*id, first.identity().directory_id)));
+            places.replicas.all_mut().extend(new.iter().map(|id| (*id, first.identity().directory_id)));
         }
         self.places.replace(Arc::new(places));
     }
 
     /// Returns an error if there is no space; the old file is then unchanged.
-    pub(super) async fn save(&self, places: &Places) -> Result<(), DiskError> {
+    pub(super) async fn save(&self, placed: &mut Placed, places: &mut Places) -> Result<(), DiskError> {
+        placed.counts.take_if(|_| !places.is_supplemented());
         let is_exhausted = |error: &DiskError| matches!(error.reason, DiskErrorReason::Exhausted(_));
         let save = async || places.save(self.first()).await;
         match shortage::wait_out(&self.world.rt, "new replicas wait", is_exhausted, save).await {

@@ -47,7 +47,7 @@ impl Directories {
         let mut places = Places::clone(&self.places.borrow());
         self.forget_lost(&mut places, image, missing);
         // With its old record, the next start would take a replica for lost again.
-        let has_forgotten = places.replicas.len() < self.places.borrow().replicas.len();
+        let has_forgotten = places.replicas.count() < self.places.borrow().replicas.count();
         if adopt_found(&mut places, image, recovered) || has_forgotten {
             let save = async || places.save(self.first()).await;
             let saved = shortage::wait_out(&self.world.rt, "waiting to start", DiskError::is_shortage, save).await;
@@ -64,7 +64,7 @@ impl Directories {
         let (me, mut copied) = (self.setup.config.process.node_id, 0);
         for MissingLog { partition: id, is_lost } in missing {
             match image.partition(*id).filter(|partition| partition.replicas.contains(&me)) {
-                None => _ = places.replicas.remove(id),
+                None => _ = places.replicas.all_mut().remove(id),
                 Some(_) if !is_lost => {}
                 Some(partition) if partition.offline.contains(&me) => tracing::error!(
                     "{}-{}: the data directory of this replica is gone, and no other replica is known to have all \
@@ -73,7 +73,7 @@ impl Directories {
                     image.topic(id.topic_id).map_or("", |topic| &topic.name),
                     id.partition
                 ),
-                Some(_) => copied += usize::from(places.replicas.remove(id).is_some()),
+                Some(_) => copied += usize::from(places.replicas.all_mut().remove(id).is_some()),
             }
         }
         if copied > 0 {
@@ -108,7 +108,7 @@ fn adopt_found(places: &mut Places, image: &Image, recovered: &[Recovered]) -> b
     });
     let mut must_save = false;
     for (id, directory) in traces.filter(|(id, _)| image.partition(*id).is_some()) {
-        places.replicas.entry(id).or_insert_with(|| {
+        places.replicas.all_mut().entry(id).or_insert_with(|| {
             must_save |= directory != recovered[0].id();
             directory
         });

@@ -19,15 +19,21 @@ pub(super) struct Spread {
 }
 
 impl Spread {
-    /// `directories` must not be empty. `held` has the topic and the directory of each replica that there is.
-    pub(super) fn new(directories: Vec<Uuid>, held: impl Iterator<Item = (TopicId, Uuid)>) -> Spread {
-        let mut spread = Spread { counts: vec![0; directories.len()], directories, of_topics: BTreeMap::new() };
-        for (topic, directory) in held {
-            if let Some(index) = spread.directories.iter().position(|id| *id == directory) {
-                spread.count(topic, index);
+    /// `directories` must not be empty. `counts` has the number of replicas in each directory. `siblings` has the topic and
+    /// the directory of each replica of the topics that will get further ones.
+    pub(super) fn new(
+        directories: Vec<Uuid>,
+        counts: &BTreeMap<Uuid, usize>,
+        siblings: impl Iterator<Item = (TopicId, Uuid)>,
+    ) -> Spread {
+        let counts = directories.iter().map(|id| counts.get(id).copied().unwrap_or(0)).collect();
+        let mut of_topics = BTreeMap::new();
+        for (topic, directory) in siblings {
+            if let Some(index) = directories.iter().position(|id| *id == directory) {
+                *of_topics.entry((topic, index)).or_default() += 1;
             }
         }
-        spread
+        Spread { directories, counts, of_topics }
     }
 
     /// Returns the directory for a further replica.
@@ -36,13 +42,9 @@ impl Spread {
         let from_preferred = (0..count).map(|step| (shard.0 + step) % count);
         let load = |index: &usize| (self.of_topics.get(&(topic, *index)).copied().unwrap_or(0), self.counts[*index]);
         let index = from_preferred.min_by_key(load).expect("there is a directory");
-        self.count(topic, index);
-        self.directories[index]
-    }
-
-    fn count(&mut self, topic: TopicId, index: usize) {
         self.counts[index] += 1;
         *self.of_topics.entry((topic, index)).or_default() += 1;
+        self.directories[index]
     }
 }
 
@@ -56,7 +58,11 @@ mod tests {
 
     fn spread(directories: u128, held_in_first: usize) -> Spread {
         let held = std::iter::repeat_n((topic(0), Uuid::from_u128(0)), held_in_first);
-        Spread::new((0..directories).map(Uuid::from_u128).collect(), held)
+        Spread::new(
+            (0..directories).map(Uuid::from_u128).collect(),
+            &[(Uuid::from_u128(0), held_in_first)].into(),
+            held,
+        )
     }
 
     #[test]
